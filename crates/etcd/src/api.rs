@@ -6,16 +6,18 @@ use bytes::Bytes;
 use http::{HeaderName, HeaderValue, Request, Response, StatusCode, header::CONTENT_TYPE};
 use http_body::Body as HttpBody;
 use http_body_util::Full;
+use mainstay_consensus::Consensus;
 use mainstay_service::Door;
 use mainstay_world::BoxFuture;
 use tonic::{Status, body::Body};
 use tower::BoxError;
 
 use crate::{
-    alarms, error,
+    alarms::{AlarmGate, refresh_periodically},
+    error,
     gateway::{Gateway, refusal},
     grpc::{
-        body_budget::{Arriving, CountedBody},
+        body_budget::CountedBody,
         fast_path::{self, AnswerBody, GRPC_ENCODING, has_fast_path, read_message, replay_request},
     },
     router::{
@@ -43,24 +45,27 @@ pub struct EtcdApi {
     state: Arc<ApiState>,
     router: GrpcRouter,
     gateway: Gateway,
-    arriving: Arriving,
     client_requests: Arc<ClientVersionCounters>,
 }
 
 impl EtcdApi {
-    /// Creates the API on top of `service`. Watchers that request progress notifications get them
-    /// every `progress_interval`. The URLs of peers begin with `peer_scheme`, `http` or `https`.
+    /// Creates the API on top of `service`; `consensus` serves only to read the alarms. Watchers that
+    /// request progress notifications get them every `progress_interval`. The URLs of peers begin
+    /// with `peer_scheme`, `http` or `https`.
     #[must_use]
-    pub fn new(service: Door, progress_interval: Duration, peer_scheme: &'static str) -> Self {
-        let state = Arc::new(ApiState::new(service, progress_interval, peer_scheme));
-        let weak = Arc::downgrade(&state);
-        mainstay_world::spawn_restarted("etcd-alarms", move || {
-            alarms::refresh_periodically(weak.clone())
-        });
+    pub fn new(
+        service: Door,
+        consensus: Consensus,
+        progress_interval: Duration,
+        peer_scheme: &'static str,
+    ) -> Self {
+        let gate = Arc::new(AlarmGate::new(consensus));
+        let weak = Arc::downgrade(&gate);
+        mainstay_world::spawn_restarted("etcd-alarms", move || refresh_periodically(weak.clone()));
+        let state = Arc::new(ApiState::new(service, gate, progress_interval, peer_scheme));
         let router = GrpcRouter::new(Arc::clone(&state));
-        let arriving = Arriving::default();
-        let gateway = Gateway::new(router.clone(), arriving.clone());
-        Self { state, router, gateway, arriving, client_requests: Arc::default() }
+        let gateway = Gateway::new(router.clone());
+        Self { state, router, gateway, client_requests: Arc::default() }
     }
 
     /// Whether a request belongs to this API, by its content type or its path.
@@ -151,7 +156,8 @@ impl EtcdApi {
         if request.headers().get(GRPC_ENCODING).is_none_or(|encoding| encoding != "gzip") {
             request.headers_mut().remove(GRPC_ACCEPT_ENCODING);
         }
-        let request = request.map(|body| Body::new(CountedBody::new(body, &self.arriving)));
+        let request =
+            request.map(|body| Body::new(CountedBody::new(body, self.state.service.body_budget())));
         self.router.call(client, request).await.map(AnswerBody::general)
     }
 

@@ -6,9 +6,9 @@
 use std::time::Duration;
 
 use http::Response;
-use mainstay_consensus::{NotTaken, ReadOnlyReason};
+use mainstay_consensus::{HandOverError, MembershipError, NotTaken, ReadOnlyReason};
 use mainstay_kv::{AuthRefusal, QueryError, Refusal};
-use mainstay_service::{Denied, DoorError};
+use mainstay_service::{Denied, DoorError, request_limits::BudgetExceeded};
 use mainstay_world::whole_ms;
 use tonic::{Code, Status, body::Body, metadata::MetadataValue};
 
@@ -146,7 +146,17 @@ pub(crate) fn from_service(error: DoorError) -> Status {
         DoorError::AnswerTooLarge { .. } => response_too_large(&error),
         DoorError::NotTaken(not_taken) => from_not_taken(&not_taken),
         DoorError::OutcomeUnknown { .. } | DoorError::ReadTimeout => timed_out(),
+        // A code that clients do not retry.
+        DoorError::ResponseLost { .. } => Status::data_loss(format!("etcdserver: {error}")),
+        DoorError::SnapshotFailed(_) => Status::unavailable(format!("etcdserver: {error}")),
+        DoorError::HandOver(error) => from_hand_over(error),
+        DoorError::Membership(error) => from_membership(error),
     }
+}
+
+/// The error for a message that does not fit into the memory for request bodies.
+pub(crate) fn from_budget(_exceeded: BudgetExceeded) -> Status {
+    too_many_requests()
 }
 
 /// A limit is reached. The text has to be etcd's, so the limit and the time to retry are metadata.
@@ -221,12 +231,8 @@ fn from_refusal(refusal: &Refusal) -> Status {
     }
 }
 
-const fn of_query_code(error: QueryError) -> bool {
-    matches!(error, QueryError::Compacted { .. })
-}
-
 pub(crate) fn from_query_error(error: QueryError) -> Status {
-    if of_query_code(error) { compacted() } else { future_revision() }
+    if matches!(error, QueryError::Compacted { .. }) { compacted() } else { future_revision() }
 }
 
 fn from_not_taken(not_taken: &NotTaken) -> Status {
@@ -238,6 +244,37 @@ fn from_not_taken(not_taken: &NotTaken) -> Status {
         NotTaken::Unencodable { .. } => Status::internal(not_taken.to_string()),
         NotTaken::NotReady => unhealthy(),
         NotTaken::ShuttingDown => server_stopped(),
+    }
+}
+
+fn from_membership(error: MembershipError) -> Status {
+    match error {
+        MembershipError::NoLeader => no_leader(),
+        MembershipError::NotReady | MembershipError::NoQuorum => unhealthy(),
+        MembershipError::ShuttingDown => server_stopped(),
+        MembershipError::Busy => too_many_requests(),
+        MembershipError::UnknownMember { .. } | MembershipError::Removed { .. } => {
+            member_not_found()
+        }
+        MembershipError::LastVoter { .. } | MembershipError::BreaksQuorum { .. } => {
+            not_enough_started()
+        }
+        MembershipError::LearnerLags { .. } | MembershipError::Silent { .. } => learner_not_ready(),
+        MembershipError::IdTaken { .. } => member_exists(),
+        MembershipError::AddressTaken { .. } => peer_urls_exist(),
+        MembershipError::OutcomeUnknown => timed_out(),
+        other => Status::failed_precondition(format!("etcdserver: {other}")),
+    }
+}
+
+fn from_hand_over(error: HandOverError) -> Status {
+    match error {
+        HandOverError::NoLeader => no_leader(),
+        HandOverError::NotReady => unhealthy(),
+        HandOverError::ShuttingDown => server_stopped(),
+        HandOverError::UnknownMember { .. } | HandOverError::NotAVoter { .. } => bad_transferee(),
+        HandOverError::OutcomeUnknown => timed_out(),
+        other => Status::unavailable(format!("etcdserver: {other}")),
     }
 }
 

@@ -33,11 +33,12 @@ use tonic::{Status, body::Body};
 use self::{error_response::last_line, requests::JsonRequests};
 use crate::{
     grpc::{
-        body_budget::{Arriving, MESSAGE_TIMEOUT},
-        context::TRACEPARENT,
+        body_budget::MESSAGE_TIMEOUT,
+        context::{TRACEPARENT, context_of},
         deadline::GRPC_TIMEOUT,
         frames::{FrameReader, streamed},
         large_response::ChunkedResponse,
+        limits::{MessageLimits, authenticate_early},
     },
     router::GrpcRouter,
 };
@@ -54,12 +55,11 @@ const METADATA_PREFIX: &str = "grpc-metadata-";
 #[derive(Clone)]
 pub(crate) struct Gateway {
     router: GrpcRouter,
-    arriving: Arriving,
 }
 
 impl Gateway {
-    pub(crate) fn new(router: GrpcRouter, arriving: Arriving) -> Self {
-        Self { router, arriving }
+    pub(crate) fn new(router: GrpcRouter) -> Self {
+        Self { router }
     }
 
     /// Whether a path belongs to the gateway.
@@ -93,9 +93,10 @@ impl Gateway {
     ) -> Result<Response<Body>, Status> {
         let (head, body) = request.into_parts();
         let (api, metadata) = (self.router.api(), metadata(&head.headers));
-        let context = api.context(client, call.path, &metadata, &head.extensions)?;
-        api.authenticate_early(&context, call).await?;
-        let mut requests = JsonRequests::new(body, api.limits(call), self.arriving.share());
+        let context = context_of(api, client, call.path, &metadata, &head.extensions)?;
+        authenticate_early(api, &context, call).await?;
+        let limits = MessageLimits::new(call, &api.service.settings());
+        let mut requests = JsonRequests::new(body, limits, api.service.body_budget().reservation());
         let body = if call.client_streams {
             // Waits for the first message, so that malformed JSON is refused with its own error.
             let first = stream::iter(requests.next().await?.map(Ok));

@@ -1,7 +1,7 @@
 //! Runs the handler of a method with tonic, which does the framing, compression and trailers.
 //!
 //! Handlers take and return encoded messages. So tonic's generic code is compiled once, not once
-//! for each method as in generated servers, and `hot_calls` uses the same handlers without tonic.
+//! for each method as in generated servers, and `fast_path` uses the same handlers without tonic.
 
 pub(crate) mod body_budget;
 pub(crate) mod context;
@@ -41,7 +41,7 @@ use self::{
     context::requires_leader,
     large_response::{ChunkedResponse, UnaryResponse},
     leader_loss::until_leaderless,
-    limits::MessageLimits,
+    limits::{MessageLimits, authenticate_early},
     message::OutgoingMessage,
     shutdown::ResponseStream,
 };
@@ -98,10 +98,10 @@ impl Handler {
         context: RequestContext,
         request: Request<Body>,
     ) -> Response<Body> {
-        if let Err(status) = api.authenticate_early(&context, method).await {
+        if let Err(status) = authenticate_early(api, &context, method).await {
             return error::response(&status);
         }
-        let limits = api.limits(method);
+        let limits = MessageLimits::new(method, &api.service.settings());
         let mut grpc = Grpc::new(PassthroughCodec)
             .accept_compressed(CompressionEncoding::Gzip)
             .send_compressed(CompressionEncoding::Gzip)

@@ -5,18 +5,23 @@
 //! message to an operation of the store, calls `mainstay_service`, and converts the outcome back.
 //! `docs/etcd-compatibility.md` lists all differences from etcd.
 //!
-//! ```text
-//!   gRPC --> kv, lease, watch, cluster, maintenance, auth, lock, election, health --> Door
-//!   JSON --> gateway --> the same
-//! ```
+//! | module | job |
+//! |---|---|
+//! | `api` | the entry point: tells gRPC from JSON, and takes the fast path if it can |
+//! | `gateway` | the JSON gateway, a client of the gRPC services in the same process |
+//! | `router` | finds the handler of a method, and counts calls |
+//! | `grpc` | frames, deadlines, limits and streams, for all methods alike |
+//! | `services` | the handlers, one module for each of etcd's services |
+//! | `convert`, `error` | etcd's messages and errors to and from those of the store |
+//! | `alarms` | the alarms that clients raise |
+//! | `db_file` | etcd's database file: written for snapshots, read by [`SavedDatabase`] |
 //!
-//! Invariants: this crate makes no decisions about the store and writes to it only through
-//! [`mainstay_service::Door`]; errors have the codes and texts that etcd's clients recognise; the
-//! size of everything that a client sends is limited before it is buffered.
+//! Invariants: this crate writes to the store only through [`mainstay_service::Door`]. Its one rule
+//! of its own is that a client's alarm blocks writes through this API. Errors have the codes and
+//! texts that etcd's clients recognise. The size of everything that a client sends is limited
+//! before it is buffered.
 //!
-//! [`SavedDatabase`] reads snapshots that an etcd has written.
-//!
-//! Start reading at [`EtcdApi`], then at `methods` and `kv`.
+//! Start reading at [`EtcdApi`], then at `router/methods.rs` and `services/kv.rs`.
 
 mod alarms;
 mod api;

@@ -1,11 +1,11 @@
-//! Calls the gRPC services, and counts calls by method and status code.
+//! Routes calls to the handlers of the gRPC services, and counts calls by method and status code.
 //!
 //! etcd's dashboards and alerts use these counts. As in gRPC's own metrics, a call counts as started
 //! when its request arrives and as handled when its response ends, which for a stream may be weeks
 //! later.
 
 pub(crate) mod client_versions;
-pub(crate) mod methods;
+mod methods;
 mod stream_end;
 
 use std::{
@@ -30,8 +30,10 @@ use crate::{
     error,
     grpc::{
         Handler,
+        context::context_of,
         deadline::{timeout, within},
         large_response::UnaryResponse,
+        limits::{authenticate_early, check_lists},
     },
     state::ApiState,
 };
@@ -42,7 +44,7 @@ const CODES: usize = 17;
 /// The kind of calls with one request and one response.
 const UNARY: &str = "unary";
 
-/// All services; cheap to clone.
+/// The routes of all methods; cheap to clone.
 #[derive(Clone)]
 pub(crate) struct GrpcRouter {
     api: Arc<ApiState>,
@@ -105,7 +107,7 @@ impl GrpcRouter {
         let timeout = timeout(request.headers());
         let handling = async {
             let (path, headers) = (request.uri().path(), request.headers());
-            match self.api.context(client, path, headers, request.extensions()) {
+            match context_of(&self.api, client, path, headers, request.extensions()) {
                 Ok(context) => {
                     method.handler.call(&self.api, method.schema, context, request).await
                 }
@@ -139,7 +141,7 @@ impl GrpcRouter {
     ) -> impl Future<Output = Result<UnaryResponse, Status>> + use<'a> {
         let (path, started) = (head.uri.path(), Instant::now());
         let method = self.method(path);
-        let context = self.api.context(client, path, &head.headers, &head.extensions);
+        let context = context_of(&self.api, client, path, &head.headers, &head.extensions);
         let handling = context.and_then(|context| {
             let Some(&Route { handler: Handler::Unary(handler), schema, .. }) =
                 method.map(Arc::as_ref)
@@ -148,10 +150,10 @@ impl GrpcRouter {
             };
             // The message is one frame of HTTP/2, and the handler authenticates. So only a refusal
             // has to wait for the authentication here.
-            Ok(match self.api.check_lists(schema, &message) {
+            Ok(match check_lists(&self.api, schema, &message) {
                 Ok(()) => handler(&self.api, context, message),
                 Err(status) => Box::pin(async move {
-                    self.api.authenticate_early(&context, schema).await?;
+                    authenticate_early(&self.api, &context, schema).await?;
                     Err(status)
                 }),
             })

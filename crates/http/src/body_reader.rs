@@ -1,15 +1,12 @@
 //! Reads the bodies of requests, within limits for their size, their time and their total memory.
 
-use std::{
-    sync::atomic::{AtomicUsize, Ordering},
-    time::Duration,
-};
+use std::time::Duration;
 
 use bytes::Bytes;
 use http::StatusCode;
 use http_body::Body;
 use http_body_util::BodyExt as _;
-use mainstay_service::request_limits::{Excess, JsonScan, ListLimits, arriving_bytes_max};
+use mainstay_service::request_limits::{BodyBudget, Excess, JsonScan, ListLimits};
 
 use crate::problem::Problem;
 
@@ -22,15 +19,14 @@ const BODY_MAX: Duration = Duration::from_secs(30);
 
 /// Reads the bodies of all requests to the native API.
 pub(crate) struct BodyReader {
-    /// The memory for incomplete bodies over all requests. A body that arrives together with the
-    /// head does not count, because it is in the buffer of the connection.
-    arriving_bytes: AtomicUsize,
-    arriving_bytes_max: usize,
+    /// A body that arrives together with the head is not charged, because it is in the buffer of
+    /// the connection.
+    budget: BodyBudget,
 }
 
 impl BodyReader {
-    pub(crate) fn new() -> Self {
-        Self { arriving_bytes: AtomicUsize::new(0), arriving_bytes_max: arriving_bytes_max() }
+    pub(crate) const fn new(budget: BodyBudget) -> Self {
+        Self { budget }
     }
 
     /// Reads the body of a request. One larger than `limit` bytes is refused as early as possible.
@@ -80,7 +76,7 @@ impl BodyReader {
             if body.is_end_stream() && first.len() <= limit {
                 return check(&first).map(|()| first);
             }
-            let mut reservation = BodyReservation { reader: self, bytes: 0 };
+            let mut reservation = self.budget.reservation();
             let mut whole = Vec::new();
             let mut part = first;
             loop {
@@ -91,7 +87,9 @@ impl BodyReader {
                 check(&part)?;
                 if len > whole.capacity() {
                     let capacity = capacity_for(len, announced).min(limit);
-                    reservation.grow(capacity - whole.capacity())?;
+                    reservation.resize(capacity).map_err(|exceeded| {
+                        Problem::overloaded(exceeded.to_string(), Duration::from_millis(500))
+                    })?;
                     whole.reserve_exact(capacity - whole.len());
                 }
                 whole.extend_from_slice(&part);
@@ -126,31 +124,4 @@ async fn next_data(body: &mut (impl Body<Data = Bytes> + Unpin)) -> Result<Optio
         }
     }
     Ok(None)
-}
-
-/// The bytes of an incomplete body, released when dropped.
-struct BodyReservation<'a> {
-    reader: &'a BodyReader,
-    bytes: usize,
-}
-
-impl BodyReservation<'_> {
-    fn grow(&mut self, bytes: usize) -> Result<(), Problem> {
-        self.bytes += bytes;
-        let limit = self.reader.arriving_bytes_max;
-        if self.reader.arriving_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes > limit {
-            let detail = format!(
-                "the requests that are arriving have more than {} MiB; nothing was done",
-                limit >> 20
-            );
-            return Err(Problem::overloaded(detail, Duration::from_millis(500)));
-        }
-        Ok(())
-    }
-}
-
-impl Drop for BodyReservation<'_> {
-    fn drop(&mut self) {
-        self.reader.arriving_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
-    }
 }

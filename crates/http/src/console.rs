@@ -38,8 +38,9 @@ use mainstay_client::{
     Client, ClientOptions, Credentials,
     doctor::{Examined, examine},
 };
+use mainstay_consensus::Consensus;
 use mainstay_monitoring::{archive_status, site_status};
-use mainstay_service::RequestContext;
+use mainstay_service::{Access, RequestContext};
 use mainstay_world::{Instant, Net};
 use maud::Markup;
 use tokio::sync::Mutex;
@@ -111,8 +112,8 @@ impl Console {
     }
 
     /// Takes a sample for the charts.
-    pub fn sample(&self) {
-        self.samples.poll(self.node.door.consensus(), &self.node.metrics);
+    pub fn sample(&self, consensus: &Consensus) {
+        self.samples.poll(consensus, &self.node.metrics);
     }
 
     /// The responses of all members, at most [`FRESH`] old. They are asked as the same user.
@@ -120,11 +121,12 @@ impl Console {
         &self,
         context: &RequestContext,
     ) -> Result<Arc<Examined>, Problem> {
-        let token = self.node.door.delegate(context, "console").await?;
+        let authorized = self.node.door.require(context, "console", Access::Status).await?;
+        let token = authorized.delegation_token();
         let bearer =
             |token: Bytes| HeaderValue::from_bytes(&[b"Bearer ", &token[..]].concat()).ok();
         let credentials = token.and_then(bearer).map(Credentials::of_header);
-        let members = self.node.door.consensus().status().members;
+        let members = authorized.consensus().status().members;
         // Browsers that ask at the same time wait for the same answers.
         let mut examined = self.examined.lock().await;
         if let Some((at, examined)) = &*examined
@@ -188,9 +190,10 @@ async fn file(Path(name): Path<String>, uri: Uri) -> Result<Response, Problem> {
 /// The state of the cluster, for every user.
 async fn state_of(console: &Console, context: &RequestContext) -> Result<Markup, Problem> {
     let node = &console.node;
+    let authorized = node.door.require(context, "console", Access::Status).await?;
     let examined = console.examined(context).await?;
-    let status = node.door.consensus().status();
-    let backup = archive_status::report(node.archiver(), node.door.consensus());
+    let status = authorized.consensus().status();
+    let backup = archive_status::report(node.archiver(), authorized.consensus());
     let drills = node.reliability.drills.newest(1);
     let samples = console.samples.all();
     let report = node.reliability.report();

@@ -157,7 +157,7 @@ async fn get(
 ) -> HandlerResult {
     let read = state.door.get(&context, consistency, key, revision).await?;
     let mut headers = state.port.headers.read(read.revision, read.freshness);
-    let Some(pair) = read.answer else {
+    let Some(pair) = read.value else {
         let at = if revision == 0 { read.revision } else { revision };
         let detail = format!("the key does not exist at revision {at}");
         let problem = Problem::new(StatusCode::NOT_FOUND, "not_found", "No such key", detail);

@@ -263,7 +263,15 @@ impl From<DoorError> for Problem {
             }
             DoorError::AnswerTooLarge { .. } => Self::bad_request("answer_too_large", detail),
             DoorError::NotTaken(not_taken) => not_taken_problem(&not_taken, detail),
-            DoorError::OutcomeUnknown { .. } => Self::outcome_unknown(detail),
+            // The routes for leadership and members translate their errors, with the members' names.
+            DoorError::OutcomeUnknown { .. }
+            | DoorError::ResponseLost { .. }
+            | DoorError::HandOver(_)
+            | DoorError::Membership(_) => Self::outcome_unknown(detail),
+            DoorError::SnapshotFailed(_) => {
+                let title = "No snapshot was taken";
+                Self::new(StatusCode::SERVICE_UNAVAILABLE, "snapshot_failed", title, detail)
+            }
             DoorError::ReadTimeout => {
                 let title = "Not answered in time";
                 Self::new(StatusCode::GATEWAY_TIMEOUT, "timeout", title, detail)

@@ -15,6 +15,7 @@ pub(crate) mod starting;
 
 use std::{error::Error, net::SocketAddr, sync::Arc, time::Duration};
 
+use mainstay_consensus::Consensus;
 use mainstay_tls::certified_client;
 use mainstay_world::{Instant, Listener, Stream, WhenWoken};
 use tokio::sync::{Notify, watch};
@@ -67,10 +68,11 @@ impl Server {
         listener: Box<dyn Listener>,
         dispatcher: Arc<Dispatcher>,
         connections: Arc<Connections>,
+        consensus: Consensus,
     ) -> Self {
         let state = Arc::clone(&dispatcher.state);
         let (stage, stages) = watch::channel(ShutdownStage::Serving);
-        let accepting = run(dispatcher, Arc::clone(&connections), listener, stages);
+        let accepting = run(dispatcher, Arc::clone(&connections), listener, stages, consensus);
         mainstay_world::spawn_critical("client-listener", accepting);
         Self { state, connections, stage }
     }
@@ -98,12 +100,13 @@ async fn run(
     connections: Arc<Connections>,
     listener: Box<dyn Listener>,
     stages: watch::Receiver<ShutdownStage>,
+    consensus: Consensus,
 ) {
     tokio::select! {
         biased;
         () = reached(stages.clone(), ShutdownStage::Closing) => {}
         () = connections.close_idle() => {}
-        () = dispatcher.state.port.site_drain.follow(dispatcher.state.door.consensus()) => {}
+        () = dispatcher.state.port.site_drain.follow(&consensus) => {}
         () = accept(&dispatcher, &connections, listener, stages) => {}
     }
 }

@@ -9,7 +9,7 @@ use mainstay_consensus::Consensus;
 use mainstay_disaster_recovery::{Archiver, Sites};
 use mainstay_etcd::EtcdApi;
 use mainstay_monitoring::{Metrics, Observed, Reliability, Requests};
-use mainstay_service::Door;
+use mainstay_service::{Door, request_limits::BodyBudget};
 use tokio::sync::Notify;
 
 use crate::{body_reader::BodyReader, response_headers::ResponseHeaders, site_drain::SiteDrain};
@@ -61,10 +61,10 @@ pub struct PortState {
 impl PortState {
     /// The state before the first request.
     #[must_use]
-    pub fn new(consensus: Consensus) -> Self {
+    pub fn new(consensus: Consensus, body_budget: BodyBudget) -> Self {
         Self {
             headers: ResponseHeaders::new(consensus),
-            bodies: BodyReader::new(),
+            bodies: BodyReader::new(body_budget),
             site_drain: SiteDrain::default(),
             changing_protection: Mutex::new(()),
             all_done: Notify::new(),
@@ -75,9 +75,9 @@ impl PortState {
 
 impl AppState {
     /// The parts that the monitor reads.
-    pub fn observed(&self) -> Observed<'_> {
+    pub fn observed<'a>(&'a self, consensus: &'a Consensus) -> Observed<'a> {
         let Self { reliability, door, requests, etcd, sites, .. } = self;
-        Observed { reliability, door, requests, etcd, sites: sites.as_ref() }
+        Observed { reliability, door, consensus, requests, etcd, sites: sites.as_ref() }
     }
 
     pub(crate) fn archiver(&self) -> Option<&Archiver> {

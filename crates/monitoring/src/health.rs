@@ -7,9 +7,10 @@ use http::StatusCode;
 use mainstay_api::HealthCheck;
 use mainstay_consensus::{ReadOnlyReason, Role, Status};
 use mainstay_disaster_recovery::Sites;
+use mainstay_service::Door;
 use mainstay_world::TaskReport;
 
-use crate::reliability::Observed;
+use crate::reliability::Reliability;
 
 /// The number of checks.
 const CHECK_COUNT: usize = 10;
@@ -65,24 +66,24 @@ pub struct NodeHealth {
 
 impl NodeHealth {
     /// Runs all checks; `stopping` says that the node is shutting down.
-    pub fn check(node: Observed<'_>, stopping: bool) -> Self {
-        let consensus = node.door.consensus();
-        let (quota_reached, operator) = node.door.store(|store| {
-            let is_held = store.settings().read_only || store.import_source().is_some();
-            (store.space().full, is_held)
-        });
-        let failure = consensus.storage_failure().borrow().clone();
+    pub fn check(
+        door: &Door,
+        reliability: &Reliability,
+        sites: Option<&Sites>,
+        stopping: bool,
+    ) -> Self {
+        let conditions = door.write_conditions();
         Self::evaluate(
-            &consensus.status(),
+            &door.public_status(),
             &CheckInputs {
-                quota_reached,
-                operator,
-                failure,
+                quota_reached: conditions.is_full,
+                operator: conditions.is_read_only || conditions.is_importing,
+                failure: door.storage_failure(),
                 stopping,
-                tasks: failing_tasks(&node.reliability.tasks.reports()),
-                archive: node.sites.map(Sites::archiver).and_then(archive_status::trouble),
-                site: node.sites.and_then(|sites| site_status::of(sites).alarms.into_iter().next()),
-                site_closed: !consensus.is_site_open(),
+                tasks: failing_tasks(&reliability.tasks.reports()),
+                archive: sites.map(Sites::archiver).and_then(archive_status::trouble),
+                site: sites.and_then(|sites| site_status::of(sites).alarms.into_iter().next()),
+                site_closed: !conditions.is_site_open,
             },
         )
     }

@@ -45,6 +45,7 @@ impl Metrics {
     ) -> Self {
         let sources = Arc::new(NodeCollector {
             door: node.door.clone(),
+            consensus: node.consensus.clone(),
             etcd: node.etcd.clone(),
             sites: node.sites.cloned(),
             connections: Box::new(connections),

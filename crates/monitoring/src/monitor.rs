@@ -31,7 +31,7 @@ pub async fn run(node: Observed<'_>) {
     node.door.time_writes(true);
     let export = reliability.exporter.as_ref().map(|exporter| {
         node.door.trace_writes(Some(reliability.config.trace_sample.millionths()));
-        restarted("traces", move || exporter.send(&reliability.node, node.door.consensus()))
+        restarted("traces", move || exporter.send(&reliability.node, node.consensus))
     });
     let firing = move || {
         let alerts = reliability.state().alerts.firing();
@@ -69,7 +69,7 @@ async fn check(node: Observed<'_>) -> Infallible {
 /// node applies what is committed.
 async fn failure(node: Observed<'_>, deadline: Instant) -> Option<String> {
     use ReadOnlyReason::{DisasterRecovery, Import, Operator};
-    if let Err(error) = node.door.consensus().read_index(deadline).await {
+    if let Err(error) = node.consensus.read_index(deadline).await {
         return Some(format!("a linearizable read failed: {error}"));
     }
     let reason = node.door.write_mode().reason()?;
@@ -81,7 +81,7 @@ fn record(node: Observed<'_>, event: LedgerEvent) {
     let outcomes = RequestOutcomes::of(node.requests, node.etcd, node.door);
     let mut state = node.reliability.state();
     let mut availability = state.intervals.end(outcomes);
-    let consensus = node.door.consensus();
+    let consensus = node.consensus;
     let began = wall_clock().saturating_sub(node.reliability.config.check_interval + CHECK_MAX);
     let has_opened = consensus.site().opened_at.is_some_and(|at| {
         Duration::from_millis(at.wall_ms) > began && at.wall_ms <= wall_clock_ms()
@@ -123,6 +123,6 @@ fn announce(node: Observed<'_>) {
 }
 
 fn notification(node: Observed<'_>, alert: Alert, fires: bool) -> Notification {
-    let cluster_id = node.door.consensus().status().cluster_id;
+    let cluster_id = node.consensus.status().cluster_id;
     Notification::new(alert, fires, cluster_id, &node.reliability.node)
 }

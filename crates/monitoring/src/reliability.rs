@@ -14,6 +14,7 @@ use std::{
 };
 
 use mainstay_api::{CircuitBreaker, ErrorBudget, HealthMonitor};
+use mainstay_consensus::Consensus;
 use mainstay_disaster_recovery::Sites;
 use mainstay_etcd::EtcdApi;
 use mainstay_service::Door;
@@ -53,8 +54,10 @@ pub struct Reliability {
 pub struct Observed<'a> {
     /// The budgets, alerts and dependencies.
     pub reliability: &'a Arc<Reliability>,
-    /// The store.
+    /// The service, for its load and its write mode.
     pub door: &'a Door,
+    /// Consensus and the store, which the node reads for itself without authorization.
+    pub consensus: &'a Consensus,
     /// The counters of the native API.
     pub requests: &'a Arc<Requests>,
     /// The etcd API, which counts its own calls.

@@ -295,13 +295,19 @@ async fn start_and_serve(
     door.publish_member_list(config.security.is_member_list_public);
     door.protect(config.protection.clone())?;
     let connections = Arc::new(Connections::new(world.net.connections_max()));
-    let etcd = EtcdApi::new(door.clone(), config.watch_progress_interval, tls.peer_scheme());
+    let etcd = EtcdApi::new(
+        door.clone(),
+        consensus.clone(),
+        config.watch_progress_interval,
+        tls.peer_scheme(),
+    );
     drills::start(&config, sites.as_ref(), &reliability.drills);
     let requests = Arc::default();
     let urls = consensus.own_record().client_urls;
     let observed = Observed {
         reliability: &reliability,
         door: &door,
+        consensus: &consensus,
         requests: &requests,
         etcd: &etcd,
         sites: sites.as_ref(),
@@ -309,6 +315,7 @@ async fn start_and_serve(
     let counted = Arc::clone(&connections);
     let metrics = Metrics::new(observed, started, move || counted.counts(), move || tls.reports());
     let node = Arc::new(AppState {
+        port: PortState::new(consensus.clone(), door.body_budget().clone()),
         door,
         etcd,
         requests,
@@ -317,7 +324,6 @@ async fn start_and_serve(
         archive: config.archive.as_ref().map(ArchiveConfig::access),
         reliability,
         sites,
-        port: PortState::new(consensus.clone()),
     });
     let console = Console::new(
         Arc::clone(&node),
@@ -328,7 +334,7 @@ async fn start_and_serve(
     let allowed = &config.security.allowed_hosts;
     let web_pages = WebPages::new(&config.client_addr, &config.advertise_client_urls, allowed);
     let dispatcher = Dispatcher::new(Arc::clone(&node), Arc::clone(&console), web_pages);
-    let server = Server::start(client, Arc::clone(&dispatcher), connections);
+    let server = Server::start(client, Arc::clone(&dispatcher), connections, consensus.clone());
     probes.attach(dispatcher);
     let status = consensus.status();
     info!(
@@ -347,13 +353,13 @@ async fn start_and_serve(
         failure = tasks.critical_failure() => Err(RunError::Task(failure)),
         reason = wait_for_exit(&consensus, shutdown) => Ok(reason),
         Err(error) = join_if_needed(&consensus, &world, &config) => Err(RunError::Join(error)),
-        never = run_loops(&node, &console, &config) => match never {},
+        never = run_loops(&node, &consensus, &console, &config) => match never {},
         never = &mut probing => match never {},
     };
     info!(?reason, "the node is stopping");
     tokio::select! {
         biased;
-        () = stop(&node, &server, archiver) => {}
+        () = stop(&node, &consensus, &server, archiver) => {}
         never = probing => match never {},
     }
     reason
@@ -378,20 +384,24 @@ async fn join_if_needed(
 }
 
 /// The background loops that run in the task of the node, until it stops.
-async fn run_loops(node: &AppState, console: &Console, config: &Config) -> Infallible {
-    let consensus = node.door.consensus();
+async fn run_loops(
+    node: &AppState,
+    consensus: &Consensus,
+    console: &Console,
+    config: &Config,
+) -> Infallible {
     tokio::join!(
         biased;
         restarted("scaling-down", || scale_down::run(consensus, &config.birth)),
         restarted("switchover-drills", || drills::run_switchovers(config, node.sites.as_ref(), &node.reliability)),
-        restarted("sampling", || ticker::run(node, console)),
-        monitor::run(node.observed()),
+        restarted("sampling", || ticker::run(node, consensus, console)),
+        monitor::run(node.observed(consensus)),
     );
     std::future::pending().await
 }
 
-async fn stop(node: &AppState, server: &Server, archiver: Option<Archiver>) {
-    let (consensus, tasks) = (node.door.consensus(), &node.reliability.tasks);
+async fn stop(node: &AppState, consensus: &Consensus, server: &Server, archiver: Option<Archiver>) {
+    let tasks = &node.reliability.tasks;
     tasks.expect_ends();
     let within =
         if tasks.first_critical_failure().is_some() { FAILED_DRAIN_MAX } else { DRAIN_MAX };
@@ -399,7 +409,7 @@ async fn stop(node: &AppState, server: &Server, archiver: Option<Archiver>) {
     if unfinished > 0 {
         warn!(unfinished, "requests were left unfinished after the time to finish them");
     }
-    monitor::finish(node.observed());
+    monitor::finish(node.observed(consensus));
     if let Some(archiver) = archiver {
         archiver.stop().await;
     }

@@ -3,13 +3,14 @@
 
 use std::{convert::Infallible, time::Duration};
 
+use mainstay_consensus::Consensus;
 use mainstay_http::{AppState, Console};
 use tracing::{info, warn};
 
 const SECOND: Duration = Duration::from_secs(1);
 
 /// A period of read-only mode that begins and ends between two ticks is not logged.
-pub(crate) async fn run(node: &AppState, console: &Console) -> Infallible {
+pub(crate) async fn run(node: &AppState, consensus: &Consensus, console: &Console) -> Infallible {
     let mut logged = None;
     loop {
         mainstay_world::sleep(SECOND).await;
@@ -25,6 +26,6 @@ pub(crate) async fn run(node: &AppState, console: &Console) -> Infallible {
                 None => info!("this node takes writes again"),
             }
         }
-        console.sample();
+        console.sample(consensus);
     }
 }

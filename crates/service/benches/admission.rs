@@ -1,4 +1,4 @@
-//! The overhead of the service for a request on a running node: [`Door::enter`] and releasing the
+//! The overhead of the service for a request on a running node: [`Door::admit`] and releasing the
 //! permit.
 //!
 //! Run `cargo bench -p mainstay-service`. The targets: 350 ns for the whole stack, and 300 ns for the
@@ -38,24 +38,24 @@ fn main() -> Outcome {
 }
 
 async fn run(folder: &Path) -> Outcome {
-    let door = open(folder).await?;
+    let service = open(folder).await?;
     let key = KeyRange::key(Bytes::from_static(b"team/057/config"));
-    let enter = async |context: &RequestContext| {
-        Ok(door.enter(context, ("get", Access::Read(&key)), RequestCost::Read).await.map(drop)?)
+    let admit = async |context: &RequestContext| {
+        Ok(service.admit(context, Access::Read(&key), RequestCost::Read).await.map(drop)?)
     };
     let check = async |context: &RequestContext| {
-        Ok(door.require(context, "get", Access::Read(&key)).await?)
+        Ok(service.require(context, "get", Access::Read(&key)).await.map(drop)?)
     };
-    measure("admission with the default settings", &Identity::Anonymous, enter).await?;
+    measure("admission with the default settings", &Identity::Anonymous, admit).await?;
     let mut protection = Protection::default();
     for key in ["node_rate", "client_rate", "prefix_rate.team/", "prefix_rate.other/"] {
         protection.set(key, "10000000")?;
     }
-    door.protect(protection)?;
-    measure("admission with client, prefix and node rates", &Identity::Anonymous, enter).await?;
-    let user = user_with_many_roles(&door).await?;
+    service.protect(protection)?;
+    measure("admission with client, prefix and node rates", &Identity::Anonymous, admit).await?;
+    let user = user_with_many_roles(&service).await?;
     measure("permission check: token, 100 roles", &user, check).await?;
-    measure("permission check and admission with all rates", &user, enter).await
+    measure("permission check and admission with all rates", &user, admit).await
 }
 
 #[expect(clippy::print_stdout, reason = "the figures are its result")]
@@ -85,23 +85,23 @@ fn context(identity: Identity, host: u32) -> RequestContext {
 }
 
 /// Enables authentication, and logs in a user with one role for each of many prefixes.
-async fn user_with_many_roles(door: &Door) -> Outcome<Identity> {
+async fn user_with_many_roles(service: &Door) -> Outcome<Identity> {
     let anybody = || context(Identity::Anonymous, 1);
     let grant =
         |user: &str, role: &str| AuthCommand::GrantRole { user: user.into(), role: role.into() };
     let password = Secret::new(Bytes::from_static(b"bench"));
-    door.add_user(&anybody(), "root".into(), None).await?;
-    door.add_user(&anybody(), "app".into(), Some(password.clone())).await?;
-    door.change_auth(&anybody(), grant("root", "root")).await?;
+    service.add_user(&anybody(), "root".into(), None).await?;
+    service.add_user(&anybody(), "app".into(), Some(password.clone())).await?;
+    service.change_auth(&anybody(), grant("root", "root")).await?;
     for role in (0..ROLES).map(|number| format!("{number:03}")) {
         let range = KeyRange::prefix(Bytes::from(format!("team/{role}/")));
         let permission = Permission { range, access: KeyAccess::ReadWrite };
-        door.change_auth(&anybody(), AuthCommand::AddRole { name: role.clone() }).await?;
-        door.change_auth(&anybody(), grant("app", &role)).await?;
-        door.change_auth(&anybody(), AuthCommand::GrantPermission { role, permission }).await?;
+        service.change_auth(&anybody(), AuthCommand::AddRole { name: role.clone() }).await?;
+        service.change_auth(&anybody(), grant("app", &role)).await?;
+        service.change_auth(&anybody(), AuthCommand::GrantPermission { role, permission }).await?;
     }
-    door.enable_auth(&anybody()).await?;
-    Ok(Identity::Token(door.log_in(&anybody(), "app", &password).await?))
+    service.enable_auth(&anybody()).await?;
+    Ok(Identity::Token(service.log_in(&anybody(), "app", &password).await?))
 }
 
 /// Starts a cluster of one node.

@@ -18,7 +18,6 @@
 
 pub(crate) mod cost;
 pub(crate) mod limits;
-pub(crate) mod load;
 mod memory;
 pub(crate) mod protection;
 mod rates;
@@ -43,12 +42,10 @@ use tokio::sync::oneshot;
 use self::{
     cost::RequestCost,
     limits::{InFlight, InFlightPermits},
-    load::{Compartment, Load},
-    protection::{Mechanism, Protection},
-};
-use self::{
     memory::MemoryGauge,
+    protection::{Mechanism, Protection},
     rates::{RateLimiter, Throttled},
+    stats::{Compartment, Load},
 };
 use crate::{
     auth::authorizer::Caller,

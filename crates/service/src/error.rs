@@ -1,18 +1,20 @@
-//! The errors of operations, grouped by whether the operation may have taken effect.
+//! The error of all operations of the service, and its causes.
 
 pub(crate) mod limit;
 
 use std::{sync::Arc, time::Duration};
 
-use mainstay_consensus::{HandOverError, MembershipError, NotTaken, ProposeError, ReadIndexError};
+use mainstay_consensus::{
+    HandOverError, MembershipError, NotTaken, ProposeError, ReadIndexError, ReadOnlyReason,
+};
 use mainstay_kv::{AuthRefusal, QueryError, Refusal};
 
 use self::limit::Limit;
-use crate::auth::rules::Denied;
 
-/// An operation that failed.
+/// Why an operation of the service failed.
 ///
-/// All but [`DoorError::OutcomeUnknown`] mean that nothing took effect.
+/// Nothing took effect, except with [`Self::OutcomeUnknown`], [`Self::ResponseLost`], and the
+/// unknown outcomes in [`Self::HandOver`] and [`Self::Membership`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DoorError {
     /// The identity lacks a permission.
@@ -67,42 +69,82 @@ pub enum DoorError {
     /// The deadline of a read passed.
     #[error("the read was not served within its deadline")]
     ReadTimeout,
-}
-
-/// A snapshot that failed. The log is kept until one succeeds.
-#[derive(Debug, thiserror::Error)]
-pub enum SnapshotError {
-    /// The identity lacks a permission.
-    #[error(transparent)]
-    Denied(#[from] Denied),
-    /// The disk failed, or the node is not in a cluster.
-    #[error("no snapshot was taken")]
-    Disk(#[from] std::io::Error),
-}
-
-/// A transfer of the leadership that failed or has an unknown outcome.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum TransferError {
-    /// The identity lacks a permission.
-    #[error(transparent)]
-    Denied(#[from] Denied),
-    /// The leader refused, or the outcome is unknown.
+    /// A transaction was applied, but the pairs of its response could not be read afterwards.
+    #[error(
+        "the write took effect at revision {revision}, so do not repeat it, but the keys of its \
+         response could not be read: {cause}"
+    )]
+    ResponseLost {
+        /// The store's revision after the transaction.
+        revision: u64,
+        /// Why the read failed.
+        cause: Box<Self>,
+    },
+    /// The disk failed, or the node is not in a cluster. The log is kept until a snapshot succeeds.
+    #[error("no snapshot was taken, and nothing is lost: {0}")]
+    SnapshotFailed(String),
+    /// The leader refused to transfer the leadership, or the outcome is unknown.
     #[error(transparent)]
     HandOver(#[from] HandOverError),
-}
-
-/// A change of members that failed or has an unknown outcome.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum MembersError {
-    /// The identity lacks a permission.
-    #[error(transparent)]
-    Denied(#[from] Denied),
-    /// The leader refused, or the outcome is unknown.
+    /// The leader refused to change the members, or the outcome is unknown.
     #[error(transparent)]
     Membership(#[from] MembershipError),
 }
 
+/// Why an access was denied. Nothing was done.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Denied {
+    /// The client did not identify itself.
+    #[error("this cluster needs a user; nothing was done: log in, as with mainstay --user NAME")]
+    NoUser,
+    /// The token is unknown, has ended, or belongs to credentials that were changed.
+    #[error("the token is not valid, or no longer; nothing was done: log in again")]
+    InvalidToken,
+    /// The user or the password is wrong; the error does not reveal which.
+    #[error("there is no such user with that password; nothing was done")]
+    WrongPassword,
+    /// Too many wrong passwords in a row.
+    #[error(
+        "too many wrong passwords for this user from this address; retry after {} ms",
+        retry_after.as_millis()
+    )]
+    TooManyFailures {
+        /// The time until the next attempt is allowed.
+        retry_after: Duration,
+    },
+    /// The user lacks a permission.
+    #[error("{user:?} may not do that; nothing was done")]
+    NotPermitted {
+        /// The user.
+        user: String,
+    },
+    /// Too many passwords wait to be checked.
+    #[error("too many logins are running; retry")]
+    Busy,
+    /// The permissions changed repeatedly while the request was in flight.
+    #[error("the permissions keep changing; nothing was done: retry")]
+    Outdated,
+    /// This node has not heard from the cluster for too long to know the permissions.
+    #[error(
+        "this node is cut off from the cluster and may not know who lost a permission; ask another \
+         node"
+    )]
+    CutOff,
+}
+
 impl DoorError {
+    /// The read-only reason of this error, if it has one.
+    #[must_use]
+    pub const fn read_only(&self) -> Option<ReadOnlyReason> {
+        match self {
+            Self::NotTaken(NotTaken::ReadOnly { reason }) => Some(*reason),
+            Self::Refused(Refusal::SpaceExceeded { .. }) => Some(ReadOnlyReason::Quota),
+            Self::Refused(Refusal::ReadOnly) => Some(ReadOnlyReason::Operator),
+            Self::Refused(Refusal::Importing) => Some(ReadOnlyReason::Import),
+            _ => None,
+        }
+    }
+
     /// Whether the permissions have changed since the request was checked.
     pub(crate) const fn is_outdated(&self) -> bool {
         matches!(self, Self::Refused(Refusal::Auth(AuthRefusal::RevisionChanged)))

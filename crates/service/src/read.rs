@@ -3,14 +3,15 @@
 //! Entries cannot be applied while the store is read. So a large range is read in slices, all at
 //! the revision of the first slice, and other tasks run in between. If that revision is compacted
 //! meanwhile, a read of the present revision starts again, and a read of an old one fails as
-//! compacted. The keys beyond a limit are counted in slices, too. `sorted_read` has the reads in
-//! another order than that of the keys.
+//! compacted. The keys beyond a limit are counted in slices, too. `sorted` has the reads in
+//! another order than that of the keys, `range_parts` and `txn_plan` those of responses that are
+//! encoded while they are sent.
 
 pub(crate) mod fallback;
 pub(crate) mod history;
 pub(crate) mod range_parts;
-pub(crate) mod sorted;
-pub(crate) mod txn_parts;
+mod sorted;
+pub(crate) mod txn_plan;
 pub(crate) mod validation;
 
 use mainstay_consensus::Consensus;

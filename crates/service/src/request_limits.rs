@@ -2,15 +2,17 @@
 //!
 //! A list item takes two bytes on the wire and over a hundred when decoded, so a limit on bytes does
 //! not bound memory. Lists are therefore counted first, in one pass that keeps no item. The content
-//! is validated after decoding, in `validation` and by [`mainstay_kv::Command::check`].
+//! is validated after decoding, in `read::validation` and by [`mainstay_kv::Command::check`].
 
+mod body_budget;
 mod json_scan;
 
 use mainstay_kv::{Settings, TXN_DEPTH_MAX};
 
-pub use self::json_scan::JsonScan;
-
-const MIB: usize = 1024 * 1024;
+pub use self::{
+    body_budget::{BodyBudget, BodyReservation, BudgetExceeded},
+    json_scan::JsonScan,
+};
 
 /// The limits on the lists of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -55,12 +57,4 @@ pub enum Excess {
     /// A string of JSON is longer than the encoding of any value.
     #[error("a string has more than the {0} bytes allowed")]
     Text(usize),
-}
-
-/// The limit on the memory for requests that have not arrived completely, for each of the two APIs:
-/// an eighth of what the process may use.
-#[must_use]
-pub fn arriving_bytes_max() -> usize {
-    let share = mainstay_world::memory_bytes_max().and_then(|all| usize::try_from(all / 8).ok());
-    share.unwrap_or(usize::MAX).clamp(32 * MIB, 512 * MIB)
 }

@@ -49,14 +49,10 @@ impl<T> Written<T> {
         }
     }
 
-    /// Converts the outcome.
-    pub fn map<U>(self, change: impl FnOnce(T) -> U) -> Written<U> {
-        Written {
-            outcome: change(self.outcome),
-            revision: self.revision,
-            sequence: self.sequence,
-            repeated: self.repeated,
-        }
+    /// Converts the outcome; `None` if `convert` returns that.
+    pub(crate) fn filter_map<U>(self, convert: impl FnOnce(T) -> Option<U>) -> Option<Written<U>> {
+        let Self { outcome, revision, sequence, repeated } = self;
+        Some(Written { outcome: convert(outcome)?, revision, sequence, repeated })
     }
 }
 
@@ -64,7 +60,7 @@ impl<T> Written<T> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Read<T> {
     /// The response.
-    pub answer: T,
+    pub value: T,
     /// The store's revision at the time of the read, whichever revision was requested.
     pub revision: u64,
     /// The freshness of the response.

@@ -4,7 +4,7 @@ use mainstay_etcd_protocol::mvccpb;
 use mainstay_kv::{Event, EventKind, KeyValue};
 use prost::encoding::encoded_len_varint;
 
-use crate::state::signed;
+use crate::convert::signed;
 
 /// Converts a pair.
 pub(crate) fn pair(pair: KeyValue) -> mvccpb::KeyValue {

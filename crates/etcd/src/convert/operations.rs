@@ -8,9 +8,8 @@ use mainstay_kv::{Delete, Put, RangeAnswer, RangeQuery, SortOrder, SortTarget};
 use tonic::Status;
 
 use crate::{
-    convert::{key_range::key_range, key_value::pairs},
+    convert::{key_range::key_range, key_value::pairs, signed},
     error,
-    state::signed,
 };
 
 /// Converts a range request.

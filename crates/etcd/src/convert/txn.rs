@@ -18,9 +18,9 @@ use crate::{
         key_range::key_range,
         key_value::{pair, pairs},
         operations::{delete_command, put_command, range_query, range_response},
+        signed,
     },
     error,
-    state::signed,
 };
 
 /// Converts a transaction with at most `operations_max` operations.

@@ -1,6 +1,6 @@
 //! Builds a store from a database file of etcd, such as `etcdctl snapshot save` writes.
 //!
-//! The reverse of `database.rs`, for files that etcd wrote. The versions of all keys are read in the
+//! The reverse of `writer`, for files that etcd wrote. The versions of all keys are read in the
 //! order of their revisions and imported in steps of whole revisions, as from a running etcd: see
 //! `mainstay_kv::Import`. A version replaces the one before it, so memory holds the newest versions
 //! only. Keys keep their revisions, leases their ids; the history before the newest revision reads
@@ -31,6 +31,7 @@ use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 
 use self::users::SavedUsers;
+use crate::db_file::rows::LeaseRow;
 
 /// A step takes no further revisions once it has reached this size.
 const STEP_BYTES: usize = 1024 * 1024;
@@ -119,16 +120,6 @@ pub enum SavedDatabaseError {
         #[source]
         refusal: Refusal,
     },
-}
-
-/// A lease as etcd stores it; the protocol has no message for it.
-#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-struct StoredLease {
-    #[prost(int64, tag = "1")]
-    id: i64,
-    /// The granted time to live in seconds.
-    #[prost(int64, tag = "2")]
-    ttl: i64,
 }
 
 impl SavedDatabaseError {
@@ -257,7 +248,7 @@ impl StoreBuilder {
             return Ok(());
         };
         while let Some(entry) = entries.next().map_err(SavedDatabaseError::File)? {
-            let lease = StoredLease::decode(entry.value).ok();
+            let lease = LeaseRow::decode(entry.value).ok();
             let lease = lease.filter(|lease| lease.id != 0);
             let lease = lease.ok_or(SavedDatabaseError::Row { bucket })?;
             let ttl_ms = lease.ttl.max(1).unsigned_abs().saturating_mul(1_000);

@@ -19,15 +19,23 @@
 //! A compaction that has not freed all its versions is recorded as scheduled but not finished; an
 //! etcd that starts from the file completes it, as after a crash.
 
+use bytes::Bytes;
 use mainstay_bbolt::{FilePlan, FilePlanner, FileWriter, Unplanned};
 use mainstay_etcd_protocol::authpb::UserAddOptions;
 use mainstay_kv::{
     Auth, HistoryVersion, HistoryWalk,
     auth::{Permission, Secret, User},
 };
-use prost::Message as _;
+use prost::{
+    Message as _,
+    encoding::{encode_varint, encoded_len_varint},
+};
 
-use crate::{alarms::is_alarm, services::auth::permission_of};
+use crate::{
+    alarms::is_alarm,
+    convert::{permission::permission_of, signed},
+    db_file::rows::{LeaseRow, RoleRow, UserRow},
+};
 
 /// The empty buckets between those of leases and metadata.
 const BUCKETS_BETWEEN: [&str; 2] = ["members", "members_removed"];
@@ -96,11 +104,11 @@ impl FileMetadata {
         }
         file.bucket("authRoles");
         for (name, permissions) in auth.roles() {
-            file.entry(name.as_bytes(), &role(name, permissions));
+            file.entry(name.as_bytes(), &role_row(name, permissions).encode_to_vec());
         }
         file.bucket("authUsers");
         for (name, stored) in auth.users() {
-            file.entry(name.as_bytes(), &user(name, stored));
+            file.entry(name.as_bytes(), &user_row(name, stored).encode_to_vec());
         }
         file.bucket("cluster");
         file.bucket("key");
@@ -112,14 +120,10 @@ impl FileMetadata {
             file.bucket("lease");
         }
         let some = self.leases[first..].iter().take(LEASES_AT_A_TIME);
-        let mut value = Vec::new();
         for (id, ttl_ms) in some.clone() {
-            value.clear();
-            push_number(&mut value, 1, *id);
-            // In seconds, as in etcd. The remaining time is not stored, because an etcd renews all
-            // leases when it starts.
-            push_number(&mut value, 2, ttl_ms.div_ceil(1_000));
-            file.entry(&id.to_be_bytes(), &value);
+            // The remaining time is not stored, because an etcd renews all leases when it starts.
+            let row = LeaseRow { id: signed(*id), ttl: signed(ttl_ms.div_ceil(1_000)) };
+            file.entry(&id.to_be_bytes(), &row.encode_to_vec());
         }
         some.len()
     }
@@ -221,33 +225,19 @@ impl DatabaseWriter {
     }
 }
 
-/// Encodes a role as `authpb.Role`.
-fn role(name: &str, permissions: &[Permission]) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    push_bytes(&mut bytes, 1, name.as_bytes());
-    for permission in permissions {
-        push_message(&mut bytes, 2, &permission_of(permission).encode_to_vec());
+fn role_row(name: &str, permissions: &[Permission]) -> RoleRow {
+    let name = Bytes::copy_from_slice(name.as_bytes());
+    RoleRow { name, permissions: permissions.iter().map(permission_of).collect() }
+}
+
+fn user_row(name: &str, user: &User) -> UserRow {
+    UserRow {
+        name: Bytes::copy_from_slice(name.as_bytes()),
+        password: Bytes::copy_from_slice(user.password().map_or(&[][..], Secret::expose)),
+        roles: user.roles().map(|role| Bytes::copy_from_slice(role.as_bytes())).collect(),
+        // Some versions of etcd exit when a user has no options.
+        options: Some(UserAddOptions { no_password: user.password().is_none() }),
     }
-    bytes
-}
-
-/// Encodes a user as `authpb.User`.
-fn user(name: &str, user: &User) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    push_bytes(&mut bytes, 1, name.as_bytes());
-    push_bytes(&mut bytes, 2, user.password().map_or(&[][..], Secret::expose));
-    user.roles().for_each(|role| push_bytes(&mut bytes, 3, role.as_bytes()));
-    let options = UserAddOptions { no_password: user.password().is_none() };
-    // Some versions of etcd exit when a user has no options.
-    push_message(&mut bytes, 4, &options.encode_to_vec());
-    bytes
-}
-
-/// Appends a field with a message, also if the message is empty.
-fn push_message(bytes: &mut Vec<u8>, field: u8, message: &[u8]) {
-    bytes.push(field << 3 | 2);
-    push_varint(bytes, message.len() as u64);
-    bytes.extend(message);
 }
 
 fn revision_key(revision: u64, sub_revision: u64) -> [u8; REVISION_LEN] {
@@ -284,7 +274,8 @@ fn pair_len(version: HistoryVersion<'_>) -> usize {
         return key;
     }
     let numbers = [version.create_revision, version.mod_revision, version.version, version.lease];
-    let numbers = numbers.map(|number| if number == 0 { 0 } else { 1 + varint_len(number) });
+    let numbers =
+        numbers.map(|number| if number == 0 { 0 } else { 1 + encoded_len_varint(number) });
     key + bytes_len(version.value) + numbers.iter().sum::<usize>()
 }
 
@@ -292,44 +283,30 @@ fn pair_len(version: HistoryVersion<'_>) -> usize {
 fn push_bytes(bytes: &mut Vec<u8>, field: u8, content: &[u8]) {
     if !content.is_empty() {
         bytes.push(field << 3 | 2);
-        push_varint(bytes, content.len() as u64);
+        encode_varint(content.len() as u64, bytes);
         bytes.extend(content);
     }
 }
 
 fn bytes_len(content: &[u8]) -> usize {
-    if content.is_empty() { 0 } else { 1 + varint_len(content.len() as u64) + content.len() }
+    if content.is_empty() {
+        0
+    } else {
+        1 + encoded_len_varint(content.len() as u64) + content.len()
+    }
 }
 
 /// Appends a numeric field, unless it is 0.
 fn push_number(bytes: &mut Vec<u8>, field: u8, number: u64) {
     if number != 0 {
         bytes.push(field << 3);
-        push_varint(bytes, number);
+        encode_varint(number, bytes);
     }
-}
-
-fn push_varint(bytes: &mut Vec<u8>, mut number: u64) {
-    loop {
-        let [low, ..] = number.to_le_bytes();
-        number >>= 7;
-        if number == 0 {
-            bytes.push(low);
-            return;
-        }
-        bytes.push(low | 0x80);
-    }
-}
-
-const fn varint_len(number: u64) -> usize {
-    let bits = u64::BITS - (number | 1).leading_zeros();
-    bits.div_ceil(7) as usize
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use bytes::Bytes;
     use mainstay_etcd_protocol::mvccpb;
 
     const PUT: HistoryVersion<'static> = HistoryVersion {

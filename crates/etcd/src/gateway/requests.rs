@@ -6,18 +6,14 @@
 use bytes::{Buf, Bytes};
 use futures_util::{Stream, stream};
 use http_body_util::BodyExt as _;
-use mainstay_service::request_limits::JsonScan;
+use mainstay_service::request_limits::{BodyReservation, JsonScan};
 use mainstay_world::{Instant, timeout};
 use tonic::{Status, body::Body};
 
 use super::json;
 use crate::{
     error,
-    grpc::{
-        body_budget::{MESSAGE_TIMEOUT, Share},
-        frames::framed,
-        limits::MessageLimits,
-    },
+    grpc::{body_budget::MESSAGE_TIMEOUT, frames::framed, limits::MessageLimits},
 };
 
 /// The documents of a request, as gRPC frames.
@@ -26,12 +22,16 @@ pub(crate) struct JsonRequests {
     /// What has arrived and is not scanned yet.
     unread: Bytes,
     limits: MessageLimits,
-    share: Share,
+    reservation: BodyReservation,
 }
 
 impl JsonRequests {
-    pub(crate) const fn new(body: Body, limits: MessageLimits, share: Share) -> Self {
-        Self { body, unread: Bytes::new(), limits, share }
+    pub(crate) const fn new(
+        body: Body,
+        limits: MessageLimits,
+        reservation: BodyReservation,
+    ) -> Self {
+        Self { body, unread: Bytes::new(), limits, reservation }
     }
 
     /// Reads the message of a call that takes one; an empty body is a message without fields. As in
@@ -62,7 +62,7 @@ impl JsonRequests {
                 None => {}
                 Some(b'{') => {
                     let document = self.document().await;
-                    self.share.set(0)?;
+                    self.reservation.resize(0).map_err(error::from_budget)?;
                     return self.convert(document?).map(Some);
                 }
                 Some(_other) => return Err(Status::invalid_argument("expected an object")),
@@ -90,7 +90,7 @@ impl JsonRequests {
             if end.is_some() {
                 return Ok(document);
             }
-            self.share.set(document.capacity())?;
+            self.reservation.resize(document.capacity()).map_err(error::from_budget)?;
             let late = |_| Status::deadline_exceeded("the body did not arrive");
             if !timeout(deadline.since(Instant::now()), self.fill()).await.map_err(late)?? {
                 return Ok(document);

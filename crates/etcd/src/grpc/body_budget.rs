@@ -1,23 +1,17 @@
-//! A limit on the memory for partially received messages.
+//! Charges partially received gRPC messages to the node's [`BodyBudget`].
 //!
-//! A message is buffered until it is complete, and clients can start many of them. So the
-//! buffers of incomplete messages are counted over all requests: above a limit further ones are
-//! refused, and a message that takes too long is abandoned. Messages that arrive in one piece, as
-//! nearly all do, are not counted.
+//! tonic buffers a message until it is complete. Above the budget further ones are refused, and a
+//! message that takes too long is abandoned.
 
 use std::{
     pin::Pin,
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering},
-    },
     task::{Context, Poll},
     time::Duration,
 };
 
 use bytes::{Buf as _, Bytes};
 use http_body::{Body as HttpBody, Frame, SizeHint};
-use mainstay_service::request_limits::arriving_bytes_max;
+use mainstay_service::request_limits::{BodyBudget, BodyReservation};
 use tonic::{Status, body::Body};
 
 use crate::{
@@ -28,61 +22,10 @@ use crate::{
 /// The longest time between the first and the last byte of a message.
 pub(crate) const MESSAGE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The bytes of all incomplete messages.
-#[derive(Debug, Clone)]
-pub(crate) struct Arriving {
-    bytes: Arc<AtomicUsize>,
-    bytes_max: usize,
-}
-
-impl Default for Arriving {
-    fn default() -> Self {
-        Self { bytes: Arc::default(), bytes_max: arriving_bytes_max() }
-    }
-}
-
-/// The bytes of one request, released when dropped.
-#[derive(Debug)]
-pub(crate) struct Share {
-    all: Arriving,
-    bytes: usize,
-}
-
-impl Arriving {
-    /// Starts to count the bytes of a request.
-    pub(crate) fn share(&self) -> Share {
-        Share { all: self.clone(), bytes: 0 }
-    }
-}
-
-impl Share {
-    /// Sets the size of the buffer for an incomplete message.
-    ///
-    /// # Errors
-    /// The limit is exceeded.
-    pub(crate) fn set(&mut self, bytes: usize) -> Result<(), Status> {
-        let Arriving { bytes: all, bytes_max } = &self.all;
-        let grown = bytes.saturating_sub(self.bytes);
-        all.fetch_sub(self.bytes.saturating_sub(bytes), Ordering::Relaxed);
-        let before = all.fetch_add(grown, Ordering::Relaxed);
-        self.bytes = bytes;
-        if grown > 0 && before + grown > *bytes_max {
-            return Err(error::too_many_requests());
-        }
-        Ok(())
-    }
-}
-
-impl Drop for Share {
-    fn drop(&mut self) {
-        self.all.bytes.fetch_sub(self.bytes, Ordering::Relaxed);
-    }
-}
-
 /// A body of gRPC frames that counts the bytes of incomplete messages.
 pub(crate) struct CountedBody {
     body: Body,
-    share: Share,
+    reservation: BodyReservation,
     progress: FrameProgress,
     /// The time at which the incomplete message is abandoned.
     late: Option<Pin<Box<tokio::time::Sleep>>>,
@@ -100,7 +43,7 @@ struct FrameProgress {
 
 impl FrameProgress {
     /// Processes received bytes.
-    fn see(&mut self, mut data: &[u8]) {
+    fn advance(&mut self, mut data: &[u8]) {
         while !data.is_empty() {
             if self.head_len < HEAD_BYTES {
                 let len = data.len().min(HEAD_BYTES - self.head_len);
@@ -138,9 +81,9 @@ impl FrameProgress {
 }
 
 impl CountedBody {
-    pub(crate) fn new(body: Body, arriving: &Arriving) -> Self {
-        let (share, progress) = (arriving.share(), FrameProgress::default());
-        Self { body, share, progress, late: None }
+    pub(crate) fn new(body: Body, budget: &BodyBudget) -> Self {
+        let (reservation, progress) = (budget.reservation(), FrameProgress::default());
+        Self { body, reservation, progress, late: None }
     }
 }
 
@@ -166,8 +109,8 @@ impl HttpBody for CountedBody {
         let Some(frame) = frame else { return Poll::Ready(None) };
         let frame = frame?;
         if let Some(data) = frame.data_ref() {
-            this.progress.see(data);
-            this.share.set(this.progress.buffer_bytes())?;
+            this.progress.advance(data);
+            this.reservation.resize(this.progress.buffer_bytes()).map_err(error::from_budget)?;
             if this.progress.unfinished_bytes() == 0 {
                 this.late = None;
             } else if this.late.is_none() {
@@ -202,27 +145,12 @@ mod tests {
             let mut progress = FrameProgress::default();
             let mut seen = 0;
             for part in bytes.chunks(chunk) {
-                progress.see(part);
+                progress.advance(part);
                 seen += part.len();
                 let ends = [8, 13, 318].into_iter().filter(|end| *end <= seen).max();
                 assert_eq!(progress.unfinished_bytes(), seen - ends.unwrap_or(0), "{chunk}");
             }
         }
-    }
-
-    #[test]
-    fn shares_have_a_common_limit_and_are_released_on_drop() {
-        let arriving = Arriving::default();
-        let mut first = arriving.share();
-        first.set(arriving.bytes_max).expect("fits");
-        let mut second = arriving.share();
-        assert!(second.set(1).is_err());
-        drop(first);
-        second.set(10).expect("there is room again");
-        second.set(3).expect("is less");
-        assert_eq!(arriving.bytes.load(Ordering::Relaxed), 3);
-        drop(second);
-        assert_eq!(arriving.bytes.load(Ordering::Relaxed), 0);
     }
 
     #[tokio::test(start_paused = true)]
@@ -232,10 +160,10 @@ mod tests {
         let begun = Ok(Bytes::from_static(b"\0\0\0\0\x09half"));
         let body =
             crate::grpc::frames::streamed(stream::iter([begun]).chain(stream::pending()).boxed());
-        let arriving = Arriving::default();
-        let mut body = CountedBody::new(body, &arriving);
+        let budget = BodyBudget::default();
+        let mut body = CountedBody::new(body, &budget);
         assert!(body.frame().await.expect("comes").is_ok());
-        assert_eq!(arriving.bytes.load(Ordering::Relaxed), HEAD_BYTES + 9);
+        assert_eq!(budget.used(), HEAD_BYTES + 9);
         let refused = body.frame().await.expect("comes").expect_err("is given up");
         assert_eq!(refused.code(), tonic::Code::DeadlineExceeded);
     }

@@ -5,7 +5,6 @@ use std::{net::SocketAddr, time::Duration};
 
 use bytes::Bytes;
 use http::{Extensions, HeaderMap, HeaderName, header::AUTHORIZATION};
-use mainstay_consensus::ReadOnlyReason;
 use mainstay_service::{ClientApi, Identity, Priority, RequestContext};
 use mainstay_world::Instant;
 use tonic::Status;
@@ -28,36 +27,29 @@ pub(crate) const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent"
 const TOKEN: HeaderName = HeaderName::from_static("token");
 const HAS_LEADER: HeaderName = HeaderName::from_static("hasleader");
 
-impl ApiState {
-    /// Creates the context of a call to the method at `path`.
-    ///
-    /// # Errors
-    /// "no leader", if the client requires one and none is known.
-    pub(crate) fn context(
-        &self,
-        client: SocketAddr,
-        path: &str,
-        headers: &HeaderMap,
-        extensions: &Extensions,
-    ) -> Result<RequestContext, Status> {
-        if requires_leader(headers) && !self.has_leader() {
-            return Err(error::no_leader());
-        }
-        let timeout = timeout(headers).unwrap_or(REQUEST_TIMEOUT_MAX).min(REQUEST_TIMEOUT_MAX);
-        let (identity, deadline) =
-            (Identity::of(token(headers), extensions.get()), Instant::now() + timeout);
-        let mut context = RequestContext::new(identity, client, deadline, priority(path));
-        context.listener = ClientApi::Etcd;
-        if let Some(traceparent) = headers.get(TRACEPARENT) {
-            context.join_trace(traceparent.as_bytes());
-        }
-        Ok(context)
+/// Creates the context of a call to the method at `path`.
+///
+/// # Errors
+/// "no leader", if the client requires one and none is known.
+pub(crate) fn context_of(
+    api: &ApiState,
+    client: SocketAddr,
+    path: &str,
+    headers: &HeaderMap,
+    extensions: &Extensions,
+) -> Result<RequestContext, Status> {
+    if requires_leader(headers) && !api.has_leader() {
+        return Err(error::no_leader());
     }
-
-    /// Whether a leader is known.
-    pub(crate) fn has_leader(&self) -> bool {
-        leader(&self.consensus().status()).is_some()
+    let timeout = timeout(headers).unwrap_or(REQUEST_TIMEOUT_MAX).min(REQUEST_TIMEOUT_MAX);
+    let (identity, deadline) =
+        (Identity::of(token(headers), extensions.get()), Instant::now() + timeout);
+    let mut context = RequestContext::new(identity, client, deadline, priority(path));
+    context.listener = ClientApi::Etcd;
+    if let Some(traceparent) = headers.get(TRACEPARENT) {
+        context.join_trace(traceparent.as_bytes());
     }
+    Ok(context)
 }
 
 /// The token of an earlier login. Some clients mark it as a bearer token, as in HTTP.
@@ -68,14 +60,9 @@ fn token(headers: &HeaderMap) -> Option<Bytes> {
 }
 
 /// The context for the next operation of a long call, such as a stream or a lock that is waited
-/// for: the same client with a new deadline. `deadline` ends the call as a whole.
+/// for: the same client with a new deadline. The module `deadline` ends the whole call.
 pub(crate) fn with_new_deadline(context: &RequestContext) -> RequestContext {
     RequestContext { deadline: Instant::now() + REQUEST_TIMEOUT_MAX, ..context.clone() }
-}
-
-/// The leader, unless the quorum is lost: an etcd leader steps down in that case.
-pub(crate) fn leader(status: &mainstay_consensus::Status) -> Option<u64> {
-    status.leader.filter(|_leader| status.read_only != Some(ReadOnlyReason::NoQuorum))
 }
 
 /// Whether the client only wants a response from a node that knows a leader.

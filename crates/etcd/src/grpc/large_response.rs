@@ -23,10 +23,12 @@ use prost::{
 use tonic::{Status, body::Body};
 
 use crate::{
-    convert::key_value::{encoded_len, pair},
+    convert::{
+        key_value::{encoded_len, pair},
+        signed,
+    },
     error,
     grpc::frames::HEAD_BYTES,
-    state::signed,
 };
 
 /// The size from which a chunk is sent. Other tasks run between two chunks.

@@ -17,10 +17,13 @@ use prost::{
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 use tonic::Status;
 
-use crate::{
-    error,
-    state::{ApiState, MESSAGE_BYTES_MAX, REQUEST_BYTES_MAX},
-};
+use crate::{error, state::ApiState};
+
+/// The largest request, as in etcd.
+const REQUEST_BYTES_MAX: usize = 1024 * 1024 + 512 * 1024;
+
+/// The largest incoming message, and the size at which large responses are split.
+pub(crate) const MESSAGE_BYTES_MAX: usize = REQUEST_BYTES_MAX + 512 * 1024;
 
 /// By how much a message may exceed the largest write, as in etcd.
 const OVERHEAD_BYTES: usize = MESSAGE_BYTES_MAX - REQUEST_BYTES_MAX;
@@ -57,31 +60,27 @@ fn large_operation(method: &Method) -> Option<&'static str> {
     })
 }
 
-impl ApiState {
-    /// Refuses a client without valid credentials, if `method` takes large messages.
-    pub(crate) async fn authenticate_early(
-        &self,
-        context: &RequestContext,
-        method: &Method,
-    ) -> Result<(), Status> {
-        let Some(operation) = large_operation(method) else { return Ok(()) };
-        // Every user has this access; the permissions for the keys are checked when they are known.
-        self.require(context, operation, Access::Status).await
-    }
+/// Refuses a client without valid credentials, if `method` takes large messages.
+pub(crate) async fn authenticate_early(
+    api: &ApiState,
+    context: &RequestContext,
+    method: &Method,
+) -> Result<(), Status> {
+    let Some(operation) = large_operation(method) else { return Ok(()) };
+    // Every user has this access; the permissions for the keys are checked when they are known.
+    api.authorize(context, operation, Access::Status).await.map(drop)
+}
 
-    /// The limits of a call of `method` that begins now.
-    pub(crate) fn limits(&self, method: &'static Method) -> MessageLimits {
-        MessageLimits::new(method, &self.service.settings())
+/// As [`MessageLimits::check`], at no cost for a method whose messages cannot have lists.
+pub(crate) fn check_lists(
+    api: &ApiState,
+    method: &'static Method,
+    message: &[u8],
+) -> Result<(), Status> {
+    if !method.may_have_lists {
+        return Ok(());
     }
-
-    /// As [`MessageLimits::check`], at no cost for a method whose messages cannot have lists.
-    pub(crate) fn check_lists(
-        &self,
-        method: &'static Method,
-        message: &[u8],
-    ) -> Result<(), Status> {
-        if method.may_have_lists { self.limits(method).check(message) } else { Ok(()) }
-    }
+    MessageLimits::new(method, &api.service.settings()).check(message)
 }
 
 /// The limits on each message of a call.

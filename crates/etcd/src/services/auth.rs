@@ -22,13 +22,17 @@ use mainstay_etcd_protocol::{
     },
 };
 use mainstay_kv::{
-    AuthCommand, KeyRange, RangeEnd,
-    auth::{KeyAccess, Permission, ROOT, Secret},
+    AuthCommand,
+    auth::{ROOT, Secret},
 };
 use mainstay_service::{Access, RequestContext};
 use tonic::{Code, Status};
 
-use crate::{convert::key_range::key_range, error, state::ApiState};
+use crate::{
+    convert::permission::{copied_range, permission_of, stored_permission},
+    error,
+    state::ApiState,
+};
 
 /// The length of a bcrypt hash as text.
 const BCRYPT_LEN: usize = 60;
@@ -264,11 +268,11 @@ pub(crate) fn login_status(status: Status) -> Status {
 pub(crate) fn until_enabled<T>(
     api: &ApiState,
 ) -> impl FnMut(Result<T, Status>) -> Result<T, Status> + use<T> {
-    let consensus = api.consensus().clone();
-    let was_disabled = consensus.auth_in_force() == 0;
+    let service = api.service.clone();
+    let was_disabled = !service.is_auth_enabled();
     // Enabling wakes every watch, so there is a response to replace.
     move |response| {
-        if was_disabled && consensus.auth_in_force() != 0 {
+        if was_disabled && service.is_auth_enabled() {
             return Err(Status::unavailable("authentication was enabled; log in and watch again"));
         }
         response
@@ -294,37 +298,8 @@ fn given_hash(password: &str, hashed: &str) -> Result<Option<Secret>, Status> {
     }
 }
 
-/// The messages share the read buffer of the connection.
-fn copied_range(key: &[u8], range_end: &[u8]) -> KeyRange {
-    key_range(Bytes::copy_from_slice(key), Bytes::copy_from_slice(range_end))
-}
-
 /// The permission of role `root`.
 fn all_keys() -> authpb::Permission {
     let range_end = Bytes::from_static(b"\0");
     authpb::Permission { perm_type: Type::Readwrite.into(), key: Bytes::new(), range_end }
-}
-
-pub(crate) fn stored_permission(permission: &authpb::Permission) -> Permission {
-    let access = match permission.perm_type() {
-        Type::Read => KeyAccess::Read,
-        Type::Write => KeyAccess::Write,
-        Type::Readwrite => KeyAccess::ReadWrite,
-    };
-    Permission { range: copied_range(&permission.key, &permission.range_end), access }
-}
-
-pub(crate) fn permission_of(permission: &Permission) -> authpb::Permission {
-    let Permission { range: KeyRange { start, end }, access } = permission;
-    let perm_type = match access {
-        KeyAccess::Read => Type::Read,
-        KeyAccess::Write => Type::Write,
-        KeyAccess::ReadWrite => Type::Readwrite,
-    };
-    let range_end = match end {
-        RangeEnd::Single => Bytes::new(),
-        RangeEnd::Unbounded => Bytes::from_static(b"\0"),
-        RangeEnd::Before(end) => end.clone(),
-    };
-    authpb::Permission { perm_type: perm_type.into(), key: start.clone(), range_end }
 }

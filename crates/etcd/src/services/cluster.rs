@@ -4,13 +4,13 @@
 //! its identity when it is added, it becomes a voter once it has caught up, and no change may lower
 //! the number of failures that the cluster tolerates.
 
-use mainstay_consensus::{MemberChange, MemberRequest, MemberStatus, MemberWish, MembershipError};
+use mainstay_consensus::{MemberChange, MemberRequest, MemberStatus, MemberWish};
 use mainstay_etcd_protocol::etcdserverpb::{
     Member, MemberAddRequest, MemberAddResponse, MemberListRequest, MemberListResponse,
     MemberPromoteRequest, MemberPromoteResponse, MemberRemoveRequest, MemberRemoveResponse,
     MemberUpdateRequest, MemberUpdateResponse, ResponseHeader,
 };
-use mainstay_service::{Access, MembersError, RequestContext};
+use mainstay_service::{Access, Authorized, RequestContext};
 use tonic::Status;
 
 use crate::{error, state::ApiState};
@@ -24,10 +24,11 @@ pub(crate) async fn member_list(
     request: MemberListRequest,
 ) -> Result<MemberListResponse, Status> {
     if request.linearizable {
-        api.catch_up(context).await?;
+        api.service.catch_up(context).await.map_err(error::from_service)?;
     }
-    api.service.may_list_members(context).await.map_err(|denied| error::from_denied(&denied))?;
-    let members = members(api);
+    let authorized =
+        api.service.authorize_member_list(context).await.map_err(error::from_service)?;
+    let members = members(api, &authorized);
     Ok(MemberListResponse { header: header(api), members })
 }
 
@@ -37,10 +38,10 @@ pub(crate) async fn member_add(
     request: MemberAddRequest,
 ) -> Result<MemberAddResponse, Status> {
     let MemberAddRequest { peer_ur_ls, .. } = request;
-    api.require(context, "change_members", Access::Administer).await?;
+    let authorized = api.authorize(context, "change_members", Access::Administer).await?;
     let peer_address = address(&peer_ur_ls)?;
     let change = change(api, context, MemberWish::Add { peer_address, id: None }).await?;
-    let members = members(api);
+    let members = members(api, &authorized);
     let added = |member: &&Member| member.id == change.id;
     let member = members.iter().find(added).cloned().unwrap_or_else(|| Member {
         id: change.id,
@@ -58,8 +59,9 @@ pub(crate) async fn member_remove(
     request: MemberRemoveRequest,
 ) -> Result<MemberRemoveResponse, Status> {
     let MemberRemoveRequest { id } = request;
+    let authorized = api.authorize(context, "change_members", Access::Status).await?;
     change(api, context, MemberWish::Remove { id }).await?;
-    let members = members(api).into_iter().filter(|member| member.id != id).collect();
+    let members = members(api, &authorized).into_iter().filter(|member| member.id != id).collect();
     Ok(MemberRemoveResponse { header: header(api), members })
 }
 
@@ -69,11 +71,11 @@ pub(crate) async fn member_update(
     request: MemberUpdateRequest,
 ) -> Result<MemberUpdateResponse, Status> {
     let MemberUpdateRequest { id, peer_ur_ls } = request;
-    api.require(context, "change_members", Access::Administer).await?;
-    let mut record = member(api, id)?.record;
+    let authorized = api.authorize(context, "change_members", Access::Administer).await?;
+    let mut record = member(&authorized, id)?.record;
     record.peer_address = address(&peer_ur_ls)?;
     change(api, context, MemberWish::Describe(record)).await?;
-    let members = members(api);
+    let members = members(api, &authorized);
     Ok(MemberUpdateResponse { header: header(api), members })
 }
 
@@ -83,12 +85,12 @@ pub(crate) async fn member_promote(
     request: MemberPromoteRequest,
 ) -> Result<MemberPromoteResponse, Status> {
     let MemberPromoteRequest { id } = request;
-    api.require(context, "change_members", Access::Administer).await?;
-    if member(api, id)?.voter {
+    let authorized = api.authorize(context, "change_members", Access::Administer).await?;
+    if member(&authorized, id)?.voter {
         return Err(error::not_a_learner());
     }
     change(api, context, MemberWish::Promote { id }).await?;
-    let members = members(api);
+    let members = members(api, &authorized);
     Ok(MemberPromoteResponse { header: header(api), members })
 }
 
@@ -98,41 +100,16 @@ async fn change(
     wish: MemberWish,
 ) -> Result<MemberChange, Status> {
     let request = MemberRequest { wish, force: false, dry_run: false };
-    let changed = api.service.change_members(context, &request).await.map_err(of_members)?;
+    let changed =
+        api.service.change_members(context, &request).await.map_err(error::from_service)?;
     // The response lists the members as known to this node, which may lag behind the leader.
-    let _in_time = api.catch_up(context).await;
+    let _in_time = api.service.catch_up(context).await;
     Ok(changed)
 }
 
 /// The header of a response about members; etcd sets no revision there.
 fn header(api: &ApiState) -> Option<ResponseHeader> {
     Some(api.header_at(0))
-}
-
-fn of_members(error: MembersError) -> Status {
-    let error = match error {
-        MembersError::Denied(denied) => return error::from_denied(&denied),
-        MembersError::Membership(error) => error,
-    };
-    match error {
-        MembershipError::NoLeader => error::no_leader(),
-        MembershipError::NotReady | MembershipError::NoQuorum => error::unhealthy(),
-        MembershipError::ShuttingDown => error::server_stopped(),
-        MembershipError::Busy => error::too_many_requests(),
-        MembershipError::UnknownMember { .. } | MembershipError::Removed { .. } => {
-            error::member_not_found()
-        }
-        MembershipError::LastVoter { .. } | MembershipError::BreaksQuorum { .. } => {
-            error::not_enough_started()
-        }
-        MembershipError::LearnerLags { .. } | MembershipError::Silent { .. } => {
-            error::learner_not_ready()
-        }
-        MembershipError::IdTaken { .. } => error::member_exists(),
-        MembershipError::AddressTaken { .. } => error::peer_urls_exist(),
-        MembershipError::OutcomeUnknown => error::timed_out(),
-        other => Status::failed_precondition(format!("etcdserver: {other}")),
-    }
 }
 
 /// The address in the URL of a peer, of which there must be one.
@@ -147,12 +124,12 @@ fn address(urls: &[String]) -> Result<String, Status> {
     address.filter(is_address).map(str::to_owned).ok_or_else(error::member_urls_invalid)
 }
 
-fn member(api: &ApiState, id: u64) -> Result<MemberStatus, Status> {
-    api.consensus().status().members.get(&id).cloned().ok_or_else(error::member_not_found)
+fn member(authorized: &Authorized<'_>, id: u64) -> Result<MemberStatus, Status> {
+    authorized.consensus().status().members.get(&id).cloned().ok_or_else(error::member_not_found)
 }
 
-fn members(api: &ApiState) -> Vec<Member> {
-    let status = api.consensus().status();
+fn members(api: &ApiState, authorized: &Authorized<'_>) -> Vec<Member> {
+    let status = authorized.consensus().status();
     let member = |member: &MemberStatus| Member {
         id: member.id,
         name: member.record.name.clone(),

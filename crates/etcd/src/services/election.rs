@@ -13,10 +13,10 @@ use mainstay_service::{RequestContext, Watch, WatchMessage};
 use tonic::Status;
 
 use crate::{
-    convert::{key_range::prefix, key_value::pair},
+    convert::{key_range::prefix, key_value::pair, signed},
     grpc::shutdown::{ResponseStream, until_stopped},
     services::wait_queue::{QueueClient, watch_end_status},
-    state::{ApiState, signed},
+    state::ApiState,
 };
 
 pub(crate) async fn campaign(

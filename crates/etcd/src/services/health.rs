@@ -21,8 +21,8 @@ use mainstay_service::RequestContext;
 use tonic::Status;
 
 use crate::{
-    grpc::{context::leader, shutdown::ResponseStream},
-    state::ApiState,
+    grpc::shutdown::ResponseStream,
+    state::{ApiState, leader},
 };
 
 /// The interval at which watches check for a change.
@@ -108,11 +108,11 @@ struct NodeHealth {
 
 impl NodeHealth {
     fn of_node(api: &ApiState) -> Self {
-        let status = api.consensus().status();
+        let status = api.service.public_status();
         let is_member = status.role != Role::Outsider && status.cluster_id != 0;
         // An etcd exits when its disk fails.
-        let has_failed = api.consensus().storage_failure().borrow().is_some();
-        let node = is_member && !has_failed && !*api.stopping().borrow();
+        let has_failed = api.service.storage_failure().is_some();
+        let node = is_member && !has_failed && !api.is_stopping();
         Self {
             node,
             leader: leader(&status).is_some(),

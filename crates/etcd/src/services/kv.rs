@@ -10,9 +10,7 @@ use mainstay_etcd_protocol::etcdserverpb::{
     PutResponse, RangeRequest, RangeResponse, TxnRequest, TxnResponse,
 };
 use mainstay_kv::{Delete, Operation, OperationOutcome, RangeEnd, RangeQuery, Refusal, Txn};
-use mainstay_service::{
-    Consistency, Door, DoorError, Priority, RequestContext, TxnParts, TxnPartsError,
-};
+use mainstay_service::{Consistency, Door, DoorError, Priority, RequestContext, TxnParts};
 use prost::Message;
 use tonic::Status;
 
@@ -21,7 +19,7 @@ use crate::{
     convert::{
         key_value::{pair, pairs},
         operations::{delete_command, put_command, range_query, range_response},
-        txn,
+        signed, txn,
     },
     error,
     grpc::{
@@ -29,7 +27,7 @@ use crate::{
         large_response::{LazyMessage, UnaryResponse, pair_size},
         limits::request_bytes_max,
     },
-    state::{ApiState, signed},
+    state::ApiState,
 };
 
 pub(crate) async fn range(
@@ -48,7 +46,7 @@ pub(crate) async fn range(
     let read =
         api.service.range(context, consistency, &query).await.map_err(error::from_service)?;
     let header = Some(api.header_at(read.revision));
-    whole(&RangeResponse { header, ..range_response(read.answer) })
+    whole(&RangeResponse { header, ..range_response(read.value) })
 }
 
 async fn range_in_parts(
@@ -59,7 +57,7 @@ async fn range_in_parts(
 ) -> Result<UnaryResponse, Status> {
     let read = api.service.range_in_parts(context, consistency, query, pair_size).await;
     let read = read.map_err(error::from_service)?;
-    LazyMessage::range(Some(api.header_at(read.revision)), read.answer).framed()
+    LazyMessage::range(Some(api.header_at(read.revision)), read.value).framed()
 }
 
 pub(crate) async fn put(
@@ -104,12 +102,14 @@ async fn delete_in_parts(
     let success = vec![Operation::Delete(delete)];
     let txn = Txn { compares: Vec::new(), success, failure: Vec::new() };
     let done = api.service.txn_in_parts(context, Consistency::Linearizable, txn, pair_size).await;
-    let TxnParts { mut answer, mut parts } = done.map_err(of_txn_parts)?;
-    let Some(OperationOutcome::Deleted(outcome)) = answer.outcome.operations.pop() else {
-        unreachable!("a delete has the outcome of a delete")
+    let TxnParts { mut result, mut parts } = done.map_err(error::from_service)?;
+    let Some(OperationOutcome::Deleted(outcome)) = result.outcome.operations.pop() else {
+        return Err(Status::internal(
+            "etcdserver: the delete was applied, but its outcome is missing",
+        ));
     };
     let response = DeleteRangeResponse {
-        header: Some(api.header_at(answer.revision)),
+        header: Some(api.header_at(result.revision)),
         deleted: signed(outcome.deleted),
         prev_kvs: pairs(outcome.previous),
     };
@@ -132,9 +132,9 @@ pub(crate) async fn txn(
     if Door::may_need_parts(&txn) {
         return Box::pin(txn_in_parts(api, context, consistency, txn)).await;
     }
-    let answer = api.service.txn(context, consistency, txn).await.map_err(error::from_service)?;
-    let header = Some(api.header_at(answer.revision));
-    whole(&TxnResponse { header, ..txn::write(answer.outcome, answer.revision) })
+    let result = api.service.txn(context, consistency, txn).await.map_err(error::from_service)?;
+    let header = Some(api.header_at(result.revision));
+    whole(&TxnResponse { header, ..txn::write(result.outcome, result.revision) })
 }
 
 async fn txn_in_parts(
@@ -144,21 +144,13 @@ async fn txn_in_parts(
     txn: Txn,
 ) -> Result<UnaryResponse, Status> {
     let done = api.service.txn_in_parts(context, consistency, txn, pair_size).await;
-    let TxnParts { answer, parts } = done.map_err(of_txn_parts)?;
-    let header = Some(api.header_at(answer.revision));
-    let response = TxnResponse { header, ..txn::write(answer.outcome, answer.revision) };
+    let TxnParts { result, parts } = done.map_err(error::from_service)?;
+    let header = Some(api.header_at(result.revision));
+    let response = TxnResponse { header, ..txn::write(result.outcome, result.revision) };
     if parts.is_empty() {
         return whole(&response);
     }
     LazyMessage::txn(response, &mut parts.into_iter()).framed()
-}
-
-fn of_txn_parts(error: TxnPartsError) -> Status {
-    match error {
-        TxnPartsError::Failed(error) => error::from_service(error),
-        // A code that clients do not retry.
-        TxnPartsError::Unread { .. } => Status::data_loss(format!("etcdserver: {error}")),
-    }
 }
 
 fn whole(response: &impl Message) -> Result<UnaryResponse, Status> {

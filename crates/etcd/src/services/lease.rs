@@ -17,6 +17,7 @@ use tonic::Status;
 
 use crate::{
     alarms::{WriteEffect, is_alarm},
+    convert::signed,
     error,
     grpc::{
         RequestStream,
@@ -26,7 +27,7 @@ use crate::{
         shutdown::{ResponseStream, until_stopped},
     },
     sabotage,
-    state::{ApiState, signed},
+    state::ApiState,
 };
 
 /// The most concurrent renewals of one stream; they are served in order.
@@ -94,7 +95,7 @@ pub(crate) async fn time_to_live(
         .map_err(error::from_service)?;
     let header = Some(api.header_at(read.revision));
     let none = LeaseTimeToLiveResponse { header, id, ttl: -1, ..Default::default() };
-    let response = match read.answer {
+    let response = match read.value {
         None => none,
         Some(lease) => LeaseTimeToLiveResponse {
             // Some time has passed since the store's clock was last advanced.
@@ -118,7 +119,7 @@ pub(crate) async fn leases(
         .await
         .map_err(error::from_service)?;
     let header = Some(api.header_at(read.revision));
-    let leases = read.answer.into_iter().filter(|id| !is_alarm(*id));
+    let leases = read.value.into_iter().filter(|id| !is_alarm(*id));
     let leases = leases.map(|id| LeaseStatus { id: signed(id) }).collect();
     Ok(LeaseLeasesResponse { header, leases })
 }

@@ -3,26 +3,26 @@
 //! `Defragment` succeeds without doing anything: the store is in memory and frees compacted
 //! versions by itself. `Downgrade` is always refused.
 
-pub(crate) mod key_hash;
+mod key_hash;
 pub(crate) mod snapshot;
-
-use std::sync::Arc;
 
 use mainstay_consensus::{HandOverError, Role};
 use mainstay_etcd_protocol::etcdserverpb::{
     AlarmMember, AlarmRequest, AlarmResponse, AlarmType, DefragmentRequest, DefragmentResponse,
     DowngradeInfo, DowngradeRequest, DowngradeResponse, HashKvRequest, HashKvResponse, HashRequest,
-    HashResponse, MoveLeaderRequest, MoveLeaderResponse, SnapshotRequest, SnapshotResponse,
-    StatusRequest, StatusResponse, alarm_request::AlarmAction, downgrade_request::DowngradeAction,
+    HashResponse, MoveLeaderRequest, MoveLeaderResponse, StatusRequest, StatusResponse,
+    alarm_request::AlarmAction, downgrade_request::DowngradeAction,
 };
-use mainstay_service::{Access, RequestContext, TransferError};
+use mainstay_kv::{LEASE_TTL_MS_MAX, Refusal};
+use mainstay_service::{Access, DoorError, RequestContext};
 use tonic::Status;
 
-use self::{key_hash::key_hash, snapshot::blobs};
+use self::key_hash::key_hash;
 use crate::{
+    alarms::{self, NO_MEMBER, lease_of},
+    convert::signed,
     error,
-    grpc::{context::leader, shutdown::ResponseStream},
-    state::{ApiState, signed},
+    state::{ApiState, leader},
     version::{ETCD_VERSION, STORAGE_VERSION},
 };
 
@@ -31,9 +31,9 @@ pub(crate) async fn status(
     context: &RequestContext,
     _request: StatusRequest,
 ) -> Result<StatusResponse, Status> {
-    api.require(context, "status", Access::Status).await?;
-    let status = api.consensus().status();
-    let space = api.service.store(mainstay_kv::Store::space);
+    let authorized = api.authorize(context, "status", Access::Status).await?;
+    let status = authorized.consensus().status();
+    let space = authorized.store(mainstay_kv::Store::space);
     // `etcdctl endpoint status` divides by the size.
     let db_size = signed(space.bytes.max(1));
     let mut errors = Vec::new();
@@ -41,7 +41,7 @@ pub(crate) async fn status(
     if leader.is_none() {
         errors.push(error::no_leader().message().to_owned());
     }
-    errors.extend(api.alarms().iter().map(text));
+    errors.extend(alarms::all(authorized.consensus()).iter().map(text));
     Ok(StatusResponse {
         header: Some(api.header()),
         version: ETCD_VERSION.to_owned(),
@@ -69,23 +69,36 @@ pub(crate) async fn alarm(
     let kind = AlarmType::try_from(alarm).map_err(|_unknown| unknown("kind", alarm))?;
     let reads = action == AlarmAction::Get;
     let access = if reads { Access::Status } else { Access::Administer };
-    api.require(context, "alarm", access).await?;
+    let authorized = api.authorize(context, "alarm", access).await?;
     let alarm = AlarmMember { member_id, alarm };
     let alarms = match action {
         AlarmAction::Get => {
-            api.catch_up(context).await?;
+            api.service.catch_up(context).await.map_err(error::from_service)?;
             let wanted = |alarm: &AlarmMember| kind == AlarmType::None || alarm.alarm() == kind;
-            api.alarms().into_iter().filter(wanted).collect()
+            alarms::all(authorized.consensus()).into_iter().filter(wanted).collect()
         }
         // `NONE` is not an alarm that can be raised or cleared.
         _ if kind == AlarmType::None => Vec::new(),
         AlarmAction::Activate => {
-            api.raise(context, &alarm).await?;
-            vec![alarm]
+            let members = authorized.consensus().status().members;
+            if member_id != NO_MEMBER && !members.contains_key(&member_id) {
+                return Err(error::member_not_found());
+            }
+            let raised = api.service.lease_grant(context, lease_of(&alarm), LEASE_TTL_MS_MAX).await;
+            api.alarm_gate.catch_up(context.deadline).await;
+            match raised {
+                Ok(_) | Err(DoorError::Refused(Refusal::LeaseExists { .. })) => vec![alarm],
+                Err(error) => return Err(error::from_service(error)),
+            }
         }
         AlarmAction::Deactivate => {
-            let ended = api.end(context, &alarm).await?;
-            ended.then_some(alarm).into_iter().collect()
+            let cleared = api.service.lease_revoke(context, lease_of(&alarm)).await;
+            api.alarm_gate.catch_up(context.deadline).await;
+            match cleared {
+                Ok(_) => vec![alarm],
+                Err(DoorError::Refused(Refusal::LeaseNotFound { .. })) => Vec::new(),
+                Err(error) => return Err(error::from_service(error)),
+            }
         }
     };
     Ok(AlarmResponse { header: Some(api.header()), alarms })
@@ -96,7 +109,7 @@ pub(crate) async fn defragment(
     context: &RequestContext,
     _request: DefragmentRequest,
 ) -> Result<DefragmentResponse, Status> {
-    api.require(context, "defragment", Access::Administer).await?;
+    api.authorize(context, "defragment", Access::Administer).await?;
     // etcd sends no header here.
     Ok(DefragmentResponse { header: None })
 }
@@ -106,8 +119,8 @@ pub(crate) async fn hash(
     context: &RequestContext,
     _request: HashRequest,
 ) -> Result<HashResponse, Status> {
-    api.require(context, "hash", Access::Administer).await?;
-    let (hash, revision) = api.service.store(|store| (store.hash(), store.revision()));
+    let authorized = api.authorize(context, "hash", Access::Administer).await?;
+    let (hash, revision) = authorized.store(|store| (store.hash(), store.revision()));
     let folded = hash
         .to_le_bytes()
         .as_chunks::<4>()
@@ -123,9 +136,9 @@ pub(crate) async fn hash_kv(
     request: HashKvRequest,
 ) -> Result<HashKvResponse, Status> {
     let HashKvRequest { revision } = request;
-    api.require(context, "hash_kv", Access::Administer).await?;
+    let authorized = api.authorize(context, "hash_kv", Access::Administer).await?;
     let revision = u64::try_from(revision).unwrap_or_default();
-    let found = key_hash(&api.service, revision, context.deadline).await?;
+    let found = key_hash(&authorized, revision, context.deadline).await?;
     Ok(HashKvResponse {
         header: Some(api.header()),
         hash: found.hash,
@@ -138,30 +151,22 @@ pub(crate) async fn hash_kv(
     })
 }
 
-pub(crate) fn snapshot(
-    api: &Arc<ApiState>,
-    context: RequestContext,
-    _request: SnapshotRequest,
-) -> Result<ResponseStream<SnapshotResponse>, Status> {
-    blobs(api, &context)
-}
-
 pub(crate) async fn move_leader(
     api: &ApiState,
     context: &RequestContext,
     request: MoveLeaderRequest,
 ) -> Result<MoveLeaderResponse, Status> {
     let MoveLeaderRequest { target_id } = request;
-    api.require(context, "transfer_leadership", Access::Administer).await?;
-    if api.consensus().status().role != Role::Leader {
+    let authorized = api.authorize(context, "transfer_leadership", Access::Administer).await?;
+    if authorized.consensus().status().role != Role::Leader {
         return Err(error::not_leader());
     }
     match api.service.transfer_leadership(context, Some(target_id)).await {
-        Ok(_) | Err(TransferError::HandOver(HandOverError::AlreadyLeads { .. })) => {
+        Ok(_) | Err(DoorError::HandOver(HandOverError::AlreadyLeads { .. })) => {
             // etcd sends no header here.
             Ok(MoveLeaderResponse { header: None })
         }
-        Err(error) => Err(of_transfer(error)),
+        Err(error) => Err(error::from_service(error)),
     }
 }
 
@@ -171,7 +176,7 @@ pub(crate) async fn downgrade(
     request: DowngradeRequest,
 ) -> Result<DowngradeResponse, Status> {
     let DowngradeRequest { action, version } = request;
-    api.require(context, "downgrade", Access::Administer).await?;
+    api.authorize(context, "downgrade", Access::Administer).await?;
     let numbers: Vec<&str> = version.split('.').collect();
     let is_version = (2..=3).contains(&numbers.len())
         && numbers.iter().all(|number| number.parse::<u32>().is_ok());
@@ -193,21 +198,4 @@ fn text(alarm: &AlarmMember) -> String {
         id => format!("memberID:{id} "),
     };
     format!("{member}alarm:{} ", alarm.alarm().as_str_name())
-}
-
-fn of_transfer(error: TransferError) -> Status {
-    let error = match error {
-        TransferError::Denied(denied) => return error::from_denied(&denied),
-        TransferError::HandOver(error) => error,
-    };
-    match error {
-        HandOverError::NoLeader => error::no_leader(),
-        HandOverError::NotReady => error::unhealthy(),
-        HandOverError::ShuttingDown => error::server_stopped(),
-        HandOverError::UnknownMember { .. } | HandOverError::NotAVoter { .. } => {
-            error::bad_transferee()
-        }
-        HandOverError::OutcomeUnknown => error::timed_out(),
-        other => Status::unavailable(format!("etcdserver: {other}")),
-    }
 }

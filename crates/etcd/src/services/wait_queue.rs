@@ -132,13 +132,13 @@ impl QueueClient {
         let mut waited = false;
         loop {
             let read = self.range(&before).await?;
-            let Some(last) = read.answer.pairs.into_iter().next() else { break };
+            let Some(last) = read.value.pairs.into_iter().next() else { break };
             waited = true;
             self.deleted(last.key, read.revision + 1).await?;
         }
         if waited {
             let read = self.range(&RangeQuery::new(KeyRange::key(entry.key))).await?;
-            if read.answer.pairs.iter().all(|pair| pair.create_revision != entry.revision) {
+            if read.value.pairs.iter().all(|pair| pair.create_revision != entry.revision) {
                 return Err(Status::unknown("mutex: session is expired"));
             }
             header = self.api.header_at(read.revision);
@@ -188,7 +188,7 @@ impl QueueClient {
             ..RangeQuery::new(KeyRange::prefix(Bytes::from([name, b"/"].concat())))
         };
         let read = self.range(&query).await?;
-        Ok((read.answer.pairs.into_iter().next(), read.revision))
+        Ok((read.value.pairs.into_iter().next(), read.revision))
     }
 
     /// Watches a range from a revision on.

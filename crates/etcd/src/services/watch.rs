@@ -7,7 +7,7 @@
 //! A client that does not read blocks nobody: its stream is not polled, and each of its watches
 //! drops its queue above a limit and reads the changes from the store again later.
 
-pub(crate) mod watchers;
+mod watchers;
 
 use std::{
     collections::VecDeque,
@@ -32,16 +32,17 @@ use tonic::Status;
 
 use self::watchers::{StreamInput, StreamWatchers, WatcherOptions};
 use crate::{
-    convert::key_range::key_range,
+    convert::{key_range::key_range, signed},
     error,
     grpc::{
         RequestStream,
         leader_loss::until_leaderless,
+        limits::MESSAGE_BYTES_MAX,
         message::{EncodedWatchResponse, OutgoingMessage, encoded_event},
         shutdown::{ResponseStream, until_stopped},
     },
     sabotage,
-    state::{ApiState, MESSAGE_BYTES_MAX, signed},
+    state::ApiState,
 };
 
 /// The most watchers of one stream.
@@ -276,7 +277,7 @@ impl WatchStream {
             self.watchers.have_returned(revision) && signed(revision) >= self.sent_revision;
         let sent = is_sent.then_some(revision);
         let buggify = self.api.service.buggify();
-        match sabotage::sent_revision(buggify, sent, || self.api.revision()) {
+        match sabotage::sent_revision(buggify, sent, || self.api.service.revision()) {
             Some(revision) => {
                 self.push(WatchResponse { watch_id: NO_WATCHER, ..self.response_at(revision) });
             }
@@ -291,7 +292,7 @@ impl WatchStream {
     }
 
     fn response(&self) -> WatchResponse {
-        self.response_at(self.api.revision().max(self.api.service.acknowledged_revision()))
+        self.response_at(self.api.service.revision().max(self.api.service.acknowledged_revision()))
     }
 
     fn response_at(&self, revision: u64) -> WatchResponse {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use axum::{Extension, response::Response};
 use http::{Method, StatusCode};
 use mainstay_consensus::MemberStatus;
-use mainstay_service::{Access, Door, RequestContext};
+use mainstay_service::{Access, Authorized, RequestContext};
 use maud::{Markup, html};
 
 use super::{
@@ -32,7 +32,7 @@ pub(super) async fn page(
     Query(query): Query<CommandQuery>,
 ) -> Result<Response, Problem> {
     let node = &console.node;
-    node.door.require(&context, "console_admin", Access::Administer).await?;
+    let authorized = node.door.require(&context, "console_admin", Access::Administer).await?;
     let is_confirmed = method == Method::POST && !context.dry_run;
     if is_confirmed && !console.administers {
         let detail = "this console only reads, and nothing was done; use the command line, or start \
@@ -40,19 +40,25 @@ pub(super) async fn page(
         return Err(Problem::new(StatusCode::FORBIDDEN, "not_permitted", "Not permitted", detail));
     }
     let outcome = match query.command()? {
-        Some(command) if is_confirmed => match command.run(&node.door, &context).await {
+        Some(command) if is_confirmed => match command.run(&node.door, &authorized, &context).await
+        {
             Ok(effect) => verdict("ok", "Done", effect),
             Err(why) => verdict("fail", "The command failed", why),
         },
-        Some(command) => dry_run(&console, command, &context).await,
+        Some(command) => dry_run(&console, &authorized, command, &context).await,
         None => Markup::default(),
     };
-    let body = html! { (header("/console/admin")) main { (outcome) (forms(&node.door)) } };
+    let body = html! { (header("/console/admin")) main { (outcome) (forms(&authorized)) } };
     Ok(respond(HTML, document("Administration – Mainstay", None, body).into_string()))
 }
 
-async fn dry_run(console: &Console, command: Command, context: &RequestContext) -> Markup {
-    let effect = match command.dry_run(&console.node.door, context).await {
+async fn dry_run(
+    console: &Console,
+    authorized: &Authorized<'_>,
+    command: Command,
+    context: &RequestContext,
+) -> Markup {
+    let effect = match command.dry_run(&console.node.door, authorized, context).await {
         Ok(effect) => effect,
         Err(why) => return verdict("fail", "This would be refused", why),
     };
@@ -73,14 +79,15 @@ fn verdict(class: &str, title: &str, sentence: impl std::fmt::Display) -> Markup
     html! { section id="verdict" class=(class) { h1 { (title) } p { (sentence) "." } } }
 }
 
-fn forms(door: &Door) -> Markup {
-    let status = door.consensus().status();
+fn forms(authorized: &Authorized<'_>) -> Markup {
+    let status = authorized.consensus().status();
     let mut members: Vec<&MemberStatus> = status.members.values().collect();
     members.sort_by_key(|member| &member.record.name);
     let (mut followers, learners): (Vec<&MemberStatus>, Vec<_>) =
         members.iter().partition(|member| member.voter);
     followers.retain(|member| Some(member.id) != status.leader);
-    let (revision, is_on) = (door.store(mainstay_kv::Store::revision), door.settings().read_only);
+    let (revision, is_on) =
+        authorized.store(|store| (store.revision(), store.settings().read_only));
     html! {
         h2 { "Members" }
         (member_form("leader", "Hand leadership to", &followers))

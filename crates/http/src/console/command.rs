@@ -1,6 +1,6 @@
 //! The administrative commands of the console: what each would do, and doing it.
 //!
-//! They pass the door with the context of the browser's request, so permissions and the audit log
+//! They call the service with the context of the browser's request, so permissions and the audit log
 //! apply as in the API. None is forced, and none has a further effect when a form is sent twice.
 
 use std::error::Error;
@@ -8,7 +8,7 @@ use std::error::Error;
 use mainstay_consensus::{MemberChange, MemberRequest, MemberWish};
 use mainstay_kv::Settings;
 use mainstay_monitoring::MemberNames;
-use mainstay_service::{Door, RequestContext};
+use mainstay_service::{Authorized, Door, RequestContext};
 use serde::Deserialize;
 
 use crate::problem::Problem;
@@ -68,10 +68,15 @@ impl Command {
     }
 
     /// Says what the command would do, and changes nothing.
-    pub(super) async fn dry_run(self, door: &Door, context: &RequestContext) -> CommandResult {
+    pub(super) async fn dry_run(
+        self,
+        door: &Door,
+        authorized: &Authorized<'_>,
+        context: &RequestContext,
+    ) -> CommandResult {
         match self {
             Self::Leader(id) => {
-                let status = door.consensus().status();
+                let status = authorized.consensus().status();
                 let member = status.members.get(&id).ok_or("there is no such member")?;
                 let name = &member.record.name;
                 let obstacle = match status.leader {
@@ -89,7 +94,7 @@ impl Command {
             Self::Remove(id) => change(door, context, MemberWish::Remove { id }, true).await,
             Self::Compact(revision) => {
                 let (oldest, newest) =
-                    door.store(|store| (store.compact_revision(), store.revision()));
+                    authorized.store(|store| (store.compact_revision(), store.revision()));
                 if revision <= oldest || revision > newest {
                     return Err(format!(
                         "the revision must be above {oldest} and at most {newest}"
@@ -110,11 +115,16 @@ impl Command {
     }
 
     /// Carries the command out.
-    pub(super) async fn run(self, door: &Door, context: &RequestContext) -> CommandResult {
+    pub(super) async fn run(
+        self,
+        door: &Door,
+        authorized: &Authorized<'_>,
+        context: &RequestContext,
+    ) -> CommandResult {
         match self {
             Self::Leader(id) => {
                 let done = door.transfer_leadership(context, Some(id)).await?;
-                let name = MemberNames::of(&door.consensus().status()).spoken(done.leader);
+                let name = MemberNames::of(&authorized.consensus().status()).spoken(done.leader);
                 Ok(format!("{name} leads, in term {}", done.term))
             }
             Self::Promote(id) => change(door, context, MemberWish::Promote { id }, false).await,
@@ -125,7 +135,7 @@ impl Command {
             }
             Self::ReadOnly(read_only) => {
                 // All settings are replaced, so the others must be current.
-                door.consensus().read_index(context.deadline).await?;
+                door.catch_up(context).await?;
                 let settings = Settings { read_only, ..Settings::clone(&door.settings()) };
                 door.configure(context, settings).await?;
                 Ok(format!("Read-only mode is {}", if read_only { "on" } else { "off" }))

@@ -97,7 +97,7 @@ impl IntoResponse for OpenApiDocument {
 }
 
 fn checks(state: &AppState) -> NodeHealth {
-    NodeHealth::check(state.observed(), state.is_stopping())
+    NodeHealth::check(&state.door, &state.reliability, state.sites.as_ref(), state.is_stopping())
 }
 
 async fn health(

@@ -4,7 +4,7 @@
 use std::{fmt, sync::Arc, time::Duration};
 
 use mainstay_api::CertificateReport;
-use mainstay_consensus::{ReadOnlyReason, Role};
+use mainstay_consensus::{Consensus, ReadOnlyReason, Role};
 use mainstay_disaster_recovery::Sites;
 use mainstay_etcd::{ETCD_VERSION, EtcdApi};
 use mainstay_kv::Store;
@@ -37,6 +37,7 @@ pub struct ConnectionCounts {
 /// The sources of all metrics.
 pub(super) struct NodeCollector {
     pub(super) door: Door,
+    pub(super) consensus: Consensus,
     pub(super) etcd: EtcdApi,
     pub(super) sites: Option<Sites>,
     pub(super) connections: Box<dyn Fn() -> ConnectionCounts + Send + Sync>,
@@ -81,7 +82,7 @@ impl Collector for NodeCollector {
 
 impl NodeCollector {
     fn consensus(&self, page: &mut MetricsEncoder<'_>) -> fmt::Result {
-        let status = self.door.consensus().status();
+        let status = self.consensus.status();
         // As in etcd: a leader without a quorum counts as no leader, which is what alerts are based
         // on.
         let has_leader = status.leader.is_some() && status.has_quorum;
@@ -110,12 +111,12 @@ impl NodeCollector {
             (
                 "mainstay_format_in_force",
                 "The replicated format that the store follows",
-                self.door.store(|store| store.settings().format),
+                self.consensus.read(|store| store.settings().format),
             ),
             (
                 "mainstay_format_newest",
                 "The newest replicated format that this node applies",
-                self.door.consensus().versions().formats.1,
+                self.consensus.versions().formats.1,
             ),
             ("mainstay_snapshot_index", "Last entry in the newest snapshot", status.snapshot_index),
             ("mainstay_read_only", "Whether this node refuses writes", read_only.is_some().into()),
@@ -131,7 +132,7 @@ impl NodeCollector {
             status.leader_changes,
         )])?;
         let tolerated = i32::try_from(status.failures_tolerated).unwrap_or(i32::MIN);
-        let staleness = self.door.consensus().staleness();
+        let staleness = self.consensus.staleness();
         page.float_gauges(&[
             ("mainstay_failures_tolerated", "Healthy voters minus quorum", tolerated.into()),
             (
@@ -143,7 +144,7 @@ impl NodeCollector {
     }
 
     fn members(&self, page: &mut MetricsEncoder<'_>) -> fmt::Result {
-        let status = self.door.consensus().status();
+        let status = self.consensus.status();
         let voters = status.members.values().filter(|member| member.voter).count();
         let healthy = status.members.values().filter(|member| member.healthy).count();
         let members = status.members.len();
@@ -152,7 +153,7 @@ impl NodeCollector {
             ("mainstay_voters", "Members with a vote", voters as u64),
             ("mainstay_healthy_members", "Members that this node hears from", healthy as u64),
         ])?;
-        let actions = self.door.consensus().counters().autopilot_actions;
+        let actions = self.consensus.counters().autopilot_actions;
         let actions =
             actions.into_iter().map(|(word, count)| ([("action", word.to_owned())], count));
         let help = "What this node did about the members by itself as the leader";
@@ -160,7 +161,7 @@ impl NodeCollector {
     }
 
     fn proposals(&self, page: &mut MetricsEncoder<'_>) -> fmt::Result {
-        let counters = self.door.consensus().counters();
+        let counters = self.consensus.counters();
         page.gauges(&[(
             "etcd_server_proposals_pending",
             "Proposals of this node that wait",
@@ -193,7 +194,7 @@ impl NodeCollector {
     }
 
     fn store(&self, page: &mut MetricsEncoder<'_>) -> fmt::Result {
-        let numbers = self.door.store(|store: &Store| {
+        let numbers = self.consensus.read(|store: &Store| {
             let space = store.space();
             [
                 (
@@ -251,7 +252,7 @@ impl NodeCollector {
     }
 
     fn disk(&self, page: &mut MetricsEncoder<'_>) -> fmt::Result {
-        let Some(storage) = self.door.consensus().storage() else { return Ok(()) };
+        let Some(storage) = self.consensus.storage() else { return Ok(()) };
         let stats = storage.sync_stats();
         // The buckets of the storage are cumulative, those of `Histogram` are not.
         let mut below = 0;
@@ -269,7 +270,7 @@ impl NodeCollector {
         page.histogram(
             "etcd_disk_backend_commit_duration_seconds",
             "Durations of the turns in which entries are applied to the store, which is in memory",
-            &(&self.door.consensus().counters().apply_times).into(),
+            &(&self.consensus.counters().apply_times).into(),
         )?;
         page.counters(&[(
             "mainstay_log_written_bytes",

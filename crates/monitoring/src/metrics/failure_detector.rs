@@ -54,7 +54,7 @@ const PEER_COUNTERS: [PeerCounter; 3] = [
 impl NodeCollector {
     /// The state of the failure detector. Without output until the node is in a cluster.
     pub(super) fn detector(&self, page: &mut MetricsEncoder<'_>) -> fmt::Result {
-        let consensus = self.door.consensus();
+        let consensus = &self.consensus;
         let Some(detection) = consensus.detection() else { return Ok(()) };
         page.gauges(&[
             (
@@ -101,7 +101,7 @@ impl NodeCollector {
     }
 
     fn heartbeats(&self, page: &mut MetricsEncoder<'_>, names: &MemberNames) -> fmt::Result {
-        let counters = self.door.consensus().counters();
+        let counters = self.consensus.counters();
         let name = "mainstay_heartbeats_sent";
         page.counters(&[(name, "Heartbeats sent to all peers", counters.heartbeats_sent)])?;
         let ignored = counters.heartbeats_ignored.iter().flat_map(|(peer, ignored)| {
@@ -122,7 +122,7 @@ impl NodeCollector {
 
     /// Elections by cause.
     pub(super) fn elections(&self, page: &mut MetricsEncoder<'_>) -> fmt::Result {
-        let counters = self.door.consensus().counters();
+        let counters = self.consensus.counters();
         // Every cause is present from the start, because `rate()` needs the zero before the first
         // increment.
         let by_cause = mainstay_consensus::ElectionCause::WORDS.map(|cause| {

@@ -26,7 +26,7 @@ const FAILOVER_SHOWN_MS: u64 = 10 * 60 * 1_000;
 
 /// All conditions that hold now.
 pub(super) fn evaluate(node: Observed<'_>) -> Vec<Condition> {
-    let mut conditions = of_members(&node.door.consensus().status());
+    let mut conditions = of_members(&node.consensus.status());
     conditions.extend(node.door.write_mode().reason().and_then(of_read_only));
     let archive = node.sites.map(Sites::archiver).and_then(archive_status::trouble);
     conditions.extend(archive.map(|why| Condition::new("archive_behind", "", why)));

@@ -76,7 +76,8 @@ impl Default for Limits {
     }
 }
 
-/// The work that is running.
+/// Counts the work that runs or waits. Each counter is the sum of what its permits hold, so it never
+/// falls below zero.
 #[derive(Debug)]
 pub(crate) struct InFlight {
     limits: Limits,
@@ -186,7 +187,7 @@ impl InFlight {
     }
 
     pub(crate) fn watch_ended(&self) {
-        self.watches.fetch_sub(1, Ordering::Relaxed);
+        release(&self.watches, 1);
     }
 
     /// Admits a reader of the history; [`InFlight::history_ended`] releases it.
@@ -195,7 +196,7 @@ impl InFlight {
     }
 
     pub(crate) fn history_ended(&self) {
-        self.histories.fetch_sub(1, Ordering::Relaxed);
+        release(&self.histories, 1);
     }
 
     /// Starts to account for a response that grows while it is built.
@@ -206,6 +207,12 @@ impl InFlight {
     pub(crate) fn watches(&self) -> usize {
         self.watches.load(Ordering::Relaxed)
     }
+}
+
+/// Takes `amount` off a counter of [`InFlight`].
+fn release(counter: &AtomicUsize, amount: usize) {
+    let before = counter.fetch_sub(amount, Ordering::Relaxed);
+    assert!(before >= amount, "only what was reserved is released");
 }
 
 /// A share of a limit, released when dropped.
@@ -220,7 +227,7 @@ pub(crate) type InFlightPermits<'a> = (InFlightPermit<'a>, Option<InFlightPermit
 
 impl Drop for InFlightPermit<'_> {
     fn drop(&mut self) {
-        self.counter.fetch_sub(self.amount, Ordering::Relaxed);
+        release(self.counter, self.amount);
     }
 }
 
@@ -255,7 +262,7 @@ impl ResponseReservation<'_> {
         match self.bytes.checked_sub(bytes) {
             None => self.grow(bytes - self.bytes),
             Some(surplus) => {
-                self.in_flight.building_bytes.fetch_sub(surplus, Ordering::Relaxed);
+                release(&self.in_flight.building_bytes, surplus);
                 self.bytes = bytes;
                 Ok(())
             }
@@ -265,7 +272,7 @@ impl ResponseReservation<'_> {
 
 impl Drop for ResponseReservation<'_> {
     fn drop(&mut self) {
-        self.in_flight.building_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
+        release(&self.in_flight.building_bytes, self.bytes);
     }
 }
 
@@ -301,7 +308,7 @@ impl SendingPermit {
 
     pub(crate) fn release(&mut self, bytes: usize) {
         self.bytes -= bytes;
-        self.in_flight.sending_bytes.fetch_sub(bytes, Ordering::Relaxed);
+        release(&self.in_flight.sending_bytes, bytes);
     }
 }
 

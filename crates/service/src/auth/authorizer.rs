@@ -27,11 +27,11 @@ use tokio::sync::watch;
 use crate::{
     auth::{
         passwords::{PasswordAttempt, PasswordChecker},
-        rules::{Access, Denied, LeaseKeys, UserRights},
+        rules::{Access, LeaseKeys, UserRights},
         tokens::{Claims, TokenId, TokenPolicy, TokenRenewals},
     },
     context::{Identity, RequestContext},
-    error::DoorError,
+    error::{Denied, DoorError},
     sabotage::Sabotage,
 };
 
@@ -137,9 +137,11 @@ impl Authorizer {
         }
     }
 
-    /// Principal and auth revision for a proposal of `caller`.
+    /// Principal and auth revision for a proposal of `caller`. The revision is never 0: `apply`
+    /// would take the proposal for one of the cluster, and not verify it.
     pub(crate) fn signature(&self, caller: &Caller) -> (String, u64) {
         let (principal, auth_revision) = caller.signature();
+        assert_ne!(auth_revision, 0, "a client's write carries the auth revision of its check");
         (principal, self.sabotage.auth_revision(auth_revision))
     }
 

@@ -34,7 +34,7 @@ use sha2::{Digest as _, Sha256};
 use tokio::sync::watch;
 
 use self::guesses::{Digest, FREE_GUESSES, GuessLimiter, GuessSource};
-use crate::{auth::rules::Denied, error::DoorError};
+use crate::error::{Denied, DoorError};
 
 /// The cost of new hashes, as in etcd.
 const COST: u32 = 10;

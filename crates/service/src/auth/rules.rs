@@ -6,9 +6,7 @@
 //! `docs/security.md` shows them for every call.
 //!
 //! Who the client is, and when a check has to be repeated, is decided in
-//! [`authorizer`](crate::auth::authorizer).
-
-use std::time::Duration;
+//! [`authorizer`](super::authorizer).
 
 use mainstay_kv::{
     Command, Delete, Grants, KeyRange, Operation, Put, Txn, auth::User as StoredUser,
@@ -46,47 +44,6 @@ pub enum Access<'a> {
     Role(&'a str),
     /// Everything else: members, leadership, settings, snapshots, alarms, users.
     Administer,
-}
-
-/// Why an access was denied. Nothing was done.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Denied {
-    /// The client did not identify itself.
-    #[error("this cluster needs a user; nothing was done: log in, as with mainstay --user NAME")]
-    NoUser,
-    /// The token is unknown, has ended, or belongs to credentials that were changed.
-    #[error("the token is not valid, or no longer; nothing was done: log in again")]
-    InvalidToken,
-    /// The user or the password is wrong; the error does not reveal which.
-    #[error("there is no such user with that password; nothing was done")]
-    WrongPassword,
-    /// Too many wrong passwords in a row.
-    #[error(
-        "too many wrong passwords for this user from this address; retry after {} ms",
-        retry_after.as_millis()
-    )]
-    TooManyFailures {
-        /// The time until the next attempt is allowed.
-        retry_after: Duration,
-    },
-    /// The user lacks a permission.
-    #[error("{user:?} may not do that; nothing was done")]
-    NotPermitted {
-        /// The user.
-        user: String,
-    },
-    /// Too many passwords wait to be checked.
-    #[error("too many logins are running; retry")]
-    Busy,
-    /// The permissions changed repeatedly while the request was in flight.
-    #[error("the permissions keep changing; nothing was done: retry")]
-    Outdated,
-    /// This node has not heard from the cluster for too long to know the permissions.
-    #[error(
-        "this node is cut off from the cluster and may not know who lost a permission; ask another \
-         node"
-    )]
-    CutOff,
 }
 
 /// A verified user with its rights.

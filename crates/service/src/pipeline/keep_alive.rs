@@ -10,20 +10,21 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use mainstay_kv::{Command, KeepAlive, Origin, Outcome};
+use mainstay_kv::{KeepAlive, Origin};
 use mainstay_world::Instant;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use crate::{
     admission::limits::InFlight,
-    auth::{
-        authorizer::Caller,
-        rules::{Access, Denied},
-    },
+    auth::{authorizer::Caller, rules::Access},
     context::RequestContext,
-    error::{DoorError, limit::Limit},
-    pipeline::Pipeline,
+    error::{Denied, DoorError, limit::Limit},
+    pipeline::{
+        Pipeline,
+        write::{ATTEMPTS_MAX, MISMATCHED_OUTCOME},
+    },
     response::Written,
+    write::command,
 };
 
 /// The most keep-alives that wait to be proposed.
@@ -34,9 +35,6 @@ const BATCH_MAX: usize = 1_000;
 
 /// The most batches in flight.
 const IN_FLIGHT_MAX: usize = 4;
-
-/// How often a batch is proposed again because the permissions have changed.
-const ATTEMPTS_MAX: u32 = 10;
 
 /// The pause before a batch of unknown outcome is proposed again.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -117,7 +115,7 @@ fn by_auth_revision(
     by_revision
 }
 
-/// Proposes keep-alives as one command and responses each of them.
+/// Proposes keep-alives as one command and responds to each of them.
 async fn propose(pipeline: &Pipeline, mut waiting: Vec<PendingKeepAlive>) {
     let mut attempts = 0;
     let written = loop {
@@ -125,7 +123,7 @@ async fn propose(pipeline: &Pipeline, mut waiting: Vec<PendingKeepAlive>) {
         let caller = waiting[0].caller.clone();
         let ids: Vec<u64> = waiting.iter().map(|one| one.id).collect();
         let written = retry_if_unknown(context.deadline, || {
-            pipeline.write_as(&caller, &context, Command::LeaseKeepAlive { ids: ids.clone() })
+            pipeline.write_as(&caller, &context, command::lease_keep_alive(ids.clone()))
         });
         match written.await {
             Err(error) if error.is_outdated() => {
@@ -135,23 +133,20 @@ async fn propose(pipeline: &Pipeline, mut waiting: Vec<PendingKeepAlive>) {
                 }
                 waiting = reauthorize(pipeline, waiting).await;
             }
+            Ok(written) if written.outcome.len() != ids.len() => break Err(MISMATCHED_OUTCOME),
             written => break written,
         }
     };
     match written {
         Ok(written) => {
-            let Outcome::KeptAlive(kept) = &written.outcome else {
-                unreachable!("a keep-alive comes to an outcome of its own kind")
-            };
-            assert_eq!(kept.len(), waiting.len(), "keep-alives are answered one by one");
-            for (one, kept) in waiting.into_iter().zip(kept) {
+            for (one, kept) in waiting.into_iter().zip(&written.outcome) {
                 // The client may have stopped waiting.
                 let _ = one.respond.send(Ok(written.with(*kept)));
             }
         }
         Err(error) => {
             for one in waiting {
-                pipeline.note("lease_keep_alive", &one.context, &Err::<(), _>(error.clone()));
+                pipeline.record_error("lease_keep_alive", &one.context, &error);
                 let _ = one.respond.send(Err(error.clone()));
             }
         }

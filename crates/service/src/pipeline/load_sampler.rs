@@ -1,4 +1,4 @@
-//! The task that measures memory and queue delay for the limits at the service.
+//! The task that measures memory and queue delay for admission control.
 
 use std::{sync::Weak, time::Duration};
 

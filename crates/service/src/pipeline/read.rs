@@ -1,57 +1,43 @@
-//! The steps before a request runs: permission, admission, and for a read the wait until this
-//! node's store is fresh enough.
+//! The way of a read: admit, wait until this node's store is fresh enough, authorize, execute.
 
-use mainstay_kv::SiteRole;
+use std::future::ready;
+
+use mainstay_consensus::Consensus;
+use mainstay_kv::{SiteRole, Store};
 
 use crate::{
     admission::{AdmissionPermit, cost::RequestCost},
     auth::{authorizer::Caller, rules::Access},
     context::RequestContext,
     error::DoorError,
-    response::{Consistency, Freshness},
-    service::Door,
+    pipeline::Pipeline,
+    response::{Consistency, Freshness, Read},
 };
 
-impl Door {
-    /// Admits a request: checks its permission, the memory account and its rates, and waits for its
-    /// turn. Every read and write of the service starts with this.
-    ///
-    /// A read is not denied here, because its permission is only known after its read index. Until
-    /// then, a read that seems to lack the permission is charged to its address and not to a user.
-    ///
-    /// # Errors
-    /// [`DoorError::Overloaded`], or [`DoorError::Denied`] for a write. The refusal is recorded.
-    pub async fn enter(
-        &self,
-        context: &RequestContext,
-        (operation, access): (&'static str, Access<'_>),
-        cost: RequestCost,
-    ) -> Result<AdmissionPermit<'_>, DoorError> {
-        let entered = self.pipeline().enter(context, access, cost).await;
-        self.pipeline().note(operation, context, &entered);
-        entered
-    }
-
-    /// Admits a read, waits until this node's store is as fresh as `consistency` requires, and then
-    /// checks the permissions: only then does this node know every revocation that preceded the
-    /// request.
-    pub(crate) async fn enter_read(
-        &self,
+impl Pipeline {
+    /// Runs a read. `execute` returns its result and the store's revision at that time.
+    pub(crate) async fn read<'a, T, F>(
+        &'a self,
         context: &RequestContext,
         (operation, access): (&'static str, Access<'_>),
         consistency: Consistency,
-    ) -> Result<(AdmissionPermit<'_>, Freshness), DoorError> {
+        execute: impl FnOnce(&'a Consensus) -> F,
+    ) -> Result<Read<T>, DoorError>
+    where
+        F: Future<Output = Result<(T, u64), DoorError>>,
+    {
+        let consensus = &self.consensus;
         let cost =
             if consistency == Consistency::Stale { RequestCost::Local } else { RequestCost::Read };
-        let permit = self.enter(context, (operation, access), cost).await?;
-        let (pipeline, consensus) = (self.pipeline(), self.consensus());
+        let permit = self.admit(context, access, cost).await;
+        let permit = permit.inspect_err(|error| self.record_error(operation, context, error))?;
         let freshness = match (consistency, context.stale_if_error) {
             (Consistency::Stale, _) => Freshness::Stale(consensus.staleness_across_sites()),
             // Only reads of keys may fall back: other responses cannot be marked as degraded.
             (Consistency::Linearizable, Some(staleness_max))
                 if permit.may_fall_back && matches!(access, Access::Read(_)) =>
             {
-                Box::pin(pipeline.fallback.catch_up(consensus, context, staleness_max)).await?
+                Box::pin(self.fallback.catch_up(consensus, context, staleness_max)).await?
             }
             (Consistency::Linearizable, _) => {
                 let key = if let Access::Read(range) = access { Some(&range.start) } else { None };
@@ -59,55 +45,60 @@ impl Door {
                 Freshness::Linearizable
             }
         };
-        if freshness != Freshness::Linearizable {
-            pipeline.authorizer.check_freshness()?;
+        // Only now does this node know every revocation that preceded the request.
+        if !self.is_still_authorized(&permit, access, freshness)? {
+            self.authorize(context, operation, access).await?;
         }
-        if !self.is_still_permitted(&permit, access) {
-            self.allow(context, operation, access).await?;
+        let epoch = self.epoch_to_confirm(freshness)?;
+        let result = execute(consensus).await;
+        if let Some(epoch) = epoch {
+            consensus.confirm_read(epoch, context.deadline).await?;
         }
-        Ok((permit, freshness))
+        let (value, revision) = result?;
+        Ok(Read { value, revision, freshness })
     }
 
-    /// As [`Door::enter_read`], for an operation that is limited in another way while it runs.
-    pub(crate) async fn catch_up(
+    /// As [`Self::read`], for a read that is short enough to run under one lock.
+    pub(crate) fn read_store<T>(
         &self,
         context: &RequestContext,
         operation: (&'static str, Access<'_>),
         consistency: Consistency,
-    ) -> Result<Freshness, DoorError> {
-        let (_pass, freshness) = self.enter_read(context, operation, consistency).await?;
-        self.at_this_site(context, freshness, std::future::ready(freshness)).await
-    }
-
-    /// Runs a read. A linearizable read is valid only if no other site has taken over. No read is
-    /// served while a standby waits for the state of its primary.
-    pub(crate) async fn at_this_site<T>(
-        &self,
-        context: &RequestContext,
-        freshness: Freshness,
-        read: impl Future<Output = T>,
-    ) -> Result<T, DoorError> {
-        let consensus = self.consensus();
-        if freshness != Freshness::Linearizable
-            && matches!(consensus.site().role, SiteRole::Standby | SiteRole::Closed(_))
-        {
-            return Ok(read.await);
-        }
-        let epoch = consensus.primary_epoch()?;
-        let answer = read.await;
-        if freshness == Freshness::Linearizable {
-            consensus.confirm_read(epoch, context.deadline).await?;
-        }
-        Ok(answer)
+        read: impl FnOnce(&Store) -> Result<T, DoorError>,
+    ) -> impl Future<Output = Result<Read<T>, DoorError>> {
+        self.read(context, operation, consistency, |consensus| {
+            ready(consensus.read(|store| Ok((read(store)?, store.revision()))))
+        })
     }
 
     /// Whether the permission check made at admission is still valid. The right to read keys
     /// depends on the permissions alone; other rights also depend on the keys of leases.
-    fn is_still_permitted(&self, permit: &AdmissionPermit<'_>, access: Access<'_>) -> bool {
-        let in_force = self.consensus().auth_in_force();
-        match (&permit.caller, access) {
+    fn is_still_authorized(
+        &self,
+        permit: &AdmissionPermit<'_>,
+        access: Access<'_>,
+        freshness: Freshness,
+    ) -> Result<bool, DoorError> {
+        if freshness != Freshness::Linearizable {
+            self.authorizer.check_freshness()?;
+        }
+        let in_force = self.consensus.auth_in_force();
+        Ok(match (&permit.caller, access) {
             (Some(Caller::User(rights)), Access::Read(_)) => rights.auth_revision == in_force,
             _ => in_force == 0,
+        })
+    }
+
+    /// The epoch in which this site must still be the primary after a linearizable read. No read
+    /// is served while a standby waits for the state of its primary.
+    fn epoch_to_confirm(&self, freshness: Freshness) -> Result<Option<u64>, DoorError> {
+        let is_linearizable = freshness == Freshness::Linearizable;
+        if !is_linearizable
+            && matches!(self.consensus.site().role, SiteRole::Standby | SiteRole::Closed(_))
+        {
+            return Ok(None);
         }
+        let epoch = self.consensus.primary_epoch()?;
+        Ok(is_linearizable.then_some(epoch))
     }
 }

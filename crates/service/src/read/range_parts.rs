@@ -12,14 +12,8 @@ use mainstay_world::Instant;
 
 use crate::{
     admission::limits::{InFlight, SendingPermit},
-    auth::rules::Access,
-    context::RequestContext,
     error::{DoorError, limit::Limit},
-    read::{
-        RESTARTS_MAX, RangeRead, SLICE_KEYS, StoreReader, pairs_bytes, validation::check_range,
-    },
-    response::{Consistency, Read},
-    service::Door,
+    read::{RESTARTS_MAX, RangeRead, SLICE_KEYS, StoreReader, pairs_bytes},
 };
 
 /// The most bytes of pairs that a response keeps from the scan of ranges in key order.
@@ -68,28 +62,6 @@ impl RangeParts {
     }
 }
 
-impl Door {
-    /// As [`Door::range`], for a response of any size.
-    ///
-    /// # Errors
-    /// As [`Door::range`].
-    pub async fn range_in_parts(
-        &self,
-        context: &RequestContext,
-        consistency: Consistency,
-        query: &RangeQuery,
-        size: PairSize,
-    ) -> Result<Read<RangeParts>, DoorError> {
-        check_range(&query.range, &self.settings())?;
-        let operation = ("range", Access::Read(&query.range));
-        let (_pass, freshness) = self.enter_read(context, operation, consistency).await?;
-        let mut reader = PartsReader::new(&self.pipeline().in_flight, context.deadline, size);
-        let read = reader.read(self.consensus(), query);
-        let (answer, revision) = self.at_this_site(context, freshness, read).await??;
-        Ok(Read { answer, revision, freshness })
-    }
-}
-
 /// Reads the ranges of one response.
 pub(crate) struct PartsReader<'a> {
     in_flight: &'a Arc<InFlight>,
@@ -117,8 +89,8 @@ impl<'a> PartsReader<'a> {
         let (in_flight, deadline) = (&**self.in_flight, self.deadline);
         let read = RangeRead { query, in_flight, deadline, page: None };
         if !query.is_plain() || query.count_only || query.range.end == RangeEnd::Single {
-            let (answer, revision) = read.run(store_reader).await?;
-            return Ok((self.keep_whole(answer)?, revision));
+            let (result, revision) = read.run(store_reader).await?;
+            return Ok((self.keep_whole(result)?, revision));
         }
         let mut restarts = 0;
         loop {
@@ -133,8 +105,8 @@ impl<'a> PartsReader<'a> {
         }
     }
 
-    fn keep_whole(&self, answer: RangeAnswer) -> Result<RangeParts, DoorError> {
-        let RangeAnswer { pairs, more, count } = answer;
+    fn keep_whole(&self, result: RangeAnswer) -> Result<RangeParts, DoorError> {
+        let RangeAnswer { pairs, more, count } = result;
         let mut permit = SendingPermit::new(self.in_flight);
         if !permit.try_grow(pairs_bytes(&pairs)) {
             return Err(self.in_flight.stats.refuse(Limit::ResponseBytes));

@@ -7,28 +7,30 @@ use std::{fmt, io, sync::Arc};
 use mainstay_consensus::{
     HandOver, HandOverError, MemberChange, MemberRequest, MemberWish, MembershipError,
 };
-use mainstay_kv::{Command, Import, Outcome, Settings, Store};
+use mainstay_kv::{Import, Settings, Store};
 
 use crate::{
     audit::{
         self,
         refusals::{RefusalQuery, RefusedRequest},
     },
-    auth::rules::{Access, Denied},
+    auth::rules::Access,
     context::RequestContext,
-    error::{DoorError, MembersError, SnapshotError, TransferError},
+    error::DoorError,
+    pipeline::Pipeline,
     read::history::HistoryReader,
-    response::{Consistency, Freshness, ImportState, Read, Written},
-    service::{Door, wrong_kind},
+    response::{Consistency, ImportState, Read, Written},
+    service::{Door, authorized::Authorized},
+    write::command::{self, TypedCommand},
 };
 
-/// An administrative request that is permitted and under way.
+/// An administrative request that is authorized and under way.
 ///
 /// It leaves one line in the audit log. If it is dropped without an outcome, as when the client
 /// disconnects, the line says that the outcome is unknown.
 #[must_use = "the audit log needs the outcome"]
 pub struct AuditEntry<'a> {
-    door: &'a Door,
+    pipeline: &'a Pipeline,
     context: &'a RequestContext,
     operation: &'static str,
     subject: String,
@@ -36,16 +38,7 @@ pub struct AuditEntry<'a> {
     outcome: Option<&'static str>,
 }
 
-impl<'a> AuditEntry<'a> {
-    const fn new(
-        door: &'a Door,
-        context: &'a RequestContext,
-        operation: &'static str,
-        subject: String,
-    ) -> Self {
-        Self { door, context, operation, subject, outcome: Some("outcome unknown") }
-    }
-
+impl AuditEntry<'_> {
     /// The request was carried out, or passed its dry run.
     pub fn done(mut self) {
         self.outcome = Some(if self.context.dry_run { "dry run" } else { "allowed" });
@@ -55,14 +48,14 @@ impl<'a> AuditEntry<'a> {
     pub fn refused(mut self, why: &dyn fmt::Display) {
         self.outcome = None;
         let why = format_args!("{}: {why}", self.subject);
-        self.door.note_refusal(self.operation, self.context, &why);
+        self.pipeline.record_refusal(self.operation, self.context, &why);
     }
 }
 
 impl Drop for AuditEntry<'_> {
     fn drop(&mut self) {
         let Some(outcome) = self.outcome else { return };
-        let user = || self.door.pipeline().authorizer.user_name(&self.context.identity);
+        let user = || self.pipeline.authorizer.user_name(&self.context.identity);
         audit::administered(self.operation, user, self.context, &self.subject, outcome);
     }
 }
@@ -77,9 +70,7 @@ impl Door {
         context: &RequestContext,
         settings: Settings,
     ) -> Result<Written<()>, DoorError> {
-        let command = Command::Configure(settings);
-        let written = self.write_audited("configure", context, command).await?;
-        Ok(written.map(|_outcome| ()))
+        self.write_audited(context, command::configure(settings)).await
     }
 
     /// Reads the replicated settings, which every user may.
@@ -91,8 +82,11 @@ impl Door {
         context: &RequestContext,
         consistency: Consistency,
     ) -> Result<Read<Settings>, DoorError> {
-        let settings = |store: &Store| store.settings().clone();
-        self.read(context, ("settings", Access::Status), consistency, settings).await
+        let settings = |store: &Store| Ok(store.settings().clone());
+        self.0
+            .pipeline
+            .read_store(context, ("settings", Access::Status), consistency, settings)
+            .await
     }
 
     /// Runs one step of an import; returns the number of keys and leases in the store.
@@ -104,11 +98,7 @@ impl Door {
         context: &RequestContext,
         step: Import,
     ) -> Result<Written<(u64, u64)>, DoorError> {
-        let written = self.write_audited("import", context, Command::Import(step)).await?;
-        Ok(written.map(|outcome| match outcome {
-            Outcome::Imported { keys, leases } => (keys, leases),
-            other => wrong_kind(&other),
-        }))
+        self.write_audited(context, command::import(step)).await
     }
 
     /// Reads the state of an import and the size of the store.
@@ -120,27 +110,29 @@ impl Door {
         context: &RequestContext,
     ) -> Result<Read<ImportState>, DoorError> {
         let operation = ("import_state", Access::Administer);
-        self.read(context, operation, Consistency::Linearizable, |store| ImportState {
-            source: store.import_source(),
-            keys: store.key_count(),
-            leases: store.lease_count(),
-        })
-        .await
+        let read = |store: &Store| {
+            Ok(ImportState {
+                source: store.import_source(),
+                keys: store.key_count(),
+                leases: store.lease_count(),
+            })
+        };
+        self.0.pipeline.read_store(context, operation, Consistency::Linearizable, read).await
     }
 
     /// Takes a snapshot on this node; returns the last log index that it covers.
     ///
     /// # Errors
-    /// [`SnapshotError`]; the log is kept until a snapshot succeeds.
-    pub async fn snapshot(&self, context: &RequestContext) -> Result<u64, SnapshotError> {
+    /// [`DoorError::SnapshotFailed`]; the log is kept until a snapshot succeeds.
+    pub async fn snapshot(&self, context: &RequestContext) -> Result<u64, DoorError> {
         let entry = self.administer(context, "snapshot", "this node".to_owned()).await?;
         let failure = self.consensus().storage_failure().borrow().clone();
         let taken = match failure {
             _ if !context.dry_run => self.consensus().take_snapshot().await,
-            Some(failure) => Err(io::Error::other(failure.to_string())),
+            Some(failure) => Err(io::Error::other(failure)),
             None => Ok(self.consensus().status().applied_index),
         };
-        let taken = taken.map_err(SnapshotError::from);
+        let taken = taken.map_err(|error| DoorError::SnapshotFailed(error.to_string()));
         match &taken {
             Ok(_index) => entry.done(),
             Err(error) => entry.refused(error),
@@ -153,15 +145,17 @@ impl Door {
     ///
     /// # Errors
     /// As [`Door::range`].
-    pub async fn whole_state(
-        &self,
-        context: &RequestContext,
+    pub async fn whole_state<'a>(
+        &'a self,
+        context: &'a RequestContext,
         consistency: Consistency,
-    ) -> Result<Freshness, DoorError> {
-        let freshness =
-            self.catch_up(context, ("whole_state", Access::Administer), consistency).await?;
-        self.pipeline().allowed("whole_state", context, None);
-        Ok(freshness)
+    ) -> Result<Read<Authorized<'a>>, DoorError> {
+        let (pipeline, operation) = (&self.0.pipeline, ("whole_state", Access::Administer));
+        let Read { revision, freshness, .. } =
+            pipeline.read_store(context, operation, consistency, |_store| Ok(())).await?;
+        let value = self.require(context, "whole_state", Access::Administer).await?;
+        pipeline.record_allowed("whole_state", context, None);
+        Ok(Read { value, revision, freshness })
     }
 
     /// Reads all versions of all keys, and all leases, as of this moment on this node. It needs no
@@ -171,9 +165,9 @@ impl Door {
     /// [`DoorError::Overloaded`] if there are too many readers; [`Refusal::Importing`](mainstay_kv::Refusal::Importing) during an
     /// import.
     pub fn history(&self, context: &RequestContext) -> Result<HistoryReader, DoorError> {
-        self.allow_now(context, "history", Access::Administer)?;
-        self.pipeline().allowed("history", context, None);
-        HistoryReader::begin(self.consensus(), Arc::clone(&self.pipeline().in_flight))
+        self.0.pipeline.authorize_now(context, "history", Access::Administer)?;
+        self.0.pipeline.record_allowed("history", context, None);
+        HistoryReader::begin(self.consensus(), Arc::clone(&self.0.pipeline.in_flight))
     }
 
     /// The requests that this node has refused, newest first. It needs no quorum.
@@ -185,9 +179,9 @@ impl Door {
         context: &RequestContext,
         query: RefusalQuery,
     ) -> Result<Vec<RefusedRequest>, DoorError> {
-        self.allow_now(context, "refusals", Access::Administer)?;
-        self.writes().allowed("refusals", context, None);
-        let history = Arc::clone(&self.writes().history);
+        self.0.pipeline.authorize_now(context, "refusals", Access::Administer)?;
+        self.0.pipeline.record_allowed("refusals", context, None);
+        let history = Arc::clone(&self.0.pipeline.history);
         Ok(mainstay_world::offload(move || query.run(history.as_ref())).await)
     }
 
@@ -196,12 +190,12 @@ impl Door {
     /// during the transfer.
     ///
     /// # Errors
-    /// [`TransferError`]; the leader stays the same, unless the outcome is unknown.
+    /// [`DoorError::HandOver`]; the leader stays the same, unless the outcome is unknown.
     pub async fn transfer_leadership(
         &self,
         context: &RequestContext,
         to: Option<u64>,
-    ) -> Result<HandOver, TransferError> {
+    ) -> Result<HandOver, DoorError> {
         let target = to.map_or_else(|| "any voter".to_owned(), |id| self.member_text(id));
         let subject = format!("to {target}");
         let mut entry = self.administer(context, "transfer_leadership", subject).await?;
@@ -229,12 +223,12 @@ impl Door {
     /// Changes the members, or reports what a change would do.
     ///
     /// # Errors
-    /// [`MembersError`]; the members stay the same, unless the outcome is unknown.
+    /// [`DoorError::Membership`]; the members stay the same, unless the outcome is unknown.
     pub async fn change_members(
         &self,
         context: &RequestContext,
         request: &MemberRequest,
-    ) -> Result<MemberChange, MembersError> {
+    ) -> Result<MemberChange, DoorError> {
         let dry_run = request.dry_run || context.dry_run;
         let request = &MemberRequest { dry_run, ..request.clone() };
         let context = &RequestContext { dry_run, ..context.clone() };
@@ -252,34 +246,35 @@ impl Door {
     /// Checks that the client may administer the cluster. `subject` names what is to be changed.
     ///
     /// # Errors
-    /// [`Denied`], which is also recorded.
+    /// [`DoorError::Denied`], which is also recorded.
     pub async fn administer<'a>(
         &'a self,
         context: &'a RequestContext,
         operation: &'static str,
         subject: String,
-    ) -> Result<AuditEntry<'a>, Denied> {
-        let admitted = self.pipeline().authorizer.authorize(context, Access::Administer).await;
-        let entry = AuditEntry::new(self, context, operation, subject);
-        match admitted {
+    ) -> Result<AuditEntry<'a>, DoorError> {
+        let authorized = self.0.pipeline.authorizer.authorize(context, Access::Administer).await;
+        let (pipeline, outcome) = (&*self.0.pipeline, Some("outcome unknown"));
+        let entry = AuditEntry { pipeline, context, operation, subject, outcome };
+        match authorized {
             Ok(_caller) => Ok(entry),
             Err(denied) => {
                 entry.refused(&denied);
-                Err(denied)
+                Err(denied.into())
             }
         }
     }
 
     /// An administrative write, which also leaves a line if its outcome is unknown.
-    pub(crate) async fn write_audited(
+    pub(super) async fn write_audited<T>(
         &self,
-        operation: &'static str,
         context: &RequestContext,
-        command: Command,
-    ) -> Result<Written<Outcome>, DoorError> {
+        write: TypedCommand<T>,
+    ) -> Result<Written<T>, DoorError> {
         // First, so that clients without the permission cannot fill the log by disconnecting.
-        let mut entry = self.administer(context, operation, audit::subject(&command)).await?;
-        let written = self.pipeline().write(operation, context, command).await;
+        let mut entry =
+            self.administer(context, write.operation, audit::subject(&write.command)).await?;
+        let written = self.0.pipeline.write(context, write).await;
         if !matches!(written, Err(DoorError::OutcomeUnknown { .. })) {
             entry.outcome = None;
         }

@@ -6,19 +6,16 @@ use std::{
 };
 
 use bytes::Bytes;
-use mainstay_kv::{AUTH_FORMAT, Auth, AuthCommand, Command, Outcome, auth::Secret};
+use mainstay_kv::{AUTH_FORMAT, Auth, AuthCommand, Store, auth::Secret};
 use mainstay_world::{Instant, secret_bytes, sleep};
 
 use crate::{
-    auth::{
-        passwords::salt,
-        rules::{Access, Denied},
-        tokens::TokenPolicy,
-    },
+    auth::{authorizer::Caller, passwords::salt, rules::Access, tokens::TokenPolicy},
     context::{Identity, RequestContext},
-    error::DoorError,
+    error::{Denied, DoorError},
     response::{Consistency, Written},
-    service::Door,
+    service::{Door, authorized::Authorized},
+    write::command,
 };
 
 /// The length of the key that signs tokens.
@@ -28,16 +25,14 @@ const TOKEN_KEY_LEN: usize = 32;
 const FORMAT_WAIT: Duration = Duration::from_millis(1_500);
 const FORMAT_CHECK: Duration = Duration::from_millis(50);
 
-/// How long a token of [`Door::delegate`] is valid; it allows for clocks that differ.
-const DELEGATION: Duration = Duration::from_secs(5 * 60);
-
 impl Door {
     /// Sets which tokens this node issues, instead of [`TokenPolicy::DEFAULT`].
     ///
     /// # Panics
     /// If it was set before.
     pub fn issue_tokens(&self, policy: TokenPolicy) {
-        self.pipeline()
+        self.0
+            .pipeline
             .authorizer
             .policy
             .set(policy)
@@ -46,20 +41,24 @@ impl Door {
 
     /// Sets whether clients without a user may call etcd's `MemberList`; by default they may not.
     pub fn publish_member_list(&self, is_public: bool) {
-        self.pipeline().authorizer.is_member_list_public.store(is_public, Ordering::Relaxed);
+        self.0.pipeline.authorizer.is_member_list_public.store(is_public, Ordering::Relaxed);
     }
 
     /// Checks that the client may call etcd's `MemberList`.
     ///
     /// # Errors
-    /// [`Denied`], which is recorded together with the option that allows the call.
-    pub async fn may_list_members(&self, context: &RequestContext) -> Result<(), Denied> {
-        let authorizer = &self.pipeline().authorizer;
+    /// [`DoorError::Denied`], which is recorded together with the option that allows the call.
+    pub async fn authorize_member_list<'a>(
+        &'a self,
+        context: &'a RequestContext,
+    ) -> Result<Authorized<'a>, DoorError> {
+        let authorizer = &self.0.pipeline.authorizer;
         if authorizer.is_member_list_public.load(Ordering::Relaxed) {
-            return Ok(());
+            return Ok(Authorized { service: self, caller: Caller::Anybody });
         }
-        let Err(denied) = authorizer.authorize(context, Access::Status).await else {
-            return Ok(());
+        let denied = match authorizer.authorize(context, Access::Status).await {
+            Ok(caller) => return Ok(Authorized { service: self, caller }),
+            Err(denied) => denied,
         };
         let advice = match denied {
             Denied::NoUser => {
@@ -68,22 +67,8 @@ impl Door {
             }
             _ => "",
         };
-        self.note_refusal("member_list", context, &format_args!("{denied}{advice}"));
-        Err(denied)
-    }
-
-    /// Checks that the client may see the status, and returns a short-lived token with which this
-    /// node asks other members as the same user; `None` while authentication is disabled.
-    ///
-    /// # Errors
-    /// [`Denied`].
-    pub async fn delegate(
-        &self,
-        context: &RequestContext,
-        operation: &'static str,
-    ) -> Result<Option<Bytes>, DoorError> {
-        let caller = self.allow(context, operation, Access::Status).await?;
-        Ok(self.pipeline().authorizer.token_of(&caller, DELEGATION))
+        self.0.pipeline.record_refusal("member_list", context, &format_args!("{denied}{advice}"));
+        Err(denied.into())
     }
 
     /// Logs a user in; returns a token for [`Identity::Token`](crate::Identity::Token).
@@ -96,13 +81,13 @@ impl Door {
         name: &str,
         password: &Secret,
     ) -> Result<Bytes, DoorError> {
-        let token = self.pipeline().authorizer.log_in(context, name, password).await;
+        let token = self.0.pipeline.authorizer.log_in(context, name, password).await;
         // The name is part of the request, and not of its identity.
         let identity = Identity::Password { user: name.into(), password: Secret::default() };
         let user = RequestContext { identity, ..context.clone() };
         match &token {
-            Ok(_token) => self.pipeline().allowed("log_in", &user, None),
-            Err(_refused) => self.pipeline().note("log_in", &user, &token),
+            Ok(_token) => self.0.pipeline.record_allowed("log_in", &user, None),
+            Err(error) => self.0.pipeline.record_error("log_in", &user, error),
         }
         token
     }
@@ -112,8 +97,8 @@ impl Door {
     /// # Errors
     /// As [`Door::range`].
     pub async fn auth_status(&self, context: &RequestContext) -> Result<(bool, u64), DoorError> {
-        self.pipeline().authorizer.catch_up(context).await?;
-        Ok(self.store(|store| (store.auth().is_enabled(), store.auth().revision())))
+        self.catch_up(context).await?;
+        Ok(self.consensus().read(|store| (store.auth().is_enabled(), store.auth().revision())))
     }
 
     /// Reads users and roles. `access` says which part the response will contain.
@@ -126,9 +111,13 @@ impl Door {
         access: Access<'_>,
     ) -> Result<Arc<Auth>, DoorError> {
         let operation = ("auth", access);
-        let read = self
-            .read(context, operation, Consistency::Linearizable, |store| Arc::clone(store.auth()));
-        Ok(read.await?.answer)
+        let read = |store: &Store| Ok(Arc::clone(store.auth()));
+        Ok(self
+            .0
+            .pipeline
+            .read_store(context, operation, Consistency::Linearizable, read)
+            .await?
+            .value)
     }
 
     /// Enables authentication.
@@ -180,15 +169,10 @@ impl Door {
     pub async fn change_auth(
         &self,
         context: &RequestContext,
-        command: AuthCommand,
+        change: AuthCommand,
     ) -> Result<Written<u64>, DoorError> {
         self.await_format(context).await;
-        let command = Command::Auth(command);
-        let written = self.write_audited("change_auth", context, command).await?;
-        Ok(written.map(|outcome| match outcome {
-            Outcome::AuthChanged { auth_revision } => auth_revision,
-            other => unreachable!("an outcome of another kind of command: {other:?}"),
-        }))
+        self.write_audited(context, command::change_auth(change)).await
     }
 
     /// Waits briefly for the format that has users: a new cluster upgrades to the newest format
@@ -208,6 +192,6 @@ impl Door {
         password: Secret,
     ) -> Result<Secret, DoorError> {
         self.require(context, "change_auth", Access::Administer).await?;
-        self.pipeline().authorizer.passwords.hash(password, salt(&context.origin, user)).await
+        self.0.pipeline.authorizer.passwords.hash(password, salt(&context.origin, user)).await
     }
 }

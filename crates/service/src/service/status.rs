@@ -1,57 +1,127 @@
-//! The operations with which an operator configures and monitors the service's protection.
+//! The state of the node that needs no authorization, and the controls of its protection.
+//!
+//! Response headers and health probes show this state to every client, so it has no keys and no
+//! list of members.
 
-use mainstay_consensus::{Span, StageTimes};
+use std::sync::Arc;
+
+use mainstay_consensus::{Span, StageTimes, Status};
+use mainstay_kv::Settings;
 
 use crate::{
     admission::{
-        load::Load,
         protection::{Protection, ProtectionError},
+        stats::Load,
     },
+    context::RequestContext,
+    error::DoorError,
     service::Door,
+    write::mode::{WriteConditions, WriteMode},
 };
 
 impl Door {
+    /// The settings of the store, without waiting for it.
+    #[must_use]
+    pub fn settings(&self) -> Arc<Settings> {
+        self.consensus().settings()
+    }
+
+    /// The status of this node, without the members.
+    #[must_use]
+    pub fn public_status(&self) -> Status {
+        Status { members: Default::default(), ..self.consensus().status() }
+    }
+
+    /// The Raft term.
+    #[must_use]
+    pub fn term(&self) -> u64 {
+        self.consensus().term()
+    }
+
+    /// The revision that this node has applied.
+    #[must_use]
+    pub fn revision(&self) -> u64 {
+        self.0.applied.borrow().revision
+    }
+
+    /// Whether authentication is enabled, as far as this node has applied.
+    #[must_use]
+    pub fn is_auth_enabled(&self) -> bool {
+        self.consensus().auth_in_force() != 0
+    }
+
+    /// Why this node's storage has failed, if it has.
+    #[must_use]
+    pub fn storage_failure(&self) -> Option<String> {
+        self.consensus().storage_failure().borrow().clone()
+    }
+
+    /// Waits until this node has applied everything that was committed before the call.
+    ///
+    /// # Errors
+    /// There is no leader before the deadline.
+    pub async fn catch_up(&self, context: &RequestContext) -> Result<(), DoorError> {
+        self.0.pipeline.authorizer.catch_up(context).await
+    }
+
+    /// Whether this node accepts writes, and if not, why.
+    #[must_use]
+    pub fn write_mode(&self) -> WriteMode {
+        WriteMode::of(self.write_conditions())
+    }
+
+    /// All conditions from which [`Self::write_mode`] follows.
+    #[must_use]
+    pub fn write_conditions(&self) -> WriteConditions {
+        let (is_read_only, is_importing, is_full) = self.consensus().read(|store| {
+            (store.settings().read_only, store.import_source().is_some(), store.space().full)
+        });
+        let (consensus, is_site_open) =
+            (self.consensus().read_only_reason(), self.consensus().is_site_open());
+        WriteConditions { consensus, is_site_open, is_read_only, is_importing, is_full }
+    }
+
     /// Replaces the protection settings of this node, at once.
     ///
     /// # Errors
     /// As [`Protection::check`]; the settings in force stay.
     pub fn protect(&self, protection: Protection) -> Result<(), ProtectionError> {
         protection.check()?;
-        self.pipeline().admission.protect(protection);
+        self.0.pipeline.admission.protect(protection);
         Ok(())
     }
 
     /// The protection settings in force.
     #[must_use]
     pub fn protection(&self) -> Protection {
-        self.pipeline().admission.protection()
+        self.0.pipeline.admission.protection()
     }
 
     /// The present load.
     #[must_use]
     pub fn load(&self) -> Load {
         Load {
-            degraded: self.pipeline().fallback.used(),
+            degraded: self.0.pipeline.fallback.used(),
             spans_dropped: self.consensus().recorder().spans_dropped(),
-            ..self.pipeline().admission.load()
+            ..self.0.pipeline.admission.load()
         }
     }
 
     /// Switches the timing of writes on or off. At most one write in 10 ms is timed.
     pub fn time_writes(&self, on: bool) {
-        self.pipeline().sampler.set_timing(on);
+        self.0.pipeline.sampler.set_timing(on);
     }
 
     /// Removes and returns the times of the stages of timed writes that succeeded; at most 4,096.
     #[must_use]
     pub fn take_timings(&self) -> Vec<StageTimes> {
-        self.pipeline().sampler.take_timings()
+        self.0.pipeline.sampler.take_timings()
     }
 
     /// Traces the writes whose client samples them, and this share of those that belong to no
     /// trace. `None` switches tracing off.
     pub fn trace_writes(&self, per_million: Option<u32>) {
-        self.pipeline().sampler.set_tracing(per_million);
+        self.0.pipeline.sampler.set_tracing(per_million);
     }
 
     /// Removes and returns the finished spans; at most 16,384.

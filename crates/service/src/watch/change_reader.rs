@@ -56,7 +56,7 @@ impl ChangeSource for Consensus {
 /// A cursor over the store's changes, fed by the feed and, across gaps, by the store.
 pub(crate) struct ChangeReader {
     feed: Arc<AppliedTurns>,
-    /// The next revision to return.
+    /// The next revision to return. It only grows.
     next_revision: u64,
     /// The next turn of the feed, while revisions before it are read from the store.
     after_gap: Option<AppliedTurn>,
@@ -86,7 +86,8 @@ impl ChangeReader {
     }
 
     /// Skips everything before `revision`.
-    pub(crate) const fn skip_to(&mut self, revision: u64) {
+    pub(crate) fn skip_to(&mut self, revision: u64) {
+        assert!(revision >= self.next_revision, "no revision is returned twice");
         self.next_revision = revision;
     }
 

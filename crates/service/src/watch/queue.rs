@@ -52,7 +52,9 @@ pub(crate) struct WatchQueue {
 
 #[derive(Debug, Default)]
 struct QueueState {
+    /// With their bytes; strictly ascending, so that a watch gets no change twice or out of order.
     revisions: VecDeque<(WatchedRevision, usize)>,
+    /// The sum of the bytes in `revisions`.
     bytes: usize,
     end: Option<WatchEnd>,
 }
@@ -88,6 +90,8 @@ impl WatchQueue {
         if !fits && !state.revisions.is_empty() {
             return Err(QueueFull);
         }
+        let last = state.revisions.back().map(|(last, _bytes)| last.revision());
+        assert!(last < Some(revision.revision()), "revisions are queued in ascending order");
         state.bytes += bytes;
         state.revisions.push_back((revision, bytes));
         drop(state);

@@ -1,7 +1,7 @@
 //! The changes of one revision, shared by all watchers that want some of them.
 //!
-//! The bytes that watchers still hold are counted once, so that the hub can bound them. Each event
-//! is also encoded once for the protocol of its watchers, however many there are.
+//! The bytes that watchers still hold are counted once, so that the hub can bound them. For etcd's
+//! watchers, each event is also encoded as protobuf once, however many there are.
 
 use std::sync::{
     Arc, OnceLock,
@@ -85,6 +85,7 @@ impl WatchedRevision {
         held: &Arc<SharedRevision>,
         wanted: impl ExactSizeIterator<Item = usize>,
     ) -> Self {
+        assert_ne!(wanted.len(), 0, "a watcher gets no revision without events");
         let all = wanted.len() == held.changes.events.len();
         let wanted = (!all).then(|| wanted.collect());
         Self { held: Arc::clone(held), wanted }

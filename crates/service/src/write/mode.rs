@@ -3,15 +3,12 @@
 //! The reasons have several sources: consensus (quorum, disk reserve, failed storage), the store
 //! (quota, import, the operator's setting) and the write gate (the permit of disaster recovery).
 //! This module combines them for status pages, probes and metrics; refused writes get the same
-//! reason ([`DoorError::read_only`]).
+//! reason ([`read_only`](crate::DoorError::read_only)).
 //!
 //! Writes are refused elsewhere: in `apply` for the quota and the operator's setting, so that all
 //! replicas refuse the same writes, and before the proposal for all other reasons.
 
-use mainstay_consensus::{NotTaken, ReadOnlyReason};
-use mainstay_kv::Refusal;
-
-use crate::{error::DoorError, service::Door};
+use mainstay_consensus::ReadOnlyReason;
 
 /// Whether writes are accepted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -23,14 +20,19 @@ pub enum WriteMode {
     ReadOnly(ReadOnlyReason),
 }
 
-/// The facts that decide about writes.
+/// The conditions under which a node refuses writes; several may hold at once.
 #[derive(Debug, Clone, Copy)]
-struct WriteConditions {
-    consensus: Option<ReadOnlyReason>,
-    permitted: bool,
-    operator: bool,
-    importing: bool,
-    full: bool,
+pub struct WriteConditions {
+    /// The reason that consensus has, if any.
+    pub consensus: Option<ReadOnlyReason>,
+    /// Whether this site may act as the primary.
+    pub is_site_open: bool,
+    /// Whether the operator has set `read_only`.
+    pub is_read_only: bool,
+    /// Whether an import is running.
+    pub is_importing: bool,
+    /// Whether the store has reached its quota.
+    pub is_full: bool,
 }
 
 impl WriteMode {
@@ -43,63 +45,36 @@ impl WriteMode {
         }
     }
 
-    fn of(conditions: WriteConditions) -> Self {
-        let WriteConditions { consensus, permitted, operator, importing, full } = conditions;
+    pub(crate) fn of(conditions: WriteConditions) -> Self {
+        let WriteConditions { consensus, is_site_open, is_read_only, is_importing, is_full } =
+            conditions;
         let reason = match consensus {
             Some(reason @ ReadOnlyReason::StorageFailed) => Some(reason),
-            _ if !permitted => Some(ReadOnlyReason::DisasterRecovery),
+            _ if !is_site_open => Some(ReadOnlyReason::DisasterRecovery),
             Some(reason) => Some(reason),
-            None if operator => Some(ReadOnlyReason::Operator),
-            None if importing => Some(ReadOnlyReason::Import),
-            None if full => Some(ReadOnlyReason::Quota),
+            None if is_read_only => Some(ReadOnlyReason::Operator),
+            None if is_importing => Some(ReadOnlyReason::Import),
+            None if is_full => Some(ReadOnlyReason::Quota),
             None => None,
         };
         reason.map_or(Self::Writable, Self::ReadOnly)
     }
 }
 
-impl Door {
-    /// Whether this node accepts writes, and if not, why.
-    #[must_use]
-    pub fn write_mode(&self) -> WriteMode {
-        let (operator, importing, full) = self.store(|store| {
-            let importing = store.import_source().is_some();
-            (store.settings().read_only, importing, store.space().full)
-        });
-        WriteMode::of(WriteConditions {
-            consensus: self.consensus().read_only_reason(),
-            permitted: self.consensus().is_site_open(),
-            operator,
-            importing,
-            full,
-        })
-    }
-}
-
-impl DoorError {
-    /// The read-only reason of this error, if it has one.
-    #[must_use]
-    pub const fn read_only(&self) -> Option<ReadOnlyReason> {
-        match self {
-            Self::NotTaken(NotTaken::ReadOnly { reason }) => Some(*reason),
-            Self::Refused(Refusal::SpaceExceeded { .. }) => Some(ReadOnlyReason::Quota),
-            Self::Refused(Refusal::ReadOnly) => Some(ReadOnlyReason::Operator),
-            Self::Refused(Refusal::Importing) => Some(ReadOnlyReason::Import),
-            _ => None,
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use mainstay_consensus::NotTaken;
+    use mainstay_kv::Refusal;
+
     use super::*;
+    use crate::error::DoorError;
 
     const WRITABLE: WriteConditions = WriteConditions {
         consensus: None,
-        permitted: true,
-        operator: false,
-        importing: false,
-        full: false,
+        is_site_open: true,
+        is_read_only: false,
+        is_importing: false,
+        is_full: false,
     };
 
     #[test]
@@ -107,21 +82,24 @@ mod tests {
         use ReadOnlyReason::{DisasterRecovery, DiskReserve, Import, NoQuorum, Operator, Quota};
         let all = WriteConditions {
             consensus: Some(ReadOnlyReason::StorageFailed),
-            permitted: false,
-            operator: true,
-            importing: true,
-            full: true,
+            is_site_open: false,
+            is_read_only: true,
+            is_importing: true,
+            is_full: true,
         };
         for (conditions, reason) in [
             (WRITABLE, None),
-            (WriteConditions { full: true, ..WRITABLE }, Some(Quota)),
-            (WriteConditions { operator: true, full: true, ..WRITABLE }, Some(Operator)),
-            (WriteConditions { importing: true, full: true, ..WRITABLE }, Some(Import)),
+            (WriteConditions { is_full: true, ..WRITABLE }, Some(Quota)),
+            (WriteConditions { is_read_only: true, is_full: true, ..WRITABLE }, Some(Operator)),
+            (WriteConditions { is_importing: true, is_full: true, ..WRITABLE }, Some(Import)),
             (
-                WriteConditions { consensus: Some(DiskReserve), operator: true, ..WRITABLE },
+                WriteConditions { consensus: Some(DiskReserve), is_read_only: true, ..WRITABLE },
                 Some(DiskReserve),
             ),
-            (WriteConditions { consensus: Some(NoQuorum), full: true, ..WRITABLE }, Some(NoQuorum)),
+            (
+                WriteConditions { consensus: Some(NoQuorum), is_full: true, ..WRITABLE },
+                Some(NoQuorum),
+            ),
             (WriteConditions { consensus: Some(NoQuorum), ..all }, Some(DisasterRecovery)),
             (all, Some(ReadOnlyReason::StorageFailed)),
         ] {

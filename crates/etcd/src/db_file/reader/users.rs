@@ -15,35 +15,15 @@ use mainstay_world::secret_bytes;
 use prost::Message;
 
 use crate::{
-    db_file::reader::{SavedDatabaseError, StoreBuilder, open, value},
-    services::auth::stored_permission,
+    convert::permission::stored_permission,
+    db_file::{
+        reader::{SavedDatabaseError, StoreBuilder, open, value},
+        rows::{RoleRow, UserRow},
+    },
 };
 
 /// The length of the key that signs tokens.
 const TOKEN_KEY_LEN: usize = 32;
-
-/// A role as etcd stores it: `authpb.Role`, which no call uses.
-#[derive(Clone, PartialEq, Message)]
-struct RoleRow {
-    #[prost(bytes = "bytes", tag = "1")]
-    name: Bytes,
-    #[prost(message, repeated, tag = "2")]
-    permissions: Vec<authpb::Permission>,
-}
-
-/// A user as etcd stores it: `authpb.User`.
-#[derive(Clone, PartialEq, Message)]
-#[prost(skip_debug)]
-struct UserRow {
-    #[prost(bytes = "bytes", tag = "1")]
-    name: Bytes,
-    #[prost(bytes = "bytes", tag = "2")]
-    password: Bytes,
-    #[prost(bytes = "bytes", repeated, tag = "3")]
-    roles: Vec<Bytes>,
-    #[prost(message, optional, tag = "4")]
-    options: Option<authpb::UserAddOptions>,
-}
 
 /// A role of a database file.
 #[derive(Debug, Clone, PartialEq)]

@@ -13,14 +13,17 @@ use mainstay_service::{Consistency, PageBounds, RequestContext};
 use tonic::Status;
 
 use crate::{
-    convert::operations::{range_query, range_response},
+    convert::{
+        operations::{range_query, range_response},
+        signed,
+    },
     error,
     grpc::{
         context::with_new_deadline,
         shutdown::{ResponseStream, until_stopped},
     },
     services::kv::consistency,
-    state::{ApiState, signed},
+    state::ApiState,
 };
 
 /// The size of one message.
@@ -47,7 +50,7 @@ struct RangeCursor {
 /// # Errors
 /// As `Range`; ranges with an order or a filter are not supported. Without an order, each message
 /// is sorted by itself, as in etcd.
-pub(crate) fn chunks(
+pub(crate) fn stream(
     api: &Arc<ApiState>,
     context: RequestContext,
     request: RangeRequest,
@@ -83,15 +86,15 @@ impl RangeCursor {
         let Self { context, consistency, query, .. } = &*self;
         let read = self.api.service.page(context, *consistency, query, bounds).await;
         let mut read = read.map_err(error::from_service)?;
-        let (count, revision) = *self.whole.get_or_insert((read.answer.count, read.revision));
-        let got = read.answer.pairs.len() as u64;
+        let (count, revision) = *self.whole.get_or_insert((read.value.count, read.revision));
+        let got = read.value.pairs.len() as u64;
         let limited = self.query.limit > 0;
-        let last = read.answer.pairs.last().map(|pair| pair.key.clone());
+        let last = read.value.pairs.last().map(|pair| pair.key.clone());
         if self.target != SortTarget::Key {
             let sorted = RangeQuery { target: self.target, ..self.query.clone() };
-            sorted.sort(&mut read.answer.pairs);
+            sorted.sort(&mut read.value.pairs);
         }
-        let mut chunk = range_response(read.answer);
+        let mut chunk = range_response(read.value);
         let rest = last.filter(|_last| chunk.more && !(limited && got >= self.query.limit));
         if let Some(last) = rest {
             (chunk.more, chunk.count) = (false, 0);

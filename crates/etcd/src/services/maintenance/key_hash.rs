@@ -5,7 +5,7 @@
 //! The value differs from that of an etcd, which hashes the bytes of its database file.
 
 use mainstay_kv::{EventKind, KeyRange, KeyValue, RangeQuery, SortOrder, UnfinishedRevision};
-use mainstay_service::Door;
+use mainstay_service::Authorized;
 use mainstay_world::Instant;
 use tonic::Status;
 
@@ -30,12 +30,12 @@ pub(crate) struct KeyHash {
 /// # Errors
 /// The revision is compacted or in the future, or the deadline passed.
 pub(crate) async fn key_hash(
-    service: &Door,
+    authorized: &Authorized<'_>,
     revision: u64,
     deadline: Instant,
 ) -> Result<KeyHash, Status> {
     let (present, compact_revision) =
-        service.store(|store| (store.revision(), store.compact_revision()));
+        authorized.store(|store| (store.revision(), store.compact_revision()));
     let revision = if revision == 0 { present } else { revision };
     if revision > present {
         return Err(error::future_revision());
@@ -53,7 +53,7 @@ pub(crate) async fn key_hash(
         };
         loop {
             let slice =
-                service.store(|store| store.page(&query)).map_err(error::from_query_error)?;
+                authorized.store(|store| store.page(&query)).map_err(error::from_query_error)?;
             slice.pairs.iter().for_each(|pair| add(&mut hash, EventKind::Put, pair));
             let Some(last) = slice.pairs.last().filter(|_| slice.more) else { break };
             query.range.start_after(&last.key);
@@ -63,7 +63,7 @@ pub(crate) async fn key_hash(
     let mut next_revision = compact_revision + 1;
     let (all, mut unfinished) = (KeyRange::all(), UnfinishedRevision::default());
     while next_revision <= revision {
-        let changes = service.store(|store| {
+        let changes = authorized.store(|store| {
             store.changes_in_parts(&all, next_revision, SLICE_BYTES, &mut unfinished)
         });
         let changes = changes.map_err(error::from_query_error)?;

@@ -9,7 +9,7 @@ use std::{sync::Arc, time::Duration};
 use bytes::{Bytes, BytesMut};
 use futures_util::stream;
 use mainstay_consensus::HistoryError;
-use mainstay_etcd_protocol::etcdserverpb::SnapshotResponse;
+use mainstay_etcd_protocol::etcdserverpb::{SnapshotRequest, SnapshotResponse};
 use mainstay_service::{DoorError, HistoryReader, RequestContext};
 use sha2::{Digest as _, Sha256};
 use tokio::sync::{mpsc, oneshot};
@@ -41,11 +41,12 @@ const SLICE_BYTES: u64 = 64 * 1024;
 ///
 /// # Errors
 /// Too many snapshots are being sent, or an import is running.
-pub(crate) fn blobs(
+pub(crate) fn stream(
     api: &Arc<ApiState>,
-    context: &RequestContext,
+    context: RequestContext,
+    _request: SnapshotRequest,
 ) -> Result<ResponseStream<SnapshotResponse>, Status> {
-    let history = api.service.history(context).map_err(|error| match error {
+    let history = api.service.history(&context).map_err(|error| match error {
         DoorError::Overloaded { .. } => error::too_many_snapshots(),
         other => error::from_service(other),
     })?;
@@ -55,7 +56,7 @@ pub(crate) fn blobs(
         // The client may have disconnected.
         let _gone = outcome.send(send(history, chunks).await);
     });
-    let stream = stream::unfold(Some((waiting, ended)), |state| async move {
+    let chunks = stream::unfold(Some((waiting, ended)), |state| async move {
         let (mut waiting, ended) = state?;
         if let Some(chunk) = waiting.recv().await {
             return Some((Ok(chunk), Some((waiting, ended))));
@@ -66,7 +67,7 @@ pub(crate) fn blobs(
             Err(_task_ended) => Some((Err(error::server_stopped()), None)),
         }
     });
-    Ok(until_stopped(stream, api.stopping()))
+    Ok(until_stopped(chunks, api.stopping()))
 }
 
 /// Sends all chunks; an error is sent to the client after the last one.
@@ -118,7 +119,7 @@ struct ChunkSender {
     /// Bytes that do not fill a chunk yet.
     rest: BytesMut,
     hash: Sha256,
-    /// The bytes of the file that are still to be sent.
+    /// The bytes of the file that are still to be sent; 0 before the hash follows.
     remaining: u64,
 }
 
@@ -138,6 +139,7 @@ impl ChunkSender {
             let last = self.rest.split().freeze();
             self.chunk(last).await?;
         }
+        assert_eq!(self.remaining, 0, "the file has the length that was announced");
         let hash = std::mem::take(&mut self.hash).finalize();
         self.send(Bytes::copy_from_slice(&hash)).await
     }

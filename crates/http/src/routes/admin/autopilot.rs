@@ -21,8 +21,8 @@ pub(super) async fn get(
     Context(context): Context,
     Query(NewestQuery { limit }): Query<NewestQuery>,
 ) -> JsonResult<Autopilot> {
-    state.door.require(&context, "autopilot", Access::Status).await?;
-    let consensus = state.door.consensus();
+    let authorized = state.door.require(&context, "autopilot", Access::Status).await?;
+    let consensus = authorized.consensus();
     let autopilot = consensus.autopilot(limit.0 as usize, context.deadline).await;
     let autopilot = autopilot.map_err(|error| membership_problem(&error))?;
     let names = MemberNames::of(&consensus.status());

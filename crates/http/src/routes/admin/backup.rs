@@ -21,11 +21,11 @@ pub(super) async fn get(
     Context(context): Context,
     _: NoQuery,
 ) -> JsonResult<Backup> {
-    state.door.require(&context, "backup_status", Access::Status).await?;
+    let authorized = state.door.require(&context, "backup_status", Access::Status).await?;
     if let Some(archiver) = state.archiver() {
         archiver.audit().await;
     }
-    let mut backup = report(state.archiver(), state.door.consensus());
+    let mut backup = report(state.archiver(), authorized.consensus());
     if let Some(archive) = &state.archive {
         backup.url = Some(archive.url.clone());
         backup.keys.clone_from(&archive.key_names);
@@ -40,7 +40,7 @@ pub(super) async fn archive_base(
     _: NoQuery,
     _: NoBody,
 ) -> JsonResult<BackupPoint> {
-    state.door.require(&context, "backup", Access::Administer).await?;
+    let authorized = state.door.require(&context, "backup", Access::Administer).await?;
     let archiver = state.archiver().ok_or_else(no_archive)?;
     let failed = |status, why: String| {
         let detail = format!("no base was archived: {why}");
@@ -54,7 +54,7 @@ pub(super) async fn archive_base(
     }
     let entry = state.door.administer(&context, "backup", "archive a base".to_owned()).await?;
     let base = if context.dry_run {
-        foresee_base(archiver, state.door.consensus()).await
+        foresee_base(archiver, authorized.consensus()).await
     } else {
         archiver.write_base().await.map(|base| point(base.at)).map_err(|error| with_causes(&error))
     };

@@ -17,10 +17,10 @@ pub(super) async fn get(
     Context(context): Context,
     _: NoQuery,
 ) -> JsonResult<Capacity> {
-    state.door.require(&context, "capacity", Access::Status).await?;
-    let consensus = state.door.consensus();
+    let authorized = state.door.require(&context, "capacity", Access::Status).await?;
+    let consensus = authorized.consensus();
     let disk_free_bytes = consensus.free_bytes().await;
-    let (space, connections) = (state.door.store(Store::space), state.metrics.connections());
+    let (space, connections) = (authorized.store(Store::space), state.metrics.connections());
     let capacity = Capacity {
         uptime_ms: milliseconds(state.metrics.uptime()),
         busy_ms: milliseconds(process::busy_time()),

@@ -1,14 +1,12 @@
 //! `/v1/cluster...`: the cluster as known to this node, and its snapshots.
 
 use axum::extract::State;
-use http::StatusCode;
 use mainstay_api::{AllSettings, Cluster, Member, NodeState, SnapshotTaken};
 use mainstay_consensus::{MemberStatus, Role, Status};
-use mainstay_service::{Access, SnapshotError};
+use mainstay_service::{Access, Authorized};
 
 use crate::{
     extract::{Context, Json, JsonResult, NoBody, NoQuery},
-    problem::Problem,
     state::{AppState, SharedState},
 };
 
@@ -18,18 +16,18 @@ pub(super) async fn get(
     Context(context): Context,
     _: NoQuery,
 ) -> JsonResult<Cluster<AllSettings>> {
-    state.door.require(&context, "cluster", Access::Status).await?;
-    Ok(Json(cluster(&state)))
+    let authorized = state.door.require(&context, "cluster", Access::Status).await?;
+    Ok(Json(cluster(&state, &authorized)))
 }
 
-fn cluster(state: &AppState) -> Cluster<AllSettings> {
-    let status = state.door.consensus().status();
+fn cluster(state: &AppState, authorized: &Authorized<'_>) -> Cluster<AllSettings> {
+    let status = authorized.consensus().status();
     let (settings, revision) =
-        state.door.store(|store| (store.settings().clone(), store.revision()));
+        authorized.store(|store| (store.settings().clone(), store.revision()));
     let certificates = state.metrics.certificates();
     Cluster {
         cluster_id: status.cluster_id,
-        epoch: state.door.consensus().site_epoch(),
+        epoch: authorized.consensus().site_epoch(),
         term: status.term,
         leader: status.leader,
         revision,
@@ -85,19 +83,6 @@ pub(super) async fn take_snapshot(
     _: NoQuery,
     _: NoBody,
 ) -> JsonResult<SnapshotTaken> {
-    let index = state.door.snapshot(&context).await.map_err(snapshot_problem)?;
+    let index = state.door.snapshot(&context).await?;
     Ok(Json(SnapshotTaken { index }))
-}
-
-/// The error of a snapshot that was not taken.
-pub(super) fn snapshot_problem(error: SnapshotError) -> Problem {
-    match error {
-        SnapshotError::Denied(denied) => Problem::from(denied),
-        SnapshotError::Disk(source) => Problem::new(
-            StatusCode::SERVICE_UNAVAILABLE,
-            "snapshot_failed",
-            "No snapshot was taken",
-            format!("no snapshot was taken, and nothing is lost: {source}"),
-        ),
-    }
 }

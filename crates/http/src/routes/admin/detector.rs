@@ -23,8 +23,8 @@ pub(super) async fn get(
     Context(context): Context,
     Query(NewestQuery { limit }): Query<NewestQuery>,
 ) -> JsonResult<FailureDetector> {
-    state.door.require(&context, "failure_detector", Access::Status).await?;
-    let consensus = state.door.consensus();
+    let authorized = state.door.require(&context, "failure_detector", Access::Status).await?;
+    let consensus = authorized.consensus();
     let Some(detection) = consensus.detection() else {
         let detail = "this node is not in a cluster yet: it watches nobody";
         return Err(Problem::unavailable("not_ready", detail));

@@ -6,7 +6,7 @@ use axum::extract::State;
 use bytes::Bytes;
 use mainstay_api::{KeyAuthor, KeyUse, KeyWatcher};
 use mainstay_kv::{KeyRange, RangeQuery};
-use mainstay_service::{Access, Door, Watcher};
+use mainstay_service::{Access, Authorized, Watcher};
 use serde::Deserialize;
 
 use crate::{
@@ -36,18 +36,18 @@ pub(super) async fn get(
     Context(context): Context,
     Query(query): Query<KeyUseQuery>,
 ) -> JsonResult<KeyUse> {
-    state.door.require(&context, "key_use", Access::Administer).await?;
+    let authorized = state.door.require(&context, "key_use", Access::Administer).await?;
     let key = query.key.or(query.key_base64, "key")?;
     let key = key.ok_or_else(|| Problem::bad_parameter("key", "or key_base64 is required"))?;
     let limit = query.limit.0 as usize;
-    let (watchers, count) = state.door.watchers(&key, limit);
+    let (watchers, count) = authorized.watchers(&key, limit);
     let watcher = |Watcher { user, client, range }| KeyWatcher {
         user,
         client: client.to_string(),
         keys: range,
     };
     let found = KeyUse {
-        authors: authors(&state.door, &key).take(limit).collect(),
+        authors: authors(&authorized, &key).take(limit).collect(),
         watchers: watchers.into_iter().map(watcher).collect(),
         watcher_count: count as u64,
     };
@@ -55,11 +55,15 @@ pub(super) async fn get(
 }
 
 /// The authors of the versions of a key, newest first, until one is compacted or forgotten.
-fn authors<'a>(door: &'a Door, key: &'a Bytes) -> impl Iterator<Item = KeyAuthor> + 'a {
+fn authors<'a>(
+    authorized: &'a Authorized<'_>,
+    key: &'a Bytes,
+) -> impl Iterator<Item = KeyAuthor> + 'a {
     let author_at = move |revision| {
         let query = RangeQuery { revision, ..RangeQuery::new(KeyRange::key(key.clone())) };
-        let revision = door.store(|store| store.range(&query)).ok()?.pairs.first()?.mod_revision;
-        let author = door.consensus().author(revision)?;
+        let revision =
+            authorized.store(|store| store.range(&query)).ok()?.pairs.first()?.mod_revision;
+        let author = authorized.consensus().author(revision)?;
         Some(KeyAuthor { revision, user: author.principal, at_ms: author.second * 1_000 })
     };
     std::iter::successors(author_at(0), move |later| author_at(later.revision - 1))

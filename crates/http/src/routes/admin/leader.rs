@@ -11,13 +11,13 @@ use mainstay_api::{LeaderChange, LeaderRequest};
 use mainstay_consensus::{HandOver, HandOverError};
 use mainstay_kv::Origin;
 use mainstay_monitoring::MemberNames;
-use mainstay_service::TransferError;
+use mainstay_service::{Access, DoorError};
 use mainstay_world::whole_ms;
 
 use crate::{
     extract::{Context, Json, JsonResult, NoQuery},
     problem::Problem,
-    state::{AppState, SharedState},
+    state::SharedState,
 };
 
 /// `POST /v1/cluster/leader`.
@@ -32,7 +32,9 @@ pub(super) async fn transfer(
             repeated; leave Idempotency-Key and the session headers out";
         return Err(Problem::bad_request("bad_header", detail));
     }
-    let names = member_names(&state);
+    let authorized = state.door.require(&context, "transfer_leadership", Access::Status).await?;
+    let member_names = || MemberNames::of(&authorized.consensus().status());
+    let names = member_names();
     if names.is_empty() {
         return Err(transfer_problem(&HandOverError::NotReady, &names));
     }
@@ -42,23 +44,19 @@ pub(super) async fn transfer(
     };
     let done = state.door.transfer_leadership(&context, to).await;
     // A node that has just started may have learned the members only now.
-    let names = member_names(&state);
+    let names = member_names();
     let change = match done {
         Ok(done) => response(&done, true, &names),
-        Err(TransferError::HandOver(HandOverError::AlreadyLeads { id })) => {
-            let term = state.door.consensus().term();
+        Err(DoorError::HandOver(HandOverError::AlreadyLeads { id })) => {
+            let term = state.door.term();
             let took = Duration::ZERO;
             let leads = HandOver { from: id, leader: id, term, took, wanted: id };
             response(&leads, false, &names)
         }
-        Err(TransferError::HandOver(error)) => return Err(transfer_problem(&error, &names)),
-        Err(TransferError::Denied(denied)) => return Err(denied.into()),
+        Err(DoorError::HandOver(error)) => return Err(transfer_problem(&error, &names)),
+        Err(other) => return Err(other.into()),
     };
     Ok(Json(change))
-}
-
-fn member_names(state: &AppState) -> MemberNames {
-    MemberNames::of(&state.door.consensus().status())
 }
 
 fn response(done: &HandOver, changed: bool, names: &MemberNames) -> LeaderChange {

@@ -11,7 +11,7 @@ use mainstay_api::{Member, Members, NewMember};
 use mainstay_consensus::{MemberChange, MemberRequest, MemberWish, MembershipError};
 use mainstay_kv::Origin;
 use mainstay_monitoring::MemberNames;
-use mainstay_service::{Access, MembersError, RequestContext};
+use mainstay_service::{Access, DoorError, RequestContext};
 use mainstay_world::whole_ms;
 use serde::Deserialize;
 
@@ -46,8 +46,8 @@ pub(super) async fn list(
     Context(context): Context,
     _: NoQuery,
 ) -> JsonResult<Members> {
-    state.door.require(&context, "members", Access::Status).await?;
-    let status = state.door.consensus().status();
+    let authorized = state.door.require(&context, "members", Access::Status).await?;
+    let status = authorized.consensus().status();
     let members = status.members.values().map(|known| cluster::member(known, &status));
     Ok(Json(Members { members: members.collect() }))
 }
@@ -59,8 +59,8 @@ pub(super) async fn get(
     _: NoQuery,
     Path(MemberPath { id }): Path<MemberPath>,
 ) -> JsonResult<Member> {
-    state.door.require(&context, "members", Access::Status).await?;
-    let status = state.door.consensus().status();
+    let authorized = state.door.require(&context, "members", Access::Status).await?;
+    let status = authorized.consensus().status();
     let known = status.members.get(&member(&id, &MemberNames::of(&status))?);
     let unknown = || membership_problem(&MembershipError::UnknownMember { word: id });
     Ok(Json(cluster::member(known.ok_or_else(unknown)?, &status)))
@@ -118,15 +118,16 @@ async fn change(
             leave Idempotency-Key and the session headers out";
         return Err(Problem::bad_request("bad_header", detail));
     }
-    let names = MemberNames::of(&state.door.consensus().status());
+    let authorized = state.door.require(context, "change_members", Access::Status).await?;
+    let names = MemberNames::of(&authorized.consensus().status());
     if names.is_empty() {
         return Err(membership_problem(&MembershipError::NotReady));
     }
     let request = MemberRequest { wish: wish(&names)?, force, dry_run: context.dry_run };
     match state.door.change_members(context, &request).await {
         Ok(change) => Ok(Json(response(change))),
-        Err(MembersError::Membership(error)) => Err(membership_problem(&error)),
-        Err(MembersError::Denied(denied)) => Err(denied.into()),
+        Err(DoorError::Membership(error)) => Err(membership_problem(&error)),
+        Err(other) => Err(other.into()),
     }
 }
 

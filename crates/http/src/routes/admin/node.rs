@@ -12,7 +12,7 @@ use mainstay_api::{
 use mainstay_consensus::Status;
 use mainstay_kv::Store;
 use mainstay_monitoring::{MemberNames, VERSION, milliseconds};
-use mainstay_service::Access;
+use mainstay_service::{Access, Authorized};
 use mainstay_storage::Storage;
 
 use crate::{
@@ -26,17 +26,17 @@ pub(super) async fn get(
     Context(context): Context,
     _: NoQuery,
 ) -> JsonResult<NodeReport> {
-    state.door.require(&context, "node", Access::Status).await?;
-    let free_bytes = state.door.consensus().free_bytes().await;
-    Ok(Json(report(&state, free_bytes)))
+    let authorized = state.door.require(&context, "node", Access::Status).await?;
+    let free_bytes = authorized.consensus().free_bytes().await;
+    Ok(Json(report(&state, &authorized, free_bytes)))
 }
 
-fn report(state: &AppState, free_bytes: Option<u64>) -> NodeReport {
-    let consensus = state.door.consensus();
+fn report(state: &AppState, authorized: &Authorized<'_>, free_bytes: Option<u64>) -> NodeReport {
+    let consensus = authorized.consensus();
     let status = consensus.status();
     let names = MemberNames::of(&status);
-    let (protocols, formats) = versions(state, &names);
-    let (space, keys) = state.door.store(|store| (Store::space(store), store.key_count()));
+    let (protocols, formats) = versions(authorized, &names);
+    let (space, keys) = authorized.store(|store| (Store::space(store), store.key_count()));
     let counters = consensus.counters();
     let peer = |(id, round_trip): (&u64, &Duration)| {
         let versions = counters.peer_versions.get(id);
@@ -72,8 +72,8 @@ fn report(state: &AppState, free_bytes: Option<u64>) -> NodeReport {
 }
 
 /// The supported versions of the peer protocol and the replicated format, and the format in force.
-fn versions(state: &AppState, names: &MemberNames) -> (Span, FormatReport) {
-    let consensus = state.door.consensus();
+fn versions(authorized: &Authorized<'_>, names: &MemberNames) -> (Span, FormatReport) {
+    let consensus = authorized.consensus();
     let versions = consensus.versions();
     let (oldest, newest) = versions.formats;
     let held_up = consensus.held_up_format().map(|held| HeldUpFormat {
@@ -81,7 +81,7 @@ fn versions(state: &AppState, names: &MemberNames) -> (Span, FormatReport) {
         for_ms: milliseconds(held.since),
         by: held.by.iter().map(|id| names.spoken(*id)).collect(),
     });
-    let in_force = state.door.store(|store| store.settings().format);
+    let in_force = authorized.store(|store| store.settings().format);
     (span(versions.protocols), FormatReport { oldest, newest, in_force, held_up })
 }
 

@@ -4,7 +4,7 @@ use std::fmt;
 
 use axum::extract::State;
 use mainstay_api::{AllSettings, As, Decimal, SettingsChange};
-use mainstay_service::QUOTA_BYTES_MIN;
+use mainstay_service::{Access, QUOTA_BYTES_MIN};
 use serde::{
     Deserialize, Deserializer,
     de::value::MapAccessDeserializer,
@@ -25,7 +25,7 @@ pub(super) async fn get(
     Query(ReadQuery { consistency }): Query<ReadQuery>,
 ) -> StoreResult<AllSettings> {
     let read = state.door.read_settings(&context, consistency.into()).await?;
-    Ok((Revision::of_read(&read), Json(AllSettings(read.answer))))
+    Ok((Revision::of_read(&read), Json(AllSettings(read.value))))
 }
 
 /// `PUT /v1/cluster/settings`.
@@ -35,7 +35,8 @@ pub(super) async fn put(
     _: NoQuery,
     Json(SettingsBody { format, change }): Json<SettingsBody>,
 ) -> StoreResult<AllSettings> {
-    let mut settings = state.door.store(|store| store.settings().clone());
+    let authorized = state.door.require(&context, "configure", Access::Status).await?;
+    let mut settings = authorized.store(|store| store.settings().clone());
     // Settings that were saved before an upgrade have a lower one.
     if format
         .is_some_and(|format| format.0 > settings.format || change == SettingsChange::default())

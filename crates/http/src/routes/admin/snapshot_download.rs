@@ -13,6 +13,7 @@ use http::{
     HeaderName, Method, StatusCode,
     header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE},
 };
+use mainstay_consensus::Consensus;
 use mainstay_disaster_recovery::{SnapshotFileHead, SnapshotFileWriter};
 use mainstay_storage::{Identity, SnapshotReader};
 use tracing::warn;
@@ -21,8 +22,7 @@ use crate::{
     extract::{Context, Query, query::ReadQuery},
     problem::Problem,
     response::Revision,
-    routes::admin::cluster::snapshot_problem,
-    state::{AppState, SharedState},
+    state::SharedState,
 };
 
 /// A file that is being sent.
@@ -40,8 +40,8 @@ pub(super) async fn get(
     Query(ReadQuery { consistency }): Query<ReadQuery>,
     method: Method,
 ) -> Result<(Revision, [(HeaderName, &'static str); 3], Body), Problem> {
-    let freshness = state.door.whole_state(&context, consistency.into()).await?;
-    let at = Revision::new(state.door.store(|store| store.revision()), freshness);
+    let read = state.door.whole_state(&context, consistency.into()).await?;
+    let at = Revision::new(read.revision, read.freshness);
     let headers = [
         (CONTENT_TYPE, "application/octet-stream"),
         (CACHE_CONTROL, "no-store"),
@@ -50,19 +50,18 @@ pub(super) async fn get(
     if method == Method::HEAD {
         return Ok((at, headers, Body::empty()));
     }
-    state.door.snapshot(&context).await.map_err(snapshot_problem)?;
-    let pieces = stream::unfold(Some(Download::begin(&state).await?), next_piece);
+    state.door.snapshot(&context).await?;
+    let pieces = stream::unfold(Some(Download::begin(read.value.consensus()).await?), next_piece);
     Ok((at, headers, Body::from_stream(pieces.map(Ok::<_, Infallible>))))
 }
 
 impl Download {
     /// Opens the newest snapshot.
-    async fn begin(state: &AppState) -> Result<Self, Problem> {
+    async fn begin(consensus: &Consensus) -> Result<Self, Problem> {
         let failed = |why: String| {
             let title = "The snapshot cannot be read";
             Problem::new(StatusCode::SERVICE_UNAVAILABLE, "snapshot_failed", title, why)
         };
-        let consensus = state.door.consensus();
         let none = || failed("this node has no snapshot yet; ask another one".to_owned());
         let storage = consensus.storage().ok_or_else(none)?;
         let reader = storage.snapshot_reader().await.map_err(|error| failed(error.to_string()))?;

@@ -33,10 +33,10 @@ pub(super) async fn get(
 ) -> StoreResult<ImportState> {
     let read = state.door.import_state(&context).await?;
     let content = ImportState {
-        source: read.answer.source,
+        source: read.value.source,
         revision: read.revision,
-        keys: read.answer.keys,
-        leases: read.answer.leases,
+        keys: read.value.keys,
+        leases: read.value.leases,
     };
     Ok((Revision::of_read(&read), Json(content)))
 }

@@ -42,7 +42,7 @@ pub(super) async fn list(
     Query(ReadQuery { consistency }): Query<ReadQuery>,
 ) -> StoreResult<Leases> {
     let read = state.door.leases(&context, consistency.into()).await?;
-    Ok((Revision::of_read(&read), Json(Leases { revision: read.revision, leases: read.answer })))
+    Ok((Revision::of_read(&read), Json(Leases { revision: read.revision, leases: read.value })))
 }
 
 /// `GET /v1/leases/{id}`.
@@ -54,7 +54,7 @@ pub(super) async fn get(
 ) -> Result<(Revision, JsonResult<AtRevision<Lease>>), Problem> {
     let read = state.door.lease(&context, consistency.into(), id, true).await?;
     let at = Revision::of_read(&read);
-    let Some(LeaseView { ttl_ms, remaining_ms, keys, .. }) = read.answer else {
+    let Some(LeaseView { ttl_ms, remaining_ms, keys, .. }) = read.value else {
         let (detail, title) = (format!("there is no lease {id}"), "No such lease");
         return Ok((
             at,
@@ -98,7 +98,7 @@ pub(super) async fn open_session(
     _: NoBody,
 ) -> StoreResult<SessionOpened> {
     let written = state.door.session_open(&context).await?;
-    let ttl_ms = state.door.store(|store| store.settings().session_ttl_ms);
+    let ttl_ms = state.door.settings().session_ttl_ms;
     let content = SessionOpened { session: written.outcome, ttl_ms };
     Ok((Revision::of_write(&written), Json(content)))
 }

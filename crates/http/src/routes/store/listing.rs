@@ -68,9 +68,9 @@ pub(super) async fn get(
     let read = state.door.page(&context, consistency.into(), &wanted, bounds).await?;
 
     let at = if wanted.revision == 0 { read.revision } else { wanted.revision };
-    let count = cursor.as_ref().map_or(read.answer.count, |cursor| cursor.count);
+    let count = cursor.as_ref().map_or(read.value.count, |cursor| cursor.count);
     let prefix = cursor.map(|cursor| cursor.prefix).or(prefix).unwrap_or_default();
-    Ok((Revision::of_read(&read), Json(page(read.answer, at, count, prefix))))
+    Ok((Revision::of_read(&read), Json(page(read.value, at, count, prefix))))
 }
 
 /// The cursor, if there is one; the other parameters must agree with it.

@@ -81,7 +81,7 @@ async fn pairs(
         let mut query = RangeQuery { revision, limit: PAGE_KEYS, ..RangeQuery::new(range) };
         let mut more = true;
         while more {
-            let page = door.page(context, Linearizable, &query, PAGE).await?.answer;
+            let page = door.page(context, Linearizable, &query, PAGE).await?.value;
             more = page.more;
             for pair in page.pairs {
                 query.range.start_after(&pair.key);

@@ -92,16 +92,16 @@ pub(super) async fn get(
     let wanted = watch_request(query, last)?;
     let from_now = wanted.from_revision == 0;
     // Authorized here, because a password check may have to be awaited and `watch` is synchronous.
-    state.door.require(&context, "watch", Access::Read(&wanted.range)).await?;
+    let authorized = state.door.require(&context, "watch", Access::Read(&wanted.range)).await?;
     let watch = state.door.watch(&context, wanted)?;
     // The header has the revision after which a watch without a start revision begins.
     let revision = if from_now {
         watch.from_revision() - 1
     } else {
-        state.door.store(mainstay_kv::Store::revision)
+        authorized.store(mainstay_kv::Store::revision)
     };
     // The first events can be as stale as this node.
-    let freshness = Freshness::Stale(state.door.consensus().staleness());
+    let freshness = Freshness::Stale(authorized.consensus().staleness());
     let events = Sse::new(stream::unfold(watch, next_event).map(Ok).boxed());
     Ok((Revision::new(revision, freshness), UNBUFFERED.clone(), events))
 }

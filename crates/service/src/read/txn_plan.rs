@@ -1,180 +1,10 @@
-//! Transactions whose response exceeds what the store puts into one outcome.
-//!
-//! The store refuses such a transaction without effect. It is then run again without the pairs of
-//! its ranges and deletes, and those are read from the history: at the revision before the
-//! transaction if no write precedes them, and at its own if none follows. An operation between two
-//! writes sees a state that no revision has, so its pairs stay in the outcome.
+//! Plans from which revision the pairs of a large transaction are read, so that its outcome need
+//! not contain them.
 
-use mainstay_kv::{
-    Operation, OperationOutcome, Origin, QueryError, RangeEnd, RangeQuery, Refusal, Store, Txn,
-    TxnOutcome,
-};
-
-use crate::{
-    auth::rules::Access,
-    context::RequestContext,
-    error::DoorError,
-    read::{
-        RESTARTS_MAX,
-        range_parts::{PairSize, PartsReader, RangeParts},
-    },
-    response::{Consistency, TxnResult},
-    service::Door,
-};
-
-/// A branch with at most this many operations on single keys is not expected to be refused.
-const FEW_OPERATIONS: usize = 4;
-
-/// The result of a transaction, and the pairs that its outcome lacks.
-pub struct TxnParts {
-    /// The result.
-    pub answer: TxnResult,
-    /// Empty if the outcome is complete. Otherwise one entry for each range, put and delete in the
-    /// outcome, in order: the result of the range or the previous pairs of the delete, if missing.
-    pub parts: Vec<Option<RangeParts>>,
-}
-
-/// Why a transaction has no response.
-#[derive(Debug, thiserror::Error)]
-pub enum TxnPartsError {
-    /// As for [`Door::txn`].
-    #[error(transparent)]
-    Failed(#[from] DoorError),
-    /// The transaction was applied, but its pairs could not be read afterwards.
-    #[error(
-        "the write took effect at revision {revision}, so do not repeat it, but the keys of its \
-         response could not be read: {cause}"
-    )]
-    Unread {
-        /// The store's revision after the transaction.
-        revision: u64,
-        /// Why the read failed.
-        cause: DoorError,
-    },
-}
-
-impl Door {
-    /// Whether the response to `txn` may need [`Door::txn_in_parts`].
-    #[must_use]
-    pub fn may_need_parts(txn: &Txn) -> bool {
-        let is_open_ended = |operation: &Operation| match operation {
-            Operation::Range(query) => !query.count_only && query.range.end != RangeEnd::Single,
-            Operation::Delete(delete) => {
-                delete.want_previous && delete.range.end != RangeEnd::Single
-            }
-            Operation::Put(_) => false,
-            Operation::Txn(_) => true,
-        };
-        let has_pairs = |operation: &&Operation| !matches!(operation, Operation::Put(_));
-        [&txn.success, &txn.failure].into_iter().any(|branch| {
-            branch.iter().any(is_open_ended)
-                || branch.iter().filter(has_pairs).count() > FEW_OPERATIONS
-        })
-    }
-
-    /// As [`Door::txn`], for a response of any size.
-    ///
-    /// # Errors
-    /// [`TxnPartsError`].
-    pub async fn txn_in_parts(
-        &self,
-        context: &RequestContext,
-        consistency: Consistency,
-        txn: Txn,
-        size: PairSize,
-    ) -> Result<TxnParts, TxnPartsError> {
-        match self.txn(context, consistency, txn.clone()).await {
-            // A numbered write would get the same refusal again.
-            Err(DoorError::Refused(Refusal::AnswerTooLarge { .. }))
-                if context.origin == Origin::Unnumbered =>
-            {
-                self.txn_without_pairs(context, consistency, txn, size).await
-            }
-            answer => Ok(TxnParts { answer: answer?, parts: Vec::new() }),
-        }
-    }
-
-    /// Runs a transaction that was permitted, and then refused for the size of its response.
-    async fn txn_without_pairs(
-        &self,
-        context: &RequestContext,
-        consistency: Consistency,
-        mut txn: Txn,
-        size: PairSize,
-    ) -> Result<TxnParts, TxnPartsError> {
-        let plan = ReadPlan::take_from(&mut txn, false, false);
-        if txn.is_read_only() {
-            return Ok(self.read_only_in_parts(context, consistency, &txn, &plan, size).await?);
-        }
-        let answer = self.txn(context, consistency, txn).await?;
-        let revision = answer.revision;
-        // Not admitted again: a refusal would come after the write. A follower may lack the write.
-        let read = async {
-            if self.store(Store::revision) < revision {
-                self.consensus().read_index_for(None, context.deadline).await?;
-            }
-            self.read_planned(context, &plan, &answer.outcome, revision, size).await
-        };
-        let parts = read.await.map_err(|cause| TxnPartsError::Unread { revision, cause })?;
-        Ok(TxnParts { answer, parts })
-    }
-
-    async fn read_only_in_parts(
-        &self,
-        context: &RequestContext,
-        consistency: Consistency,
-        txn: &Txn,
-        plan: &ReadPlan,
-        size: PairSize,
-    ) -> Result<TxnParts, DoorError> {
-        let operation = ("txn", Access::Txn(txn));
-        let (_pass, freshness) = self.enter_read(context, operation, consistency).await?;
-        let read = async {
-            let mut restarts = 0;
-            loop {
-                let (outcome, revision) = self.store(|store| (store.read(txn), store.revision()));
-                let outcome = outcome?;
-                match self.read_planned(context, plan, &outcome, revision, size).await {
-                    Err(DoorError::Query(QueryError::Compacted { .. }))
-                        if restarts < RESTARTS_MAX =>
-                    {
-                        restarts += 1;
-                    }
-                    parts => {
-                        let answer = TxnResult { outcome, revision, repeated: false, freshness };
-                        return Ok(TxnParts { answer, parts: parts? });
-                    }
-                }
-            }
-        };
-        self.at_this_site(context, freshness, read).await?
-    }
-
-    async fn read_planned(
-        &self,
-        context: &RequestContext,
-        plan: &ReadPlan,
-        outcome: &TxnOutcome,
-        revision: u64,
-        size: PairSize,
-    ) -> Result<Vec<Option<RangeParts>>, DoorError> {
-        let mut queries = Vec::new();
-        plan.collect(outcome, revision - u64::from(has_written(outcome)), revision, &mut queries);
-        let mut reader = PartsReader::new(&self.pipeline().in_flight, context.deadline, size);
-        let mut parts = Vec::with_capacity(queries.len());
-        for query in queries {
-            parts.push(match query {
-                Some(query) => Some(reader.read(self.consensus(), &query).await?.0),
-                None => None,
-            });
-            tokio::task::yield_now().await;
-        }
-        Ok(parts)
-    }
-}
+use mainstay_kv::{Operation, OperationOutcome, RangeQuery, Txn, TxnOutcome};
 
 /// Where the pairs of each operation of a transaction come from.
-struct ReadPlan {
+pub(crate) struct ReadPlan {
     success: Vec<PairSource>,
     failure: Vec<PairSource>,
 }
@@ -191,7 +21,7 @@ enum PairSource {
 impl ReadPlan {
     /// Changes `txn` so that it returns no pairs that can be read from the history. The flags say
     /// whether an enclosing transaction may write before and after it.
-    fn take_from(txn: &mut Txn, follows_write: bool, precedes_write: bool) -> Self {
+    pub(crate) fn take_from(txn: &mut Txn, follows_write: bool, precedes_write: bool) -> Self {
         let sources = |branch: &mut [Operation]| {
             let (first, last) =
                 (branch.iter().position(may_write), branch.iter().rposition(may_write));
@@ -205,7 +35,14 @@ impl ReadPlan {
         Self { success: sources(&mut txn.success), failure: sources(&mut txn.failure) }
     }
 
-    /// Appends an entry for each operation in `outcome`: the query for its pairs, if they are missing.
+    /// An entry for each operation in `outcome`, after which the store is at `revision`: the query
+    /// for its pairs, if they are missing.
+    pub(crate) fn queries(&self, outcome: &TxnOutcome, revision: u64) -> Vec<Option<RangeQuery>> {
+        let mut queries = Vec::new();
+        self.collect(outcome, revision - u64::from(has_written(outcome)), revision, &mut queries);
+        queries
+    }
+
     fn collect(
         &self,
         outcome: &TxnOutcome,
@@ -330,7 +167,7 @@ mod tests {
             } else if let Some(query) = queries.next().expect("each operation has an entry") {
                 let read = store.read(|store| store.range(&query)).expect("can be read");
                 match operation {
-                    OperationOutcome::Range(answer) => *answer = read,
+                    OperationOutcome::Range(result) => *result = read,
                     OperationOutcome::Deleted(deleted) => deleted.previous = read.pairs,
                     other => panic!("{other:?} has no query"),
                 }
@@ -347,8 +184,7 @@ mod tests {
             let plan = ReadPlan::take_from(&mut txn, false, false);
             let (store, mut completed) = applied(txn);
             if let Some((outcome, revision)) = &mut completed {
-                let (before, mut queries) = (*revision - u64::from(has_written(outcome)), vec![]);
-                plan.collect(outcome, before, *revision, &mut queries);
+                let queries = plan.queries(outcome, *revision);
                 complete(outcome, &store, &mut queries.into_iter());
             }
             prop_assert_eq!(completed, whole);

@@ -1,0 +1,184 @@
+//! The way of a write: authorize, admit, validate, propose, and record in the audit log.
+
+use std::sync::atomic::Ordering;
+
+use mainstay_consensus::{Handling, NotTaken, ReadOnlyReason, relieves};
+use mainstay_kv::{
+    Command, Operation, Origin, Outcome, Proposal, RangeEnd, RangeQuery, Refusal, Settings,
+};
+use mainstay_world::Instant;
+
+use crate::{
+    admission::AdmissionRequest,
+    auth::{authorizer::Caller, rules::Access},
+    context::{Priority, RequestContext},
+    error::{Denied, DoorError},
+    pipeline::Pipeline,
+    response::Written,
+    write::{
+        command::{TypedCommand, cost},
+        sampler::WriteSample,
+    },
+};
+
+/// How often a write is checked and proposed again because the permissions have changed.
+pub(super) const ATTEMPTS_MAX: u32 = 10;
+
+/// The outcome may have come from another node, so one that does not fit is no reason to panic.
+pub(super) const MISMATCHED_OUTCOME: DoorError =
+    DoorError::OutcomeUnknown { why: "the leader returned the outcome of another command" };
+
+impl Pipeline {
+    /// Runs a write, and returns its output once it is applied.
+    ///
+    /// Not an `async fn`, whose future would have room for the command three times.
+    pub(crate) fn write<T>(
+        &self,
+        context: &RequestContext,
+        TypedCommand { operation, command, output }: TypedCommand<T>,
+    ) -> impl Future<Output = Result<Written<T>, DoorError>> {
+        let mut sample = self.sampler.sample(context).filter(|_| !context.dry_run);
+        let unlock = self.is_unlock(&command).then(|| context.with_priority(Priority::Urgent));
+        let (principal, origin, trace_id) =
+            (String::new(), context.origin.clone(), context.trace_id);
+        let mut proposal = Proposal { principal, auth_revision: 0, origin, trace_id, command };
+        async move {
+            let context = unlock.as_deref().unwrap_or(context);
+            let written = self.write_checked(context, &mut proposal, sample.as_mut()).await;
+            match &written {
+                Ok(_outcome) => self.record_allowed(operation, context, Some(&proposal.command)),
+                Err(error) => self.record_error(operation, context, error),
+            }
+            if let Some(sample) = &sample {
+                self.sampler.finish(sample, operation, written.is_err());
+            }
+            written?.filter_map(output).ok_or(MISMATCHED_OUTCOME)
+        }
+    }
+
+    /// Admits and proposes a command for which `caller` is authorized already.
+    pub(super) async fn write_as<T>(
+        &self,
+        caller: &Caller,
+        context: &RequestContext,
+        TypedCommand { command, output, .. }: TypedCommand<T>,
+    ) -> Result<Written<T>, DoorError> {
+        let request =
+            AdmissionRequest::new(context, Some(caller), Access::Run(&command), cost(&command));
+        let mut permit = self.admission.permit(&request);
+        self.admission.admit(&request, &mut permit).await?;
+        let handling = Handling { is_urgent: permit.is_urgent, stopwatch: None };
+        let (principal, auth_revision) = self.authorizer.signature(caller);
+        let (origin, trace_id) = (context.origin.clone(), context.trace_id);
+        let proposal = Proposal { principal, auth_revision, origin, trace_id, command };
+        let written = self.propose(&proposal, &handling, context.deadline).await?;
+        written.filter_map(output).ok_or(MISMATCHED_OUTCOME)
+    }
+
+    /// Proposes with the auth revision of the check. If the permissions change before the entry is
+    /// applied, it is refused, and checked and proposed again.
+    async fn write_checked(
+        &self,
+        context: &RequestContext,
+        proposal: &mut Proposal,
+        sample: Option<&mut WriteSample>,
+    ) -> Result<Written<Outcome>, DoorError> {
+        let command = &proposal.command;
+        let (mut permit, stopwatch) = {
+            let admitted = self.admit(context, Access::Run(command), cost(command)).await;
+            let was_throttled = admitted.as_ref().is_ok_and(|permit| permit.was_throttled);
+            let stopwatch = sample.map(|sample| sample.admitted(was_throttled));
+            (admitted?, stopwatch)
+        };
+        if context.dry_run {
+            // Boxed: rare, and it keeps the futures of writes small.
+            return Box::pin(self.dry_run(context, command)).await;
+        }
+        let handling = Handling { is_urgent: permit.is_urgent, stopwatch };
+        for _attempt in 0..ATTEMPTS_MAX {
+            let caller = match permit.caller.take() {
+                Some(caller) => caller,
+                None => self.authorizer.authorize(context, Access::Run(&proposal.command)).await?,
+            };
+            (proposal.principal, proposal.auth_revision) = self.authorizer.signature(&caller);
+            match self.propose(proposal, &handling, context.deadline).await {
+                Err(error) if error.is_outdated() => self.authorizer.catch_up(context).await?,
+                written => return written,
+            }
+        }
+        Err(Denied::Outdated.into())
+    }
+
+    /// Checks a command against the newest state, and proposes nothing.
+    async fn dry_run(
+        &self,
+        context: &RequestContext,
+        command: &Command,
+    ) -> Result<Written<Outcome>, DoorError> {
+        let consensus = &self.consensus;
+        let closed = (!consensus.is_site_open()).then_some(ReadOnlyReason::DisasterRecovery);
+        match closed.or_else(|| consensus.read_only_reason()) {
+            Some(ReadOnlyReason::DiskReserve) if relieves(command) => {}
+            Some(reason) => return Err(NotTaken::ReadOnly { reason }.into()),
+            None => {}
+        }
+        consensus.read_index(context.deadline).await?;
+        // The outcome shows data, and only now is every earlier revocation known.
+        self.authorizer.authorize(context, Access::Run(command)).await?;
+        consensus.read(|store| {
+            let (revision, sequence) = (store.revision(), store.sequence());
+            Ok(Written { outcome: store.dry_run(command)?, revision, sequence, repeated: false })
+        })
+    }
+
+    async fn propose(
+        &self,
+        proposal: &Proposal,
+        handling: &Handling,
+        deadline: Instant,
+    ) -> Result<Written<Outcome>, DoorError> {
+        // Refusing invalid input here avoids a log entry. `apply` checks again with the settings in
+        // force then.
+        check(proposal, &self.consensus.settings())?;
+        let applied = self.consensus.propose_as(proposal, handling, deadline).await?;
+        self.acknowledged.fetch_max(applied.revision, Ordering::Relaxed);
+        let outcome = match applied.result {
+            Err(refusal) if applied.repeated => return Err(DoorError::RefusedBefore(refusal)),
+            outcome => outcome?,
+        };
+        Ok(Written {
+            outcome,
+            revision: applied.revision,
+            sequence: applied.sequence,
+            repeated: applied.repeated,
+        })
+    }
+
+    /// Whether the command deletes one key that has a lease, which is how client libraries release
+    /// a lock or resign a leadership, and how a waiter that was refused leaves the queue.
+    fn is_unlock(&self, command: &Command) -> bool {
+        let delete = match command {
+            Command::Delete(delete) => delete,
+            Command::Txn(txn) => match (&txn.compares[..], &txn.success[..], &txn.failure[..]) {
+                ([only], [Operation::Delete(delete)], []) if only.range == delete.range => delete,
+                _ => return false,
+            },
+            _ => return false,
+        };
+        delete.range.end == RangeEnd::Single && {
+            let query = RangeQuery { keys_only: true, ..RangeQuery::new(delete.range.clone()) };
+            let found = self.consensus.read(|store| store.range(&query));
+            found.is_ok_and(|found| found.pairs.iter().any(|pair| pair.lease != 0))
+        }
+    }
+}
+
+/// Refuses what `apply` would refuse in the present state.
+fn check(proposal: &Proposal, settings: &Settings) -> Result<(), Refusal> {
+    // A write with a number or a key may repeat one that was applied before.
+    let is_new = proposal.origin == Origin::Unnumbered;
+    if settings.read_only && is_new && proposal.command.is_held_back() {
+        return Err(Refusal::ReadOnly);
+    }
+    proposal.command.check(settings)
+}

@@ -1,0 +1,104 @@
+//! The limit on the memory for request bodies that have not arrived completely, over all APIs.
+//!
+//! A body is buffered until it is complete, and clients can start many. One that arrives in one
+//! piece, as nearly all do, is not counted.
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicUsize, Ordering},
+};
+
+const MIB: usize = 1024 * 1024;
+
+/// The memory for incomplete request bodies; clones share it.
+#[derive(Debug, Clone)]
+pub struct BodyBudget {
+    /// The sum of the bytes of all reservations.
+    used: Arc<AtomicUsize>,
+    bytes_max: usize,
+}
+
+/// The buffer of one request in a [`BodyBudget`], released when dropped.
+#[derive(Debug)]
+pub struct BodyReservation {
+    budget: BodyBudget,
+    bytes: usize,
+}
+
+/// A buffer does not fit into the [`BodyBudget`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("the requests that are arriving have more than {} MiB; nothing was done", bytes_max / MIB)]
+pub struct BudgetExceeded {
+    bytes_max: usize,
+}
+
+impl Default for BodyBudget {
+    /// An eighth of what the process may use, within 32 and 512 MiB.
+    fn default() -> Self {
+        let share =
+            mainstay_world::memory_bytes_max().and_then(|all| usize::try_from(all / 8).ok());
+        let bytes_max = share.unwrap_or(usize::MAX).clamp(32 * MIB, 512 * MIB);
+        Self { used: Arc::default(), bytes_max }
+    }
+}
+
+impl BodyBudget {
+    /// Starts to count the buffer of a request.
+    #[must_use]
+    pub fn reservation(&self) -> BodyReservation {
+        BodyReservation { budget: self.clone(), bytes: 0 }
+    }
+
+    /// The bytes that are reserved.
+    #[must_use]
+    pub fn used(&self) -> usize {
+        self.used.load(Ordering::Relaxed)
+    }
+}
+
+impl BodyReservation {
+    /// Sets the size of the buffer.
+    ///
+    /// # Errors
+    /// It has grown beyond the budget, and the request has to be refused.
+    pub fn resize(&mut self, bytes: usize) -> Result<(), BudgetExceeded> {
+        let BodyBudget { used, bytes_max } = &self.budget;
+        let before = std::mem::replace(&mut self.bytes, bytes);
+        if bytes < before {
+            let total = used.fetch_sub(before - bytes, Ordering::Relaxed);
+            assert!(total >= before, "the budget includes every reservation");
+        } else if bytes > before {
+            let total = used.fetch_add(bytes - before, Ordering::Relaxed) + (bytes - before);
+            if total > *bytes_max {
+                return Err(BudgetExceeded { bytes_max: *bytes_max });
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Drop for BodyReservation {
+    fn drop(&mut self) {
+        let _shrinking_succeeds = self.resize(0);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reservations_have_a_common_limit_and_are_released_on_drop() {
+        let budget = BodyBudget::default();
+        let mut first = budget.reservation();
+        first.resize(budget.bytes_max).expect("fits");
+        let mut second = budget.reservation();
+        assert!(second.resize(1).is_err());
+        drop(first);
+        second.resize(10).expect("there is room again");
+        second.resize(3).expect("is less");
+        assert_eq!(budget.used(), 3);
+        drop(second);
+        assert_eq!(budget.used(), 0);
+    }
+}

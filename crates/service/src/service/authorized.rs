@@ -1,0 +1,73 @@
+//! The proof of authorization, through which a handler reads the store or consensus itself.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use mainstay_consensus::Consensus;
+use mainstay_kv::Store;
+
+use crate::{auth::authorizer::Caller, service::Door, watch::registry::Watcher};
+
+/// How long a token of [`Authorized::delegation_token`] is valid; it allows for clocks that differ.
+const DELEGATION: Duration = Duration::from_secs(5 * 60);
+
+/// Proof that a request was authorized, and its access to this node's store and consensus.
+///
+/// The proof does not limit what is read: the handler keeps to the [`Access`](crate::Access) that
+/// it has named. Code that acts for the node itself needs none: it gets [`Consensus`] at wiring.
+///
+/// ```
+/// # use mainstay_service::{Access, Door, RequestContext};
+/// async fn key_count(service: &Door, context: &RequestContext) -> Option<u64> {
+///     let authorized = service.require(context, "status", Access::Status).await.ok()?;
+///     Some(authorized.consensus().read(|store| store.key_count()))
+/// }
+/// ```
+///
+/// There is no way around the check:
+///
+/// ```compile_fail,E0624
+/// # use mainstay_service::Door;
+/// fn key_count(service: &Door) -> u64 {
+///     service.consensus().read(|store| store.key_count())
+/// }
+/// ```
+///
+/// A proof does not outlive its request:
+///
+/// ```compile_fail,E0515
+/// # use mainstay_service::{Access, Authorized, Door, RequestContext};
+/// async fn keep(service: &Door, context: RequestContext) -> Option<Authorized<'_>> {
+///     service.require(&context, "status", Access::Status).await.ok()
+/// }
+/// ```
+pub struct Authorized<'a> {
+    pub(super) service: &'a Door,
+    pub(super) caller: Caller,
+}
+
+impl<'a> Authorized<'a> {
+    /// Reads this node's store under its lock; `read` must be short.
+    pub fn store<T>(&self, read: impl FnOnce(&Store) -> T) -> T {
+        self.consensus().read(read)
+    }
+
+    /// This node's consensus.
+    #[must_use]
+    pub fn consensus(&self) -> &'a Consensus {
+        self.service.consensus()
+    }
+
+    /// The first `limit` clients that watch `key` on this node, and their total number.
+    #[must_use]
+    pub fn watchers(&self, key: &[u8], limit: usize) -> (Vec<Watcher>, usize) {
+        self.service.0.watchers.of(key, limit)
+    }
+
+    /// A short-lived token with which this node calls other members as the same user; `None` while
+    /// authentication is disabled.
+    #[must_use]
+    pub fn delegation_token(&self) -> Option<Bytes> {
+        self.service.0.pipeline.authorizer.token_of(&self.caller, DELEGATION)
+    }
+}

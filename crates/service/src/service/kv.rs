@@ -1,0 +1,163 @@
+//! The operations on keys: put, delete, transaction, compaction and range reads.
+
+use bytes::Bytes;
+use mainstay_kv::{
+    Delete, DeleteOutcome, KeyRange, KeyValue, Origin, Put, PutOutcome, RangeAnswer, RangeQuery,
+    Store, Txn,
+};
+
+use crate::{
+    auth::rules::Access,
+    context::RequestContext,
+    error::DoorError,
+    read::{
+        PageBounds, RangeRead,
+        range_parts::{PairSize, PartsReader, RangeParts},
+        validation::check_range,
+    },
+    response::{Consistency, Freshness, Read, TxnResult, Written},
+    service::Door,
+    write::command,
+};
+
+impl Door {
+    /// Writes one key.
+    ///
+    /// # Errors
+    /// [`DoorError`]; the write had no effect, except with [`DoorError::OutcomeUnknown`].
+    pub async fn put(
+        &self,
+        context: &RequestContext,
+        put: Put,
+    ) -> Result<Written<PutOutcome>, DoorError> {
+        self.0.pipeline.write(context, command::put(put)).await
+    }
+
+    /// Deletes a range of keys.
+    ///
+    /// # Errors
+    /// As [`Door::put`].
+    pub async fn delete(
+        &self,
+        context: &RequestContext,
+        delete: Delete,
+    ) -> Result<Written<DeleteOutcome>, DoorError> {
+        check_range(&delete.range, &self.settings())?;
+        self.0.pipeline.write(context, command::delete(delete)).await
+    }
+
+    /// Runs a transaction. One that only reads is served as a read with `consistency`.
+    ///
+    /// # Errors
+    /// As [`Door::put`] and [`Door::range`].
+    pub async fn txn(
+        &self,
+        context: &RequestContext,
+        consistency: Consistency,
+        txn: Txn,
+    ) -> Result<TxnResult, DoorError> {
+        if txn.is_read_only() && context.origin == Origin::Unnumbered {
+            let operation = ("txn", Access::Txn(&txn));
+            let read = |store: &Store| Ok(store.read(&txn)?);
+            let Read { value: outcome, revision, freshness } =
+                self.0.pipeline.read_store(context, operation, consistency, read).await?;
+            return Ok(TxnResult { outcome, revision, repeated: false, freshness });
+        }
+        let Written { outcome, revision, repeated, .. } =
+            self.0.pipeline.write(context, command::txn(txn)).await?;
+        Ok(TxnResult { outcome, revision, repeated, freshness: Freshness::Linearizable })
+    }
+
+    /// Compacts up to `revision`: removes versions that are not the newest of their key there.
+    /// Returns the lowest readable revision.
+    ///
+    /// # Errors
+    /// As [`Door::put`].
+    pub async fn compact(
+        &self,
+        context: &RequestContext,
+        revision: u64,
+    ) -> Result<Written<u64>, DoorError> {
+        self.0.pipeline.write(context, command::compact(revision)).await
+    }
+
+    /// Reads one key at `revision`, 0 for the present one; `None` if it does not exist there.
+    ///
+    /// # Errors
+    /// As [`Door::range`].
+    pub async fn get(
+        &self,
+        context: &RequestContext,
+        consistency: Consistency,
+        key: Bytes,
+        revision: u64,
+    ) -> Result<Read<Option<KeyValue>>, DoorError> {
+        let query = RangeQuery { revision, ..RangeQuery::new(KeyRange::key(key)) };
+        check_range(&query.range, &self.settings())?;
+        let operation = ("get", Access::Read(&query.range));
+        let read = |store: &Store| Ok(store.range(&query)?.pairs.pop());
+        self.0.pipeline.read_store(context, operation, consistency, read).await
+    }
+
+    /// Reads a range of keys.
+    ///
+    /// # Errors
+    /// [`DoorError`]: the range is refused, the revision is compacted or in the future, the response
+    /// is too large, or there is no leader before the deadline.
+    pub async fn range(
+        &self,
+        context: &RequestContext,
+        consistency: Consistency,
+        query: &RangeQuery,
+    ) -> Result<Read<RangeAnswer>, DoorError> {
+        self.range_or_page(context, consistency, query, None).await
+    }
+
+    /// As [`Door::range`], but returns at most a page of the keys.
+    ///
+    /// # Errors
+    /// As [`Door::range`].
+    pub async fn page(
+        &self,
+        context: &RequestContext,
+        consistency: Consistency,
+        query: &RangeQuery,
+        bounds: PageBounds,
+    ) -> Result<Read<RangeAnswer>, DoorError> {
+        self.range_or_page(context, consistency, query, Some(bounds)).await
+    }
+
+    /// As [`Door::range`], for a response of any size.
+    ///
+    /// # Errors
+    /// As [`Door::range`].
+    pub async fn range_in_parts(
+        &self,
+        context: &RequestContext,
+        consistency: Consistency,
+        query: &RangeQuery,
+        size: PairSize,
+    ) -> Result<Read<RangeParts>, DoorError> {
+        check_range(&query.range, &self.settings())?;
+        let operation = ("range", Access::Read(&query.range));
+        let mut reader = PartsReader::new(&self.0.pipeline.in_flight, context.deadline, size);
+        self.0
+            .pipeline
+            .read(context, operation, consistency, |store| reader.read(store, query))
+            .await
+    }
+
+    async fn range_or_page(
+        &self,
+        context: &RequestContext,
+        consistency: Consistency,
+        query: &RangeQuery,
+        page: Option<PageBounds>,
+    ) -> Result<Read<RangeAnswer>, DoorError> {
+        check_range(&query.range, &self.settings())?;
+        let operation = ("range", Access::Read(&query.range));
+        let (in_flight, deadline) = (&*self.0.pipeline.in_flight, context.deadline);
+        let read = RangeRead { query, in_flight, deadline, page };
+        self.0.pipeline.read(context, operation, consistency, |store| read.run(store)).await
+    }
+}

@@ -1,0 +1,78 @@
+//! The operations on watches.
+
+use std::sync::{Arc, atomic::Ordering};
+
+use mainstay_kv::Store;
+
+use crate::{
+    admission::{AdmissionRequest, cost::RequestCost},
+    auth::rules::Access,
+    context::RequestContext,
+    error::DoorError,
+    read::validation::check_range,
+    service::Door,
+    watch::{CancelReason, Watch, WatchRequest, permit::WatchPermit},
+};
+
+impl Door {
+    /// Starts a watch on this node's store. It needs no quorum: changes are reported once this node
+    /// has applied them.
+    ///
+    /// # Errors
+    /// [`DoorError::Overloaded`] if too many are open, or the range is refused. A compacted start
+    /// revision is reported by the watch itself.
+    pub fn watch(
+        &self,
+        context: &RequestContext,
+        mut request: WatchRequest,
+    ) -> Result<Watch, DoorError> {
+        let (pipeline, access) = (&self.0.pipeline, Access::Read(&request.range));
+        pipeline.authorizer.check_freshness()?;
+        let changes = pipeline.consensus.auth_changes();
+        let caller = pipeline.authorize_now(context, "watch", access)?;
+        let admission = AdmissionRequest::new(context, Some(&caller), access, RequestCost::Local);
+        pipeline.admission.admit_now(&admission)?;
+        let registration = self.0.watchers.add(&caller, context.client, &request.range);
+        let authorizer = Arc::clone(&pipeline.authorizer);
+        let permit = WatchPermit::new(authorizer, caller, changes, registration);
+        check_range(&request.range, &self.settings())?;
+        pipeline.in_flight.watch_started()?;
+        let acknowledged = self.acknowledged_revision();
+        if request.from_revision == 0 && acknowledged > pipeline.consensus.read(Store::revision) {
+            request.from_revision = acknowledged + 1;
+        }
+        Ok(Watch::start(Arc::clone(&self.0.hub), request).with_permit(permit))
+    }
+
+    /// The highest revision of a write through this node, which a follower may not have applied yet.
+    /// A watch from the present starts after it. 0 at a standby, whose store may have been replaced.
+    #[must_use]
+    pub fn acknowledged_revision(&self) -> u64 {
+        let acknowledged = self.0.pipeline.acknowledged.load(Ordering::Relaxed);
+        if self.consensus().site().is_primary() { acknowledged } else { 0 }
+    }
+
+    /// The revision up to which changes were put into the queues of watches; see
+    /// [`WatchPosition`](crate::WatchPosition).
+    #[must_use]
+    pub fn watched_revision(&self) -> u64 {
+        self.0.hub.dispatched_revision()
+    }
+
+    /// Cancels all present and future watches, because the node is stopping.
+    pub fn close_watches(&self) {
+        self.0.hub.close(CancelReason::ShuttingDown);
+    }
+
+    /// The number of open watches, and of watches cancelled as too slow since the start.
+    #[must_use]
+    pub fn watch_counts(&self) -> (usize, u64) {
+        (self.0.pipeline.in_flight.watches(), self.0.hub.slow_total())
+    }
+
+    /// The number of open watches that are catching up.
+    #[must_use]
+    pub fn watches_behind(&self) -> usize {
+        self.0.pipeline.in_flight.watches().saturating_sub(self.0.hub.subscriber_count())
+    }
+}
