@@ -1,12 +1,18 @@
 //! Requests are limited in size, and malformed ones get the standard error.
 
+use std::time::Duration;
+
 use bytes::Bytes;
-use mainstay_etcd_protocol::etcdserverpb::{
-    Compare, PutRequest, RangeRequest, RangeResponse, RequestOp, TxnRequest,
-    compare::{CompareTarget, TargetUnion},
-    request_op,
+use mainstay_etcd_protocol::{
+    etcdserverpb::{
+        AuthEnableRequest, AuthUserAddRequest, AuthUserGrantRoleRequest, AuthenticateRequest,
+        Compare, PutRequest, RangeRequest, RangeResponse, RequestOp, TxnRequest,
+        compare::{CompareTarget, TargetUnion},
+        request_op,
+    },
+    v3lockpb::LockRequest,
 };
-use mainstay_world::{Net as _, RealNet};
+use mainstay_world::{Net as _, RealNet, timeout};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tonic::{Code, Request, Response, codec::CompressionEncoding, metadata::MetadataValue};
 
@@ -205,20 +211,51 @@ fn a_client_that_pings_constantly_is_served_and_not_disconnected() {
     });
 }
 
+fn with_metadata<T>(message: T, metadata: &[(&'static str, &'static str)]) -> Request<T> {
+    let mut request = Request::new(message);
+    for (name, value) in metadata {
+        request.metadata_mut().insert(*name, MetadataValue::from_static(value));
+    }
+    request
+}
+
+/// What `hasleader` does without a leader takes a cluster: see `tests/tests/cluster/etcd.rs`.
 #[test]
 fn known_metadata_is_honoured_and_the_rest_is_ignored() {
     with_node(async |node| {
         let mut api = Api::of(&node);
+        let metadata =
+            [("hasleader", "true"), ("client-api-version", "3.6"), ("token", "any"), ("x", "y")];
+        api.kv.range(with_metadata(get("a"), &metadata)).await.expect("there is a leader");
+        let metrics = node.get("/metrics").await.body;
+        let counted = r#"client_requests_total{client_api_version="3.6",type="unary"} 1"#;
+        assert!(String::from_utf8_lossy(&metrics).contains(counted));
+
+        let stale = RangeRequest { serializable: true, ..get("a") };
+        api.kv.range(with_metadata(stale, &[("grpc-timeout", "nonsense")])).await.expect("is read");
+        let lock = LockRequest { name: bytes("held"), lease: 0 };
+        api.lock.lock(lock.clone()).await.expect("is free");
+        let waiting = api.lock.lock(with_metadata(lock, &[("grpc-timeout", "100m")]));
+        let waited = timeout(Duration::from_secs(10), waiting).await.expect("the node ends it");
+        assert_eq!(refused(waited).0, Code::DeadlineExceeded);
+
+        let (name, password) = ("root".to_owned(), "secret".to_owned());
+        let user = AuthUserAddRequest {
+            name: name.clone(),
+            password: password.clone(),
+            ..Default::default()
+        };
+        api.auth.user_add(user).await.expect("is added");
+        let grant = AuthUserGrantRoleRequest { user: name.clone(), role: name.clone() };
+        api.auth.user_grant_role(grant).await.expect("is granted");
+        api.auth.auth_enable(AuthEnableRequest {}).await.expect("is enabled");
+        let invalid = says(Code::Unauthenticated, "invalid auth token");
+        assert_eq!(refused(api.kv.range(with_metadata(get("a"), &metadata)).await), invalid);
+        let login = api.auth.authenticate(AuthenticateRequest { name, password }).await;
+        let token = login.expect("logs in").into_inner().token.parse().expect("is text");
         let mut request = Request::new(get("a"));
-        for (name, value) in
-            [("hasleader", "true"), ("client-api-version", "3.6"), ("token", "any"), ("x", "y")]
-        {
-            request.metadata_mut().insert(name, MetadataValue::from_static(value));
-        }
-        api.kv.range(request).await.expect("there is a leader");
-        let mut request = Request::new(RangeRequest { serializable: true, ..get("a") });
-        request.metadata_mut().insert("grpc-timeout", MetadataValue::from_static("nonsense"));
-        api.kv.range(request).await.expect("is read");
+        request.metadata_mut().insert("token", token);
+        api.kv.range(request).await.expect("root may read");
         node
     });
 }
