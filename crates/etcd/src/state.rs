@@ -89,7 +89,7 @@ impl ApiState {
         operation: &'static str,
         access: Access<'_>,
     ) -> Result<Authorized<'a>, Status> {
-        self.service.require(context, operation, access).await.map_err(error::from_service)
+        self.service.authorize(context, operation, access).await.map_err(error::from_service)
     }
 
     /// Refuses a write that an alarm of a client blocks, with the error that etcd returns for it.

@@ -121,7 +121,7 @@ impl Console {
         &self,
         context: &RequestContext,
     ) -> Result<Arc<Examined>, Problem> {
-        let authorized = self.node.door.require(context, "console", Access::Status).await?;
+        let authorized = self.node.door.authorize(context, "console", Access::Status).await?;
         let token = authorized.delegation_token();
         let bearer =
             |token: Bytes| HeaderValue::from_bytes(&[b"Bearer ", &token[..]].concat()).ok();
@@ -190,7 +190,7 @@ async fn file(Path(name): Path<String>, uri: Uri) -> Result<Response, Problem> {
 /// The state of the cluster, for every user.
 async fn state_of(console: &Console, context: &RequestContext) -> Result<Markup, Problem> {
     let node = &console.node;
-    let authorized = node.door.require(context, "console", Access::Status).await?;
+    let authorized = node.door.authorize(context, "console", Access::Status).await?;
     let examined = console.examined(context).await?;
     let status = authorized.consensus().status();
     let backup = archive_status::report(node.archiver(), authorized.consensus());

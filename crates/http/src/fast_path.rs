@@ -204,7 +204,7 @@ async fn put(
 ) -> HandlerResult {
     if body.size_hint().upper().is_none_or(|len| len > SMALL_BODY_BYTES_MAX as u64) {
         // Boxed: rare, and it keeps the futures of small writes small.
-        Box::pin(state.door.require(&context, "put", Access::Status)).await?;
+        Box::pin(state.door.authorize(&context, "put", Access::Status)).await?;
     }
     let limit = state.door.settings().value_bytes_max;
     let value = state.port.bodies.read(body, usize::try_from(limit).unwrap_or(usize::MAX));

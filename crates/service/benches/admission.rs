@@ -44,7 +44,7 @@ async fn run(folder: &Path) -> Outcome {
         Ok(service.admit(context, Access::Read(&key), RequestCost::Read).await.map(drop)?)
     };
     let check = async |context: &RequestContext| {
-        Ok(service.require(context, "get", Access::Read(&key)).await.map(drop)?)
+        Ok(service.authorize(context, "get", Access::Read(&key)).await.map(drop)?)
     };
     measure("admission with the default settings", &Identity::Anonymous, admit).await?;
     let mut protection = Protection::default();

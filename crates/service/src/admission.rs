@@ -140,7 +140,7 @@ impl AdmissionController {
             refusals: TokenBucket::new(REFUSALS_PER_SECOND, REFUSALS_PER_SECOND),
             state: Mutex::new(state),
         };
-        admission.protect(Protection::default());
+        admission.set_protection(Protection::default());
         admission
     }
 
@@ -336,7 +336,7 @@ impl AdmissionController {
     }
 
     /// Puts checked settings in force. Requests that run or wait keep their slots.
-    pub(crate) fn protect(&self, protection: Protection) {
+    pub(crate) fn set_protection(&self, protection: Protection) {
         let memory_bytes_max = protection.memory_bytes.or_else(world::memory_bytes_max);
         let mut state = self.state();
         self.in_flight

@@ -81,7 +81,7 @@ impl Door {
     ///
     /// # Errors
     /// [`DoorError::Denied`], which is also recorded.
-    pub async fn require<'a>(
+    pub async fn authorize<'a>(
         &'a self,
         context: &'a RequestContext,
         operation: &'static str,

@@ -32,7 +32,7 @@ pub(super) async fn page(
     Query(query): Query<CommandQuery>,
 ) -> Result<Response, Problem> {
     let node = &console.node;
-    let authorized = node.door.require(&context, "console_admin", Access::Administer).await?;
+    let authorized = node.door.authorize(&context, "console_admin", Access::Administer).await?;
     let is_confirmed = method == Method::POST && !context.dry_run;
     if is_confirmed && !console.administers {
         let detail = "this console only reads, and nothing was done; use the command line, or start \

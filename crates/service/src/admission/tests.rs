@@ -45,7 +45,7 @@ const SCAN: TestRequest = TestRequest { priority: Priority::Scan, ..READ };
 fn admission(settings: &str) -> AdmissionController {
     let in_flight = InFlight::new(Limits { writes_max: 8, ..Limits::default() });
     let admission = AdmissionController::new(Arc::new(in_flight), Sabotage(Buggify::none()));
-    admission.protect(protection(settings).expect("are valid"));
+    admission.set_protection(protection(settings).expect("are valid"));
     admission
 }
 
@@ -98,7 +98,7 @@ async fn urgent_writes_and_reads_pass_writes_that_fill_every_limit() {
     assert!(admission.request_permit(URGENT).await.expect("has a reserve").is_urgent);
     let import = TestRequest { cost: RequestCost::Write { bytes: 1 << 20, grows: true }, ..URGENT };
     assert_eq!(admission.refusal(import).await, Some(Limit::Writes));
-    admission.protect(protection("rollout.lanes=off").expect("is valid"));
+    admission.set_protection(protection("rollout.lanes=off").expect("is valid"));
     assert_eq!(admission.refusal(URGENT).await, Some(Limit::Writes));
 }
 
@@ -109,7 +109,7 @@ async fn a_client_is_held_to_a_share_only_if_one_is_set() {
     assert_eq!(admission.refusal(OTHER).await, None);
     admission.record_load(MemorySample::default(), None);
     assert_eq!(admission.refusal(WRITE).await, None);
-    admission.protect(protection("client_concurrency=256").expect("is valid"));
+    admission.set_protection(protection("client_concurrency=256").expect("is valid"));
     assert_eq!(admission.refusal(WRITE).await, Some(Limit::ClientConcurrency));
     assert_eq!(admission.refusal(OTHER).await, None);
 }

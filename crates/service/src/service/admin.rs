@@ -153,7 +153,7 @@ impl Door {
         let (pipeline, operation) = (&self.0.pipeline, ("whole_state", Access::Administer));
         let Read { revision, freshness, .. } =
             pipeline.read_store(context, operation, consistency, |_store| Ok(())).await?;
-        let value = self.require(context, "whole_state", Access::Administer).await?;
+        let value = self.authorize(context, "whole_state", Access::Administer).await?;
         pipeline.record_allowed("whole_state", context, None);
         Ok(Read { value, revision, freshness })
     }

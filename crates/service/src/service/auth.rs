@@ -191,7 +191,7 @@ impl Door {
         user: &str,
         password: Secret,
     ) -> Result<Secret, DoorError> {
-        self.require(context, "change_auth", Access::Administer).await?;
+        self.authorize(context, "change_auth", Access::Administer).await?;
         self.0.pipeline.authorizer.passwords.hash(password, salt(&context.origin, user)).await
     }
 }

@@ -19,7 +19,7 @@ const DELEGATION: Duration = Duration::from_secs(5 * 60);
 /// ```
 /// # use mainstay_service::{Access, Door, RequestContext};
 /// async fn key_count(service: &Door, context: &RequestContext) -> Option<u64> {
-///     let authorized = service.require(context, "status", Access::Status).await.ok()?;
+///     let authorized = service.authorize(context, "status", Access::Status).await.ok()?;
 ///     Some(authorized.consensus().read(|store| store.key_count()))
 /// }
 /// ```
@@ -38,7 +38,7 @@ const DELEGATION: Duration = Duration::from_secs(5 * 60);
 /// ```compile_fail,E0515
 /// # use mainstay_service::{Access, Authorized, Door, RequestContext};
 /// async fn keep(service: &Door, context: RequestContext) -> Option<Authorized<'_>> {
-///     service.require(&context, "status", Access::Status).await.ok()
+///     service.authorize(&context, "status", Access::Status).await.ok()
 /// }
 /// ```
 pub struct Authorized<'a> {

@@ -87,7 +87,7 @@ impl Door {
     /// As [`Protection::check`]; the settings in force stay.
     pub fn protect(&self, protection: Protection) -> Result<(), ProtectionError> {
         protection.check()?;
-        self.0.pipeline.admission.protect(protection);
+        self.0.pipeline.admission.set_protection(protection);
         Ok(())
     }
 

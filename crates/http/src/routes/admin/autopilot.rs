@@ -21,7 +21,7 @@ pub(super) async fn get(
     Context(context): Context,
     Query(NewestQuery { limit }): Query<NewestQuery>,
 ) -> JsonResult<Autopilot> {
-    let authorized = state.door.require(&context, "autopilot", Access::Status).await?;
+    let authorized = state.door.authorize(&context, "autopilot", Access::Status).await?;
     let consensus = authorized.consensus();
     let autopilot = consensus.autopilot(limit.0 as usize, context.deadline).await;
     let autopilot = autopilot.map_err(|error| membership_problem(&error))?;

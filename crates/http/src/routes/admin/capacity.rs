@@ -17,7 +17,7 @@ pub(super) async fn get(
     Context(context): Context,
     _: NoQuery,
 ) -> JsonResult<Capacity> {
-    let authorized = state.door.require(&context, "capacity", Access::Status).await?;
+    let authorized = state.door.authorize(&context, "capacity", Access::Status).await?;
     let consensus = authorized.consensus();
     let disk_free_bytes = consensus.free_bytes().await;
     let (space, connections) = (authorized.store(Store::space), state.metrics.connections());

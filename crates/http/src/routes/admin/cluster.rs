@@ -16,7 +16,7 @@ pub(super) async fn get(
     Context(context): Context,
     _: NoQuery,
 ) -> JsonResult<Cluster<AllSettings>> {
-    let authorized = state.door.require(&context, "cluster", Access::Status).await?;
+    let authorized = state.door.authorize(&context, "cluster", Access::Status).await?;
     Ok(Json(cluster(&state, &authorized)))
 }
 

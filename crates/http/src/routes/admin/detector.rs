@@ -23,7 +23,7 @@ pub(super) async fn get(
     Context(context): Context,
     Query(NewestQuery { limit }): Query<NewestQuery>,
 ) -> JsonResult<FailureDetector> {
-    let authorized = state.door.require(&context, "failure_detector", Access::Status).await?;
+    let authorized = state.door.authorize(&context, "failure_detector", Access::Status).await?;
     let consensus = authorized.consensus();
     let Some(detection) = consensus.detection() else {
         let detail = "this node is not in a cluster yet: it watches nobody";

@@ -26,7 +26,7 @@ pub(super) async fn get(
     Context(context): Context,
     Query(DrillsQuery { limit }): Query<DrillsQuery>,
 ) -> JsonResult<Drills> {
-    state.door.require(&context, "backup", Access::Administer).await?;
+    state.door.authorize(&context, "backup", Access::Administer).await?;
     let drills = state.reliability.drills.newest(limit.0 as usize);
     Ok(Json(Drills { drills }))
 }

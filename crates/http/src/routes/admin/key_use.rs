@@ -36,7 +36,7 @@ pub(super) async fn get(
     Context(context): Context,
     Query(query): Query<KeyUseQuery>,
 ) -> JsonResult<KeyUse> {
-    let authorized = state.door.require(&context, "key_use", Access::Administer).await?;
+    let authorized = state.door.authorize(&context, "key_use", Access::Administer).await?;
     let key = query.key.or(query.key_base64, "key")?;
     let key = key.ok_or_else(|| Problem::bad_parameter("key", "or key_base64 is required"))?;
     let limit = query.limit.0 as usize;

@@ -32,7 +32,7 @@ pub(super) async fn transfer(
             repeated; leave Idempotency-Key and the session headers out";
         return Err(Problem::bad_request("bad_header", detail));
     }
-    let authorized = state.door.require(&context, "transfer_leadership", Access::Status).await?;
+    let authorized = state.door.authorize(&context, "transfer_leadership", Access::Status).await?;
     let member_names = || MemberNames::of(&authorized.consensus().status());
     let names = member_names();
     if names.is_empty() {

@@ -46,7 +46,7 @@ pub(super) async fn list(
     Context(context): Context,
     _: NoQuery,
 ) -> JsonResult<Members> {
-    let authorized = state.door.require(&context, "members", Access::Status).await?;
+    let authorized = state.door.authorize(&context, "members", Access::Status).await?;
     let status = authorized.consensus().status();
     let members = status.members.values().map(|known| cluster::member(known, &status));
     Ok(Json(Members { members: members.collect() }))
@@ -59,7 +59,7 @@ pub(super) async fn get(
     _: NoQuery,
     Path(MemberPath { id }): Path<MemberPath>,
 ) -> JsonResult<Member> {
-    let authorized = state.door.require(&context, "members", Access::Status).await?;
+    let authorized = state.door.authorize(&context, "members", Access::Status).await?;
     let status = authorized.consensus().status();
     let known = status.members.get(&member(&id, &MemberNames::of(&status))?);
     let unknown = || membership_problem(&MembershipError::UnknownMember { word: id });
@@ -118,7 +118,7 @@ async fn change(
             leave Idempotency-Key and the session headers out";
         return Err(Problem::bad_request("bad_header", detail));
     }
-    let authorized = state.door.require(context, "change_members", Access::Status).await?;
+    let authorized = state.door.authorize(context, "change_members", Access::Status).await?;
     let names = MemberNames::of(&authorized.consensus().status());
     if names.is_empty() {
         return Err(membership_problem(&MembershipError::NotReady));

@@ -23,7 +23,7 @@ pub(super) async fn get(
     Context(context): Context,
     _: NoQuery,
 ) -> JsonResult<Protection> {
-    state.door.require(&context, "protection", Access::Administer).await?;
+    state.door.authorize(&context, "protection", Access::Administer).await?;
     Ok(Json(report(&state.door, state.door.protection().entries())))
 }
 

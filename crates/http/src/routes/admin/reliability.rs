@@ -42,7 +42,7 @@ pub(super) async fn get(
     Context(context): Context,
     _: NoQuery,
 ) -> JsonResult<Reliability> {
-    state.door.require(&context, "reliability", Access::Status).await?;
+    state.door.authorize(&context, "reliability", Access::Status).await?;
     Ok(Json(state.reliability.report()))
 }
 
@@ -54,7 +54,7 @@ pub(super) async fn reset(
     Path(BreakerPath { name }): Path<BreakerPath>,
     _: NoBody,
 ) -> JsonResult<CircuitBreaker> {
-    state.door.require(&context, "reset_breaker", Access::Administer).await?;
+    state.door.authorize(&context, "reset_breaker", Access::Administer).await?;
     let Some(dependency) = state.reliability.dependencies().find(|it| it.name() == name) else {
         let names: Vec<_> = state.reliability.dependencies().map(Dependency::name).collect();
         let names = if names.is_empty() { "none".to_owned() } else { names.join(", ") };

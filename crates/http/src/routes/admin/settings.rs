@@ -35,7 +35,7 @@ pub(super) async fn put(
     _: NoQuery,
     Json(SettingsBody { format, change }): Json<SettingsBody>,
 ) -> StoreResult<AllSettings> {
-    let authorized = state.door.require(&context, "configure", Access::Status).await?;
+    let authorized = state.door.authorize(&context, "configure", Access::Status).await?;
     let mut settings = authorized.store(|store| store.settings().clone());
     // Settings that were saved before an upgrade have a lower one.
     if format

@@ -30,7 +30,7 @@ pub(super) async fn get(
     Context(context): Context,
     _: NoQuery,
 ) -> JsonResult<SiteStatus> {
-    state.door.require(&context, "site_status", Access::Status).await?;
+    state.door.authorize(&context, "site_status", Access::Status).await?;
     let sites = state.sites.as_ref().ok_or_else(no_archive)?;
     Ok(Json(site_status::of(sites)))
 }

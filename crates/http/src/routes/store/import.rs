@@ -48,7 +48,7 @@ pub(super) async fn post(
     _: NoQuery,
     body: LargeJson<ImportRequest>,
 ) -> StoreResult<ImportProgress> {
-    state.door.require(&context, "import", Access::Administer).await?;
+    state.door.authorize(&context, "import", Access::Administer).await?;
     let ImportRequest(step) = body.read(&state, (BODY_BYTES_MAX, LISTS), too_large).await?;
     let written = state.door.import(&context, step).await?;
     let (keys, leases) = written.outcome;

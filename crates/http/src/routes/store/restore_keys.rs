@@ -33,7 +33,7 @@ pub(super) async fn post(
     Json(request): Json<RestoreKeysRequest>,
 ) -> JsonResult<KeysRestored> {
     let (door, context) = (&state.door, &context);
-    door.require(context, "restore_keys", Access::Administer).await?;
+    door.authorize(context, "restore_keys", Access::Administer).await?;
     if context.origin != Origin::Unnumbered {
         let why = "and the session headers do not apply: this request takes several writes";
         return Err(Problem::bad_header("Idempotency-Key", why));

@@ -26,7 +26,7 @@ pub(super) async fn post(
     body: LargeJson<TxnForm>,
 ) -> StoreResult<TxnAnswer> {
     // Every user has this access; the permissions for the keys are checked when they are known.
-    state.door.require(&context, "txn", Access::Status).await?;
+    state.door.authorize(&context, "txn", Access::Status).await?;
     let limits = (BODY_BYTES_MAX, ListLimits::of_txn(&state.door.settings()));
     let txn = Txn::try_from(body.read(&state, limits, too_large).await?)
         .map_err(|malformed| Problem::bad_request("bad_request", malformed.to_string()))?;

@@ -92,7 +92,7 @@ pub(super) async fn get(
     let wanted = watch_request(query, last)?;
     let from_now = wanted.from_revision == 0;
     // Authorized here, because a password check may have to be awaited and `watch` is synchronous.
-    let authorized = state.door.require(&context, "watch", Access::Read(&wanted.range)).await?;
+    let authorized = state.door.authorize(&context, "watch", Access::Read(&wanted.range)).await?;
     let watch = state.door.watch(&context, wanted)?;
     // The header has the revision after which a watch without a start revision begins.
     let revision = if from_now {
