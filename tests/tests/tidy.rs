@@ -47,7 +47,7 @@ const MAY_DEPEND_ON: &[(&str, &[&str])] = &[
     ("tls", &["world"]),
     ("client", &["api", "codec", "world", "kv", "resilience"]),
     ("etcd-protocol", &["world"]),
-    ("etcd", &["bbolt", "world", "kv", "consensus", "service", "etcd-protocol"]),
+    ("etcd", &["bbolt", "world", "kv", "consensus", "service", "etcd-protocol", "client"]),
     (
         "monitoring",
         &[
@@ -102,18 +102,7 @@ const MAY_DEPEND_ON: &[(&str, &[&str])] = &[
     ("bench", &["world", "client", "etcd-protocol", "process"]),
     (
         "cli",
-        &[
-            "world",
-            "kv",
-            "client",
-            "disaster-recovery",
-            "etcd",
-            "etcd-protocol",
-            "node",
-            "tls",
-            "process",
-            "bench",
-        ],
+        &["world", "kv", "client", "disaster-recovery", "etcd", "node", "tls", "process", "bench"],
     ),
     ("tests", &["world", "node", "cli"]),
     (

@@ -15,8 +15,9 @@
 //! | `convert`, `error` | etcd's messages and errors to and from those of the store |
 //! | `alarms` | the alarms that clients raise |
 //! | `db_file` | etcd's database file: written for snapshots, read by [`SavedDatabase`] |
+//! | [`import`] | a client that copies a running etcd into a cluster |
 //!
-//! Invariants: this crate writes to the store only through [`mainstay_service::Door`]. Its one rule
+//! Invariants: the API writes to the store only through [`mainstay_service::Door`]. Its one rule
 //! of its own is that a client's alarm blocks writes through this API. Errors have the codes and
 //! texts that etcd's clients recognise. The size of everything that a client sends is limited
 //! before it is buffered.
@@ -32,6 +33,7 @@ mod error;
 pub mod fuzzing;
 mod gateway;
 mod grpc;
+pub mod import;
 mod router;
 mod sabotage;
 mod services;

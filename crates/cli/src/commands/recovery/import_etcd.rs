@@ -1,35 +1,20 @@
-//! `mainstay import-etcd`: copies the keys of a running etcd into an empty cluster, with their
-//! revisions, and its leases, users and roles.
-//!
-//! The import has three phases, one after the other. First the whole source is read at one revision
-//! onto disk (`etcd`, `spool`). Then the data is checked (`survey`). Then it is written to the
-//! cluster step by step (`destination`), read back through the same API as the source, and
-//! compared. The effect of each step on the store, and the state after an interrupted import, are
-//! defined by the store: `mainstay_kv::Import`.
+//! `mainstay import-etcd`: runs the steps of [`mainstay_etcd::import`], and shows their progress and
+//! result.
 
-mod destination;
-mod etcd;
 mod interruption;
 mod report;
-mod spool;
-mod survey;
-mod users;
 
-use std::{collections::BTreeSet, path::PathBuf};
+use std::path::PathBuf;
 
-use self::destination::Destination;
-use self::etcd::{Etcd, EtcdError, Lease};
-use self::interruption::Interruption;
-use self::report::{Report, Side};
-use self::spool::{Fingerprint, Spool};
-use self::survey::Survey;
 use anyhow::Context;
 use clap::Args;
-use indicatif::{ProgressBar, ProgressStyle};
-use mainstay_client::{AuthChange, Client, Import, ImportedLease};
-use mainstay_etcd::SavedUsers;
+use futures_util::TryFutureExt as _;
+use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
+use mainstay_client::{AuthChange, Client, Import};
+use mainstay_etcd::import::{ImportError, ImportProgress, ImportSource, Importer};
 use mainstay_tls::Protocol;
 
+use self::{interruption::Interruption, report::Report};
 use crate::{
     exit::{Exit, Refusal, Unavailable},
     flags::{
@@ -43,10 +28,6 @@ use crate::{
         stdio::{Screen, line},
     },
 };
-
-/// How often the source is read before giving up. A reading fails if etcd compacts its revision in
-/// the meantime.
-const READINGS_MAX: u32 = 5;
 
 #[derive(Debug, Args)]
 #[command(
@@ -94,15 +75,6 @@ pub(crate) struct ImportEtcdArguments {
     spool_dir: Option<PathBuf>,
 }
 
-/// The data that was read from the source.
-struct Reading {
-    revision: u64,
-    spool: Spool,
-    leases: Vec<ImportedLease>,
-    /// The number of leases that keys refer to, but that had expired before they were read.
-    ended_leases: usize,
-}
-
 pub(crate) async fn run(
     arguments: ImportEtcdArguments,
     cluster: &ClusterArguments,
@@ -120,42 +92,36 @@ pub(crate) async fn run(
     let endpoints = arguments.from.iter().flat_map(|list| list.endpoints(&certificates));
     let endpoints: Vec<_> = endpoints.collect();
     let net = certificates.net(&endpoints, Protocol::Http2)?;
-    let mut source = Etcd::connect(net, endpoints).await.map_err(of_source)?;
+    let mut source = ImportSource::connect(net, endpoints).await.map_err(classified)?;
     if let Some(user) = &arguments.from_user {
         let password = user.password("Password in etcd of")?;
-        source.log_in(user.name.clone(), password).await.map_err(of_source)?;
+        source.log_in(user.name.clone(), password).await.map_err(classified)?;
     }
-    let about = source.about().await.map_err(of_source)?;
     let endpoints = cluster.endpoints();
     let net = cluster.certificates.net(&endpoints, Protocol::Http2)?;
-    let mut destination = Destination::look(&client, net, endpoints).await?;
-    destination.check(&about)?;
-    let users = if about.has_users && !arguments.without_users {
-        users::read(&mut source, &spool_dir).await.map_err(of_reading)?
-    } else {
-        SavedUsers::default()
-    };
+    let bar = progress_bar();
+    let progress = |progress: ImportProgress<'_>| show(&bar, progress, cluster.output);
+    let importer = Importer::new(source, &client, (net, endpoints), spool_dir, &progress);
+    let mut importer = importer.await.map_err(classified)?;
+    if !arguments.without_users {
+        importer.read_users().await.map_err(classified)?;
+    }
     // From here on a signal must not end the process before the spool is deleted.
     let mut interruption = Interruption::listen()?;
-    let reading = read(&mut source, &destination, &spool_dir, cluster.output);
-    let reading = interruption.or(reading).await?;
-    let survey = Survey::of(&reading, &destination)?;
-    survey.check()?;
-    destination.check_revision(survey.first_revision, reading.revision)?;
-    let mut report = Report::new(&about, &reading, &users);
+    let data = interruption.or(importer.read().map_err(classified)).await?;
+    let mut report = Report::new(&importer.source_status, &data, &importer.users);
     if !arguments.dry_run {
-        interruption.or(destination.wait_for_format(&client)).await?;
-        destination.begin(&client, about.cluster_id).await?;
-        let writing = write(&client, &mut destination, &reading, &users);
-        let existing = interruption.or(writing).await.context(
+        interruption.or(importer.wait_for_format().map_err(classified)).await?;
+        importer.begin().await.map_err(classified)?;
+        let existing = interruption.or(importer.write(&data).map_err(classified)).await.context(
             "the import is not complete, and the cluster refuses writes until it is: repeat the \
              command to go on, or give it up with --abandon",
         )?;
         report.note_existing(&existing);
-        let verified = interruption.or(verify(&mut destination, &reading)).await;
+        let verified = interruption.or(importer.verify(&data).map_err(classified)).await;
         // Authentication is enabled last, because it locks this command out, and even if the
         // verification failed.
-        if users.is_enabled {
+        if importer.users.is_enabled {
             client.change_auth(&AuthChange::Enable {}).await.context(
                 "the import has ended, but the cluster may be open to everybody: run `mainstay auth \
                  enable`",
@@ -163,6 +129,7 @@ pub(crate) async fn run(
         }
         report.here = Some(verified?);
     }
+    bar.finish_and_clear();
     print(&report, cluster.output)?;
     Ok(Exit::Done)
 }
@@ -176,117 +143,6 @@ fn print(report: &Report, output: Output) -> anyhow::Result<()> {
             screen.finish()
         }
     }
-}
-
-/// Reads the whole source at one revision.
-async fn read(
-    source: &mut Etcd,
-    destination: &Destination,
-    spool_dir: &std::path::Path,
-    output: Output,
-) -> anyhow::Result<Reading> {
-    for _ in 1..READINGS_MAX {
-        match read_once(source, destination, spool_dir).await {
-            Err(error) if matches!(error.downcast_ref(), Some(EtcdError::Compacted { .. })) => {
-                note(&format!("{error}; reading begins anew"), output);
-            }
-            reading => return reading.map_err(of_reading),
-        }
-    }
-    read_once(source, destination, spool_dir).await.map_err(of_reading)
-}
-
-async fn read_once(
-    source: &mut Etcd,
-    destination: &Destination,
-    spool_dir: &std::path::Path,
-) -> anyhow::Result<Reading> {
-    let revision = source.revision().await?;
-    let bar = bar("read", 0);
-    let mut spool = Spool::new(spool_dir)?;
-    let mut attached = BTreeSet::new();
-    let walked = source.walk(revision, |pair, all| {
-        bar.set_length(all);
-        bar.inc(1);
-        if pair.lease != 0 {
-            attached.insert(pair.lease);
-        }
-        spool.push(&pair).context("write the keys that were read; see --spool-dir")
-    });
-    walked.await?;
-    bar.finish_and_clear();
-    // Leases have no revisions, so they are read after the keys. A lease that is missing now has
-    // expired since, and its keys were deleted with it.
-    let present = source.leases(&attached).await?;
-    let ids: BTreeSet<u64> = present.iter().map(|lease| lease.id).collect();
-    let ended: Vec<u64> = attached.difference(&ids).copied().collect();
-    let shortest = destination.limits().lease_ttl_ms_min;
-    let leases = present.iter().map(|lease| ImportedLease { id: lease.id, ttl_ms: lease.ttl_ms });
-    let shortly = ended.iter().map(|id| ImportedLease { id: *id, ttl_ms: shortest });
-    Ok(Reading {
-        revision,
-        spool,
-        leases: leases.chain(shortly).collect(),
-        ended_leases: ended.len(),
-    })
-}
-
-/// Writes the data to the destination; returns the users that it had already.
-async fn write(
-    client: &Client,
-    destination: &mut Destination,
-    reading: &Reading,
-    users: &SavedUsers,
-) -> anyhow::Result<Vec<String>> {
-    if !destination.is_empty() {
-        let bar = bar("compare", reading.spool.fingerprint().keys());
-        destination.forget_what_changed(client, reading, &bar).await?;
-        bar.finish_and_clear();
-    }
-    destination.write_leases(client, &reading.leases).await?;
-    let bar = bar("write", reading.spool.fingerprint().keys());
-    destination.write_pairs(client, &reading.spool, &bar).await?;
-    bar.finish_and_clear();
-    let existing = users::write(destination.etcd(), users).await?;
-    destination.end(client, reading.revision).await?;
-    Ok(existing)
-}
-
-/// Reads the destination back through the same API as the source, and compares.
-async fn verify(destination: &mut Destination, reading: &Reading) -> anyhow::Result<Side> {
-    let expected = reading.spool.fingerprint();
-    let bar = bar("verify", expected.keys());
-    let mut found = Fingerprint::default();
-    let walked = destination.etcd().walk(reading.revision, |pair, _all| {
-        found.add(&pair);
-        bar.inc(1);
-        Ok(())
-    });
-    walked.await.context("the import is complete; reading it back failed")?;
-    bar.finish_and_clear();
-    let wanted = reading.leases.iter().map(|lease| lease.id).collect();
-    let leases = destination.etcd().leases(&wanted).await.context("read the leases back")?;
-    let has = |wanted: &&ImportedLease| {
-        leases.iter().any(|lease: &Lease| (lease.id, lease.ttl_ms) == (wanted.id, wanted.ttl_ms))
-    };
-    let alive = reading.leases.len() - reading.ended_leases;
-    let arrived = reading.leases[..alive].iter().filter(has).count();
-    if found.value() != expected.value() {
-        anyhow::bail!(
-            "the import ended, but {} keys were read back at revision {} and are not the {} keys \
-             that were read from etcd: do not use this cluster, and begin again with new data \
-             folders",
-            found.keys(),
-            reading.revision,
-            expected.keys()
-        );
-    }
-    Ok(Side {
-        keys: found.keys(),
-        bytes: found.bytes(),
-        leases: arrived as u64,
-        revision: reading.revision,
-    })
 }
 
 async fn abandon(client: &Client, output: Output) -> anyhow::Result<Exit> {
@@ -313,32 +169,35 @@ async fn abandon(client: &Client, output: Output) -> anyhow::Result<Exit> {
 }
 
 /// A progress bar on standard error; hidden if standard error is not a terminal.
-fn bar(what: &'static str, len: u64) -> ProgressBar {
+fn progress_bar() -> ProgressBar {
     let style = ProgressStyle::with_template("{msg:>8} [{bar:40}] {pos} of {len} keys, {eta} left")
         .expect("the template is a constant");
-    ProgressBar::new(len).with_style(style.progress_chars("=> ")).with_message(what)
+    ProgressBar::new(0)
+        .with_style(style.progress_chars("=> "))
+        .with_finish(ProgressFinish::AndClear)
 }
 
-/// Converts an error of the source. The destination was not changed by then.
-fn of_source(error: EtcdError) -> anyhow::Error {
-    match error {
-        EtcdError::Unavailable(why) => {
-            Unavailable(format!("etcd cannot be read: {why}; nothing was done")).into()
+fn show(bar: &ProgressBar, progress: ImportProgress<'_>, output: Output) {
+    match progress {
+        ImportProgress::Phase(name, keys) => {
+            bar.reset();
+            bar.set_length(keys);
+            bar.set_message(name);
         }
-        _ if error.needs_login() || error.says("permission denied") => Refusal(format!(
-            "etcd cannot be read: {error}; nothing was done: name a user with the role root with \
-             --from-user"
-        ))
-        .into(),
-        EtcdError::Refused { .. } | EtcdError::Compacted { .. } => {
-            Refusal(format!("etcd cannot be read: {error}; nothing was done")).into()
+        ImportProgress::Total(keys) => bar.set_length(keys),
+        ImportProgress::Keys(keys) => bar.inc(keys),
+        ImportProgress::Restart(error) => {
+            bar.suspend(|| note(&format!("{error}; reading begins anew"), output));
         }
     }
 }
 
-fn of_reading(error: anyhow::Error) -> anyhow::Error {
-    match error.downcast::<EtcdError>() {
-        Ok(error) => of_source(error),
-        Err(error) => error,
+/// Converts an error to the type by which the exit code and the advice are chosen.
+fn classified(error: ImportError) -> anyhow::Error {
+    match error {
+        ImportError::Refused(why) => Refusal(why).into(),
+        ImportError::Unavailable(why) => Unavailable(why).into(),
+        ImportError::Call(error) => error.into(),
+        other => other.into(),
     }
 }

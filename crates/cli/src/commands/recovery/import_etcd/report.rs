@@ -3,65 +3,48 @@
 
 use std::fmt::Write as _;
 
-use mainstay_etcd::SavedUsers;
+use mainstay_etcd::{
+    SavedUsers,
+    import::{EtcdStatus, SourceData, StoreTotals},
+};
 use serde_json::{Value, json};
 
-use crate::{
-    commands::recovery::import_etcd::{Reading, etcd::About},
-    output::table::Table,
-};
+use crate::output::table::Table;
 
 /// The result of an import.
 pub(super) struct Report {
-    about: About,
-    source: Side,
+    status: EtcdStatus,
+    source: StoreTotals,
     users: usize,
     roles: usize,
     /// Whether the import enables authentication.
     authentication: bool,
     /// The content of the destination, as read back; `None` after a dry run.
-    pub(super) here: Option<Side>,
+    pub(super) here: Option<StoreTotals>,
     /// What was not imported, one sentence each.
     not_kept: Vec<String>,
 }
 
-/// The content of the source or of the destination.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Side {
-    pub(super) keys: u64,
-    pub(super) bytes: u64,
-    pub(super) leases: u64,
-    pub(super) revision: u64,
-}
-
-impl Side {
-    const fn rows(&self) -> [(&'static str, u64); 4] {
-        [
-            ("keys", self.keys),
-            ("bytes", self.bytes),
-            ("leases", self.leases),
-            ("revision", self.revision),
-        ]
-    }
+const fn rows(totals: &StoreTotals) -> [(&'static str, u64); 4] {
+    [
+        ("keys", totals.keys),
+        ("bytes", totals.bytes),
+        ("leases", totals.leases),
+        ("revision", totals.revision),
+    ]
 }
 
 impl Report {
-    pub(super) fn new(about: &About, reading: &Reading, saved: &SavedUsers) -> Self {
-        let fingerprint = reading.spool.fingerprint();
-        let source = Side {
-            keys: fingerprint.keys(),
-            bytes: fingerprint.bytes(),
-            leases: (reading.leases.len() - reading.ended_leases) as u64,
-            revision: reading.revision,
-        };
-        let mut not_kept = not_kept(about, &source, reading.ended_leases);
+    pub(super) fn new(status: &EtcdStatus, data: &SourceData, saved: &SavedUsers) -> Self {
+        let source = data.totals();
+        let mut not_kept = not_kept(status, &source, data.ended_leases());
         let (users, roles, authentication) =
             (saved.users.len(), saved.roles.len(), saved.is_enabled);
         not_kept.extend_from_slice(&saved.omitted);
-        if about.has_users && users + roles + saved.omitted.len() == 0 {
+        if status.has_users && users + roles + saved.omitted.len() == 0 {
             not_kept.push("users and roles, as --without-users says".to_owned());
         }
-        Self { about: about.clone(), source, users, roles, authentication, here: None, not_kept }
+        Self { status: status.clone(), source, users, roles, authentication, here: None, not_kept }
     }
 
     /// Notes the users that the destination had already.
@@ -80,8 +63,8 @@ impl Report {
             None => "dry run: everything fits, and nothing was written\n\n".to_owned(),
         };
         let mut table = Table::new(&["", "SOURCE", "HERE"]);
-        let here = self.here.map(|side| side.rows());
-        for (at, (name, source)) in self.source.rows().into_iter().enumerate() {
+        let here = self.here.as_ref().map(rows);
+        for (at, (name, source)) in rows(&self.source).into_iter().enumerate() {
             let here = here.map_or_else(String::new, |rows| rows[at].1.to_string());
             table.row([name.to_owned(), source.to_string(), here]);
         }
@@ -105,8 +88,8 @@ impl Report {
             "dry_run": self.here.is_none(),
             "verified": self.here.is_some(),
             "source": {
-                "cluster_id": self.about.cluster_id.to_string(),
-                "version": self.about.version,
+                "cluster_id": self.status.cluster_id.to_string(),
+                "version": self.status.version,
                 "keys": self.source.keys.to_string(),
                 "bytes": self.source.bytes.to_string(),
                 "leases": self.source.leases.to_string(),
@@ -126,7 +109,7 @@ impl Report {
     }
 }
 
-fn not_kept(about: &About, source: &Side, ended_leases: usize) -> Vec<String> {
+fn not_kept(status: &EtcdStatus, source: &StoreTotals, ended_leases: usize) -> Vec<String> {
     let mut lost = vec![format!(
         "history before revision {}: it reads as compacted, and a watch that resumes after it \
          misses nothing",
@@ -142,10 +125,13 @@ fn not_kept(about: &About, source: &Side, ended_leases: usize) -> Vec<String> {
             "{ended_leases} leases ended while the source was read: their keys end here shortly, too"
         ));
     }
-    for error in &about.errors {
+    for error in &status.errors {
         lost.push(format!("an alarm of the source: {error}"));
     }
-    lost.push(format!("its {} members: clients need the addresses of this cluster", about.members));
+    lost.push(format!(
+        "its {} members: clients need the addresses of this cluster",
+        status.members
+    ));
     lost
 }
 
@@ -155,21 +141,21 @@ mod tests {
 
     #[test]
     fn data_that_is_not_imported_is_mentioned_only_if_there_is_any() {
-        let about = About {
+        let status = EtcdStatus {
             cluster_id: 7,
             version: "3.4.23".to_owned(),
             members: 3,
             errors: Vec::new(),
             has_users: false,
         };
-        let side = Side { keys: 2, bytes: 10, leases: 0, revision: 9 };
-        let plain = not_kept(&about, &side, 0).join("\n");
+        let side = StoreTotals { keys: 2, bytes: 10, leases: 0, revision: 9 };
+        let plain = not_kept(&status, &side, 0).join("\n");
         assert!(plain.contains("before revision 9") && plain.contains("3 members"), "{plain}");
         for word in ["lease", "alarm"] {
             assert!(!plain.contains(word), "{plain}");
         }
-        let about = About { errors: vec!["NOSPACE".to_owned()], ..about };
-        let all = not_kept(&about, &Side { leases: 1, ..side }, 3).join("\n");
+        let status = EtcdStatus { errors: vec!["NOSPACE".to_owned()], ..status };
+        let all = not_kept(&status, &StoreTotals { leases: 1, ..side }, 3).join("\n");
         for word in ["whole time to live", "3 leases ended", "NOSPACE"] {
             assert!(all.contains(word), "{word}: {all}");
         }

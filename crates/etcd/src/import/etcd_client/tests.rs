@@ -9,7 +9,7 @@ use hyper_util::rt::TokioIo;
 use mainstay_etcd_protocol::{channel::WorldExecutor, mvccpb};
 use mainstay_world::{Net, RealNet};
 
-use crate::commands::recovery::import_etcd::etcd::*;
+use super::*;
 
 #[test]
 fn the_page_limit_grows_gradually_towards_the_target_size_and_shrinks_at_once() {
@@ -57,7 +57,7 @@ async fn lagging_member() -> (String, Arc<Mutex<Vec<String>>>) {
     let log = Arc::clone(&asked);
     world::spawn(async move {
         let (stream, _peer) = listener.accept().await.expect("accepts");
-        let answer = service_fn(move |request: Request<Incoming>| {
+        let response = service_fn(move |request: Request<Incoming>| {
             let log = Arc::clone(&log);
             async move {
                 let method = request.uri().path().rsplit('/').next().unwrap_or_default().to_owned();
@@ -67,7 +67,7 @@ async fn lagging_member() -> (String, Arc<Mutex<Vec<String>>>) {
                     log.push(method.clone());
                     log.iter().any(|method| method == "Range")
                 };
-                let answer = match method.as_str() {
+                let response = match method.as_str() {
                     "LeaseLeases" if has_read => {
                         [&[2 << 3 | 2, 2][..], &message(&[(1, 8)])].concat()
                     }
@@ -82,13 +82,13 @@ async fn lagging_member() -> (String, Arc<Mutex<Vec<String>>>) {
                     http::HeaderName::from_static("grpc-status"),
                     HeaderValue::from_static("0"),
                 )]);
-                let body = Full::new(framed(&answer)).with_trailers(async { Some(Ok(trailers)) });
+                let body = Full::new(framed(&response)).with_trailers(async { Some(Ok(trailers)) });
                 let response = http::Response::builder().header("content-type", "application/grpc");
                 Ok::<_, Infallible>(response.body(body).expect("a response"))
             }
         });
         let connection = http2::Builder::new(WorldExecutor);
-        drop(connection.serve_connection(TokioIo::new(stream), answer).await);
+        drop(connection.serve_connection(TokioIo::new(stream), response).await);
     });
     (address, asked)
 }
@@ -97,9 +97,9 @@ async fn lagging_member() -> (String, Arc<Mutex<Vec<String>>>) {
 async fn a_lagging_member_does_not_hide_live_leases() {
     let (address, asked) = lagging_member().await;
     let endpoint = address.parse().expect("an endpoint");
-    let mut etcd = Etcd::connect(Arc::new(RealNet), vec![endpoint]).await.expect("connects");
+    let mut etcd = EtcdClient::connect(Arc::new(RealNet), vec![endpoint]).await.expect("connects");
     let leases = etcd.leases(&BTreeSet::from([7, 9])).await.expect("answers");
-    let lease = |id| Lease { id, ttl_ms: 60_000, remaining_ms: 50_000 };
+    let lease = |id| EtcdLease { id, ttl_ms: 60_000, remaining_ms: 50_000 };
     assert_eq!(leases, [lease(7), lease(8)]);
     assert_eq!(asked.lock().expect("no test panics with the lock")[..2], ["Range", "LeaseLeases"]);
 }

@@ -10,19 +10,22 @@ use std::{
     collections::BTreeSet, fs::File, future::Future, io::Write as _, sync::Arc, time::Duration,
 };
 
-use anyhow::Context as _;
 use bytes::Bytes;
 use http::HeaderValue;
 use mainstay_client::{Endpoint, KeyValue};
-use mainstay_etcd_protocol::channel::Channel;
-use mainstay_etcd_protocol::etcdserverpb::{
-    AuthRoleListRequest, AuthUserListRequest, AuthenticateRequest, LeaseLeasesRequest,
-    LeaseTimeToLiveRequest, MemberListRequest, RangeRequest, RangeResponse, ResponseHeader,
-    SnapshotRequest, StatusRequest, auth_client::AuthClient, cluster_client::ClusterClient,
-    kv_client::KvClient, lease_client::LeaseClient, maintenance_client::MaintenanceClient,
+use mainstay_etcd_protocol::{
+    channel::Channel,
+    etcdserverpb::{
+        AuthRoleListRequest, AuthUserListRequest, AuthenticateRequest, LeaseLeasesRequest,
+        LeaseTimeToLiveRequest, MemberListRequest, RangeRequest, RangeResponse, ResponseHeader,
+        SnapshotRequest, StatusRequest, auth_client::AuthClient, cluster_client::ClusterClient,
+        kv_client::KvClient, lease_client::LeaseClient, maintenance_client::MaintenanceClient,
+    },
 };
 use mainstay_world::{self as world, Net};
 use tonic::{Code, Response, Status};
+
+use super::ImportError;
 
 /// The timeout for a call.
 const CALL_DEADLINE: Duration = Duration::from_secs(30);
@@ -31,7 +34,7 @@ const CALL_DEADLINE: Duration = Duration::from_secs(30);
 const ATTEMPTS_MAX: u32 = 10;
 
 /// The pause before the second attempt; the pause before the n-th retry is n times as long.
-const WAIT: Duration = Duration::from_millis(100);
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// The limits for the number of keys in a page. The first page has the minimum.
 const PAGE_KEYS_MIN: i64 = 16;
@@ -40,14 +43,14 @@ const PAGE_KEYS_MAX: i64 = 2_048;
 /// The target size of a page.
 const PAGE_BYTES: usize = 1024 * 1024;
 
-/// The size limit for an answer, much larger than a page, because the next keys may be much larger
+/// The size limit for a response, much larger than a page, because the next keys may be much larger
 /// than those that the page size was estimated from.
-const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
+const RESPONSE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// Why a server could not be read.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum EtcdError {
-    /// No endpoint answers.
+pub enum EtcdError {
+    /// No endpoint responds.
     #[error("{0}")]
     Unavailable(String),
     /// The server refused the request.
@@ -90,38 +93,40 @@ impl EtcdError {
 
 /// The status of a server.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct About {
-    pub(super) cluster_id: u64,
+pub struct EtcdStatus {
+    /// The id of its cluster.
+    pub cluster_id: u64,
     /// The version of etcd.
-    pub(super) version: String,
-    pub(super) members: usize,
+    pub version: String,
+    /// The number of members.
+    pub members: usize,
     /// The errors that the server reports, such as alarms.
-    pub(super) errors: Vec<String>,
+    pub errors: Vec<String>,
     /// Whether it has any user or role.
-    pub(super) has_users: bool,
+    pub has_users: bool,
 }
 
 /// A lease of a server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Lease {
+pub(super) struct EtcdLease {
     pub(super) id: u64,
     pub(super) ttl_ms: u64,
     pub(super) remaining_ms: u64,
 }
 
 /// An etcd cluster, reached through its endpoints.
-pub(super) struct Etcd {
+pub(super) struct EtcdClient {
     net: Arc<dyn Net>,
     endpoints: Vec<Endpoint>,
     /// The index of the endpoint in use.
     at: usize,
-    clients: Clients,
+    clients: ServiceClients,
     login: Option<AuthenticateRequest>,
     token: Option<HeaderValue>,
 }
 
 #[derive(Debug, Clone)]
-pub(super) struct Clients {
+pub(super) struct ServiceClients {
     kv: KvClient<Channel>,
     lease: LeaseClient<Channel>,
     cluster: ClusterClient<Channel>,
@@ -129,7 +134,7 @@ pub(super) struct Clients {
     pub(super) auth: AuthClient<Channel>,
 }
 
-impl Etcd {
+impl EtcdClient {
     /// Connects to the first endpoint that can be reached.
     pub(super) async fn connect(
         net: Arc<dyn Net>,
@@ -137,7 +142,7 @@ impl Etcd {
     ) -> Result<Self, EtcdError> {
         let mut failures = Vec::new();
         for (at, endpoint) in endpoints.iter().enumerate() {
-            match Clients::connect(net.as_ref(), endpoint, None).await {
+            match ServiceClients::connect(net.as_ref(), endpoint, None).await {
                 Ok(clients) => {
                     return Ok(Self { net, at, clients, endpoints, login: None, token: None });
                 }
@@ -160,59 +165,61 @@ impl Etcd {
     async fn renew_token(&mut self) -> Result<(), EtcdError> {
         // etcd refuses even a login that carries an old token.
         if self.token.take().is_some() {
-            self.go_on_elsewhere().await;
+            self.switch_endpoint().await;
         }
         let login = &self.login.clone().unwrap_or_default();
-        let ask =
-            |mut clients: Clients| async move { clients.auth.authenticate(login.clone()).await };
-        self.token = HeaderValue::try_from(self.retry("log the user in", ask).await?.token).ok();
+        let call = |mut clients: ServiceClients| async move {
+            clients.auth.authenticate(login.clone()).await
+        };
+        self.token = HeaderValue::try_from(self.retry("log the user in", call).await?.token).ok();
         self.token.iter_mut().for_each(|token| token.set_sensitive(true));
-        self.go_on_elsewhere().await;
+        self.switch_endpoint().await;
         Ok(())
     }
 
     /// Writes a snapshot to `file` that has every change before the call.
-    pub(super) async fn snapshot(&mut self, file: &mut File) -> anyhow::Result<()> {
-        let mut pieces = self
-            .call("send a snapshot", |mut clients: Clients| async move {
-                clients.kv.range(present()).await?;
+    pub(super) async fn snapshot(&mut self, file: &mut File) -> Result<(), ImportError> {
+        let mut chunks = self
+            .call("send a snapshot", |mut clients: ServiceClients| async move {
+                clients.kv.range(linearizable_probe()).await?;
                 clients.maintenance.snapshot(SnapshotRequest {}).await
             })
             .await?;
         let broken = |why: &str| EtcdError::Unavailable(format!("its snapshot broke off: {why}"));
         loop {
-            let next = world::timeout(CALL_DEADLINE, pieces.message()).await;
-            let next = next.map_err(|_elapsed| broken("no answer in time"))?;
-            let Some(piece) = next.map_err(|status| broken(status.message()))? else {
+            let next = world::timeout(CALL_DEADLINE, chunks.message()).await;
+            let next = next.map_err(|_elapsed| broken("no response in time"))?;
+            let Some(chunk) = next.map_err(|status| broken(status.message()))? else {
                 return Ok(());
             };
-            file.write_all(&piece.blob).context("keep a snapshot of etcd; see --spool-dir")?;
+            file.write_all(&chunk.blob)
+                .map_err(ImportError::during("keep a snapshot of etcd; see --spool-dir"))?;
         }
     }
 
     /// Queries the status of the server.
-    pub(super) async fn about(&mut self) -> Result<About, EtcdError> {
+    pub(super) async fn status(&mut self) -> Result<EtcdStatus, EtcdError> {
         let status = self
-            .call("show its status", |mut clients: Clients| async move {
+            .call("show its status", |mut clients: ServiceClients| async move {
                 clients.maintenance.status(StatusRequest {}).await
             })
             .await?;
         let members = self
-            .call("list its members", |mut clients: Clients| async move {
+            .call("list its members", |mut clients: ServiceClients| async move {
                 clients.cluster.member_list(MemberListRequest::default()).await
             })
             .await?;
         let users = self
-            .call("list its users", |mut clients: Clients| async move {
+            .call("list its users", |mut clients: ServiceClients| async move {
                 clients.auth.user_list(AuthUserListRequest {}).await
             })
             .await?;
         let roles = self
-            .call("list its roles", |mut clients: Clients| async move {
+            .call("list its roles", |mut clients: ServiceClients| async move {
                 clients.auth.role_list(AuthRoleListRequest {}).await
             })
             .await?;
-        Ok(About {
+        Ok(EtcdStatus {
             cluster_id: status.header.unwrap_or_default().cluster_id,
             version: status.version,
             members: members.members.len(),
@@ -223,7 +230,8 @@ impl Etcd {
 
     /// The current revision.
     pub(super) async fn revision(&mut self) -> Result<u64, EtcdError> {
-        let header: ResponseHeader = self.range(present()).await?.header.unwrap_or_default();
+        let header: ResponseHeader =
+            self.range(linearizable_probe()).await?.header.unwrap_or_default();
         Ok(header.revision.unsigned_abs())
     }
 
@@ -231,8 +239,8 @@ impl Etcd {
     pub(super) async fn walk(
         &mut self,
         revision: u64,
-        mut take: impl FnMut(KeyValue, u64) -> anyhow::Result<()>,
-    ) -> anyhow::Result<()> {
+        mut take: impl FnMut(KeyValue, u64) -> Result<(), ImportError>,
+    ) -> Result<(), ImportError> {
         let mut key = Bytes::from_static(b"\0");
         let mut limit = PAGE_KEYS_MIN;
         let mut seen = 0_u64;
@@ -261,7 +269,7 @@ impl Etcd {
             let Some(last) = page.kvs.last() else { return Ok(()) };
             key = Bytes::from([&last.key[..], &[0]].concat());
             limit = next_limit(limit, &page);
-            // The count in the answer covers only the keys from the start of this page on.
+            // The count in the response covers only the keys from the start of this page on.
             let all = seen + page.count.unsigned_abs();
             seen += page.kvs.len() as u64;
             let more = page.more;
@@ -287,17 +295,17 @@ impl Etcd {
     /// All leases that have not expired. `attached` are the leases that the keys refer to.
     ///
     /// A member lists the leases that it has applied, which may lag behind the leader. Therefore it
-    /// first answers a linearizable read, by which time it has applied all grants before. Whether a
+    /// first serves a linearizable read, by which time it has applied all grants before. Whether a
     /// lease is still alive is queried for each lease, because etcd forwards that request to its
     /// leader. Leases of keys are queried even if they are not in the list, because treating a live
     /// lease as expired would delete its keys.
     pub(super) async fn leases(
         &mut self,
         attached: &BTreeSet<u64>,
-    ) -> Result<Vec<Lease>, EtcdError> {
+    ) -> Result<Vec<EtcdLease>, EtcdError> {
         let listed = self
-            .call("list its leases", |mut clients: Clients| async move {
-                clients.kv.range(present()).await?;
+            .call("list its leases", |mut clients: ServiceClients| async move {
+                clients.kv.range(linearizable_probe()).await?;
                 clients.lease.lease_leases(LeaseLeasesRequest {}).await
             })
             .await?;
@@ -307,7 +315,7 @@ impl Etcd {
         for id in ids {
             let request = LeaseTimeToLiveRequest { id: id.cast_signed(), keys: false };
             let shown = self
-                .call("show a lease", |mut clients: Clients| async move {
+                .call("show a lease", |mut clients: ServiceClients| async move {
                     clients.lease.lease_time_to_live(request).await
                 })
                 .await?;
@@ -316,7 +324,7 @@ impl Etcd {
                 (u64::try_from(shown.ttl), u64::try_from(shown.granted_ttl))
                 && granted > 0
             {
-                leases.push(Lease {
+                leases.push(EtcdLease {
                     id,
                     ttl_ms: granted.saturating_mul(1_000),
                     remaining_ms: remaining.saturating_mul(1_000),
@@ -327,7 +335,7 @@ impl Etcd {
     }
 
     async fn range(&mut self, request: RangeRequest) -> Result<RangeResponse, EtcdError> {
-        self.call("be read", |mut clients: Clients| {
+        self.call("be read", |mut clients: ServiceClients| {
             let request = request.clone();
             async move { clients.kv.range(request).await }
         })
@@ -338,24 +346,24 @@ impl Etcd {
     pub(super) async fn call<R, F>(
         &mut self,
         what: &'static str,
-        ask: impl Fn(Clients) -> F,
+        call: impl Fn(ServiceClients) -> F,
     ) -> Result<R, EtcdError>
     where
         F: Future<Output = Result<Response<R>, Status>>,
     {
-        match self.retry(what, &ask).await {
+        match self.retry(what, &call).await {
             Err(error) if self.login.is_some() && error.needs_login() => {
                 self.renew_token().await?;
-                self.retry(what, &ask).await
+                self.retry(what, &call).await
             }
-            answer => answer,
+            response => response,
         }
     }
 
     async fn retry<R, F>(
         &mut self,
         what: &'static str,
-        ask: impl Fn(Clients) -> F,
+        call: impl Fn(ServiceClients) -> F,
     ) -> Result<R, EtcdError>
     where
         F: Future<Output = Result<Response<R>, Status>>,
@@ -363,14 +371,14 @@ impl Etcd {
         let mut last = String::new();
         for attempt in 0..ATTEMPTS_MAX {
             if attempt > 0 {
-                world::sleep(WAIT * attempt).await;
-                self.go_on_elsewhere().await;
+                world::sleep(RETRY_PAUSE * attempt).await;
+                self.switch_endpoint().await;
             }
-            let answer = world::timeout(CALL_DEADLINE, ask(self.clients.clone())).await;
-            let status = match answer {
-                Ok(Ok(answer)) => return Ok(answer.into_inner()),
+            let response = world::timeout(CALL_DEADLINE, call(self.clients.clone())).await;
+            let status = match response {
+                Ok(Ok(response)) => return Ok(response.into_inner()),
                 Ok(Err(status)) => status,
-                Err(_elapsed) => Status::deadline_exceeded("no answer in time"),
+                Err(_elapsed) => Status::deadline_exceeded("no response in time"),
             };
             let address = self.endpoints[self.at].address().to_owned();
             let (code, message) = (status.code(), status.message().to_owned());
@@ -385,11 +393,12 @@ impl Etcd {
     }
 
     /// Changes to the next endpoint that can be reached; stays if there is none.
-    async fn go_on_elsewhere(&mut self) {
+    async fn switch_endpoint(&mut self) {
         for step in 1..=self.endpoints.len() {
             let at = (self.at + step) % self.endpoints.len();
             if let Ok(clients) =
-                Clients::connect(self.net.as_ref(), &self.endpoints[at], self.token.clone()).await
+                ServiceClients::connect(self.net.as_ref(), &self.endpoints[at], self.token.clone())
+                    .await
             {
                 (self.at, self.clients) = (at, clients);
                 return;
@@ -398,7 +407,7 @@ impl Etcd {
     }
 }
 
-impl Clients {
+impl ServiceClients {
     async fn connect(
         net: &dyn Net,
         endpoint: &Endpoint,
@@ -408,9 +417,9 @@ impl Clients {
         let origin: http::Uri = endpoint.to_string().parse().map_err(std::io::Error::other)?;
         Ok(Self {
             kv: KvClient::with_origin(channel.clone(), origin.clone())
-                .max_decoding_message_size(ANSWER_BYTES_MAX),
+                .max_decoding_message_size(RESPONSE_BYTES_MAX),
             lease: LeaseClient::with_origin(channel.clone(), origin.clone())
-                .max_decoding_message_size(ANSWER_BYTES_MAX),
+                .max_decoding_message_size(RESPONSE_BYTES_MAX),
             cluster: ClusterClient::with_origin(channel.clone(), origin.clone()),
             maintenance: MaintenanceClient::with_origin(channel.clone(), origin.clone()),
             auth: AuthClient::with_origin(channel, origin),
@@ -419,7 +428,7 @@ impl Clients {
 }
 
 /// A linearizable read of a key that does not exist.
-fn present() -> RangeRequest {
+fn linearizable_probe() -> RangeRequest {
     RangeRequest { key: Bytes::from_static(b"\0"), count_only: true, ..RangeRequest::default() }
 }
 

@@ -7,16 +7,17 @@
 
 use std::{
     fs::{File, Permissions},
-    hash::Hasher,
+    io,
     os::unix::fs::{FileExt as _, PermissionsExt as _},
     path::Path,
 };
 
-use anyhow::Context;
 use bytes::{Buf as _, Bytes};
 use mainstay_client::KeyValue;
 use tempfile::TempDir;
 use xxhash_rust::xxh3::Xxh3;
+
+use super::ImportError;
 
 /// The size of the numbers of a key: two revisions, version, lease, and the lengths of key and value.
 const HEAD_BYTES: usize = 6 * 8;
@@ -46,8 +47,8 @@ pub(super) struct Fingerprint {
 
 impl Spool {
     /// Creates an empty spool in `parent`.
-    pub(super) fn new(parent: &Path) -> anyhow::Result<Self> {
-        let create = || -> anyhow::Result<Self> {
+    pub(super) fn new(parent: &Path) -> Result<Self, ImportError> {
+        let create = || -> io::Result<Self> {
             let directory = tempfile::Builder::new()
                 .prefix("mainstay-import-")
                 .permissions(Permissions::from_mode(0o700))
@@ -60,14 +61,22 @@ impl Spool {
                 _directory: directory,
             })
         };
-        create().with_context(|| format!("create files in {}; see --spool-dir", parent.display()))
+        create().map_err(ImportError::during(format!(
+            "create files in {}; see --spool-dir",
+            parent.display()
+        )))
     }
 
     /// Adds the next key.
-    pub(super) fn push(&mut self, pair: &KeyValue) -> anyhow::Result<()> {
+    pub(super) fn push(&mut self, pair: &KeyValue) -> Result<(), ImportError> {
         let offset = self.fingerprint.bytes;
-        self.values.write_all_at(&pair.value, offset)?;
-        self.index.insert(index_key(pair), [&head(pair)[..], &offset.to_le_bytes()].concat())?;
+        let write = || -> io::Result<()> {
+            self.values.write_all_at(&pair.value, offset)?;
+            self.index
+                .insert(index_key(pair), [&head(pair)[..], &offset.to_le_bytes()].concat())?;
+            Ok(())
+        };
+        write().map_err(ImportError::during("write the keys that were read; see --spool-dir"))?;
         self.fingerprint.add(pair);
         Ok(())
     }
@@ -78,35 +87,44 @@ impl Spool {
     }
 
     /// The keys that were modified after `revision`, by mod revision and then by key.
-    pub(super) fn after(&self, revision: u64) -> impl Iterator<Item = anyhow::Result<KeyValue>> {
+    pub(super) fn after(
+        &self,
+        revision: u64,
+    ) -> impl Iterator<Item = Result<KeyValue, ImportError>> {
         self.index.range(revision.saturating_add(1).to_be_bytes()..).map(|entry| {
             let pair = entry.map_err(Into::into).and_then(|(key, entry)| self.read(&key, &entry));
-            pair.context("read back the keys that were read")
+            pair.map_err(unreadable)
         })
     }
 
     /// The number of keys that were last modified at `revision` or before.
-    pub(super) fn count_up_to(&self, revision: u64) -> anyhow::Result<u64> {
+    pub(super) fn count_up_to(&self, revision: u64) -> Result<u64, ImportError> {
         let mut entries = self.index.range(..revision.saturating_add(1).to_be_bytes());
-        Ok(entries.try_fold(0, |count, entry| entry.map(|_entry| count + 1))?)
+        entries.try_fold(0, |count, entry| entry.map(|_entry| count + 1)).map_err(unreadable)
     }
 
     /// Whether the spool has this key, equal in all fields.
-    pub(super) fn contains(&self, pair: &KeyValue) -> anyhow::Result<bool> {
+    pub(super) fn contains(&self, pair: &KeyValue) -> Result<bool, ImportError> {
         let key = index_key(pair);
-        let Some(entry) = self.index.get(&key)? else { return Ok(false) };
-        Ok(self.read(&key, &entry)? == *pair)
+        let Some(entry) = self.index.get(&key).map_err(unreadable)? else { return Ok(false) };
+        Ok(self.read(&key, &entry).map_err(unreadable)? == *pair)
     }
 
-    fn read(&self, key: &[u8], mut entry: &[u8]) -> anyhow::Result<KeyValue> {
+    fn read(&self, key: &[u8], mut entry: &[u8]) -> io::Result<KeyValue> {
         let mut next = || entry.try_get_u64_le();
         let (create_revision, mod_revision, version, lease) = (next()?, next()?, next()?, next()?);
         let (_key_len, value_len, offset) = (next()?, next()?, next()?);
-        let mut value = vec![0; usize::try_from(value_len)?];
+        let mut value = vec![0; usize::try_from(value_len).map_err(io::Error::other)?];
         self.values.read_exact_at(&mut value, offset)?;
-        let key = Bytes::copy_from_slice(key.get(8..).context("a key has no revision")?);
+        let key = Bytes::copy_from_slice(
+            key.get(8..).ok_or_else(|| io::Error::other("a key has no revision"))?,
+        );
         Ok(KeyValue { key, value: value.into(), create_revision, mod_revision, version, lease })
     }
+}
+
+fn unreadable(error: impl Into<io::Error>) -> ImportError {
+    ImportError::during("read back the keys that were read")(error.into())
 }
 
 fn index_key(pair: &KeyValue) -> Vec<u8> {
@@ -116,9 +134,9 @@ fn index_key(pair: &KeyValue) -> Vec<u8> {
 impl Fingerprint {
     /// Adds the next key.
     pub(super) fn add(&mut self, pair: &KeyValue) {
-        self.hash.write(&head(pair));
-        self.hash.write(&pair.key);
-        self.hash.write(&pair.value);
+        self.hash.update(&head(pair));
+        self.hash.update(&pair.key);
+        self.hash.update(&pair.value);
         self.keys += 1;
         self.bytes += (pair.key.len() + pair.value.len()) as u64;
     }

@@ -9,22 +9,17 @@ use std::{
     time::Duration,
 };
 
-use anyhow::Context;
 use bytes::Bytes;
-use indicatif::ProgressBar;
 use mainstay_client::{
     Client, Cluster, Endpoint, IMPORT_FORMAT, Import, ImportState, ImportedLease, KeyValue,
 };
 use mainstay_world::{self as world, Net};
 
-use crate::{
-    commands::recovery::import_etcd::{
-        Reading,
-        etcd::{About, Etcd, EtcdError},
-        spool::Spool,
-        survey::step_bytes,
-    },
-    exit::{Refusal, Unavailable},
+use super::{
+    ImportError, ImportProgress, OnProgress, SourceData,
+    etcd_client::{EtcdClient, EtcdError, EtcdStatus},
+    limit_check::step_bytes,
+    spool::Spool,
 };
 
 /// The size limit for the pairs of a step, which leaves some room within the limit for a log entry.
@@ -38,61 +33,62 @@ const STEP_ROWS: usize = 2_000;
 
 /// How often to check whether the format that supports imports is in force; a new cluster starts
 /// with an older one.
-const FORMAT_LOOKS_MAX: u32 = 50;
+const FORMAT_CHECKS_MAX: u32 = 50;
 const FORMAT_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The destination cluster.
-pub(super) struct Destination {
+pub(super) struct Destination<'a> {
+    client: &'a Client,
     cluster: Cluster,
     state: ImportState,
-    limits: Limits,
-    etcd: Etcd,
+    limits: DestinationLimits,
+    etcd: EtcdClient,
 }
 
 /// The limits of the destination.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Limits {
+pub(super) struct DestinationLimits {
     pub(super) key_bytes_max: u64,
     pub(super) value_bytes_max: u64,
     pub(super) quota_bytes: u64,
     pub(super) lease_ttl_ms_min: u64,
 }
 
-impl Destination {
+impl<'a> Destination<'a> {
     /// Queries the state of the cluster.
-    pub(super) async fn look(
-        client: &Client,
+    pub(super) async fn connect(
+        client: &'a Client,
         net: Arc<dyn Net>,
         endpoints: Vec<Endpoint>,
-    ) -> anyhow::Result<Self> {
+    ) -> Result<Self, ImportError> {
         let cluster = client.cluster().await?.value;
         let state = client.import_state().await?.value;
-        let mut etcd = Etcd::connect(net, endpoints).await.map_err(|error| match error {
-            EtcdError::Unavailable(why) => anyhow::Error::from(Unavailable(why)),
+        let mut etcd = EtcdClient::connect(net, endpoints).await.map_err(|error| match error {
+            EtcdError::Unavailable(why) => ImportError::Unavailable(why),
             other => other.into(),
         })?;
         if etcd.revision().await.is_err_and(|error| error.needs_login()) {
             let why = "this cluster asks for a user, and an import can only prove one by \
                 certificate: give --cert and --key, or run `mainstay auth disable` first; nothing \
                 was done";
-            return Err(Refusal(why.to_owned()).into());
+            return Err(ImportError::Refused(why.to_owned()));
         }
-        let limits = Limits {
+        let limits = DestinationLimits {
             key_bytes_max: setting(&cluster, "key_bytes_max")?,
             value_bytes_max: setting(&cluster, "value_bytes_max")?,
             quota_bytes: setting(&cluster, "quota_bytes")?,
             lease_ttl_ms_min: setting(&cluster, "lease_ttl_ms_min")?,
         };
-        Ok(Self { cluster, state, limits, etcd })
+        Ok(Self { client, cluster, state, limits, etcd })
     }
 
     /// The limits of the cluster.
-    pub(super) const fn limits(&self) -> Limits {
+    pub(super) const fn limits(&self) -> DestinationLimits {
         self.limits
     }
 
     /// The client for its etcd API.
-    pub(super) const fn etcd(&mut self) -> &mut Etcd {
+    pub(super) const fn etcd(&mut self) -> &mut EtcdClient {
         &mut self.etcd
     }
 
@@ -102,25 +98,25 @@ impl Destination {
     }
 
     /// Checks that the cluster is empty, or continues the import of the same source.
-    pub(super) fn check(&self, source: &About) -> Result<(), Refusal> {
+    pub(super) fn check(&self, source: &EtcdStatus) -> Result<(), ImportError> {
         let ImportState { keys, leases, .. } = self.state;
         if source.cluster_id == self.cluster.cluster_id {
-            return Err(Refusal(
+            return Err(ImportError::Refused(
                 "--from and --endpoints are the same cluster: name the etcd to read with --from, \
                  and the new cluster with --endpoints; nothing was done"
                     .to_owned(),
             ));
         }
         match self.state.source {
-            Some(present) if present == source.cluster_id => Ok(()),
-            Some(present) => Err(Refusal(format!(
-                "this cluster is being filled from another one, {present:x}, and not from \
+            Some(running) if running == source.cluster_id => Ok(()),
+            Some(running) => Err(ImportError::Refused(format!(
+                "this cluster is being filled from another one, {running:x}, and not from \
                  {:x}: go on with that import, give it up with --abandon, or take new data \
                  folders; nothing was done",
                 source.cluster_id
             ))),
             None if keys == 0 && leases == 0 => Ok(()),
-            None => Err(Refusal(format!(
+            None => Err(ImportError::Refused(format!(
                 "this cluster has {keys} keys and {leases} leases, and an import needs an empty \
                  one: start a new cluster, or delete what is here (mainstay del --all, mainstay \
                  lease revoke); nothing was done"
@@ -129,7 +125,7 @@ impl Destination {
     }
 
     /// Checks that the revisions of the source are higher than the revision of this cluster.
-    pub(super) fn check_revision(&self, first: Option<u64>, last: u64) -> Result<(), Refusal> {
+    pub(super) fn check_revision(&self, first: Option<u64>, last: u64) -> Result<(), ImportError> {
         let here = self.state.revision;
         let goes_on = self.state.source.is_some();
         let fits = here <= last && (goes_on || first.is_none_or(|first| here < first));
@@ -137,7 +133,7 @@ impl Destination {
             return Ok(());
         }
         let first = first.unwrap_or(last);
-        Err(Refusal(format!(
+        Err(ImportError::Refused(format!(
             "this cluster is at revision {here} already, the oldest key of the source was written \
              at {first} and the source is at {last}; revisions never go back: start a cluster \
              with new data folders; nothing was done"
@@ -145,27 +141,26 @@ impl Destination {
     }
 
     /// Waits until the cluster follows a format that supports imports.
-    pub(super) async fn wait_for_format(&mut self, client: &Client) -> anyhow::Result<()> {
-        for _ in 0..FORMAT_LOOKS_MAX {
+    pub(super) async fn wait_for_format(&mut self) -> Result<(), ImportError> {
+        for _ in 0..FORMAT_CHECKS_MAX {
             if setting(&self.cluster, "format")? >= IMPORT_FORMAT {
                 return Ok(());
             }
             world::sleep(FORMAT_INTERVAL).await;
-            self.cluster = client.cluster().await?.value;
+            self.cluster = self.client.cluster().await?.value;
         }
         let format = setting(&self.cluster, "format")?;
-        Err(Refusal(format!(
+        Err(ImportError::Refused(format!(
             "the cluster follows format {format}, and imports are known from format \
              {IMPORT_FORMAT} on: `mainstay doctor` says which members hold it up; nothing was \
              done"
-        ))
-        .into())
+        )))
     }
 
     /// Begins the import, or continues an interrupted one.
-    pub(super) async fn begin(&mut self, client: &Client, source: u64) -> anyhow::Result<()> {
-        client.import(&Import::Begin { source }).await?;
-        self.state = client.import_state().await?.value;
+    pub(super) async fn begin(&mut self, source: u64) -> Result<(), ImportError> {
+        self.client.import(&Import::Begin { source }).await?;
+        self.state = self.client.import_state().await?.value;
         Ok(())
     }
 
@@ -174,16 +169,15 @@ impl Destination {
     /// time to live.
     pub(super) async fn forget_what_changed(
         &mut self,
-        client: &Client,
-        reading: &Reading,
-        bar: &ProgressBar,
-    ) -> anyhow::Result<()> {
+        data: &SourceData,
+        progress: OnProgress<'_>,
+    ) -> Result<(), ImportError> {
         let revision = self.state.revision;
         let mut changed: Vec<Bytes> = Vec::new();
         let mut same = 0_u64;
         let walked = self.etcd.walk(revision, |here, _all| {
-            bar.inc(1);
-            if reading.spool.contains(&here)? {
+            progress(ImportProgress::Keys(1));
+            if data.spool.contains(&here)? {
                 same += 1;
             } else {
                 changed.push(here.key);
@@ -191,26 +185,21 @@ impl Destination {
             Ok(())
         });
         walked.await?;
-        let wanted = reading.spool.count_up_to(revision)?;
+        let wanted = data.spool.count_up_to(revision)?;
         if same != wanted {
-            return Err(Refusal(format!(
+            return Err(ImportError::Refused(format!(
                 "what an interrupted import left behind is not the beginning of what the source \
                  has now ({same} keys up to revision {revision} are the same, of {wanted}): it \
                  cannot be gone on with; give it up with --abandon and take new data folders"
-            ))
-            .into());
+            )));
         }
         for keys in changed.chunks(STEP_ROWS) {
-            client.import(&Import::Forget { keys: keys.to_vec() }).await?;
+            self.client.import(&Import::Forget { keys: keys.to_vec() }).await?;
         }
-        self.end_leases(client, &reading.leases).await
+        self.end_leases(&data.leases).await
     }
 
-    async fn end_leases(
-        &mut self,
-        client: &Client,
-        wanted: &[ImportedLease],
-    ) -> anyhow::Result<()> {
+    async fn end_leases(&mut self, wanted: &[ImportedLease]) -> Result<(), ImportError> {
         let wanted: BTreeMap<u64, u64> =
             wanted.iter().map(|lease| (lease.id, lease.ttl_ms)).collect();
         let here = self.etcd.leases(&BTreeSet::new()).await?;
@@ -222,20 +211,16 @@ impl Destination {
             .collect();
         for ended in ended.chunks(STEP_ROWS) {
             let step = Import::Leases { ended: ended.to_vec(), granted: Vec::new() };
-            client.import(&step).await?;
+            self.client.import(&step).await?;
         }
         Ok(())
     }
 
     /// Writes the leases.
-    pub(super) async fn write_leases(
-        &self,
-        client: &Client,
-        leases: &[ImportedLease],
-    ) -> anyhow::Result<()> {
+    pub(super) async fn write_leases(&self, leases: &[ImportedLease]) -> Result<(), ImportError> {
         for granted in leases.chunks(STEP_ROWS) {
             let step = Import::Leases { ended: Vec::new(), granted: granted.to_vec() };
-            client.import(&step).await?;
+            self.client.import(&step).await?;
         }
         Ok(())
     }
@@ -243,11 +228,10 @@ impl Destination {
     /// Writes the keys that have not arrived yet. A step contains whole revisions only.
     pub(super) async fn write_pairs(
         &mut self,
-        client: &Client,
         spool: &Spool,
-        bar: &ProgressBar,
-    ) -> anyhow::Result<()> {
-        bar.inc(spool.count_up_to(self.state.revision)?);
+        progress: OnProgress<'_>,
+    ) -> Result<(), ImportError> {
+        progress(ImportProgress::Keys(spool.count_up_to(self.state.revision)?));
         let mut pairs: Vec<KeyValue> = Vec::new();
         let mut bytes = 0;
         let mut rest = spool.after(self.state.revision).peekable();
@@ -263,7 +247,7 @@ impl Destination {
             let group_bytes: usize = group.iter().map(step_bytes).sum();
             let is_full = bytes + group_bytes > STEP_BYTES || pairs.len() >= STEP_ROWS;
             if is_full && !pairs.is_empty() {
-                self.write_step(client, std::mem::take(&mut pairs), bar).await?;
+                self.write_step(std::mem::take(&mut pairs), progress).await?;
                 bytes = 0;
             }
             pairs.extend(group);
@@ -272,36 +256,37 @@ impl Destination {
         if pairs.is_empty() {
             return Ok(());
         }
-        self.write_step(client, pairs, bar).await
+        self.write_step(pairs, progress).await
     }
 
     async fn write_step(
         &mut self,
-        client: &Client,
         pairs: Vec<KeyValue>,
-        bar: &ProgressBar,
-    ) -> anyhow::Result<()> {
+        progress: OnProgress<'_>,
+    ) -> Result<(), ImportError> {
         let count = pairs.len() as u64;
         let step = Import::Pairs { after_revision: self.state.revision, pairs };
-        let written = client.import(&step).await?.value;
+        let written = self.client.import(&step).await?.value;
         self.state.revision = written.revision;
-        bar.inc(count);
+        progress(ImportProgress::Keys(count));
         Ok(())
     }
 
     /// Ends the import and sets the revision of the cluster to that of the source.
-    pub(super) async fn end(&mut self, client: &Client, revision: u64) -> anyhow::Result<()> {
+    pub(super) async fn end(&mut self, revision: u64) -> Result<(), ImportError> {
         let step = Import::End { after_revision: self.state.revision, revision };
-        self.state.revision = client.import(&step).await?.value.revision;
+        self.state.revision = self.client.import(&step).await?.value.revision;
         Ok(())
     }
 }
 
 /// The value of a replicated setting that is a number, in JSON as a number or as a decimal string.
-fn setting(cluster: &Cluster, name: &'static str) -> anyhow::Result<u64> {
+fn setting(cluster: &Cluster, name: &'static str) -> Result<u64, ImportError> {
     let value = cluster.settings.get(name);
     let number = value.and_then(|value| {
         value.as_u64().or_else(|| value.as_str().and_then(|text| text.parse().ok()))
     });
-    number.with_context(|| format!("the cluster does not say what its setting {name} is"))
+    number.ok_or_else(|| {
+        ImportError::Refused(format!("the cluster does not say what its setting {name} is"))
+    })
 }

@@ -5,9 +5,8 @@
 
 use std::{fs::File, io, os::unix::fs::FileExt as _, path::Path};
 
-use anyhow::Context as _;
 use base64::{Engine as _, prelude::BASE64_STANDARD};
-use mainstay_etcd::{DatabaseSource, SavedRole, SavedUser, SavedUsers};
+use mainstay_bbolt::Source;
 use mainstay_etcd_protocol::{
     authpb::UserAddOptions,
     etcdserverpb::{
@@ -16,14 +15,15 @@ use mainstay_etcd_protocol::{
     },
 };
 
-use crate::{
-    commands::recovery::import_etcd::etcd::{Etcd, EtcdError},
-    exit::Refusal,
+use super::{
+    ImportError,
+    etcd_client::{EtcdClient, EtcdError},
 };
+use crate::db_file::reader::users::{SavedRole, SavedUser, SavedUsers};
 
-struct Snapshot(File);
+struct SnapshotFile(File);
 
-impl DatabaseSource for Snapshot {
+impl Source for SnapshotFile {
     type Error = io::Error;
 
     fn read_at(&mut self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
@@ -32,23 +32,27 @@ impl DatabaseSource for Snapshot {
 }
 
 /// Reads the users and roles of `source`, through an unnamed temporary file in `spool_dir`.
-pub(super) async fn read(source: &mut Etcd, spool_dir: &Path) -> anyhow::Result<SavedUsers> {
-    let mut file = tempfile::tempfile_in(spool_dir)
-        .with_context(|| format!("create a file in {}; see --spool-dir", spool_dir.display()))?;
+pub(super) async fn read(
+    source: &mut EtcdClient,
+    spool_dir: &Path,
+) -> Result<SavedUsers, ImportError> {
+    let mut file = tempfile::tempfile_in(spool_dir).map_err(ImportError::during(format!(
+        "create a file in {}; see --spool-dir",
+        spool_dir.display()
+    )))?;
     source.snapshot(&mut file).await?;
-    let len = file.metadata()?.len();
-    SavedUsers::read(Snapshot(file), len).map_err(|error| {
-        Refusal(format!(
+    let len = file.metadata().map_err(ImportError::during("read a snapshot of etcd"))?.len();
+    SavedUsers::read(SnapshotFile(file), len).map_err(|error| {
+        ImportError::Refused(format!(
             "the users in etcd's snapshot cannot be imported: {error}; nothing was done, and \
              --without-users leaves them out"
         ))
-        .into()
     })
 }
 
 /// Adds the roles and users. Returns the users that existed, which keep their passwords.
 pub(super) async fn write(
-    cluster: &mut Etcd,
+    cluster: &mut EtcdClient,
     saved: &SavedUsers,
 ) -> Result<Vec<String>, EtcdError> {
     for SavedRole { name, permissions } in &saved.roles {
@@ -95,6 +99,6 @@ pub(super) async fn write(
 fn existed<T>(added: Result<T, EtcdError>) -> Result<bool, EtcdError> {
     match added {
         Err(error) if error.says("name already exists") => Ok(true),
-        added => added.map(|_answer| false),
+        added => added.map(|_response| false),
     }
 }

@@ -3,14 +3,10 @@
 
 use mainstay_client::KeyValue;
 
-use crate::{
-    commands::recovery::import_etcd::{
-        Reading,
-        destination::{Destination, Limits, STEP_BYTES_MAX},
-        spool::KEY_OVERHEAD_BYTES,
-    },
-    exit::Refusal,
-    output::format::escaped,
+use super::{
+    ImportError, SourceData,
+    destination::{DestinationLimits, STEP_BYTES_MAX},
+    spool::KEY_OVERHEAD_BYTES,
 };
 
 /// The approximate size of the numeric fields of a pair in a step, which is JSON.
@@ -20,24 +16,24 @@ const PAIR_OVERHEAD_BYTES: usize = 160;
 const NAMED_MAX: usize = 10;
 
 /// The result of the check.
-pub(super) struct Survey {
+pub(super) struct LimitCheck {
     /// The lowest mod revision of all keys; `None` if there are no keys.
     pub(super) first_revision: Option<u64>,
-    limits: Limits,
+    limits: DestinationLimits,
     /// The logical size of the data in the destination, as counted by its quota.
     bytes: u64,
-    oversized: Misfits,
-    crowded: Misfits,
+    oversized: Violations,
+    oversized_revisions: Violations,
 }
 
 /// Items that exceed a limit: the names of the first few, and their number.
 #[derive(Default)]
-struct Misfits {
+struct Violations {
     named: Vec<String>,
     count: u64,
 }
 
-impl Misfits {
+impl Violations {
     fn add(&mut self, name: impl FnOnce() -> String) {
         self.count += 1;
         if self.named.len() < NAMED_MAX {
@@ -52,21 +48,21 @@ impl Misfits {
     }
 }
 
-impl Survey {
+impl LimitCheck {
     /// Checks all keys.
-    pub(super) fn of(reading: &Reading, destination: &Destination) -> anyhow::Result<Self> {
-        let mut survey = Self {
+    pub(super) fn of(data: &SourceData, limits: DestinationLimits) -> Result<Self, ImportError> {
+        let mut check = Self {
             first_revision: None,
-            limits: destination.limits(),
-            bytes: reading.leases.len() as u64 * KEY_OVERHEAD_BYTES,
-            oversized: Misfits::default(),
-            crowded: Misfits::default(),
+            limits,
+            bytes: data.leases.len() as u64 * KEY_OVERHEAD_BYTES,
+            oversized: Violations::default(),
+            oversized_revisions: Violations::default(),
         };
         let mut revision = (0, 0_usize);
-        for pair in reading.spool.after(0) {
+        for pair in data.spool.after(0) {
             let pair = pair?;
-            survey.first_revision.get_or_insert(pair.mod_revision);
-            survey.look_at(&pair);
+            check.first_revision.get_or_insert(pair.mod_revision);
+            check.add_pair(&pair);
             // A revision must fit into a single step.
             let bytes = step_bytes(&pair);
             revision = if revision.0 == pair.mod_revision {
@@ -75,13 +71,13 @@ impl Survey {
                 (pair.mod_revision, bytes)
             };
             if revision.1 > STEP_BYTES_MAX && revision.1 - bytes <= STEP_BYTES_MAX {
-                survey.crowded.add(|| format!("revision {}", pair.mod_revision));
+                check.oversized_revisions.add(|| format!("revision {}", pair.mod_revision));
             }
         }
-        Ok(survey)
+        Ok(check)
     }
 
-    fn look_at(&mut self, pair: &KeyValue) {
+    fn add_pair(&mut self, pair: &KeyValue) {
         let (key, value) = (pair.key.len() as u64, pair.value.len() as u64);
         self.bytes += key + value + KEY_OVERHEAD_BYTES;
         if key > self.limits.key_bytes_max {
@@ -92,10 +88,10 @@ impl Survey {
     }
 
     /// Returns an error if the data exceeds a limit.
-    pub(super) fn check(&self) -> Result<(), Refusal> {
-        let Limits { key_bytes_max, value_bytes_max, quota_bytes, .. } = self.limits;
+    pub(super) fn verdict(&self) -> Result<(), ImportError> {
+        let DestinationLimits { key_bytes_max, value_bytes_max, quota_bytes, .. } = self.limits;
         if self.oversized.count > 0 {
-            return Err(Refusal(format!(
+            return Err(ImportError::Refused(format!(
                 "{} keys are larger than this cluster takes (key_bytes_max {key_bytes_max}, \
                  value_bytes_max {value_bytes_max}), and nothing was written: {}; raise the \
                  settings with PUT /v1/cluster/settings, or make the keys smaller",
@@ -103,16 +99,16 @@ impl Survey {
                 self.oversized.list()
             )));
         }
-        if self.crowded.count > 0 {
-            return Err(Refusal(format!(
+        if self.oversized_revisions.count > 0 {
+            return Err(ImportError::Refused(format!(
                 "what single transactions wrote is more than a step of an import takes \
                  ({STEP_BYTES_MAX} bytes), and nothing was written: {}; write some of these keys \
                  once more",
-                self.crowded.list()
+                self.oversized_revisions.list()
             )));
         }
         if self.bytes >= quota_bytes {
-            return Err(Refusal(format!(
+            return Err(ImportError::Refused(format!(
                 "the keys make up {} bytes, and the quota of this cluster is {quota_bytes}; \
                  nothing was written: raise the setting quota_bytes",
                 self.bytes
@@ -131,5 +127,5 @@ pub(super) fn step_bytes(pair: &KeyValue) -> usize {
 fn shown(key: &[u8]) -> String {
     const BYTES_MAX: usize = 60;
     let ellipsis = if key.len() > BYTES_MAX { "…" } else { "" };
-    format!("{}{ellipsis}", escaped(&key[..key.len().min(BYTES_MAX)]))
+    format!("{}{ellipsis}", key[..key.len().min(BYTES_MAX)].escape_ascii())
 }

@@ -1,0 +1,74 @@
+//! Why an import failed.
+
+use std::error::Error;
+
+use mainstay_client::CallError;
+
+use crate::import::etcd_client::EtcdError;
+
+/// A step of an import that failed.
+#[derive(Debug, thiserror::Error)]
+pub enum ImportError {
+    /// The import cannot be done, for this reason.
+    #[error("{0}")]
+    Refused(String),
+    /// A cluster cannot be reached; nothing was done.
+    #[error("{0}")]
+    Unavailable(String),
+    /// A call of etcd's API failed.
+    #[error(transparent)]
+    Etcd(#[from] EtcdError),
+    /// A call of the destination's native API failed.
+    #[error(transparent)]
+    Call(#[from] CallError),
+    /// The destination differs from the source after the import.
+    #[error(
+        "the import ended, but {found} keys were read back at revision {revision} and are not the \
+         {expected} keys that were read from etcd: do not use this cluster, and begin again with \
+         new data folders"
+    )]
+    Mismatch {
+        /// The number of keys in the destination.
+        found: u64,
+        /// The number of keys in the source.
+        expected: u64,
+        /// The revision of both.
+        revision: u64,
+    },
+    /// Another step failed.
+    #[error("{what}")]
+    Failed {
+        /// The step.
+        what: String,
+        /// The cause.
+        source: Box<dyn Error + Send + Sync>,
+    },
+}
+
+impl ImportError {
+    /// Returns a function that wraps the cause of a failure of the step `what`.
+    pub(super) fn during<E: Into<Box<dyn Error + Send + Sync>>>(
+        what: impl Into<String>,
+    ) -> impl FnOnce(E) -> Self {
+        move |source| Self::Failed { what: what.into(), source: source.into() }
+    }
+
+    /// Explains an error of the source, by which time the destination is unchanged.
+    pub(super) fn of_source(error: impl Into<Self>) -> Self {
+        match error.into() {
+            Self::Etcd(EtcdError::Unavailable(why)) => {
+                Self::Unavailable(format!("etcd cannot be read: {why}; nothing was done"))
+            }
+            Self::Etcd(error) => {
+                let lacks_user = error.needs_login() || error.says("permission denied");
+                let advice = if lacks_user {
+                    ": name a user with the role root with --from-user"
+                } else {
+                    ""
+                };
+                Self::Refused(format!("etcd cannot be read: {error}; nothing was done{advice}"))
+            }
+            other => other,
+        }
+    }
+}
