@@ -49,9 +49,9 @@ pub struct EtcdApi {
 }
 
 impl EtcdApi {
-    /// Creates the API on top of `service`; `consensus` serves only to read the alarms. Watchers that
-    /// request progress notifications get them every `progress_interval`. The URLs of peers begin
-    /// with `peer_scheme`, `http` or `https`.
+    /// Creates the API on top of `service`; `consensus` serves only to read the alarms. Watchers
+    /// that request progress notifications get them every `progress_interval`. The URLs of peers
+    /// begin with `peer_scheme`, `http` or `https`.
     #[must_use]
     pub fn new(
         service: Door,
@@ -151,8 +151,8 @@ impl EtcdApi {
         client: SocketAddr,
         mut request: Request<Body>,
     ) -> Response<AnswerBody> {
-        // As in etcd, responses are compressed only for clients that compress their requests; others
-        // merely announce that they could.
+        // As in etcd, responses are compressed only for clients that compress their requests;
+        // others merely announce that they could.
         if request.headers().get(GRPC_ENCODING).is_none_or(|encoding| encoding != "gzip") {
             request.headers_mut().remove(GRPC_ACCEPT_ENCODING);
         }
@@ -173,9 +173,9 @@ impl EtcdApi {
         self.client_requests.counts()
     }
 
-    /// Ends all streams, and refuses requests to the gateway from now on. Unary gRPC calls are still
-    /// served: their client sent them before it learned of the shutdown, and would not repeat a
-    /// refused write.
+    /// Ends all streams, and refuses requests to the gateway from now on. Unary gRPC calls are
+    /// still served: their client sent them before it learned of the shutdown, and would not repeat
+    /// a refused write.
     pub fn stop(&self) {
         self.state.stop();
     }

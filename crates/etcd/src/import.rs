@@ -269,8 +269,8 @@ impl<'a> Importer<'a> {
             spool.push(&pair)
         });
         walked.await?;
-        // Leases have no revisions, so they are read after the keys. A lease that is missing now has
-        // expired since, and its keys were deleted with it.
+        // Leases have no revisions, so they are read after the keys. A lease that is missing now
+        // has expired since, and its keys were deleted with it.
         let alive = self.source.leases(&attached).await?;
         let mut leases: Vec<_> = alive
             .iter()

@@ -1,8 +1,8 @@
 //! Routes calls to the handlers of the gRPC services, and counts calls by method and status code.
 //!
-//! etcd's dashboards and alerts use these counts. As in gRPC's own metrics, a call counts as started
-//! when its request arrives and as handled when its response ends, which for a stream may be weeks
-//! later.
+//! etcd's dashboards and alerts use these counts. As in gRPC's own metrics, a call counts as
+//! started when its request arrives and as handled when its response ends, which for a stream may
+//! be weeks later.
 
 pub(crate) mod client_versions;
 mod methods;
@@ -85,8 +85,8 @@ pub struct CallCounts {
     pub kind: &'static str,
     /// The number of calls whose request arrived.
     pub started: u64,
-    /// The number of calls whose response ended, by status code as in gRPC's metrics; most zeros are left
-    /// out.
+    /// The number of calls whose response ended, by status code as in gRPC's metrics; most zeros
+    /// are left out.
     pub handled: Vec<(&'static str, u64)>,
     /// How long the calls took; empty for streams.
     pub durations: DurationCounts,

@@ -172,8 +172,8 @@ impl AdmissionController {
         }
     }
 
-    /// Admits a request of [`RequestCost::Local`] that cannot wait. It uses a reserved token early, or a
-    /// client that is being slowed down to its rate could never start a watch.
+    /// Admits a request of [`RequestCost::Local`] that cannot wait. It uses a reserved token early,
+    /// or a client that is being slowed down to its rate could never start a watch.
     pub(crate) fn admit_now(&self, request: &AdmissionRequest<'_>) -> Result<(), DoorError> {
         match self.decide(request, &mut self.permit(request))? {
             Some(AdmissionWait::Token(throttled)) if !throttled.is_reserved => {

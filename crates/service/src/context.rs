@@ -29,7 +29,8 @@ pub struct RequestContext {
     pub sampled_span: Option<[u8; 8]>,
     /// The API through which the request came.
     pub listener: ClientApi,
-    /// How stale the response to a linearizable read may be if no leader responds; `None` to fail then.
+    /// How stale the response to a linearizable read may be if no leader responds; `None` to fail
+    /// then.
     pub stale_if_error: Option<Duration>,
     /// Whether a change is only checked, and not made.
     pub dry_run: bool,

@@ -16,9 +16,9 @@
 //! | [`request_limits`] | the limits that apply before a request is decoded |
 //!
 //! Invariants: a handler reaches the store only through an operation or an [`Authorized`]; every
-//! wait has a deadline and every queue a limit; a write that may still take effect is never reported
-//! as refused. This crate knows no HTTP or sockets. Replication is the task of `consensus`, the
-//! semantics of commands that of `kv`.
+//! wait has a deadline and every queue a limit; a write that may still take effect is never
+//! reported as refused. This crate knows no HTTP or sockets. Replication is the task of
+//! `consensus`, the semantics of commands that of `kv`.
 //!
 //! Start reading at `service/kv.rs`, then at `pipeline.rs`.
 

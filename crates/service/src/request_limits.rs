@@ -1,8 +1,9 @@
 //! The limits that both APIs apply to a request before they decode it.
 //!
-//! A list item takes two bytes on the wire and over a hundred when decoded, so a limit on bytes does
-//! not bound memory. Lists are therefore counted first, in one pass that keeps no item. The content
-//! is validated after decoding, in `read::validation` and by [`mainstay_kv::Command::check`].
+//! A list item takes two bytes on the wire and over a hundred when decoded, so a limit on bytes
+//! does not bound memory. Lists are therefore counted first, in one pass that keeps no item. The
+//! content is validated after decoding, in `read::validation` and by
+//! [`mainstay_kv::Command::check`].
 
 mod body_budget;
 mod json_scan;

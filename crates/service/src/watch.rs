@@ -1,9 +1,9 @@
 //! One watch, as its owner holds it.
 //!
-//! A watch that starts in the past reads changes from the store, slice by slice, until it has caught
-//! up. Then it subscribes to the [hub](crate::watch::hub), which puts new changes into its queue. It starts
-//! to receive at exactly the next revision after those that it has read, so no change is missing or
-//! duplicated, and a slow reader of past changes delays no other watch.
+//! A watch that starts in the past reads changes from the store, slice by slice, until it has
+//! caught up. Then it subscribes to the [hub](crate::watch::hub), which puts new changes into its
+//! queue. It starts to receive at exactly the next revision after those that it has read, so no
+//! change is missing or duplicated, and a slow reader of past changes delays no other watch.
 
 pub(crate) mod change_reader;
 pub(crate) mod hub;
@@ -306,8 +306,9 @@ impl Watch {
         Some(self.end(WatchEnd::Cancelled { reason, resume_revision }))
     }
 
-    /// Reads a slice of past changes, and subscribes to the hub if that was the last one. It does not wait
-    /// for other watches that catch up: one whose owner has stopped reading would block them.
+    /// Reads a slice of past changes, and subscribes to the hub if that was the last one. It does
+    /// not wait for other watches that catch up: one whose owner has stopped reading would block
+    /// them.
     async fn catch_up(&mut self) {
         let WatchState::CatchingUp { next_revision } = self.state else { return };
         if let Some(reason) = self.hub.closed() {

@@ -10,8 +10,9 @@
 //! ```
 //!
 //! Numbers in keys are big endian, so that bbolt sorts by revision. The buckets of members and
-//! alarms are empty, because a restore makes new members. `confState`, which etcd keeps for Raft, is
-//! written by the restore. The format follows etcd's `server/storage/schema` and `mvcc/kvstore.go`.
+//! alarms are empty, because a restore makes new members. `confState`, which etcd keeps for Raft,
+//! is written by the restore. The format follows etcd's `server/storage/schema` and
+//! `mvcc/kvstore.go`.
 //!
 //! Users keep the hashes of their passwords, so that a restored etcd enforces the same
 //! authentication as this cluster.

@@ -1,8 +1,8 @@
 //! The response of a unary call, which is encoded as it is sent if it has many pairs.
 //!
-//! A gRPC message starts with its length, so the pairs are measured first. Everything around them is
-//! encoded at once. Fields stay in the order of their numbers, so the bytes are those of the whole
-//! message.
+//! A gRPC message starts with its length, so the pairs are measured first. Everything around them
+//! is encoded at once. Fields stay in the order of their numbers, so the bytes are those of the
+//! whole message.
 
 use std::collections::VecDeque;
 

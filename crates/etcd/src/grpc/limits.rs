@@ -40,8 +40,8 @@ const SHORT_LISTS: ListLimits = ListLimits::flat(1_024);
 /// The most lists in one message: the three of a transaction.
 const LISTS_MAX: usize = 3;
 
-/// The largest write: etcd's default, or all that a log entry holds once `value_bytes_max` is raised
-/// above that.
+/// The largest write: etcd's default, or all that a log entry holds once `value_bytes_max` is
+/// raised above that.
 pub(crate) const fn request_bytes_max(settings: &Settings) -> usize {
     let is_raised = settings.value_bytes_max > REQUEST_BYTES_MAX as u64;
     if is_raised { ENVELOPE_BYTES_MAX } else { REQUEST_BYTES_MAX }

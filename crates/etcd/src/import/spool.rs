@@ -3,7 +3,8 @@
 //!
 //! A sled tree keyed by mod revision and key does the sorting. The values are in a file without a
 //! name: sled would copy a large value each time its page changes, and a killed process leaves no
-//! value behind. Nothing is written to the destination before the whole source was read and checked.
+//! value behind. Nothing is written to the destination before the whole source was read and
+//! checked.
 
 use std::{
     fs::{File, Permissions},
@@ -19,7 +20,8 @@ use xxhash_rust::xxh3::Xxh3;
 
 use super::ImportError;
 
-/// The size of the numbers of a key: two revisions, version, lease, and the lengths of key and value.
+/// The size of the numbers of a key: two revisions, version, lease, and the lengths of key and
+/// value.
 const HEAD_BYTES: usize = 6 * 8;
 
 /// The bytes of pages that sled keeps in memory.

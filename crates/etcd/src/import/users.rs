@@ -1,7 +1,8 @@
 //! Copies users and roles.
 //!
-//! No call of etcd returns the hash of a password, so they are read from a snapshot. They are written
-//! through the Auth service in steps that can be repeated, so an interrupted import can continue.
+//! No call of etcd returns the hash of a password, so they are read from a snapshot. They are
+//! written through the Auth service in steps that can be repeated, so an interrupted import can
+//! continue.
 
 use std::{fs::File, io, os::unix::fs::FileExt as _, path::Path};
 

@@ -250,9 +250,9 @@ pub(crate) const LOGIN: &str = "/etcdserverpb.Auth/Authenticate";
 
 /// The status for a login that failed.
 ///
-/// etcd's Go client logs in before it resumes a watch. It replaces a status with one of etcd's texts
-/// by an error without a code, and then cancels the watch. With another text it sees `Unavailable`,
-/// and tries again.
+/// etcd's Go client logs in before it resumes a watch. It replaces a status with one of etcd's
+/// texts by an error without a code, and then cancels the watch. With another text it sees
+/// `Unavailable`, and tries again.
 pub(crate) fn login_status(status: Status) -> Status {
     match status.code() {
         Code::Unavailable => Status::unavailable(format!("{}; log in again", status.message())),

@@ -161,8 +161,8 @@ impl QueueClient {
         Ok(self.api.header_at(result.revision))
     }
 
-    /// Writes a key if it still is the one created at `revision`. Returns the header of the response,
-    /// or `None` if it is not.
+    /// Writes a key if it still is the one created at `revision`. Returns the header of the
+    /// response, or `None` if it is not.
     pub(crate) async fn write(
         &self,
         key: Bytes,

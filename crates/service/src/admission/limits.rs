@@ -76,8 +76,8 @@ impl Default for Limits {
     }
 }
 
-/// Counts the work that runs or waits. Each counter is the sum of what its permits hold, so it never
-/// falls below zero.
+/// Counts the work that runs or waits. Each counter is the sum of what its permits hold, so it
+/// never falls below zero.
 #[derive(Debug)]
 pub(crate) struct InFlight {
     limits: Limits,

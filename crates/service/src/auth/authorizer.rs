@@ -221,7 +221,8 @@ impl Authorizer {
         Ok(signed.ok().flatten().ok_or(Denied::Busy)?)
     }
 
-    /// A simple token with a fixed expiry for a verified user; `None` while authentication is disabled.
+    /// A simple token with a fixed expiry for a verified user; `None` while authentication is
+    /// disabled.
     pub(crate) fn token_of(&self, caller: &Caller, ttl: Duration) -> Option<Bytes> {
         let Caller::User(rights) = caller else { return None };
         let (user, login_revision) = (rights.user.clone(), rights.stored.login_revision());

@@ -4,12 +4,12 @@
 //! a limited number of passwords may wait, and a correct password is cached until it is changed.
 //!
 //! After a few different wrong ones, an address has to wait before it may try another one for the
-//! same user ([`guesses`]). Meanwhile the right password is refused as well, or the cache would serve
-//! any number of guesses. Connections that have already given it are exempt.
+//! same user ([`guesses`]). Meanwhile the right password is refused as well, or the cache would
+//! serve any number of guesses. Connections that have already given it are exempt.
 //!
-//! A check runs to its end and is recorded even if its caller stops waiting: otherwise a client whose
-//! timeout is shorter than one check would never get in. Simultaneous checks of the same credentials
-//! share one computation.
+//! A check runs to its end and is recorded even if its caller stops waiting: otherwise a client
+//! whose timeout is shorter than one check would never get in. Simultaneous checks of the same
+//! credentials share one computation.
 
 mod guesses;
 #[cfg(test)]

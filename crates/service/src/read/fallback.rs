@@ -2,7 +2,8 @@
 //! it.
 //!
 //! A node without a leader cannot find out how stale it is. So the last moment at which its copy
-//! was known to be current is remembered; a copy only gets newer, so the time since then is a bound.
+//! was known to be current is remembered; a copy only gets newer, so the time since then is a
+//! bound.
 
 use std::{
     sync::{

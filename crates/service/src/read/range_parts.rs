@@ -2,8 +2,9 @@
 //!
 //! A range in key order is scanned once to measure it. Its first pairs are kept from that scan; the
 //! others are read again at the same revision when their turn comes, which fails if that revision
-//! has been compacted by then. So the memory of a response does not depend on its size, and a client
-//! that stops reading keeps few compacted values alive. A sorted or filtered range is kept whole.
+//! has been compacted by then. So the memory of a response does not depend on its size, and a
+//! client that stops reading keeps few compacted values alive. A sorted or filtered range is kept
+//! whole.
 
 use std::{collections::VecDeque, sync::Arc};
 

@@ -162,8 +162,8 @@ impl Door {
     /// quorum, and does not block writes.
     ///
     /// # Errors
-    /// [`DoorError::Overloaded`] if there are too many readers; [`Refusal::Importing`](mainstay_kv::Refusal::Importing) during an
-    /// import.
+    /// [`DoorError::Overloaded`] if there are too many readers;
+    /// [`Refusal::Importing`](mainstay_kv::Refusal::Importing) during an import.
     pub fn history(&self, context: &RequestContext) -> Result<HistoryReader, DoorError> {
         self.0.pipeline.authorize_now(context, "history", Access::Administer)?;
         self.0.pipeline.record_allowed("history", context, None);

@@ -102,8 +102,8 @@ impl Door {
     /// Reads a range of keys.
     ///
     /// # Errors
-    /// [`DoorError`]: the range is refused, the revision is compacted or in the future, the response
-    /// is too large, or there is no leader before the deadline.
+    /// [`DoorError`]: the range is refused, the revision is compacted or in the future, the
+    /// response is too large, or there is no leader before the deadline.
     pub async fn range(
         &self,
         context: &RequestContext,

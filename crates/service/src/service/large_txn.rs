@@ -119,7 +119,7 @@ impl Door {
                     Err(DoorError::Query(QueryError::Compacted { .. }))
                         if restarts < RESTARTS_MAX =>
                     {
-                        restarts += 1
+                        restarts += 1;
                     }
                     parts => return Ok(((outcome, parts?), revision)),
                 }

@@ -64,8 +64,8 @@ impl Door {
         }
     }
 
-    /// Reads a lease; `None` if it does not exist. Without `with_keys` the names of its keys are left
-    /// out, which need permissions.
+    /// Reads a lease; `None` if it does not exist. Without `with_keys` the names of its keys are
+    /// left out, which need permissions.
     ///
     /// # Errors
     /// As [`Door::range`].

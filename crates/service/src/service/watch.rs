@@ -44,8 +44,9 @@ impl Door {
         Ok(Watch::start(Arc::clone(&self.0.hub), request).with_permit(permit))
     }
 
-    /// The highest revision of a write through this node, which a follower may not have applied yet.
-    /// A watch from the present starts after it. 0 at a standby, whose store may have been replaced.
+    /// The highest revision of a write through this node, which a follower may not have applied
+    /// yet. A watch from the present starts after it. 0 at a standby, whose store may have been
+    /// replaced.
     #[must_use]
     pub fn acknowledged_revision(&self) -> u64 {
         let acknowledged = self.0.pipeline.acknowledged.load(Ordering::Relaxed);

@@ -442,8 +442,8 @@ impl Subscribers {
         }
     }
 
-    /// Stops reading changes if no watch is subscribed. A watch that starts later reads past changes
-    /// itself.
+    /// Stops reading changes if no watch is subscribed. A watch that starts later reads past
+    /// changes itself.
     fn stop_reading_if_empty(&mut self) {
         if self.by_id.is_empty() {
             self.reader = None;

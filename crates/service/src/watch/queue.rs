@@ -79,8 +79,9 @@ impl WatchQueue {
         Self { state: Mutex::default(), filled: Notify::new(), revisions_max, bytes_max }
     }
 
-    /// Adds a revision if this queue has room, and all queues together do, which is `has_room`. An empty
-    /// queue takes one revision of any size, so that a watch which keeps up receives everything.
+    /// Adds a revision if this queue has room, and all queues together do, which is `has_room`. An
+    /// empty queue takes one revision of any size, so that a watch which keeps up receives
+    /// everything.
     pub(crate) fn push(&self, revision: WatchedRevision, has_room: bool) -> Result<(), QueueFull> {
         let bytes = revision.bytes();
         let mut state = self.state();
@@ -105,8 +106,8 @@ impl WatchQueue {
         self.filled.notify_one();
     }
 
-    /// Ends the watch and drops the queued changes. The watch resumes from the first of them, or from
-    /// `next_revision` if there are none.
+    /// Ends the watch and drops the queued changes. The watch resumes from the first of them, or
+    /// from `next_revision` if there are none.
     pub(crate) fn end_empty(&self, next_revision: u64) {
         let mut state = self.state();
         let revisions = std::mem::take(&mut state.revisions);

@@ -59,8 +59,8 @@ struct StreamWatcher {
 }
 
 impl StreamWatchers {
-    /// No watchers yet. When the client closes its half of the stream, watchers continue: clients of
-    /// the JSON gateway do that at once.
+    /// No watchers yet. When the client closes its half of the stream, watchers continue: clients
+    /// of the JSON gateway do that at once.
     pub(crate) fn new(requests: BoxStream<'static, Result<WatchRequest, Status>>) -> Self {
         let mut inputs = SelectAll::new();
         inputs.push(Box::pin(requests.map(StreamInput::Request)) as InputStream);

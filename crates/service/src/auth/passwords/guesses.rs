@@ -2,7 +2,8 @@
 //!
 //! A password is counted when it arrives, before anything is known about it: otherwise simultaneous
 //! or abandoned attempts would be free. It is counted once, so a program that repeats an outdated
-//! password delays nobody. This module computes no hashes and does not know which password is right.
+//! password delays nobody. This module computes no hashes and does not know which password is
+//! right.
 
 use std::{
     collections::{BTreeMap, VecDeque},
