@@ -35,11 +35,13 @@ use serde::Serialize;
 use crate::timeline::Seconds;
 
 pub use self::{
-    bounds::CheckBounds,
+    bounds::CheckerTolerances,
     coverage::Coverage,
     raft::{
         RaftChecker, VoterChange,
-        events::{Configuration, DurabilitySource, EntryDigest, NodeEvent, NodeState, Vote},
+        events::{
+            DurabilitySource, EntryDigest, MembershipConfig, NodeEvent, ObservedRaftState, Vote,
+        },
     },
     whole_run::{CheckResults, check_run},
 };

@@ -35,10 +35,10 @@ use self::{
     node_observer::{NodeObserver, StepObservation},
 };
 use crate::{
-    checkers::{NodeState, durability::Replica},
+    checkers::{ObservedRaftState, durability::FinalReplicaContent},
     history::FoundValue,
     planted_bugs,
-    record::SharedRecord,
+    record::SharedRunRecord,
     simulated::{
         addresses::{EPOCH_MS, host_name},
         bucket::SimulatedBucket,
@@ -57,7 +57,7 @@ pub(crate) const CLIENTS: &str = "clients";
 
 /// Why a run ended before its scenario was complete.
 #[derive(Debug)]
-enum EarlyEnd {
+enum RunAbortReason {
     /// A node panicked, with this message.
     Panicked(String),
     /// The planted bug was detected, so the run need not continue.
@@ -75,7 +75,7 @@ pub struct Cluster {
     observers: Vec<NodeObserver>,
     identities: BTreeMap<u64, u32>,
     trace: Trace,
-    record: SharedRecord,
+    record: SharedRunRecord,
     rng: Rng,
     next_fault: u32,
     /// Whether the operator runs a node on each host.
@@ -84,7 +84,7 @@ pub struct Cluster {
     lost_ids: BTreeSet<u64>,
     links: LinkFaults,
     active_faults: ActiveFaults,
-    over: Option<EarlyEnd>,
+    over: Option<RunAbortReason>,
     crash_points: BTreeMap<&'static str, u64>,
     operator_calls: Option<tokio::sync::mpsc::UnboundedSender<operator_actions::OperatorCall>>,
 }
@@ -92,7 +92,7 @@ pub struct Cluster {
 impl Cluster {
     /// Creates a cluster. Its processes start with the first step.
     #[must_use]
-    pub fn new(seed: u64, spec: ClusterSpec, trace: Trace, record: SharedRecord) -> Self {
+    pub fn new(seed: u64, spec: ClusterSpec, trace: Trace, record: SharedRunRecord) -> Self {
         task_ids::align();
         let mut sim = turmoil::Builder::new()
             .rng_seed(Rng::derive(seed, "network", 0).next_u64())
@@ -188,8 +188,8 @@ impl Cluster {
     #[must_use]
     pub fn panic_message(&self) -> Option<&str> {
         match &self.over {
-            Some(EarlyEnd::Panicked(text)) => Some(text),
-            Some(EarlyEnd::BugDetected) | None => None,
+            Some(RunAbortReason::Panicked(text)) => Some(text),
+            Some(RunAbortReason::BugDetected) | None => None,
         }
     }
 
@@ -220,7 +220,7 @@ impl Cluster {
 
     /// The Raft state of the node, while its process is running.
     #[must_use]
-    pub fn state(&self, node: u32) -> Option<NodeState> {
+    pub fn state(&self, node: u32) -> Option<ObservedRaftState> {
         self.observers[at(node)].state()
     }
 
@@ -356,10 +356,10 @@ impl Cluster {
         let panic_text = self.hosts.iter().find_map(Host::panicked).or(panic_text);
         // The panic hook also records the location.
         self.over =
-            panic_text.map(|text| EarlyEnd::Panicked(crate::panics::take().unwrap_or(text)));
+            panic_text.map(|text| RunAbortReason::Panicked(crate::panics::take().unwrap_or(text)));
         self.observe();
         if !self.is_over() && self.spec.planted.is_some_and(|bug| self.is_detected(bug)) {
-            self.over = Some(EarlyEnd::BugDetected);
+            self.over = Some(RunAbortReason::BugDetected);
         }
         crate::watchdog::step_ended();
         !self.is_over()
@@ -431,13 +431,13 @@ impl Cluster {
 
     /// The complete store of a running node.
     #[must_use]
-    pub fn replica(&self, node: u32) -> Option<Replica> {
+    pub fn replica(&self, node: u32) -> Option<FinalReplicaContent> {
         let consensus = self.hosts[at(node)].consensus()?;
         consensus.read(|store| {
             let pairs = store.range(&RangeQuery::new(KeyRange::all())).ok()?.pairs;
             let found =
                 |pair: KeyValue| FoundValue { value: pair.value, mod_revision: pair.mod_revision };
-            Some(Replica {
+            Some(FinalReplicaContent {
                 node,
                 sequence: store.sequence(),
                 revision: store.revision(),

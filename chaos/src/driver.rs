@@ -11,14 +11,14 @@ use std::ops::{Deref, DerefMut};
 use crate::{
     checkers::{Rule, Violation},
     cluster::Cluster,
-    record::SharedRecord,
+    record::SharedRunRecord,
     timeline::{EventKind, Role},
     workload::{AdminOp, AdminOpId, AdminOutcome, ClientControl},
 };
 
 /// A leader and its term.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Leadership {
+pub struct LeaderAndTerm {
     /// The leader.
     pub leader: u32,
     /// Its term.
@@ -39,22 +39,22 @@ pub struct WaitTimeout {
 const WAIT_MS_MAX: u64 = 30_000;
 
 /// What the script of a scenario uses to control the cluster and its clients.
-pub struct Driver {
+pub struct ScenarioDriver {
     cluster: Cluster,
-    record: SharedRecord,
+    record: SharedRunRecord,
     control: ClientControl,
 }
 
-impl Driver {
+impl ScenarioDriver {
     pub(crate) const fn new(
         cluster: Cluster,
-        record: SharedRecord,
+        record: SharedRunRecord,
         control: ClientControl,
     ) -> Self {
         Self { cluster, record, control }
     }
 
-    pub(crate) const fn record(&self) -> &SharedRecord {
+    pub(crate) const fn record(&self) -> &SharedRunRecord {
         &self.record
     }
 
@@ -160,18 +160,18 @@ impl Driver {
     ///
     /// # Errors
     /// [`WaitTimeout`] after the time limit.
-    pub fn leadership(&mut self) -> Result<Leadership, WaitTimeout> {
+    pub fn leadership(&mut self) -> Result<LeaderAndTerm, WaitTimeout> {
         let leader = self.wait_for_leader()?;
         let term = self.state(leader).map_or(0, |state| state.term);
-        Ok(Leadership { leader, term })
+        Ok(LeaderAndTerm { leader, term })
     }
 
     /// Requires that the leader and its term are still `leadership`. `why` describes the event that
     /// does not justify an election.
-    pub fn require_same_leader(&self, leadership: Leadership, why: &str) {
+    pub fn require_same_leader(&self, leadership: LeaderAndTerm, why: &str) {
         let now = self.leader().map(|leader| {
             let term = self.state(leader).map_or(0, |state| state.term);
-            Leadership { leader, term }
+            LeaderAndTerm { leader, term }
         });
         self.require(now == Some(leadership), Rule::NeedlessElection, || {
             format!(
@@ -232,7 +232,7 @@ impl Driver {
     }
 }
 
-impl Deref for Driver {
+impl Deref for ScenarioDriver {
     type Target = Cluster;
 
     fn deref(&self) -> &Cluster {
@@ -240,7 +240,7 @@ impl Deref for Driver {
     }
 }
 
-impl DerefMut for Driver {
+impl DerefMut for ScenarioDriver {
     fn deref_mut(&mut self) -> &mut Cluster {
         &mut self.cluster
     }

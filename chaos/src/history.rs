@@ -7,7 +7,7 @@
 //!
 //! This module checks nothing, and is independent of the protocol. Retries by a client library
 //! count as one operation, from the first attempt to the last response. A call that the scenario
-//! repeats with the same [`Origin`] counts as two.
+//! repeats with the same [`WriteIdentity`] counts as two.
 
 mod text;
 mod watches;
@@ -17,10 +17,10 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 pub use self::{
-    text::Escaped,
+    text::EscapedBytes,
     watches::{
-        ReceivedStreamMessage, ReceivedWatchMessage, StreamEvent, StreamMessage, StreamPair,
-        WatchEvent, WatchMessage, Watcher,
+        ReceivedStreamMessage, ReceivedWatchMessage, StreamEvent, StreamMessage, WatchEvent,
+        WatchMessage, WatchedKeyValue, Watcher,
     },
 };
 
@@ -168,7 +168,7 @@ pub enum Call {
         /// The lease to attach, 0 for none.
         lease: u64,
         /// Identifies repetitions of the write.
-        origin: Origin,
+        origin: WriteIdentity,
     },
     /// Reads a key.
     Get {
@@ -182,20 +182,20 @@ pub enum Call {
         /// The key.
         key: Bytes,
         /// Identifies repetitions of the write.
-        origin: Origin,
+        origin: WriteIdentity,
     },
     /// Writes a key in a transaction if it is as expected.
     CompareAndSet {
         /// The key.
         key: Bytes,
         /// The expected state of the key.
-        expected: ExpectedState,
+        expected: CasExpectation,
         /// The new value.
         value: Bytes,
         /// The lease to attach, 0 for none.
         lease: u64,
         /// Identifies repetitions of the write.
-        origin: Origin,
+        origin: WriteIdentity,
     },
     /// Grants a lease.
     LeaseGrant {
@@ -254,19 +254,19 @@ impl Call {
 
     /// Identifies repetitions of a write.
     #[must_use]
-    pub fn origin(&self) -> &Origin {
+    pub fn origin(&self) -> &WriteIdentity {
         match self {
             Self::Put { origin, .. }
             | Self::Delete { origin, .. }
             | Self::CompareAndSet { origin, .. } => origin,
-            _ => &Origin::Unnumbered,
+            _ => &WriteIdentity::Unnumbered,
         }
     }
 }
 
 /// Identifies repetitions of a write for the store.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Origin {
+pub enum WriteIdentity {
     /// No identification: every repetition is applied.
     Unnumbered,
     /// An idempotency key.
@@ -293,7 +293,7 @@ pub enum Consistency {
 
 /// The expectation of a compare-and-set.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum ExpectedState {
+pub enum CasExpectation {
     /// The key does not exist.
     Absent,
     /// The key has this mod revision.
@@ -440,10 +440,10 @@ mod tests {
             returned_us: Some(1_512_000),
             call: Call::CompareAndSet {
                 key: Bytes::from_static(b"lock"),
-                expected: ExpectedState::Absent,
+                expected: CasExpectation::Absent,
                 value: Bytes::from_static(b"me\n"),
                 lease: 7,
-                origin: Origin::Key(Bytes::from_static(b"k1")),
+                origin: WriteIdentity::Key(Bytes::from_static(b"k1")),
             },
             outcome: Outcome::Ok {
                 revision: 9,

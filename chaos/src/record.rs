@@ -12,7 +12,8 @@ use mainstay_client::Credentials;
 
 use crate::{
     checkers::{
-        self, Configuration, DurabilitySource, NodeEvent, NodeState, Violation, sites::SitesRecord,
+        self, DurabilitySource, MembershipConfig, NodeEvent, ObservedRaftState, Violation,
+        sites::SitesRecord,
     },
     history::{Call, History, OperationId, Outcome, Response},
     timeline::{EventKind, Timeline, Voter},
@@ -20,23 +21,23 @@ use crate::{
 
 /// The record, shared by the simulation and the clients.
 #[derive(Clone, Default)]
-pub struct SharedRecord(Arc<Mutex<Record>>);
+pub struct SharedRunRecord(Arc<Mutex<RunRecord>>);
 
-impl SharedRecord {
+impl SharedRunRecord {
     /// Locks the record.
-    pub fn lock(&self) -> MutexGuard<'_, Record> {
+    pub fn lock(&self) -> MutexGuard<'_, RunRecord> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Locks the record unless it is locked already.
-    pub(crate) fn try_lock(&self) -> Option<MutexGuard<'_, Record>> {
+    pub(crate) fn try_lock(&self) -> Option<MutexGuard<'_, RunRecord>> {
         self.0.try_lock().ok()
     }
 }
 
 /// All that the checkers evaluate of a run.
 #[derive(Default)]
-pub struct Record {
+pub struct RunRecord {
     /// The calls and watches of the clients.
     pub history: History,
     /// The events for the textual and graphical output.
@@ -63,7 +64,7 @@ pub struct Record {
     streams: u32,
 }
 
-impl Record {
+impl RunRecord {
     /// Records an event of a node.
     pub fn node_event(&mut self, at_us: u64, node: u32, event: NodeEvent) {
         if let Some(consensus) = &mut self.consensus {
@@ -72,7 +73,7 @@ impl Record {
     }
 
     /// Records a changed state of a node.
-    pub fn node_state(&mut self, at_us: u64, node: u32, state: NodeState) {
+    pub fn node_state(&mut self, at_us: u64, node: u32, state: ObservedRaftState) {
         if let Some(consensus) = &mut self.consensus {
             consensus.observe_state(at_us, node, state);
         }
@@ -85,7 +86,7 @@ impl Record {
 
     /// The configurations that may decide about entries; empty before the first one.
     #[must_use]
-    pub fn configurations(&self) -> Vec<Configuration> {
+    pub fn configurations(&self) -> Vec<MembershipConfig> {
         let consensus = self.consensus.as_ref();
         let configurations =
             consensus.map(checkers::RaftChecker::configurations).unwrap_or_default();

@@ -17,16 +17,16 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     checkers::{
-        self, CheckBounds, Coverage, Rule, Violation, durability::WriteLoss,
+        self, CheckerTolerances, Coverage, Rule, Violation, durability::WriteLoss,
         recovery_time::Recovery,
     },
     cluster::{Cluster, ClusterSpec},
-    driver::{Driver, WaitTimeout},
+    driver::{ScenarioDriver, WaitTimeout},
     history::History,
-    record::SharedRecord,
+    record::SharedRunRecord,
     scenarios::Scenario,
     simulated::trace::Trace,
-    sites::{clients, pair_driver::PairDriver},
+    sites::{clients, pair_driver::TwoSiteDriver},
     timeline::{EventKind, Timeline},
     watchdog,
     workload::{self, ClientControl},
@@ -141,7 +141,7 @@ pub fn run(plan: RunPlan) -> RunReport {
     let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
     let RunPlan { scenario, seed, planted, log } = plan;
     let trace = if log { Trace::with_log() } else { Trace::default() };
-    let record = SharedRecord::default();
+    let record = SharedRunRecord::default();
     watchdog::run_begins(scenario.name, seed, &record);
     let control = ClientControl::default();
     let mut rng = Rng::derive(seed, "shape", 0);
@@ -160,7 +160,7 @@ pub fn run(plan: RunPlan) -> RunReport {
                 .add_clients(workload::run(seed, workload, host_count, control, record, trace)),
         }
     }
-    let mut driver = Driver::new(cluster, record.clone(), control);
+    let mut driver = ScenarioDriver::new(cluster, record.clone(), control);
     let outcome = (scenario.script)(&mut driver).and_then(|()| recover(&mut driver));
     if let Some(panic) = driver.panic_message() {
         violate(&record, driver.now_us(), Rule::NodePanicked, panic.to_owned());
@@ -209,29 +209,29 @@ pub fn run(plan: RunPlan) -> RunReport {
 }
 
 /// The tolerances of the checkers for a cluster with these parameters.
-fn bounds(spec: &ClusterSpec) -> CheckBounds {
+fn bounds(spec: &ClusterSpec) -> CheckerTolerances {
     let (recovery_ms, stalled_leader_ms, healthy_node_ms) = match spec.profile {
         Profile::Lan => (6_000, 1_500, 2_000),
         Profile::Wan => (15_000, 15_000, 15_000),
     };
-    CheckBounds {
+    CheckerTolerances {
         clock_error_per_mille: spec.clock_error_per_mille,
         recovery_ms,
         stalled_leader_ms,
         healthy_node_ms,
         liveness_ms: LIVENESS_MS,
-        ..CheckBounds::default()
+        ..CheckerTolerances::default()
     }
 }
 
 /// The second phase of a run: ends all faults and waits for the cluster to recover.
-fn recover(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn recover(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     if driver.control().is_stopped() {
         // The scenario has ended its clients, to measure an idle cluster.
         return Ok(());
     }
     if driver.spec().sites.is_some() {
-        return PairDriver::of(driver).finish();
+        return TwoSiteDriver::of(driver).finish();
     }
     driver.heal();
     let wanted = driver.acknowledged() + 10;
@@ -246,7 +246,7 @@ fn recover(driver: &mut Driver) -> Result<(), WaitTimeout> {
     driver.wait_for_agreement()
 }
 
-fn violate(record: &SharedRecord, at_us: u64, rule: Rule, what: String) {
+fn violate(record: &SharedRunRecord, at_us: u64, rule: Rule, what: String) {
     let mut record = record.lock();
     let violation = Violation { at_us, rule, node: None, what };
     record.timeline.record(at_us, None, EventKind::Violation { what: violation.to_string() });
@@ -254,7 +254,7 @@ fn violate(record: &SharedRecord, at_us: u64, rule: Rule, what: String) {
 }
 
 /// The counters of the disks, and the crash points that were reached.
-fn world_counters(driver: &Driver) -> BTreeMap<&'static str, u64> {
+fn world_counters(driver: &ScenarioDriver) -> BTreeMap<&'static str, u64> {
     let mut counters = BTreeMap::new();
     let mut add = |name, count| *counters.entry(name).or_insert(0) += count;
     for node in driver.nodes() {

@@ -50,7 +50,7 @@ use mainstay_world::Rng;
 
 use crate::{
     cluster::ClusterSpec,
-    driver::{Driver, WaitTimeout},
+    driver::{ScenarioDriver, WaitTimeout},
     workload::Workload,
 };
 
@@ -65,7 +65,7 @@ pub struct Scenario {
     /// The parameters of its clients.
     pub workload: fn(&mut Rng) -> Workload,
     /// The steps of the scenario.
-    pub script: fn(&mut Driver) -> Result<(), WaitTimeout>,
+    pub script: fn(&mut ScenarioDriver) -> Result<(), WaitTimeout>,
 }
 
 impl std::fmt::Debug for Scenario {

@@ -16,7 +16,7 @@ use serde::Serialize;
 
 pub use self::{
     fault::{Fault, FaultKind, FaultWindow},
-    lanes::{LaneState, Span},
+    lanes::{TimelineNodeState, TimelineSpan},
 };
 
 /// The events of a run in order.
@@ -215,7 +215,7 @@ impl Timeline {
 
     /// The states of each node over time, without gaps.
     #[must_use]
-    pub fn spans(&self) -> Vec<Vec<Span>> {
+    pub fn spans(&self) -> Vec<Vec<TimelineSpan>> {
         lanes::spans(&self.events, self.node_count())
     }
 

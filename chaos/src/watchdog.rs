@@ -13,13 +13,13 @@ use std::{
     time::Duration,
 };
 
-use crate::{output, record::SharedRecord};
+use crate::{output, record::SharedRunRecord};
 
 /// The maximum real time of a step. Normal steps take far less than a millisecond.
 const STEP_TIME_MAX: Duration = Duration::from_secs(60);
 
 static STEPS: AtomicU64 = AtomicU64::new(0);
-static CURRENT: Mutex<Option<(&'static str, u64, SharedRecord)>> = Mutex::new(None);
+static CURRENT: Mutex<Option<(&'static str, u64, SharedRunRecord)>> = Mutex::new(None);
 
 /// Starts the watchdog for all runs of this process.
 ///
@@ -36,7 +36,7 @@ pub(crate) fn step_ended() {
 }
 
 /// Reports the start of a run.
-pub(crate) fn run_begins(scenario: &'static str, seed: u64, record: &SharedRecord) {
+pub(crate) fn run_begins(scenario: &'static str, seed: u64, record: &SharedRunRecord) {
     let mut current = CURRENT.lock().unwrap_or_else(PoisonError::into_inner);
     *current = Some((scenario, seed, record.clone()));
 }
@@ -61,7 +61,7 @@ fn watch() {
     }
 }
 
-fn give_up(scenario: &str, seed: u64, record: &SharedRecord) -> ! {
+fn give_up(scenario: &str, seed: u64, record: &SharedRunRecord) -> ! {
     if let Some(record) = record.try_lock() {
         output::print_error(&record.timeline);
     }

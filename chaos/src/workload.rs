@@ -34,7 +34,7 @@ use self::{
     recording_client::RecordingClient,
 };
 use crate::{
-    record::SharedRecord,
+    record::SharedRunRecord,
     simulated::{addresses::EPOCH_MS, network::SimulatedNet, trace::Trace},
 };
 
@@ -63,7 +63,7 @@ pub struct Workload {
     /// The number of clients for each founding node that always use this node, over the HTTP API.
     pub pinned_clients: u32,
     /// The API that all other clients use.
-    pub protocol: Protocol,
+    pub protocol: ClientApi,
     /// The number of clients that compact, over the etcd API.
     pub compactors: u32,
     /// The number of clients that read old revisions, over the etcd API.
@@ -76,7 +76,7 @@ pub struct Workload {
 
 /// The API that clients use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Protocol {
+pub enum ClientApi {
     /// The HTTP API.
     Native,
     /// The etcd v3 API.
@@ -94,7 +94,7 @@ impl Default for Workload {
             watchers: 1,
             holders: 2,
             pinned_clients: 1,
-            protocol: Protocol::Native,
+            protocol: ClientApi::Native,
             compactors: 0,
             past_readers: 0,
             read_pause_ms: 200..=1_500,
@@ -106,11 +106,11 @@ impl Default for Workload {
 /// The communication between the scenario and the clients.
 #[derive(Clone, Default)]
 pub struct ClientControl {
-    inner: Arc<ControlState>,
+    inner: Arc<ClientControlState>,
 }
 
 #[derive(Default)]
-struct ControlState {
+struct ClientControlState {
     stop: AtomicBool,
     check: AtomicBool,
     busy: AtomicU32,
@@ -161,7 +161,7 @@ pub(crate) async fn run(
     workload: Workload,
     host_count: u32,
     control: ClientControl,
-    record: SharedRecord,
+    record: SharedRunRecord,
     trace: Trace,
 ) -> turmoil::Result {
     let clock = Arc::new(NodeClock::simulated(EPOCH_MS, 1.0));
@@ -178,8 +178,8 @@ pub(crate) async fn run(
             RecordingClient::new(client, host_count, rng, Arc::clone(&net), record.clone())
         };
         let caller = |client: u32| match workload.protocol {
-            Protocol::Native => native(client),
-            Protocol::Etcd => native(client).over_etcd(host_count, Arc::clone(&net)),
+            ClientApi::Native => native(client),
+            ClientApi::Etcd => native(client).over_etcd(host_count, Arc::clone(&net)),
         };
         let client = Cell::new(0);
         let next_number = || {
@@ -195,8 +195,8 @@ pub(crate) async fn run(
         }
         for _watcher in 0..workload.watchers {
             match workload.protocol {
-                Protocol::Native => world::spawn(watcher::run(next(), control.clone())),
-                Protocol::Etcd => {
+                ClientApi::Native => world::spawn(watcher::run(next(), control.clone())),
+                ClientApi::Etcd => {
                     let read_pause_ms = workload.read_pause_ms.clone();
                     world::spawn(etcd::watcher::run(next(), read_pause_ms, control.clone()))
                 }

@@ -137,7 +137,7 @@ impl Client {
     /// # Panics
     /// If the node refuses.
     pub async fn grant_lease(&self, ttl_ms: u64) -> String {
-        let reply = self.post("/v1/leases", &json!({ "ttl_ms": ttl_ms })).answer().await;
+        let reply = self.post("/v1/leases", &json!({ "ttl_ms": ttl_ms })).response().await;
         reply.expect_status(200).json()["id"].as_str().expect("an id is a string").to_owned()
     }
 
@@ -147,7 +147,7 @@ impl Client {
     /// If the node refuses.
     pub async fn configure(&self, settings: &str) {
         let request = self.request("PUT", "/v1/cluster/settings").body(settings);
-        request.answer().await.expect_status(200);
+        request.response().await.expect_status(200);
     }
 
     /// `GET /v1/cluster` with a short timeout.
@@ -167,7 +167,7 @@ impl Client {
         let mut cursor = String::new();
         loop {
             let path = format!("/v1/kv?prefix={}&limit=2000{cursor}", percent_encoded(prefix));
-            let mut page = self.request("GET", &path).answer().await.expect_status(200).json();
+            let mut page = self.request("GET", &path).response().await.expect_status(200).json();
             let Value::Array(more) = page["pairs"].take() else { panic!("no pairs: {page}") };
             pairs.extend(more);
             match page["cursor"].as_str() {
@@ -240,7 +240,7 @@ impl Request {
     ///
     /// # Panics
     /// If there is none.
-    pub async fn answer(self) -> Response {
+    pub async fn response(self) -> Response {
         self.send().await.unwrap_or_else(|error| panic!("the node does not respond: {error}"))
     }
 

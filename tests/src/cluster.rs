@@ -90,7 +90,7 @@ impl Cluster {
     /// # Panics
     /// If the ports are not available.
     pub async fn planned_in(program: &str, count: usize, folder: TempDir, data: &Path) -> Self {
-        let permit = place().await;
+        let permit = cluster_permit().await;
         let names: Vec<_> = (1..=count).map(|number| format!("n{number}")).collect();
         let ports: Vec<_> = names.iter().map(|_name| (free_port(), free_port())).collect();
         let peers =
@@ -304,7 +304,7 @@ impl Drop for Cluster {
 ///
 /// # Panics
 /// Never: the semaphore is not closed.
-pub async fn place() -> ClusterPermit {
+pub async fn cluster_permit() -> ClusterPermit {
     if let Some(permit) = HELD.with_borrow(Weak::upgrade) {
         return ClusterPermit { _permit: permit };
     }

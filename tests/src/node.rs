@@ -159,7 +159,7 @@ impl Node {
     ///
     /// # Panics
     /// If it does not, or its process ends.
-    pub async fn answers(&mut self) {
+    pub async fn wait_until_started(&mut self) {
         let client = self.client.clone();
         let process = self.process();
         let probe = async || {

@@ -2,7 +2,7 @@
 
 /// The tolerances of the checkers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct CheckBounds {
+pub struct CheckerTolerances {
     /// The maximum error of a node's clock rate, in thousandths.
     pub clock_error_per_mille: u64,
     /// The maximum delay between the expiry of a lease and its end in a healthy cluster, in
@@ -22,7 +22,7 @@ pub struct CheckBounds {
     pub search_steps: u64,
 }
 
-impl Default for CheckBounds {
+impl Default for CheckerTolerances {
     fn default() -> Self {
         Self {
             clock_error_per_mille: 0,
@@ -37,7 +37,7 @@ impl Default for CheckBounds {
     }
 }
 
-impl CheckBounds {
+impl CheckerTolerances {
     /// The shortest simulated time, in microseconds, in which a node's clock can advance by `ms`.
     #[must_use]
     pub const fn shortest_us(&self, ms: u64) -> u64 {
@@ -61,9 +61,9 @@ mod tests {
 
     #[test]
     fn time_bounds_allow_for_the_clock_rate_error() {
-        let exact = CheckBounds::default();
+        let exact = CheckerTolerances::default();
         assert_eq!((exact.shortest_us(10), exact.longest_us(10)), (10_000, 10_000));
-        let wrong = CheckBounds { clock_error_per_mille: 250, ..exact };
+        let wrong = CheckerTolerances { clock_error_per_mille: 250, ..exact };
         assert_eq!((wrong.shortest_us(10), wrong.longest_us(10)), (8_000, 13_334));
     }
 }

@@ -13,12 +13,12 @@ use serde::Serialize;
 use super::{Rule, Violation};
 use crate::{
     checkers::known_writes::KnownWrites,
-    history::{Escaped, FoundValue, History, Operation},
+    history::{EscapedBytes, FoundValue, History, Operation},
 };
 
 /// The content of a replica at the end of the run.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Replica {
+pub struct FinalReplicaContent {
     /// The number of the node.
     pub node: u32,
     /// The number of commands that its store has applied.
@@ -45,7 +45,7 @@ pub struct WriteLoss {
 
 /// Looks up every acknowledged write in every replica. Without replicas nothing is checked.
 #[must_use]
-pub fn check(history: &History, replicas: &[Replica]) -> (WriteLoss, Vec<Violation>) {
+pub fn check(history: &History, replicas: &[FinalReplicaContent]) -> (WriteLoss, Vec<Violation>) {
     if replicas.is_empty() {
         return (WriteLoss::default(), Vec::new());
     }
@@ -83,7 +83,7 @@ pub fn check(history: &History, replicas: &[Replica]) -> (WriteLoss, Vec<Violati
 
 /// Why the replica does not have the write; `None` if it does.
 fn lacks<'a>(
-    replica: &Replica,
+    replica: &FinalReplicaContent,
     operation: &'a Operation,
     revision: u64,
     writes: &KnownWrites<'a>,
@@ -96,18 +96,22 @@ fn lacks<'a>(
     match (replica.pairs.get(key), written) {
         (Some(found), _) if found.mod_revision < revision => Some(format!(
             "{} is still {} of revision {}",
-            Escaped(key),
-            Escaped(&found.value),
+            EscapedBytes(key),
+            EscapedBytes(&found.value),
             found.mod_revision
         )),
         (Some(found), Some(value)) if found.mod_revision == revision && found.value != *value => {
-            Some(format!("{} is {} at this revision", Escaped(key), Escaped(&found.value)))
+            Some(format!(
+                "{} is {} at this revision",
+                EscapedBytes(key),
+                EscapedBytes(&found.value)
+            ))
         }
         (None, Some(_)) => {
             // Whether the key may be missing depends on its newest known write.
             let (newest, write) = writes.newest(key, u64::MAX)?;
             let may_be_gone = write.value.is_none_or(|value| writes.can_vanish(key, value));
-            (newest <= revision && !may_be_gone).then(|| format!("{} is gone", Escaped(key)))
+            (newest <= revision && !may_be_gone).then(|| format!("{} is gone", EscapedBytes(key)))
         }
         _ => None,
     }
@@ -123,11 +127,17 @@ mod tests {
         history::Outcome,
     };
 
-    fn replica(revision: u64, pairs: &[(&str, &str, u64)]) -> Replica {
+    fn replica(revision: u64, pairs: &[(&str, &str, u64)]) -> FinalReplicaContent {
         let pairs = pairs.iter().map(|(key, value, mod_revision)| {
             (bytes(key), FoundValue { value: bytes(value), mod_revision: *mod_revision })
         });
-        Replica { node: 2, sequence: 9, revision, state_hash: 1, pairs: pairs.collect() }
+        FinalReplicaContent {
+            node: 2,
+            sequence: 9,
+            revision,
+            state_hash: 1,
+            pairs: pairs.collect(),
+        }
     }
 
     fn written() -> History {

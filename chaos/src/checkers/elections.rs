@@ -16,12 +16,12 @@ pub struct Election {
     /// The term.
     pub term: u64,
     /// The reason, if the timeline contains one.
-    pub reason: Option<Reason>,
+    pub reason: Option<ElectionReason>,
 }
 
 /// The reason of an election.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Reason {
+pub enum ElectionReason {
     /// The cluster had no leader before.
     Bootstrap,
     /// A fault of this kind was active, or had ended shortly before.
@@ -89,13 +89,13 @@ pub fn elections(timeline: &Timeline) -> Vec<Election> {
                         && window.touches(at_us.saturating_sub(AFTERMATH_US), at_us)
                 });
                 let reason = if elections.is_empty() {
-                    Some(Reason::Bootstrap)
+                    Some(ElectionReason::Bootstrap)
                 } else if recent(last_transfer_us) {
-                    Some(Reason::Transfer)
+                    Some(ElectionReason::Transfer)
                 } else if let Some(window) = fault {
-                    Some(Reason::Fault(window.fault.kind))
+                    Some(ElectionReason::Fault(window.fault.kind))
                 } else {
-                    recent(last_process_us).then_some(Reason::Process)
+                    recent(last_process_us).then_some(ElectionReason::Process)
                 };
                 elections.push(Election { at_us, node, term: *term, reason });
             }
@@ -138,8 +138,8 @@ mod tests {
         lead(&mut timeline, 14 * S, 0, 3);
         lead(&mut timeline, 20 * S, 1, 4);
         let reasons: Vec<_> = elections(&timeline).iter().map(|one| one.reason).collect();
-        let partition = Some(Reason::Fault(FaultKind::Partition));
-        assert_eq!(reasons, [Some(Reason::Bootstrap), partition, partition, None]);
+        let partition = Some(ElectionReason::Fault(FaultKind::Partition));
+        assert_eq!(reasons, [Some(ElectionReason::Bootstrap), partition, partition, None]);
         let violations = check(&elections(&timeline));
         assert_eq!(violations.len(), 1, "{violations:?}");
         assert_eq!((violations[0].rule, violations[0].at_us), (Rule::NeedlessElection, 20 * S));
@@ -180,7 +180,11 @@ mod tests {
         let reasons: Vec<_> = elections(&timeline).iter().map(|one| one.reason).collect();
         assert_eq!(
             reasons,
-            [Some(Reason::Bootstrap), Some(Reason::Process), Some(Reason::Transfer)]
+            [
+                Some(ElectionReason::Bootstrap),
+                Some(ElectionReason::Process),
+                Some(ElectionReason::Transfer)
+            ]
         );
     }
 }

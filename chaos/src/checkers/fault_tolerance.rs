@@ -54,7 +54,7 @@ pub fn check(timeline: &Timeline) -> Vec<Violation> {
             }
             EventKind::VotersChange { from, to } if is_forced(from, to, &forced) => {}
             EventKind::VotersChange { from, to } => {
-                let moment = ChangeContext {
+                let moment = MembershipChangeContext {
                     at_us: event.at_us,
                     leader: node,
                     hosts: &hosts,
@@ -82,14 +82,14 @@ pub fn check(timeline: &Timeline) -> Vec<Violation> {
     violations
 }
 
-struct ChangeContext<'a> {
+struct MembershipChangeContext<'a> {
     at_us: u64,
     leader: u32,
     hosts: &'a BTreeMap<u32, HostState>,
     faults: &'a [FaultWindow],
 }
 
-impl ChangeContext<'_> {
+impl MembershipChangeContext<'_> {
     fn host(&self, voter: &Voter) -> Option<&HostState> {
         self.hosts.get(&voter.node).filter(|host| host.id == Some(voter.id))
     }

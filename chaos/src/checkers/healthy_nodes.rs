@@ -9,7 +9,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{CheckBounds, Rule, Violation};
+use super::{CheckerTolerances, Rule, Violation};
 use crate::{
     history::{Call, History, Operation, Response},
     timeline::{EventKind, FaultKind, FaultWindow, Seconds, Timeline},
@@ -23,7 +23,7 @@ const TRANSFER_US: u64 = 1_000_000;
 
 /// Checks the time after every single fault.
 #[must_use]
-pub fn check(timeline: &Timeline, history: &History, bounds: &CheckBounds) -> Vec<Violation> {
+pub fn check(timeline: &Timeline, history: &History, bounds: &CheckerTolerances) -> Vec<Violation> {
     let mut calls: BTreeMap<u32, Vec<&Operation>> = BTreeMap::new();
     for operation in &history.operations {
         if history.pinned_clients.contains(&operation.client) {
@@ -49,7 +49,7 @@ pub fn check(timeline: &Timeline, history: &History, bounds: &CheckBounds) -> Ve
                 (ended && event.at_us > window.began_us).then_some(event.at_us)
             });
             let until_us = single_until_us.min(removed_us.unwrap_or(u64::MAX));
-            let span = SingleFault { window, until_us, bounds };
+            let span = NonOverlappingFault { window, until_us, bounds };
             let calls = calls.get(node).map_or(&[][..], Vec::as_slice);
             violations.extend(span.serves(*node, calls));
             violations.extend(span.keeps_leases(*node, calls));
@@ -74,13 +74,13 @@ fn single_until_us(faults: &[FaultWindow], number: usize) -> Option<u64> {
 }
 
 /// A single fault, and the time until which it is the only one and the node is a member.
-struct SingleFault<'a> {
+struct NonOverlappingFault<'a> {
     window: &'a FaultWindow,
     until_us: u64,
-    bounds: &'a CheckBounds,
+    bounds: &'a CheckerTolerances,
 }
 
-impl SingleFault<'_> {
+impl NonOverlappingFault<'_> {
     /// After the fault, a write through the node must be acknowledged within the bound. This is
     /// checked only if a client waited for a response during that time.
     fn serves(&self, node: u32, calls: &[&Operation]) -> Option<Violation> {
@@ -181,7 +181,7 @@ mod tests {
             operation.client = 7;
         }
         history.pinned_clients.insert(7);
-        let violations = check(timeline, &history, &CheckBounds::default());
+        let violations = check(timeline, &history, &CheckerTolerances::default());
         violations.into_iter().map(|violation| violation.rule).collect()
     }
 

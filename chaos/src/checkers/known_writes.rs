@@ -12,8 +12,8 @@ use bytes::Bytes;
 use crate::{
     checkers::{Rule, Violation},
     history::{
-        Call, Escaped, History, Operation, Outcome, ReceivedWatchMessage, Response, WatchEvent,
-        WatchMessage,
+        Call, EscapedBytes, History, Operation, Outcome, ReceivedWatchMessage, Response,
+        WatchEvent, WatchMessage,
     },
 };
 
@@ -118,7 +118,7 @@ impl<'a> KnownWrites<'a> {
             node: Some(write.source.node()),
             what: format!(
                 "revision {revision} of {} is {} by {}, but {} by {}",
-                Escaped(key),
+                EscapedBytes(key),
                 shown(write.value),
                 write.source,
                 shown(known.value),
@@ -187,5 +187,5 @@ const fn may_leave_no_key(call: &Call) -> Option<&Bytes> {
 
 /// Formats a value for a message.
 pub(super) fn shown(value: Option<&Bytes>) -> String {
-    value.map_or_else(|| "deleted".to_owned(), |value| Escaped(value).to_string())
+    value.map_or_else(|| "deleted".to_owned(), |value| EscapedBytes(value).to_string())
 }

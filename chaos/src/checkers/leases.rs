@@ -12,17 +12,19 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::{CheckBounds, Rule, Violation};
+use super::{CheckerTolerances, Rule, Violation};
 use crate::{
     checkers::known_writes::{KnownWrites, WriteSource},
-    history::{Call, Consistency, Escaped, ExpectedState, History, Operation, Outcome, Response},
+    history::{
+        Call, CasExpectation, Consistency, EscapedBytes, History, Operation, Outcome, Response,
+    },
 };
 
 /// The earliest possible end of each lease in simulated microseconds: its first revocation, or the
 /// expiry after its last acknowledged renewal.
 #[must_use]
-pub fn earliest_ends_us(history: &History, bounds: &CheckBounds) -> BTreeMap<u64, u64> {
-    let leases = Leases::gather(history);
+pub fn earliest_ends_us(history: &History, bounds: &CheckerTolerances) -> BTreeMap<u64, u64> {
+    let leases = LeaseFacts::gather(history);
     leases.0.into_iter().map(|(id, lease)| (id, lease.earliest_end_us(bounds))).collect()
 }
 
@@ -31,11 +33,11 @@ pub fn earliest_ends_us(history: &History, bounds: &CheckBounds) -> BTreeMap<u64
 #[must_use]
 pub fn check(
     history: &History,
-    bounds: &CheckBounds,
+    bounds: &CheckerTolerances,
     disturbed_us: &[(u64, u64)],
 ) -> Vec<Violation> {
     let (writes, _contradictions) = KnownWrites::gather(history);
-    let leases = Leases::gather(history);
+    let leases = LeaseFacts::gather(history);
     let mut violations = leases.gone_early(history, bounds);
     violations.extend(leases.deleted_early(&writes, bounds));
     violations.extend(leases.outlived(history, &writes, bounds, disturbed_us));
@@ -82,7 +84,7 @@ fn revived(history: &History) -> Vec<Violation> {
 }
 
 /// The known facts about each lease.
-struct Leases<'a>(BTreeMap<u64, Lease<'a>>);
+struct LeaseFacts<'a>(BTreeMap<u64, Lease<'a>>);
 
 /// The known facts about a lease.
 #[derive(Default)]
@@ -96,7 +98,7 @@ struct Lease<'a> {
 }
 
 impl Lease<'_> {
-    fn earliest_end_us(&self, bounds: &CheckBounds) -> u64 {
+    fn earliest_end_us(&self, bounds: &CheckerTolerances) -> u64 {
         let certain = self.renewals.iter().filter(|renewal| renewal.response().is_some());
         let renewed_us = certain.map(|renewal| renewal.invoked_us).max().unwrap_or(0);
         let runs_out_us = renewed_us.saturating_add(bounds.shortest_us(self.ttl_ms));
@@ -114,7 +116,7 @@ impl Lease<'_> {
     }
 }
 
-impl<'a> Leases<'a> {
+impl<'a> LeaseFacts<'a> {
     fn gather(history: &'a History) -> Self {
         let mut leases: BTreeMap<u64, Lease<'a>> = BTreeMap::new();
         for operation in &history.operations {
@@ -141,7 +143,7 @@ impl<'a> Leases<'a> {
     }
 
     /// Reports responses that the lease does not exist before its earliest possible end.
-    fn gone_early(&self, history: &History, bounds: &CheckBounds) -> Vec<Violation> {
+    fn gone_early(&self, history: &History, bounds: &CheckerTolerances) -> Vec<Violation> {
         let mut violations = Vec::new();
         for operation in &history.operations {
             let Some(id) = shows_gone(operation) else { continue };
@@ -155,7 +157,11 @@ impl<'a> Leases<'a> {
     }
 
     /// Reports keys that were deleted with a lease before its earliest possible end.
-    fn deleted_early(&self, writes: &KnownWrites<'a>, bounds: &CheckBounds) -> Vec<Violation> {
+    fn deleted_early(
+        &self,
+        writes: &KnownWrites<'a>,
+        bounds: &CheckerTolerances,
+    ) -> Vec<Violation> {
         let mut violations = Vec::new();
         for (key, known) in writes.iter() {
             let mut attached: Option<u64> = None;
@@ -176,7 +182,7 @@ impl<'a> Leases<'a> {
                         what: format!(
                             "{} went with lease {id} at revision {revision}, but the lease was \
                              promised to live until {}",
-                            Escaped(key),
+                            EscapedBytes(key),
                             crate::timeline::Seconds(lease.earliest_end_us(bounds)),
                         ),
                     });
@@ -191,7 +197,7 @@ impl<'a> Leases<'a> {
         &self,
         history: &'a History,
         writes: &KnownWrites<'a>,
-        bounds: &CheckBounds,
+        bounds: &CheckerTolerances,
         disturbed_us: &[(u64, u64)],
     ) -> Vec<Violation> {
         let mut violations = Vec::new();
@@ -223,10 +229,10 @@ impl<'a> Leases<'a> {
     }
 
     /// Reports locks that were acquired while the lease of the previous holder was still valid.
-    fn two_holders(&self, history: &'a History, bounds: &CheckBounds) -> Vec<Violation> {
+    fn two_holders(&self, history: &'a History, bounds: &CheckerTolerances) -> Vec<Violation> {
         let mut held: BTreeMap<&Bytes, Vec<(u64, &Operation, u64)>> = BTreeMap::new();
         for operation in &history.operations {
-            if let Call::CompareAndSet { key, expected: ExpectedState::Absent, lease, .. } =
+            if let Call::CompareAndSet { key, expected: CasExpectation::Absent, lease, .. } =
                 &operation.call
                 && *lease != 0
                 && let Some(revision) = operation.wrote_at()
@@ -248,7 +254,7 @@ impl<'a> Leases<'a> {
                         node: Some(second.node),
                         what: format!(
                             "{} has two holders: {first}; and while its lease {lease} lives: {second}",
-                            Escaped(key)
+                            EscapedBytes(key)
                         ),
                     });
                 }
@@ -355,12 +361,12 @@ mod tests {
     }
 
     fn take(at_ms: u64, value: &str, lease: u64, revision: u64) -> TimedCall {
-        let call = lock("lock", ExpectedState::Absent, value, lease);
+        let call = lock("lock", CasExpectation::Absent, value, lease);
         (at_ms * MS, (at_ms + 5) * MS, call, compared(revision, true))
     }
 
     fn broken(calls: Vec<TimedCall>, disturbed_us: &[(u64, u64)]) -> Vec<Rule> {
-        let violations = check(&history(calls), &CheckBounds::default(), disturbed_us);
+        let violations = check(&history(calls), &CheckerTolerances::default(), disturbed_us);
         violations.into_iter().map(|violation| violation.rule).collect()
     }
 
@@ -376,9 +382,10 @@ mod tests {
     #[test]
     fn a_fast_clock_is_allowed_for_only_as_far_as_stated() {
         let calls = vec![grant(0), keep_alive(960, None)];
-        let bounds = CheckBounds { clock_error_per_mille: 50, ..CheckBounds::default() };
+        let bounds =
+            CheckerTolerances { clock_error_per_mille: 50, ..CheckerTolerances::default() };
         assert_eq!(check(&history(calls.clone()), &bounds, &[]), []);
-        let bounds = CheckBounds { clock_error_per_mille: 10, ..bounds };
+        let bounds = CheckerTolerances { clock_error_per_mille: 10, ..bounds };
         assert_eq!(check(&history(calls), &bounds, &[]).len(), 1);
     }
 
@@ -389,7 +396,7 @@ mod tests {
             let mut history = history(calls);
             watch(&mut history, 0, 20 * MS, 2, &[("a", Some("1"))]);
             watch(&mut history, 0, at_ms * MS, 3, &[("a", None)]);
-            check(&history, &CheckBounds::default(), &[]).len()
+            check(&history, &CheckerTolerances::default(), &[]).len()
         };
         assert_eq!(seen(calls.clone(), 500), 1);
         assert_eq!(seen(calls.clone(), 1_000), 0);

@@ -15,12 +15,13 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use self::{
-    key_model::{Expect, KeyCall, KeyModel, KeyOp, KeyState, Reply},
-    search::{Interval, SearchResult, search},
+    key_model::{CompareExpectation, KeyCall, KeyModel, KeyOp, KeyResponse, KeyState},
+    search::{CallInterval, SearchResult, search},
 };
 use super::{Rule, Violation};
 use crate::history::{
-    Call, Consistency, Escaped, ExpectedState, History, Operation, Origin, Outcome, Response,
+    Call, CasExpectation, Consistency, EscapedBytes, History, Operation, Outcome, Response,
+    WriteIdentity,
 };
 
 /// The result of the search.
@@ -76,18 +77,18 @@ fn by_key(history: &History) -> BTreeMap<&Bytes, Vec<&Operation>> {
 /// The calls on one key, converted for the search.
 struct KeyHistory<'a> {
     operations: Vec<&'a Operation>,
-    calls: Vec<Interval<KeyCall>>,
+    calls: Vec<CallInterval<KeyCall>>,
     values: Vec<&'a Bytes>,
 }
 
 impl<'a> KeyHistory<'a> {
     fn new(operations: Vec<&'a Operation>) -> Self {
         let mut numbers = ValueIds::default();
-        let mut origins: BTreeMap<&Origin, u32> = BTreeMap::new();
+        let mut origins: BTreeMap<&WriteIdentity, u32> = BTreeMap::new();
         for operation in &operations {
             *origins.entry(operation.call.origin()).or_default() += 1;
         }
-        origins.remove(&Origin::Unnumbered);
+        origins.remove(&WriteIdentity::Unnumbered);
         origins.retain(|_origin, uses| *uses > 1);
         for (origin, number) in origins.values_mut().zip(0..) {
             *origin = number;
@@ -107,7 +108,7 @@ impl<'a> KeyHistory<'a> {
         let states: Vec<_> = states.iter().take(3).map(|state| self.describe(state)).collect();
         let what = format!(
             "no order of the calls on {} explains {operation}; before it the key was {}",
-            Escaped(key),
+            EscapedBytes(key),
             states.join(", or ")
         );
         Violation {
@@ -122,7 +123,7 @@ impl<'a> KeyHistory<'a> {
         let Some(present) = state.present else {
             return format!("absent at revision {} or later", state.revision);
         };
-        let value = Escaped(self.values[present.value as usize]);
+        let value = EscapedBytes(self.values[present.value as usize]);
         if present.earliest == present.latest {
             format!("{value} of revision {}", present.latest)
         } else {
@@ -151,14 +152,16 @@ fn interval<'a>(
     operation: &'a Operation,
     origin: Option<u32>,
     numbers: &mut ValueIds<'a>,
-) -> Interval<KeyCall> {
+) -> CallInterval<KeyCall> {
     let op = match &operation.call {
         Call::Put { value, lease, .. } => KeyOp::Put { value: numbers.of(value), lease: *lease },
         Call::CompareAndSet { expected, value, lease, .. } => {
             let expected = match expected {
-                ExpectedState::Absent | ExpectedState::ModRevision(0) => Expect::Absent,
-                ExpectedState::ModRevision(revision) => Expect::ModRevision(*revision),
-                ExpectedState::Value(value) => Expect::Value(numbers.of(value)),
+                CasExpectation::Absent | CasExpectation::ModRevision(0) => {
+                    CompareExpectation::Absent
+                }
+                CasExpectation::ModRevision(revision) => CompareExpectation::ModRevision(*revision),
+                CasExpectation::Value(value) => CompareExpectation::Value(numbers.of(value)),
             };
             KeyOp::CompareAndSet { expected, value: numbers.of(value), lease: *lease }
         }
@@ -168,8 +171,8 @@ fn interval<'a>(
     let reply = operation.response().and_then(|(revision, response)| match response {
         Response::Put { created: did }
         | Response::Deleted { deleted: did }
-        | Response::Compared { succeeded: did } => Some(Reply::Wrote { revision, did: *did }),
-        Response::Got { found, .. } => Some(Reply::Read {
+        | Response::Compared { succeeded: did } => Some(KeyResponse::Wrote { revision, did: *did }),
+        Response::Got { found, .. } => Some(KeyResponse::Read {
             revision,
             found: found.as_ref().map(|found| (numbers.of(&found.value), found.mod_revision)),
         }),
@@ -187,7 +190,7 @@ fn interval<'a>(
         .response()
         .filter(|_response| !repeats)
         .map(|(revision, _)| 2 * revision + u64::from(operation.wrote_at().is_none()));
-    Interval {
+    CallInterval {
         call: KeyCall { op, origin, reply },
         invoked_us: operation.invoked_us,
         settled_us: reply.map(|_reply| operation.settled_us()),
@@ -224,8 +227,8 @@ mod tests {
         assert!(holds(vec![
             (0, 1, get("k"), nothing(1)),
             (2, 3, put("k", "a"), created(2)),
-            (4, 5, swap("k", ExpectedState::ModRevision(2), "b"), compared(3, true)),
-            (6, 7, swap("k", ExpectedState::Value(bytes("a")), "c"), compared(3, false)),
+            (4, 5, swap("k", CasExpectation::ModRevision(2), "b"), compared(3, true)),
+            (6, 7, swap("k", CasExpectation::Value(bytes("a")), "c"), compared(3, false)),
             (8, 9, get("k"), found(5, "b", 3)),
             (10, 11, delete("k"), deleted(6, true)),
             (12, 13, delete("k"), deleted(6, false)),
@@ -299,12 +302,12 @@ mod tests {
     fn two_swaps_of_the_same_value_cannot_both_succeed() {
         assert!(!holds(vec![
             (0, 1, put("k", "a"), created(2)),
-            (2, 9, swap("k", ExpectedState::ModRevision(2), "b"), compared(3, true)),
-            (2, 9, swap("k", ExpectedState::ModRevision(2), "c"), compared(4, true)),
+            (2, 9, swap("k", CasExpectation::ModRevision(2), "b"), compared(3, true)),
+            (2, 9, swap("k", CasExpectation::ModRevision(2), "c"), compared(4, true)),
         ]));
         assert!(!holds(vec![
-            (0, 9, swap("k", ExpectedState::Absent, "b"), compared(3, true)),
-            (0, 9, swap("k", ExpectedState::Absent, "c"), compared(4, true)),
+            (0, 9, swap("k", CasExpectation::Absent, "b"), compared(3, true)),
+            (0, 9, swap("k", CasExpectation::Absent, "c"), compared(4, true)),
         ]));
     }
 
@@ -312,11 +315,11 @@ mod tests {
     fn a_swap_may_depend_on_a_write_of_unknown_outcome() {
         assert!(holds(vec![
             (0, 1, put("k", "a"), Outcome::Unknown),
-            (2, 3, swap("k", ExpectedState::ModRevision(2), "b"), compared(3, true)),
+            (2, 3, swap("k", CasExpectation::ModRevision(2), "b"), compared(3, true)),
         ]));
         assert!(!holds(vec![
             (0, 1, put("k", "a"), Outcome::Unknown),
-            (2, 3, swap("k", ExpectedState::ModRevision(4), "b"), compared(3, true)),
+            (2, 3, swap("k", CasExpectation::ModRevision(4), "b"), compared(3, true)),
         ]));
     }
 

@@ -1,7 +1,7 @@
 //! Checks that the cluster recovers after the last fault: it has one leader, serves new writes and
 //! reads, and all replicas are equal.
 
-use super::{CheckBounds, Rule, Violation, durability::Replica};
+use super::{CheckerTolerances, Rule, Violation, durability::FinalReplicaContent};
 use crate::{
     history::{History, Response},
     timeline::{EventKind, Role, Timeline},
@@ -12,8 +12,8 @@ use crate::{
 pub fn check(
     timeline: &Timeline,
     history: &History,
-    replicas: &[Replica],
-    bounds: &CheckBounds,
+    replicas: &[FinalReplicaContent],
+    bounds: &CheckerTolerances,
 ) -> Vec<Violation> {
     let healed = timeline.events().iter().rfind(|event| event.kind == EventKind::Healed);
     let Some(healed_us) = healed.map(|event| event.at_us) else { return Vec::new() };
@@ -24,7 +24,7 @@ pub fn check(
 }
 
 /// Whether enough calls sent after the last fault were served in time.
-fn serves(history: &History, healed_us: u64, bounds: &CheckBounds) -> Vec<Violation> {
+fn serves(history: &History, healed_us: u64, bounds: &CheckerTolerances) -> Vec<Violation> {
     let until_us = healed_us + 1_000 * bounds.liveness_ms;
     let (mut writes, mut reads) = (0, 0);
     let sent_after = history.operations.partition_point(|sent| sent.invoked_us < healed_us);
@@ -82,9 +82,9 @@ fn one_leader(timeline: &Timeline) -> Option<Violation> {
 }
 
 /// Whether all replicas are at the same sequence with the same state.
-fn same_replicas(at_us: u64, replicas: &[Replica]) -> Vec<Violation> {
+fn same_replicas(at_us: u64, replicas: &[FinalReplicaContent]) -> Vec<Violation> {
     let Some((first, others)) = replicas.split_first() else { return Vec::new() };
-    let described = |replica: &Replica| {
+    let described = |replica: &FinalReplicaContent| {
         format!(
             "sequence {}, revision {}, hash {:032x}",
             replica.sequence, replica.revision, replica.state_hash
@@ -115,7 +115,7 @@ mod tests {
     use super::*;
     use crate::checkers::test_histories::{created, found, get, history, put};
 
-    const BOUNDS: CheckBounds = CheckBounds {
+    const BOUNDS: CheckerTolerances = CheckerTolerances {
         clock_error_per_mille: 0,
         lease_end_ms: 0,
         recovery_ms: 0,
@@ -143,8 +143,8 @@ mod tests {
         ])
     }
 
-    fn replica(node: u32, sequence: u64, state_hash: u128) -> Replica {
-        Replica {
+    fn replica(node: u32, sequence: u64, state_hash: u128) -> FinalReplicaContent {
+        FinalReplicaContent {
             node,
             sequence,
             revision: 2,
@@ -153,7 +153,11 @@ mod tests {
         }
     }
 
-    fn rules(timeline: &Timeline, history: &History, replicas: &[Replica]) -> Vec<Rule> {
+    fn rules(
+        timeline: &Timeline,
+        history: &History,
+        replicas: &[FinalReplicaContent],
+    ) -> Vec<Rule> {
         let violations = check(timeline, history, replicas, &BOUNDS);
         violations.into_iter().map(|violation| violation.rule).collect()
     }

@@ -20,11 +20,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use self::{
     members::MembershipChecker,
-    node::{Applied, NodeChecker, RecoveredState, show_entry},
+    node::{AppliedPosition, NodeChecker, RecoveredState, show_entry},
 };
 use crate::{
     checkers::{
-        Configuration, DurabilitySource, EntryDigest, NodeEvent, NodeState, Rule, Violation, Vote,
+        DurabilitySource, EntryDigest, MembershipConfig, NodeEvent, ObservedRaftState, Rule,
+        Violation, Vote,
     },
     timeline::Role,
 };
@@ -118,7 +119,7 @@ impl RaftChecker {
     /// The configurations that may decide about entries: the newest committed one, and the later
     /// ones that are in some log.
     #[must_use]
-    pub fn configurations(&self) -> Vec<&Configuration> {
+    pub fn configurations(&self) -> Vec<&MembershipConfig> {
         let Some(((index, term), newest)) = self.members.newest_committed() else {
             return Vec::new();
         };
@@ -144,7 +145,7 @@ impl RaftChecker {
     }
 
     /// Processes the reported state of a node.
-    pub fn observe_state(&mut self, at_us: u64, number: u32, now: NodeState) {
+    pub fn observe_state(&mut self, at_us: u64, number: u32, now: ObservedRaftState) {
         let node = self.nodes.entry(number).or_default();
         if node.state == Some(now) {
             return;
@@ -221,7 +222,7 @@ impl RaftChecker {
                 if node.log.next() <= index {
                     node.log.purge(index);
                 }
-                node.applied = Some(Applied { index, sequence: Some(sequence) });
+                node.applied = Some(AppliedPosition { index, sequence: Some(sequence) });
                 let store =
                     StoreDigest { revision: None, state_hash: Some(state_hash), node: number };
                 self.compare_store(sequence, store, &mut findings);
@@ -374,7 +375,7 @@ impl RaftChecker {
     /// A snapshot from the leader is saved on disk before it replaces the store (figure 13 of the
     /// extended Raft paper, steps 5 and 8). In between, the snapshot position is after the applied
     /// one. This is allowed only on a node that does not lead, and only for committed entries.
-    fn installs_committed(&self, now: NodeState, findings: &mut NodeViolations) {
+    fn installs_committed(&self, now: ObservedRaftState, findings: &mut NodeViolations) {
         let Some(snapshot) = now.snapshot.filter(|_index| now.snapshot > now.applied) else {
             return;
         };
@@ -504,7 +505,8 @@ impl RaftChecker {
         findings: &mut NodeViolations,
     ) {
         let Some(node) = self.nodes.get_mut(&number) else { return };
-        let before = node.applied.replace(Applied { index: entry.index, sequence: Some(sequence) });
+        let before =
+            node.applied.replace(AppliedPosition { index: entry.index, sequence: Some(sequence) });
         let in_log = node.log.get(entry.index).copied();
         if let Some(before) = before
             && entry.index != before.index + 1

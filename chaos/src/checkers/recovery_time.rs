@@ -10,7 +10,7 @@ use std::{collections::BTreeMap, fmt};
 use serde::Serialize;
 
 use crate::{
-    checkers::{CheckBounds, Rule, Violation},
+    checkers::{CheckerTolerances, Rule, Violation},
     timeline::{EventKind, FaultKind, FaultWindow, Role, Seconds, Timeline},
 };
 
@@ -57,7 +57,7 @@ impl Recovery {
 pub fn recoveries(timeline: &Timeline) -> Vec<Recovery> {
     let faults = timeline.faults();
     let writes = AcknowledgedWrites::of(timeline);
-    let leaders = Leaders::of(timeline);
+    let leaders = LeaderHistory::of(timeline);
     let mut recoveries = Vec::new();
     for (number, window) in faults.iter().enumerate() {
         let from_us =
@@ -85,7 +85,7 @@ pub fn recoveries(timeline: &Timeline) -> Vec<Recovery> {
 /// Reports recoveries from single faults that exceeded the time limit. If the run ends before the
 /// limit, the recovery is not checked.
 #[must_use]
-pub fn check(recoveries: &[Recovery], end_us: u64, bounds: &CheckBounds) -> Vec<Violation> {
+pub fn check(recoveries: &[Recovery], end_us: u64, bounds: &CheckerTolerances) -> Vec<Violation> {
     recoveries
         .iter()
         .filter(|recovery| recovery.is_single)
@@ -213,9 +213,9 @@ impl AcknowledgedWrites {
 }
 
 /// The leaders over time: the start of each leadership.
-struct Leaders(Vec<(u64, u32)>);
+struct LeaderHistory(Vec<(u64, u32)>);
 
-impl Leaders {
+impl LeaderHistory {
     fn of(timeline: &Timeline) -> Self {
         let changes = timeline.events().iter().filter_map(|event| match event.kind {
             EventKind::Role { role: Role::Leader, .. } => Some((event.at_us, event.node?)),
@@ -298,7 +298,7 @@ mod tests {
 
     #[test]
     fn a_recovery_past_the_bound_is_found() {
-        let bounds = CheckBounds { recovery_ms: 400, ..CheckBounds::default() };
+        let bounds = CheckerTolerances { recovery_ms: 400, ..CheckerTolerances::default() };
         let fault = || (100, 0, began(0, FaultKind::ProcessKill, &[0], true));
         let check = |events| {
             let timeline = timeline(events);

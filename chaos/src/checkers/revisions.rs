@@ -13,7 +13,9 @@ use bytes::Bytes;
 use super::{Rule, Violation};
 use crate::{
     checkers::known_writes::{KnownWrite, KnownWrites, WriteSource},
-    history::{Call, Consistency, Escaped, History, Operation, Origin, Outcome, Response},
+    history::{
+        Call, Consistency, EscapedBytes, History, Operation, Outcome, Response, WriteIdentity,
+    },
 };
 
 /// Checks the revisions of a history.
@@ -56,7 +58,7 @@ fn one_write_each(history: &History, writes: &KnownWrites<'_>) -> Vec<Violation>
     for operation in &history.operations {
         let Some(revision) = operation.wrote_at() else { continue };
         let owner = owners.entry(revision).or_insert(operation);
-        let same_request = operation.call.origin() != &Origin::Unnumbered
+        let same_request = operation.call.origin() != &WriteIdentity::Unnumbered
             && owner.call.origin() == operation.call.origin();
         if !std::ptr::eq(*owner, operation) && !same_request {
             violations.push(Violation {
@@ -80,8 +82,8 @@ fn one_write_each(history: &History, writes: &KnownWrites<'_>) -> Vec<Violation>
                     node: Some(write.source.node()),
                     what: format!(
                         "revision {revision} wrote both {} and {}",
-                        Escaped(first),
-                        Escaped(key)
+                        EscapedBytes(first),
+                        EscapedBytes(key)
                     ),
                 });
             }
@@ -92,13 +94,13 @@ fn one_write_each(history: &History, writes: &KnownWrites<'_>) -> Vec<Violation>
 
 /// All responses to a request that was sent several times with the same origin must be equal.
 fn one_outcome_each(history: &History) -> Vec<Violation> {
-    let mut firsts: BTreeMap<&Origin, (u64, &Response)> = BTreeMap::new();
+    let mut firsts: BTreeMap<&WriteIdentity, (u64, &Response)> = BTreeMap::new();
     let mut violations = Vec::new();
     for operation in &history.operations {
         let (origin, Some(outcome)) = (operation.call.origin(), operation.response()) else {
             continue;
         };
-        if origin == &Origin::Unnumbered {
+        if origin == &WriteIdentity::Unnumbered {
             continue;
         }
         let first = *firsts.entry(origin).or_insert(outcome);
@@ -128,7 +130,7 @@ fn one_write_per_request(writes: &KnownWrites<'_>) -> Vec<Violation> {
             let [writer, others @ ..] = writes.writers(key, value) else { continue };
             let origin = writer.call.origin();
             let one_request = others.is_empty()
-                || origin != &Origin::Unnumbered
+                || origin != &WriteIdentity::Unnumbered
                     && others.iter().all(|other| other.call.origin() == origin);
             let first = *written.entry((key, value)).or_insert(*revision);
             if one_request && first != *revision {
@@ -231,7 +233,8 @@ fn has_writer<'a>(
     at_us: u64,
 ) -> Option<(Rule, String)> {
     let writers = writes.writers(key, value);
-    let fact = || format!("revision {revision} of {} is {}", Escaped(key), Escaped(value));
+    let fact =
+        || format!("revision {revision} of {} is {}", EscapedBytes(key), EscapedBytes(value));
     if writers.is_empty() {
         return Some((Rule::Revisions, format!("{}, which nobody wrote", fact())));
     }
@@ -265,7 +268,7 @@ fn has_deleter<'a>(
     (!by_call && !writes.can_vanish(key, before)).then(|| {
         let what = format!(
             "revision {revision} deleted {}, by {}, which nobody asked for",
-            Escaped(key),
+            EscapedBytes(key),
             write.source
         );
         (Rule::Revisions, what)

@@ -19,7 +19,7 @@ pub(crate) struct SitesRecord {
     /// The successful calls, in the order of their responses.
     pub(crate) responses: Vec<CompletedCall>,
     /// The changes of the primary, in order.
-    pub(crate) promotions: Vec<Promotion>,
+    pub(crate) promotions: Vec<SitePromotion>,
     /// The newest lock that was taken at each site.
     pub(crate) locks: [Option<HeldLock>; 2],
     /// Locks that were granted while another client held them.
@@ -51,7 +51,7 @@ pub(crate) struct CompletedCall {
 
 /// A site became the primary.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Promotion {
+pub(crate) struct SitePromotion {
     pub(crate) site: u32,
     pub(crate) epoch: u64,
     pub(crate) at_us: u64,
@@ -157,7 +157,7 @@ impl SitesRecord {
                 continue;
             };
             let failover = self.promotions.get(tenure).filter(|next| next.is_failover);
-            let is_behind = |next: &Promotion| response.revision > next.kept_revision;
+            let is_behind = |next: &SitePromotion| response.revision > next.kept_revision;
             let is_behind_end = failover.is_some_and(is_behind);
             loss.acknowledged += 1;
             // A restored cluster also lacks what earlier primaries wrote.

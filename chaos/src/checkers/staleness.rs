@@ -5,7 +5,7 @@
 //! to whole milliseconds. Whether the value matches the reported revision is checked in
 //! `revisions.rs`.
 
-use super::{CheckBounds, Rule, Violation};
+use super::{CheckerTolerances, Rule, Violation};
 use crate::history::{History, Operation, Response, Staleness};
 
 /// Nodes report whole milliseconds, so the value may be too low by less than one.
@@ -13,7 +13,7 @@ const ROUNDING_US: u64 = 1_000;
 
 /// Checks all stale reads that report their staleness.
 #[must_use]
-pub fn check(history: &History, bounds: &CheckBounds) -> Vec<Violation> {
+pub fn check(history: &History, bounds: &CheckerTolerances) -> Vec<Violation> {
     let newest = NewestRevision::of(history);
     let mut violations = Vec::new();
     for operation in &history.operations {
@@ -78,7 +78,7 @@ mod tests {
             (50_000, 51_000, put("a", "2"), overwritten(3)),
             (invoked_us, invoked_us + 5_000, stale_get("b"), stale(revision, staleness)),
         ]);
-        let violations = check(&history, &CheckBounds::default());
+        let violations = check(&history, &CheckerTolerances::default());
         assert!(violations.iter().all(|violation| violation.rule == Rule::Staleness));
         !violations.is_empty()
     }

@@ -3,8 +3,8 @@
 use bytes::Bytes;
 
 use crate::history::{
-    Call, Consistency, ExpectedState, FoundValue, History, Operation, Origin, Outcome,
-    ReceivedWatchMessage, Response, Staleness, WatchEvent, WatchMessage,
+    Call, CasExpectation, Consistency, FoundValue, History, Operation, Outcome,
+    ReceivedWatchMessage, Response, Staleness, WatchEvent, WatchMessage, WriteIdentity,
 };
 
 /// The times of the invocation and of the response, the call, and its outcome.
@@ -53,15 +53,20 @@ pub(super) fn put(key: &str, value: &str) -> Call {
 }
 
 pub(super) fn leased(key: &str, value: &str, lease: u64) -> Call {
-    Call::Put { key: bytes(key), value: bytes(value), lease, origin: Origin::Unnumbered }
+    Call::Put { key: bytes(key), value: bytes(value), lease, origin: WriteIdentity::Unnumbered }
 }
 
 pub(super) fn keyed(key: &str, value: &str, origin: &str) -> Call {
-    Call::Put { key: bytes(key), value: bytes(value), lease: 0, origin: Origin::Key(bytes(origin)) }
+    Call::Put {
+        key: bytes(key),
+        value: bytes(value),
+        lease: 0,
+        origin: WriteIdentity::Key(bytes(origin)),
+    }
 }
 
 pub(super) fn delete(key: &str) -> Call {
-    Call::Delete { key: bytes(key), origin: Origin::Unnumbered }
+    Call::Delete { key: bytes(key), origin: WriteIdentity::Unnumbered }
 }
 
 pub(super) fn get(key: &str) -> Call {
@@ -72,17 +77,17 @@ pub(super) fn stale_get(key: &str) -> Call {
     Call::Get { key: bytes(key), consistency: Consistency::Stale }
 }
 
-pub(super) fn swap(key: &str, expected: ExpectedState, value: &str) -> Call {
+pub(super) fn swap(key: &str, expected: CasExpectation, value: &str) -> Call {
     lock(key, expected, value, 0)
 }
 
-pub(super) fn lock(key: &str, expected: ExpectedState, value: &str, lease: u64) -> Call {
+pub(super) fn lock(key: &str, expected: CasExpectation, value: &str, lease: u64) -> Call {
     Call::CompareAndSet {
         key: bytes(key),
         expected,
         value: bytes(value),
         lease,
-        origin: Origin::Unnumbered,
+        origin: WriteIdentity::Unnumbered,
     }
 }
 

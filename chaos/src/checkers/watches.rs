@@ -15,7 +15,7 @@ use bytes::Bytes;
 use super::{Rule, Violation};
 use crate::{
     checkers::known_writes::{KnownWrite, KnownWrites, shown},
-    history::{Escaped, History, ReceivedWatchMessage, WatchEvent, WatchMessage, Watcher},
+    history::{EscapedBytes, History, ReceivedWatchMessage, WatchEvent, WatchMessage, Watcher},
 };
 
 /// Checks the watches of a history.
@@ -120,10 +120,10 @@ impl<'a> WatchChecker<'a> {
         let mut keys = BTreeSet::new();
         for event in events {
             if !keys.insert(&event.key) {
-                return violation(format!("of {} twice at once", Escaped(&event.key)));
+                return violation(format!("of {} twice at once", EscapedBytes(&event.key)));
             }
             if !event.key.starts_with(&self.watcher.prefix) {
-                return violation(format!("of {}, outside of its range", Escaped(&event.key)));
+                return violation(format!("of {}, outside of its range", EscapedBytes(&event.key)));
             }
             if !self.reported.insert((revision, &event.key)) {
                 twice = Some(&event.key);
@@ -134,7 +134,7 @@ impl<'a> WatchChecker<'a> {
         }
         if revision < self.next {
             return match twice {
-                Some(key) => violation(format!("of {} again", Escaped(key))),
+                Some(key) => violation(format!("of {} again", EscapedBytes(key))),
                 None => violation(format!("when {} was to come", self.next)),
             };
         }
@@ -167,7 +167,7 @@ impl<'a> WatchChecker<'a> {
                 "watch {} came to revision {} without being told of revision {revision}: {} {}, by {}",
                 self.watcher.watcher,
                 self.next - 1,
-                Escaped(key),
+                EscapedBytes(key),
                 shown(write.value),
                 write.source
             ),

@@ -2,8 +2,8 @@
 
 use crate::{
     checkers::{
-        CheckBounds, Coverage, Violation,
-        durability::{self, Replica, WriteLoss},
+        CheckerTolerances, Coverage, Violation,
+        durability::{self, FinalReplicaContent, WriteLoss},
         elections::{self, Election},
         etcd, fault_tolerance, healthy_nodes, leases, linearizability, liveness,
         recovery_time::{self, Recovery},
@@ -34,8 +34,8 @@ pub struct CheckResults {
 pub fn check_run(
     history: &History,
     timeline: &Timeline,
-    replicas: &[Replica],
-    bounds: &CheckBounds,
+    replicas: &[FinalReplicaContent],
+    bounds: &CheckerTolerances,
 ) -> CheckResults {
     let ends_us = leases::earliest_ends_us(history, bounds);
     let order = linearizability::check(history, &ends_us, bounds.search_steps);

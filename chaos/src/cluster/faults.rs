@@ -30,7 +30,7 @@ pub(super) struct LinkFaults {
 /// The active faults and how to undo them.
 #[derive(Debug, Default)]
 pub(super) struct ActiveFaults {
-    by_id: BTreeMap<FaultId, Undo>,
+    by_id: BTreeMap<FaultId, FaultRepair>,
     /// The nodes that each fault affects.
     nodes: BTreeMap<FaultId, Vec<u32>>,
     /// The faults that end when their node is started.
@@ -38,7 +38,7 @@ pub(super) struct ActiveFaults {
 }
 
 #[derive(Debug)]
-enum Undo {
+enum FaultRepair {
     Join(Vec<(u32, u32)>),
     Release(Vec<(u32, u32)>),
     Latency(Vec<(u32, u32)>),
@@ -55,21 +55,21 @@ impl Cluster {
     pub fn partition(&mut self, group: &[u32]) -> FaultId {
         let pairs = self.pairs_across(group);
         let both: Vec<_> = pairs.iter().flat_map(|&(a, b)| [(a, b), (b, a)]).collect();
-        let undo = Undo::Join(self.cut(&both));
+        let undo = FaultRepair::Join(self.cut(&both));
         self.begin(FaultKind::Partition, group, "", undo)
     }
 
     /// Drops all messages from `group` to the other nodes.
     pub fn drop_outgoing(&mut self, group: &[u32]) -> FaultId {
         let pairs = self.pairs_across(group);
-        let undo = Undo::Join(self.cut(&pairs));
+        let undo = FaultRepair::Join(self.cut(&pairs));
         self.begin(FaultKind::OneWayPartition, group, "nothing it sends arrives", undo)
     }
 
     /// Drops all messages from the other nodes to `group`.
     pub fn drop_incoming(&mut self, group: &[u32]) -> FaultId {
         let pairs: Vec<_> = self.pairs_across(group).iter().map(|&(a, b)| (b, a)).collect();
-        let undo = Undo::Join(self.cut(&pairs));
+        let undo = FaultRepair::Join(self.cut(&pairs));
         self.begin(FaultKind::OneWayPartition, group, "nothing arrives there", undo)
     }
 
@@ -77,7 +77,7 @@ impl Cluster {
     pub fn cut_between(&mut self, from: &[u32], to: &[u32]) -> FaultId {
         let mut pairs = self.pairs_across(from);
         pairs.retain(|(_from, other)| to.contains(other));
-        let undo = Undo::Join(self.cut(&pairs));
+        let undo = FaultRepair::Join(self.cut(&pairs));
         self.begin(FaultKind::OneWayPartition, from, &format!("nothing arrives at {to:?}"), undo)
     }
 
@@ -88,7 +88,7 @@ impl Cluster {
         let (left, right) = others.split_at(others.len() / 2);
         let both: Vec<_> =
             left.iter().flat_map(|&a| right.iter().flat_map(move |&b| [(a, b), (b, a)])).collect();
-        let undo = Undo::Join(self.cut(&both));
+        let undo = FaultRepair::Join(self.cut(&both));
         self.begin(FaultKind::BridgePartition, &[bridge], "only it reaches both", undo)
     }
 
@@ -100,7 +100,7 @@ impl Cluster {
             self.sim.hold(host_name(a), host_name(b));
             self.links.held.insert((a, b));
         }
-        self.begin(FaultKind::HeldLinks, group, "", Undo::Release(pairs))
+        self.begin(FaultKind::HeldLinks, group, "", FaultRepair::Release(pairs))
     }
 
     /// Sets the latency between `group` and the other nodes to `ms` milliseconds.
@@ -109,7 +109,7 @@ impl Cluster {
         for &(a, b) in &pairs {
             self.set_latency(a, b, ms, ms);
         }
-        self.begin(FaultKind::SlowLinks, group, &format!("{ms} ms"), Undo::Latency(pairs))
+        self.begin(FaultKind::SlowLinks, group, &format!("{ms} ms"), FaultRepair::Latency(pairs))
     }
 
     /// Gives each message between `group` and the other nodes a random latency of up to `ms_max`
@@ -120,7 +120,7 @@ impl Cluster {
             self.set_latency(a, b, self.spec.link_ms_min, ms_max);
         }
         let detail = format!("up to {ms_max} ms");
-        self.begin(FaultKind::JitteryLinks, group, &detail, Undo::Latency(pairs))
+        self.begin(FaultKind::JitteryLinks, group, &detail, FaultRepair::Latency(pairs))
     }
 
     /// Gives each message between `group` and the other nodes a random latency within `ms`.
@@ -129,7 +129,12 @@ impl Cluster {
         for &(a, b) in &pairs {
             self.set_latency(a, b, *ms.start(), *ms.end());
         }
-        self.begin(FaultKind::JitteryLinks, group, &format!("{ms:?} ms"), Undo::Latency(pairs))
+        self.begin(
+            FaultKind::JitteryLinks,
+            group,
+            &format!("{ms:?} ms"),
+            FaultRepair::Latency(pairs),
+        )
     }
 
     /// Drops `per_mille` of a thousand messages between `group` and the other nodes. A stream that
@@ -140,14 +145,14 @@ impl Cluster {
             self.sim.set_link_fail_rate(host_name(a), host_name(b), f64::from(per_mille) / 1000.0);
         }
         let detail = format!("{per_mille} of a thousand");
-        self.begin(FaultKind::LossyLinks, group, &detail, Undo::Loss(pairs))
+        self.begin(FaultKind::LossyLinks, group, &detail, FaultRepair::Loss(pairs))
     }
 
     /// Pauses the process, as SIGSTOP does.
     pub fn pause(&mut self, node: u32) -> FaultId {
         self.hosts[at(node)].stop(true);
         self.paused[at(node)] = true;
-        self.begin(FaultKind::Pause, &[node], "", Undo::Resume(node))
+        self.begin(FaultKind::Pause, &[node], "", FaultRepair::Resume(node))
     }
 
     /// Tells the process to stop, as SIGTERM does. The fault ends when the node is started.
@@ -203,7 +208,7 @@ impl Cluster {
         let now_us = self.now_us();
         self.record.lock().node_event(now_us, node, NodeEvent::BitFlipped);
         let detail = format!("{} at {}", flipped.file, flipped.offset);
-        let fault = self.begin(FaultKind::BitRot, &[node], &detail, Undo::Nothing);
+        let fault = self.begin(FaultKind::BitRot, &[node], &detail, FaultRepair::Nothing);
         self.end(fault);
         true
     }
@@ -217,14 +222,14 @@ impl Cluster {
         change: impl FnOnce(&mut DiskFaults),
     ) -> FaultId {
         self.hosts[at(node)].disk.set(change);
-        self.begin(kind, &[node], detail, Undo::Disk(node))
+        self.begin(kind, &[node], detail, FaultRepair::Disk(node))
     }
 
     /// Changes the node's wall clock by `by_ms`.
     pub fn jump_clock(&mut self, node: u32, by_ms: i64) {
         self.hosts[at(node)].jump_wall_ms(by_ms);
         let detail = format!("{by_ms} ms");
-        let fault = self.begin(FaultKind::ClockJump, &[node], &detail, Undo::Nothing);
+        let fault = self.begin(FaultKind::ClockJump, &[node], &detail, FaultRepair::Nothing);
         self.end(fault);
     }
 
@@ -232,7 +237,7 @@ impl Cluster {
     pub fn set_clock_rate(&mut self, node: u32, per_mille: u64) -> FaultId {
         self.hosts[at(node)].set_rate_per_mille(per_mille);
         let detail = format!("{per_mille}/1000");
-        self.begin(FaultKind::ClockRate, &[node], &detail, Undo::ClockRate(node))
+        self.begin(FaultKind::ClockRate, &[node], &detail, FaultRepair::ClockRate(node))
     }
 
     /// Delays tasks on all nodes at random points where their order matters.
@@ -253,32 +258,34 @@ impl Cluster {
         let Some(undo) = self.active_faults.by_id.remove(&fault) else { return };
         self.active_faults.nodes.remove(&fault);
         match undo {
-            Undo::Join(pairs) => self.join(&pairs),
-            Undo::Release(pairs) => {
+            FaultRepair::Join(pairs) => self.join(&pairs),
+            FaultRepair::Release(pairs) => {
                 for (a, b) in pairs {
                     self.links.held.remove(&(a, b));
                     self.sim.release(host_name(a), host_name(b));
                     self.set_link(a, b);
                 }
             }
-            Undo::Latency(pairs) => {
+            FaultRepair::Latency(pairs) => {
                 for (a, b) in pairs {
                     self.set_latency(a, b, self.spec.link_ms_min, self.spec.link_ms_max);
                 }
             }
-            Undo::Loss(pairs) => {
+            FaultRepair::Loss(pairs) => {
                 for (a, b) in pairs {
                     self.sim.set_link_fail_rate(host_name(a), host_name(b), 0.0);
                     self.set_link(a, b);
                 }
             }
-            Undo::Resume(node) => {
+            FaultRepair::Resume(node) => {
                 self.hosts[at(node)].stop(false);
                 self.paused[at(node)] = false;
             }
-            Undo::Disk(node) => self.hosts[at(node)].disk.set(|disk| *disk = DiskFaults::default()),
-            Undo::ClockRate(node) => self.hosts[at(node)].set_rate_per_mille(1000),
-            Undo::Nothing => {}
+            FaultRepair::Disk(node) => {
+                self.hosts[at(node)].disk.set(|disk| *disk = DiskFaults::default())
+            }
+            FaultRepair::ClockRate(node) => self.hosts[at(node)].set_rate_per_mille(1000),
+            FaultRepair::Nothing => {}
         }
         self.record_event(None, EventKind::FaultEnded { id: fault.0 });
     }
@@ -351,7 +358,13 @@ impl Cluster {
         }
     }
 
-    fn begin(&mut self, kind: FaultKind, nodes: &[u32], detail: &str, undo: Undo) -> FaultId {
+    fn begin(
+        &mut self,
+        kind: FaultKind,
+        nodes: &[u32],
+        detail: &str,
+        undo: FaultRepair,
+    ) -> FaultId {
         let id = FaultId(self.next_fault);
         self.next_fault += 1;
         self.active_faults.by_id.insert(id, undo);
@@ -369,7 +382,7 @@ impl Cluster {
     }
 
     fn record_down(&mut self, kind: FaultKind, node: u32, detail: &str) {
-        let fault = self.begin(kind, &[node], detail, Undo::Nothing);
+        let fault = self.begin(kind, &[node], detail, FaultRepair::Nothing);
         if let Some(before) = self.active_faults.down.insert(node, fault) {
             self.end(before);
         }

@@ -8,7 +8,7 @@ use std::sync::{
     atomic::{AtomicU32, AtomicU64, Ordering},
 };
 
-use mainstay_consensus::{Birth, Consensus, Versions};
+use mainstay_consensus::{BootstrapMode, Consensus, Versions};
 use mainstay_node::{Config, Listeners, RunError, StorageOptions, run_observed};
 use mainstay_world::{MemoryHistory, NodeClock, Rng, Scope, World, whole_ms};
 use tokio::sync::{mpsc, oneshot};
@@ -193,7 +193,7 @@ impl Host {
     }
 
     /// Sets how the node finds its cluster, from its next start on.
-    pub(crate) fn set_birth(&self, birth: Birth) {
+    pub(crate) fn set_birth(&self, birth: BootstrapMode) {
         self.config().birth = birth;
     }
 

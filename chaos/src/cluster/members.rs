@@ -4,10 +4,10 @@
 //! A host keeps its number, machine and clock; the node id changes with the data folder. Changes of
 //! the membership itself are requested by the scenario's operator, not here.
 
-use mainstay_consensus::{Birth, MemberStatus};
+use mainstay_consensus::{BootstrapMode, MemberStatus};
 
 use super::{Cluster, at};
-use crate::{checkers::Configuration, simulated::addresses::client_url};
+use crate::{checkers::MembershipConfig, simulated::addresses::client_url};
 
 impl Cluster {
     /// The node id in the data folder, as reported by the node's process.
@@ -31,7 +31,7 @@ impl Cluster {
     /// Starts the node with `--join` and the client URL of another node. A folder that already
     /// belongs to the cluster ignores it.
     pub fn start_to_join(&mut self, node: u32, through: u32) {
-        self.hosts[at(node)].set_birth(Birth::Join(client_url(through)));
+        self.hosts[at(node)].set_birth(BootstrapMode::Join(client_url(through)));
         self.set_in_use(node, true);
         self.restart(node);
     }
@@ -56,7 +56,7 @@ impl Cluster {
 
     /// The configurations that may decide about entries. The first one is committed.
     #[must_use]
-    pub fn configurations(&self) -> Vec<Configuration> {
+    pub fn configurations(&self) -> Vec<MembershipConfig> {
         self.record.lock().configurations()
     }
 

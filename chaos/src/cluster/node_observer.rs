@@ -11,8 +11,8 @@ use mainstay_consensus::{Consensus, Role as NodeRole};
 use mainstay_storage::Storage;
 
 use crate::{
-    checkers::{Configuration, EntryDigest, NodeEvent, NodeState, Vote},
-    simulated::buggify_hook::Note,
+    checkers::{EntryDigest, MembershipConfig, NodeEvent, ObservedRaftState, Vote},
+    simulated::buggify_hook::NodeReportedEvent,
     timeline::{EventKind, Role},
 };
 
@@ -23,9 +23,9 @@ pub(crate) struct NodeObserver {
     started: Option<u32>,
     /// The process whose node id was reported.
     named: Option<u32>,
-    waiting: Vec<Note>,
+    waiting: Vec<NodeReportedEvent>,
     identity: u64,
-    state: Option<NodeState>,
+    state: Option<ObservedRaftState>,
     storage_failed: bool,
 }
 
@@ -34,7 +34,7 @@ pub(crate) struct NodeObserver {
 pub(crate) struct StepObservation {
     /// The events, each with its order among the events of all nodes.
     pub(crate) events: Vec<(u64, NodeEvent)>,
-    pub(crate) state: Option<NodeState>,
+    pub(crate) state: Option<ObservedRaftState>,
     pub(crate) kinds: Vec<EventKind>,
 }
 
@@ -54,7 +54,7 @@ impl NodeObserver {
     }
 
     /// The last state of the running process.
-    pub(crate) const fn state(&self) -> Option<NodeState> {
+    pub(crate) const fn state(&self) -> Option<ObservedRaftState> {
         self.state
     }
 
@@ -68,7 +68,7 @@ impl NodeObserver {
         &mut self,
         incarnation: u32,
         consensus: Option<&Consensus>,
-        notes: Vec<Note>,
+        notes: Vec<NodeReportedEvent>,
         node_by_id: &BTreeMap<u64, u32>,
     ) -> StepObservation {
         let mut seen = StepObservation::default();
@@ -159,7 +159,7 @@ impl NodeObserver {
 
     fn translate(
         &mut self,
-        note: &Note,
+        note: &NodeReportedEvent,
         node_by_id: &BTreeMap<u64, u32>,
         seen: &mut StepObservation,
     ) {
@@ -218,7 +218,7 @@ impl NodeObserver {
 
     fn read_state(&mut self, consensus: &Consensus, seen: &mut StepObservation) {
         let standing = consensus.standing();
-        let state = NodeState {
+        let state = ObservedRaftState {
             role: role(standing.role),
             term: standing.term,
             last: standing.last,
@@ -258,7 +258,7 @@ fn read_log(storage: &Storage) -> Option<Vec<EntryDigest>> {
 }
 
 /// Decodes a configuration as noted by `log::store` of `consensus`.
-fn configuration(sets: u64, mut numbers: &[u64]) -> Configuration {
+fn configuration(sets: u64, mut numbers: &[u64]) -> MembershipConfig {
     let mut next = || {
         let (len, rest) = numbers.split_first()?;
         let (ids, rest) = rest.split_at_checked(usize::try_from(*len).ok()?)?;
@@ -266,7 +266,7 @@ fn configuration(sets: u64, mut numbers: &[u64]) -> Configuration {
         Some(ids.iter().copied().collect())
     };
     let voters = (0..sets).filter_map(|_set| next()).collect();
-    Configuration { voters, learners: next().unwrap_or_default() }
+    MembershipConfig { voters, learners: next().unwrap_or_default() }
 }
 
 const fn role(role: NodeRole) -> Role {

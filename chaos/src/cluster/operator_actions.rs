@@ -4,7 +4,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 
 use mainstay_client::{Client, ClientOptions};
-use mainstay_consensus::Birth;
+use mainstay_consensus::BootstrapMode;
 use mainstay_world::{self as world, BoxFuture, Net, NodeClock, Scope};
 use tokio::sync::mpsc;
 
@@ -112,7 +112,7 @@ impl Cluster {
         self.hosts[at(spare)].configure(|config| {
             *config = original;
             (config.client_addr, config.peer_addr) = (client_address(spare), peer_address(spare));
-            config.birth = Birth::Resume;
+            config.birth = BootstrapMode::Resume;
         });
         self.lose_disk(spare);
         self.hosts[at(spare)].disk.put_back(image);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mainstay_consensus::{ArchiveAck, Birth, BootstrapPeer, Versions};
+use mainstay_consensus::{ArchiveAck, BootstrapMode, BootstrapPeer, Versions};
 use mainstay_disaster_recovery::{ARCHIVE_INTERVAL_DEFAULT, FailoverMode, RetentionRule};
 use mainstay_node::{
     ArchiveConfig, AuditDetail, Config, JOIN_TIMEOUT_DEFAULT, LogFormat, Profile, Protection,
@@ -102,7 +102,7 @@ pub(super) fn config(spec: &ClusterSpec, node: u32) -> Config {
         peer_addr: peer_address(node),
         advertise_client_urls: vec![client_url(node)],
         advertise_peer_addr: peer_address(node),
-        birth: Birth::Bootstrap(peers),
+        birth: BootstrapMode::Bootstrap(peers),
         zone: String::new(),
         site: sites.map(|sites| format!("site-{}", node / sites.nodes_each)).unwrap_or_default(),
         profile: spec.profile,

@@ -7,18 +7,18 @@
 use std::{collections::BTreeMap, error::Error, sync::Arc};
 
 use mainstay_client::Backup;
-use mainstay_consensus::{MemberRecord, NewCluster, Seed, Survivor};
+use mainstay_consensus::{MemberRecord, NewCluster, OfflineState, Seed};
 use mainstay_disaster_recovery::{
     Archive, Base, Restored, Segment, Target, restore as restore_point,
 };
-use mainstay_kv::{Envelope, KeyRange, KeyValue, RangeQuery, Reached, Store, StoreRestore};
-use mainstay_storage::FolderReading;
-use mainstay_world::{MemoryObjects, NodeClock, ObjectStore, Rng, Scope, with_causes};
+use mainstay_kv::{Envelope, KeyRange, KeyValue, RangeQuery, Reached, Store, StoreRestorer};
+use mainstay_storage::OfflineReader;
+use mainstay_world::{MemoryObjectStore, NodeClock, ObjectStore, Rng, Scope, with_causes};
 
 use crate::{
     checkers::Rule,
     cluster::{ClusterSpec, storage_options, task_ids},
-    driver::Driver,
+    driver::ScenarioDriver,
     simulated::{
         addresses::{EPOCH_MS, host_name},
         buggify_hook::buggify_with_bug,
@@ -46,7 +46,7 @@ pub(crate) struct RestorableRange {
 ///
 /// # Errors
 /// The first point that cannot be restored, as a sentence.
-pub(crate) fn restore_all(objects: Arc<MemoryObjects>) -> Result<RestorableRange, String> {
+pub(crate) fn restore_all(objects: Arc<MemoryObjectStore>) -> Result<RestorableRange, String> {
     block_on(restore_each(objects))
 }
 
@@ -56,7 +56,7 @@ pub(crate) fn restore_all(objects: Arc<MemoryObjects>) -> Result<RestorableRange
 /// # Errors
 /// The step that failed, as a sentence.
 pub(crate) fn restore_cluster(
-    objects: Arc<MemoryObjects>,
+    objects: Arc<MemoryObjectStore>,
     revision: u64,
     spec: &ClusterSpec,
 ) -> Result<Store, String> {
@@ -65,8 +65,8 @@ pub(crate) fn restore_cluster(
         restored_image(&archive, Target::Revision(revision), revision, spec, 0)?;
     with_a_disk(revision, async |disk| {
         disk.put_back(&image);
-        let folder = FolderReading::open(disk.handle()).await.map_err(describe)?;
-        Ok(Survivor::of(&folder).await.map_err(describe)?.store)
+        let folder = OfflineReader::open(disk.handle()).await.map_err(describe)?;
+        Ok(OfflineState::of(&folder).await.map_err(describe)?.store)
     })
 }
 
@@ -81,7 +81,7 @@ pub(crate) fn restored_image(
     with_a_disk(seed, async |disk| {
         let restored = restore_point(archive, target, &|_step| {}).await.map_err(describe)?;
         let Restored { mut store, last, epoch, reached, newest, .. } = restored;
-        store.note_origin(archive.cluster_id());
+        store.record_origin(archive.cluster_id());
         let (term, member) = (newest.position.term, member(node));
         write_new_cluster(disk, Seed { store, last, term, reached, epoch, member }, spec).await
     })
@@ -96,9 +96,10 @@ pub(crate) fn recovered_image(
 ) -> Result<(DiskImage, u64), String> {
     with_a_disk(seed, async |disk| {
         disk.put_back(old);
-        let reading = FolderReading::open(disk.handle()).await.map_err(describe)?;
-        let Survivor { mut store, last, .. } = Survivor::of(&reading).await.map_err(describe)?;
-        store.note_origin(reading.folder().cluster_id);
+        let reading = OfflineReader::open(disk.handle()).await.map_err(describe)?;
+        let OfflineState { mut store, last, .. } =
+            OfflineState::of(&reading).await.map_err(describe)?;
+        store.record_origin(reading.folder().cluster_id);
         let (term, epoch) = (reading.vote().map_or(0, |vote| vote.term), reading.folder().epoch);
         disk.lose_everything();
         let (reached, member) = (Reached::default(), member(node));
@@ -142,7 +143,7 @@ pub(crate) fn restored_revision(archive: &Archive, target: Target) -> Result<u64
 }
 
 /// Requires that the first and the last point that a node calls restorable can be restored.
-pub(crate) fn require_true_status(driver: &Driver, archive: &Archive, status: &Backup) {
+pub(crate) fn require_true_status(driver: &ScenarioDriver, archive: &Archive, status: &Backup) {
     for revision in [status.oldest, status.newest].iter().filter_map(|point| (*point)?.revision) {
         let restored = restored_revision(archive, Target::Revision(revision));
         driver.require(restored == Ok(revision), Rule::StatusTruth, || {
@@ -164,7 +165,7 @@ async fn only_archive(objects: Arc<dyn ObjectStore>) -> Result<Archive, String> 
     let [cluster] = clusters[..] else {
         return Err(format!("there are chains of {} clusters", clusters.len()));
     };
-    Ok(Archive::new(objects, cluster).without_patience())
+    Ok(Archive::new(objects, cluster).without_retries())
 }
 
 async fn restore_each(objects: Arc<dyn ObjectStore>) -> Result<RestorableRange, String> {
@@ -249,7 +250,7 @@ async fn restore(
     states: &mut StatesByRevision,
 ) -> Result<RestorableRange, String> {
     let mut reader = archive.read_base(base);
-    let mut restoring = StoreRestore::new();
+    let mut restoring = StoreRestorer::new();
     while let Some(chunk) = reader.next_chunk().await.map_err(describe)? {
         restoring.push(&chunk).map_err(|error| error.to_string())?;
     }

@@ -2,7 +2,9 @@
 
 use std::fmt;
 
-use super::{Call, Consistency, ExpectedState, Operation, Origin, Outcome, Response, Staleness};
+use super::{
+    Call, CasExpectation, Consistency, Operation, Outcome, Response, Staleness, WriteIdentity,
+};
 use crate::timeline::Seconds;
 
 impl fmt::Display for Operation {
@@ -20,21 +22,26 @@ impl fmt::Display for Call {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Put { key, value, lease, .. } => {
-                write!(formatter, "put {}={}", Escaped(key), Escaped(value))?;
+                write!(formatter, "put {}={}", EscapedBytes(key), EscapedBytes(value))?;
                 show_lease(formatter, *lease)?;
             }
             Self::Get { key, consistency: Consistency::Linearizable } => {
-                write!(formatter, "get {}", Escaped(key))?;
+                write!(formatter, "get {}", EscapedBytes(key))?;
             }
             Self::Get { key, consistency: Consistency::Stale } => {
-                write!(formatter, "stale get {}", Escaped(key))?;
+                write!(formatter, "stale get {}", EscapedBytes(key))?;
             }
             Self::Get { key, consistency: Consistency::Past(revision) } => {
-                write!(formatter, "get {} of revision {revision}", Escaped(key))?;
+                write!(formatter, "get {} of revision {revision}", EscapedBytes(key))?;
             }
-            Self::Delete { key, .. } => write!(formatter, "delete {}", Escaped(key))?,
+            Self::Delete { key, .. } => write!(formatter, "delete {}", EscapedBytes(key))?,
             Self::CompareAndSet { key, expected, value, lease, .. } => {
-                write!(formatter, "if {} is {expected} put {}", Escaped(key), Escaped(value))?;
+                write!(
+                    formatter,
+                    "if {} is {expected} put {}",
+                    EscapedBytes(key),
+                    EscapedBytes(value)
+                )?;
                 show_lease(formatter, *lease)?;
             }
             Self::LeaseGrant { ttl_ms } => write!(formatter, "grant of a lease of {ttl_ms} ms")?,
@@ -44,21 +51,21 @@ impl fmt::Display for Call {
             Self::Compact { revision } => write!(formatter, "compaction to revision {revision}")?,
         }
         match self.origin() {
-            Origin::Unnumbered => Ok(()),
-            Origin::Key(key) => write!(formatter, " (key {})", Escaped(key)),
-            Origin::Session { session, number } => {
+            WriteIdentity::Unnumbered => Ok(()),
+            WriteIdentity::Key(key) => write!(formatter, " (key {})", EscapedBytes(key)),
+            WriteIdentity::Session { session, number } => {
                 write!(formatter, " (write {number} of session {session})")
             }
         }
     }
 }
 
-impl fmt::Display for ExpectedState {
+impl fmt::Display for CasExpectation {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Absent => formatter.write_str("absent"),
             Self::ModRevision(revision) => write!(formatter, "of revision {revision}"),
-            Self::Value(value) => write!(formatter, "{}", Escaped(value)),
+            Self::Value(value) => write!(formatter, "{}", EscapedBytes(value)),
         }
     }
 }
@@ -78,7 +85,7 @@ impl fmt::Display for Outcome {
                 write!(
                     formatter,
                     "found {} of revision {}",
-                    Escaped(&found.value),
+                    EscapedBytes(&found.value),
                     found.mod_revision
                 )?;
             }
@@ -120,12 +127,12 @@ impl fmt::Display for Outcome {
 
 /// Formats a key or value for messages: escaped and truncated.
 #[derive(Debug, Clone, Copy)]
-pub struct Escaped<'a>(pub &'a [u8]);
+pub struct EscapedBytes<'a>(pub &'a [u8]);
 
 /// The maximum number of bytes shown.
 const SHOWN_LEN_MAX: usize = 24;
 
-impl fmt::Display for Escaped<'_> {
+impl fmt::Display for EscapedBytes<'_> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let cut = &self.0[..self.0.len().min(SHOWN_LEN_MAX)];
         write!(formatter, "{}", cut.escape_ascii())?;

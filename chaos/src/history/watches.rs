@@ -92,16 +92,16 @@ pub enum StreamMessage {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StreamEvent {
     /// The new key-value pair; without a value for a deletion.
-    pub pair: StreamPair,
+    pub pair: WatchedKeyValue,
     /// Whether the key was deleted.
     pub deleted: bool,
     /// The previous key-value pair, if the event contains one.
-    pub previous: Option<StreamPair>,
+    pub previous: Option<WatchedKeyValue>,
 }
 
 /// A key-value pair with its revisions.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct StreamPair {
+pub struct WatchedKeyValue {
     /// The key.
     pub key: Bytes,
     /// The value.

@@ -7,7 +7,9 @@
 use maud::{Markup, html};
 
 use super::html::{grid_line, px};
-use crate::timeline::{EventKind, FaultWindow, LaneState, Role, Seconds, Span, Timeline};
+use crate::timeline::{
+    EventKind, FaultWindow, Role, Seconds, Timeline, TimelineNodeState, TimelineSpan,
+};
 
 const WIDTH: f64 = 1_120.0;
 const LEFT: f64 = 64.0;
@@ -47,7 +49,7 @@ pub(super) fn legend() -> Markup {
 pub(super) fn draw(timeline: &Timeline) -> Markup {
     let labels = place_labels(timeline);
     let rows = labels.iter().filter_map(|label| label.row).max().map_or(0, |row| row + 1);
-    let picture = Picture {
+    let picture = TimelinePicture {
         timeline,
         end_us: timeline.end_us().max(1),
         lanes_top: 10.0 + LABEL_ROW * rows as f64,
@@ -72,20 +74,20 @@ pub(super) fn draw(timeline: &Timeline) -> Markup {
     }
 }
 
-struct Picture<'a> {
+struct TimelinePicture<'a> {
     timeline: &'a Timeline,
     end_us: u64,
     lanes_top: f64,
 }
 
 /// A fault and the row of its label.
-struct Label {
+struct FaultLabel {
     window: FaultWindow,
     text: String,
     row: Option<usize>,
 }
 
-impl Picture<'_> {
+impl TimelinePicture<'_> {
     fn x(&self, us: u64) -> f64 {
         x(us, self.end_us)
     }
@@ -118,11 +120,11 @@ impl Picture<'_> {
         }
     }
 
-    fn span(&self, span: &Span, top: f64) -> Markup {
+    fn span(&self, span: &TimelineSpan, top: f64) -> Markup {
         let (class, what, label) = match span.state {
-            LaneState::Absent => return Markup::default(),
-            LaneState::Down => ("down", "down".to_owned(), String::new()),
-            LaneState::Up { role, term } => {
+            TimelineNodeState::Absent => return Markup::default(),
+            TimelineNodeState::Down => ("down", "down".to_owned(), String::new()),
+            TimelineNodeState::Up { role, term } => {
                 let label = match role {
                     Role::Leader => format!("term {term}"),
                     _ => String::new(),
@@ -172,7 +174,7 @@ impl Picture<'_> {
         }
     }
 
-    fn fault(&self, Label { window, text, row }: &Label) -> Markup {
+    fn fault(&self, FaultLabel { window, text, row }: &FaultLabel) -> Markup {
         let from = px(self.x(window.began_us));
         let width = px(self.x(window.ended_us.unwrap_or(self.end_us)) - from).max(1.5);
         let (anchor, text_x) =
@@ -229,7 +231,7 @@ const fn role_class(role: Role) -> &'static str {
 }
 
 /// Assigns each fault label to the first row with room for it.
-fn place_labels(timeline: &Timeline) -> Vec<Label> {
+fn place_labels(timeline: &Timeline) -> Vec<FaultLabel> {
     let end_us = timeline.end_us().max(1);
     let mut taken: Vec<Vec<(f64, f64)>> = Vec::new();
     let mut labels = Vec::new();
@@ -253,7 +255,7 @@ fn place_labels(timeline: &Timeline) -> Vec<Label> {
             taken.resize_with(taken.len().max(row + 1), Vec::new);
             taken[row].push((left, right));
         }
-        labels.push(Label { window, text, row });
+        labels.push(FaultLabel { window, text, row });
     }
     labels
 }

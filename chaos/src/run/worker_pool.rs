@@ -23,7 +23,7 @@ use crate::{
 pub struct WorkerPool {
     program: PathBuf,
     /// One element for each process that is not busy; `None` if the process has not been started.
-    idle: Mutex<Vec<Option<Worker>>>,
+    idle: Mutex<Vec<Option<WorkerProcess>>>,
     returned: Condvar,
 }
 
@@ -53,8 +53,8 @@ impl WorkerPool {
         self.run_on(None, plan)
     }
 
-    fn run_on(&self, process: Option<Worker>, plan: &RunPlan) -> io::Result<RunJson> {
-        let started = process.map_or_else(|| Worker::start(&self.program), Ok);
+    fn run_on(&self, process: Option<WorkerProcess>, plan: &RunPlan) -> io::Result<RunJson> {
+        let started = process.map_or_else(|| WorkerProcess::start(&self.program), Ok);
         let (process, response) = match started {
             Ok(mut process) => match process.run_on(plan) {
                 Ok(run) => (Some(process), Ok(run)),
@@ -67,7 +67,7 @@ impl WorkerPool {
         response
     }
 
-    fn take(&self) -> Option<Worker> {
+    fn take(&self) -> Option<WorkerProcess> {
         let mut idle = self.idle();
         loop {
             if let Some(process) = idle.pop() {
@@ -77,20 +77,20 @@ impl WorkerPool {
         }
     }
 
-    fn idle(&self) -> MutexGuard<'_, Vec<Option<Worker>>> {
+    fn idle(&self) -> MutexGuard<'_, Vec<Option<WorkerProcess>>> {
         self.idle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// A worker process. It ends when this value is dropped.
 #[derive(Debug)]
-struct Worker {
+struct WorkerProcess {
     child: Child,
     requests: Option<ChildStdin>,
     responses: BufReader<ChildStdout>,
 }
 
-impl Worker {
+impl WorkerProcess {
     fn start(program: &PathBuf) -> io::Result<Self> {
         let mut child = Command::new(program)
             .arg("worker")
@@ -111,7 +111,7 @@ impl Worker {
     }
 }
 
-impl Drop for Worker {
+impl Drop for WorkerProcess {
     fn drop(&mut self) {
         // The process ends when its standard input is closed.
         drop(self.requests.take());

@@ -10,7 +10,7 @@ use crate::{
     checkers::Rule,
     cluster::ClusterSpec,
     driver::{
-        Driver, WaitTimeout,
+        ScenarioDriver, WaitTimeout,
         archive_check::{restore_all, restore_cluster},
     },
     simulated::bucket::BucketFaults,
@@ -32,7 +32,7 @@ fn spec(_rng: &mut Rng) -> ClusterSpec {
     ClusterSpec { log_bytes_min: 16 * 1024, is_archived: true, ..ClusterSpec::default() }
 }
 
-fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     driver.begin()?;
     driver.run_ms(2_000);
     let early_revision = driver.newest_revision();
@@ -71,7 +71,7 @@ fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
 }
 
 /// Waits until the archive has all writes that are acknowledged now, and restores it.
-fn require_complete_archive(driver: &mut Driver) {
+fn require_complete_archive(driver: &mut ScenarioDriver) {
     let wanted = driver.newest_revision();
     let mut restorable = restore_all(driver.bucket().objects());
     for _second in 0..CATCH_UP_MS / 1_000 {
@@ -98,7 +98,7 @@ fn require_complete_archive(driver: &mut Driver) {
 
 /// Restores a cluster as of `revision`. Every revision that a client has seen must read as
 /// compacted there, so that its watch fails instead of waiting or missing changes.
-fn no_revision_goes_back(driver: &mut Driver, revision: u64) {
+fn no_revision_goes_back(driver: &mut ScenarioDriver, revision: u64) {
     let seen = driver.newest_revision();
     match restore_cluster(driver.bucket().objects(), revision, driver.spec()) {
         Ok(store) => driver.require(store.compact_revision() > seen, Rule::Revisions, || {

@@ -12,7 +12,7 @@ use crate::{
     checkers::Rule,
     cluster::ClusterSpec,
     driver::{
-        Driver, WaitTimeout,
+        ScenarioDriver, WaitTimeout,
         archive_check::{require_true_status, restored_revision},
     },
     simulated::{
@@ -54,7 +54,7 @@ fn few_calls(rng: &mut Rng) -> Workload {
     }
 }
 
-fn damage(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn damage(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     let quirks = BucketQuirks::any(driver.rng());
     driver.bucket().set_quirks(quirks);
     driver.bucket().set(BucketFaults { conflicts: 40, ..BucketFaults::default() });
@@ -98,7 +98,7 @@ fn damage(driver: &mut Driver) -> Result<(), WaitTimeout> {
 }
 
 /// How often the leader has found that the archive lost objects.
-fn repairs(driver: &mut Driver) -> u64 {
+fn repairs(driver: &mut ScenarioDriver) -> u64 {
     let Some(leader) = driver.leader() else { return 0 };
     let status = driver.call(leader, async |client| client.backup().await);
     driver.run_until(10_000, |_cluster| status.is_ready());
@@ -107,7 +107,7 @@ fn repairs(driver: &mut Driver) -> u64 {
 
 /// Waits until a restore has every write that is acknowledged now. One that succeeds must reach the
 /// last segment.
-fn wait_for_repair(driver: &mut Driver, archive: &Archive) -> Result<(), WaitTimeout> {
+fn wait_for_repair(driver: &mut ScenarioDriver, archive: &Archive) -> Result<(), WaitTimeout> {
     driver.wait_for_writes(5)?;
     let wanted = driver.newest_revision();
     let direct = Archive::new(driver.bucket().objects(), archive.cluster_id());
@@ -134,7 +134,7 @@ fn wait_for_repair(driver: &mut Driver, archive: &Archive) -> Result<(), WaitTim
 }
 
 /// All wall clocks are wrong by two months for some seconds. A later time must be restored exactly.
-fn set_clocks_wrong(driver: &mut Driver, archive: &Archive) -> Result<(), WaitTimeout> {
+fn set_clocks_wrong(driver: &mut ScenarioDriver, archive: &Archive) -> Result<(), WaitTimeout> {
     let by_ms = *driver.rng().pick(&[2, -2]) * MONTH_MS.cast_signed();
     for by_ms in [by_ms, -by_ms] {
         driver.nodes().for_each(|node| driver.jump_clock(node, by_ms));
@@ -157,7 +157,7 @@ fn set_clocks_wrong(driver: &mut Driver, archive: &Archive) -> Result<(), WaitTi
     Ok(())
 }
 
-fn idle(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn idle(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     driver.begin()?;
     driver.control().stop();
     driver.run_ms(70_000);
@@ -167,7 +167,7 @@ fn idle(driver: &mut Driver) -> Result<(), WaitTimeout> {
 
 /// Requires that the requests of the next three minutes cost less than `dollars` a month at the
 /// prices of Amazon S3.
-pub(super) fn require_price(driver: &mut Driver, dollars: f64) {
+pub(super) fn require_price(driver: &mut ScenarioDriver, dollars: f64) {
     const MS: u64 = 180_000;
     driver.bucket().take_requests();
     driver.run_ms(MS);

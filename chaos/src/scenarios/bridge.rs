@@ -2,7 +2,7 @@
 //! both groups compete.
 
 use super::{Scenario, default_workload, five_nodes};
-use crate::driver::{Driver, WaitTimeout};
+use crate::driver::{ScenarioDriver, WaitTimeout};
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "bridge",
@@ -12,7 +12,7 @@ pub(super) const SCENARIO: Scenario = Scenario {
     script,
 };
 
-fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     for _round in 0..2 {
         driver.begin()?;
         let bridge = driver.random_node();

@@ -2,7 +2,7 @@
 //! restart restores the majority.
 
 use super::{Scenario, default_workload, five_nodes};
-use crate::driver::{Driver, WaitTimeout};
+use crate::driver::{ScenarioDriver, WaitTimeout};
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "cascading-failures",
@@ -12,7 +12,7 @@ pub(super) const SCENARIO: Scenario = Scenario {
     script,
 };
 
-fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     let mut fallen = Vec::new();
     for _failure in 0..2 {
         let leader = driver.begin()?;

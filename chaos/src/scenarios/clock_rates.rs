@@ -6,7 +6,7 @@ use mainstay_world::Rng;
 use super::{Scenario, default_workload};
 use crate::{
     cluster::ClusterSpec,
-    driver::{Driver, WaitTimeout},
+    driver::{ScenarioDriver, WaitTimeout},
 };
 
 pub(super) const SCENARIO: Scenario = Scenario {
@@ -21,7 +21,7 @@ fn spec(_rng: &mut Rng) -> ClusterSpec {
     ClusterSpec { clock_error_per_mille: 110, ..ClusterSpec::default() }
 }
 
-fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     driver.begin()?;
     for rates in [[900, 1_100], [1_100, 900]] {
         driver.run_ms(1_000);

@@ -6,7 +6,7 @@ use mainstay_world::Rng;
 use super::{Scenario, default_workload};
 use crate::{
     cluster::ClusterSpec,
-    driver::{Driver, WaitTimeout},
+    driver::{ScenarioDriver, WaitTimeout},
     workload::Workload,
 };
 
@@ -42,7 +42,7 @@ fn busy(rng: &mut Rng) -> Workload {
     Workload { think_ms: 10..=60, value_len: 300, ..default_workload(rng) }
 }
 
-fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     for _round in 0..8 {
         let leader = driver.begin()?;
         let site = *driver.rng().pick(SITES);

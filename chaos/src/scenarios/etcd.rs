@@ -6,9 +6,9 @@ use mainstay_world::Rng;
 use super::{Scenario, three_nodes};
 use crate::{
     cluster::ClusterSpec,
-    driver::{Driver, WaitTimeout},
+    driver::{ScenarioDriver, WaitTimeout},
     timeline::FaultKind,
-    workload::{AdminOp, Protocol, Workload},
+    workload::{AdminOp, ClientApi, Workload},
 };
 
 pub(super) const STEADY: Scenario = Scenario {
@@ -94,7 +94,7 @@ pub(super) const SLOW_WATCHERS: Scenario = Scenario {
 /// The default workload over the etcd API.
 fn default_workload(_rng: &mut Rng) -> Workload {
     Workload {
-        protocol: Protocol::Etcd,
+        protocol: ClientApi::Etcd,
         watchers: 2,
         compactors: 1,
         past_readers: 1,
@@ -136,19 +136,19 @@ fn one_node(_rng: &mut Rng) -> ClusterSpec {
     ClusterSpec { nodes: 1, log_bytes_min: 16 * 1024, ..ClusterSpec::default() }
 }
 
-fn steady(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn steady(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     driver.begin()?;
     driver.run_ms(8_000);
     driver.wait_for_writes(10)
 }
 
-fn slow_watchers(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn slow_watchers(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     driver.begin()?;
     driver.run_ms(10_000);
     driver.wait_for_writes(10)
 }
 
-fn crashes(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn crashes(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     for _round in 0..4 {
         let leader = driver.begin()?;
         let node = if driver.rng().percent(60) { leader } else { driver.other_node(leader) };
@@ -172,7 +172,7 @@ fn crashes(driver: &mut Driver) -> Result<(), WaitTimeout> {
     driver.wait_for_writes(10)
 }
 
-fn single_node(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn single_node(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     for _round in 0..5 {
         let node = driver.begin()?;
         let ms = driver.rng().between(300..=1_500);
@@ -185,7 +185,7 @@ fn single_node(driver: &mut Driver) -> Result<(), WaitTimeout> {
     Ok(())
 }
 
-fn partitions(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn partitions(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     for _round in 0..4 {
         let leader = driver.begin()?;
         let node = if driver.rng().percent(50) { leader } else { driver.other_node(leader) };
@@ -199,7 +199,7 @@ fn partitions(driver: &mut Driver) -> Result<(), WaitTimeout> {
     Ok(())
 }
 
-fn pauses(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn pauses(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     for _round in 0..4 {
         let leader = driver.begin()?;
         let pause = driver.pause(leader);
@@ -211,7 +211,7 @@ fn pauses(driver: &mut Driver) -> Result<(), WaitTimeout> {
     driver.wait_for_writes(10)
 }
 
-fn transfers(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn transfers(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     for _round in 0..5 {
         let leader = driver.begin()?;
         let to = driver.other_node(leader);
@@ -227,7 +227,7 @@ fn transfers(driver: &mut Driver) -> Result<(), WaitTimeout> {
     driver.wait_for_writes(10)
 }
 
-fn young_leaders(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn young_leaders(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     for _round in 0..5 {
         let leader = driver.begin()?;
         // With slow links, the leader acknowledges a write to its client some time before the
@@ -250,7 +250,7 @@ fn young_leaders(driver: &mut Driver) -> Result<(), WaitTimeout> {
 
 /// Cuts the power of the leader and slows down the disks of the others until writes are
 /// acknowledged again.
-fn lose_while_others_are_slow(driver: &mut Driver, leader: u32) -> Result<(), WaitTimeout> {
+fn lose_while_others_are_slow(driver: &mut ScenarioDriver, leader: u32) -> Result<(), WaitTimeout> {
     let others: Vec<_> = driver.nodes().filter(|node| *node != leader).collect();
     let slow: Vec<_> = others
         .into_iter()
@@ -267,7 +267,7 @@ fn lose_while_others_are_slow(driver: &mut Driver, leader: u32) -> Result<(), Wa
     Ok(())
 }
 
-fn slow_disks(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn slow_disks(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     for _round in 0..3 {
         let leader = driver.begin()?;
         let node = if driver.rng().percent(60) { leader } else { driver.other_node(leader) };
@@ -286,7 +286,7 @@ fn slow_disks(driver: &mut Driver) -> Result<(), WaitTimeout> {
     Ok(())
 }
 
-fn snapshots(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn snapshots(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     for _round in 0..2 {
         let leader = driver.begin()?;
         let follower = driver.other_node(leader);

@@ -4,7 +4,7 @@ use mainstay_world::Rng;
 
 use super::{Scenario, default_workload, three_nodes};
 use crate::{
-    driver::{Driver, WaitTimeout},
+    driver::{ScenarioDriver, WaitTimeout},
     timeline::FaultKind,
     workload::Workload,
 };
@@ -21,7 +21,7 @@ fn busy(rng: &mut Rng) -> Workload {
     Workload { think_ms: 5..=40, ..default_workload(rng) }
 }
 
-fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     driver.begin()?;
     for _round in 0..3 {
         // The fault affects a majority, so that entries that are wrongly considered persisted can

@@ -7,7 +7,7 @@ use super::{Scenario, default_workload};
 use crate::{
     checkers::Rule,
     cluster::ClusterSpec,
-    driver::{Driver, WaitTimeout},
+    driver::{ScenarioDriver, WaitTimeout},
     timeline::FaultKind,
     workload::{AdminOp, Workload},
 };
@@ -42,7 +42,7 @@ fn busy(rng: &mut Rng) -> Workload {
     Workload { think_ms: 5..=30, value_len: 1_200, ..default_workload(rng) }
 }
 
-fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     let leader = driver.begin()?;
     let follower = driver.other_node(leader);
     let detail = format!("{BYTES_PER_S} bytes a second");

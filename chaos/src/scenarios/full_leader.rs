@@ -7,7 +7,7 @@ use mainstay_world::Rng;
 use super::{Scenario, default_workload, three_nodes};
 use crate::{
     checkers::Rule,
-    driver::{Driver, WaitTimeout},
+    driver::{ScenarioDriver, WaitTimeout},
     timeline::FaultKind,
     workload::Workload,
 };
@@ -27,7 +27,7 @@ fn busy(rng: &mut Rng) -> Workload {
     Workload { think_ms: 5..=30, value_len: 800, ..default_workload(rng) }
 }
 
-fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     for round in 0..2 {
         if round > 0 {
             // After it has replaced a leader in trouble, a leader does not transfer the leadership

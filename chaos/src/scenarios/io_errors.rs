@@ -3,7 +3,7 @@
 
 use super::{Scenario, default_workload, three_nodes};
 use crate::{
-    driver::{Driver, WaitTimeout},
+    driver::{ScenarioDriver, WaitTimeout},
     timeline::FaultKind,
 };
 
@@ -15,7 +15,7 @@ pub(super) const SCENARIO: Scenario = Scenario {
     script,
 };
 
-fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     for _round in 0..3 {
         let leader = driver.begin()?;
         let node = if driver.rng().percent(50) { leader } else { driver.other_node(leader) };

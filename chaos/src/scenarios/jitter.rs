@@ -6,7 +6,7 @@ use mainstay_world::Rng;
 use super::{Scenario, default_workload};
 use crate::{
     cluster::ClusterSpec,
-    driver::{Driver, WaitTimeout},
+    driver::{ScenarioDriver, WaitTimeout},
     workload::Workload,
 };
 
@@ -45,7 +45,7 @@ fn few_calls(rng: &mut Rng) -> Workload {
     }
 }
 
-fn keep_the_leader(driver: &mut Driver, ms: u64) -> Result<(), WaitTimeout> {
+fn keep_the_leader(driver: &mut ScenarioDriver, ms: u64) -> Result<(), WaitTimeout> {
     driver.begin()?;
     // The first election may take several terms.
     driver.run_ms(3_000);

@@ -10,7 +10,7 @@ use mainstay_world::Rng;
 use super::{Scenario, default_workload};
 use crate::{
     cluster::ClusterSpec,
-    driver::{Driver, WaitTimeout},
+    driver::{ScenarioDriver, WaitTimeout},
     workload::{AdminOp, AdminOutcome, Workload},
 };
 
@@ -37,7 +37,7 @@ fn busy(rng: &mut Rng) -> Workload {
     Workload { think_ms: 5..=30, holders: 0, ..default_workload(rng) }
 }
 
-fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     let leader = driver.begin()?;
     // The first election may take several terms.
     driver.run_ms(3_000);

@@ -6,7 +6,7 @@ use mainstay_world::Rng;
 use super::{Scenario, default_workload, three_nodes};
 use crate::{
     checkers::Rule,
-    driver::{Driver, Leadership, WaitTimeout},
+    driver::{LeaderAndTerm, ScenarioDriver, WaitTimeout},
     timeline::FaultKind,
     workload::{AdminOp, AdminOutcome, Workload},
 };
@@ -23,7 +23,7 @@ fn busy(rng: &mut Rng) -> Workload {
     Workload { think_ms: 5..=30, ..default_workload(rng) }
 }
 
-fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     to_one_that_works(driver)?;
     for refused in [to_one_that_lags, to_a_dead_one, to_a_silent_one] {
         driver.run_ms(4_000);
@@ -37,7 +37,7 @@ fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
 }
 
 /// A transfer to a working node succeeds, whichever node receives the request.
-fn to_one_that_works(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn to_one_that_works(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     let leader = driver.begin()?;
     driver.run_ms(2_000);
     let (through, to) = (driver.random_node(), driver.other_node(leader));
@@ -51,7 +51,7 @@ fn to_one_that_works(driver: &mut Driver) -> Result<(), WaitTimeout> {
 
 /// The target's disk has been stalled long enough for it to lag, but not long enough to be
 /// detected.
-fn to_one_that_lags(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn to_one_that_lags(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     let leadership = driver.leadership()?;
     let to = driver.other_node(leadership.leader);
     let stall = driver.inject_disk_fault(to, FaultKind::DiskStall, "", |disk| disk.stalled = true);
@@ -61,7 +61,7 @@ fn to_one_that_lags(driver: &mut Driver) -> Result<(), WaitTimeout> {
     driver.wait_for_writes(10)
 }
 
-fn to_a_dead_one(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn to_a_dead_one(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     let leadership = driver.leadership()?;
     let to = driver.other_node(leadership.leader);
     driver.kill_process(to);
@@ -74,7 +74,7 @@ fn to_a_dead_one(driver: &mut Driver) -> Result<(), WaitTimeout> {
     driver.wait_for_writes(10)
 }
 
-fn to_a_silent_one(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn to_a_silent_one(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     let leadership = driver.leadership()?;
     let to = driver.other_node(leadership.leader);
     let cut = if driver.rng().percent(50) {
@@ -91,7 +91,7 @@ fn to_a_silent_one(driver: &mut Driver) -> Result<(), WaitTimeout> {
 
 /// The target fails just after it was told to take over, so an ordinary election determines the
 /// leader.
-fn to_one_that_dies(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn to_one_that_dies(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     let leadership = driver.leadership()?;
     let to = driver.other_node(leadership.leader);
     driver.set_crash_point(to, "consensus.before-takeover");
@@ -118,8 +118,8 @@ fn to_one_that_dies(driver: &mut Driver) -> Result<(), WaitTimeout> {
 
 /// Requests a transfer, and requires that it is refused and changes nothing.
 fn refused(
-    driver: &mut Driver,
-    leadership: Leadership,
+    driver: &mut ScenarioDriver,
+    leadership: LeaderAndTerm,
     to: u32,
     why: &str,
 ) -> Result<(), WaitTimeout> {

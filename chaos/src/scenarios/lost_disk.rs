@@ -1,7 +1,7 @@
 //! A disk is lost with its content, and the node returns with a new node id.
 
 use super::{Scenario, default_workload, three_nodes};
-use crate::driver::{Driver, WaitTimeout};
+use crate::driver::{ScenarioDriver, WaitTimeout};
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "lost-disk",
@@ -11,7 +11,7 @@ pub(super) const SCENARIO: Scenario = Scenario {
     script,
 };
 
-fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     let leader = driver.begin()?;
     // One follower is behind; the other one loses the acknowledged writes with its disk.
     let behind = driver.other_node(leader);

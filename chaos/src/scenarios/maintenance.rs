@@ -10,7 +10,7 @@ use super::{Scenario, default_workload, membership};
 use crate::{
     checkers::Rule,
     cluster::{ClusterSpec, FaultId},
-    driver::{Driver, WaitTimeout},
+    driver::{ScenarioDriver, WaitTimeout},
     timeline::FaultKind,
     workload::{AdminOp, AdminOutcome, Workload},
 };
@@ -64,7 +64,7 @@ fn few_calls(rng: &mut Rng) -> Workload {
     }
 }
 
-fn rolling_restarts(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn rolling_restarts(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     driver.begin()?;
     let voters = driver.voters();
     for _round in 0..2 {
@@ -79,7 +79,11 @@ fn rolling_restarts(driver: &mut Driver) -> Result<(), WaitTimeout> {
     Ok(())
 }
 
-fn maintenance(driver: &mut Driver, ms: u64, changes_members: bool) -> Result<(), WaitTimeout> {
+fn maintenance(
+    driver: &mut ScenarioDriver,
+    ms: u64,
+    changes_members: bool,
+) -> Result<(), WaitTimeout> {
     driver.begin()?;
     let voters = driver.voters();
     let until_us = driver.now_us() + 1_000 * ms;
@@ -117,7 +121,7 @@ fn maintenance(driver: &mut Driver, ms: u64, changes_members: bool) -> Result<()
 
 /// Injects a random fault on one node, which a quorum tolerates. `None` for faults that end when
 /// the node is started.
-pub(super) fn inject_random_fault(driver: &mut Driver, node: u32) -> Option<FaultId> {
+pub(super) fn inject_random_fault(driver: &mut ScenarioDriver, node: u32) -> Option<FaultId> {
     match driver.rng().below(7) {
         0 => Some(driver.partition(&[node])),
         1 => Some(driver.drop_incoming(&[node])),
@@ -141,14 +145,14 @@ pub(super) fn inject_random_fault(driver: &mut Driver, node: u32) -> Option<Faul
 
 /// Tells the node to stop, waits until its process has ended, and starts it again. A node that is
 /// down is only started.
-fn restart(driver: &mut Driver, node: u32, hangs: bool) {
+fn restart(driver: &mut ScenarioDriver, node: u32, hangs: bool) {
     stop(driver, node, hangs);
     driver.restart(node);
 }
 
 /// Tells a running node to stop and waits until its process has ended. If its disk is stalled
 /// (`hangs`), the process may have to be killed.
-pub(super) fn stop(driver: &mut Driver, node: u32, hangs: bool) {
+pub(super) fn stop(driver: &mut ScenarioDriver, node: u32, hangs: bool) {
     if driver.is_up(node) {
         driver.request_stop(node);
         let ended = driver.run_until(STOPS_WITHIN_MS, |cluster| cluster.ended(node).is_some());
@@ -168,7 +172,7 @@ pub(super) fn stop(driver: &mut Driver, node: u32, hangs: bool) {
 /// The time limit that a node gives to running requests, plus some time for the shutdown.
 const STOPS_WITHIN_MS: u64 = 35_000;
 
-pub(super) fn transfer(driver: &mut Driver) -> Result<(), WaitTimeout> {
+pub(super) fn transfer(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     let through = driver.random_node();
     let to = if driver.rng().percent(50) { Some(driver.random_node()) } else { None };
     let op = driver.send(AdminOp::Transfer { through, to });
@@ -178,7 +182,7 @@ pub(super) fn transfer(driver: &mut Driver) -> Result<(), WaitTimeout> {
 }
 
 /// Compacts old revisions. The request may be refused only during a fault.
-pub(super) fn compact(driver: &mut Driver) -> Result<(), WaitTimeout> {
+pub(super) fn compact(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     let through = driver.random_node();
     let op = driver.send(AdminOp::Compact { through });
     let outcome = driver.wait_for_admin_op(op)?;
@@ -188,7 +192,7 @@ pub(super) fn compact(driver: &mut Driver) -> Result<(), WaitTimeout> {
     Ok(())
 }
 
-fn keep_their_votes(driver: &Driver, voters: Option<usize>) {
+fn keep_their_votes(driver: &ScenarioDriver, voters: Option<usize>) {
     let now = driver.voters();
     driver.require(now.is_none() || now == voters, Rule::ToleranceKept, || {
         format!("there were {voters:?} voters, now {now:?}, and nobody removed one")

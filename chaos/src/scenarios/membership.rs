@@ -26,7 +26,7 @@ pub(super) use self::{
 };
 use crate::{
     checkers::Rule,
-    driver::{Driver, WaitTimeout},
+    driver::{ScenarioDriver, WaitTimeout},
     workload::{AdminOp, AdminOutcome},
 };
 
@@ -42,7 +42,7 @@ const CHANGE_ENDS_WITHIN_MS: u64 = 15_000;
 const REMOVED_ENDS_WITHIN_MS: u64 = 20_000;
 
 /// The voters in the newest committed configuration; empty before the first one.
-pub(super) fn voters(driver: &Driver) -> BTreeSet<u64> {
+pub(super) fn voters(driver: &ScenarioDriver) -> BTreeSet<u64> {
     let configurations = driver.configurations();
     let committed = configurations.first();
     committed
@@ -51,17 +51,17 @@ pub(super) fn voters(driver: &Driver) -> BTreeSet<u64> {
 }
 
 /// Whether the node is a voter and no change is in progress.
-pub(super) fn has_vote(driver: &Driver, node: u32) -> bool {
+pub(super) fn has_vote(driver: &ScenarioDriver, node: u32) -> bool {
     driver.identity(node).is_some_and(|id| voters(driver).contains(&id)) && !is_joint(driver)
 }
 
 /// Whether a joint configuration is in force.
-pub(super) fn is_joint(driver: &Driver) -> bool {
+pub(super) fn is_joint(driver: &ScenarioDriver) -> bool {
     driver.configurations().iter().any(|configuration| configuration.voters.len() > 1)
 }
 
 /// A random running node other than this one; this one if there is no other.
-pub(super) fn other_running_node(driver: &mut Driver, node: u32) -> u32 {
+pub(super) fn other_running_node(driver: &mut ScenarioDriver, node: u32) -> u32 {
     let runs =
         |other: &u32| *other != node && driver.is_up(*other) && driver.ended(*other).is_none();
     let others: Vec<_> = driver.nodes().filter(runs).collect();
@@ -71,7 +71,7 @@ pub(super) fn other_running_node(driver: &mut Driver, node: u32) -> u32 {
 /// Acts like a supervisor: restarts processes that ended by themselves. Removed nodes are not
 /// restarted, and their hosts become available. Nodes that could not join get the URL of another
 /// member, as an operator would do.
-pub(super) fn restart_ended_nodes(driver: &mut Driver) {
+pub(super) fn restart_ended_nodes(driver: &mut ScenarioDriver) {
     for node in driver.nodes() {
         let Some(why) = driver.ended(node) else { continue };
         if driver.was_removed(node) {
@@ -90,7 +90,7 @@ pub(super) fn restart_ended_nodes(driver: &mut Driver) {
 
 /// Sends a request that concerns members, and requires that the response is correct.
 pub(super) fn send_and_check(
-    driver: &mut Driver,
+    driver: &mut ScenarioDriver,
     op: AdminOp,
 ) -> Result<AdminOutcome, WaitTimeout> {
     let sent = driver.send(op);
@@ -124,7 +124,7 @@ pub(super) fn send_and_check(
 }
 
 /// Waits until the node is a voter, and restarts processes that end in the meantime.
-pub(super) fn wait_for_vote(driver: &mut Driver, node: u32) -> Result<(), WaitTimeout> {
+pub(super) fn wait_for_vote(driver: &mut ScenarioDriver, node: u32) -> Result<(), WaitTimeout> {
     for _second in 0..VOTE_WITHIN_MS / 1_000 {
         if has_vote(driver, node) {
             return Ok(());
@@ -143,7 +143,7 @@ pub(super) fn wait_for_vote(driver: &mut Driver, node: u32) -> Result<(), WaitTi
 }
 
 /// Requires that no change stays incomplete: the leader must complete or undo it.
-pub(super) fn require_change_to_end(driver: &mut Driver) {
+pub(super) fn require_change_to_end(driver: &mut ScenarioDriver) {
     let ended = driver.run_until(CHANGE_ENDS_WITHIN_MS, |cluster| {
         let configurations = cluster.configurations();
         configurations.iter().all(|configuration| configuration.voters.len() == 1)
@@ -154,7 +154,7 @@ pub(super) fn require_change_to_end(driver: &mut Driver) {
 }
 
 /// Ends all faults, and requires that the voters are exactly the nodes that the operator runs.
-pub(super) fn settle(driver: &mut Driver) -> Result<(), WaitTimeout> {
+pub(super) fn settle(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     driver.heal();
     require_change_to_end(driver);
     for node in driver.nodes() {

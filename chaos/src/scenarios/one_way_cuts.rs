@@ -1,7 +1,7 @@
 //! Links that fail in one direction: a leader that can send but not receive, and vice versa.
 
 use super::{Scenario, default_workload, three_nodes};
-use crate::driver::{Driver, WaitTimeout};
+use crate::driver::{ScenarioDriver, WaitTimeout};
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "one-way-cuts",
@@ -11,7 +11,7 @@ pub(super) const SCENARIO: Scenario = Scenario {
     script,
 };
 
-fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     let leader = driver.begin()?;
     let deaf = driver.drop_incoming(&[leader]);
     driver.run_ms(3_000);

@@ -9,7 +9,7 @@ use super::{Scenario, default_workload, five_nodes, three_nodes};
 use crate::{
     checkers::Rule,
     cluster::ClusterSpec,
-    driver::{Driver, WaitTimeout},
+    driver::{ScenarioDriver, WaitTimeout},
     simulated::bucket::BucketFaults,
     workload::{
         AdminOp,
@@ -59,7 +59,7 @@ fn archived(rng: &mut Rng) -> ClusterSpec {
     ClusterSpec { is_archived: true, ..five_nodes(rng) }
 }
 
-fn stack_under_load(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn stack_under_load(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     driver.protect("concurrency", "12");
     driver.protect("client_concurrency", "6");
     driver.begin()?;
@@ -98,7 +98,7 @@ fn stack_under_load(driver: &mut Driver) -> Result<(), WaitTimeout> {
     Ok(())
 }
 
-fn failing_dependencies(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn failing_dependencies(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     const OUTAGE_SECONDS: u32 = 5;
     const PER_SECOND: u32 = 50;
     driver.begin()?;
@@ -144,7 +144,7 @@ fn failing_dependencies(driver: &mut Driver) -> Result<(), WaitTimeout> {
     driver.wait_for_writes(5)
 }
 
-fn memory_exhaustion(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn memory_exhaustion(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     const LIMIT: usize = 1 << 20;
     const VALUE: usize = 8 * 1024;
     driver.protect("memory_bytes", &LIMIT.to_string());
@@ -174,7 +174,7 @@ fn memory_exhaustion(driver: &mut Driver) -> Result<(), WaitTimeout> {
     Ok(())
 }
 
-fn returning_clients(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn returning_clients(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     driver.begin()?;
     driver.cut_all_power();
     driver.run_ms(500);
@@ -198,22 +198,22 @@ fn returning_clients(driver: &mut Driver) -> Result<(), WaitTimeout> {
     Ok(())
 }
 
-fn run(driver: &mut Driver, load: OpenLoopClient) -> Result<OpenLoopStats, WaitTimeout> {
+fn run(driver: &mut ScenarioDriver, load: OpenLoopClient) -> Result<OpenLoopStats, WaitTimeout> {
     let stats = driver.start_open_loop(load);
     await_end(driver, &stats).map(|()| stats)
 }
 
-fn await_end(driver: &mut Driver, load: &OpenLoopStats) -> Result<(), WaitTimeout> {
+fn await_end(driver: &mut ScenarioDriver, load: &OpenLoopStats) -> Result<(), WaitTimeout> {
     driver.wait("end of the open-loop load", 60_000, |_driver| load.lock().is_done)
 }
 
-fn require_lease(driver: &Driver, load: &OpenLoopStats) {
+fn require_lease(driver: &ScenarioDriver, load: &OpenLoopStats) {
     driver.require(!load.lock().lost_lease, Rule::UrgentPasses, || {
         "a program lost its lease while its writes were refused".to_owned()
     });
 }
 
-fn require_all_served(driver: &Driver, load: &OpenLoopStats, rule: Rule) {
+fn require_all_served(driver: &ScenarioDriver, load: &OpenLoopStats, rule: Rule) {
     let failed = &load.lock().failed;
     driver.require(failed.is_empty(), rule, || {
         format!(
@@ -225,6 +225,6 @@ fn require_all_served(driver: &Driver, load: &OpenLoopStats, rule: Rule) {
     });
 }
 
-fn now_ms(driver: &Driver) -> u64 {
+fn now_ms(driver: &ScenarioDriver) -> u64 {
     driver.now_us() / 1_000
 }

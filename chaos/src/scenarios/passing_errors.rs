@@ -6,7 +6,7 @@ use mainstay_world::Rng;
 use super::{Scenario, default_workload, three_nodes};
 use crate::{
     checkers::Rule,
-    driver::{Driver, WaitTimeout},
+    driver::{ScenarioDriver, WaitTimeout},
     timeline::FaultKind,
     workload::Workload,
 };
@@ -24,7 +24,7 @@ fn busy(rng: &mut Rng) -> Workload {
     Workload { think_ms: 5..=30, value_len: 800, ..default_workload(rng) }
 }
 
-fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     for _round in 0..4 {
         let leader = driver.begin()?;
         let node = if driver.rng().percent(60) { leader } else { driver.other_node(leader) };
@@ -50,7 +50,7 @@ fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
     Ok(())
 }
 
-fn goes_on(driver: &Driver, node: u32) {
+fn goes_on(driver: &ScenarioDriver, node: u32) {
     let ended = driver.ended(node);
     driver.require(
         ended.is_none() && !driver.storage_failed(node),

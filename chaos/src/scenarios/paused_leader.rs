@@ -1,7 +1,7 @@
 //! The leader's process is paused, and still considers itself the leader when it resumes.
 
 use super::{Scenario, default_workload, three_nodes};
-use crate::driver::{Driver, WaitTimeout};
+use crate::driver::{ScenarioDriver, WaitTimeout};
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "paused-leader",
@@ -11,7 +11,7 @@ pub(super) const SCENARIO: Scenario = Scenario {
     script,
 };
 
-fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     for _round in 0..3 {
         let leader = driver.begin()?;
         let pause = driver.pause(leader);

@@ -4,7 +4,7 @@ use mainstay_world::Rng;
 
 use super::{Scenario, default_workload, three_nodes};
 use crate::{
-    driver::{Driver, WaitTimeout},
+    driver::{ScenarioDriver, WaitTimeout},
     workload::Workload,
 };
 
@@ -20,7 +20,7 @@ fn busy(rng: &mut Rng) -> Workload {
     Workload { think_ms: 5..=40, value_len: 200, ..default_workload(rng) }
 }
 
-fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     for _round in 0..4 {
         driver.begin()?;
         let ms = driver.rng().between(100..=1_500);

@@ -5,7 +5,7 @@ use mainstay_world::Rng;
 
 use super::{Scenario, default_workload, three_nodes};
 use crate::{
-    driver::{Driver, WaitTimeout},
+    driver::{ScenarioDriver, WaitTimeout},
     timeline::FaultKind,
     workload::Workload,
 };
@@ -22,7 +22,7 @@ fn busy(rng: &mut Rng) -> Workload {
     Workload { think_ms: 5..=30, value_len: 800, ..default_workload(rng) }
 }
 
-fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     driver.begin()?;
     let node = driver.random_node();
     let full = fill(driver, node);
@@ -36,6 +36,6 @@ fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
     driver.wait_for_writes(20)
 }
 
-fn fill(driver: &mut Driver, node: u32) -> crate::cluster::FaultId {
+fn fill(driver: &mut ScenarioDriver, node: u32) -> crate::cluster::FaultId {
     driver.inject_disk_fault(node, FaultKind::DiskFull, "", |disk| disk.capacity_bytes = 0)
 }

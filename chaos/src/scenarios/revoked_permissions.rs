@@ -4,7 +4,7 @@ use mainstay_world::Rng;
 
 use super::{Scenario, default_workload, three_nodes};
 use crate::{
-    driver::{Driver, WaitTimeout},
+    driver::{ScenarioDriver, WaitTimeout},
     workload::Workload,
 };
 
@@ -20,7 +20,7 @@ fn guarded(rng: &mut Rng) -> Workload {
     Workload { has_auth: true, ..default_workload(rng) }
 }
 
-fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     for _round in 0..4 {
         let leader = driver.begin()?;
         // A follower that lags because its links are slow.

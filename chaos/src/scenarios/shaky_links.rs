@@ -1,7 +1,7 @@
 //! Slow, jittery and lossy links, and links that delay all messages for a while.
 
 use super::{Scenario, default_workload, three_nodes};
-use crate::driver::{Driver, WaitTimeout};
+use crate::driver::{ScenarioDriver, WaitTimeout};
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "shaky-links",
@@ -11,7 +11,7 @@ pub(super) const SCENARIO: Scenario = Scenario {
     script,
 };
 
-fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     let leader = driver.begin()?;
     let slow = driver.slow_links(&[leader], 20);
     driver.run_ms(3_000);

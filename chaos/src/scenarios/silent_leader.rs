@@ -5,7 +5,7 @@ use mainstay_world::Rng;
 
 use super::{Scenario, default_workload, three_nodes};
 use crate::{
-    driver::{Driver, WaitTimeout},
+    driver::{ScenarioDriver, WaitTimeout},
     workload::Workload,
 };
 
@@ -28,7 +28,7 @@ const CALM_MS: u64 = 3_500;
 /// Longer than the timeout of any request to the leader.
 const SILENCE_MS: u64 = 12_000;
 
-fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     let leader = driver.begin()?;
     driver.run_ms(CALM_MS);
     let held = driver.hold(&[leader]);

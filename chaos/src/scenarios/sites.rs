@@ -10,13 +10,13 @@ use super::{Scenario, archive_damage::require_price, default_workload};
 use crate::{
     checkers::Rule,
     cluster::{ClusterSpec, SitesSpec, WITNESS},
-    driver::{Driver, WaitTimeout},
+    driver::{ScenarioDriver, WaitTimeout},
     history::Call,
     simulated::bucket::{BucketFaults, BucketQuirks},
     sites::{
         failure_episodes::{self, Episode},
         operator_mistakes,
-        pair_driver::PairDriver,
+        pair_driver::TwoSiteDriver,
     },
 };
 
@@ -45,7 +45,7 @@ pub(super) const MANY_FAILOVERS: Scenario = Scenario {
     spec: |rng| spec(1, any_ack(rng)),
     workload: default_workload,
     script: |driver| {
-        failure_episodes::lose_a_young_site(&mut PairDriver::of(driver));
+        failure_episodes::lose_a_young_site(&mut TwoSiteDriver::of(driver));
         run_episodes(driver, FAILOVERS, 5)?;
         run_episodes(driver, OTHERS, 2)?;
         run_episodes(driver, FAILOVERS, 5)
@@ -112,7 +112,7 @@ pub(super) const IDLE: Scenario = Scenario {
     spec: |rng| spec(3, any_ack(rng)),
     workload: default_workload,
     script: |driver| {
-        PairDriver::of(driver).settle()?;
+        TwoSiteDriver::of(driver).settle()?;
         driver.control().stop();
         // Until the last locks have expired and all nodes have noticed.
         driver.run_ms(100_000);
@@ -187,8 +187,8 @@ fn with_short_permit(nodes_each: u32, rng: &mut Rng) -> ClusterSpec {
 
 /// Puts 50 ms, more or less by 30 %, between the locations and to the store, and requires that the
 /// roles stay for `ms` milliseconds.
-fn keep_the_roles(driver: &mut Driver, ms: u64) -> Result<(), WaitTimeout> {
-    let mut pair = PairDriver::of(driver);
+fn keep_the_roles(driver: &mut ScenarioDriver, ms: u64) -> Result<(), WaitTimeout> {
+    let mut pair = TwoSiteDriver::of(driver);
     pair.settle()?;
     for location in [0, 1, WITNESS].map(|number| pair.sites.location(number)) {
         let _until_healed = pair.distant_links(&location, 17..=33);
@@ -212,11 +212,11 @@ fn any_ack(rng: &mut Rng) -> ArchiveAck {
 
 /// Runs `count` of the episodes, in random order.
 fn run_episodes(
-    driver: &mut Driver,
+    driver: &mut ScenarioDriver,
     episodes: &[Episode],
     count: usize,
 ) -> Result<(), WaitTimeout> {
-    let (mut pair, mut episodes) = (PairDriver::of(driver), episodes.to_vec());
+    let (mut pair, mut episodes) = (TwoSiteDriver::of(driver), episodes.to_vec());
     pair.rng().shuffle(&mut episodes);
     for episode in &episodes[..count] {
         pair.settle()?;
@@ -229,8 +229,8 @@ fn run_episodes(
     Ok(())
 }
 
-fn wait_for_stores(driver: &mut Driver) -> Result<(), WaitTimeout> {
-    let mut pair = PairDriver::of(driver);
+fn wait_for_stores(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
+    let mut pair = TwoSiteDriver::of(driver);
     pair.settle()?;
     for ms in LATENCIES_MS {
         pair.bucket().set(BucketFaults { latency_ms_min: ms, ..BucketFaults::default() });
@@ -247,7 +247,7 @@ fn wait_for_stores(driver: &mut Driver) -> Result<(), WaitTimeout> {
     Ok(())
 }
 
-fn stretch(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn stretch(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     const LOCATIONS: [&[u32]; 3] = [&[0, 1], &[2, 3], &[4]];
     driver.begin()?;
     for (ms, lost) in LATENCIES_MS.into_iter().zip(LOCATIONS) {

@@ -6,7 +6,7 @@ use mainstay_world::Rng;
 use super::Scenario;
 use crate::{
     cluster::ClusterSpec,
-    driver::{Driver, WaitTimeout},
+    driver::{ScenarioDriver, WaitTimeout},
     workload::Workload,
 };
 
@@ -26,7 +26,7 @@ fn many_leases(_rng: &mut Rng) -> Workload {
     Workload { workers: 2, holders: 4, ..Workload::default() }
 }
 
-fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     for node in driver.nodes() {
         let hours = i64::try_from(driver.rng().below(48)).unwrap_or(0) - 24;
         driver.jump_clock(node, hours * 3_600_000);

@@ -4,7 +4,7 @@
 use super::{Scenario, default_workload, three_nodes};
 use crate::{
     cluster::FaultId,
-    driver::{Driver, WaitTimeout},
+    driver::{ScenarioDriver, WaitTimeout},
     simulated::disk::DiskFaults,
     timeline::FaultKind,
 };
@@ -17,7 +17,7 @@ pub(super) const SCENARIO: Scenario = Scenario {
     script,
 };
 
-fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     driver.begin()?;
     driver.run_ms(1_000);
     let leadership = driver.leadership()?;
@@ -40,7 +40,7 @@ fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
 }
 
 fn everywhere(
-    driver: &mut Driver,
+    driver: &mut ScenarioDriver,
     kind: FaultKind,
     detail: &str,
     change: impl Fn(&mut DiskFaults),

@@ -9,7 +9,7 @@ use mainstay_world::Rng;
 use super::{Scenario, default_workload, three_nodes};
 use crate::{
     checkers::Rule,
-    driver::{Driver, WaitTimeout},
+    driver::{ScenarioDriver, WaitTimeout},
     workload::Workload,
 };
 
@@ -35,7 +35,7 @@ fn quiet(rng: &mut Rng) -> Workload {
     }
 }
 
-fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     let leader = driver.begin()?;
     driver.run_ms(2_000);
     let slow = driver.slow_links(&[leader], 40);

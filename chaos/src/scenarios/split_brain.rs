@@ -1,7 +1,7 @@
 //! The leader is cut off while clients reach both sides: only one side may acknowledge writes.
 
 use super::{Scenario, default_workload, five_nodes, three_nodes};
-use crate::driver::{Driver, WaitTimeout};
+use crate::driver::{ScenarioDriver, WaitTimeout};
 
 pub(super) const ISOLATE_THE_LEADER: Scenario = Scenario {
     name: "isolate-the-leader",
@@ -19,7 +19,7 @@ pub(super) const SPLIT_BRAIN: Scenario = Scenario {
     script: split_brain,
 };
 
-fn isolate_the_leader(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn isolate_the_leader(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     for _round in 0..3 {
         let leader = driver.begin()?;
         let cut = driver.partition(&[leader]);
@@ -32,7 +32,7 @@ fn isolate_the_leader(driver: &mut Driver) -> Result<(), WaitTimeout> {
     Ok(())
 }
 
-fn split_brain(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn split_brain(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     for _round in 0..4 {
         let leader = driver.begin()?;
         let companion = driver.other_node(leader);

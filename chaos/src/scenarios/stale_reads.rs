@@ -4,7 +4,7 @@ use mainstay_world::Rng;
 
 use super::{Scenario, default_workload, three_nodes};
 use crate::{
-    driver::{Driver, WaitTimeout},
+    driver::{ScenarioDriver, WaitTimeout},
     workload::Workload,
 };
 
@@ -20,7 +20,7 @@ fn stale(rng: &mut Rng) -> Workload {
     Workload { stale_percent: 60, think_ms: 2..=12, ..default_workload(rng) }
 }
 
-fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     for _round in 0..5 {
         let leader = driver.begin()?;
         driver.cut_all_power();

@@ -2,7 +2,7 @@
 
 use super::{Scenario, default_workload, three_nodes};
 use crate::{
-    driver::{Driver, WaitTimeout},
+    driver::{ScenarioDriver, WaitTimeout},
     timeline::FaultKind,
 };
 
@@ -14,7 +14,7 @@ pub(super) const SCENARIO: Scenario = Scenario {
     script,
 };
 
-fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     let leader = driver.begin()?;
     let follower = driver.other_node(leader);
     for node in [follower, leader] {

@@ -6,7 +6,7 @@ use mainstay_consensus::ElectionCause;
 use super::{Scenario, default_workload, three_nodes};
 use crate::{
     checkers::Rule,
-    driver::{Driver, WaitTimeout},
+    driver::{ScenarioDriver, WaitTimeout},
     timeline::{FaultKind, Role},
 };
 
@@ -21,7 +21,7 @@ pub(super) const SCENARIO: Scenario = Scenario {
 /// The stall budget is at most a second, and a transfer takes some round trips.
 const MOVED_WITHIN_MS: u64 = 1_500;
 
-fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     for round in 0..2 {
         if round > 0 {
             // After it has replaced a leader in trouble, a leader does not transfer the leadership

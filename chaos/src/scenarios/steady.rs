@@ -1,7 +1,7 @@
 //! No faults: the cluster must serve requests, and the leader must stay in office.
 
 use super::{Scenario, default_workload, three_nodes};
-use crate::driver::{Driver, WaitTimeout};
+use crate::driver::{ScenarioDriver, WaitTimeout};
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "steady",
@@ -11,7 +11,7 @@ pub(super) const SCENARIO: Scenario = Scenario {
     script,
 };
 
-fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     driver.begin()?;
     driver.run_ms(10_000);
     driver.wait_for_writes(10)

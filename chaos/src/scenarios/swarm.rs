@@ -10,9 +10,9 @@ use mainstay_world::Rng;
 use super::Scenario;
 use crate::{
     cluster::{ClusterSpec, FaultId},
-    driver::{Driver, WaitTimeout},
+    driver::{ScenarioDriver, WaitTimeout},
     timeline::FaultKind,
-    workload::{Protocol, Workload},
+    workload::{ClientApi, Workload},
 };
 
 pub(super) const SCENARIO: Scenario = Scenario {
@@ -60,7 +60,7 @@ fn workload(rng: &mut Rng) -> Workload {
 }
 
 fn over_etcd(rng: &mut Rng) -> Workload {
-    Workload { protocol: Protocol::Etcd, compactors: 1, past_readers: 1, ..workload(rng) }
+    Workload { protocol: ClientApi::Etcd, compactors: 1, past_readers: 1, ..workload(rng) }
 }
 
 /// The kinds of faults.
@@ -101,7 +101,7 @@ enum FaultChoice {
     BitFlip,
 }
 
-fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     let mut kinds: Vec<_> = KINDS.to_vec();
     driver.rng().shuffle(&mut kinds);
     let known = driver.rng().between(2..=KINDS.len() as u64);
@@ -129,14 +129,19 @@ fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
 }
 
 /// A random node, with a preference for the leader.
-fn victim(driver: &mut Driver) -> u32 {
+fn victim(driver: &mut ScenarioDriver) -> u32 {
     match driver.leader() {
         Some(leader) if driver.rng().percent(60) => leader,
         _ => driver.random_node(),
     }
 }
 
-fn inject(driver: &mut Driver, kind: FaultChoice, open: &mut Vec<FaultId>, down: &mut Vec<u32>) {
+fn inject(
+    driver: &mut ScenarioDriver,
+    kind: FaultChoice,
+    open: &mut Vec<FaultId>,
+    down: &mut Vec<u32>,
+) {
     let node = victim(driver);
     match kind {
         FaultChoice::Partition => open.push(driver.partition(&[node])),
@@ -216,7 +221,7 @@ fn inject(driver: &mut Driver, kind: FaultChoice, open: &mut Vec<FaultId>, down:
 
 /// Makes a write fail while the node is running, or a read while it starts. Afterwards the node is
 /// restarted, as by a supervisor.
-fn fail_calls(driver: &mut Driver, node: u32) {
+fn fail_calls(driver: &mut ScenarioDriver, node: u32) {
     let writes = driver.rng().percent(50);
     let (detail, ms) = if writes { ("the next write", 300) } else { ("the next read", 100) };
     let fault = driver.inject_disk_fault(node, FaultKind::IoError, detail, |disk| {

@@ -18,7 +18,7 @@ use super::{
 use crate::{
     checkers::Rule,
     cluster::ClusterSpec,
-    driver::{Driver, WaitTimeout},
+    driver::{ScenarioDriver, WaitTimeout},
 };
 
 pub(super) const SCENARIO: Scenario = Scenario {
@@ -59,7 +59,7 @@ fn spec(rng: &mut Rng, versions: Versions) -> ClusterSpec {
     ClusterSpec { nodes, log_bytes_min, versions, ..ClusterSpec::default() }
 }
 
-fn upgrade(driver: &mut Driver, from: Versions) -> Result<(), WaitTimeout> {
+fn upgrade(driver: &mut ScenarioDriver, from: Versions) -> Result<(), WaitTimeout> {
     driver.begin()?;
     let (before, newest) = (from.formats.1, Versions::default().formats.1);
     require_format(driver, before);
@@ -108,7 +108,7 @@ fn upgrade(driver: &mut Driver, from: Versions) -> Result<(), WaitTimeout> {
 }
 
 /// Stops the node in an orderly way and starts it with these supported versions.
-fn start_with(driver: &mut Driver, node: u32, versions: Versions) {
+fn start_with(driver: &mut ScenarioDriver, node: u32, versions: Versions) {
     stop(driver, node, false);
     driver.set_versions(node, versions);
     driver.note(format!("node {node} goes on with formats {:?}", versions.formats));
@@ -117,7 +117,7 @@ fn start_with(driver: &mut Driver, node: u32, versions: Versions) {
 
 /// The node was started with an older version after the new format came into force. It must report
 /// why it cannot continue, and must work again with the newer version.
-fn require_refusal(driver: &mut Driver, node: u32) -> Result<(), WaitTimeout> {
+fn require_refusal(driver: &mut ScenarioDriver, node: u32) -> Result<(), WaitTimeout> {
     // Until the new process has run, `ended` returns the reason of the previous one.
     driver.run_ms(10);
     let gave_up = driver.run_until(GIVES_UP_WITHIN_MS, |cluster| cluster.ended(node).is_some());
@@ -133,7 +133,7 @@ fn require_refusal(driver: &mut Driver, node: u32) -> Result<(), WaitTimeout> {
 }
 
 /// Requires that this format, which all members support, comes into force on every node.
-fn require_format(driver: &mut Driver, format: u64) {
+fn require_format(driver: &mut ScenarioDriver, format: u64) {
     let in_force = driver.run_until(IN_FORCE_WITHIN_MS, |cluster| {
         cluster.nodes().all(|node| cluster.format(node) == Some(format))
     });
@@ -143,7 +143,7 @@ fn require_format(driver: &mut Driver, format: u64) {
 }
 
 /// Requires that no running node uses a newer format than this one.
-fn require_no_newer_format(driver: &Driver, format: u64) {
+fn require_no_newer_format(driver: &ScenarioDriver, format: u64) {
     let others: Vec<_> = driver
         .nodes()
         .filter_map(|node| {

@@ -14,12 +14,12 @@ use std::{
 
 use bytes::Bytes;
 use mainstay_world::{
-    BoxFuture, MemoryObjects, ObjectEntry, ObjectError, ObjectErrorKind, ObjectStore, sleep,
+    BoxFuture, MemoryObjectStore, ObjectEntry, ObjectError, ObjectErrorKind, ObjectStore, sleep,
     whole_ms,
 };
 
-use self::stores::Stores;
-pub(crate) use self::stores::{InitialContent, StoreId};
+use self::stores::ObjectStoresByHost;
+pub(crate) use self::stores::{InitialStoreContent, StoreId};
 use mainstay_world::Rng;
 
 /// How long a put that takes effect late may take, in milliseconds.
@@ -84,7 +84,7 @@ struct BucketState {
     rng: Rng,
     faults: BucketFaults,
     quirks: BucketQuirks,
-    stores: Stores,
+    stores: ObjectStoresByHost,
     requests: RequestCounts,
     /// The hosts that cannot reach it.
     cut_off: Vec<u32>,
@@ -106,7 +106,7 @@ impl SimulatedBucket {
             rng: Rng::derive(seed, "bucket", 0),
             faults: BucketFaults::default(),
             quirks: BucketQuirks::default(),
-            stores: Stores::default(),
+            stores: ObjectStoresByHost::default(),
             requests: RequestCounts::default(),
             cut_off: Vec::new(),
             hanging: Vec::new(),
@@ -146,7 +146,7 @@ impl SimulatedBucket {
 
     /// Direct access to the objects of the usual store, without injected faults.
     #[must_use]
-    pub fn objects(&self) -> Arc<MemoryObjects> {
+    pub fn objects(&self) -> Arc<MemoryObjectStore> {
         let state = self.state();
         state.stores.objects(state.stores.of(None))
     }
@@ -197,7 +197,7 @@ impl SimulatedBucket {
         }
     }
 
-    fn objects_of(&self, store: StoreId) -> Arc<MemoryObjects> {
+    fn objects_of(&self, store: StoreId) -> Arc<MemoryObjectStore> {
         self.state().stores.objects(store)
     }
 }
@@ -212,7 +212,7 @@ fn lost() -> ObjectError {
 }
 
 impl ObjectStore for SimulatedBucket {
-    fn place(&self) -> &str {
+    fn location(&self) -> &str {
         &self.place
     }
 

@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use mainstay_world::{Buggify, Rng, Saboteur};
+use mainstay_world::{BugInjector, Buggify, Rng};
 
 use crate::simulated::cpu::SimulatedCpu;
 
@@ -23,12 +23,12 @@ const DELAY_MS_MAX: u64 = 20;
 /// The hook of one node. It exists for the whole run.
 #[derive(Clone)]
 pub struct BuggifyHook {
-    state: Arc<Mutex<HookState>>,
+    state: Arc<Mutex<BuggifyState>>,
 }
 
 /// An event that the node's code reported.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Note {
+pub struct NodeReportedEvent {
     /// Its number among the notes of all nodes, which run in one thread.
     pub order: u64,
     /// The name of the event.
@@ -37,7 +37,7 @@ pub struct Note {
     pub numbers: Vec<u64>,
 }
 
-struct HookState {
+struct BuggifyState {
     rng: Rng,
     seed: u64,
     planted: Option<&'static str>,
@@ -47,7 +47,7 @@ struct HookState {
     hits: BTreeMap<&'static str, u64>,
     crash_point: Option<&'static str>,
     reached_crash_point: Option<&'static str>,
-    notes: Vec<Note>,
+    notes: Vec<NodeReportedEvent>,
     order: Arc<AtomicU64>,
     cpu: Arc<SimulatedCpu>,
 }
@@ -66,7 +66,7 @@ impl BuggifyHook {
         order: Arc<AtomicU64>,
         cpu: Arc<SimulatedCpu>,
     ) -> Self {
-        let state = HookState {
+        let state = BuggifyState {
             rng: Rng::derive(seed, "saboteur", u64::from(node)),
             seed,
             planted,
@@ -117,7 +117,7 @@ impl BuggifyHook {
 
     /// The notes since the last call, in order.
     #[must_use]
-    pub fn take_notes(&self) -> Vec<Note> {
+    pub fn take_notes(&self) -> Vec<NodeReportedEvent> {
         std::mem::take(&mut self.state().notes)
     }
 
@@ -133,12 +133,12 @@ impl BuggifyHook {
         self.state().hits.clone()
     }
 
-    fn state(&self) -> MutexGuard<'_, HookState> {
+    fn state(&self) -> MutexGuard<'_, BuggifyState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Saboteur for BuggifyHook {
+impl BugInjector for BuggifyHook {
     fn is_planted(&self, bug: &'static str) -> bool {
         self.state().planted == Some(bug)
     }
@@ -169,7 +169,7 @@ impl Saboteur for BuggifyHook {
             return;
         }
         let order = state.order.fetch_add(1, Ordering::Relaxed);
-        state.notes.push(Note { order, step, numbers: numbers.to_vec() });
+        state.notes.push(NodeReportedEvent { order, step, numbers: numbers.to_vec() });
     }
 }
 
@@ -191,7 +191,7 @@ pub(crate) fn buggify_with_bug(bug: Option<&'static str>) -> Buggify {
 /// The planted bug of the run, for code that runs outside the nodes.
 struct PlantedBugHook(Option<&'static str>);
 
-impl Saboteur for PlantedBugHook {
+impl BugInjector for PlantedBugHook {
     fn is_planted(&self, bug: &'static str) -> bool {
         self.0 == Some(bug)
     }
@@ -209,10 +209,10 @@ mod tests {
     fn a_crash_point_blocks_one_task_and_reports_it() {
         let hook = BuggifyHook::new(1, 0, None, Arc::default(), Arc::default());
         hook.set_crash_point("here");
-        assert_eq!(Saboteur::delay(&hook, "there"), None);
+        assert_eq!(BugInjector::delay(&hook, "there"), None);
         assert_eq!(hook.reached_crash_point(), None);
-        assert_eq!(Saboteur::delay(&hook, "here"), Some(BLOCKED));
-        assert_eq!(Saboteur::delay(&hook, "here"), None);
+        assert_eq!(BugInjector::delay(&hook, "here"), Some(BLOCKED));
+        assert_eq!(BugInjector::delay(&hook, "here"), None);
         assert_eq!((hook.reached_crash_point(), hook.reached_crash_point()), (Some("here"), None));
         assert_eq!(hook.hits()["here"], 2);
     }

@@ -4,14 +4,14 @@
 use std::{sync::Arc, time::Duration};
 
 use mainstay_client::{
-    Client, ClientOptions, Condition, PutRequest, SiteOrder, SiteRequest, TookEffect,
+    Client, ClientOptions, Condition, PutRequest, SiteCommand, SiteRequest, TookEffect,
 };
 use mainstay_world::{self as world, Net, NodeClock, Rng, Scope};
 
 use crate::{
     checkers::sites::HeldLock,
     cluster::SitesSpec,
-    record::SharedRecord,
+    record::SharedRunRecord,
     simulated::{
         addresses::{EPOCH_MS, client_url},
         network::SimulatedNet,
@@ -31,7 +31,7 @@ const CALL_MAX: Duration = Duration::from_millis(800);
 struct RecordingClient {
     site: u32,
     nodes: Vec<(u32, Client)>,
-    record: SharedRecord,
+    record: SharedRunRecord,
     control: ClientControl,
 }
 
@@ -40,7 +40,7 @@ pub(crate) async fn run(
     seed: u64,
     spec: SitesSpec,
     control: ClientControl,
-    record: SharedRecord,
+    record: SharedRunRecord,
     trace: Trace,
 ) -> turmoil::Result {
     let clock = Arc::new(NodeClock::simulated(EPOCH_MS, 1.0));
@@ -146,7 +146,7 @@ impl RecordingClient {
             if self.record.lock().sites.switchover_at.take_if(|site| *site == self.site).is_some() {
                 // The response is ignored: the scenario checks the effect of the switchover.
                 world::spawn(async move {
-                    drop(client.order_site(SiteOrder::Switchover, SiteRequest::default()).await)
+                    drop(client.order_site(SiteCommand::Switchover, SiteRequest::default()).await)
                 });
             }
         }

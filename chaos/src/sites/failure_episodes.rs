@@ -4,11 +4,11 @@ use mainstay_consensus::ArchiveAck;
 
 use crate::{
     checkers::Rule, cluster::WITNESS, simulated::bucket::BucketFaults,
-    sites::pair_driver::PairDriver, timeline::FaultKind,
+    sites::pair_driver::TwoSiteDriver, timeline::FaultKind,
 };
 
 /// An episode; its second argument is the number of the primary site.
-pub(crate) type Episode = fn(&mut PairDriver<'_>, u32);
+pub(crate) type Episode = fn(&mut TwoSiteDriver<'_>, u32);
 
 /// The time limit from the loss of a site to a write at the other, in milliseconds.
 pub(crate) const RTO_MS: u64 = 15_000;
@@ -17,7 +17,7 @@ pub(crate) const RTO_MS: u64 = 15_000;
 const SWITCHOVER_MS: u64 = 2_000;
 
 /// All machines at the primary's location lose power, or all their processes are killed.
-pub(crate) fn lose_the_site(pair: &mut PairDriver<'_>, primary: u32) {
+pub(crate) fn lose_the_site(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     let (is_killed, since_us, promised) =
         (pair.rng().percent(50), pair.now_us(), pair.revision(1 - primary));
     for node in pair.sites.location(primary) {
@@ -38,13 +38,13 @@ pub(crate) fn lose_the_site(pair: &mut PairDriver<'_>, primary: u32) {
 }
 
 /// A new primary is lost as soon as its standby is eligible.
-pub(crate) fn lose_a_young_site(pair: &mut PairDriver<'_>) {
+pub(crate) fn lose_a_young_site(pair: &mut TwoSiteDriver<'_>) {
     pair.wait_for_status(RTO_MS, 1, |status| status.loss_ms_max.is_some());
     lose_the_site(pair, 0);
 }
 
 /// The primary reaches nothing but its clients, with clocks that are as slow as allowed.
-pub(crate) fn isolate_the_site(pair: &mut PairDriver<'_>, primary: u32) {
+pub(crate) fn isolate_the_site(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     let (location, since_us) = (pair.sites.location(primary), pair.now_us());
     for node in &location {
         let _until_healed = pair.set_clock_rate(*node, 955);
@@ -60,7 +60,7 @@ pub(crate) fn isolate_the_site(pair: &mut PairDriver<'_>, primary: u32) {
 }
 
 /// The primary is paused while the witness responds slowly, and is isolated when it wakes.
-pub(crate) fn pause_the_site(pair: &mut PairDriver<'_>, primary: u32) {
+pub(crate) fn pause_the_site(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     let nodes = pair.sites.cluster(primary);
     let _until_healed = pair.slow_links(&nodes, 300);
     let permit_ms = pair.sites.permit_ms;
@@ -77,7 +77,7 @@ pub(crate) fn pause_the_site(pair: &mut PairDriver<'_>, primary: u32) {
 }
 
 /// A majority of the primary is lost; the rest still reaches the witness.
-pub(crate) fn lose_the_quorum(pair: &mut PairDriver<'_>, primary: u32) {
+pub(crate) fn lose_the_quorum(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     let (mut nodes, since_us) = (pair.sites.cluster(primary), pair.now_us());
     pair.rng().shuffle(&mut nodes);
     for node in &nodes[..=nodes.len() / 2] {
@@ -87,7 +87,7 @@ pub(crate) fn lose_the_quorum(pair: &mut PairDriver<'_>, primary: u32) {
 }
 
 /// The whole witness is away for longer than the permit lasts.
-pub(crate) fn lose_the_witness(pair: &mut PairDriver<'_>, primary: u32) {
+pub(crate) fn lose_the_witness(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     for node in pair.sites.cluster(WITNESS) {
         pair.cut_power(node);
     }
@@ -99,7 +99,7 @@ pub(crate) fn lose_the_witness(pair: &mut PairDriver<'_>, primary: u32) {
 
 /// The primary cannot archive and is then lost. If it kept acknowledging writes, the standby must
 /// not take over.
-pub(crate) fn lose_the_store(pair: &mut PairDriver<'_>, primary: u32) {
+pub(crate) fn lose_the_store(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     pair.bucket().cut_off(&pair.sites.cluster(primary));
     pair.run_for(8_000);
     if pair.sites.ack == ArchiveAck::Before {
@@ -112,7 +112,7 @@ pub(crate) fn lose_the_store(pair: &mut PairDriver<'_>, primary: u32) {
 }
 
 /// Cuts random one-way links between the three locations, and a random site from the object store.
-pub(crate) fn cut_at_random(pair: &mut PairDriver<'_>, _primary: u32) {
+pub(crate) fn cut_at_random(pair: &mut TwoSiteDriver<'_>, _primary: u32) {
     for (from, to) in [(0, 1), (1, 0), (0, WITNESS), (WITNESS, 0), (1, WITNESS), (WITNESS, 1)] {
         if pair.rng().percent(40) {
             let (from, to) = (pair.sites.location(from), pair.sites.location(to));
@@ -129,7 +129,7 @@ pub(crate) fn cut_at_random(pair: &mut PairDriver<'_>, _primary: u32) {
 
 /// The primary loses the witness and stays open by appending to the archive's chain, while the
 /// standby races to fence it by ending the chain.
-pub(crate) fn race_for_the_chain(pair: &mut PairDriver<'_>, primary: u32) {
+pub(crate) fn race_for_the_chain(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     let location = pair.sites.location(primary);
     let _until_healed = pair.partition(&location);
     unreliable_store(pair);
@@ -138,20 +138,20 @@ pub(crate) fn race_for_the_chain(pair: &mut PairDriver<'_>, primary: u32) {
 }
 
 /// An operator switches over.
-pub(crate) fn switch_over(pair: &mut PairDriver<'_>, primary: u32) {
+pub(crate) fn switch_over(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     order_switchover(pair, primary);
     pair.require_write(1 - primary, pair.now_us(), SWITCHOVER_MS, FaultKind::Switchover);
 }
 
 /// Nodes of both sites are killed between the steps of a switchover.
-pub(crate) fn interrupt_a_switchover(pair: &mut PairDriver<'_>, primary: u32) {
+pub(crate) fn interrupt_a_switchover(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     order_switchover(pair, primary);
     unreliable_store(pair);
     kill_repeatedly(pair, &[0, 1]);
 }
 
 /// Nodes of the standby are killed between the steps of a failover.
-pub(crate) fn interrupt_a_failover(pair: &mut PairDriver<'_>, primary: u32) {
+pub(crate) fn interrupt_a_failover(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     for node in pair.sites.cluster(primary) {
         pair.cut_power(node);
     }
@@ -166,12 +166,12 @@ pub(crate) fn interrupt_a_failover(pair: &mut PairDriver<'_>, primary: u32) {
 }
 
 /// Requests a switchover and waits until the primary has closed.
-fn order_switchover(pair: &mut PairDriver<'_>, primary: u32) {
+fn order_switchover(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     pair.sites_record(|sites_record| sites_record.switchover_at = Some(primary));
     pair.wait_until(10_000, |pair| pair.running(primary).any(|node| !node.site().is_primary()));
 }
 
-fn unreliable_store(pair: &mut PairDriver<'_>) {
+fn unreliable_store(pair: &mut TwoSiteDriver<'_>) {
     let latency_ms_max = *pair.rng().pick(&[20, 100, 400]);
     pair.bucket().set(BucketFaults {
         latency_ms_max,
@@ -182,7 +182,7 @@ fn unreliable_store(pair: &mut PairDriver<'_>) {
     });
 }
 
-fn kill_repeatedly(pair: &mut PairDriver<'_>, sites: &[u32]) {
+fn kill_repeatedly(pair: &mut TwoSiteDriver<'_>, sites: &[u32]) {
     for _kill in 0..3 {
         let (site, ms_max) = (*pair.rng().pick(sites), *pair.rng().pick(&[30, 300, 1_500]));
         let ms = pair.rng().between(1..=ms_max);

@@ -1,7 +1,7 @@
 //! Episodes in which operators and infrastructure break what the sites assume. Each begins with a
 //! healthy pair, and ends with the remedy that the alarms and the runbook name.
 
-use mainstay_client::{PutRequest, SiteOrder, SiteRequest};
+use mainstay_client::{PutRequest, SiteCommand, SiteRequest};
 use mainstay_consensus::ArchiveAck;
 use mainstay_disaster_recovery::Target;
 
@@ -9,10 +9,10 @@ use crate::{
     checkers::Rule,
     cluster::WITNESS,
     driver::archive_check::{recovered_image, restored_image},
-    simulated::bucket::{BucketFaults, InitialContent},
+    simulated::bucket::{BucketFaults, InitialStoreContent},
     sites::{
         failure_episodes::{RTO_MS, lose_the_site},
-        pair_driver::PairDriver,
+        pair_driver::TwoSiteDriver,
     },
     timeline::FaultKind,
 };
@@ -25,7 +25,7 @@ const DAY_MS: i64 = 24 * 60 * 60 * 1_000;
 
 /// The primary is restored from its archive, or recovered from one disk, and started with its old
 /// options. It then replaces the pair by force, or becomes the standby.
-pub(crate) fn restore_beside_the_standby(pair: &mut PairDriver<'_>, primary: u32) {
+pub(crate) fn restore_beside_the_standby(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     let (nodes, since_us) = (pair.sites.cluster(primary), pair.now_us());
     let (seed, chain) = (pair.rng().next_u64(), pair.chain(primary));
     nodes.iter().for_each(|node| pair.kill_process(*node));
@@ -56,7 +56,7 @@ pub(crate) fn restore_beside_the_standby(pair: &mut PairDriver<'_>, primary: u32
 }
 
 /// A lost site is built anew with empty disks and its old options.
-pub(crate) fn rebuild_the_site(pair: &mut PairDriver<'_>, primary: u32) {
+pub(crate) fn rebuild_the_site(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     let (nodes, since_us) = (pair.sites.cluster(primary), pair.now_us());
     nodes.iter().for_each(|node| pair.rebuild(*node));
     let ms_max = pair.sites.permit_ms + 3_000;
@@ -64,7 +64,7 @@ pub(crate) fn rebuild_the_site(pair: &mut PairDriver<'_>, primary: u32) {
     pair.run_for(ms);
     // Either of the two is enough to fence it, and so is their silence.
     match pair.rng().below(4) {
-        0 => pair.bucket().divert(&nodes, InitialContent::Empty, false),
+        0 => pair.bucket().divert(&nodes, InitialStoreContent::Empty, false),
         1 => drop(pair.partition(&nodes)),
         _ => {}
     }
@@ -76,13 +76,13 @@ pub(crate) fn rebuild_the_site(pair: &mut PairDriver<'_>, primary: u32) {
 }
 
 /// All disks of the primary are put back to a snapshot.
-pub(crate) fn roll_back_the_primary(pair: &mut PairDriver<'_>, primary: u32) {
+pub(crate) fn roll_back_the_primary(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     let since_us = roll_back(pair, &pair.sites.cluster(primary));
     pair.require_write(1 - primary, since_us, RTO_MS, FaultKind::LostSite);
 }
 
 /// The disks of the standby, or of one node of a larger primary, are put back to a snapshot.
-pub(crate) fn roll_back_a_part(pair: &mut PairDriver<'_>, primary: u32) {
+pub(crate) fn roll_back_a_part(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     let nodes = if pair.sites.nodes_each > 1 && pair.rng().percent(70) {
         let nodes = pair.sites.cluster(primary);
         vec![*pair.rng().pick(&nodes)]
@@ -93,7 +93,7 @@ pub(crate) fn roll_back_a_part(pair: &mut PairDriver<'_>, primary: u32) {
 }
 
 /// The disks of a site are put back to a time before it changed its role.
-pub(crate) fn roll_back_a_change_of_roles(pair: &mut PairDriver<'_>, primary: u32) {
+pub(crate) fn roll_back_a_change_of_roles(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     let site = pair.rng().below(2).try_into().unwrap_or(0);
     let images: Vec<_> =
         pair.sites.cluster(site).into_iter().map(|node| (node, pair.snapshot_disk(node))).collect();
@@ -108,7 +108,7 @@ pub(crate) fn roll_back_a_change_of_roles(pair: &mut PairDriver<'_>, primary: u3
 }
 
 /// A copy of a primary of one node runs beside it, and is asked to write.
-pub(crate) fn clone_the_primary(pair: &mut PairDriver<'_>, primary: u32) {
+pub(crate) fn clone_the_primary(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     let (node, host) = (pair.sites.cluster(primary)[0], pair.spec().nodes);
     let image = pair.snapshot_disk(node);
     // Until one of the two has archived an entry, nothing tells them apart, and only `after` holds
@@ -139,12 +139,12 @@ pub(crate) fn clone_the_primary(pair: &mut PairDriver<'_>, primary: u32) {
 
 /// The primary is restarted with another archive, or finds another store at the same URL, and is then
 /// lost for a while. The standby must not take over.
-pub(crate) fn move_the_primary(pair: &mut PairDriver<'_>, primary: u32) {
+pub(crate) fn move_the_primary(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     let nodes = pair.sites.cluster(primary);
     let (content, has_own_url) = *pair.rng().pick(&[
-        (InitialContent::Empty, true),
-        (InitialContent::Copy, true),
-        (InitialContent::Empty, false),
+        (InitialStoreContent::Empty, true),
+        (InitialStoreContent::Copy, true),
+        (InitialStoreContent::Empty, false),
     ]);
     pair.allow_lost_objects();
     nodes.iter().for_each(|node| pair.kill_process(*node));
@@ -169,12 +169,12 @@ pub(crate) fn move_the_primary(pair: &mut PairDriver<'_>, primary: u32) {
 
 /// The standby finds a copy or a lagging replica in place of the store. The primary then loses the
 /// witness and goes on by its chain, so the standby must not take over.
-pub(crate) fn divert_the_standby(pair: &mut PairDriver<'_>, primary: u32) {
+pub(crate) fn divert_the_standby(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     let lag_ms = pair.rng().between(2_000..=4_000);
     let content = *pair.rng().pick(&[
-        InitialContent::Copy,
-        InitialContent::Replica { lag_ms },
-        InitialContent::Empty,
+        InitialStoreContent::Copy,
+        InitialStoreContent::Replica { lag_ms },
+        InitialStoreContent::Empty,
     ]);
     pair.allow_lost_objects();
     pair.bucket().divert(&pair.sites.cluster(1 - primary), content, false);
@@ -187,7 +187,7 @@ pub(crate) fn divert_the_standby(pair: &mut PairDriver<'_>, primary: u32) {
 }
 
 /// Objects are deleted below the running or stopped primary, which is lost when it has repaired that.
-pub(crate) fn empty_the_store(pair: &mut PairDriver<'_>, primary: u32) {
+pub(crate) fn empty_the_store(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     let (nodes, is_stopped) = (pair.sites.cluster(primary), pair.rng().percent(40));
     let doomed = *pair.rng().pick(&["", "", "/segments/", "/bases/", "/parts/"]);
     pair.allow_lost_objects();
@@ -201,11 +201,11 @@ pub(crate) fn empty_the_store(pair: &mut PairDriver<'_>, primary: u32) {
 
 /// An operator forces a failover although the primary has moved to another store. That primary must
 /// stay closed when the witness is lost, although its chain has no END.
-pub(crate) fn force_a_moved_primary_out(pair: &mut PairDriver<'_>, primary: u32) {
+pub(crate) fn force_a_moved_primary_out(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     let nodes = pair.sites.cluster(primary);
     pair.allow_lost_objects();
     nodes.iter().for_each(|node| pair.kill_process(*node));
-    pair.bucket().divert(&nodes, InitialContent::Empty, true);
+    pair.bucket().divert(&nodes, InitialStoreContent::Empty, true);
     nodes.iter().for_each(|node| pair.restart(*node));
     pair.require_write(primary, pair.now_us(), RTO_MS, FaultKind::LostStore);
     pair.run_for(REPORT_MS);
@@ -220,7 +220,7 @@ pub(crate) fn force_a_moved_primary_out(pair: &mut PairDriver<'_>, primary: u32)
 }
 
 /// Only the primary loses the store. If it cannot write without it, the standby must take over.
-pub(crate) fn cut_the_primary_from_the_store(pair: &mut PairDriver<'_>, primary: u32) {
+pub(crate) fn cut_the_primary_from_the_store(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     let since_us = pair.now_us();
     pair.bucket().cut_off(&pair.sites.cluster(primary));
     match pair.sites.ack {
@@ -232,7 +232,7 @@ pub(crate) fn cut_the_primary_from_the_store(pair: &mut PairDriver<'_>, primary:
 }
 
 /// The standby loses the store when it has taken the permit, and the primary returns.
-pub(crate) fn strand_a_failover(pair: &mut PairDriver<'_>, primary: u32) {
+pub(crate) fn strand_a_failover(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     let (nodes, standby) = (pair.sites.cluster(primary), pair.sites.cluster(1 - primary));
     nodes.iter().for_each(|node| pair.kill_process(*node));
     pair.bucket().set(BucketFaults { latency_ms_min: 30, ..BucketFaults::default() });
@@ -244,8 +244,8 @@ pub(crate) fn strand_a_failover(pair: &mut PairDriver<'_>, primary: u32) {
     pair.bucket().cut_off(&standby);
     nodes.iter().for_each(|node| pair.restart(*node));
     let has_ended =
-        |pair: &PairDriver<'_>| pair.running(primary).any(|node| !node.site().is_primary());
-    let has_permit = |pair: &PairDriver<'_>| {
+        |pair: &TwoSiteDriver<'_>| pair.running(primary).any(|node| !node.site().is_primary());
+    let has_permit = |pair: &TwoSiteDriver<'_>| {
         pair.running(primary)
             .any(|node| node.gate().facts(node.site().chain.epoch).permit_until.is_some())
     };
@@ -254,7 +254,7 @@ pub(crate) fn strand_a_failover(pair: &mut PairDriver<'_>, primary: u32) {
 }
 
 /// The primary is lost, and a call of the standby never returns.
-pub(crate) fn hang_a_call(pair: &mut PairDriver<'_>, primary: u32) {
+pub(crate) fn hang_a_call(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     let since_us = pair.now_us();
     pair.sites.cluster(primary).into_iter().for_each(|node| pair.cut_power(node));
     let ms = pair.sites.permit_ms - 2_000 + pair.rng().below(2_500);
@@ -264,7 +264,7 @@ pub(crate) fn hang_a_call(pair: &mut PairDriver<'_>, primary: u32) {
 }
 
 /// The wall clocks of one site are wrong by months while the primary is lost.
-pub(crate) fn set_clocks_wrong(pair: &mut PairDriver<'_>, primary: u32) {
+pub(crate) fn set_clocks_wrong(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     let site = pair.rng().below(2).try_into().unwrap_or(0);
     let (nodes, by_ms) = (pair.sites.cluster(site), *pair.rng().pick(&[60, -60]) * DAY_MS);
     nodes.iter().for_each(|node| pair.jump_clock(*node, by_ms));
@@ -274,12 +274,12 @@ pub(crate) fn set_clocks_wrong(pair: &mut PairDriver<'_>, primary: u32) {
 }
 
 /// Waits for so long that a standby which may take over has done so.
-fn outlast_the_permit(pair: &mut PairDriver<'_>) {
+fn outlast_the_permit(pair: &mut TwoSiteDriver<'_>) {
     pair.run_for(pair.sites.permit_ms + 3_000);
 }
 
 /// Puts the disks of `nodes` back by some seconds; returns when they were stopped.
-fn roll_back(pair: &mut PairDriver<'_>, nodes: &[u32]) -> u64 {
+fn roll_back(pair: &mut TwoSiteDriver<'_>, nodes: &[u32]) -> u64 {
     let images: Vec<_> = nodes.iter().map(|node| pair.snapshot_disk(*node)).collect();
     let ms = pair.rng().between(REPORT_MS..=5_000);
     pair.run_for(ms);
@@ -289,7 +289,7 @@ fn roll_back(pair: &mut PairDriver<'_>, nodes: &[u32]) -> u64 {
 }
 
 /// Builds a fenced site anew with `standby_of`.
-fn make_the_standby(pair: &mut PairDriver<'_>, site: u32) {
+fn make_the_standby(pair: &mut TwoSiteDriver<'_>, site: u32) {
     let chain = pair.chain(1 - site).id;
     for node in pair.sites.cluster(site) {
         pair.rebuild(node);
@@ -298,10 +298,10 @@ fn make_the_standby(pair: &mut PairDriver<'_>, site: u32) {
 }
 
 /// Runs `dr failover --force` at a site, which must then take writes.
-fn force_failover(pair: &mut PairDriver<'_>, site: u32) {
+fn force_failover(pair: &mut TwoSiteDriver<'_>, site: u32) {
     let (node, since_us) = (pair.sites.cluster(site)[0], pair.now_us());
     pair.sites_record(|sites_record| sites_record.forced = Some(site));
     let request = SiteRequest { dry_run: false, force: true };
-    pair.call(node, async move |client| client.order_site(SiteOrder::Failover, request).await);
+    pair.call(node, async move |client| client.order_site(SiteCommand::Failover, request).await);
     pair.require_write(site, since_us, RTO_MS, FaultKind::LostSite);
 }

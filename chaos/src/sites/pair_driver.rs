@@ -14,11 +14,11 @@ use crate::{
     checkers::{
         Rule,
         recovery_time::{FaultClass, Recovery},
-        sites::{NOTICE_US, Promotion, SitesRecord},
+        sites::{NOTICE_US, SitePromotion, SitesRecord},
     },
     cluster::SitesSpec,
     driver::{
-        Driver, WaitTimeout,
+        ScenarioDriver, WaitTimeout,
         archive_check::{block_on, require_true_status, restored_revision},
     },
     simulated::bucket::BucketFaults,
@@ -29,13 +29,13 @@ use crate::{
 const SETTLING_MS: u64 = 60_000;
 
 /// The driver of a scenario with two sites.
-pub(crate) struct PairDriver<'a> {
-    driver: &'a mut Driver,
+pub(crate) struct TwoSiteDriver<'a> {
+    driver: &'a mut ScenarioDriver,
     pub(crate) sites: SitesSpec,
 }
 
-impl<'a> PairDriver<'a> {
-    pub(crate) fn of(driver: &'a mut Driver) -> Self {
+impl<'a> TwoSiteDriver<'a> {
+    pub(crate) fn of(driver: &'a mut ScenarioDriver) -> Self {
         Self { sites: driver.spec().sites.expect("the scenario has two sites"), driver }
     }
 
@@ -93,7 +93,7 @@ impl<'a> PairDriver<'a> {
             let is_forced = sites_record.forced.take_if(|forced| *forced == site).is_some();
             (is_forced, sites_record.restored_revision.take_if(|_revision| is_forced))
         });
-        let promotion = Promotion {
+        let promotion = SitePromotion {
             site,
             epoch,
             at_us: self.now_us(),
@@ -326,16 +326,16 @@ impl<'a> PairDriver<'a> {
     }
 }
 
-impl Deref for PairDriver<'_> {
-    type Target = Driver;
+impl Deref for TwoSiteDriver<'_> {
+    type Target = ScenarioDriver;
 
-    fn deref(&self) -> &Driver {
+    fn deref(&self) -> &ScenarioDriver {
         self.driver
     }
 }
 
-impl DerefMut for PairDriver<'_> {
-    fn deref_mut(&mut self) -> &mut Driver {
+impl DerefMut for TwoSiteDriver<'_> {
+    fn deref_mut(&mut self) -> &mut ScenarioDriver {
         self.driver
     }
 }

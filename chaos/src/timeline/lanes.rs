@@ -4,7 +4,7 @@ use super::{Event, EventKind, Role};
 
 /// The state of a node at one time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum LaneState {
+pub enum TimelineNodeState {
     /// Its process has never been started.
     Absent,
     /// Its process is not running.
@@ -18,7 +18,7 @@ pub enum LaneState {
     },
 }
 
-impl LaneState {
+impl TimelineNodeState {
     /// The state as one character.
     #[must_use]
     pub const fn letter(self) -> char {
@@ -36,22 +36,22 @@ impl LaneState {
 
 /// A period in which the state of a node did not change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Span {
+pub struct TimelineSpan {
     /// The start in simulated microseconds.
     pub from_us: u64,
     /// The end in simulated microseconds.
     pub until_us: u64,
     /// The state.
-    pub state: LaneState,
+    pub state: TimelineNodeState,
 }
 
 /// The current states of all nodes, updated by each event.
 #[derive(Debug, Clone)]
-pub(super) struct Lanes(pub(super) Vec<LaneState>);
+pub(super) struct TimelineLanes(pub(super) Vec<TimelineNodeState>);
 
-impl Lanes {
+impl TimelineLanes {
     pub(super) fn new(nodes: u32) -> Self {
-        Self((0..nodes).map(|_node| LaneState::Absent).collect())
+        Self((0..nodes).map(|_node| TimelineNodeState::Absent).collect())
     }
 
     /// Applies an event. Returns the index of the node whose state changed, if any.
@@ -59,9 +59,9 @@ impl Lanes {
         let lane = event.node? as usize;
         let state = self.0.get_mut(lane)?;
         let now = match event.kind {
-            EventKind::Started { .. } => LaneState::Up { role: Role::Outsider, term: 0 },
-            EventKind::Stopped => LaneState::Down,
-            EventKind::Role { role, term } => LaneState::Up { role, term },
+            EventKind::Started { .. } => TimelineNodeState::Up { role: Role::Outsider, term: 0 },
+            EventKind::Stopped => TimelineNodeState::Down,
+            EventKind::Role { role, term } => TimelineNodeState::Up { role, term },
             _ => return None,
         };
         (std::mem::replace(state, now) != now).then_some(lane)
@@ -69,10 +69,11 @@ impl Lanes {
 }
 
 /// The periods of each node, in order and without gaps.
-pub(super) fn spans(events: &[Event], nodes: u32) -> Vec<Vec<Span>> {
-    let mut lanes = Lanes::new(nodes);
-    let first = |state: &LaneState| vec![Span { from_us: 0, until_us: 0, state: *state }];
-    let mut spans: Vec<Vec<Span>> = lanes.0.iter().map(first).collect();
+pub(super) fn spans(events: &[Event], nodes: u32) -> Vec<Vec<TimelineSpan>> {
+    let mut lanes = TimelineLanes::new(nodes);
+    let first =
+        |state: &TimelineNodeState| vec![TimelineSpan { from_us: 0, until_us: 0, state: *state }];
+    let mut spans: Vec<Vec<TimelineSpan>> = lanes.0.iter().map(first).collect();
     let mut end_us = 0;
     for event in events {
         end_us = event.at_us;
@@ -82,7 +83,7 @@ pub(super) fn spans(events: &[Event], nodes: u32) -> Vec<Vec<Span>> {
                 last.until_us = event.at_us;
             }
             let state = lanes.0[lane];
-            spans.push(Span { from_us: event.at_us, until_us: event.at_us, state });
+            spans.push(TimelineSpan { from_us: event.at_us, until_us: event.at_us, state });
         }
     }
     for spans in &mut spans {

@@ -6,7 +6,7 @@
 
 use std::fmt::{self, Write as _};
 
-use super::{Event, EventKind, Role, Seconds, Timeline, Voter, lanes::Lanes};
+use super::{Event, EventKind, Role, Seconds, Timeline, Voter, lanes::TimelineLanes};
 
 /// The maximum width of a line.
 const WIDTH: usize = 100;
@@ -14,7 +14,7 @@ const WIDTH: usize = 100;
 impl fmt::Display for Timeline {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut page = TextWriter {
-            lanes: Lanes::new(self.node_count()),
+            lanes: TimelineLanes::new(self.node_count()),
             writes: WriteSummary::default(),
             out: formatter,
         };
@@ -28,7 +28,7 @@ impl fmt::Display for Timeline {
 }
 
 struct TextWriter<'a, 'b> {
-    lanes: Lanes,
+    lanes: TimelineLanes,
     writes: WriteSummary,
     out: &'a mut fmt::Formatter<'b>,
 }

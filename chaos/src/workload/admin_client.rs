@@ -13,7 +13,7 @@ use mainstay_client::{CallError, Client, MemberChange, NewMember, TookEffect};
 use mainstay_world::Net;
 
 use crate::{
-    record::SharedRecord,
+    record::SharedRunRecord,
     simulated::addresses::peer_address,
     workload::{ClientControl, bulk, recording_client},
 };
@@ -130,17 +130,17 @@ pub enum AdminOutcome {
 
 /// The requests of a run, and their outcomes.
 #[derive(Debug, Default)]
-pub(super) struct AdminQueue(Mutex<QueueState>);
+pub(super) struct AdminQueue(Mutex<AdminQueueState>);
 
 #[derive(Debug, Default)]
-struct QueueState {
+struct AdminQueueState {
     handed_out: u64,
     waiting: VecDeque<(AdminOpId, AdminOp)>,
     outcomes: BTreeMap<AdminOpId, AdminOutcome>,
 }
 
 impl AdminQueue {
-    fn lock(&self) -> MutexGuard<'_, QueueState> {
+    fn lock(&self) -> MutexGuard<'_, AdminQueueState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -172,7 +172,7 @@ impl ClientControl {
 pub(super) struct AdminClient {
     /// A client for each node.
     clients: Arc<[Client]>,
-    record: SharedRecord,
+    record: SharedRunRecord,
     control: ClientControl,
 }
 
@@ -180,7 +180,7 @@ impl AdminClient {
     pub(super) fn new(
         host_count: u32,
         net: &Arc<dyn Net>,
-        record: SharedRecord,
+        record: SharedRunRecord,
         control: ClientControl,
     ) -> Self {
         let credentials = record.lock().credentials.clone();

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use mainstay_world as world;
 
 use crate::{
-    history::{Call, Consistency, ExpectedState, Origin, Outcome, Response},
+    history::{Call, CasExpectation, Consistency, Outcome, Response, WriteIdentity},
     workload::{ClientControl, Workload, recording_client::RecordingClient},
 };
 
@@ -50,7 +50,7 @@ pub(super) async fn run(mut caller: RecordingClient, workload: Workload, control
 /// Repeats an identifiable write if its outcome is unknown, and occasionally without a reason.
 async fn call_and_perhaps_again(caller: &mut RecordingClient, call: Call) -> Outcome {
     let outcome = caller.call(call.clone()).await;
-    if call.origin() == &Origin::Unnumbered {
+    if call.origin() == &WriteIdentity::Unnumbered {
         return outcome;
     }
     if let Outcome::Refused { code } = &outcome
@@ -69,13 +69,13 @@ fn expectation(
     caller: &mut RecordingClient,
     key: Bytes,
     seen: Option<(Bytes, u64, Bytes)>,
-) -> (Bytes, ExpectedState) {
+) -> (Bytes, CasExpectation) {
     match seen {
         Some((key, _revision, value)) if caller.rng.percent(30) => {
-            (key, ExpectedState::Value(value))
+            (key, CasExpectation::Value(value))
         }
-        Some((key, revision, _value)) => (key, ExpectedState::ModRevision(revision)),
-        None => (key, ExpectedState::Absent),
+        Some((key, revision, _value)) => (key, CasExpectation::ModRevision(revision)),
+        None => (key, CasExpectation::Absent),
     }
 }
 

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use mainstay_world as world;
 
 use crate::{
-    history::{Call, ExpectedState, Origin, Outcome, Response},
+    history::{Call, CasExpectation, Outcome, Response, WriteIdentity},
     workload::{ClientControl, recording_client::RecordingClient},
 };
 
@@ -27,10 +27,10 @@ pub(super) async fn run(mut caller: RecordingClient, control: ClientControl) {
         taken += 1;
         let call = Call::CompareAndSet {
             key: Bytes::from_static(LOCK),
-            expected: ExpectedState::Absent,
+            expected: CasExpectation::Absent,
             value: Bytes::from(format!("holder {} {taken}", caller.number)),
             lease,
-            origin: Origin::Unnumbered,
+            origin: WriteIdentity::Unnumbered,
         };
         let locked = matches!(
             caller.call(call).await,

@@ -15,7 +15,7 @@ use mainstay_world::{self as world, Net};
 
 use crate::{
     checkers::{Rule, Violation},
-    record::SharedRecord,
+    record::SharedRunRecord,
     simulated::addresses::client_url,
     workload::{ClientControl, recording_client::now_us},
 };
@@ -38,7 +38,7 @@ pub(super) struct PermissionRevoker {
     root: Client,
     /// A client of the user for each node.
     user: Vec<Client>,
-    record: SharedRecord,
+    record: SharedRunRecord,
     control: ClientControl,
 }
 
@@ -46,7 +46,7 @@ impl PermissionRevoker {
     pub(super) fn new(
         host_count: u32,
         net: &Arc<dyn Net>,
-        record: SharedRecord,
+        record: SharedRunRecord,
         control: ClientControl,
     ) -> Self {
         let client = |name: &str, nodes: &[u32]| {

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use mainstay_world as world;
 
 use crate::{
-    history::{Call, Origin, Outcome, Response},
+    history::{Call, Outcome, Response, WriteIdentity},
     workload::{ClientControl, recording_client::RecordingClient},
 };
 
@@ -60,6 +60,6 @@ fn put(caller: &RecordingClient, calls: u64) -> Call {
         key: Bytes::from(format!("resident/{}", caller.number)),
         value: Bytes::from(format!("{}-{calls}", caller.number)),
         lease: 0,
-        origin: Origin::Unnumbered,
+        origin: WriteIdentity::Unnumbered,
     }
 }

@@ -4,19 +4,19 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use mainstay_client::{
-    AnswerHeader, CallError, Client, ClientOptions, Consistency as ClientConsistency, Credentials,
-    DeleteRequest, GetRequest, Origin as ClientOrigin, PutRequest, Staleness as ClientStaleness,
-    TookEffect, TxnRequest,
+    CallError, Client, ClientOptions, Consistency as ClientConsistency, Credentials, DeleteRequest,
+    GetRequest, PutRequest, ResponseMetadata, Staleness as ClientStaleness, TookEffect, TxnRequest,
+    WriteIdentity as ClientOrigin,
     command::{Compare, KeyRange, Operand, Operation, Put, Relation, Txn},
 };
 use mainstay_world::{Net, Rng};
 
 use crate::{
     history::{
-        Call, Consistency, ExpectedState, FoundValue, OperationId, Origin, Outcome, Response,
-        Staleness,
+        Call, CasExpectation, Consistency, FoundValue, OperationId, Outcome, Response, Staleness,
+        WriteIdentity,
     },
-    record::SharedRecord,
+    record::SharedRunRecord,
     simulated::addresses::client_url,
     workload::etcd::EtcdCalls,
 };
@@ -35,7 +35,7 @@ const PINNED_TIMEOUT: Duration = Duration::from_millis(300);
 pub(super) struct RecordingClient {
     pub(super) number: u32,
     pub(super) rng: Rng,
-    pub(super) record: SharedRecord,
+    pub(super) record: SharedRunRecord,
     /// A client for each host, and optionally one that knows all nodes.
     of_node: Vec<Client>,
     roaming: Option<Client>,
@@ -63,7 +63,7 @@ impl RecordingClient {
         host_count: u32,
         mut rng: Rng,
         net: Arc<dyn Net>,
-        record: SharedRecord,
+        record: SharedRunRecord,
     ) -> Self {
         let credentials = record.lock().credentials.clone();
         let client = |order: &[u32], discover| {
@@ -247,13 +247,13 @@ impl RecordingClient {
 
     /// The identification of the next write: none, an idempotency key, or a number in the session,
     /// which is opened if necessary.
-    pub(super) async fn next_origin(&mut self) -> Origin {
+    pub(super) async fn next_origin(&mut self) -> WriteIdentity {
         if self.etcd.is_some() {
-            return Origin::Unnumbered;
+            return WriteIdentity::Unnumbered;
         }
         match self.rng.below(3) {
-            0 => Origin::Unnumbered,
-            1 => Origin::Key(Bytes::from(format!("{:016x}", self.rng.next_u64()))),
+            0 => WriteIdentity::Unnumbered,
+            1 => WriteIdentity::Key(Bytes::from(format!("{:016x}", self.rng.next_u64()))),
             _ => {
                 if self.session.is_none() {
                     let opened = self.client().open_session().await.ok();
@@ -263,9 +263,9 @@ impl RecordingClient {
                 match &mut self.session {
                     Some(numbered) => {
                         numbered.last += 1;
-                        Origin::Session { session: numbered.session, number: numbered.last }
+                        WriteIdentity::Session { session: numbered.session, number: numbered.last }
                     }
-                    None => Origin::Unnumbered,
+                    None => WriteIdentity::Unnumbered,
                 }
             }
         }
@@ -310,7 +310,7 @@ pub(super) fn now_us() -> u64 {
 }
 
 fn to_result(
-    response: Result<(AnswerHeader, u64, Response), CallError>,
+    response: Result<(ResponseMetadata, u64, Response), CallError>,
     writes: bool,
 ) -> CallResult {
     match response {
@@ -348,24 +348,24 @@ fn kept_alive(
     }
 }
 
-fn client_origin(origin: &Origin) -> ClientOrigin {
+fn client_origin(origin: &WriteIdentity) -> ClientOrigin {
     match origin {
-        Origin::Unnumbered => ClientOrigin::Unnumbered,
-        Origin::Key(key) => ClientOrigin::Key(key.clone()),
+        WriteIdentity::Unnumbered => ClientOrigin::Unnumbered,
+        WriteIdentity::Key(key) => ClientOrigin::Key(key.clone()),
         // A worker sends one write at a time, and may only repeat the last one.
-        Origin::Session { session, number } => {
+        WriteIdentity::Session { session, number } => {
             ClientOrigin::Session { session: *session, number: *number, lowest_awaited: *number }
         }
     }
 }
 
-fn compare_and_set(key: &Bytes, expected: &ExpectedState, value: &Bytes, lease: u64) -> Txn {
+fn compare_and_set(key: &Bytes, expected: &CasExpectation, value: &Bytes, lease: u64) -> Txn {
     let operand = match expected {
-        ExpectedState::Absent => Operand::Version(0),
-        ExpectedState::ModRevision(revision) => {
+        CasExpectation::Absent => Operand::Version(0),
+        CasExpectation::ModRevision(revision) => {
             Operand::ModRevision(i64::try_from(*revision).unwrap_or(i64::MAX))
         }
-        ExpectedState::Value(value) => Operand::Value(value.clone()),
+        CasExpectation::Value(value) => Operand::Value(value.clone()),
     };
     Txn {
         compares: vec![Compare {

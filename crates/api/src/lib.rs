@@ -77,6 +77,6 @@ pub use store::{
     lease::{AtRevision, GrantRequest, Lease, LeaseGranted, Leases, SessionOpened},
     pair::Pair,
     txn::{MalformedTxn, TxnForm},
-    txn_result::{TxnAnswer, TxnResult},
+    txn_result::{TxnResponse, TxnResult},
     watch::{Cancelled, Change, EventForm, Progress, StartCompacted},
 };

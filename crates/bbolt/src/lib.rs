@@ -21,7 +21,7 @@
 //! and modified by bbolt: every page is used exactly once, and every branch except the root has at
 //! least two children, which bbolt relies on when it merges pages.
 //!
-//! [`FileReader`] reads files that others wrote, page by page from any [`Source`]. It trusts
+//! [`FileReader`] reads files that others wrote, page by page from any [`FileBytes`]. It trusts
 //! nothing in them: damage leads to an error, never to a panic, an endless walk or a large
 //! allocation.
 //!
@@ -37,6 +37,6 @@ mod writer;
 
 pub use page::PAGE_BYTES;
 pub use reader::cursor::{Entries, Entry};
-pub use reader::{FileReader, ReadError, Source};
+pub use reader::{FileBytes, FileReader, ReadError};
 pub use writer::tree_builder::KEY_LEN_MAX;
-pub use writer::{FilePlan, FilePlanner, FileWriter, Unplanned};
+pub use writer::{FilePlan, FilePlanner, FileWriter, PlanMismatch};

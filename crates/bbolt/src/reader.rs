@@ -20,7 +20,7 @@ const META_LEN: usize = 80;
 const RUN_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
 /// The bytes of a file.
-pub trait Source {
+pub trait FileBytes {
     /// The error of a read.
     type Error;
 
@@ -60,7 +60,7 @@ pub enum ReadError<E> {
 
 /// The content of a meta page.
 #[derive(Debug, Clone, Copy)]
-struct Meta {
+struct MetaPage {
     page_len: u64,
     root: u64,
     pages: u64,
@@ -71,16 +71,16 @@ struct Meta {
 #[derive(Debug)]
 pub struct FileReader<S> {
     source: S,
-    meta: Meta,
+    meta: MetaPage,
 }
 
-impl<S: Source> FileReader<S> {
+impl<S: FileBytes> FileReader<S> {
     /// Reads the head of a file of `len` bytes.
     ///
     /// # Errors
     /// [`ReadError`].
     pub fn open(mut source: S, len: u64) -> Result<Self, ReadError<S::Error>> {
-        let mut newest: Option<Meta> = None;
+        let mut newest: Option<MetaPage> = None;
         // The second meta page follows the first, whose length is unknown if it is damaged.
         for offset in std::iter::once(0).chain(PAGE_LENS) {
             if len < offset + META_LEN as u64 {
@@ -89,8 +89,9 @@ impl<S: Source> FileReader<S> {
             let mut bytes = [0; META_LEN];
             source.read_at(offset, &mut bytes).map_err(ReadError::Source)?;
             let found = meta(&bytes).filter(|meta| offset == 0 || offset == meta.page_len);
-            let is_newer =
-                |found: &Meta| newest.is_none_or(|newest| newest.transaction < found.transaction);
+            let is_newer = |found: &MetaPage| {
+                newest.is_none_or(|newest| newest.transaction < found.transaction)
+            };
             newest = found.filter(is_newer).or(newest);
         }
         let meta = newest.ok_or(ReadError::Foreign)?;
@@ -113,7 +114,7 @@ impl<S: Source> FileReader<S> {
     /// Reads a page of a tree, including its overflow pages.
     pub(crate) fn page(&mut self, id: u64) -> Result<TreePage, ReadError<S::Error>> {
         let damaged = |what| ReadError::Damaged { page: id, what };
-        let Meta { page_len, pages, .. } = self.meta;
+        let MetaPage { page_len, pages, .. } = self.meta;
         if id < 2 || id >= pages {
             return Err(damaged("there is no such page"));
         }
@@ -139,7 +140,7 @@ impl<S: Source> FileReader<S> {
 }
 
 /// Decodes a meta page; `None` if it is damaged or something else.
-fn meta(bytes: &[u8; META_LEN]) -> Option<Meta> {
+fn meta(bytes: &[u8; META_LEN]) -> Option<MetaPage> {
     let body = &bytes[PAGE_HEADER_LEN..META_LEN - 8];
     let is_meta = read_u16(bytes, 8)? == PageKind::Meta as u16
         && read_u32(bytes, 16)? == MAGIC
@@ -148,7 +149,7 @@ fn meta(bytes: &[u8; META_LEN]) -> Option<Meta> {
     let page_len = u64::from(read_u32(bytes, 24)?);
     let (root, pages, transaction) =
         (read_u64(bytes, 32)?, read_u64(bytes, 56)?, read_u64(bytes, 64)?);
-    (is_meta && PAGE_LENS.contains(&page_len)).then_some(Meta {
+    (is_meta && PAGE_LENS.contains(&page_len)).then_some(MetaPage {
         page_len,
         root,
         pages,

@@ -7,7 +7,7 @@ pub(crate) mod tree_builder;
 use self::{
     node::{BUCKET_FLAG, EntryValue},
     page_sink::PageSink,
-    tree_builder::{KEY_LEN_MAX, Root, TreeBuilder},
+    tree_builder::{BucketRoot, KEY_LEN_MAX, TreeBuilder},
 };
 use crate::page::{PAGE_BYTES, head};
 
@@ -80,7 +80,7 @@ pub struct FileWriter {
 
 /// The entries differ from the planned ones, so the written bytes are not a valid file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Unplanned;
+pub struct PlanMismatch;
 
 impl FileWriter {
     /// Starts writing a planned file.
@@ -115,11 +115,11 @@ impl FileWriter {
     /// The remaining bytes.
     ///
     /// # Errors
-    /// [`Unplanned`] if the entries differed from the planned ones.
-    pub fn finish(self) -> Result<Vec<u8>, Unplanned> {
+    /// [`PlanMismatch`] if the entries differed from the planned ones.
+    pub fn finish(self) -> Result<Vec<u8>, PlanMismatch> {
         let (root, mut pages) = self.buckets.finish();
         let written = FilePlan { pages: pages.count(), root };
-        if written == self.plan { Ok(pages.take()) } else { Err(Unplanned) }
+        if written == self.plan { Ok(pages.take()) } else { Err(PlanMismatch) }
     }
 }
 
@@ -163,15 +163,15 @@ impl BucketsBuilder {
             header
         };
         match root {
-            Root::Page(page) => {
+            BucketRoot::Page(page) => {
                 names.push(BUCKET_FLAG, &name, EntryValue::Bytes(&header(page)), &mut self.pages);
             }
-            Root::Inline(page, _len) if self.pages.are_kept() => {
+            BucketRoot::Inline(page, _len) if self.pages.are_kept() => {
                 let mut value = header(0);
                 value.extend(page);
                 names.push(BUCKET_FLAG, &name, EntryValue::Bytes(&value), &mut self.pages);
             }
-            Root::Inline(_page, len) => {
+            BucketRoot::Inline(_page, len) => {
                 let value = EntryValue::Length(BUCKET_HEADER_LEN + len);
                 names.push(BUCKET_FLAG, &name, value, &mut self.pages);
             }
@@ -181,7 +181,8 @@ impl BucketsBuilder {
     /// The page of the root, and all pages.
     fn finish(mut self) -> (u64, PageSink) {
         self.end();
-        let Root::Page(root) = self.root.unwrap_or_default().finish(false, &mut self.pages) else {
+        let BucketRoot::Page(root) = self.root.unwrap_or_default().finish(false, &mut self.pages)
+        else {
             unreachable!("the root of a file is a page");
         };
         (root, self.pages)

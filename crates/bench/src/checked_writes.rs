@@ -16,7 +16,7 @@ use mainstay_world::{Instant, random_u64, sleep, sleep_until, spawn};
 use crate::{
     load::{LoadState, Pacer},
     plan::Plan,
-    report::{Report, WriteCheck},
+    report::{LostWriteCheck, Report},
     request::{PREFIX, value},
 };
 
@@ -80,9 +80,9 @@ async fn check(
     client: &Client,
     prefix: &str,
     acknowledged: BTreeSet<Bytes>,
-) -> anyhow::Result<WriteCheck> {
+) -> anyhow::Result<LostWriteCheck> {
     let mut checked =
-        WriteCheck { acknowledged: acknowledged.len() as u64, lost: 0, took_effect_twice: 0 };
+        LostWriteCheck { acknowledged: acknowledged.len() as u64, lost: 0, took_effect_twice: 0 };
     let mut missing = acknowledged;
     let request = PageRequest {
         prefix: Bytes::copy_from_slice(prefix.as_bytes()),

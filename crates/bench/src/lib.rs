@@ -32,7 +32,7 @@ use mainstay_client::Client;
 use mainstay_world::BoxFuture;
 
 pub use http_connection::Network;
-pub use plan::{Api, Mode, Plan, Watches};
+pub use plan::{Api, Mode, Plan, WatchLoadOptions};
 pub use report::Report;
 pub use request::PREFIX;
 

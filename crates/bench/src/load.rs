@@ -227,7 +227,7 @@ impl Pacer {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Api, Network, Watches};
+    use crate::{Api, Network, WatchLoadOptions};
 
     fn plan() -> Plan {
         Plan {
@@ -239,7 +239,7 @@ mod tests {
             clients: 4,
             connections: 1,
             threads: 1,
-            watches: Watches::default(),
+            watches: WatchLoadOptions::default(),
             value_size: 0,
             keys: 1,
             duration: Duration::from_secs(1),

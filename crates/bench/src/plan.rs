@@ -56,7 +56,7 @@ pub enum Api {
 
 /// The parameters of [`Mode::Watch`]. All but `writers` apply to [`Api::Etcd`] only.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Watches {
+pub struct WatchLoadOptions {
     /// The number of clients that write.
     pub writers: usize,
     /// The number of streams that carry the watches, between 1 and the number of clients.
@@ -87,7 +87,7 @@ pub struct Plan {
     /// Between 1 and the number of connections.
     pub threads: usize,
     /// The writers and watches of [`Mode::Watch`].
-    pub watches: Watches,
+    pub watches: WatchLoadOptions,
     /// The size of a value in bytes.
     pub value_size: usize,
     /// The number of different keys.

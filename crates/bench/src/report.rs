@@ -55,7 +55,7 @@ impl LoadCounters {
 
 /// The result of the check after a load of `--mode checked`.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct WriteCheck {
+pub(crate) struct LostWriteCheck {
     pub(crate) acknowledged: u64,
     /// Acknowledged writes whose keys are missing.
     pub(crate) lost: u64,
@@ -70,7 +70,7 @@ pub struct Report {
     counters: LoadCounters,
     elapsed: Duration,
     cpu: Duration,
-    pub(crate) checked: Option<WriteCheck>,
+    pub(crate) checked: Option<LostWriteCheck>,
     /// The events of acknowledged writes that no watcher got.
     pub(crate) missing: Option<u64>,
 }
@@ -162,7 +162,7 @@ impl Report {
                 self.cpu_seconds_per_100_000()
             ),
         );
-        if let Some(WriteCheck { acknowledged, lost, took_effect_twice }) = self.checked {
+        if let Some(LostWriteCheck { acknowledged, lost, took_effect_twice }) = self.checked {
             let line =
                 format!("{acknowledged} acknowledged, {lost} lost, {took_effect_twice} done twice");
             push("checked", line);
@@ -217,7 +217,7 @@ impl Report {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Api, Mode, Watches, http_connection::Network};
+    use crate::{Api, Mode, WatchLoadOptions, http_connection::Network};
 
     fn report() -> Report {
         let plan = Plan {
@@ -229,7 +229,7 @@ mod tests {
             clients: 8,
             connections: 1,
             threads: 1,
-            watches: Watches::default(),
+            watches: WatchLoadOptions::default(),
             value_size: 256,
             keys: 100,
             duration: Duration::from_secs(2),

@@ -47,7 +47,7 @@ impl Exit {
         if error.is::<UsageError>() {
             return Self::Usage;
         }
-        if error.is::<Unavailable>() {
+        if error.is::<ExternalServerUnavailable>() {
             return Self::Unavailable;
         }
         if let Some(RunError::Join(JoinError::TimedOut { .. })) = error.downcast_ref() {
@@ -117,7 +117,7 @@ pub(crate) struct Interrupted(pub(crate) i32);
 /// The command refuses to continue, for this reason. Nothing took effect.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub(crate) struct Refusal(pub(crate) String);
+pub(crate) struct CommandRefused(pub(crate) String);
 
 /// The request took effect, but its result could not be printed.
 #[derive(Debug, thiserror::Error)]
@@ -128,7 +128,7 @@ pub(crate) struct ResultNotPrinted;
 /// effect.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub(crate) struct Unavailable(pub(crate) String);
+pub(crate) struct ExternalServerUnavailable(pub(crate) String);
 
 /// It is unknown whether the leadership was transferred. The advice for this differs from that for
 /// a write.
@@ -205,7 +205,10 @@ mod tests {
         let usage = Err::<(), _>(UsageError("no".to_owned())).context("read the file");
         assert_eq!(Exit::of(&usage.expect_err("an error")), Exit::Usage);
         assert_eq!(Exit::of(&anyhow::anyhow!("anything")), Exit::Failed);
-        assert_eq!(Exit::of(&Unavailable("nobody".to_owned()).into()), Exit::Unavailable);
+        assert_eq!(
+            Exit::of(&ExternalServerUnavailable("nobody".to_owned()).into()),
+            Exit::Unavailable
+        );
     }
 
     #[test]

@@ -25,7 +25,7 @@ use std::{
 
 use clap::ValueEnum as _;
 use mainstay_process::{
-    Reaped, Signal, adopt_orphans, descendants, die_with_parent, leave_session, on_one_thread,
+    ReapResult, Signal, adopt_orphans, descendants, die_with_parent, leave_session, on_one_thread,
     reap, send_signal, signal_at_parent_death,
 };
 use mainstay_world::{Instant, sleep, sleep_until, timeout};
@@ -98,7 +98,7 @@ impl ProcessTree {
         let status = self.supervisor.wait().await?;
         // A supervisor that was killed has left the tree to this process.
         while status.signal().is_some() {
-            while let Reaped::Ended(..) = reap() {}
+            while let ReapResult::Ended(..) = reap() {}
             let orphans = descendants(process::id(), &self.inherited);
             if orphans.is_empty() {
                 break;
@@ -161,12 +161,12 @@ async fn supervise(parent: u32, mut command: Command) -> io::Result<u8> {
     let mut kill_at: Option<Instant> = None;
     loop {
         match reap() {
-            Reaped::Ended(pid, ended) => {
+            ReapResult::Ended(pid, ended) => {
                 status = status.or((pid == command).then_some(ended));
                 continue;
             }
-            Reaped::NoChildren => return Ok(status.map_or(u8::MAX, code)),
-            Reaped::Running => {}
+            ReapResult::NoChildren => return Ok(status.map_or(u8::MAX, code)),
+            ReapResult::Running => {}
         }
         // The id of a command that has ended may belong to another process by now.
         let running = status.is_none().then_some(command);

@@ -84,25 +84,25 @@ impl Finding {
 
 /// The responses of all nodes.
 #[derive(Debug)]
-pub struct Examined {
+pub struct ClusterProbe {
     /// Each endpoint that was asked.
-    pub asked: Vec<Asked>,
+    pub probes: Vec<EndpointProbe>,
     /// This machine's wall clock, in milliseconds since 1970.
     pub now_ms: u64,
 }
 
 /// The response of one endpoint.
 #[derive(Debug)]
-pub struct Asked {
+pub struct EndpointProbe {
     /// The endpoint.
     pub endpoint: String,
     /// The response, or why there is none.
-    pub told: Result<Told, String>,
+    pub observation: Result<NodeObservation, String>,
 }
 
 /// The response of one node.
 #[derive(Debug)]
-pub struct Told {
+pub struct NodeObservation {
     /// The cluster as it sees it.
     pub cluster: Cluster,
     /// Its measurements.
@@ -136,19 +136,19 @@ impl ClockOffset {
     }
 }
 
-impl Asked {
+impl EndpointProbe {
     /// The cluster as the node sees it.
     #[must_use]
     pub fn cluster(&self) -> Option<&Cluster> {
-        self.told.as_ref().ok().map(|status| &status.cluster)
+        self.observation.as_ref().ok().map(|status| &status.cluster)
     }
 
     fn id(&self) -> Option<u64> {
-        self.told.as_ref().ok().map(|status| status.node.id)
+        self.observation.as_ref().ok().map(|status| status.node.id)
     }
 }
 
-impl Examined {
+impl ClusterProbe {
     /// Judges the responses.
     #[must_use]
     pub fn findings(&self) -> Vec<Finding> {
@@ -158,31 +158,31 @@ impl Examined {
 
 /// Asks these endpoints, and every member that any of them knows. Each has the timeout of `client` to
 /// respond.
-pub fn examine(client: &Client, endpoints: Vec<Endpoint>) -> BoxFuture<'_, Examined> {
+pub fn probe_cluster(client: &Client, endpoints: Vec<Endpoint>) -> BoxFuture<'_, ClusterProbe> {
     Box::pin(async move {
-        let mut asked = probe_all(client, endpoints).await;
+        let mut probes = probe_all(client, endpoints).await;
         // Members whose address is not among the endpoints.
-        let known: Vec<Member> = asked
+        let known: Vec<Member> = probes
             .iter()
-            .flat_map(|asked| asked.cluster().map(|status| status.members.clone()))
+            .flat_map(|probes| probes.cluster().map(|status| status.members.clone()))
             .flatten()
             .collect();
         let mut more: BTreeMap<String, Endpoint> = BTreeMap::new();
         for member in known {
-            let responded = asked.iter().any(|asked| asked.id() == Some(member.id));
+            let responded = probes.iter().any(|probes| probes.id() == Some(member.id));
             let endpoint = member.client_urls.first().and_then(|url| client.endpoint_of(url));
             let Some(endpoint) = endpoint else { continue };
-            if !responded && asked.iter().all(|asked| asked.endpoint != endpoint.to_string()) {
+            if !responded && probes.iter().all(|probes| probes.endpoint != endpoint.to_string()) {
                 more.insert(endpoint.to_string(), endpoint);
             }
         }
-        asked.extend(probe_all(client, more.into_values().collect()).await);
-        Examined { asked, now_ms: wall_clock_ms() }
+        probes.extend(probe_all(client, more.into_values().collect()).await);
+        ClusterProbe { probes, now_ms: wall_clock_ms() }
     })
 }
 
-async fn probe_all(client: &Client, endpoints: Vec<Endpoint>) -> Vec<Asked> {
-    let asked: Vec<_> = endpoints
+async fn probe_all(client: &Client, endpoints: Vec<Endpoint>) -> Vec<EndpointProbe> {
+    let probes: Vec<_> = endpoints
         .into_iter()
         .map(|endpoint| {
             let (name, client) = (endpoint.to_string(), client.only(endpoint));
@@ -190,15 +190,15 @@ async fn probe_all(client: &Client, endpoints: Vec<Endpoint>) -> Vec<Asked> {
         })
         .collect();
     let mut responses = Vec::new();
-    for (endpoint, task) in asked {
+    for (endpoint, task) in probes {
         let status = task.await.map_err(|error| error.to_string());
-        responses.push(Asked { endpoint, told: status.and_then(|status| status) });
+        responses.push(EndpointProbe { endpoint, observation: status.and_then(|status| status) });
     }
     responses
 }
 
 /// Queries everything about one node.
-async fn probe_node(client: &Client) -> Result<Told, String> {
+async fn probe_node(client: &Client) -> Result<NodeObservation, String> {
     let cluster = client.cluster().await.map_err(|error| reason(&error))?.value;
     let mut clock: Option<ClockOffset> = None;
     let mut node: Option<NodeReport> = None;
@@ -218,7 +218,7 @@ async fn probe_node(client: &Client) -> Result<Told, String> {
     let (Some(node), Some(clock)) = (node, clock) else {
         return Err("it does not say how it is".to_owned());
     };
-    Ok(Told { cluster, node, clock, detector, backup })
+    Ok(NodeObservation { cluster, node, clock, detector, backup })
 }
 
 fn reason(error: &CallError) -> String {

@@ -71,7 +71,7 @@ mod transport;
 mod write_origin;
 
 pub use admin::{
-    read_only::ReadOnlyChange, reliability::ForcedBreakerState, sites::SiteOrder,
+    read_only::ReadOnlyChange, reliability::ForcedBreakerState, sites::SiteCommand,
     snapshot::SnapshotStream,
 };
 pub use client::Client;
@@ -97,8 +97,8 @@ pub use mainstay_api::{
     LatencyStage, LeaderChange, Lease, LeaseGranted, LimitReport, MemberChange, MonitorCheck,
     NewMember, NodeReport, OtherSite, OwnReading, Page, Password, PeerReading, PeerReport, Problem,
     Protection, ProtectionChange, ReadOnly, Refusals, RefusedRequest, Reliability, Role,
-    SiteHistoryEvent, SitePlan, SiteRequest, SiteStatus, Span, StoreReport, TookEffect, TxnAnswer,
-    Uptime, User, Version, Written, advice,
+    SiteHistoryEvent, SitePlan, SiteRequest, SiteStatus, Span, StoreReport, TookEffect,
+    TxnResponse, Uptime, User, Version, Written, advice,
 };
 pub use mainstay_kv::{
     Event, EventKind, IMPORT_FORMAT, Import, ImportedLease, Origin, RevisionChanges,
@@ -113,6 +113,6 @@ pub use recipes::{
     lock::{Lock, LockRequest},
     wait_queue::QueueError,
 };
-pub use response::{Answer, AnswerHeader, Staleness};
+pub use response::{Response, ResponseMetadata, Staleness};
 pub use text_encoding::{TextDecodeError, decode_text};
 pub use write_origin::fresh_key;

@@ -4,22 +4,22 @@ use http::HeaderMap;
 
 /// A result with the metadata of its response.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Answer<T> {
+pub struct Response<T> {
     /// The result.
     pub value: T,
     /// Which member responded, and in which state of the cluster.
-    pub header: AnswerHeader,
+    pub header: ResponseMetadata,
 }
 
-impl<T> Answer<T> {
-    pub(crate) fn map<U>(self, change: impl FnOnce(T) -> U) -> Answer<U> {
-        Answer { value: change(self.value), header: self.header }
+impl<T> Response<T> {
+    pub(crate) fn map<U>(self, change: impl FnOnce(T) -> U) -> Response<U> {
+        Response { value: change(self.value), header: self.header }
     }
 }
 
 /// Which member responded, and in which state of the cluster. Numbers missing in the response are 0.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct AnswerHeader {
+pub struct ResponseMetadata {
     /// The cluster.
     pub cluster_id: u64,
     /// The member that responded.
@@ -45,7 +45,7 @@ pub enum Staleness {
     Unknown,
 }
 
-impl AnswerHeader {
+impl ResponseMetadata {
     pub(crate) fn from_headers(headers: &HeaderMap) -> Self {
         let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
         let number = |name| text(name).and_then(|text| text.parse().ok()).unwrap_or(0);
@@ -77,12 +77,12 @@ mod tests {
         ] {
             headers.insert(name, value.parse().expect("a header"));
         }
-        let header = AnswerHeader::from_headers(&headers);
+        let header = ResponseMetadata::from_headers(&headers);
         assert_eq!(header.cluster_id, u64::MAX);
         assert_eq!((header.revision, header.term), (9, 0));
         assert_eq!(header.staleness, Some(Staleness::Ms(12)));
         assert!(header.repeated);
         headers.insert("mainstay-staleness-ms", "unknown".parse().expect("a header"));
-        assert_eq!(AnswerHeader::from_headers(&headers).staleness, Some(Staleness::Unknown));
+        assert_eq!(ResponseMetadata::from_headers(&headers).staleness, Some(Staleness::Unknown));
     }
 }

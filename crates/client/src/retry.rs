@@ -29,7 +29,7 @@ use crate::{
     client::{Client, ClientState},
     endpoint::Endpoint,
     error::{CallError, Failure, problem_of, settles_earlier_attempts},
-    response::{Answer, AnswerHeader},
+    response::{Response, ResponseMetadata},
     transport::{RawResponse, Transport},
 };
 
@@ -122,7 +122,7 @@ impl Client {
     pub(crate) async fn call_json<T: DeserializeOwned>(
         &self,
         call: &Call,
-    ) -> Result<Answer<T>, CallError> {
+    ) -> Result<Response<T>, CallError> {
         self.call_json_until(call, self.deadline()).await
     }
 
@@ -131,11 +131,11 @@ impl Client {
         &self,
         call: &Call,
         deadline: Instant,
-    ) -> Result<Answer<T>, CallError> {
+    ) -> Result<Response<T>, CallError> {
         let response = self.call_until(call, deadline).await?;
         match serde_json::from_slice(&response.body) {
             Ok(value) => {
-                Ok(Answer { value, header: AnswerHeader::from_headers(&response.headers) })
+                Ok(Response { value, header: ResponseMetadata::from_headers(&response.headers) })
             }
             Err(error) => Err(malformed(call, response.endpoint, error.to_string())),
         }

@@ -22,13 +22,13 @@ impl SessionSequencer {
     }
 
     /// The next number.
-    pub(crate) fn take(&self) -> InFlightNumber {
+    pub(crate) fn take(&self) -> InFlightSequenceGuard {
         let mut numbers = self.lock();
         numbers.take(self)
     }
 
     /// The next number, unless it is `window` or more above the lowest awaited one.
-    pub(crate) fn take_within(&self, window: u64) -> Option<InFlightNumber> {
+    pub(crate) fn take_within(&self, window: u64) -> Option<InFlightSequenceGuard> {
         let mut numbers = self.lock();
         let lowest = numbers.awaited.first().copied().unwrap_or(numbers.last + 1);
         (numbers.last + 1 - lowest < window).then(|| numbers.take(self))
@@ -47,20 +47,20 @@ struct SequenceState {
 }
 
 impl SequenceState {
-    fn take(&mut self, sequencer: &SessionSequencer) -> InFlightNumber {
+    fn take(&mut self, sequencer: &SessionSequencer) -> InFlightSequenceGuard {
         self.last += 1;
         self.awaited.insert(self.last);
-        InFlightNumber { sequencer: sequencer.clone(), number: self.last }
+        InFlightSequenceGuard { sequencer: sequencer.clone(), number: self.last }
     }
 }
 
 /// A number that counts as in flight until this is dropped, whatever the result of the call.
-pub(crate) struct InFlightNumber {
+pub(crate) struct InFlightSequenceGuard {
     sequencer: SessionSequencer,
     number: u64,
 }
 
-impl InFlightNumber {
+impl InFlightSequenceGuard {
     pub(crate) fn origin(&self) -> Origin {
         let session = self.sequencer.session;
         let lowest_awaited = self.sequencer.lock().awaited.first().copied();
@@ -69,7 +69,7 @@ impl InFlightNumber {
     }
 }
 
-impl Drop for InFlightNumber {
+impl Drop for InFlightSequenceGuard {
     fn drop(&mut self) {
         self.sequencer.lock().awaited.remove(&self.number);
     }

@@ -41,7 +41,7 @@ use crate::{
             Entry, EntryPayload, LogId, SnapshotMeta, StoredMembership, TypeConfig, position,
         },
     },
-    versions::{UnknownRules, Versions},
+    versions::{UnsupportedFormat, Versions},
 };
 
 pub(crate) use self::{
@@ -86,7 +86,7 @@ enum ApplyError {
     Rules {
         index: u64,
         #[source]
-        source: UnknownRules,
+        source: UnsupportedFormat,
     },
     #[error(
         "entry {index} of the log cannot be read by this program; start this node with the version \
@@ -290,7 +290,10 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             SnapshotData::Received { store, removed } => {
                 self.sabotage.snapshot_received();
                 if let Some(last) = &meta.last_log_id {
-                    self.storage.install_mark(position(last)).await.map_err(io::Error::other)?;
+                    self.storage
+                        .purge_for_snapshot(position(last))
+                        .await
+                        .map_err(io::Error::other)?;
                 }
                 (*store, removed)
             }

@@ -9,7 +9,7 @@ use crate::status::ReadOnlyReason;
 pub enum ProposeError {
     /// It was not appended anywhere; repeating it is safe.
     #[error(transparent)]
-    NotTaken(#[from] NotTaken),
+    RequestRejection(#[from] RequestRejection),
     /// It may have been applied, or may still be.
     #[error("the outcome is unknown: {why}")]
     OutcomeUnknown {
@@ -20,7 +20,7 @@ pub enum ProposeError {
 
 /// Why a proposal or a read was rejected. It had no effect.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum NotTaken {
+pub enum RequestRejection {
     /// No leader is known, or the leader cannot reach a quorum.
     #[error("there is no leader right now")]
     NoLeader,
@@ -63,7 +63,7 @@ pub enum NotTaken {
     ShuttingDown,
 }
 
-impl NotTaken {
+impl RequestRejection {
     pub(crate) const SITE_CLOSED: Self =
         Self::ReadOnly { reason: ReadOnlyReason::DisasterRecovery };
 }
@@ -79,7 +79,7 @@ impl ProposeError {
 pub enum ReadIndexError {
     /// This node cannot serve it now.
     #[error(transparent)]
-    NotTaken(#[from] NotTaken),
+    RequestRejection(#[from] RequestRejection),
     /// The read queue is full.
     #[error("too many reads wait; retry after {} ms", retry_after.as_millis())]
     Overloaded {
@@ -96,7 +96,7 @@ pub enum ReadIndexError {
 pub enum StartError {
     /// The identity in the folder cannot be read.
     #[error("the data folder cannot be read")]
-    Folder(#[from] mainstay_storage::FolderReadError),
+    Folder(#[from] mainstay_storage::NodeRecordError),
     /// The identity in the folder cannot be written.
     #[error("the data folder cannot be written")]
     FolderWrite(#[source] std::io::Error),

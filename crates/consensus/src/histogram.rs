@@ -20,12 +20,12 @@ const BOUNDS: [Duration; 16] = {
 
 /// A histogram of durations since the start.
 #[derive(Debug, Default)]
-pub struct Durations {
+pub struct DurationHistogram {
     buckets: [AtomicU64; BOUNDS.len() + 1],
     sum_us: AtomicU64,
 }
 
-/// The content of a [`Durations`] at one moment.
+/// The content of a [`DurationHistogram`] at one moment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DurationCounts {
     /// For each upper bound, the number of durations between it and the bound before it. The last
@@ -35,7 +35,7 @@ pub struct DurationCounts {
     pub sum: Duration,
 }
 
-impl Durations {
+impl DurationHistogram {
     /// Counts a duration.
     pub fn record(&self, took: Duration) {
         self.buckets[BOUNDS.partition_point(|bound| *bound < took)].fetch_add(1, Relaxed);
@@ -55,7 +55,7 @@ impl Durations {
 
 impl Default for DurationCounts {
     fn default() -> Self {
-        Durations::default().counts()
+        DurationHistogram::default().counts()
     }
 }
 
@@ -65,7 +65,7 @@ mod tests {
 
     #[test]
     fn a_duration_is_counted_below_the_lowest_bound_that_it_does_not_exceed() {
-        let durations = Durations::default();
+        let durations = DurationHistogram::default();
         for took_us in [0, 100, 101, 3_276_800, 3_276_801] {
             durations.record(Duration::from_micros(took_us));
         }

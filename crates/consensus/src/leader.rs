@@ -9,7 +9,7 @@ use crate::status::Role;
 
 /// The leader, as far as this node knows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Leadership {
+pub(crate) struct KnownLeader {
     /// The term.
     pub(crate) term: u64,
     /// The leader, if one is known.
@@ -26,7 +26,7 @@ pub(crate) struct Leadership {
     pub(crate) changes: u64,
 }
 
-impl Leadership {
+impl KnownLeader {
     /// The value before anything is known.
     pub(crate) const UNKNOWN: Self = Self {
         term: 0,
@@ -55,11 +55,11 @@ impl Leadership {
     }
 }
 
-/// Returns once [`Leadership::is_deposed`] holds for `node`.
+/// Returns once [`KnownLeader::is_deposed`] holds for `node`.
 pub(crate) async fn deposed(
-    mut leadership: watch::Receiver<Leadership>,
+    mut leadership: watch::Receiver<KnownLeader>,
     node: u64,
-    seen: Leadership,
+    seen: KnownLeader,
 ) {
     // An error means that the node is stopping; callers learn that elsewhere.
     let _ended = leadership.wait_for(|now| now.is_deposed(node, seen)).await;
@@ -71,26 +71,26 @@ mod tests {
 
     #[test]
     fn a_leader_is_deposed_by_another_one_and_by_a_later_term_without_one() {
-        let seen = Leadership { term: 4, leader: Some(1), ..Leadership::UNKNOWN };
-        let is_deposed = |term, leader| Leadership { term, leader, ..seen }.is_deposed(1, seen);
+        let seen = KnownLeader { term: 4, leader: Some(1), ..KnownLeader::UNKNOWN };
+        let is_deposed = |term, leader| KnownLeader { term, leader, ..seen }.is_deposed(1, seen);
         assert!(!is_deposed(4, Some(1)));
         assert!(is_deposed(5, None), "an election is on");
         assert!(is_deposed(5, Some(2)));
         assert!(!is_deposed(6, Some(1)), "it leads again and answers");
         // A node whose address changed asks any node that claims to lead.
-        let nobody = Leadership { leader: None, ..seen };
+        let nobody = KnownLeader { leader: None, ..seen };
         assert!(!nobody.is_deposed(1, nobody) && !seen.is_deposed(1, nobody));
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_change_of_leader_is_remembered_for_a_while() {
         let lease = Duration::from_millis(300);
-        let follow = |before: Leadership, leader| Leadership {
+        let follow = |before: KnownLeader, leader| KnownLeader {
             leader,
             changed_at: before.changed_at_when_next_is(leader),
             ..before
         };
-        let begun = follow(Leadership::UNKNOWN, None);
+        let begun = follow(KnownLeader::UNKNOWN, None);
         assert!(begun.changed_within(lease), "it has just begun to look");
         tokio::time::advance(lease * 2).await;
         assert!(!follow(begun, None).changed_within(lease));

@@ -47,25 +47,25 @@ mod versions;
 mod write_trace;
 
 pub use apply::{
-    feed::{AppliedTurn, AppliedTurns, Feed},
+    feed::{AppliedBatch, Feed, FeedSubscription},
     pinned_history::{HistoryError, PinnedHistory},
-    revision_authors::Author,
+    revision_authors::RevisionAuthor,
 };
-pub use error::{NotTaken, ProposeError, ReadIndexError, StartError};
+pub use error::{ProposeError, ReadIndexError, RequestRejection, StartError};
 pub use histogram::{DurationCounts, Durations};
 pub use leadership::failure_detection::Detection;
-pub use log::{archive_floor::ArchiveFloor, disk_space::relieves};
+pub use log::{archive_floor::ArchiveFloor, disk_space::frees_space};
 pub use mainstay_failure_detector::{
     Adaptation, IgnoredCounts, Level, OwnHealth, OwnReading, Reading, Reason,
 };
 pub use node::{
     Consensus, StatusChanges,
     applied_log::AppliedLogError,
-    options::{Birth, Options},
+    options::{BootstrapMode, Options},
 };
 pub use offline::{
     new_cluster::{NewCluster, NewClusterError, Seed},
-    stored_state::{Survivor, SurvivorError, completeness},
+    stored_state::{OfflineState, OfflineStateError, completeness},
 };
 #[cfg(any(test, feature = "fuzzing"))]
 pub use peer::fuzzing;
@@ -73,18 +73,18 @@ pub use peer::{
     message::{
         Advice, AutopilotAction, AutopilotDecision, AutopilotState, BootstrapPeer, Election,
         ElectionCause, ElectionPhases, HandOver, HandOverError, MemberChange, MemberChangeKind,
-        MemberRequest, MemberWish, MembershipError,
+        MemberOperation, MemberRequest, MembershipError,
     },
-    probe::{PeerAnswer, ask_peer},
+    probe::{PeerProbe, probe_peer},
 };
 pub use propose::{
-    format_upgrade::HeldUp,
+    format_upgrade::BlockedFormatUpgrade,
     priority_lanes::Handling,
-    write_gate::{ARCHIVE_LAG_MAX, ArchiveAck, GateFacts, GateRules, WriteGate},
+    write_gate::{ARCHIVE_LAG_MAX, ArchiveAck, WriteGate, WriteGateConfig, WriteGateState},
 };
 pub use status::{
     AppliedPosition, Counters, MemberRecord, MemberStatus, PeerBytes, ReadOnlyReason, Role,
     Standing, Status,
 };
-pub use versions::{PeerVersions, UnknownRules, Versions};
-pub use write_trace::{Recorder, Span, SpanContext, StageTimes, Stopwatch, WRITE_STAGES};
+pub use versions::{PeerVersions, UnsupportedFormat, Versions};
+pub use write_trace::{Recorder, SpanContext, StageTimes, TraceSpan, WRITE_STAGES, WriteStopwatch};

@@ -36,11 +36,13 @@ use tracing::warn;
 
 use self::{options::Options, state::NodeState};
 use crate::{
-    apply::{feed::AppliedTurns, pinned_history::PinnedHistory, revision_authors::Author},
-    error::{NotTaken, ReadIndexError, StartError},
-    leader::Leadership,
+    apply::{
+        feed::FeedSubscription, pinned_history::PinnedHistory, revision_authors::RevisionAuthor,
+    },
+    error::{ReadIndexError, RequestRejection, StartError},
+    leader::KnownLeader,
     peer::message::ClusterAssignment,
-    propose::format_upgrade::HeldUp,
+    propose::format_upgrade::BlockedFormatUpgrade,
     status::{AppliedPosition, MemberRecord},
     versions::Versions,
 };
@@ -140,12 +142,12 @@ impl Consensus {
         key: Option<&Bytes>,
         deadline: Instant,
     ) -> Result<(), ReadIndexError> {
-        let running = self.core.running().ok_or(NotTaken::NotReady)?;
+        let running = self.core.running().ok_or(RequestRejection::NotReady)?;
         let left = deadline.since(Instant::now());
         match world::timeout(left, running.reads.catch_up(key.cloned())).await {
             Ok(outcome) => outcome,
             Err(_elapsed) if self.core.signals.leadership.borrow().leader.is_none() => {
-                Err(NotTaken::NoLeader.into())
+                Err(RequestRejection::NoLeader.into())
             }
             Err(_elapsed) => Err(ReadIndexError::Timeout),
         }
@@ -158,7 +160,7 @@ impl Consensus {
 
     /// The author and time of a revision, if this node has applied it recently.
     #[must_use]
-    pub fn author(&self, revision: u64) -> Option<Author> {
+    pub fn author(&self, revision: u64) -> Option<RevisionAuthor> {
         self.read(|store| {
             self.core.store.authors().of(revision).filter(|_| revision <= store.revision())
         })
@@ -167,7 +169,7 @@ impl Consensus {
     /// The auth revision of the applied state while authentication is enabled, otherwise 0. It is
     /// current as soon as [`Self::read_index`] returns.
     #[must_use]
-    pub fn auth_in_force(&self) -> u64 {
+    pub fn auth_revision_if_enabled(&self) -> u64 {
         self.core.store.auth().now()
     }
 
@@ -194,14 +196,14 @@ impl Consensus {
     /// Subscribes to what is applied: the log position, the store's position and its hash after
     /// each apply batch. It starts with the current position, if anything was applied.
     #[must_use]
-    pub fn follow(&self) -> AppliedTurns {
+    pub fn follow(&self) -> FeedSubscription {
         self.core.store.feed().follow()
     }
 
-    /// Subscribes to what is applied with all changes of keys, from [`AppliedTurns::changes_from`]
+    /// Subscribes to what is applied with all changes of keys, from [`FeedSubscription::changes_from`]
     /// on.
     #[must_use]
-    pub fn follow_changes(&self) -> AppliedTurns {
+    pub fn follow_changes(&self) -> FeedSubscription {
         self.read(|store| self.core.store.feed().follow_changes(store))
     }
 
@@ -225,7 +227,7 @@ impl Consensus {
 
     /// The newest format that this node supports, if it leads and a member blocks the switch to it.
     #[must_use]
-    pub fn held_up_format(&self) -> Option<HeldUp> {
+    pub fn held_up_format(&self) -> Option<BlockedFormatUpgrade> {
         self.core.running()?.format.held_up()
     }
 
@@ -255,17 +257,17 @@ impl Consensus {
 
     /// Sets the reason why this node cannot take part, which
     /// [`Status::trouble`](crate::Status::trouble) then shows.
-    pub fn set_trouble(&self, text: &str) {
+    pub fn set_unavailable_reason(&self, text: &str) {
         if self.core.running().is_none() {
-            self.core.set_trouble(text);
+            self.core.set_unavailable_reason(text);
         }
     }
 
     /// Becomes true when the founders batch out to be in a cluster that this node is not in,
     /// although it is one of them: its data folder was lost.
     #[must_use]
-    pub fn left_out(&self) -> watch::Receiver<bool> {
-        self.core.signals.left_out.subscribe()
+    pub fn excluded_from_bootstrap(&self) -> watch::Receiver<bool> {
+        self.core.signals.excluded_from_bootstrap.subscribe()
     }
 
     /// Becomes true when the cluster removed this node.
@@ -295,8 +297,10 @@ impl Consensus {
     /// The error of the disk. Nothing is lost: the log is kept until a snapshot succeeds.
     pub fn take_snapshot(&self) -> BoxFuture<'_, std::io::Result<u64>> {
         Box::pin(async move {
-            let running =
-                self.core.running().ok_or_else(|| std::io::Error::other(NotTaken::NotReady))?;
+            let running = self
+                .core
+                .running()
+                .ok_or_else(|| std::io::Error::other(RequestRejection::NotReady))?;
             running.retention.take_snapshot().await
         })
     }
@@ -334,7 +338,7 @@ impl Consensus {
 
 /// Notifies about changes of leader, term or role.
 #[derive(Clone)]
-pub struct StatusChanges(watch::Receiver<Leadership>);
+pub struct StatusChanges(watch::Receiver<KnownLeader>);
 
 impl StatusChanges {
     /// Returns at the next change; `false` when the node has stopped.
@@ -344,7 +348,7 @@ impl StatusChanges {
 }
 
 /// Waits for a change of leadership, or for a short pause; `false` if the deadline is reached.
-async fn wait_for_change(leadership: &mut watch::Receiver<Leadership>, deadline: Instant) -> bool {
+async fn wait_for_change(leadership: &mut watch::Receiver<KnownLeader>, deadline: Instant) -> bool {
     let left = deadline.since(Instant::now());
     if left.is_zero() {
         return false;

@@ -5,7 +5,7 @@
 //! when the [`write_gate`] allows it. Both queues have [`priority_lanes`] and support
 //! [`cancellation`]. [`auto_compaction`] and [`format_upgrade`] propose entries of their own.
 //!
-//! It does not decide who leads; it follows [`Leadership`](crate::leader::Leadership).
+//! It does not decide who leads; it follows [`KnownLeader`](crate::leader::Leadership).
 
 mod acknowledger;
 pub(crate) mod auto_compaction;

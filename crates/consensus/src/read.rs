@@ -29,8 +29,8 @@ use tracing::debug;
 use crate::{
     apply::{RaftHandle, SharedStore},
     batch_linger::{BatchLinger, acquire_permit},
-    error::{NotTaken, ReadIndexError},
-    leader::Leadership,
+    error::{ReadIndexError, RequestRejection},
+    leader::KnownLeader,
     peer::{
         leader_call::LeaderCall,
         link::PeerLinks,
@@ -73,13 +73,13 @@ pub(crate) struct ReadQueue {
 /// A request that waits for the next round.
 enum ReadRequest {
     /// A reader on this node.
-    LocalReader(LocalReader),
+    LocalReader(PendingLocalRead),
     /// A follower that wants the index; it gets none if this node does not lead.
     Follower(oneshot::Sender<Option<u64>>),
 }
 
 /// A reader that waits until this node's store is up to date.
-struct LocalReader {
+struct PendingLocalRead {
     response: oneshot::Sender<Result<(), ReadIndexError>>,
     /// The key that it reads then.
     key: Option<Bytes>,
@@ -91,7 +91,7 @@ pub(crate) struct ReadTask {
     pub(crate) links: Arc<PeerLinks>,
     pub(crate) storage: Storage,
     pub(crate) store: SharedStore,
-    pub(crate) leadership: watch::Receiver<Leadership>,
+    pub(crate) leadership: watch::Receiver<KnownLeader>,
     pub(crate) buggify: Buggify,
 }
 
@@ -108,9 +108,10 @@ impl ReadQueue {
     /// sets the deadline.
     pub(crate) async fn catch_up(&self, key: Option<Bytes>) -> Result<(), ReadIndexError> {
         let (response, outcome) = oneshot::channel();
-        let queued = self.queue.try_send(ReadRequest::LocalReader(LocalReader { response, key }));
+        let queued =
+            self.queue.try_send(ReadRequest::LocalReader(PendingLocalRead { response, key }));
         queued.map_err(|_full| ReadIndexError::Overloaded { retry_after: RETRY_AFTER })?;
-        outcome.await.map_err(|_ended| NotTaken::ShuttingDown)?
+        outcome.await.map_err(|_ended| RequestRejection::ShuttingDown)?
     }
 
     /// The index that a linearizable read of a follower must see; `None` if this node cannot
@@ -203,11 +204,11 @@ impl ReadTask {
         }
     }
 
-    async fn release_readers(&self, readers: Vec<LocalReader>, index: u64) {
+    async fn release_readers(&self, readers: Vec<PendingLocalRead>, index: u64) {
         let mut applied = self.store.applied_index();
         let outcome = match applied.wait_for(|applied| *applied >= index).await {
             Ok(_applied) => Ok(()),
-            Err(_ended) => Err(NotTaken::ShuttingDown.into()),
+            Err(_ended) => Err(RequestRejection::ShuttingDown.into()),
         };
         if readers.len() >= PREFETCHED_MIN {
             let keys = readers.iter().filter_map(|reader| reader.key.as_deref());
@@ -228,7 +229,7 @@ impl ReadTask {
     }
 
     /// The index from the leader, if that is another node.
-    async fn index_from_leader(&self, seen: Leadership) -> Option<u64> {
+    async fn index_from_leader(&self, seen: KnownLeader) -> Option<u64> {
         let leader = seen.leader?;
         let link = self.links.find(leader)?;
         let call = FollowedLeader::of(&self.storage)

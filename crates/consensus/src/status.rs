@@ -59,7 +59,7 @@ pub struct MemberStatus {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReadOnlyReason {
     /// For one leader lease, this node has not heard of a leader with a quorum: there is none, or
-    /// the node is cut off. [`Status::trouble`] says which, as far as that can be known.
+    /// the node is cut off. [`Status::unavailable_reason`] says which, as far as that can be known.
     NoQuorum,
     /// The store is at its quota.
     Quota,
@@ -177,12 +177,12 @@ pub struct Status {
     /// The number of leader changes that this node has seen since it started.
     pub leader_changes: u64,
     /// Why the node cannot serve, as a sentence, if there is a reason.
-    pub trouble: Option<Arc<str>>,
+    pub unavailable_reason: Option<Arc<str>>,
 }
 
 /// The positions of a node; log indexes are `None` before the first entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Standing {
+pub struct RaftPosition {
     /// The role of this node.
     pub role: Role,
     /// The term.

@@ -71,12 +71,12 @@ impl Versions {
     /// format only if they are the first ones of a store; `is_empty` says whether it has none.
     ///
     /// # Errors
-    /// [`UnknownRules`]: applying the command would make this replica differ from the others.
+    /// [`UnsupportedFormat`]: applying the command would make this replica differ from the others.
     pub fn check_command(
         &self,
         command: &Command,
         is_empty: impl FnOnce() -> bool,
-    ) -> Result<(), UnknownRules> {
+    ) -> Result<(), UnsupportedFormat> {
         let format = match command {
             Command::RaiseFormat { format } => *format,
             Command::Configure(settings) if is_empty() => settings.format,
@@ -94,7 +94,7 @@ impl Versions {
         if self.applies(format) {
             Ok(())
         } else {
-            Err(UnknownRules { format, known: self.formats })
+            Err(UnsupportedFormat { format, known: self.formats })
         }
     }
 
@@ -102,12 +102,12 @@ impl Versions {
     ///
     /// # Errors
     /// As [`Self::check_command`].
-    pub fn check_store(&self, store: &Store) -> Result<(), UnknownRules> {
+    pub fn check_store(&self, store: &Store) -> Result<(), UnsupportedFormat> {
         let format = store.settings().format;
         if self.applies(format) {
             Ok(())
         } else {
-            Err(UnknownRules { format, known: self.formats })
+            Err(UnsupportedFormat { format, known: self.formats })
         }
     }
 }
@@ -124,7 +124,7 @@ pub(crate) const fn holds(range: (u64, u64), number: u64) -> bool {
      version of mainstay that the other members run, the data is safe",
     VersionRange(known.0, known.1)
 )]
-pub struct UnknownRules {
+pub struct UnsupportedFormat {
     /// The format in force.
     pub format: u64,
     /// The oldest and the newest supported one.
@@ -263,7 +263,7 @@ mod tests {
             Versions { protocols: (3, 3), formats: (2, 3) }.check_command(&entry, || false)
         };
         assert_eq!(check(3), Ok(()));
-        assert_eq!(check(4), Err(UnknownRules { format: 4, known: (2, 3) }));
+        assert_eq!(check(4), Err(UnsupportedFormat { format: 4, known: (2, 3) }));
     }
 
     #[test]
@@ -286,7 +286,10 @@ mod tests {
             proposal: Proposal::unattributed(newer),
         };
         store.apply(envelope, 1);
-        assert_eq!(present.check_store(&store), Err(UnknownRules { format: 3, known: (1, 2) }));
+        assert_eq!(
+            present.check_store(&store),
+            Err(UnsupportedFormat { format: 3, known: (1, 2) })
+        );
         let format = ActiveFormat::default();
         assert_eq!(format.now(), 0);
         format.note(&store);

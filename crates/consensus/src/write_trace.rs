@@ -1,7 +1,7 @@
 //! Times the stages of single writes, for latency budgets and traces.
 //!
-//! A sampled write carries a [`Stopwatch`]. Inside openraft a write has no identity, so while any
-//! stopwatch runs, the [`Recorder`] notes when log indexes become durable and committed; the write
+//! A sampled write carries a [`WriteStopwatch`]. Inside openraft a write has no identity, so while any
+//! stopwatch runs, the [`WriteRecorder`] notes when log indexes become durable and committed; the write
 //! looks its index up once it is applied. Without a stopwatch, each of these places costs one
 //! atomic load.
 //!
@@ -52,7 +52,7 @@ pub(crate) enum WriteStage {
 
 /// What happened to the log up to an index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum LogMilestone {
+pub(crate) enum LogTraceEvent {
     /// It is on this node's disk.
     Synced,
     /// This follower has reported it on its disk.
@@ -77,7 +77,7 @@ impl SpanContext {
 
 /// A finished part of a trace. It contains no key and no value.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Span {
+pub struct TraceSpan {
     /// The trace.
     pub trace_id: [u8; 16],
     /// This span.
@@ -100,7 +100,7 @@ pub struct Span {
 
 /// The milestones and spans of one node.
 #[derive(Debug, Default)]
-pub struct Recorder {
+pub struct WriteRecorder {
     /// Running stopwatches, and entries of `replicating`.
     interested: AtomicUsize,
     traces: AtomicBool,
@@ -109,15 +109,15 @@ pub struct Recorder {
 
 #[derive(Debug, Default)]
 struct RecorderState {
-    milestones: VecDeque<(LogMilestone, u64, Instant)>,
-    replicating: VecDeque<ReplicatingWrite>,
-    spans: Vec<Span>,
+    milestones: VecDeque<(LogTraceEvent, u64, Instant)>,
+    replicating: VecDeque<TracedWrite>,
+    spans: Vec<TraceSpan>,
     spans_dropped: u64,
 }
 
 /// A traced write that was applied. Followers outside of its quorum report later.
 #[derive(Debug)]
-struct ReplicatingWrite {
+struct TracedWrite {
     trace: WriteTrace,
     index: u64,
     sent: Instant,
@@ -134,8 +134,8 @@ struct WriteTrace {
 
 /// Times one write.
 #[derive(Debug)]
-pub struct Stopwatch {
-    recorder: Arc<Recorder>,
+pub struct WriteStopwatch {
+    recorder: Arc<WriteRecorder>,
     trace: Option<WriteTrace>,
     /// The client's span.
     parent_id: [u8; 8],
@@ -143,15 +143,15 @@ pub struct Stopwatch {
     laps: Mutex<(Instant, StageTimes)>,
 }
 
-impl Recorder {
+impl WriteRecorder {
     /// Starts to time a write; with a `parent`, its stages become spans, too.
     #[must_use]
-    pub fn start(self: &Arc<Self>, parent: Option<SpanContext>) -> Arc<Stopwatch> {
+    pub fn start(self: &Arc<Self>, parent: Option<SpanContext>) -> Arc<WriteStopwatch> {
         self.stopwatch(parent.map(SpanContext::child), parent.map_or([0; 8], |span| span.span_id))
     }
 
     /// Continues the trace of a forwarded write, if this node traces.
-    pub(crate) fn resume(self: &Arc<Self>, request: SpanContext) -> Option<Arc<Stopwatch>> {
+    pub(crate) fn resume(self: &Arc<Self>, request: SpanContext) -> Option<Arc<WriteStopwatch>> {
         self.traces.load(Relaxed).then(|| self.stopwatch(Some(request), [0; 8]))
     }
 
@@ -162,7 +162,7 @@ impl Recorder {
 
     /// Removes and returns the finished spans.
     #[must_use]
-    pub fn take_spans(&self) -> Vec<Span> {
+    pub fn take_spans(&self) -> Vec<TraceSpan> {
         std::mem::take(&mut lock(&self.recorded).spans)
     }
 
@@ -173,7 +173,7 @@ impl Recorder {
     }
 
     /// Notes that the log up to `index` has reached a milestone.
-    pub(crate) fn reached(&self, milestone: LogMilestone, index: u64) {
+    pub(crate) fn reached(&self, milestone: LogTraceEvent, index: u64) {
         if self.interested.load(Relaxed) == 0 {
             return;
         }
@@ -183,7 +183,7 @@ impl Recorder {
             recorded.milestones.pop_front();
         }
         recorded.milestones.push_back(reached);
-        let is_over = |write: &mut ReplicatingWrite| reached.2.since(write.sent) > REPLICATING_FOR;
+        let is_over = |write: &mut TracedWrite| reached.2.since(write.sent) > REPLICATING_FOR;
         while recorded.replicating.pop_front_if(is_over).is_some() {
             self.interested.fetch_sub(1, Relaxed);
         }
@@ -196,17 +196,17 @@ impl Recorder {
         self: &Arc<Self>,
         request: Option<SpanContext>,
         parent_id: [u8; 8],
-    ) -> Arc<Stopwatch> {
+    ) -> Arc<WriteStopwatch> {
         self.interested.fetch_add(1, Relaxed);
         let began = Instant::now();
         let trace =
             request.map(|request| WriteTrace { request, began, began_unix_ns: wall_clock_ns() });
         let laps = Mutex::new((began, StageTimes::default()));
-        Arc::new(Stopwatch { recorder: Arc::clone(self), trace, parent_id, laps })
+        Arc::new(WriteStopwatch { recorder: Arc::clone(self), trace, parent_id, laps })
     }
 
     /// Makes spans of the syncs of a write: now for those that are done, later for the others.
-    fn trace_syncs(&self, mut write: ReplicatingWrite) {
+    fn trace_syncs(&self, mut write: TracedWrite) {
         let mut recorded = lock(&self.recorded);
         let milestones = recorded.milestones.iter();
         let spans: Vec<_> = milestones.filter_map(|reached| write.span_of(*reached)).collect();
@@ -220,7 +220,7 @@ impl Recorder {
     }
 
     /// When the entry that was sent at `sent` reached a milestone.
-    fn time_of(&self, wanted: LogMilestone, index: u64, sent: Instant) -> Option<Instant> {
+    fn time_of(&self, wanted: LogTraceEvent, index: u64, sent: Instant) -> Option<Instant> {
         let recorded = lock(&self.recorded);
         let since_sent = recorded.milestones.iter().filter(|(.., at)| *at >= sent);
         let covering = since_sent.filter(|(kind, upto, _at)| *kind == wanted && *upto >= index);
@@ -229,7 +229,7 @@ impl Recorder {
 }
 
 impl RecorderState {
-    fn keep(&mut self, spans: impl IntoIterator<Item = Span>) {
+    fn keep(&mut self, spans: impl IntoIterator<Item = TraceSpan>) {
         for span in spans {
             if self.spans.len() < SPANS_MAX {
                 self.spans.push(span);
@@ -240,30 +240,33 @@ impl RecorderState {
     }
 }
 
-impl ReplicatingWrite {
+impl TracedWrite {
     /// The span that a milestone ends, if it is a node's first sync of this write.
-    fn span_of(&mut self, (milestone, upto, at): (LogMilestone, u64, Instant)) -> Option<Span> {
+    fn span_of(
+        &mut self,
+        (milestone, upto, at): (LogTraceEvent, u64, Instant),
+    ) -> Option<TraceSpan> {
         let (name, member) = match milestone {
-            LogMilestone::Synced => ("leader_sync", None),
-            LogMilestone::SyncedBy(member) => ("follower_sync", Some(member)),
-            LogMilestone::Committed => return None,
+            LogTraceEvent::Synced => ("leader_sync", None),
+            LogTraceEvent::SyncedBy(member) => ("follower_sync", Some(member)),
+            LogTraceEvent::Committed => return None,
         };
         // No member has the id 0.
         let node = member.unwrap_or(0);
         (upto >= self.index && at >= self.sent && !self.reported.contains(&node)).then(|| {
             self.reported.push(node);
-            Span { member, ..self.trace.span(name, self.sent, at) }
+            TraceSpan { member, ..self.trace.span(name, self.sent, at) }
         })
     }
 }
 
 impl WriteTrace {
-    fn span(&self, name: &'static str, start: Instant, end: Instant) -> Span {
+    fn span(&self, name: &'static str, start: Instant, end: Instant) -> TraceSpan {
         let unix_ns = |at: Instant| {
             let since = u64::try_from(at.since(self.began).as_nanos()).unwrap_or(u64::MAX);
             self.began_unix_ns.saturating_add(since)
         };
-        Span {
+        TraceSpan {
             trace_id: self.request.trace_id,
             span_id: self.request.child().span_id,
             parent_id: self.request.span_id,
@@ -277,7 +280,7 @@ impl WriteTrace {
     }
 }
 
-impl Stopwatch {
+impl WriteStopwatch {
     /// The write was admitted or refused.
     pub fn admitted(&self) {
         self.lap(WriteStage::Admission);
@@ -287,7 +290,7 @@ impl Stopwatch {
     pub fn finish(&self, operation: &'static str, failed: bool) -> StageTimes {
         self.lap(WriteStage::PeerResponse);
         let (end, times) = *lock(&self.laps);
-        self.emit(|trace| Span {
+        self.emit(|trace| TraceSpan {
             span_id: trace.request.span_id,
             parent_id: self.parent_id,
             is_request: true,
@@ -313,20 +316,15 @@ impl Stopwatch {
     pub(crate) fn applied(&self, index: u64) {
         let sent = lock(&self.laps).0;
         let time_of = |milestone| self.recorder.time_of(milestone, index, sent);
-        let committed = time_of(LogMilestone::Committed).unwrap_or_else(Instant::now);
+        let committed = time_of(LogTraceEvent::Committed).unwrap_or_else(Instant::now);
         self.add(
             WriteStage::Sync,
-            time_of(LogMilestone::Synced).unwrap_or(committed).min(committed),
+            time_of(LogTraceEvent::Synced).unwrap_or(committed).min(committed),
         );
         self.add(WriteStage::Replication, committed);
         self.lap(WriteStage::Apply);
         if let Some(trace) = self.trace {
-            self.recorder.trace_syncs(ReplicatingWrite {
-                trace,
-                index,
-                sent,
-                reported: Vec::new(),
-            });
+            self.recorder.trace_syncs(TracedWrite { trace, index, sent, reported: Vec::new() });
         }
     }
 
@@ -337,14 +335,14 @@ impl Stopwatch {
         std::mem::replace(last, end)
     }
 
-    fn emit(&self, span: impl FnOnce(&WriteTrace) -> Span) {
+    fn emit(&self, span: impl FnOnce(&WriteTrace) -> TraceSpan) {
         if let Some(trace) = &self.trace {
             lock(&self.recorder.recorded).keep([span(trace)]);
         }
     }
 }
 
-impl Drop for Stopwatch {
+impl Drop for WriteStopwatch {
     fn drop(&mut self) {
         self.recorder.interested.fetch_sub(1, Relaxed);
     }
@@ -367,22 +365,22 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_trace_has_every_stage_and_also_the_follower_that_syncs_after_the_response() {
-        let recorder = Arc::new(Recorder::default());
+        let recorder = Arc::new(WriteRecorder::default());
         let stopwatch = recorder.start(Some(CLIENT));
         after(1, || stopwatch.admitted()).await;
         after(2, || stopwatch.lap(WriteStage::Queue)).await;
-        after(1, || recorder.reached(LogMilestone::Synced, 6)).await;
-        after(2, || recorder.reached(LogMilestone::Synced, 9)).await;
-        after(4, || recorder.reached(LogMilestone::SyncedBy(20), 7)).await;
-        recorder.reached(LogMilestone::Committed, 7);
+        after(1, || recorder.reached(LogTraceEvent::Synced, 6)).await;
+        after(2, || recorder.reached(LogTraceEvent::Synced, 9)).await;
+        after(4, || recorder.reached(LogTraceEvent::SyncedBy(20), 7)).await;
+        recorder.reached(LogTraceEvent::Committed, 7);
         after(5, || stopwatch.applied(7)).await;
         let times = stopwatch.finish("put", false);
         assert_eq!(times.map(|time| time.as_millis()), [1, 2, 0, 3, 4, 5, 0]);
         drop(stopwatch);
-        after(8, || recorder.reached(LogMilestone::SyncedBy(30), 9)).await;
-        recorder.reached(LogMilestone::SyncedBy(20), 9);
+        after(8, || recorder.reached(LogTraceEvent::SyncedBy(30), 9)).await;
+        recorder.reached(LogTraceEvent::SyncedBy(20), 9);
         let spans = recorder.take_spans();
-        let line = |span: &Span| {
+        let line = |span: &TraceSpan| {
             format!("{} {}", span.name, (span.end_unix_ns - span.start_unix_ns) / 1_000_000)
         };
         assert_eq!(
@@ -393,13 +391,13 @@ mod tests {
         let request = spans.iter().find(|span| span.is_request).expect("is there");
         assert_eq!(request.parent_id, CLIENT.span_id);
         assert!(spans.iter().all(|span| span.is_request || span.parent_id == request.span_id));
-        after(2_000, || recorder.reached(LogMilestone::Synced, 10)).await;
+        after(2_000, || recorder.reached(LogTraceEvent::Synced, 10)).await;
         assert_eq!(recorder.interested.load(Relaxed), 0, "nothing is recorded any more");
     }
 
     #[test]
     fn spans_that_nobody_takes_are_dropped_and_counted() {
-        let recorder = Arc::new(Recorder::default());
+        let recorder = Arc::new(WriteRecorder::default());
         let stopwatch = recorder.start(Some(CLIENT));
         (0..SPANS_MAX + 3).for_each(|_| stopwatch.admitted());
         assert_eq!((recorder.take_spans().len(), recorder.spans_dropped()), (SPANS_MAX, 3));

@@ -126,7 +126,7 @@ impl Archive {
 
     /// The same chain, whose calls fail at once if the store cannot serve them.
     #[must_use]
-    pub fn without_patience(mut self) -> Self {
+    pub fn without_retries(mut self) -> Self {
         self.retry_for = Duration::ZERO;
         self
     }
@@ -144,8 +144,8 @@ impl Archive {
 
     /// The location of the archive, for messages.
     #[must_use]
-    pub fn place(&self) -> &str {
-        self.store.place()
+    pub fn location(&self) -> &str {
+        self.store.location()
     }
 
     /// The segment `number` and its digest; `None` if there is none.
@@ -352,7 +352,7 @@ impl Archive {
     }
 
     pub(crate) fn store_error(&self, source: ObjectError) -> ArchiveError {
-        ArchiveError::Store { location: self.place().to_owned(), source }
+        ArchiveError::Store { location: self.location().to_owned(), source }
     }
 
     /// Retries an idempotent call for as long as a retry may succeed.
@@ -385,7 +385,7 @@ impl std::fmt::Debug for Archive {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         formatter
             .debug_struct("Archive")
-            .field("location", &self.place())
+            .field("location", &self.location())
             .field("cluster_id", &self.cluster_id)
             .finish_non_exhaustive()
     }
@@ -401,7 +401,7 @@ pub struct BaseReader {
 }
 
 impl BaseReader {
-    /// The next chunk, for [`StoreRestore::push`](mainstay_kv::StoreRestore::push); `None` after
+    /// The next chunk, for [`StoreRestorer::push`](mainstay_kv::StoreRestorer::push); `None` after
     /// the last one.
     ///
     /// # Errors

@@ -32,7 +32,7 @@ use tracing::warn;
 use self::{
     base_writer::{BaseWriteError, BaseWriter},
     main_loop::{ArchiverLoop, FINAL_FLUSH_TIMEOUT},
-    shared_state::{ArchiverOptions, ArchiverShared, FORK_ALARM, PublishedState},
+    shared_state::{ArchiverOptions, ArchiverShared, FORK_ALARM, PublishedArchiverState},
     status::ArchiveStatus,
     writer_identity::chain_writer,
 };
@@ -78,7 +78,7 @@ impl Archiver {
     #[must_use]
     pub fn status(&self) -> ArchiveStatus {
         let ArchiverOptions { consensus, interval, .. } = &self.shared.options;
-        let PublishedState { mut status, complete, damage, maintenance_error, .. } =
+        let PublishedArchiverState { mut status, complete, damage, maintenance_error, .. } =
             self.shared.state.borrow().clone();
         let site = consensus.site();
         let facts = consensus.gate().facts(site.chain.epoch);
@@ -105,7 +105,7 @@ impl Archiver {
         Box::pin(async move {
             let (requested_at, mut state) = (Instant::now(), self.shared.state.subscribe());
             self.shared.inputs.send_modify(|inputs| inputs.audits += 1);
-            let is_done = |state: &PublishedState| {
+            let is_done = |state: &PublishedArchiverState| {
                 state.audit_attempted_at >= Some(requested_at)
                     || state.status.trouble.is_some()
                     || state.status.chain == 0
@@ -116,8 +116,8 @@ impl Archiver {
 
     /// The location of the archive, for messages.
     #[must_use]
-    pub fn place(&self) -> &str {
-        self.shared.options.store.place()
+    pub fn location(&self) -> &str {
+        self.shared.options.store.location()
     }
 
     pub(crate) fn store(&self) -> Arc<dyn ObjectStore> {
@@ -152,7 +152,7 @@ impl Archiver {
             if consensus.primary_epoch().is_err() {
                 return Err(BaseWriteError::NotPrimary);
             }
-            let tail_of = |state: &PublishedState| {
+            let tail_of = |state: &PublishedArchiverState| {
                 state.tail.clone().filter(|_tail| state.status.chain == identity.cluster_id)
             };
             let mut changes = state.subscribe();

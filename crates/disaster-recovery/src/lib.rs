@@ -48,7 +48,7 @@ pub use archive::{
     digest::Digest,
     object_frame::InvalidObject,
     object_names::BaseName,
-    point::{Point, StoreState},
+    point::{Point, StoreFingerprint},
     retention::RetentionRule,
     segment::{ChainEnd, ChainEndKind, Segment, SegmentContent},
 };
@@ -64,13 +64,13 @@ pub use encryption::{
 pub use mainstay_consensus::{MemberRecord, NewCluster};
 pub use offline::{
     Progress,
-    new_cluster::{NewFolderError, check_place},
+    new_cluster::{NewFolderError, check_destination},
 };
-pub use offline_check::{Examination, ExaminationError};
+pub use offline_check::{OfflineCheck, OfflineCheckError};
 pub use restore::{
-    FailureCause, NearestPoints, ProgressCallback, RestoreFailure, RestoreProgress, Restored,
-    Target, restore,
-    restored_cluster::{Restoration, SourceKind, Summary, verify_archive},
+    NearestRestorePoints, ProgressCallback, RestoreFailure, RestoreFailureCause, RestoreProgress,
+    Restored, Target, restore,
+    restored_cluster::{RestoredCluster, SourceKind, Summary, verify_archive},
     saved_file::{
         ReadEtcdDatabase, SavedFileError, SavedFileKind, SavedState, SnapshotStatus,
         snapshot_status,
@@ -79,8 +79,9 @@ pub use restore::{
     verification::{ArchiveVerification, verify},
 };
 pub use sites::{
-    FailoverMode, Findings, Order, OrderError, PERMIT_TTL_DEFAULT, Permit, PermitChange, Plan,
-    SiteReport, Sites, SitesOptions, Witness, WitnessClient, WitnessError, WitnessState,
+    FailoverMode, Findings, Order, PERMIT_TTL_DEFAULT, Plan, PrimaryPermit, PrimaryPermitChange,
+    RoleChangeError, SiteReport, Sites, SitesOptions, Witness, WitnessClient, WitnessError,
+    WitnessState,
 };
 pub use snapshot_file::{
     SNAPSHOT_FILE_MAGIC, SnapshotFileError, SnapshotFileHead, SnapshotFilePart, SnapshotFileReader,

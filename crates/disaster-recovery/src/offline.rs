@@ -8,7 +8,7 @@ use std::{fs, io, path::Path, sync::Arc};
 use mainstay_world::{Disk, ReadOnlyDisk};
 
 /// Receives the progress of long offline operations.
-pub trait Progress: Send + Sync {
+pub trait ProgressReporter: Send + Sync {
     /// An operation on approximately this many bytes starts.
     fn begin(&self, what: String, bytes: u64);
     /// An operation of this many steps starts.
@@ -20,7 +20,10 @@ pub trait Progress: Send + Sync {
 }
 
 /// Opens the folder read-only.
-pub(crate) fn read_only(path: &Path, progress: &Arc<dyn Progress>) -> io::Result<Arc<dyn Disk>> {
+pub(crate) fn read_only(
+    path: &Path,
+    progress: &Arc<dyn ProgressReporter>,
+) -> io::Result<Arc<dyn Disk>> {
     let progress = Arc::clone(progress);
     let on_read = Arc::new(move |bytes| progress.advance(bytes));
     Ok(Arc::new(ReadOnlyDisk::start(path, "folder-reading", on_read)?))

@@ -6,20 +6,20 @@
 
 use std::{path::Path, sync::Arc};
 
-use mainstay_consensus::Survivor;
+use mainstay_consensus::OfflineState;
 use mainstay_storage::LogPosition;
-use mainstay_world::{FolderError, FolderLock};
+use mainstay_world::{DataDirLock, FolderError};
 
 use crate::{
     offline::{Progress, readable_bytes},
-    quorum_loss::{FolderFinding, RecoveryError, finding_of, open_folder},
+    quorum_loss::{FolderReport, RecoveryError, finding_of, open_folder},
 };
 
 /// The result of the check of a valid data folder.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Examination {
+pub struct OfflineCheck {
     /// The node of the folder, and the end of its log.
-    pub folder: FolderFinding,
+    pub folder: FolderReport,
     /// The cluster id.
     pub cluster_id: u64,
     /// The cluster's epoch.
@@ -43,9 +43,9 @@ pub struct Examination {
 /// The folder is damaged or cannot be read.
 #[derive(Debug, thiserror::Error)]
 #[error(transparent)]
-pub struct ExaminationError(#[from] RecoveryError);
+pub struct OfflineCheckError(#[from] RecoveryError);
 
-impl ExaminationError {
+impl OfflineCheckError {
     /// Whether a running process has locked the folder. Its content was not checked then.
     #[must_use]
     pub const fn is_in_use(&self) -> bool {
@@ -53,17 +53,17 @@ impl ExaminationError {
     }
 }
 
-impl Examination {
+impl OfflineCheck {
     /// Reads and checks the whole folder.
     ///
     /// # Errors
-    /// [`ExaminationError`] names the damaged file and the offset.
-    pub async fn of(path: &Path, progress: &Arc<dyn Progress>) -> Result<Self, ExaminationError> {
-        let _lock = FolderLock::take_existing(path).map_err(RecoveryError::from)?;
+    /// [`OfflineCheckError`] names the damaged file and the offset.
+    pub async fn of(path: &Path, progress: &Arc<dyn Progress>) -> Result<Self, OfflineCheckError> {
+        let _lock = DataDirLock::take_existing(path).map_err(RecoveryError::from)?;
         progress.begin(format!("checking the log of {}", path.display()), readable_bytes(path));
         let reading = open_folder(path, progress).await?;
         progress.begin(format!("applying {}", path.display()), readable_bytes(path));
-        let survivor = Survivor::of(&reading).await;
+        let survivor = OfflineState::of(&reading).await;
         progress.end();
         let survivor = survivor
             .map_err(|source| RecoveryError::Unusable { path: path.to_path_buf(), source })?;

@@ -1,11 +1,11 @@
 //! Offline recovery: creates a new cluster from the data folders of stopped nodes after a majority
 //! was lost.
 //!
-//! [`Survey::of`] reads the folders and picks the one with the most complete log. The operator
-//! reviews what may be lost ([`Survey::findings`]) and decides. [`Survey::found`] writes the new
+//! [`QuorumRecovery::of`] reads the folders and picks the one with the most complete log. The operator
+//! reviews what may be lost ([`QuorumRecovery::report`]) and decides. [`QuorumRecovery::create_cluster`] writes the new
 //! cluster. The given folders are only read.
 //!
-//! [`Survey::answering`] checks whether members of the old cluster are still running. The caller
+//! [`QuorumRecovery::running_members`] checks whether members of the old cluster are still running. The caller
 //! decides what to do about them, and asks the operator.
 
 mod error;
@@ -19,17 +19,17 @@ use std::{
 };
 
 use mainstay_consensus::{
-    MemberRecord, NewCluster, PeerAnswer, Seed, Survivor, ask_peer, completeness,
+    MemberRecord, NewCluster, OfflineState, PeerProbe, Seed, completeness, probe_peer,
 };
 use mainstay_kv::{EPOCH_JUMP, Reached};
-use mainstay_storage::FolderReading;
-use mainstay_world::{FolderLock, Net};
+use mainstay_storage::OfflineReader;
+use mainstay_world::{DataDirLock, Net};
 
 use crate::offline::{Progress, new_cluster, read_only, readable_bytes};
 
 pub use self::{
     error::RecoveryError,
-    report::{Answering, Findings, FolderFinding, MemberFinding},
+    report::{Answering, Findings, FolderReport, MemberReport},
 };
 
 /// The timeout for the response of a member.
@@ -38,21 +38,21 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The data folders of stopped nodes, and the state of the cluster according to the most complete
 /// one.
 #[derive(Debug)]
-pub struct Survey {
+pub struct QuorumRecovery {
     folders: Vec<OpenFolder>,
     best: usize,
-    survivor: Survivor,
+    survivor: OfflineState,
 }
 
 #[derive(Debug)]
 struct OpenFolder {
     path: PathBuf,
-    reading: FolderReading,
+    reading: OfflineReader,
     /// Held until the survey is dropped; `None` if the folder has no lock file.
-    _lock: Option<FolderLock>,
+    _lock: Option<DataDirLock>,
 }
 
-impl Survey {
+impl QuorumRecovery {
     /// Reads the folders of stopped nodes and picks the one with the most complete log.
     ///
     /// # Errors
@@ -77,7 +77,7 @@ impl Survey {
             .expect("a survey is of at least one folder");
         let OpenFolder { path, reading, .. } = &surveyed[best];
         progress.begin(format!("applying {}", path.display()), readable_bytes(path));
-        let survivor = Survivor::of(reading).await;
+        let survivor = OfflineState::of(reading).await;
         progress.end();
         let survivor =
             survivor.map_err(|source| RecoveryError::Unusable { path: path.clone(), source })?;
@@ -86,13 +86,13 @@ impl Survey {
 
     /// The result of the survey.
     #[must_use]
-    pub fn findings(&self) -> Findings {
+    pub fn report(&self) -> Findings {
         let folders: Vec<_> =
             self.folders.iter().map(|folder| finding_of(&folder.path, &folder.reading)).collect();
         let given: BTreeSet<u64> =
             folders.iter().filter(|folder| !folder.removed).map(|folder| folder.node_id).collect();
         let survivor = &self.survivor;
-        let members = survivor.members.iter().map(|(id, record)| MemberFinding {
+        let members = survivor.members.iter().map(|(id, record)| MemberReport {
             id: *id,
             record: record.clone(),
             voter: survivor.is_voter(*id),
@@ -117,22 +117,26 @@ impl Survey {
     }
 
     /// The members of the old cluster whose peer addresses still respond.
-    pub async fn answering(&self, net: &Arc<dyn Net>) -> Vec<Answering> {
+    pub async fn running_members(&self, net: &Arc<dyn Net>) -> Vec<Answering> {
         let cluster_id = self.folders[self.best].reading.folder().cluster_id;
-        let mut answering = Vec::new();
+        let mut running_members = Vec::new();
         for record in self.survivor.members.values() {
             let address = &record.peer_address;
-            let is_certain = match ask_peer(net, address, PROBE_TIMEOUT).await {
-                PeerAnswer::Nobody => continue,
+            let is_certain = match probe_peer(net, address, PROBE_TIMEOUT).await {
+                PeerProbe::Nobody => continue,
                 // A node of another cluster, or of none, now uses the member's address.
-                PeerAnswer::Node { cluster_id: found, .. } if found != cluster_id => continue,
-                PeerAnswer::Node { .. } => true,
-                PeerAnswer::Silent => false,
+                PeerProbe::Node { cluster_id: create_cluster, .. }
+                    if create_cluster != cluster_id =>
+                {
+                    continue;
+                }
+                PeerProbe::Node { .. } => true,
+                PeerProbe::Silent => false,
             };
             let (name, address) = (record.name.clone(), address.clone());
-            answering.push(Answering { name, address, is_certain });
+            running_members.push(Answering { name, address, is_certain });
         }
-        answering
+        running_members
     }
 
     /// Writes the new cluster into the folder `into`, which must not exist. The default for `name`
@@ -140,7 +144,7 @@ impl Survey {
     ///
     /// # Errors
     /// [`RecoveryError`]. The folder `into` does not exist then.
-    pub async fn found(
+    pub async fn create_cluster(
         self,
         into: &Path,
         name: Option<String>,
@@ -150,8 +154,8 @@ impl Survey {
         let best = &self.folders[self.best];
         let folder = best.reading.folder();
         let term = best.reading.vote().map_or(0, |vote| vote.term);
-        let Survivor { mut store, last, members, .. } = self.survivor;
-        store.note_origin(folder.cluster_id);
+        let OfflineState { mut store, last, members, .. } = self.survivor;
+        store.record_origin(folder.cluster_id);
         let record = members.get(&folder.node_id).cloned().unwrap_or_default();
         let name = name.unwrap_or_else(|| folder.name.clone());
 
@@ -163,9 +167,9 @@ impl Survey {
 }
 
 /// Summarizes a folder.
-pub(crate) fn finding_of(path: &Path, reading: &FolderReading) -> FolderFinding {
+pub(crate) fn finding_of(path: &Path, reading: &OfflineReader) -> FolderReport {
     let folder = reading.folder();
-    FolderFinding {
+    FolderReport {
         path: path.to_path_buf(),
         node_id: folder.node_id,
         name: folder.name.clone(),
@@ -180,7 +184,7 @@ async fn read_folder(
     path: &Path,
     progress: &Arc<dyn Progress>,
 ) -> Result<OpenFolder, RecoveryError> {
-    let lock = FolderLock::take_existing(path)?;
+    let lock = DataDirLock::take_existing(path)?;
     progress.begin(format!("reading {}", path.display()), readable_bytes(path));
     let reading = open_folder(path, progress).await?;
     if reading.folder().cluster_id == 0 {
@@ -212,10 +216,10 @@ fn check_same_cluster(first: &OpenFolder, other: &OpenFolder) -> Result<(), Reco
 pub(crate) async fn open_folder(
     path: &Path,
     progress: &Arc<dyn Progress>,
-) -> Result<FolderReading, RecoveryError> {
+) -> Result<OfflineReader, RecoveryError> {
     let disk = read_only(path, progress)
         .map_err(|source| RecoveryError::Thread { path: path.to_path_buf(), source })?;
-    let reading = FolderReading::open(disk).await;
+    let reading = OfflineReader::open(disk).await;
     progress.end();
     reading.map_err(|source| RecoveryError::Unreadable { path: path.to_path_buf(), source })
 }

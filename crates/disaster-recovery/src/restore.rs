@@ -35,17 +35,17 @@ mod time_search;
 pub(crate) mod verification;
 
 use mainstay_consensus::Versions;
-use mainstay_kv::{Reached, Store, StoreRestore};
+use mainstay_kv::{Reached, Store, StoreRestorer};
 use mainstay_storage::LogPosition;
 use mainstay_world::BoxFuture;
 
 use crate::archive::{Archive, ArchiveError, base::Base, point::Point};
 
-pub use failure::{FailureCause, NearestPoints, RestoreFailure};
+pub use failure::{NearestRestorePoints, RestoreFailure, RestoreFailureCause};
 pub use target::Target;
 
 use self::base_selection::BaseCandidates;
-pub(crate) use replay::Replay;
+pub(crate) use replay::SegmentReplay;
 
 /// How far a restore has come.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -71,7 +71,7 @@ pub type ProgressCallback<'a> = &'a (dyn Fn(RestoreProgress) + Send + Sync);
 
 /// A restored state.
 #[derive(Debug)]
-pub struct Restored {
+pub struct RestoredState {
     /// The store.
     pub store: Store,
     /// The last entry in it.
@@ -98,7 +98,7 @@ pub fn restore<'a>(
     archive: &'a Archive,
     target: Target,
     on_progress: ProgressCallback<'a>,
-) -> BoxFuture<'a, Result<Restored, RestoreFailure>> {
+) -> BoxFuture<'a, Result<RestoredState, RestoreFailure>> {
     Box::pin(async move {
         let target = time_search::locate(archive, target).await?;
         let (archive, last) = &archive.follow_ends(|end| target.lies_after(end)).await?;
@@ -107,40 +107,42 @@ pub fn restore<'a>(
         while let Some(base) = bases.next().await {
             let attempt = match base {
                 Ok(base) => from_base(archive, &base, target, on_progress).await,
-                Err(failure) => Err(FailedAttempt { failure, last: None }),
+                Err(failure) => Err(FailedRestoreAttempt { failure, last: None }),
             };
             match attempt {
                 // What was written after the change of roles cannot be restored.
                 Ok(restored) if last.cluster_id() != archive.cluster_id() => {
-                    let failure = FailureCause::NoBaseAfterEnd { wanted: target };
+                    let failure = RestoreFailureCause::NoBaseAfterEnd { wanted: target };
                     return Err(bases.explain(failure, Some(restored.newest)).await);
                 }
                 Ok(restored) => return time_search::above_later_chains(archive, restored).await,
-                Err(FailedAttempt { failure, last: None }) if !is_store_failure(&failure) => {
+                Err(FailedRestoreAttempt { failure, last: None })
+                    if !is_store_failure(&failure) =>
+                {
                     tracing::warn!(%failure, "a base cannot be used; trying the one before it");
                     base_failure.get_or_insert(failure);
                 }
                 // A restore from an earlier base would fail in the same way.
-                Err(FailedAttempt { failure, last }) => {
+                Err(FailedRestoreAttempt { failure, last }) => {
                     return Err(bases.explain(failure, last).await);
                 }
             }
         }
-        let failure = base_failure.unwrap_or(FailureCause::NothingBefore { wanted: target });
+        let failure = base_failure.unwrap_or(RestoreFailureCause::NothingBefore { wanted: target });
         Err(bases.explain(failure, None).await)
     })
 }
 
 /// A restore that did not reach the target.
-struct FailedAttempt {
-    failure: FailureCause,
+struct FailedRestoreAttempt {
+    failure: RestoreFailureCause,
     /// The last point that it reached; `None` if the base could not be used.
     last: Option<Point>,
 }
 
 /// Whether the object store itself failed, as opposed to an object being damaged or missing.
-const fn is_store_failure(failure: &FailureCause) -> bool {
-    matches!(failure, FailureCause::Base(ArchiveError::Store { .. }))
+const fn is_store_failure(failure: &RestoreFailureCause) -> bool {
+    matches!(failure, RestoreFailureCause::Base(ArchiveError::Store { .. }))
 }
 
 async fn from_base(
@@ -148,13 +150,13 @@ async fn from_base(
     base: &Base,
     target: Target,
     on_progress: ProgressCallback<'_>,
-) -> Result<Restored, FailedAttempt> {
+) -> Result<RestoredState, FailedRestoreAttempt> {
     let store = read_base(archive, base, on_progress).await;
-    let store = store.map_err(|failure| FailedAttempt { failure, last: None })?;
-    let mut replay = Replay::begin(store, base, target);
+    let store = store.map_err(|failure| FailedRestoreAttempt { failure, last: None })?;
+    let mut replay = SegmentReplay::begin(store, base, target);
     match replay.run(archive, base.next_segment, on_progress).await {
         Ok(newest) => Ok(replay.finish(base.at, newest)),
-        Err(failure) => Err(FailedAttempt { failure, last: Some(replay.point()) }),
+        Err(failure) => Err(FailedRestoreAttempt { failure, last: Some(replay.point()) }),
     }
 }
 
@@ -162,20 +164,20 @@ pub(crate) async fn read_base(
     archive: &Archive,
     base: &Base,
     on_progress: ProgressCallback<'_>,
-) -> Result<Store, FailureCause> {
+) -> Result<Store, RestoreFailureCause> {
     let of = base.bytes();
     let mut bytes = 0;
     let mut reader = archive.read_base(base);
-    let mut restore = StoreRestore::new();
-    let unusable = |source| FailureCause::BaseContent { base: base.name, source };
-    while let Some(chunk) = reader.next_chunk().await.map_err(FailureCause::Base)? {
+    let mut restore = StoreRestorer::new();
+    let unusable = |source| RestoreFailureCause::BaseContent { base: base.name, source };
+    while let Some(chunk) = reader.next_chunk().await.map_err(RestoreFailureCause::Base)? {
         restore.push(&chunk).map_err(unusable)?;
         bytes += chunk.len() as u64;
         on_progress(RestoreProgress::Base { bytes: bytes.min(of), of });
     }
     let mut store = restore.finish().map_err(unusable)?;
     store.set_wall_ms(base.at.wall_ms);
-    Versions::default().check_store(&store).map_err(FailureCause::Rules)?;
+    Versions::default().check_store(&store).map_err(RestoreFailureCause::Rules)?;
     let is_same = base.at.state.is_some_and(|state| state.hash == store.hash());
-    if is_same { Ok(store) } else { Err(FailureCause::OtherBase { base: base.name }) }
+    if is_same { Ok(store) } else { Err(RestoreFailureCause::OtherBase { base: base.name }) }
 }

@@ -34,7 +34,7 @@ mod witness_client;
 
 use std::{sync::Arc, time::Duration};
 
-use mainstay_consensus::{AppliedLogError, Consensus, ProposeError, Role, UnknownRules};
+use mainstay_consensus::{AppliedLogError, Consensus, ProposeError, Role, UnsupportedFormat};
 use mainstay_kv::{
     Chain, Command, Proposal, Refusal, RestoreError, Site, SiteCommand, SiteEvent, SiteEventKind,
     SiteRole, Store,
@@ -49,9 +49,10 @@ use crate::{
     archiver::writer_identity::identity,
 };
 
-pub use self::commands::{Order, OrderError, Plan};
+pub use self::commands::{Order, Plan, RoleChangeError};
 pub use witness::{
-    PERMIT_TTL_DEFAULT, Permit, PermitChange, SiteReport, Witness, WitnessError, WitnessState,
+    PERMIT_TTL_DEFAULT, PrimaryPermit, PrimaryPermitChange, SiteReport, Witness, WitnessError,
+    WitnessState,
 };
 pub use witness_client::WitnessClient;
 
@@ -90,13 +91,13 @@ pub struct SitesOptions {
 
 /// A node's latest observations of the sites.
 #[derive(Debug, Clone, Default)]
-pub struct Findings {
+pub struct SiteObservations {
     /// The last response of the witness.
     pub witness: WitnessState,
     /// Why the last call to the witness failed.
-    pub witness_trouble: Option<String>,
+    pub witness_error: Option<String>,
     /// On the leader, and on every node of a fenced cluster: why the last step failed.
-    pub trouble: Option<String>,
+    pub error: Option<String>,
     /// The pair in which another cluster holds the name of this site.
     pub fenced_by: Option<u64>,
     /// At a standby: it has not reached a segment that the primary reported seconds ago.
@@ -112,7 +113,7 @@ pub struct Findings {
 #[derive(Clone)]
 pub struct Sites {
     options: Arc<SitesOptions>,
-    findings: Arc<watch::Sender<Findings>>,
+    observations: Arc<watch::Sender<SiteObservations>>,
     /// Signals news of the witness to the reconciler.
     wake_reconciler: Arc<Notify>,
 }
@@ -145,7 +146,7 @@ enum SiteStepError {
     #[error(
         "the primary follows format {}, which this program does not know; upgrade the standby", .0.format
     )]
-    Newer(#[from] UnknownRules),
+    Newer(#[from] UnsupportedFormat),
     #[error(
         "this cluster is fenced and takes no writes: another one holds its site's name in the pair \
          of sites {home}. To make it the standby, start it with --standby-of in place of --archive, \
@@ -167,7 +168,7 @@ impl Sites {
     pub fn start(options: SitesOptions) -> Self {
         let sites = Self {
             options: Arc::new(options),
-            findings: Arc::default(),
+            observations: Arc::default(),
             wake_reconciler: Arc::default(),
         };
         // A cluster without a witness or a name is hardly a site, and does not wait for the check.
@@ -187,27 +188,27 @@ impl Sites {
 
     /// This node's latest observations.
     #[must_use]
-    pub fn findings(&self) -> Findings {
-        self.findings.borrow().clone()
+    pub fn observations(&self) -> SiteObservations {
+        self.observations.borrow().clone()
     }
 
     /// The longest time span of acknowledged writes that a failover would lose now, in milliseconds;
     /// `None` unless there is a standby for which that was checked.
     #[must_use]
     pub fn loss_ms_max(&self) -> Option<u64> {
-        let (view, findings) = (self.view()?, self.findings.borrow());
+        let (view, observations) = (self.view()?, self.observations.borrow());
         let last =
-            findings.witness.primary.as_ref().filter(|last| last.epoch == view.chain.epoch)?;
+            observations.witness.primary.as_ref().filter(|last| last.epoch == view.chain.epoch)?;
         let is_checked = if view.site.is_primary() {
-            findings.witness.shares_store() == Some(true)
+            observations.witness.shares_store() == Some(true)
         } else {
             view.site.role == SiteRole::Standby
                 && last.has_read(view.identity.cluster_id, Some(self.store()))
-                && findings.trouble.is_none()
-                && !findings.lags_report
-                && !findings.doubts_store
+                && observations.error.is_none()
+                && !observations.lags_report
+                && !observations.doubts_store
         };
-        last.loss_ms_max.filter(|_bound| is_checked && findings.witness_trouble.is_none())
+        last.loss_ms_max.filter(|_bound| is_checked && observations.witness_error.is_none())
     }
 
     /// Whether a standby takes over by itself.
@@ -284,7 +285,7 @@ impl Sites {
 
     /// The archive of a chain, without retries: a failed call is retried in the next step.
     fn archive(&self, chain_id: u64) -> Archive {
-        self.options.archiver.shared.archive(chain_id).without_patience()
+        self.options.archiver.shared.archive(chain_id).without_retries()
     }
 
     /// The fingerprint of the archive's URL.

@@ -42,7 +42,7 @@ pub struct SnapshotFileHead {
 pub enum SnapshotFilePart {
     /// The first part.
     Head(SnapshotFileHead),
-    /// A chunk, for [`StoreRestore::push`](mainstay_kv::StoreRestore::push).
+    /// A chunk, for [`StoreRestorer::push`](mainstay_kv::StoreRestorer::push).
     Chunk(Bytes),
     /// The end: everything before had this digest.
     End(Digest),
@@ -142,11 +142,11 @@ pub struct SnapshotFileReader {
     digest: Xxh3,
     /// All bytes so far.
     bytes: u64,
-    state: ReaderState,
+    state: SnapshotFileReaderState,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum ReaderState {
+enum SnapshotFileReaderState {
     Head,
     Chunks,
     Digest,
@@ -157,7 +157,12 @@ impl SnapshotFileReader {
     /// A reader that expects the first byte.
     #[must_use]
     pub fn new() -> Self {
-        Self { rest: BytesMut::new(), digest: Xxh3::new(), bytes: 0, state: ReaderState::Head }
+        Self {
+            rest: BytesMut::new(),
+            digest: Xxh3::new(),
+            bytes: 0,
+            state: SnapshotFileReaderState::Head,
+        }
     }
 
     /// Adds the next bytes. Call [`Self::next`] until it returns `None` before adding more.
@@ -173,11 +178,11 @@ impl SnapshotFileReader {
     #[expect(clippy::should_implement_trait, reason = "more may follow after `None`")]
     pub fn next(&mut self) -> Result<Option<SnapshotFilePart>, SnapshotFileError> {
         match self.state {
-            ReaderState::Head => self.head(),
-            ReaderState::Chunks => self.chunk(),
-            ReaderState::Digest => self.end(),
-            ReaderState::Ended if self.rest.is_empty() => Ok(None),
-            ReaderState::Ended => Err(SnapshotFileError::Surplus),
+            SnapshotFileReaderState::Head => self.head(),
+            SnapshotFileReaderState::Chunks => self.chunk(),
+            SnapshotFileReaderState::Digest => self.end(),
+            SnapshotFileReaderState::Ended if self.rest.is_empty() => Ok(None),
+            SnapshotFileReaderState::Ended => Err(SnapshotFileError::Surplus),
         }
     }
 
@@ -187,8 +192,8 @@ impl SnapshotFileReader {
     /// [`SnapshotFileError`].
     pub fn finish(self) -> Result<(), SnapshotFileError> {
         match self.state {
-            ReaderState::Ended if self.rest.is_empty() => Ok(()),
-            ReaderState::Ended => Err(SnapshotFileError::Surplus),
+            SnapshotFileReaderState::Ended if self.rest.is_empty() => Ok(()),
+            SnapshotFileReaderState::Ended => Err(SnapshotFileError::Surplus),
             _unfinished => Err(SnapshotFileError::CutShort { bytes: self.bytes }),
         }
     }
@@ -205,7 +210,7 @@ impl SnapshotFileReader {
         let FileHeader { cluster_id, node_id, epoch, .. } = header;
         let written_by = Identity { cluster_id, node_id, epoch };
         self.take(HEAD_LEN);
-        self.state = ReaderState::Chunks;
+        self.state = SnapshotFileReaderState::Chunks;
         Ok(Some(SnapshotFilePart::Head(SnapshotFileHead { written_by, last })))
     }
 
@@ -214,7 +219,7 @@ impl SnapshotFileReader {
         let len = u32::from_le_bytes(*len) as usize;
         if len == 0 {
             self.take(LENGTH_LEN);
-            self.state = ReaderState::Digest;
+            self.state = SnapshotFileReaderState::Digest;
             return self.end();
         }
         if len > SNAPSHOT_CHUNK_BYTES_MAX {
@@ -234,7 +239,7 @@ impl SnapshotFileReader {
             return Err(SnapshotFileError::Digest { stated, computed });
         }
         let _read = self.rest.split_to(Digest::LEN);
-        self.state = ReaderState::Ended;
+        self.state = SnapshotFileReaderState::Ended;
         Ok(Some(SnapshotFilePart::End(computed)))
     }
 

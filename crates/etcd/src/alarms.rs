@@ -38,7 +38,7 @@ pub(crate) const NO_MEMBER: u64 = 0;
 
 /// The effect of a write on the size of the store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum WriteEffect {
+pub(crate) enum StoreSizeEffect {
     /// It may grow.
     Grows,
     /// It does not grow.
@@ -91,11 +91,11 @@ impl AlarmGate {
     }
 
     /// Refuses a write according to the alarms last read.
-    pub(crate) fn check(&self, write: WriteEffect) -> Result<(), Status> {
+    pub(crate) fn check(&self, write: StoreSizeEffect) -> Result<(), Status> {
         if self.corrupt.load(Ordering::Relaxed) {
             return Err(error::corrupt());
         }
-        let is_blocked = write == WriteEffect::Grows && self.no_space.load(Ordering::Relaxed);
+        let is_blocked = write == StoreSizeEffect::Grows && self.no_space.load(Ordering::Relaxed);
         if is_blocked { Err(error::no_space()) } else { Ok(()) }
     }
 

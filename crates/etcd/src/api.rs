@@ -7,7 +7,7 @@ use http::{HeaderName, HeaderValue, Request, Response, StatusCode, header::CONTE
 use http_body::Body as HttpBody;
 use http_body_util::Full;
 use mainstay_consensus::Consensus;
-use mainstay_service::Door;
+use mainstay_service::Service;
 use mainstay_world::BoxFuture;
 use tonic::{Status, body::Body};
 use tower::BoxError;
@@ -18,7 +18,9 @@ use crate::{
     gateway::{Gateway, refusal},
     grpc::{
         body_budget::CountedBody,
-        fast_path::{self, AnswerBody, GRPC_ENCODING, has_fast_path, read_message, replay_request},
+        fast_path::{
+            self, EtcdResponseBody, GRPC_ENCODING, has_fast_path, read_message, replay_request,
+        },
     },
     router::{
         CallCounts, GrpcRouter,
@@ -54,7 +56,7 @@ impl EtcdApi {
     /// begin with `peer_scheme`, `http` or `https`.
     #[must_use]
     pub fn new(
-        service: Door,
+        service: Service,
         consensus: Consensus,
         progress_interval: Duration,
         peer_scheme: &'static str,
@@ -70,7 +72,7 @@ impl EtcdApi {
 
     /// Whether a request belongs to this API, by its content type or its path.
     #[must_use]
-    pub fn is_meant<B>(request: &Request<B>) -> bool {
+    pub fn matches<B>(request: &Request<B>) -> bool {
         let path = request.uri().path();
         Gateway::matches(path)
             || is_grpc(request)
@@ -78,11 +80,11 @@ impl EtcdApi {
     }
 
     /// Handles one request of `client`.
-    pub fn answer<B>(
+    pub fn handle<B>(
         &self,
         client: SocketAddr,
         request: Request<B>,
-    ) -> BoxFuture<'_, Response<AnswerBody>>
+    ) -> BoxFuture<'_, Response<EtcdResponseBody>>
     where
         B: HttpBody<Data = Bytes> + Send + Unpin + 'static,
         B::Error: Into<BoxError> + Send + Unpin,
@@ -114,7 +116,7 @@ impl EtcdApi {
     /// The response of a node that is still starting or has too many connections. etcd's Go client
     /// repeats only reads after it, so the server withholds the handshake from gRPC clients.
     #[must_use]
-    pub fn answer_of_none<B>(request: &Request<B>) -> Response<AnswerBody> {
+    pub fn unavailable<B>(request: &Request<B>) -> Response<EtcdResponseBody> {
         refused(request, &error::unhealthy())
     }
 
@@ -122,14 +124,14 @@ impl EtcdApi {
         &self,
         client: SocketAddr,
         request: Request<Body>,
-    ) -> BoxFuture<'_, Response<AnswerBody>> {
+    ) -> BoxFuture<'_, Response<EtcdResponseBody>> {
         Box::pin(async move {
             let is_json = Gateway::matches(request.uri().path());
             if !is_json && !is_grpc(&request) {
                 let text = Full::<Bytes>::from("this is called with gRPC\n");
                 let mut response = Response::new(Body::new(text));
                 *response.status_mut() = StatusCode::UNSUPPORTED_MEDIA_TYPE;
-                response.map(AnswerBody::general)
+                response.map(EtcdResponseBody::general)
             } else if !is_json {
                 self.call_service(client, request).await
             } else if self.state.is_stopping() {
@@ -141,7 +143,7 @@ impl EtcdApi {
                         .headers_mut()
                         .insert(X_ACCEL_BUFFERING, HeaderValue::from_static("no"));
                 }
-                response.map(AnswerBody::general)
+                response.map(EtcdResponseBody::general)
             }
         })
     }
@@ -150,7 +152,7 @@ impl EtcdApi {
         &self,
         client: SocketAddr,
         mut request: Request<Body>,
-    ) -> Response<AnswerBody> {
+    ) -> Response<EtcdResponseBody> {
         // As in etcd, responses are compressed only for clients that compress their requests;
         // others merely announce that they could.
         if request.headers().get(GRPC_ENCODING).is_none_or(|encoding| encoding != "gzip") {
@@ -158,7 +160,7 @@ impl EtcdApi {
         }
         let request =
             request.map(|body| Body::new(CountedBody::new(body, self.state.service.body_budget())));
-        self.router.call(client, request).await.map(AnswerBody::general)
+        self.router.call(client, request).await.map(EtcdResponseBody::general)
     }
 
     /// The counts of calls over both protocols, by method.
@@ -182,7 +184,7 @@ impl EtcdApi {
 }
 
 /// An error in the protocol of the request.
-fn refused<B>(request: &Request<B>, status: &Status) -> Response<AnswerBody> {
+fn refused<B>(request: &Request<B>, status: &Status) -> Response<EtcdResponseBody> {
     let response = if Gateway::matches(request.uri().path()) {
         refusal(status)
     } else if request.uri().path() == auth::LOGIN {
@@ -190,7 +192,7 @@ fn refused<B>(request: &Request<B>, status: &Status) -> Response<AnswerBody> {
     } else {
         error::response(status)
     };
-    response.map(AnswerBody::general)
+    response.map(EtcdResponseBody::general)
 }
 
 fn is_grpc<B>(request: &Request<B>) -> bool {

@@ -6,9 +6,9 @@
 use std::time::Duration;
 
 use http::Response;
-use mainstay_consensus::{HandOverError, MembershipError, NotTaken, ReadOnlyReason};
+use mainstay_consensus::{HandOverError, MembershipError, ReadOnlyReason, RequestRejection};
 use mainstay_kv::{AuthRefusal, QueryError, Refusal};
-use mainstay_service::{Denied, DoorError, request_limits::BudgetExceeded};
+use mainstay_service::{Denied, ServiceError, request_limits::BudgetExceeded};
 use mainstay_world::whole_ms;
 use tonic::{Code, Status, body::Body, metadata::MetadataValue};
 
@@ -133,24 +133,28 @@ pub(crate) fn deadline_exceeded() -> Status {
 }
 
 /// Converts the error of an operation.
-pub(crate) fn from_service(error: DoorError) -> Status {
+pub(crate) fn from_service(error: ServiceError) -> Status {
     match error {
-        DoorError::Denied(denied) => from_denied(&denied),
-        DoorError::AuthDisabled => auth_not_enabled(),
-        DoorError::PasswordTooLong { .. } => {
+        ServiceError::Denied(denied) => from_denied(&denied),
+        ServiceError::AuthDisabled => auth_not_enabled(),
+        ServiceError::PasswordTooLong { .. } => {
             Status::invalid_argument(format!("etcdserver: {error}"))
         }
-        DoorError::Refused(refusal) | DoorError::RefusedBefore(refusal) => from_refusal(&refusal),
-        DoorError::Query(error) => from_query_error(error),
-        DoorError::Overloaded { limit, retry_after, .. } => overloaded(limit.name(), retry_after),
-        DoorError::AnswerTooLarge { .. } => response_too_large(&error),
-        DoorError::NotTaken(not_taken) => from_not_taken(&not_taken),
-        DoorError::OutcomeUnknown { .. } | DoorError::ReadTimeout => timed_out(),
+        ServiceError::Refused(refusal) | ServiceError::RefusedBefore(refusal) => {
+            from_refusal(&refusal)
+        }
+        ServiceError::Query(error) => from_query_error(error),
+        ServiceError::Overloaded { limit, retry_after, .. } => {
+            overloaded(limit.name(), retry_after)
+        }
+        ServiceError::AnswerTooLarge { .. } => response_too_large(&error),
+        ServiceError::RequestRejection(rejection) => from_not_taken(&rejection),
+        ServiceError::OutcomeUnknown { .. } | ServiceError::ReadTimeout => timed_out(),
         // A code that clients do not retry.
-        DoorError::ResponseLost { .. } => Status::data_loss(format!("etcdserver: {error}")),
-        DoorError::SnapshotFailed(_) => Status::unavailable(format!("etcdserver: {error}")),
-        DoorError::HandOver(error) => from_hand_over(error),
-        DoorError::Membership(error) => from_membership(error),
+        ServiceError::ResponseLost { .. } => Status::data_loss(format!("etcdserver: {error}")),
+        ServiceError::SnapshotFailed(_) => Status::unavailable(format!("etcdserver: {error}")),
+        ServiceError::HandOver(error) => from_hand_over(error),
+        ServiceError::Membership(error) => from_membership(error),
     }
 }
 
@@ -235,15 +239,15 @@ pub(crate) fn from_query_error(error: QueryError) -> Status {
     if matches!(error, QueryError::Compacted { .. }) { compacted() } else { future_revision() }
 }
 
-fn from_not_taken(not_taken: &NotTaken) -> Status {
-    match not_taken {
-        NotTaken::NoLeader => no_leader(),
-        NotTaken::Overloaded { retry_after } => overloaded("proposals", *retry_after),
-        NotTaken::TooLarge { .. } => request_too_large(),
-        NotTaken::ReadOnly { reason } => from_read_only(*reason),
-        NotTaken::Unencodable { .. } => Status::internal(not_taken.to_string()),
-        NotTaken::NotReady => unhealthy(),
-        NotTaken::ShuttingDown => server_stopped(),
+fn from_not_taken(rejection: &RequestRejection) -> Status {
+    match rejection {
+        RequestRejection::NoLeader => no_leader(),
+        RequestRejection::Overloaded { retry_after } => overloaded("proposals", *retry_after),
+        RequestRejection::TooLarge { .. } => request_too_large(),
+        RequestRejection::ReadOnly { reason } => from_read_only(*reason),
+        RequestRejection::Unencodable { .. } => Status::internal(rejection.to_string()),
+        RequestRejection::NotReady => unhealthy(),
+        RequestRejection::ShuttingDown => server_stopped(),
     }
 }
 
@@ -326,7 +330,7 @@ mod tests {
 
     #[test]
     fn every_read_only_reason_has_a_code_that_makes_clients_retry_correctly() {
-        let converted = |error: DoorError| {
+        let converted = |error: ServiceError| {
             let status = from_service(error);
             (status.code(), status.message().to_owned())
         };
@@ -347,21 +351,23 @@ mod tests {
             (ReadOnlyReason::Operator, Code::FailedPrecondition, &operator),
             (ReadOnlyReason::DisasterRecovery, Code::Unavailable, "etcdserver: unhealthy cluster"),
         ] {
-            let error = DoorError::NotTaken(NotTaken::ReadOnly { reason });
+            let error = ServiceError::RequestRejection(RequestRejection::ReadOnly { reason });
             assert_eq!(converted(error), (code, text.to_owned()), "{reason:?}");
         }
         // The same reasons, as refusals of the store.
         let full = Refusal::SpaceExceeded { bytes: 2, quota_bytes: 1 };
-        assert_eq!(converted(DoorError::Refused(full)).0, Code::ResourceExhausted);
+        assert_eq!(converted(ServiceError::Refused(full)).0, Code::ResourceExhausted);
         assert_eq!(converted(Refusal::ReadOnly.into()), (Code::FailedPrecondition, operator));
     }
 
     #[test]
     fn temporary_errors_and_unknown_outcomes_have_the_code_unavailable() {
-        for not_taken in [NotTaken::NoLeader, NotTaken::NotReady, NotTaken::ShuttingDown] {
-            assert_eq!(from_not_taken(&not_taken).code(), Code::Unavailable, "{not_taken:?}");
+        for rejection in
+            [RequestRejection::NoLeader, RequestRejection::NotReady, RequestRejection::ShuttingDown]
+        {
+            assert_eq!(from_not_taken(&rejection).code(), Code::Unavailable, "{rejection:?}");
         }
-        for error in [DoorError::ReadTimeout, DoorError::OutcomeUnknown { why: "so" }] {
+        for error in [ServiceError::ReadTimeout, ServiceError::OutcomeUnknown { why: "so" }] {
             let status = from_service(error);
             assert_eq!(status.code(), Code::Unavailable);
             assert_eq!(status.message(), "etcdserver: request timed out");

@@ -49,7 +49,7 @@ use crate::{error, state::ApiState};
 
 /// The implementation of a method.
 #[derive(Clone, Copy)]
-pub(crate) enum Handler {
+pub(crate) enum GrpcHandler {
     /// One request, and one response as a frame.
     Unary(Unary),
     /// One request, a stream of responses.
@@ -89,7 +89,7 @@ impl RequestStream {
     }
 }
 
-impl Handler {
+impl GrpcHandler {
     /// Handles a call of `method`.
     pub(crate) async fn call(
         self,

@@ -22,10 +22,10 @@ use mainstay_client::{Client, Endpoint, ImportedLease};
 use mainstay_world::Net;
 
 use self::{
-    destination::Destination,
+    destination::ImportDestination,
     etcd_client::EtcdClient,
-    limit_check::LimitCheck,
-    spool::{Fingerprint, Spool},
+    limit_check::ImportLimitCheck,
+    spool::{ImportSpool, KeyspaceChecksum},
 };
 pub use self::{
     error::ImportError,
@@ -64,15 +64,15 @@ pub struct Importer<'a> {
     /// The users and roles to import; none before [`Self::read_users`].
     pub users: SavedUsers,
     source: EtcdClient,
-    destination: Destination<'a>,
+    destination: ImportDestination<'a>,
     spool_dir: PathBuf,
     progress: OnProgress<'a>,
 }
 
 /// The keys and leases of the source at one revision. Dropping it deletes its files.
-pub struct SourceData {
+pub struct ImportSourceData {
     revision: u64,
-    spool: Spool,
+    spool: ImportSpool,
     /// Those that are alive, followed by the `ended_leases`.
     leases: Vec<ImportedLease>,
     ended_leases: usize,
@@ -80,7 +80,7 @@ pub struct SourceData {
 
 /// The size of the source or of the destination.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct StoreTotals {
+pub struct KeyspaceTotals {
     /// The number of keys.
     pub keys: u64,
     /// The size of keys and values.
@@ -109,13 +109,13 @@ impl ImportSource {
     }
 }
 
-impl SourceData {
+impl ImportSourceData {
     /// The size of the data, without the leases that have ended.
     #[must_use]
-    pub fn totals(&self) -> StoreTotals {
+    pub fn totals(&self) -> KeyspaceTotals {
         let (keys, bytes) = (self.spool.fingerprint().keys(), self.spool.fingerprint().bytes());
         let leases = (self.leases.len() - self.ended_leases) as u64;
-        StoreTotals { keys, bytes, leases, revision: self.revision }
+        KeyspaceTotals { keys, bytes, leases, revision: self.revision }
     }
 
     /// The number of leases that keys refer to, but that had expired before they were read.
@@ -139,7 +139,7 @@ impl<'a> Importer<'a> {
         progress: OnProgress<'a>,
     ) -> Result<Self, ImportError> {
         let source_status = source.status().await.map_err(ImportError::of_source)?;
-        let destination = Destination::connect(client, net, endpoints).await?;
+        let destination = ImportDestination::connect(client, net, endpoints).await?;
         destination.check(&source_status)?;
         let users = SavedUsers::default();
         Ok(Self { source_status, users, source, destination, spool_dir, progress })
@@ -161,7 +161,7 @@ impl<'a> Importer<'a> {
     ///
     /// # Errors
     /// It cannot be read, or does not fit. Nothing was done.
-    pub async fn read(&mut self) -> Result<SourceData, ImportError> {
+    pub async fn read(&mut self) -> Result<ImportSourceData, ImportError> {
         let mut attempts = 1;
         let data = loop {
             match self.read_once().await {
@@ -174,7 +174,7 @@ impl<'a> Importer<'a> {
                 data => break data.map_err(ImportError::of_source)?,
             }
         };
-        let checked = LimitCheck::of(&data, self.destination.limits())?;
+        let checked = ImportLimitCheck::of(&data, self.destination.limits())?;
         checked.verdict()?;
         self.destination.check_revision(checked.first_revision, data.revision)?;
         Ok(data)
@@ -201,7 +201,7 @@ impl<'a> Importer<'a> {
     ///
     /// # Errors
     /// A step failed; the import can be continued.
-    pub async fn write(&mut self, data: &SourceData) -> Result<Vec<String>, ImportError> {
+    pub async fn write(&mut self, data: &ImportSourceData) -> Result<Vec<String>, ImportError> {
         let Self { destination, progress, users, .. } = self;
         let keys = data.spool.fingerprint().keys();
         if !destination.is_empty() {
@@ -220,10 +220,10 @@ impl<'a> Importer<'a> {
     ///
     /// # Errors
     /// It cannot be read, or differs.
-    pub async fn verify(&mut self, data: &SourceData) -> Result<StoreTotals, ImportError> {
+    pub async fn verify(&mut self, data: &ImportSourceData) -> Result<KeyspaceTotals, ImportError> {
         let (etcd, expected) = (self.destination.etcd(), data.spool.fingerprint());
         (self.progress)(ImportProgress::Phase("verify", expected.keys()));
-        let mut found = Fingerprint::default();
+        let mut found = KeyspaceChecksum::default();
         let walked = etcd.walk(data.revision, |pair, _all| {
             found.add(&pair);
             (self.progress)(ImportProgress::Keys(1));
@@ -247,7 +247,7 @@ impl<'a> Importer<'a> {
                 revision: data.revision,
             });
         }
-        Ok(StoreTotals {
+        Ok(KeyspaceTotals {
             keys: found.keys(),
             bytes: found.bytes(),
             leases,
@@ -255,10 +255,10 @@ impl<'a> Importer<'a> {
         })
     }
 
-    async fn read_once(&mut self) -> Result<SourceData, ImportError> {
+    async fn read_once(&mut self) -> Result<ImportSourceData, ImportError> {
         let revision = self.source.revision().await?;
         (self.progress)(ImportProgress::Phase("read", 0));
-        let mut spool = Spool::new(&self.spool_dir)?;
+        let mut spool = ImportSpool::new(&self.spool_dir)?;
         let mut attached = BTreeSet::new();
         let walked = self.source.walk(revision, |pair, all| {
             (self.progress)(ImportProgress::Total(all));
@@ -279,6 +279,6 @@ impl<'a> Importer<'a> {
         let ids: BTreeSet<u64> = alive.iter().map(|lease| lease.id).collect();
         let ttl_ms = self.destination.limits().lease_ttl_ms_min;
         leases.extend(attached.difference(&ids).map(|&id| ImportedLease { id, ttl_ms }));
-        Ok(SourceData { revision, spool, ended_leases: leases.len() - alive.len(), leases })
+        Ok(ImportSourceData { revision, spool, ended_leases: leases.len() - alive.len(), leases })
     }
 }

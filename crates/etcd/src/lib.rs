@@ -17,7 +17,7 @@
 //! | `db_file` | etcd's database file: written for snapshots, read by [`SavedDatabase`] |
 //! | [`import`] | a client that copies a running etcd into a cluster |
 //!
-//! Invariants: the API writes to the store only through [`mainstay_service::Door`]. Its one rule
+//! Invariants: the API writes to the store only through [`mainstay_service::Service`]. Its one rule
 //! of its own is that a client's alarm blocks writes through this API. Errors have the codes and
 //! texts that etcd's clients recognise. The size of everything that a client sends is limited
 //! before it is buffered.
@@ -45,8 +45,8 @@ pub use db_file::reader::{
     SavedDatabase, SavedDatabaseError,
     users::{SavedRole, SavedUser, SavedUsers},
 };
-pub use grpc::fast_path::AnswerBody;
-pub use mainstay_bbolt::Source as DatabaseSource;
+pub use grpc::fast_path::EtcdResponseBody;
+pub use mainstay_bbolt::FileBytes as DatabaseSource;
 pub use router::CallCounts;
 pub use router::client_versions::ClientRequestCount;
 pub use version::{ETCD_VERSION, STORAGE_VERSION};

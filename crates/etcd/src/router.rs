@@ -29,7 +29,7 @@ use self::{methods::handler, stream_end::CountedStream};
 use crate::{
     error,
     grpc::{
-        Handler,
+        GrpcHandler,
         context::context_of,
         deadline::{timeout, within},
         large_response::UnaryResponse,
@@ -48,21 +48,21 @@ const UNARY: &str = "unary";
 #[derive(Clone)]
 pub(crate) struct GrpcRouter {
     api: Arc<ApiState>,
-    methods: Arc<[Arc<Route>]>,
+    methods: Arc<[Arc<GrpcRoute>]>,
 }
 
 /// A call whose response has not ended. Dropping it counts the call as handled.
 pub(crate) struct RunningCall {
-    method: Arc<Route>,
+    method: Arc<GrpcRoute>,
     started: Instant,
     /// The status code: cancelled, unless the response has ended.
     pub(crate) code: Code,
 }
 
 /// A method with its counts.
-struct Route {
+struct GrpcRoute {
     schema: &'static schema::Method,
-    handler: Handler,
+    handler: GrpcHandler,
     kind: &'static str,
     started: AtomicU64,
     ended: [AtomicU64; CODES],
@@ -94,7 +94,7 @@ pub struct CallCounts {
 
 impl GrpcRouter {
     pub(crate) fn new(api: Arc<ApiState>) -> Self {
-        let methods = METHODS.iter().map(|method| Arc::new(Route::new(method))).collect();
+        let methods = METHODS.iter().map(|method| Arc::new(GrpcRoute::new(method))).collect();
         Self { api, methods }
     }
 
@@ -143,7 +143,7 @@ impl GrpcRouter {
         let method = self.method(path);
         let context = context_of(&self.api, client, path, &head.headers, &head.extensions);
         let handling = context.and_then(|context| {
-            let Some(&Route { handler: Handler::Unary(handler), schema, .. }) =
+            let Some(&GrpcRoute { handler: GrpcHandler::Unary(handler), schema, .. }) =
                 method.map(Arc::as_ref)
             else {
                 return Err(unknown(path));
@@ -171,7 +171,7 @@ impl GrpcRouter {
         &self.api
     }
 
-    fn method(&self, path: &str) -> Option<&Arc<Route>> {
+    fn method(&self, path: &str) -> Option<&Arc<GrpcRoute>> {
         self.methods.iter().find(|method| method.schema.path == path)
     }
 
@@ -192,7 +192,7 @@ fn unknown(path: &str) -> Status {
     })
 }
 
-impl Route {
+impl GrpcRoute {
     fn new(schema: &'static schema::Method) -> Self {
         Self {
             schema,
@@ -237,7 +237,7 @@ impl Route {
 }
 
 impl RunningCall {
-    fn begin(method: Arc<Route>) -> Self {
+    fn begin(method: Arc<GrpcRoute>) -> Self {
         method.started.fetch_add(1, Ordering::Relaxed);
         Self { method, started: Instant::now(), code: Code::Cancelled }
     }

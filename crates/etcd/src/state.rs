@@ -10,19 +10,19 @@ use std::{
 
 use mainstay_consensus::ReadOnlyReason;
 use mainstay_etcd_protocol::etcdserverpb::ResponseHeader;
-use mainstay_service::{Access, Authorized, Door, RequestContext};
+use mainstay_service::{Access, Authorized, RequestContext, Service};
 use tokio::sync::watch;
 use tonic::Status;
 
 use crate::{
-    alarms::{AlarmGate, WriteEffect},
+    alarms::{AlarmGate, StoreSizeEffect},
     convert::signed,
     error,
 };
 
 /// The shared state of all services.
 pub(crate) struct ApiState {
-    pub(crate) service: Door,
+    pub(crate) service: Service,
     /// The interval of progress notifications for the watchers that request them.
     pub(crate) progress_interval: Duration,
     /// The scheme of the URLs of peers.
@@ -36,7 +36,7 @@ pub(crate) struct ApiState {
 
 impl ApiState {
     pub(crate) fn new(
-        service: Door,
+        service: Service,
         alarm_gate: Arc<AlarmGate>,
         progress_interval: Duration,
         peer_scheme: &'static str,
@@ -96,7 +96,7 @@ impl ApiState {
     pub(crate) async fn may_write(
         &self,
         context: &RequestContext,
-        write: WriteEffect,
+        write: StoreSizeEffect,
     ) -> Result<(), Status> {
         if self.alarm_gate.check(write).is_ok() {
             return Ok(());

@@ -43,13 +43,13 @@ pub(crate) struct Declaration {
     /// The statuses besides those that follow from the types of the handler.
     pub(crate) statuses: &'static [u16],
     #[cfg(test)]
-    pub(crate) describe: fn(&mut describe::Description<'_>),
+    pub(crate) describe: fn(&mut describe::OpenApiOperation<'_>),
 }
 
 /// A handler whose arguments and result describe themselves.
 pub(crate) trait ApiHandler<T>: Handler<T, SharedState> {
     #[cfg(test)]
-    fn describe(description: &mut describe::Description<'_>);
+    fn describe(description: &mut describe::OpenApiOperation<'_>);
 }
 
 #[cfg(not(test))]

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use http::StatusCode;
 use http_body::Body;
 use http_body_util::BodyExt as _;
-use mainstay_service::request_limits::{BodyBudget, Excess, JsonScan, ListLimits};
+use mainstay_service::request_limits::{BodyBudget, JsonLimitScanner, ListLimitError, ListLimits};
 
 use crate::problem::Problem;
 
@@ -44,9 +44,9 @@ impl BodyReader {
         &self,
         body: impl Body<Data = Bytes> + Unpin,
         (limit, lists): (usize, ListLimits),
-        refusal: fn(Excess) -> Problem,
+        refusal: fn(ListLimitError) -> Problem,
     ) -> Result<Bytes, Problem> {
-        let (mut scan, mut has_ended) = (JsonScan::new(lists), false);
+        let (mut scan, mut has_ended) = (JsonLimitScanner::new(lists), false);
         let check = move |part: &[u8]| {
             has_ended = has_ended || scan.push(part).map_err(refusal)?.is_some();
             Ok(())

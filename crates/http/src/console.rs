@@ -36,7 +36,7 @@ use http::{
 };
 use mainstay_client::{
     Client, ClientOptions, Credentials,
-    doctor::{Examined, examine},
+    doctor::{ClusterProbe, examine},
 };
 use mainstay_consensus::Consensus;
 use mainstay_monitoring::{archive_status, site_status};
@@ -45,7 +45,7 @@ use mainstay_world::{Instant, Net};
 use maud::Markup;
 use tokio::sync::Mutex;
 
-use self::samples::Samples;
+use self::samples::ChartSamples;
 use crate::{
     api_router::allowing,
     extract::{Context, Path},
@@ -78,8 +78,8 @@ pub struct Console {
     node: Arc<AppState>,
     /// For questions to all members, beginning with this node.
     client: Client,
-    examined: Mutex<Option<(Instant, Arc<Examined>)>>,
-    samples: Samples,
+    examined: Mutex<Option<(Instant, Arc<ClusterProbe>)>>,
+    samples: ChartSamples,
     /// Whether commands are carried out, or only their dry runs.
     administers: bool,
 }
@@ -103,7 +103,7 @@ impl Console {
             ..ClientOptions::new(vec![own])
         };
         Arc::new(Self {
-            samples: Samples::new(Arc::clone(&node.reliability.history)),
+            samples: ChartSamples::new(Arc::clone(&node.reliability.history)),
             node,
             client: Client::new(net, options),
             examined: Mutex::new(None),
@@ -120,8 +120,8 @@ impl Console {
     pub(crate) async fn examined(
         &self,
         context: &RequestContext,
-    ) -> Result<Arc<Examined>, Problem> {
-        let authorized = self.node.door.authorize(context, "console", Access::Status).await?;
+    ) -> Result<Arc<ClusterProbe>, Problem> {
+        let authorized = self.node.service.authorize(context, "console", Access::Status).await?;
         let token = authorized.delegation_token();
         let bearer =
             |token: Bytes| HeaderValue::from_bytes(&[b"Bearer ", &token[..]].concat()).ok();
@@ -190,7 +190,7 @@ async fn file(Path(name): Path<String>, uri: Uri) -> Result<Response, Problem> {
 /// The state of the cluster, for every user.
 async fn state_of(console: &Console, context: &RequestContext) -> Result<Markup, Problem> {
     let node = &console.node;
-    let authorized = node.door.authorize(context, "console", Access::Status).await?;
+    let authorized = node.service.authorize(context, "console", Access::Status).await?;
     let examined = console.examined(context).await?;
     let status = authorized.consensus().status();
     let backup = archive_status::report(node.archiver(), authorized.consensus());

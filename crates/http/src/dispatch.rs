@@ -27,13 +27,13 @@ use crate::{
     dry_run,
     extract::{RequestInfo, query},
     fast_path,
-    origin_policy::WebPages,
+    origin_policy::OriginPolicy,
     problem::Problem,
     request_body::RequestBody,
-    response::{self, Revision},
+    response::{self, ResponseRevision},
     response_body::Body,
     routes,
-    state::{AppState, Running},
+    state::{AppState, RunningRequestGuard},
 };
 
 /// The routes whose spelling with a trailing slash has a label of its own in the metrics.
@@ -44,7 +44,7 @@ const LABELLED_WITH_SLASH: [&str; 6] =
 pub struct Dispatcher {
     pub(crate) state: Arc<AppState>,
     router: Router,
-    web_pages: WebPages,
+    web_pages: OriginPolicy,
     etcd_counts: Arc<RouteCounts>,
     key_counts: Arc<RouteCounts>,
 }
@@ -52,7 +52,7 @@ pub struct Dispatcher {
 impl Dispatcher {
     /// The dispatcher to all routes.
     #[must_use]
-    pub fn new(state: Arc<AppState>, console: Arc<Console>, web_pages: WebPages) -> Arc<Self> {
+    pub fn new(state: Arc<AppState>, console: Arc<Console>, web_pages: OriginPolicy) -> Arc<Self> {
         let router = routes::routes(console::routes())
             .router
             .fallback(async |uri: Uri| Problem::unknown_route(uri.path()))
@@ -74,7 +74,7 @@ impl Dispatcher {
         request: Request<RequestBody>,
     ) -> impl Future<Output = Response<Body>> {
         let state = &*self.state;
-        let (started, running) = (Instant::now(), Running::enter(state));
+        let (started, running) = (Instant::now(), RunningRequestGuard::enter(state));
         let (method, version) = (request.method().clone(), request.version());
         let is_etcd = EtcdApi::is_meant(&request);
         let is_key = fast_path::matches(request.uri());
@@ -153,7 +153,8 @@ impl Dispatcher {
             let (mut head, body) = response.into_parts();
             let counts = self.state.requests.route(label(head.extensions.get(), had_slash));
             counts.count(&method, head.status, started.elapsed());
-            let (headers, at) = (&self.state.port.headers, head.extensions.remove::<Revision>());
+            let (headers, at) =
+                (&self.state.port.headers, head.extensions.remove::<ResponseRevision>());
             let common =
                 at.map_or_else(|| headers.now(), |at| headers.read(at.revision, at.freshness));
             head.headers.extend(common);

@@ -15,7 +15,7 @@ use axum::{
 use http::{header::CONTENT_TYPE, request::Parts};
 use mainstay_service::{
     Priority, RequestContext,
-    request_limits::{Excess, ListLimits},
+    request_limits::{ListLimitError, ListLimits},
 };
 use mainstay_world::Instant;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -24,7 +24,7 @@ use crate::{
     body_reader::SMALL_BODY_BYTES_MAX,
     json_writer,
     problem::Problem,
-    response::Revision,
+    response::ResponseRevision,
     state::{AppState, SharedState},
 };
 
@@ -32,7 +32,7 @@ use crate::{
 pub(crate) type JsonResult<T> = Result<Json<T>, Problem>;
 
 /// The result of a handler that reads or writes the replicated store.
-pub(crate) type StoreResult<T> = Result<(Revision, Json<T>), Problem>;
+pub(crate) type StoreResult<T> = Result<(ResponseRevision, Json<T>), Problem>;
 
 /// What is known about a request before it is routed; one of its extensions.
 #[derive(Debug, Clone)]
@@ -116,13 +116,13 @@ impl<T: DeserializeOwned, S: Sync> FromRequestParts<S> for Query<T> {
 #[derive(Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Nothing {}
+pub(crate) struct NoFields {}
 
 /// Refuses query parameters.
-pub(crate) type NoQuery = Query<Nothing>;
+pub(crate) type NoQuery = Query<NoFields>;
 
 /// Accepts only an empty body or an empty object.
-pub(crate) type NoBody = Json<Nothing>;
+pub(crate) type NoBody = Json<NoFields>;
 
 /// A small request body, or a response. The content type of a request is ignored, because `curl -d`
 /// calls everything a form.
@@ -161,7 +161,7 @@ impl<T: DeserializeOwned> LargeJson<T> {
         self,
         state: &AppState,
         limits: (usize, ListLimits),
-        refusal: fn(Excess) -> Problem,
+        refusal: fn(ListLimitError) -> Problem,
     ) -> Result<T, Problem> {
         json::parse(&state.port.bodies.read_json(self.0, limits, refusal).await?)
     }

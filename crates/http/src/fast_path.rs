@@ -21,7 +21,7 @@ use mainstay_service::{Access, Consistency, Priority, RequestContext};
 use mainstay_world::BoxFuture;
 use serde::Deserialize;
 
-use self::conditions::{Condition, KnownRevisions};
+use self::conditions::{IfNoneMatchRevisions, WritePrecondition};
 use crate::{
     body_reader::SMALL_BODY_BYTES_MAX,
     extract::{
@@ -113,18 +113,25 @@ pub(crate) fn respond<'a>(
         Method::PUT => {
             let PutQuery { key_base64, lease } = query::parse(&head)?;
             let key = key(raw_key, key_base64)?;
-            Box::pin(put(state, context, key, lease, Condition::of_write(&head.headers)?, body))
+            Box::pin(put(
+                state,
+                context,
+                key,
+                lease,
+                WritePrecondition::of_write(&head.headers)?,
+                body,
+            ))
         }
         Method::GET | Method::HEAD => {
             let GetQuery { key_base64, revision, consistency } = query::parse(&head)?;
             let (key, revision) = (key(raw_key, key_base64)?, revision.unwrap_or_default());
-            let known = KnownRevisions::of_read(&head.headers)?;
+            let known = IfNoneMatchRevisions::of_read(&head.headers)?;
             Box::pin(get(state, context, consistency.into(), key, revision, known))
         }
         Method::DELETE => {
             let DeleteQuery { key_base64 } = query::parse(&head)?;
             let key = key(raw_key, key_base64)?;
-            Box::pin(delete(state, context, key, Condition::of_write(&head.headers)?))
+            Box::pin(delete(state, context, key, WritePrecondition::of_write(&head.headers)?))
         }
         Method::OPTIONS => Box::pin(ready(Ok(response::options(state.port.headers.now(), ALLOW)))),
         ref other => return Err(Problem::method_not_allowed(other, ALLOW)),
@@ -153,9 +160,9 @@ async fn get(
     consistency: Consistency,
     key: Bytes,
     revision: u64,
-    known: KnownRevisions,
+    known: IfNoneMatchRevisions,
 ) -> HandlerResult {
-    let read = state.door.get(&context, consistency, key, revision).await?;
+    let read = state.service.get(&context, consistency, key, revision).await?;
     let mut headers = state.port.headers.read(read.revision, read.freshness);
     let Some(pair) = read.value else {
         let at = if revision == 0 { read.revision } else { revision };
@@ -199,26 +206,26 @@ async fn put(
     context: RequestContext,
     key: Bytes,
     lease: u64,
-    condition: Option<Condition>,
+    condition: Option<WritePrecondition>,
     body: RequestBody,
 ) -> HandlerResult {
     if body.size_hint().upper().is_none_or(|len| len > SMALL_BODY_BYTES_MAX as u64) {
         // Boxed: rare, and it keeps the futures of small writes small.
-        Box::pin(state.door.authorize(&context, "put", Access::Status)).await?;
+        Box::pin(state.service.authorize(&context, "put", Access::Status)).await?;
     }
-    let limit = state.door.settings().value_bytes_max;
+    let limit = state.service.settings().value_bytes_max;
     let value = state.port.bodies.read(body, usize::try_from(limit).unwrap_or(usize::MAX));
     let value = value.await.map_err(|problem| problem.of_setting("value_bytes_max"))?;
     let put = Put { key, value: Some(value), lease: Some(lease), want_previous: false };
     let (revision, created, repeated) = match condition {
         None => {
-            let written = state.door.put(&context, put).await?;
+            let written = state.service.put(&context, put).await?;
             (written.revision, written.outcome.created, written.repeated)
         }
         Some(condition) => {
             let key = put.key.clone();
             let txn = conditional(condition, key, Operation::Put(put));
-            let written = state.door.txn(&context, Consistency::Linearizable, txn).await?;
+            let written = state.service.txn(&context, Consistency::Linearizable, txn).await?;
             let created = match single(written.outcome.operations) {
                 Some(OperationOutcome::Put(outcome)) => outcome.created,
                 other => {
@@ -236,18 +243,18 @@ async fn delete(
     state: &AppState,
     context: RequestContext,
     key: Bytes,
-    condition: Option<Condition>,
+    condition: Option<WritePrecondition>,
 ) -> HandlerResult {
     let delete = Delete { range: KeyRange::key(key), want_previous: false };
     let (revision, deleted, repeated) = match condition {
         None => {
-            let written = state.door.delete(&context, delete).await?;
+            let written = state.service.delete(&context, delete).await?;
             (written.revision, written.outcome.deleted, written.repeated)
         }
         Some(condition) => {
             let key = delete.range.start.clone();
             let txn = conditional(condition, key, Operation::Delete(delete));
-            let written = state.door.txn(&context, Consistency::Linearizable, txn).await?;
+            let written = state.service.txn(&context, Consistency::Linearizable, txn).await?;
             let deleted = match single(written.outcome.operations) {
                 Some(OperationOutcome::Deleted(outcome)) => outcome.deleted,
                 other => {
@@ -262,14 +269,14 @@ async fn delete(
 }
 
 /// A transaction that runs `operation` if the condition holds, and otherwise reads the key.
-fn conditional(condition: Condition, key: Bytes, operation: Operation) -> Txn {
+fn conditional(condition: WritePrecondition, key: Bytes, operation: Operation) -> Txn {
     let (relation, operand) = match condition {
         // Revisions never exceed the range of the operand.
-        Condition::ModRevision(revision) => {
+        WritePrecondition::ModRevision(revision) => {
             (Relation::Equal, Operand::ModRevision(i64::try_from(revision).unwrap_or(i64::MAX)))
         }
-        Condition::Exists => (Relation::Greater, Operand::Version(0)),
-        Condition::Absent => (Relation::Equal, Operand::Version(0)),
+        WritePrecondition::Exists => (Relation::Greater, Operand::Version(0)),
+        WritePrecondition::Absent => (Relation::Equal, Operand::Version(0)),
     };
     Txn {
         compares: vec![Compare { range: KeyRange::key(key.clone()), relation, operand }],
@@ -286,12 +293,12 @@ fn single(mut operations: Vec<OperationOutcome>) -> Option<OperationOutcome> {
 }
 
 /// The error of a failed condition; `found` is the result of the failure branch.
-fn condition_failed(condition: Condition, found: Option<OperationOutcome>) -> Problem {
+fn condition_failed(condition: WritePrecondition, found: Option<OperationOutcome>) -> Problem {
     let found: Option<KeyValue> = match found {
         Some(OperationOutcome::Range(answer)) => answer.pairs.into_iter().next(),
         _ => None,
     };
-    if condition == Condition::Absent {
+    if condition == WritePrecondition::Absent {
         let since = found.map_or(0, |pair| pair.create_revision);
         let detail = format!("the key exists since revision {since}; nothing was written");
         return Problem::new(StatusCode::CONFLICT, "exists", "The key already exists", detail);

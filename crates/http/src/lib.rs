@@ -39,7 +39,7 @@ mod state;
 
 pub use console::Console;
 pub use dispatch::Dispatcher;
-pub use origin_policy::WebPages;
+pub use origin_policy::OriginPolicy;
 pub use probe_listener::Probes;
-pub use server::{Server, connection::Connections, starting::answer_meanwhile};
-pub use state::{AppState, ArchiveAccess, PortState};
+pub use server::{Server, connection::Connections, starting::reject_while_starting};
+pub use state::{AppState, ArchiveAccess, ClientPortState};

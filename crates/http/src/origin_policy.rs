@@ -25,14 +25,14 @@ const BROWSER: &[u8] = b"Mozilla/";
 
 /// The hosts under which browsers may use a node.
 #[derive(Debug, Default)]
-pub struct WebPages {
+pub struct OriginPolicy {
     /// The hosts of the node's own addresses, without ports.
     own: Vec<String>,
     /// The option `allowed_hosts`: hosts, with a port or without one.
     allowed: Vec<String>,
 }
 
-impl WebPages {
+impl OriginPolicy {
     /// For a node that listens on `address`, advertises `urls`, and also allows the hosts `allowed`.
     #[must_use]
     pub fn new(address: &str, urls: &[String], allowed: &[String]) -> Self {
@@ -129,8 +129,8 @@ fn foreign_origin(origin: &str) -> Problem {
 mod tests {
     use super::*;
 
-    fn pages() -> WebPages {
-        WebPages {
+    fn pages() -> OriginPolicy {
+        OriginPolicy {
             own: vec!["n1.example.com".to_owned()],
             allowed: vec!["console.example.com".to_owned(), "localhost:3000".to_owned()],
         }
@@ -199,7 +199,7 @@ mod tests {
 
     #[test]
     fn an_asterisk_allows_everything() {
-        let pages = WebPages { own: Vec::new(), allowed: vec!["*".to_owned()] };
+        let pages = OriginPolicy { own: Vec::new(), allowed: vec!["*".to_owned()] };
         for origin in ["http://attacker.example", "null"] {
             let request = Request::post("/").header(HOST, "a.example").header(ORIGIN, origin);
             assert!(pages.check(&request.body(()).expect("is a request")).is_ok());

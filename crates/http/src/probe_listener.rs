@@ -46,13 +46,13 @@ const LIVENESS: [&str; 2] = ["/livez", "/health/live"];
 const STATUS: [&str; 4] = ["/livez", "/readyz", "/health", "/version"];
 
 /// The plain-text listener for probes and metrics.
-pub struct Probes {
+pub struct ProbeListener {
     listener: Option<Mutex<Box<dyn Listener>>>,
     serves_metrics: bool,
     node: OnceLock<Arc<Dispatcher>>,
 }
 
-impl Probes {
+impl ProbeListener {
     /// Without a `listener`, nothing is served.
     #[must_use]
     pub fn new(listener: Option<Box<dyn Listener>>, serves_metrics: bool) -> Self {
@@ -157,7 +157,7 @@ mod tests {
 
     #[test]
     fn only_probes_and_metrics_of_all_routes_are_admitted() {
-        let probes = Probes::new(None, true);
+        let probes = ProbeListener::new(None, true);
         let declarations = crate::routes::routes(axum::Router::new()).declarations;
         let declared = declarations.iter().map(|(path, _declaration)| path.as_str());
         for route in declared.chain(["/v1/kv/health", "/v3/kv/range", "/", "/console/keys"]) {
@@ -166,7 +166,7 @@ mod tests {
             assert_eq!(probes.admit(&Method::GET, route).is_ok(), is_probe, "{route}");
             assert!(probes.admit(&Method::POST, route).is_err(), "{route}");
         }
-        assert!(Probes::new(None, false).admit(&Method::GET, "/metrics").is_err());
+        assert!(ProbeListener::new(None, false).admit(&Method::GET, "/metrics").is_err());
     }
 
     #[tokio::test]
@@ -174,7 +174,7 @@ mod tests {
         let test = async {
             let listener = RealNet.bind("127.0.0.1:0").await.expect("binds");
             let address = listener.local_addr().expect("is bound").to_string();
-            let probes = Probes::new(Some(listener), true);
+            let probes = ProbeListener::new(Some(listener), true);
             let asking = async {
                 let mut silent = Vec::new();
                 for _client in 0..=CONNECTIONS_MAX {

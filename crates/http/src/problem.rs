@@ -11,9 +11,9 @@ use http::{
     header::{ALLOW, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE},
 };
 use mainstay_api::{TookEffect, advice};
-use mainstay_consensus::{NotTaken, ReadOnlyReason};
+use mainstay_consensus::{ReadOnlyReason, RequestRejection};
 use mainstay_kv::{AuthRefusal, ImportRefusal, QueryError, Refusal};
-use mainstay_service::{Denied, DoorError, Limit};
+use mainstay_service::{Denied, Limit, ServiceError};
 use mainstay_world::whole_ms;
 
 use crate::{json_writer, response, response_body::Body};
@@ -238,41 +238,41 @@ impl From<Denied> for Problem {
     }
 }
 
-impl From<DoorError> for Problem {
-    fn from(error: DoorError) -> Self {
+impl From<ServiceError> for Problem {
+    fn from(error: ServiceError) -> Self {
         let detail = error.to_string();
         if let Some(reason) = error.read_only() {
             return Self::read_only(reason, detail);
         }
         match error {
-            DoorError::Denied(denied) => Self::from(denied),
-            DoorError::AuthDisabled => {
+            ServiceError::Denied(denied) => Self::from(denied),
+            ServiceError::AuthDisabled => {
                 let title = "Authentication is disabled";
                 Self::new(StatusCode::CONFLICT, "auth_disabled", title, detail)
             }
-            DoorError::PasswordTooLong { .. } => Self::bad_request("password_too_long", detail),
-            DoorError::Refused(refusal) => refused(&refusal, detail),
-            DoorError::RefusedBefore(refusal) => refused(&refusal, detail).repeated(true),
-            DoorError::Query(query) => not_readable(query, detail),
+            ServiceError::PasswordTooLong { .. } => Self::bad_request("password_too_long", detail),
+            ServiceError::Refused(refusal) => refused(&refusal, detail),
+            ServiceError::RefusedBefore(refusal) => refused(&refusal, detail).repeated(true),
+            ServiceError::Query(query) => not_readable(query, detail),
             // The node is in trouble, not the client, and another node may have room.
-            DoorError::Overloaded { limit: limit @ Limit::Memory, .. } => {
+            ServiceError::Overloaded { limit: limit @ Limit::Memory, .. } => {
                 Self::unavailable("overloaded", detail).of_limit(limit.name())
             }
-            DoorError::Overloaded { limit, retry_after, .. } => {
+            ServiceError::Overloaded { limit, retry_after, .. } => {
                 Self::overloaded(detail, retry_after).of_limit(limit.name())
             }
-            DoorError::AnswerTooLarge { .. } => Self::bad_request("answer_too_large", detail),
-            DoorError::NotTaken(not_taken) => not_taken_problem(&not_taken, detail),
+            ServiceError::AnswerTooLarge { .. } => Self::bad_request("answer_too_large", detail),
+            ServiceError::RequestRejection(rejection) => rejection_problem(&rejection, detail),
             // The routes for leadership and members translate their errors, with the members' names.
-            DoorError::OutcomeUnknown { .. }
-            | DoorError::ResponseLost { .. }
-            | DoorError::HandOver(_)
-            | DoorError::Membership(_) => Self::outcome_unknown(detail),
-            DoorError::SnapshotFailed(_) => {
+            ServiceError::OutcomeUnknown { .. }
+            | ServiceError::ResponseLost { .. }
+            | ServiceError::HandOver(_)
+            | ServiceError::Membership(_) => Self::outcome_unknown(detail),
+            ServiceError::SnapshotFailed(_) => {
                 let title = "No snapshot was taken";
                 Self::new(StatusCode::SERVICE_UNAVAILABLE, "snapshot_failed", title, detail)
             }
-            DoorError::ReadTimeout => {
+            ServiceError::ReadTimeout => {
                 let title = "Not answered in time";
                 Self::new(StatusCode::GATEWAY_TIMEOUT, "timeout", title, detail)
                     .retry_after(Duration::from_millis(100))
@@ -368,22 +368,22 @@ fn not_readable(query: QueryError, detail: String) -> Problem {
     }
 }
 
-fn not_taken_problem(not_taken: &NotTaken, detail: String) -> Problem {
-    match not_taken {
-        NotTaken::NoLeader => {
+fn rejection_problem(rejection: &RequestRejection, detail: String) -> Problem {
+    match rejection {
+        RequestRejection::NoLeader => {
             Problem::unavailable("no_leader", detail).retry_after(Duration::from_millis(200))
         }
-        NotTaken::NotReady => Problem::unavailable("not_ready", detail),
-        NotTaken::Overloaded { retry_after } => {
+        RequestRejection::NotReady => Problem::unavailable("not_ready", detail),
+        RequestRejection::Overloaded { retry_after } => {
             Problem::overloaded(detail, *retry_after).of_limit("proposals")
         }
-        NotTaken::TooLarge { .. } => {
+        RequestRejection::TooLarge { .. } => {
             Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", "Too large", detail)
         }
-        NotTaken::Unencodable { .. } => {
+        RequestRejection::Unencodable { .. } => {
             Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "internal", "A bug", detail)
         }
-        NotTaken::ReadOnly { reason } => Problem::read_only(*reason, detail),
-        NotTaken::ShuttingDown => Problem::unavailable("shutting_down", detail),
+        RequestRejection::ReadOnly { reason } => Problem::read_only(*reason, detail),
+        RequestRejection::ShuttingDown => Problem::unavailable("shutting_down", detail),
     }
 }

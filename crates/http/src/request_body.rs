@@ -29,9 +29,9 @@ const READ_OVER_BYTES_MAX: usize = 16 * 1024 * 1024;
 const READ_OVER_MAX: Duration = Duration::from_secs(30);
 
 /// The body of a request.
-pub(crate) struct RequestBody(Kind);
+pub(crate) struct RequestBody(RequestBodyKind);
 
-enum Kind {
+enum RequestBodyKind {
     Http1 {
         /// `None` once the rest is being discarded.
         incoming: Option<Incoming>,
@@ -49,14 +49,15 @@ impl RequestBody {
     /// Wraps the body of a request of HTTP/1.1.
     pub(crate) fn of_http1(request: Request<Incoming>) -> Request<Self> {
         let sends_more = !request.body().is_end_stream() && !request.headers().contains_key(EXPECT);
-        request.map(|incoming| Self(Kind::Http1 { incoming: Some(incoming), sends_more }))
+        request
+            .map(|incoming| Self(RequestBodyKind::Http1 { incoming: Some(incoming), sends_more }))
     }
 
     /// Wraps the body of a request of HTTP/2.
     pub(crate) fn of_http2(request: Request<RecvStream>) -> Request<Self> {
         let length = request.headers().get(CONTENT_LENGTH);
         let left = length.and_then(|length| length.to_str().ok()?.parse().ok());
-        request.map(|stream| Self(Kind::Http2 { stream, left }))
+        request.map(|stream| Self(RequestBodyKind::Http2 { stream, left }))
     }
 }
 
@@ -69,15 +70,15 @@ impl Body for RequestBody {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
         match &mut self.0 {
-            Kind::Http1 { incoming: None, .. } => Poll::Ready(None),
-            Kind::Http1 { incoming: Some(incoming), sends_more } => {
+            RequestBodyKind::Http1 { incoming: None, .. } => Poll::Ready(None),
+            RequestBodyKind::Http1 { incoming: Some(incoming), sends_more } => {
                 let frame = Pin::new(incoming).poll_frame(context);
                 // Reading the body makes hyper send `100 Continue`.
                 *sends_more = !matches!(frame, Poll::Ready(None | Some(Err(_))));
                 frame.map_err(Into::into)
             }
             // No route reads trailers, so the body ends with its data.
-            Kind::Http2 { stream, left } => {
+            RequestBodyKind::Http2 { stream, left } => {
                 let Some(data) = ready!(stream.poll_data(context)?) else {
                     return Poll::Ready(None);
                 };
@@ -90,15 +91,17 @@ impl Body for RequestBody {
 
     fn is_end_stream(&self) -> bool {
         match &self.0 {
-            Kind::Http1 { incoming, .. } => incoming.as_ref().is_none_or(Incoming::is_end_stream),
-            Kind::Http2 { stream, .. } => stream.is_end_stream(),
+            RequestBodyKind::Http1 { incoming, .. } => {
+                incoming.as_ref().is_none_or(Incoming::is_end_stream)
+            }
+            RequestBodyKind::Http2 { stream, .. } => stream.is_end_stream(),
         }
     }
 
     fn size_hint(&self) -> SizeHint {
         let known = match &self.0 {
-            Kind::Http1 { incoming, .. } => incoming.as_ref().map(Incoming::size_hint),
-            Kind::Http2 { left, .. } => left.map(SizeHint::with_exact),
+            RequestBodyKind::Http1 { incoming, .. } => incoming.as_ref().map(Incoming::size_hint),
+            RequestBodyKind::Http2 { left, .. } => left.map(SizeHint::with_exact),
         };
         known.unwrap_or_default()
     }
@@ -106,7 +109,7 @@ impl Body for RequestBody {
 
 impl Drop for RequestBody {
     fn drop(&mut self) {
-        if let Kind::Http1 { incoming, sends_more: true } = &mut self.0
+        if let RequestBodyKind::Http1 { incoming, sends_more: true } = &mut self.0
             && let Some(rest) = incoming.take_if(|rest| !rest.is_end_stream())
         {
             mainstay_world::spawn(read_over(rest));

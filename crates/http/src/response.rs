@@ -56,14 +56,14 @@ pub(crate) fn repeated(mut response: Response<Body>, repeated: bool) -> Response
 /// The state of the store that a response is about, for its common headers. Without it, they
 /// describe the present state.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Revision {
+pub(crate) struct ResponseRevision {
     pub(crate) revision: u64,
     pub(crate) freshness: Freshness,
     /// Whether this repeats the response to an earlier request.
     pub(crate) repeated: bool,
 }
 
-impl Revision {
+impl ResponseRevision {
     pub(crate) const fn new(revision: u64, freshness: Freshness) -> Self {
         Self { revision, freshness, repeated: false }
     }
@@ -77,7 +77,7 @@ impl Revision {
     }
 }
 
-impl IntoResponseParts for Revision {
+impl IntoResponseParts for ResponseRevision {
     type Error = Infallible;
 
     fn into_response_parts(self, mut parts: ResponseParts) -> Result<ResponseParts, Infallible> {
@@ -87,9 +87,9 @@ impl IntoResponseParts for Revision {
 }
 
 /// A response in plain text.
-pub(crate) struct Text(pub(crate) String);
+pub(crate) struct TextResponse(pub(crate) String);
 
-impl IntoResponse for Text {
+impl IntoResponse for TextResponse {
     fn into_response(self) -> axum::response::Response {
         ([(CONTENT_TYPE, "text/plain")], self.0).into_response()
     }

@@ -9,39 +9,39 @@ use std::{
 
 use bytes::Bytes;
 use http_body::{Frame, SizeHint};
-use mainstay_etcd::AnswerBody;
+use mainstay_etcd::EtcdResponseBody;
 
 /// The error of a body.
-pub(crate) type BodyError = <AnswerBody as http_body::Body>::Error;
+pub(crate) type BodyError = <EtcdResponseBody as http_body::Body>::Error;
 
 /// The body of a response.
-pub(crate) struct Body(Kind);
+pub(crate) struct Body(ResponseBodyKind);
 
-enum Kind {
+enum ResponseBodyKind {
     Full(Option<Bytes>),
     Routed(axum::body::Body),
-    Etcd(AnswerBody),
+    Etcd(EtcdResponseBody),
 }
 
 impl Body {
     /// An empty body.
     pub(crate) const fn empty() -> Self {
-        Self(Kind::Full(None))
+        Self(ResponseBodyKind::Full(None))
     }
 
     /// A body of bytes.
     pub(crate) fn full(bytes: Bytes) -> Self {
-        Self(Kind::Full((!bytes.is_empty()).then_some(bytes)))
+        Self(ResponseBodyKind::Full((!bytes.is_empty()).then_some(bytes)))
     }
 
     /// A body from the router.
     pub(crate) const fn routed(body: axum::body::Body) -> Self {
-        Self(Kind::Routed(body))
+        Self(ResponseBodyKind::Routed(body))
     }
 
     /// A body from the etcd API.
-    pub(crate) const fn etcd(body: AnswerBody) -> Self {
-        Self(Kind::Etcd(body))
+    pub(crate) const fn etcd(body: EtcdResponseBody) -> Self {
+        Self(ResponseBodyKind::Etcd(body))
     }
 }
 
@@ -54,29 +54,31 @@ impl http_body::Body for Body {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
         match &mut self.0 {
-            Kind::Full(bytes) => Poll::Ready(bytes.take().map(|bytes| Ok(Frame::data(bytes)))),
-            Kind::Routed(body) => Pin::new(body)
+            ResponseBodyKind::Full(bytes) => {
+                Poll::Ready(bytes.take().map(|bytes| Ok(Frame::data(bytes))))
+            }
+            ResponseBodyKind::Routed(body) => Pin::new(body)
                 .poll_frame(context)
                 .map_err(|error| BodyError::from_error(error.into())),
-            Kind::Etcd(body) => Pin::new(body).poll_frame(context),
+            ResponseBodyKind::Etcd(body) => Pin::new(body).poll_frame(context),
         }
     }
 
     fn is_end_stream(&self) -> bool {
         match &self.0 {
-            Kind::Full(bytes) => bytes.is_none(),
-            Kind::Routed(body) => body.is_end_stream(),
-            Kind::Etcd(body) => body.is_end_stream(),
+            ResponseBodyKind::Full(bytes) => bytes.is_none(),
+            ResponseBodyKind::Routed(body) => body.is_end_stream(),
+            ResponseBodyKind::Etcd(body) => body.is_end_stream(),
         }
     }
 
     fn size_hint(&self) -> SizeHint {
         match &self.0 {
-            Kind::Full(bytes) => {
+            ResponseBodyKind::Full(bytes) => {
                 SizeHint::with_exact(bytes.as_ref().map_or(0, |bytes| bytes.len() as u64))
             }
-            Kind::Routed(body) => body.size_hint(),
-            Kind::Etcd(body) => body.size_hint(),
+            ResponseBodyKind::Routed(body) => body.size_hint(),
+            ResponseBodyKind::Etcd(body) => body.size_hint(),
         }
     }
 }

@@ -14,7 +14,7 @@ use axum::{
 };
 
 use crate::{
-    api_router::ApiRouter, extract::RequestInfo, problem::Problem, site_drain::KeepsConnection,
+    api_router::ApiRouter, extract::RequestInfo, problem::Problem, site_drain::NoDrainMarker,
     state::SharedState,
 };
 
@@ -22,7 +22,7 @@ use crate::{
 pub(crate) fn routes(console: Router<SharedState>) -> ApiRouter {
     // Their clients mean this very node: it responds while it stops, and never sends them away.
     let about_the_node = health::routes().merge(admin::status_routes()).map(|router| {
-        let keep = async |response: Response| (Extension(KeepsConnection), response);
+        let keep = async |response: Response| (Extension(NoDrainMarker), response);
         router.merge(console).layer(map_response(keep))
     });
     ApiRouter::default()

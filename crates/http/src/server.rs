@@ -17,14 +17,14 @@ use std::{error::Error, net::SocketAddr, sync::Arc, time::Duration};
 
 use mainstay_consensus::Consensus;
 use mainstay_tls::certified_client;
-use mainstay_world::{Instant, Listener, Stream, WhenWoken};
+use mainstay_world::{Instant, Listener, PollWhenWoken, Stream};
 use tokio::sync::{Notify, watch};
 use tracing::{debug, warn};
 
 use self::{
     connection::{Connections, OpenConnection},
-    metered_stream::{MeteredStream, Protocol},
-    reject::Rejector,
+    metered_stream::{HttpVersion, MeteredStream},
+    reject::ConnectionRejector,
     responder::{ClientConnection, Responder},
 };
 use crate::{dispatch::Dispatcher, state::AppState};
@@ -117,7 +117,8 @@ async fn accept(
     mut listener: Box<dyn Listener>,
     stages: watch::Receiver<ShutdownStage>,
 ) {
-    let rejector = Rejector::new(connections.limit_problem(), REJECTED_MAX, REJECTED_TIMEOUT);
+    let rejector =
+        ConnectionRejector::new(connections.limit_problem(), REJECTED_MAX, REJECTED_TIMEOUT);
     let mut logged_at: Option<Instant> = None;
     loop {
         match listener.accept().await {
@@ -163,7 +164,7 @@ async fn serve(
                 debug!(error, "a connection broke off");
             }
         }
-        () = WhenWoken::new(client.open.state.ended()) => {}
+        () = PollWhenWoken::new(client.open.state.ended()) => {}
     }
 }
 
@@ -178,7 +179,7 @@ async fn serve_protocol(
         protocol = stream.detect_protocol() => protocol?,
         () = reached(stages.clone(), ShutdownStage::Closing) => return Ok(()),
     };
-    if let (Protocol::Http2, Responder::Rejection(rejection)) = (protocol, &client.responder)
+    if let (HttpVersion::Http2, Responder::Rejection(rejection)) = (protocol, &client.responder)
         && !rejection.delay_handshake(&mut stream).await?
     {
         return Ok(());
@@ -186,10 +187,10 @@ async fn serve_protocol(
     // HTTP/2 can announce the shutdown at any time. With HTTP/1.1 the next response does, and
     // connections without one are closed in the next stage.
     match protocol {
-        Protocol::Http1 => {
+        HttpVersion::Http1 => {
             http1::serve(stream, client, reached(stages, ShutdownStage::Closing)).await?
         }
-        Protocol::Http2 => {
+        HttpVersion::Http2 => {
             http2::serve(stream, client, reached(stages, ShutdownStage::Draining)).await?
         }
     }

@@ -50,7 +50,7 @@ pub(crate) struct SiteDrain {
 /// Marks a response that never drains its connection: a probe that fails has reached the node that
 /// it is meant for.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct KeepsConnection;
+pub(crate) struct NoDrainMarker;
 
 /// When the response to a request drains its connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -129,9 +129,7 @@ impl DrainRule {
         match self {
             Self::Never => false,
             Self::Always => true,
-            Self::IfUnavailable if response.extensions().get::<KeepsConnection>().is_some() => {
-                false
-            }
+            Self::IfUnavailable if response.extensions().get::<NoDrainMarker>().is_some() => false,
             Self::IfUnavailable => {
                 let grpc_status = response.headers().get("grpc-status");
                 response.status() == StatusCode::SERVICE_UNAVAILABLE
@@ -244,7 +242,7 @@ mod tests {
                 "{path} {status} {grpc_status}"
             );
         }
-        let probe = Response::builder().status(503).extension(KeepsConnection).body(());
+        let probe = Response::builder().status(503).extension(NoDrainMarker).body(());
         assert!(!drain.of_request("/readyz/primary").applies_to(&probe.expect("is a response")));
     }
 }

@@ -9,7 +9,7 @@ use mainstay_consensus::Consensus;
 use mainstay_disaster_recovery::{Archiver, Sites};
 use mainstay_etcd::EtcdApi;
 use mainstay_monitoring::{Metrics, Observed, Reliability, Requests};
-use mainstay_service::{Door, request_limits::BodyBudget};
+use mainstay_service::{Service, request_limits::BodyBudget};
 use tokio::sync::Notify;
 
 use crate::{body_reader::BodyReader, response_headers::ResponseHeaders, site_drain::SiteDrain};
@@ -17,7 +17,7 @@ use crate::{body_reader::BodyReader, response_headers::ResponseHeaders, site_dra
 /// The state that all routes share.
 pub struct AppState {
     /// The store.
-    pub door: Door,
+    pub service: Service,
     /// The etcd API.
     pub etcd: EtcdApi,
     /// The counters of requests.
@@ -33,7 +33,7 @@ pub struct AppState {
     /// How the archive is reached, if this node has one.
     pub archive: Option<ArchiveAccess>,
     /// What only the client port needs.
-    pub port: PortState,
+    pub port: ClientPortState,
 }
 
 /// The state as axum passes it to handlers.
@@ -48,7 +48,7 @@ pub struct ArchiveAccess {
 }
 
 /// The state of the client port.
-pub struct PortState {
+pub struct ClientPortState {
     pub(crate) headers: ResponseHeaders,
     pub(crate) bodies: BodyReader,
     pub(crate) site_drain: SiteDrain,
@@ -58,7 +58,7 @@ pub struct PortState {
     stopping: AtomicBool,
 }
 
-impl PortState {
+impl ClientPortState {
     /// The state before the first request.
     #[must_use]
     pub fn new(consensus: Consensus, body_budget: BodyBudget) -> Self {
@@ -76,8 +76,8 @@ impl PortState {
 impl AppState {
     /// The parts that the monitor reads.
     pub fn observed<'a>(&'a self, consensus: &'a Consensus) -> Observed<'a> {
-        let Self { reliability, door, requests, etcd, sites, .. } = self;
-        Observed { reliability, door, consensus, requests, etcd, sites: sites.as_ref() }
+        let Self { reliability, service, requests, etcd, sites, .. } = self;
+        Observed { reliability, service, consensus, requests, etcd, sites: sites.as_ref() }
     }
 
     pub(crate) fn archiver(&self) -> Option<&Archiver> {
@@ -92,7 +92,7 @@ impl AppState {
     pub(crate) fn refuse_work(&self) {
         self.port.stopping.store(true, Ordering::Release);
         self.etcd.stop();
-        self.door.close_watches();
+        self.service.close_watches();
     }
 
     /// Waits until no request is running.
@@ -113,16 +113,16 @@ impl AppState {
 }
 
 /// Counts a request as running until it is dropped.
-pub(crate) struct Running<'a>(&'a AppState);
+pub(crate) struct RunningRequestGuard<'a>(&'a AppState);
 
-impl<'a> Running<'a> {
+impl<'a> RunningRequestGuard<'a> {
     pub(crate) fn enter(state: &'a AppState) -> Self {
         state.requests.running.fetch_add(1, Ordering::AcqRel);
         Self(state)
     }
 }
 
-impl Drop for Running<'_> {
+impl Drop for RunningRequestGuard<'_> {
     fn drop(&mut self) {
         if self.0.requests.running.fetch_sub(1, Ordering::AcqRel) == 1 {
             self.0.port.all_done.notify_waiters();

@@ -9,7 +9,7 @@
 use std::time::Instant;
 
 use bytes::Bytes;
-use mainstay_kv::{Command, Envelope, Proposal, Put, Stamp, Store, StoreRestore};
+use mainstay_kv::{Command, Envelope, Proposal, Put, Stamp, Store, StoreRestorer};
 
 const KEYS: u64 = 1_000_000;
 
@@ -48,7 +48,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         }
         drop(store);
         restored_from = chunks.iter().map(Bytes::len).sum();
-        let mut restore = StoreRestore::new();
+        let mut restore = StoreRestorer::new();
         for chunk in chunks {
             restore.push(&chunk)?;
         }

@@ -25,7 +25,7 @@ mod cursor;
 use std::{fmt, ops::Bound};
 
 use self::{
-    arena::{Branch, NodeArena, TrieNode},
+    arena::{NodeArena, TrieBranch, TrieNode},
     cursor::{LeafIter, TrieCursor},
 };
 use crate::version_log::{
@@ -231,7 +231,7 @@ impl fmt::Debug for KeyTrie {
 }
 
 /// The slot of the node to follow for a key; any node if none matches.
-fn child_for(branch: Branch, key: &[u8]) -> u32 {
+fn child_for(branch: TrieBranch, key: &[u8]) -> u32 {
     branch.child_for(symbol(key, branch.at))
 }
 

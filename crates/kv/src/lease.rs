@@ -17,7 +17,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::{
     key::Key,
     outcome::Refusal,
-    state_hash::{RowHasher, RowKind, StateHash},
+    state_hash::{HashedRowKind, RowHasher, StateHash},
 };
 
 /// The longest time to live of a lease, as in etcd: 9,000,000,000 seconds.
@@ -245,5 +245,5 @@ impl LeaseTable {
 }
 
 fn row_hash(id: u64, ttl_ms: u64, deadline_ms: u64) -> StateHash {
-    RowHasher::new(RowKind::Lease).word(id).word(ttl_ms).word(deadline_ms).finish()
+    RowHasher::new(HashedRowKind::Lease).word(id).word(ttl_ms).word(deadline_ms).finish()
 }

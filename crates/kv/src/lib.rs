@@ -10,7 +10,7 @@
 //!                  |
 //!                  +-- prepare*, tidy              what large deletions do before and after it
 //!                  +-- range, read, changes, lease reads, while no entry is being applied
-//!                  +-- snapshot_*, StoreRestore    the state as chunks of bytes, and back
+//!                  +-- snapshot_*, StoreRestorer    the state as chunks of bytes, and back
 //!                  +-- history_*                   all versions at one point in time, in order
 //!                  +-- Scrub                       memory against the hash
 //! ```
@@ -73,29 +73,29 @@ pub use outcome::{
     Refusal, TxnOutcome,
 };
 pub use query::{
-    KeyValue, PartialCount, QueryError, RangeAnswer, RangeQuery, SortOrder, SortTarget,
+    KeyValue, PartialCount, QueryError, RangeOutcome, RangeQuery, SortOrder, SortTarget,
 };
 pub use quota::QuotaUsage;
 pub use session::idempotency::IDEMPOTENCY_KEY_LEN_MAX;
 pub use session::{SESSION_BYTES_MAX, SESSION_OUTCOMES_MAX, SESSIONS_MAX};
 pub use settings::{SETTINGS_FORMAT, Settings};
-pub use site::high_water_marks::Reached;
+pub use site::high_water_marks::HighWaterMarks;
 pub use site::{
     Chain, SITE_FORMAT, Site, SiteChange, SiteCommand, SiteEvent, SiteEventKind, SitePoint,
     SiteRole, SourceBase, Successor, Takeover,
 };
-pub use store::txn::ANSWER_BYTES_MAX;
+pub use store::txn::OUTCOME_BYTES_MAX;
 pub use store::{
     Store,
-    bulk_delete::Preparation,
+    bulk_delete::PreparedDeletes,
     deferred_drop::DeferredDrop,
     epoch::EPOCH_JUMP,
-    history_walk::{HistoryLost, HistoryVersion, HistoryWalk},
+    history_walk::{HistoryVersion, HistoryWalk, HistoryWalkLost},
     scrub::{Scrub, ScrubDamage, ScrubProgress},
     snapshot::{
         SnapshotWalk,
         format::SNAPSHOT_FORMAT,
-        restore::{RestoreError, StatedPosition, StoreRestore},
+        restore::{RestoreError, SnapshotPosition, StoreRestorer},
     },
 };
 pub use txn_depth::TXN_DEPTH_MAX;

@@ -4,7 +4,7 @@ mod refusal;
 
 use serde::{Deserialize, Serialize};
 
-use crate::query::{KeyValue, RangeAnswer};
+use crate::query::{KeyValue, RangeOutcome};
 
 pub use refusal::{ImportRefusal, Refusal};
 
@@ -108,7 +108,7 @@ pub struct TxnOutcome {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OperationOutcome {
     /// Of a read.
-    Range(RangeAnswer),
+    Range(RangeOutcome),
     /// Of a put.
     Put(PutOutcome),
     /// Of a delete.

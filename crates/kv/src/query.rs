@@ -128,7 +128,7 @@ pub enum SortTarget {
 
 /// The response to a range query.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RangeAnswer {
+pub struct RangeOutcome {
     /// The pairs, at most as many as the limit.
     pub pairs: Vec<KeyValue>,
     /// Whether the limit left out pairs.

@@ -18,7 +18,7 @@ use std::{
 use self::cached_outcome::{CachedOutcome, OutcomeDigest};
 use crate::{
     outcome::{Applied, Refusal},
-    state_hash::{RowHasher, RowKind, StateHash},
+    state_hash::{HashedRowKind, RowHasher, StateHash},
     version_log::version::ROW_OVERHEAD_BYTES,
 };
 
@@ -54,7 +54,7 @@ pub(crate) struct Session {
     /// The outcomes of writes below this number were dropped.
     lowest_awaited: u64,
     /// By number, ascending.
-    outcomes: VecDeque<NumberedOutcome>,
+    outcomes: VecDeque<SessionWriteOutcome>,
     /// Logical bytes of the outcomes.
     outcome_bytes: u64,
     /// The sum of the hashes of the outcomes.
@@ -67,7 +67,7 @@ pub(crate) struct Session {
 }
 
 #[derive(Debug, Clone)]
-struct NumberedOutcome {
+struct SessionWriteOutcome {
     number: u64,
     kept: CachedOutcome,
     bytes: u64,
@@ -183,7 +183,9 @@ impl SessionTable {
         let session = Arc::make_mut(self.sessions.get_mut(&id)?);
         let at = session.find(number).err()?;
         let hash = outcome_hash(id, number, digest.digest);
-        session.outcomes.insert(at, NumberedOutcome { number, kept, bytes: digest.bytes, hash });
+        session
+            .outcomes
+            .insert(at, SessionWriteOutcome { number, kept, bytes: digest.bytes, hash });
         session.outcome_bytes += digest.bytes;
         session.outcome_hash += hash;
         self.bytes += digest.bytes;
@@ -316,7 +318,11 @@ impl Session {
 }
 
 fn row_hash(id: u64, last_write_ms: u64, lowest_awaited: u64) -> StateHash {
-    RowHasher::new(RowKind::Session).word(id).word(last_write_ms).word(lowest_awaited).finish()
+    RowHasher::new(HashedRowKind::Session)
+        .word(id)
+        .word(last_write_ms)
+        .word(lowest_awaited)
+        .finish()
 }
 
 /// Nothing for a session without an owner, as before there were owners.
@@ -324,9 +330,9 @@ fn owner_hash(id: u64, owner: &str) -> StateHash {
     if owner.is_empty() {
         return StateHash::default();
     }
-    RowHasher::new(RowKind::SessionOwner).word(id).bytes(owner.as_bytes()).finish()
+    RowHasher::new(HashedRowKind::SessionOwner).word(id).bytes(owner.as_bytes()).finish()
 }
 
 fn outcome_hash(session: u64, number: u64, digest: u128) -> StateHash {
-    RowHasher::new(RowKind::SessionOutcome).word(session).word(number).wide(digest).finish()
+    RowHasher::new(HashedRowKind::SessionOutcome).word(session).word(number).wide(digest).finish()
 }

@@ -36,7 +36,7 @@ impl SubAssign for StateHash {
 
 /// The kind of a row, which is hashed with it so that equal fields of different kinds differ.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum RowKind {
+pub(crate) enum HashedRowKind {
     /// The sequence, the revisions, the clocks and other scalars.
     Position = 1,
     Settings = 2,
@@ -63,7 +63,7 @@ pub(crate) struct RowHasher {
 }
 
 impl RowHasher {
-    pub(crate) const fn new(kind: RowKind) -> Self {
+    pub(crate) const fn new(kind: HashedRowKind) -> Self {
         let mut buffer = [0; ROW_BYTES_MAX];
         buffer[0] = kind as u8;
         Self { buffer, len: 1 }
@@ -101,27 +101,27 @@ impl RowHasher {
 mod tests {
     use super::*;
 
-    fn row(kind: RowKind, number: u64) -> StateHash {
+    fn row(kind: HashedRowKind, number: u64) -> StateHash {
         RowHasher::new(kind).word(number).finish()
     }
 
     #[test]
     fn the_sum_is_independent_of_order_and_of_removed_rows() {
-        let (one, two) = (row(RowKind::Lease, 1), row(RowKind::Lease, 2));
+        let (one, two) = (row(HashedRowKind::Lease, 1), row(HashedRowKind::Lease, 2));
         let mut left = StateHash::default();
         left += one;
         left += two;
         let mut right = StateHash::default();
         right += two;
-        right += row(RowKind::Lease, 3);
+        right += row(HashedRowKind::Lease, 3);
         right += one;
         assert_ne!(left, right);
-        right -= row(RowKind::Lease, 3);
+        right -= row(HashedRowKind::Lease, 3);
         assert_eq!(left, right);
     }
 
     #[test]
     fn the_kind_of_a_row_is_part_of_its_hash() {
-        assert_ne!(row(RowKind::Lease, 1), row(RowKind::Session, 1));
+        assert_ne!(row(HashedRowKind::Lease, 1), row(HashedRowKind::Session, 1));
     }
 }

@@ -21,7 +21,7 @@ pub(crate) mod txn;
 
 use std::{fmt, sync::Arc};
 
-use self::site::seeding::IncomingBase;
+use self::site::seeding::IncomingBaseSnapshot;
 use crate::{
     auth::{Auth, AuthTable},
     lease::LeaseTable,
@@ -30,8 +30,8 @@ use crate::{
     session::{SessionTable, idempotency::IdempotencyTable},
     settings::Settings,
     site::Site,
-    state_hash::{RowHasher, RowKind, StateHash},
-    store::{import::import_hash, snapshot::WalkPin},
+    state_hash::{HashedRowKind, RowHasher, StateHash},
+    store::{import::import_hash, snapshot::SnapshotPin},
     version_log::version::ROW_OVERHEAD_BYTES,
 };
 
@@ -64,13 +64,13 @@ pub struct Store {
     import_source: Option<u64>,
     site: Arc<Site>,
     /// The base that is arriving at a standby.
-    fill: Option<Box<IncomingBase>>,
+    fill: Option<Box<IncomingBaseSnapshot>>,
     /// The state that a base replaced, until the owner takes it.
     replaced: Option<Box<Self>>,
     /// The running snapshot walk.
-    pin: Option<WalkPin>,
+    pin: Option<SnapshotPin>,
     /// The running history walks.
-    history_pins: Vec<WalkPin>,
+    history_pins: Vec<SnapshotPin>,
     /// Deletions prepared for the next entry, and clean-up deferred by earlier ones.
     deletions: BulkDeletes,
     /// A reused encoding buffer without meaning between entries.
@@ -150,7 +150,7 @@ impl Store {
     #[must_use]
     pub fn hash(&self) -> u128 {
         let (sweep_revision, sweep_sub) = self.keyspace.sweep.unwrap_or_default();
-        let mut sum = RowHasher::new(RowKind::Position)
+        let mut sum = RowHasher::new(HashedRowKind::Position)
             .word(self.sequence)
             .word(self.revision())
             .word(self.compact_revision())
@@ -208,7 +208,7 @@ impl Store {
     /// The number of versions written and freed since this store was created or restored: a
     /// deterministic measure of the work of applying.
     #[must_use]
-    pub const fn changes_made(&self) -> u64 {
+    pub const fn version_work_count(&self) -> u64 {
         let written = self.keyspace.log.next_ordinal();
         2 * written - self.keyspace.log.count()
     }
@@ -256,7 +256,7 @@ impl Store {
         self.scratch.clear();
         mainstay_codec::encode_into(&settings, &mut self.scratch)
             .expect("settings are numbers, which can be encoded");
-        self.settings_hash = RowHasher::new(RowKind::Settings).bytes(&self.scratch).finish();
+        self.settings_hash = RowHasher::new(HashedRowKind::Settings).bytes(&self.scratch).finish();
         self.settings = settings;
     }
 }

@@ -16,9 +16,9 @@ thread_local! {
 }
 
 /// One level of nesting, counted until it is dropped.
-struct DepthGuard;
+struct TxnDepthGuard;
 
-impl DepthGuard {
+impl TxnDepthGuard {
     fn enter() -> Option<Self> {
         DEPTH.with(|depth| {
             (depth.get() < TXN_DEPTH_MAX).then(|| {
@@ -29,7 +29,7 @@ impl DepthGuard {
     }
 }
 
-impl Drop for DepthGuard {
+impl Drop for TxnDepthGuard {
     fn drop(&mut self) {
         DEPTH.with(|depth| depth.set(depth.get() - 1));
     }
@@ -41,7 +41,7 @@ where
     D: Deserializer<'de>,
     T: Deserialize<'de>,
 {
-    let _level = DepthGuard::enter()
+    let _level = TxnDepthGuard::enter()
         .ok_or_else(|| de::Error::custom("transactions are nested too deep to be decoded"))?;
     T::deserialize(deserializer)
 }

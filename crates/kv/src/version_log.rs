@@ -1,7 +1,7 @@
 //! All versions of all keys, in the order in which they were written.
 //!
 //! Each version gets an ordinal, its index in this log. Ordinals are local to a process and differ
-//! between replicas. Versions are stored in chunks, see [`Chunk`]. A freed version leaves a gap,
+//! between replicas. Versions are stored in chunks, see [`VersionChunk`]. A freed version leaves a gap,
 //! and a chunk with more gaps than versions is compacted, so memory is proportional to the live
 //! versions.
 //!
@@ -27,7 +27,7 @@ pub(crate) mod version;
 use std::collections::BTreeMap;
 
 use self::{
-    chunk::{CHUNK_SPAN, Chunk},
+    chunk::{CHUNK_SPAN, VersionChunk},
     staged_versions::StagedVersions,
     version::{Version, VersionLinks, VersionPosition, VersionRef},
 };
@@ -37,20 +37,20 @@ use crate::state_hash::StateHash;
 #[derive(Debug, Default)]
 pub(crate) struct VersionLog {
     /// Full chunks, ascending. Empty ones are dropped once they are more than half.
-    closed: Vec<Chunk>,
+    closed: Vec<VersionChunk>,
     /// The first ordinal of each closed chunk, in an array of its own: a binary search stays in the
     /// cache.
     starts: Vec<u64>,
     /// How many closed chunks are empty.
     closed_empty: usize,
     /// The chunk that new versions are appended to.
-    open: Chunk,
+    open: VersionChunk,
     /// The ordinal of the next version.
     next: u64,
     count: u64,
     hash: StateHash,
     /// The running walks, oldest first.
-    pins: Vec<LogPin>,
+    pins: Vec<VersionLogPin>,
     /// The number of the next walk.
     next_pin: u64,
     /// Freed versions that running walks still read, by ordinal.
@@ -61,7 +61,7 @@ pub(crate) struct VersionLog {
 
 /// A consistent view of the log, which a walk reads while the log changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct LogPin {
+pub(crate) struct VersionLogPin {
     number: u64,
     /// The walk sees ordinals below this one.
     end: u64,
@@ -82,7 +82,7 @@ pub struct ReleasedVersions {
     _versions: BTreeMap<u64, RetainedVersion>,
 }
 
-impl LogPin {
+impl VersionLogPin {
     /// Whether a freed version belongs to this view.
     const fn has(self, ordinal: u64, retained: &RetainedVersion) -> bool {
         ordinal < self.end && self.number < retained.freed_before
@@ -188,15 +188,15 @@ impl VersionLog {
     }
 
     /// Begins a walk: every version that exists now stays readable by [`Self::pinned_from`].
-    pub(crate) fn pin(&mut self) -> LogPin {
-        let pin = LogPin { number: self.next_pin, end: self.next };
+    pub(crate) fn pin(&mut self) -> VersionLogPin {
+        let pin = VersionLogPin { number: self.next_pin, end: self.next };
         self.next_pin += 1;
         self.pins.push(pin);
         pin
     }
 
     /// Ends a walk and returns the versions that no other walk needs, for the caller to drop.
-    pub(crate) fn unpin(&mut self, pin: LogPin) -> ReleasedVersions {
+    pub(crate) fn unpin(&mut self, pin: VersionLogPin) -> ReleasedVersions {
         let Self { pins, retained, retained_bytes, .. } = self;
         pins.retain(|other| *other != pin);
         if pins.is_empty() {
@@ -240,7 +240,7 @@ impl VersionLog {
     /// The versions at and above an ordinal as they were at [`Self::pin`].
     pub(crate) fn pinned_from(
         &self,
-        pin: LogPin,
+        pin: VersionLogPin,
         ordinal: u64,
     ) -> impl Iterator<Item = (u64, &Version)> {
         let mut live = self.from(ordinal).take_while(move |(at, _)| *at < pin.end).peekable();
@@ -265,7 +265,7 @@ impl VersionLog {
 
     /// The position of the newest version that was not freed.
     pub(crate) fn last_position(&self) -> Option<VersionPosition> {
-        let last_closed = || self.closed.iter().rev().find_map(Chunk::last);
+        let last_closed = || self.closed.iter().rev().find_map(VersionChunk::last);
         self.open.last().or_else(last_closed).map(Version::position)
     }
 
@@ -285,10 +285,10 @@ impl VersionLog {
     }
 
     /// The chunk that holds the first version at or after an ordinal, for verification.
-    pub(crate) fn chunk_from(&self, ordinal: u64) -> Option<ChunkView<'_>> {
+    pub(crate) fn chunk_from(&self, ordinal: u64) -> Option<VersionChunkView<'_>> {
         let first = self.closed_at(ordinal).unwrap_or(0);
         let mut chunks = self.closed[first..].iter().chain(std::iter::once(&self.open));
-        chunks.find(|chunk| chunk.from(ordinal).next().is_some()).map(ChunkView)
+        chunks.find(|chunk| chunk.from(ordinal).next().is_some()).map(VersionChunkView)
     }
 
     /// The sum of the chunks' hashes, which must equal [`Self::hash`].
@@ -326,7 +326,7 @@ impl VersionLog {
     }
 
     fn close_chunk(&mut self) {
-        let mut chunk = std::mem::replace(&mut self.open, Chunk::starting_at(self.next));
+        let mut chunk = std::mem::replace(&mut self.open, VersionChunk::starting_at(self.next));
         if chunk.live > 0 {
             chunk.pack();
             self.starts.push(chunk.start);
@@ -344,9 +344,9 @@ pub(crate) struct FreedVersion {
 }
 
 /// One chunk of the log, for verification.
-pub(crate) struct ChunkView<'a>(&'a Chunk);
+pub(crate) struct VersionChunkView<'a>(&'a VersionChunk);
 
-impl<'a> ChunkView<'a> {
+impl<'a> VersionChunkView<'a> {
     /// The expected sum of the versions' hashes.
     pub(crate) const fn hash(&self) -> StateHash {
         self.0.hash

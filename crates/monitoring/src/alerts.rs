@@ -19,14 +19,14 @@ const HOLD: Duration = Duration::from_secs(5);
 
 /// Something that is wrong at this moment. Name and subject identify it.
 #[derive(Debug, Clone)]
-pub(crate) struct Condition {
+pub(crate) struct AlertCondition {
     name: &'static str,
     subject: String,
     summary: String,
     hold: Duration,
 }
 
-impl Condition {
+impl AlertCondition {
     pub(crate) fn new(name: &'static str, subject: &str, summary: String) -> Self {
         Self { name, subject: subject.to_owned(), summary, hold: HOLD }
     }
@@ -77,7 +77,7 @@ impl Alerts {
     /// Takes all conditions that hold at `now_ms` since 1970.
     pub(crate) fn update(
         &mut self,
-        mut conditions: Vec<Condition>,
+        mut conditions: Vec<AlertCondition>,
         now_ms: u64,
     ) -> Vec<AlertTransition> {
         let mut changes = Vec::new();
@@ -101,7 +101,7 @@ impl Alerts {
             }
             true
         });
-        for Condition { name, subject, summary, .. } in conditions {
+        for AlertCondition { name, subject, summary, .. } in conditions {
             let alert = Alert { name: name.to_owned(), subject, summary, since_ms: now_ms };
             self.tracked.push(TrackedAlert::new(alert, AlertPhase::Pending));
         }
@@ -124,7 +124,7 @@ impl TrackedAlert {
         Self { alert, phase, since: Instant::now(), absent_since: None }
     }
 
-    fn is_of(&self, condition: &Condition) -> bool {
+    fn is_of(&self, condition: &AlertCondition) -> bool {
         self.alert.name == condition.name && self.alert.subject == condition.subject
     }
 }
@@ -141,7 +141,8 @@ mod tests {
         let mut alerts = Alerts::load(Arc::clone(history) as _);
         let mut transitions = String::new();
         for second in seconds.chars() {
-            let condition = (second == 'x').then(|| Condition::new("fire", "roof", String::new()));
+            let condition =
+                (second == 'x').then(|| AlertCondition::new("fire", "roof", String::new()));
             transitions.push(match alerts.update(condition.into_iter().collect(), 0).pop() {
                 Some(AlertTransition { fires: true, .. }) => 'F',
                 Some(AlertTransition { fires: false, .. }) => 'R',

@@ -19,7 +19,7 @@ pub(crate) const KEPT: usize = 200;
 /// The drills of a node.
 pub struct DrillLog {
     history: Arc<dyn History>,
-    wanted: Notify,
+    requested: Notify,
     is_running: AtomicBool,
     /// Whether this node can do drills.
     is_able: AtomicBool,
@@ -29,7 +29,7 @@ impl DrillLog {
     pub(crate) fn new(history: Arc<dyn History>) -> Self {
         Self {
             history,
-            wanted: Notify::new(),
+            requested: Notify::new(),
             is_running: AtomicBool::new(false),
             is_able: AtomicBool::new(false),
         }
@@ -56,7 +56,7 @@ impl DrillLog {
         }
         let starts = !self.is_running.load(Ordering::Acquire);
         if starts && !dry_run {
-            self.wanted.notify_one();
+            self.requested.notify_one();
         }
         Some(starts)
     }
@@ -67,8 +67,8 @@ impl DrillLog {
     }
 
     /// Waits until a drill is requested.
-    pub async fn wanted(&self) {
-        self.wanted.notified().await;
+    pub async fn requested(&self) {
+        self.requested.notified().await;
     }
 
     /// Notes whether a drill is running.

@@ -7,7 +7,7 @@ use http::StatusCode;
 use mainstay_api::HealthCheck;
 use mainstay_consensus::{ReadOnlyReason, Role, Status};
 use mainstay_disaster_recovery::Sites;
-use mainstay_service::Door;
+use mainstay_service::Service;
 use mainstay_world::TaskReport;
 
 use crate::reliability::Reliability;
@@ -26,7 +26,7 @@ const ETCD_NAMES: [(&str, &str); 5] = [
 
 /// The result of a check.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Check {
+struct HealthCheckResult {
     name: &'static str,
     ok: bool,
     detail: String,
@@ -38,7 +38,7 @@ struct Check {
 
 /// The inputs of the checks beyond the [`Status`] of consensus.
 #[derive(Debug, Clone, Default)]
-struct CheckInputs {
+struct HealthCheckInputs {
     quota_reached: bool,
     operator: bool,
     failure: Option<String>,
@@ -55,11 +55,11 @@ struct CheckInputs {
 /// The health of a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeHealth {
-    checks: Vec<Check>,
+    checks: Vec<HealthCheckResult>,
     /// A check that only probes for etcd request; here, learners serve every call.
-    voter: Check,
+    voter: HealthCheckResult,
     /// A check that only load balancers in front of two sites request.
-    primary: Check,
+    primary: HealthCheckResult,
     serves: bool,
     site_closed: bool,
 }
@@ -67,18 +67,18 @@ pub struct NodeHealth {
 impl NodeHealth {
     /// Runs all checks; `stopping` says that the node is shutting down.
     pub fn check(
-        door: &Door,
+        service: &Service,
         reliability: &Reliability,
         sites: Option<&Sites>,
         stopping: bool,
     ) -> Self {
-        let conditions = door.write_conditions();
+        let conditions = service.write_conditions();
         Self::evaluate(
-            &door.public_status(),
-            &CheckInputs {
+            &service.public_status(),
+            &HealthCheckInputs {
                 quota_reached: conditions.is_full,
                 operator: conditions.is_read_only || conditions.is_importing,
-                failure: door.storage_failure(),
+                failure: service.storage_failure(),
                 stopping,
                 tasks: failing_tasks(&reliability.tasks.reports()),
                 archive: sites.map(Sites::archiver).and_then(archive_status::trouble),
@@ -88,8 +88,8 @@ impl NodeHealth {
         )
     }
 
-    fn evaluate(status: &Status, inputs: &CheckInputs) -> Self {
-        let CheckInputs {
+    fn evaluate(status: &Status, inputs: &HealthCheckInputs) -> Self {
+        let HealthCheckInputs {
             quota_reached,
             operator,
             failure,
@@ -103,19 +103,20 @@ impl NodeHealth {
             "the node serves what it has in memory and must be restarted: {}",
             failure.as_deref().unwrap_or("its storage failed")
         );
-        let check = |name, ok: bool, detail: &str, needed_to_be_ready, needed_to_write| Check {
-            name,
-            ok,
-            detail: if ok { String::new() } else { detail.to_owned() },
-            needed_to_be_ready,
-            needed_to_write,
-        };
+        let check =
+            |name, ok: bool, detail: &str, needed_to_be_ready, needed_to_write| HealthCheckResult {
+                name,
+                ok,
+                detail: if ok { String::new() } else { detail.to_owned() },
+                needed_to_be_ready,
+                needed_to_write,
+            };
         let member = status.role != Role::Outsider && status.cluster_id != 0;
         let trouble = status.trouble.as_deref().unwrap_or("this node is not in a cluster yet");
         let is = |reason| status.read_only == Some(reason);
         let quorum = status.leader.is_some() && status.has_quorum;
         let is_disk_reserved = is(ReadOnlyReason::DiskReserve);
-        let checks: [Check; CHECK_COUNT] = [
+        let checks: [HealthCheckResult; CHECK_COUNT] = [
             check("member", member, trouble, true, true),
             check(
                 "leader",
@@ -197,7 +198,7 @@ impl NodeHealth {
     }
 
     /// The failed checks that make the node not ready.
-    fn not_ready(&self) -> impl Iterator<Item = &Check> {
+    fn not_ready(&self) -> impl Iterator<Item = &HealthCheckResult> {
         self.checks.iter().filter(|check| !check.ok && check.needed_to_be_ready)
     }
 
@@ -263,7 +264,7 @@ fn failing_tasks(reports: &[TaskReport]) -> Option<String> {
     (!failing.is_empty()).then(|| format!("{}; the log has the cause", failing.join("; ")))
 }
 
-impl Check {
+impl HealthCheckResult {
     /// Whether this is its name, or etcd's name of it.
     fn has_name(&self, name: &str) -> bool {
         self.name == name || ETCD_NAMES.contains(&(name, self.name))
@@ -303,7 +304,7 @@ mod tests {
         quota_reached: bool,
         stopping: bool,
     ) -> (u16, String, String, bool) {
-        let inputs = CheckInputs { quota_reached, stopping, ..CheckInputs::default() };
+        let inputs = HealthCheckInputs { quota_reached, stopping, ..HealthCheckInputs::default() };
         let health = NodeHealth::evaluate(status, &inputs);
         let report = health.report();
         let ready = health.not_ready().next().is_none();
@@ -342,15 +343,21 @@ mod tests {
     fn failed_checks_are_reported() {
         let status = Status { read_only: Some(ReadOnlyReason::StorageFailed), ..status() };
         let failure = Some("entry 7 of the log cannot be applied".to_owned());
-        let health =
-            NodeHealth::evaluate(&status, &CheckInputs { failure, ..CheckInputs::default() });
+        let health = NodeHealth::evaluate(
+            &status,
+            &HealthCheckInputs { failure, ..HealthCheckInputs::default() },
+        );
         let reason = health.report().reason;
         assert!(reason.contains("entry 7 of the log"), "{reason}");
     }
 
     #[test]
     fn a_probe_can_leave_checks_out() {
-        let inputs = CheckInputs { quota_reached: true, operator: true, ..CheckInputs::default() };
+        let inputs = HealthCheckInputs {
+            quota_reached: true,
+            operator: true,
+            ..HealthCheckInputs::default()
+        };
         let health = NodeHealth::evaluate(&Status { leader: None, ..status() }, &inputs);
         assert!(!health.can_write());
         let health = health.without(["leader", "NOSPACE", "operator", "nothing"].into_iter());
@@ -361,7 +368,8 @@ mod tests {
     fn one_check_can_be_asked_for_by_our_name_or_etcds() {
         let learner = Status { leader: None, role: Role::Learner, ..status() };
         let passes = |name: &str| {
-            let health = NodeHealth::evaluate(&learner, &CheckInputs::default()).only(name)?;
+            let health =
+                NodeHealth::evaluate(&learner, &HealthCheckInputs::default()).only(name)?;
             Some(health.not_ready().next().is_none())
         };
         for (name, expected) in [
@@ -376,7 +384,7 @@ mod tests {
             assert_eq!(passes(name), expected, "{name}");
         }
         let led = Status { leader: Some(2), ..learner.clone() };
-        let health = NodeHealth::evaluate(&led, &CheckInputs::default());
+        let health = NodeHealth::evaluate(&led, &HealthCheckInputs::default());
         assert!(health.not_ready().next().is_none(), "a learner takes traffic");
     }
 }

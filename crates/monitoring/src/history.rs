@@ -26,7 +26,7 @@ use mainstay_world::{
 use tokio::sync::{Notify, oneshot};
 use tracing::{info, warn};
 
-use self::{database::RecordsByKind, directory::Directory};
+use self::{database::RecordsByKind, directory::HistoryDirectory};
 
 /// The time limit for reading the history at a start.
 const LOAD_MAX: Duration = Duration::from_secs(10);
@@ -94,7 +94,7 @@ impl SledHistory {
 
 async fn start(path: &Path, shared: &Arc<WriterShared>) -> io::Result<()> {
     let (path, (sender, loaded)) = (path.to_owned(), oneshot::channel());
-    spawn_critical_thread("history-load", move || drop(sender.send(Directory::load(path))))?;
+    spawn_critical_thread("history-load", move || drop(sender.send(HistoryDirectory::load(path))))?;
     let loaded = timeout(LOAD_MAX, loaded).await.or(Err(io::ErrorKind::TimedOut))?;
     let (mut directory, kinds) = loaded.map_err(io::Error::other)??;
     shared.state().kinds = kinds;
@@ -102,7 +102,7 @@ async fn start(path: &Path, shared: &Arc<WriterShared>) -> io::Result<()> {
     spawn_restarted_thread("history", move || write_until_closed(&mut directory, &shared))
 }
 
-fn write_until_closed(directory: &mut Directory, shared: &WriterShared) {
+fn write_until_closed(directory: &mut HistoryDirectory, shared: &WriterShared) {
     let mut is_failing = false;
     while let Some(is_last) = shared.next_write(is_failing) {
         let written = directory.write(|stored| stored.missing(&shared.state().kinds));

@@ -43,7 +43,7 @@ pub use metrics::{ConnectionCounts, Metrics};
 pub use outbound::{Dependency, HttpUrl, ReceiverError, Switch};
 pub use reliability::{Observed, Reliability};
 pub use request_counters::{RequestTotals, Requests, RouteCounts, traffic::ClientTraffic};
-pub use slo::{ledger::note_last_run, percent::Percent};
+pub use slo::{ledger::record_last_run, percent::Percent};
 
 /// The program's version, as reported to peers and clients.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");

@@ -25,7 +25,7 @@ impl MemberNames {
     }
 
     /// The name of a node for use in a sentence.
-    pub fn spoken(&self, id: u64) -> String {
+    pub fn display_name(&self, id: u64) -> String {
         self.name(id).map_or_else(|| format!("node {id}, which is no member"), str::to_owned)
     }
 
@@ -77,6 +77,6 @@ mod tests {
             assert_eq!(names.find(word), id, "{word:?}");
         }
         assert_eq!(names.all(), "11, n1, n2");
-        assert_eq!(names.spoken(14), "node 14, which is no member");
+        assert_eq!(names.display_name(14), "node 14, which is no member");
     }
 }

@@ -44,7 +44,7 @@ impl Metrics {
         certificates: impl Fn() -> Vec<CertificateReport> + Send + Sync + 'static,
     ) -> Self {
         let sources = Arc::new(NodeCollector {
-            door: node.door.clone(),
+            service: node.service.clone(),
             consensus: node.consensus.clone(),
             etcd: node.etcd.clone(),
             sites: node.sites.cloned(),

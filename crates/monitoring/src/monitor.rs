@@ -28,9 +28,9 @@ const CHECK_MAX: Duration = Duration::from_secs(5);
 /// Checks, collects, alerts and exports until the node stops.
 pub async fn run(node: Observed<'_>) {
     let reliability = node.reliability;
-    node.door.time_writes(true);
+    node.service.time_writes(true);
     let export = reliability.exporter.as_ref().map(|exporter| {
-        node.door.trace_writes(Some(reliability.config.trace_sample.millionths()));
+        node.service.trace_writes(Some(reliability.config.trace_sample.millionths()));
         restarted("traces", move || exporter.send(&reliability.node, node.consensus))
     });
     let firing = move || {
@@ -72,13 +72,13 @@ async fn failure(node: Observed<'_>, deadline: Instant) -> Option<String> {
     if let Err(error) = node.consensus.read_index(deadline).await {
         return Some(format!("a linearizable read failed: {error}"));
     }
-    let reason = node.door.write_mode().reason()?;
+    let reason = node.service.write_mode().reason()?;
     let is_intended = matches!(reason, Operator | Import | DisasterRecovery);
     (!is_intended).then(|| format!("writes are refused: {}", reason.why()))
 }
 
 fn record(node: Observed<'_>, event: LedgerEvent) {
-    let outcomes = RequestOutcomes::of(node.requests, node.etcd, node.door);
+    let outcomes = RequestOutcomes::of(node.requests, node.etcd, node.service);
     let mut state = node.reliability.state();
     let mut availability = state.intervals.end(outcomes);
     let consensus = node.consensus;
@@ -97,9 +97,9 @@ fn record(node: Observed<'_>, event: LedgerEvent) {
 async fn collect(node: Observed<'_>) -> Infallible {
     loop {
         sleep(COLLECT_INTERVAL).await;
-        node.reliability.state().latency.record(&node.door.take_timings());
+        node.reliability.state().latency.record(&node.service.take_timings());
         if let Some(exporter) = &node.reliability.exporter {
-            exporter.queue(node.door.take_spans());
+            exporter.queue(node.service.take_spans());
         }
         announce(node);
     }

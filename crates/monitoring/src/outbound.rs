@@ -14,7 +14,7 @@ mod url;
 pub use dependency::{Dependency, Switch};
 pub(crate) use guarded_store::guard;
 pub(crate) use outbox::Outbox;
-pub(crate) use receiver::Receiver;
+pub(crate) use receiver::HttpReceiver;
 pub use receiver::ReceiverError;
 #[cfg(test)]
 pub(crate) use receiver::tests::Scripted;

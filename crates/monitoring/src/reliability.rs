@@ -17,7 +17,7 @@ use mainstay_api::{CircuitBreaker, ErrorBudget, HealthMonitor};
 use mainstay_consensus::Consensus;
 use mainstay_disaster_recovery::Sites;
 use mainstay_etcd::EtcdApi;
-use mainstay_service::Door;
+use mainstay_service::Service;
 use mainstay_world::{History, TaskSupervisor, World, task_supervisor, wall_clock_ms};
 
 use crate::{
@@ -27,7 +27,7 @@ use crate::{
     },
     config::ReliabilityConfig,
     drill_log::DrillLog,
-    outbound::{Dependency, Receiver, ReceiverError, guard, read_authorization},
+    outbound::{Dependency, HttpReceiver, ReceiverError, guard, read_authorization},
     request_counters::Requests,
     slo::{availability::IntervalCounter, ledger::SloLedger, write_latency::WriteLatency},
     traces::TraceExporter,
@@ -51,11 +51,11 @@ pub struct Reliability {
 
 /// The parts of a node that the monitor reads.
 #[derive(Clone, Copy)]
-pub struct Observed<'a> {
+pub struct MonitoredNode<'a> {
     /// The budgets, alerts and dependencies.
     pub reliability: &'a Arc<Reliability>,
     /// The service, for its load and its write mode.
-    pub door: &'a Door,
+    pub service: &'a Service,
     /// Consensus and the store, which the node reads for itself without authorization.
     pub consensus: &'a Consensus,
     /// The counters of the native API.
@@ -88,7 +88,7 @@ impl Reliability {
         let authorization = secret("webhook_authorization_file", file, read_authorization)?;
         let mut webhooks = Vec::new();
         for (name, url) in webhooks::NAMES.into_iter().zip(&config.webhook_urls) {
-            let receiver = Receiver::new(name, url, authorization.clone(), config.breaker)?;
+            let receiver = HttpReceiver::new(name, url, authorization.clone(), config.breaker)?;
             let history = Arc::clone(&world.history);
             webhooks.push(Webhook::new(
                 name,
@@ -102,7 +102,7 @@ impl Reliability {
         let authorization = secret("trace_authorization_file", file, read_authorization)?;
         let collector = config.trace_url.as_ref();
         let collector =
-            collector.map(|url| Receiver::new("traces", url, authorization, config.breaker));
+            collector.map(|url| HttpReceiver::new("traces", url, authorization, config.breaker));
         let exporter = collector.transpose()?.map(TraceExporter::new);
         let state = Mutex::new(MonitorState {
             ledger: SloLedger::load(Arc::clone(&world.history)),

@@ -11,10 +11,10 @@ use mainstay_consensus::Consensus;
 use mainstay_service::Span;
 use mainstay_world::Instant;
 
-use self::otlp::Source;
+use self::otlp::SpanSource;
 use crate::{
     member_names::MemberNames,
-    outbound::{Outbox, Receiver},
+    outbound::{HttpReceiver, Outbox},
 };
 
 /// The spans that may wait: a few megabytes.
@@ -28,12 +28,12 @@ const DELIVERY_MAX: Duration = Duration::from_secs(30);
 
 /// Queues spans and sends them to the collector in batches.
 pub(crate) struct TraceExporter {
-    pub(crate) receiver: Receiver,
+    pub(crate) receiver: HttpReceiver,
     waiting: Outbox<Span>,
 }
 
 impl TraceExporter {
-    pub(crate) fn new(receiver: Receiver) -> Self {
+    pub(crate) fn new(receiver: HttpReceiver) -> Self {
         Self { receiver: receiver.of_otlp(), waiting: Outbox::new(WAITING_MAX) }
     }
 
@@ -50,7 +50,7 @@ impl TraceExporter {
             let names = MemberNames::of(&status);
             let members = status.members.keys().map(|id| (*id, names.spoken(*id))).collect();
             let body =
-                otlp::encode(&Source { node, cluster_id: status.cluster_id, members }, &spans);
+                otlp::encode(&SpanSource { node, cluster_id: status.cluster_id, members }, &spans);
             let message = || (HeaderMap::new(), body.clone());
             if !self.receiver.deliver(message, Instant::now() + DELIVERY_MAX).await {
                 self.receiver.dependency.count_dropped(spans.len());

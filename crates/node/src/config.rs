@@ -31,7 +31,7 @@ use std::{
     time::Duration,
 };
 
-use mainstay_consensus::{Birth, Versions};
+use mainstay_consensus::{BootstrapMode, Versions};
 use mainstay_kv::Settings;
 pub use mainstay_monitoring::{Percent, ReliabilityConfig};
 use mainstay_service::{Protection, QUOTA_BYTES_MIN};
@@ -90,7 +90,7 @@ pub struct Config {
     /// used.
     pub advertise_peer_addr: String,
     /// How this node finds its cluster.
-    pub birth: Birth,
+    pub birth: BootstrapMode,
     /// How long to retry joining a cluster while the error is temporary.
     pub join_timeout: Duration,
     /// A file with the user that may add this node, `NAME:PASSWORD`, if the cluster has users.
@@ -295,11 +295,15 @@ fn audit_log(text: Option<String>) -> Result<Option<AuditLog>, ConfigError> {
 
 /// How the node finds its cluster: by the bootstrap list, by the URL of a member, by either, or from
 /// its data folder.
-fn birth(name: &str, bootstrap: &[String], join: Option<String>) -> Result<Birth, ConfigError> {
+fn birth(
+    name: &str,
+    bootstrap: &[String],
+    join: Option<String>,
+) -> Result<BootstrapMode, ConfigError> {
     let join = join.filter(|url| !url.is_empty());
     let join = join.map(|url| client_url("join", &url)).transpose()?;
     if bootstrap.is_empty() {
-        return Ok(join.map_or(Birth::Resume, Birth::Join));
+        return Ok(join.map_or(BootstrapMode::Resume, BootstrapMode::Join));
     }
     let mut peers = bootstrap.iter().map(|entry| peer(entry)).collect::<Result<Vec<_>, _>>()?;
     let whole = bootstrap.join(",");
@@ -326,8 +330,8 @@ fn birth(name: &str, bootstrap: &[String], join: Option<String>) -> Result<Birth
     // so the order must not depend on how each list was written.
     peers.sort_by(|one, other| one.name.cmp(&other.name));
     Ok(match join {
-        Some(url) => Birth::BootstrapOrJoin(peers, url),
-        None => Birth::Bootstrap(peers),
+        Some(url) => BootstrapMode::BootstrapOrJoin(peers, url),
+        None => BootstrapMode::Bootstrap(peers),
     })
 }
 
@@ -335,7 +339,7 @@ fn birth(name: &str, bootstrap: &[String], join: Option<String>) -> Result<Birth
 /// list, else empty, which stands for the bound address.
 fn advertised_peer(
     name: &str,
-    birth: &Birth,
+    birth: &BootstrapMode,
     given: Option<String>,
     peer_host: &str,
     peer_port: u16,

@@ -22,7 +22,7 @@ use mainstay_consensus::Consensus;
 use mainstay_world::{self as world, Instant, Net};
 use tracing::info;
 
-use self::attempt_error::AttemptError;
+use self::attempt_error::JoinAttemptError;
 
 /// The pause between two attempts: the initial value, which doubles up to the maximum.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -143,11 +143,11 @@ pub(crate) async fn join(
                     replaces = ?change.replaces, "this node is a learner of the cluster");
                 return Ok(());
             }
-            Err(AttemptError::NoMember(why)) => return Err(JoinError::NoMember { why }),
-            Err(AttemptError::Refused(why)) => {
+            Err(JoinAttemptError::NoMember(why)) => return Err(JoinError::NoMember { why }),
+            Err(JoinAttemptError::Refused(why)) => {
                 return Err(JoinError::Refused { url: url.to_owned(), why });
             }
-            Err(AttemptError::Temporary(why)) => why,
+            Err(JoinAttemptError::Temporary(why)) => why,
         };
         let now = Instant::now();
         let left = give_up.since(now);
@@ -190,19 +190,19 @@ struct Joiner {
 }
 
 impl Joiner {
-    async fn attempt(&mut self) -> Result<MemberChange, AttemptError> {
+    async fn attempt(&mut self) -> Result<MemberChange, JoinAttemptError> {
         let version = match &self.version {
             Some(known) => known,
             None => &*self.version.insert(self.query_version().await?),
         };
         match self.client.add_member(&self.member, false).await {
             Ok(response) => Ok(response.value),
-            Err(error) => Err(AttemptError::of_member(&error, version)),
+            Err(error) => Err(JoinAttemptError::of_member(&error, version)),
         }
     }
 
     /// Asks the node at the URL for its version. The node is a member or may become one.
-    async fn query_version(&self) -> Result<String, AttemptError> {
+    async fn query_version(&self) -> Result<String, JoinAttemptError> {
         let options = ClientOptions {
             discover: false,
             timeout: VERSION_TIMEOUT,
@@ -213,11 +213,11 @@ impl Joiner {
         match Client::new(Arc::clone(&self.net), options).version().await {
             Ok(response) if self.member.id == Some(response.header.member_id) => {
                 let why = format!("{} is this node itself", self.endpoint);
-                Err(AttemptError::NoMember(why))
+                Err(JoinAttemptError::NoMember(why))
             }
             Ok(response) => Ok(response.value.mainstay),
             Err(error) => {
-                Err(AttemptError::of_unidentified(&error, &self.net, &self.endpoint).await)
+                Err(JoinAttemptError::of_unidentified(&error, &self.net, &self.endpoint).await)
             }
         }
     }

@@ -16,19 +16,20 @@ use std::{
     time::{Duration, UNIX_EPOCH},
 };
 
-use mainstay_consensus::{Birth, Consensus};
+use mainstay_consensus::{BootstrapMode, Consensus};
 use mainstay_disaster_recovery::Archiver;
 use mainstay_etcd::EtcdApi;
 use mainstay_http::{
-    AppState, Connections, Console, Dispatcher, PortState, Server, WebPages, answer_meanwhile,
+    AppState, ClientPortState, Connections, Console, Dispatcher, OriginPolicy, Server,
+    reject_while_starting,
 };
 use mainstay_monitoring::{
-    Metrics, Observed, Reliability, SledHistory, VERSION, monitor, note_last_run,
+    Metrics, Observed, Reliability, SledHistory, VERSION, monitor, record_last_run,
 };
-use mainstay_service::{Door, Limits};
+use mainstay_service::{Limits, Service};
 use mainstay_storage::StorageOptions;
 use mainstay_world::{
-    Buggify, Disk, FolderLock, Instant, Listener, Net, RealDisk, RealNet, Scope, TaskSupervisor,
+    Buggify, DataDirLock, Disk, Instant, Listener, Net, RealDisk, RealNet, Scope, TaskSupervisor,
     World, restarted, task_supervisor,
 };
 use tokio::runtime::{Builder, Runtime};
@@ -131,7 +132,7 @@ async fn open_and_run(
     mut config: Config,
     shutdown: ShutdownSignal<'_>,
 ) -> Result<ExitReason, RunError> {
-    let _lock = FolderLock::take(&config.data_dir)?;
+    let _lock = DataDirLock::take(&config.data_dir)?;
     let last_run = last_write(&config.data_dir);
     if config.quota_bytes.is_none() {
         config.quota_bytes = Some(default_quota_bytes(&config.data_dir));
@@ -145,11 +146,11 @@ async fn open_and_run(
     let net: Arc<dyn Net> = Arc::new(RealNet);
     let tls = NodeTls::open(&config, &net)?;
     let log_disk: Arc<dyn Disk> = Arc::new(disk("log-disk")?);
-    if let Birth::BootstrapOrJoin(..) = &config.birth {
+    if let BootstrapMode::BootstrapOrJoin(..) = &config.birth {
         reset_if_removed(&config.data_dir, &log_disk).await?;
     }
     let history = Arc::new(SledHistory::open(&config.data_dir.join("history")).await);
-    note_last_run(history.as_ref(), last_run);
+    record_last_run(history.as_ref(), last_run);
     let world = World {
         log_disk,
         snapshot_disk: Arc::new(disk("snapshot-disk")?),
@@ -161,9 +162,9 @@ async fn open_and_run(
     let listeners = tls.wrap(Listeners::bind(world.net.as_ref(), &config).await?);
     let shutdown = Box::pin(async {
         shutdown.await;
-        systemd::notify(systemd::ServiceState::Stopping);
+        systemd::notify(systemd::SystemdState::Stopping);
     });
-    let ready = Box::new(|_consensus: &_| systemd::notify(systemd::ServiceState::Ready));
+    let ready = Box::new(|_consensus: &_| systemd::notify(systemd::SystemdState::Ready));
     let storage = StorageOptions::default();
     let ended =
         Box::pin(run_supervised(world, listeners, tls, config, storage, ready, shutdown)).await;
@@ -282,7 +283,7 @@ async fn start_and_serve(
         biased;
         () = shutdown.as_mut() => return Ok(ExitReason::Requested),
         started = Consensus::start(options, tls.world_of_peers(&world), peer) => started?,
-        never = answer_meanwhile(client.as_mut()) => match never {},
+        never = reject_while_starting(client.as_mut()) => match never {},
         never = &mut probing => match never {},
     };
     observe(&consensus);
@@ -290,13 +291,13 @@ async fn start_and_serve(
     let sites = archiver
         .clone()
         .map(|archiver| sites::start(&config, &world, &consensus, archiver, witness_user));
-    let door = Door::open(consensus.clone(), &world, Limits::default());
-    door.issue_tokens(config.security.auth_token.policy());
-    door.publish_member_list(config.security.is_member_list_public);
-    door.protect(config.protection.clone())?;
+    let service = Service::open(consensus.clone(), &world, Limits::default());
+    service.set_token_policy(config.security.auth_token.policy());
+    service.set_member_list_public(config.security.is_member_list_public);
+    service.protect(config.protection.clone())?;
     let connections = Arc::new(Connections::new(world.net.connections_max()));
     let etcd = EtcdApi::new(
-        door.clone(),
+        service.clone(),
         consensus.clone(),
         config.watch_progress_interval,
         tls.peer_scheme(),
@@ -306,7 +307,7 @@ async fn start_and_serve(
     let urls = consensus.own_record().client_urls;
     let observed = Observed {
         reliability: &reliability,
-        door: &door,
+        service: &service,
         consensus: &consensus,
         requests: &requests,
         etcd: &etcd,
@@ -315,8 +316,8 @@ async fn start_and_serve(
     let counted = Arc::clone(&connections);
     let metrics = Metrics::new(observed, started, move || counted.counts(), move || tls.reports());
     let node = Arc::new(AppState {
-        port: PortState::new(consensus.clone(), door.body_budget().clone()),
-        door,
+        port: ClientPortState::new(consensus.clone(), service.body_budget().clone()),
+        service,
         etcd,
         requests,
         metrics,
@@ -332,7 +333,7 @@ async fn start_and_serve(
         config.security.console_administers,
     );
     let allowed = &config.security.allowed_hosts;
-    let web_pages = WebPages::new(&config.client_addr, &config.advertise_client_urls, allowed);
+    let web_pages = OriginPolicy::new(&config.client_addr, &config.advertise_client_urls, allowed);
     let dispatcher = Dispatcher::new(Arc::clone(&node), Arc::clone(&console), web_pages);
     let server = Server::start(client, Arc::clone(&dispatcher), connections, consensus.clone());
     probes.attach(dispatcher);

@@ -18,14 +18,14 @@ const SOCKET: &str = "NOTIFY_SOCKET";
 
 /// The state that is reported to the supervisor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ServiceState {
+pub(crate) enum SystemdState {
     /// The node serves requests.
     Ready,
     /// The node was told to stop, and finishes running requests.
     Stopping,
 }
 
-impl ServiceState {
+impl SystemdState {
     const fn message(self) -> &'static str {
         match self {
             Self::Ready => "READY=1\nSTATUS=serves requests",
@@ -35,7 +35,7 @@ impl ServiceState {
 }
 
 /// Notifies the supervisor, if there is one. An error is only logged: the node works without it.
-pub(crate) fn notify(state: ServiceState) {
+pub(crate) fn notify(state: SystemdState) {
     let Some(address) = env::var_os(SOCKET) else { return };
     if let Err(error) = send(&address, state.message()) {
         debug!(%error, ?address, "systemd was not told how the node is");
@@ -71,7 +71,7 @@ mod tests {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let path = folder.path().join("notify");
         let socket = UnixDatagram::bind(&path).expect("binds");
-        send(path.as_os_str(), ServiceState::Ready.message()).expect("is sent");
+        send(path.as_os_str(), SystemdState::Ready.message()).expect("is sent");
         assert!(received(&socket).starts_with("READY=1\n"));
         #[cfg(target_os = "linux")]
         {
@@ -79,7 +79,7 @@ mod tests {
             let name = format!("mainstay-test-{}", std::process::id());
             let address = SocketAddr::from_abstract_name(&name).expect("is a name");
             let socket = UnixDatagram::bind_addr(&address).expect("binds");
-            send(OsStr::new(&format!("@{name}")), ServiceState::Stopping.message())
+            send(OsStr::new(&format!("@{name}")), SystemdState::Stopping.message())
                 .expect("is sent");
             assert!(received(&socket).starts_with("STOPPING=1\n"));
         }

@@ -14,7 +14,7 @@ pub(crate) async fn run(node: &AppState, consensus: &Consensus, console: &Consol
     let mut logged = None;
     loop {
         mainstay_world::sleep(SECOND).await;
-        let reason = node.door.write_mode().reason();
+        let reason = node.service.write_mode().reason();
         if std::mem::replace(&mut logged, reason) != reason {
             match reason {
                 Some(reason) => warn!(

@@ -104,7 +104,7 @@ fn catch_panic<'a, T>(
 }
 
 impl ObjectStore for CloudObjects {
-    fn place(&self) -> &str {
+    fn location(&self) -> &str {
         &self.place
     }
 

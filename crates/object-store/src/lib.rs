@@ -27,12 +27,12 @@ mod transport;
 
 use std::sync::Arc;
 
-use mainstay_world::{FolderObjects, ObjectStore};
+use mainstay_world::{FileSystemObjectStore, ObjectStore};
 
 use crate::{
     cloud_objects::CloudObjects,
     cloud_setup::{Bucket, SetupError},
-    location::{CloudLocation, Service},
+    location::{CloudLocation, CloudProvider},
 };
 
 pub use environment::Environment;
@@ -49,7 +49,7 @@ pub fn open(url: &str, environment: &Environment) -> Result<Arc<dyn ObjectStore>
         Location::Folder(folder) => {
             // Fails only without a working directory.
             let folder = std::path::absolute(&folder).unwrap_or(folder);
-            Ok(Arc::new(FolderObjects::new(&folder)))
+            Ok(Arc::new(FileSystemObjectStore::new(&folder)))
         }
         Location::Cloud(cloud) => {
             let bucket = connect(&cloud, environment)?;
@@ -63,9 +63,9 @@ fn connect(location: &CloudLocation, environment: &Environment) -> Result<Bucket
     #[expect(deprecated, reason = "the provider with post-quantum algorithms needs cmake")]
     let _chosen_already = rustls::crypto::ring::default_provider().install_default();
     let connected = match location.service {
-        Service::S3 => s3::connect(location, environment),
-        Service::Google => google::connect(location, environment),
-        Service::Azure => azure::connect(location, environment),
+        CloudProvider::S3 => s3::connect(location, environment),
+        CloudProvider::Google => google::connect(location, environment),
+        CloudProvider::Azure => azure::connect(location, environment),
     };
     let place = location.place();
     connected.map_err(|error| match error {

@@ -24,7 +24,7 @@ pub enum Location {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CloudLocation {
     /// The service.
-    pub service: Service,
+    pub service: CloudProvider,
     /// The bucket, or Azure's container.
     pub bucket: String,
     /// The folder, without slashes around it; may be empty.
@@ -35,7 +35,7 @@ pub struct CloudLocation {
 
 /// A cloud storage service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Service {
+pub enum CloudProvider {
     /// Amazon S3, and everything with its API.
     S3,
     /// Google Cloud Storage.
@@ -101,7 +101,7 @@ pub enum LocationError {
 /// The settings after the `?`.
 const SETTINGS: [&str; 5] = ["account", "credentials", "endpoint", "path_style", "region"];
 
-impl Service {
+impl CloudProvider {
     /// The scheme of its URLs.
     #[must_use]
     pub const fn scheme(self) -> &'static str {
@@ -116,7 +116,7 @@ impl Service {
 impl CloudLocation {
     /// The URL without settings.
     #[must_use]
-    pub fn place(&self) -> String {
+    pub fn display_url(&self) -> String {
         let slash = if self.folder.is_empty() { "" } else { "/" };
         format!("{}://{}{slash}{}", self.service.scheme(), self.bucket, self.folder)
     }
@@ -146,13 +146,13 @@ impl Location {
         };
         let service = match scheme.to_ascii_lowercase().as_str() {
             "file" => return folder(rest),
-            "s3" | "s3a" => Service::S3,
-            "gs" => Service::Google,
-            "az" | "azure" => Service::Azure,
+            "s3" | "s3a" => CloudProvider::S3,
+            "gs" => CloudProvider::Google,
+            "az" | "azure" => CloudProvider::Azure,
             _ => return Err(LocationError::Scheme { scheme: scheme.to_owned() }),
         };
-        let (place, settings) = rest.split_once('?').unwrap_or((rest, ""));
-        let (bucket, folder) = place.split_once('/').unwrap_or((place, ""));
+        let (display_url, settings) = rest.split_once('?').unwrap_or((rest, ""));
+        let (bucket, folder) = display_url.split_once('/').unwrap_or((display_url, ""));
         if bucket.contains('@') || bucket.contains(':') {
             return Err(LocationError::Credentials);
         }
@@ -173,10 +173,10 @@ impl Location {
 
     /// The location without settings, for messages.
     #[must_use]
-    pub fn place(&self) -> String {
+    pub fn display_url(&self) -> String {
         match self {
             Self::Folder(folder) => format!("file://{}", folder.display()),
-            Self::Cloud(cloud) => cloud.place(),
+            Self::Cloud(cloud) => cloud.display_url(),
         }
     }
 }
@@ -258,9 +258,9 @@ mod tests {
             assert_eq!(Location::parse(text), Ok(Location::Folder(path.into())), "{text}");
         }
         let found = cloud("s3://bucket/a/b/?endpoint=http%3A%2F%2F127.0.0.1%3A9000&region=eu-1");
-        assert_eq!(found.place(), "s3://bucket/a/b");
+        assert_eq!(found.display_url(), "s3://bucket/a/b");
         assert_eq!(found.setting("endpoint"), Some("http://127.0.0.1:9000"));
-        assert_eq!(cloud("gs://bucket").place(), "gs://bucket");
+        assert_eq!(cloud("gs://bucket").display_url(), "gs://bucket");
         assert!(cloud("az://c/p?credentials=instance").uses_instance());
     }
 

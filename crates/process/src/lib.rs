@@ -15,7 +15,7 @@ pub use descendants::descendants;
 pub use event_loop::{block_on, on_one_thread};
 pub use log::Log;
 pub use os::{
-    Reaped, Signal, adopt_orphans, cpu_time, die_with_parent, leave_session, reap, send_signal,
+    ReapResult, Signal, adopt_orphans, cpu_time, die_with_parent, leave_session, reap, send_signal,
     signal_at_parent_death, survive_file_size_limits, use_small_pages,
 };
 pub use rotated_file::RotatedFile;

@@ -73,7 +73,7 @@ pub fn leave_session() {
 
 /// The result of [`reap`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Reaped {
+pub enum ReapResult {
     /// The child with this process id has ended.
     Ended(u32, ExitStatus),
     /// All children are running.
@@ -83,15 +83,15 @@ pub enum Reaped {
 }
 
 /// Collects any one child that has ended, without waiting.
-pub fn reap() -> Reaped {
+pub fn reap() -> ReapResult {
     let mut status = 0;
     // SAFETY: `status` is a valid place for the answer.
     let pid = unsafe { libc::waitpid(-1, &raw mut status, libc::WNOHANG) };
     match u32::try_from(pid) {
-        Ok(0) => Reaped::Running,
-        Ok(pid) => Reaped::Ended(pid, ExitStatus::from_raw(status)),
+        Ok(0) => ReapResult::Running,
+        Ok(pid) => ReapResult::Ended(pid, ExitStatus::from_raw(status)),
         // A call that does not wait is not interrupted, so this is ECHILD.
-        Err(_negative) => Reaped::NoChildren,
+        Err(_negative) => ReapResult::NoChildren,
     }
 }
 

@@ -1,4 +1,4 @@
-//! The overhead of the service for a request on a running node: [`Door::admit`] and releasing the
+//! The overhead of the service for a request on a running node: [`Service::admit`] and releasing the
 //! permit.
 //!
 //! Run `cargo bench -p mainstay-service`. The targets: 350 ns for the whole stack, and 300 ns for the
@@ -8,14 +8,14 @@ use std::{error::Error, hint::black_box, path::Path, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use mainstay_consensus::{
-    ArchiveFloor, Birth, BootstrapPeer, Consensus, Options, Versions, WriteGate,
+    ArchiveFloor, BootstrapMode, BootstrapPeer, Consensus, Options, Versions, WriteGate,
 };
 use mainstay_kv::{
     AUTH_FORMAT, AuthCommand, KeyRange, Settings,
     auth::{KeyAccess, Permission, Secret},
 };
 use mainstay_service::{
-    Access, Door, Identity, Limits, Priority, Protection, RequestContext, RequestCost,
+    Access, Identity, Limits, Priority, Protection, RequestContext, RequestCost, Service,
 };
 use mainstay_world::{
     Buggify, Instant, MemoryHistory, Net, RealDisk, RealNet, Scope, World, sleep, timeout,
@@ -85,7 +85,7 @@ fn context(identity: Identity, host: u32) -> RequestContext {
 }
 
 /// Enables authentication, and logs in a user with one role for each of many prefixes.
-async fn user_with_many_roles(service: &Door) -> Outcome<Identity> {
+async fn user_with_many_roles(service: &Service) -> Outcome<Identity> {
     let anybody = || context(Identity::Anonymous, 1);
     let grant =
         |user: &str, role: &str| AuthCommand::GrantRole { user: user.into(), role: role.into() };
@@ -105,7 +105,7 @@ async fn user_with_many_roles(service: &Door) -> Outcome<Identity> {
 }
 
 /// Starts a cluster of one node.
-async fn open(folder: &Path) -> Outcome<Door> {
+async fn open(folder: &Path) -> Outcome<Service> {
     let listener = RealNet.bind("127.0.0.1:0").await?;
     let own =
         BootstrapPeer { name: "bench".into(), peer_address: listener.local_addr()?.to_string() };
@@ -116,7 +116,7 @@ async fn open(folder: &Path) -> Outcome<Door> {
         zone: String::new(),
         site: String::new(),
         version: String::new(),
-        birth: Birth::Bootstrap(vec![own]),
+        birth: BootstrapMode::Bootstrap(vec![own]),
         settings: Settings::default(),
         storage: Default::default(),
         archive_floor: ArchiveFloor::default(),
@@ -140,5 +140,5 @@ async fn open(folder: &Path) -> Outcome<Door> {
         }
     };
     timeout(TIMEOUT, has_users).await?;
-    Ok(Door::open(consensus, &world, Limits::default()))
+    Ok(Service::open(consensus, &world, Limits::default()))
 }

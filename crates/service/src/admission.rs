@@ -41,15 +41,15 @@ use tokio::sync::oneshot;
 
 use self::{
     cost::RequestCost,
-    limits::{InFlight, InFlightPermits},
+    limits::{InFlightCounters, InFlightPermits},
     memory::MemoryGauge,
-    protection::{Mechanism, Protection},
+    protection::{Protection, ProtectionMechanism},
     rates::{RateLimiter, Throttled},
-    stats::{Compartment, Load},
+    stats::{Load, QueueLoad},
 };
 use crate::{
     auth::authorizer::Caller,
-    error::{DoorError, limit::Limit},
+    error::{ServiceError, limit::Limit},
     sabotage::Sabotage,
 };
 
@@ -73,7 +73,7 @@ type Queue = FairQueue<oneshot::Sender<()>>;
 /// Applies the memory limit, the rates and the fair queues to requests.
 #[derive(Debug)]
 pub(crate) struct AdmissionController {
-    in_flight: Arc<InFlight>,
+    in_flight: Arc<InFlightCounters>,
     sabotage: Sabotage,
     /// The origin of the timestamps that are passed to the resilience patterns.
     started: Instant,
@@ -119,7 +119,7 @@ enum AdmissionWait {
 }
 
 impl AdmissionController {
-    pub(crate) fn new(in_flight: Arc<InFlight>, sabotage: Sabotage) -> Self {
+    pub(crate) fn new(in_flight: Arc<InFlightCounters>, sabotage: Sabotage) -> Self {
         let protection = Protection::default();
         let slots = protection.concurrency;
         let state = AdmissionState {
@@ -164,7 +164,7 @@ impl AdmissionController {
         &'a self,
         request: &AdmissionRequest<'_>,
         permit: &mut AdmissionPermit<'a>,
-    ) -> Result<(), DoorError> {
+    ) -> Result<(), ServiceError> {
         match self.decide(request, permit)? {
             // Boxed: rare, and it keeps the futures of requests small.
             Some(wait) => Box::pin(self.wait(request, permit, wait)).await,
@@ -174,7 +174,7 @@ impl AdmissionController {
 
     /// Admits a request of [`RequestCost::Local`] that cannot wait. It uses a reserved token early,
     /// or a client that is being slowed down to its rate could never start a watch.
-    pub(crate) fn admit_now(&self, request: &AdmissionRequest<'_>) -> Result<(), DoorError> {
+    pub(crate) fn admit_now(&self, request: &AdmissionRequest<'_>) -> Result<(), ServiceError> {
         match self.decide(request, &mut self.permit(request))? {
             Some(AdmissionWait::Token(throttled)) if !throttled.is_reserved => {
                 Err(self.refuse(throttled))
@@ -188,12 +188,13 @@ impl AdmissionController {
         &'a self,
         request: &AdmissionRequest<'_>,
         permit: &mut AdmissionPermit<'a>,
-    ) -> Result<Option<AdmissionWait>, DoorError> {
+    ) -> Result<Option<AdmissionWait>, ServiceError> {
         let mut state = self.state();
         let is_on = |mechanism| state.action(mechanism, request) == Action::Enforce;
-        permit.is_urgent = self.sabotage.is_urgent(request.is_urgent() && is_on(Mechanism::Lanes));
+        permit.is_urgent =
+            self.sabotage.is_urgent(request.is_urgent() && is_on(ProtectionMechanism::Lanes));
         permit.may_fall_back =
-            request.context.stale_if_error.is_some() && is_on(Mechanism::Fallback);
+            request.context.stale_if_error.is_some() && is_on(ProtectionMechanism::Fallback);
         permit.in_flight = Some(self.in_flight.take(request.cost, permit.is_urgent)?);
         if !request.is_urgent() {
             self.check_memory(&state, request)?;
@@ -208,13 +209,13 @@ impl AdmissionController {
         &self,
         state: &AdmissionState,
         request: &AdmissionRequest<'_>,
-    ) -> Result<(), DoorError> {
+    ) -> Result<(), ServiceError> {
         let threshold = state.memory_bytes_max.zip(request.shed_from());
         if threshold.is_none_or(|(max, percent)| self.memory_bytes(state) < max / 100 * percent) {
             return Ok(());
         }
         let stats = &self.in_flight.stats;
-        match state.action(Mechanism::Memory, request) {
+        match state.action(ProtectionMechanism::Memory, request) {
             Action::Enforce => return Err(stats.refuse_for(Limit::Memory, None, RETRY_LATER)),
             Action::Observe => stats.observe(Limit::Memory),
             Action::Skip => {}
@@ -236,7 +237,7 @@ impl AdmissionController {
         state: &mut AdmissionState,
         request: &AdmissionRequest<'_>,
     ) -> Option<Throttled> {
-        let action = state.action(Mechanism::Rates, request);
+        let action = state.action(ProtectionMechanism::Rates, request);
         let rates = state.rates.as_mut().filter(|_rates| action != Action::Skip)?;
         let now = Instant::now();
         // Local requests ignore the deadline: for a watch on an old stream it has long passed.
@@ -259,9 +260,9 @@ impl AdmissionController {
         state: &mut AdmissionState,
         request: &AdmissionRequest<'_>,
         permit: &mut AdmissionPermit<'_>,
-    ) -> Result<Option<AdmissionWait>, DoorError> {
+    ) -> Result<Option<AdmissionWait>, ServiceError> {
         let AdmissionRequest { client, cost, .. } = *request;
-        let action = state.action(Mechanism::Fairness, request);
+        let action = state.action(ProtectionMechanism::Fairness, request);
         if !permit.is_urgent && cost != RequestCost::Local && action != Action::Skip {
             let queue = state.queue(cost);
             permit.ticket = queue.enter(client, cost.slots());
@@ -291,7 +292,7 @@ impl AdmissionController {
         request: &AdmissionRequest<'_>,
         permit: &mut AdmissionPermit<'_>,
         wait: AdmissionWait,
-    ) -> Result<(), DoorError> {
+    ) -> Result<(), ServiceError> {
         let now = Instant::now();
         let wait_max = request.context.wait_max(now);
         let wait = match wait {
@@ -315,7 +316,7 @@ impl AdmissionController {
         throttled: Throttled,
         cost: RequestCost,
         wait_max: Duration,
-    ) -> Result<(), DoorError> {
+    ) -> Result<(), ServiceError> {
         if self.in_flight.is_nearly_full(cost) {
             return Err(self.refuse(throttled));
         }
@@ -330,7 +331,7 @@ impl AdmissionController {
         Err(self.refuse(throttled))
     }
 
-    fn refuse(&self, Throttled { limit, of, wait, .. }: Throttled) -> DoorError {
+    fn refuse(&self, Throttled { limit, of, wait, .. }: Throttled) -> ServiceError {
         // Rounded up, since clients receive the delay in whole milliseconds.
         self.in_flight.stats.refuse_for(limit, of, wait + Duration::from_micros(999))
     }
@@ -339,8 +340,9 @@ impl AdmissionController {
     pub(crate) fn set_protection(&self, protection: Protection) {
         let memory_bytes_max = protection.memory_bytes.or_else(world::memory_bytes_max);
         let mut state = self.state();
-        self.in_flight
-            .set_memory_limit(memory_bytes_max.filter(|_| protection.is_on(Mechanism::Memory)));
+        self.in_flight.set_memory_limit(
+            memory_bytes_max.filter(|_| protection.is_on(ProtectionMechanism::Memory)),
+        );
         if protection.rates != state.protection.rates {
             state.rates = RateLimiter::new(&protection.rates);
         }
@@ -373,7 +375,7 @@ impl AdmissionController {
     /// The part of the load that admission control knows.
     pub(crate) fn load(&self) -> Load {
         let state = self.state();
-        let compartment = |queue: &Queue| Compartment {
+        let compartment = |queue: &Queue| QueueLoad {
             running: queue.used(),
             waiting: queue.waiting() as u64,
             places: queue.places().into(),
@@ -397,7 +399,7 @@ impl AdmissionController {
 }
 
 impl AdmissionState {
-    fn action(&self, mechanism: Mechanism, request: &AdmissionRequest<'_>) -> Action {
+    fn action(&self, mechanism: ProtectionMechanism, request: &AdmissionRequest<'_>) -> Action {
         self.protection.action(mechanism, request.context.listener, request.client)
     }
 

@@ -5,7 +5,7 @@ pub(crate) mod limit;
 use std::{sync::Arc, time::Duration};
 
 use mainstay_consensus::{
-    HandOverError, MembershipError, NotTaken, ProposeError, ReadIndexError, ReadOnlyReason,
+    HandOverError, MembershipError, ProposeError, ReadIndexError, ReadOnlyReason, RequestRejection,
 };
 use mainstay_kv::{AuthRefusal, QueryError, Refusal};
 
@@ -16,14 +16,14 @@ use self::limit::Limit;
 /// Nothing took effect, except with [`Self::OutcomeUnknown`], [`Self::ResponseLost`], and the
 /// unknown outcomes in [`Self::HandOver`] and [`Self::Membership`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum DoorError {
+pub enum ServiceError {
     /// The identity lacks a permission.
     #[error(transparent)]
     Denied(#[from] Denied),
     /// The store refused the operation; the same request will be refused again.
     #[error(transparent)]
     Refused(#[from] Refusal),
-    /// As [`DoorError::Refused`], repeated for a request with the same number or key.
+    /// As [`ServiceError::Refused`], repeated for a request with the same number or key.
     #[error(transparent)]
     RefusedBefore(Refusal),
     /// A read that cannot be served.
@@ -44,13 +44,13 @@ pub enum DoorError {
     },
     /// The response exceeds the size limit.
     #[error("the response has more than {limit} bytes; ask for fewer keys at a time with a limit")]
-    AnswerTooLarge {
+    ResponseTooLarge {
         /// The limit in bytes.
         limit: usize,
     },
     /// The write was not appended to the log.
     #[error(transparent)]
-    NotTaken(#[from] NotTaken),
+    RequestRejection(#[from] RequestRejection),
     /// The write may or may not take effect.
     #[error("the outcome is unknown: {why}; it may or may not take effect")]
     OutcomeUnknown {
@@ -132,12 +132,12 @@ pub enum Denied {
     CutOff,
 }
 
-impl DoorError {
+impl ServiceError {
     /// The read-only reason of this error, if it has one.
     #[must_use]
     pub const fn read_only(&self) -> Option<ReadOnlyReason> {
         match self {
-            Self::NotTaken(NotTaken::ReadOnly { reason }) => Some(*reason),
+            Self::RequestRejection(RequestRejection::ReadOnly { reason }) => Some(*reason),
             Self::Refused(Refusal::SpaceExceeded { .. }) => Some(ReadOnlyReason::Quota),
             Self::Refused(Refusal::ReadOnly) => Some(ReadOnlyReason::Operator),
             Self::Refused(Refusal::Importing) => Some(ReadOnlyReason::Import),
@@ -151,19 +151,19 @@ impl DoorError {
     }
 }
 
-impl From<ProposeError> for DoorError {
+impl From<ProposeError> for ServiceError {
     fn from(error: ProposeError) -> Self {
         match error {
-            ProposeError::NotTaken(not_taken) => Self::NotTaken(not_taken),
+            ProposeError::RequestRejection(rejection) => Self::RequestRejection(rejection),
             ProposeError::OutcomeUnknown { why } => Self::OutcomeUnknown { why },
         }
     }
 }
 
-impl From<ReadIndexError> for DoorError {
+impl From<ReadIndexError> for ServiceError {
     fn from(error: ReadIndexError) -> Self {
         match error {
-            ReadIndexError::NotTaken(not_taken) => Self::NotTaken(not_taken),
+            ReadIndexError::RequestRejection(rejection) => Self::RequestRejection(rejection),
             ReadIndexError::Overloaded { retry_after } => {
                 Self::Overloaded { limit: Limit::Reads, of: None, retry_after }
             }

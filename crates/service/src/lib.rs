@@ -1,7 +1,7 @@
 //! The only way from a request to the store.
 //!
-//! Every request of a client, over any protocol, becomes a call of [`Door`] with a
-//! [`RequestContext`]. It is authorized, admitted and executed, and a [`DoorError`] says whether it
+//! Every request of a client, over any protocol, becomes a call of [`Service`] with a
+//! [`RequestContext`]. It is authorized, admitted and executed, and a [`ServiceError`] says whether it
 //! may have taken effect.
 //!
 //! | module | job |
@@ -43,7 +43,7 @@ pub use admission::{
     cost::RequestCost,
     limits::Limits,
     protection::{Protection, ProtectionError},
-    stats::{Compartment, LimitCounts, Load},
+    stats::{LimitCounts, Load, QueueLoad},
 };
 pub use audit::{
     AUDIT_TARGET,
@@ -54,15 +54,17 @@ pub use auth::{
     tokens::{JwtKey, TokenPolicy},
 };
 pub use context::{CertificateUser, ClientApi, Identity, Priority, RequestContext};
-pub use error::{Denied, DoorError, limit::Limit};
-pub use mainstay_consensus::{Span, StageTimes, WRITE_STAGES};
+pub use error::{Denied, ServiceError, limit::Limit};
+pub use mainstay_consensus::{StageTimes, TraceSpan, WRITE_STAGES};
 pub use read::{
     PageBounds,
     history::HistoryReader,
-    range_parts::{PairSize, RangeParts},
+    range_parts::{ChunkedRange, PairSize},
 };
 pub use response::{Consistency, Freshness, ImportState, Read, TxnResult, Written};
-pub use service::{Door, admin::AuditEntry, authorized::Authorized, large_txn::TxnParts};
+pub use service::{
+    Service, admin::AuditEntry, authorized::Authorized, large_txn::ChunkedTxnResult,
+};
 pub use watch::{
     CancelReason, Watch, WatchMessage, WatchPosition, WatchRequest, registry::Watcher,
     revision::WatchedRevision,

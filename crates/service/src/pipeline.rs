@@ -24,7 +24,8 @@ use mainstay_world::{History, World};
 
 use crate::{
     admission::{
-        AdmissionController, AdmissionPermit, AdmissionRequest, cost::RequestCost, limits::InFlight,
+        AdmissionController, AdmissionPermit, AdmissionRequest, cost::RequestCost,
+        limits::InFlightCounters,
     },
     audit::{self, refusals::RefusalLog},
     auth::{
@@ -32,7 +33,7 @@ use crate::{
         rules::Access,
     },
     context::RequestContext,
-    error::{Denied, DoorError},
+    error::{Denied, ServiceError},
     read::fallback::StaleFallback,
     sabotage::Sabotage,
     write::sampler::WriteSampler,
@@ -42,7 +43,7 @@ use crate::{
 pub(crate) struct Pipeline {
     pub(crate) authorizer: Arc<Authorizer>,
     pub(crate) admission: AdmissionController,
-    pub(crate) in_flight: Arc<InFlight>,
+    pub(crate) in_flight: Arc<InFlightCounters>,
     pub(crate) consensus: Consensus,
     pub(crate) sampler: WriteSampler,
     pub(crate) fallback: StaleFallback,
@@ -53,7 +54,11 @@ pub(crate) struct Pipeline {
 }
 
 impl Pipeline {
-    pub(crate) fn new(consensus: Consensus, world: &World, in_flight: Arc<InFlight>) -> Self {
+    pub(crate) fn new(
+        consensus: Consensus,
+        world: &World,
+        in_flight: Arc<InFlightCounters>,
+    ) -> Self {
         let sabotage = Sabotage(world.buggify.clone());
         Self {
             authorizer: Arc::new(Authorizer::new(consensus.clone(), world.buggify.clone())),
@@ -77,7 +82,7 @@ impl Pipeline {
         context: &RequestContext,
         access: Access<'_>,
         cost: RequestCost,
-    ) -> Result<AdmissionPermit<'_>, DoorError> {
+    ) -> Result<AdmissionPermit<'_>, ServiceError> {
         let caller = match cost {
             RequestCost::Write { .. } => Some(self.authorizer.authorize(context, access).await?),
             RequestCost::Local | RequestCost::Read => {
@@ -129,9 +134,9 @@ impl Pipeline {
         &self,
         operation: &'static str,
         context: &RequestContext,
-        error: &DoorError,
+        error: &ServiceError,
     ) {
-        if !matches!(error, DoorError::OutcomeUnknown { .. }) {
+        if !matches!(error, ServiceError::OutcomeUnknown { .. }) {
             self.record_refusal(operation, context, error);
         }
     }

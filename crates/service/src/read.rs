@@ -15,12 +15,12 @@ pub(crate) mod txn_plan;
 pub(crate) mod validation;
 
 use mainstay_consensus::Consensus;
-use mainstay_kv::{KeyRange, KeyValue, QueryError, RangeAnswer, RangeEnd, RangeQuery, Store};
+use mainstay_kv::{KeyRange, KeyValue, QueryError, RangeEnd, RangeOutcome, RangeQuery, Store};
 use mainstay_world::Instant;
 
 use crate::{
-    admission::limits::{InFlight, ResponseReservation},
-    error::DoorError,
+    admission::limits::{InFlightCounters, ResponseReservation},
+    error::ServiceError,
 };
 
 /// The keys in one slice.
@@ -58,7 +58,7 @@ pub struct PageBounds {
 /// A range read with its limits.
 pub(crate) struct RangeRead<'a> {
     pub(crate) query: &'a RangeQuery,
-    pub(crate) in_flight: &'a InFlight,
+    pub(crate) in_flight: &'a InFlightCounters,
     /// The read fails after this time.
     pub(crate) deadline: Instant,
     /// The limits of a page; `None` to return everything that the query selects.
@@ -70,7 +70,7 @@ impl RangeRead<'_> {
     pub(crate) async fn run(
         &self,
         reader: &impl StoreReader,
-    ) -> Result<(RangeAnswer, u64), DoorError> {
+    ) -> Result<(RangeOutcome, u64), ServiceError> {
         let mut restarts = 0;
         loop {
             let mut reservation = self.in_flight.reserve_response();
@@ -85,7 +85,7 @@ impl RangeRead<'_> {
                 Box::pin(self.read_sorted(reader, &mut reservation)).await
             };
             match result {
-                Err(DoorError::Query(QueryError::Compacted { .. }))
+                Err(ServiceError::Query(QueryError::Compacted { .. }))
                     if self.query.revision == 0 && restarts < RESTARTS_MAX =>
                 {
                     restarts += 1;
@@ -99,20 +99,20 @@ impl RangeRead<'_> {
         &self,
         reader: &impl StoreReader,
         reservation: &mut ResponseReservation<'_>,
-    ) -> Result<(RangeAnswer, u64), DoorError> {
+    ) -> Result<(RangeOutcome, u64), ServiceError> {
         let limit = self.query.limit;
         let next_limit =
             |got: u64| if limit == 0 { SLICE_KEYS } else { SLICE_KEYS.min(limit - got) };
         let mut slice = RangeQuery { limit: next_limit(0), ..self.query.clone() };
-        let mut whole: Option<(RangeAnswer, u64)> = None;
+        let mut whole: Option<(RangeOutcome, u64)> = None;
         loop {
             let (mut next, revision) = reader.read(|store| (store.page(&slice), store.revision()));
-            let next = next.as_mut().map_err(|error| DoorError::Query(*error))?;
+            let next = next.as_mut().map_err(|error| ServiceError::Query(*error))?;
             let cut = self.cut(next, reservation.bytes());
             reservation.grow(pairs_bytes(&next.pairs))?;
             // The first slice fixes the revision.
             let (result, revision) = whole.get_or_insert_with(|| {
-                (RangeAnswer { pairs: Vec::new(), more: false, count: 0 }, revision)
+                (RangeOutcome { pairs: Vec::new(), more: false, count: 0 }, revision)
             });
             if slice.revision == 0 {
                 slice.revision = *revision;
@@ -132,20 +132,23 @@ impl RangeRead<'_> {
         }
     }
 
-    async fn count_only(&self, reader: &impl StoreReader) -> Result<(RangeAnswer, u64), DoorError> {
+    async fn count_only(
+        &self,
+        reader: &impl StoreReader,
+    ) -> Result<(RangeOutcome, u64), ServiceError> {
         let now = reader.read(Store::revision);
         let revision = if self.query.revision == 0 { now } else { self.query.revision };
         let count = self.count(reader, self.query.range.clone(), revision).await?;
-        Ok((RangeAnswer { count, ..RangeAnswer::default() }, now))
+        Ok((RangeOutcome { count, ..RangeOutcome::default() }, now))
     }
 
     /// Counts the keys of the range after the last one of a response, if they are to be counted.
     async fn count_left_out(
         &self,
         reader: &impl StoreReader,
-        result: &RangeAnswer,
+        result: &RangeOutcome,
         revision: u64,
-    ) -> Result<u64, DoorError> {
+    ) -> Result<u64, ServiceError> {
         let counted = self.page.is_none_or(|page| page.counted);
         let Some(last) = result.pairs.last().filter(|_last| result.more && counted) else {
             return Ok(0);
@@ -160,7 +163,7 @@ impl RangeRead<'_> {
         reader: &impl StoreReader,
         mut range: KeyRange,
         revision: u64,
-    ) -> Result<u64, DoorError> {
+    ) -> Result<u64, ServiceError> {
         let mut count = 0;
         loop {
             let part = reader.read(|store| store.count_part(&range, revision, COUNT_STEPS))?;
@@ -172,15 +175,15 @@ impl RangeRead<'_> {
     }
 
     /// Lets other tasks run between two slices.
-    pub(crate) async fn yield_between_slices(&self) -> Result<(), DoorError> {
+    pub(crate) async fn yield_between_slices(&self) -> Result<(), ServiceError> {
         let _turn = self.in_flight.slices.acquire().await;
         tokio::task::yield_now().await;
-        if Instant::now() >= self.deadline { Err(DoorError::ReadTimeout) } else { Ok(()) }
+        if Instant::now() >= self.deadline { Err(ServiceError::ReadTimeout) } else { Ok(()) }
     }
 
     /// Truncates `slice` where the page, which has `before` bytes so far, is full; returns whether
     /// it did. A page has at least one pair.
-    fn cut(&self, slice: &mut RangeAnswer, before: usize) -> bool {
+    fn cut(&self, slice: &mut RangeOutcome, before: usize) -> bool {
         let Some(cut_bytes) = self.page.map(|page| page.bytes_max) else { return false };
         let mut bytes = before;
         let stays = slice.pairs.iter().position(|pair| {
@@ -198,7 +201,7 @@ impl RangeRead<'_> {
 fn read_single_key(
     reader: &impl StoreReader,
     query: &RangeQuery,
-) -> Result<(RangeAnswer, u64), DoorError> {
+) -> Result<(RangeOutcome, u64), ServiceError> {
     let (result, revision) = reader.read(|store| (store.range(query), store.revision()));
     Ok((result?, revision))
 }
@@ -228,11 +231,11 @@ mod tests {
     }
 
     /// The response as the store gives it at once.
-    fn naive(store: &TestStore, query: &RangeQuery) -> RangeAnswer {
+    fn naive(store: &TestStore, query: &RangeQuery) -> RangeOutcome {
         store.read(|store| store.range(query)).expect("can be read")
     }
 
-    async fn sliced(store: &TestStore, query: &RangeQuery) -> Result<RangeAnswer, DoorError> {
+    async fn sliced(store: &TestStore, query: &RangeQuery) -> Result<RangeOutcome, ServiceError> {
         bounded(store, query, Limits::default(), None).await
     }
 
@@ -241,8 +244,8 @@ mod tests {
         query: &RangeQuery,
         limits: Limits,
         page: Option<PageBounds>,
-    ) -> Result<RangeAnswer, DoorError> {
-        let in_flight = InFlight::new(limits);
+    ) -> Result<RangeOutcome, ServiceError> {
+        let in_flight = InFlightCounters::new(limits);
         let deadline = Instant::now() + std::time::Duration::from_secs(60);
         let read = RangeRead { query, in_flight: &in_flight, deadline, page };
         read.run(store).await.map(|(result, _revision)| result)
@@ -299,7 +302,7 @@ mod tests {
         assert_eq!(result, Ok(naive(&store, &query)));
         let past = RangeQuery { revision, ..query };
         let result = sliced(&store, &past).await;
-        assert!(matches!(result, Err(DoorError::Query(QueryError::Compacted { .. }))));
+        assert!(matches!(result, Err(ServiceError::Query(QueryError::Compacted { .. }))));
     }
 
     #[tokio::test]
@@ -329,7 +332,7 @@ mod tests {
         let limits = Limits { response_bytes_max: 5_000, ..Limits::default() };
         let query = RangeQuery::new(KeyRange::all());
         let refused = bounded(&store, &query, limits.clone(), None).await;
-        assert_eq!(refused, Err(DoorError::AnswerTooLarge { limit: 5_000 }));
+        assert_eq!(refused, Err(ServiceError::AnswerTooLarge { limit: 5_000 }));
         let few = RangeQuery { limit: 10, ..query };
         bounded(&store, &few, limits, None).await.expect("fewer keys fit");
     }
@@ -349,7 +352,7 @@ mod tests {
             let bounds = PageBounds { counted: false, ..bounds };
             let uncounted = bounded(&store, &query, Limits::default(), Some(bounds)).await;
             let count = page.pairs.len() as u64;
-            assert_eq!(uncounted, Ok(RangeAnswer { count, ..page.clone() }));
+            assert_eq!(uncounted, Ok(RangeOutcome { count, ..page.clone() }));
             let stays = page.pairs.len();
             assert_eq!(page.pairs, all.pairs[..stays]);
             assert_eq!((page.more, page.count), (stays < keys, all.count), "{cut_bytes}");
@@ -365,9 +368,9 @@ mod tests {
     async fn a_read_that_takes_too_long_times_out() {
         let store = filled(usize::try_from(SLICE_KEYS).expect("fits") + 1);
         let query = RangeQuery::new(KeyRange::all());
-        let in_flight = InFlight::new(Limits::default());
+        let in_flight = InFlightCounters::new(Limits::default());
         let deadline = Instant::now();
         let read = RangeRead { query: &query, in_flight: &in_flight, deadline, page: None };
-        assert_eq!(read.run(&store).await, Err(DoorError::ReadTimeout));
+        assert_eq!(read.run(&store).await, Err(ServiceError::ReadTimeout));
     }
 }

@@ -12,7 +12,7 @@ use mainstay_kv::{Settings, TXN_DEPTH_MAX};
 
 pub use self::{
     body_budget::{BodyBudget, BodyReservation, BudgetExceeded},
-    json_scan::JsonScan,
+    json_scan::JsonLimitScanner,
 };
 
 /// The limits on the lists of a request.
@@ -45,7 +45,7 @@ impl ListLimits {
 
 /// The limit that a request exceeds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum Excess {
+pub enum ListLimitError {
     /// [`ListLimits::items`].
     #[error("a list has more than the {0} items allowed")]
     Items(u64),

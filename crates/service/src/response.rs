@@ -27,7 +27,7 @@ pub enum Freshness {
 
 /// The result of a write that was committed and applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Written<T> {
+pub struct WriteResult<T> {
     /// The outcome.
     pub outcome: T,
     /// The store's revision after the write.
@@ -38,10 +38,10 @@ pub struct Written<T> {
     pub repeated: bool,
 }
 
-impl<T> Written<T> {
+impl<T> WriteResult<T> {
     /// The same write with another outcome.
-    pub(crate) const fn with<U: Copy>(&self, outcome: U) -> Written<U> {
-        Written {
+    pub(crate) const fn with<U: Copy>(&self, outcome: U) -> WriteResult<U> {
+        WriteResult {
             outcome,
             revision: self.revision,
             sequence: self.sequence,
@@ -50,15 +50,18 @@ impl<T> Written<T> {
     }
 
     /// Converts the outcome; `None` if `convert` returns that.
-    pub(crate) fn filter_map<U>(self, convert: impl FnOnce(T) -> Option<U>) -> Option<Written<U>> {
+    pub(crate) fn filter_map<U>(
+        self,
+        convert: impl FnOnce(T) -> Option<U>,
+    ) -> Option<WriteResult<U>> {
         let Self { outcome, revision, sequence, repeated } = self;
-        Some(Written { outcome: convert(outcome)?, revision, sequence, repeated })
+        Some(WriteResult { outcome: convert(outcome)?, revision, sequence, repeated })
     }
 }
 
 /// The result of a read.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Read<T> {
+pub struct ReadResult<T> {
     /// The response.
     pub value: T,
     /// The store's revision at the time of the read, whichever revision was requested.

@@ -1,7 +1,7 @@
 //! The planted bugs of watches, permissions and lanes, which show that a simulation detects them.
 //! In production, every method returns or keeps its argument.
 
-use mainstay_consensus::AppliedTurn;
+use mainstay_consensus::AppliedBatch;
 use mainstay_kv::{Changes, EventKind};
 use mainstay_world::Buggify;
 
@@ -11,7 +11,7 @@ pub(crate) struct Sabotage(pub(crate) Buggify);
 
 impl Sabotage {
     /// A turn from the feed.
-    pub(crate) fn turn(&self, turn: &mut AppliedTurn) {
+    pub(crate) fn turn(&self, turn: &mut AppliedBatch) {
         if self.0.is_planted("drop-watch-event") {
             turn.changes.retain(|changes| !changes.revision.is_multiple_of(16));
         }

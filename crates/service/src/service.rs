@@ -21,11 +21,11 @@ use crate::{
     admission::{
         AdmissionPermit,
         cost::RequestCost,
-        limits::{InFlight, Limits},
+        limits::{InFlightCounters, Limits},
     },
     auth::{authorizer::detect_cut_off, rules::Access},
     context::RequestContext,
-    error::DoorError,
+    error::ServiceError,
     pipeline::{Pipeline, keep_alive::KeepAliveBatcher, load_sampler::sample_load},
     request_limits::BodyBudget,
     watch::{hub::WatchHub, permit::wake_watches, registry::WatcherRegistry},
@@ -33,7 +33,7 @@ use crate::{
 
 /// The operations that clients can request of a node; cheap to clone.
 #[derive(Clone)]
-pub struct Door(Arc<ServiceState>);
+pub struct Service(Arc<ServiceState>);
 
 struct ServiceState {
     pipeline: Arc<Pipeline>,
@@ -44,11 +44,11 @@ struct ServiceState {
     applied: Receiver<AppliedPosition>,
 }
 
-impl Door {
+impl Service {
     /// Starts the tasks of the service; they end with `consensus` or with the service.
     #[must_use]
-    pub fn open(consensus: Consensus, world: &World, limits: Limits) -> Self {
-        let in_flight = Arc::new(InFlight::new(limits));
+    pub fn start(consensus: Consensus, world: &World, limits: Limits) -> Self {
+        let in_flight = Arc::new(InFlightCounters::new(limits));
         let source = Box::new(consensus.clone());
         let hub = Arc::new(WatchHub::new(source, Arc::clone(&in_flight), world.buggify.clone()));
         // Not restarted: watches could miss the changes that it was dispatching.
@@ -80,13 +80,13 @@ impl Door {
     /// itself.
     ///
     /// # Errors
-    /// [`DoorError::Denied`], which is also recorded.
+    /// [`ServiceError::Denied`], which is also recorded.
     pub async fn authorize<'a>(
         &'a self,
         context: &'a RequestContext,
         operation: &'static str,
         access: Access<'_>,
-    ) -> Result<Authorized<'a>, DoorError> {
+    ) -> Result<Authorized<'a>, ServiceError> {
         let caller = self.0.pipeline.authorize(context, operation, access).await?;
         Ok(Authorized { service: self, caller })
     }
@@ -95,13 +95,13 @@ impl Door {
     /// of this crate measures that.
     ///
     /// # Errors
-    /// [`DoorError::Overloaded`], or [`DoorError::Denied`] for a write.
+    /// [`ServiceError::Overloaded`], or [`ServiceError::Denied`] for a write.
     pub async fn admit(
         &self,
         context: &RequestContext,
         access: Access<'_>,
         cost: RequestCost,
-    ) -> Result<AdmissionPermit<'_>, DoorError> {
+    ) -> Result<AdmissionPermit<'_>, ServiceError> {
         self.0.pipeline.admit(context, access, cost).await
     }
 

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
-use mainstay_consensus::{AppliedTurn, AppliedTurns, Feed};
+use mainstay_consensus::{AppliedBatch, Feed, FeedSubscription};
 use mainstay_kv::{
     Applied, Changes, Command, Delete, ENVELOPE_FORMAT, Envelope, KeyRange, Proposal, Put,
     QueryError, Stamp, Store, UnfinishedRevision,
@@ -34,7 +34,7 @@ impl TestStore {
         let mut store = self.store();
         let applied = store.apply(envelope, 1);
         while self.feed.collect(&store) {}
-        self.feed.publish(AppliedTurn::new(&store, 1, store.sequence()));
+        self.feed.publish(AppliedBatch::new(&store, 1, store.sequence()));
         applied
     }
 
@@ -51,8 +51,8 @@ impl TestStore {
     fn replace(&self, next: Store) {
         let mut store = self.store();
         *store = next;
-        let turn = AppliedTurn::new(&store, 1, store.sequence());
-        self.feed.publish(AppliedTurn { generation: 1, ..turn });
+        let turn = AppliedBatch::new(&store, 1, store.sequence());
+        self.feed.publish(AppliedBatch { generation: 1, ..turn });
     }
 
     fn store(&self) -> MutexGuard<'_, Store> {
@@ -110,7 +110,7 @@ impl ChangeSource for TestStore {
         self.read(|store| (store.revision(), store.compact_revision()))
     }
 
-    fn follow_changes(&self) -> AppliedTurns {
+    fn follow_changes(&self) -> FeedSubscription {
         self.feed.follow_changes(&self.store())
     }
 }

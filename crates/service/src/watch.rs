@@ -28,7 +28,7 @@ use mainstay_kv::{KeyRange, QueryError, RevisionChanges, UnfinishedRevision};
 use crate::watch::{
     hub::{NeedsCatchUp, Subscription, WatchHub},
     permit::WatchPermit,
-    queue::{QueueItem, WatchEnd, WatchQueue, passes},
+    queue::{WatchEnd, WatchQueue, WatchQueueItem, passes},
     revision::WatchedRevision,
 };
 
@@ -137,7 +137,7 @@ struct SubscribedPosition {
 
 impl WatchPosition {
     /// Whether the watch has returned all changes up to `revision`, which must come from an earlier
-    /// call of [`Door::watched_revision`](crate::Door::watched_revision).
+    /// call of [`Service::watched_revision`](crate::Service::watched_revision).
     #[must_use]
     pub fn has_returned(&self, revision: u64) -> bool {
         // The order matters: all changes up to `revision` were in the queue before the hub reported
@@ -259,9 +259,9 @@ impl Watch {
             WatchState::CatchingUp { .. } | WatchState::Ended => return None,
             WatchState::Ending(end) => *end,
             WatchState::Subscribed(Subscription { queue, .. }) => match queue.pop() {
-                QueueItem::Revision(revision) => return Some(WatchMessage::Changes(revision)),
-                QueueItem::Nothing => return None,
-                QueueItem::End(WatchEnd::Cancelled {
+                WatchQueueItem::Revision(revision) => return Some(WatchMessage::Changes(revision)),
+                WatchQueueItem::Nothing => return None,
+                WatchQueueItem::End(WatchEnd::Cancelled {
                     reason: CancelReason::Slow,
                     resume_revision,
                 }) if self.request.catch_up_when_slow => {
@@ -270,7 +270,7 @@ impl Watch {
                     self.state = WatchState::CatchingUp { next_revision };
                     return None;
                 }
-                QueueItem::End(end) => end,
+                WatchQueueItem::End(end) => end,
             },
         };
         Some(self.end(end))

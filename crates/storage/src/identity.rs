@@ -33,7 +33,7 @@ pub(crate) const fn remedy_for_header(error: &FileHeaderError) -> &'static str {
     }
 }
 
-impl ForeignFile {
+impl ForeignFileError {
     /// The remedy.
     pub(crate) const fn remedy(&self) -> &'static str {
         match self {
@@ -47,7 +47,7 @@ impl ForeignFile {
 
 /// Why this node must not read a file.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum ForeignFile {
+pub enum ForeignFileError {
     /// The header is invalid, or has another kind or an unsupported format.
     #[error("its header cannot be used")]
     Header(#[source] FileHeaderError),
@@ -106,23 +106,23 @@ impl Identity {
         bytes: &Bytes,
         kind: FileKind,
         newest_format: u16,
-    ) -> Result<(), ForeignFile> {
+    ) -> Result<(), ForeignFileError> {
         let header =
-            FileHeader::from_bytes(bytes, kind, newest_format).map_err(ForeignFile::Header)?;
+            FileHeader::from_bytes(bytes, kind, newest_format).map_err(ForeignFileError::Header)?;
         if header.node_id != self.node_id {
-            return Err(ForeignFile::Node { found: header.node_id, expected: self.node_id });
+            return Err(ForeignFileError::Node { found: header.node_id, expected: self.node_id });
         }
         if header.cluster_id == 0 {
             return Ok(());
         }
         if header.cluster_id != self.cluster_id {
-            return Err(ForeignFile::Cluster {
+            return Err(ForeignFileError::Cluster {
                 found: header.cluster_id,
                 expected: self.cluster_id,
             });
         }
         if header.epoch != self.epoch {
-            return Err(ForeignFile::Epoch { found: header.epoch, expected: self.epoch });
+            return Err(ForeignFileError::Epoch { found: header.epoch, expected: self.epoch });
         }
         Ok(())
     }
@@ -134,7 +134,7 @@ mod tests {
 
     const OURS: Identity = Identity { cluster_id: 7, node_id: 3, epoch: 2 };
 
-    fn check(header: Identity) -> Result<(), ForeignFile> {
+    fn check(header: Identity) -> Result<(), ForeignFileError> {
         let bytes = header.header(FileKind::Vote, 1).to_bytes();
         OURS.check(&Bytes::copy_from_slice(&bytes), FileKind::Vote, 1)
     }
@@ -144,15 +144,15 @@ mod tests {
         assert_eq!(check(OURS), Ok(()));
         assert_eq!(
             check(Identity { node_id: 4, ..OURS }),
-            Err(ForeignFile::Node { found: 4, expected: 3 })
+            Err(ForeignFileError::Node { found: 4, expected: 3 })
         );
         assert_eq!(
             check(Identity { cluster_id: 8, ..OURS }),
-            Err(ForeignFile::Cluster { found: 8, expected: 7 })
+            Err(ForeignFileError::Cluster { found: 8, expected: 7 })
         );
         assert_eq!(
             check(Identity { epoch: 1, ..OURS }),
-            Err(ForeignFile::Epoch { found: 1, expected: 2 })
+            Err(ForeignFileError::Epoch { found: 1, expected: 2 })
         );
     }
 

@@ -40,14 +40,14 @@ mod storage;
 mod vote;
 mod wal;
 
-pub use data_dir::node_record::{FOLDER_NAME_BYTES_MAX, Folder, FolderReadError};
-pub use data_dir::offline_reader::{FolderReading, FolderReadingError};
+pub use data_dir::node_record::{Folder, NODE_NAME_BYTES_MAX, NodeRecordError};
+pub use data_dir::offline_reader::{OfflineReadError, OfflineReader};
 pub use data_dir::peer_secret::PeerSecret;
 pub use entry::{LogEntry, LogPosition};
 pub use error::corruption::Corruption;
-pub use error::failure::{SpaceState, StorageFailure};
+pub use error::failure::{DiskSpaceState, StorageFailure};
 pub use error::open::OpenError;
-pub use identity::{ForeignFile, Identity};
+pub use identity::{ForeignFileError, Identity};
 pub use options::StorageOptions;
 pub use snapshot::SnapshotInfo;
 pub use snapshot::format::{SNAPSHOT_CHUNK_BYTES_MAX, SNAPSHOT_META_BYTES_MAX};

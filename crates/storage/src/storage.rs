@@ -9,7 +9,7 @@ use tokio::sync::{oneshot, watch};
 
 use crate::{
     entry::{LogEntry, LogPosition},
-    error::failure::{SpaceState, StorageFailure},
+    error::failure::{DiskSpaceState, StorageFailure},
     snapshot::{
         SnapshotInfo,
         reader::{SnapshotReadError, SnapshotReader},
@@ -20,7 +20,7 @@ use crate::{
         WalShared, WalState, WriterPhase,
         reader::{self, ReadError},
         sync_stats::SyncStats,
-        write_queue::{SyncCallback, WriteItem},
+        write_queue::{QueuedWalWrite, SyncCallback},
     },
 };
 
@@ -43,7 +43,7 @@ struct CloseOnDrop {
 
 /// The progress of the disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Progress {
+pub struct SyncProgress {
     /// The last durable position.
     pub synced: Option<LogPosition>,
     /// The age of the oldest pending write or sync of log, vote or probe.
@@ -72,9 +72,9 @@ impl Storage {
                 panic!("entries are appended without gaps: {gap}");
             }
             state.cache.push(entry.clone());
-            state.queue.push(WriteItem::Entry(entry));
+            state.queue.push(QueuedWalWrite::Entry(entry));
         }
-        state.queue.push(WriteItem::Synced(on_synced));
+        state.queue.push(QueuedWalWrite::Synced(on_synced));
         drop(state);
         self.shared().wake_writer.notify_one();
     }
@@ -137,7 +137,7 @@ impl Storage {
     /// If its term is below that of the durable vote.
     pub async fn save_vote(&self, vote: Vote) -> Result<(), StorageFailure> {
         assert!(self.vote().is_none_or(|saved| saved.term <= vote.term), "the term only grows");
-        self.submit_and_wait(|_state, done| vec![WriteItem::Vote(vote, done)]).await
+        self.submit_and_wait(|_state, done| vec![QueuedWalWrite::Vote(vote, done)]).await
     }
 
     /// The durable vote.
@@ -157,14 +157,14 @@ impl Storage {
             state.log.truncate_after(index);
             let last = state.log.last();
             if last == before {
-                return vec![WriteItem::Synced(done)];
+                return vec![QueuedWalWrite::Synced(done)];
             }
             state.cache.truncate_after(last.map(|last| last.index));
             let end = last.map(|last| last.index);
             if state.synced.map(|synced| synced.index) > end {
                 state.synced = last;
             }
-            vec![WriteItem::Truncate(last), WriteItem::Synced(done)]
+            vec![QueuedWalWrite::Truncate(last), QueuedWalWrite::Synced(done)]
         })
         .await
     }
@@ -178,7 +178,7 @@ impl Storage {
             if stop_reason(&state).is_some() || !purge(&mut state, upto) {
                 return;
             }
-            state.queue.push(WriteItem::Purge(upto));
+            state.queue.push(QueuedWalWrite::Purge(upto));
         }
         self.shared().wake_preallocator.notify_one();
     }
@@ -188,12 +188,12 @@ impl Storage {
     ///
     /// # Errors
     /// [`StorageFailure`]. The next start repeats the purge, so nothing needs to be undone.
-    pub async fn install_mark(&self, last: LogPosition) -> Result<(), StorageFailure> {
+    pub async fn purge_for_snapshot(&self, last: LogPosition) -> Result<(), StorageFailure> {
         let outcome = self.submit_and_wait(|state, done| {
             if purge(state, last) {
-                vec![WriteItem::Purge(last), WriteItem::Synced(done)]
+                vec![QueuedWalWrite::Purge(last), QueuedWalWrite::Synced(done)]
             } else {
-                vec![WriteItem::Synced(done)]
+                vec![QueuedWalWrite::Synced(done)]
             }
         });
         let outcome = outcome.await;
@@ -215,10 +215,10 @@ impl Storage {
     /// The progress of the disk; never blocks. Call it in the node's scope, because ages are
     /// measured with the node's clock.
     #[must_use]
-    pub fn progress(&self) -> Progress {
+    pub fn progress(&self) -> SyncProgress {
         let state = self.shared().state();
         let oldest_unfinished = state.io_started.map(mainstay_world::Instant::elapsed);
-        Progress { synced: state.synced, oldest_unfinished }
+        SyncProgress { synced: state.synced, oldest_unfinished }
     }
 
     /// Statistics of the duration of syncs.
@@ -236,7 +236,7 @@ impl Storage {
 
     /// Whether the reserve is intact: the next segment, and space for a snapshot.
     #[must_use]
-    pub fn space(&self) -> watch::Receiver<SpaceState> {
+    pub fn space(&self) -> watch::Receiver<DiskSpaceState> {
         self.shared().space.subscribe()
     }
 
@@ -287,7 +287,7 @@ impl Storage {
     /// Queues the items that `items` returns and waits until they are durable.
     async fn submit_and_wait(
         &self,
-        items: impl FnOnce(&mut WalState, SyncCallback) -> Vec<WriteItem>,
+        items: impl FnOnce(&mut WalState, SyncCallback) -> Vec<QueuedWalWrite>,
     ) -> Result<(), StorageFailure> {
         let (sender, outcome) = oneshot::channel();
         {

@@ -40,7 +40,7 @@ use self::{
 };
 use crate::{
     entry::LogPosition,
-    error::failure::{SpaceState, StorageFailure},
+    error::failure::{DiskSpaceState, StorageFailure},
     identity::Identity,
     options::StorageOptions,
     sabotage,
@@ -65,7 +65,7 @@ pub(crate) struct WalShared {
     /// Wakes the preallocator.
     pub(crate) wake_preallocator: Arc<Notify>,
     pub(crate) failure: watch::Sender<Option<StorageFailure>>,
-    pub(crate) space: watch::Sender<SpaceState>,
+    pub(crate) space: watch::Sender<DiskSpaceState>,
     /// Whether the writer has ended.
     pub(crate) ended: watch::Sender<bool>,
 }

@@ -60,14 +60,14 @@ pub enum AuthorityError {
 
 /// The days of a certificate's validity, counted from today.
 #[derive(Debug, Clone, Copy)]
-pub struct Days {
+pub struct ValidityDays {
     /// The first day.
     pub from: i64,
     /// The day on which it expires.
     pub to: i64,
 }
 
-impl Default for Days {
+impl Default for ValidityDays {
     /// Two years. It begins yesterday, because clocks differ.
     fn default() -> Self {
         Self { from: -1, to: CERTIFICATE_DAYS }
@@ -82,7 +82,7 @@ pub struct Authority {
 
 /// The files of a certificate.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Issued {
+pub struct IssuedCertificate {
     /// The certificate.
     pub certificate: PathBuf,
     /// Its private key, readable by the owner only.
@@ -138,8 +138,8 @@ impl Authority {
         file: &str,
         name: &str,
         hosts: &[String],
-        valid: Days,
-    ) -> Result<Issued, AuthorityError> {
+        valid: ValidityDays,
+    ) -> Result<IssuedCertificate, AuthorityError> {
         let mut parameters = CertificateParams::new(hosts)?;
         parameters.distinguished_name.remove(DnType::CommonName);
         parameters.distinguished_name.push(DnType::CommonName, name);
@@ -199,11 +199,11 @@ fn authority_parameters(key: &KeyPair) -> Result<CertificateParams, AuthorityErr
     parameters.distinguished_name.push(DnType::CommonName, name(key));
     parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    limit(&mut parameters, Days { from: -1, to: AUTHORITY_DAYS });
+    limit(&mut parameters, ValidityDays { from: -1, to: AUTHORITY_DAYS });
     Ok(parameters)
 }
 
-fn limit(parameters: &mut CertificateParams, valid: Days) {
+fn limit(parameters: &mut CertificateParams, valid: ValidityDays) {
     parameters.not_before = midnight(valid.from);
     parameters.not_after = midnight(valid.to);
 }
@@ -227,8 +227,8 @@ fn read_certificate(file: &Path) -> Result<Option<Certificate>, AuthorityError> 
     Ok(certificate.and_then(|certificate| Certificate::read(&certificate)))
 }
 
-fn issued(folder: &Path, file: &str) -> Issued {
-    Issued {
+fn issued(folder: &Path, file: &str) -> IssuedCertificate {
+    IssuedCertificate {
         certificate: folder.join(format!("{file}.crt")),
         key: folder.join(format!("{file}.key")),
     }
@@ -240,7 +240,7 @@ fn write(
     file: &str,
     certificate: &str,
     key: &str,
-) -> Result<Issued, AuthorityError> {
+) -> Result<IssuedCertificate, AuthorityError> {
     let files = issued(folder, file);
     for (path, text, mode) in [(&files.key, key, 0o600), (&files.certificate, certificate, 0o644)] {
         replace(path, text, mode).map_err(|source| of_file(path, source))?;

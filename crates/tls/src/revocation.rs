@@ -117,17 +117,17 @@ fn why_unusable(der: &[u8], error: &webpki::Error) -> &'static str {
 
 /// The open connections of one listener or dialler whose other end presented a certificate.
 #[derive(Default)]
-pub(crate) struct OpenConnections(Mutex<Registry>);
+pub(crate) struct OpenConnections(Mutex<ConnectionRegistry>);
 
 #[derive(Default)]
-struct Registry {
+struct ConnectionRegistry {
     /// `None` if no file of lists is configured; then no connection is registered.
     lists: Option<Arc<RevocationLists>>,
-    open: BTreeMap<u64, Arc<Connection>>,
+    open: BTreeMap<u64, Arc<RevocableConnection>>,
     next_id: u64,
 }
 
-struct Connection {
+struct RevocableConnection {
     chain: Vec<CertificateId>,
     is_revoked: AtomicBool,
     reader: AtomicWaker,
@@ -135,7 +135,7 @@ struct Connection {
 
 /// Keeps a connection registered until it is dropped.
 #[derive(Default)]
-pub(crate) struct RevocationGuard(Option<(Arc<OpenConnections>, u64, Arc<Connection>)>);
+pub(crate) struct RevocationGuard(Option<(Arc<OpenConnections>, u64, Arc<RevocableConnection>)>);
 
 impl OpenConnections {
     /// Ends the connections with a certificate in `lists`, including those whose handshake is
@@ -167,14 +167,15 @@ impl OpenConnections {
         };
         let chain = CertificateId::of_chain(chain);
         let is_revoked = AtomicBool::new(lists.lists_any(&chain));
-        let connection = Arc::new(Connection { chain, is_revoked, reader: AtomicWaker::new() });
+        let connection =
+            Arc::new(RevocableConnection { chain, is_revoked, reader: AtomicWaker::new() });
         let id = registry.next_id;
         registry.next_id += 1;
         registry.open.insert(id, Arc::clone(&connection));
         RevocationGuard(Some((Arc::clone(self), id, connection)))
     }
 
-    fn lock(&self) -> MutexGuard<'_, Registry> {
+    fn lock(&self) -> MutexGuard<'_, ConnectionRegistry> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -9,7 +9,7 @@
 use std::{sync::Arc, time::Duration};
 
 /// Decides which planted bugs are active and where tasks are delayed.
-pub trait Saboteur: Send + Sync {
+pub trait BugInjector: Send + Sync {
     /// Whether this bug is active.
     fn is_planted(&self, bug: &'static str) -> bool;
 
@@ -21,9 +21,9 @@ pub trait Saboteur: Send + Sync {
     fn note(&self, _step: &'static str, _numbers: &[u64]) {}
 }
 
-/// An optional [`Saboteur`].
+/// An optional [`BugInjector`].
 #[derive(Clone, Default)]
-pub struct Buggify(Option<Arc<dyn Saboteur>>);
+pub struct Buggify(Option<Arc<dyn BugInjector>>);
 
 impl Buggify {
     /// No bugs and no delays, for production.
@@ -34,7 +34,7 @@ impl Buggify {
 
     /// Uses the given saboteur; only for simulations and tests.
     #[must_use]
-    pub fn with(saboteur: Arc<dyn Saboteur>) -> Self {
+    pub fn with(saboteur: Arc<dyn BugInjector>) -> Self {
         Self(Some(saboteur))
     }
 
@@ -90,7 +90,7 @@ mod tests {
 
     struct OneBug;
 
-    impl Saboteur for OneBug {
+    impl BugInjector for OneBug {
         fn is_planted(&self, bug: &'static str) -> bool {
             bug == "ack-before-sync"
         }

@@ -7,7 +7,7 @@
 //! new tasks. So a simulated node has its own seed and clock without passing them as parameters.
 //! The scope also has the [`TaskSupervisor`], to which background tasks report their failures.
 //!
-//! The production implementations are here, too ([`RealDisk`], [`RealNet`], [`FolderObjects`]),
+//! The production implementations are here, too ([`RealDisk`], [`RealNet`], [`FileSystemObjectStore`]),
 //! except those of cloud storage and the history, which are in `object-store` and `monitoring`; the
 //! simulated ones are in `chaos`. The crate does not know logs, Raft, keys or HTTP.
 //!
@@ -36,23 +36,23 @@ mod task_supervisor;
 
 use std::sync::Arc;
 
-pub use buggify::{Buggify, Saboteur};
+pub use buggify::{BugInjector, Buggify};
 pub use clock::{
     Elapsed, Instant, sleep, sleep_until, timeout, true_duration, wall_clock_ms, wall_clock_ns,
 };
-pub use disk::data_dir_lock::{FolderError, FolderLock};
-pub use disk::interposed::{DiskCall, InterposedDisk, Interposer, Intervention};
+pub use disk::data_dir_lock::{DataDirError, DataDirLock};
+pub use disk::interposed::{DiskCall, DiskInterposer, DiskIntervention, InterposedDisk};
 pub use disk::read_only::{OnRead, ReadOnlyDisk};
 pub use disk::real::{RealDisk, capacity_bytes, free_bytes};
 pub use disk::{Disk, DiskFuture, FileId};
 pub use error_chain::with_causes;
 pub use error_class::ErrorClass;
-pub use history::{History, HistoryRecord, MemoryHistory, Records};
+pub use history::{History, HistoryRecord, MemoryHistory, RecordBuffer};
 pub use net::real::RealNet;
 pub use net::{Listener, Net, NetFuture, Stream, Transport};
 pub use node_clock::{NodeClock, whole_ms};
-pub use object_store::file_system::FolderObjects;
-pub use object_store::memory::MemoryObjects;
+pub use object_store::file_system::FileSystemObjectStore;
+pub use object_store::memory::MemoryObjectStore;
 pub use object_store::{OBJECT_PAGE_MAX, ObjectEntry, ObjectError, ObjectErrorKind, ObjectStore};
 pub use process_limits::{
     lower_priority, memory_bytes_max, memory_bytes_used, raise_open_files_limit,
@@ -65,8 +65,8 @@ pub use task::supervision::{
     restarted, spawn_critical, spawn_critical_job, spawn_critical_thread, spawn_restarted,
     spawn_restarted_thread,
 };
-pub use task::when_woken::WhenWoken;
-pub use task::worker_thread::{Worker, WorkerThreadBusy};
+pub use task::when_woken::PollWhenWoken;
+pub use task::worker_thread::{WorkerThread, WorkerThreadBusy};
 pub use task_supervisor::{TaskFailure, TaskReport, TaskSupervisor};
 
 /// All interfaces to the outside that a node needs.

@@ -20,7 +20,7 @@ pub const OBJECT_PAGE_MAX: usize = 1000;
 /// Names are relative paths of ASCII letters, digits, `-`, `_`, `.` and `/`.
 pub trait ObjectStore: Send + Sync + 'static {
     /// The location of the objects, for display; without credentials.
-    fn place(&self) -> &str;
+    fn location(&self) -> &str;
 
     /// Creates the object `name`. An existing one stays as it is.
     ///
@@ -109,7 +109,7 @@ impl ObjectError {
 
     /// Whether a retry may succeed without any intervention.
     #[must_use]
-    pub const fn may_pass(&self) -> bool {
+    pub const fn is_retryable(&self) -> bool {
         matches!(self.kind, ObjectErrorKind::Temporary | ObjectErrorKind::OutcomeUnknown)
     }
 }

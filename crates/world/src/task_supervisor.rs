@@ -21,14 +21,14 @@ pub struct TaskSupervisor(Arc<watch::Sender<SupervisorState>>);
 
 #[derive(Debug, Default)]
 struct SupervisorState {
-    tasks: BTreeMap<&'static str, FailureHistory>,
+    tasks: BTreeMap<&'static str, TaskFailureHistory>,
     /// The first failure of a critical task; later ones are usually its consequences.
     critical: Option<TaskFailure>,
     expects_ends: bool,
 }
 
 #[derive(Debug, Default)]
-struct FailureHistory {
+struct TaskFailureHistory {
     total: u64,
     in_a_row: u32,
     last: Option<(TaskFailure, Instant)>,
@@ -61,7 +61,7 @@ impl TaskSupervisor {
     #[must_use]
     pub fn reports(&self) -> Vec<TaskReport> {
         let state = self.0.borrow();
-        let report = |(name, failures): (&&'static str, &FailureHistory)| TaskReport {
+        let report = |(name, failures): (&&'static str, &TaskFailureHistory)| TaskReport {
             name,
             failures: failures.total,
             failing: failures.recent(),
@@ -128,7 +128,7 @@ impl TaskSupervisor {
     }
 }
 
-impl FailureHistory {
+impl TaskFailureHistory {
     fn recent(&self) -> Option<TaskFailure> {
         let (failure, at) = self.last?;
         (failure.is_critical || at.elapsed() < RECOVERED_AFTER).then_some(failure)
@@ -160,7 +160,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn the_pause_is_short_again_after_a_recovery() {
         let failure = TaskFailure { task: "flaky", panicked: true, is_critical: false };
-        let mut failures = FailureHistory::default();
+        let mut failures = TaskFailureHistory::default();
         assert_eq!([(); 2].map(|()| failures.add(failure)), [PAUSE_MIN, 2 * PAUSE_MIN]);
         tokio::time::advance(RECOVERED_AFTER).await;
         assert_eq!(failures.add(failure), PAUSE_MIN);

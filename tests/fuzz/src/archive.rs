@@ -16,7 +16,7 @@ use mainstay_disaster_recovery::{
     SnapshotFileHead, SnapshotFilePart, SnapshotFileReader, SnapshotFileWriter,
 };
 use mainstay_storage::LogPosition;
-use mainstay_world::{MemoryObjects, ObjectStore};
+use mainstay_world::{MemoryObjectStore, ObjectStore};
 
 use crate::{
     block_on,
@@ -98,7 +98,7 @@ pub(crate) fn run_encrypted(input: &[u8]) -> bool {
 }
 
 fn decrypt_object(stored: &[u8]) -> Option<Vec<u8>> {
-    let objects = Arc::new(MemoryObjects::default());
+    let objects = Arc::new(MemoryObjectStore::default());
     objects.overwrite(OBJECT, Bytes::copy_from_slice(stored));
     block_on(EncryptedStore::around(objects, KEYS.clone()).get(OBJECT, 1 << 20)).ok().map(Vec::from)
 }
@@ -117,7 +117,7 @@ pub(crate) fn encrypted_seeds() -> Vec<Vec<u8>> {
         let mut encryptor = Encryptor::of_snapshot(&KEYS, &mut snapshot).expect("there is a key");
         encryptor.push(&clear, &mut snapshot);
         encryptor.finish(&mut snapshot);
-        let objects = Arc::new(MemoryObjects::default());
+        let objects = Arc::new(MemoryObjectStore::default());
         let store = EncryptedStore::around(objects.clone(), KEYS.clone());
         block_on(store.create(OBJECT, clear.into())).expect("is written");
         let object = block_on(objects.get(OBJECT, 1 << 20)).expect("is read");

@@ -2,12 +2,12 @@
 
 use std::io::{self, Read as _};
 
-use mainstay_bbolt::{FilePlanner, FileReader, FileWriter, Source};
+use mainstay_bbolt::{FilePlanner, FileReader, FileWriter, FileBytes};
 use mainstay_etcd::SavedDatabase;
 
 struct Memory<'a>(&'a [u8]);
 
-impl Source for Memory<'_> {
+impl FileBytes for Memory<'_> {
     type Error = io::Error;
 
     fn read_at(&mut self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {

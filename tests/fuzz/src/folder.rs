@@ -4,7 +4,7 @@
 use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
-use mainstay_storage::{Folder, FolderReading, LogPosition, Storage, StorageOptions, Vote};
+use mainstay_storage::{Folder, OfflineReader, LogPosition, Storage, StorageOptions, Vote};
 use mainstay_world::{Buggify, Disk};
 use tokio::sync::oneshot;
 
@@ -51,10 +51,10 @@ fn name_of(prefix: &str) -> &'static String {
     VALID.keys().find(|name| name.starts_with(prefix)).expect("the directory has such a file")
 }
 
-fn open_with(prefix: &str, content: &[u8]) -> Option<FolderReading> {
+fn open_with(prefix: &str, content: &[u8]) -> Option<OfflineReader> {
     let mut files = VALID.clone();
     files.insert(name_of(prefix).clone(), content.to_vec());
-    block_on(FolderReading::open(MemoryDisk::with(files))).ok()
+    block_on(OfflineReader::open(MemoryDisk::with(files))).ok()
 }
 
 pub(crate) fn run_log(input: &[u8]) -> bool {

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use mainstay_kv::{
     AuthCommand, Command, Delete, ENVELOPE_FORMAT, Envelope, KeyRange, Origin, Proposal, Put,
-    RangeQuery, SETTINGS_FORMAT, Stamp, Store, StoreRestore,
+    RangeQuery, SETTINGS_FORMAT, Stamp, Store, StoreRestorer,
 };
 use mainstay_storage::{Identity, LogEntry};
 
@@ -63,7 +63,7 @@ pub(crate) fn chunks(store: &mut Store) -> Vec<Bytes> {
 
 /// Restores a store from the chunks of a snapshot, and uses it; returns whether they were valid.
 pub(crate) fn restores(chunks: &[Bytes]) -> bool {
-    let mut restore = StoreRestore::new();
+    let mut restore = StoreRestorer::new();
     if chunks.iter().any(|chunk| restore.push(chunk).is_err()) {
         return false;
     }

@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use mainstay_api::TxnForm;
 use mainstay_etcd::fuzzing::{txn_of_json, txn_of_protobuf};
 use mainstay_kv::{Command, Refusal, Settings, Txn};
-use mainstay_service::request_limits::{Excess, JsonScan, ListLimits};
+use mainstay_service::request_limits::{ListLimitError, JsonLimitScanner, ListLimits};
 use mainstay_storage::LogEntry;
 
 use crate::{store, tagged};
@@ -46,14 +46,14 @@ pub(crate) fn run(input: &[u8]) -> bool {
 
 /// Also checks that the scan of the JSON agrees with the validation of the transaction.
 fn of_native_json(json: &[u8], settings: &Settings) -> Option<Txn> {
-    let scanned = JsonScan::new(ListLimits::of_txn(settings)).push(json);
+    let scanned = JsonLimitScanner::new(ListLimits::of_txn(settings)).push(json);
     let txn = Txn::try_from(serde_json::from_slice::<TxnForm>(json).ok()?).ok()?;
     if let Ok(end) = scanned {
         assert_eq!(end, Some(json.trim_ascii_end().len()));
         let is_too_long = matches!(txn.check(settings), Err(Refusal::TooManyOperations { .. }));
         assert!(!is_too_long, "the scan has missed operations");
     }
-    (!matches!(scanned, Err(Excess::Depth))).then_some(txn)
+    (!matches!(scanned, Err(ListLimitError::Depth))).then_some(txn)
 }
 
 pub(crate) fn seeds() -> Vec<Vec<u8>> {

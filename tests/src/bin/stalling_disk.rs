@@ -9,8 +9,8 @@ use std::{process::ExitCode, sync::Arc};
 use anyhow::{Context as _, bail};
 use mainstay_node::{Config, Listeners, Options};
 use mainstay_world::{
-    Buggify, Disk, DiskCall, FolderLock, InterposedDisk, Interposer, Intervention, MemoryHistory,
-    RealDisk, RealNet, Scope, World, spawn,
+    Buggify, DataDirLock, Disk, DiskCall, DiskInterposer, DiskIntervention, InterposedDisk,
+    MemoryHistory, RealDisk, RealNet, Scope, World, spawn,
 };
 use tokio::{
     signal::unix::{Signal, SignalKind, signal},
@@ -43,7 +43,7 @@ fn config(mut args: impl Iterator<Item = String>) -> anyhow::Result<Config> {
 async fn serve(config: Config) -> anyhow::Result<u8> {
     let (stall, stalled) = watch::channel(false);
     follow_signals(stall)?;
-    let _lock = FolderLock::take(&config.data_dir)?;
+    let _lock = DataDirLock::take(&config.data_dir)?;
     let disk = |name| -> anyhow::Result<Arc<dyn Disk>> {
         let disk = RealDisk::start(&config.data_dir, name).context("start a disk thread")?;
         Ok(Arc::new(InterposedDisk::new(Arc::new(disk), Stall(stalled.clone()))))
@@ -83,13 +83,13 @@ fn follow_signals(stall: watch::Sender<bool>) -> anyhow::Result<()> {
 /// Makes syncs wait during a stall.
 struct Stall(watch::Receiver<bool>);
 
-impl Interposer for Stall {
-    fn intervene(&self, call: DiskCall) -> Intervention {
+impl DiskInterposer for Stall {
+    fn intervene(&self, call: DiskCall) -> DiskIntervention {
         if !matches!(call, DiskCall::SyncData | DiskCall::SyncDirectory) {
-            return Intervention::Pass;
+            return DiskIntervention::Pass;
         }
         let mut stalled = self.0.clone();
-        Intervention::Wait(Box::pin(async move {
+        DiskIntervention::Wait(Box::pin(async move {
             // An error means that the signal task has ended, so nothing is stalled.
             drop(stalled.wait_for(|stalled| !*stalled).await);
         }))

@@ -24,9 +24,9 @@ const COMPACTED: &str = "mvcc: required revision has been compacted";
 const FUTURE: &str = "mvcc: required revision is a future revision";
 
 pub(super) fn check(history: &History) -> Vec<Violation> {
-    let compactions = Compactions::of(history);
+    let compactions = PossibleCompactions::of(history);
     let mut violations = Vec::new();
-    let mut newest = NewestRevision::of(history);
+    let mut newest = HighestRevisionByTime::of(history);
     for operation in &history.operations {
         newest.advance(operation.invoked_us);
         let wrong = match (&operation.call, &operation.outcome) {
@@ -52,13 +52,13 @@ pub(super) fn check(history: &History) -> Vec<Violation> {
 }
 
 /// The highest revision in any response up to a given time.
-struct NewestRevision {
+struct HighestRevisionByTime {
     reported: Vec<(u64, u64)>,
     next: usize,
     revision: u64,
 }
 
-impl NewestRevision {
+impl HighestRevisionByTime {
     fn of(history: &History) -> Self {
         let mut reported: Vec<(u64, u64)> = history
             .operations
@@ -80,9 +80,9 @@ impl NewestRevision {
 }
 
 /// The compactions that took effect or may have.
-struct Compactions<'a>(Vec<(u64, &'a Operation)>);
+struct PossibleCompactions<'a>(Vec<(u64, &'a Operation)>);
 
-impl<'a> Compactions<'a> {
+impl<'a> PossibleCompactions<'a> {
     fn of(history: &'a History) -> Self {
         let compactions = history.operations.iter().filter_map(|operation| match operation {
             Operation { outcome: Outcome::Refused { .. }, .. } => None,

@@ -9,7 +9,7 @@ use crate::{
         Rule, Violation,
         known_writes::{KnownWrites, shown},
     },
-    history::{Escaped, History, StreamEvent, StreamMessage},
+    history::{EscapedBytes, History, StreamEvent, StreamMessage},
 };
 
 pub(super) fn check(history: &History, writes: &KnownWrites<'_>) -> Vec<Violation> {
@@ -18,7 +18,7 @@ pub(super) fn check(history: &History, writes: &KnownWrites<'_>) -> Vec<Violatio
         let StreamMessage::Events(events) = &streamed.message else { continue };
         violations.extend(events.iter().filter_map(|event| {
             let what = wrong(event, writes)?;
-            let (key, revision) = (Escaped(&event.pair.key), event.pair.mod_revision);
+            let (key, revision) = (EscapedBytes(&event.pair.key), event.pair.mod_revision);
             Some(Violation {
                 at_us: streamed.at_us,
                 rule: Rule::WatchPrevious,
@@ -54,7 +54,7 @@ fn wrong(event: &StreamEvent, writes: &KnownWrites<'_>) -> Option<String> {
     (!observe_state).then(|| {
         format!(
             "says that it was {} of revision {} before; but revision {newest} is {} by {}",
-            Escaped(&previous.value),
+            EscapedBytes(&previous.value),
             previous.mod_revision,
             shown(write.value),
             write.source
@@ -67,11 +67,11 @@ mod tests {
     use super::*;
     use crate::{
         checkers::test_histories::{bytes, created, history, overwritten, put},
-        history::{ReceivedStreamMessage, StreamPair},
+        history::{ReceivedStreamMessage, WatchedKeyValue},
     };
 
-    fn pair(value: &str, mod_revision: u64, version: u64) -> StreamPair {
-        StreamPair {
+    fn pair(value: &str, mod_revision: u64, version: u64) -> WatchedKeyValue {
+        WatchedKeyValue {
             key: bytes("a"),
             value: bytes(value),
             create_revision: 2,
@@ -80,7 +80,7 @@ mod tests {
         }
     }
 
-    fn reported(pair: StreamPair, previous: Option<StreamPair>) -> Vec<Violation> {
+    fn reported(pair: WatchedKeyValue, previous: Option<WatchedKeyValue>) -> Vec<Violation> {
         let mut history = history(vec![
             (0, 1, put("a", "1"), created(2)),
             (2, 3, put("a", "2"), overwritten(3)),

@@ -99,11 +99,11 @@ impl Stream {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{checkers::test_histories::bytes, history::StreamPair};
+    use crate::{checkers::test_histories::bytes, history::WatchedKeyValue};
 
     fn events(revisions: &[u64]) -> StreamMessage {
         let event = |revision: &u64| StreamEvent {
-            pair: StreamPair {
+            pair: WatchedKeyValue {
                 key: bytes("k"),
                 value: bytes("v"),
                 create_revision: 2,

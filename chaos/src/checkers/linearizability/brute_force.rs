@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 
 use super::{
-    key_model::{Expect, KeyCall, KeyModel, KeyOp, Reply},
-    search::{Interval, SearchResult, search},
+    key_model::{CompareExpectation, KeyCall, KeyModel, KeyOp, KeyResponse},
+    search::{CallInterval, SearchResult, search},
 };
 
 /// The maximum number of calls in a history.
@@ -30,42 +30,44 @@ struct Store {
     present: Option<(u32, u64, u64)>,
     revision: u64,
     /// The replies to numbered writes, by origin.
-    kept: BTreeMap<u32, Reply>,
+    kept: BTreeMap<u32, KeyResponse>,
 }
 
 impl Store {
     /// Executes the call. If it writes, it gets `revision`, which must be new.
-    fn apply(&mut self, call: &KeyCall, revision: u64) -> Reply {
+    fn apply(&mut self, call: &KeyCall, revision: u64) -> KeyResponse {
         if let Some(kept) = call.origin.and_then(|origin| self.kept.get(&origin)) {
             return *kept;
         }
         let reply = match call.op {
-            KeyOp::Get => Reply::Read {
+            KeyOp::Get => KeyResponse::Read {
                 revision: self.revision,
                 found: self.present.map(|(value, revision, _)| (value, revision)),
             },
             KeyOp::Put { value, lease } => {
                 let did = self.present.is_none();
                 self.write(Some((value, lease)), revision);
-                Reply::Wrote { revision, did }
+                KeyResponse::Wrote { revision, did }
             }
             KeyOp::Delete if self.present.is_some() => {
                 self.write(None, revision);
-                Reply::Wrote { revision, did: true }
+                KeyResponse::Wrote { revision, did: true }
             }
-            KeyOp::Delete => Reply::Wrote { revision: self.revision, did: false },
+            KeyOp::Delete => KeyResponse::Wrote { revision: self.revision, did: false },
             KeyOp::CompareAndSet { expected, value, lease } => {
                 let holds = match expected {
-                    Expect::Absent => self.present.is_none(),
-                    Expect::Value(value) => self.present.is_some_and(|found| found.0 == value),
-                    Expect::ModRevision(wanted) => {
+                    CompareExpectation::Absent => self.present.is_none(),
+                    CompareExpectation::Value(value) => {
+                        self.present.is_some_and(|found| found.0 == value)
+                    }
+                    CompareExpectation::ModRevision(wanted) => {
                         self.present.is_some_and(|found| found.1 == wanted)
                     }
                 };
                 if holds {
                     self.write(Some((value, lease)), revision);
                 }
-                Reply::Wrote { revision: self.revision, did: holds }
+                KeyResponse::Wrote { revision: self.revision, did: holds }
             }
         };
         if let Some(origin) = call.origin {
@@ -81,7 +83,7 @@ impl Store {
 }
 
 /// Whether some order of the remaining calls explains all responses.
-fn explains(store: &Store, calls: &[Interval<KeyCall>], left: &[usize]) -> bool {
+fn explains(store: &Store, calls: &[CallInterval<KeyCall>], left: &[usize]) -> bool {
     let unplaced = left.iter().filter_map(|at| calls[*at].settled_us);
     let Some(latest_us) = unplaced.min() else { return true };
     let may_end = store.present.is_some_and(|(_, _, lease)| lease == LEASE)
@@ -103,7 +105,12 @@ fn explains(store: &Store, calls: &[Interval<KeyCall>], left: &[usize]) -> bool 
 }
 
 /// Whether some order that starts with the call `next` explains all responses.
-fn explains_with(store: &Store, calls: &[Interval<KeyCall>], left: &[usize], next: usize) -> bool {
+fn explains_with(
+    store: &Store,
+    calls: &[CallInterval<KeyCall>],
+    left: &[usize],
+    next: usize,
+) -> bool {
     let call = &calls[next].call;
     let left: Vec<usize> = left.iter().copied().filter(|at| *at != next).collect();
     // Writes to other keys may increase the revision before the call. This matters only if the
@@ -122,7 +129,7 @@ fn explains_with(store: &Store, calls: &[Interval<KeyCall>], left: &[usize], nex
 
 /// A call of a generated history, before its times are determined.
 #[derive(Debug, Clone)]
-struct Step {
+struct GeneratedCall {
     op: KeyOp,
     origin: Option<u32>,
     /// Whether the client receives the response, and whether the call takes effect without a
@@ -136,12 +143,12 @@ struct Step {
     late_us: u64,
 }
 
-fn steps() -> impl Strategy<Value = Vec<Step>> {
+fn steps() -> impl Strategy<Value = Vec<GeneratedCall>> {
     let lease = prop_oneof![3 => Just(0), 1 => Just(LEASE)];
     let expected = prop_oneof![
-        Just(Expect::Absent),
-        (0_u32..3).prop_map(Expect::Value),
-        (1_u64..8).prop_map(Expect::ModRevision),
+        Just(CompareExpectation::Absent),
+        (0_u32..3).prop_map(CompareExpectation::Value),
+        (1_u64..8).prop_map(CompareExpectation::ModRevision),
     ];
     let op = prop_oneof![
         3 => (0_u32..3, lease.clone()).prop_map(|(value, lease)| KeyOp::Put { value, lease }),
@@ -163,7 +170,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
             |(op, origin, is_received, happens, others, lease_ends_before, (early_us, late_us))| {
                 // Only writes have an origin.
                 let origin = origin.filter(|_origin| op != KeyOp::Get);
-                Step {
+                GeneratedCall {
                     op,
                     origin,
                     is_received,
@@ -180,7 +187,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 
 /// Executes the steps in order, ten microseconds apart, and removes the responses that the clients
 /// did not receive. All steps with an origin are the same request.
-fn history(mut steps: Vec<Step>) -> Vec<Interval<KeyCall>> {
+fn history(mut steps: Vec<GeneratedCall>) -> Vec<CallInterval<KeyCall>> {
     let first = steps.iter().find(|step| step.origin.is_some()).map(|step| step.op);
     for step in steps.iter_mut().filter(|step| step.origin.is_some()) {
         step.op = first.expect("this step is one of them");
@@ -201,7 +208,7 @@ fn history(mut steps: Vec<Step>) -> Vec<Interval<KeyCall>> {
                 let reply = store.apply(&call, store.revision + 1);
                 call.reply = step.is_received.then_some(reply);
             }
-            Interval {
+            CallInterval {
                 settled_us: call.reply.map(|_reply| at_us + step.late_us),
                 call,
                 invoked_us: at_us.saturating_sub(step.early_us),
@@ -215,15 +222,15 @@ fn history(mut steps: Vec<Step>) -> Vec<Interval<KeyCall>> {
 }
 
 /// Changes one response.
-fn spoil(calls: &mut [Interval<KeyCall>], at: usize, how: u32) {
+fn spoil(calls: &mut [CallInterval<KeyCall>], at: usize, how: u32) {
     let Some(interval) = calls.get_mut(at) else { return };
     match &mut interval.call.reply {
-        Some(Reply::Wrote { revision, did }) => match how {
+        Some(KeyResponse::Wrote { revision, did }) => match how {
             0 => *did = !*did,
             1 => *revision += 1,
             _ => *revision = revision.saturating_sub(1),
         },
-        Some(Reply::Read { revision, found }) => match (how, found) {
+        Some(KeyResponse::Read { revision, found }) => match (how, found) {
             (0, found @ Some(_)) => *found = None,
             (0, found) => *found = Some((1, *revision)),
             (1, Some((value, _))) => *value = (*value + 1) % 3,
@@ -236,12 +243,12 @@ fn spoil(calls: &mut [Interval<KeyCall>], at: usize, how: u32) {
 
 /// Sets the ranks as [`super::interval`] does; none for calls whose response may repeat an earlier
 /// one.
-fn rank(calls: &mut [Interval<KeyCall>]) {
+fn rank(calls: &mut [CallInterval<KeyCall>]) {
     for interval in calls {
         interval.rank = match (interval.call.origin, interval.call.reply) {
             (Some(_), _) | (_, None) => None,
-            (_, Some(Reply::Read { revision, .. })) => Some(2 * revision + 1),
-            (_, Some(Reply::Wrote { revision, did })) => {
+            (_, Some(KeyResponse::Read { revision, .. })) => Some(2 * revision + 1),
+            (_, Some(KeyResponse::Wrote { revision, did })) => {
                 let writes = did || matches!(interval.call.op, KeyOp::Put { .. });
                 Some(2 * revision + u64::from(!writes))
             }
@@ -249,7 +256,7 @@ fn rank(calls: &mut [Interval<KeyCall>]) {
     }
 }
 
-fn found_by_search(calls: &[Interval<KeyCall>]) -> bool {
+fn found_by_search(calls: &[CallInterval<KeyCall>]) -> bool {
     let model = KeyModel { lease_ends_us: &BTreeMap::from([(LEASE, LEASE_END_US)]) };
     let verdict = search(&model, calls, 1_000_000);
     assert_ne!(verdict, SearchResult::GaveUp, "a few calls are few steps");

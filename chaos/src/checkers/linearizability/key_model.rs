@@ -11,7 +11,7 @@
 
 use std::collections::BTreeMap;
 
-use super::search::Model;
+use super::search::SequentialModel;
 
 /// The model of one key.
 pub(super) struct KeyModel<'a> {
@@ -60,7 +60,7 @@ pub(super) struct KeyCall {
     /// The number of its origin, if other calls have the same one.
     pub(super) origin: Option<u32>,
     /// The response; `None` if the outcome is unknown.
-    pub(super) reply: Option<Reply>,
+    pub(super) reply: Option<KeyResponse>,
 }
 
 /// An operation on the key.
@@ -78,7 +78,7 @@ pub(super) enum KeyOp {
     /// Writes the key if it is as expected.
     CompareAndSet {
         /// The expected state.
-        expected: Expect,
+        expected: CompareExpectation,
         /// The number of the value.
         value: u32,
         /// The lease, or 0.
@@ -90,7 +90,7 @@ pub(super) enum KeyOp {
 
 /// The expectation of a compare.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Expect {
+pub(super) enum CompareExpectation {
     /// The key is absent.
     Absent,
     /// The key has this mod revision.
@@ -101,7 +101,7 @@ pub(super) enum Expect {
 
 /// The content of a response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Reply {
+pub(super) enum KeyResponse {
     /// The response to a write, even if it changed nothing.
     Wrote {
         /// The revision in the response.
@@ -118,7 +118,7 @@ pub(super) enum Reply {
     },
 }
 
-impl Model for KeyModel<'_> {
+impl SequentialModel for KeyModel<'_> {
     type State = KeyState;
     type Call = KeyCall;
 
@@ -174,9 +174,9 @@ fn repeat(
     state: &KeyState,
     origin: u32,
     kept: StoredOutcome,
-    reply: Option<Reply>,
+    reply: Option<KeyResponse>,
 ) -> Option<KeyState> {
-    let Some(Reply::Wrote { revision, did }) = reply else {
+    let Some(KeyResponse::Wrote { revision, did }) = reply else {
         return reply.is_none().then(|| state.clone());
     };
     if did != kept.did || kept.revision.is_some_and(|kept| kept != revision) {
@@ -196,13 +196,13 @@ fn write(
 ) -> Option<KeyState> {
     let mut next = state.clone();
     let (earliest, latest) = match call.reply {
-        Some(Reply::Wrote { revision, did: reported }) => {
+        Some(KeyResponse::Wrote { revision, did: reported }) => {
             if reported != did || revision <= state.revision {
                 return None;
             }
             (revision, revision)
         }
-        Some(Reply::Read { .. }) => return None,
+        Some(KeyResponse::Read { .. }) => return None,
         None => (state.revision + 1, u64::MAX),
     };
     next.revision = earliest;
@@ -214,16 +214,16 @@ fn write(
 /// A write that changes nothing.
 fn apply_without_change(state: &KeyState, call: &KeyCall) -> Option<KeyState> {
     let mut next = match call.reply {
-        Some(Reply::Wrote { did: true, .. } | Reply::Read { .. }) => return None,
-        Some(Reply::Wrote { revision, did: false }) => seen_at(state, revision)?,
+        Some(KeyResponse::Wrote { did: true, .. } | KeyResponse::Read { .. }) => return None,
+        Some(KeyResponse::Wrote { revision, did: false }) => seen_at(state, revision)?,
         None => state.clone(),
     };
     keep(&mut next, call, false);
     Some(next)
 }
 
-fn read(state: &KeyState, reply: Option<Reply>) -> Option<KeyState> {
-    let Some(Reply::Read { revision, found }) = reply else { return None };
+fn read(state: &KeyState, reply: Option<KeyResponse>) -> Option<KeyState> {
+    let Some(KeyResponse::Read { revision, found }) = reply else { return None };
     let next = seen_at(state, revision)?;
     match (next.present, found) {
         (None, None) => Some(next),
@@ -246,12 +246,14 @@ fn seen_at(state: &KeyState, revision: u64) -> Option<KeyState> {
 
 /// Whether the compare holds. If this depends on an unknown revision, returns each possibility with
 /// the state that it implies.
-fn compare(state: &KeyState, expected: Expect) -> Vec<(KeyState, bool)> {
+fn compare(state: &KeyState, expected: CompareExpectation) -> Vec<(KeyState, bool)> {
     let holds = match (expected, state.present) {
-        (Expect::Absent, present) => present.is_none(),
-        (Expect::Value(value), present) => present.is_some_and(|present| present.value == value),
-        (Expect::ModRevision(_), None) => false,
-        (Expect::ModRevision(wanted), Some(_)) => {
+        (CompareExpectation::Absent, present) => present.is_none(),
+        (CompareExpectation::Value(value), present) => {
+            present.is_some_and(|present| present.value == value)
+        }
+        (CompareExpectation::ModRevision(_), None) => false,
+        (CompareExpectation::ModRevision(wanted), Some(_)) => {
             let below = narrow(state, 0, wanted.saturating_sub(1)).map(|state| (state, false));
             let same = narrow(state, wanted, wanted).map(|state| (state, true));
             let above = narrow(state, wanted + 1, u64::MAX).map(|state| (state, false));
@@ -278,7 +280,7 @@ fn narrow(state: &KeyState, earliest: u64, latest: u64) -> Option<KeyState> {
 fn keep(state: &mut KeyState, call: &KeyCall, did: bool) {
     if let Some(origin) = call.origin {
         let revision = match call.reply {
-            Some(Reply::Wrote { revision, .. }) => Some(revision),
+            Some(KeyResponse::Wrote { revision, .. }) => Some(revision),
             _ => None,
         };
         state.kept.insert(origin, StoredOutcome { revision, did });

@@ -7,7 +7,7 @@
 //! invocation, or never.
 //!
 //! Two optimizations limit the search. Responses contain the store's revision, which determines the
-//! order of those calls ([`Interval::rank`]). And the search tracks a set of possible states, so an
+//! order of those calls ([`CallInterval::rank`]). And the search tracks a set of possible states, so an
 //! unknown, for example whether a lease ended before the call, adds a state instead of a branch. If
 //! the search exceeds its number of steps, the result is unknown.
 //!
@@ -16,7 +16,7 @@
 use std::collections::BTreeSet;
 
 /// Defines the effect of calls on a state.
-pub(super) trait Model {
+pub(super) trait SequentialModel {
     /// The state. Equal states must behave equally.
     type State: Clone + Ord;
     /// A call and its response, if known.
@@ -38,7 +38,7 @@ pub(super) trait Model {
 
 /// A call and the period in which it may have taken effect.
 #[derive(Debug, Clone)]
-pub(super) struct Interval<C> {
+pub(super) struct CallInterval<C> {
     /// The call.
     pub(super) call: C,
     /// The time of the invocation.
@@ -67,17 +67,17 @@ pub(super) enum SearchResult<S> {
 }
 
 /// Searches for an order of `calls`, which must be sorted by invocation.
-pub(super) fn search<M: Model>(
+pub(super) fn search<M: SequentialModel>(
     model: &M,
-    calls: &[Interval<M::Call>],
+    calls: &[CallInterval<M::Call>],
     steps_max: u64,
 ) -> SearchResult<M::State> {
-    Search::new(model, calls).run(steps_max)
+    LinearizationSearch::new(model, calls).run(steps_max)
 }
 
-struct Search<'a, M: Model> {
+struct LinearizationSearch<'a, M: SequentialModel> {
     model: &'a M,
-    calls: &'a [Interval<M::Call>],
+    calls: &'a [CallInterval<M::Call>],
     waiting: RemainingCalls,
     /// All ranks in ascending order. The placed calls are a prefix of it.
     ranks: Vec<u64>,
@@ -86,11 +86,11 @@ struct Search<'a, M: Model> {
     unplaced: usize,
     states: Vec<M::State>,
     tried: BTreeSet<(Vec<u64>, Vec<M::State>)>,
-    deepest: Option<Deepest<M::State>>,
+    deepest: Option<LongestLinearization<M::State>>,
 }
 
 /// The longest partial order found.
-struct Deepest<S> {
+struct LongestLinearization<S> {
     unplaced: usize,
     stuck: usize,
     states: Vec<S>,
@@ -100,17 +100,17 @@ struct Deepest<S> {
 struct Frame<S> {
     placed: usize,
     states_before: Vec<S>,
-    siblings: Choices,
+    siblings: CandidateCalls,
 }
 
 /// The calls that may come next, the most likely one last.
-struct Choices {
+struct CandidateCalls {
     calls: Vec<usize>,
     latest_us: u64,
 }
 
-impl<'a, M: Model> Search<'a, M> {
-    fn new(model: &'a M, calls: &'a [Interval<M::Call>]) -> Self {
+impl<'a, M: SequentialModel> LinearizationSearch<'a, M> {
+    fn new(model: &'a M, calls: &'a [CallInterval<M::Call>]) -> Self {
         let mut ranks: Vec<u64> = calls.iter().filter_map(|call| call.rank).collect();
         ranks.sort_unstable();
         Self {
@@ -148,7 +148,7 @@ impl<'a, M: Model> Search<'a, M> {
             }
         }
         match self.deepest {
-            Some(Deepest { stuck, states, .. }) if self.unplaced > 0 => {
+            Some(LongestLinearization { stuck, states, .. }) if self.unplaced > 0 => {
                 SearchResult::NotLinearizable { stuck, states }
             }
             _ => SearchResult::Linearizable,
@@ -156,7 +156,7 @@ impl<'a, M: Model> Search<'a, M> {
     }
 
     /// The calls that may come next, and the time by which the next one must have taken effect.
-    fn choices(&mut self) -> Choices {
+    fn choices(&mut self) -> CandidateCalls {
         let lowest_rank = self.ranks.get(self.ranked_placed).copied();
         let mut latest_us = u64::MAX;
         let mut first_to_settle = None;
@@ -186,10 +186,13 @@ impl<'a, M: Model> Search<'a, M> {
         if let Some(stuck) = first_to_settle
             && self.deepest.as_ref().is_none_or(|deepest| self.unplaced < deepest.unplaced)
         {
-            self.deepest =
-                Some(Deepest { unplaced: self.unplaced, stuck, states: self.states.clone() });
+            self.deepest = Some(LongestLinearization {
+                unplaced: self.unplaced,
+                stuck,
+                states: self.states.clone(),
+            });
         }
-        Choices { calls, latest_us }
+        CandidateCalls { calls, latest_us }
     }
 
     /// Places a call next and returns the previous states. `None` if its response is impossible, or

@@ -1,6 +1,6 @@
 //! The events and states that the simulation reports for each node.
 //!
-//! [`NodeState`] is cheap and may be reported after every simulated step; an unchanged state costs
+//! [`ObservedRaftState`] is cheap and may be reported after every simulated step; an unchanged state costs
 //! one comparison. [`NodeEvent`]s are reported in the order in which they happened on the node,
 //! before the acknowledgements that depend on them.
 //!
@@ -13,7 +13,7 @@ use crate::timeline::Role;
 
 /// The Raft state of a node. Positions are log indexes; `None` means no entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct NodeState {
+pub struct ObservedRaftState {
     /// The Raft role.
     pub role: Role,
     /// The highest term it has seen.
@@ -53,14 +53,14 @@ pub struct Vote {
 
 /// A membership configuration from the log. Members are identified by node id.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Configuration {
+pub struct MembershipConfig {
     /// The sets of voters, each of which needs a majority; two sets in a joint configuration.
     pub voters: Vec<BTreeSet<u64>>,
     /// The members without a vote.
     pub learners: BTreeSet<u64>,
 }
 
-impl Configuration {
+impl MembershipConfig {
     /// Whether the node is a voter.
     #[must_use]
     pub fn is_voter(&self, id: u64) -> bool {
@@ -112,7 +112,7 @@ pub enum NodeEvent {
         /// Its term.
         term: u64,
         /// The configuration.
-        configuration: Configuration,
+        configuration: MembershipConfig,
     },
     /// Consecutive entries were appended to the log. The first node that appends an entry has
     /// proposed it.

@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use crate::checkers::{Configuration, Rule, raft::NodeViolations};
+use crate::checkers::{MembershipConfig, Rule, raft::NodeViolations};
 
 /// The number of terms whose votes are kept.
 const TERMS_MAX: usize = 64;
@@ -27,7 +27,7 @@ pub(super) type EntryId = (u64, u64);
 #[derive(Debug, Default)]
 pub(super) struct MembershipChecker {
     /// The configurations by the index and term of their entries.
-    configurations: BTreeMap<EntryId, Configuration>,
+    configurations: BTreeMap<EntryId, MembershipConfig>,
     /// The indexes and terms of the committed configurations.
     committed: BTreeMap<u64, u64>,
     /// Node ids of removed members.
@@ -47,11 +47,11 @@ pub(super) struct MembershipChecker {
 
 impl MembershipChecker {
     /// Records the configuration in the entry `entry`.
-    pub(super) fn add_configuration(&mut self, entry: EntryId, configuration: Configuration) {
+    pub(super) fn add_configuration(&mut self, entry: EntryId, configuration: MembershipConfig) {
         self.configurations.insert(entry, configuration);
     }
 
-    pub(super) fn at(&self, entry: EntryId) -> Option<&Configuration> {
+    pub(super) fn at(&self, entry: EntryId) -> Option<&MembershipConfig> {
         self.configurations.get(&entry)
     }
 
@@ -60,7 +60,7 @@ impl MembershipChecker {
         &self,
         index: u64,
         term_at: impl Fn(u64) -> Option<u64>,
-    ) -> Option<(EntryId, &Configuration)> {
+    ) -> Option<(EntryId, &MembershipConfig)> {
         let mut earlier = self.configurations.range(..(index, 0)).rev();
         let found = earlier.find(|((index, term), _)| term_at(*index) == Some(*term));
         found.map(|(entry, configuration)| (*entry, configuration))
@@ -71,7 +71,7 @@ impl MembershipChecker {
         &self,
         index: u64,
         term: u64,
-    ) -> impl Iterator<Item = (EntryId, &Configuration)> {
+    ) -> impl Iterator<Item = (EntryId, &MembershipConfig)> {
         let later = self.configurations.range((index + 1, 0)..);
         later
             .map(|(entry, configuration)| (*entry, configuration))
@@ -79,7 +79,7 @@ impl MembershipChecker {
     }
 
     /// The newest committed configuration.
-    pub(super) fn newest_committed(&self) -> Option<(EntryId, &Configuration)> {
+    pub(super) fn newest_committed(&self) -> Option<(EntryId, &MembershipConfig)> {
         let (index, term) = self.committed.last_key_value()?;
         Some(((*index, *term), self.configurations.get(&(*index, *term))?))
     }
@@ -113,7 +113,7 @@ impl MembershipChecker {
         leader: u32,
         id: Option<u64>,
         term: u64,
-        configuration: &Configuration,
+        configuration: &MembershipConfig,
         findings: &mut NodeViolations,
     ) {
         let nobody = BTreeSet::new();
@@ -231,7 +231,7 @@ impl MembershipChecker {
 
 /// Whether `new` may be proposed while `old` is in force: voters change through a joint
 /// configuration (Raft paper, section 6), which is followed by either of its two halves.
-fn may_follow(old: &Configuration, new: &Configuration) -> bool {
+fn may_follow(old: &MembershipConfig, new: &MembershipConfig) -> bool {
     match (&old.voters[..], &new.voters[..]) {
         ([before], [after]) => before == after,
         ([before], [from, to]) => before == from && from != to,
@@ -240,7 +240,7 @@ fn may_follow(old: &Configuration, new: &Configuration) -> bool {
     }
 }
 
-fn show(configuration: &Configuration) -> String {
+fn show(configuration: &MembershipConfig) -> String {
     let show = |set: &BTreeSet<u64>| {
         let ids: Vec<_> = set.iter().map(|id| format!("{id:016x}")).collect();
         format!("{{{}}}", ids.join(" "))

@@ -6,7 +6,7 @@
 
 use crate::{
     checkers::{
-        DurabilitySource, EntryDigest, NodeState, Rule, Vote,
+        DurabilitySource, EntryDigest, ObservedRaftState, Rule, Vote,
         raft::{NodeViolations, log::LogDigest},
     },
     timeline::Role,
@@ -18,12 +18,12 @@ pub(super) struct NodeChecker {
     /// The node id in its data folder.
     pub(super) identity: Option<u64>,
     /// The last reported state of the running process.
-    pub(super) state: Option<NodeState>,
+    pub(super) state: Option<ObservedRaftState>,
     /// The entries in its log.
     pub(super) log: LogDigest,
     /// The last entry that the running process applied or installed with a snapshot, and its
     /// sequence. `None` if unknown.
-    pub(super) applied: Option<Applied>,
+    pub(super) applied: Option<AppliedPosition>,
     /// The highest term that it is known to have seen.
     pub(super) term: u64,
     /// The last reported term, or the term at the start of the process.
@@ -42,7 +42,7 @@ pub(super) struct NodeChecker {
 
 /// The position of the store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Applied {
+pub(super) struct AppliedPosition {
     /// The index of the last applied entry.
     pub(super) index: u64,
     /// The sequence of the store; `None` if only the index is known.
@@ -104,7 +104,7 @@ impl NodeChecker {
             identity: Some(start.identity),
             state: None,
             log,
-            applied: start.snapshot.map(|index| Applied { index, sequence: None }),
+            applied: start.snapshot.map(|index| AppliedPosition { index, sequence: None }),
             term: vote.map_or(0, |vote| vote.term),
             reported_term: vote.map_or(0, |vote| vote.term),
             flushed: last,
@@ -234,7 +234,7 @@ impl NodeChecker {
     ///
     /// The saved vote is not compared with the reported term: openraft reports the term of the last
     /// completed I/O (`report_metrics` in its `core/raft_core.rs`), which follows the save.
-    pub(super) fn check_state(&mut self, now: NodeState, findings: &mut NodeViolations) {
+    pub(super) fn check_state(&mut self, now: ObservedRaftState, findings: &mut NodeViolations) {
         if now.term < self.reported_term {
             let what = format!("it is in term {}, after term {}", now.term, self.reported_term);
             findings.add(Rule::Monotone, what);
@@ -277,7 +277,7 @@ impl NodeChecker {
     }
 
     /// Whether the node has become the leader of this term.
-    pub(super) fn begins_to_lead(&self, now: &NodeState) -> bool {
+    pub(super) fn begins_to_lead(&self, now: &ObservedRaftState) -> bool {
         now.role == Role::Leader
             && self
                 .state

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use super::{come_and_go::require_stays_removed, send_and_check, voters};
 use crate::{
     checkers::Rule,
-    driver::{Driver, WaitTimeout},
+    driver::{ScenarioDriver, WaitTimeout},
     scenarios::{Scenario, default_workload, three_nodes},
     workload::{AdminOp, AdminOutcome},
 };
@@ -22,7 +22,7 @@ pub(in crate::scenarios) const MEMBERS_BY_FORCE: Scenario = Scenario {
 /// Long enough for all nodes to detect that a node is cut off.
 const NOTICED_MS: u64 = 3_000;
 
-fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     driver.begin()?;
     // All nodes must have received a response from all others.
     driver.run_ms(NOTICED_MS);
@@ -54,7 +54,7 @@ fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
 }
 
 /// Requests a dry run for every removal and requires that the members stay unchanged.
-fn dry_run_removals(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn dry_run_removals(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     let before = voters(driver);
     for node in driver.nodes() {
         let Some(id) = driver.identity(node) else { continue };
@@ -79,7 +79,12 @@ fn dry_run_removals(driver: &mut Driver) -> Result<(), WaitTimeout> {
 
 /// Requests the removal of a member, and requires that it is executed if `should_go` and refused
 /// otherwise.
-fn remove(driver: &mut Driver, node: u32, force: bool, should_go: bool) -> Result<(), WaitTimeout> {
+fn remove(
+    driver: &mut ScenarioDriver,
+    node: u32,
+    force: bool,
+    should_go: bool,
+) -> Result<(), WaitTimeout> {
     let before = voters(driver);
     let Some(id) = driver.identity(node) else { return Ok(()) };
     let through = super::other_running_node(driver, node);
@@ -94,7 +99,7 @@ fn remove(driver: &mut Driver, node: u32, force: bool, should_go: bool) -> Resul
     Ok(())
 }
 
-fn require_voters(driver: &Driver, before: &BTreeSet<u64>, why: &str) {
+fn require_voters(driver: &ScenarioDriver, before: &BTreeSet<u64>, why: &str) {
     let now = voters(driver);
     driver.require(now == *before, Rule::ChangeTruth, || {
         format!("{why}, and the voters went from {before:x?} to {now:x?}")

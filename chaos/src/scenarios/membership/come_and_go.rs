@@ -6,7 +6,7 @@ use super::{has_vote, other_running_node, restart_ended_nodes, send_and_check, s
 use crate::{
     checkers::Rule,
     cluster::ClusterSpec,
-    driver::{Driver, WaitTimeout},
+    driver::{ScenarioDriver, WaitTimeout},
     scenarios::{Scenario, default_workload, maintenance::inject_random_fault},
     workload::{AdminOp, AdminOutcome},
 };
@@ -30,7 +30,7 @@ fn spec(rng: &mut Rng) -> ClusterSpec {
     ClusterSpec { spares: 3, log_bytes_min, ..ClusterSpec::default() }
 }
 
-fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     driver.begin()?;
     for _round in 0..ROUNDS {
         if driver.is_over() {
@@ -56,7 +56,7 @@ fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
 }
 
 /// Requests a random change of members, which may be refused.
-pub(in crate::scenarios) fn change(driver: &mut Driver) -> Result<(), WaitTimeout> {
+pub(in crate::scenarios) fn change(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     let spares = driver.spares();
     let room = driver.nodes().count() < VOTERS_MAX;
     match driver.rng().below(10) {
@@ -74,7 +74,7 @@ pub(in crate::scenarios) fn change(driver: &mut Driver) -> Result<(), WaitTimeou
 }
 
 /// Removes a random node: while it is running, after an orderly stop, or while it is cut off.
-fn remove(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn remove(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     let node = driver.random_node();
     let Some(id) = driver.identity(node) else { return Ok(()) };
     // Two voters tolerate no failure, and with a single voter each of its faults stops all writes.
@@ -115,7 +115,7 @@ fn remove(driver: &mut Driver) -> Result<(), WaitTimeout> {
 /// Checks that a removed node cannot be added again with its old id, ends by itself, and does not
 /// get its vote back after a restart.
 pub(super) fn require_stays_removed(
-    driver: &mut Driver,
+    driver: &mut ScenarioDriver,
     node: u32,
     id: u64,
 ) -> Result<(), WaitTimeout> {
@@ -150,7 +150,7 @@ pub(super) fn require_stays_removed(
 }
 
 /// Replaces a node whose disk is lost, provided that a majority of disks remains.
-fn replace(driver: &mut Driver) {
+fn replace(driver: &mut ScenarioDriver) {
     let node = driver.random_node();
     if !driver.destroy_disk(node) {
         return;
@@ -162,7 +162,7 @@ fn replace(driver: &mut Driver) {
 }
 
 /// Promotes a learner manually, possibly earlier than the leader would.
-fn promote(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn promote(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     let learners: Vec<_> = driver.nodes().filter(|node| !has_vote(driver, *node)).collect();
     let Some(id) = learners.first().and_then(|node| driver.identity(*node)) else { return Ok(()) };
     let through = driver.random_node();

@@ -7,7 +7,7 @@ use super::{come_and_go::require_stays_removed, other_running_node, voters, wait
 use crate::{
     checkers::Rule,
     cluster::ClusterSpec,
-    driver::{Driver, WaitTimeout},
+    driver::{ScenarioDriver, WaitTimeout},
     scenarios::Scenario,
     workload::Workload,
 };
@@ -40,7 +40,7 @@ pub(super) fn few_calls(_rng: &mut Rng) -> Workload {
     }
 }
 
-fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     let leader = driver.begin()?;
     let dead = if driver.rng().percent(30) { leader } else { driver.other_node(leader) };
     let id = driver.identity(dead);

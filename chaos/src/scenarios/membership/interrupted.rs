@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     cluster::ClusterSpec,
-    driver::{Driver, WaitTimeout},
+    driver::{ScenarioDriver, WaitTimeout},
     scenarios::{Scenario, default_workload},
     timeline::FaultKind,
     workload::AdminOp,
@@ -30,7 +30,7 @@ fn spec(_rng: &mut Rng) -> ClusterSpec {
     ClusterSpec { spares: 2, ..ClusterSpec::default() }
 }
 
-fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     for round in 0..5 {
         driver.begin()?;
         let joins = match round {
@@ -71,7 +71,7 @@ fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
 
 /// Requests the removal of a voter that does not reduce the number of failures tolerated, without
 /// waiting for the response.
-fn remove_one(driver: &mut Driver) {
+fn remove_one(driver: &mut ScenarioDriver) {
     let leader = driver.leader();
     let others: Vec<_> =
         driver.nodes().filter(|node| Some(*node) != leader && has_vote(driver, *node)).collect();
@@ -83,7 +83,7 @@ fn remove_one(driver: &mut Driver) {
 }
 
 /// Makes the leader unavailable for a while by a random fault.
-fn lose(driver: &mut Driver, leader: u32) -> Result<(), WaitTimeout> {
+fn lose(driver: &mut ScenarioDriver, leader: u32) -> Result<(), WaitTimeout> {
     let fault = match driver.rng().below(4) {
         0 => {
             driver.cut_power(leader);

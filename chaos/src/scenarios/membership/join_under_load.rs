@@ -6,7 +6,7 @@ use mainstay_world::Rng;
 use super::{other_running_node, settle, wait_for_vote};
 use crate::{
     cluster::ClusterSpec,
-    driver::{Driver, WaitTimeout},
+    driver::{ScenarioDriver, WaitTimeout},
     scenarios::{Scenario, default_workload, maintenance::inject_random_fault},
     workload::{AdminOp, Workload},
 };
@@ -27,7 +27,7 @@ fn workload(rng: &mut Rng) -> Workload {
     Workload { workers: 6, think_ms: 5..=40, value_len: 600, ..default_workload(rng) }
 }
 
-fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     driver.begin()?;
     driver.wait_for_writes(300)?;
     for node in driver.spares() {

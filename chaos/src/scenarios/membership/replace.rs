@@ -3,7 +3,7 @@
 use super::{other_running_node, require_change_to_end, voters, wait_for_vote};
 use crate::{
     checkers::Rule,
-    driver::{Driver, WaitTimeout},
+    driver::{ScenarioDriver, WaitTimeout},
     scenarios::{Scenario, default_workload, maintenance::inject_random_fault, three_nodes},
 };
 
@@ -15,7 +15,7 @@ pub(in crate::scenarios) const REPLACE_A_LOST_DISK: Scenario = Scenario {
     script,
 };
 
-fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     for round in 0..4 {
         let leader = driver.begin()?;
         // Every second time the leader is replaced.

@@ -14,7 +14,7 @@ use super::{
 use crate::{
     checkers::Rule,
     cluster::ClusterSpec,
-    driver::{Driver, WaitTimeout},
+    driver::{ScenarioDriver, WaitTimeout},
     scenarios::{
         Scenario,
         maintenance::{stop, transfer},
@@ -44,7 +44,7 @@ fn spec(_rng: &mut Rng) -> ClusterSpec {
     ClusterSpec { nodes: 4, ..ClusterSpec::default() }
 }
 
-fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
+fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     driver.begin()?;
     let node = driver.random_node();
     let Some(id) = driver.identity(node) else { return Ok(()) };
@@ -59,7 +59,7 @@ fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
     driver.kill_process(node);
     lead_in_turn(driver, node, DEAD_AFTER_MS - 10_000, |_driver| false)?;
     keeps_its_vote(driver, node, id, "is not away for long enough");
-    let is_gone = move |driver: &Driver| !voters(driver).contains(&id);
+    let is_gone = move |driver: &ScenarioDriver| !voters(driver).contains(&id);
     lead_in_turn(driver, node, LATE_MS, is_gone)?;
     driver.require(is_gone(driver), Rule::Liveness, || {
         format!(
@@ -75,10 +75,10 @@ fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
 
 /// Changes the leader repeatedly for `ms` milliseconds, or until `ends` returns true.
 fn lead_in_turn(
-    driver: &mut Driver,
+    driver: &mut ScenarioDriver,
     away: u32,
     ms: u64,
-    ends: impl Fn(&Driver) -> bool,
+    ends: impl Fn(&ScenarioDriver) -> bool,
 ) -> Result<(), WaitTimeout> {
     let until_us = driver.now_us() + 1_000 * ms;
     while driver.now_us() < until_us && !driver.is_over() && !ends(driver) {
@@ -103,7 +103,7 @@ fn lead_in_turn(
     Ok(())
 }
 
-fn keeps_its_vote(driver: &Driver, node: u32, id: u64, why: &str) {
+fn keeps_its_vote(driver: &ScenarioDriver, node: u32, id: u64, why: &str) {
     driver.require(voters(driver).contains(&id), Rule::ToleranceKept, || {
         format!("node {node} {why}, and was let go")
     });

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 use futures_util::FutureExt as _;
-use mainstay_world::{MemoryObjects, ObjectError, ObjectStore as _};
+use mainstay_world::{MemoryObjectStore, ObjectError, ObjectStore as _};
 
 use crate::simulated::bucket::SimulatedBucket;
 
@@ -15,7 +15,7 @@ pub(crate) struct StoreId(usize);
 
 /// What a new store holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum InitialContent {
+pub(crate) enum InitialStoreContent {
     /// Nothing, as a new bucket or a mount point without its mount.
     Empty,
     /// What the usual store holds now.
@@ -24,32 +24,32 @@ pub(crate) enum InitialContent {
     Replica { lag_ms: u64 },
 }
 
-struct LatePut {
+struct DelayedObjectPut {
     due_ms: u64,
     store: StoreId,
     name: String,
     bytes: Bytes,
 }
 
-pub(super) struct Stores {
-    all: Vec<Arc<MemoryObjects>>,
+pub(super) struct ObjectStoresByHost {
+    all: Vec<Arc<MemoryObjectStore>>,
     /// The store and the number of the URL of most hosts.
     usual: (StoreId, usize),
     /// Those of the other hosts.
     others: BTreeMap<u32, (StoreId, usize)>,
     /// The replica of the usual store, and its lag in milliseconds.
     replica: Option<(StoreId, u64)>,
-    late: Vec<LatePut>,
+    late: Vec<DelayedObjectPut>,
 }
 
-impl Default for Stores {
+impl Default for ObjectStoresByHost {
     fn default() -> Self {
         let (all, usual) = (vec![Arc::default()], (StoreId(0), 0));
         Self { all, usual, others: BTreeMap::new(), replica: None, late: Vec::new() }
     }
 }
 
-impl Stores {
+impl ObjectStoresByHost {
     pub(super) fn of(&self, host: Option<u32>) -> StoreId {
         host.and_then(|host| self.others.get(&host)).unwrap_or(&self.usual).0
     }
@@ -58,7 +58,7 @@ impl Stores {
         self.others.get(&host).unwrap_or(&self.usual).1
     }
 
-    pub(super) fn objects(&self, store: StoreId) -> Arc<MemoryObjects> {
+    pub(super) fn objects(&self, store: StoreId) -> Arc<MemoryObjectStore> {
         Arc::clone(&self.all[store.0])
     }
 
@@ -77,12 +77,13 @@ impl Stores {
     }
 
     pub(super) fn create_late(&mut self, store: StoreId, name: &str, bytes: Bytes, due_ms: u64) {
-        self.late.push(LatePut { due_ms, store, name: name.to_owned(), bytes });
+        self.late.push(DelayedObjectPut { due_ms, store, name: name.to_owned(), bytes });
     }
 
     pub(super) fn apply_late_puts(&mut self, now_ms: u64) {
-        let due: Vec<LatePut> = self.late.extract_if(.., |put| put.due_ms <= now_ms).collect();
-        for LatePut { store, name, bytes, .. } in due {
+        let due: Vec<DelayedObjectPut> =
+            self.late.extract_if(.., |put| put.due_ms <= now_ms).collect();
+        for DelayedObjectPut { store, name, bytes, .. } in due {
             // If the object already exists, the late put has no effect.
             let _taken = self.create(store, &name, bytes, now_ms);
         }
@@ -92,9 +93,9 @@ impl Stores {
 impl SimulatedBucket {
     /// Lets `hosts` find a new store: at once, or with `has_own_url` from their next start on, which
     /// is to follow before any call.
-    pub(crate) fn divert(&self, hosts: &[u32], content: InitialContent, has_own_url: bool) {
-        let (usual, new) = (self.objects(), Arc::new(MemoryObjects::default()));
-        for name in usual.names().iter().filter(|_name| content != InitialContent::Empty) {
+    pub(crate) fn divert(&self, hosts: &[u32], content: InitialStoreContent, has_own_url: bool) {
+        let (usual, new) = (self.objects(), Arc::new(MemoryObjectStore::default()));
+        for name in usual.names().iter().filter(|_name| content != InitialStoreContent::Empty) {
             let bytes = usual.get(name, usize::MAX).now_or_never().and_then(Result::ok);
             new.overwrite(name, bytes.expect("objects in memory are read at once"));
         }
@@ -103,7 +104,7 @@ impl SimulatedBucket {
         stores.all.push(new);
         let url = if has_own_url { store.0 } else { stores.usual.1 };
         stores.others.extend(hosts.iter().map(|host| (*host, (store, url))));
-        if let InitialContent::Replica { lag_ms } = content {
+        if let InitialStoreContent::Replica { lag_ms } = content {
             stores.replica = Some((store, lag_ms));
         }
     }

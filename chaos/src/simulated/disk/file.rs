@@ -19,14 +19,14 @@ pub(super) struct File {
 struct UnsyncedWrite {
     number: u64,
     offset: u64,
-    content: WriteContent,
+    content: DiskWriteContent,
     /// Whether a failed sync has marked the page as clean: it stays readable until a power loss,
     /// but no later sync will write it (Rebello et al., 2020).
     given_up: bool,
 }
 
 #[derive(Debug, Clone)]
-enum WriteContent {
+enum DiskWriteContent {
     Bytes(Bytes),
     Zeros(u64),
 }
@@ -50,7 +50,7 @@ impl File {
 
     pub(super) fn write(&mut self, number: u64, offset: u64, data: Bytes) {
         put(&mut self.cache, offset, &data);
-        let content = WriteContent::Bytes(data);
+        let content = DiskWriteContent::Bytes(data);
         self.pending.push(UnsyncedWrite { number, offset, content, given_up: false });
     }
 
@@ -60,7 +60,7 @@ impl File {
             return;
         }
         self.cache.resize(index(len), 0);
-        let content = WriteContent::Zeros(len - offset);
+        let content = DiskWriteContent::Zeros(len - offset);
         self.pending.push(UnsyncedWrite { number, offset, content, given_up: false });
     }
 
@@ -120,7 +120,7 @@ impl File {
     }
 }
 
-impl WriteContent {
+impl DiskWriteContent {
     fn len(&self) -> u64 {
         match self {
             Self::Bytes(bytes) => bytes.len() as u64,
@@ -138,7 +138,7 @@ impl WriteContent {
 
 /// Writes only some of the sectors. The sector that was being written may contain garbage.
 fn tear(target: &mut Vec<u8>, pending: &UnsyncedWrite, rng: &mut Rng) {
-    let WriteContent::Bytes(bytes) = &pending.content else {
+    let DiskWriteContent::Bytes(bytes) = &pending.content else {
         let kept = rng.below(pending.content.len() + 1);
         return fill_with_zeros(target, pending.offset, kept);
     };

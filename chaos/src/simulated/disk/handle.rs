@@ -22,10 +22,10 @@ use crate::simulated::disk::{SharedDisk, directory::Inode, state::DiskState};
 /// The connection of one process.
 pub(super) struct DiskHandle {
     jobs: mpsc::UnboundedSender<QueuedCall>,
-    state: Arc<HandleState>,
+    state: Arc<DiskHandleState>,
 }
 
-struct HandleState {
+struct DiskHandleState {
     shared: Arc<SharedDisk>,
     process: u64,
     open: Mutex<BTreeMap<FileId, Inode>>,
@@ -46,12 +46,12 @@ enum SyncTarget {
     Directory,
 }
 
-type Work = Box<dyn FnOnce(&HandleState, io::Result<()>) + Send>;
+type Work = Box<dyn FnOnce(&DiskHandleState, io::Result<()>) + Send>;
 
 impl DiskHandle {
     pub(super) fn start(shared: Arc<SharedDisk>) -> Self {
         let process = shared.disk_state().process();
-        let state = Arc::new(HandleState {
+        let state = Arc::new(DiskHandleState {
             shared,
             process,
             open: Mutex::default(),
@@ -66,7 +66,7 @@ impl DiskHandle {
     /// Executes `work` immediately if no earlier call is waiting; otherwise it is queued.
     fn submit<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&HandleState) -> io::Result<T> + Send + 'static,
+        work: impl FnOnce(&DiskHandleState) -> io::Result<T> + Send + 'static,
     ) -> DiskFuture<T> {
         if self.state.waiting.load(Ordering::Relaxed) == 0 {
             return Box::pin(std::future::ready(
@@ -83,7 +83,7 @@ impl DiskHandle {
     fn queue<T: Send + 'static>(
         &self,
         sync: Option<SyncTarget>,
-        work: impl FnOnce(&HandleState, io::Result<()>) -> io::Result<T> + Send + 'static,
+        work: impl FnOnce(&DiskHandleState, io::Result<()>) -> io::Result<T> + Send + 'static,
     ) -> DiskFuture<T> {
         let (reply, outcome) = oneshot::channel();
         let work: Work = Box::new(move |state, synced| {
@@ -100,7 +100,7 @@ impl DiskHandle {
 }
 
 /// Executes the queued calls.
-async fn serve(state: Arc<HandleState>, mut queue: mpsc::UnboundedReceiver<QueuedCall>) {
+async fn serve(state: Arc<DiskHandleState>, mut queue: mpsc::UnboundedReceiver<QueuedCall>) {
     while let Some(job) = queue.recv().await {
         let synced = match job.sync {
             Some(what) => state.sync(what).await,
@@ -112,7 +112,7 @@ async fn serve(state: Arc<HandleState>, mut queue: mpsc::UnboundedReceiver<Queue
     }
 }
 
-impl HandleState {
+impl DiskHandleState {
     /// Returns an error if the process has ended.
     fn alive(&self) -> io::Result<()> {
         if self.shared.disk_state().process() == self.process { Ok(()) } else { Err(gone()) }

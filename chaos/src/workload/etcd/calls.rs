@@ -15,8 +15,8 @@ use tonic::{Code, Request, Status};
 
 use super::channel::{Channel, NoResponse};
 use crate::{
-    history::{self, Call, Consistency, ExpectedState, FoundValue, Outcome, Response, Staleness},
-    record::SharedRecord,
+    history::{self, Call, CasExpectation, Consistency, FoundValue, Outcome, Response, Staleness},
+    record::SharedRunRecord,
     workload::recording_client::now_us,
 };
 
@@ -44,7 +44,7 @@ const REFUSED: [Code; 5] = [
 pub(in crate::workload) struct EtcdCalls {
     channels: Vec<Channel>,
     net: Arc<dyn Net>,
-    record: SharedRecord,
+    record: SharedRunRecord,
 }
 
 type CallResult = Result<(Option<ResponseHeader>, Response), Status>;
@@ -53,7 +53,7 @@ impl EtcdCalls {
     pub(in crate::workload) fn new(
         host_count: u32,
         net: Arc<dyn Net>,
-        record: SharedRecord,
+        record: SharedRunRecord,
     ) -> Self {
         let channels = (0..host_count).map(|node| Channel::new(Arc::clone(&net), node)).collect();
         Self { channels, net, record }
@@ -199,7 +199,7 @@ async fn lease(channel: &Channel, call: &Call) -> CallResult {
 }
 
 /// Records an error returned by a node. Connection errors are not recorded.
-pub(super) fn note_status(record: &SharedRecord, node: u32, status: &Status) {
+pub(super) fn note_status(record: &SharedRunRecord, node: u32, status: &Status) {
     if std::error::Error::source(status).is_some() {
         return;
     }
@@ -249,7 +249,7 @@ fn put(key: &Bytes, value: &Bytes, lease: u64) -> PutRequest {
 /// fails without writing if it is compacted.
 fn compare_and_set(
     key: &Bytes,
-    expected: &ExpectedState,
+    expected: &CasExpectation,
     value: &Bytes,
     lease: u64,
     past: Option<u64>,
@@ -257,11 +257,11 @@ fn compare_and_set(
     use mainstay_etcd_protocol::etcdserverpb::compare::{CompareResult, CompareTarget};
 
     let (target, operand) = match expected {
-        ExpectedState::Absent => (CompareTarget::Create, TargetUnion::CreateRevision(0)),
-        ExpectedState::ModRevision(revision) => {
+        CasExpectation::Absent => (CompareTarget::Create, TargetUnion::CreateRevision(0)),
+        CasExpectation::ModRevision(revision) => {
             (CompareTarget::Mod, TargetUnion::ModRevision(signed(*revision)))
         }
-        ExpectedState::Value(value) => (CompareTarget::Value, TargetUnion::Value(value.clone())),
+        CasExpectation::Value(value) => (CompareTarget::Value, TargetUnion::Value(value.clone())),
     };
     let compare = Compare {
         result: CompareResult::Equal.into(),

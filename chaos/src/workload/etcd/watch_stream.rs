@@ -18,9 +18,9 @@ use tonic::{Request, Status, Streaming, metadata::MetadataValue};
 use crate::{
     history::{
         History, ReceivedStreamMessage, ReceivedWatchMessage, StreamEvent, StreamMessage,
-        StreamPair, WatchEvent, WatchMessage,
+        WatchEvent, WatchMessage, WatchedKeyValue,
     },
-    record::SharedRecord,
+    record::SharedRunRecord,
     workload::{
         etcd::{
             calls::{signed, unsigned},
@@ -69,7 +69,7 @@ pub(super) enum MainWatchUpdate {
 pub(super) struct WatchStream {
     number: u32,
     node: u32,
-    record: SharedRecord,
+    record: SharedRunRecord,
     requests: mpsc::UnboundedSender<WatchRequest>,
     responses: Streaming<WatchResponse>,
     awaiting: VecDeque<StreamWatcher>,
@@ -82,7 +82,7 @@ impl WatchStream {
         channel: Channel,
         number: u32,
         node: u32,
-        record: SharedRecord,
+        record: SharedRunRecord,
         needs_leader: bool,
     ) -> Result<Self, Status> {
         let (requests, mut waiting) = mpsc::unbounded_channel();
@@ -289,8 +289,8 @@ fn event(event: Event) -> StreamEvent {
     }
 }
 
-fn pair(pair: KeyValue) -> StreamPair {
-    StreamPair {
+fn pair(pair: KeyValue) -> WatchedKeyValue {
+    WatchedKeyValue {
         key: pair.key,
         value: pair.value,
         create_revision: unsigned(pair.create_revision),

@@ -27,7 +27,7 @@ const OPEN_TIMEOUT: Duration = Duration::from_millis(1_000);
 const OTHERS_MAX: usize = 4;
 
 /// The state of the main watch.
-struct Position {
+struct WatchPosition {
     watcher: u32,
     next: u64,
     /// The duration of the occasional pauses in reading, in milliseconds.
@@ -41,7 +41,7 @@ pub(in crate::workload) async fn run(
     control: ClientControl,
 ) {
     let watcher = caller.record.lock().history.watch_opened(Bytes::from_static(PREFIX), 1);
-    let mut position = Position { watcher, next: 1, read_pause_ms };
+    let mut position = WatchPosition { watcher, next: 1, read_pause_ms };
     while !control.is_stopped() {
         let ended = Box::pin(watch(&mut caller, &mut position, &control)).await;
         if let Err(status) = ended {
@@ -56,7 +56,7 @@ pub(in crate::workload) async fn run(
 /// Watches over one stream until it ends or the client abandons it.
 async fn watch(
     caller: &mut RecordingClient,
-    position: &mut Position,
+    position: &mut WatchPosition,
     control: &ClientControl,
 ) -> Result<(), Status> {
     let (node, needs_leader) = (caller.node(), caller.rng.percent(50));
@@ -99,7 +99,11 @@ async fn watch(
 }
 
 /// Performs a random action. Returns whether the client keeps the stream.
-async fn act(caller: &mut RecordingClient, stream: &mut WatchStream, position: &Position) -> bool {
+async fn act(
+    caller: &mut RecordingClient,
+    stream: &mut WatchStream,
+    position: &WatchPosition,
+) -> bool {
     match caller.rng.below(100) {
         0..60 => stream.request_progress(),
         60..85 if stream.count() <= OTHERS_MAX => {

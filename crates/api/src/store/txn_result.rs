@@ -1,6 +1,8 @@
 //! The results of transactions.
 
-use mainstay_kv::{DeleteOutcome, KeyValue, OperationOutcome, PutOutcome, RangeAnswer, TxnOutcome};
+use mainstay_kv::{
+    DeleteOutcome, KeyValue, OperationOutcome, PutOutcome, RangeOutcome, TxnOutcome,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -23,7 +25,7 @@ pub struct TxnResult {
 /// The result of a transaction.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "TxnDone"))]
-pub struct TxnAnswer {
+pub struct TxnResponse {
     /// The store's revision after the transaction.
     #[serde(with = "As::<Decimal>")]
     pub revision: u64,
@@ -36,7 +38,7 @@ pub struct TxnAnswer {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "OperationDone"))]
 #[serde(remote = "OperationOutcome", rename_all = "snake_case")]
 enum OperationResult {
-    Range(#[serde(with = "RangeResult")] RangeAnswer),
+    Range(#[serde(with = "RangeResult")] RangeOutcome),
     Put(#[serde(with = "PutResult")] PutOutcome),
     #[serde(rename = "delete")]
     Deleted(#[serde(with = "DeleteResult")] DeleteOutcome),
@@ -64,7 +66,7 @@ struct DeleteResult {
 
 #[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "RangeResult"))]
-#[serde(remote = "RangeAnswer")]
+#[serde(remote = "RangeOutcome")]
 struct RangeResult {
     #[serde(default, with = "As::<Vec<Pair>>")]
     pairs: Vec<KeyValue>,

@@ -5,8 +5,8 @@
 //! when a key does not follow the one before.
 
 use crate::reader::{
-    FileReader, ReadError, Source,
-    tree_page::{Element, TreePage, read_u64},
+    FileBytes, FileReader, ReadError,
+    tree_page::{LeafElement, TreePage, read_u64},
 };
 
 /// The maximum height of a tree; even with only two children per branch, no file reaches it.
@@ -46,7 +46,7 @@ pub struct Entry<'a> {
     pub is_bucket: bool,
 }
 
-impl<S: Source> FileReader<S> {
+impl<S: FileBytes> FileReader<S> {
     /// The entries of a bucket; `None` if there is no bucket of this name.
     ///
     /// # Errors
@@ -74,7 +74,7 @@ impl<S: Source> FileReader<S> {
     }
 }
 
-impl<'r, S: Source> Entries<'r, S> {
+impl<'r, S: FileBytes> Entries<'r, S> {
     /// The entries below a root page.
     pub(crate) fn below(
         reader: &'r mut FileReader<S>,
@@ -112,7 +112,7 @@ impl<'r, S: Source> Entries<'r, S> {
         let Some(CursorLevel { id, page, next }) = self.levels.last() else { return Ok(None) };
         let element = page.element(next - 1);
         let element = element.ok_or_else(|| damaged(*id, "an element is cut short"))?;
-        let Element { key, value, is_bucket } = element;
+        let LeafElement { key, value, is_bucket } = element;
         match &mut self.last {
             Some(last) if key <= &last[..] => {
                 return Err(damaged(*id, "its keys are not in order"));

@@ -14,7 +14,7 @@ pub(crate) struct TreePage {
 }
 
 /// An element of a leaf.
-pub(crate) struct Element<'a> {
+pub(crate) struct LeafElement<'a> {
     pub(crate) key: &'a [u8],
     pub(crate) value: &'a [u8],
     pub(crate) is_bucket: bool,
@@ -47,7 +47,7 @@ impl TreePage {
     }
 
     /// An element of a leaf; `None` if a part of it lies outside the page.
-    pub(crate) fn element(&self, at: usize) -> Option<Element<'_>> {
+    pub(crate) fn element(&self, at: usize) -> Option<LeafElement<'_>> {
         let element_offset = element_at(at);
         let number =
             |offset: usize| usize::try_from(read_u32(&self.bytes, element_offset + offset)?).ok();
@@ -56,7 +56,7 @@ impl TreePage {
         let (key, rest) = data.split_at_checked(key_len)?;
         let value = rest.get(..value_len)?;
         let is_bucket = read_u32(&self.bytes, element_offset)? & BUCKET_FLAG != 0;
-        Some(Element { key, value, is_bucket })
+        Some(LeafElement { key, value, is_bucket })
     }
 }
 

@@ -34,12 +34,12 @@ impl EntryValue<'_> {
 
 /// The fixed part of an element.
 #[derive(Debug, Clone, Copy)]
-enum Element {
+enum ElementHeader {
     Entry { flags: u32, key_len: usize, value_len: usize },
     Child { page: u64, key_len: usize },
 }
 
-impl Element {
+impl ElementHeader {
     const fn data_len(self) -> usize {
         match self {
             Self::Entry { key_len, value_len, .. } => key_len + value_len,
@@ -51,7 +51,7 @@ impl Element {
 /// The elements of a page.
 #[derive(Debug, Default)]
 pub(crate) struct PageBuilder {
-    elements: Vec<Element>,
+    elements: Vec<ElementHeader>,
     /// Keys and values, concatenated; without the values while a file is planned.
     data: Vec<u8>,
     /// The length of `data` including the values.
@@ -62,17 +62,17 @@ pub(crate) struct PageBuilder {
 
 impl PageBuilder {
     pub(crate) fn push_entry(&mut self, flags: u32, key: &[u8], value: EntryValue<'_>) {
-        self.push(Element::Entry { flags, key_len: key.len(), value_len: value.len() }, key);
+        self.push(ElementHeader::Entry { flags, key_len: key.len(), value_len: value.len() }, key);
         if let EntryValue::Bytes(value) = value {
             self.data.extend(value);
         }
     }
 
     pub(crate) fn push_child(&mut self, key: &[u8], page: u64) {
-        self.push(Element::Child { page, key_len: key.len() }, key);
+        self.push(ElementHeader::Child { page, key_len: key.len() }, key);
     }
 
-    fn push(&mut self, element: Element, key: &[u8]) {
+    fn push(&mut self, element: ElementHeader, key: &[u8]) {
         if self.elements.is_empty() {
             self.first_key = key.to_vec();
         }
@@ -83,7 +83,7 @@ impl PageBuilder {
 
     /// Removes the first elements; only for branches, which have no values.
     pub(crate) fn drop_first(&mut self, elements: usize) {
-        let len: usize = self.elements.drain(..elements).map(Element::data_len).sum();
+        let len: usize = self.elements.drain(..elements).map(ElementHeader::data_len).sum();
         self.data.drain(..len);
         self.data_len -= len;
         let key_len = self.elements.first().map_or(0, |first| first.data_len());
@@ -126,13 +126,13 @@ impl PageBuilder {
         let mut data_len = 0;
         for element in &self.elements[..elements] {
             match *element {
-                Element::Entry { flags, key_len, value_len } => {
+                ElementHeader::Entry { flags, key_len, value_len } => {
                     debug_assert_eq!(kind, PageKind::Leaf);
                     for word in [flags, word(offset), word(key_len), word(value_len)] {
                         bytes.extend(word.to_le_bytes());
                     }
                 }
-                Element::Child { page, key_len } => {
+                ElementHeader::Child { page, key_len } => {
                     debug_assert_eq!(kind, PageKind::Branch);
                     bytes.extend(word(offset).to_le_bytes());
                     bytes.extend(word(key_len).to_le_bytes());

@@ -28,12 +28,12 @@ pub(crate) struct TreeBuilder {
     /// The current leaf.
     leaf: PageBuilder,
     /// The current branch of each level, starting above the leaves.
-    branches: Vec<Branch>,
+    branches: Vec<BranchPageBuilder>,
 }
 
 /// A branch under construction.
 #[derive(Debug, Default)]
-struct Branch {
+struct BranchPageBuilder {
     node: PageBuilder,
     /// How many of the children fit into a page.
     fitting: usize,
@@ -41,7 +41,7 @@ struct Branch {
 
 /// The root of a bucket's tree.
 #[derive(Debug)]
-pub(crate) enum Root {
+pub(crate) enum BucketRoot {
     /// The id of the root page.
     Page(u64),
     /// The tree is a single page that is stored inline in the bucket's value: its bytes, unless
@@ -65,13 +65,13 @@ impl TreeBuilder {
     }
 
     /// Completes all pages. A small bucket is returned inline if `may_be_inline`.
-    pub(crate) fn finish(mut self, may_be_inline: bool, pages: &mut PageSink) -> Root {
+    pub(crate) fn finish(mut self, may_be_inline: bool, pages: &mut PageSink) -> BucketRoot {
         if self.branches.is_empty() {
             let len = self.leaf.whole_page_len();
             if may_be_inline && len <= INLINE_LEN_MAX {
-                return Root::Inline(self.inline_page(pages.are_kept()), len);
+                return BucketRoot::Inline(self.inline_page(pages.are_kept()), len);
             }
-            return Root::Page(pages.push(PageKind::Leaf, &self.leaf, self.leaf.len()));
+            return BucketRoot::Page(pages.push(PageKind::Leaf, &self.leaf, self.leaf.len()));
         }
         self.finish_leaf(pages);
         let mut level = 0;
@@ -83,7 +83,7 @@ impl TreeBuilder {
             }
             let rest = &self.branches[level].node;
             if level + 1 == self.branches.len() {
-                return Root::Page(pages.push(PageKind::Branch, rest, rest.len()));
+                return BucketRoot::Page(pages.push(PageKind::Branch, rest, rest.len()));
             }
             let children = rest.len();
             self.finish_branch(level, children, pages);
@@ -100,7 +100,7 @@ impl TreeBuilder {
 
     fn push_child(&mut self, level: usize, key: &[u8], page: u64, pages: &mut PageSink) {
         if level == self.branches.len() {
-            self.branches.push(Branch::default());
+            self.branches.push(BranchPageBuilder::default());
         }
         let branch = &mut self.branches[level];
         let all_fitted = branch.fitting == branch.node.len();

@@ -2,7 +2,7 @@
 
 use std::convert::Infallible;
 
-use mainstay_bbolt::{FileReader, PAGE_BYTES, ReadError, Source};
+use mainstay_bbolt::{FileBytes, FileReader, PAGE_BYTES, ReadError};
 use proptest::prelude::*;
 
 use crate::files::{Buckets, numbered, written};
@@ -10,7 +10,7 @@ use crate::files::{Buckets, numbered, written};
 /// A file in memory. Reads past its end are a bug of the reader.
 struct Memory<'a>(&'a [u8]);
 
-impl Source for Memory<'_> {
+impl FileBytes for Memory<'_> {
     type Error = Infallible;
 
     fn read_at(&mut self, offset: u64, buffer: &mut [u8]) -> Result<(), Infallible> {

@@ -1,6 +1,6 @@
 //! Files are read back as written, at all critical sizes, and match their plan exactly.
 
-use mainstay_bbolt::{FilePlan, FilePlanner, FileWriter, KEY_LEN_MAX, PAGE_BYTES, Unplanned};
+use mainstay_bbolt::{FilePlan, FilePlanner, FileWriter, KEY_LEN_MAX, PAGE_BYTES, PlanMismatch};
 use proptest::{collection::btree_map, prelude::*};
 
 use crate::reader::{Entries, read};
@@ -17,7 +17,7 @@ fn plan(buckets: &Buckets) -> FilePlan {
 }
 
 /// The file, and the most bytes held between two entries.
-fn write(buckets: &Buckets, plan: FilePlan) -> Result<(Vec<u8>, usize), Unplanned> {
+fn write(buckets: &Buckets, plan: FilePlan) -> Result<(Vec<u8>, usize), PlanMismatch> {
     let mut writer = FileWriter::new(plan);
     let (mut file, mut most) = (writer.take(), 0);
     for (name, entries) in buckets {
@@ -124,7 +124,7 @@ fn the_longest_keys_still_leave_branches_with_children() {
 #[test]
 fn entries_that_differ_from_the_plan_are_reported_as_an_error() {
     let (planned, written) = (one(numbered(10, 4_000)), one(numbered(11, 4_000)));
-    assert_eq!(write(&written, plan(&planned)), Err(Unplanned));
+    assert_eq!(write(&written, plan(&planned)), Err(PlanMismatch));
 }
 
 #[test]

@@ -37,13 +37,13 @@ static AUDIT: OnceLock<BackgroundWriter> = OnceLock::new();
 #[error("the answer cannot be written to standard output: {0}")]
 pub(crate) struct StdoutError(io::Error);
 
-/// Buffered standard output; flushed by [`Screen::finish`].
-pub(crate) struct Screen {
+/// Buffered standard output; flushed by [`BufferedStdout::finish`].
+pub(crate) struct BufferedStdout {
     buffer: BufWriter<io::StdoutLock<'static>>,
     is_terminal: bool,
 }
 
-impl Screen {
+impl BufferedStdout {
     pub(crate) fn new() -> Self {
         Self {
             buffer: BufWriter::new(io::stdout().lock()),
@@ -72,7 +72,7 @@ impl Screen {
     }
 }
 
-impl Write for Screen {
+impl Write for BufferedStdout {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if self.is_terminal {
             return self.raw(legible(bytes).as_bytes()).map(|()| bytes.len());
@@ -132,7 +132,7 @@ pub(crate) fn line(text: &str) -> anyhow::Result<()> {
         writer.line(&legible(text.as_bytes()));
         return Ok(());
     }
-    let mut screen = Screen::new();
+    let mut screen = BufferedStdout::new();
     writeln!(screen, "{text}")?;
     screen.finish()
 }
@@ -144,7 +144,7 @@ pub(crate) fn show(
     sentence: impl FnOnce() -> String,
     table: impl FnOnce() -> String,
 ) -> anyhow::Result<()> {
-    let mut screen = Screen::new();
+    let mut screen = BufferedStdout::new();
     match output {
         Output::Simple => writeln!(screen, "{}", sentence())?,
         Output::Table => screen.write_all(table().as_bytes())?,

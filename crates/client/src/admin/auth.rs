@@ -5,7 +5,7 @@ use mainstay_api::{AuthChange, AuthChanged, AuthStatus, Role, Roles, User, Users
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use crate::{
-    client::Client, error::CallError, json::to_bytes, response::Answer, retry::Call,
+    client::Client, error::CallError, json::to_bytes, response::Response, retry::Call,
     write_origin::fresh_key,
 };
 
@@ -14,7 +14,7 @@ impl Client {
     ///
     /// # Errors
     /// [`CallError`].
-    pub async fn auth_status(&self) -> Result<Answer<AuthStatus>, CallError> {
+    pub async fn auth_status(&self) -> Result<Response<AuthStatus>, CallError> {
         self.call_json(&Call::read("/v1/auth".to_owned())).await
     }
 
@@ -22,7 +22,10 @@ impl Client {
     ///
     /// # Errors
     /// [`CallError`]; if the change is refused, the [`code`](CallError::code) states the reason.
-    pub async fn change_auth(&self, change: &AuthChange) -> Result<Answer<AuthChanged>, CallError> {
+    pub async fn change_auth(
+        &self,
+        change: &AuthChange,
+    ) -> Result<Response<AuthChanged>, CallError> {
         let call = Call::write(Method::POST, "/v1/auth".to_owned()).json(to_bytes(change));
         self.call_json(&call.origin(&fresh_key())?).await
     }
@@ -31,7 +34,7 @@ impl Client {
     ///
     /// # Errors
     /// [`CallError`].
-    pub async fn users(&self) -> Result<Answer<Vec<User>>, CallError> {
+    pub async fn users(&self) -> Result<Response<Vec<User>>, CallError> {
         let response = self.call_json::<Users>(&Call::read("/v1/auth/users".to_owned())).await?;
         Ok(response.map(|response| response.users))
     }
@@ -40,7 +43,7 @@ impl Client {
     ///
     /// # Errors
     /// [`CallError`]; the code is `user_not_found` if it does not exist.
-    pub async fn user(&self, name: &str) -> Result<Answer<User>, CallError> {
+    pub async fn user(&self, name: &str) -> Result<Response<User>, CallError> {
         self.call_json(&Call::read(path_of("users", name))).await
     }
 
@@ -48,7 +51,7 @@ impl Client {
     ///
     /// # Errors
     /// [`CallError`].
-    pub async fn roles(&self) -> Result<Answer<Vec<Role>>, CallError> {
+    pub async fn roles(&self) -> Result<Response<Vec<Role>>, CallError> {
         let response = self.call_json::<Roles>(&Call::read("/v1/auth/roles".to_owned())).await?;
         Ok(response.map(|response| response.roles))
     }
@@ -57,7 +60,7 @@ impl Client {
     ///
     /// # Errors
     /// [`CallError`]; the code is `role_not_found` if it does not exist.
-    pub async fn role(&self, name: &str) -> Result<Answer<Role>, CallError> {
+    pub async fn role(&self, name: &str) -> Result<Response<Role>, CallError> {
         self.call_json(&Call::read(path_of("roles", name))).await
     }
 }

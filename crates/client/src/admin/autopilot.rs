@@ -2,14 +2,14 @@
 
 use mainstay_api::Autopilot;
 
-use crate::{client::Client, error::CallError, response::Answer, retry::Call};
+use crate::{client::Client, error::CallError, response::Response, retry::Call};
 
 impl Client {
     /// The state of the autopilot, with its newest `limit` decisions (at most 1,000).
     ///
     /// # Errors
     /// [`CallError`].
-    pub async fn autopilot(&self, limit: usize) -> Result<Answer<Autopilot>, CallError> {
+    pub async fn autopilot(&self, limit: usize) -> Result<Response<Autopilot>, CallError> {
         self.call_json(&Call::read(format!("/v1/cluster/autopilot?limit={limit}"))).await
     }
 }

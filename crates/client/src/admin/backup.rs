@@ -7,7 +7,7 @@ use mainstay_api::{Backup, BackupPoint, DrillStarted, Drills};
 use mainstay_world::Instant;
 
 use crate::{
-    client::Client, error::CallError, kv::keys::QueryBuilder, response::Answer, retry::Call,
+    client::Client, error::CallError, kv::keys::QueryBuilder, response::Response, retry::Call,
 };
 
 /// The longest that a base may take: it has the whole state, and the store may be slow.
@@ -18,7 +18,7 @@ impl Client {
     ///
     /// # Errors
     /// [`CallError`].
-    pub async fn backup(&self) -> Result<Answer<Backup>, CallError> {
+    pub async fn backup(&self) -> Result<Response<Backup>, CallError> {
         self.call_json(&Call::read("/v1/backup".to_owned())).await
     }
 
@@ -27,7 +27,7 @@ impl Client {
     ///
     /// # Errors
     /// [`CallError`]; the code is `no_archive` if the node has none.
-    pub async fn archive_base(&self) -> Result<Answer<BackupPoint>, CallError> {
+    pub async fn archive_base(&self) -> Result<Response<BackupPoint>, CallError> {
         // If no node responds, this call fails without waiting for the long upload timeout.
         self.backup().await?;
         let call = Call::write(Method::POST, "/v1/backup/base".to_owned());
@@ -38,7 +38,7 @@ impl Client {
     ///
     /// # Errors
     /// [`CallError`].
-    pub async fn drills(&self, limit: u64) -> Result<Answer<Drills>, CallError> {
+    pub async fn drills(&self, limit: u64) -> Result<Response<Drills>, CallError> {
         let mut path = "/v1/backup/drills".to_owned();
         QueryBuilder::new(&mut path).number("limit", limit);
         self.call_json(&Call::read(path)).await
@@ -48,7 +48,7 @@ impl Client {
     ///
     /// # Errors
     /// [`CallError`]; the code is `no_archive` if the node has none.
-    pub async fn start_drill(&self) -> Result<Answer<DrillStarted>, CallError> {
+    pub async fn start_drill(&self) -> Result<Response<DrillStarted>, CallError> {
         let call = Call::write(Method::POST, "/v1/backup/drills".to_owned()).repeatable();
         self.call_json(&call).await
     }

@@ -8,7 +8,7 @@ use crate::{
     client::Client,
     cluster::{Cluster, ClusterResponse},
     error::CallError,
-    response::Answer,
+    response::Response,
     retry::Call,
 };
 
@@ -48,7 +48,7 @@ impl Client {
     ///
     /// # Errors
     /// [`CallError`].
-    pub async fn cluster(&self) -> Result<Answer<Cluster>, CallError> {
+    pub async fn cluster(&self) -> Result<Response<Cluster>, CallError> {
         let call = Call::read("/v1/cluster".to_owned());
         Ok(self.call_json::<ClusterResponse>(&call).await?.map(Cluster::from))
     }
@@ -57,7 +57,7 @@ impl Client {
     ///
     /// # Errors
     /// [`CallError`].
-    pub async fn health(&self) -> Result<Answer<Health>, CallError> {
+    pub async fn health(&self) -> Result<Response<Health>, CallError> {
         let call = Call::read("/health".to_owned()).accepting(StatusCode::SERVICE_UNAVAILABLE);
         self.call_json(&call).await
     }
@@ -74,7 +74,7 @@ impl Client {
     ///
     /// # Errors
     /// [`CallError`].
-    pub async fn version(&self) -> Result<Answer<Version>, CallError> {
+    pub async fn version(&self) -> Result<Response<Version>, CallError> {
         self.call_json(&Call::read("/version".to_owned())).await
     }
 }

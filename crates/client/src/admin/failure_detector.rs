@@ -2,7 +2,7 @@
 
 use mainstay_api::FailureDetector;
 
-use crate::{client::Client, error::CallError, response::Answer, retry::Call};
+use crate::{client::Client, error::CallError, response::Response, retry::Call};
 
 impl Client {
     /// The failure detector of the responding node, with its latest elections: at most
@@ -13,7 +13,7 @@ impl Client {
     pub async fn failure_detector(
         &self,
         elections_max: u32,
-    ) -> Result<Answer<FailureDetector>, CallError> {
+    ) -> Result<Response<FailureDetector>, CallError> {
         self.call_json(&Call::read(format!("/v1/failure-detector?limit={elections_max}"))).await
     }
 }

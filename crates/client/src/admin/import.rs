@@ -8,7 +8,7 @@ use mainstay_api::{ImportProgress, ImportRequest, ImportState};
 use mainstay_kv::Import;
 
 use crate::{
-    client::Client, error::CallError, json::to_bytes, response::Answer, retry::Call,
+    client::Client, error::CallError, json::to_bytes, response::Response, retry::Call,
     write_origin::fresh_key,
 };
 
@@ -17,7 +17,7 @@ impl Client {
     ///
     /// # Errors
     /// [`CallError`].
-    pub async fn import_state(&self) -> Result<Answer<ImportState>, CallError> {
+    pub async fn import_state(&self) -> Result<Response<ImportState>, CallError> {
         self.call_json(&Call::read("/v1/cluster/import".to_owned())).await
     }
 
@@ -26,7 +26,7 @@ impl Client {
     /// # Errors
     /// [`CallError`]; the code is `not_empty` if the cluster is not empty, and `import_running`
     /// during another import.
-    pub async fn import(&self, step: &Import) -> Result<Answer<ImportProgress>, CallError> {
+    pub async fn import(&self, step: &Import) -> Result<Response<ImportProgress>, CallError> {
         let call = Call::write(Method::POST, "/v1/cluster/import".to_owned())
             .json(to_bytes(&ImportRequest(step.clone())))
             .origin(&fresh_key())?;

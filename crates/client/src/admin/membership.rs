@@ -4,7 +4,7 @@ use http::Method;
 use mainstay_api::{MemberChange, NewMember};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
-use crate::{client::Client, error::CallError, json::to_bytes, response::Answer, retry::Call};
+use crate::{client::Client, error::CallError, json::to_bytes, response::Response, retry::Call};
 
 impl Client {
     /// Adds the node at a peer address as a learner; the call is idempotent. The learner is
@@ -17,7 +17,7 @@ impl Client {
         &self,
         member: &NewMember,
         dry_run: bool,
-    ) -> Result<Answer<MemberChange>, CallError> {
+    ) -> Result<Response<MemberChange>, CallError> {
         let path = with_flags("/v1/cluster/members".to_owned(), false, dry_run);
         let call = Call::write(Method::POST, path).json(to_bytes(member));
         self.call_json(&call.repeatable()).await
@@ -31,7 +31,7 @@ impl Client {
         &self,
         member: &str,
         dry_run: bool,
-    ) -> Result<Answer<MemberChange>, CallError> {
+    ) -> Result<Response<MemberChange>, CallError> {
         let path = with_flags(format!("{}/promote", path_of(member)), false, dry_run);
         self.call_json(&Call::write(Method::POST, path).repeatable()).await
     }
@@ -46,7 +46,7 @@ impl Client {
         member: &str,
         force: bool,
         dry_run: bool,
-    ) -> Result<Answer<MemberChange>, CallError> {
+    ) -> Result<Response<MemberChange>, CallError> {
         let path = with_flags(path_of(member), force, dry_run);
         self.call_json(&Call::write(Method::DELETE, path)).await
     }

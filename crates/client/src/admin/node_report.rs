@@ -2,14 +2,14 @@
 
 use mainstay_api::NodeReport;
 
-use crate::{client::Client, error::CallError, response::Answer, retry::Call};
+use crate::{client::Client, error::CallError, response::Response, retry::Call};
 
 impl Client {
     /// The measurements of the responding node.
     ///
     /// # Errors
     /// [`CallError`].
-    pub async fn node(&self) -> Result<Answer<NodeReport>, CallError> {
+    pub async fn node(&self) -> Result<Response<NodeReport>, CallError> {
         self.call_json(&Call::read("/v1/node".to_owned())).await
     }
 }

@@ -9,7 +9,7 @@ use mainstay_api::{Problem, ReadOnly};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    client::Client, error::CallError, json::to_bytes, response::Answer, retry::Call,
+    client::Client, error::CallError, json::to_bytes, response::Response, retry::Call,
     write_origin::fresh_key,
 };
 
@@ -38,7 +38,7 @@ impl Client {
     pub async fn set_read_only(
         &self,
         read_only: bool,
-    ) -> Result<Answer<ReadOnlyChange>, CallError> {
+    ) -> Result<Response<ReadOnlyChange>, CallError> {
         let call = Call::write(Method::PUT, "/v1/cluster/settings".to_owned())
             .json(to_bytes(&ReadOnlyChange { read_only }))
             .origin(&fresh_key())?;

@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use mainstay_api::Refusals;
 
 use crate::{
-    client::Client, error::CallError, kv::keys::QueryBuilder, response::Answer, retry::Call,
+    client::Client, error::CallError, kv::keys::QueryBuilder, response::Response, retry::Call,
 };
 
 impl Client {
@@ -19,7 +19,7 @@ impl Client {
         at_ms: RangeInclusive<u64>,
         user: Option<&str>,
         limit: u32,
-    ) -> Result<Answer<Refusals>, CallError> {
+    ) -> Result<Response<Refusals>, CallError> {
         let mut path = "/v1/refusals".to_owned();
         let mut query = QueryBuilder::new(&mut path);
         query.number("since_ms", *at_ms.start());

@@ -4,7 +4,7 @@ use http::Method;
 use mainstay_api::{Capacity, CircuitBreaker, Protection, ProtectionChange, Reliability};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
-use crate::{client::Client, error::CallError, json::to_bytes, response::Answer, retry::Call};
+use crate::{client::Client, error::CallError, json::to_bytes, response::Response, retry::Call};
 
 /// A state that a circuit breaker keeps until it is reset or its node restarts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -20,7 +20,7 @@ impl Client {
     ///
     /// # Errors
     /// [`CallError`].
-    pub async fn reliability(&self) -> Result<Answer<Reliability>, CallError> {
+    pub async fn reliability(&self) -> Result<Response<Reliability>, CallError> {
         self.call_json(&Call::read("/reliability".to_owned())).await
     }
 
@@ -32,7 +32,7 @@ impl Client {
         &self,
         name: &str,
         force: Option<ForcedBreakerState>,
-    ) -> Result<Answer<CircuitBreaker>, CallError> {
+    ) -> Result<Response<CircuitBreaker>, CallError> {
         let query = match force {
             None => "",
             Some(ForcedBreakerState::Open) => "?hold=open",
@@ -47,7 +47,7 @@ impl Client {
     ///
     /// # Errors
     /// [`CallError`].
-    pub async fn capacity(&self) -> Result<Answer<Capacity>, CallError> {
+    pub async fn capacity(&self) -> Result<Response<Capacity>, CallError> {
         self.call_json(&Call::read("/v1/capacity".to_owned())).await
     }
 
@@ -55,7 +55,7 @@ impl Client {
     ///
     /// # Errors
     /// [`CallError`].
-    pub async fn protection(&self) -> Result<Answer<Protection>, CallError> {
+    pub async fn protection(&self) -> Result<Response<Protection>, CallError> {
         self.call_json(&Call::read("/v1/protection".to_owned())).await
     }
 
@@ -66,7 +66,7 @@ impl Client {
     pub async fn change_protection(
         &self,
         change: &ProtectionChange,
-    ) -> Result<Answer<Protection>, CallError> {
+    ) -> Result<Response<Protection>, CallError> {
         let call = Call::write(Method::PUT, "/v1/protection".to_owned()).json(to_bytes(change));
         self.call_json(&call.repeatable()).await
     }

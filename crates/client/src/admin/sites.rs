@@ -6,14 +6,14 @@ use http::Method;
 use mainstay_api::{Cluster, SitePlan, SiteRequest, SiteStatus};
 use mainstay_world::Instant;
 
-use crate::{client::Client, error::CallError, json::to_bytes, response::Answer, retry::Call};
+use crate::{client::Client, error::CallError, json::to_bytes, response::Response, retry::Call};
 
 /// Longer than a node takes to check an order and to wait for its completion.
 const ORDER_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// A change of roles.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum SiteOrder {
+pub enum SiteCommand {
     /// To the primary: hand over to the standby.
     Switchover,
     /// To the standby: take over from a lost primary.
@@ -29,7 +29,7 @@ impl Client {
     ///
     /// # Errors
     /// [`CallError`]; the code is `no_archive` if the node has none.
-    pub async fn site(&self) -> Result<Answer<SiteStatus>, CallError> {
+    pub async fn site(&self) -> Result<Response<SiteStatus>, CallError> {
         self.call_json(&Call::read("/v1/dr".to_owned())).await
     }
 
@@ -37,7 +37,7 @@ impl Client {
     ///
     /// # Errors
     /// [`CallError`].
-    pub async fn sites_of_voters(&self) -> Result<Answer<Vec<String>>, CallError> {
+    pub async fn sites_of_voters(&self) -> Result<Response<Vec<String>>, CallError> {
         let cluster = self
             .call_json::<Cluster<serde::de::IgnoredAny>>(&Call::read("/v1/cluster".to_owned()))
             .await?;
@@ -57,14 +57,14 @@ impl Client {
     /// [`CallError`]; the code is `site_order_refused` if nothing was changed.
     pub async fn order_site(
         &self,
-        order: SiteOrder,
+        order: SiteCommand,
         request: SiteRequest,
-    ) -> Result<Answer<SitePlan>, CallError> {
+    ) -> Result<Response<SitePlan>, CallError> {
         let path = match order {
-            SiteOrder::Switchover => "/v1/dr/switchover",
-            SiteOrder::Failover => "/v1/dr/failover",
-            SiteOrder::Failback => "/v1/dr/failback",
-            SiteOrder::Drill => "/v1/dr/drill",
+            SiteCommand::Switchover => "/v1/dr/switchover",
+            SiteCommand::Failover => "/v1/dr/failover",
+            SiteCommand::Failback => "/v1/dr/failback",
+            SiteCommand::Drill => "/v1/dr/drill",
         };
         let call = Call::write(Method::POST, path.to_owned()).json(to_bytes(&request));
         self.call_json_until(&call, Instant::now() + ORDER_TIME_MAX).await

@@ -17,7 +17,7 @@ use crate::{
     endpoint::Endpoint,
     error::{CallError, Failure},
     kv::keys::{Consistency, QueryBuilder},
-    response::AnswerHeader,
+    response::ResponseMetadata,
     retry::{Call, refusal},
     transport::Transport,
 };
@@ -34,7 +34,7 @@ pub struct SnapshotStream {
     body: Incoming,
     endpoint: Endpoint,
     /// Which member sends it.
-    pub header: AnswerHeader,
+    pub header: ResponseMetadata,
 }
 
 impl Client {
@@ -74,7 +74,7 @@ impl Client {
             let body = node.read_body(body, deadline, SILENCE_MAX).await?;
             return Err(refusal(node.endpoint(), head.status, &body));
         }
-        let header = AnswerHeader::from_headers(&head.headers);
+        let header = ResponseMetadata::from_headers(&head.headers);
         Ok(SnapshotStream { body, endpoint: node.endpoint().clone(), header })
     }
 }

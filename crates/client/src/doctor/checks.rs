@@ -16,7 +16,7 @@ use certificates::certificates;
 use encryption::encryption;
 use mainstay_world::whole_ms;
 
-use super::{Examined, Finding, Told};
+use super::{ClusterProbe, Finding, Told};
 use crate::{Cluster, FormatReport, Member};
 
 /// Syncs above this make writes slow.
@@ -55,7 +55,7 @@ fn name(status: &Told) -> String {
 }
 
 /// Runs all checks.
-pub(super) fn judge(examined: &Examined) -> Vec<Finding> {
+pub(super) fn judge(examined: &ClusterProbe) -> Vec<Finding> {
     let status: Vec<&Told> =
         examined.asked.iter().filter_map(|asked| asked.told.as_ref().ok()).collect();
     let mut findings = reach(examined, &status);
@@ -85,7 +85,7 @@ pub(super) fn judge(examined: &Examined) -> Vec<Finding> {
 }
 
 /// Which nodes respond.
-fn reach(examined: &Examined, status: &[&Told]) -> Vec<Finding> {
+fn reach(examined: &ClusterProbe, status: &[&Told]) -> Vec<Finding> {
     let mut findings = Vec::new();
     for asked in &examined.asked {
         match &asked.told {

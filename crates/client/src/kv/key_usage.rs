@@ -3,7 +3,7 @@
 use mainstay_api::KeyUse;
 
 use crate::{
-    client::Client, error::CallError, kv::keys::QueryBuilder, response::Answer, retry::Call,
+    client::Client, error::CallError, kv::keys::QueryBuilder, response::Response, retry::Call,
 };
 
 impl Client {
@@ -11,7 +11,7 @@ impl Client {
     ///
     /// # Errors
     /// [`CallError`]; it needs the role `root`.
-    pub async fn key_use(&self, key: &[u8], limit: u64) -> Result<Answer<KeyUse>, CallError> {
+    pub async fn key_use(&self, key: &[u8], limit: u64) -> Result<Response<KeyUse>, CallError> {
         let mut path = "/v1/key-use".to_owned();
         let mut query = QueryBuilder::new(&mut path);
         query.base64("key_base64", key);

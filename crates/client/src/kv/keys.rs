@@ -15,7 +15,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use crate::{
     client::Client,
     error::CallError,
-    response::{Answer, AnswerHeader},
+    response::{Response, ResponseMetadata},
     retry::{Call, malformed, unsendable},
     transport::RawResponse,
 };
@@ -122,12 +122,12 @@ impl Client {
     pub async fn get(
         &self,
         request: impl Into<GetRequest>,
-    ) -> Result<Answer<Option<KeyValue>>, CallError> {
+    ) -> Result<Response<Option<KeyValue>>, CallError> {
         self.read_key(request.into(), None).await
     }
 
     /// As [`Client::get`], but a node that reaches no leader responds from its copy if that is at most
-    /// `staleness_max` old, in whole seconds. Such a response has an [`AnswerHeader::staleness`].
+    /// `staleness_max` old, in whole seconds. Such a response has an [`ResponseMetadata::staleness`].
     ///
     /// # Errors
     /// [`CallError`].
@@ -135,7 +135,7 @@ impl Client {
         &self,
         request: impl Into<GetRequest>,
         staleness_max: Duration,
-    ) -> Result<Answer<Option<KeyValue>>, CallError> {
+    ) -> Result<Response<Option<KeyValue>>, CallError> {
         self.read_key(request.into(), Some(staleness_max)).await
     }
 
@@ -143,28 +143,28 @@ impl Client {
         &self,
         request: GetRequest,
         fallback: Option<Duration>,
-    ) -> Result<Answer<Option<KeyValue>>, CallError> {
+    ) -> Result<Response<Option<KeyValue>>, CallError> {
         let mut path = key_path(&request.key)?;
         let mut query = QueryBuilder::new(&mut path);
         query.read_options(request.revision, request.consistency);
         let call = read(path, fallback).accepting(StatusCode::NOT_FOUND);
         let response = self.call(&call).await?;
-        let header = AnswerHeader::from_headers(&response.headers);
+        let header = ResponseMetadata::from_headers(&response.headers);
         if response.status == StatusCode::NOT_FOUND {
-            return absent(&call, response).map(|()| Answer { value: None, header });
+            return absent(&call, response).map(|()| Response { value: None, header });
         }
         let Some(pair) = pair_of(request.key, &response) else {
             let what = "the revisions of the key are missing".to_owned();
             return Err(malformed(&call, response.endpoint, what));
         };
-        Ok(Answer { value: Some(pair), header })
+        Ok(Response { value: Some(pair), header })
     }
 
     /// Writes a key.
     ///
     /// # Errors
     /// [`CallError`]; if the condition does not hold, the code is `compare_failed` or `exists`.
-    pub async fn put(&self, request: PutRequest) -> Result<Answer<Written>, CallError> {
+    pub async fn put(&self, request: PutRequest) -> Result<Response<Written>, CallError> {
         let mut path = key_path(&request.key)?;
         if request.lease != 0 {
             QueryBuilder::new(&mut path).number("lease", request.lease);
@@ -185,7 +185,7 @@ impl Client {
     pub async fn delete(
         &self,
         request: impl Into<DeleteRequest>,
-    ) -> Result<Answer<Deleted>, CallError> {
+    ) -> Result<Response<Deleted>, CallError> {
         let request = request.into();
         let path = key_path(&request.key)?;
         let mut call = Call::write(Method::DELETE, path);
@@ -199,7 +199,7 @@ impl Client {
     ///
     /// # Errors
     /// [`CallError`]; the code is `compacted` if the cursor's revision was compacted.
-    pub async fn page(&self, request: &PageRequest) -> Result<Answer<Page>, CallError> {
+    pub async fn page(&self, request: &PageRequest) -> Result<Response<Page>, CallError> {
         self.read_page(request, None).await
     }
 
@@ -211,7 +211,7 @@ impl Client {
         &self,
         request: &PageRequest,
         staleness_max: Duration,
-    ) -> Result<Answer<Page>, CallError> {
+    ) -> Result<Response<Page>, CallError> {
         self.read_page(request, Some(staleness_max)).await
     }
 
@@ -219,7 +219,7 @@ impl Client {
         &self,
         request: &PageRequest,
         fallback: Option<Duration>,
-    ) -> Result<Answer<Page>, CallError> {
+    ) -> Result<Response<Page>, CallError> {
         let mut path = String::from("/v1/kv");
         let mut query = QueryBuilder::new(&mut path);
         query.base64("prefix_base64", &request.prefix);

@@ -7,7 +7,7 @@ use http::Method;
 use mainstay_api::{Deleted, GrantRequest, Lease, LeaseGranted, Leases};
 
 use crate::{
-    client::Client, error::CallError, json::to_bytes, response::Answer, retry::Call,
+    client::Client, error::CallError, json::to_bytes, response::Response, retry::Call,
     write_origin::fresh_key,
 };
 
@@ -21,7 +21,7 @@ impl Client {
         &self,
         ttl_ms: u64,
         id: u64,
-    ) -> Result<Answer<LeaseGranted>, CallError> {
+    ) -> Result<Response<LeaseGranted>, CallError> {
         let call = Call::write(Method::POST, "/v1/leases".to_owned())
             .json(to_bytes(&GrantRequest { ttl_ms, id }))
             .origin(&fresh_key())?;
@@ -32,7 +32,7 @@ impl Client {
     ///
     /// # Errors
     /// [`CallError`]; the code is `lease_not_found` if the lease has ended.
-    pub async fn lease_keep_alive(&self, id: u64) -> Result<Answer<LeaseGranted>, CallError> {
+    pub async fn lease_keep_alive(&self, id: u64) -> Result<Response<LeaseGranted>, CallError> {
         let path = format!("/v1/leases/{id}/keep-alive");
         let call = Call::write(Method::POST, path).repeatable();
         self.call_json(&call).await
@@ -42,7 +42,7 @@ impl Client {
     ///
     /// # Errors
     /// [`CallError`]; the code is `lease_not_found` if the lease has ended.
-    pub async fn lease_revoke(&self, id: u64) -> Result<Answer<Deleted>, CallError> {
+    pub async fn lease_revoke(&self, id: u64) -> Result<Response<Deleted>, CallError> {
         let call = Call::write(Method::DELETE, format!("/v1/leases/{id}")).origin(&fresh_key())?;
         self.call_json(&call).await
     }
@@ -51,7 +51,7 @@ impl Client {
     ///
     /// # Errors
     /// [`CallError`]; the code is `lease_not_found` if the lease has ended.
-    pub async fn lease(&self, id: u64) -> Result<Answer<Lease>, CallError> {
+    pub async fn lease(&self, id: u64) -> Result<Response<Lease>, CallError> {
         self.call_json(&Call::read(format!("/v1/leases/{id}"))).await
     }
 
@@ -59,7 +59,7 @@ impl Client {
     ///
     /// # Errors
     /// [`CallError`].
-    pub async fn leases(&self) -> Result<Answer<Vec<u64>>, CallError> {
+    pub async fn leases(&self) -> Result<Response<Vec<u64>>, CallError> {
         let response = self.call_json::<Leases>(&Call::read("/v1/leases".to_owned())).await?;
         Ok(response.map(|response| response.leases))
     }

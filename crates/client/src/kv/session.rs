@@ -11,7 +11,7 @@
 use std::time::Duration;
 
 use http::Method;
-use mainstay_api::{Deleted, SessionOpened, TookEffect, TxnAnswer, Written};
+use mainstay_api::{Deleted, SessionOpened, TookEffect, TxnResponse, Written};
 use mainstay_kv::Origin;
 use mainstay_world::{Instant, timeout};
 use serde::de::DeserializeOwned;
@@ -23,7 +23,7 @@ use crate::{
         keys::{DeleteRequest, PutRequest},
         txn::TxnRequest,
     },
-    response::Answer,
+    response::Response,
     retry::Call,
     write_origin::{SessionSequencer, fresh_key},
 };
@@ -65,7 +65,7 @@ impl Client {
         &self,
         call: Call,
         origin: &Origin,
-    ) -> Result<Answer<T>, CallError> {
+    ) -> Result<Response<T>, CallError> {
         // Opening a session, if necessary, and the write share one deadline.
         let deadline = self.deadline();
         if *origin != Origin::Unnumbered || !self.options().sessions {
@@ -141,7 +141,7 @@ impl Session {
     ///
     /// # Errors
     /// As [`Client::put`], and code `session_ended`.
-    pub async fn put(&self, request: PutRequest) -> Result<Answer<Written>, CallError> {
+    pub async fn put(&self, request: PutRequest) -> Result<Response<Written>, CallError> {
         let number = self.sequencer.take();
         self.client.put(PutRequest { origin: number.origin(), ..request }).await
     }
@@ -153,7 +153,7 @@ impl Session {
     pub async fn delete(
         &self,
         request: impl Into<DeleteRequest>,
-    ) -> Result<Answer<Deleted>, CallError> {
+    ) -> Result<Response<Deleted>, CallError> {
         let number = self.sequencer.take();
         self.client.delete(DeleteRequest { origin: number.origin(), ..request.into() }).await
     }
@@ -162,7 +162,7 @@ impl Session {
     ///
     /// # Errors
     /// As [`Client::txn`], and code `session_ended`.
-    pub async fn txn(&self, request: TxnRequest) -> Result<Answer<TxnAnswer>, CallError> {
+    pub async fn txn(&self, request: TxnRequest) -> Result<Response<TxnResponse>, CallError> {
         let number = self.sequencer.take();
         self.client.txn(TxnRequest { origin: number.origin(), ..request }).await
     }

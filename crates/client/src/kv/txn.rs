@@ -1,7 +1,7 @@
 //! Transactions and compaction of the native API.
 
 use http::Method;
-use mainstay_api::{CompactRequest, Compacted, TxnAnswer, TxnForm};
+use mainstay_api::{CompactRequest, Compacted, TxnForm, TxnResponse};
 use mainstay_kv::{
     Origin,
     command::{Operation, Txn},
@@ -12,7 +12,7 @@ use crate::{
     error::CallError,
     json::to_bytes,
     kv::keys::{Consistency, QueryBuilder},
-    response::Answer,
+    response::Response,
     retry::{Call, unsendable},
     write_origin::fresh_key,
 };
@@ -43,7 +43,7 @@ impl Client {
     ///
     /// # Errors
     /// [`CallError`].
-    pub async fn txn(&self, request: TxnRequest) -> Result<Answer<TxnAnswer>, CallError> {
+    pub async fn txn(&self, request: TxnRequest) -> Result<Response<TxnResponse>, CallError> {
         let Some(json) = TxnForm::new(&request.txn) else {
             return Err(unsendable(
                 "a read inside a transaction can be neither sorted nor filtered by revision",
@@ -63,7 +63,7 @@ impl Client {
     ///
     /// # Errors
     /// [`CallError`]; the code is `compacted` if the revision is compacted already.
-    pub async fn compact(&self, revision: u64) -> Result<Answer<Compacted>, CallError> {
+    pub async fn compact(&self, revision: u64) -> Result<Response<Compacted>, CallError> {
         let call = Call::write(Method::POST, "/v1/compact".to_owned())
             .json(to_bytes(&CompactRequest { revision }))
             .origin(&fresh_key())?;

@@ -16,7 +16,7 @@ use crate::{
         keys::{PageRequest, PutRequest},
         watch::{Watch, WatchError, WatchMessage, WatchRequest},
     },
-    recipes::wait_queue::{DEFAULT_TTL, OutageBackoff, QueueEntry, QueueError, prefix},
+    recipes::wait_queue::{DEFAULT_TTL, OutageBackoff, QueueError, WaitQueueEntry, prefix},
 };
 
 /// The parameters of a candidate.
@@ -35,7 +35,7 @@ pub struct CampaignRequest {
 /// A leadership that this program holds. Dropping it resigns in the background.
 #[derive(Debug)]
 pub struct Leadership {
-    entry: QueueEntry,
+    entry: WaitQueueEntry,
 }
 
 /// The elected program.
@@ -74,7 +74,7 @@ impl Client {
     /// As [`Client::lock`].
     pub async fn campaign(&self, request: CampaignRequest) -> Result<Leadership, QueueError> {
         let CampaignRequest { election, value, ttl, patience } = request;
-        let entry = QueueEntry::acquire(self, &election, value, ttl, patience).await?;
+        let entry = WaitQueueEntry::acquire(self, &election, value, ttl, patience).await?;
         Ok(Leadership { entry })
     }
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 use mainstay_world::{Instant, sleep, sleep_until, spawn, whole_ms};
 use tokio::sync::watch;
 
-use crate::{client::Client, error::CallError, response::Answer};
+use crate::{client::Client, error::CallError, response::Response};
 
 /// The number of renewals during a time to live.
 const RENEWALS_PER_TTL: u32 = 3;
@@ -54,7 +54,7 @@ impl Client {
     pub async fn keep_lease(&self, ttl: Duration) -> Result<LeaseKeepAlive, CallError> {
         let requested_at = Instant::now();
         let ttl_ms = whole_ms(ttl).max(1);
-        let Answer { value: granted, header } = self.lease_grant(ttl_ms, 0).await?;
+        let Response { value: granted, header } = self.lease_grant(ttl_ms, 0).await?;
         let (renewed_by, cluster_id) = watch::channel(header.cluster_id);
         let ttl = Duration::from_millis(granted.ttl_ms);
         let (publisher, liveness) =
@@ -175,7 +175,7 @@ async fn renew(
             renewed = client.lease_keep_alive(id) => renewed,
         };
         match renewed {
-            Ok(Answer { header, .. }) => {
+            Ok(Response { header, .. }) => {
                 publisher.send_replace(LeaseLiveness::Until(alive_until(requested_at, ttl)));
                 renewed_by.send_replace(header.cluster_id);
                 pause = (ttl / RENEWALS_PER_TTL).saturating_sub(requested_at.elapsed());

@@ -15,7 +15,7 @@ use crate::{
     client::Client,
     error::CallError,
     kv::keys::PutRequest,
-    recipes::wait_queue::{DEFAULT_TTL, QueueEntry, QueueError},
+    recipes::wait_queue::{DEFAULT_TTL, QueueError, WaitQueueEntry},
 };
 
 /// The parameters for acquiring a lock.
@@ -33,7 +33,7 @@ pub struct LockRequest {
 /// A lock that this program holds. Dropping it releases it in the background.
 #[derive(Debug)]
 pub struct Lock {
-    entry: QueueEntry,
+    entry: WaitQueueEntry,
 }
 
 impl LockRequest {
@@ -53,7 +53,7 @@ impl Client {
     /// waits for it.
     pub async fn lock(&self, request: LockRequest) -> Result<Lock, QueueError> {
         let LockRequest { name, ttl, patience } = request;
-        let entry = QueueEntry::acquire(self, &name, Bytes::new(), ttl, patience).await?;
+        let entry = WaitQueueEntry::acquire(self, &name, Bytes::new(), ttl, patience).await?;
         Ok(Lock { entry })
     }
 }

@@ -59,7 +59,7 @@ pub enum QueueError {
 
 /// A place in the queue; dropping it leaves the queue.
 #[derive(Debug)]
-pub(crate) struct QueueEntry {
+pub(crate) struct WaitQueueEntry {
     /// `None` once the program has left the queue.
     lease: Option<LeaseKeepAlive>,
     prefix: Bytes,
@@ -67,7 +67,7 @@ pub(crate) struct QueueEntry {
     token: u64,
 }
 
-impl QueueEntry {
+impl WaitQueueEntry {
     /// Joins the queue `name`, publishing `value`, and waits to be first, for at most `patience`
     /// (`None`: no limit).
     pub(crate) async fn acquire(
@@ -240,7 +240,7 @@ impl QueueEntry {
     }
 }
 
-impl Drop for QueueEntry {
+impl Drop for WaitQueueEntry {
     fn drop(&mut self) {
         self.leave_in_background();
     }

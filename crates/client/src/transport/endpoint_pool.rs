@@ -59,7 +59,7 @@ struct TransportFactory {
 /// The part of the pool that changes.
 struct PoolState {
     /// The configured ones first, in their order; never empty.
-    nodes: Vec<PoolEntry>,
+    nodes: Vec<PooledEndpoint>,
     /// The index of the preferred node.
     preferred: usize,
     cluster_id: u64,
@@ -72,7 +72,7 @@ struct PoolState {
 }
 
 /// One endpoint of the pool.
-struct PoolEntry {
+struct PooledEndpoint {
     transport: Arc<Transport>,
     avoided_until: Option<Instant>,
 }
@@ -91,7 +91,7 @@ impl EndpointPool {
             connections_max: options.connections_max,
             sabotage,
         };
-        let mut nodes: Vec<PoolEntry> = Vec::new();
+        let mut nodes: Vec<PooledEndpoint> = Vec::new();
         for endpoint in &options.endpoints {
             if nodes.iter().all(|node| node.transport.endpoint() != endpoint) {
                 nodes.push(factory.node(endpoint));
@@ -127,7 +127,7 @@ impl EndpointPool {
         let untried =
             known.ring(known.preferred).filter(|node| !tried.contains(node.transport.endpoint()));
         let (mut avoided, mut first) = (None, None);
-        let admits = |node: &PoolEntry| node.transport.circuit.admits(now);
+        let admits = |node: &PooledEndpoint| node.transport.circuit.admits(now);
         let are_all_open = !known.nodes.iter().any(admits);
         for node in untried.filter(|node| are_all_open || admits(node)) {
             if node.is_avoided(now) {
@@ -269,7 +269,7 @@ impl EndpointPool {
 
 impl PoolState {
     /// All nodes in order, starting with the one at `first` and wrapping around.
-    fn ring(&self, first: usize) -> impl Iterator<Item = &PoolEntry> {
+    fn ring(&self, first: usize) -> impl Iterator<Item = &PooledEndpoint> {
         self.nodes[first..].iter().chain(&self.nodes[..first])
     }
 
@@ -284,14 +284,14 @@ impl PoolState {
     }
 }
 
-impl PoolEntry {
+impl PooledEndpoint {
     fn is_avoided(&self, now: Instant) -> bool {
         self.avoided_until.is_some_and(|until| now < until)
     }
 }
 
 impl TransportFactory {
-    fn node(&self, endpoint: &Endpoint) -> PoolEntry {
+    fn node(&self, endpoint: &Endpoint) -> PooledEndpoint {
         let transport = Transport::new(
             Arc::clone(&self.net),
             endpoint.clone(),
@@ -299,7 +299,7 @@ impl TransportFactory {
             self.connections_max,
             EndpointBreaker::new(self.sabotage.clone()),
         );
-        PoolEntry { transport: Arc::new(transport), avoided_until: None }
+        PooledEndpoint { transport: Arc::new(transport), avoided_until: None }
     }
 }
 

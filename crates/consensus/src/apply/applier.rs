@@ -16,7 +16,7 @@ use mainstay_world::{Buggify, Instant};
 use openraft::storage::ApplyResponder;
 
 use crate::{
-    apply::{feed::AppliedTurn, shared_store::SharedStore},
+    apply::{feed::AppliedBatch, shared_store::SharedStore},
     raft::type_config::{LogId, TypeConfig},
 };
 
@@ -104,7 +104,7 @@ impl Applier {
     }
 
     /// Publishes a batch in the feed; the changes of many keys are collected while others read.
-    async fn publish(&self, batch: AppliedTurn) {
+    async fn publish(&self, batch: AppliedBatch) {
         let feed = self.store.feed();
         while feed.wants_changes() && self.store.read(|store| feed.collect(store)) {
             self.note_work(STEP_KEYS as u64);
@@ -125,8 +125,8 @@ impl Applier {
         let mut authors = self.store.authors();
         let envelopes = commands.iter().filter_map(|command| command.envelope.as_ref());
         store.read_ahead(envelopes.map(|envelope| &envelope.proposal.command));
-        let changes_before = store.changes_made();
-        let changes = |store: &Store| store.changes_made().saturating_sub(changes_before);
+        let changes_before = store.version_work_count();
+        let changes = |store: &Store| store.version_work_count().saturating_sub(changes_before);
         let mut prepared = 0;
         while changes(&store) < self.limits.changes && !batch.has_replaced {
             let Some(command) = commands.pop_front() else { break };
@@ -166,7 +166,7 @@ impl Applier {
                     result: Ok(Outcome::Ticked),
                 },
             };
-            store.note_entry(command.log_id.index, term);
+            store.record_entry_position(command.log_id.index, term);
             if let Some(old) = store.take_replaced() {
                 batch.has_replaced = true;
                 authors.clear();
@@ -212,7 +212,7 @@ impl Applier {
 
     /// Finishes the work that large deletions postponed, also in steps.
     async fn tidy(&self) {
-        while self.store.read(Store::is_untidy) {
+        while self.store.read(Store::has_deferred_cleanup) {
             self.store.lock_mut().tidy(STEP_KEYS);
             self.note_work(STEP_KEYS as u64);
             tokio::task::yield_now().await;
@@ -329,13 +329,13 @@ mod tests {
         let success = || (0..WRITES).map(|number| Operation::Put(put(number))).collect();
         let txn = |_| Command::Txn(Txn { compares: vec![], success: success(), failure: vec![] });
         let entries = entries(1, (0..1_000).map(txn));
-        let changes = apply_beside_a_reader(&applier, entries, Store::changes_made).await;
+        let changes = apply_beside_a_reader(&applier, entries, Store::version_work_count).await;
         let longest = changes.windows(2).map(|two| two[1] - two[0]).max();
         assert!(
             longest.is_some_and(|longest| longest <= applier.limits.changes + WRITES),
             "{longest:?}"
         );
-        assert_eq!(applier.store.read(Store::changes_made), 1_000 * WRITES);
+        assert_eq!(applier.store.read(Store::version_work_count), 1_000 * WRITES);
     }
 
     #[tokio::test]

@@ -29,7 +29,7 @@ const SLICE_BYTES: usize = 256 * 1024;
 
 /// What one apply batch did, and the state after it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct AppliedTurn {
+pub struct AppliedBatch {
     /// The log index of the last applied entry.
     pub index: u64,
     /// The term of that entry.
@@ -53,7 +53,7 @@ pub struct AppliedTurn {
     pub changes: Vec<Arc<RevisionChanges>>,
 }
 
-impl AppliedTurn {
+impl AppliedBatch {
     /// The state of `store`, whose last entry is the one at `index`, without changes.
     #[must_use]
     pub fn new(store: &Store, term: u64, index: u64) -> Self {
@@ -79,11 +79,11 @@ impl AppliedTurn {
 
 /// Publishes each applied batch to its subscribers.
 #[derive(Default)]
-pub struct Feed(Mutex<FeedState>);
+pub struct ApplyFeed(Mutex<FeedState>);
 
 #[derive(Default)]
 struct FeedState {
-    newest: AppliedTurn,
+    newest: AppliedBatch,
     subscribers: Vec<FeedSubscriber>,
     /// The changes since the last published batch: all from `collected_from` to before
     /// `next_revision`.
@@ -114,16 +114,16 @@ impl FeedState {
         self.unfinished = UnfinishedRevision::default();
     }
 
-    fn subscribe(&mut self, wants_changes: bool) -> AppliedTurns {
+    fn subscribe(&mut self, wants_changes: bool) -> FeedSubscription {
         let queue = Arc::new(SubscriberQueue::default());
         self.subscribers.push(FeedSubscriber { wants_changes, queue: Arc::downgrade(&queue) });
-        AppliedTurns { queue, changes_from: self.next_revision }
+        FeedSubscription { queue, changes_from: self.next_revision }
     }
 }
 
-impl Feed {
+impl ApplyFeed {
     /// Subscribes to applied positions, starting with the current one if anything was applied.
-    pub fn follow(&self) -> AppliedTurns {
+    pub fn follow(&self) -> FeedSubscription {
         let mut state = self.state();
         let subscriber = state.subscribe(false);
         // An empty store has a revision already, so 0 means that nothing was published.
@@ -133,9 +133,9 @@ impl Feed {
         subscriber
     }
 
-    /// Subscribes to the changes of keys, too, from [`AppliedTurns::changes_from`] on. `store` is
+    /// Subscribes to the changes of keys, too, from [`FeedSubscription::changes_from`] on. `store` is
     /// the one whose changes are published, locked.
-    pub fn follow_changes(&self, store: &Store) -> AppliedTurns {
+    pub fn follow_changes(&self, store: &Store) -> FeedSubscription {
         let mut state = self.state();
         if !state.wants_changes() {
             state.restart(store.revision());
@@ -172,7 +172,7 @@ impl Feed {
     }
 
     /// Publishes a batch with the changes that were collected since the last one.
-    pub fn publish(&self, batch: AppliedTurn) {
+    pub fn publish(&self, batch: AppliedBatch) {
         let mut state = self.state();
         if batch.generation != state.newest.generation {
             state.restart(batch.revision);
@@ -184,7 +184,7 @@ impl Feed {
         subscribers.retain(|subscriber| {
             let Some(queue) = subscriber.queue.upgrade() else { return false };
             queue.push(if subscriber.wants_changes {
-                AppliedTurn { changes_from, changes: changes.clone(), ..batch }
+                AppliedBatch { changes_from, changes: changes.clone(), ..batch }
             } else {
                 batch.clone()
             });
@@ -197,7 +197,7 @@ impl Feed {
     }
 }
 
-impl Drop for Feed {
+impl Drop for ApplyFeed {
     fn drop(&mut self) {
         for queue in
             self.state().subscribers.iter().filter_map(|subscriber| subscriber.queue.upgrade())
@@ -210,16 +210,16 @@ impl Drop for Feed {
 
 /// A subscriber of the feed; dropping it unsubscribes.
 #[derive(Debug)]
-pub struct AppliedTurns {
+pub struct FeedSubscription {
     queue: Arc<SubscriberQueue>,
     changes_from: u64,
 }
 
-impl AppliedTurns {
+impl FeedSubscription {
     /// The next batch, if one waits. Its entries begin after the previous batch's `index`, unless
     /// this subscriber fell behind.
     #[must_use]
-    pub fn take(&self) -> Option<AppliedTurn> {
+    pub fn take(&self) -> Option<AppliedBatch> {
         self.queue.take()
     }
 
@@ -253,13 +253,13 @@ struct SubscriberQueue {
 
 #[derive(Debug, Default)]
 struct QueuedBatches {
-    batches: VecDeque<AppliedTurn>,
+    batches: VecDeque<AppliedBatch>,
     changes_bytes: u64,
     closed: bool,
 }
 
 impl SubscriberQueue {
-    fn push(&self, batch: AppliedTurn) {
+    fn push(&self, batch: AppliedBatch) {
         let mut waiting = self.waiting();
         waiting.changes_bytes += batch.changes_bytes();
         waiting.batches.push_back(batch);
@@ -273,7 +273,7 @@ impl SubscriberQueue {
         self.filled.notify_one();
     }
 
-    fn take(&self) -> Option<AppliedTurn> {
+    fn take(&self) -> Option<AppliedBatch> {
         self.waiting().take()
     }
 
@@ -283,7 +283,7 @@ impl SubscriberQueue {
 }
 
 impl QueuedBatches {
-    fn take(&mut self) -> Option<AppliedTurn> {
+    fn take(&mut self) -> Option<AppliedBatch> {
         let batch = self.batches.pop_front()?;
         self.changes_bytes -= batch.changes_bytes();
         Some(batch)
@@ -298,7 +298,7 @@ mod tests {
     use super::*;
 
     /// Applies a put, which is a batch of its own; returns the batch that is published.
-    fn put(store: &mut Store, feed: &Feed, value: Bytes) -> AppliedTurn {
+    fn put(store: &mut Store, feed: &ApplyFeed, value: Bytes) -> AppliedBatch {
         let key = Bytes::from_static(b"key");
         let put = Put { key, value: Some(value), lease: Some(0), want_previous: false };
         let envelope = Envelope {
@@ -310,18 +310,18 @@ mod tests {
         };
         let _outcome = store.apply(envelope, 3);
         while feed.collect(store) {}
-        let batch = AppliedTurn::new(store, 3, store.sequence() + 10);
+        let batch = AppliedBatch::new(store, 3, store.sequence() + 10);
         feed.publish(batch.clone());
         batch
     }
 
-    fn revisions(batch: &AppliedTurn) -> Vec<u64> {
+    fn revisions(batch: &AppliedBatch) -> Vec<u64> {
         batch.changes.iter().map(|changes| changes.revision).collect()
     }
 
     #[test]
     fn a_reader_gets_the_present_position_and_then_that_of_each_batch_with_the_hash() {
-        let (mut store, feed) = (Store::new(), Feed::default());
+        let (mut store, feed) = (Store::new(), ApplyFeed::default());
         assert_eq!(feed.follow().take(), None);
         let first = put(&mut store, &feed, Bytes::from_static(b"1"));
         let batches = feed.follow();
@@ -335,7 +335,7 @@ mod tests {
 
     #[test]
     fn changes_are_collected_from_the_moment_a_reader_asks_for_them() {
-        let (mut store, feed) = (Store::new(), Feed::default());
+        let (mut store, feed) = (Store::new(), ApplyFeed::default());
         put(&mut store, &feed, Bytes::from_static(b"1"));
         assert!(!feed.wants_changes());
         let (positions, changes) = (feed.follow(), feed.follow_changes(&store));
@@ -354,7 +354,7 @@ mod tests {
 
     #[test]
     fn a_reader_that_falls_behind_loses_the_oldest_batchs_and_can_see_it() {
-        let (mut store, feed) = (Store::new(), Feed::default());
+        let (mut store, feed) = (Store::new(), ApplyFeed::default());
         let (positions, changes) = (feed.follow(), feed.follow_changes(&store));
         let large = Bytes::from(vec![0; 1024 * 1024]);
         for _ in 0..100 {
@@ -372,7 +372,7 @@ mod tests {
 
     #[tokio::test]
     async fn readers_end_with_the_node_after_the_last_batch() {
-        let (mut store, feed) = (Store::new(), Feed::default());
+        let (mut store, feed) = (Store::new(), ApplyFeed::default());
         let batches = feed.follow();
         put(&mut store, &feed, Bytes::new());
         drop(feed);

@@ -4,7 +4,7 @@
 //! Versions that compaction removes meanwhile are kept for it, up to a limit; a reader that exceeds
 //! the limit has to start again.
 
-use mainstay_kv::{HistoryLost, HistoryVersion, HistoryWalk};
+use mainstay_kv::{HistoryVersion, HistoryWalk, HistoryWalkLost};
 
 use crate::apply::{scan_throttle::ScanThrottle, shared_store::SharedStore};
 
@@ -30,7 +30,7 @@ pub struct PinnedHistory {
 pub enum HistoryError {
     /// The store was replaced.
     #[error(transparent)]
-    Lost(#[from] HistoryLost),
+    Lost(#[from] HistoryWalkLost),
     /// Compaction freed too much meanwhile.
     #[error(
         "{bytes} bytes were compacted while the history was read, too many to keep for a reader; \

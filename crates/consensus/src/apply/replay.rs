@@ -64,7 +64,7 @@ mod tests {
     use mainstay_kv::{ENVELOPE_FORMAT, Envelope, Proposal, Stamp, Store, command::Command};
     use mainstay_storage::{Identity, LogPosition, Storage, StorageOptions};
     use mainstay_world::{
-        Buggify, Disk, DiskCall, InterposedDisk, Interposer, Intervention, RealDisk, Scope,
+        Buggify, Disk, DiskCall, DiskInterposer, DiskIntervention, InterposedDisk, RealDisk, Scope,
     };
     use tokio::sync::{oneshot, watch};
 
@@ -79,10 +79,10 @@ mod tests {
     #[derive(Clone, Default)]
     struct ReadCounter(Arc<AtomicUsize>);
 
-    impl Interposer for ReadCounter {
-        fn intervene(&self, call: DiskCall) -> Intervention {
+    impl DiskInterposer for ReadCounter {
+        fn intervene(&self, call: DiskCall) -> DiskIntervention {
             self.0.fetch_add(usize::from(call == DiskCall::Read), Ordering::Relaxed);
-            Intervention::Pass
+            DiskIntervention::Pass
         }
     }
 

@@ -12,7 +12,7 @@ const RECORDS_MAX: usize = 64 * 1_024;
 
 /// The origin of a revision.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Author {
+pub struct RevisionAuthor {
     /// As [`mainstay_kv::Proposal::principal`].
     pub principal: String,
     /// The leader's wall clock, in seconds since 1970.
@@ -21,7 +21,7 @@ pub struct Author {
 
 /// Authors with the first revision of each, ascending.
 #[derive(Debug, Default)]
-pub(crate) struct RevisionAuthors(VecDeque<(u64, Author)>);
+pub(crate) struct RevisionAuthors(VecDeque<(u64, RevisionAuthor)>);
 
 impl RevisionAuthors {
     /// Notes the entry that is applied next, to a store at `revision`.
@@ -36,7 +36,7 @@ impl RevisionAuthors {
         };
         let mut name = spare.map(|(_from, author)| author.principal).unwrap_or_default();
         principal.clone_into(&mut name);
-        self.0.push_back((first, Author { principal: name, second }));
+        self.0.push_back((first, RevisionAuthor { principal: name, second }));
     }
 
     /// Forgets everything, because a snapshot replaces the store.
@@ -45,7 +45,7 @@ impl RevisionAuthors {
     }
 
     /// The author of an applied revision, unless it is older than all records.
-    pub(crate) fn of(&self, revision: u64) -> Option<Author> {
+    pub(crate) fn of(&self, revision: u64) -> Option<RevisionAuthor> {
         let at = self.0.partition_point(|(first, _author)| *first <= revision).checked_sub(1)?;
         Some(self.0[at].1.clone())
     }
@@ -70,7 +70,10 @@ mod tests {
         assert_eq!(authors.of(4), None);
         for (revision, name, second) in [(5, "ann", 1), (6, "ann", 1), (7, "bob", 1), (8, "bob", 2)]
         {
-            assert_eq!(authors.of(revision), Some(Author { principal: name.to_owned(), second }));
+            assert_eq!(
+                authors.of(revision),
+                Some(RevisionAuthor { principal: name.to_owned(), second })
+            );
         }
         assert_eq!(authors.0.len(), 3);
     }

@@ -19,7 +19,7 @@ use tokio::sync::watch;
 use crate::{
     apply::{
         auth_revision::AuthRevision,
-        feed::{AppliedTurn, Feed},
+        feed::{AppliedBatch, Feed},
         revision_authors::RevisionAuthors,
     },
     histogram::{DurationCounts, Durations},
@@ -201,7 +201,7 @@ impl SharedStore {
 
     /// Publishes that everything up to `log_id` is applied; `replaced` means by a snapshot. Returns
     /// the batch for the feed to publish.
-    pub(super) fn publish(&self, log_id: &LogId, replaced: bool) -> AppliedTurn {
+    pub(super) fn publish(&self, log_id: &LogId, replaced: bool) -> AppliedBatch {
         let mut batch = self.read(|store| {
             self.inner.format.note(store);
             self.inner.auth.note(store);
@@ -211,12 +211,12 @@ impl SharedStore {
             if !Arc::ptr_eq(&self.inner.site.borrow(), store.site()) {
                 self.inner.site.send_replace(Arc::clone(store.site()));
             }
-            AppliedTurn::new(store, *log_id.leader_id, log_id.index)
+            AppliedBatch::new(store, *log_id.leader_id, log_id.index)
         });
         self.inner.applied_term.store(*log_id.leader_id, Ordering::Release);
         self.inner.position.send_if_modified(|position| {
             batch.generation = position.generation + u64::from(replaced);
-            let AppliedTurn { sequence, revision, generation, .. } = batch;
+            let AppliedBatch { sequence, revision, generation, .. } = batch;
             let next = AppliedPosition { sequence, revision, generation };
             std::mem::replace(position, next) != next
         });

@@ -7,7 +7,7 @@
 use std::{collections::BTreeSet, io};
 
 use bytes::Bytes;
-use mainstay_kv::{Store, StoreRestore};
+use mainstay_kv::{Store, StoreRestorer};
 use mainstay_storage::{LogPosition, SnapshotReader, Storage};
 use mainstay_world::Buggify;
 use openraft::RaftSnapshotBuilder;
@@ -214,7 +214,7 @@ pub(super) async fn restore_with_removed(
 
 /// Reads a whole snapshot file into a store.
 pub(crate) async fn restore(mut reader: SnapshotReader, versions: Versions) -> io::Result<Store> {
-    let mut restore = StoreRestore::new();
+    let mut restore = StoreRestorer::new();
     while let Some(chunk) = reader.next().await.map_err(io::Error::other)? {
         restore.push(&chunk).map_err(io::Error::other)?;
     }

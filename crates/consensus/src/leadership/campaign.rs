@@ -29,7 +29,7 @@ use tracing::{info, warn};
 
 use crate::{
     apply::{RaftHandle, SharedStore},
-    leader::Leadership,
+    leader::KnownLeader,
     leadership::{
         election_history::ElectionHistory, election_timing::PhaseTimes,
         failure_detection::PeerMonitor, local_health::LocalHealth, transfer::LeaderTransfer,
@@ -83,7 +83,7 @@ pub(crate) struct CampaignTask {
     pub(crate) local_health: LocalHealth,
     pub(crate) detector: PeerMonitor,
     pub(crate) elections: ElectionHistory,
-    pub(crate) leadership: watch::Receiver<Leadership>,
+    pub(crate) leadership: watch::Receiver<KnownLeader>,
     pub(crate) buggify: Buggify,
     pub(crate) transfer: LeaderTransfer,
     pub(crate) lease: Duration,
@@ -100,7 +100,7 @@ struct CampaignLoop {
     /// Whether openraft's own timer is on; `None` before it was first set.
     timer: Option<bool>,
     /// The latest known leader, role and term, and since when.
-    seen: Leadership,
+    seen: KnownLeader,
     seen_at: Instant,
     /// Since when there is reason to campaign.
     due_since: Option<Instant>,
@@ -191,7 +191,7 @@ impl CampaignLoop {
     }
 
     /// Follows changes of leadership, and reports elections that have ended.
-    fn follow(&mut self, next: Leadership) {
+    fn follow(&mut self, next: KnownLeader) {
         let now = Instant::now();
         let before = self.seen;
         if (next.term, next.leader, next.role) != (before.term, before.leader, before.role) {
@@ -215,7 +215,7 @@ impl CampaignLoop {
     }
 
     /// This node has been elected.
-    fn elected(&mut self, before: Leadership, next: Leadership, now: Instant) {
+    fn elected(&mut self, before: KnownLeader, next: KnownLeader, now: Instant) {
         let mut campaign = self.campaign.take().unwrap_or_else(|| Campaign::began(before, now));
         if let Some(cause) = self.task.elections.announced_cause(next.term) {
             campaign.cause = cause;
@@ -248,7 +248,7 @@ impl CampaignLoop {
     }
 
     /// Another node leads.
-    fn heard_of(&mut self, leader: u64, before: Leadership, next: Leadership) {
+    fn heard_of(&mut self, leader: u64, before: KnownLeader, next: KnownLeader) {
         self.campaign = None;
         self.requested = 0;
         // Reset for each election: the new winner has not reported it yet.
@@ -433,7 +433,7 @@ impl CampaignLoop {
 
 impl Campaign {
     /// A campaign that openraft began by itself.
-    fn began(before: Leadership, now: Instant) -> Self {
+    fn began(before: KnownLeader, now: Instant) -> Self {
         let cause = match before.leader {
             Some(_) => ElectionCause::LeaseExpired,
             None => ElectionCause::NoLeader,

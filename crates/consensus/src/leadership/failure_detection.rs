@@ -45,7 +45,7 @@ const OLD_INCARNATIONS_MAX: u32 = 20;
 
 /// How this node judges the others, and its own health.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Detection {
+pub struct DetectorStatus {
     /// The state of the detector.
     pub own: OwnReading,
     /// The health of this node.
@@ -250,9 +250,9 @@ impl PeerMonitor {
     }
 
     /// A snapshot of the detector's state, for display.
-    pub(crate) fn report(&self, stall_budget: Duration) -> Detection {
+    pub(crate) fn report(&self, stall_budget: Duration) -> DetectorStatus {
         let state = self.lock();
-        Detection {
+        DetectorStatus {
             own: state.detector.own_reading(),
             own_health: state.own,
             stall_budget,

@@ -15,7 +15,7 @@ use tokio::sync::watch;
 
 use crate::{
     apply::RaftHandle,
-    leader::Leadership,
+    leader::KnownLeader,
     leadership::{election_history::ElectionHistory, failure_detection::PeerMonitor},
     log::disk_space::DiskSpace,
     peer::{
@@ -41,7 +41,7 @@ pub(crate) struct HeartbeatTask {
     pub(crate) disk_space: DiskSpace,
     pub(crate) detector: PeerMonitor,
     pub(crate) elections: ElectionHistory,
-    pub(crate) leadership: watch::Receiver<Leadership>,
+    pub(crate) leadership: watch::Receiver<KnownLeader>,
     pub(crate) period: Duration,
 }
 
@@ -80,7 +80,7 @@ impl HeartbeatTask {
     fn heartbeat(
         &self,
         sequence: u64,
-        leadership: Leadership,
+        leadership: KnownLeader,
         election: Option<Election>,
     ) -> HeartbeatRequest {
         let metrics = self.raft.data_metrics();
@@ -103,7 +103,7 @@ impl HeartbeatTask {
     }
 
     /// Checks the space on this node's disk, and on those of the others as they report it.
-    fn disk_pressure(&self, leadership: Leadership) -> DiskPressure {
+    fn disk_pressure(&self, leadership: KnownLeader) -> DiskPressure {
         let Self { peers: Peers { node_id, membership, .. }, disk_space, detector, .. } = self;
         let is_own_nearly_full = disk_space.is_nearly_full();
         let is_nearly_full = |id| {

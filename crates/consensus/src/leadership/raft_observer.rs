@@ -7,7 +7,7 @@ use tokio::sync::watch;
 use tracing::{error, info};
 
 use crate::{
-    apply::RaftHandle, leader::Leadership, leadership::failure_detection::PeerMonitor,
+    apply::RaftHandle, leader::KnownLeader, leadership::failure_detection::PeerMonitor,
     peer::link::PeerLinks, raft::type_config::StoredMembership, status::Role,
 };
 
@@ -19,7 +19,7 @@ use crate::{
 pub(crate) async fn follow(
     raft: RaftHandle,
     node_id: u64,
-    leadership: watch::Sender<Leadership>,
+    leadership: watch::Sender<KnownLeader>,
     membership: watch::Sender<Arc<StoredMembership>>,
     links: Arc<PeerLinks>,
     detector: PeerMonitor,
@@ -41,7 +41,7 @@ pub(crate) async fn follow(
                 }
             }
             let changed = leader != before.leader;
-            let next = Leadership {
+            let next = KnownLeader {
                 term,
                 leader,
                 changed_at: before.changed_at_when_next_is(leader),
@@ -91,7 +91,7 @@ pub(crate) fn note_end(raft: &RaftHandle, failure: &watch::Sender<Option<String>
     });
 }
 
-fn note_change(now: Leadership) {
+fn note_change(now: KnownLeader) {
     match now.leader {
         Some(leader) => {
             info!(term = now.term, leader, "there is a leader");

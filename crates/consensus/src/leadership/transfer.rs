@@ -24,7 +24,7 @@ use tracing::{info, warn};
 
 use crate::{
     apply::RaftHandle,
-    leader::Leadership,
+    leader::KnownLeader,
     leadership::failure_detection::{PeerHealth, PeerMonitor, stall_budget},
     log::disk_space::DiskSpace,
     peer::{
@@ -53,7 +53,7 @@ pub(crate) struct TransferContext {
     pub(crate) storage: Storage,
     pub(crate) disk_space: DiskSpace,
     pub(crate) detector: PeerMonitor,
-    pub(crate) leadership: watch::Receiver<Leadership>,
+    pub(crate) leadership: watch::Receiver<KnownLeader>,
     pub(crate) proposals: ProposalQueue,
     pub(crate) cause: TransferCause,
     pub(crate) buggify: Buggify,

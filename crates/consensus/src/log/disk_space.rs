@@ -16,7 +16,7 @@ use mainstay_kv::{
     ENVELOPE_BYTES_MAX, Proposal, SiteCommand,
     command::{Command, Operation, Txn},
 };
-use mainstay_storage::{SpaceState, Storage};
+use mainstay_storage::{DiskSpaceState, Storage};
 use tokio::sync::watch;
 
 use crate::peer::message::DiskPressure;
@@ -66,7 +66,7 @@ pub(crate) struct DiskSpace(Arc<DiskSpaceState>);
 
 struct DiskSpaceState {
     storage: Storage,
-    space: watch::Receiver<SpaceState>,
+    space: watch::Receiver<DiskSpaceState>,
     write_policy: watch::Sender<WritePolicy>,
     /// The first log index that was written from the reserve; `None` while the reserve is unused.
     used_since: Mutex<Option<u64>>,
@@ -81,7 +81,7 @@ impl DiskSpace {
 
     /// Whether this node's disk is nearly full.
     pub(crate) fn is_nearly_full(&self) -> bool {
-        *self.0.space.borrow() != SpaceState::Ok
+        *self.0.space.borrow() != DiskSpaceState::Ok
     }
 
     /// What is accepted if this node leads, as of the last check.
@@ -124,12 +124,12 @@ impl DiskSpace {
 /// Whether an encoded proposal is accepted from the reserve.
 pub(crate) fn is_allowed_on_full_disk(proposal: &[u8]) -> bool {
     let decoded = decode::<Proposal>(proposal, ENVELOPE_BYTES_MAX);
-    decoded.is_ok_and(|proposal| relieves(&proposal.command))
+    decoded.is_ok_and(|proposal| frees_space(&proposal.command))
 }
 
 /// Whether a command frees space, or keeps something alive and needs hardly any.
 #[must_use]
-pub fn relieves(command: &Command) -> bool {
+pub fn frees_space(command: &Command) -> bool {
     match command {
         Command::Delete(_)
         | Command::Compact { .. }

@@ -74,7 +74,7 @@ pub(crate) struct RetentionTask {
 }
 
 /// Takes snapshots and purges the log.
-pub(crate) struct Retention {
+pub(crate) struct LogRetention {
     task: RetentionTask,
     /// Size of the state when the last snapshot was begun; for a snapshot from before the start,
     /// the size of its file.
@@ -82,7 +82,7 @@ pub(crate) struct Retention {
     one_at_a_time: Mutex<()>,
 }
 
-impl Retention {
+impl LogRetention {
     /// Starts the policy.
     pub(crate) fn start(task: RetentionTask) -> Arc<Self> {
         let snapshot_bytes = task.storage.snapshot().map_or(0, |info| info.bytes);

@@ -22,7 +22,7 @@ use tokio::sync::watch;
 
 use crate::{
     apply::{RaftHandle, SharedStore},
-    leader::Leadership,
+    leader::KnownLeader,
     leadership::failure_detection::{PeerHealth, PeerMonitor, stall_budget},
     members::{
         autopilot_history::AutopilotHistory, changes::MembershipChanger,
@@ -30,7 +30,7 @@ use crate::{
     },
     peer::{
         message::{
-            Advice, AutopilotAction, DowntimeReport, MemberRequest, MemberWish, PeerRequest,
+            Advice, AutopilotAction, DowntimeReport, MemberOperation, MemberRequest, PeerRequest,
         },
         peers::Peers,
     },
@@ -59,7 +59,7 @@ pub(crate) struct Autopilot {
     pub(crate) storage: Storage,
     pub(crate) store: SharedStore,
     pub(crate) detector: PeerMonitor,
-    pub(crate) leadership: watch::Receiver<Leadership>,
+    pub(crate) leadership: watch::Receiver<KnownLeader>,
     pub(crate) buggify: Buggify,
     pub(crate) changes: MembershipChanger,
     pub(crate) record: AutopilotHistory,
@@ -119,8 +119,8 @@ impl Autopilot {
         let Some(first) = advice.into_iter().next().filter(|_first| enabled) else { return };
         let id = first.id;
         let wish = match first.action {
-            AutopilotAction::Replace | AutopilotAction::Promote => MemberWish::Promote { id },
-            AutopilotAction::Remove => MemberWish::Remove { id },
+            AutopilotAction::Replace | AutopilotAction::Promote => MemberOperation::Promote { id },
+            AutopilotAction::Remove => MemberOperation::Remove { id },
             AutopilotAction::Complete | AutopilotAction::Wait => return,
         };
         let request = MemberRequest { wish, force: false, dry_run: false };
@@ -143,7 +143,7 @@ impl Autopilot {
     }
 
     /// Reminds a new leader, which may have just started, of what the previous one reported.
-    fn remind(&self, now: Leadership) {
+    fn remind(&self, now: KnownLeader) {
         let Some(link) = now.leader.and_then(|leader| self.peers.links.find(leader)) else {
             return;
         };

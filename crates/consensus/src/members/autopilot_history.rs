@@ -13,9 +13,9 @@ use mainstay_world::{self as world, History, Instant};
 use tracing::{info, warn};
 
 use crate::{
-    leader::Leadership,
+    leader::KnownLeader,
     leadership::failure_detection::PeerMonitor,
-    members::downtime::Downtimes,
+    members::downtime::MemberDowntimes,
     peer::message::{Advice, AutopilotDecision, AutopilotState, DowntimeReport, MembershipError},
 };
 
@@ -42,7 +42,7 @@ struct AutopilotHistoryState {
     advice: Vec<Advice>,
     last: Option<AutopilotDecision>,
     counts: BTreeMap<&'static str, u64>,
-    downtimes: Downtimes,
+    downtimes: MemberDowntimes,
 }
 
 impl AutopilotHistory {
@@ -70,7 +70,7 @@ impl AutopilotHistory {
     pub(crate) fn on_downtime_report(
         &self,
         report: &DowntimeReport,
-        now: Leadership,
+        now: KnownLeader,
         detector: &PeerMonitor,
     ) {
         let heard = |id| self.heard(detector, id);
@@ -89,7 +89,7 @@ impl AutopilotHistory {
     }
 
     /// Runs `work` on the silent members, with the time since this node's start.
-    pub(super) fn downtimes<T>(&self, work: impl FnOnce(&mut Downtimes, Duration) -> T) -> T {
+    pub(super) fn downtimes<T>(&self, work: impl FnOnce(&mut MemberDowntimes, Duration) -> T) -> T {
         work(&mut self.lock().downtimes, self.origin.elapsed())
     }
 

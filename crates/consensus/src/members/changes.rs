@@ -27,12 +27,13 @@ use tracing::{info, warn};
 
 use crate::{
     apply::{RaftHandle, SharedStore},
-    leader::Leadership,
+    leader::KnownLeader,
     leadership::transfer::LeaderTransfer,
     members::{
         learner_readiness::LearnerReadiness,
         rules::{
-            ChangeDecision, ChangePlan, ChangeRequest, ClusterView, JoiningNode, MemberView, decide,
+            ChangeRequest, ClusterView, JoiningNode, MemberView, MembershipDecision,
+            MembershipPlan, decide,
         },
     },
     peer::{
@@ -40,7 +41,7 @@ use crate::{
         handshake::LocalIdentity,
         message::{
             BootstrapState, ClusterAssignment, ElectionCause, MemberChange, MemberChangeKind,
-            MemberRequest, MemberWish, MembershipError, PeerRequest, PeerResponse,
+            MemberOperation, MemberRequest, MembershipError, PeerRequest, PeerResponse,
         },
         peers::Peers,
     },
@@ -67,37 +68,37 @@ const ASSIGN_ATTEMPTS_MAX: u32 = 40;
 pub(crate) struct MembershipChanger(Arc<MembershipChangerState>);
 
 /// The dependencies of a membership change.
-pub(crate) struct ChangeContext {
+pub(crate) struct MembershipChangeContext {
     pub(crate) peers: Peers,
     pub(crate) raft: RaftHandle,
     pub(crate) storage: Storage,
     pub(crate) store: SharedStore,
-    pub(crate) leadership: watch::Receiver<Leadership>,
+    pub(crate) leadership: watch::Receiver<KnownLeader>,
     pub(crate) transfer: LeaderTransfer,
     pub(crate) local_identity: Arc<LocalIdentity>,
     pub(crate) buggify: Buggify,
 }
 
 struct MembershipChangerState {
-    context: ChangeContext,
+    context: MembershipChangeContext,
     lock: AsyncMutex<()>,
     origin: Instant,
     readiness: Mutex<LearnerReadiness>,
 }
 
 /// The exclusive right to change the members.
-pub(crate) struct ChangeGuard<'a>(
+pub(crate) struct MembershipChangeGuard<'a>(
     #[expect(dead_code, reason = "it is held, not read")] AsyncMutexGuard<'a, ()>,
 );
 
 /// The state of the cluster at a check, and the membership at that time.
-pub(crate) struct MembershipCheck {
+pub(crate) struct MembershipPrecheck {
     pub(crate) view: ClusterView,
     membership: Arc<StoredMembership>,
 }
 
 impl MembershipChanger {
-    pub(crate) fn new(context: ChangeContext) -> Self {
+    pub(crate) fn new(context: MembershipChangeContext) -> Self {
         Self(Arc::new(MembershipChangerState {
             context,
             lock: AsyncMutex::default(),
@@ -107,8 +108,8 @@ impl MembershipChanger {
     }
 
     /// The exclusive right to change the members, unless a change is in progress.
-    pub(crate) fn try_lock(&self) -> Option<ChangeGuard<'_>> {
-        self.0.lock.try_lock().ok().map(ChangeGuard)
+    pub(crate) fn try_lock(&self) -> Option<MembershipChangeGuard<'_>> {
+        self.0.lock.try_lock().ok().map(MembershipChangeGuard)
     }
 
     /// Runs `work` on the state of the learners, with the time since this node's start.
@@ -162,14 +163,14 @@ impl MembershipChanger {
     }
 
     /// Resolves the request; a node that is to be added is asked for its identity.
-    async fn resolve(&self, requested: &MemberWish) -> Result<ChangeRequest, MembershipError> {
+    async fn resolve(&self, requested: &MemberOperation) -> Result<ChangeRequest, MembershipError> {
         Ok(match requested {
-            MemberWish::Add { peer_address, id } => {
+            MemberOperation::Add { peer_address, id } => {
                 ChangeRequest::Add(self.identify(peer_address, *id).await?)
             }
-            MemberWish::Promote { id } => ChangeRequest::Promote(*id),
-            MemberWish::Remove { id } => ChangeRequest::Remove(*id),
-            MemberWish::Describe(record) => ChangeRequest::Describe(record.clone()),
+            MemberOperation::Promote { id } => ChangeRequest::Promote(*id),
+            MemberOperation::Remove { id } => ChangeRequest::Remove(*id),
+            MemberOperation::Describe(record) => ChangeRequest::Describe(record.clone()),
         })
     }
 
@@ -227,7 +228,7 @@ impl MembershipChanger {
     }
 
     /// The present members, and which of them respond now.
-    pub(crate) async fn check(&self) -> Result<MembershipCheck, MembershipError> {
+    pub(crate) async fn check(&self) -> Result<MembershipPrecheck, MembershipError> {
         let context = &self.0.context;
         let leadership = *context.leadership.borrow();
         // The ids of removed nodes are complete once an entry of this term is applied.
@@ -253,7 +254,7 @@ impl MembershipChanger {
             members,
             removed: context.store.removed(),
         };
-        Ok(MembershipCheck { view, membership })
+        Ok(MembershipPrecheck { view, membership })
     }
 
     /// Whether a member responds now.
@@ -271,7 +272,7 @@ impl MembershipChanger {
         &self,
         view: &ClusterView,
         requested: &ChangeRequest,
-        decision: &ChangeDecision,
+        decision: &MembershipDecision,
     ) -> MemberChange {
         let (id, name) = match requested {
             ChangeRequest::Add(JoiningNode { record, .. }) | ChangeRequest::Describe(record) => {
@@ -280,12 +281,12 @@ impl MembershipChanger {
             ChangeRequest::Promote(id) | ChangeRequest::Remove(id) => (*id, view.name(*id)),
         };
         let (kind, replaces) = match &decision.plan {
-            ChangePlan::Nothing => (MemberChangeKind::Unchanged, None),
-            ChangePlan::Add { replaces, .. } => (MemberChangeKind::Added, *replaces),
-            ChangePlan::Promote { replaces: None, .. } => (MemberChangeKind::Promoted, None),
-            ChangePlan::Promote { replaces, .. } => (MemberChangeKind::Replaced, *replaces),
-            ChangePlan::Remove { .. } => (MemberChangeKind::Removed, None),
-            ChangePlan::Describe(_) => (MemberChangeKind::Described, None),
+            MembershipPlan::Nothing => (MemberChangeKind::Unchanged, None),
+            MembershipPlan::Add { replaces, .. } => (MemberChangeKind::Added, *replaces),
+            MembershipPlan::Promote { replaces: None, .. } => (MemberChangeKind::Promoted, None),
+            MembershipPlan::Promote { replaces, .. } => (MemberChangeKind::Replaced, *replaces),
+            MembershipPlan::Remove { .. } => (MemberChangeKind::Removed, None),
+            MembershipPlan::Describe(_) => (MemberChangeKind::Described, None),
         };
         MemberChange {
             kind,
@@ -304,35 +305,35 @@ impl MembershipChanger {
     /// Executes `plan`, unless the membership has changed since it was made.
     pub(crate) async fn execute(
         &self,
-        guard: &ChangeGuard<'_>,
-        check: &MembershipCheck,
-        plan: &ChangePlan,
+        guard: &MembershipChangeGuard<'_>,
+        check: &MembershipPrecheck,
+        plan: &MembershipPlan,
         deadline: Instant,
     ) -> Result<(), MembershipError> {
         let voters = || ChangeMembers::ReplaceAllVoters(check.view.voters_after(plan));
         let change = match plan {
-            ChangePlan::Nothing => return Ok(()),
-            ChangePlan::Remove { id, leads: true, .. } => {
+            MembershipPlan::Nothing => return Ok(()),
+            MembershipPlan::Remove { id, leads: true, .. } => {
                 return self.hand_over(&check.view, *id, deadline).await;
             }
-            ChangePlan::Add { record, instead_of, .. } => {
+            MembershipPlan::Add { record, instead_of, .. } => {
                 let added = BTreeMap::from([(record.folder_id, record.clone())]);
                 ChangeMembers::Batch(vec![
                     ChangeMembers::RemoveNodes(instead_of.clone()),
                     ChangeMembers::AddNodes(added),
                 ])
             }
-            ChangePlan::Promote { .. } | ChangePlan::Remove { voter: true, .. } => voters(),
-            ChangePlan::Remove { id, voter: false, .. } => {
+            MembershipPlan::Promote { .. } | MembershipPlan::Remove { voter: true, .. } => voters(),
+            MembershipPlan::Remove { id, voter: false, .. } => {
                 ChangeMembers::RemoveNodes(BTreeSet::from([*id]))
             }
-            ChangePlan::Describe(record) => {
+            MembershipPlan::Describe(record) => {
                 ChangeMembers::SetNodes(BTreeMap::from([(record.folder_id, record.clone())]))
             }
         };
         let proposed = self.propose(guard, &check.membership, change);
         sabotage::acknowledge(&self.0.context.buggify, proposed).await?;
-        if let ChangePlan::Add { record, .. } = plan {
+        if let MembershipPlan::Add { record, .. } = plan {
             self.send_assignment(record.clone());
         }
         Ok(())
@@ -355,7 +356,10 @@ impl MembershipChanger {
     }
 
     /// Completes a joint configuration that a former leader left behind.
-    pub(crate) async fn complete(&self, guard: &ChangeGuard<'_>) -> Result<(), MembershipError> {
+    pub(crate) async fn complete(
+        &self,
+        guard: &MembershipChangeGuard<'_>,
+    ) -> Result<(), MembershipError> {
         let membership = Arc::clone(&self.0.context.peers.membership.borrow());
         let nothing = ChangeMembers::AddVoterIds(BTreeSet::new());
         self.propose(guard, &membership, nothing).await
@@ -363,7 +367,7 @@ impl MembershipChanger {
 
     async fn propose(
         &self,
-        _guard: &ChangeGuard<'_>,
+        _guard: &MembershipChangeGuard<'_>,
         membership: &Arc<StoredMembership>,
         change: ChangeMembers<u64, MemberRecord>,
     ) -> Result<(), MembershipError> {

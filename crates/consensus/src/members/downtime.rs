@@ -36,7 +36,7 @@ const HEARD_LATELY: Duration = Duration::from_secs(1);
 
 /// The silent members, as far as this node knows.
 #[derive(Debug, Default)]
-pub(crate) struct Downtimes {
+pub(crate) struct MemberDowntimes {
     durations: BTreeMap<u64, Duration>,
     /// The term and time of the last update.
     known: Option<(u64, Duration)>,
@@ -46,7 +46,7 @@ pub(crate) struct Downtimes {
     reminded_until: Duration,
 }
 
-impl Downtimes {
+impl MemberDowntimes {
     /// Continues, on a new leader, from what is known. `heard` says when this node itself last
     /// heard a member.
     pub(crate) fn take_over(&mut self, now: Duration, heard: impl Fn(u64) -> Option<Duration>) {
@@ -188,19 +188,19 @@ mod tests {
     }
 
     /// Checks a member that does not respond once a second, from one time to another.
-    fn checks(downtimes: &mut Downtimes, term: u64, from: u64, to: u64) {
+    fn checks(downtimes: &mut MemberDowntimes, term: u64, from: u64, to: u64) {
         for second in from..=to {
             downtimes.check(at(second), term, &dead(), true);
         }
     }
 
-    fn durations(downtimes: &Downtimes) -> Option<u64> {
+    fn durations(downtimes: &MemberDowntimes) -> Option<u64> {
         downtimes.durations().get(&DEAD).map(Duration::as_secs)
     }
 
     #[test]
     fn silence_lasts_over_a_change_of_leader() {
-        let (mut first, mut second) = (Downtimes::default(), Downtimes::default());
+        let (mut first, mut second) = (MemberDowntimes::default(), MemberDowntimes::default());
         checks(&mut first, 1, 0, 400);
         assert_eq!(durations(&first), Some(400));
         second.on_report(at(400), &first.report(1), unheard);
@@ -220,7 +220,7 @@ mod tests {
 
     #[test]
     fn a_response_resets_the_time_of_silence() {
-        let mut downtimes = Downtimes::default();
+        let mut downtimes = MemberDowntimes::default();
         checks(&mut downtimes, 1, 0, 500);
         downtimes.check(at(501), 1, &BTreeSet::new(), true);
         checks(&mut downtimes, 1, 502, 510);
@@ -229,7 +229,7 @@ mod tests {
 
     #[test]
     fn a_leader_that_is_cut_off_or_paused_counts_no_silence() {
-        let mut downtimes = Downtimes::default();
+        let mut downtimes = MemberDowntimes::default();
         checks(&mut downtimes, 1, 0, 10);
         // It was paused for an hour.
         downtimes.check(at(3_610), 1, &dead(), true);
@@ -249,7 +249,7 @@ mod tests {
         let report =
             DowntimeReport { term: 1, age_ms: 0, members: vec![(DEAD, 500_000), (5, 300_000)] };
         let heard = |id| (id == DEAD).then(|| at(102));
-        let mut downtimes = Downtimes::default();
+        let mut downtimes = MemberDowntimes::default();
         downtimes.on_report(at(100), &report, heard);
         downtimes.take_over(at(103), heard);
         assert_eq!(downtimes.durations(), &BTreeMap::from([(5, at(300))]));
@@ -260,8 +260,8 @@ mod tests {
 
     #[test]
     fn a_leader_that_has_just_started_is_reminded_by_the_others() {
-        let (mut follower, mut started) = (Downtimes::default(), Downtimes::default());
-        let mut first = Downtimes::default();
+        let (mut follower, mut started) = (MemberDowntimes::default(), MemberDowntimes::default());
+        let mut first = MemberDowntimes::default();
         checks(&mut first, 1, 0, 400);
         follower.on_report(at(1_400), &first.report(1), unheard);
         let reminder = follower.reminder(at(1_405), 2, unheard).expect("it knows something");
@@ -290,7 +290,7 @@ mod tests {
             let members = vec![(DEAD, lasted_ms)];
             DowntimeReport { term, age_ms: 0, members }
         };
-        let mut downtimes = Downtimes::default();
+        let mut downtimes = MemberDowntimes::default();
         downtimes.on_report(at(100), &report(3, 500_000), |_id| Some(at(100)));
         assert_eq!(durations(&downtimes), None);
         downtimes.on_report(at(101), &report(3, 501_000), |_id| Some(at(100)));

@@ -8,7 +8,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use crate::{
-    members::rules::{ChangePlan, ChangeRequest, ClusterView, decide},
+    members::rules::{ChangeRequest, ClusterView, MembershipPlan, decide},
     peer::message::{Advice, AutopilotAction},
 };
 
@@ -36,7 +36,7 @@ fn on_learner(view: &ClusterView, id: u64) -> Advice {
     let (action, replaces, why) = match decide(view, &ChangeRequest::Promote(id), false) {
         Ok(decision) => {
             let replaces = match decision.plan {
-                ChangePlan::Promote { replaces, .. } => replaces,
+                MembershipPlan::Promote { replaces, .. } => replaces,
                 _ => None,
             };
             let action = match replaces {

@@ -71,7 +71,7 @@ pub(crate) enum ChangeRequest {
 
 /// The change to make.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum ChangePlan {
+pub(crate) enum MembershipPlan {
     /// Nothing: the request is fulfilled already.
     Nothing,
     /// Add a learner, and remove learners of the same name that never responded.
@@ -102,9 +102,9 @@ pub(crate) enum ChangePlan {
 
 /// A plan, with the failures tolerated before and after it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct ChangeDecision {
+pub(crate) struct MembershipDecision {
     /// The change to make.
-    pub(crate) plan: ChangePlan,
+    pub(crate) plan: MembershipPlan,
     /// Failures tolerated before.
     pub(crate) before: i64,
     /// Failures tolerated after. Invariant: not negative, so a quorum remains.
@@ -116,7 +116,7 @@ pub(crate) fn decide(
     view: &ClusterView,
     request: &ChangeRequest,
     force: bool,
-) -> Result<ChangeDecision, MembershipError> {
+) -> Result<MembershipDecision, MembershipError> {
     let before = view.failures_tolerated();
     if view.voters.len() > 1 {
         return Err(MembershipError::Busy);
@@ -138,7 +138,7 @@ pub(crate) fn decide(
             after,
         });
     }
-    Ok(ChangeDecision { plan, before, after })
+    Ok(MembershipDecision { plan, before, after })
 }
 
 impl ClusterView {
@@ -169,7 +169,7 @@ impl ClusterView {
         self.members.get(&id).ok_or_else(unknown)
     }
 
-    fn add(&self, candidate: &JoiningNode) -> Result<ChangePlan, MembershipError> {
+    fn add(&self, candidate: &JoiningNode) -> Result<MembershipPlan, MembershipError> {
         let record = &candidate.record;
         let id = record.folder_id;
         let name = || record.name.clone();
@@ -199,13 +199,13 @@ impl ClusterView {
             return Err(MembershipError::TooMany { max: MEMBERS_MAX });
         }
         let replaces = of_name.into_iter().find(|id| self.is_voter(*id));
-        Ok(ChangePlan::Add { record: record.clone(), instead_of, replaces })
+        Ok(MembershipPlan::Add { record: record.clone(), instead_of, replaces })
     }
 
-    fn promote(&self, id: u64) -> Result<ChangePlan, MembershipError> {
+    fn promote(&self, id: u64) -> Result<MembershipPlan, MembershipError> {
         let member = self.member(id)?;
         if self.is_voter(id) {
-            return Ok(ChangePlan::Nothing);
+            return Ok(MembershipPlan::Nothing);
         }
         let name = || member.record.name.clone();
         if !member.responds {
@@ -219,30 +219,30 @@ impl ClusterView {
         if let Some(why) = &member.not_ready_reason {
             return Err(MembershipError::LearnerLags { name: name(), why: why.clone() });
         }
-        Ok(ChangePlan::Promote { id, replaces: replaces.first().copied() })
+        Ok(MembershipPlan::Promote { id, replaces: replaces.first().copied() })
     }
 
-    fn remove(&self, id: u64) -> Result<ChangePlan, MembershipError> {
+    fn remove(&self, id: u64) -> Result<MembershipPlan, MembershipError> {
         let member = self.member(id)?;
         let voter = self.is_voter(id);
         if voter && self.voters.iter().any(|set| set.len() == 1) {
             return Err(MembershipError::LastVoter { name: member.record.name.clone() });
         }
-        Ok(ChangePlan::Remove { id, voter, leads: self.leader == id })
+        Ok(MembershipPlan::Remove { id, voter, leads: self.leader == id })
     }
 
-    fn describe(&self, record: &MemberRecord) -> Result<ChangePlan, MembershipError> {
+    fn describe(&self, record: &MemberRecord) -> Result<MembershipPlan, MembershipError> {
         let id = record.folder_id;
         let known = &self.member(id)?.record;
         if known.name != record.name {
             return Err(MembershipError::IdTaken { id, name: known.name.clone() });
         }
         if known == record {
-            return Ok(ChangePlan::Nothing);
+            return Ok(MembershipPlan::Nothing);
         }
         let same_name: Vec<u64> = self.of_name(&record.name).collect();
         self.check_address(record, &same_name)?;
-        Ok(ChangePlan::Describe(record.clone()))
+        Ok(MembershipPlan::Describe(record.clone()))
     }
 
     /// Two members cannot have the same address, unless one replaces the other.
@@ -264,8 +264,8 @@ impl ClusterView {
     }
 
     /// Failures tolerated after `plan`, which must leave a quorum that responds.
-    fn tolerated_after(&self, plan: &ChangePlan) -> Result<i64, MembershipError> {
-        let (ChangePlan::Promote { id, .. } | ChangePlan::Remove { id, .. }) = plan else {
+    fn tolerated_after(&self, plan: &MembershipPlan) -> Result<i64, MembershipError> {
+        let (MembershipPlan::Promote { id, .. } | MembershipPlan::Remove { id, .. }) = plan else {
             return Ok(self.failures_tolerated());
         };
         let voters = self.voters_after(plan);
@@ -283,19 +283,19 @@ impl ClusterView {
     }
 
     /// The voters after `plan`.
-    pub(crate) fn voters_after(&self, plan: &ChangePlan) -> BTreeSet<u64> {
+    pub(crate) fn voters_after(&self, plan: &MembershipPlan) -> BTreeSet<u64> {
         let mut voters = self.voters.last().cloned().unwrap_or_default();
         match plan {
-            ChangePlan::Promote { id, replaces } => {
+            MembershipPlan::Promote { id, replaces } => {
                 voters.insert(*id);
                 if let Some(old) = replaces {
                     voters.remove(old);
                 }
             }
-            ChangePlan::Remove { id, .. } => {
+            MembershipPlan::Remove { id, .. } => {
                 voters.remove(id);
             }
-            ChangePlan::Nothing | ChangePlan::Add { .. } | ChangePlan::Describe(_) => {}
+            MembershipPlan::Nothing | MembershipPlan::Add { .. } | MembershipPlan::Describe(_) => {}
         }
         voters
     }
@@ -305,11 +305,11 @@ impl ClusterView {
         named.map(|(id, _member)| *id)
     }
 
-    fn description(&self, plan: &ChangePlan) -> String {
+    fn description(&self, plan: &MembershipPlan) -> String {
         match plan {
-            ChangePlan::Remove { id, .. } => format!("the removal of {}", self.name(*id)),
-            ChangePlan::Promote { id, .. } => format!("the promotion of {}", self.name(*id)),
-            ChangePlan::Nothing | ChangePlan::Add { .. } | ChangePlan::Describe(_) => {
+            MembershipPlan::Remove { id, .. } => format!("the removal of {}", self.name(*id)),
+            MembershipPlan::Promote { id, .. } => format!("the promotion of {}", self.name(*id)),
+            MembershipPlan::Nothing | MembershipPlan::Add { .. } | MembershipPlan::Describe(_) => {
                 "that".to_owned()
             }
         }

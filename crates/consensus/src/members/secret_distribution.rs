@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use tracing::{info, warn};
 
 use crate::{
-    leader::Leadership,
+    leader::KnownLeader,
     peer::{
         message::{PeerRequest, PeerResponse, SecretRequest, SecretResponse},
         peers::Peers,
@@ -34,7 +34,7 @@ const CALL_DEADLINE: Duration = Duration::from_secs(2);
 
 pub(crate) struct SecretDistributor {
     pub(crate) peers: Peers,
-    pub(crate) leadership: watch::Receiver<Leadership>,
+    pub(crate) leadership: watch::Receiver<KnownLeader>,
     pub(crate) secret: ClusterSecret,
 }
 

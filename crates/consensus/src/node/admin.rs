@@ -6,7 +6,7 @@ use std::time::Duration;
 use mainstay_world::{BoxFuture, Instant};
 
 use crate::{
-    leader::Leadership,
+    leader::KnownLeader,
     node::{Consensus, raft_node::RaftNode, wait_for_change},
     peer::{
         channel::RpcFailure,
@@ -68,7 +68,7 @@ impl Consensus {
     ) -> BoxFuture<'_, Result<HandOver, HandOverError>> {
         Box::pin(async move {
             let running = self.core.running().ok_or(HandOverError::NotReady)?;
-            let Leadership { leader, term, .. } = *self.core.signals.leadership.borrow();
+            let KnownLeader { leader, term, .. } = *self.core.signals.leadership.borrow();
             let from = leader.ok_or(HandOverError::NoLeader)?;
             if to == Some(from) {
                 return Err(HandOverError::AlreadyLeads { id: from });
@@ -155,7 +155,7 @@ impl Consensus {
     async fn call_leader(
         &self,
         link: &PeerLink,
-        seen: Leadership,
+        seen: KnownLeader,
         call: PeerRequest,
         deadline: Instant,
     ) -> Result<PeerResponse, RpcFailure> {
@@ -168,7 +168,7 @@ impl Consensus {
 
 /// The link to the leader. A node whose address changed is not contacted by the leader, and finds
 /// it only by asking all members.
-fn leader_link(leadership: Leadership, running: &RaftNode) -> Option<PeerLink> {
+fn leader_link(leadership: KnownLeader, running: &RaftNode) -> Option<PeerLink> {
     let claims = || running.peers.links.all().into_iter().find(PeerLink::claims_to_lead);
     let named = leadership.leader.and_then(|leader| running.peers.links.find(leader));
     named.or_else(claims)

@@ -6,7 +6,7 @@
 //! is stored before the next one, so after a crash the nodes are simply started again.
 //!
 //! A node whose folder is empty while its peers are already in a cluster is a new node, whatever
-//! its name. It casts no vote, and joins if it has a URL for that ([`Birth::BootstrapOrJoin`]);
+//! its name. It casts no vote, and joins if it has a URL for that ([`BootstrapMode::BootstrapOrJoin`]);
 //! otherwise it reports the problem and changes nothing.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -18,7 +18,7 @@ use tracing::{debug, info, warn};
 
 use crate::{
     error::StartError,
-    node::{options::Birth, state::NodeState},
+    node::{options::BootstrapMode, state::NodeState},
     peer::{
         channel::{Dialer, RpcChannel},
         message::{BootstrapPeer, BootstrapState, ClusterAssignment, PeerRequest, PeerResponse},
@@ -71,7 +71,7 @@ pub(crate) async fn run(core: Arc<NodeState>, list: Vec<BootstrapPeer>) {
         if let Some(member) = responses.iter().find(|state| belongs_elsewhere(&core, state)) {
             checks += 1;
             sabotage::enter_uninvited(&core.world().buggify, enter(&core, member)).await;
-            let joins = matches!(core.options().birth, Birth::BootstrapOrJoin(..));
+            let joins = matches!(core.options().birth, BootstrapMode::BootstrapOrJoin(..));
             if joins {
                 // A cluster is initialised only after all founders have stored its id. So this
                 // node's folder was lost, or the list is that of another cluster.

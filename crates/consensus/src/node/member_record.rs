@@ -11,7 +11,7 @@ use tracing::{info, warn};
 
 use crate::{
     node::Consensus,
-    peer::message::{MemberRequest, MemberWish},
+    peer::message::{MemberOperation, MemberRequest},
 };
 
 /// The time limit of one attempt.
@@ -33,7 +33,7 @@ pub(crate) async fn keep_current(consensus: Consensus) {
         if is_current {
             pause = PAUSE;
         } else {
-            let wish = MemberWish::Describe(record.clone());
+            let wish = MemberOperation::Describe(record.clone());
             let request = MemberRequest { wish, force: false, dry_run: false };
             match consensus.change_members(&request, Instant::now() + DEADLINE).await {
                 Ok(_changed) => {

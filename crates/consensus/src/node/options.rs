@@ -24,7 +24,7 @@ pub struct Options {
     /// The program's version.
     pub version: String,
     /// How the node finds its cluster.
-    pub birth: Birth,
+    pub bootstrap: BootstrapMode,
     /// First values of the replicated settings, and this node's timings.
     pub settings: Settings,
     /// Limits of the log's size.
@@ -39,7 +39,7 @@ pub struct Options {
 
 /// How a node finds its cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Birth {
+pub enum BootstrapMode {
     /// The same list on every founding node; the first node of it creates the cluster.
     Bootstrap(Vec<BootstrapPeer>),
     /// Join the cluster of the node that serves clients at this URL. The caller sends the request
@@ -52,7 +52,7 @@ pub enum Birth {
     Resume,
 }
 
-impl Birth {
+impl BootstrapMode {
     /// The nodes that create the cluster; empty if none are listed.
     #[must_use]
     pub fn founders(&self) -> &[BootstrapPeer] {

@@ -18,7 +18,7 @@ use mainstay_kv::{Command, ENVELOPE_BYTES_MAX, Proposal, Refusal, outcome::Appli
 use mainstay_world::{self as world, Instant, with_causes};
 
 use crate::{
-    error::{NotTaken, ProposeError},
+    error::{ProposeError, RequestRejection},
     node::{Consensus, PAUSE, wait_for_change},
     peer::message::ProposalFailure,
     propose::priority_lanes::Handling,
@@ -46,7 +46,7 @@ impl Consensus {
     /// While there is no leader it waits for one, as long as nothing has been appended anywhere.
     ///
     /// # Errors
-    /// [`ProposeError::NotTaken`] if it certainly changed nothing,
+    /// [`ProposeError::RequestRejection`] if it certainly changed nothing,
     /// [`ProposeError::OutcomeUnknown`] if it may have.
     pub async fn propose(
         &self,
@@ -66,7 +66,7 @@ impl Consensus {
         handling: &Handling,
         deadline: Instant,
     ) -> Result<Applied, ProposeError> {
-        let _pending = Pending::count(&self.counters.pending);
+        let _pending = PendingProposalGuard::count(&self.counters.pending);
         let may_lock = self.gate().rules().guards_locks() && proposal.command.attaches_lease();
         let epoch = may_lock.then(|| self.primary_epoch()).transpose()?;
         let mut outcome = self.try_propose(proposal, handling, deadline).await;
@@ -102,7 +102,7 @@ impl Consensus {
         handling: &Handling,
         deadline: Instant,
     ) -> Result<Applied, ProposeError> {
-        let running = self.core.running().ok_or(NotTaken::NotReady)?;
+        let running = self.core.running().ok_or(RequestRejection::NotReady)?;
         let is_wrapped = matches!(proposal.command, Command::Replicated { .. });
         let body = check_encoding(proposal.to_bytes(), is_wrapped)?;
         let mut leadership = self.core.signals.leadership.subscribe();
@@ -140,7 +140,7 @@ impl Consensus {
             };
             match outcome {
                 Ok(Applied { result: Err(Refusal::NotPrimary), .. }) => {
-                    return Err(NotTaken::SITE_CLOSED.into());
+                    return Err(RequestRejection::SITE_CLOSED.into());
                 }
                 Ok(applied) => return Ok(applied),
                 Err(ProposalFailure::NotLeader) => {
@@ -153,42 +153,42 @@ impl Consensus {
         }
     }
 
-    fn check_open(&self) -> Result<(), NotTaken> {
+    fn check_open(&self) -> Result<(), RequestRejection> {
         if *self.core.signals.stopping.borrow() {
-            return Err(NotTaken::ShuttingDown);
+            return Err(RequestRejection::ShuttingDown);
         }
         if self.core.is_storage_failed() {
-            return Err(NotTaken::ReadOnly { reason: ReadOnlyReason::StorageFailed });
+            return Err(RequestRejection::ReadOnly { reason: ReadOnlyReason::StorageFailed });
         }
         Ok(())
     }
 
     /// Why a proposal was still in the queue at its deadline.
-    fn queue_timeout_cause(&self) -> NotTaken {
+    fn queue_timeout_cause(&self) -> RequestRejection {
         match self.read_only_reason() {
-            Some(reason) => NotTaken::ReadOnly { reason },
-            None => NotTaken::Overloaded { retry_after: PAUSE },
+            Some(reason) => RequestRejection::ReadOnly { reason },
+            None => RequestRejection::Overloaded { retry_after: PAUSE },
         }
     }
 
     /// Why no leader was found before the deadline: a slow election, or a lasting problem.
-    fn no_leader_cause(&self) -> NotTaken {
+    fn no_leader_cause(&self) -> RequestRejection {
         let reason = self.read_only_reason();
-        reason.map_or(NotTaken::NoLeader, |reason| NotTaken::ReadOnly { reason })
+        reason.map_or(RequestRejection::NoLeader, |reason| RequestRejection::ReadOnly { reason })
     }
 }
 
 /// Counts a proposal as pending until it is served or its client goes away.
-struct Pending<'a>(&'a AtomicU64);
+struct PendingProposalGuard<'a>(&'a AtomicU64);
 
-impl<'a> Pending<'a> {
+impl<'a> PendingProposalGuard<'a> {
     fn count(pending: &'a AtomicU64) -> Self {
         pending.fetch_add(1, Relaxed);
         Self(pending)
     }
 }
 
-impl Drop for Pending<'_> {
+impl Drop for PendingProposalGuard<'_> {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Relaxed);
     }
@@ -198,10 +198,11 @@ impl Drop for Pending<'_> {
 fn check_encoding(
     encoded: Result<Bytes, EncodeError>,
     is_wrapped: bool,
-) -> Result<Bytes, NotTaken> {
-    let body = encoded.map_err(|error| NotTaken::Unencodable { cause: with_causes(&error) })?;
+) -> Result<Bytes, RequestRejection> {
+    let body =
+        encoded.map_err(|error| RequestRejection::Unencodable { cause: with_causes(&error) })?;
     if body.len() > PROPOSAL_BYTES_MAX + if is_wrapped { WRAPPING_BYTES_MAX } else { 0 } {
-        return Err(NotTaken::TooLarge { len: body.len(), limit: PROPOSAL_BYTES_MAX });
+        return Err(RequestRejection::TooLarge { len: body.len(), limit: PROPOSAL_BYTES_MAX });
     }
     Ok(body)
 }
@@ -216,8 +217,7 @@ mod tests {
         let cell = std::cell::RefCell::new(0_u8);
         let _borrowed = cell.borrow_mut();
         let error = check_encoding(mainstay_codec::encode(&cell).map(Bytes::from), false);
-        let is_reported =
-            matches!(&error, Err(NotTaken::Unencodable { cause }) if cause.contains("RefCell"));
+        let is_reported = matches!(&error, Err(RequestRejection::Unencodable { cause }) if cause.contains("RefCell"));
         assert!(is_reported, "{error:?}");
     }
 }

@@ -19,7 +19,7 @@ use tokio::sync::{Semaphore, watch};
 use crate::{
     apply::{RaftHandle, SharedStore, StateMachine},
     error::StartError,
-    leader::Leadership,
+    leader::KnownLeader,
     leadership::{
         campaign::CampaignTask,
         election_history::ElectionHistory,
@@ -31,12 +31,12 @@ use crate::{
     },
     log::{
         disk_space::DiskSpace,
-        retention::{Retention, RetentionTask},
+        retention::{LogRetention, RetentionTask},
     },
     members::{
         autopilot::Autopilot,
         autopilot_history::AutopilotHistory,
-        changes::{ChangeContext, MembershipChanger},
+        changes::{MembershipChangeContext, MembershipChanger},
         secret_distribution::SecretDistributor,
     },
     node::{options::Options, signals::NodeSignals},
@@ -68,12 +68,12 @@ pub(crate) struct RaftNode {
     pub(crate) raft: RaftHandle,
     pub(crate) storage: Storage,
     pub(crate) store: SharedStore,
-    pub(crate) leadership: watch::Receiver<Leadership>,
+    pub(crate) leadership: watch::Receiver<KnownLeader>,
     pub(crate) proposals: ProposalQueue,
     pub(crate) forwarding: Forwarding,
     pub(crate) recorder: Arc<Recorder>,
     pub(crate) reads: ReadQueue,
-    pub(crate) retention: Arc<Retention>,
+    pub(crate) retention: Arc<LogRetention>,
     pub(crate) batch_counters: Arc<BatchCounters>,
     pub(crate) snapshot_permit: Semaphore,
     pub(crate) detector: PeerMonitor,
@@ -99,7 +99,7 @@ struct TaskSpawner<'a> {
     raft: RaftHandle,
     storage: Storage,
     store: SharedStore,
-    leadership: watch::Receiver<Leadership>,
+    leadership: watch::Receiver<KnownLeader>,
     detector: PeerMonitor,
     elections: ElectionHistory,
     disk_space: DiskSpace,
@@ -269,8 +269,8 @@ impl<'a> TaskSpawner<'a> {
         })
     }
 
-    fn retention(&self) -> Arc<Retention> {
-        Retention::start(RetentionTask {
+    fn retention(&self) -> Arc<LogRetention> {
+        LogRetention::start(RetentionTask {
             raft: self.raft.clone(),
             storage: self.storage.clone(),
             store: self.store.clone(),
@@ -306,7 +306,7 @@ impl<'a> TaskSpawner<'a> {
     }
 
     fn member_changes(&self, transfer: &LeaderTransfer) -> MembershipChanger {
-        MembershipChanger::new(ChangeContext {
+        MembershipChanger::new(MembershipChangeContext {
             peers: self.peers.clone(),
             raft: self.raft.clone(),
             storage: self.storage.clone(),

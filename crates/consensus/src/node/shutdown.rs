@@ -14,7 +14,7 @@ use mainstay_world::{self as world, Instant};
 use tracing::{info, warn};
 
 use crate::{
-    leader::Leadership,
+    leader::KnownLeader,
     node::{raft_node::RaftNode, state::NodeState},
     peer::message::{ElectionCause, HandOverError},
 };
@@ -85,7 +85,7 @@ pub(crate) async fn drain_peers(core: &NodeState, running: &RaftNode) {
 }
 
 /// Whether every peer that responds is in this node's term, in which another one leads.
-fn all_know_next_leader(running: &RaftNode, leadership: Leadership) -> bool {
+fn all_know_next_leader(running: &RaftNode, leadership: KnownLeader) -> bool {
     !leadership.leads
         && running.peers.links.all().iter().filter(|link| link.is_healthy()).all(|link| {
             let pong = link.last_heartbeat().pong;

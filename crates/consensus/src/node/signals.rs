@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
-use crate::{leader::Leadership, raft::type_config::StoredMembership, write_trace::Recorder};
+use crate::{leader::KnownLeader, raft::type_config::StoredMembership, write_trace::Recorder};
 
 /// The senders; readers subscribe.
 pub(crate) struct NodeSignals {
-    pub(crate) leadership: watch::Sender<Leadership>,
+    pub(crate) leadership: watch::Sender<KnownLeader>,
     pub(crate) membership: watch::Sender<Arc<StoredMembership>>,
     /// What prevents the node from taking part, as a sentence.
     pub(crate) trouble: watch::Sender<Option<Arc<str>>>,
@@ -29,7 +29,7 @@ pub(crate) struct NodeSignals {
 impl NodeSignals {
     pub(crate) fn new() -> Self {
         Self {
-            leadership: watch::Sender::new(Leadership::UNKNOWN),
+            leadership: watch::Sender::new(KnownLeader::UNKNOWN),
             membership: watch::Sender::new(Arc::default()),
             trouble: watch::Sender::new(None),
             left_out: watch::Sender::new(false),

@@ -8,7 +8,7 @@ use mainstay_world::{self as world, BoxFuture, Instant};
 use tokio::sync::watch;
 
 use crate::{
-    error::{NotTaken, ProposeError, ReadIndexError},
+    error::{ProposeError, ReadIndexError, RequestRejection},
     node::Consensus,
     propose::{
         priority_lanes::Handling,
@@ -64,10 +64,10 @@ impl Consensus {
     ///
     /// # Errors
     /// If this site is not the primary.
-    pub fn primary_epoch(&self) -> Result<u64, NotTaken> {
+    pub fn primary_epoch(&self) -> Result<u64, RequestRejection> {
         let site = self.site();
         let is_primary = self.gate().rules().is_primary(&site);
-        is_primary.then_some(site.chain.epoch).ok_or(NotTaken::SITE_CLOSED)
+        is_primary.then_some(site.chain.epoch).ok_or(RequestRejection::SITE_CLOSED)
     }
 
     /// Returns when it is certain that no other site had taken over when a read was made, which a
@@ -82,8 +82,8 @@ impl Consensus {
             return Ok(());
         }
         self.barrier(epoch, deadline).await.map_err(|error| match error {
-            ProposeError::NotTaken(not_taken) => not_taken.into(),
-            ProposeError::OutcomeUnknown { .. } => NotTaken::SITE_CLOSED.into(),
+            ProposeError::RequestRejection(rejection) => rejection.into(),
+            ProposeError::OutcomeUnknown { .. } => RequestRejection::SITE_CLOSED.into(),
         })
     }
 

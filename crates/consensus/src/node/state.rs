@@ -15,7 +15,7 @@ use crate::{
     error::StartError,
     log_throttle::LogThrottle,
     node::{
-        options::{Birth, Options},
+        options::{BootstrapMode, Options},
         raft_node::RaftNode,
         signals::NodeSignals,
     },
@@ -53,7 +53,7 @@ impl NodeState {
             }
             Some(folder) if folder.removed => return Err(StartError::Removed),
             Some(folder) => folder,
-            None if options.birth == Birth::Resume => return Err(StartError::NoCluster),
+            None if options.birth == BootstrapMode::Resume => return Err(StartError::NoCluster),
             None => new_folder(&options, &world).await?,
         };
         let store = SharedStore::new();

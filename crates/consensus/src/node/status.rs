@@ -9,7 +9,7 @@ use std::{
 use openraft::async_runtime::WatchReceiver as _;
 
 use crate::{
-    leader::Leadership,
+    leader::KnownLeader,
     leadership::failure_detection::{self, Detection},
     log::disk_space::WritePolicy,
     node::{Consensus, raft_node::RaftNode},
@@ -84,9 +84,9 @@ impl Consensus {
     /// The positions of this node: the part of [`Self::status`] that is cheap enough for frequent
     /// calls.
     #[must_use]
-    pub fn standing(&self) -> Standing {
+    pub fn raft_position(&self) -> Standing {
         let leadership = *self.core.signals.leadership.borrow();
-        let mut standing = Standing {
+        let mut raft_position = Standing {
             role: leadership.role,
             term: leadership.term,
             leader: leadership.leader,
@@ -98,18 +98,18 @@ impl Consensus {
         };
         if let Some(running) = self.core.running() {
             // openraft's last written state, which may be older than what a peer has reported.
-            standing.term = running.raft.server_metrics().borrow_watched().vote.leader_id.term;
+            raft_position.term = running.raft.server_metrics().borrow_watched().vote.leader_id.term;
             let metrics = running.raft.data_metrics();
             let metrics = metrics.borrow_watched();
             let index = |id: &Option<LogId>| id.as_ref().map(|id| id.index);
-            standing.last = running.storage.last().map(|last| last.index);
-            standing.committed = index(&metrics.local_committed);
-            standing.applied = index(&metrics.last_applied);
-            standing.snapshot =
+            raft_position.last = running.storage.last().map(|last| last.index);
+            raft_position.committed = index(&metrics.local_committed);
+            raft_position.applied = index(&metrics.last_applied);
+            raft_position.snapshot =
                 running.storage.snapshot().and_then(|info| info.last).map(|last| last.index);
-            standing.purged = running.storage.purged().map(|purged| purged.index);
+            raft_position.purged = running.storage.purged().map(|purged| purged.index);
         }
-        standing
+        raft_position
     }
 
     /// The maximum time by which this node's store may be behind the cluster; `None` if there is no
@@ -212,7 +212,7 @@ impl Consensus {
 
     fn read_only(
         &self,
-        leadership: Leadership,
+        leadership: KnownLeader,
         running: Option<&RaftNode>,
     ) -> Option<ReadOnlyReason> {
         if self.core.is_storage_failed() {
@@ -228,7 +228,7 @@ impl Consensus {
     }
 
     /// Whether the leader, which may be this node, refuses requests that need disk space.
-    fn rejects_for_disk_space(&self, leadership: Leadership, running: &RaftNode) -> bool {
+    fn rejects_for_disk_space(&self, leadership: KnownLeader, running: &RaftNode) -> bool {
         if leadership.leads {
             return *running.disk_space.write_policy().borrow() != WritePolicy::All;
         }
@@ -239,7 +239,7 @@ impl Consensus {
     }
 
     /// See [`Status::has_quorum`].
-    fn has_quorum(&self, leadership: Leadership, running: &RaftNode) -> bool {
+    fn has_quorum(&self, leadership: KnownLeader, running: &RaftNode) -> bool {
         let is_recent = |age_ms| Duration::from_millis(age_ms) <= self.lease();
         if leadership.leads {
             return running.pong().quorum_age_ms.is_some_and(is_recent);
@@ -291,7 +291,7 @@ fn isolation(voters: impl Iterator<Item = (u64, bool)>, own: u64) -> Option<Stri
 
 /// The leader, if it is this node or responds. openraft reports the last leader until there is
 /// another one, and after a restart the one that this node voted for.
-fn responsive_leader(leadership: Leadership, running: Option<&RaftNode>) -> Option<u64> {
+fn responsive_leader(leadership: KnownLeader, running: Option<&RaftNode>) -> Option<u64> {
     leadership.leader.filter(|leader| {
         let link = running.and_then(|running| running.peers.links.find(*leader));
         leadership.leads || link.is_some_and(|link| link.last_heartbeat().leads(leadership.term))

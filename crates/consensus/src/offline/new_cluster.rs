@@ -32,7 +32,7 @@ use crate::{
 
 /// What a new cluster is made of.
 #[derive(Debug)]
-pub struct Seed {
+pub struct ClusterSeed {
     /// The store as the old cluster left it.
     pub store: Store,
     /// The last entry that the store has applied.
@@ -95,13 +95,13 @@ impl NewCluster {
     /// [`NewClusterError`].
     pub fn write<'a>(
         disk: &'a Arc<dyn Disk>,
-        seed: Seed,
+        seed: ClusterSeed,
         options: StorageOptions,
         buggify: Buggify,
         on_written: &'a (dyn Fn(u64) + Sync),
     ) -> BoxFuture<'a, Result<Self, NewClusterError>> {
         Box::pin(async move {
-            let Seed { mut store, last, term, reached, epoch, member } = seed;
+            let ClusterSeed { mut store, last, term, reached, epoch, member } = seed;
             if sabotage::begins_epoch(&buggify) {
                 store.begin_epoch(reached);
             }
@@ -124,7 +124,7 @@ impl NewCluster {
             let header = sole_member(last, identity.node_id, member);
             let written = write_snapshot(&storage, &mut store, last, &header, on_written).await;
             written.map_err(|source| NewClusterError::Write { what: "snapshot", source })?;
-            storage.install_mark(last).await?;
+            storage.purge_for_snapshot(last).await?;
             let term = term.max(last.term).saturating_add(EPOCH_JUMP);
             let vote = Vote { term, node_id: identity.node_id, committed: false };
             storage.save_vote(vote).await?;

@@ -17,7 +17,7 @@ use std::{
 };
 
 use mainstay_kv::{Envelope, EnvelopeError, Store};
-use mainstay_storage::{FolderReading, LogEntry, LogPosition, ReadError, SnapshotReadError};
+use mainstay_storage::{LogEntry, LogPosition, OfflineReader, ReadError, SnapshotReadError};
 use mainstay_world::BoxFuture;
 
 use crate::{
@@ -28,12 +28,12 @@ use crate::{
         type_config::{EntryPayload, StoredMembership},
     },
     status::MemberRecord,
-    versions::{UnknownRules, Versions},
+    versions::{UnsupportedFormat, Versions},
 };
 
 /// The store of a stopped node after its last entry, and the cluster as the node knew it.
 #[derive(Debug)]
-pub struct Survivor {
+pub struct OfflineState {
     /// The store, with every entry of the log applied.
     pub store: Store,
     /// The last entry.
@@ -48,7 +48,7 @@ pub struct Survivor {
 
 /// Why a folder cannot be used.
 #[derive(Debug, thiserror::Error)]
-pub enum SurvivorError {
+pub enum OfflineStateError {
     /// The folder holds no entry and no snapshot.
     #[error("it holds nothing of a cluster: its node never took part in one")]
     Nothing,
@@ -85,7 +85,7 @@ pub enum SurvivorError {
         index: u64,
         /// The rules.
         #[source]
-        source: UnknownRules,
+        source: UnsupportedFormat,
     },
     /// A membership that this version cannot read.
     #[error("entry {index} of its log cannot be read; use the version of Mainstay that wrote it")]
@@ -100,18 +100,18 @@ pub enum SurvivorError {
 
 /// The end of a log, for comparison: the log with the higher one is at least as complete.
 #[must_use]
-pub fn completeness(last: Option<LogPosition>) -> (u64, u64) {
+pub fn log_order_key(last: Option<LogPosition>) -> (u64, u64) {
     last.map_or((0, 0), |last| (last.term, last.index))
 }
 
-impl Survivor {
+impl OfflineState {
     /// Applies everything in the folder.
     ///
     /// # Errors
-    /// [`SurvivorError`]: then nothing in the folder may be used.
-    pub fn of(reading: &FolderReading) -> BoxFuture<'_, Result<Self, SurvivorError>> {
+    /// [`OfflineStateError`]: then nothing in the folder may be used.
+    pub fn of(reading: &OfflineReader) -> BoxFuture<'_, Result<Self, OfflineStateError>> {
         Box::pin(async move {
-            let last = reading.last().ok_or(SurvivorError::Nothing)?;
+            let last = reading.last().ok_or(OfflineStateError::Nothing)?;
             let mut state = Self {
                 store: Store::new(),
                 last,
@@ -119,14 +119,14 @@ impl Survivor {
                 entries: 0,
                 voters: Vec::new(),
             };
-            let reader = reading.snapshot_reader().await.map_err(SurvivorError::Snapshot)?;
+            let reader = reading.snapshot_reader().await.map_err(OfflineStateError::Snapshot)?;
             let mut applied: Option<LogPosition> = None;
             if let Some(reader) = reader {
                 let header = SnapshotHeader::from_bytes(&reader.info().meta);
-                let header = header.map_err(SurvivorError::SnapshotContent)?;
+                let header = header.map_err(OfflineStateError::SnapshotContent)?;
                 state.store = restore(reader, Versions::default())
                     .await
-                    .map_err(SurvivorError::SnapshotContent)?;
+                    .map_err(OfflineStateError::SnapshotContent)?;
                 state.note_membership(&header.membership());
                 applied = header.last_position();
             }
@@ -136,13 +136,13 @@ impl Survivor {
                 None => 0,
             };
             while next <= last.index {
-                let entries = reading.entries(next).await.map_err(SurvivorError::Log)?;
+                let entries = reading.entries(next).await.map_err(OfflineStateError::Log)?;
                 if entries.is_empty() {
-                    return Err(SurvivorError::Gap { index: next });
+                    return Err(OfflineStateError::Gap { index: next });
                 }
                 for entry in entries {
                     if entry.index != next {
-                        return Err(SurvivorError::Gap { index: next });
+                        return Err(OfflineStateError::Gap { index: next });
                     }
                     next += 1;
                     state.apply(entry)?;
@@ -166,20 +166,20 @@ impl Survivor {
         has_quorum(&self.voters, |id| ids.contains(&id))
     }
 
-    fn apply(&mut self, stored: LogEntry) -> Result<(), SurvivorError> {
+    fn apply(&mut self, stored: LogEntry) -> Result<(), OfflineStateError> {
         let index = stored.index;
         let term = stored.term;
         let entry =
-            entry_of(stored).map_err(|source| SurvivorError::Membership { index, source })?;
+            entry_of(stored).map_err(|source| OfflineStateError::Membership { index, source })?;
         match entry.payload {
             EntryPayload::Blank => {}
             EntryPayload::Normal(encoded) => {
                 let envelope = Envelope::from_bytes(&encoded.0)
-                    .map_err(|source| SurvivorError::Entry { index, source })?;
+                    .map_err(|source| OfflineStateError::Entry { index, source })?;
                 let is_empty = || self.store.sequence() == 0;
                 Versions::default()
                     .check_command(&envelope.proposal.command, is_empty)
-                    .map_err(|source| SurvivorError::Rules { index, source })?;
+                    .map_err(|source| OfflineStateError::Rules { index, source })?;
                 self.store.apply(envelope, term);
             }
             EntryPayload::Membership(membership) => {
@@ -200,8 +200,8 @@ impl Survivor {
 mod tests {
     use super::*;
 
-    fn state(voters: &[&[u64]]) -> Survivor {
-        Survivor {
+    fn state(voters: &[&[u64]]) -> OfflineState {
+        OfflineState {
             store: Store::new(),
             last: LogPosition { index: 1, term: 1 },
             members: BTreeMap::new(),
@@ -213,9 +213,9 @@ mod tests {
     #[test]
     fn logs_are_compared_by_last_term_first() {
         let at = |index, term| Some(LogPosition { index, term });
-        assert!(completeness(at(3, 5)) > completeness(at(900, 4)));
-        assert!(completeness(at(4, 5)) > completeness(at(3, 5)));
-        assert!(completeness(at(1, 1)) > completeness(None));
+        assert!(log_order_key(at(3, 5)) > log_order_key(at(900, 4)));
+        assert!(log_order_key(at(4, 5)) > log_order_key(at(3, 5)));
+        assert!(log_order_key(at(1, 1)) > log_order_key(None));
     }
 
     #[test]

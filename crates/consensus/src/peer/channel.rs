@@ -24,7 +24,7 @@ use crate::{
         frame::{Frame, FrameError, FrameReader, FrameWriter, split},
         handshake::{ConnectionKind, HandshakeError, HandshakeRefusal, LocalIdentity, connect},
         message::{PeerRequest, PeerResponse, REQUEST, RESPONSE},
-        traffic::Traffic,
+        traffic::PeerTrafficCounters,
     },
     versions::PeerVersionTable,
 };
@@ -80,7 +80,7 @@ pub(crate) struct Dialer {
     /// The announced versions of the peers, and why some cannot be connected to.
     pub(crate) peer_versions: PeerVersionTable,
     /// The bytes exchanged with each node.
-    pub(crate) traffic: Traffic,
+    pub(crate) traffic: PeerTrafficCounters,
 }
 
 impl Dialer {
@@ -94,7 +94,7 @@ impl Dialer {
             kind: ConnectionKind::Control,
             removal: watch::Sender::new(false),
             peer_versions: PeerVersionTable::default(),
-            traffic: Traffic::default(),
+            traffic: PeerTrafficCounters::default(),
         }
     }
 
@@ -455,7 +455,7 @@ mod tests {
             kind: ConnectionKind::Forward,
             removal: watch::Sender::new(false),
             peer_versions: PeerVersionTable::default(),
-            traffic: Traffic::default(),
+            traffic: PeerTrafficCounters::default(),
         };
         let channel = RpcChannel::start(route, Duration::from_secs(1), u32::MAX);
         let began = Instant::now();

@@ -10,7 +10,7 @@ use mainstay_world as world;
 use tokio::sync::watch;
 
 use crate::{
-    leader::{Leadership, deposed},
+    leader::{KnownLeader, deposed},
     peer::{channel::RpcFailure, message::PeerResponse},
 };
 
@@ -19,9 +19,9 @@ pub(crate) struct LeaderCall {
     /// The node.
     pub(crate) node: u64,
     /// The known leadership when the node was chosen.
-    pub(crate) seen: Leadership,
+    pub(crate) seen: KnownLeader,
     /// Reports that the node was deposed.
-    pub(crate) leadership: watch::Receiver<Leadership>,
+    pub(crate) leadership: watch::Receiver<KnownLeader>,
 }
 
 impl LeaderCall {
@@ -52,11 +52,11 @@ mod tests {
 
     const DEPOSED_GRACE: Duration = Duration::from_millis(300);
 
-    fn led_by(leader: u64, term: u64) -> Leadership {
-        Leadership { term, leader: Some(leader), ..Leadership::UNKNOWN }
+    fn led_by(leader: u64, term: u64) -> KnownLeader {
+        KnownLeader { term, leader: Some(leader), ..KnownLeader::UNKNOWN }
     }
 
-    fn called(leadership: &watch::Sender<Leadership>) -> LeaderCall {
+    fn called(leadership: &watch::Sender<KnownLeader>) -> LeaderCall {
         let seen = *leadership.borrow();
         LeaderCall { node: 1, seen, leadership: leadership.subscribe() }
     }

@@ -20,7 +20,7 @@ use crate::{
         handshake::{ConnectionKind, LocalIdentity},
         message::HeartbeatResponse,
         read_acks::ReadAcks,
-        traffic::Traffic,
+        traffic::PeerTrafficCounters,
     },
     status::MemberRecord,
     versions::PeerVersionTable,
@@ -118,7 +118,7 @@ pub(crate) struct PeerLinks {
     dial_deadline: Duration,
     removal: watch::Sender<bool>,
     peer_versions: PeerVersionTable,
-    traffic: Traffic,
+    traffic: PeerTrafficCounters,
     /// Which members have confirmed this node as their leader.
     pub(crate) read_acks: ReadAcks,
     /// The last entry in the snapshot that is being sent to a peer.
@@ -141,7 +141,7 @@ impl PeerLinks {
             dial_deadline,
             removal,
             peer_versions: PeerVersionTable::default(),
-            traffic: Traffic::default(),
+            traffic: PeerTrafficCounters::default(),
             read_acks: ReadAcks::new(),
             snapshots: Arc::default(),
             force_purge: watch::Sender::new(0),
@@ -189,7 +189,7 @@ impl PeerLinks {
     }
 
     /// The bytes exchanged with each member.
-    pub(crate) const fn traffic(&self) -> &Traffic {
+    pub(crate) const fn traffic(&self) -> &PeerTrafficCounters {
         &self.traffic
     }
 

@@ -38,11 +38,11 @@ pub use self::{
     bootstrap::BootstrapPeer,
     election::{Election, ElectionCause, ElectionPhases},
     leader_transfer::{HandOver, HandOverError},
-    members::{MemberChange, MemberChangeKind, MemberRequest, MemberWish},
+    members::{MemberChange, MemberChangeKind, MemberOperation, MemberRequest},
     membership_error::MembershipError,
 };
 use crate::{
-    error::{NotTaken, ProposeError},
+    error::{ProposeError, RequestRejection},
     quorum::has_quorum,
     status::ReadOnlyReason,
     versions::{FAULT_REPORTS_SINCE, FORWARD_OPTIONS_SINCE, PROOFS_SINCE},
@@ -211,17 +211,18 @@ impl ProposalFailure {
 impl From<ProposalFailure> for ProposeError {
     fn from(failure: ProposalFailure) -> Self {
         match failure {
-            ProposalFailure::NotLeader => NotTaken::NoLeader.into(),
+            ProposalFailure::NotLeader => RequestRejection::NoLeader.into(),
             ProposalFailure::Overloaded { retry_after_ms } => {
-                NotTaken::Overloaded { retry_after: Duration::from_millis(retry_after_ms) }.into()
+                RequestRejection::Overloaded { retry_after: Duration::from_millis(retry_after_ms) }
+                    .into()
             }
             ProposalFailure::DiskReserve => {
-                NotTaken::ReadOnly { reason: ReadOnlyReason::DiskReserve }.into()
+                RequestRejection::ReadOnly { reason: ReadOnlyReason::DiskReserve }.into()
             }
             ProposalFailure::Unknown => Self::OutcomeUnknown {
                 why: "the leader changed or was lost while the write was on its way",
             },
-            ProposalFailure::SiteClosed => NotTaken::SITE_CLOSED.into(),
+            ProposalFailure::SiteClosed => RequestRejection::SITE_CLOSED.into(),
             ProposalFailure::Unarchived => Self::UNARCHIVED,
         }
     }

@@ -19,7 +19,7 @@ use crate::{
 
 /// What was found at a peer address.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum PeerAnswer {
+pub enum PeerProbe {
     /// Nothing accepts connections there.
     Nobody,
     /// A connection was accepted, but no valid response came: a node that is paused, or another
@@ -39,14 +39,14 @@ pub enum PeerAnswer {
 }
 
 /// Contacts the peer address `address`; `deadline` applies to connecting and to the response.
-pub fn ask_peer<'a>(
+pub fn probe_peer<'a>(
     net: &'a Arc<dyn Net>,
     address: &'a str,
     deadline: Duration,
-) -> BoxFuture<'a, PeerAnswer> {
+) -> BoxFuture<'a, PeerProbe> {
     Box::pin(async move {
         let Ok(Ok(stream)) = world::timeout(deadline, net.connect(address)).await else {
-            return PeerAnswer::Nobody;
+            return PeerProbe::Nobody;
         };
         let local_identity = LocalIdentity {
             cluster_id: 0,
@@ -64,13 +64,13 @@ pub fn ask_peer<'a>(
         let hello = local_identity.hello(ConnectionKind::Control);
         let response = handshake::inquire(&mut reader, &mut writer, &hello);
         match world::timeout(deadline, response).await {
-            Ok(Ok(theirs)) => PeerAnswer::Node {
+            Ok(Ok(theirs)) => PeerProbe::Node {
                 node_id: theirs.node_id,
                 name: theirs.name,
                 cluster_id: theirs.cluster_id,
                 epoch: theirs.epoch,
             },
-            Ok(Err(_)) | Err(_) => PeerAnswer::Silent,
+            Ok(Err(_)) | Err(_) => PeerProbe::Silent,
         }
     })
 }

@@ -37,7 +37,7 @@ use crate::{
     sabotage,
     status::MemberRecord,
     versions::FAULT_REPORTS_SINCE,
-    write_trace::{LogMilestone, Recorder},
+    write_trace::{LogTraceEvent, Recorder},
 };
 
 /// The cause of the current hand-over, for the message to the next leader.
@@ -58,16 +58,21 @@ impl RaftNetworkFactory<TypeConfig> for PeerNetworkFactory {
     type Network = PeerNetwork;
 
     async fn new_client(&mut self, target: u64, node: &MemberRecord) -> PeerNetwork {
-        self.network(target, node, ClientKind::Stream)
+        self.network(target, node, RaftConnectionPurpose::Stream)
     }
 
     async fn new_heartbeat_client(&mut self, target: u64, node: &MemberRecord) -> PeerNetwork {
-        self.network(target, node, ClientKind::Calls)
+        self.network(target, node, RaftConnectionPurpose::Calls)
     }
 }
 
 impl PeerNetworkFactory {
-    fn network(&self, target: u64, node: &MemberRecord, purpose: ClientKind) -> PeerNetwork {
+    fn network(
+        &self,
+        target: u64,
+        node: &MemberRecord,
+        purpose: RaftConnectionPurpose,
+    ) -> PeerNetwork {
         PeerNetwork {
             link: self.links.to(target, node),
             links: Arc::clone(&self.links),
@@ -84,7 +89,7 @@ impl PeerNetworkFactory {
 
 /// The purpose of a client of openraft.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum ClientKind {
+enum RaftConnectionPurpose {
     /// Log replication, pipelined on a connection of its own.
     Stream,
     /// Heartbeats, one call each on the control connection.
@@ -101,7 +106,7 @@ pub(crate) struct PeerNetwork {
     dial_deadline: Duration,
     response_deadline: Duration,
     cause: TransferCause,
-    purpose: ClientKind,
+    purpose: RaftConnectionPurpose,
     connection: Option<LogConnection>,
 }
 
@@ -161,7 +166,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
-        if self.purpose == ClientKind::Calls {
+        if self.purpose == RaftConnectionPurpose::Calls {
             return stream_append_sequential(self, input, option);
         }
         Box::pin(async move {
@@ -174,7 +179,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             let responses = log_stream::run(&mut self.connection, &route, options, input)
                 .await
                 .map_err(stream_error)?;
-            let (recorder, synced) = (&self.recorder, LogMilestone::SyncedBy(self.link.node_id));
+            let (recorder, synced) = (&self.recorder, LogTraceEvent::SyncedBy(self.link.node_id));
             let responses = responses.inspect(move |response| {
                 if let Ok(Ok(Some(last))) = response {
                     recorder.reached(synced, last.index);

@@ -16,10 +16,10 @@ use crate::quorum::has_quorum;
 
 /// The confirmations of this leader in its present term.
 #[derive(Debug)]
-pub(crate) struct ReadAcks(watch::Sender<AckState>);
+pub(crate) struct ReadAcks(watch::Sender<ReadAckState>);
 
 #[derive(Debug, Default)]
-struct AckState {
+struct ReadAckState {
     /// The number drawn last.
     last: u64,
     /// The term of the responses.
@@ -31,7 +31,7 @@ struct AckState {
 
 impl ReadAcks {
     pub(crate) fn new() -> Self {
-        Self(watch::Sender::new(AckState::default()))
+        Self(watch::Sender::new(ReadAckState::default()))
     }
 
     /// A number above all that were drawn before.
@@ -62,13 +62,13 @@ impl ReadAcks {
         voters: &[BTreeSet<u64>],
     ) {
         let mut state = self.0.subscribe();
-        let proved = |state: &AckState| state.prove(number, term, own, voters);
+        let proved = |state: &ReadAckState| state.prove(number, term, own, voters);
         // The wait fails only if the sender is dropped, and `self` owns the sender.
         let _proof = state.wait_for(proved).await;
     }
 }
 
-impl AckState {
+impl ReadAckState {
     /// Records a response; returns whether it changed the state.
     fn note(&mut self, member: u64, term: u64, number: u64) -> bool {
         assert!(number <= self.last, "message {number} is acknowledged before it was sent");

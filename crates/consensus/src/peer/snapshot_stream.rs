@@ -9,7 +9,7 @@
 use std::{collections::BTreeSet, future::Future, io, pin::pin, time::Duration};
 
 use bytes::{Buf, BufMut, Bytes};
-use mainstay_kv::{Store, StoreRestore};
+use mainstay_kv::{Store, StoreRestorer};
 use mainstay_storage::{SnapshotReadError, SnapshotReader, SnapshotWriter, Storage};
 use mainstay_world::{self as world, Instant};
 use openraft::raft::SnapshotResponse;
@@ -190,7 +190,7 @@ pub(crate) async fn receive(
 ) -> io::Result<ReceivedSnapshot> {
     let last = begin.header.last_position();
     let mut file = storage.snapshot_writer(last, begin.header.to_bytes()?).await?;
-    let mut restore = StoreRestore::new();
+    let mut restore = StoreRestorer::new();
     reply(writer, &SnapshotReply::Accepted).await?;
     loop {
         let frame = next_frame(reader).await?;
@@ -220,7 +220,7 @@ async fn next_frame(reader: &mut FrameReader) -> io::Result<Frame> {
 
 async fn take_chunk(
     file: &mut SnapshotWriter,
-    restore: &mut StoreRestore,
+    restore: &mut StoreRestorer,
     chunk: Bytes,
 ) -> io::Result<()> {
     restore.push(chunk.chunk()).map_err(io::Error::other)?;

@@ -15,7 +15,7 @@ const MEMBERS_MAX: usize = 64;
 
 /// The counters of all members; cheap to clone.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Traffic(Arc<Mutex<BTreeMap<u64, Arc<PeerTraffic>>>>);
+pub(crate) struct PeerTrafficCounters(Arc<Mutex<BTreeMap<u64, Arc<PeerTraffic>>>>);
 
 /// The counters of one member, shared by its connections.
 #[derive(Debug, Default)]
@@ -24,7 +24,7 @@ pub(crate) struct PeerTraffic {
     sent: AtomicU64,
 }
 
-impl Traffic {
+impl PeerTrafficCounters {
     /// The counters of a member. Beyond `MEMBERS_MAX` members, new ones get counters that are not
     /// reported.
     pub(crate) fn of(&self, node_id: u64) -> Arc<PeerTraffic> {
@@ -73,7 +73,7 @@ mod tests {
 
     #[test]
     fn connections_of_a_member_share_its_counters_and_the_number_of_members_is_bounded() {
-        let traffic = Traffic::default();
+        let traffic = PeerTrafficCounters::default();
         traffic.of(1).received(5);
         traffic.of(1).sent(7);
         for stranger in 100..1_000 {

@@ -19,7 +19,7 @@ use crate::{
 const HOLD_MAX: Duration = Duration::from_secs(6);
 
 /// The outcomes of one batch that wait. Each keeps its share of the proposal queue.
-pub(crate) struct Acknowledger {
+pub(crate) struct PendingBatchAcks {
     /// The gate and the epoch; `None` if the gate was closed, so that the batch has no client
     /// proposals.
     gate: Option<(WriteGate, u64)>,
@@ -28,7 +28,7 @@ pub(crate) struct Acknowledger {
     held: Vec<(OutcomeSender, Applied, OwnedSemaphorePermit)>,
 }
 
-impl Acknowledger {
+impl PendingBatchAcks {
     pub(crate) const fn new(gate: Option<(WriteGate, u64)>, term: u64, buggify: Buggify) -> Self {
         Self { gate, term, buggify, held: Vec::new() }
     }

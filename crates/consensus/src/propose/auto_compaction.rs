@@ -16,7 +16,7 @@ use mainstay_world::{self as world, Instant};
 use tokio::sync::watch;
 use tracing::{debug, info};
 
-use crate::{apply::SharedStore, leader::Leadership, propose::batcher::ProposalQueue};
+use crate::{apply::SharedStore, leader::KnownLeader, propose::batcher::ProposalQueue};
 
 /// How often the task checks.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -28,7 +28,7 @@ const NOTES_MAX: usize = 16;
 const DEADLINE: Duration = Duration::from_secs(10);
 
 pub(crate) struct AutoCompaction {
-    pub(crate) leadership: watch::Receiver<Leadership>,
+    pub(crate) leadership: watch::Receiver<KnownLeader>,
     pub(crate) store: SharedStore,
     pub(crate) proposals: ProposalQueue,
 }

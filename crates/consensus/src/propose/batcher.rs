@@ -29,11 +29,11 @@ use tracing::{debug, warn};
 use crate::{
     apply::{RaftHandle, SharedStore},
     batch_linger::{BatchLinger, acquire_permit},
-    leader::Leadership,
+    leader::KnownLeader,
     log::disk_space::{WritePolicy, is_allowed_on_full_disk},
     peer::message::ProposalFailure,
     propose::{
-        acknowledger::Acknowledger,
+        acknowledger::PendingBatchAcks,
         cancellation::CancelToken,
         priority_lanes::{Handling, PriorityLanes, QueueDelay},
         replicated_clock::ReplicatedClock,
@@ -177,7 +177,7 @@ impl BatchCounters {
 pub(crate) struct BatchingTask {
     pub(crate) raft: RaftHandle,
     pub(crate) store: SharedStore,
-    pub(crate) leadership: watch::Receiver<Leadership>,
+    pub(crate) leadership: watch::Receiver<KnownLeader>,
     pub(crate) epoch: u64,
     pub(crate) lease: Duration,
     pub(crate) gate: WriteGate,
@@ -359,7 +359,7 @@ impl Batcher {
             .unzip();
         self.task.counters.record(envelopes.len());
         let gate = open_epoch.map(|epoch| (self.task.gate.clone(), epoch));
-        let acknowledger = Acknowledger::new(gate, stamp.term, self.task.buggify.clone());
+        let acknowledger = PendingBatchAcks::new(gate, stamp.term, self.task.buggify.clone());
         let writing = write(self.task.raft.clone(), envelopes, replies, permit, acknowledger);
         world::spawn_critical_job("proposals", writing);
     }
@@ -477,7 +477,7 @@ async fn write(
     envelopes: Vec<EncodedEnvelope>,
     replies: Vec<(OutcomeSender, Handling, OwnedSemaphorePermit)>,
     permit: OwnedSemaphorePermit,
-    mut acknowledger: Acknowledger,
+    mut acknowledger: PendingBatchAcks,
 ) {
     let mut replies = replies.into_iter();
     match raft.client_write_many(envelopes).await {

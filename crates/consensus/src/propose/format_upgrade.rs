@@ -18,7 +18,7 @@ use tracing::{info, warn};
 
 use crate::{
     apply::SharedStore,
-    leader::Leadership,
+    leader::KnownLeader,
     peer::peers::Peers,
     propose::batcher::ProposalQueue,
     sabotage,
@@ -34,7 +34,7 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60 * 60);
 /// A format that this node supports and that is not in force, because a member does not support it
 /// or has not announced it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct HeldUp {
+pub struct BlockedFormatUpgrade {
     /// The newest format that this node knows.
     pub format: u64,
     /// For how long this node has led without being able to switch to it.
@@ -45,19 +45,20 @@ pub struct HeldUp {
 
 /// Which members hold the newest format up; `None` on a node that does not lead.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct FormatUpgradeStatus(Arc<Mutex<Option<(Instant, HeldUp)>>>);
+pub(crate) struct FormatUpgradeStatus(Arc<Mutex<Option<(Instant, BlockedFormatUpgrade)>>>);
 
 impl FormatUpgradeStatus {
-    pub(crate) fn held_up(&self) -> Option<HeldUp> {
+    pub(crate) fn held_up(&self) -> Option<BlockedFormatUpgrade> {
         let held = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        held.as_ref().map(|(since, held)| HeldUp { since: since.elapsed(), ..held.clone() })
+        held.as_ref()
+            .map(|(since, held)| BlockedFormatUpgrade { since: since.elapsed(), ..held.clone() })
     }
 
     /// Records the members that hold the format up; none if it is not held up.
     fn set(&self, format: u64, by: BTreeSet<u64>) {
         let mut held = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let since = held.as_ref().map_or_else(Instant::now, |(since, _held)| *since);
-        let now = HeldUp { format, since: Duration::ZERO, by };
+        let now = BlockedFormatUpgrade { format, since: Duration::ZERO, by };
         *held = (!now.by.is_empty()).then_some((since, now));
     }
 }
@@ -65,7 +66,7 @@ impl FormatUpgradeStatus {
 pub(crate) struct FormatUpgradeTask {
     pub(crate) peers: Peers,
     pub(crate) store: SharedStore,
-    pub(crate) leadership: watch::Receiver<Leadership>,
+    pub(crate) leadership: watch::Receiver<KnownLeader>,
     pub(crate) buggify: Buggify,
     pub(crate) own: Versions,
     pub(crate) proposals: ProposalQueue,

@@ -19,7 +19,7 @@ use tracing::debug;
 
 use crate::{
     batch_linger::BatchLinger,
-    leader::Leadership,
+    leader::KnownLeader,
     peer::{
         channel::RpcFailure,
         leader_call::LeaderCall,
@@ -68,7 +68,7 @@ pub(crate) struct Forwarding {
 
 pub(crate) struct ForwardingTask {
     pub(crate) links: Arc<PeerLinks>,
-    pub(crate) leadership: watch::Receiver<Leadership>,
+    pub(crate) leadership: watch::Receiver<KnownLeader>,
     /// How long to wait for a deposed leader to report the outcome of a batch.
     pub(crate) deposed_grace: Duration,
     pub(crate) buggify: Buggify,

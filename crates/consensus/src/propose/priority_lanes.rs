@@ -14,18 +14,18 @@ use std::{
 
 use mainstay_world::Instant;
 
-use crate::write_trace::{Stopwatch, WriteStage};
+use crate::write_trace::{WriteStage, WriteStopwatch};
 
 /// How a proposal is queued and timed.
 #[derive(Debug, Clone, Default)]
-pub struct Handling {
+pub struct ProposeOptions {
     /// Whether it takes the urgent lane.
     pub is_urgent: bool,
     /// Times its stages.
-    pub stopwatch: Option<Arc<Stopwatch>>,
+    pub stopwatch: Option<Arc<WriteStopwatch>>,
 }
 
-impl Handling {
+impl ProposeOptions {
     /// Whether a proposal may wait for others to join its batch. A large one justifies a batch of
     /// its own.
     pub(super) const fn may_linger(&self, body: &[u8]) -> bool {
@@ -48,7 +48,7 @@ pub(crate) struct PriorityLanes<T> {
 }
 
 impl<T> PriorityLanes<T> {
-    pub(crate) const fn of(&self, handling: &Handling) -> &T {
+    pub(crate) const fn of(&self, handling: &ProposeOptions) -> &T {
         if handling.is_urgent { &self.urgent } else { &self.ordinary }
     }
 }

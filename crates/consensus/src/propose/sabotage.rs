@@ -3,14 +3,14 @@
 use mainstay_kv::Site;
 use mainstay_world::{Buggify, Instant};
 
-use crate::propose::write_gate::{Acknowledgement, ArchiveAck, GateFacts, GateRules};
+use crate::propose::write_gate::{Acknowledgement, ArchiveAck, WriteGateConfig, WriteGateState};
 
 /// `ack-before-archive`: `archive_ack = after` is ignored. `lag-unbounded`: the archive counts as
 /// up to date. `lock-before-archive`: a barrier is acknowledged like any write.
 pub(crate) fn acknowledgement(
     buggify: &Buggify,
-    rules: &mut GateRules,
-    facts: &mut GateFacts,
+    rules: &mut WriteGateConfig,
+    facts: &mut WriteGateState,
     entry: &mut Acknowledgement,
 ) {
     if buggify.is_planted("ack-before-archive") {

@@ -40,7 +40,7 @@ pub enum ArchiveAck {
 
 /// How a node is configured. With the default, the gate is open while the site is the primary.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct GateRules {
+pub struct WriteGateConfig {
     /// When a write is acknowledged.
     pub ack: ArchiveAck,
     /// Whether there is a witness, and so a permit.
@@ -53,7 +53,7 @@ pub struct GateRules {
 
 /// What this node knows of one epoch.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct GateFacts {
+pub struct WriteGateState {
     epoch: u64,
     /// The chain has an END.
     pub has_ended: bool,
@@ -94,38 +94,42 @@ pub(crate) struct Acknowledgement {
 /// The gate of a node; clones share it.
 #[derive(Debug, Clone, Default)]
 pub struct WriteGate {
-    rules: GateRules,
-    facts: Arc<watch::Sender<GateFacts>>,
+    rules: WriteGateConfig,
+    facts: Arc<watch::Sender<WriteGateState>>,
 }
 
 impl WriteGate {
     /// A gate that knows nothing yet.
     #[must_use]
-    pub fn new(rules: GateRules) -> Self {
+    pub fn new(rules: WriteGateConfig) -> Self {
         Self { rules, facts: Arc::default() }
     }
 
     /// How the node is configured.
     #[must_use]
-    pub const fn rules(&self) -> GateRules {
+    pub const fn rules(&self) -> WriteGateConfig {
         self.rules
     }
 
     /// What is known of `epoch`, which is that of [`Site::chain`]. An earlier epoch has ended.
     #[must_use]
-    pub fn facts(&self, epoch: u64) -> GateFacts {
+    pub fn facts(&self, epoch: u64) -> WriteGateState {
         match *self.facts.borrow() {
             facts if facts.epoch == epoch => facts,
-            other => GateFacts { epoch, has_ended: epoch < other.epoch, ..GateFacts::default() },
+            other => WriteGateState {
+                epoch,
+                has_ended: epoch < other.epoch,
+                ..WriteGateState::default()
+            },
         }
     }
 
     /// Changes what is known of `epoch`, unless a later one has begun.
-    pub fn note(&self, epoch: u64, change: impl FnOnce(&mut GateFacts)) {
+    pub fn note(&self, epoch: u64, change: impl FnOnce(&mut WriteGateState)) {
         self.facts.send_if_modified(|facts| {
             let before = *facts;
             if epoch > facts.epoch {
-                *facts = GateFacts { epoch, ..GateFacts::default() };
+                *facts = WriteGateState { epoch, ..WriteGateState::default() };
             }
             if epoch == facts.epoch {
                 change(facts);
@@ -136,7 +140,7 @@ impl WriteGate {
 
     /// The facts of the newest epoch, to wait for changes.
     #[must_use]
-    pub fn changes(&self) -> watch::Receiver<GateFacts> {
+    pub fn changes(&self) -> watch::Receiver<WriteGateState> {
         self.facts.subscribe()
     }
 
@@ -150,14 +154,14 @@ impl WriteGate {
     /// Whether the commands of clients, lease expiry and compaction may be appended.
     pub(crate) fn is_open(&self, site: &Site, format: u64) -> bool {
         // Members that follow an older format cannot read barriers.
-        let is_supported = format >= SITE_FORMAT || self.rules == GateRules::default();
+        let is_supported = format >= SITE_FORMAT || self.rules == WriteGateConfig::default();
         is_supported
             && self.rules.is_primary(site)
             && self.rules.is_open(&self.facts(site.chain.epoch), Instant::now())
     }
 }
 
-impl GateFacts {
+impl WriteGateState {
     /// Whether an acknowledgement waits for the chain.
     #[must_use]
     pub const fn is_awaited(&self) -> bool {
@@ -178,7 +182,7 @@ impl GateFacts {
     }
 }
 
-impl GateRules {
+impl WriteGateConfig {
     /// Whether `site` is the primary, and not a new cluster that is about to become a standby.
     #[must_use]
     pub const fn is_primary(self, site: &Site) -> bool {
@@ -187,17 +191,17 @@ impl GateRules {
 
     /// Whether the site may assume that no other one is open. Without a witness, only an operator
     /// opens one.
-    fn has_permit(self, facts: &GateFacts, now: Instant) -> bool {
+    fn has_permit(self, facts: &WriteGateState, now: Instant) -> bool {
         let is_held = facts.permit_until.is_some_and(|until| now < until) && !facts.is_forked;
         let is_allowed = if self.has_witness { is_held } else { self.ack != ArchiveAck::After };
         is_allowed && !facts.has_ended && !facts.is_fenced
     }
 
-    fn lacks_permit(self, facts: &GateFacts, now: Instant) -> bool {
+    fn lacks_permit(self, facts: &WriteGateState, now: Instant) -> bool {
         self.has_witness && !self.has_permit(facts, now)
     }
 
-    fn is_open(self, facts: &GateFacts, now: Instant) -> bool {
+    fn is_open(self, facts: &WriteGateState, now: Instant) -> bool {
         if facts.has_ended || facts.is_fenced || facts.denied_until.is_some_and(|end| now < end) {
             return false;
         }
@@ -212,7 +216,7 @@ impl GateRules {
 
     pub(crate) fn may_acknowledge(
         self,
-        facts: &GateFacts,
+        facts: &WriteGateState,
         entry: Acknowledgement,
         now: Instant,
     ) -> bool {
@@ -229,7 +233,7 @@ impl GateRules {
     }
 
     /// Whether a linearizable read of the state at `sequence` may be served without a barrier.
-    pub(crate) fn may_read(self, facts: &GateFacts, sequence: u64, now: Instant) -> bool {
+    pub(crate) fn may_read(self, facts: &WriteGateState, sequence: u64, now: Instant) -> bool {
         self.has_permit(facts, now) && (self.ack != ArchiveAck::After || facts.archived >= sequence)
     }
 
@@ -262,16 +266,16 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
     const WRITE: Acknowledgement = Acknowledgement { term: 2, sequence: 10, is_barrier: false };
 
-    fn rules(ack: ArchiveAck) -> GateRules {
-        GateRules { ack, has_witness: true, ..GateRules::default() }
+    fn rules(ack: ArchiveAck) -> WriteGateConfig {
+        WriteGateConfig { ack, has_witness: true, ..WriteGateConfig::default() }
     }
 
-    fn healthy(now: Instant) -> GateFacts {
-        GateFacts {
+    fn healthy(now: Instant) -> WriteGateState {
+        WriteGateState {
             permit_until: Some(now + 9 * SECOND),
             archived: 9,
             archived_until: Some((WRITE.term, now)),
-            ..GateFacts::default()
+            ..WriteGateState::default()
         }
     }
 
@@ -288,7 +292,7 @@ mod tests {
     #[tokio::test]
     async fn only_the_default_mode_acknowledges_beyond_the_lag_bound_and_only_with_the_permit() {
         let now = Instant::now();
-        let facts = GateFacts { unbounded_in: Some(WRITE.term), ..healthy(now) };
+        let facts = WriteGateState { unbounded_in: Some(WRITE.term), ..healthy(now) };
         let may = |ack, seconds| rules(ack).may_acknowledge(&facts, WRITE, now + SECOND * seconds);
         assert!(may(ArchiveAck::Before, 8) && !may(ArchiveAck::Before, 9));
         assert!(may(ArchiveAck::Bounded, 4) && !may(ArchiveAck::Bounded, 8));
@@ -298,24 +302,24 @@ mod tests {
     #[tokio::test]
     async fn without_the_permit_the_chain_keeps_the_site_open_until_it_ends() {
         let (now, rules) = (Instant::now(), rules(ArchiveAck::Before));
-        let facts = GateFacts { permit_until: None, contact_at: Some(now), ..healthy(now) };
+        let facts = WriteGateState { permit_until: None, contact_at: Some(now), ..healthy(now) };
         assert!(rules.is_open(&facts, now) && !rules.is_open(&facts, now + CONTACT_VALID));
         assert!(!rules.may_acknowledge(&facts, WRITE, now) && !rules.may_read(&facts, 1, now));
-        let ended = GateFacts { archived: WRITE.sequence, has_ended: true, ..facts };
+        let ended = WriteGateState { archived: WRITE.sequence, has_ended: true, ..facts };
         assert!(rules.may_acknowledge(&ended, WRITE, now) && !rules.is_open(&ended, now));
     }
 
     #[tokio::test]
     async fn a_fence_closes_every_site_and_a_fork_all_but_a_lone_one_in_the_default_mode() {
         let now = Instant::now();
-        let sound = GateFacts { contact_at: Some(now), ..healthy(now) };
+        let sound = WriteGateState { contact_at: Some(now), ..healthy(now) };
         for ack in [ArchiveAck::Before, ArchiveAck::Bounded, ArchiveAck::After] {
             for has_witness in [false, true] {
-                let rules = GateRules { has_witness, ..rules(ack) };
+                let rules = WriteGateConfig { has_witness, ..rules(ack) };
                 assert!(rules.is_open(&sound, now));
-                let fenced = GateFacts { is_fenced: true, ..sound };
+                let fenced = WriteGateState { is_fenced: true, ..sound };
                 assert!(!rules.is_open(&fenced, now) && !rules.may_read(&fenced, 1, now));
-                let is_open = rules.is_open(&GateFacts { is_forked: true, ..sound }, now);
+                let is_open = rules.is_open(&WriteGateState { is_forked: true, ..sound }, now);
                 assert_eq!(is_open, ack == ArchiveAck::Before && !has_witness);
             }
         }
@@ -324,7 +328,8 @@ mod tests {
     #[tokio::test]
     async fn a_stalled_archiver_closes_a_site_whose_writes_depend_on_it() {
         let now = Instant::now();
-        let facts = GateFacts { contact_at: Some(now), stalled_since: Some(now), ..healthy(now) };
+        let facts =
+            WriteGateState { contact_at: Some(now), stalled_since: Some(now), ..healthy(now) };
         let is_open = |ack, seconds| rules(ack).is_open(&facts, now + SECOND * seconds);
         assert!(is_open(ArchiveAck::After, 4) && !is_open(ArchiveAck::After, 5));
         assert!(!is_open(ArchiveAck::Bounded, 5) && is_open(ArchiveAck::Before, 5));

@@ -27,7 +27,7 @@ use crate::{
         },
     },
     status::MemberRecord,
-    write_trace::{LogMilestone, Recorder},
+    write_trace::{LogTraceEvent, Recorder},
 };
 
 /// Bytes of entries in one replication request; at least one entry goes whatever its size.
@@ -165,7 +165,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             let before = self.committed_index();
             assert!(before <= Some(committed.index), "{before:?} was committed, now {committed}");
             self.storage.save_committed(position(&committed));
-            self.recorder.reached(LogMilestone::Committed, committed.index);
+            self.recorder.reached(LogTraceEvent::Committed, committed.index);
         }
         Ok(())
     }
@@ -202,7 +202,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
                 if outcome.is_ok() {
                     // Notes the last index that openraft may treat as durable.
                     buggify.note("log.flushed", || [last]);
-                    recorder.reached(LogMilestone::Synced, last);
+                    recorder.reached(LogTraceEvent::Synced, last);
                 }
                 callback.io_completed(outcome.map_err(failure));
             }),

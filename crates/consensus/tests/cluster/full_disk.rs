@@ -3,12 +3,12 @@
 use std::{io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use mainstay_consensus::{ElectionCause, NotTaken, ProposeError, ReadOnlyReason};
+use mainstay_consensus::{ElectionCause, ProposeError, ReadOnlyReason, RequestRejection};
 use mainstay_kv::{
     Proposal,
     command::{Command, Delete, KeyRange},
 };
-use mainstay_world::{Disk, DiskCall, Instant, InterposedDisk, Interposer, Intervention};
+use mainstay_world::{Disk, DiskCall, DiskInterposer, DiskIntervention, Instant, InterposedDisk};
 use tokio::sync::watch;
 
 use crate::node::{Cluster, DEADLINE, block_on, put, wait_for};
@@ -35,19 +35,19 @@ impl Filling {
     }
 }
 
-impl Interposer for Filling {
-    fn intervene(&self, call: DiskCall) -> Intervention {
+impl DiskInterposer for Filling {
+    fn intervene(&self, call: DiskCall) -> DiskIntervention {
         if call == DiskCall::FreeBytes && *self.0.borrow() {
-            Intervention::Fail(io::ErrorKind::StorageFull.into())
+            DiskIntervention::Fail(io::ErrorKind::StorageFull.into())
         } else {
-            Intervention::Pass
+            DiskIntervention::Pass
         }
     }
 }
 
 fn is_refused_for_space(outcome: &Result<mainstay_kv::outcome::Applied, ProposeError>) -> bool {
     let reason = ReadOnlyReason::DiskReserve;
-    matches!(outcome, Err(ProposeError::NotTaken(NotTaken::ReadOnly { reason: reported })) if *reported == reason)
+    matches!(outcome, Err(ProposeError::RequestRejection(RequestRejection::ReadOnly { reason: reported })) if *reported == reason)
 }
 
 #[test]

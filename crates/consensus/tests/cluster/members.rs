@@ -2,7 +2,7 @@
 //! restarts.
 
 use mainstay_consensus::{
-    MemberChange, MemberChangeKind, MemberRequest, MemberWish, MembershipError, StartError,
+    MemberChange, MemberChangeKind, MemberOperation, MemberRequest, MembershipError, StartError,
 };
 use mainstay_kv::{Proposal, Settings, command::Command};
 use mainstay_world::Instant;
@@ -13,7 +13,7 @@ use crate::node::{Cluster, DEADLINE, Node, block_on, wait_for};
 fn change(
     cluster: &Cluster,
     at: usize,
-    wish: &MemberWish,
+    wish: &MemberOperation,
 ) -> Result<MemberChange, MembershipError> {
     wait_for("a change that nothing else delays", || {
         let request = MemberRequest { wish: wish.clone(), force: false, dry_run: false };
@@ -43,10 +43,10 @@ fn a_node_that_was_removed_stays_out_over_snapshots_and_restarts() {
     let id = cluster.node(fourth).own_record().folder_id;
     let peer_address = cluster.list[fourth].peer_address.clone();
     let through = (leader + 1) % 3;
-    let other = MemberWish::Add { peer_address: peer_address.clone(), id: Some(id ^ 1) };
+    let other = MemberOperation::Add { peer_address: peer_address.clone(), id: Some(id ^ 1) };
     let error = change(&cluster, through, &other).expect_err("another node answers there");
     assert_eq!(error.code(), "other_node");
-    let wish = MemberWish::Add { peer_address, id: Some(id) };
+    let wish = MemberOperation::Add { peer_address, id: Some(id) };
     let added = change(&cluster, through, &wish).expect("it is added");
     assert_eq!((added.kind, added.id), (MemberChangeKind::Added, id));
     let again = change(&cluster, through, &wish).expect("it is so already");
@@ -57,7 +57,8 @@ fn a_node_that_was_removed_stays_out_over_snapshots_and_restarts() {
     assert_eq!(cluster.leader(), leader);
     assert_eq!(cluster.get(fourth, "before").as_deref(), Some("v"));
 
-    let removed = change(&cluster, through, &MemberWish::Remove { id }).expect("it is a spare one");
+    let removed =
+        change(&cluster, through, &MemberOperation::Remove { id }).expect("it is a spare one");
     assert_eq!(removed.kind, MemberChangeKind::Removed);
     wait_for("the fourth node to hear of it", || {
         (*cluster.node(fourth).removal().borrow()).then_some(())
@@ -77,7 +78,7 @@ fn a_node_that_was_removed_stays_out_over_snapshots_and_restarts() {
         cluster.start(at);
     }
     let leader = cluster.leader();
-    let refused = change(&cluster, leader, &MemberWish::Promote { id });
+    let refused = change(&cluster, leader, &MemberOperation::Promote { id });
     assert_eq!(refused, Err(MembershipError::Removed { id }));
 }
 
@@ -86,7 +87,7 @@ fn adding_a_member_again_changes_neither_it_nor_the_leader() {
     let cluster = Cluster::three();
     for at in 0..3 {
         let peer_address = cluster.list[at].peer_address.clone();
-        let wish = MemberWish::Add { peer_address, id: None };
+        let wish = MemberOperation::Add { peer_address, id: None };
         let unchanged = change(&cluster, cluster.leader(), &wish).expect("it is one");
         assert_eq!(unchanged.kind, MemberChangeKind::Unchanged);
         assert_eq!(unchanged.id, cluster.node(at).status().node_id);

@@ -13,8 +13,8 @@ use std::{
 
 use bytes::Bytes;
 use mainstay_consensus::{
-    ArchiveFloor, Birth, BootstrapPeer, Consensus, Options, ProposeError, StartError, Versions,
-    WriteGate,
+    ArchiveFloor, BootstrapMode, BootstrapPeer, Consensus, Options, ProposeError, StartError,
+    Versions, WriteGate,
 };
 use mainstay_kv::{
     Proposal, Settings,
@@ -60,14 +60,14 @@ impl Node {
         list: &[BootstrapPeer],
     ) -> Result<Self, StartError> {
         let own = list.iter().find(|peer| peer.name == name).expect("the list names the node");
-        Self::start_as(folder, own, Birth::Bootstrap(list.to_vec()), steady())
+        Self::start_as(folder, own, BootstrapMode::Bootstrap(list.to_vec()), steady())
     }
 
     /// Starts a node on `folder` that finds its cluster by `birth`, as the program of `versions`.
     pub(crate) fn start_as(
         folder: &Path,
         own: &BootstrapPeer,
-        birth: Birth,
+        birth: BootstrapMode,
         versions: Versions,
     ) -> Result<Self, StartError> {
         let runtime =
@@ -201,7 +201,7 @@ impl Cluster {
         let peer_address = format!("127.0.0.1:{port}");
         let own = BootstrapPeer { name: name.to_owned(), peer_address };
         let folder = tempfile::tempdir().expect("a folder");
-        let birth = Birth::Join("http://nowhere:1".to_owned());
+        let birth = BootstrapMode::Join("http://nowhere:1".to_owned());
         let node = Node::start_as(folder.path(), &own, birth, versions);
         self.folders.push(folder);
         self.list.push(own);
@@ -222,7 +222,7 @@ impl Cluster {
 
     /// Starts node `at` on its folder, if it can.
     pub(crate) fn try_start(&self, at: usize) -> Result<Node, StartError> {
-        let birth = Birth::Bootstrap(self.list.clone());
+        let birth = BootstrapMode::Bootstrap(self.list.clone());
         Node::start_as(self.folders[at].path(), &self.list[at], birth, self.versions[at])
     }
 

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use mainstay_world::{Disk, DiskCall, InterposedDisk, Interposer, Intervention, sleep};
+use mainstay_world::{Disk, DiskCall, DiskInterposer, DiskIntervention, InterposedDisk, sleep};
 use tokio::sync::watch;
 
 /// How the syncs of a disk behave.
@@ -37,17 +37,17 @@ impl Stall {
     }
 }
 
-impl Interposer for Stall {
-    fn intervene(&self, call: DiskCall) -> Intervention {
+impl DiskInterposer for Stall {
+    fn intervene(&self, call: DiskCall) -> DiskIntervention {
         if call != DiskCall::SyncData {
-            return Intervention::Pass;
+            return DiskIntervention::Pass;
         }
         let mut syncs = self.0.subscribe();
         let now = *syncs.borrow();
         match now {
-            Syncs::Untouched => Intervention::Pass,
-            Syncs::Slow(time) => Intervention::Wait(Box::pin(sleep(time))),
-            Syncs::Hanging => Intervention::Wait(Box::pin(async move {
+            Syncs::Untouched => DiskIntervention::Pass,
+            Syncs::Slow(time) => DiskIntervention::Wait(Box::pin(sleep(time))),
+            Syncs::Hanging => DiskIntervention::Wait(Box::pin(async move {
                 // A dropped switch stalls nothing.
                 drop(syncs.wait_for(|syncs| *syncs != Syncs::Hanging).await);
             })),

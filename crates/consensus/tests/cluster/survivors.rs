@@ -3,11 +3,11 @@
 use std::{path::Path, sync::Arc};
 
 use mainstay_consensus::{
-    ArchiveFloor, Birth, Consensus, NewCluster, Options, PeerAnswer, Seed, Survivor, Versions,
-    WriteGate, ask_peer,
+    ArchiveFloor, BootstrapMode, Consensus, NewCluster, OfflineState, Options, PeerProbe, Seed,
+    Versions, WriteGate, probe_peer,
 };
 use mainstay_kv::{EPOCH_JUMP, Reached, Settings};
-use mainstay_storage::{FolderReading, StorageOptions};
+use mainstay_storage::{OfflineReader, StorageOptions};
 use mainstay_world::{Buggify, Disk, Instant, MemoryHistory, Net, RealDisk, RealNet, Scope, World};
 
 use crate::node::{Cluster, DEADLINE, TIMEOUT, block_on, put, stale, wait_for};
@@ -16,9 +16,9 @@ fn disk(folder: &Path) -> Arc<dyn Disk> {
     Arc::new(RealDisk::start(folder, "disk").expect("a thread"))
 }
 
-async fn survivor_of(folder: &Path) -> (FolderReading, Survivor) {
-    let reading = FolderReading::open(disk(folder)).await.expect("reads");
-    let survivor = Survivor::of(&reading).await.expect("can be used");
+async fn survivor_of(folder: &Path) -> (OfflineReader, OfflineState) {
+    let reading = OfflineReader::open(disk(folder)).await.expect("reads");
+    let survivor = OfflineState::of(&reading).await.expect("can be used");
     (reading, survivor)
 }
 
@@ -30,7 +30,7 @@ fn options(name: &str) -> Options {
         zone: String::new(),
         site: String::new(),
         version: "0.0.0".to_owned(),
-        birth: Birth::Resume,
+        birth: BootstrapMode::Resume,
         settings: Settings::default(),
         storage: StorageOptions::default(),
         archive_floor: ArchiveFloor::default(),
@@ -87,7 +87,7 @@ fn a_new_cluster_serves_the_store_in_a_higher_epoch_and_term() {
     let (new, hash) = block_on(async {
         let (reading, survivor) = survivor_of(cluster.folders[leader].path()).await;
         let old = reading.folder().clone();
-        let Survivor { store, last, members, .. } = survivor;
+        let OfflineState { store, last, members, .. } = survivor;
         let member = members[&old.node_id].clone();
         let reached = Reached::default();
         let seed = Seed { store, last, term, reached, epoch: old.epoch, member };
@@ -139,13 +139,13 @@ fn a_new_cluster_serves_the_store_in_a_higher_epoch_and_term() {
 
     // An inquiry at the peer address identifies the node.
     let net: Arc<dyn Net> = Arc::new(RealNet);
-    match block_on(ask_peer(&net, &address, TIMEOUT)) {
-        PeerAnswer::Node { node_id, cluster_id, epoch, name } => {
+    match block_on(probe_peer(&net, &address, TIMEOUT)) {
+        PeerProbe::Node { node_id, cluster_id, epoch, name } => {
             assert_eq!((node_id, cluster_id, epoch), (new.node_id, new.cluster_id, new.epoch));
             assert_eq!(name, new.name);
         }
         other => panic!("{other:?}"),
     }
     runtime.shutdown_background();
-    assert_eq!(block_on(ask_peer(&net, "127.0.0.1:1", TIMEOUT)), PeerAnswer::Nobody);
+    assert_eq!(block_on(probe_peer(&net, "127.0.0.1:1", TIMEOUT)), PeerProbe::Nobody);
 }

@@ -4,11 +4,12 @@ use std::{path::Path, sync::Arc};
 
 use bytes::Bytes;
 use mainstay_consensus::{
-    MemberRequest, MemberWish, MembershipError, StartError, Survivor, SurvivorError, Versions,
+    MemberOperation, MemberRequest, MembershipError, OfflineState, OfflineStateError, StartError,
+    Versions,
 };
 use mainstay_kv::{Envelope, Proposal, Stamp, command::Command};
 use mainstay_storage::{
-    Folder, FolderReading, Identity, LogEntry, LogPosition, Storage, StorageOptions,
+    Folder, Identity, LogEntry, LogPosition, OfflineReader, Storage, StorageOptions,
 };
 use mainstay_world::{Buggify, Disk, Instant, RealDisk, Scope};
 
@@ -44,7 +45,7 @@ fn protocols(cluster: &Cluster, at: usize) -> Vec<u16> {
 /// forwarded call.
 fn add(cluster: &Cluster, at: usize) -> Result<(), MembershipError> {
     let peer_address = cluster.list[at].peer_address.clone();
-    let wish = MemberWish::Add { peer_address, id: None };
+    let wish = MemberOperation::Add { peer_address, id: None };
     let request = MemberRequest { wish, force: false, dry_run: false };
     let through = (0..3).find(|at| {
         let status = cluster.node(*at).status();
@@ -283,13 +284,13 @@ fn an_entry_of_a_newer_program_stops_the_node_with_an_explanation() {
             let reading = async {
                 let disk: Arc<dyn Disk> =
                     Arc::new(RealDisk::start(folder, "disk").expect("a thread"));
-                let reading = FolderReading::open(disk).await.expect("reads");
-                Survivor::of(&reading).await.expect_err("nothing of it may be used")
+                let reading = OfflineReader::open(disk).await.expect("reads");
+                OfflineState::of(&reading).await.expect_err("nothing of it may be used")
             };
             let error = block_on(Scope::production().run(reading));
             let named = matches!(
                 error,
-                SurvivorError::Rules { index: at, .. } | SurvivorError::Entry { index: at, .. }
+                OfflineStateError::Rules { index: at, .. } | OfflineStateError::Entry { index: at, .. }
                     if at == index
             );
             assert!(named, "{error:?}");

@@ -3,7 +3,9 @@
 use std::pin::pin;
 
 use futures_util::FutureExt as _;
-use mainstay_consensus::{Handling, NotTaken, ProposeError, ReadIndexError, ReadOnlyReason};
+use mainstay_consensus::{
+    Handling, ProposeError, ReadIndexError, ReadOnlyReason, RequestRejection,
+};
 use mainstay_world::Instant;
 
 use crate::node::{Cluster, DEADLINE, block_on, put, steady};
@@ -107,13 +109,19 @@ fn without_a_quorum_nothing_is_acknowledged_and_nothing_read() {
     assert!(
         matches!(
             again,
-            Err(ProposeError::NotTaken(NotTaken::ReadOnly { reason: ReadOnlyReason::NoQuorum }))
+            Err(ProposeError::RequestRejection(RequestRejection::ReadOnly {
+                reason: ReadOnlyReason::NoQuorum
+            }))
         ),
         "after the lease a write is refused, not attempted: {again:?}"
     );
     let read = block_on(cluster.node(leader).read_index(soon()));
     assert!(
-        matches!(read, Err(ReadIndexError::Timeout | ReadIndexError::NotTaken(NotTaken::NoLeader))),
+        matches!(
+            read,
+            Err(ReadIndexError::Timeout
+                | ReadIndexError::RequestRejection(RequestRejection::NoLeader))
+        ),
         "{read:?}"
     );
 }

@@ -34,7 +34,7 @@ pub(crate) const PART_BYTES_MAX: usize =
 
 /// The description of a base: its point in the history and its list of parts.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Base {
+pub struct BaseSnapshot {
     /// The node that wrote it, its cluster and its epoch.
     pub written_by: Identity,
     /// Its name.
@@ -64,7 +64,7 @@ struct BaseHeader {
     parts: Vec<BasePart>,
 }
 
-impl Base {
+impl BaseSnapshot {
     /// The bytes of the object.
     #[must_use]
     pub fn to_bytes(&self) -> Bytes {
@@ -96,11 +96,11 @@ impl Base {
 
 /// Groups the chunks of a snapshot into parts.
 #[derive(Default)]
-pub(crate) struct PartBuffer {
+pub(crate) struct SnapshotPartBuffer {
     content: BytesMut,
 }
 
-impl PartBuffer {
+impl SnapshotPartBuffer {
     /// Adds a chunk; returns the content of a part once it is large enough.
     ///
     /// # Panics
@@ -151,12 +151,12 @@ mod tests {
     use mainstay_storage::LogPosition;
 
     use super::*;
-    use crate::archive::point::StoreState;
+    use crate::archive::point::StoreFingerprint;
 
-    fn base() -> Base {
+    fn base() -> BaseSnapshot {
         let position = LogPosition { index: 9, term: 2 };
-        let state = Some(StoreState { revision: 5, hash: 6 });
-        Base {
+        let state = Some(StoreFingerprint { revision: 5, hash: 6 });
+        BaseSnapshot {
             written_by: Identity { cluster_id: 1, node_id: 2, epoch: 3 },
             name: BaseName { index: 9, wall_ms: 100, upload: 7 },
             at: Point { position, sequence: 8, wall_ms: 100, state },
@@ -171,7 +171,7 @@ mod tests {
         assert_eq!(&bytes[..16], b"MAINSTAYABAS\x01\x00\x00\x00");
         let head = [&[7, 9, 2, 8, 100, 1, 5, 6, 4, 1, 3][..], &[1; 16]].concat();
         assert_eq!(bytes[68..bytes.len() - 16], head);
-        assert_eq!(Base::from_bytes(&bytes), Ok(base()));
+        assert_eq!(BaseSnapshot::from_bytes(&bytes), Ok(base()));
     }
 
     #[test]
@@ -180,14 +180,14 @@ mod tests {
         for bit in 0..bytes.len() * 8 {
             let mut damaged = bytes.to_vec();
             damaged[bit / 8] ^= 1 << (bit % 8);
-            assert!(Base::from_bytes(&damaged).is_err(), "bit {bit} was not noticed");
+            assert!(BaseSnapshot::from_bytes(&damaged).is_err(), "bit {bit} was not noticed");
         }
     }
 
     #[test]
     fn chunks_round_trip_through_parts_and_damage_is_detected() {
         let chunks: Vec<Bytes> = (0..40_u8).map(|at| vec![at; 300_000].into()).collect();
-        let mut buffer = PartBuffer::default();
+        let mut buffer = SnapshotPartBuffer::default();
         let mut parts: Vec<Bytes> = chunks.iter().filter_map(|chunk| buffer.push(chunk)).collect();
         parts.extend(buffer.finish());
         assert_eq!(parts.len(), 3);

@@ -9,7 +9,7 @@ use crate::{
     Archive, ArchiveError,
     archive::{
         object_names::BaseName,
-        retention::{Expired, RetentionRule, age_ms},
+        retention::{ExpiredObjects, RetentionRule, age_ms},
     },
 };
 
@@ -21,7 +21,7 @@ const UPLOAD_DAYS_MAX: u64 = 2;
 
 /// What was deleted.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct DeletedCounts {
+pub(crate) struct DeletedObjectCounts {
     /// Segments.
     pub(crate) segments: u64,
     /// Bases.
@@ -35,10 +35,10 @@ pub(crate) async fn clean_up(
     rule: RetentionRule,
     now_ms: u64,
     newest: u64,
-) -> Result<DeletedCounts, ArchiveError> {
+) -> Result<DeletedObjectCounts, ArchiveError> {
     let bases = archive.bases().await?;
-    let Expired { bases: expired, oldest_needed } = rule.expired(&bases, now_ms);
-    let mut done = DeletedCounts::default();
+    let ExpiredObjects { bases: expired, oldest_needed } = rule.expired(&bases, now_ms);
+    let mut done = DeletedObjectCounts::default();
     for base in &expired {
         delete_base(archive, base).await?;
         done.bases += 1;
@@ -133,12 +133,12 @@ mod tests {
 
     use bytes::Bytes;
     use mainstay_storage::{Identity, LogEntry, LogPosition};
-    use mainstay_world::MemoryObjects;
+    use mainstay_world::MemoryObjectStore;
 
     use super::*;
     use crate::archive::{
         base::{Base, BasePart},
-        point::{Point, StoreState},
+        point::{Point, StoreFingerprint},
         segment::{ChainEnd, Segment, SegmentContent},
         tail::ChainTail,
     };
@@ -146,7 +146,7 @@ mod tests {
     const WRITTEN_BY: Identity = Identity { cluster_id: 1, node_id: 2, epoch: 1 };
 
     fn point(index: u64, day: u64) -> Point {
-        let state = Some(StoreState { revision: index, hash: 1 });
+        let state = Some(StoreFingerprint { revision: index, hash: 1 });
         let position = LogPosition { index, term: 1 };
         Point { position, sequence: index, wall_ms: day * DAY_MS, state }
     }
@@ -163,8 +163,8 @@ mod tests {
     }
 
     /// A chain with a segment and a base a day, and an end.
-    async fn chain(days: u64) -> (Arc<MemoryObjects>, Archive) {
-        let store = Arc::new(MemoryObjects::default());
+    async fn chain(days: u64) -> (Arc<MemoryObjectStore>, Archive) {
+        let store = Arc::new(MemoryObjectStore::default());
         let archive = Archive::new(Arc::clone(&store) as _, 1);
         let mut tail: Option<ChainTail> = None;
         for day in 1..=days {
@@ -196,7 +196,7 @@ mod tests {
         let now = 50 * DAY_MS;
         let done = clean_up(&archive, rule, now, 50).await.expect("it cleans up");
         // Base 43 and everything since; of the days before, the bases from 20 on.
-        assert_eq!(done, DeletedCounts { segments: 42, bases: 19 });
+        assert_eq!(done, DeletedObjectCounts { segments: 42, bases: 19 });
         let days: Vec<u64> = archive
             .bases()
             .await
@@ -208,7 +208,7 @@ mod tests {
         assert_eq!(archive.segments_after(0).await.expect("lists"), (43..=50).collect::<Vec<_>>());
         let before = store.names();
         let again = clean_up(&archive, rule, now, 50).await.expect("it cleans up");
-        assert_eq!((again, store.names()), (DeletedCounts::default(), before));
+        assert_eq!((again, store.names()), (DeletedObjectCounts::default(), before));
         // Years later without a write.
         clean_up(&archive, rule, now * 100, 50).await.expect("it cleans up");
         let (last, _digest) = archive.segment(50).await.expect("reads").expect("it is kept");

@@ -30,7 +30,7 @@ impl Archive {
                 return Ok(());
             }
             let is_refused = self.is_taken(&name).await;
-            let once = self.clone().without_patience();
+            let once = self.clone().without_retries();
             if let Ok(Err(error)) = world::timeout(DELETE_TIMEOUT, once.delete(&name)).await {
                 let error = world::with_causes(&error);
                 warn!(%error, "a test object was not deleted; retention needs the right to delete");
@@ -59,19 +59,19 @@ impl Archive {
 mod tests {
     use std::{error::Error as _, sync::Arc};
 
-    use mainstay_world::{MemoryObjects, ObjectEntry, ObjectStore};
+    use mainstay_world::{MemoryObjectStore, ObjectEntry, ObjectStore};
 
     use super::*;
 
     /// A store that refuses to delete.
     #[derive(Default)]
     struct NoDeleteStore {
-        objects: MemoryObjects,
+        objects: MemoryObjectStore,
         overwrites: bool,
     }
 
     impl ObjectStore for NoDeleteStore {
-        fn place(&self) -> &'static str {
+        fn location(&self) -> &'static str {
             "s3://careless"
         }
 
@@ -116,7 +116,7 @@ mod tests {
         let refusal = careless.check_create_only().await.expect_err("it overwrites");
         let refusal = format!("{refusal}: {}", refusal.source().expect("has a cause"));
         assert!(refusal.contains("s3://careless") && refusal.contains("overwrites"), "{refusal}");
-        let sound = Arc::new(MemoryObjects::default());
+        let sound = Arc::new(MemoryObjectStore::default());
         Archive::new(Arc::clone(&sound) as _, 1).check_create_only().await.expect("it does not");
         assert!(sound.names().is_empty());
     }

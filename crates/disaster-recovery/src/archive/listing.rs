@@ -154,14 +154,14 @@ impl Archive {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use mainstay_world::MemoryObjects;
+    use mainstay_world::MemoryObjectStore;
 
     use super::*;
     use crate::archive::object_names::ObjectNames;
 
     /// An archive that has objects with these numbers, and nothing in them.
-    fn numbered(numbers: impl Iterator<Item = u64>) -> (Arc<MemoryObjects>, Archive) {
-        let store = Arc::new(MemoryObjects::default());
+    fn numbered(numbers: impl Iterator<Item = u64>) -> (Arc<MemoryObjectStore>, Archive) {
+        let store = Arc::new(MemoryObjectStore::default());
         let archive = Archive::new(Arc::clone(&store) as _, 1);
         for number in numbers {
             store.overwrite(&archive.names().segment(number), Bytes::new());
@@ -198,7 +198,7 @@ mod tests {
 
     #[tokio::test]
     async fn every_cluster_in_a_store_is_found() {
-        let store = Arc::new(MemoryObjects::default());
+        let store = Arc::new(MemoryObjectStore::default());
         for cluster in [7, 0xc0_ffee, u64::MAX] {
             for number in [1, 2] {
                 store.overwrite(&ObjectNames::new(cluster).segment(number), Bytes::new());

@@ -9,7 +9,7 @@ pub(crate) const UNKNOWN_ELAPSED_MS: u64 = 365 * 24 * 60 * 60 * 1_000;
 
 /// The store after an entry of the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Point {
+pub struct RestorePoint {
     /// That entry.
     pub position: LogPosition,
     /// The store's sequence.
@@ -19,27 +19,27 @@ pub struct Point {
     pub wall_ms: u64,
     /// Revision and hash of the store. `None` if the archiver had not noted them for this entry,
     /// which happens when it catches up after a long outage.
-    pub state: Option<StoreState>,
+    pub state: Option<StoreFingerprint>,
 }
 
 /// What identifies the content of a store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StoreState {
+pub struct StoreFingerprint {
     /// The store's revision.
     pub revision: u64,
     /// Its hash, [`Store::hash`](mainstay_kv::Store::hash).
     pub hash: u128,
 }
 
-impl From<SitePoint> for Point {
+impl From<SitePoint> for RestorePoint {
     fn from(point: SitePoint) -> Self {
         let SitePoint { index, term, sequence, revision, wall_ms, hash } = point;
-        let state = Some(StoreState { revision, hash });
+        let state = Some(StoreFingerprint { revision, hash });
         Self { position: LogPosition { index, term }, sequence, wall_ms, state }
     }
 }
 
-impl Point {
+impl RestorePoint {
     /// Whether `self` and `other` are the same entry. Only one of them may know the store's state.
     #[must_use]
     pub fn is_same_entry(&self, other: &Self) -> bool {

@@ -37,7 +37,7 @@ impl Default for RetentionRule {
 
 /// The objects that can be deleted.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Expired {
+pub(crate) struct ExpiredObjects {
     /// Bases, the oldest first.
     pub(crate) bases: Vec<BaseName>,
     /// The base from which the oldest retained point is restored. The segments before its
@@ -48,12 +48,12 @@ pub(crate) struct Expired {
 
 impl RetentionRule {
     /// The objects that are not needed at the time `now_ms`; `bases` must be sorted.
-    pub(crate) fn expired(&self, bases: &[BaseName], now_ms: u64) -> Expired {
+    pub(crate) fn expired(&self, bases: &[BaseName], now_ms: u64) -> ExpiredObjects {
         let ages = ages_ms(bases, now_ms);
         let days = |days: u64| Some(days.saturating_mul(DAY_MS));
         // The newest base from before the window: its oldest points are restored from there.
         let Some(needed) = ages.iter().rposition(|age| *age >= days(self.every_point_days)) else {
-            return Expired::default();
+            return ExpiredObjects::default();
         };
         let daily_age_max = days(self.daily_base_days.max(self.every_point_days));
         let mut previous_day = None;
@@ -63,7 +63,7 @@ impl RetentionRule {
             previous_day.replace(day) == Some(day) || *age > daily_age_max
         });
         let expired = expired.map(|(base, _age)| *base).collect();
-        Expired { bases: expired, oldest_needed: Some(bases[needed]) }
+        ExpiredObjects { bases: expired, oldest_needed: Some(bases[needed]) }
     }
 }
 
@@ -121,7 +121,7 @@ mod tests {
         // The window begins at hour 82 and the daily bases at hour 34.
         assert_eq!(expired.oldest_needed, Some(base(80)));
         assert_eq!(hours(&expired.bases), [1, 30, 40, 70]);
-        assert_eq!(rule.expired(&bases[5..], 0), Expired::default());
+        assert_eq!(rule.expired(&bases[5..], 0), ExpiredObjects::default());
     }
 
     /// A base a day from day 100 on, named by a clock that is off by these numbers of days.

@@ -179,12 +179,12 @@ mod tests {
     use proptest::{collection::vec, prelude::*};
 
     use super::*;
-    use crate::archive::point::StoreState;
+    use crate::archive::point::StoreFingerprint;
 
     const WRITTEN_BY: Identity = Identity { cluster_id: 0x0102, node_id: 3, epoch: 1 };
 
     fn point(index: u64, term: u64, sequence: u64) -> Point {
-        let state = Some(StoreState { revision: 5, hash: 6 });
+        let state = Some(StoreFingerprint { revision: 5, hash: 6 });
         Point { position: LogPosition { index, term }, sequence, wall_ms: 100 + index, state }
     }
 
@@ -297,7 +297,7 @@ mod tests {
             let entries: Vec<_> = payloads.into_iter().enumerate().map(entry).collect();
             let commands = entries.iter().filter(|entry| !entry.payload.is_empty()).count() as u64;
             let last = entries.last().expect("there is one").position();
-            let state = Some(StoreState { revision: number, hash });
+            let state = Some(StoreFingerprint { revision: number, hash });
             let segment = Segment {
                 number,
                 unbroken_since: number,

@@ -6,7 +6,7 @@ use std::{io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use mainstay_consensus::Consensus;
-use mainstay_kv::{RestoreError, StatedPosition, StoreRestore};
+use mainstay_kv::{RestoreError, SnapshotPosition, StoreRestorer};
 use mainstay_resilience::Backoff;
 use mainstay_storage::{Identity, LogPosition, SnapshotReadError, SnapshotReader};
 use mainstay_world::{self as world, BoxFuture, Instant};
@@ -16,9 +16,9 @@ use tracing::info;
 use crate::{
     Archive, ArchiveError,
     archive::{
-        base::{Base, BasePart, PartBuffer},
+        base::{Base, BasePart, SnapshotPartBuffer},
         object_names::BaseName,
-        point::{Point, StoreState},
+        point::{Point, StoreFingerprint},
     },
     archiver::writer_identity::chain_writer,
 };
@@ -152,12 +152,12 @@ impl BaseUpload {
             position: self.last,
             sequence: stated.sequence,
             wall_ms: stated.wall_ms.min(self.wall_ms),
-            state: Some(StoreState { revision: stated.revision, hash: stated.hash }),
+            state: Some(StoreFingerprint { revision: stated.revision, hash: stated.hash }),
         };
         let upload = u32::try_from(world::random_u64() >> 32).unwrap_or_default();
         let name = BaseName { index: at.position.index, wall_ms: at.wall_ms, upload };
         let mut parts = Vec::new();
-        let mut buffer = PartBuffer::default();
+        let mut buffer = SnapshotPartBuffer::default();
         let mut chunk = Some(first);
         while let Some(present) = chunk {
             if let Some(content) = buffer.push(&present) {
@@ -202,8 +202,8 @@ impl BaseUpload {
 }
 
 /// The position of the state, as the first chunk of a snapshot declares it.
-fn stated(first: &[u8]) -> Result<StatedPosition, BaseWriteError> {
-    let mut restore = StoreRestore::new();
+fn stated(first: &[u8]) -> Result<SnapshotPosition, BaseWriteError> {
+    let mut restore = StoreRestorer::new();
     restore.push(first)?;
     restore.stated().ok_or(BaseWriteError::Behind)
 }

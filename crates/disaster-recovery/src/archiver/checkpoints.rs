@@ -6,10 +6,10 @@
 
 use std::collections::VecDeque;
 
-use mainstay_consensus::{AppliedTurn, AppliedTurns};
+use mainstay_consensus::{AppliedBatch, FeedSubscription};
 use mainstay_storage::LogPosition;
 
-use crate::archive::point::{Point, StoreState};
+use crate::archive::point::{Point, StoreFingerprint};
 
 /// The most points that are kept: more than an hour of them.
 const CHECKPOINTS_MAX: usize = 8 * 1024;
@@ -19,14 +19,14 @@ const DISTANCE_MS: u64 = 500;
 const DISTANCE_ENTRIES: u64 = 2 * 1024;
 
 /// Recently applied points with their state hashes, at which a segment can end.
-pub(crate) struct Checkpoints {
-    batches: AppliedTurns,
+pub(crate) struct StateHashCheckpoints {
+    batches: FeedSubscription,
     /// Ascending; the last one is the newest of all.
     kept: VecDeque<Point>,
 }
 
-impl Checkpoints {
-    pub(crate) const fn new(batches: AppliedTurns) -> Self {
+impl StateHashCheckpoints {
+    pub(crate) const fn new(batches: FeedSubscription) -> Self {
         Self { batches, kept: VecDeque::new() }
     }
 
@@ -69,12 +69,12 @@ impl Checkpoints {
     }
 }
 
-fn point(batch: &AppliedTurn) -> Point {
+fn point(batch: &AppliedBatch) -> Point {
     Point {
         position: LogPosition { index: batch.index, term: batch.term },
         sequence: batch.sequence,
         wall_ms: batch.wall_ms,
-        state: Some(StoreState { revision: batch.revision, hash: batch.hash }),
+        state: Some(StoreFingerprint { revision: batch.revision, hash: batch.hash }),
     }
 }
 
@@ -84,17 +84,17 @@ mod tests {
 
     use super::*;
 
-    fn checkpoints(batches: impl IntoIterator<Item = (u64, u64)>) -> Checkpoints {
+    fn checkpoints(batches: impl IntoIterator<Item = (u64, u64)>) -> StateHashCheckpoints {
         let feed = Feed::default();
-        let mut checkpoints = Checkpoints::new(feed.follow());
+        let mut checkpoints = StateHashCheckpoints::new(feed.follow());
         for (index, wall_ms) in batches {
-            feed.publish(AppliedTurn { index, wall_ms, revision: 1, ..AppliedTurn::default() });
+            feed.publish(AppliedBatch { index, wall_ms, revision: 1, ..AppliedBatch::default() });
             checkpoints.collect();
         }
         checkpoints
     }
 
-    fn indexes(checkpoints: &Checkpoints) -> Vec<u64> {
+    fn indexes(checkpoints: &StateHashCheckpoints) -> Vec<u64> {
         checkpoints.kept.iter().map(|checkpoint| checkpoint.position.index).collect()
     }
 

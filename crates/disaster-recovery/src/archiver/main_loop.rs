@@ -31,22 +31,22 @@ mod write_segment;
 
 use std::{sync::Arc, time::Duration};
 
-use mainstay_consensus::{AppliedLogError, Consensus, GateFacts, Role};
+use mainstay_consensus::{AppliedLogError, Consensus, Role, WriteGateState};
 use mainstay_kv::{Site, SiteRole};
 use mainstay_resilience::Backoff;
 use mainstay_storage::Identity;
 use mainstay_world::{self as world, Instant, with_causes};
 use tracing::{info, warn};
 
-use self::state::{ChainState, StallWatch, StoreRegistration};
+use self::state::{ArchiveStallTimer, BucketRegistration, ChainState};
 use crate::{
     Archive, ArchiveError,
     archive::point::Point,
     archiver::{
         base_writer::BaseWriteError,
-        checkpoints::Checkpoints,
-        maintenance::{Maintenance, MaintenanceContext},
-        shared_state::{ArchiverInputs, ArchiverShared, PublishedState},
+        checkpoints::StateHashCheckpoints,
+        maintenance::{ChainMaintenance, MaintenanceContext},
+        shared_state::{ArchiverInputs, ArchiverShared, PublishedArchiverState},
         status::ArchiveStatus,
         writer_identity::chain_writer,
     },
@@ -94,7 +94,7 @@ enum ArchivingError {
 pub(crate) struct ArchiverLoop {
     shared: Arc<ArchiverShared>,
     consensus: Consensus,
-    checkpoints: Checkpoints,
+    checkpoints: StateHashCheckpoints,
     /// The site and the inputs as of the beginning of this step.
     site: Arc<Site>,
     inputs: ArchiverInputs,
@@ -109,15 +109,15 @@ pub(crate) struct ArchiverLoop {
 struct TrackedChain {
     id: u64,
     state: ChainState,
-    registration: StoreRegistration,
-    stall: StallWatch,
+    registration: BucketRegistration,
+    stall: ArchiveStallTimer,
     /// When the end of the chain was last read; `None` if it has to be searched for.
     polled_at: Option<Instant>,
     /// The highest number that is known to have been used; never below that of the tail.
     number_used: u64,
     /// On a follower: a point that it had applied at that time, and has not seen archived yet.
     awaited: Option<(Point, Instant)>,
-    maintenance: Maintenance,
+    maintenance: ChainMaintenance,
 }
 
 impl TrackedChain {
@@ -125,12 +125,12 @@ impl TrackedChain {
         Self {
             id,
             state: ChainState::NoTail { base },
-            registration: StoreRegistration::Unchecked,
-            stall: StallWatch::Idle,
+            registration: BucketRegistration::Unchecked,
+            stall: ArchiveStallTimer::Idle,
             polled_at: None,
             number_used: 0,
             awaited: None,
-            maintenance: Maintenance::new(Arc::clone(shared)),
+            maintenance: ChainMaintenance::new(Arc::clone(shared)),
         }
     }
 }
@@ -139,7 +139,7 @@ impl ArchiverLoop {
     pub(crate) fn new(shared: Arc<ArchiverShared>) -> Self {
         let consensus = shared.options.consensus.clone();
         Self {
-            checkpoints: Checkpoints::new(consensus.follow()),
+            checkpoints: StateHashCheckpoints::new(consensus.follow()),
             consensus,
             site: Arc::default(),
             inputs: ArchiverInputs::default(),
@@ -167,7 +167,7 @@ impl ArchiverLoop {
                     backoff.insert(Backoff::new(PAUSE_MIN, PAUSE_MAX)).wait(0)
                 }
                 Err(failure) => {
-                    self.chain.stall = StallWatch::Idle;
+                    self.chain.stall = ArchiveStallTimer::Idle;
                     self.record_failure(&failure);
                     let backoff = backoff.get_or_insert_with(|| Backoff::new(PAUSE_MIN, PAUSE_MAX));
                     backoff.wait(world::random_u64())
@@ -200,7 +200,7 @@ impl ArchiverLoop {
         tokio::select! {
             biased;
             _changed = site.wait_for(|site| site.changes != self.site.changes) => {}
-            _awaited = gate.wait_for(GateFacts::is_awaited), if can_write => {}
+            _awaited = gate.wait_for(WriteGateState::is_awaited), if can_write => {}
         }
     }
 
@@ -230,7 +230,11 @@ impl ArchiverLoop {
                 let is_same = state.status.chain == chain;
                 let complete = state.complete.filter(|_at| is_same).or(Some((0, Instant::now())));
                 let status = ArchiveStatus { chain, failures, gaps, ..ArchiveStatus::default() };
-                *state = PublishedState { status, complete, ..PublishedState::default() };
+                *state = PublishedArchiverState {
+                    status,
+                    complete,
+                    ..PublishedArchiverState::default()
+                };
             });
         }
         // A standby's log is never archived, so none of it is kept for that.
@@ -251,15 +255,15 @@ impl ArchiverLoop {
         Some(identity)
     }
 
-    fn facts(&self) -> GateFacts {
+    fn facts(&self) -> WriteGateState {
         self.consensus.gate().facts(self.site.chain.epoch)
     }
 
-    fn update_gate(&self, change: impl FnOnce(&mut GateFacts)) {
+    fn update_gate(&self, change: impl FnOnce(&mut WriteGateState)) {
         self.consensus.gate().note(self.site.chain.epoch, change);
     }
 
-    fn publish(&self, change: impl FnOnce(&mut PublishedState)) {
+    fn publish(&self, change: impl FnOnce(&mut PublishedArchiverState)) {
         self.shared.state.send_modify(change);
     }
 
@@ -269,7 +273,7 @@ impl ArchiverLoop {
         let Some(identity) = self.refresh() else { return Ok(PAUSE_MIN) };
         self.update_gate(|facts| facts.stalled_since = facts.stalled_since.or(Some(started)));
         // A failed call is retried in the next step.
-        let archive = self.shared.archive(identity.cluster_id).without_patience();
+        let archive = self.shared.archive(identity.cluster_id).without_retries();
         if self.facts().is_forked && self.is_own_chain() && !self.has_ended() {
             return self.poll_for_end(&archive).await.map(|()| STEP_INTERVAL_MAX);
         }

@@ -65,7 +65,7 @@ pub(crate) struct MaintenanceContext<'a> {
 }
 
 /// The maintenance of one chain.
-pub(crate) struct Maintenance {
+pub(crate) struct ChainMaintenance {
     shared: Arc<ArchiverShared>,
     auditing: Option<(Instant, AuditTask)>,
     writing: Option<JoinHandle<Result<Base, BaseWriteError>>>,
@@ -96,7 +96,7 @@ async fn join<T>(task: JoinHandle<T>) -> Option<T> {
     }
 }
 
-impl Maintenance {
+impl ChainMaintenance {
     pub(crate) fn new(shared: Arc<ArchiverShared>) -> Self {
         Self {
             shared,
@@ -229,7 +229,7 @@ impl Maintenance {
         let (began, tail) = (Instant::now(), context.tail.clone());
         self.audit_at =
             Some(began + if context.may_write { AUDIT_INTERVAL } else { ROUND_INTERVAL });
-        let archive = self.shared.archive(context.written_by.cluster_id).without_patience();
+        let archive = self.shared.archive(context.written_by.cluster_id).without_retries();
         let earlier_chains = is_due(self.full_audit_at).then(|| context.earlier_chains.to_vec());
         let lists_bases = std::mem::take(&mut self.lists_bases);
         let last = self.audit.clone().filter(|_last| earlier_chains.is_none());

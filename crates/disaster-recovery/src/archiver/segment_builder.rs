@@ -3,7 +3,7 @@
 use mainstay_kv::{Command, Envelope};
 use mainstay_storage::LogEntry;
 
-use crate::{archive::point::Point, archiver::checkpoints::Checkpoints};
+use crate::{archive::point::Point, archiver::checkpoints::StateHashCheckpoints};
 
 /// An entry of a clock tick is shorter than this.
 const TICK_BYTES_MAX: usize = 128;
@@ -14,7 +14,7 @@ const TICK_BYTES_MAX: usize = 128;
 pub(crate) fn cut_at_checkpoint(
     entries: &mut Vec<LogEntry>,
     from: &Point,
-    checkpoints: &Checkpoints,
+    checkpoints: &StateHashCheckpoints,
 ) -> Option<Point> {
     let last = entries.last()?.position();
     if let Some(checkpoint) = checkpoints.last_within(from.position.index, last.index) {
@@ -50,7 +50,7 @@ pub(crate) fn are_only_ticks(entries: &[LogEntry]) -> bool {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use mainstay_consensus::{AppliedTurn, Feed};
+    use mainstay_consensus::{AppliedBatch, Feed};
     use mainstay_kv::{Proposal, Stamp};
     use mainstay_storage::LogPosition;
 
@@ -73,15 +73,16 @@ mod tests {
         state: None,
     };
 
-    fn unknown() -> Checkpoints {
-        Checkpoints::new(Feed::default().follow())
+    fn unknown() -> StateHashCheckpoints {
+        StateHashCheckpoints::new(Feed::default().follow())
     }
 
     #[test]
     fn a_segment_ends_where_the_state_is_known() {
         let feed = Feed::default();
-        let mut checkpoints = Checkpoints::new(feed.follow());
-        let batch = AppliedTurn { index: 12, sequence: 10, revision: 3, ..AppliedTurn::default() };
+        let mut checkpoints = StateHashCheckpoints::new(feed.follow());
+        let batch =
+            AppliedBatch { index: 12, sequence: 10, revision: 3, ..AppliedBatch::default() };
         feed.publish(batch);
         checkpoints.collect();
         let mut batch = entries(vec![envelope(Command::Tick, 150); 4]);

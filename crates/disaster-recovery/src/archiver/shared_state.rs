@@ -49,7 +49,7 @@ pub struct ArchiverOptions {
 
 /// What the archiver's task publishes to the rest of the node.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct PublishedState {
+pub(crate) struct PublishedArchiverState {
     /// Without `lag` and `alarm`.
     pub(crate) status: ArchiveStatus,
     pub(crate) tail: Option<ChainTail>,
@@ -71,7 +71,7 @@ pub(crate) struct PublishedState {
     pub(crate) has_stopped: bool,
 }
 
-impl PublishedState {
+impl PublishedArchiverState {
     /// Raises or ends the alarm that the newest point cannot be restored.
     pub(crate) fn set_damage(&mut self, why: Option<String>) {
         match (&self.damage, &why) {
@@ -101,7 +101,7 @@ pub(crate) struct ArchiverInputs {
     pub(crate) has_queried_witness: bool,
     /// The witness knows this cluster with an archive at another URL.
     pub(crate) is_other_store: bool,
-    /// The last [`PublishedState::store_change`] that the witness has learnt.
+    /// The last [`PublishedArchiverState::store_change`] that the witness has learnt.
     pub(crate) reported_change: Option<u64>,
     /// The number of audits that were requested.
     pub(crate) audits: u64,
@@ -112,7 +112,7 @@ pub(crate) struct ArchiverInputs {
 pub(crate) struct ArchiverShared {
     pub(crate) options: ArchiverOptions,
     pub(crate) bases: BaseWriter,
-    pub(crate) state: watch::Sender<PublishedState>,
+    pub(crate) state: watch::Sender<PublishedArchiverState>,
     pub(crate) inputs: watch::Sender<ArchiverInputs>,
     /// A chain, and the number of its newest segment as the witness has it.
     pub(crate) reported_segment: watch::Sender<(u64, u64)>,

@@ -33,7 +33,7 @@ pub struct ArchiveStatus {
     /// How often since its start this node has lost archived points, or could not archive them.
     pub gaps: u64,
     /// What is wrong: the alarm, or why the last attempt failed.
-    pub trouble: Option<String>,
+    pub error: Option<String>,
     /// What needs an operator: a fork, lost objects, or writes that have waited too long.
     pub alarm: Option<String>,
     /// The archive has ended: another cluster has taken over.

@@ -26,12 +26,12 @@ impl fmt::Display for KeyId {
 
 /// A key, from which the key of each object is derived.
 #[derive(Clone, PartialEq, Eq)]
-pub(super) struct Key {
+pub(super) struct MasterKey {
     pub(super) id: KeyId,
     pub(super) secret: [u8; SECRET_LEN],
 }
 
-impl Key {
+impl MasterKey {
     fn new(secret: [u8; SECRET_LEN]) -> Self {
         let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &secret), b"mainstay key id");
         let id = tag.as_ref().first_chunk().expect("SHA-256 has 32 bytes");
@@ -50,7 +50,7 @@ impl Key {
     }
 }
 
-impl fmt::Debug for Key {
+impl fmt::Debug for MasterKey {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "Key({})", self.id)
     }
@@ -59,13 +59,13 @@ impl fmt::Debug for Key {
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum KeyFileEntry {
     Clear,
-    Key(Key),
+    Key(MasterKey),
 }
 
 /// The entries of a key file; cheap to clone. The default stands for no key file: it writes and
 /// reads in the clear.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Keys {
+pub struct EncryptionKeys {
     entries: Arc<[KeyFileEntry]>,
 }
 
@@ -80,13 +80,13 @@ pub enum KeyParseError {
     NoKey,
 }
 
-impl Default for Keys {
+impl Default for EncryptionKeys {
     fn default() -> Self {
         Self { entries: Arc::new([KeyFileEntry::Clear]) }
     }
 }
 
-impl Keys {
+impl EncryptionKeys {
     /// Parses the text of a key file.
     ///
     /// # Errors
@@ -97,8 +97,9 @@ impl Keys {
             match line.split('#').next().unwrap_or_default().trim() {
                 "" => {}
                 CLEAR_ENTRY => entries.push(KeyFileEntry::Clear),
-                key => entries
-                    .push(KeyFileEntry::Key(Key::parse(key).ok_or(KeyParseError::Line(number))?)),
+                key => entries.push(KeyFileEntry::Key(
+                    MasterKey::parse(key).ok_or(KeyParseError::Line(number))?,
+                )),
             }
         }
         let keys = Self { entries: entries.into() };
@@ -111,7 +112,7 @@ impl Keys {
         let mut secret = [0; SECRET_LEN];
         mainstay_world::secret_bytes(&mut secret);
         let digits: String = secret.iter().map(|byte| format!("{byte:02x}")).collect();
-        format!("{digits}  # id {}\n", Key::new(secret).id)
+        format!("{digits}  # id {}\n", MasterKey::new(secret).id)
     }
 
     /// The entries in their order: the id of each key, and [`CLEAR_ENTRY`].
@@ -131,21 +132,21 @@ impl Keys {
     }
 
     /// The key for new objects; `None` if they are written in the clear.
-    pub(super) fn writing_key(&self) -> Option<&Key> {
+    pub(super) fn writing_key(&self) -> Option<&MasterKey> {
         self.entries.first().and_then(KeyFileEntry::key)
     }
 
-    pub(super) fn first_key(&self) -> Option<&Key> {
+    pub(super) fn first_key(&self) -> Option<&MasterKey> {
         self.keys().next()
     }
 
-    pub(super) fn keys(&self) -> impl Iterator<Item = &Key> {
+    pub(super) fn keys(&self) -> impl Iterator<Item = &MasterKey> {
         self.entries.iter().filter_map(KeyFileEntry::key)
     }
 }
 
 impl KeyFileEntry {
-    const fn key(&self) -> Option<&Key> {
+    const fn key(&self) -> Option<&MasterKey> {
         match self {
             Self::Clear => None,
             Self::Key(key) => Some(key),
@@ -163,29 +164,33 @@ mod tests {
 
     #[test]
     fn the_first_entry_writes_and_comments_and_line_ends_do_not_matter() {
-        let keys = Keys::parse(&format!("\u{feff}# keys\r\n\r\n {KEY} # old\r\nclear")).unwrap();
+        let keys =
+            EncryptionKeys::parse(&format!("\u{feff}# keys\r\n\r\n {KEY} # old\r\nclear")).unwrap();
         assert_eq!(keys.names(), ["def4f45b9cd456f8", "clear"]);
         assert!(keys.writing_key().is_some() && keys.accepts_clear());
-        assert!(Keys::parse(&format!("clear\n{KEY}")).unwrap().writing_key().is_none());
-        assert!(!Keys::parse(&KEY.to_uppercase()).unwrap().accepts_clear());
+        assert!(EncryptionKeys::parse(&format!("clear\n{KEY}")).unwrap().writing_key().is_none());
+        assert!(!EncryptionKeys::parse(&KEY.to_uppercase()).unwrap().accepts_clear());
     }
 
     #[test]
     fn a_generated_line_has_a_new_key_and_names_its_id() {
-        let line = Keys::generate_line();
-        assert!(line.trim_end().ends_with(&Keys::parse(&line).unwrap().names()[0]));
-        assert_ne!(line, Keys::generate_line());
+        let line = EncryptionKeys::generate_line();
+        assert!(line.trim_end().ends_with(&EncryptionKeys::parse(&line).unwrap().names()[0]));
+        assert_ne!(line, EncryptionKeys::generate_line());
     }
 
     #[test]
     fn a_file_without_a_valid_key_is_refused_and_no_key_is_ever_shown() {
-        assert_eq!(Keys::parse(""), Err(KeyParseError::NoKey));
-        assert_eq!(Keys::parse("clear"), Err(KeyParseError::NoKey));
+        assert_eq!(EncryptionKeys::parse(""), Err(KeyParseError::NoKey));
+        assert_eq!(EncryptionKeys::parse("clear"), Err(KeyParseError::NoKey));
         for line in [&KEY[1..], &format!("+{}", &KEY[1..]), &format!("{KEY} clear")] {
-            assert_eq!(Keys::parse(&format!("{KEY}\n{line}")), Err(KeyParseError::Line(2)));
+            assert_eq!(
+                EncryptionKeys::parse(&format!("{KEY}\n{line}")),
+                Err(KeyParseError::Line(2))
+            );
         }
         assert_eq!(
-            format!("{:?}", Keys::parse(KEY).unwrap()),
+            format!("{:?}", EncryptionKeys::parse(KEY).unwrap()),
             "Keys { entries: [Key(Key(def4f45b9cd456f8))] }"
         );
     }
@@ -193,7 +198,7 @@ mod tests {
     proptest! {
         #[test]
         fn any_text_is_parsed_without_a_panic(text in "([0-9a-fé]{60,66}|clear|#|\n|.){0,6}") {
-            let _refused = Keys::parse(&text);
+            let _refused = EncryptionKeys::parse(&text);
         }
     }
 }

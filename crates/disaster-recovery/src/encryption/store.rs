@@ -16,7 +16,7 @@ use mainstay_world::{
 };
 
 use super::{
-    keys::{Key, Keys},
+    keys::{Keys, MasterKey},
     stream::{DecryptError, Decryptor, ENCRYPTED_HEAD_LEN, Encryptor, FORMAT, encrypted_len},
 };
 
@@ -56,7 +56,7 @@ impl EncryptedStore {
 }
 
 impl ObjectStore for EncryptedStore {
-    fn place(&self) -> &str {
+    fn location(&self) -> &str {
         self.store.place()
     }
 
@@ -109,7 +109,7 @@ async fn compute<T: Send + 'static>(len: usize, work: impl FnOnce() -> T + Send 
     if len > INLINE_BYTES_MAX { world::offload(work).await } else { work() }
 }
 
-fn encrypt(key: &Key, name: &str, clear: &[u8]) -> Bytes {
+fn encrypt(key: &MasterKey, name: &str, clear: &[u8]) -> Bytes {
     let mut stored = Vec::with_capacity(encrypted_len(clear.len()));
     let mut encryptor = Encryptor::begin(key, KIND, name, &mut stored);
     encryptor.push(clear, &mut stored);
@@ -137,13 +137,13 @@ fn decrypt_error(name: &str, error: &DecryptError) -> ObjectError {
 #[cfg(test)]
 mod tests {
     use mainstay_codec::{CIPHER_CLEAR, FILE_HEADER_LEN};
-    use mainstay_world::MemoryObjects;
+    use mainstay_world::MemoryObjectStore;
 
     use super::*;
 
     const SECRET: Bytes = Bytes::from_static(b"a value that nobody else may read");
 
-    fn with(objects: &Arc<MemoryObjects>, lines: &[&str]) -> Arc<dyn ObjectStore> {
+    fn with(objects: &Arc<MemoryObjectStore>, lines: &[&str]) -> Arc<dyn ObjectStore> {
         let keys =
             if lines.is_empty() { Ok(Keys::default()) } else { Keys::parse(&lines.join("\n")) };
         EncryptedStore::around(Arc::clone(objects) as _, keys.unwrap())

@@ -18,7 +18,7 @@ use ring::{
     hkdf::{HKDF_SHA256, Salt},
 };
 
-use super::keys::{CLEAR_ENTRY, Key, KeyId, Keys};
+use super::keys::{CLEAR_ENTRY, KeyId, Keys, MasterKey};
 
 /// The newest format that this program reads, and the one that it writes.
 pub(super) const FORMAT: u16 = 1;
@@ -107,7 +107,7 @@ struct ChunkCipher {
 }
 
 impl ChunkCipher {
-    fn new(key: &Key, header: &[u8], salt: &[u8], name: &str) -> Self {
+    fn new(key: &MasterKey, header: &[u8], salt: &[u8], name: &str) -> Self {
         let extracted = Salt::new(HKDF_SHA256, salt).extract(&key.secret);
         let derived = extracted.expand(&[b"mainstay file key"], &AES_256_GCM);
         let key = LessSafeKey::new(derived.expect("HKDF yields 32 bytes").into());
@@ -156,13 +156,19 @@ impl Encryptor {
         Some(Self::begin(keys.first_key()?, FileKind::EncryptedSavedState, "", output))
     }
 
-    pub(super) fn begin(key: &Key, kind: FileKind, name: &str, output: &mut Vec<u8>) -> Self {
+    pub(super) fn begin(key: &MasterKey, kind: FileKind, name: &str, output: &mut Vec<u8>) -> Self {
         let mut salt = [0; SALT_LEN];
         mainstay_world::secret_bytes(&mut salt);
         Self::with_salt(key, kind, name, &salt, output)
     }
 
-    fn with_salt(key: &Key, kind: FileKind, name: &str, salt: &[u8], output: &mut Vec<u8>) -> Self {
+    fn with_salt(
+        key: &MasterKey,
+        kind: FileKind,
+        name: &str,
+        salt: &[u8],
+        output: &mut Vec<u8>,
+    ) -> Self {
         let header = FileHeader {
             kind,
             format: FORMAT,

@@ -13,9 +13,9 @@ use std::{
     sync::Arc,
 };
 
-use mainstay_consensus::{MemberRecord, NewCluster, NewClusterError, Seed, Survivor};
-use mainstay_storage::{FolderReading, StorageOptions};
-use mainstay_world::{Buggify, Disk, FolderError, FolderLock, RealDisk, Scope, free_bytes};
+use mainstay_consensus::{MemberRecord, NewCluster, NewClusterError, OfflineState, Seed};
+use mainstay_storage::{OfflineReader, StorageOptions};
+use mainstay_world::{Buggify, DataDirLock, Disk, FolderError, RealDisk, Scope, free_bytes};
 
 use crate::offline::{Progress, read_only, readable_bytes, sync_parent};
 
@@ -94,7 +94,7 @@ pub(crate) async fn create(
     };
     let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(&unfinished);
     made.map_err(failed("make"))?;
-    let lock = FolderLock::take(&unfinished)?;
+    let lock = DataDirLock::take(&unfinished)?;
     let written = async {
         let new = write(&unfinished, seed, progress).await?;
         check(&unfinished, &new, progress).await?;
@@ -128,7 +128,7 @@ pub(crate) fn check_is_free(into: &Path) -> Result<(), NewFolderError> {
 ///
 /// # Errors
 /// [`NewFolderError::Exists`] and others.
-pub fn check_place(into: &Path) -> Result<(), NewFolderError> {
+pub fn check_destination(into: &Path) -> Result<(), NewFolderError> {
     let is_empty = fs::read_dir(into).is_ok_and(|mut entries| entries.next().is_none());
     if is_empty { Ok(()) } else { check_is_free(into) }
 }
@@ -166,7 +166,7 @@ fn remove_unfinished(path: &Path) -> Result<(), NewFolderError> {
         return Err(NewFolderError::Exists { path: path.to_path_buf() });
     }
     // The lock fails if another process is writing the same folder.
-    let lock = FolderLock::take(path)?;
+    let lock = DataDirLock::take(path)?;
     fs::remove_dir_all(path).map_err(failed)?;
     drop(lock);
     Ok(())
@@ -212,8 +212,8 @@ async fn check(
     let differs = || NewFolderError::Differs { path: path.to_path_buf() };
     let read = async {
         let disk = read_only(path, progress).map_err(|_no_thread| differs())?;
-        let reading = FolderReading::open(disk).await.map_err(|_unreadable| differs())?;
-        Survivor::of(&reading).await.map_err(|_unusable| differs())
+        let reading = OfflineReader::open(disk).await.map_err(|_unreadable| differs())?;
+        OfflineState::of(&reading).await.map_err(|_unusable| differs())
     };
     let read = read.await;
     progress.end();
@@ -233,11 +233,11 @@ mod tests {
     fn an_empty_folder_counts_as_free_and_any_other_as_taken() {
         let folder = tempfile::tempdir().expect("a folder");
         let into = folder.path().join("new");
-        assert!(check_is_free(&into).is_ok() && check_place(&into).is_ok());
+        assert!(check_is_free(&into).is_ok() && check_destination(&into).is_ok());
         fs::create_dir(&into).expect("is made");
         assert!(matches!(check_is_free(&into), Err(NewFolderError::Exists { .. })));
-        assert!(check_place(&into).is_ok());
+        assert!(check_destination(&into).is_ok());
         fs::write(into.join("thesis.txt"), b"").expect("is written");
-        assert!(matches!(check_place(&into), Err(NewFolderError::Exists { .. })));
+        assert!(matches!(check_destination(&into), Err(NewFolderError::Exists { .. })));
     }
 }

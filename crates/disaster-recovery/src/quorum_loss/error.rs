@@ -2,8 +2,8 @@
 
 use std::{io, path::PathBuf};
 
-use mainstay_consensus::SurvivorError;
-use mainstay_storage::FolderReadingError;
+use mainstay_consensus::OfflineStateError;
+use mainstay_storage::OfflineReadError;
 use mainstay_world::FolderError;
 
 use crate::offline::new_cluster::NewFolderError;
@@ -30,7 +30,7 @@ pub enum RecoveryError {
         path: PathBuf,
         /// The reason.
         #[source]
-        source: FolderReadingError,
+        source: OfflineReadError,
     },
     /// The entries of a folder cannot be applied to a store.
     #[error("{} cannot be recovered from; nothing was changed", path.display())]
@@ -39,7 +39,7 @@ pub enum RecoveryError {
         path: PathBuf,
         /// The reason.
         #[source]
-        source: SurvivorError,
+        source: OfflineStateError,
     },
     /// The node of a folder was never in a cluster.
     #[error(

@@ -7,17 +7,17 @@ use mainstay_storage::LogPosition;
 
 /// The result of a survey, for the operator to decide on.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Findings {
+pub struct RecoveryReport {
     /// The id of the old cluster.
     pub cluster_id: u64,
     /// The epoch of the old cluster.
     pub epoch: u64,
     /// The given folders.
-    pub folders: Vec<FolderFinding>,
+    pub folders: Vec<FolderReport>,
     /// The index of the folder with the most complete log.
     pub best: usize,
     /// The members of the old cluster.
-    pub members: Vec<MemberFinding>,
+    pub members: Vec<MemberReport>,
     /// Whether the given folders are those of a quorum of the voters. Then no acknowledged write is
     /// missing, and the nodes can simply be started.
     pub is_quorum: bool,
@@ -36,7 +36,7 @@ pub struct Findings {
 
 /// One of the given folders.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct FolderFinding {
+pub struct FolderReport {
     /// Its path.
     pub path: PathBuf,
     /// The id of its node.
@@ -55,7 +55,7 @@ pub struct FolderFinding {
 
 /// A member of the old cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct MemberFinding {
+pub struct MemberReport {
     /// The node id.
     pub id: u64,
     /// Its member record.
@@ -68,7 +68,7 @@ pub struct MemberFinding {
 
 /// A member of the old cluster whose peer address still responds.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Answering {
+pub struct RunningMember {
     /// Its name.
     pub name: String,
     /// The peer address.

@@ -10,7 +10,7 @@ use crate::{
     restore::{
         Target,
         clock_skew::GAP_MS_MAX,
-        failure::{FailureCause, NearestPoints, RestoreFailure},
+        failure::{NearestRestorePoints, RestoreFailure, RestoreFailureCause},
         target::LocatedTime,
     },
 };
@@ -33,11 +33,11 @@ impl<'a> BaseCandidates<'a> {
     ) -> Result<Self, RestoreFailure> {
         let alone = |failure| RestoreFailure {
             failure: Box::new(failure),
-            nearest: NearestPoints::default(),
+            nearest: NearestRestorePoints::default(),
         };
         let names = archive.usable_bases().await.map_err(|error| alone(error.into()))?;
         if names.is_empty() {
-            return Err(alone(FailureCause::Empty { location: archive.place().to_owned() }));
+            return Err(alone(RestoreFailureCause::Empty { location: archive.place().to_owned() }));
         }
         let mut bases = Self { archive, names, left: 0, before_target: 0 };
         let count = match (target, target.time()) {
@@ -53,20 +53,20 @@ impl<'a> BaseCandidates<'a> {
     }
 
     /// The next base to try; `None` if there is none left.
-    pub(super) async fn next(&mut self) -> Option<Result<Base, FailureCause>> {
+    pub(super) async fn next(&mut self) -> Option<Result<Base, RestoreFailureCause>> {
         self.left = self.left.checked_sub(1)?;
-        Some(self.archive.base(&self.names[self.left]).await.map_err(FailureCause::Base))
+        Some(self.archive.base(&self.names[self.left]).await.map_err(RestoreFailureCause::Base))
     }
 
     /// Adds the nearest points that can be restored; `last` is the last one that was reached.
     pub(super) async fn explain(
         &self,
-        failure: FailureCause,
+        failure: RestoreFailureCause,
         last: Option<Point>,
     ) -> RestoreFailure {
         let behind = match (&failure, last) {
             // No point follows the newest one.
-            (FailureCause::NothingThatFar { .. }, _) => None,
+            (RestoreFailureCause::NothingThatFar { .. }, _) => None,
             (_, Some(last)) => self.names.iter().find(|base| base.index > last.position.index),
             (_, None) => self.names.get(self.before_target),
         };
@@ -74,12 +74,12 @@ impl<'a> BaseCandidates<'a> {
             Some(base) => Some(self.point_of(base).await),
             None => None,
         };
-        let nearest = NearestPoints { before: last, after };
+        let nearest = NearestRestorePoints { before: last, after };
         RestoreFailure { failure: Box::new(failure), nearest }
     }
 
     /// The number of bases that are at or before a time.
-    async fn up_to_time(&mut self, time: LocatedTime) -> Result<usize, FailureCause> {
+    async fn up_to_time(&mut self, time: LocatedTime) -> Result<usize, RestoreFailureCause> {
         let before = self.count(|at| at.sequence <= time.last_before).await?;
         if time.excludes(time.last_before.saturating_add(1)) {
             return Ok(before);
@@ -98,7 +98,10 @@ impl<'a> BaseCandidates<'a> {
 
     /// The number of bases up to the last one for which `is_early` holds. Bases that cannot be read
     /// are left out.
-    async fn count(&mut self, is_early: impl Fn(&Point) -> bool) -> Result<usize, FailureCause> {
+    async fn count(
+        &mut self,
+        is_early: impl Fn(&Point) -> bool,
+    ) -> Result<usize, RestoreFailureCause> {
         let (mut low, mut high) = (0, self.names.len());
         while low < high {
             let middle = low.midpoint(high);

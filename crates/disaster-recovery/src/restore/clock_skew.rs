@@ -24,12 +24,12 @@ const SKEW: i128 = WALL_SKEW_MS_MAX as i128;
 
 /// Both clocks at one moment, in milliseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct ClockPair {
+pub(super) struct WallAndReplicatedTime {
     pub(super) wall_ms: u64,
     pub(super) replicated_ms: u64,
 }
 
-impl ClockPair {
+impl WallAndReplicatedTime {
     fn offset(self) -> i128 {
         i128::from(self.wall_ms) - i128::from(self.replicated_ms)
     }
@@ -57,7 +57,7 @@ pub(super) struct ClockReading {
     /// The sequence of the last one.
     pub(super) last: u64,
     pub(super) term: u64,
-    pub(super) clocks: ClockPair,
+    pub(super) clocks: WallAndReplicatedTime,
 }
 
 /// The position of a time among readings. Those between the two counts may be before or after it.
@@ -83,7 +83,7 @@ pub(super) fn locate_in_readings(
     // A time in the future means that the present time is wrong, or does not matter.
     let is_past = target_ms <= now_ms.saturating_add(WALL_SKEW_MS_MAX);
     let now = readings.last().filter(|_last| is_past);
-    let now = now.map(|last| ClockPair { wall_ms: now_ms, ..last.clocks });
+    let now = now.map(|last| WallAndReplicatedTime { wall_ms: now_ms, ..last.clocks });
     let trusted = trusted(readings, now);
     let times = times(readings, &trusted);
     let before = times.iter().take_while(|(_earliest, latest)| *latest <= target_ms).count();
@@ -103,7 +103,7 @@ pub(super) fn locate_in_readings(
 }
 
 /// Whether the wall time of each reading can be trusted.
-fn trusted(readings: &[ClockReading], now: Option<ClockPair>) -> Vec<bool> {
+fn trusted(readings: &[ClockReading], now: Option<WallAndReplicatedTime>) -> Vec<bool> {
     let mut kept: Vec<(usize, i128)> = Vec::new();
     let mut first = 0;
     for same in readings.chunk_by(|one, next| one.clocks.wall_ms == next.clocks.wall_ms) {
@@ -145,14 +145,14 @@ fn is_pinned(same: &[ClockReading]) -> bool {
 fn wrong_around(
     kept: &[(usize, i128)],
     at: usize,
-    now: Option<ClockPair>,
+    now: Option<WallAndReplicatedTime>,
 ) -> std::ops::Range<usize> {
     let (high, low) = (kept[at - 1].1, kept[at].1);
     let earlier = (0..at).rfind(|earlier| kept[*earlier].1 <= low + SKEW);
     let later = (at..kept.len()).find(|later| kept[*later].1 >= high - SKEW);
     let is_small = |gap: i128| 2 * gap < high - low;
     let was_ahead = earlier.is_some_and(|earlier| is_small(low - kept[earlier].1));
-    let back_at = later.map(|later| kept[later].1).or(now.map(ClockPair::offset));
+    let back_at = later.map(|later| kept[later].1).or(now.map(WallAndReplicatedTime::offset));
     let is_behind = back_at.is_some_and(|offset| is_small(offset - high));
     let (start, end) = (earlier.map_or(0, |earlier| earlier + 1), later.unwrap_or(kept.len()));
     match (was_ahead, is_behind) {
@@ -199,7 +199,7 @@ mod tests {
             first: sequence,
             last: sequence,
             term: 1,
-            clocks: ClockPair {
+            clocks: WallAndReplicatedTime {
                 wall_ms: ms(wall),
                 replicated_ms: replicated.unsigned_abs() * 1_000,
             },

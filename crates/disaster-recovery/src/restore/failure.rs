@@ -1,7 +1,7 @@
 //! Why a point cannot be restored, and which points can.
 
 use chrono::DateTime;
-use mainstay_consensus::UnknownRules;
+use mainstay_consensus::UnsupportedFormat;
 use mainstay_kv::{EnvelopeError, RestoreError};
 use mainstay_storage::LogPosition;
 
@@ -16,14 +16,14 @@ use crate::{
 pub struct RestoreFailure {
     /// The cause.
     #[source]
-    pub failure: Box<FailureCause>,
+    pub failure: Box<RestoreFailureCause>,
     /// What can be restored.
-    pub nearest: NearestPoints,
+    pub nearest: NearestRestorePoints,
 }
 
 /// The nearest points that can be restored, as far as is known without trying.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct NearestPoints {
+pub struct NearestRestorePoints {
     /// The last one before the target.
     pub before: Option<Point>,
     /// The first one after it.
@@ -32,7 +32,7 @@ pub struct NearestPoints {
 
 /// The cause of a failed restore.
 #[derive(Debug, thiserror::Error)]
-pub enum FailureCause {
+pub enum RestoreFailureCause {
     /// The archive holds nothing that a restore could begin with.
     #[error("the archive at {location} has no base yet")]
     Empty {
@@ -121,7 +121,7 @@ pub enum FailureCause {
     },
     /// The entries follow rules that this program does not know.
     #[error(transparent)]
-    Rules(UnknownRules),
+    Rules(UnsupportedFormat),
     /// The restored state is not the one that the cluster had.
     #[error("the state after segment {segment} of the archive has another hash than the cluster's")]
     Diverged {
@@ -132,18 +132,18 @@ pub enum FailureCause {
 
 impl From<ArchiveError> for RestoreFailure {
     fn from(error: ArchiveError) -> Self {
-        Self { failure: Box::new(error.into()), nearest: NearestPoints::default() }
+        Self { failure: Box::new(error.into()), nearest: NearestRestorePoints::default() }
     }
 }
 
-impl FailureCause {
+impl RestoreFailureCause {
     /// Whether entries were applied that do not belong to the cluster's state.
     pub(super) const fn corrupts_store(&self) -> bool {
         matches!(self, Self::Diverged { .. } | Self::Rules(_))
     }
 }
 
-impl std::fmt::Display for NearestPoints {
+impl std::fmt::Display for NearestRestorePoints {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let text = |point: &Point| {
             let revision = point.state.map_or_else(
@@ -180,7 +180,7 @@ pub(crate) fn time_text(wall_ms: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::archive::point::StoreState;
+    use crate::archive::point::StoreFingerprint;
 
     #[test]
     fn a_failure_is_one_sentence_with_the_nearest_points() {
@@ -188,11 +188,11 @@ mod tests {
             position: LogPosition { index: 9, term: 1 },
             sequence: 8,
             wall_ms,
-            state: Some(StoreState { revision, hash: 0 }),
+            state: Some(StoreFingerprint { revision, hash: 0 }),
         };
         let failure = RestoreFailure {
-            failure: Box::new(FailureCause::MissingSegment { segment: 7 }),
-            nearest: NearestPoints {
+            failure: Box::new(RestoreFailureCause::MissingSegment { segment: 7 }),
+            nearest: NearestRestorePoints {
                 before: Some(point(5, 1_766_163_791_250)),
                 after: Some(point(9, 1_766_163_801_000)),
             },

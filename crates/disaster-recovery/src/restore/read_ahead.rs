@@ -13,7 +13,7 @@ use mainstay_world::{self as world, JoinHandle};
 
 use crate::{
     archive::{Archive, ArchiveError, digest::Digest, point::Point},
-    restore::FailureCause,
+    restore::RestoreFailureCause,
 };
 
 /// Stored bytes that are read ahead.
@@ -56,7 +56,7 @@ struct FetchedSegment {
 pub(super) struct SegmentReadAhead {
     archive: Archive,
     fetching: VecDeque<(u64, FetchTask)>,
-    decoding: VecDeque<JoinHandle<Result<FetchedSegment, FailureCause>>>,
+    decoding: VecDeque<JoinHandle<Result<FetchedSegment, RestoreFailureCause>>>,
     ahead: usize,
     /// The next one to read.
     next: u64,
@@ -80,7 +80,7 @@ impl SegmentReadAhead {
     }
 
     /// The next segment; `None` after the last.
-    pub(super) async fn next(&mut self) -> Result<Option<DecodedSegment>, FailureCause> {
+    pub(super) async fn next(&mut self) -> Result<Option<DecodedSegment>, RestoreFailureCause> {
         while self.fetching.len() < self.ahead && self.next <= self.last {
             let (archive, number) = (self.archive.clone(), self.next);
             let fetch = world::spawn(async move { archive.fetch_segment(number).await });
@@ -95,7 +95,7 @@ impl SegmentReadAhead {
         let Some(decoding) = self.decoding.pop_front() else { return Ok(None) };
         let FetchedSegment { segment, previous, digest, bytes } = joined(decoding).await?;
         if self.previous.is_some_and(|digest| digest != previous) {
-            return Err(FailureCause::OtherChain { segment: segment.number });
+            return Err(RestoreFailureCause::OtherChain { segment: segment.number });
         }
         self.previous = Some(digest);
         self.ahead = next_ahead(self.ahead, bytes);
@@ -117,19 +117,20 @@ async fn decode(
     archive: Archive,
     number: u64,
     fetch: FetchTask,
-) -> Result<FetchedSegment, FailureCause> {
-    let stored = joined(fetch).await?.ok_or(FailureCause::MissingSegment { segment: number })?;
+) -> Result<FetchedSegment, RestoreFailureCause> {
+    let stored =
+        joined(fetch).await?.ok_or(RestoreFailureCause::MissingSegment { segment: number })?;
     let (bytes, (segment, digest)) = (stored.len(), archive.open_segment(number, &stored)?);
     let entries = segment.entries().iter().map(|entry| {
         let envelope = if entry.payload.is_empty() {
             None
         } else {
             let decoded = Envelope::from_bytes(&entry.payload);
-            Some(decoded.map_err(|source| FailureCause::Entry { segment: number, source })?)
+            Some(decoded.map_err(|source| RestoreFailureCause::Entry { segment: number, source })?)
         };
         Ok(DecodedEntry { position: entry.position(), envelope })
     });
-    let entries = entries.collect::<Result<_, FailureCause>>()?;
+    let entries = entries.collect::<Result<_, RestoreFailureCause>>()?;
     let (from, to, previous) = (segment.from, segment.to, segment.previous);
     Ok(FetchedSegment {
         segment: DecodedSegment { number, from, to, entries },

@@ -8,11 +8,11 @@ use crate::{
     archive::{
         Archive, ArchiveError,
         base::Base,
-        point::{Point, StoreState},
+        point::{Point, StoreFingerprint},
         site_record::SiteRecord,
     },
     restore::{
-        FailureCause, ProgressCallback, RestoreProgress, Restored, Target,
+        ProgressCallback, RestoreFailureCause, RestoreProgress, Restored, Target,
         read_ahead::{DecodedEntry, DecodedSegment, SegmentReadAhead},
         target::ReplayAction,
     },
@@ -26,7 +26,7 @@ const NEWEST_TRIED_MAX: usize = 100;
 const LOOK_AHEAD: usize = 1_000;
 
 /// A restore under way.
-pub(crate) struct Replay {
+pub(crate) struct SegmentReplay {
     store: Store,
     last: LogPosition,
     /// The epoch of the base.
@@ -48,7 +48,10 @@ pub(super) struct NewestPoint {
 impl NewestPoint {
     /// Finds the newest point in the segments from `first` to `last`. Damaged ones are skipped,
     /// because damage after the target does not matter.
-    async fn find(archive: &Archive, (first, last): (u64, u64)) -> Result<Self, FailureCause> {
+    async fn find(
+        archive: &Archive,
+        (first, last): (u64, u64),
+    ) -> Result<Self, RestoreFailureCause> {
         let mut failure = None;
         for number in (first..=last).rev().take(NEWEST_TRIED_MAX) {
             match archive.segment(number).await {
@@ -57,18 +60,18 @@ impl NewestPoint {
                 }
                 Err(error @ ArchiveError::Store { .. }) => return Err(error.into()),
                 Ok(None) => {
-                    failure.get_or_insert(FailureCause::MissingSegment { segment: number });
+                    failure.get_or_insert(RestoreFailureCause::MissingSegment { segment: number });
                 }
                 Err(damaged) => {
                     failure.get_or_insert(damaged.into());
                 }
             }
         }
-        Err(failure.unwrap_or(FailureCause::MissingSegment { segment: last }))
+        Err(failure.unwrap_or(RestoreFailureCause::MissingSegment { segment: last }))
     }
 }
 
-impl Replay {
+impl SegmentReplay {
     /// Begins with the store of a base.
     pub(crate) fn begin(store: Store, base: &Base, target: Target) -> Self {
         Self {
@@ -95,7 +98,7 @@ impl Replay {
         archive: &Archive,
         first: u64,
         on_progress: ProgressCallback<'_>,
-    ) -> Result<Option<NewestPoint>, FailureCause> {
+    ) -> Result<Option<NewestPoint>, RestoreFailureCause> {
         let Some((first, last)) = self.segments_after_base(archive, first).await? else {
             return self.end().map(|()| None);
         };
@@ -121,7 +124,7 @@ impl Replay {
         &self,
         archive: &Archive,
         first: u64,
-    ) -> Result<Option<(u64, u64)>, FailureCause> {
+    ) -> Result<Option<(u64, u64)>, RestoreFailureCause> {
         let before = first - 1;
         if let Some(last) = archive.newest_segment(before).await? {
             return Ok(Some((first, last)));
@@ -143,7 +146,7 @@ impl Replay {
         if is_the_end || sabotage::assumes_the_end(archive.buggify()) {
             Ok(None)
         } else {
-            Err(FailureCause::EndUnknown)
+            Err(RestoreFailureCause::EndUnknown)
         }
     }
 
@@ -154,7 +157,7 @@ impl Replay {
         archive: &Archive,
         (first, last): (u64, u64),
         on_progress: ProgressCallback<'_>,
-    ) -> Result<bool, FailureCause> {
+    ) -> Result<bool, RestoreFailureCause> {
         let mut read_ahead = SegmentReadAhead::begin(archive, first, last);
         let of = (last + 1).saturating_sub(first);
         let mut count = 0;
@@ -179,11 +182,11 @@ impl Replay {
     }
 
     /// Whether the target is reached with the last entry of the archive.
-    fn end(&self) -> Result<(), FailureCause> {
+    fn end(&self) -> Result<(), RestoreFailureCause> {
         if self.target.is_reached_at_the_end(&self.store) {
             Ok(())
         } else {
-            Err(FailureCause::NothingThatFar { wanted: self.target })
+            Err(RestoreFailureCause::NothingThatFar { wanted: self.target })
         }
     }
 
@@ -197,10 +200,10 @@ impl Replay {
     }
 
     /// Applies the entries of a segment up to the target; returns whether that is reached.
-    fn segment(&mut self, segment: DecodedSegment) -> Result<bool, FailureCause> {
+    fn segment(&mut self, segment: DecodedSegment) -> Result<bool, RestoreFailureCause> {
         let DecodedSegment { number, from, to, entries } = segment;
         if from.position.index > self.last.index {
-            return Err(FailureCause::Gap { segment: number, last: self.last });
+            return Err(RestoreFailureCause::Gap { segment: number, last: self.last });
         }
         // The first segment may begin before the base.
         let known = entries.partition_point(|entry| entry.position.index <= self.last.index);
@@ -219,10 +222,10 @@ impl Replay {
                 }
             }
         }
-        let state = StoreState { revision: self.store.revision(), hash: self.store.hash() };
+        let state = StoreFingerprint { revision: self.store.revision(), hash: self.store.hash() };
         if let Some(recorded) = to.state {
             if recorded != state {
-                return Err(FailureCause::Diverged { segment: number });
+                return Err(RestoreFailureCause::Diverged { segment: number });
             }
             self.comparisons += 1;
         }
@@ -231,7 +234,7 @@ impl Replay {
     }
 
     /// Applies an entry, unless it lies after the target; returns whether it was applied.
-    fn entry(&mut self, entry: DecodedEntry, whole: bool) -> Result<bool, FailureCause> {
+    fn entry(&mut self, entry: DecodedEntry, whole: bool) -> Result<bool, RestoreFailureCause> {
         let DecodedEntry { position, envelope } = entry;
         let Some(envelope) = envelope else {
             self.last = position;
@@ -242,7 +245,7 @@ impl Replay {
                 ReplayAction::Apply => {}
                 ReplayAction::Stop => return Ok(false),
                 ReplayAction::Unknown => {
-                    return Err(FailureCause::UnknownTime { wanted: self.target });
+                    return Err(RestoreFailureCause::UnknownTime { wanted: self.target });
                 }
                 ReplayAction::EndLeases => {
                     // The leases that end with this entry, without its command.
@@ -255,7 +258,7 @@ impl Replay {
         let is_empty = || self.store.sequence() == 0;
         self.versions
             .check_command(&envelope.proposal.command, is_empty)
-            .map_err(FailureCause::Rules)?;
+            .map_err(RestoreFailureCause::Rules)?;
         self.store.apply(envelope, position.term);
         self.last = position;
         self.entries += 1;

@@ -1,7 +1,7 @@
 //! Offline restore: makes a new cluster of a point in an archive, or of a saved snapshot.
 //!
-//! [`Restoration`] has the restored state in memory, and says what it is, so that the operator can
-//! decide. [`Restoration::found`] writes it as a new cluster, as a recovery does.
+//! [`RestoredCluster`] has the restored state in memory, and says what it is, so that the operator can
+//! decide. [`RestoredCluster::create_cluster`] writes it as a new cluster, as a recovery does.
 //!
 //! The new cluster begins above every revision that clients can have seen. Known are only those of
 //! the archive or the snapshot. But the old cluster may have gone on after that, and another cluster
@@ -31,23 +31,23 @@ use crate::{
     },
     offline::{
         Progress,
-        new_cluster::{self, NewFolderError, check_place},
+        new_cluster::{self, NewFolderError, check_destination},
     },
 };
 
 /// A restored state, from which a new cluster can be made.
 #[derive(Debug)]
-pub struct Restoration {
+pub struct RestoredCluster {
     store: Store,
     last: LogPosition,
     term: u64,
     reached: Reached,
-    summary: Summary,
+    summary: RestoreSummary,
 }
 
 /// What was restored.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Summary {
+pub struct RestoreSummary {
     /// Where it comes from.
     pub from: String,
     /// What that is.
@@ -100,12 +100,12 @@ pub async fn verify_archive(
 ) -> Result<ArchiveVerification, ArchiveError> {
     let adapter = ProgressAdapter::new(progress);
     let on_progress = |step| adapter.step(step);
-    let found = Scope::production().run(verify(archive, &on_progress)).await;
+    let create_cluster = Scope::production().run(verify(archive, &on_progress)).await;
     progress.end();
-    found
+    create_cluster
 }
 
-impl Restoration {
+impl RestoredCluster {
     /// Restores a point of an archive.
     ///
     /// # Errors
@@ -127,7 +127,7 @@ impl Restoration {
             comparisons,
         };
         let from = archive.place().to_owned();
-        let origin = StateOrigin { from, kind, cluster_id: archive.cluster_id(), epoch };
+        let origin = RestoreOrigin { from, kind, cluster_id: archive.cluster_id(), epoch };
         let reached = reached_since(reached, newest.wall_ms);
         Ok(Self::new(store, last, newest.position.term, reached, origin))
     }
@@ -146,7 +146,7 @@ impl Restoration {
         let reached = reached_since(saved.store.reached(), saved.store.wall_ms());
         let from = path.display().to_string();
         let kind = SourceKind::File(saved.kind);
-        let origin = StateOrigin { from, kind, cluster_id: saved.cluster_id, epoch: saved.epoch };
+        let origin = RestoreOrigin { from, kind, cluster_id: saved.cluster_id, epoch: saved.epoch };
         let mut restoration = Self::new(saved.store, saved.last, saved.last.term, reached, origin);
         restoration.summary.omitted = saved.omitted;
         Ok(restoration)
@@ -157,10 +157,10 @@ impl Restoration {
         last: LogPosition,
         term: u64,
         reached: Reached,
-        origin: StateOrigin,
+        origin: RestoreOrigin,
     ) -> Self {
-        store.note_origin(origin.cluster_id);
-        let summary = Summary {
+        store.record_origin(origin.cluster_id);
+        let summary = RestoreSummary {
             from: origin.from,
             kind: origin.kind,
             cluster_id: origin.cluster_id,
@@ -178,7 +178,7 @@ impl Restoration {
 
     /// What was restored.
     #[must_use]
-    pub const fn summary(&self) -> &Summary {
+    pub const fn summary(&self) -> &RestoreSummary {
         &self.summary
     }
 
@@ -193,13 +193,13 @@ impl Restoration {
     ///
     /// # Errors
     /// [`NewFolderError`]. Nothing is at `into` then that was not there before.
-    pub async fn found(
+    pub async fn create_cluster(
         self,
         into: &Path,
         name: String,
         progress: &Arc<dyn Progress>,
     ) -> Result<NewCluster, NewFolderError> {
-        check_place(into)?;
+        check_destination(into)?;
 
         let member = MemberRecord { name, ..MemberRecord::default() };
         let Self { store, last, term, reached, summary } = self;
@@ -209,7 +209,7 @@ impl Restoration {
 }
 
 /// The origin of a restored store.
-struct StateOrigin {
+struct RestoreOrigin {
     from: String,
     kind: SourceKind,
     cluster_id: u64,

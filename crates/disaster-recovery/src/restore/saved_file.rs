@@ -10,8 +10,8 @@ use std::{
     sync::Arc,
 };
 
-use mainstay_consensus::{UnknownRules, Versions};
-use mainstay_kv::{RestoreError, StatedPosition, Store, StoreRestore};
+use mainstay_consensus::{UnsupportedFormat, Versions};
+use mainstay_kv::{RestoreError, SnapshotPosition, Store, StoreRestorer};
 use mainstay_storage::LogPosition;
 
 use crate::{
@@ -107,7 +107,7 @@ pub enum SavedFileError {
         path: PathBuf,
         /// The rules that it follows.
         #[source]
-        rules: UnknownRules,
+        rules: UnsupportedFormat,
     },
     /// A snapshot of etcd that cannot be imported.
     #[error("{} cannot be restored: {fault}", path.display())]
@@ -126,7 +126,7 @@ pub struct SnapshotStatus {
     /// The cluster, and the last entry.
     pub head: SnapshotFileHead,
     /// The position of the store, and its hash.
-    pub position: StatedPosition,
+    pub position: SnapshotPosition,
     /// The digest of the file, or of its content if it is encrypted.
     pub digest: Digest,
     /// The length of the file.
@@ -157,7 +157,7 @@ pub type ReadEtcdDatabase =
     fn(&Path, File, u64, &Arc<dyn Progress>) -> Result<SavedState, SavedFileError>;
 
 /// An open file, and what its first bytes say.
-struct OpenFile {
+struct OpenSnapshotFile {
     /// Positioned after the head if it is encrypted, else at the start.
     file: File,
     len: u64,
@@ -165,7 +165,7 @@ struct OpenFile {
     decryptor: Option<Decryptor>,
 }
 
-impl OpenFile {
+impl OpenSnapshotFile {
     fn at(path: &Path, keys: &Keys) -> Result<Self, SavedFileError> {
         let failed = |source| SavedFileError::Read { path: path.to_path_buf(), source };
         let undecrypted = |fault| SavedFileError::Decrypt { path: path.to_path_buf(), fault };
@@ -192,7 +192,7 @@ pub(super) fn read(
     read_etcd_database: ReadEtcdDatabase,
     progress: &Arc<dyn Progress>,
 ) -> Result<SavedState, SavedFileError> {
-    let opened = OpenFile::at(path, keys)?;
+    let opened = OpenSnapshotFile::at(path, keys)?;
     progress.begin(format!("reading {}", path.display()), opened.len);
     let read = if opened.is_ours {
         read_snapshot(path, opened, progress)
@@ -208,12 +208,12 @@ pub(super) fn read(
 /// # Errors
 /// [`SavedFileError`].
 pub fn snapshot_status(path: &Path, keys: &Keys) -> Result<SnapshotStatus, SavedFileError> {
-    let opened = OpenFile::at(path, keys)?;
+    let opened = OpenSnapshotFile::at(path, keys)?;
     if !opened.is_ours {
         return Err(SavedFileError::NotOurs { path: path.to_path_buf() });
     }
     let (bytes, key_id) = (opened.len, opened.decryptor.as_ref().map(Decryptor::key_id));
-    let mut restore = StoreRestore::new();
+    let mut restore = StoreRestorer::new();
     // The first chunk has the position; the others are verified by the digest.
     let on_chunk =
         |chunk: &[u8]| if restore.stated().is_none() { restore.push(chunk) } else { Ok(()) };
@@ -227,7 +227,7 @@ pub fn snapshot_status(path: &Path, keys: &Keys) -> Result<SnapshotStatus, Saved
 /// Reads a file of this program part by part.
 fn read_parts(
     path: &Path,
-    OpenFile { mut file, mut decryptor, .. }: OpenFile,
+    OpenSnapshotFile { mut file, mut decryptor, .. }: OpenSnapshotFile,
     mut on_chunk: impl FnMut(&[u8]) -> Result<(), RestoreError>,
     mut on_read: impl FnMut(u64),
 ) -> Result<(SnapshotFileHead, Digest), SavedFileError> {
@@ -269,10 +269,10 @@ fn read_parts(
 
 fn read_snapshot(
     path: &Path,
-    opened: OpenFile,
+    opened: OpenSnapshotFile,
     progress: &Arc<dyn Progress>,
 ) -> Result<SavedState, SavedFileError> {
-    let mut restore = StoreRestore::new();
+    let mut restore = StoreRestorer::new();
     let on_read = |len| progress.advance(len);
     let (head, _digest) = read_parts(path, opened, |chunk| restore.push(chunk), on_read)?;
     let store = restore.finish();

@@ -57,7 +57,7 @@ impl ClusterName {
 
 /// An archive or a saved file.
 #[derive(Debug)]
-pub enum Source {
+pub enum RestoreSource {
     /// The archive of one cluster.
     Archive(Archive),
     /// A saved file.
@@ -110,7 +110,7 @@ pub enum SourceError {
     },
 }
 
-impl Source {
+impl RestoreSource {
     /// Finds out what `text` denotes. `cluster` selects one of several archives, and `keys`
     /// decrypt it.
     ///
@@ -172,7 +172,7 @@ async fn described(store: &Arc<dyn ObjectStore>, clusters: &[u64]) -> String {
     };
     let mut texts = Vec::new();
     for (at, id) in clusters.iter().enumerate() {
-        let archive = Archive::new(Arc::clone(store), *id).without_patience();
+        let archive = Archive::new(Arc::clone(store), *id).without_retries();
         let span = if at < DATED_MAX { archive.time_span().await.ok().flatten() } else { None };
         let dates = span.map(|(from, to)| format!(", {} to {} UTC", time(from), time(to)));
         texts.push(format!("{id} (directory {id:016x}{})", dates.unwrap_or_default()));
@@ -183,12 +183,12 @@ async fn described(store: &Arc<dyn ObjectStore>, clusters: &[u64]) -> String {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use mainstay_world::MemoryObjects;
+    use mainstay_world::MemoryObjectStore;
 
     use super::*;
 
     async fn found(names: &[&str], cluster: Option<&str>) -> Result<u64, String> {
-        let store = MemoryObjects::default();
+        let store = MemoryObjectStore::default();
         for name in names {
             store.create(name, Bytes::new()).await.expect("it is new");
         }

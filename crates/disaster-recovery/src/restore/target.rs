@@ -10,12 +10,12 @@ use mainstay_kv::{Envelope, Store};
 
 use crate::{
     archive::point::Point,
-    restore::{clock_skew::ClockPair, failure::time_text},
+    restore::{clock_skew::WallAndReplicatedTime, failure::time_text},
 };
 
 /// A point in the history of a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Target {
+pub enum RestoreTarget {
     /// The newest one.
     Newest,
     /// The state at this revision.
@@ -51,8 +51,12 @@ impl LocatedTime {
         if sequence <= self.last_before {
             return ReplayAction::Apply;
         }
-        let before = ClockPair { wall_ms: store.wall_ms(), replicated_ms: store.clock_ms() };
-        let next = ClockPair { wall_ms: envelope.wall_ms, replicated_ms: envelope.stamp.time_ms };
+        let before =
+            WallAndReplicatedTime { wall_ms: store.wall_ms(), replicated_ms: store.clock_ms() };
+        let next = WallAndReplicatedTime {
+            wall_ms: envelope.wall_ms,
+            replicated_ms: envelope.stamp.time_ms,
+        };
         if before.jumps_back_to(next) || before.skips(self.wall_ms, next) {
             ReplayAction::Unknown
         } else if next.wall_ms <= self.wall_ms && !self.excludes(sequence) {
@@ -81,7 +85,7 @@ pub(super) enum ReplayAction {
     Unknown,
 }
 
-impl Target {
+impl RestoreTarget {
     /// The time that is wanted, if it is one.
     pub(super) const fn time(self) -> Option<LocatedTime> {
         match self {
@@ -157,7 +161,7 @@ impl Target {
     }
 }
 
-impl fmt::Display for Target {
+impl fmt::Display for RestoreTarget {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Newest => formatter.write_str("the newest point"),
@@ -206,7 +210,7 @@ mod tests {
     fn a_restore_to_a_revision_never_goes_beyond_it() {
         let store = store();
         let (soon, late) = (envelope(10, put("d", 0)), envelope(5_000, put("d", 0)));
-        let step = |wanted, entry| Target::Revision(wanted).step(&store, entry, 1);
+        let step = |wanted, entry| RestoreTarget::Revision(wanted).step(&store, entry, 1);
         assert_eq!(step(4, &soon), ReplayAction::Stop, "it is reached");
         assert_eq!(step(5, &soon), ReplayAction::Apply);
         // Two leases end with the late entry, before its put makes revision 7.
@@ -220,8 +224,8 @@ mod tests {
     fn everything_written_up_to_a_time_is_restored() {
         let store = store();
         let entry = envelope(10, put("d", 0));
-        assert_eq!(Target::Time(1_009).step(&store, &entry, 1), ReplayAction::Stop);
-        assert_eq!(Target::Time(1_010).step(&store, &entry, 1), ReplayAction::Apply);
+        assert_eq!(RestoreTarget::Time(1_009).step(&store, &entry, 1), ReplayAction::Stop);
+        assert_eq!(RestoreTarget::Time(1_010).step(&store, &entry, 1), ReplayAction::Apply);
     }
 
     #[test]
@@ -229,9 +233,12 @@ mod tests {
         const MONTH_MS: u64 = 30 * 24 * 3_600 * 1_000;
         let mut store = store();
         let ahead = Envelope { wall_ms: MONTH_MS, ..envelope(10, put("d", 0)) };
-        assert_eq!(Target::Time(2_000).step(&store, &ahead, 1), ReplayAction::Unknown);
+        assert_eq!(RestoreTarget::Time(2_000).step(&store, &ahead, 1), ReplayAction::Unknown);
         store.apply(ahead, 1);
         let behind = envelope(20, put("e", 0));
-        assert_eq!(Target::Time(MONTH_MS + 5).step(&store, &behind, 1), ReplayAction::Unknown);
+        assert_eq!(
+            RestoreTarget::Time(MONTH_MS + 5).step(&store, &behind, 1),
+            ReplayAction::Unknown
+        );
     }
 }

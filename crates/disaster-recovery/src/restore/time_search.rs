@@ -16,8 +16,8 @@ use mainstay_world as world;
 use crate::{
     archive::{Archive, ArchiveError, point::Point, segment::Segment},
     restore::{
-        FailureCause, NearestPoints, RestoreFailure, Restored, Target,
-        clock_skew::{ClockPair, ClockReading, TimeBounds, locate_in_readings},
+        NearestRestorePoints, RestoreFailure, RestoreFailureCause, Restored, Target,
+        clock_skew::{ClockReading, TimeBounds, WallAndReplicatedTime, locate_in_readings},
         target::LocatedTime,
     },
 };
@@ -68,7 +68,7 @@ pub(super) async fn locate(archive: &Archive, target: Target) -> Result<Target, 
         if verdict.is_certain {
             return Ok(Target::Located(LocatedTime { wall_ms, last_before, first_after }));
         }
-        let failure = Box::new(FailureCause::UnknownTime { wanted: target });
+        let failure = Box::new(RestoreFailureCause::UnknownTime { wanted: target });
         return Err(RestoreFailure { failure, nearest: search.around(last_before, first_after) });
     }
 }
@@ -160,13 +160,13 @@ impl TimeSearch {
     }
 
     /// The nearest ends of segments outside two sequences.
-    fn around(&self, last_before: u64, first_after: Option<u64>) -> NearestPoints {
+    fn around(&self, last_before: u64, first_after: Option<u64>) -> NearestRestorePoints {
         let points: Vec<Point> =
             self.read_samples().flat_map(|sample| [sample.from, sample.to]).collect();
         let before = points.iter().rfind(|point| point.sequence <= last_before).or(points.first());
         let is_after = |point: &&Point| first_after.is_some_and(|first| point.sequence >= first);
         let after = points.iter().find(is_after).or(points.last());
-        NearestPoints { before: before.copied(), after: after.copied() }
+        NearestRestorePoints { before: before.copied(), after: after.copied() }
     }
 }
 
@@ -182,7 +182,8 @@ impl SegmentSample {
         for entry in segment.entries().iter().filter(|entry| !entry.payload.is_empty()) {
             sequence = sequence.saturating_add(1);
             let Some((stamp, wall_ms)) = Envelope::times_in(&entry.payload) else { continue };
-            let (term, clocks) = (stamp.term, ClockPair { wall_ms, replicated_ms: stamp.time_ms });
+            let (term, clocks) =
+                (stamp.term, WallAndReplicatedTime { wall_ms, replicated_ms: stamp.time_ms });
             match readings.last_mut() {
                 Some(same) if (same.term, same.clocks) == (term, clocks) => same.last = sequence,
                 _other => {

@@ -9,7 +9,7 @@ use mainstay_world::{BoxFuture, with_causes};
 
 use crate::{
     archive::{Archive, ArchiveError, base::Base},
-    restore::{FailureCause, ProgressCallback, Replay, Target, read_base},
+    restore::{ProgressCallback, RestoreFailureCause, SegmentReplay, Target, read_base},
 };
 
 /// The most problems that are reported.
@@ -46,9 +46,9 @@ pub fn verify<'a>(
             found.chain(chain, at + 1 < history.len(), on_progress).await?;
         }
         if found.bases == 0 && found.problems.is_empty() {
-            found
-                .problems
-                .push(FailureCause::Empty { location: archive.place().to_owned() }.to_string());
+            found.problems.push(
+                RestoreFailureCause::Empty { location: archive.place().to_owned() }.to_string(),
+            );
         }
         Ok(found)
     })
@@ -73,7 +73,7 @@ impl ArchiveVerification {
         for name in names {
             match chain.base(&name).await {
                 Ok(base) => bases.push(base),
-                Err(error) => self.report(chain, FailureCause::Base(error))?,
+                Err(error) => self.report(chain, RestoreFailureCause::Base(error))?,
             }
         }
         for (at, base) in bases.iter().enumerate() {
@@ -95,9 +95,13 @@ impl ArchiveVerification {
     }
 
     /// Records a problem of an object, and returns a failure of the store.
-    fn report(&mut self, chain: &Archive, failure: FailureCause) -> Result<(), ArchiveError> {
+    fn report(
+        &mut self,
+        chain: &Archive,
+        failure: RestoreFailureCause,
+    ) -> Result<(), ArchiveError> {
         let problem = match failure {
-            FailureCause::Archive(error) | FailureCause::Base(error) => match error {
+            RestoreFailureCause::Archive(error) | RestoreFailureCause::Base(error) => match error {
                 ArchiveError::Store { .. } => return Err(error),
                 of_an_object => with_causes(&of_an_object),
             },
@@ -120,9 +124,9 @@ async fn check(
     base: &Base,
     segments: Option<(u64, u64)>,
     on_progress: ProgressCallback<'_>,
-) -> Result<u64, FailureCause> {
+) -> Result<u64, RestoreFailureCause> {
     let store = read_base(archive, base, on_progress).await?;
-    let mut replay = Replay::begin(store, base, Target::Newest);
+    let mut replay = SegmentReplay::begin(store, base, Target::Newest);
     if let Some(segments) = segments {
         replay.segments(archive, segments, on_progress).await?;
     }

@@ -1,5 +1,5 @@
 //! Switchover, failover and failback at an operator's request. The request is checked, becomes a
-//! [`Plan`], and is executed as one replicated change; the leaders of both sites do the rest,
+//! [`RoleChangePlan`], and is executed as one replicated change; the leaders of both sites do the rest,
 //! whether or not a caller waits for it.
 
 use std::time::Duration;
@@ -27,7 +27,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A change of roles that an operator requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Order {
+pub enum RoleChange {
     /// The primary hands over to the standby.
     Switchover,
     /// A switchover, allowed only if the standby is the site that was the first primary.
@@ -42,7 +42,7 @@ pub enum Order {
 
 /// What a request will do.
 #[derive(Debug, Clone)]
-pub struct Plan {
+pub struct RoleChangePlan {
     /// Its steps, as clauses.
     pub steps: Vec<String>,
     /// Every write up to this revision is kept.
@@ -59,9 +59,9 @@ pub struct Plan {
     pub(super) change: SiteChange,
 }
 
-/// A request that was not completed. All but [`OrderError::Unfinished`] changed nothing.
+/// A request that was not completed. All but [`RoleChangeError::Unfinished`] changed nothing.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum OrderError {
+pub enum RoleChangeError {
     /// This site cannot change anything.
     #[error("this site has no leader with a quorum; see mainstay status")]
     NoQuorum,
@@ -143,8 +143,8 @@ pub enum OrderError {
     Unfinished,
 }
 
-fn archive_error(error: &dyn std::error::Error) -> OrderError {
-    OrderError::Archive(with_causes(error))
+fn archive_error(error: &dyn std::error::Error) -> RoleChangeError {
+    RoleChangeError::Archive(with_causes(error))
 }
 
 fn at(endpoint: &str) -> String {
@@ -158,26 +158,26 @@ impl Sites {
         &self,
         state: &WitnessState,
         view: &SiteView,
-    ) -> Result<u64, OrderError> {
+    ) -> Result<u64, RoleChangeError> {
         let is_proven = |last: &SiteReport| {
             last.has_read(view.identity.cluster_id, Some(self.store()))
                 && !self.findings.borrow().doubts_store
                 || sabotage::skips_proofs(&self.options.buggify)
         };
         match &state.primary {
-            None => Err(OrderError::NoWitness),
+            None => Err(RoleChangeError::NoWitness),
             Some(last) if last.epoch > view.chain.epoch => {
-                Err(OrderError::OtherHolder(last.cluster_id))
+                Err(RoleChangeError::OtherHolder(last.cluster_id))
             }
             Some(last) if state.permit.is_some() => {
-                Err(OrderError::PrimaryAlive(last.endpoint.clone()))
+                Err(RoleChangeError::PrimaryAlive(last.endpoint.clone()))
             }
             // The primary never had the permit, so it acknowledged only what was archived.
             Some(last) if last.epoch < view.chain.epoch => Ok(0),
             Some(last) => match last.loss_ms_max {
-                None => Err(OrderError::Ineligible(last.revision)),
+                None => Err(RoleChangeError::Ineligible(last.revision)),
                 Some(bound) if is_proven(last) => Ok(bound),
-                Some(_bound) => Err(OrderError::Unproven(last.revision)),
+                Some(_bound) => Err(RoleChangeError::Unproven(last.revision)),
             },
         }
     }
@@ -185,12 +185,15 @@ impl Sites {
     /// Checks a request, and says what it would do.
     ///
     /// # Errors
-    /// [`OrderError`]; nothing was changed.
-    pub fn plan(&self, order: Order) -> BoxFuture<'_, Result<Plan, OrderError>> {
+    /// [`RoleChangeError`]; nothing was changed.
+    pub fn plan(
+        &self,
+        order: RoleChange,
+    ) -> BoxFuture<'_, Result<RoleChangePlan, RoleChangeError>> {
         Box::pin(async move {
             let current = self.consensus().read_index(Instant::now() + PROPOSAL_TIMEOUT).await;
-            let view = current.ok().and_then(|()| self.view()).ok_or(OrderError::NoQuorum)?;
-            let is_failover = matches!(order, Order::Failover | Order::ForcedFailover);
+            let view = current.ok().and_then(|()| self.view()).ok_or(RoleChangeError::NoQuorum)?;
+            let is_failover = matches!(order, RoleChange::Failover | RoleChange::ForcedFailover);
             let WitnessState { primary, standby, .. } = self.findings().witness;
             let endpoint = |report: Option<SiteReport>| report.unwrap_or_default().endpoint;
             // A restored cluster at the site that began as the standby is not checked by itself.
@@ -199,18 +202,20 @@ impl Sites {
                     || self.consensus().primary_epoch().is_err()
                         && self.consensus().read(Store::revision) > 1);
             match view.site.role {
-                SiteRole::Closed(_) => Err(OrderError::Busy),
-                _ if is_new && order == Order::ForcedFailover => self.plan_replacement(&view).await,
-                _ if is_new => Err(OrderError::Fenced),
+                SiteRole::Closed(_) => Err(RoleChangeError::Busy),
+                _ if is_new && order == RoleChange::ForcedFailover => {
+                    self.plan_replacement(&view).await
+                }
+                _ if is_new => Err(RoleChangeError::Fenced),
                 // A forced failover may replace one that is stuck because the witness became
                 // unreachable.
-                _ if view.site.takeover.is_some() && order != Order::ForcedFailover => {
-                    Err(OrderError::Busy)
+                _ if view.site.takeover.is_some() && order != RoleChange::ForcedFailover => {
+                    Err(RoleChangeError::Busy)
                 }
                 SiteRole::Standby if is_failover => self.plan_failover(&view, order).await,
-                SiteRole::Standby => Err(OrderError::IsStandby(endpoint(primary))),
-                _ if self.consensus().primary_epoch().is_err() => Err(OrderError::NotFilled),
-                _ if is_failover => Err(OrderError::IsPrimary(endpoint(standby))),
+                SiteRole::Standby => Err(RoleChangeError::IsStandby(endpoint(primary))),
+                _ if self.consensus().primary_epoch().is_err() => Err(RoleChangeError::NotFilled),
+                _ if is_failover => Err(RoleChangeError::IsPrimary(endpoint(standby))),
                 _ => self.plan_switchover(&view, order).await,
             }
         })
@@ -219,13 +224,18 @@ impl Sites {
     /// Carries out a plan, and waits until the new primary is open.
     ///
     /// # Errors
-    /// [`OrderError`].
-    pub fn carry_out<'a>(&'a self, plan: &'a Plan) -> BoxFuture<'a, Result<(), OrderError>> {
+    /// [`RoleChangeError`].
+    pub fn execute<'a>(
+        &'a self,
+        plan: &'a RoleChangePlan,
+    ) -> BoxFuture<'a, Result<(), RoleChangeError>> {
         Box::pin(async move {
             match self.change(plan.change.clone()).await {
-                Err(SiteStepError::Refused(Refusal::SiteChanged)) => return Err(OrderError::Busy),
-                Err(SiteStepError::Propose(ProposeError::NotTaken(_))) => {
-                    return Err(OrderError::NoQuorum);
+                Err(SiteStepError::Refused(Refusal::SiteChanged)) => {
+                    return Err(RoleChangeError::Busy);
+                }
+                Err(SiteStepError::Propose(ProposeError::RequestRejection(_))) => {
+                    return Err(RoleChangeError::NoQuorum);
                 }
                 _taken_or_unknown => {}
             }
@@ -247,22 +257,26 @@ impl Sites {
                     && site.chain.epoch < plan.epoch;
                 if is_abandoned {
                     let why = site.history.last().map(|event| event.detail.clone());
-                    return Err(OrderError::Abandoned(why.unwrap_or_default()));
+                    return Err(RoleChangeError::Abandoned(why.unwrap_or_default()));
                 }
                 world::sleep(POLL_INTERVAL).await;
             }
-            Err(OrderError::Unfinished)
+            Err(RoleChangeError::Unfinished)
         })
     }
 
-    async fn plan_switchover(&self, view: &SiteView, order: Order) -> Result<Plan, OrderError> {
-        if order == Order::Failback && view.chain.home == view.identity.cluster_id {
-            return Err(OrderError::IsHome);
+    async fn plan_switchover(
+        &self,
+        view: &SiteView,
+        order: RoleChange,
+    ) -> Result<RoleChangePlan, RoleChangeError> {
+        if order == RoleChange::Failback && view.chain.home == view.identity.cluster_id {
+            return Err(RoleChangeError::IsHome);
         }
         let duration = self.estimate(view).await?;
         let revision = self.consensus().read(Store::revision);
         let cluster_id = self.standby_at(view, revision).await?;
-        let is_drill = order == Order::Drill;
+        let is_drill = order == RoleChange::Drill;
         let mut steps = vec![
             "this site stops taking writes, archives the rest and ends its chain".to_owned(),
             format!(
@@ -272,7 +286,7 @@ impl Sites {
         ];
         steps.extend(is_drill.then(|| "the sites switch back in the same way".to_owned()));
         let role = SiteRole::Closed(Some(Successor { cluster_id, is_drill }));
-        Ok(Plan {
+        Ok(RoleChangePlan {
             steps,
             kept_revision: revision,
             loss_ms_max: Some(0),
@@ -284,18 +298,18 @@ impl Sites {
     }
 
     /// Waits for a new report of a standby that has `revision`, and returns its cluster.
-    async fn standby_at(&self, view: &SiteView, revision: u64) -> Result<u64, OrderError> {
+    async fn standby_at(&self, view: &SiteView, revision: u64) -> Result<u64, RoleChangeError> {
         let (epoch, deadline) = (view.chain.epoch, Instant::now() + CATCH_UP_MAX);
         let old = self.witness()?.read(view.chain.home).await?.standby;
-        let mut refusal = OrderError::StandbyLags(revision);
+        let mut refusal = RoleChangeError::StandbyLags(revision);
         while Instant::now() < deadline {
             world::sleep(POLL_INTERVAL).await;
             let state = self.witness()?.read(view.chain.home).await?;
             if let Some(other) = state.primary.as_ref().filter(|last| last.epoch > epoch) {
-                return Err(OrderError::OtherHolder(other.cluster_id));
+                return Err(RoleChangeError::OtherHolder(other.cluster_id));
             }
             if state.shares_store() == Some(false) {
-                refusal = OrderError::Unproven(revision);
+                refusal = RoleChangeError::Unproven(revision);
             }
             // Without the permit, this site would take over again as soon as it is the standby.
             if let Some(standby) = state.standby_in(epoch)
@@ -310,7 +324,11 @@ impl Sites {
         Err(refusal)
     }
 
-    async fn plan_failover(&self, view: &SiteView, order: Order) -> Result<Plan, OrderError> {
+    async fn plan_failover(
+        &self,
+        view: &SiteView,
+        order: RoleChange,
+    ) -> Result<RoleChangePlan, RoleChangeError> {
         let checked = async {
             let state = self.witness()?.read(view.chain.home).await?;
             let bound = self.check_failover(&state, view)?;
@@ -322,11 +340,14 @@ impl Sites {
                 .map_err(|error| archive_error(&error))?;
             let is_stuck = self.findings().lags_report && self.findings().trouble.is_some();
             let revision = state.primary.map_or(0, |last| last.revision);
-            found.filter(|_to| !is_stuck).map(|_to| bound).ok_or(OrderError::Unproven(revision))
+            found
+                .filter(|_to| !is_stuck)
+                .map(|_to| bound)
+                .ok_or(RoleChangeError::Unproven(revision))
         };
         let (takeover, loss_ms_max, overrides) = match checked.await {
             Ok(bound) => (Takeover::Requested, Some(bound), None),
-            Err(why) if order == Order::ForcedFailover => {
+            Err(why) if order == RoleChange::ForcedFailover => {
                 let fact = why.to_string().split(';').next().map(str::to_owned);
                 (Takeover::Forced, None, fact)
             }
@@ -343,7 +364,7 @@ impl Sites {
             "it applies what the chain holds and ends the chain, which fences the old primary",
             "it opens with a higher revision; watches end as compacted, leases begin anew",
         ];
-        Ok(Plan {
+        Ok(RoleChangePlan {
             steps: steps.map(str::to_owned).into(),
             duration: self.estimate(view).await?,
             kept_revision: self.consensus().read(Store::revision),
@@ -354,14 +375,14 @@ impl Sites {
         })
     }
 
-    async fn plan_replacement(&self, view: &SiteView) -> Result<Plan, OrderError> {
+    async fn plan_replacement(&self, view: &SiteView) -> Result<RoleChangePlan, RoleChangeError> {
         let home = match self.findings().fenced_by {
             Some(home) => Some(home),
             None => fencing::pair_with_own_name(self, view)
                 .await
                 .map_err(|error| archive_error(&error))?,
         };
-        let home = home.ok_or(OrderError::NotFilled)?;
+        let home = home.ok_or(RoleChangeError::NotFilled)?;
         let chain = primary_replacement::newest_chain(self, view, home).await;
         let chain = chain.map_err(|error| archive_error(&error))?;
         let keys = self.consensus().read(Store::key_count);
@@ -375,7 +396,7 @@ impl Sites {
             ),
         ];
         let (role, takeover) = (SiteRole::Closed(None), Some(Takeover::Forced));
-        Ok(Plan {
+        Ok(RoleChangePlan {
             steps: steps.into(),
             kept_revision: 0,
             loss_ms_max: None,
@@ -387,16 +408,18 @@ impl Sites {
     }
 
     /// Times one call to the archive. A change of roles makes about ten, and waits for one poll.
-    async fn estimate(&self, view: &SiteView) -> Result<Duration, OrderError> {
+    async fn estimate(&self, view: &SiteView) -> Result<Duration, RoleChangeError> {
         let (archive, started) = (self.archive(view.chain.id), Instant::now());
         match world::timeout(PROPOSAL_TIMEOUT, archive.list(&archive.names().bases(), "")).await {
             Ok(Ok(_bases)) => Ok(10 * started.elapsed() + 3 * POLL_INTERVAL),
             Ok(Err(error)) => Err(archive_error(&error)),
-            Err(_elapsed) => Err(OrderError::Archive("the archive does not respond".to_owned())),
+            Err(_elapsed) => {
+                Err(RoleChangeError::Archive("the archive does not respond".to_owned()))
+            }
         }
     }
 
-    fn witness(&self) -> Result<&dyn Witness, OrderError> {
-        self.options.witness.as_deref().ok_or(OrderError::NoWitness)
+    fn witness(&self) -> Result<&dyn Witness, RoleChangeError> {
+        self.options.witness.as_deref().ok_or(RoleChangeError::NoWitness)
     }
 }

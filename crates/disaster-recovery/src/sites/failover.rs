@@ -17,14 +17,14 @@ use crate::{
     ArchiveError,
     archive::{
         lineage::{chain_after, reachable_in},
-        point::{Point, StoreState, elapsed_at_most},
+        point::{Point, StoreFingerprint, elapsed_at_most},
         segment::{ChainEnd, ChainEndKind, Segment},
         tail::ChainTail,
     },
     sabotage,
     sites::{
-        FailoverMode, OrderError, PermitChange, SiteReport, SiteStepError, SiteView, Sites,
-        replication::ChainFollower,
+        FailoverMode, PrimaryPermitChange, RoleChangeError, SiteReport, SiteStepError, SiteView,
+        Sites, replication::ChainFollower,
     },
 };
 
@@ -126,8 +126,7 @@ async fn decide(
     follower: &mut ChainFollower,
 ) -> Result<(), SiteStepError> {
     let findings = sites.findings();
-    if findings.witness_trouble.is_some() || sites.check_failover(&findings.witness, view).is_err()
-    {
+    if findings.witness_error.is_some() || sites.check_failover(&findings.witness, view).is_err() {
         return Ok(());
     }
     match sites.options.failover {
@@ -161,7 +160,7 @@ async fn take_permit(
     view: &SiteView,
     end: &ChainEnd,
     follower: &mut ChainFollower,
-) -> Result<Result<bool, OrderError>, SiteStepError> {
+) -> Result<Result<bool, RoleChangeError>, SiteStepError> {
     let Some(witness) = &sites.options.witness else {
         return Err(SiteStepError::Blocked(
             "a failover waits for the permit; start this node with --witness".to_owned(),
@@ -189,7 +188,7 @@ async fn take_permit(
     let SiteReport { wall_ms, loss_ms_max, .. } = last;
     let (epoch, chain) = (next.epoch, Some(next.id));
     let report = SiteReport { epoch, chain, wall_ms, loss_ms_max, replaces, ..sites.report(view) };
-    let permit = PermitChange::Take(sites.options.permit_ttl);
+    let permit = PrimaryPermitChange::Take(sites.options.permit_ttl);
     Ok(Ok(witness.report_primary(view.chain.home, state.version, report, permit).await?))
 }
 
@@ -243,7 +242,7 @@ fn own_point(sites: &Sites, view: &SiteView, applied: Option<LogPosition>) -> Po
         position: known.max_by_key(|at| at.index).unwrap_or(LogPosition { index: 0, term: 0 }),
         sequence: store.sequence(),
         wall_ms: store.wall_ms(),
-        state: Some(StoreState { revision: store.revision(), hash: store.hash() }),
+        state: Some(StoreFingerprint { revision: store.revision(), hash: store.hash() }),
     })
 }
 

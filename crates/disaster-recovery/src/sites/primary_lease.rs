@@ -15,13 +15,13 @@ use tracing::{error, info, warn};
 
 use self::report::PrimaryReporter;
 use crate::{
-    archiver::shared_state::{FORK_ALARM, PublishedState},
+    archiver::shared_state::{FORK_ALARM, PublishedArchiverState},
     sabotage,
     sites::{
         SiteView, Sites, shared_store_proof,
         witness::{
-            PERMIT_TTL_DEFAULT, PermitChange, SiteReport, StoreProof, Witness, WitnessError,
-            WitnessState,
+            PERMIT_TTL_DEFAULT, PrimaryPermitChange, SharedBucketProof, SiteReport, Witness,
+            WitnessError, WitnessState,
         },
     },
 };
@@ -43,7 +43,7 @@ const POLL_FRESH: Duration = Duration::from_secs(3);
 /// How long a standby may take to reach a reported segment before its loss counts as unknown.
 const REACH_MAX: Duration = Duration::from_secs(5);
 
-struct PermitLoop {
+struct PermitRenewalLoop {
     sites: Sites,
     witness: Arc<dyn Witness>,
     reporter: PrimaryReporter,
@@ -58,7 +58,7 @@ struct PermitLoop {
 /// Runs for as long as the node does.
 pub(super) async fn run(sites: Sites, witness: Arc<dyn Witness>) {
     let shared = Arc::clone(&sites.options.archiver.shared);
-    let mut task = PermitLoop {
+    let mut task = PermitRenewalLoop {
         reporter: PrimaryReporter::new(sites.clone(), Arc::clone(&witness)),
         sites,
         witness,
@@ -69,7 +69,7 @@ pub(super) async fn run(sites: Sites, witness: Arc<dyn Witness>) {
     let (mut state, mut inputs) = (shared.state.subscribe(), shared.inputs.subscribe());
     loop {
         let view = task.sites.view();
-        let waits_for = |state: &PublishedState| (state.store_change, state.has_polled);
+        let waits_for = |state: &PublishedArchiverState| (state.store_change, state.has_polled);
         let (archiver, is_admitted) = (waits_for(&state.borrow()), inputs.borrow().is_admitted);
         let mut pause = task.interval() / 2;
         if let Some(view) = &view {
@@ -88,7 +88,7 @@ pub(super) async fn run(sites: Sites, witness: Arc<dyn Witness>) {
     }
 }
 
-impl PermitLoop {
+impl PermitRenewalLoop {
     fn interval(&self) -> Duration {
         self.sites.options.permit_ttl.min(PERMIT_TTL_DEFAULT) / RENEWALS
     }
@@ -176,7 +176,10 @@ impl PermitLoop {
             }
             None if view.is_leader => {
                 let ttl = self.sites.options.permit_ttl;
-                self.reporter.report(view, state, PermitChange::Take(ttl)).await?.then_some(ttl)
+                self.reporter
+                    .report(view, state, PrimaryPermitChange::Take(ttl))
+                    .await?
+                    .then_some(ttl)
             }
             None => None,
         };
@@ -247,7 +250,7 @@ impl PermitLoop {
             && self.is_confirmed(view).await
             && self
                 .witness
-                .report_primary(home, state.version, *before, PermitChange::Release)
+                .report_primary(home, state.version, *before, PrimaryPermitChange::Release)
                 .await?
         {
             info!("the failover was given up, so the permit is free for the primary again");
@@ -263,8 +266,12 @@ impl PermitLoop {
         if let Some(token) = findings.proof.filter(|_token| view.is_leader && follows)
             && self.is_confirmed(view).await
         {
-            let proof =
-                StoreProof { cluster_id: own, store: self.sites.store(), token, is_read: false };
+            let proof = SharedBucketProof {
+                cluster_id: own,
+                store: self.sites.store(),
+                token,
+                is_read: false,
+            };
             let report = SiteReport { proof: Some(proof), ..self.sites.report(view) };
             self.witness.report_standby(home, report).await?;
         }
@@ -293,12 +300,12 @@ impl PermitLoop {
 
     fn set_witness_error(&self, error: Option<WitnessError>) {
         self.sites.findings.send_modify(|findings| {
-            match (&findings.witness_trouble, &error) {
+            match (&findings.witness_error, &error) {
                 (None, Some(error)) => warn!(%error, "there is no automatic failover for now"),
                 (Some(_before), None) => info!("the witness can be used again"),
                 _ => {}
             }
-            findings.witness_trouble = error.map(|error| error.to_string());
+            findings.witness_error = error.map(|error| error.to_string());
         });
     }
 }

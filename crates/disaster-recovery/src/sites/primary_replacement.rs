@@ -18,7 +18,7 @@ use crate::{
         segment::{ChainEnd, ChainEndKind},
         tail::ChainTail,
     },
-    sites::{PermitChange, SiteReport, SiteStepError, SiteView, Sites, failover},
+    sites::{PrimaryPermitChange, SiteReport, SiteStepError, SiteView, Sites, failover},
 };
 
 /// By how much a replacement raises the epoch.
@@ -118,7 +118,7 @@ async fn await_permit_expiry(
     // The revision is kept for the jump.
     let revision = own.revision.max(last.revision);
     let report = SiteReport { epoch, chain: Some(id), revision, ..own };
-    witness.report_primary(home, state.version, report, PermitChange::Keep).await?;
+    witness.report_primary(home, state.version, report, PrimaryPermitChange::Keep).await?;
     Ok(false)
 }
 

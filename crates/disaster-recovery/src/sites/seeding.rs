@@ -2,8 +2,8 @@
 //! continues with the next piece.
 
 use bytes::{BufMut as _, BytesMut};
-use mainstay_consensus::UnknownRules;
-use mainstay_kv::{SiteChange, SiteCommand, SourceBase, Store, StoreRestore};
+use mainstay_consensus::UnsupportedFormat;
+use mainstay_kv::{SiteChange, SiteCommand, SourceBase, Store, StoreRestorer};
 
 use crate::{
     archive::{lineage::chain_after, object_names::BaseName},
@@ -64,9 +64,9 @@ pub(super) async fn fill(sites: &Sites, view: &SiteView) -> Result<(), SiteStepE
 
 /// The replicated format that the first chunk of a snapshot states, if this program knows it.
 fn format_of(sites: &Sites, first: &[u8]) -> Result<u64, SiteStepError> {
-    let mut restore = StoreRestore::new();
+    let mut restore = StoreRestorer::new();
     restore.push(first)?;
     let format = restore.stated().map_or(0, |stated| stated.format);
     let known = sites.consensus().versions().formats;
-    if format > known.1 { Err(UnknownRules { format, known }.into()) } else { Ok(format) }
+    if format > known.1 { Err(UnsupportedFormat { format, known }.into()) } else { Ok(format) }
 }

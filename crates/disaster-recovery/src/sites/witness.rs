@@ -31,7 +31,7 @@ pub trait Witness: Send + Sync + 'static {
         home: u64,
         version: u64,
         report: SiteReport,
-        permit: PermitChange,
+        permit: PrimaryPermitChange,
     ) -> WitnessFuture<'_, bool>;
 
     /// Replaces the standby's report.
@@ -45,7 +45,7 @@ pub(super) type WitnessFuture<'a, T> = BoxFuture<'a, Result<T, WitnessError>>;
 
 /// What a report does to the permit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum PermitChange {
+pub enum PrimaryPermitChange {
     /// Nothing.
     Keep,
     /// The reporting site gets it, with a new lease of this time to live.
@@ -63,7 +63,7 @@ pub struct WitnessError(pub String);
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct WitnessState {
     /// The permit, unless it has expired.
-    pub permit: Option<Permit>,
+    pub permit: Option<PrimaryPermit>,
     /// The last report of the site that holds the permit, or held it last.
     pub primary: Option<SiteReport>,
     /// Changes with `primary`; 0 without one.
@@ -74,7 +74,7 @@ pub struct WitnessState {
 
 /// The right of one site to acknowledge writes that are not archived yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Permit {
+pub struct PrimaryPermit {
     /// The cluster of that site.
     pub cluster_id: u64,
     /// The epoch in which it is the primary.
@@ -117,7 +117,7 @@ pub struct SiteReport {
     /// Of the primary: the newest segment of that chain, which the standby must reach.
     pub newest: Option<ReportedSegment>,
     /// The object that the standby has written; in the primary's report, with what it found.
-    pub proof: Option<StoreProof>,
+    pub proof: Option<SharedBucketProof>,
     /// Of the primary: the time to live that its leader wants for the permit, in milliseconds.
     pub permit_ttl_ms: Option<u64>,
     /// Of the primary: it lets the permit expire, because only the standby can use the archive.
@@ -140,7 +140,7 @@ pub struct ReportedSegment {
 /// An object with a random name that a standby has created, to show that the primary reads what it
 /// writes, and so would find its END.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StoreProof {
+pub struct SharedBucketProof {
     /// The standby.
     pub cluster_id: u64,
     /// The fingerprint of its archive's URL.
@@ -155,14 +155,14 @@ impl SiteReport {
     /// Whether the primary has read an object of this standby, or is of a version that reads none.
     pub(super) fn has_read(&self, cluster_id: u64, store: Option<u64>) -> bool {
         let is_theirs =
-            |proof: StoreProof| (proof.cluster_id, Some(proof.store)) == (cluster_id, store);
+            |proof: SharedBucketProof| (proof.cluster_id, Some(proof.store)) == (cluster_id, store);
         self.store.is_none() || self.proof.is_some_and(|proof| proof.is_read && is_theirs(proof))
     }
 }
 
 impl WitnessState {
     /// The permit, if that cluster holds it for that epoch.
-    pub(super) fn permit_of(&self, cluster_id: u64, epoch: u64) -> Option<Permit> {
+    pub(super) fn permit_of(&self, cluster_id: u64, epoch: u64) -> Option<PrimaryPermit> {
         self.permit.filter(|permit| (permit.cluster_id, permit.epoch) == (cluster_id, epoch))
     }
 

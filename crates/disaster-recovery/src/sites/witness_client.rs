@@ -18,7 +18,8 @@ use mainstay_world::{Net, whole_ms, with_causes};
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::witness::{
-    Permit, PermitChange, SiteReport, Witness, WitnessError, WitnessFuture, WitnessState,
+    PrimaryPermit, PrimaryPermitChange, SiteReport, Witness, WitnessError, WitnessFuture,
+    WitnessState,
 };
 
 /// The time limit of a call, and of one attempt at one node.
@@ -133,7 +134,7 @@ impl Witness for WitnessClient {
         home: u64,
         version: u64,
         report: SiteReport,
-        permit: PermitChange,
+        permit: PrimaryPermitChange,
     ) -> WitnessFuture<'_, bool> {
         Box::pin(async move {
             let put = |name, value, lease| {
@@ -147,15 +148,16 @@ impl Witness for WitnessClient {
             };
             let mut success = vec![put("primary", to_json(&report), 0)];
             match permit {
-                PermitChange::Keep => {}
-                PermitChange::Take(ttl) => {
+                PrimaryPermitChange::Keep => {}
+                PrimaryPermitChange::Take(ttl) => {
                     let (SiteReport { cluster_id, epoch, .. }, ttl_ms) = (&report, whole_ms(ttl));
                     let lease =
                         self.client.lease_grant(ttl_ms, 0).await.map_err(witness_error)?.value.id;
-                    let permit = Permit { cluster_id: *cluster_id, epoch: *epoch, lease, ttl_ms };
+                    let permit =
+                        PrimaryPermit { cluster_id: *cluster_id, epoch: *epoch, lease, ttl_ms };
                     success.push(put("permit", to_json(&permit), lease));
                 }
-                PermitChange::Release => {
+                PrimaryPermitChange::Release => {
                     let range = KeyRange::key(key(home, "permit").into());
                     success.push(Operation::Delete(Delete { range, want_previous: false }));
                 }
@@ -241,7 +243,7 @@ mod tests {
         let report: SiteReport = serde_json::from_str(report).expect("is a report");
         assert_eq!((report.loss_ms_max, report.store, report.yields), (Some(0), None, false));
         let permit = serde_json::from_str(r#"{"cluster_id":7,"epoch":1,"lease":9}"#);
-        let permit: Permit = permit.expect("is a permit");
+        let permit: PrimaryPermit = permit.expect("is a permit");
         assert_eq!(permit.ttl_ms, whole_ms(PERMIT_TTL_DEFAULT));
     }
 }

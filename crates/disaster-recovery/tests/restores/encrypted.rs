@@ -5,7 +5,7 @@ use std::sync::Arc;
 use mainstay_disaster_recovery::{
     Archive, ArchiveError, EncryptedStore, Keys, Target, restore, verify,
 };
-use mainstay_world::{MemoryObjects, ObjectStore as _, with_causes};
+use mainstay_world::{MemoryObjectStore, ObjectStore as _, with_causes};
 
 use crate::{CLUSTER, Recorded, small};
 
@@ -19,7 +19,7 @@ fn opened(recorded: &Recorded, keys: Keys) -> Archive {
 
 /// Replaces the objects for whose names `is_chosen` holds by encrypted ones.
 async fn encrypt(recorded: &Recorded, key: &str, is_chosen: impl Fn(&str) -> bool) {
-    let objects: &Arc<MemoryObjects> = &recorded.objects;
+    let objects: &Arc<MemoryObjectStore> = &recorded.objects;
     let store = EncryptedStore::around(Arc::clone(objects) as _, keys(&[key]));
     for name in objects.names().iter().filter(|name| is_chosen(name)) {
         let clear = objects.get(name, usize::MAX).await.expect("is there");

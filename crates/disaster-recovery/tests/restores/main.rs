@@ -6,15 +6,15 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use mainstay_disaster_recovery::{
-    Archive, Base, BaseName, BasePart, Digest, FailureCause, Point, RestoreFailure, Restored,
-    Segment, SegmentContent, StoreState, Target, restore, verify,
+    Archive, Base, BaseName, BasePart, Digest, Point, RestoreFailure, RestoreFailureCause,
+    Restored, Segment, SegmentContent, StoreFingerprint, Target, restore, verify,
 };
 use mainstay_kv::{
     Command, Delete, ENVELOPE_FORMAT, Envelope, KeyRange, KeyValue, Proposal, Put, RangeQuery,
     Reached, Stamp, Store,
 };
 use mainstay_storage::{Identity, LogEntry, LogPosition};
-use mainstay_world::{MemoryObjects, ObjectStore};
+use mainstay_world::{MemoryObjectStore, ObjectStore};
 use proptest::prelude::*;
 
 const CLUSTER: u64 = 7;
@@ -25,7 +25,7 @@ const WAIT: Duration = Duration::from_secs(1);
 
 /// A cluster that archives what it does.
 struct Recorded {
-    objects: Arc<MemoryObjects>,
+    objects: Arc<MemoryObjectStore>,
     archive: Archive,
     store: Store,
     time_ms: u64,
@@ -45,14 +45,14 @@ fn pairs(store: &Store) -> Vec<KeyValue> {
 
 impl Recorded {
     async fn begin() -> Self {
-        let objects = Arc::new(MemoryObjects::default());
+        let objects = Arc::new(MemoryObjectStore::default());
         let archive = Archive::new(Arc::clone(&objects) as Arc<dyn ObjectStore>, CLUSTER);
         let store = Store::new();
         let last = LogPosition { index: 0, term: 1 };
         let cut = point(&store, last);
         let mut recorded = Self {
             objects,
-            archive: archive.without_patience(),
+            archive: archive.without_retries(),
             time_ms: 1_000,
             last,
             cut,
@@ -163,7 +163,7 @@ fn segment_name(number: u64) -> String {
 }
 
 fn point(store: &Store, position: LogPosition) -> Point {
-    let state = Some(StoreState { revision: store.revision(), hash: store.hash() });
+    let state = Some(StoreFingerprint { revision: store.revision(), hash: store.hash() });
     Point { position, sequence: store.sequence(), wall_ms: store.wall_ms(), state }
 }
 
@@ -230,7 +230,7 @@ async fn a_point_outside_the_archive_is_refused_with_the_nearest_one() {
     let early = recorded.refused(Target::Time(1_000_010)).await.to_string();
     assert!(early.contains("lies before everything that the archive keeps"), "{early}");
     assert!(early.contains("is revision 7 of"), "{early}");
-    let empty = Archive::new(Arc::new(MemoryObjects::default()), CLUSTER);
+    let empty = Archive::new(Arc::new(MemoryObjectStore::default()), CLUSTER);
     let empty = restore(&empty, Target::Newest, &|_| {}).await.expect_err("empty").to_string();
     assert!(empty.contains("has no base yet"), "{empty}");
 }
@@ -282,7 +282,7 @@ async fn a_state_that_diverges_from_the_cluster_is_refused() {
     last.payload = other.to_bytes().expect("encodes");
     recorded.cut().await;
     let refusal = recorded.refused(Target::Newest).await;
-    assert!(matches!(*refusal.failure, FailureCause::Diverged { segment: 2 }), "{refusal}");
+    assert!(matches!(*refusal.failure, RestoreFailureCause::Diverged { segment: 2 }), "{refusal}");
     assert_eq!(refusal.nearest.before.map(|point| point.position.index), Some(1));
 }
 

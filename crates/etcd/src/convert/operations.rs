@@ -4,7 +4,7 @@ use bytes::Bytes;
 use mainstay_etcd_protocol::etcdserverpb::{
     DeleteRangeRequest, PutRequest, RangeRequest, RangeResponse, range_request,
 };
-use mainstay_kv::{Delete, Put, RangeAnswer, RangeQuery, SortOrder, SortTarget};
+use mainstay_kv::{Delete, Put, RangeOutcome, RangeQuery, SortOrder, SortTarget};
 use tonic::Status;
 
 use crate::{
@@ -95,7 +95,7 @@ pub(crate) fn delete_command(request: DeleteRangeRequest) -> Result<Delete, Stat
 }
 
 /// Converts a response; the header is missing.
-pub(crate) fn range_response(result: RangeAnswer) -> RangeResponse {
+pub(crate) fn range_response(result: RangeOutcome) -> RangeResponse {
     RangeResponse {
         header: None,
         kvs: pairs(result.pairs),

@@ -195,7 +195,7 @@ impl NestedRevisions {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use mainstay_kv::{DeleteOutcome, PutOutcome, RangeAnswer};
+    use mainstay_kv::{DeleteOutcome, PutOutcome, RangeOutcome};
 
     fn put_outcome() -> OperationOutcome {
         OperationOutcome::Put(PutOutcome { created: true, previous: None })
@@ -226,7 +226,7 @@ mod tests {
 
     #[test]
     fn a_read_before_the_first_write_of_a_transaction_carries_the_revision_before_it() {
-        let range = || OperationOutcome::Range(RangeAnswer::default());
+        let range = || OperationOutcome::Range(RangeOutcome::default());
         let nested = TxnOutcome { succeeded: true, operations: vec![range()] };
         let operations = vec![
             range(),

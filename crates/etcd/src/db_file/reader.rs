@@ -21,7 +21,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use mainstay_bbolt::{FileReader, ReadError, Source};
+use mainstay_bbolt::{FileBytes, FileReader, ReadError};
 use mainstay_etcd_protocol::mvccpb;
 use mainstay_kv::{
     Command, ENVELOPE_FORMAT, Envelope, Import, ImportedLease, KeyValue, LEASE_TTL_MS_MAX,
@@ -136,7 +136,7 @@ impl SavedDatabase {
     /// # Errors
     /// [`SavedDatabaseError`].
     pub fn read(
-        source: impl Source<Error = io::Error>,
+        source: impl FileBytes<Error = io::Error>,
         len: u64,
     ) -> Result<Self, SavedDatabaseError> {
         Self::read_with_omissions(source, len).map(|(database, _omitted)| database)
@@ -147,7 +147,7 @@ impl SavedDatabase {
     /// # Errors
     /// [`SavedDatabaseError`].
     pub fn read_with_omissions(
-        source: impl Source<Error = io::Error>,
+        source: impl FileBytes<Error = io::Error>,
         len: u64,
     ) -> Result<(Self, Vec<String>), SavedDatabaseError> {
         let (mut file, had_hash) = open(source, len)?;
@@ -169,7 +169,7 @@ impl SavedDatabase {
 }
 
 /// Opens a file of `len` bytes and verifies its hash, if it has one. Also returns whether it has.
-pub(crate) fn open<S: Source<Error = io::Error>>(
+pub(crate) fn open<S: FileBytes<Error = io::Error>>(
     mut source: S,
     len: u64,
 ) -> Result<(FileReader<S>, bool), SavedDatabaseError> {
@@ -182,7 +182,10 @@ pub(crate) fn open<S: Source<Error = io::Error>>(
 }
 
 /// Checks the first `len` bytes against the hash that follows them.
-fn verify(source: &mut impl Source<Error = io::Error>, len: u64) -> Result<(), SavedDatabaseError> {
+fn verify(
+    source: &mut impl FileBytes<Error = io::Error>,
+    len: u64,
+) -> Result<(), SavedDatabaseError> {
     let mut read = |offset, buffer: &mut [u8]| {
         let read = source.read_at(offset, buffer);
         read.map_err(|error| SavedDatabaseError::File(ReadError::Source(error)))
@@ -238,7 +241,7 @@ impl StoreBuilder {
         Ok(builder)
     }
 
-    fn leases<S: Source<Error = io::Error>>(
+    fn leases<S: FileBytes<Error = io::Error>>(
         &mut self,
         file: &mut FileReader<S>,
     ) -> Result<(), SavedDatabaseError> {
@@ -264,7 +267,7 @@ impl StoreBuilder {
         Ok(())
     }
 
-    fn keys<S: Source<Error = io::Error>>(
+    fn keys<S: FileBytes<Error = io::Error>>(
         &mut self,
         file: &mut FileReader<S>,
     ) -> Result<(), SavedDatabaseError> {
@@ -375,7 +378,7 @@ impl StoreBuilder {
 }
 
 /// The value of one row, if it is there.
-pub(crate) fn value<S: Source<Error = io::Error>>(
+pub(crate) fn value<S: FileBytes<Error = io::Error>>(
     file: &mut FileReader<S>,
     bucket: &str,
     key: &[u8],

@@ -49,7 +49,7 @@ const REVISION_LEN: usize = 17;
 
 /// The content of the file apart from the versions.
 #[derive(Debug, Clone)]
-pub(crate) struct FileMetadata {
+pub(crate) struct DatabaseMetadata {
     /// The leases with their times to live in milliseconds.
     leases: Vec<(u64, u64)>,
     /// 0 if nothing was compacted.
@@ -61,7 +61,7 @@ pub(crate) struct FileMetadata {
 }
 
 /// Receives the content of a file: the planner or the writer.
-trait BucketSink {
+trait BboltSink {
     fn bucket(&mut self, name: &str);
     fn entry(&mut self, key: &[u8], value: &[u8]);
 }
@@ -69,19 +69,19 @@ trait BucketSink {
 /// The first pass over the versions, which plans the file.
 pub(crate) struct DatabasePlanner {
     file: FilePlanner,
-    metadata: FileMetadata,
+    metadata: DatabaseMetadata,
 }
 
 /// The second pass, which writes it.
 pub(crate) struct DatabaseWriter {
     file: FileWriter,
-    metadata: FileMetadata,
+    metadata: DatabaseMetadata,
     /// The number of leases written so far.
     leases: usize,
     scratch: Vec<u8>,
 }
 
-impl FileMetadata {
+impl DatabaseMetadata {
     pub(crate) fn new(moment: &HistoryWalk, applied_index: u64, applied_term: u64) -> Self {
         Self {
             // As in etcd, a restored cluster has no alarms.
@@ -94,7 +94,7 @@ impl FileMetadata {
         }
     }
 
-    fn before_keys(&self, file: &mut impl BucketSink) {
+    fn before_keys(&self, file: &mut impl BboltSink) {
         file.bucket("alarm");
         file.bucket("auth");
         let auth = &self.auth;
@@ -116,7 +116,7 @@ impl FileMetadata {
     }
 
     /// Writes some leases from `first` on; returns their number.
-    fn leases(&self, first: usize, file: &mut impl BucketSink) -> usize {
+    fn leases(&self, first: usize, file: &mut impl BboltSink) -> usize {
         if first == 0 {
             file.bucket("lease");
         }
@@ -129,7 +129,7 @@ impl FileMetadata {
         some.len()
     }
 
-    fn after_leases(&self, file: &mut impl BucketSink) {
+    fn after_leases(&self, file: &mut impl BboltSink) {
         BUCKETS_BETWEEN.iter().for_each(|name| file.bucket(name));
         file.bucket("meta");
         file.entry(b"consistent_index", &self.applied_index.to_be_bytes());
@@ -144,7 +144,7 @@ impl FileMetadata {
     }
 }
 
-impl BucketSink for FilePlanner {
+impl BboltSink for FilePlanner {
     fn bucket(&mut self, name: &str) {
         Self::bucket(self, name);
     }
@@ -154,7 +154,7 @@ impl BucketSink for FilePlanner {
     }
 }
 
-impl BucketSink for FileWriter {
+impl BboltSink for FileWriter {
     fn bucket(&mut self, name: &str) {
         Self::bucket(self, name);
     }
@@ -165,7 +165,7 @@ impl BucketSink for FileWriter {
 }
 
 impl DatabasePlanner {
-    pub(crate) fn new(metadata: FileMetadata) -> Self {
+    pub(crate) fn new(metadata: DatabaseMetadata) -> Self {
         let mut file = FilePlanner::new();
         metadata.before_keys(&mut file);
         Self { file, metadata }
@@ -177,7 +177,7 @@ impl DatabasePlanner {
     }
 
     /// Returns the plan, and the content for the writer.
-    pub(crate) fn finish(mut self) -> (FilePlan, FileMetadata) {
+    pub(crate) fn finish(mut self) -> (FilePlan, DatabaseMetadata) {
         let mut leases = 0;
         loop {
             match self.metadata.leases(leases, &mut self.file) {
@@ -191,7 +191,7 @@ impl DatabasePlanner {
 }
 
 impl DatabaseWriter {
-    pub(crate) fn new(plan: FilePlan, metadata: FileMetadata) -> Self {
+    pub(crate) fn new(plan: FilePlan, metadata: DatabaseMetadata) -> Self {
         let mut file = FileWriter::new(plan);
         metadata.before_keys(&mut file);
         Self { file, metadata, leases: 0, scratch: Vec::new() }
@@ -360,8 +360,14 @@ mod tests {
             let leases = (1..5_000).map(|id| (id, 60_001)).collect();
             let (applied_index, applied_term) = (7, 3);
             let auth = Auth::default();
-            let metadata =
-                FileMetadata { leases, compact_revision, swept, applied_index, applied_term, auth };
+            let metadata = DatabaseMetadata {
+                leases,
+                compact_revision,
+                swept,
+                applied_index,
+                applied_term,
+                auth,
+            };
             let mut planner = DatabasePlanner::new(metadata);
             planner.version(PUT);
             let (plan, metadata) = planner.finish();

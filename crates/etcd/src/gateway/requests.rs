@@ -6,7 +6,7 @@
 use bytes::{Buf, Bytes};
 use futures_util::{Stream, stream};
 use http_body_util::BodyExt as _;
-use mainstay_service::request_limits::{BodyReservation, JsonScan};
+use mainstay_service::request_limits::{BodyReservation, JsonLimitScanner};
 use mainstay_world::{Instant, timeout};
 use tonic::{Status, body::Body};
 
@@ -78,7 +78,7 @@ impl JsonRequests {
 
     /// Reads to the end of the document that has begun, or of the body.
     async fn document(&mut self) -> Result<Vec<u8>, Status> {
-        let (mut scan, mut document) = (JsonScan::new(self.limits.lists), Vec::new());
+        let (mut scan, mut document) = (JsonLimitScanner::new(self.limits.lists), Vec::new());
         let deadline = Instant::now() + MESSAGE_TIMEOUT;
         loop {
             let end = scan.push(&self.unread).map_err(|excess| self.limits.refusal(excess))?;

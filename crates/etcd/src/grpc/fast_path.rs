@@ -36,18 +36,18 @@ pub(crate) fn has_fast_path<B>(request: &Request<B>) -> bool {
 }
 
 /// The response with a frame or an error.
-pub(crate) fn response(handled: Result<UnaryResponse, Status>) -> Response<AnswerBody> {
+pub(crate) fn response(handled: Result<UnaryResponse, Status>) -> Response<EtcdResponseBody> {
     match handled {
         Ok(frame) => {
             let mut response = Response::new(match frame {
-                UnaryResponse::Whole(frame) => AnswerBody::message(frame),
-                UnaryResponse::Large(message) => AnswerBody::general(message.into_body()),
+                UnaryResponse::Whole(frame) => EtcdResponseBody::message(frame),
+                UnaryResponse::Large(message) => EtcdResponseBody::general(message.into_body()),
             });
             let grpc = const { HeaderValue::from_static("application/grpc") };
             response.headers_mut().insert(CONTENT_TYPE, grpc);
             response
         }
-        Err(status) => error::response(&status).map(AnswerBody::general),
+        Err(status) => error::response(&status).map(EtcdResponseBody::general),
     }
 }
 
@@ -124,7 +124,7 @@ where
 }
 
 /// The body of a response of the etcd API.
-pub struct AnswerBody(BodyKind);
+pub struct EtcdResponseBody(BodyKind);
 
 enum BodyKind {
     /// One message and the status `OK`.
@@ -133,7 +133,7 @@ enum BodyKind {
     General(Body),
 }
 
-impl AnswerBody {
+impl EtcdResponseBody {
     const fn message(frame: Bytes) -> Self {
         Self(BodyKind::Message { frame: Some(frame), ended: false })
     }
@@ -143,7 +143,7 @@ impl AnswerBody {
     }
 }
 
-impl HttpBody for AnswerBody {
+impl HttpBody for EtcdResponseBody {
     type Data = Bytes;
     type Error = Status;
 
@@ -235,7 +235,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_response_is_its_message_and_the_status() {
-        let body = AnswerBody::message(Bytes::from_static(b"frame"));
+        let body = EtcdResponseBody::message(Bytes::from_static(b"frame"));
         assert_eq!(body.size_hint().exact(), None);
         let whole = body.collect().await.expect("can be read");
         assert_eq!(

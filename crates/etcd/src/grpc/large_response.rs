@@ -15,7 +15,7 @@ use mainstay_etcd_protocol::etcdserverpb::{
     DeleteRangeResponse, RangeResponse, ResponseHeader, TxnResponse, response_op::Response,
 };
 use mainstay_kv::KeyValue;
-use mainstay_service::RangeParts;
+use mainstay_service::ChunkedRange;
 use prost::{
     Message,
     encoding::{WireType, encode_key, encode_varint, encoded_len_varint, message},
@@ -48,7 +48,7 @@ const RESPONSE_TXN: u32 = 4;
 /// The frame with the message of a unary call.
 pub(crate) enum UnaryResponse {
     Whole(Bytes),
-    Large(Box<LazyMessage>),
+    Large(Box<LazilyEncodedResponse>),
 }
 
 /// Marks a response whose message arrives in several chunks.
@@ -57,15 +57,15 @@ pub(crate) struct ChunkedResponse;
 
 /// A message whose pairs are not encoded yet.
 #[derive(Default)]
-pub(crate) struct LazyMessage {
-    segments: VecDeque<Segment>,
+pub(crate) struct LazilyEncodedResponse {
+    segments: VecDeque<ResponsePart>,
     /// The length of the segments, once they are encoded.
     bytes: u64,
 }
 
-enum Segment {
+enum ResponsePart {
     Encoded(Vec<u8>),
-    Pairs { field: u32, parts: Box<RangeParts>, part: std::vec::IntoIter<KeyValue> },
+    Pairs { field: u32, parts: Box<ChunkedRange>, part: std::vec::IntoIter<KeyValue> },
 }
 
 /// The bytes of a pair as an element of a list whose field number is below 16.
@@ -74,9 +74,9 @@ pub(crate) fn pair_size(pair: &KeyValue) -> usize {
     1 + encoded_len_varint(bytes as u64) + bytes
 }
 
-impl LazyMessage {
+impl LazilyEncodedResponse {
     /// A `RangeResponse`.
-    pub(crate) fn range(header: Option<ResponseHeader>, parts: RangeParts) -> Self {
+    pub(crate) fn range(header: Option<ResponseHeader>, parts: ChunkedRange) -> Self {
         let (more, count) = (parts.more, signed(parts.count));
         let mut range = Self::of(&RangeResponse { header, ..RangeResponse::default() });
         range.push_pairs(KVS, parts);
@@ -85,7 +85,7 @@ impl LazyMessage {
     }
 
     /// `response` with its previous pairs, if it lacks them.
-    pub(crate) fn delete(response: &DeleteRangeResponse, previous: Option<RangeParts>) -> Self {
+    pub(crate) fn delete(response: &DeleteRangeResponse, previous: Option<ChunkedRange>) -> Self {
         let mut delete = Self::of(response);
         if let Some(previous) = previous {
             delete.push_pairs(PREV_KVS, previous);
@@ -96,7 +96,7 @@ impl LazyMessage {
     /// `response` with the pairs that it lacks; `parts` are those of `TxnParts`.
     pub(crate) fn txn(
         mut response: TxnResponse,
-        parts: &mut impl Iterator<Item = Option<RangeParts>>,
+        parts: &mut impl Iterator<Item = Option<ChunkedRange>>,
     ) -> Self {
         let operations = std::mem::take(&mut response.responses);
         let mut txn = Self::of(&response);
@@ -128,7 +128,7 @@ impl LazyMessage {
 
     fn prepend(&mut self, encoded: Vec<u8>) {
         self.bytes += encoded.len() as u64;
-        self.segments.push_front(Segment::Encoded(encoded));
+        self.segments.push_front(ResponsePart::Encoded(encoded));
     }
 
     fn append(&mut self, mut other: Self) {
@@ -136,10 +136,10 @@ impl LazyMessage {
         self.segments.append(&mut other.segments);
     }
 
-    fn push_pairs(&mut self, field: u32, parts: RangeParts) {
+    fn push_pairs(&mut self, field: u32, parts: ChunkedRange) {
         self.bytes += parts.bytes;
         let (parts, part) = (Box::new(parts), Vec::new().into_iter());
-        self.segments.push_back(Segment::Pairs { field, parts, part });
+        self.segments.push_back(ResponsePart::Pairs { field, parts, part });
     }
 
     /// A message that has this one as its only field.
@@ -182,8 +182,8 @@ impl LazyMessage {
             && let Some(segment) = self.segments.front_mut()
         {
             match segment {
-                Segment::Encoded(encoded) => chunk.append(encoded),
-                Segment::Pairs { field, parts, part } => {
+                ResponsePart::Encoded(encoded) => chunk.append(encoded),
+                ResponsePart::Pairs { field, parts, part } => {
                     if let Some(next) = part.next() {
                         message::encode(*field, &pair(next), &mut chunk);
                         continue;

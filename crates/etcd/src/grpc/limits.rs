@@ -8,7 +8,7 @@ use mainstay_etcd_protocol::schema::Method;
 use mainstay_kv::{ENVELOPE_BYTES_MAX, Settings, TXN_DEPTH_MAX, auth::NAME_LEN_MAX};
 use mainstay_service::{
     Access, RequestContext,
-    request_limits::{Excess, ListLimits},
+    request_limits::{ListLimitError, ListLimits},
 };
 use prost::{
     DecodeError,
@@ -119,13 +119,15 @@ impl MessageLimits {
     /// # Errors
     /// It exceeds a limit, or is malformed.
     pub(crate) fn check(&self, message: &[u8]) -> Result<(), Status> {
-        ListScan { limits: self, total: 0 }.message(self.input, message, 0).map(|_items| ())
+        RepeatedFieldScan { limits: self, total: 0 }
+            .message(self.input, message, 0)
+            .map(|_items| ())
     }
 
     /// The error for a message that exceeds a limit.
-    pub(crate) fn refusal(&self, excess: Excess) -> Status {
+    pub(crate) fn refusal(&self, excess: ListLimitError) -> Status {
         match excess {
-            Excess::Text(_) => error::request_too_large(),
+            ListLimitError::Text(_) => error::request_too_large(),
             _ if self.subject == MessageKind::Txn => error::too_many_operations(),
             _ => Status::invalid_argument(format!("etcdserver: {excess}")),
         }
@@ -133,13 +135,13 @@ impl MessageLimits {
 }
 
 /// One pass over an encoded message.
-struct ListScan<'a> {
+struct RepeatedFieldScan<'a> {
     limits: &'a MessageLimits,
     /// The items of all lists so far.
     total: u64,
 }
 
-impl ListScan<'_> {
+impl RepeatedFieldScan<'_> {
     /// Counts the items of a message as [`ListLimits::items`] defines it.
     fn message(
         &mut self,
@@ -150,7 +152,7 @@ impl ListScan<'_> {
         let MessageLimits { lists, subject, .. } = *self.limits;
         // A level of transactions is two messages: the transaction and its operation.
         if depth > 2 * TXN_DEPTH_MAX {
-            return Err(self.limits.refusal(Excess::Depth));
+            return Err(self.limits.refusal(ListLimitError::Depth));
         }
         let mut lengths = [0; LISTS_MAX];
         let (mut longest, mut nested) = (0_u64, 0_u64);
@@ -180,10 +182,10 @@ impl ListScan<'_> {
                 _ => {}
             }
             if longest + nested > lists.items {
-                return Err(self.limits.refusal(Excess::Items(lists.items)));
+                return Err(self.limits.refusal(ListLimitError::Items(lists.items)));
             }
             if self.total > lists.total {
-                return Err(self.limits.refusal(Excess::Total(lists.total)));
+                return Err(self.limits.refusal(ListLimitError::Total(lists.total)));
             }
         }
         Ok(longest + nested)

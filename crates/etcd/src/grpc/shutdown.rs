@@ -10,7 +10,7 @@ use std::{
 };
 
 use futures_util::Stream;
-use mainstay_world::WhenWoken;
+use mainstay_world::PollWhenWoken;
 use tokio::sync::watch;
 use tonic::Status;
 
@@ -37,16 +37,16 @@ pub(crate) fn until<T: 'static>(
     stream: ResponseStream<T>,
     end: impl Future<Output = Status> + Send + 'static,
 ) -> ResponseStream<T> {
-    Box::pin(EndableStream { stream, end: WhenWoken::new(end), ended: false })
+    Box::pin(ShutdownAwareStream { stream, end: PollWhenWoken::new(end), ended: false })
 }
 
-struct EndableStream<T> {
+struct ShutdownAwareStream<T> {
     stream: ResponseStream<T>,
-    end: WhenWoken<'static, Status>,
+    end: PollWhenWoken<'static, Status>,
     ended: bool,
 }
 
-impl<T> Stream for EndableStream<T> {
+impl<T> Stream for ShutdownAwareStream<T> {
     type Item = Result<T, Status>;
 
     fn poll_next(

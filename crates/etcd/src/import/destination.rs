@@ -16,10 +16,10 @@ use mainstay_client::{
 use mainstay_world::{self as world, Net};
 
 use super::{
-    ImportError, ImportProgress, OnProgress, SourceData,
+    ImportError, ImportProgress, ImportSourceData, OnProgress,
     etcd_client::{EtcdClient, EtcdError, EtcdStatus},
     limit_check::step_bytes,
-    spool::Spool,
+    spool::ImportSpool,
 };
 
 /// The size limit for the pairs of a step, which leaves some room within the limit for a log entry.
@@ -37,7 +37,7 @@ const FORMAT_CHECKS_MAX: u32 = 50;
 const FORMAT_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The destination cluster.
-pub(super) struct Destination<'a> {
+pub(super) struct ImportDestination<'a> {
     client: &'a Client,
     cluster: Cluster,
     state: ImportState,
@@ -54,7 +54,7 @@ pub(super) struct DestinationLimits {
     pub(super) lease_ttl_ms_min: u64,
 }
 
-impl<'a> Destination<'a> {
+impl<'a> ImportDestination<'a> {
     /// Queries the state of the cluster.
     pub(super) async fn connect(
         client: &'a Client,
@@ -169,7 +169,7 @@ impl<'a> Destination<'a> {
     /// time to live.
     pub(super) async fn forget_what_changed(
         &mut self,
-        data: &SourceData,
+        data: &ImportSourceData,
         progress: OnProgress<'_>,
     ) -> Result<(), ImportError> {
         let revision = self.state.revision;
@@ -228,7 +228,7 @@ impl<'a> Destination<'a> {
     /// Writes the keys that have not arrived yet. A step contains whole revisions only.
     pub(super) async fn write_pairs(
         &mut self,
-        spool: &Spool,
+        spool: &ImportSpool,
         progress: OnProgress<'_>,
     ) -> Result<(), ImportError> {
         progress(ImportProgress::Keys(spool.count_up_to(self.state.revision)?));

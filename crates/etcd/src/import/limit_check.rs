@@ -4,7 +4,7 @@
 use mainstay_client::KeyValue;
 
 use super::{
-    ImportError, SourceData,
+    ImportError, ImportSourceData,
     destination::{DestinationLimits, STEP_BYTES_MAX},
     spool::KEY_OVERHEAD_BYTES,
 };
@@ -16,24 +16,24 @@ const PAIR_OVERHEAD_BYTES: usize = 160;
 const NAMED_MAX: usize = 10;
 
 /// The result of the check.
-pub(super) struct LimitCheck {
+pub(super) struct ImportLimitCheck {
     /// The lowest mod revision of all keys; `None` if there are no keys.
     pub(super) first_revision: Option<u64>,
     limits: DestinationLimits,
     /// The logical size of the data in the destination, as counted by its quota.
     bytes: u64,
-    oversized: Violations,
-    oversized_revisions: Violations,
+    oversized: LimitViolations,
+    oversized_revisions: LimitViolations,
 }
 
 /// Items that exceed a limit: the names of the first few, and their number.
 #[derive(Default)]
-struct Violations {
+struct LimitViolations {
     named: Vec<String>,
     count: u64,
 }
 
-impl Violations {
+impl LimitViolations {
     fn add(&mut self, name: impl FnOnce() -> String) {
         self.count += 1;
         if self.named.len() < NAMED_MAX {
@@ -48,15 +48,18 @@ impl Violations {
     }
 }
 
-impl LimitCheck {
+impl ImportLimitCheck {
     /// Checks all keys.
-    pub(super) fn of(data: &SourceData, limits: DestinationLimits) -> Result<Self, ImportError> {
+    pub(super) fn of(
+        data: &ImportSourceData,
+        limits: DestinationLimits,
+    ) -> Result<Self, ImportError> {
         let mut check = Self {
             first_revision: None,
             limits,
             bytes: data.leases.len() as u64 * KEY_OVERHEAD_BYTES,
-            oversized: Violations::default(),
-            oversized_revisions: Violations::default(),
+            oversized: LimitViolations::default(),
+            oversized_revisions: LimitViolations::default(),
         };
         let mut revision = (0, 0_usize);
         for pair in data.spool.after(0) {

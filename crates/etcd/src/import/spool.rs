@@ -31,23 +31,23 @@ const CACHE_BYTES: u64 = 64 * 1024 * 1024;
 pub(super) const KEY_OVERHEAD_BYTES: u64 = 64;
 
 /// The keys that were read. Dropping it deletes them.
-pub(super) struct Spool {
+pub(super) struct ImportSpool {
     /// From mod revision and key to the key's numbers and the offset of its value.
     index: sled::Db,
     values: File,
-    fingerprint: Fingerprint,
+    fingerprint: KeyspaceChecksum,
     _directory: TempDir,
 }
 
 /// A checksum over a sequence of keys with all their fields, to compare source and destination.
 #[derive(Clone, Default)]
-pub(super) struct Fingerprint {
+pub(super) struct KeyspaceChecksum {
     hash: Xxh3,
     keys: u64,
     bytes: u64,
 }
 
-impl Spool {
+impl ImportSpool {
     /// Creates an empty spool in `parent`.
     pub(super) fn new(parent: &Path) -> Result<Self, ImportError> {
         let create = || -> io::Result<Self> {
@@ -59,7 +59,7 @@ impl Spool {
             Ok(Self {
                 index: config.cache_capacity(CACHE_BYTES).flush_every_ms(None).open()?,
                 values: tempfile::tempfile_in(parent)?,
-                fingerprint: Fingerprint::default(),
+                fingerprint: KeyspaceChecksum::default(),
                 _directory: directory,
             })
         };
@@ -84,7 +84,7 @@ impl Spool {
     }
 
     /// The checksum over all keys, in the order in which they were added.
-    pub(super) const fn fingerprint(&self) -> &Fingerprint {
+    pub(super) const fn fingerprint(&self) -> &KeyspaceChecksum {
         &self.fingerprint
     }
 
@@ -133,7 +133,7 @@ fn index_key(pair: &KeyValue) -> Vec<u8> {
     [&pair.mod_revision.to_be_bytes()[..], &pair.key].concat()
 }
 
-impl Fingerprint {
+impl KeyspaceChecksum {
     /// Adds the next key.
     pub(super) fn add(&mut self, pair: &KeyValue) {
         self.hash.update(&head(pair));
@@ -193,7 +193,7 @@ mod tests {
     #[test]
     fn keys_come_back_by_revision_and_keys_of_one_revision_by_key() {
         let parent = tempfile::tempdir().expect("a directory");
-        let mut spool = Spool::new(parent.path()).expect("is created");
+        let mut spool = ImportSpool::new(parent.path()).expect("is created");
         for pair in [pair("a", 256), pair("b", 4), pair("c", 256), pair("", 3)] {
             spool.push(&pair).expect("is written");
         }
@@ -207,7 +207,7 @@ mod tests {
     #[test]
     fn a_key_is_found_only_with_all_its_fields_and_nothing_stays_on_disk() {
         let parent = tempfile::tempdir().expect("a directory");
-        let mut spool = Spool::new(parent.path()).expect("is created");
+        let mut spool = ImportSpool::new(parent.path()).expect("is created");
         spool.push(&pair("a", 9)).expect("is written");
         let other_value = KeyValue { value: Bytes::from_static(b"777"), ..pair("a", 9) };
         let found = [pair("a", 9), pair("a", 8), pair("b", 9), other_value]
@@ -220,7 +220,7 @@ mod tests {
     #[test]
     fn a_fingerprint_depends_on_every_field_and_on_the_order() {
         let of = |pairs: &[KeyValue]| {
-            let mut fingerprint = Fingerprint::default();
+            let mut fingerprint = KeyspaceChecksum::default();
             pairs.iter().for_each(|pair| fingerprint.add(pair));
             fingerprint.value()
         };

@@ -7,7 +7,7 @@
 use std::{fs::File, io, os::unix::fs::FileExt as _, path::Path};
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
-use mainstay_bbolt::Source;
+use mainstay_bbolt::FileBytes;
 use mainstay_etcd_protocol::{
     authpb::UserAddOptions,
     etcdserverpb::{
@@ -24,7 +24,7 @@ use crate::db_file::reader::users::{SavedRole, SavedUser, SavedUsers};
 
 struct SnapshotFile(File);
 
-impl Source for SnapshotFile {
+impl FileBytes for SnapshotFile {
     type Error = io::Error;
 
     fn read_at(&mut self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {

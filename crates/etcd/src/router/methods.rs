@@ -1,7 +1,7 @@
 //! The handler of every gRPC method.
 
 use crate::{
-    grpc::{Handler, decode, encoded, frames::framed, large_response::UnaryResponse},
+    grpc::{GrpcHandler, decode, encoded, frames::framed, large_response::UnaryResponse},
     services::{
         auth, cluster, election, health,
         kv::{self, range_stream},
@@ -12,7 +12,7 @@ use crate::{
 /// Adapts an `async fn(api, &context, Request) -> Result<Response, Status>`.
 macro_rules! unary {
     ($function:path) => {
-        Handler::Unary(|api, context, message| {
+        GrpcHandler::Unary(|api, context, message| {
             Box::pin(async move {
                 framed(&$function(api, &context, decode(message)?).await?).map(UnaryResponse::Whole)
             })
@@ -23,7 +23,7 @@ macro_rules! unary {
 /// Adapts an `async fn(api, &context, Request) -> Result<UnaryResponse, Status>`.
 macro_rules! unary_of_any_size {
     ($function:path) => {
-        Handler::Unary(|api, context, message| {
+        GrpcHandler::Unary(|api, context, message| {
             Box::pin(async move { $function(api, &context, decode(message)?).await })
         })
     };
@@ -32,14 +32,14 @@ macro_rules! unary_of_any_size {
 /// Adapts a `fn(api, context, Request) -> Result<ResponseStream<Response>, Status>`.
 macro_rules! server_stream {
     ($function:path) => {
-        Handler::ServerStream(|api, context, message| {
+        GrpcHandler::ServerStream(|api, context, message| {
             $function(api, context, decode(message)?).map(encoded)
         })
     };
 }
 
 /// The handler of the method at `path`.
-pub(crate) fn handler(path: &str) -> Option<Handler> {
+pub(crate) fn handler(path: &str) -> Option<GrpcHandler> {
     Some(match path {
         "/etcdserverpb.KV/Range" => unary_of_any_size!(kv::range),
         "/etcdserverpb.KV/Put" => unary!(kv::put),
@@ -47,10 +47,10 @@ pub(crate) fn handler(path: &str) -> Option<Handler> {
         "/etcdserverpb.KV/Txn" => unary_of_any_size!(kv::txn),
         "/etcdserverpb.KV/RangeStream" => server_stream!(range_stream::stream),
         "/etcdserverpb.KV/Compact" => unary!(kv::compact),
-        "/etcdserverpb.Watch/Watch" => Handler::BothStreams(watch::watch),
+        "/etcdserverpb.Watch/Watch" => GrpcHandler::BothStreams(watch::watch),
         "/etcdserverpb.Lease/LeaseGrant" => unary!(lease::grant),
         "/etcdserverpb.Lease/LeaseRevoke" => unary!(lease::revoke),
-        "/etcdserverpb.Lease/LeaseKeepAlive" => Handler::BothStreams(lease::keep_alive),
+        "/etcdserverpb.Lease/LeaseKeepAlive" => GrpcHandler::BothStreams(lease::keep_alive),
         "/etcdserverpb.Lease/LeaseTimeToLive" => unary!(lease::time_to_live),
         "/etcdserverpb.Lease/LeaseLeases" => unary!(lease::leases),
         "/etcdserverpb.Cluster/MemberList" => unary!(cluster::member_list),
@@ -107,9 +107,9 @@ mod tests {
     fn every_method_of_the_protocol_has_a_handler_of_its_kind() {
         for method in METHODS.iter() {
             let streams = handler(method.path).map(|handler| match handler {
-                Handler::Unary(_) => (false, false),
-                Handler::ServerStream(_) => (false, true),
-                Handler::BothStreams(_) => (true, true),
+                GrpcHandler::Unary(_) => (false, false),
+                GrpcHandler::ServerStream(_) => (false, true),
+                GrpcHandler::BothStreams(_) => (true, true),
             });
             let wanted = (method.client_streams, method.server_streams);
             assert_eq!(streams, Some(wanted), "{}", method.path);

@@ -4,7 +4,7 @@
 //! its identity when it is added, it becomes a voter once it has caught up, and no change may lower
 //! the number of failures that the cluster tolerates.
 
-use mainstay_consensus::{MemberChange, MemberRequest, MemberStatus, MemberWish};
+use mainstay_consensus::{MemberChange, MemberOperation, MemberRequest, MemberStatus};
 use mainstay_etcd_protocol::etcdserverpb::{
     Member, MemberAddRequest, MemberAddResponse, MemberListRequest, MemberListResponse,
     MemberPromoteRequest, MemberPromoteResponse, MemberRemoveRequest, MemberRemoveResponse,
@@ -40,7 +40,7 @@ pub(crate) async fn member_add(
     let MemberAddRequest { peer_ur_ls, .. } = request;
     let authorized = api.authorize(context, "change_members", Access::Administer).await?;
     let peer_address = address(&peer_ur_ls)?;
-    let change = change(api, context, MemberWish::Add { peer_address, id: None }).await?;
+    let change = change(api, context, MemberOperation::Add { peer_address, id: None }).await?;
     let members = members(api, &authorized);
     let added = |member: &&Member| member.id == change.id;
     let member = members.iter().find(added).cloned().unwrap_or_else(|| Member {
@@ -60,7 +60,7 @@ pub(crate) async fn member_remove(
 ) -> Result<MemberRemoveResponse, Status> {
     let MemberRemoveRequest { id } = request;
     let authorized = api.authorize(context, "change_members", Access::Status).await?;
-    change(api, context, MemberWish::Remove { id }).await?;
+    change(api, context, MemberOperation::Remove { id }).await?;
     let members = members(api, &authorized).into_iter().filter(|member| member.id != id).collect();
     Ok(MemberRemoveResponse { header: header(api), members })
 }
@@ -74,7 +74,7 @@ pub(crate) async fn member_update(
     let authorized = api.authorize(context, "change_members", Access::Administer).await?;
     let mut record = member(&authorized, id)?.record;
     record.peer_address = address(&peer_ur_ls)?;
-    change(api, context, MemberWish::Describe(record)).await?;
+    change(api, context, MemberOperation::Describe(record)).await?;
     let members = members(api, &authorized);
     Ok(MemberUpdateResponse { header: header(api), members })
 }
@@ -89,7 +89,7 @@ pub(crate) async fn member_promote(
     if member(&authorized, id)?.voter {
         return Err(error::not_a_learner());
     }
-    change(api, context, MemberWish::Promote { id }).await?;
+    change(api, context, MemberOperation::Promote { id }).await?;
     let members = members(api, &authorized);
     Ok(MemberPromoteResponse { header: header(api), members })
 }
@@ -97,7 +97,7 @@ pub(crate) async fn member_promote(
 async fn change(
     api: &ApiState,
     context: &RequestContext,
-    wish: MemberWish,
+    wish: MemberOperation,
 ) -> Result<MemberChange, Status> {
     let request = MemberRequest { wish, force: false, dry_run: false };
     let changed =

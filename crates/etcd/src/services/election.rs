@@ -15,7 +15,7 @@ use tonic::Status;
 use crate::{
     convert::{key_range::prefix, key_value::pair, signed},
     grpc::shutdown::{ResponseStream, until_stopped},
-    services::wait_queue::{QueueClient, watch_end_status},
+    services::wait_queue::{WaitQueueClient, watch_end_status},
     state::ApiState,
 };
 
@@ -25,7 +25,7 @@ pub(crate) async fn campaign(
     request: CampaignRequest,
 ) -> Result<CampaignResponse, Status> {
     let CampaignRequest { name, lease, value } = request;
-    let client = QueueClient::new(api, context);
+    let client = WaitQueueClient::new(api, context);
     let entry = client.enqueue(&name, lease, value.clone()).await?;
     // As in etcd, the header is that of the first write, not of the later ones.
     let header = Some(entry.header);
@@ -54,7 +54,7 @@ pub(crate) async fn proclaim(
     let LeaderKey { key, rev, lease, .. } = leader.ok_or_else(leader_key_missing)?;
     let lease = lease.cast_unsigned();
     let written =
-        QueueClient::new(api, context).write(key, rev.cast_unsigned(), lease, value).await?;
+        WaitQueueClient::new(api, context).write(key, rev.cast_unsigned(), lease, value).await?;
     match written {
         Some(header) => Ok(ProclaimResponse { header: Some(header) }),
         None => Err(not_leader()),
@@ -67,7 +67,7 @@ pub(crate) async fn leader(
     request: LeaderRequest,
 ) -> Result<LeaderResponse, Status> {
     let LeaderRequest { name } = request;
-    match QueueClient::new(api, context).first(&name).await? {
+    match WaitQueueClient::new(api, context).first(&name).await? {
         (Some(leader), revision) => Ok(response(api, leader, revision)),
         (None, _) => Err(Status::unknown("election: no leader")),
     }
@@ -79,7 +79,8 @@ pub(crate) fn observe(
     request: LeaderRequest,
 ) -> Result<ResponseStream<LeaderResponse>, Status> {
     let LeaderRequest { name } = request;
-    let observer = Observer { client: QueueClient::new(api, &context), name, leader: None };
+    let observer =
+        ElectionObserver { client: WaitQueueClient::new(api, &context), name, leader: None };
     let leaders = stream::try_unfold(observer, |mut observer| async move {
         Ok::<_, Status>(Some((observer.next().await?, observer)))
     });
@@ -93,19 +94,19 @@ pub(crate) async fn resign(
 ) -> Result<ResignResponse, Status> {
     let ResignRequest { leader } = request;
     let LeaderKey { key, rev, .. } = leader.ok_or_else(leader_key_missing)?;
-    let header = QueueClient::new(api, context).dequeue(key, rev.cast_unsigned()).await?;
+    let header = WaitQueueClient::new(api, context).dequeue(key, rev.cast_unsigned()).await?;
     Ok(ResignResponse { header: Some(header) })
 }
 
 /// Observes the leaders of an election.
-struct Observer {
-    client: QueueClient,
+struct ElectionObserver {
+    client: WaitQueueClient,
     name: Bytes,
     /// The watch of the present leader's key.
     leader: Option<Watch>,
 }
 
-impl Observer {
+impl ElectionObserver {
     /// Waits for the next leader, or for the next value that the present one proclaims.
     async fn next(&mut self) -> Result<LeaderResponse, Status> {
         loop {

@@ -10,12 +10,14 @@ use mainstay_etcd_protocol::etcdserverpb::{
     PutResponse, RangeRequest, RangeResponse, TxnRequest, TxnResponse,
 };
 use mainstay_kv::{Delete, Operation, OperationOutcome, RangeEnd, RangeQuery, Refusal, Txn};
-use mainstay_service::{Consistency, Door, DoorError, Priority, RequestContext, TxnParts};
+use mainstay_service::{
+    ChunkedTxnResult, Consistency, Priority, RequestContext, Service, ServiceError,
+};
 use prost::Message;
 use tonic::Status;
 
 use crate::{
-    alarms::WriteEffect,
+    alarms::StoreSizeEffect,
     convert::{
         key_value::{pair, pairs},
         operations::{delete_command, put_command, range_query, range_response},
@@ -24,7 +26,7 @@ use crate::{
     error,
     grpc::{
         frames::framed,
-        large_response::{LazyMessage, UnaryResponse, pair_size},
+        large_response::{LazilyEncodedResponse, UnaryResponse, pair_size},
         limits::request_bytes_max,
     },
     state::ApiState,
@@ -57,7 +59,7 @@ async fn range_in_parts(
 ) -> Result<UnaryResponse, Status> {
     let read = api.service.range_in_parts(context, consistency, query, pair_size).await;
     let read = read.map_err(error::from_service)?;
-    LazyMessage::range(Some(api.header_at(read.revision)), read.value).framed()
+    LazilyEncodedResponse::range(Some(api.header_at(read.revision)), read.value).framed()
 }
 
 pub(crate) async fn put(
@@ -65,7 +67,7 @@ pub(crate) async fn put(
     context: &RequestContext,
     request: PutRequest,
 ) -> Result<PutResponse, Status> {
-    api.may_write(context, WriteEffect::Grows).await?;
+    api.may_write(context, StoreSizeEffect::Grows).await?;
     check_size(api, &request)?;
     let written =
         api.service.put(context, put_command(request)?).await.map_err(error::from_service)?;
@@ -79,11 +81,11 @@ pub(crate) async fn delete_range(
     context: &RequestContext,
     request: DeleteRangeRequest,
 ) -> Result<UnaryResponse, Status> {
-    api.may_write(context, WriteEffect::Frees).await?;
+    api.may_write(context, StoreSizeEffect::Frees).await?;
     let delete = delete_command(request)?;
     let with_previous = delete.want_previous.then(|| delete.clone());
     let written = match (api.service.delete(context, delete).await, with_previous) {
-        (Err(DoorError::Refused(Refusal::AnswerTooLarge { .. })), Some(delete)) => {
+        (Err(ServiceError::Refused(Refusal::AnswerTooLarge { .. })), Some(delete)) => {
             return Box::pin(delete_in_parts(api, context, delete)).await;
         }
         (written, _delete) => written.map_err(error::from_service)?,
@@ -102,7 +104,7 @@ async fn delete_in_parts(
     let success = vec![Operation::Delete(delete)];
     let txn = Txn { compares: Vec::new(), success, failure: Vec::new() };
     let done = api.service.txn_in_parts(context, Consistency::Linearizable, txn, pair_size).await;
-    let TxnParts { mut result, mut parts } = done.map_err(error::from_service)?;
+    let ChunkedTxnResult { mut result, mut parts } = done.map_err(error::from_service)?;
     let Some(OperationOutcome::Deleted(outcome)) = result.outcome.operations.pop() else {
         return Err(Status::internal(
             "etcdserver: the delete was applied, but its outcome is missing",
@@ -113,7 +115,7 @@ async fn delete_in_parts(
         deleted: signed(outcome.deleted),
         prev_kvs: pairs(outcome.previous),
     };
-    LazyMessage::delete(&response, parts.pop().flatten()).framed()
+    LazilyEncodedResponse::delete(&response, parts.pop().flatten()).framed()
 }
 
 pub(crate) async fn txn(
@@ -122,14 +124,15 @@ pub(crate) async fn txn(
     request: TxnRequest,
 ) -> Result<UnaryResponse, Status> {
     if !txn::only_reads(&request) {
-        let write = if txn::has_put(&request) { WriteEffect::Grows } else { WriteEffect::Frees };
+        let write =
+            if txn::has_put(&request) { StoreSizeEffect::Grows } else { StoreSizeEffect::Frees };
         api.may_write(context, write).await?;
         check_size(api, &request)?;
     }
     let consistency = consistency(txn::is_serializable(&request));
     let operations_max = api.service.settings().txn_operations_max;
     let txn = txn::read(request, operations_max)?;
-    if Door::may_need_parts(&txn) {
+    if Service::may_need_parts(&txn) {
         return Box::pin(txn_in_parts(api, context, consistency, txn)).await;
     }
     let result = api.service.txn(context, consistency, txn).await.map_err(error::from_service)?;
@@ -144,13 +147,13 @@ async fn txn_in_parts(
     txn: Txn,
 ) -> Result<UnaryResponse, Status> {
     let done = api.service.txn_in_parts(context, consistency, txn, pair_size).await;
-    let TxnParts { result, parts } = done.map_err(error::from_service)?;
+    let ChunkedTxnResult { result, parts } = done.map_err(error::from_service)?;
     let header = Some(api.header_at(result.revision));
     let response = TxnResponse { header, ..txn::write(result.outcome, result.revision) };
     if parts.is_empty() {
         return whole(&response);
     }
-    LazyMessage::txn(response, &mut parts.into_iter()).framed()
+    LazilyEncodedResponse::txn(response, &mut parts.into_iter()).framed()
 }
 
 fn whole(response: &impl Message) -> Result<UnaryResponse, Status> {
@@ -163,7 +166,7 @@ pub(crate) async fn compact(
     request: CompactionRequest,
 ) -> Result<CompactionResponse, Status> {
     let CompactionRequest { revision, .. } = request;
-    api.may_write(context, WriteEffect::Frees).await?;
+    api.may_write(context, StoreSizeEffect::Frees).await?;
     // A negative revision is refused like revision 0.
     let revision = u64::try_from(revision).unwrap_or_default();
     let written = api.service.compact(context, revision).await.map_err(error::from_service)?;

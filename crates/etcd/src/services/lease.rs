@@ -12,11 +12,11 @@ use mainstay_etcd_protocol::etcdserverpb::{
     LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
 };
 use mainstay_kv::Refusal;
-use mainstay_service::{Consistency, DoorError, RequestContext};
+use mainstay_service::{Consistency, RequestContext, ServiceError};
 use tonic::Status;
 
 use crate::{
-    alarms::{WriteEffect, is_alarm},
+    alarms::{StoreSizeEffect, is_alarm},
     convert::signed,
     error,
     grpc::{
@@ -41,7 +41,7 @@ pub(crate) async fn grant(
     request: LeaseGrantRequest,
 ) -> Result<LeaseGrantResponse, Status> {
     let LeaseGrantRequest { ttl, id } = request;
-    api.may_write(context, WriteEffect::Grows).await?;
+    api.may_write(context, StoreSizeEffect::Grows).await?;
     // A negative time to live becomes the minimum, like all that are too short.
     let ttl_ms = u64::try_from(ttl).unwrap_or_default().saturating_mul(MS_PER_SECOND);
     let granted = api.service.lease_grant(context, id.cast_unsigned(), ttl_ms).await;
@@ -61,7 +61,7 @@ pub(crate) async fn revoke(
     request: LeaseRevokeRequest,
 ) -> Result<LeaseRevokeResponse, Status> {
     let LeaseRevokeRequest { id } = request;
-    api.may_write(context, WriteEffect::Frees).await?;
+    api.may_write(context, StoreSizeEffect::Frees).await?;
     let revoked =
         api.service.lease_revoke(context, id.cast_unsigned()).await.map_err(error::from_service)?;
     let header = Some(api.header_at(revoked.revision));
@@ -135,7 +135,7 @@ async fn renew(
     let kept = api.service.lease_keep_alive(context, id.cast_unsigned()).await;
     let ttl = match kept {
         Ok(kept) => seconds_up(kept.outcome),
-        Err(DoorError::Refused(Refusal::LeaseNotFound { .. })) => {
+        Err(ServiceError::Refused(Refusal::LeaseNotFound { .. })) => {
             sabotage::ttl_of_missing_lease(api.service.buggify(), 0)
         }
         Err(error) => return Err(error::from_service(error)),

@@ -8,7 +8,7 @@ use mainstay_kv::{Delete, KeyRange};
 use mainstay_service::RequestContext;
 use tonic::Status;
 
-use crate::{error, services::wait_queue::QueueClient, state::ApiState};
+use crate::{error, services::wait_queue::WaitQueueClient, state::ApiState};
 
 pub(crate) async fn lock(
     api: &Arc<ApiState>,
@@ -16,7 +16,7 @@ pub(crate) async fn lock(
     request: LockRequest,
 ) -> Result<LockResponse, Status> {
     let LockRequest { name, lease } = request;
-    let client = QueueClient::new(api, context);
+    let client = WaitQueueClient::new(api, context);
     let entry = client.enqueue(&name, lease, Bytes::new()).await?;
     let key = entry.key.clone();
     let header = Some(client.wait_until_first(entry).await?);

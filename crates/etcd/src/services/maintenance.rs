@@ -14,7 +14,7 @@ use mainstay_etcd_protocol::etcdserverpb::{
     alarm_request::AlarmAction, downgrade_request::DowngradeAction,
 };
 use mainstay_kv::{LEASE_TTL_MS_MAX, Refusal};
-use mainstay_service::{Access, DoorError, RequestContext};
+use mainstay_service::{Access, RequestContext, ServiceError};
 use tonic::Status;
 
 use self::key_hash::key_hash;
@@ -87,7 +87,7 @@ pub(crate) async fn alarm(
             let raised = api.service.lease_grant(context, lease_of(&alarm), LEASE_TTL_MS_MAX).await;
             api.alarm_gate.catch_up(context.deadline).await;
             match raised {
-                Ok(_) | Err(DoorError::Refused(Refusal::LeaseExists { .. })) => vec![alarm],
+                Ok(_) | Err(ServiceError::Refused(Refusal::LeaseExists { .. })) => vec![alarm],
                 Err(error) => return Err(error::from_service(error)),
             }
         }
@@ -96,7 +96,7 @@ pub(crate) async fn alarm(
             api.alarm_gate.catch_up(context.deadline).await;
             match cleared {
                 Ok(_) => vec![alarm],
-                Err(DoorError::Refused(Refusal::LeaseNotFound { .. })) => Vec::new(),
+                Err(ServiceError::Refused(Refusal::LeaseNotFound { .. })) => Vec::new(),
                 Err(error) => return Err(error::from_service(error)),
             }
         }
@@ -162,7 +162,7 @@ pub(crate) async fn move_leader(
         return Err(error::not_leader());
     }
     match api.service.transfer_leadership(context, Some(target_id)).await {
-        Ok(_) | Err(DoorError::HandOver(HandOverError::AlreadyLeads { .. })) => {
+        Ok(_) | Err(ServiceError::HandOver(HandOverError::AlreadyLeads { .. })) => {
             // etcd sends no header here.
             Ok(MoveLeaderResponse { header: None })
         }

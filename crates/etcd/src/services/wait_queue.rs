@@ -10,7 +10,7 @@ use bytes::Bytes;
 use mainstay_etcd_protocol::etcdserverpb::ResponseHeader;
 use mainstay_kv::{
     Compare, Delete, EventKind, KeyRange, KeyValue, Operand, Operation, OperationOutcome, Put,
-    RangeAnswer, RangeQuery, Relation, SortOrder, SortTarget, Txn,
+    RangeOutcome, RangeQuery, Relation, SortOrder, SortTarget, Txn,
 };
 use mainstay_service::{
     Consistency, Read, RequestContext, TxnResult, Watch, WatchMessage, WatchRequest,
@@ -18,7 +18,7 @@ use mainstay_service::{
 use tokio::sync::oneshot;
 use tonic::Status;
 
-use crate::{alarms::WriteEffect, error, grpc::context::with_new_deadline, state::ApiState};
+use crate::{alarms::StoreSizeEffect, error, grpc::context::with_new_deadline, state::ApiState};
 
 /// The time to live of the lease for a client without one, as in etcd's sessions.
 const LEASE_TTL_MS: u64 = 60_000;
@@ -28,13 +28,13 @@ const LEASE_TTL_MS: u64 = 60_000;
 /// All operations run with the context of its call. Since it may wait for a long time, each has a
 /// deadline of its own.
 #[derive(Clone)]
-pub(crate) struct QueueClient {
+pub(crate) struct WaitQueueClient {
     pub(crate) api: Arc<ApiState>,
     context: RequestContext,
 }
 
 /// A client's key in a queue.
-pub(crate) struct QueueEntry {
+pub(crate) struct WaitQueueEntry {
     prefix: Bytes,
     /// The key of the client.
     pub(crate) key: Bytes,
@@ -50,7 +50,7 @@ pub(crate) struct QueueEntry {
     cancel_guard: oneshot::Sender<()>,
 }
 
-impl QueueClient {
+impl WaitQueueClient {
     pub(crate) fn new(api: &Arc<ApiState>, context: &RequestContext) -> Self {
         Self { api: Arc::clone(api), context: context.clone() }
     }
@@ -61,9 +61,9 @@ impl QueueClient {
         name: &[u8],
         lease: i64,
         value: Bytes,
-    ) -> Result<QueueEntry, Status> {
+    ) -> Result<WaitQueueEntry, Status> {
         let Self { api, context } = self;
-        api.may_write(context, WriteEffect::Grows).await?;
+        api.may_write(context, StoreSizeEffect::Grows).await?;
         let lease = match lease.cast_unsigned() {
             0 => {
                 let granted =
@@ -95,7 +95,7 @@ impl QueueClient {
         let revision = before.as_ref().map_or(result.revision, |pair| pair.create_revision);
         let value_before = before.map(|pair| pair.value);
         let cancel_guard = self.cancellation_guard(key.clone(), revision);
-        Ok(QueueEntry { prefix, key, revision, lease, header, value_before, cancel_guard })
+        Ok(WaitQueueEntry { prefix, key, revision, lease, header, value_before, cancel_guard })
     }
 
     /// Starts the task that deletes the key if the returned guard is dropped without a signal.
@@ -118,7 +118,7 @@ impl QueueClient {
     /// The key was deleted while the client waited, or the store could not be read.
     pub(crate) async fn wait_until_first(
         &self,
-        entry: QueueEntry,
+        entry: WaitQueueEntry,
     ) -> Result<ResponseHeader, Status> {
         let before = RangeQuery {
             limit: 1,
@@ -170,7 +170,7 @@ impl QueueClient {
         lease: u64,
         value: Bytes,
     ) -> Result<Option<ResponseHeader>, Status> {
-        self.api.may_write(&self.context, WriteEffect::Grows).await?;
+        self.api.may_write(&self.context, StoreSizeEffect::Grows).await?;
         let compares = vec![created_at(&key, revision)];
         let value = Some(Bytes::copy_from_slice(&value));
         let put = Put { key, value, lease: Some(lease), want_previous: false };
@@ -229,7 +229,7 @@ impl QueueClient {
         result.map_err(error::from_service)
     }
 
-    async fn range(&self, query: &RangeQuery) -> Result<Read<RangeAnswer>, Status> {
+    async fn range(&self, query: &RangeQuery) -> Result<Read<RangeOutcome>, Status> {
         let context = with_new_deadline(&self.context);
         let read = self.api.service.range(&context, Consistency::Linearizable, query).await;
         read.map_err(error::from_service)

@@ -25,12 +25,12 @@ use mainstay_etcd_protocol::etcdserverpb::{
     watch_request::RequestUnion,
 };
 use mainstay_kv::{Event, KeyRange, RangeEnd};
-use mainstay_service::{CancelReason, DoorError, RequestContext, WatchMessage, WatchedRevision};
+use mainstay_service::{CancelReason, RequestContext, ServiceError, WatchMessage, WatchedRevision};
 use prost::Message as _;
 use tokio::time::Sleep;
 use tonic::Status;
 
-use self::watchers::{StreamInput, StreamWatchers, WatcherOptions};
+use self::watchers::{StreamWatchers, WatchStreamInput, WatcherOptions};
 use crate::{
     convert::{key_range::key_range, signed},
     error,
@@ -117,9 +117,9 @@ impl WatchStream {
     fn poll_inputs(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Status>> {
         if let Poll::Ready(input) = self.watchers.poll_next(context) {
             match input {
-                StreamInput::Request(request) => self.handle_request(request?),
-                StreamInput::Changes(id, changes) => self.send_changes(id, &changes),
-                StreamInput::Message(id, message) => self.forward(id, message),
+                WatchStreamInput::Request(request) => self.handle_request(request?),
+                WatchStreamInput::Changes(id, changes) => self.send_changes(id, &changes),
+                WatchStreamInput::Message(id, message) => self.forward(id, message),
             }
             return Poll::Ready(Ok(()));
         }
@@ -191,7 +191,7 @@ impl WatchStream {
         };
         let watch = self.api.service.watch(&self.context, wanted);
         let watch = watch.map_err(|error| match error {
-            DoorError::Denied(denied) => error::as_cancel_reason(&error::from_denied(&denied)),
+            ServiceError::Denied(denied) => error::as_cancel_reason(&error::from_denied(&denied)),
             other => text(error::from_service(other)),
         })?;
         let options = WatcherOptions { previous: request.prev_kv, fragment: request.fragment };

@@ -11,16 +11,16 @@ use serde_json::{Map, Value, json};
 use super::ApiHandler;
 use crate::{
     extract::{
-        Context, Json, LargeJson, Nothing, Path, Query,
-        query::{Base64Bytes, Bounded, RawBytes},
+        Context, Json, LargeJson, NoFields, Path, Query,
+        query::{Base64Bytes, BoundedNumber, RawBytes},
     },
     problem::Problem,
-    response::{Revision, Text},
+    response::{ResponseRevision, TextResponse},
     state::SharedState,
 };
 
 /// The parts of an operation that follow from types.
-pub(crate) struct Description<'a> {
+pub(crate) struct OpenApiOperation<'a> {
     pub(crate) is_read: bool,
     pub(crate) parameters: Vec<Value>,
     pub(crate) request: Option<Value>,
@@ -31,33 +31,33 @@ pub(crate) struct Description<'a> {
     /// Whether the status 503 comes with the content of a success.
     pub(crate) is_probe: bool,
     /// The schemas of all operations.
-    pub(crate) schemas: &'a mut Schemas,
+    pub(crate) schemas: &'a mut SchemaGenerators,
 }
 
 /// The generators of schemas; fields may be optional in requests and present in all responses.
-pub(crate) struct Schemas {
+pub(crate) struct SchemaGenerators {
     pub(crate) requests: SchemaGenerator,
     pub(crate) responses: SchemaGenerator,
 }
 
 /// An argument or a result of handlers.
-pub(crate) trait Describe {
-    fn describe(_operation: &mut Description<'_>) {}
+pub(crate) trait DescribeInOpenApi {
+    fn describe(_operation: &mut OpenApiOperation<'_>) {}
 }
 
 /// The same for results, where `Json` has another meaning.
 pub(crate) trait DescribeResponse {
-    fn describe(_operation: &mut Description<'_>) {}
+    fn describe(_operation: &mut OpenApiOperation<'_>) {}
 }
 
 macro_rules! api_handler {
     ($($argument:ident)*) => {
-        impl<F, R, M, $($argument: Describe),*> ApiHandler<(M, $($argument,)*)> for F
+        impl<F, R, M, $($argument: DescribeInOpenApi),*> ApiHandler<(M, $($argument,)*)> for F
         where
             F: Handler<(M, $($argument,)*), SharedState> + FnOnce($($argument),*) -> R,
             R: Future<Output: DescribeResponse>,
         {
-            fn describe(operation: &mut Description<'_>) {
+            fn describe(operation: &mut OpenApiOperation<'_>) {
                 $($argument::describe(operation);)*
                 R::Output::describe(operation);
             }
@@ -72,8 +72,8 @@ api_handler!(A B C D);
 api_handler!(A B C D E);
 api_handler!(A B C D E G);
 
-impl<'a> Description<'a> {
-    pub(crate) fn new(method: &Method, schemas: &'a mut Schemas) -> Self {
+impl<'a> OpenApiOperation<'a> {
+    pub(crate) fn new(method: &Method, schemas: &'a mut SchemaGenerators) -> Self {
         Self {
             is_read: method.is_safe(),
             parameters: Vec::new(),
@@ -121,7 +121,7 @@ impl<'a> Description<'a> {
 
     fn json_request<T: JsonSchema + DeserializeOwned>(&mut self) {
         self.statuses.extend([400, 413]);
-        if T::schema_id() != Nothing::schema_id() {
+        if T::schema_id() != NoFields::schema_id() {
             let content = content("application/json", self.schemas.requests.subschema_for::<T>());
             let required = serde_json::from_str::<T>("{}").is_err();
             self.request = Some(json!({"required": required, "content": content}));
@@ -143,7 +143,7 @@ pub(crate) fn binary() -> Value {
 struct ContextHeaders {
     /// How long the node works on the request.
     #[schemars(rename = "Mainstay-Timeout-Ms")]
-    timeout_ms: Bounded<1, 60_000, 5_000>,
+    timeout_ms: BoundedNumber<1, 60_000, 5_000>,
     /// The W3C trace that the request belongs to.
     traceparent: String,
 }
@@ -174,14 +174,14 @@ struct DryRun {
     dry_run: bool,
 }
 
-impl<T> Describe for State<T> {}
-impl<T> Describe for Extension<T> {}
-impl Describe for Method {}
-impl Describe for Uri {}
-impl Describe for HeaderMap {}
+impl<T> DescribeInOpenApi for State<T> {}
+impl<T> DescribeInOpenApi for Extension<T> {}
+impl DescribeInOpenApi for Method {}
+impl DescribeInOpenApi for Uri {}
+impl DescribeInOpenApi for HeaderMap {}
 
-impl Describe for Context {
-    fn describe(operation: &mut Description<'_>) {
+impl DescribeInOpenApi for Context {
+    fn describe(operation: &mut OpenApiOperation<'_>) {
         if !operation.is_read {
             operation.fields::<DryRun>("query");
             operation.header("Mainstay-Dry-Run", "true if this was only a dry run.");
@@ -191,59 +191,59 @@ impl Describe for Context {
     }
 }
 
-impl<T: JsonSchema> Describe for Path<T> {
-    fn describe(operation: &mut Description<'_>) {
+impl<T: JsonSchema> DescribeInOpenApi for Path<T> {
+    fn describe(operation: &mut OpenApiOperation<'_>) {
         operation.fields::<T>("path");
         operation.statuses.insert(404);
     }
 }
 
-impl<T: JsonSchema> Describe for Query<T> {
-    fn describe(operation: &mut Description<'_>) {
+impl<T: JsonSchema> DescribeInOpenApi for Query<T> {
+    fn describe(operation: &mut OpenApiOperation<'_>) {
         operation.fields::<T>("query");
         operation.statuses.insert(400);
     }
 }
 
-impl<T: JsonSchema + DeserializeOwned> Describe for Json<T> {
-    fn describe(operation: &mut Description<'_>) {
+impl<T: JsonSchema + DeserializeOwned> DescribeInOpenApi for Json<T> {
+    fn describe(operation: &mut OpenApiOperation<'_>) {
         operation.json_request::<T>();
     }
 }
 
-impl<T: JsonSchema + DeserializeOwned> Describe for LargeJson<T> {
-    fn describe(operation: &mut Description<'_>) {
+impl<T: JsonSchema + DeserializeOwned> DescribeInOpenApi for LargeJson<T> {
+    fn describe(operation: &mut OpenApiOperation<'_>) {
         operation.json_request::<T>();
     }
 }
 
 impl<T: JsonSchema> DescribeResponse for Json<T> {
-    fn describe(operation: &mut Description<'_>) {
+    fn describe(operation: &mut OpenApiOperation<'_>) {
         let schema = operation.schemas.responses.subschema_for::<T>();
         operation.content = content("application/json", schema);
     }
 }
 
-impl DescribeResponse for Text {
-    fn describe(operation: &mut Description<'_>) {
+impl DescribeResponse for TextResponse {
+    fn describe(operation: &mut OpenApiOperation<'_>) {
         operation.content = content("text/plain", json!({"type": "string"}));
     }
 }
 
 impl DescribeResponse for axum::body::Body {
-    fn describe(operation: &mut Description<'_>) {
+    fn describe(operation: &mut OpenApiOperation<'_>) {
         operation.content = binary();
     }
 }
 
 impl<S> DescribeResponse for Sse<S> {
-    fn describe(operation: &mut Description<'_>) {
+    fn describe(operation: &mut OpenApiOperation<'_>) {
         operation.content = content("text/event-stream", json!({"type": "string"}));
     }
 }
 
-impl DescribeResponse for Revision {
-    fn describe(operation: &mut Description<'_>) {
+impl DescribeResponse for ResponseRevision {
+    fn describe(operation: &mut OpenApiOperation<'_>) {
         operation.statuses.insert(429);
         if operation.is_read {
             let meaning = "How old the data of a stale answer may be: a number, or unknown.";
@@ -259,27 +259,27 @@ impl DescribeResponse for Revision {
 
 /// Only probes choose their status.
 impl DescribeResponse for StatusCode {
-    fn describe(operation: &mut Description<'_>) {
+    fn describe(operation: &mut OpenApiOperation<'_>) {
         operation.is_probe = true;
         operation.statuses.insert(503);
     }
 }
 
 impl<T: DescribeResponse> DescribeResponse for Result<T, Problem> {
-    fn describe(operation: &mut Description<'_>) {
+    fn describe(operation: &mut OpenApiOperation<'_>) {
         T::describe(operation);
     }
 }
 
 impl<P: DescribeResponse, T: DescribeResponse> DescribeResponse for (P, T) {
-    fn describe(operation: &mut Description<'_>) {
+    fn describe(operation: &mut OpenApiOperation<'_>) {
         P::describe(operation);
         T::describe(operation);
     }
 }
 
 impl<P: DescribeResponse, H, T: DescribeResponse> DescribeResponse for (P, H, T) {
-    fn describe(operation: &mut Description<'_>) {
+    fn describe(operation: &mut OpenApiOperation<'_>) {
         <(P, T)>::describe(operation);
     }
 }
@@ -304,7 +304,9 @@ impl JsonSchema for Base64Bytes {
     }
 }
 
-impl<const MIN: u32, const MAX: u32, const DEFAULT: u32> JsonSchema for Bounded<MIN, MAX, DEFAULT> {
+impl<const MIN: u32, const MAX: u32, const DEFAULT: u32> JsonSchema
+    for BoundedNumber<MIN, MAX, DEFAULT>
+{
     fn schema_name() -> Cow<'static, str> {
         format!("Bounded{MIN}To{MAX}Or{DEFAULT}").into()
     }

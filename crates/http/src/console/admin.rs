@@ -32,7 +32,7 @@ pub(super) async fn page(
     Query(query): Query<CommandQuery>,
 ) -> Result<Response, Problem> {
     let node = &console.node;
-    let authorized = node.door.authorize(&context, "console_admin", Access::Administer).await?;
+    let authorized = node.service.authorize(&context, "console_admin", Access::Administer).await?;
     let is_confirmed = method == Method::POST && !context.dry_run;
     if is_confirmed && !console.administers {
         let detail = "this console only reads, and nothing was done; use the command line, or start \
@@ -40,11 +40,12 @@ pub(super) async fn page(
         return Err(Problem::new(StatusCode::FORBIDDEN, "not_permitted", "Not permitted", detail));
     }
     let outcome = match query.command()? {
-        Some(command) if is_confirmed => match command.run(&node.door, &authorized, &context).await
-        {
-            Ok(effect) => verdict("ok", "Done", effect),
-            Err(why) => verdict("fail", "The command failed", why),
-        },
+        Some(command) if is_confirmed => {
+            match command.run(&node.service, &authorized, &context).await {
+                Ok(effect) => verdict("ok", "Done", effect),
+                Err(why) => verdict("fail", "The command failed", why),
+            }
+        }
         Some(command) => dry_run(&console, &authorized, command, &context).await,
         None => Markup::default(),
     };
@@ -58,7 +59,7 @@ async fn dry_run(
     command: Command,
     context: &RequestContext,
 ) -> Markup {
-    let effect = match command.dry_run(&console.node.door, authorized, context).await {
+    let effect = match command.dry_run(&console.node.service, authorized, context).await {
         Ok(effect) => effect,
         Err(why) => return verdict("fail", "This would be refused", why),
     };

@@ -23,11 +23,11 @@ pub(super) struct Chart {
     pub(super) unit: &'static str,
     /// A value that should not be reached, and what it means.
     pub(super) limit: Option<(f64, &'static str)>,
-    pub(super) lines: Vec<Line>,
+    pub(super) lines: Vec<ChartLine>,
 }
 
 /// A line: its name, and a value for each sample, the newest last.
-pub(super) struct Line {
+pub(super) struct ChartLine {
     pub(super) name: String,
     pub(super) values: Vec<Option<f64>>,
 }
@@ -113,7 +113,7 @@ mod tests {
 
     #[test]
     fn a_chart_shows_its_newest_values_as_text_and_escapes_names() {
-        let line = |name: &str, values| Line { name: name.to_owned(), values };
+        let line = |name: &str, values| ChartLine { name: name.to_owned(), values };
         let chart = Chart {
             title: "Phi",
             unit: " ms",

@@ -5,10 +5,10 @@
 
 use std::error::Error;
 
-use mainstay_consensus::{MemberChange, MemberRequest, MemberWish};
+use mainstay_consensus::{MemberChange, MemberOperation, MemberRequest};
 use mainstay_kv::Settings;
 use mainstay_monitoring::MemberNames;
-use mainstay_service::{Authorized, Door, RequestContext};
+use mainstay_service::{Authorized, RequestContext, Service};
 use serde::Deserialize;
 
 use crate::problem::Problem;
@@ -70,7 +70,7 @@ impl Command {
     /// Says what the command would do, and changes nothing.
     pub(super) async fn dry_run(
         self,
-        door: &Door,
+        service: &Service,
         authorized: &Authorized<'_>,
         context: &RequestContext,
     ) -> CommandResult {
@@ -90,8 +90,12 @@ impl Command {
                 };
                 Err(format!("{name} {obstacle}").into())
             }
-            Self::Promote(id) => change(door, context, MemberWish::Promote { id }, true).await,
-            Self::Remove(id) => change(door, context, MemberWish::Remove { id }, true).await,
+            Self::Promote(id) => {
+                change(service, context, MemberOperation::Promote { id }, true).await
+            }
+            Self::Remove(id) => {
+                change(service, context, MemberOperation::Remove { id }, true).await
+            }
             Self::Compact(revision) => {
                 let (oldest, newest) =
                     authorized.store(|store| (store.compact_revision(), store.revision()));
@@ -117,27 +121,31 @@ impl Command {
     /// Carries the command out.
     pub(super) async fn run(
         self,
-        door: &Door,
+        service: &Service,
         authorized: &Authorized<'_>,
         context: &RequestContext,
     ) -> CommandResult {
         match self {
             Self::Leader(id) => {
-                let done = door.transfer_leadership(context, Some(id)).await?;
+                let done = service.transfer_leadership(context, Some(id)).await?;
                 let name = MemberNames::of(&authorized.consensus().status()).spoken(done.leader);
                 Ok(format!("{name} leads, in term {}", done.term))
             }
-            Self::Promote(id) => change(door, context, MemberWish::Promote { id }, false).await,
-            Self::Remove(id) => change(door, context, MemberWish::Remove { id }, false).await,
+            Self::Promote(id) => {
+                change(service, context, MemberOperation::Promote { id }, false).await
+            }
+            Self::Remove(id) => {
+                change(service, context, MemberOperation::Remove { id }, false).await
+            }
             Self::Compact(revision) => {
-                door.compact(context, revision).await?;
+                service.compact(context, revision).await?;
                 Ok(format!("The history begins at revision {revision}"))
             }
             Self::ReadOnly(read_only) => {
                 // All settings are replaced, so the others must be current.
-                door.catch_up(context).await?;
-                let settings = Settings { read_only, ..Settings::clone(&door.settings()) };
-                door.configure(context, settings).await?;
+                service.catch_up(context).await?;
+                let settings = Settings { read_only, ..Settings::clone(&service.settings()) };
+                service.configure(context, settings).await?;
                 Ok(format!("Read-only mode is {}", if read_only { "on" } else { "off" }))
             }
         }
@@ -145,14 +153,14 @@ impl Command {
 }
 
 async fn change(
-    door: &Door,
+    service: &Service,
     context: &RequestContext,
-    wish: MemberWish,
+    wish: MemberOperation,
     dry_run: bool,
 ) -> CommandResult {
     let request = MemberRequest { wish, force: false, dry_run };
     let MemberChange { kind, name, failures_tolerated_before, failures_tolerated_after, .. } =
-        door.change_members(context, &request).await?;
+        service.change_members(context, &request).await?;
     Ok(format!(
         "{name} {} {}; failures tolerated: {failures_tolerated_before} before, \
          {failures_tolerated_after} after",

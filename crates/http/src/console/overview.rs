@@ -6,17 +6,17 @@ use std::{cmp::Reverse, collections::BTreeMap};
 use mainstay_api::{Backup, Drill, Reliability, SiteStatus};
 use mainstay_client::{
     Cluster, Election, Member,
-    doctor::{Asked, Examined, Finding, Told, Verdict},
+    doctor::{Asked, ClusterProbe, Finding, Told, Verdict},
 };
 use maud::{Markup, html};
 
 use super::{
     archive::archive,
-    chart::{Chart, Line, short},
+    chart::{Chart, ChartLine, short},
     layout::{ago, document, header, table},
     reliability::reliability,
     runbook,
-    samples::Sample,
+    samples::ChartSample,
 };
 use crate::response_headers::date;
 
@@ -35,13 +35,13 @@ const ELECTIONS: usize = 8;
 
 /// Renders the responses of all members, and what this node, `own`, knows by itself.
 pub(super) fn state(
-    examined: &Examined,
+    examined: &ClusterProbe,
     own: u64,
     backup: &Backup,
     site: Option<&SiteStatus>,
     drill: Option<&Drill>,
     report: &Reliability,
-    samples: &[Sample],
+    samples: &[ChartSample],
 ) -> Markup {
     let told = examined.asked.iter().filter_map(|asked| asked.told.as_ref().ok());
     let told: Vec<&Told> = told.collect();
@@ -128,7 +128,7 @@ fn leader(cluster: &Cluster, told: &[&Told], now_ms: u64) -> Markup {
     }
 }
 
-fn members(cluster: &Cluster, examined: &Examined, own: u64) -> Markup {
+fn members(cluster: &Cluster, examined: &ClusterProbe, own: u64) -> Markup {
     let answers = examined.asked.iter().filter_map(Asked::cluster);
     let committed = answers.map(|cluster| cluster.node.committed_index).max().unwrap_or(0);
     let mut members: Vec<&Member> = cluster.members.iter().collect();
@@ -227,12 +227,12 @@ fn subject(finding: &Finding) -> String {
     if finding.subject == "-" { String::new() } else { format!("{}: ", finding.subject) }
 }
 
-fn charts(cluster: &Cluster, own: u64, samples: &[Sample]) -> Markup {
-    let of = |value: fn(&Sample) -> Option<f64>| samples.iter().map(value).collect::<Vec<_>>();
-    let line = |name: &str, values| Line { name: name.to_owned(), values };
+fn charts(cluster: &Cluster, own: u64, samples: &[ChartSample]) -> Markup {
+    let of = |value: fn(&ChartSample) -> Option<f64>| samples.iter().map(value).collect::<Vec<_>>();
+    let line = |name: &str, values| ChartLine { name: name.to_owned(), values };
     let others = cluster.members.iter().filter(|member| member.id != own);
     let phi = others.map(|member| {
-        let of_member = |sample: &Sample| sample.phi.get(&member.id).copied();
+        let of_member = |sample: &ChartSample| sample.phi.get(&member.id).copied();
         line(&member.name, samples.iter().map(of_member).collect())
     });
     let charts = [
@@ -301,7 +301,7 @@ mod tests {
     fn without_a_response_the_page_names_the_endpoints_that_were_asked() {
         let told = Err("connection <refused>".to_owned());
         let asked = vec![Asked { endpoint: "http://a:1".to_owned(), told }];
-        let (examined, backup) = (Examined { asked, now_ms: 0 }, Backup::default());
+        let (examined, backup) = (ClusterProbe { asked, now_ms: 0 }, Backup::default());
         let text =
             state(&examined, 1, &backup, None, None, &Reliability::default(), &[]).into_string();
         assert!(text.contains("http://a:1: connection &lt;refused&gt;"), "{text}");

@@ -41,7 +41,7 @@ pub(super) const SAMPLES: usize = 180;
 
 /// A node during one step.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub(super) struct Sample {
+pub(super) struct ChartSample {
     /// The highest phi of each peer.
     pub(super) phi: BTreeMap<u64, f64>,
     /// Served requests of clients in a second.
@@ -55,15 +55,15 @@ pub(super) struct Sample {
 }
 
 /// The samples of a node.
-pub(crate) struct Samples {
+pub(crate) struct ChartSamples {
     history: Arc<dyn History>,
-    sampler: Mutex<Sampler>,
+    sampler: Mutex<ChartSampler>,
 }
 
 #[derive(Debug, Default)]
-struct Sampler {
+struct ChartSampler {
     /// The sample that is being taken, and the number of its readings so far.
-    open: Sample,
+    open: ChartSample,
     looks: u32,
     /// The counters at the end of the last sample.
     requests: RequestTotals,
@@ -72,7 +72,7 @@ struct Sampler {
     unwritten: u32,
 }
 
-impl Samples {
+impl ChartSamples {
     pub(crate) fn new(history: Arc<dyn History>) -> Self {
         Self { history, sampler: Mutex::default() }
     }
@@ -94,7 +94,7 @@ impl Samples {
         }
     }
 
-    fn store(&self, at_ms: u64, sample: &Sample, writes_now: bool) {
+    fn store(&self, at_ms: u64, sample: &ChartSample, writes_now: bool) {
         let Ok(record) = mainstay_codec::encode(&(at_ms, sample)) else { return };
         if writes_now {
             self.history.append(KIND, record.into(), SAMPLES);
@@ -104,18 +104,20 @@ impl Samples {
     }
 
     /// The samples of the last 15 minutes, the oldest first; empty ones while the node was down.
-    pub(super) fn all(&self) -> Vec<Sample> {
+    pub(super) fn all(&self) -> Vec<ChartSample> {
         self.until(wall_clock_ms())
     }
 
-    fn until(&self, mut later_ms: u64) -> Vec<Sample> {
+    fn until(&self, mut later_ms: u64) -> Vec<ChartSample> {
         let mut samples = Vec::new();
         for record in self.history.newest(KIND, SAMPLES) {
-            let decoded = mainstay_codec::decode::<(u64, Sample)>(&record.bytes, RECORD_BYTES_MAX);
+            let decoded =
+                mainstay_codec::decode::<(u64, ChartSample)>(&record.bytes, RECORD_BYTES_MAX);
             let Ok((at_ms, sample)) = decoded else { continue };
             let steps = mem::replace(&mut later_ms, at_ms).saturating_sub(at_ms) / whole_ms(STEP);
             let absent = usize::try_from(steps.saturating_sub(1)).unwrap_or(SAMPLES);
-            samples.resize(SAMPLES.min(samples.len().saturating_add(absent)), Sample::default());
+            samples
+                .resize(SAMPLES.min(samples.len().saturating_add(absent)), ChartSample::default());
             samples.push(sample);
         }
         samples.truncate(SAMPLES);
@@ -124,7 +126,7 @@ impl Samples {
     }
 }
 
-impl Sampler {
+impl ChartSampler {
     fn observe_phi(&mut self, phi: impl Iterator<Item = (u64, f64)>) {
         for (peer, phi) in phi {
             let highest = self.open.phi.entry(peer).or_default();
@@ -139,11 +141,11 @@ impl Sampler {
     }
 
     #[expect(clippy::cast_precision_loss, reason = "counts within seconds are far below 2^53")]
-    fn close(&mut self, requests: RequestTotals, writes: u64, sync_ms: Option<f64>) -> Sample {
+    fn close(&mut self, requests: RequestTotals, writes: u64, sync_ms: Option<f64>) -> ChartSample {
         let seconds = STEP.as_secs_f64();
         let since = requests.since(&mem::replace(&mut self.requests, requests.clone()));
         let written = writes.saturating_sub(mem::replace(&mut self.writes, writes));
-        Sample {
+        ChartSample {
             requests: since.count() as f64 / seconds,
             writes: written as f64 / seconds,
             answered_ms: since.within_ms(0.99),
@@ -153,7 +155,7 @@ impl Sampler {
     }
 
     /// Counts a sample; returns whether it and those before it should be written now.
-    fn is_write_due(&mut self, sample: &Sample) -> bool {
+    fn is_write_due(&mut self, sample: &ChartSample) -> bool {
         let is_idle = sample.writes == 0.0
             && sample.requests < IDLE_REQUESTS
             && sample.phi.values().all(|phi| *phi < IDLE_PHI);
@@ -171,36 +173,36 @@ mod tests {
 
     use super::*;
 
-    fn writing(writes: f64) -> Sample {
-        Sample { writes, ..Sample::default() }
+    fn writing(writes: f64) -> ChartSample {
+        ChartSample { writes, ..ChartSample::default() }
     }
 
     #[test]
     fn a_sample_keeps_its_worst_reading() {
-        let mut sampler = Sampler::default();
+        let mut sampler = ChartSampler::default();
         for poll in 0..5_u32 {
             sampler.observe_phi([(7, if poll == 2 { 9.5 } else { 0.5 })].into_iter());
             assert_eq!(sampler.is_complete(), poll == 4);
         }
         let sample = sampler.close(RequestTotals::default(), 50, Some(1.0));
         assert_eq!((sample.phi[&7], sample.writes, sample.answered_ms), (9.5, 10.0, None));
-        assert_eq!(sampler.close(RequestTotals::default(), 50, None), Sample::default());
+        assert_eq!(sampler.close(RequestTotals::default(), 50, None), ChartSample::default());
     }
 
     #[test]
     fn activity_is_written_within_a_minute_and_idleness_never() {
-        let mut sampler = Sampler::default();
+        let mut sampler = ChartSampler::default();
         let due = |step: &u32| sampler.is_write_due(&writing(f64::from(*step == 100)));
         assert_eq!((0..1_000).filter(due).collect::<Vec<_>>(), [111]);
     }
 
     #[test]
     fn samples_keep_their_time_across_a_downtime_and_expire() {
-        let samples = Samples::new(Arc::new(MemoryHistory::default()));
+        let samples = ChartSamples::new(Arc::new(MemoryHistory::default()));
         for (at_ms, writes) in [(5_000, 1.0), (10_010, 2.0), (25_020, 3.0)] {
             samples.store(at_ms, &writing(writes), false);
         }
         assert_eq!(samples.until(26_000), [1.0, 2.0, 0.0, 0.0, 3.0].map(writing));
-        assert_eq!(samples.until(1_000_000), vec![Sample::default(); SAMPLES]);
+        assert_eq!(samples.until(1_000_000), vec![ChartSample::default(); SAMPLES]);
     }
 }

@@ -25,7 +25,7 @@ pub(super) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
 /// The problem for an error in `body`, with its position and field.
 fn malformed<T: DeserializeOwned>(error: serde_json::Error, body: &[u8]) -> Problem {
     // serde_json appends the position to its message; ours starts with it.
-    let (line, column, text) = (error.line(), error.column(), Excerpt::of(error));
+    let (line, column, text) = (error.line(), error.column(), ErrorExcerpt::of(error));
     let why =
         in_words(text.strip_suffix(&format!(" at line {line} column {column}")).unwrap_or(&text));
     let mut detail = format!("the JSON is wrong at line {line}, column {column}: {why}");
@@ -36,16 +36,16 @@ fn malformed<T: DeserializeOwned>(error: serde_json::Error, body: &[u8]) -> Prob
         && error.path().iter().len() > 0
     {
         // A field whose name was read as an enum is a question mark.
-        detail += &format!(" (at {})", Excerpt::of(error.path()).replace(".?", ""));
+        detail += &format!(" (at {})", ErrorExcerpt::of(error.path()).replace(".?", ""));
     }
     Problem::bad_request("malformed_json", detail)
 }
 
 /// The start of a message, which may quote a string of any length from the request.
 #[derive(Default)]
-struct Excerpt(String);
+struct ErrorExcerpt(String);
 
-impl Excerpt {
+impl ErrorExcerpt {
     fn of(message: impl fmt::Display) -> String {
         let mut excerpt = Self::default();
         let _is_cut = write!(excerpt, "{message}");
@@ -53,7 +53,7 @@ impl Excerpt {
     }
 }
 
-impl Write for Excerpt {
+impl Write for ErrorExcerpt {
     fn write_str(&mut self, text: &str) -> fmt::Result {
         const BYTES_MAX: usize = 512;
         let len = text.floor_char_boundary(BYTES_MAX.saturating_sub(self.0.len()));

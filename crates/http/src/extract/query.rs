@@ -48,7 +48,7 @@ fn deserialize<'de, T: Deserialize<'de>>(
     let parts = uri.query().into_iter().flat_map(|query| query.split('&'));
     let parameters = parts.filter(|part| !part.is_empty()).filter_map(|part| {
         let (name, value) = part.split_once('=').unwrap_or((part, ""));
-        is_wanted(name).then(|| current.set(name)).map(|()| (name, Value(value)))
+        is_wanted(name).then(|| current.set(name)).map(|()| (name, EncodedQueryValue(value)))
     });
     T::deserialize(MapDeserializer::new(parameters)).map_err(|invalid| {
         let why = match invalid {
@@ -108,16 +108,18 @@ impl<'de> Deserialize<'de> for Base64Bytes {
 
 /// A number within bounds, with a default.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Bounded<const MIN: u32, const MAX: u32, const DEFAULT: u32>(pub(crate) u32);
+pub(crate) struct BoundedNumber<const MIN: u32, const MAX: u32, const DEFAULT: u32>(pub(crate) u32);
 
-impl<const MIN: u32, const MAX: u32, const DEFAULT: u32> Default for Bounded<MIN, MAX, DEFAULT> {
+impl<const MIN: u32, const MAX: u32, const DEFAULT: u32> Default
+    for BoundedNumber<MIN, MAX, DEFAULT>
+{
     fn default() -> Self {
         Self(DEFAULT)
     }
 }
 
 impl<'de, const MIN: u32, const MAX: u32, const DEFAULT: u32> Deserialize<'de>
-    for Bounded<MIN, MAX, DEFAULT>
+    for BoundedNumber<MIN, MAX, DEFAULT>
 {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         let number = Option::<u64>::deserialize(from)?.map_or(Ok(DEFAULT), u32::try_from);
@@ -157,9 +159,9 @@ pub(crate) struct ReadQuery {
 #[derive(Default, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
-pub(crate) struct NewestQuery {
+pub(crate) struct NewestEntriesQuery {
     /// How many of the newest entries to list.
-    pub(crate) limit: Bounded<0, 1_000, 20>,
+    pub(crate) limit: BoundedNumber<0, 1_000, 20>,
 }
 
 /// What is wrong with a parameter.
@@ -188,9 +190,9 @@ impl de::Error for ParameterError {
 }
 
 /// The value of a parameter, still encoded.
-struct Value<'de>(&'de str);
+struct EncodedQueryValue<'de>(&'de str);
 
-impl<'de> IntoDeserializer<'de, ParameterError> for Value<'de> {
+impl<'de> IntoDeserializer<'de, ParameterError> for EncodedQueryValue<'de> {
     type Deserializer = Self;
 
     fn into_deserializer(self) -> Self {
@@ -198,7 +200,7 @@ impl<'de> IntoDeserializer<'de, ParameterError> for Value<'de> {
     }
 }
 
-impl<'de> Deserializer<'de> for Value<'de> {
+impl<'de> Deserializer<'de> for EncodedQueryValue<'de> {
     type Error = ParameterError;
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ParameterError> {
@@ -262,7 +264,7 @@ mod tests {
         prefix_base64: Base64Bytes,
         on: bool,
         lease: u64,
-        limit: Bounded<1, 10, 5>,
+        limit: BoundedNumber<1, 10, 5>,
         consistency: Consistency,
     }
 

@@ -9,7 +9,7 @@ use crate::{extract::context::only, problem::Problem};
 
 /// The condition of a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Condition {
+pub(crate) enum WritePrecondition {
     /// `If-Match: "7"`: its mod revision.
     ModRevision(u64),
     /// `If-Match: *`: it exists.
@@ -18,7 +18,7 @@ pub(crate) enum Condition {
     Absent,
 }
 
-impl Condition {
+impl WritePrecondition {
     /// The condition of a write, if it has one.
     pub(crate) fn of_write(headers: &HeaderMap) -> Result<Option<Self>, Problem> {
         match (only(headers, &IF_MATCH)?, only(headers, &IF_NONE_MATCH)?) {
@@ -41,12 +41,12 @@ impl Condition {
 /// a list of tags, weak ones included (RFC 9110, 13.1.2), which may be spread over several lines
 /// (5.3). A cache may hold tags that are not ours; they match nothing.
 #[derive(Debug)]
-pub(crate) enum KnownRevisions {
+pub(crate) enum IfNoneMatchRevisions {
     All,
     Listed(Vec<u64>),
 }
 
-impl KnownRevisions {
+impl IfNoneMatchRevisions {
     /// Reads the conditions of a read, and refuses that of a write.
     pub(crate) fn of_read(headers: &HeaderMap) -> Result<Self, Problem> {
         if headers.contains_key(IF_MATCH) {
@@ -93,11 +93,14 @@ mod tests {
     #[test]
     fn conditions_are_an_entity_tag_or_a_star() {
         let condition =
-            |pairs: &[(&'static str, &'static str)]| Condition::of_write(&headers(pairs));
+            |pairs: &[(&'static str, &'static str)]| WritePrecondition::of_write(&headers(pairs));
         assert_eq!(condition(&[]), Ok(None));
-        assert_eq!(condition(&[("if-match", "\"7\"")]), Ok(Some(Condition::ModRevision(7))));
-        assert_eq!(condition(&[("if-match", "*")]), Ok(Some(Condition::Exists)));
-        assert_eq!(condition(&[("if-none-match", "*")]), Ok(Some(Condition::Absent)));
+        assert_eq!(
+            condition(&[("if-match", "\"7\"")]),
+            Ok(Some(WritePrecondition::ModRevision(7)))
+        );
+        assert_eq!(condition(&[("if-match", "*")]), Ok(Some(WritePrecondition::Exists)));
+        assert_eq!(condition(&[("if-none-match", "*")]), Ok(Some(WritePrecondition::Absent)));
         for pairs in [
             vec![("if-match", "7")],
             vec![("if-match", "W/\"7\"")],
@@ -114,7 +117,7 @@ mod tests {
     fn if_none_match_matches_any_tag_of_its_list() {
         let knows = |lines: &[&'static str]| {
             let pairs: Vec<_> = lines.iter().map(|line| ("if-none-match", *line)).collect();
-            KnownRevisions::of_read(&headers(&pairs)).expect("is allowed").contains(7)
+            IfNoneMatchRevisions::of_read(&headers(&pairs)).expect("is allowed").contains(7)
         };
         for lines in [
             &["\"7\""][..],

@@ -24,7 +24,7 @@ use crate::{
     api_router::{ApiRouter, get},
     extract::{Json, NoQuery, Path},
     problem::Problem,
-    response::Text,
+    response::TextResponse,
     state::{AppState, SharedState},
 };
 
@@ -82,7 +82,7 @@ impl<S: Sync> FromRequestParts<S> for ProbeQuery {
 
 #[derive(Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-struct CheckPath {
+struct HealthCheckPath {
     /// The name of a check, or etcd's name of it.
     check: String,
 }
@@ -97,7 +97,7 @@ impl IntoResponse for OpenApiDocument {
 }
 
 fn checks(state: &AppState) -> NodeHealth {
-    NodeHealth::check(&state.door, &state.reliability, state.sites.as_ref(), state.is_stopping())
+    NodeHealth::check(&state.service, &state.reliability, state.sites.as_ref(), state.is_stopping())
 }
 
 async fn health(
@@ -110,38 +110,38 @@ async fn health(
     (health.status_code(), Json(health.report()))
 }
 
-async fn live(_: ProbeQuery) -> Text {
-    Text("ok\n".to_owned())
+async fn live(_: ProbeQuery) -> TextResponse {
+    TextResponse("ok\n".to_owned())
 }
 
 /// etcd has a single check here, which a responding process passes.
 async fn live_check(
-    Path(CheckPath { check }): Path<CheckPath>,
+    Path(HealthCheckPath { check }): Path<HealthCheckPath>,
     query: ProbeQuery,
     uri: Uri,
-) -> Result<Text, Problem> {
+) -> Result<TextResponse, Problem> {
     if check != "serializable_read" {
         return Err(Problem::unknown_route(uri.path()));
     }
-    Ok(Text(if query.verbose { format!("[+]{check} ok\nok\n") } else { "ok\n".to_owned() }))
+    Ok(TextResponse(if query.verbose { format!("[+]{check} ok\nok\n") } else { "ok\n".to_owned() }))
 }
 
-async fn ready(State(state): State<SharedState>, query: ProbeQuery) -> (StatusCode, Text) {
+async fn ready(State(state): State<SharedState>, query: ProbeQuery) -> (StatusCode, TextResponse) {
     let health = checks(&state).without(query.exclude.split(','));
     let (status, text) = health.readiness(None, query.verbose);
-    (status, Text(text))
+    (status, TextResponse(text))
 }
 
 async fn ready_check(
     State(state): State<SharedState>,
-    Path(CheckPath { check }): Path<CheckPath>,
+    Path(HealthCheckPath { check }): Path<HealthCheckPath>,
     query: ProbeQuery,
     uri: Uri,
-) -> Result<(StatusCode, Text), Problem> {
+) -> Result<(StatusCode, TextResponse), Problem> {
     let health = checks(&state).only(&check);
     let health = health.ok_or_else(|| Problem::unknown_route(uri.path()))?;
     let (status, text) = health.readiness(Some(&check), query.verbose);
-    Ok((status, Text(text)))
+    Ok((status, TextResponse(text)))
 }
 
 async fn version(_: NoQuery) -> Json<AllVersions> {

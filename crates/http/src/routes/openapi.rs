@@ -13,11 +13,14 @@ use super::{
 use crate::{
     api_router::{
         Declaration,
-        describe::{Describe, DescribeResponse, Description, Schemas, binary, content},
+        describe::{
+            DescribeInOpenApi, DescribeResponse, OpenApiOperation, SchemaGenerators, binary,
+            content,
+        },
     },
     extract::{Context, Json, Query},
     fast_path::{self, DeleteQuery, GetQuery, PutQuery},
-    response::Revision,
+    response::ResponseRevision,
 };
 
 /// The statuses besides 200, with their names in the document and their meaning.
@@ -81,48 +84,50 @@ struct Resumption {
     last_event_id: u64,
 }
 
-impl Describe for LastEventId {
-    fn describe(operation: &mut Description<'_>) {
+impl DescribeInOpenApi for LastEventId {
+    fn describe(operation: &mut OpenApiOperation<'_>) {
         operation.fields::<Resumption>("header");
     }
 }
 
-impl Describe for ProbeQuery {
-    fn describe(operation: &mut Description<'_>) {
+impl DescribeInOpenApi for ProbeQuery {
+    fn describe(operation: &mut OpenApiOperation<'_>) {
         operation.fields::<Self>("query");
     }
 }
 
 impl DescribeResponse for MetricsPage {
-    fn describe(operation: &mut Description<'_>) {
+    fn describe(operation: &mut OpenApiOperation<'_>) {
         let text = json!({"schema": {"type": "string"}});
         operation.content = json!({"text/plain": text, "application/openmetrics-text": text});
     }
 }
 
 impl DescribeResponse for OpenApiDocument {
-    fn describe(operation: &mut Description<'_>) {
+    fn describe(operation: &mut OpenApiOperation<'_>) {
         operation.content = content("application/json", reference("schemas", "Document"));
     }
 }
 
 /// The operations of the fast path, which has no handlers of axum to derive them from.
 fn key_declarations() -> [Declaration; 3] {
-    fn key<Q: JsonSchema, Conditions: JsonSchema>(operation: &mut Description<'_>) {
+    fn key<Q: JsonSchema, Conditions: JsonSchema>(operation: &mut OpenApiOperation<'_>) {
         operation.fields::<KeyPath>("path");
         Query::<Q>::describe(operation);
         operation.fields::<Conditions>("header");
         Context::describe(operation);
-        Revision::describe(operation);
+        ResponseRevision::describe(operation);
     }
     let declare =
-        |method: Method, id, summary, statuses, describe: fn(&mut Description<'_>)| Declaration {
-            priority: if method == Method::GET { Priority::Read } else { Priority::Write },
-            method,
-            id,
-            summary,
-            statuses,
-            describe,
+        |method: Method, id, summary, statuses, describe: fn(&mut OpenApiOperation<'_>)| {
+            Declaration {
+                priority: if method == Method::GET { Priority::Read } else { Priority::Write },
+                method,
+                id,
+                summary,
+                statuses,
+                describe,
+            }
         };
     let get = "Reads a key; its revisions and lease are in the headers";
     let delete = "Deletes a key; a missing one is no error";
@@ -150,7 +155,7 @@ fn document() -> Value {
     let settings = SchemaSettings::draft2020_12()
         .with(|settings| settings.definitions_path = "/components/schemas".into())
         .with_transform(RecursiveTransform(for_readers));
-    let mut schemas = Schemas {
+    let mut schemas = SchemaGenerators {
         requests: settings.clone().for_deserialize().into_generator(),
         responses: settings.for_serialize().into_generator(),
     };
@@ -205,11 +210,12 @@ fn tag(path: &str) -> &str {
     }
 }
 
-fn operation(declared: &Declaration, tag: &str, schemas: &mut Schemas) -> Value {
-    let mut described = Description::new(&declared.method, schemas);
+fn operation(declared: &Declaration, tag: &str, schemas: &mut SchemaGenerators) -> Value {
+    let mut described = OpenApiOperation::new(&declared.method, schemas);
     (declared.describe)(&mut described);
-    let Description { is_read, is_probe, parameters, request, content, headers, statuses, .. } =
-        described;
+    let OpenApiOperation {
+        is_read, is_probe, parameters, request, content, headers, statuses, ..
+    } = described;
     let mut responses = json!({"200": {"description": "Success", "content": content}});
     if !headers.is_empty() {
         responses["200"]["headers"] = headers.into();
@@ -254,7 +260,9 @@ fn reference(part: &str, name: &str) -> Value {
 }
 
 /// The schemas of all requests and responses by name.
-fn definitions(Schemas { mut requests, mut responses }: Schemas) -> Map<String, Value> {
+fn definitions(
+    SchemaGenerators { mut requests, mut responses }: SchemaGenerators,
+) -> Map<String, Value> {
     responses.subschema_for::<Problem>();
     let mut schemas = requests.take_definitions(true);
     for (name, schema) in responses.take_definitions(true) {

@@ -5,7 +5,7 @@ use std::{convert::Infallible, future::poll_fn, pin::pin, sync::Arc};
 use futures_util::FutureExt as _;
 use hyper::{server::conn::http1::Builder, service::service_fn};
 use hyper_util::rt::TokioIo;
-use mainstay_world::WhenWoken;
+use mainstay_world::PollWhenWoken;
 
 use super::{
     connection::GuardedBody,
@@ -38,7 +38,7 @@ pub(super) async fn serve(
         .max_buf_size(HEAD_BYTES_MAX as usize)
         .serve_connection(TokioIo::new(stream.clone()), service);
     let mut connection = pin!(connection);
-    let mut closing = WhenWoken::new(closing).fuse();
+    let mut closing = PollWhenWoken::new(closing).fuse();
     poll_fn(|context| {
         let mut served = connection.as_mut().poll(context);
         // After the poll, so that a request that has already arrived is served.

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use futures_util::{FutureExt as _, future::Fuse};
 use h2::{Ping, PingPong, RecvStream, server::Builder};
 use http::{Request, Response, StatusCode};
-use mainstay_world::{self as world, Instant, WhenWoken};
+use mainstay_world::{self as world, Instant, PollWhenWoken};
 
 use self::{
     connection_task::{ConnectionTask, RunningRequests},
@@ -102,10 +102,10 @@ pub(super) async fn serve(
         .handshake(PacedStream::new(stream.clone(), &budget))
         .await?;
     let pings = connection.ping_pong().expect("they are taken only here");
-    let mut ping_timeout = WhenWoken::new(ping_timeout(pings, &client.open));
-    let mut shutdown = WhenWoken::new(shutdown).fuse();
+    let mut ping_timeout = PollWhenWoken::new(ping_timeout(pings, &client.open));
+    let mut shutdown = PollWhenWoken::new(shutdown).fuse();
     let (opened, drain_requested) = (Instant::now(), client.drain_requested());
-    let draining = WhenWoken::new(async move {
+    let draining = PollWhenWoken::new(async move {
         drain_requested.await;
         world::sleep_until(opened + DRAIN_AGE_MIN).await;
     });

@@ -20,7 +20,7 @@ pub(super) const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 /// The version of HTTP on a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Protocol {
+pub(crate) enum HttpVersion {
     Http1,
     Http2,
 }
@@ -44,7 +44,7 @@ impl MeteredStream {
     }
 
     /// Reads until the protocol is known. The following reads start at the first byte again.
-    pub(crate) async fn detect_protocol(&mut self) -> io::Result<Protocol> {
+    pub(crate) async fn detect_protocol(&mut self) -> io::Result<HttpVersion> {
         let (mut first, mut len) = ([0; HTTP2_PREFACE.len()], 0);
         while len < first.len() && HTTP2_PREFACE.starts_with(&first[..len]) {
             match self.read(&mut first[len..]).await? {
@@ -54,10 +54,10 @@ impl MeteredStream {
         }
         self.first = Bytes::copy_from_slice(&first[..len]);
         if self.first != HTTP2_PREFACE {
-            return Ok(Protocol::Http1);
+            return Ok(HttpVersion::Http1);
         }
         self.state.multiplex();
-        Ok(Protocol::Http2)
+        Ok(HttpVersion::Http2)
     }
 
     /// Makes the following reads return `bytes` first.
@@ -143,11 +143,11 @@ mod tests {
     #[tokio::test]
     async fn the_protocol_is_detected_however_the_bytes_arrive_and_none_of_them_is_lost() {
         for (sent, expected) in [
-            (HTTP2_PREFACE.to_vec(), Protocol::Http2),
-            ([HTTP2_PREFACE, b"frames"].concat(), Protocol::Http2),
-            (HTTP2_PREFACE[..23].to_vec(), Protocol::Http1),
-            ([b"PUT / HTTP/1.1\r\n", HTTP2_PREFACE].concat(), Protocol::Http1),
-            (Vec::new(), Protocol::Http1),
+            (HTTP2_PREFACE.to_vec(), HttpVersion::Http2),
+            ([HTTP2_PREFACE, b"frames"].concat(), HttpVersion::Http2),
+            (HTTP2_PREFACE[..23].to_vec(), HttpVersion::Http1),
+            ([b"PUT / HTTP/1.1\r\n", HTTP2_PREFACE].concat(), HttpVersion::Http1),
+            (Vec::new(), HttpVersion::Http1),
         ] {
             for bytes_at_once in [1, 5, 64] {
                 let open = Arc::new(Connections::new(1)).open().expect("there is room");

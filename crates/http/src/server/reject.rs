@@ -39,7 +39,7 @@ use crate::{
 const FIRST_REQUEST_MAX: Duration = Duration::from_millis(100);
 
 /// Refuses clients, until it is dropped.
-pub(crate) struct Rejector {
+pub(crate) struct ConnectionRejector {
     connections: Arc<Connections>,
     problem: Problem,
     permits: Arc<Semaphore>,
@@ -50,7 +50,7 @@ pub(crate) struct Rejector {
     active: watch::Sender<()>,
 }
 
-impl Rejector {
+impl ConnectionRejector {
     /// Refuses all requests with `problem`, on at most `permits` connections at a time. Each client has
     /// to send its request and receive the response `within` that time.
     pub(crate) fn new(problem: Problem, permits: usize, within: Duration) -> Self {
@@ -67,7 +67,7 @@ impl Rejector {
         let Some(open) = self.connections.open() else { return };
         let (stage, stages) = watch::channel(ShutdownStage::Serving);
         let (waiting, active) = (Arc::clone(&self.waiting), self.active.subscribe());
-        let responder = Responder::Rejection(Rejection {
+        let responder = Responder::Rejection(RejectedConnection {
             problem: self.problem.clone(),
             stage,
             waiting,
@@ -83,14 +83,14 @@ impl Rejector {
 }
 
 /// Refuses the requests of one connection, and closes it after the first.
-pub(super) struct Rejection {
+pub(super) struct RejectedConnection {
     problem: Problem,
     stage: watch::Sender<ShutdownStage>,
     waiting: Arc<Semaphore>,
     active: watch::Receiver<()>,
 }
 
-impl Rejection {
+impl RejectedConnection {
     /// Holds back the handshake of HTTP/2. Returns whether the client has begun a request without
     /// it; otherwise the connection is to be closed.
     pub(super) async fn delay_handshake(&self, stream: &mut MeteredStream) -> io::Result<bool> {
@@ -111,7 +111,7 @@ impl Rejection {
     pub(super) fn respond(&self, request: &Request<RequestBody>) -> Response<Body> {
         self.stage.send_replace(ShutdownStage::Closing);
         let mut response = if EtcdApi::is_meant(request) {
-            EtcdApi::answer_of_none(request).map(Body::etcd)
+            EtcdApi::unavailable(request).map(Body::etcd)
         } else if matches!(request.uri().path().trim_end_matches('/'), "/livez" | "/health/live") {
             response::bytes(HeaderMap::new(), "text/plain", Bytes::from_static(b"ok\n"))
         } else {

@@ -15,7 +15,7 @@ use tokio::sync::Notify;
 use super::connection::OpenConnection;
 use crate::{
     dispatch::Dispatcher, request_body::RequestBody, response_body::Body,
-    server::reject::Rejection, site_drain::DrainRule,
+    server::reject::RejectedConnection, site_drain::DrainRule,
 };
 
 /// The largest head of a request.
@@ -27,7 +27,7 @@ const NOSNIFF: HeaderValue = HeaderValue::from_static("nosniff");
 /// code of hyper and h2 is compiled for each type.
 pub(super) enum Responder {
     Dispatcher(Arc<Dispatcher>),
-    Rejection(Rejection),
+    Rejection(RejectedConnection),
 }
 
 /// The client of a connection, and who serves it.

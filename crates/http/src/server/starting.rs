@@ -11,7 +11,7 @@ use mainstay_world::Listener;
 
 use crate::{
     problem::Problem,
-    server::{ACCEPT_PAUSE, reject::Rejector},
+    server::{ACCEPT_PAUSE, reject::ConnectionRejector},
 };
 
 /// The most concurrent connections; others wait to be accepted. It leaves file descriptors for
@@ -22,11 +22,11 @@ const CONNECTIONS_MAX: usize = 64;
 const CONNECTION_MAX: Duration = Duration::from_secs(5);
 
 /// Serves clients until it is dropped; connections that were accepted before still get a response.
-pub async fn answer_meanwhile(listener: &mut dyn Listener) -> Infallible {
+pub async fn reject_while_starting(listener: &mut dyn Listener) -> Infallible {
     let detail = "this node is starting and reads its log; nothing was done, ask another node or \
                   again in a moment";
     let problem = Problem::unavailable("not_ready", detail);
-    let rejector = Rejector::new(problem, CONNECTIONS_MAX, CONNECTION_MAX);
+    let rejector = ConnectionRejector::new(problem, CONNECTIONS_MAX, CONNECTION_MAX);
     loop {
         match listener.accept().await {
             Ok((stream, client)) => rejector.reject(stream, client).await,
@@ -86,7 +86,7 @@ mod tests {
                 };
                 let mut late = tokio::select! {
                     late = requests => late,
-                    never = answer_meanwhile(listener.as_mut()) => match never {},
+                    never = reject_while_starting(listener.as_mut()) => match never {},
                 };
                 late.write_all(b"host: node\r\n\r\n").await.expect("sends the rest");
                 let mut response = String::new();
@@ -141,7 +141,7 @@ mod tests {
                 };
                 let first = tokio::select! {
                     first = requests => first,
-                    never = answer_meanwhile(listener.as_mut()) => match never {},
+                    never = reject_while_starting(listener.as_mut()) => match never {},
                 };
                 let (mut client, connection) = {
                     let (near, mut far) = tokio::io::duplex(1024);

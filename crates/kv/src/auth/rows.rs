@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     auth::{Permission, Secret},
-    state_hash::{RowHasher, RowKind, StateHash},
+    state_hash::{HashedRowKind, RowHasher, StateHash},
 };
 
 /// A row of a snapshot.
@@ -36,6 +36,6 @@ impl AuthRow {
         scratch.clear();
         mainstay_codec::encode_into(self, scratch)
             .expect("the store's types have no sequences of unknown length");
-        (RowHasher::new(RowKind::Auth).bytes(scratch).finish(), scratch.len() as u64)
+        (RowHasher::new(HashedRowKind::Auth).bytes(scratch).finish(), scratch.len() as u64)
     }
 }

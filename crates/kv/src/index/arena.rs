@@ -38,7 +38,7 @@ pub(crate) struct TrieNode(u64);
 
 /// A node where keys differ.
 #[derive(Clone, Copy)]
-pub(crate) struct Branch {
+pub(crate) struct TrieBranch {
     /// The index of the nibble in which the keys differ, from 0.
     pub(crate) at: u32,
     /// The symbols that have a node, one bit each; at least two.
@@ -67,11 +67,11 @@ impl TrieNode {
         if self.0 & 1 == 0 { Some(VersionRef::from_bits(self.0 >> 1)) } else { None }
     }
 
-    pub(crate) const fn branch(self) -> Option<Branch> {
+    pub(crate) const fn branch(self) -> Option<TrieBranch> {
         if self.0 & 1 == 0 {
             return None;
         }
-        Some(Branch {
+        Some(TrieBranch {
             at: self.part(1, NIBBLE_BITS),
             symbols: self.part(SYMBOLS_SHIFT, SYMBOLS_BITS),
             first: self.part(SLOT_SHIFT, SLOT_BITS),
@@ -84,9 +84,9 @@ impl TrieNode {
     }
 }
 
-impl From<Branch> for TrieNode {
-    fn from(branch: Branch) -> Self {
-        let Branch { at, symbols, first } = branch;
+impl From<TrieBranch> for TrieNode {
+    fn from(branch: TrieBranch) -> Self {
+        let TrieBranch { at, symbols, first } = branch;
         debug_assert!(
             at >> NIBBLE_BITS == 0 && symbols >> SYMBOLS_BITS == 0,
             "settings bound keys"
@@ -99,7 +99,7 @@ impl From<Branch> for TrieNode {
     }
 }
 
-impl Branch {
+impl TrieBranch {
     /// The number of nodes before a symbol.
     pub(crate) const fn before(self, symbol: u32) -> usize {
         (self.symbols & (symbol - 1)).count_ones() as usize
@@ -160,36 +160,36 @@ impl NodeArena {
     }
 
     /// The children of a branch.
-    pub(crate) fn of(&self, branch: Branch) -> &[TrieNode] {
+    pub(crate) fn of(&self, branch: TrieBranch) -> &[TrieNode] {
         let (slab, at) = in_slab(branch.first);
         &self.slabs[slab][at..][..branch.len()]
     }
 
     /// Makes a branch of two nodes, the one with the lower symbol first.
-    pub(crate) fn fork(&mut self, at: u32, symbols: u32, nodes: [TrieNode; 2]) -> Branch {
-        Branch { at, symbols, first: self.add(&nodes) }
+    pub(crate) fn fork(&mut self, at: u32, symbols: u32, nodes: [TrieNode; 2]) -> TrieBranch {
+        TrieBranch { at, symbols, first: self.add(&nodes) }
     }
 
     /// The branch with one more node.
-    pub(crate) fn grown(&mut self, branch: Branch, symbol: u32, node: TrieNode) -> Branch {
+    pub(crate) fn grown(&mut self, branch: TrieBranch, symbol: u32, node: TrieNode) -> TrieBranch {
         let (before, after) = self.of(branch).split_at(branch.before(symbol));
         let nodes = [before, &[node], after].concat();
         self.release(branch);
-        Branch { symbols: branch.symbols | symbol, first: self.add(&nodes), ..branch }
+        TrieBranch { symbols: branch.symbols | symbol, first: self.add(&nodes), ..branch }
     }
 
     /// The branch without one of its nodes; if only one is left, that node.
-    pub(crate) fn pruned(&mut self, branch: Branch, symbol: u32) -> TrieNode {
+    pub(crate) fn pruned(&mut self, branch: TrieBranch, symbol: u32) -> TrieNode {
         let (before, after) = self.of(branch).split_at(branch.before(symbol));
         let nodes = [before, &after[1..]].concat();
         self.release(branch);
         if let [last] = nodes[..] {
             return last;
         }
-        Branch { symbols: branch.symbols & !symbol, first: self.add(&nodes), ..branch }.into()
+        TrieBranch { symbols: branch.symbols & !symbol, first: self.add(&nodes), ..branch }.into()
     }
 
-    fn release(&mut self, branch: Branch) {
+    fn release(&mut self, branch: TrieBranch) {
         let next = std::mem::replace(&mut self.free_lists[branch.len()], branch.first);
         self[branch.first] = TrieNode(u64::from(next));
     }

@@ -3,7 +3,7 @@
 use crate::{
     index::{
         KeyTrie,
-        arena::{Branch, TrieNode},
+        arena::{TrieBranch, TrieNode},
     },
     version_log::version::VersionRef,
 };
@@ -70,7 +70,7 @@ impl<'a> TrieCursor<'a> {
         self.path.last().and_then(|(nodes, at)| nodes.get(*at)).copied()
     }
 
-    pub(super) fn branch(&self) -> Option<Branch> {
+    pub(super) fn branch(&self) -> Option<TrieBranch> {
         self.node().and_then(TrieNode::branch)
     }
 
@@ -80,7 +80,7 @@ impl<'a> TrieCursor<'a> {
     }
 
     /// Extends the path below the branch that it ends at.
-    pub(super) fn follow(&mut self, branch: Branch, slot: usize) {
+    pub(super) fn follow(&mut self, branch: TrieBranch, slot: usize) {
         self.path.push((self.trie.nodes.of(branch), slot));
     }
 

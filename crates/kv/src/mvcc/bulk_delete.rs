@@ -9,7 +9,7 @@
 //! Store::prepare        whether the next entry has large deletions, and which
 //! Store::prepare_next   a bounded number of their tombstones            readers run in between
 //! Store::apply_prepared the entry, in a fraction of the time
-//! Store::tidy           invisible clean-up: detach keys from leases, free memory    in steps again
+//! Store::clean_up           invisible clean-up: detach keys from leases, free memory    in steps again
 //! ```
 //!
 //! A preparation never changes the result. It names the position in the log for which it was made;
@@ -90,7 +90,7 @@ impl BulkDeletes {
     }
 
     /// Does a bounded part of the deferred clean-up; returns whether there is more.
-    pub(crate) fn tidy(&mut self, leases: &mut LeaseTable, keys_max: usize) -> bool {
+    pub(crate) fn clean_up(&mut self, leases: &mut LeaseTable, keys_max: usize) -> bool {
         let kept = self.leased.len().saturating_sub(keys_max);
         let mut left = keys_max - (self.leased.len() - kept);
         for (key, lease) in self.leased.drain(kept..) {
@@ -107,10 +107,10 @@ impl BulkDeletes {
         if self.leased.is_empty() {
             self.leased = Vec::new();
         }
-        self.is_untidy()
+        self.has_deferred_cleanup()
     }
 
-    pub(crate) const fn is_untidy(&self) -> bool {
+    pub(crate) const fn has_deferred_cleanup(&self) -> bool {
         !(self.leased.is_empty() && self.ended.is_empty())
     }
 }

@@ -123,7 +123,8 @@ impl Keyspace {
         } else if range.end == RangeEnd::Single {
             self.changes_of_key(&range.start, from_revision, &mut found)
         } else {
-            self.changes_of_range(range, (from_revision, 0), &mut found, StopAt::RevisionEnd).0
+            self.changes_of_range(range, (from_revision, 0), &mut found, ScanStopPoint::RevisionEnd)
+                .0
         };
         Ok(Changes { revisions: found.revisions, next_revision })
     }
@@ -148,7 +149,7 @@ impl Keyspace {
             found.revisions.push(RevisionChanges { revision: from_revision, events });
         }
         let from = if continues { next } else { (from_revision, 0) };
-        let next = self.changes_of_range(range, from, &mut found, StopAt::AnyVersion);
+        let next = self.changes_of_range(range, from, &mut found, ScanStopPoint::AnyVersion);
         if next.1 > 0 {
             let begun = found.revisions.pop_if(|last| last.revision == next.0);
             *unfinished =
@@ -163,14 +164,14 @@ impl Keyspace {
         range: &KeyRange,
         from: VersionPosition,
         found: &mut ChangeCollector,
-        stop_at: StopAt,
+        stop_at: ScanStopPoint,
     ) -> VersionPosition {
         let mut current = from.0;
         let versions = self.log.from(self.log.first_at(from));
         for (steps, (_, version)) in versions.enumerate() {
             let position = version.position();
             let is_next = position.0 != current;
-            if steps >= STEPS_MAX && (is_next || stop_at == StopAt::AnyVersion) {
+            if steps >= STEPS_MAX && (is_next || stop_at == ScanStopPoint::AnyVersion) {
                 return position;
             }
             if is_next && found.is_full() {
@@ -236,7 +237,7 @@ impl Keyspace {
 
 /// Where a scan of the log may stop after [`STEPS_MAX`] versions.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum StopAt {
+enum ScanStopPoint {
     RevisionEnd,
     AnyVersion,
 }

@@ -13,7 +13,7 @@ use std::ops::Bound;
 use crate::{
     key_range::{KeyRange, RangeEnd},
     mvcc::{Keyspace, bounds},
-    query::{KeyValue, PartialCount, QueryError, RangeAnswer, RangeQuery, SortOrder, SortTarget},
+    query::{KeyValue, PartialCount, QueryError, RangeOutcome, RangeQuery, SortOrder, SortTarget},
     version_log::version::{Version, VersionRef},
 };
 
@@ -38,7 +38,7 @@ impl Keyspace {
     ///
     /// # Errors
     /// [`QueryError`] if its revision cannot be read.
-    pub(crate) fn range(&self, query: &RangeQuery) -> Result<RangeAnswer, QueryError> {
+    pub(crate) fn range(&self, query: &RangeQuery) -> Result<RangeOutcome, QueryError> {
         Ok(to_result(query, &self.select(query, CountMode::All)?))
     }
 
@@ -46,7 +46,7 @@ impl Keyspace {
     ///
     /// # Errors
     /// As [`Self::range`].
-    pub(crate) fn page(&self, query: &RangeQuery) -> Result<RangeAnswer, QueryError> {
+    pub(crate) fn page(&self, query: &RangeQuery) -> Result<RangeOutcome, QueryError> {
         Ok(to_result(query, &self.select(query, CountMode::Returned)?))
     }
 
@@ -190,11 +190,11 @@ impl Keyspace {
     }
 }
 
-fn to_result(query: &RangeQuery, selection: &RangeSelection<'_>) -> RangeAnswer {
+fn to_result(query: &RangeQuery, selection: &RangeSelection<'_>) -> RangeOutcome {
     let pair = |version: &&Version| -> KeyValue {
         if query.keys_only { version.pair_without_value() } else { version.pair() }
     };
-    RangeAnswer {
+    RangeOutcome {
         pairs: selection.versions.iter().map(pair).collect(),
         more: selection.more,
         count: selection.count,

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use crate::{
     key::Key,
     session::cached_outcome::{CachedOutcome, OutcomeDigest},
-    state_hash::{RowHasher, RowKind, StateHash},
+    state_hash::{HashedRowKind, RowHasher, StateHash},
 };
 
 /// The longest idempotency key in bytes.
@@ -203,7 +203,7 @@ impl IdempotencyEntry {
 }
 
 fn row_hash(key: &Key, applied_ms: u64, digest: u128) -> StateHash {
-    RowHasher::new(RowKind::IdempotencyKey)
+    RowHasher::new(HashedRowKind::IdempotencyKey)
         .bytes(key.as_slice())
         .word(applied_ms)
         .wide(digest)

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::site::{Chain, SiteEvent, SiteRole, Takeover, high_water_marks::Reached};
+use crate::site::{Chain, SiteEvent, SiteRole, Takeover, high_water_marks::HighWaterMarks};
 
 /// A command that concerns the site.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,7 +55,7 @@ pub struct SiteChange {
     /// The takeover from now on.
     pub takeover: Option<Takeover>,
     /// For a failover: revision and sequence jump above these, as in a restore.
-    pub jump_above: Option<Reached>,
+    pub jump_above: Option<HighWaterMarks>,
     /// An event to add to the history.
     pub event: Option<SiteEvent>,
 }

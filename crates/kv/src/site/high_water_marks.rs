@@ -4,14 +4,14 @@ use serde::{Deserialize, Serialize};
 
 /// The highest numbers that a cluster is known to have used.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Reached {
+pub struct HighWaterMarks {
     /// The sequence.
     pub sequence: u64,
     /// The revision.
     pub revision: u64,
 }
 
-impl Reached {
+impl HighWaterMarks {
     /// The higher of each number.
     #[must_use]
     pub fn max(self, other: Self) -> Self {

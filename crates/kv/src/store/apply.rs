@@ -32,8 +32,8 @@ impl Store {
     /// Applies the next entry of the log, which was written in `entry_term`, and returns its
     /// outcome. It cannot fail: a refusal is an outcome, too.
     pub fn apply(&mut self, envelope: Envelope, entry_term: u64) -> Applied {
-        while self.is_untidy() {
-            self.tidy(usize::MAX);
+        while self.has_deferred_cleanup() {
+            self.clean_up(usize::MAX);
         }
         if self.site.is_primary() {
             self.apply_in_sequence(envelope, entry_term)

@@ -14,7 +14,7 @@ use crate::{
 
 /// The prepared large deletions of the next entry; made by [`Store::prepare`].
 #[derive(Debug)]
-pub struct Preparation {
+pub struct PreparedDeletes {
     /// The store's sequence before the entry.
     sequence: u64,
     /// Leases that expire with the entry, before its command runs.
@@ -49,7 +49,7 @@ struct PartialDelete {
 impl Store {
     /// Checks whether the next entry, written in `entry_term`, deletes more than `small_max` keys
     /// at once. If so, call [`Self::prepare_next`] until it is done, then [`Self::apply_prepared`].
-    /// Nothing is prepared while the store [is untidy](Self::is_untidy): leases may still have
+    /// Nothing is prepared while the store [is untidy](Self::has_deferred_cleanup): leases may still have
     /// deleted keys.
     #[must_use]
     pub fn prepare(
@@ -57,7 +57,7 @@ impl Store {
         envelope: &Envelope,
         entry_term: u64,
         small_max: usize,
-    ) -> Option<Preparation> {
+    ) -> Option<PreparedDeletes> {
         if self.site.is_primary() {
             return self.prepare_in_sequence(envelope, entry_term, small_max);
         }
@@ -70,8 +70,8 @@ impl Store {
         envelope: &Envelope,
         entry_term: u64,
         small_max: usize,
-    ) -> Option<Preparation> {
-        if self.is_untidy() {
+    ) -> Option<PreparedDeletes> {
+        if self.has_deferred_cleanup() {
             return None;
         }
         let mut steps = VecDeque::new();
@@ -104,7 +104,7 @@ impl Store {
             }
             _ => {}
         }
-        steps.iter().any(|step| matches!(step, WriteStep::Large(_))).then(|| Preparation {
+        steps.iter().any(|step| matches!(step, WriteStep::Large(_))).then(|| PreparedDeletes {
             sequence: self.sequence,
             ending,
             steps,
@@ -117,8 +117,8 @@ impl Store {
 
     /// Prepares the tombstones of about `keys_max` more keys; returns whether there is more to do.
     /// If another entry is applied before, the preparation is useless.
-    pub fn prepare_next(&self, preparation: &mut Preparation, keys_max: usize) -> bool {
-        let Preparation { ending, steps, position, ordinal, unfinished, finished, .. } =
+    pub fn prepare_next(&self, preparation: &mut PreparedDeletes, keys_max: usize) -> bool {
+        let PreparedDeletes { ending, steps, position, ordinal, unfinished, finished, .. } =
             preparation;
         if let Some(mut part) = unfinished.take() {
             if self.stage_tombstones(&mut part, ending, keys_max.max(1)) {
@@ -158,7 +158,7 @@ impl Store {
         &mut self,
         envelope: Envelope,
         entry_term: u64,
-        preparation: Preparation,
+        preparation: PreparedDeletes,
     ) -> Applied {
         if preparation.sequence == self.sequence {
             self.deletions.prepared = preparation.finished;
@@ -168,16 +168,16 @@ impl Store {
         applied
     }
 
-    /// Whether [`Self::tidy`] has something to do.
+    /// Whether [`Self::clean_up`] has something to do.
     #[must_use]
-    pub const fn is_untidy(&self) -> bool {
-        self.deletions.is_untidy()
+    pub const fn has_deferred_cleanup(&self) -> bool {
+        self.deletions.has_deferred_cleanup()
     }
 
     /// Does clean-up that large deletions deferred, for about `keys_max` keys; returns whether
     /// there is more. It has no visible effect. The next entry does whatever is left.
-    pub fn tidy(&mut self, keys_max: usize) -> bool {
-        self.deletions.tidy(&mut self.leases, keys_max)
+    pub fn clean_up(&mut self, keys_max: usize) -> bool {
+        self.deletions.clean_up(&mut self.leases, keys_max)
     }
 
     fn is_large(&self, range: &KeyRange, small_max: usize) -> bool {

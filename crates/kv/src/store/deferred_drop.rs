@@ -3,14 +3,14 @@
 
 use crate::store::Store;
 
-/// A discarded store that is being freed; made by [`Store::dismantle`].
+/// A discarded store that is being freed; made by [`Store::into_deferred_drop`].
 #[derive(Debug)]
 pub struct DeferredDrop(Store);
 
 impl Store {
     /// Discards the store, to be freed in steps.
     #[must_use = "dropping it frees the whole store at once"]
-    pub const fn dismantle(self) -> DeferredDrop {
+    pub const fn into_deferred_drop(self) -> DeferredDrop {
         DeferredDrop(self)
     }
 }

@@ -20,7 +20,7 @@ use std::sync::Arc;
 
 use crate::{
     command::envelope::Envelope,
-    site::{Chain, SITE_FORMAT, Site, high_water_marks::Reached},
+    site::{Chain, SITE_FORMAT, Site, high_water_marks::HighWaterMarks},
     store::{ENDED_LEASES_MAX, Store},
 };
 
@@ -31,8 +31,8 @@ pub const EPOCH_JUMP: u64 = 1 << 20;
 impl Store {
     /// The numbers that this store has reached.
     #[must_use]
-    pub const fn reached(&self) -> Reached {
-        Reached { sequence: self.sequence, revision: self.keyspace.revision }
+    pub const fn high_water_marks(&self) -> HighWaterMarks {
+        HighWaterMarks { sequence: self.sequence, revision: self.keyspace.revision }
     }
 
     /// How many revisions an entry adds before its command runs, one for each lease that ends with
@@ -46,32 +46,32 @@ impl Store {
 
     /// Notes whose state this is, before [`Self::begin_epoch`]: the first primary of a pair of
     /// sites does not store the pair's id, which is its own.
-    pub fn note_origin(&mut self, cluster_id: u64) {
+    pub fn record_origin(&mut self, cluster_id: u64) {
         if self.site.chain.id == 0 && self.settings().format >= SITE_FORMAT {
             Arc::make_mut(&mut self.site).chain.home = cluster_id;
         }
     }
 
     /// Makes this the initial state of a new epoch, above everything that the old cluster is known
-    /// to have `reached`: revision and sequence jump, older revisions read as compacted, and leases
+    /// to have `high_water_marks`: revision and sequence jump, older revisions read as compacted, and leases
     /// are renewed.
     ///
     /// # Panics
     /// If a snapshot of the store is being taken.
-    pub fn begin_epoch(&mut self, reached: Reached) {
+    pub fn begin_epoch(&mut self, high_water_marks: HighWaterMarks) {
         self.release_abandoned_walk();
         assert!(self.pin.is_none(), "a new epoch begins with an idle store");
         // The new cluster has no role in a pair of sites, but remembers which one it comes from.
         let chain = Chain { home: self.site.chain.home, ..Chain::default() };
         (self.site, self.fill) = (Arc::new(Site { chain, ..Site::default() }), None);
-        self.jump_above(reached);
+        self.jump_above(high_water_marks);
     }
 
     /// Advances revision and sequence for a new epoch; a failover makes the same jump.
-    pub(crate) fn jump_above(&mut self, reached: Reached) {
-        let reached = self.reached().max(reached);
-        self.sequence = reached.sequence.saturating_add(EPOCH_JUMP);
-        self.keyspace.revision = reached.revision.saturating_add(EPOCH_JUMP);
+    pub(crate) fn jump_above(&mut self, high_water_marks: HighWaterMarks) {
+        let high_water_marks = self.high_water_marks().max(high_water_marks);
+        self.sequence = high_water_marks.sequence.saturating_add(EPOCH_JUMP);
+        self.keyspace.revision = high_water_marks.revision.saturating_add(EPOCH_JUMP);
         let revision = self.keyspace.revision;
         self.keyspace.compact(revision).expect("a revision that was just made is not compacted");
         self.leases.renew_all(self.clock_ms);

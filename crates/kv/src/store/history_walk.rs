@@ -15,8 +15,8 @@ use std::sync::Arc;
 
 use crate::{
     auth::Auth,
-    store::{Store, snapshot::WalkPin},
-    version_log::{LogPin, ReleasedVersions, version::Version},
+    store::{Store, snapshot::SnapshotPin},
+    version_log::{ReleasedVersions, VersionLogPin, version::Version},
 };
 
 /// An iteration over the history; made by [`Store::history_begin`].
@@ -24,7 +24,7 @@ use crate::{
 pub struct HistoryWalk {
     /// Shared with the store's pin, which detects by it that the walk was dropped.
     token: Arc<()>,
-    log: LogPin,
+    log: VersionLogPin,
     revision: u64,
     compact_revision: u64,
     swept: bool,
@@ -58,7 +58,7 @@ pub struct HistoryVersion<'a> {
 /// The store was replaced since the walk began, so the walk cannot continue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the store was replaced since its history began to be read; begin again")]
-pub struct HistoryLost;
+pub struct HistoryWalkLost;
 
 impl HistoryWalk {
     /// The revision at which the walk began.
@@ -123,7 +123,7 @@ impl Store {
     pub fn history_begin(&mut self) -> HistoryWalk {
         self.release_abandoned_histories();
         let log = self.keyspace.log.pin();
-        let (pin, token) = WalkPin::new(log);
+        let (pin, token) = SnapshotPin::new(log);
         self.history_pins.push(pin);
         HistoryWalk {
             token,
@@ -143,15 +143,15 @@ impl Store {
     /// version. Returns whether there was any.
     ///
     /// # Errors
-    /// [`HistoryLost`] if the walk does not belong to this store.
+    /// [`HistoryWalkLost`] if the walk does not belong to this store.
     pub fn history_next(
         &self,
         walk: &mut HistoryWalk,
         bytes_budget: u64,
         mut visit: impl FnMut(HistoryVersion<'_>),
-    ) -> Result<bool, HistoryLost> {
+    ) -> Result<bool, HistoryWalkLost> {
         if !self.history_pins.iter().any(|pin| pin.belongs_to(&walk.token)) {
-            return Err(HistoryLost);
+            return Err(HistoryWalkLost);
         }
         let first = walk.next;
         let mut bytes = 0;
@@ -182,7 +182,7 @@ impl Store {
     }
 
     pub(crate) fn release_abandoned_histories(&mut self) {
-        while let Some(at) = self.history_pins.iter().position(WalkPin::is_abandoned) {
+        while let Some(at) = self.history_pins.iter().position(SnapshotPin::is_abandoned) {
             let pin = self.history_pins.swap_remove(at);
             self.keyspace.log.unpin(pin.log());
         }

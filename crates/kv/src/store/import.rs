@@ -10,7 +10,7 @@ use crate::{
     lease::{LEASE_TTL_MS_MAX, LEASES_MAX},
     outcome::{ImportRefusal, Outcome, Refusal},
     query::KeyValue,
-    state_hash::{RowHasher, RowKind, StateHash},
+    state_hash::{HashedRowKind, RowHasher, StateHash},
     store::Store,
 };
 
@@ -150,6 +150,6 @@ impl Store {
 /// The import's summand in the state hash; zero while no import is running.
 pub(crate) fn import_hash(source: Option<u64>) -> StateHash {
     source.map_or_else(StateHash::default, |source| {
-        RowHasher::new(RowKind::Import).word(source).finish()
+        RowHasher::new(HashedRowKind::Import).word(source).finish()
     })
 }

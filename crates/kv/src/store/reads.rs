@@ -9,7 +9,7 @@ use crate::{
     lease::LeaseView,
     mvcc::changes::{Changes, UnfinishedRevision},
     outcome::{Refusal, TxnOutcome},
-    query::{PartialCount, QueryError, RangeAnswer, RangeQuery},
+    query::{PartialCount, QueryError, RangeOutcome, RangeQuery},
     store::{Store, txn::preview_txn},
 };
 
@@ -18,7 +18,7 @@ impl Store {
     ///
     /// # Errors
     /// [`QueryError`] if the revision is compacted or does not exist yet.
-    pub fn range(&self, query: &RangeQuery) -> Result<RangeAnswer, QueryError> {
+    pub fn range(&self, query: &RangeQuery) -> Result<RangeOutcome, QueryError> {
         self.keyspace.range(query)
     }
 
@@ -32,7 +32,7 @@ impl Store {
     ///
     /// # Errors
     /// As [`Self::range`].
-    pub fn page(&self, query: &RangeQuery) -> Result<RangeAnswer, QueryError> {
+    pub fn page(&self, query: &RangeQuery) -> Result<RangeOutcome, QueryError> {
         self.keyspace.page(query)
     }
 

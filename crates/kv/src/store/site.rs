@@ -29,7 +29,7 @@ impl Store {
 
     /// Tells the store the log position of the entry that it has just applied; it remembers those
     /// that opened and closed the site.
-    pub fn note_entry(&mut self, index: u64, term: u64) {
+    pub fn record_entry_position(&mut self, index: u64, term: u64) {
         let Site { role, chain, opened_at, closed_at, .. } = &*self.site;
         let opens = self.site.is_primary() && chain.id != 0 && opened_at.is_none();
         let closes = matches!(role, SiteRole::Closed(_)) && closed_at.is_none();

@@ -20,11 +20,11 @@ use crate::{
     store::{
         Store,
         snapshot::format::{
-            ChunkKind, ChunkWriter, IdempotencyRow, ImportRow, LeaseRow, SNAPSHOT_FORMAT,
-            SessionOutcomeRow, SessionOwnerRow, SessionRow, SnapshotHeader,
+            ChunkWriter, IdempotencyRow, ImportRow, LeaseRow, SNAPSHOT_FORMAT, SessionOutcomeRow,
+            SessionOwnerRow, SessionRow, SnapshotChunkKind, SnapshotHeader,
         },
     },
-    version_log::{LogPin, ReleasedVersions},
+    version_log::{ReleasedVersions, VersionLogPin},
 };
 
 /// The format of a snapshot that uses nothing introduced later.
@@ -36,10 +36,10 @@ const IMPORT_FORMAT: u16 = 2;
 /// A snapshot being taken; made by [`Store::snapshot_begin`].
 #[derive(Debug)]
 pub struct SnapshotWalk {
-    /// Shared with the store's [`WalkPin`], which identifies its walk by it and detects that the
+    /// Shared with the store's [`SnapshotPin`], which identifies its walk by it and detects that the
     /// walk was dropped.
     token: Arc<()>,
-    log: LogPin,
+    log: VersionLogPin,
     header: SnapshotHeader,
     stage: SnapshotStage,
     chunk_number: u32,
@@ -54,19 +54,19 @@ pub struct SnapshotWalk {
 
 /// The store's record of a running walk.
 #[derive(Debug)]
-pub(crate) struct WalkPin {
+pub(crate) struct SnapshotPin {
     token: Arc<()>,
-    log: LogPin,
+    log: VersionLogPin,
 }
 
-impl WalkPin {
+impl SnapshotPin {
     /// A pin of the log, and the token that its walk holds.
-    pub(crate) fn new(log: LogPin) -> (Self, Arc<()>) {
+    pub(crate) fn new(log: VersionLogPin) -> (Self, Arc<()>) {
         let token = Arc::new(());
         (Self { token: Arc::clone(&token), log }, token)
     }
 
-    pub(crate) const fn log(&self) -> LogPin {
+    pub(crate) const fn log(&self) -> VersionLogPin {
         self.log
     }
 
@@ -134,7 +134,7 @@ impl Store {
         self.release_abandoned_walk();
         assert!(self.pin.is_none(), "a store has one snapshot walk at a time");
         let log = self.keyspace.log.pin();
-        let (pin, token) = WalkPin::new(log);
+        let (pin, token) = SnapshotPin::new(log);
         self.pin = Some(pin);
         self.idempotency.pin(self.sequence);
         let lease = |(id, ttl_ms, deadline_ms)| LeaseRow { id, ttl_ms, deadline_ms };
@@ -220,7 +220,7 @@ impl Store {
     }
 
     pub(crate) fn release_abandoned_walk(&mut self) {
-        if self.pin.as_ref().is_some_and(WalkPin::is_abandoned) {
+        if self.pin.as_ref().is_some_and(SnapshotPin::is_abandoned) {
             self.release_walk();
         }
     }
@@ -241,25 +241,25 @@ impl Store {
         let (ordinal, index) = walk.position;
         match walk.stage {
             SnapshotStage::Header => {
-                let mut chunk = chunk(ChunkKind::Header);
+                let mut chunk = chunk(SnapshotChunkKind::Header);
                 chunk.push(&walk.header);
                 Some(chunk.finish())
             }
             SnapshotStage::Import => {
                 let row = walk.import_source.map(|source| ((), ImportRow { source }));
-                chunk(ChunkKind::Import).rows(row.into_iter(), |()| ())
+                chunk(SnapshotChunkKind::Import).rows(row.into_iter(), |()| ())
             }
             SnapshotStage::Site => {
                 let row = walk.site.as_deref().map(|site| ((), site));
-                chunk(ChunkKind::Site).rows(row.into_iter(), |()| ())
+                chunk(SnapshotChunkKind::Site).rows(row.into_iter(), |()| ())
             }
             SnapshotStage::Auth => {
                 let rows = AuthTable::rows(&walk.auth).enumerate().skip(index);
-                chunk(ChunkKind::Auth).rows(rows, |at| walk.position.1 = at + 1)
+                chunk(SnapshotChunkKind::Auth).rows(rows, |at| walk.position.1 = at + 1)
             }
             SnapshotStage::Leases => {
                 let rows = walk.leases[index..].iter().enumerate();
-                chunk(ChunkKind::Leases).rows(rows, |at| walk.position.1 = index + at + 1)
+                chunk(SnapshotChunkKind::Leases).rows(rows, |at| walk.position.1 = index + at + 1)
             }
             SnapshotStage::Sessions => {
                 let rows = walk.sessions[index..].iter().map(|session| {
@@ -267,7 +267,7 @@ impl Store {
                     SessionRow { id, last_write_ms, lowest_awaited }
                 });
                 let rows = rows.enumerate();
-                chunk(ChunkKind::Sessions).rows(rows, |at| walk.position.1 = index + at + 1)
+                chunk(SnapshotChunkKind::Sessions).rows(rows, |at| walk.position.1 = index + at + 1)
             }
             SnapshotStage::SessionOwners => {
                 let rows =
@@ -275,7 +275,7 @@ impl Store {
                         let (owner, (id, ..)) = (session.owner(), session.row());
                         (!owner.is_empty()).then_some((at, SessionOwnerRow { session: id, owner }))
                     });
-                chunk(ChunkKind::SessionOwners).rows(rows, |at| walk.position.1 = at + 1)
+                chunk(SnapshotChunkKind::SessionOwners).rows(rows, |at| walk.position.1 = at + 1)
             }
             SnapshotStage::SessionOutcomes => {
                 // The position is the index of a session and the number of its outcomes already
@@ -291,7 +291,7 @@ impl Store {
                         ((first + at, written + offset + 1), row)
                     })
                 });
-                chunk(ChunkKind::SessionOutcomes)
+                chunk(SnapshotChunkKind::SessionOutcomes)
                     .rows(rows, |(at, offset)| walk.position = (at as u64, offset))
             }
             SnapshotStage::IdempotencyKeys => {
@@ -299,14 +299,15 @@ impl Store {
                     let (key, applied_ms) = (row.key.clone(), row.applied_ms);
                     (sequence, IdempotencyRow { key, applied_ms, kept: &row.kept })
                 });
-                chunk(ChunkKind::IdempotencyKeys)
+                chunk(SnapshotChunkKind::IdempotencyKeys)
                     .rows(rows, |sequence| walk.position.0 = sequence + 1)
             }
             SnapshotStage::Versions => {
                 let rows = self.keyspace.log.pinned_from(walk.log, ordinal);
-                chunk(ChunkKind::Versions).rows(rows, |ordinal| walk.position.0 = ordinal + 1)
+                chunk(SnapshotChunkKind::Versions)
+                    .rows(rows, |ordinal| walk.position.0 = ordinal + 1)
             }
-            SnapshotStage::End => Some(chunk(ChunkKind::End).finish()),
+            SnapshotStage::End => Some(chunk(SnapshotChunkKind::End).finish()),
             SnapshotStage::Finished => None,
         }
     }

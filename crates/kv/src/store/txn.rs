@@ -18,7 +18,7 @@ use crate::{
         range::CountMode,
     },
     outcome::{DeleteOutcome, OperationOutcome, PutOutcome, Refusal, TxnOutcome},
-    query::{RangeAnswer, RangeQuery},
+    query::{RangeOutcome, RangeQuery},
     quota::QuotaUsage,
     settings::Settings,
     version_log::version::{ROW_OVERHEAD_BYTES, Version},
@@ -29,7 +29,7 @@ use crate::{
 /// Outcomes are sent between nodes and kept for repeated requests. The limit is checked before the
 /// command runs, so it does not foresee operations of a transaction that change what a later
 /// limited read of it returns.
-pub const ANSWER_BYTES_MAX: u64 = 16 * 1024 * 1024;
+pub const OUTCOME_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
 /// The state that checks read.
 pub(crate) struct TxnChecker<'a> {
@@ -61,7 +61,7 @@ impl TxnChecker<'_> {
         if !delete.want_previous || delete.range.end == RangeEnd::Single {
             return Ok(());
         }
-        let mut left = ANSWER_BYTES_MAX;
+        let mut left = OUTCOME_BYTES_MAX;
         take_all(&mut left, self.keyspace.present(&delete.range))
     }
 
@@ -130,7 +130,7 @@ impl TxnChecker<'_> {
         present.all(|version| holds_for(compare, Some(version)))
     }
 
-    /// Checks that the result of the path stays within [`ANSWER_BYTES_MAX`].
+    /// Checks that the result of the path stays within [`OUTCOME_BYTES_MAX`].
     fn check_response_size(&self, path: &[&Operation]) -> Result<(), Refusal> {
         let pair_max = self.settings.key_bytes_max + self.settings.value_bytes_max;
         let most = |count: u64| count.saturating_mul(pair_max + ROW_OVERHEAD_BYTES);
@@ -145,10 +145,10 @@ impl TxnChecker<'_> {
             Operation::Delete(_) => u64::MAX,
             Operation::Txn(_) => 0,
         };
-        if path.iter().map(worst).fold(0, u64::saturating_add) <= ANSWER_BYTES_MAX {
+        if path.iter().map(worst).fold(0, u64::saturating_add) <= OUTCOME_BYTES_MAX {
             return Ok(());
         }
-        let mut left = ANSWER_BYTES_MAX;
+        let mut left = OUTCOME_BYTES_MAX;
         for operation in path {
             match operation {
                 Operation::Range(query) => {
@@ -276,7 +276,7 @@ pub(crate) fn preview_delete(keyspace: &Keyspace, delete: &Delete) -> DeleteOutc
     DeleteOutcome { deleted: present().count() as u64, previous: previous.unwrap_or_default() }
 }
 
-fn read(keyspace: &Keyspace, query: &RangeQuery) -> RangeAnswer {
+fn read(keyspace: &Keyspace, query: &RangeQuery) -> RangeOutcome {
     keyspace.range(query).expect("the revision was checked and cannot change meanwhile")
 }
 
@@ -307,7 +307,7 @@ fn written_in(path: &[&Operation], query: &RangeQuery) -> u64 {
 }
 
 fn take(left: &mut u64, bytes: u64) -> Result<(), Refusal> {
-    *left = left.checked_sub(bytes).ok_or(Refusal::AnswerTooLarge { limit: ANSWER_BYTES_MAX })?;
+    *left = left.checked_sub(bytes).ok_or(Refusal::AnswerTooLarge { limit: OUTCOME_BYTES_MAX })?;
     Ok(())
 }
 

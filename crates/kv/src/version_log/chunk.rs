@@ -19,7 +19,7 @@ const CHUNK_BYTES_MAX: u64 = 1024 * 1024;
 
 /// Consecutive versions.
 #[derive(Debug, Default)]
-pub(crate) struct Chunk {
+pub(crate) struct VersionChunk {
     /// The first ordinal.
     pub(crate) start: u64,
     /// The distances from `start` of the ordinals that have slots; `None` until the chunk is first
@@ -37,7 +37,7 @@ pub(crate) struct Chunk {
     pub(crate) first_position: VersionPosition,
 }
 
-impl Chunk {
+impl VersionChunk {
     /// An empty chunk whose first version will have this ordinal.
     pub(crate) fn starting_at(start: u64) -> Self {
         Self { start, ..Self::default() }

@@ -4,7 +4,7 @@
 use crate::{
     state_hash::StateHash,
     version_log::{
-        chunk::{CHUNK_SPAN, Chunk},
+        chunk::{CHUNK_SPAN, VersionChunk},
         version::Version,
     },
 };
@@ -19,7 +19,7 @@ pub(crate) struct StagedVersions {
     head: Vec<(Version, StateHash)>,
     /// The ordinal at which the run's own first chunk begins.
     head_end: u64,
-    chunks: Vec<Chunk>,
+    chunks: Vec<VersionChunk>,
     bytes: u64,
 }
 
@@ -58,7 +58,7 @@ impl StagedVersions {
             return;
         }
         if self.chunks.last().is_none_or(|last| last.is_full(ordinal)) {
-            self.chunks.push(Chunk::default());
+            self.chunks.push(VersionChunk::default());
         }
         let last = self.chunks.last_mut().expect("there is one");
         last.push(ordinal, version, hash);
@@ -72,7 +72,7 @@ impl StagedVersions {
     }
 
     /// The first ordinal, the versions for the log's open chunk, and the chunks after it.
-    pub(crate) fn into_parts(self) -> (u64, Vec<(Version, StateHash)>, Vec<Chunk>) {
+    pub(crate) fn into_parts(self) -> (u64, Vec<(Version, StateHash)>, Vec<VersionChunk>) {
         (self.first, self.head, self.chunks)
     }
 }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     key::Key,
     query::KeyValue,
-    state_hash::{RowHasher, RowKind, StateHash},
+    state_hash::{HashedRowKind, RowHasher, StateHash},
     version_log::value::Value,
 };
 
@@ -159,7 +159,7 @@ impl Version {
 
     /// The version's summand in the state hash.
     pub(crate) fn hash(&self) -> StateHash {
-        RowHasher::new(RowKind::Version)
+        RowHasher::new(HashedRowKind::Version)
             .bytes(self.key.as_slice())
             .bytes(self.value.as_slice())
             .word(self.mod_revision)

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use mainstay_kv::{
     Applied, AuthCommand, AuthRefusal, Command, KeyRange, Origin, Outcome, Proposal, Refusal,
-    StoreRestore,
+    StoreRestorer,
     auth::{KeyAccess, Permission, Secret},
 };
 use proptest::{collection::vec, prelude::*, sample::select};
@@ -213,7 +213,7 @@ fn a_new_password_gets_a_new_login_revision() {
 }
 
 fn restored(harness: &mut TestStore) -> mainstay_kv::Store {
-    let mut restore = StoreRestore::new();
+    let mut restore = StoreRestorer::new();
     for chunk in chunks(&mut harness.store, 1) {
         restore.push(&chunk).expect("a chunk of this version");
     }

@@ -94,7 +94,7 @@ fn a_lease_never_lists_a_deleted_key_however_late_it_is_detached() {
     let (slices, _outcome) = prepare_and_apply(&mut harness, delete(before("k", "k01500")));
     assert!(slices > 1);
     assert_eq!(keys(&harness), KEYS / 6);
-    while harness.store.tidy(10) {
+    while harness.store.clean_up(10) {
         assert_eq!(keys(&harness), KEYS / 6);
     }
     assert_eq!(keys(&harness), KEYS / 6);
@@ -121,7 +121,7 @@ fn a_lease_that_ends_before_its_deleted_keys_are_detached_does_not_delete_them_a
     let all = delete(KeyRange::prefix(bytes("k")));
     assert!(prepare_and_apply(&mut harness, all.clone()).0 > 1);
     twin.done(all);
-    assert!(harness.store.is_untidy());
+    assert!(harness.store.has_deferred_cleanup());
     (harness.time_ms, twin.time_ms) = (2_000, 2_000);
     prepare_and_apply(&mut harness, Command::Tick).1.expect("a tick is never refused");
     twin.done(Command::Tick);

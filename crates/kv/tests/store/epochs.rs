@@ -1,7 +1,8 @@
 //! A new epoch: what jumps, what reads as compacted, and what is unchanged.
 
 use mainstay_kv::{
-    Command, EPOCH_JUMP, EventKind, KeyRange, Origin, Outcome, QueryError, RangeQuery, Reached,
+    Command, EPOCH_JUMP, EventKind, HighWaterMarks, KeyRange, Origin, Outcome, QueryError,
+    RangeQuery,
 };
 
 use crate::harness::{TestStore, put, put_leased};
@@ -18,7 +19,7 @@ fn harness_with_two_keys() -> TestStore {
 fn keys_stay_and_every_earlier_revision_reads_as_compacted() {
     let mut harness = harness_with_two_keys();
     let a = harness.get("a");
-    harness.store.begin_epoch(Reached::default());
+    harness.store.begin_epoch(HighWaterMarks::default());
     let revision = 4 + EPOCH_JUMP;
     assert_eq!((harness.store.revision(), harness.store.compact_revision()), (revision, revision));
     assert_eq!(harness.get("a"), a, "key, value and its own revisions are what they were");
@@ -38,13 +39,13 @@ fn keys_stay_and_every_earlier_revision_reads_as_compacted() {
 #[test]
 fn a_state_from_an_archive_begins_above_the_newest_numbers_that_the_archive_has() {
     let mut harness = harness_with_two_keys();
-    let reached = Reached { sequence: 70_000_000, revision: 50_000_000 };
+    let reached = HighWaterMarks { sequence: 70_000_000, revision: 50_000_000 };
     harness.store.begin_epoch(reached);
     let revision = reached.revision + EPOCH_JUMP;
     assert_eq!((harness.store.revision(), harness.store.compact_revision()), (revision, revision));
     assert_eq!(harness.store.sequence(), reached.sequence + EPOCH_JUMP);
     // Numbers below those of the state itself change nothing.
-    harness.store.begin_epoch(Reached { sequence: 1, revision: 1 });
+    harness.store.begin_epoch(HighWaterMarks { sequence: 1, revision: 1 });
     assert_eq!(harness.store.revision(), revision + EPOCH_JUMP);
 }
 
@@ -52,7 +53,7 @@ fn a_state_from_an_archive_begins_above_the_newest_numbers_that_the_archive_has(
 fn unreadable_versions_are_freed_after_the_jump() {
     let mut harness = harness_with_two_keys();
     harness.delete("b");
-    harness.store.begin_epoch(Reached::default());
+    harness.store.begin_epoch(HighWaterMarks::default());
     assert_eq!(harness.store.version_count(), 4);
     harness.settle();
     assert_eq!(harness.store.version_count(), 1);
@@ -65,7 +66,7 @@ fn leases_get_their_full_time_to_live_and_expire_after_it() {
     harness.done(Command::LeaseGrant { id: 7, ttl_ms: 10_000 });
     harness.done(put_leased("k", "v", 7));
     harness.tick_at(9_999);
-    harness.store.begin_epoch(Reached::default());
+    harness.store.begin_epoch(HighWaterMarks::default());
     assert_eq!(harness.store.lease(7).map(|lease| lease.remaining_ms), Some(10_000));
     harness.tick_at(19_998);
     assert_eq!(harness.value("k").as_deref(), Some("v"));
@@ -79,7 +80,7 @@ fn a_write_that_took_effect_is_recognised_and_ids_are_not_reused() {
     let session = harness.open_session();
     let origin = Origin::Session { session, number: 1, lowest_awaited: 1 };
     let first = harness.apply(origin.clone(), put("k", "v"));
-    harness.store.begin_epoch(Reached::default());
+    harness.store.begin_epoch(HighWaterMarks::default());
     let again = harness.apply(origin, put("k", "v"));
     assert!(again.repeated, "{again:?}");
     assert_eq!(again.revision, first.revision);
@@ -96,7 +97,7 @@ fn a_write_that_took_effect_is_recognised_and_ids_are_not_reused() {
 fn no_epoch_begins_while_a_snapshot_is_taken() {
     let mut harness = harness_with_two_keys();
     let _walk = harness.store.snapshot_begin();
-    harness.store.begin_epoch(Reached::default());
+    harness.store.begin_epoch(HighWaterMarks::default());
 }
 
 #[test]

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use mainstay_kv::{
     AuthCommand, Command, Compare, Delete, Import, ImportedLease, KeyRange, KeyValue, Operand,
     Operation, Origin, Proposal, Put, RangeEnd, RangeQuery, Relation, Settings, SortOrder,
-    SortTarget, Store, StoreRestore, Txn,
+    SortTarget, Store, StoreRestorer, Txn,
     auth::{KeyAccess, Permission},
 };
 
@@ -219,7 +219,7 @@ fn check_snapshot(mut store: Store, golden: &[&str]) {
     let chunks = crate::snapshots::chunks(&mut store, 1_000);
     let found: Vec<String> = chunks.iter().map(|chunk| hex(chunk)).collect();
     assert_eq!(found, golden);
-    let mut restore = StoreRestore::new();
+    let mut restore = StoreRestorer::new();
     for chunk in golden {
         let byte = |at: usize| u8::from_str_radix(&chunk[at..at + 2], 16).expect("hex");
         let chunk: Vec<u8> = (0..chunk.len()).step_by(2).map(byte).collect();

@@ -1,6 +1,8 @@
 //! History walks: each yields the versions of its point in time, whatever is applied meanwhile.
 
-use mainstay_kv::{Command, HistoryLost, HistoryVersion, HistoryWalk, KeyRange, KeyValue, Store};
+use mainstay_kv::{
+    Command, HistoryVersion, HistoryWalk, HistoryWalkLost, KeyRange, KeyValue, Store,
+};
 use proptest::prelude::*;
 
 use crate::{
@@ -85,7 +87,7 @@ fn a_walk_of_another_store_fails_with_history_lost() {
     let mut harness = full_harness();
     let mut walk = harness.store.history_begin();
     harness.store = TestStore::new().store;
-    assert_eq!(harness.store.history_next(&mut walk, 100, |_version| ()), Err(HistoryLost));
+    assert_eq!(harness.store.history_next(&mut walk, 100, |_version| ()), Err(HistoryWalkLost));
     harness.store.history_end(walk);
 }
 
@@ -152,7 +154,7 @@ proptest! {
         chunks.extend(std::iter::from_fn(|| store.snapshot_next(&mut walk, 200)));
         store.snapshot_end(walk);
         prop_assert_eq!(store.retained_bytes(), 0);
-        let mut restore = mainstay_kv::StoreRestore::new();
+        let mut restore = mainstay_kv::StoreRestorer::new();
         chunks.iter().for_each(|chunk| restore.push(chunk).expect("as it was handed out"));
         prop_assert_eq!(restore.finish().expect("whole").hash(), hash);
     }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use mainstay_kv::{
     Command, Import, ImportRefusal, ImportedLease, KeyRange, KeyValue, Outcome, QueryError,
-    RangeQuery, Refusal, Settings, SnapshotWalk, Store, StoreRestore,
+    RangeQuery, Refusal, Settings, SnapshotWalk, Store, StoreRestorer,
 };
 
 use crate::harness::{TestStore, bytes, compare, delete, op_put, put, put_leased, single, txn};
@@ -238,7 +238,7 @@ fn an_import_can_resume_from_a_snapshot_taken_halfway() {
         harness.store.snapshot_end(walk);
         chunks
     };
-    let mut restore = StoreRestore::new();
+    let mut restore = StoreRestorer::new();
     chunks.iter().for_each(|chunk| restore.push(chunk).expect("a chunk as it was handed out"));
     let restored: Store = restore.finish().expect("is whole");
     assert_eq!(restored.import_source(), Some(0xabc));

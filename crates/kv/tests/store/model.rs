@@ -12,8 +12,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use mainstay_kv::{
     Applied, Command, Delete, DeleteOutcome, Envelope, Event, EventKind, KeepAlive, KeyRange,
-    KeyValue, Operation, OperationOutcome, Origin, Outcome, Put, PutOutcome, QueryError,
-    RangeAnswer, RangeEnd, RangeQuery, Refusal, Settings, Txn, TxnOutcome,
+    KeyValue, Operation, OperationOutcome, Origin, Outcome, Put, PutOutcome, QueryError, RangeEnd,
+    RangeOutcome, RangeQuery, Refusal, Settings, Txn, TxnOutcome,
 };
 
 use paths::{check_path, paths};
@@ -509,7 +509,7 @@ impl Model {
         Ok(pairs.clone())
     }
 
-    pub(crate) fn range(&self, query: &RangeQuery) -> Result<RangeAnswer, QueryError> {
+    pub(crate) fn range(&self, query: &RangeQuery) -> Result<RangeOutcome, QueryError> {
         let revision = if query.revision == 0 { self.revision } else { query.revision };
         Ok(range(&self.state_at(revision)?, query))
     }

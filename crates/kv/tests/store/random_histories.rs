@@ -3,9 +3,9 @@
 
 use bytes::Bytes;
 use mainstay_kv::{
-    Applied, Command, ENVELOPE_FORMAT, EPOCH_JUMP, Envelope, KeyRange, Operation, Preparation,
-    Proposal, Put, RangeQuery, Reached, RevisionChanges, Scrub, ScrubProgress, Stamp, Store,
-    StoreRestore, Txn,
+    Applied, Command, ENVELOPE_FORMAT, EPOCH_JUMP, Envelope, HighWaterMarks, KeyRange, Operation,
+    PreparedDeletes, Proposal, Put, RangeQuery, RevisionChanges, Scrub, ScrubProgress, Stamp,
+    Store, StoreRestorer, Txn,
 };
 use proptest::{collection::vec, prelude::*};
 
@@ -180,7 +180,7 @@ fn apply_prepared(
     store: &mut Store,
     envelope: Envelope,
     term: u64,
-    preparation: Option<Preparation>,
+    preparation: Option<PreparedDeletes>,
 ) -> Applied {
     match preparation {
         Some(preparation) => store.apply_prepared(envelope, term, preparation),
@@ -204,7 +204,7 @@ fn take(
 }
 
 fn restore(chunks: &[Bytes]) -> Store {
-    let mut restore = StoreRestore::new();
+    let mut restore = StoreRestorer::new();
     chunks.iter().for_each(|chunk| restore.push(chunk).expect("a chunk as it was handed out"));
     restore.finish().expect("all chunks of a snapshot")
 }
@@ -304,7 +304,7 @@ proptest! {
             }
         }
         let (sequence, revision) = (store.sequence(), store.revision());
-        store.begin_epoch(Reached::default());
+        store.begin_epoch(HighWaterMarks::default());
         model.begin_epoch();
         prop_assert!(store.sequence() >= sequence + EPOCH_JUMP);
         prop_assert!(store.revision() >= revision + EPOCH_JUMP);
@@ -394,7 +394,7 @@ proptest! {
                 for id in twin.lease_ids() {
                     prop_assert_eq!(store.lease(id), twin.lease(id));
                 }
-                if slice == 1 || !store.tidy(slice) {
+                if slice == 1 || !store.clean_up(slice) {
                     break;
                 }
             }

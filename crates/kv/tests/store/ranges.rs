@@ -1,7 +1,9 @@
 //! Range queries: bounds, old revisions, limits, counts, filters and orders.
 
 use bytes::Bytes;
-use mainstay_kv::{KeyRange, QueryError, RangeAnswer, RangeEnd, RangeQuery, SortOrder, SortTarget};
+use mainstay_kv::{
+    KeyRange, QueryError, RangeEnd, RangeOutcome, RangeQuery, SortOrder, SortTarget,
+};
 
 use crate::harness::{TestStore, before, bytes, delete, keys, single};
 
@@ -14,7 +16,7 @@ fn five_keys() -> TestStore {
     harness
 }
 
-fn range(harness: &TestStore, query: &RangeQuery) -> RangeAnswer {
+fn range(harness: &TestStore, query: &RangeQuery) -> RangeOutcome {
     harness.store.range(query).expect("readable")
 }
 
@@ -99,7 +101,7 @@ fn a_limit_truncates_the_pairs_but_not_the_count() {
 fn counting_returns_no_pairs_and_keys_only_no_values() {
     let harness = five_keys();
     let counted = range(&harness, &RangeQuery { count_only: true, limit: 1, ..all() });
-    assert_eq!(counted, RangeAnswer { pairs: vec![], more: false, count: 5 });
+    assert_eq!(counted, RangeOutcome { pairs: vec![], more: false, count: 5 });
     let named = range(&harness, &RangeQuery { keys_only: true, ..all() });
     assert_eq!(keys(&named.pairs), ["a", "b", "c", "d", "e"]);
     assert!(named.pairs.iter().all(|pair| pair.value.is_empty() && pair.mod_revision > 0));
@@ -166,7 +168,7 @@ fn revision_filters_apply_before_the_limit_and_do_not_affect_the_count() {
         assert!(limited.more);
     }
     let none = RangeQuery { min_mod_revision: 7, ..RangeQuery::new(single("a")) };
-    assert_eq!(range(&harness, &none), RangeAnswer { pairs: vec![], more: false, count: 1 });
+    assert_eq!(range(&harness, &none), RangeOutcome { pairs: vec![], more: false, count: 1 });
 }
 
 #[test]
@@ -179,7 +181,7 @@ fn a_page_equals_the_range_response_but_counts_only_its_own_pairs() {
                 let whole = range(&harness, &query);
                 let count = whole.pairs.len() as u64;
                 let page = harness.store.page(&query).expect("readable");
-                assert_eq!(page, RangeAnswer { count, ..whole });
+                assert_eq!(page, RangeOutcome { count, ..whole });
             }
         }
     }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use mainstay_kv::{
-    Chain, Command, EPOCH_JUMP, Origin, Outcome, Reached, Refusal, SiteChange, SiteCommand,
+    Chain, Command, EPOCH_JUMP, HighWaterMarks, Origin, Outcome, Refusal, SiteChange, SiteCommand,
     SiteRole, SourceBase,
 };
 use proptest::{collection::vec, prelude::*};
@@ -99,8 +99,10 @@ fn a_standby_with_another_hash_has_to_be_filled_again() {
 fn a_failover_jumps_once_however_often_it_is_proposed() {
     let mut standby = standby_of(&mut full_harness());
     let jumped = standby.store.revision() + EPOCH_JUMP;
-    let open =
-        SiteChange { jump_above: Some(Reached::default()), ..to_role(&standby, SiteRole::Primary) };
+    let open = SiteChange {
+        jump_above: Some(HighWaterMarks::default()),
+        ..to_role(&standby, SiteRole::Primary)
+    };
     assert_eq!(standby.done(site(SiteCommand::Change(open.clone()))), jumped);
     assert_eq!(standby.run(site(SiteCommand::Change(open))), Err(Refusal::SiteChanged));
     assert_eq!((standby.store.compact_revision(), standby.put("a", "1")), (jumped, jumped + 1));
@@ -117,7 +119,7 @@ fn a_snapshot_keeps_the_role_and_a_restored_cluster_does_not() {
     );
     let mut restored = restore(&chunks).expect("is whole");
     assert_eq!(restored.site(), standby.store.site());
-    restored.begin_epoch(Reached::default());
+    restored.begin_epoch(HighWaterMarks::default());
     assert!(restored.site().is_primary());
 }
 

@@ -1,7 +1,7 @@
 //! Snapshots: slices, pins, and corrupt bytes.
 
 use bytes::Bytes;
-use mainstay_kv::{Command, KeyRange, Origin, RestoreError, Store, StoreRestore};
+use mainstay_kv::{Command, KeyRange, Origin, RestoreError, Store, StoreRestorer};
 
 use crate::harness::{TestStore, bytes, delete, op_put, put, put_leased, txn};
 
@@ -39,7 +39,7 @@ pub(crate) fn chunks(store: &mut Store, budget: usize) -> Vec<Bytes> {
 }
 
 pub(crate) fn restore(chunks: &[impl AsRef<[u8]>]) -> Result<Store, RestoreError> {
-    let mut restore = StoreRestore::new();
+    let mut restore = StoreRestorer::new();
     for chunk in chunks {
         restore.push(chunk.as_ref())?;
     }
@@ -80,7 +80,7 @@ fn a_restored_store_equals_the_original_and_applies_later_entries_identically() 
 fn the_first_chunk_states_the_position_of_the_snapshot() {
     let mut harness = full_harness();
     let chunks = chunks(&mut harness.store, 4_096);
-    let mut restore = StoreRestore::new();
+    let mut restore = StoreRestorer::new();
     assert_eq!(restore.stated(), None);
     restore.push(&chunks[0]).expect("is whole");
     let outline = restore.stated().expect("is known");
@@ -209,7 +209,7 @@ fn every_prefix_and_every_flipped_bit_of_a_chunk_is_refused() {
         for bit in 0..chunk.len() * 8 {
             let mut damaged = chunk.to_vec();
             damaged[bit / 8] ^= 1 << (bit % 8);
-            let mut restore = StoreRestore::new();
+            let mut restore = StoreRestorer::new();
             if bit % 64 == 0 {
                 all[..at].iter().for_each(|chunk| restore.push(chunk).expect("undamaged"));
             }
@@ -253,7 +253,7 @@ fn a_newer_format_is_refused_with_its_number() {
     header[13] = 4;
     reseal(&mut header);
     assert!(matches!(
-        StoreRestore::new().push(&header),
+        StoreRestorer::new().push(&header),
         Err(RestoreError::NewerFormat { found: 4 })
     ));
 }

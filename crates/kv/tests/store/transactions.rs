@@ -398,7 +398,7 @@ fn a_command_with_an_oversized_response_is_refused_and_changes_nothing() {
         harness.put(&format!("k{number}"), &large);
     }
     let all = RangeQuery::new(KeyRange::all());
-    let limit = mainstay_kv::ANSWER_BYTES_MAX;
+    let limit = mainstay_kv::OUTCOME_BYTES_MAX;
     let write = op_put("new", "");
     for (read, refused) in [
         (all.clone(), true),

@@ -15,9 +15,9 @@ use mainstay_world::{History, Instant, random_u64, timeout, wall_clock_ms};
 use serde_json::{Value, json};
 use tracing::warn;
 
-use self::queue::Queue;
+use self::queue::NotificationQueue;
 pub(crate) use self::{queue::Notification, signature::SigningKey};
-use crate::{config::WebhookFormat, outbound::Receiver};
+use crate::{config::WebhookFormat, outbound::HttpReceiver};
 
 /// The names of the webhooks in the order of their URLs, and the kinds of their queues in the history.
 pub(crate) const NAMES: [&str; 8] = [
@@ -42,10 +42,10 @@ const VALID_MS: u64 = 240_000;
 
 /// One webhook.
 pub(crate) struct Webhook {
-    pub(crate) receiver: Receiver,
+    pub(crate) receiver: HttpReceiver,
     format: WebhookFormat,
     key: Option<SigningKey>,
-    waiting: Queue,
+    waiting: NotificationQueue,
 }
 
 impl Notification {
@@ -60,12 +60,12 @@ impl Webhook {
     /// Continues with the notifications that the webhook `name` did not get before the restart.
     pub(crate) fn new(
         name: &'static str,
-        receiver: Receiver,
+        receiver: HttpReceiver,
         format: WebhookFormat,
         key: Option<SigningKey>,
         history: Arc<dyn History>,
     ) -> Self {
-        Self { receiver, format, key, waiting: Queue::load(history, name) }
+        Self { receiver, format, key, waiting: NotificationQueue::load(history, name) }
     }
 
     /// Queues a notification.

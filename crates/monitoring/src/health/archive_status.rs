@@ -28,7 +28,7 @@ pub fn report(archiver: Option<&Archiver>, consensus: &Consensus) -> Backup {
         log_bytes_max: archiver.map_or(0, |archiver| archiver.log_bytes_max()),
         failures: status.failures,
         gaps: status.gaps,
-        trouble: status.trouble,
+        problem: status.problem,
         successor: status.end.map(|end| end.successor),
     }
 }
@@ -48,6 +48,6 @@ pub fn point(point: Point) -> BackupPoint {
 }
 
 /// What is wrong with the archive, as a sentence for health checks.
-pub fn trouble(archiver: &Archiver) -> Option<String> {
+pub fn problem(archiver: &Archiver) -> Option<String> {
     archiver.status().alarm.map(|alarm| format!("{alarm}; see mainstay backup status"))
 }

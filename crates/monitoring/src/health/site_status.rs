@@ -81,8 +81,8 @@ pub fn of(sites: &Sites) -> SiteStatus {
 }
 
 fn alarms(status: &SiteStatus, findings: Findings, is_primary: bool) -> Vec<String> {
-    let Findings { witness, witness_trouble, trouble, doubts_store, .. } = findings;
-    let is_known = witness_trouble.is_none() && witness.primary.is_some();
+    let Findings { witness, witness_error, trouble, doubts_store, .. } = findings;
+    let is_known = witness_error.is_none() && witness.primary.is_some();
     let primary = witness.primary.clone().unwrap_or_default();
     let is_silent = status.other.as_ref().is_none_or(|other| other.age_ms > SILENCE_MS_MAX);
     let alarms = [
@@ -120,7 +120,7 @@ fn alarms(status: &SiteStatus, findings: Findings, is_primary: bool) -> Vec<Stri
     let raised = alarms.into_iter().filter(|(is_raised, _text)| *is_raised);
     trouble
         .into_iter()
-        .chain(witness_trouble)
+        .chain(witness_error)
         .chain(raised.map(|(_is_raised, text)| text.to_owned()))
         .collect()
 }

@@ -24,7 +24,7 @@ pub(super) const LOADED_MAX: usize = 20_000;
 pub(super) type RecordsByKind = BTreeMap<String, Records>;
 
 /// An open database.
-pub(super) struct Database {
+pub(super) struct HistoryDatabase {
     sled: sled::Db,
     path: PathBuf,
     pub(super) stored: StoredSequences,
@@ -56,7 +56,7 @@ impl StoredSequences {
     }
 }
 
-impl Database {
+impl HistoryDatabase {
     /// Opens or creates the database in the directory `path`, and reads its records into `kinds`.
     /// After an error `kinds` has those that could be read.
     pub(super) fn open(
@@ -147,7 +147,7 @@ fn caught<T>(calls: impl FnOnce() -> sled::Result<T>) -> io::Result<T> {
     }
 }
 
-/// Whether an error of [`Database::open`] is caused by the files, and so would recur.
+/// Whether an error of [`HistoryDatabase::open`] is caused by the files, and so would recur.
 pub(super) fn is_damage(error: &io::Error) -> bool {
     use ErrorKind::{InvalidData, InvalidInput, NotFound, UnexpectedEof};
     matches!(error.kind(), InvalidData | InvalidInput | NotFound | UnexpectedEof)

@@ -18,7 +18,8 @@ use tracing::warn;
 
 use super::{
     database::{
-        Database, LOADED_MAX, MissingRecords, RecordsByKind, StoredSequences, is_damage, sync,
+        HistoryDatabase, LOADED_MAX, MissingRecords, RecordsByKind, StoredSequences, is_damage,
+        sync,
     },
     records_file,
 };
@@ -40,10 +41,10 @@ const REPLACED: &str = "replaced";
 const DAMAGED: &str = "damaged";
 
 /// The history on disk. All calls block.
-pub(super) struct Directory {
+pub(super) struct HistoryDirectory {
     path: PathBuf,
     generation: u64,
-    database: Option<Database>,
+    database: Option<HistoryDatabase>,
     /// Whether the current generation exists and is not known to be damaged.
     can_reopen: bool,
     /// The size of the current generation when it was new, or zero if it is from an earlier run.
@@ -52,7 +53,7 @@ pub(super) struct Directory {
     imported: Vec<PathBuf>,
 }
 
-impl Directory {
+impl HistoryDirectory {
     /// Reads the current database, and after its records those of earlier releases.
     pub(super) fn load(path: PathBuf) -> io::Result<(Self, RecordsByKind)> {
         let names = names(&path)?;
@@ -93,7 +94,7 @@ impl Directory {
         if names.contains("db") {
             let mut earlier = RecordsByKind::new();
             match read(&self.path, FIRST_RELEASE_SEGMENT_BYTES, &mut earlier) {
-                Ok(database) => database.into_iter().for_each(Database::close),
+                Ok(database) => database.into_iter().for_each(HistoryDatabase::close),
                 Err(error) if is_damage(&error) => {
                     let aside = self.room_for_damaged(&error)?;
                     create_private(&aside)?;
@@ -160,7 +161,7 @@ impl Directory {
     ) -> io::Result<u64> {
         let database = match self.database.take() {
             Some(database) => database,
-            None => Database::open(
+            None => HistoryDatabase::open(
                 &self.path_of(self.generation),
                 SEGMENT_BYTES,
                 &mut RecordsByKind::new(),
@@ -186,8 +187,11 @@ impl Directory {
         remove(&replaced)?;
         remove(next)?;
         create_private(next)?;
-        let database =
-            self.database.insert(Database::open(next, SEGMENT_BYTES, &mut RecordsByKind::new())?);
+        let database = self.database.insert(HistoryDatabase::open(
+            next,
+            SEGMENT_BYTES,
+            &mut RecordsByKind::new(),
+        )?);
         let bytes = database.write(records)?;
         for path in [&next.join("conf"), next, &self.path] {
             sync(path)?;
@@ -205,7 +209,7 @@ impl Directory {
 
     /// Closes the database until the next write.
     pub(super) fn close(&mut self) {
-        self.database.take().into_iter().for_each(Database::close);
+        self.database.take().into_iter().for_each(HistoryDatabase::close);
     }
 
     fn path_of(&self, generation: u64) -> PathBuf {
@@ -219,8 +223,8 @@ fn read(
     path: &Path,
     segment_bytes: usize,
     kinds: &mut RecordsByKind,
-) -> io::Result<Option<Database>> {
-    match Database::open(path, segment_bytes, kinds) {
+) -> io::Result<Option<HistoryDatabase>> {
+    match HistoryDatabase::open(path, segment_bytes, kinds) {
         Err(error) if !is_damage(&error) => {
             let parent = tempfile::tempdir_in("/dev/shm").or_else(|_none| tempfile::tempdir())?;
             let copy = parent.path().join("history");
@@ -231,7 +235,7 @@ fn read(
                 fs::copy(path.join(&name), copy.join(&name))?;
             }
             kinds.clear();
-            Database::open(&copy, segment_bytes, kinds)?.close();
+            HistoryDatabase::open(&copy, segment_bytes, kinds)?.close();
             Ok(None)
         }
         opened => opened.map(Some),

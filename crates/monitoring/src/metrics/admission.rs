@@ -2,13 +2,13 @@
 
 use std::fmt;
 
-use mainstay_service::{Compartment, LimitCounts};
+use mainstay_service::{LimitCounts, QueueLoad};
 
 use super::{collector::NodeCollector, page::MetricsEncoder};
 
 impl NodeCollector {
     pub(super) fn admission(&self, page: &mut MetricsEncoder<'_>) -> fmt::Result {
-        let load = self.door.load();
+        let load = self.service.load();
         page.counters(&[
             ("mainstay_admission_admitted", "Requests that were admitted", load.admitted),
             ("mainstay_admission_urgent", "Requests that took the urgent lane", load.urgent),
@@ -23,7 +23,7 @@ impl NodeCollector {
         by_limit("mainstay_admission_delayed", "Requests that a limit delayed", |it| it.delayed)?;
         let help = "Requests that a limit would have acted on";
         by_limit("mainstay_admission_observed", help, |it| it.observed)?;
-        let mut by_kind = |name, help, count: fn(&Compartment) -> u64| {
+        let mut by_kind = |name, help, count: fn(&QueueLoad) -> u64| {
             let kinds = [("read", &load.reads), ("write", &load.writes)];
             let counts = kinds.map(|(kind, it)| ([("kind", kind.to_owned())], count(it) as f64));
             page.labelled_gauge((name, help), counts)

@@ -8,7 +8,7 @@ use mainstay_consensus::{Consensus, ReadOnlyReason, Role};
 use mainstay_disaster_recovery::Sites;
 use mainstay_etcd::{ETCD_VERSION, EtcdApi};
 use mainstay_kv::Store;
-use mainstay_service::Door;
+use mainstay_service::Service;
 use mainstay_world::Instant;
 use prometheus_client::{collector::Collector, encoding::DescriptorEncoder};
 
@@ -36,7 +36,7 @@ pub struct ConnectionCounts {
 
 /// The sources of all metrics.
 pub(super) struct NodeCollector {
-    pub(super) door: Door,
+    pub(super) service: Service,
     pub(super) consensus: Consensus,
     pub(super) etcd: EtcdApi,
     pub(super) sites: Option<Sites>,
@@ -88,7 +88,7 @@ impl NodeCollector {
         let has_leader = status.leader.is_some() && status.has_quorum;
         let leads = status.role == Role::Leader && has_leader;
         let learns = status.role == Role::Learner;
-        let read_only = self.door.write_mode().reason();
+        let read_only = self.service.write_mode().reason();
         page.gauges(&[
             (
                 "etcd_server_has_leader",
@@ -234,8 +234,8 @@ impl NodeCollector {
             ]
         });
         page.gauges(&numbers)?;
-        let (open, cancelled) = self.door.watch_counts();
-        let behind = self.door.watches_behind();
+        let (open, cancelled) = self.service.watch_counts();
+        let behind = self.service.watches_behind();
         page.gauges(&[
             ("etcd_debugging_mvcc_watcher_total", "Open watches", open as u64),
             (

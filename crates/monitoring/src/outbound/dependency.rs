@@ -52,7 +52,7 @@ pub(crate) enum CallRejection {
 
 /// What an operator can do with a breaker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Switch {
+pub enum BreakerCommand {
     /// Closes it, and lets it follow the calls again.
     Reset,
     /// Holds it open.
@@ -63,7 +63,7 @@ pub enum Switch {
 
 /// The outcome of a call.
 #[derive(Debug)]
-pub(crate) enum Outcome {
+pub(crate) enum CallOutcome {
     Succeeded,
     /// Reported as a failure, but a success for the breaker, because the dependency answered.
     Refused(String),
@@ -72,7 +72,7 @@ pub(crate) enum Outcome {
 
 /// A call that may be made. It holds a place in the bulkhead.
 #[must_use = "the breaker needs the result of the call"]
-pub(crate) struct Call<'a> {
+pub(crate) struct CallPermit<'a> {
     dependency: &'a Dependency,
     /// `None` once the result is reported.
     permit: Option<Permit>,
@@ -105,12 +105,12 @@ impl Dependency {
     }
 
     /// Requests permission for a call now.
-    pub(crate) fn enter(&self) -> Result<Call<'_>, CallRejection> {
+    pub(crate) fn enter(&self) -> Result<CallPermit<'_>, CallRejection> {
         self.try_enter().inspect_err(|_why| self.record().report.rejected += 1)
     }
 
     /// Waits for permission for a call. The caller bounds the wait.
-    pub(crate) async fn wait_to_enter(&self) -> Call<'_> {
+    pub(crate) async fn wait_to_enter(&self) -> CallPermit<'_> {
         loop {
             if let Ok(call) = self.try_enter() {
                 return call;
@@ -119,14 +119,14 @@ impl Dependency {
         }
     }
 
-    fn try_enter(&self) -> Result<Call<'_>, CallRejection> {
+    fn try_enter(&self) -> Result<CallPermit<'_>, CallRejection> {
         let record = self.record();
         // The bulkhead is checked first, or a call that it rejects could use up the breaker's
         // probe.
         let full = |_full| CallRejection::Full(record.report.running_max);
         let place = self.bulkhead.enter().map_err(full)?;
         match (self.breaker.enter(self.origin.elapsed()), self.breaker.state()) {
-            (Ok(permit), state) => Ok(Call {
+            (Ok(permit), state) => Ok(CallPermit {
                 dependency: self,
                 permit: Some(permit),
                 is_probe: state == State::HalfOpen,
@@ -148,12 +148,12 @@ impl Dependency {
     }
 
     /// Overrides the breaker.
-    pub fn switch(&self, switch: Switch) {
+    pub fn switch(&self, switch: BreakerCommand) {
         let mut record = self.record();
         match switch {
-            Switch::Reset => self.breaker.reset(),
-            Switch::ForceOpen => self.breaker.force_open(),
-            Switch::ForceClosed => self.breaker.force_closed(),
+            BreakerCommand::Reset => self.breaker.reset(),
+            BreakerCommand::ForceOpen => self.breaker.force_open(),
+            BreakerCommand::ForceClosed => self.breaker.force_closed(),
         };
         self.follow_breaker(&mut record);
     }
@@ -196,23 +196,23 @@ impl Dependency {
     }
 }
 
-impl Call<'_> {
+impl CallPermit<'_> {
     /// Reports the outcome, and frees the place.
-    pub(crate) fn finish(mut self, outcome: Outcome) {
+    pub(crate) fn finish(mut self, outcome: CallOutcome) {
         self.report(outcome);
     }
 
-    fn report(&mut self, outcome: Outcome) {
+    fn report(&mut self, outcome: CallOutcome) {
         let Some(permit) = self.permit.take() else { return };
         let Dependency { breaker, origin, .. } = self.dependency;
         let mut record = self.dependency.record();
-        if let Outcome::Refused(why) | Outcome::Failed(why) = &outcome {
+        if let CallOutcome::Refused(why) | CallOutcome::Failed(why) = &outcome {
             record.report.failed += 1;
             record.report.last_error = Some(why.clone());
         } else {
             record.report.succeeded += 1;
         }
-        if matches!(outcome, Outcome::Failed(_)) {
+        if matches!(outcome, CallOutcome::Failed(_)) {
             breaker.failed(permit, origin.elapsed());
         } else {
             breaker.succeeded(permit, origin.elapsed());
@@ -226,11 +226,11 @@ impl Call<'_> {
     }
 }
 
-impl Drop for Call<'_> {
+impl Drop for CallPermit<'_> {
     fn drop(&mut self) {
         let waited = self.started.elapsed();
         if self.permit.is_some() && waited >= ABANDONED_AFTER {
-            self.report(Outcome::Failed(format!(
+            self.report(CallOutcome::Failed(format!(
                 "there was no answer within {} s",
                 waited.as_secs()
             )));
@@ -252,7 +252,10 @@ mod tests {
     }
 
     fn fail(dependency: &Dependency) {
-        dependency.enter().expect("is let through").finish(Outcome::Failed("it broke".to_owned()));
+        dependency
+            .enter()
+            .expect("is let through")
+            .finish(CallOutcome::Failed("it broke".to_owned()));
     }
 
     #[tokio::test(start_paused = true)]
@@ -265,7 +268,7 @@ mod tests {
         let report = dependency.report();
         assert_eq!((report.opened, report.failed, report.rejected), (1, 2, 1));
         assert_eq!(report.open_for_ms, Some(1_000));
-        dependency.wait_to_enter().await.finish(Outcome::Succeeded);
+        dependency.wait_to_enter().await.finish(CallOutcome::Succeeded);
         assert_eq!(dependency.report().open_for_ms, None);
     }
 
@@ -275,7 +278,7 @@ mod tests {
         fail(&dependency);
         let slow = dependency.wait_to_enter().await;
         let _next = dependency.wait_to_enter().await;
-        slow.finish(Outcome::Succeeded);
+        slow.finish(CallOutcome::Succeeded);
         assert_eq!(dependency.report().state, "closed");
     }
 
@@ -295,13 +298,13 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_forced_state_lasts_until_the_reset() {
         let dependency = dependency();
-        dependency.switch(Switch::ForceOpen);
+        dependency.switch(BreakerCommand::ForceOpen);
         advance(10 * OPEN_FOR).await;
         assert_eq!(dependency.enter().err(), Some(CallRejection::ForcedOpen("store".to_owned())));
-        dependency.switch(Switch::ForceClosed);
+        dependency.switch(BreakerCommand::ForceClosed);
         fail(&dependency);
         assert_eq!(dependency.report().state, "forced_closed");
-        dependency.switch(Switch::Reset);
+        dependency.switch(BreakerCommand::Reset);
         fail(&dependency);
         assert_eq!(dependency.report().state, "open");
     }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use mainstay_resilience::breaker::BreakerSettings;
 use mainstay_world::{BoxFuture, ObjectEntry, ObjectError, ObjectErrorKind, ObjectStore};
 
-use super::{Dependency, dependency::Outcome};
+use super::{Dependency, dependency::CallOutcome};
 
 /// Much shorter than for other dependencies, because the time until the next probe adds to the
 /// writes that are lost with a site, and to the duration of a failover.
@@ -46,11 +46,11 @@ impl GuardedStore {
             })?;
             let result = begin().await;
             call.finish(match &result {
-                Err(error) if error.may_pass() => Outcome::Failed(error.to_string()),
+                Err(error) if error.may_pass() => CallOutcome::Failed(error.to_string()),
                 Err(error) if error.kind == ObjectErrorKind::Refused => {
-                    Outcome::Refused(error.to_string())
+                    CallOutcome::Refused(error.to_string())
                 }
-                _ => Outcome::Succeeded,
+                _ => CallOutcome::Succeeded,
             });
             result
         })
@@ -58,7 +58,7 @@ impl GuardedStore {
 }
 
 impl ObjectStore for GuardedStore {
-    fn place(&self) -> &str {
+    fn location(&self) -> &str {
         self.store.place()
     }
 
@@ -89,7 +89,7 @@ impl ObjectStore for GuardedStore {
 
 #[cfg(test)]
 mod tests {
-    use mainstay_world::MemoryObjects;
+    use mainstay_world::MemoryObjectStore;
 
     use super::*;
     use crate::outbound::Switch;
@@ -100,7 +100,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn responses_of_the_store_leave_the_breaker_closed() {
-        let mut store: Arc<dyn ObjectStore> = Arc::new(MemoryObjects::default());
+        let mut store: Arc<dyn ObjectStore> = Arc::new(MemoryObjectStore::default());
         let dependency = guard(&mut store, 1);
         assert_eq!(kind(store.get("a", 9).await), Some(ObjectErrorKind::NotFound));
         assert_eq!(kind(store.create("a", "one".into()).await), None);
@@ -115,7 +115,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_rejected_call_changes_nothing_and_the_probe_comes_after_a_second() {
-        let mut store: Arc<dyn ObjectStore> = Arc::new(MemoryObjects::default());
+        let mut store: Arc<dyn ObjectStore> = Arc::new(MemoryObjectStore::default());
         // A second guard below the one under test makes the store fail on request.
         let outage = guard(&mut store, 1);
         let dependency = guard(&mut store, 3);

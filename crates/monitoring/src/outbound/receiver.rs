@@ -11,8 +11,8 @@ use mainstay_world::{Instant, random_u64, sleep, timeout, wall_clock_ms};
 
 use super::{
     Dependency, HttpUrl,
-    dependency::Outcome,
-    transport::{Reqwest, Transport},
+    dependency::CallOutcome,
+    transport::{ReqwestTransport, Transport},
 };
 
 /// The time limit of one attempt, from connecting to the head of the response.
@@ -48,7 +48,7 @@ pub enum ReceiverError {
 }
 
 /// A server that gets messages, one at a time.
-pub(crate) struct Receiver {
+pub(crate) struct HttpReceiver {
     transport: Arc<dyn Transport>,
     /// Whether a response with this status is worth another attempt.
     is_temporary: fn(StatusCode) -> bool,
@@ -63,7 +63,7 @@ struct AttemptFailure {
     retry_after: Option<Duration>,
 }
 
-impl Receiver {
+impl HttpReceiver {
     /// The server at `url`, with the circuit breaker `name`.
     pub(crate) fn new(
         name: &str,
@@ -71,7 +71,7 @@ impl Receiver {
         authorization: Option<HeaderValue>,
         breaker: BreakerSettings,
     ) -> Result<Self, ReceiverError> {
-        let transport = Reqwest::new(url, authorization)
+        let transport = ReqwestTransport::new(url, authorization)
             .map_err(|source| ReceiverError::Tls { url: url.to_string(), source })?;
         let dependency = Dependency::new(name.to_owned(), url.to_string(), breaker, 1);
         Ok(Self::over(Arc::new(transport), dependency))
@@ -99,10 +99,10 @@ impl Receiver {
             loop {
                 let call = self.dependency.wait_to_enter().await;
                 let Err(failure) = self.attempt(message()).await else {
-                    call.finish(Outcome::Succeeded);
+                    call.finish(CallOutcome::Succeeded);
                     return true;
                 };
-                call.finish(Outcome::Failed(failure.why));
+                call.finish(CallOutcome::Failed(failure.why));
                 let Some(pause) = failure.retry_after else { return false };
                 sleep(backoff.wait(random_u64()).max(pause)).await;
             }
@@ -166,10 +166,10 @@ pub(super) mod tests {
             Arc::new(Self { responses, bodies: Mutex::default() })
         }
 
-        pub(crate) fn receiver(self: &Arc<Self>) -> Receiver {
+        pub(crate) fn receiver(self: &Arc<Self>) -> HttpReceiver {
             let breaker = BreakerSettings::default();
             let dependency = Dependency::new(String::new(), String::new(), breaker, 1);
-            Receiver::over(Arc::clone(self) as _, dependency)
+            HttpReceiver::over(Arc::clone(self) as _, dependency)
         }
 
         pub(crate) fn bodies(&self) -> Vec<Bytes> {
@@ -197,7 +197,7 @@ pub(super) mod tests {
     }
 
     async fn delivery_by(
-        adapt: fn(Receiver) -> Receiver,
+        adapt: fn(HttpReceiver) -> HttpReceiver,
         responses: &'static [&'static str],
     ) -> (bool, u64, Duration) {
         let receiver = adapt(Scripted::new(responses).receiver());
@@ -218,7 +218,7 @@ pub(super) mod tests {
     async fn a_collector_is_called_again_only_after_the_responses_that_otlp_names() {
         let responses = &["502", "504", "500", "200"];
         assert!(delivery(responses).await.0);
-        let (accepted, failures, _took) = delivery_by(Receiver::of_otlp, responses).await;
+        let (accepted, failures, _took) = delivery_by(HttpReceiver::of_otlp, responses).await;
         assert_eq!((accepted, failures), (false, 3));
     }
 

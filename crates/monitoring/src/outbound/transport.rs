@@ -35,12 +35,12 @@ pub(super) trait Transport: Send + Sync {
 }
 
 /// The transport of a production node.
-pub(super) struct Reqwest {
+pub(super) struct ReqwestTransport {
     client: Client,
     url: HttpUrl,
 }
 
-impl Reqwest {
+impl ReqwestTransport {
     /// It presents no certificate: those of the node are for its cluster.
     pub(super) fn new(url: &HttpUrl, authorization: Option<HeaderValue>) -> Result<Self, TlsError> {
         #[expect(deprecated, reason = "the provider with post-quantum algorithms needs cmake")]
@@ -60,7 +60,7 @@ impl Reqwest {
     }
 }
 
-impl Transport for Reqwest {
+impl Transport for ReqwestTransport {
     fn post(&self, headers: HeaderMap, body: Bytes) -> BoxFuture<'_, PostResult> {
         let request = self.client.post(self.url.0.clone()).headers(headers).body(body);
         Box::pin(async {

@@ -6,7 +6,7 @@
 
 use mainstay_etcd::EtcdApi;
 use mainstay_resilience::Counts;
-use mainstay_service::Door;
+use mainstay_service::Service;
 
 use crate::request_counters::Requests;
 
@@ -29,7 +29,7 @@ pub(crate) struct RequestOutcomes {
 }
 
 impl RequestOutcomes {
-    pub(crate) fn of(requests: &Requests, etcd: &EtcdApi, door: &Door) -> Self {
+    pub(crate) fn of(requests: &Requests, etcd: &EtcdApi, service: &Service) -> Self {
         let mut outcomes = Self::default();
         let counts = |route: &str| ROUTES.iter().any(|prefix| route.starts_with(prefix));
         for (status, count) in requests.statuses(counts) {
@@ -53,7 +53,7 @@ impl RequestOutcomes {
                 _ => outcomes.served += count,
             }
         }
-        let rates = door.load().limits.into_iter().filter(|it| it.limit.ends_with("_rate"));
+        let rates = service.load().limits.into_iter().filter(|it| it.limit.ends_with("_rate"));
         Self { throttled: rates.map(|rate| rate.refused).sum(), ..outcomes }
     }
 }

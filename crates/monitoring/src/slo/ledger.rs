@@ -99,7 +99,7 @@ struct LedgerEntry {
 }
 
 /// Records when the previous process of this node was last known to run, as time since 1970.
-pub fn note_last_run(history: &dyn History, at: Duration) {
+pub fn record_last_run(history: &dyn History, at: Duration) {
     history.append_deferred(LAST_RUN, json(&at), 1);
 }
 
@@ -306,7 +306,7 @@ mod tests {
             if has_stopped {
                 ledger.record(LedgerEvent::Stopped, RequestCounts::default(), START);
             }
-            note_last_run(ledger.history.as_ref(), ran_until);
+            record_last_run(ledger.history.as_ref(), ran_until);
             restarted(&ledger).note_start(INTERVAL, now);
             assert_eq!(restarted(&ledger).uptime(now)[1].percent, Some(uptime));
         }

@@ -20,19 +20,19 @@ const STEP: Duration = Duration::from_mins(5);
 /// The latencies of recent writes, by stage.
 pub(crate) struct WriteLatency {
     budget: Duration,
-    older: Period,
-    newer: Period,
+    older: LatencyWindow,
+    newer: LatencyWindow,
     /// The writes within and over the budget that were not taken yet.
     counts: Counts,
 }
 
-struct Period {
+struct LatencyWindow {
     began: Instant,
     samples: u64,
     times: LatencyBudget<STAGES>,
 }
 
-impl Period {
+impl LatencyWindow {
     fn new(budget: Duration) -> Self {
         Self { began: Instant::now(), samples: 0, times: LatencyBudget::new(budget, WRITE_STAGES) }
     }
@@ -46,14 +46,14 @@ impl Period {
 
 impl WriteLatency {
     pub(crate) fn new(budget: Duration) -> Self {
-        let (older, newer) = (Period::new(budget), Period::new(budget));
+        let (older, newer) = (LatencyWindow::new(budget), LatencyWindow::new(budget));
         Self { budget, older, newer, counts: Counts::default() }
     }
 
     /// Adds the times that writes spent in each stage. To be called regularly, also without writes.
     pub(crate) fn record(&mut self, writes: &[[Duration; STAGES]]) {
         if self.newer.began.elapsed() >= STEP {
-            self.older = mem::replace(&mut self.newer, Period::new(self.budget));
+            self.older = mem::replace(&mut self.newer, LatencyWindow::new(self.budget));
         }
         for write in writes {
             self.newer.record(*write);
@@ -71,7 +71,7 @@ impl WriteLatency {
     }
 
     pub(crate) fn report(&self) -> mainstay_api::LatencyBudget {
-        let Period { samples, times, .. } = &self.older;
+        let LatencyWindow { samples, times, .. } = &self.older;
         let stage = |stage: &Stage| LatencyStage {
             name: stage.name().to_owned(),
             p50_ms: milliseconds(stage.percentile(0.5)),

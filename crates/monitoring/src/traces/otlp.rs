@@ -15,14 +15,14 @@ const KIND_SERVER: u8 = 2;
 const STATUS_ERROR: u8 = 2;
 
 /// The node that recorded the spans.
-pub(super) struct Source<'a> {
+pub(super) struct SpanSource<'a> {
     pub(super) node: &'a str,
     pub(super) cluster_id: u64,
     /// The names of the members by id.
     pub(super) members: BTreeMap<u64, String>,
 }
 
-pub(super) fn encode(source: &Source<'_>, spans: &[mainstay_service::Span]) -> Bytes {
+pub(super) fn encode(source: &SpanSource<'_>, spans: &[mainstay_service::Span]) -> Bytes {
     let cluster_id = source.cluster_id.to_string();
     let attributes = [
         attribute("service.name", "mainstay"),
@@ -32,59 +32,60 @@ pub(super) fn encode(source: &Source<'_>, spans: &[mainstay_service::Span]) -> B
     ];
     let spans = spans.iter().map(|span| {
         let member = span.member.and_then(|id| source.members.get(&id));
-        Span {
-            trace_id: Id(&span.trace_id),
-            span_id: Id(&span.span_id),
-            parent_span_id: (span.parent_id != [0; 8]).then_some(Id(&span.parent_id)),
+        OtlpSpan {
+            trace_id: OtlpId(&span.trace_id),
+            span_id: OtlpId(&span.span_id),
+            parent_span_id: (span.parent_id != [0; 8]).then_some(OtlpId(&span.parent_id)),
             name: span.name,
             kind: if span.is_request { KIND_SERVER } else { KIND_INTERNAL },
             start_time_unix_nano: span.start_unix_ns,
             end_time_unix_nano: span.end_unix_ns,
             attributes: member.map(|name| [attribute("mainstay.member", name)]),
-            status: span.failed.then_some(Status { code: STATUS_ERROR }),
+            status: span.failed.then_some(OtlpStatus { code: STATUS_ERROR }),
         }
     });
-    let scope_spans = [ScopeSpans { scope: Scope { name: "mainstay" }, spans: spans.collect() }];
-    let resource_spans = [ResourceSpans { resource: Resource { attributes }, scope_spans }];
-    serde_json::to_vec(&Request { resource_spans }).expect("the keys are strings").into()
+    let scope_spans =
+        [ScopeSpans { scope: OtlpScope { name: "mainstay" }, spans: spans.collect() }];
+    let resource_spans = [ResourceSpans { resource: OtlpResource { attributes }, scope_spans }];
+    serde_json::to_vec(&OtlpRequest { resource_spans }).expect("the keys are strings").into()
 }
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Request<'a> {
+struct OtlpRequest<'a> {
     resource_spans: [ResourceSpans<'a>; 1],
 }
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct ResourceSpans<'a> {
-    resource: Resource<'a>,
+    resource: OtlpResource<'a>,
     scope_spans: [ScopeSpans<'a>; 1],
 }
 
 #[derive(Serialize)]
-struct Resource<'a> {
-    attributes: [Attribute<'a>; 4],
+struct OtlpResource<'a> {
+    attributes: [OtlpAttribute<'a>; 4],
 }
 
 #[derive(Serialize)]
 struct ScopeSpans<'a> {
-    scope: Scope,
-    spans: Vec<Span<'a>>,
+    scope: OtlpScope,
+    spans: Vec<OtlpSpan<'a>>,
 }
 
 #[derive(Serialize)]
-struct Scope {
+struct OtlpScope {
     name: &'static str,
 }
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Span<'a> {
-    trace_id: Id<'a>,
-    span_id: Id<'a>,
+struct OtlpSpan<'a> {
+    trace_id: OtlpId<'a>,
+    span_id: OtlpId<'a>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    parent_span_id: Option<Id<'a>>,
+    parent_span_id: Option<OtlpId<'a>>,
     name: &'static str,
     kind: u8,
     #[serde(with = "As::<Decimal>")]
@@ -92,36 +93,36 @@ struct Span<'a> {
     #[serde(with = "As::<Decimal>")]
     end_time_unix_nano: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
-    attributes: Option<[Attribute<'a>; 1]>,
+    attributes: Option<[OtlpAttribute<'a>; 1]>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    status: Option<Status>,
+    status: Option<OtlpStatus>,
 }
 
 #[derive(Serialize)]
-struct Status {
+struct OtlpStatus {
     code: u8,
 }
 
 #[derive(Serialize)]
-struct Attribute<'a> {
+struct OtlpAttribute<'a> {
     key: &'static str,
-    value: Value<'a>,
+    value: OtlpValue<'a>,
 }
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Value<'a> {
+struct OtlpValue<'a> {
     string_value: &'a str,
 }
 
-const fn attribute<'a>(key: &'static str, string_value: &'a str) -> Attribute<'a> {
-    Attribute { key, value: Value { string_value } }
+const fn attribute<'a>(key: &'static str, string_value: &'a str) -> OtlpAttribute<'a> {
+    OtlpAttribute { key, value: OtlpValue { string_value } }
 }
 
 /// An id of at most 16 bytes.
-struct Id<'a>(&'a [u8]);
+struct OtlpId<'a>(&'a [u8]);
 
-impl Serialize for Id<'_> {
+impl Serialize for OtlpId<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let number = self.0.iter().fold(0, |number, byte| number << 8 | u128::from(*byte));
         serializer.collect_str(&format_args!("{number:0digits$x}", digits = 2 * self.0.len()))
@@ -147,7 +148,8 @@ mod tests {
             end_unix_ns: u64::MAX,
             failed: true,
         };
-        let source = Source { node: "n1", cluster_id: 9, members: [(7, "n2".to_owned())].into() };
+        let source =
+            SpanSource { node: "n1", cluster_id: 9, members: [(7, "n2".to_owned())].into() };
         let encoded: serde_json::Value = serde_json::from_slice(&encode(&source, &[span])).unwrap();
         let expected = json!([{
             "traceId": "000000000000000000000000000000ab",

@@ -13,11 +13,11 @@ use super::{
     CertAuth, ConfigError, Options, Percent, protection,
     sources::{flag_of, parse},
 };
-use crate::config::option_group::Merge as _;
+use crate::config::option_group::MergeOptions as _;
 
 /// The type of an option in the file.
 #[derive(Clone, Copy, PartialEq)]
-enum ValueType {
+enum TomlValueType {
     Text,
     Number,
     List,
@@ -26,7 +26,7 @@ enum ValueType {
     Settings,
 }
 
-impl ValueType {
+impl TomlValueType {
     /// The kind that belongs to the type of the option's field.
     fn of(flag: &Arg) -> Self {
         let value = flag.get_value_parser().type_id();
@@ -106,13 +106,13 @@ impl Options {
                 key: key.get_ref().to_string(),
                 suggestion: nearest(key.get_ref()),
             })?;
-            let (key, kind) = (flag.get_id().as_str(), ValueType::of(flag));
+            let (key, kind) = (flag.get_id().as_str(), TomlValueType::of(flag));
             let (at, value) = (value.span().start, value.get_ref());
             let wrong_type = |found| {
                 let (path, wanted) = (path.to_path_buf(), kind.expected());
                 ConfigError::WrongType { path, line: line(at), key, wanted, found }
             };
-            if kind == ValueType::Settings && value.is_table() {
+            if kind == TomlValueType::Settings && value.is_table() {
                 let settings = protection::flatten("", value);
                 options.protection = Some(settings.map_err(|value| wrong_type(describe(value)))?);
                 continue;

@@ -3,7 +3,7 @@
 use std::any::Any;
 
 /// An option, or a group of them, as one source gives it.
-pub(super) trait Merge {
+pub(super) trait MergeOptions {
     /// Takes from `lower` what `self` does not set.
     fn merge(self, lower: Self) -> Self;
 
@@ -12,7 +12,7 @@ pub(super) trait Merge {
     fn trim(&mut self);
 }
 
-impl<T: Any> Merge for Option<T> {
+impl<T: Any> MergeOptions for Option<T> {
     fn merge(self, lower: Self) -> Self {
         self.or(lower)
     }
@@ -32,7 +32,7 @@ pub(super) fn list(text: &str) -> Vec<String> {
     text.split(',').map(str::trim).filter(|part| !part.is_empty()).map(str::to_owned).collect()
 }
 
-/// Derives clap's `Args` and [`Merge`] for a struct whose fields are `Option`s or other groups.
+/// Derives clap's `Args` and [`MergeOptions`] for a struct whose fields are `Option`s or other groups.
 macro_rules! option_group {
     (
         $(#[$attribute:meta])*
@@ -46,13 +46,13 @@ macro_rules! option_group {
             $($(#[$field_attribute])* pub $field: $type,)*
         }
 
-        impl $crate::config::option_group::Merge for $group {
+        impl $crate::config::option_group::MergeOptions for $group {
             fn merge(self, lower: Self) -> Self {
-                Self { $($field: $crate::config::option_group::Merge::merge(self.$field, lower.$field),)* }
+                Self { $($field: $crate::config::option_group::MergeOptions::merge(self.$field, lower.$field),)* }
             }
 
             fn trim(&mut self) {
-                $($crate::config::option_group::Merge::trim(&mut self.$field);)*
+                $($crate::config::option_group::MergeOptions::trim(&mut self.$field);)*
             }
         }
     };

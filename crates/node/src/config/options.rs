@@ -8,7 +8,7 @@
 use std::path::{Path, PathBuf};
 
 use super::{AuditDetail, LogFormat, Profile, ReliabilityOptions, RuntimeKind, SecurityOptions};
-use crate::config::option_group::{Merge as _, option_group};
+use crate::config::option_group::{MergeOptions as _, option_group};
 
 option_group! {
     /// The options from one source. `None` means that the source does not set the option.

@@ -3,7 +3,7 @@
 use std::{ops::RangeInclusive, path::PathBuf, time::Duration};
 
 use mainstay_client::Endpoint;
-use mainstay_consensus::{ArchiveAck, GateRules};
+use mainstay_consensus::{ArchiveAck, WriteGateConfig};
 use mainstay_disaster_recovery::FailoverMode;
 
 use super::{
@@ -134,8 +134,8 @@ impl SitesConfig {
         Err(ConfigError::invalid(option, &value, why))
     }
 
-    pub(crate) const fn gate_rules(&self) -> GateRules {
-        GateRules {
+    pub(crate) const fn gate_rules(&self) -> WriteGateConfig {
+        WriteGateConfig {
             ack: self.ack,
             has_witness: !self.witness.is_empty(),
             permit_ttl: self.permit_ttl,

@@ -11,7 +11,7 @@ use clap::{
 };
 
 use super::{ConfigError, Options, security::PeerTlsFlags};
-use crate::config::option_group::Merge as _;
+use crate::config::option_group::MergeOptions as _;
 
 /// The prefix of all environment variables.
 const ENVIRONMENT_PREFIX: &str = "MAINSTAY_";

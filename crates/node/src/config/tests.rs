@@ -36,7 +36,7 @@ fn a_node_without_options_has_the_defaults() {
     assert_eq!(config.client_addr, "127.0.0.1:2379");
     assert_eq!(config.peer_addr, "127.0.0.1:2380");
     assert_eq!(config.data_dir, Path::new("node.mainstay"));
-    assert_eq!(config.birth, Birth::Resume);
+    assert_eq!(config.birth, BootstrapMode::Resume);
     assert_eq!(config.watch_progress_interval, Duration::from_secs(600));
     assert_eq!(config.settings(), Settings::default());
 }
@@ -317,7 +317,7 @@ fn a_bootstrap_list_says_where_peers_dial_this_node() {
     let config = resolve(&[("BOOTSTRAP", "n2=b:1,node=a:1"), ("PEER_ADDR", "0.0.0.0:1")])
         .expect("the list says where");
     assert_eq!(config.advertise_peer_addr, "a:1");
-    let Birth::Bootstrap(peers) = config.birth else { panic!("the list is the birth") };
+    let BootstrapMode::Bootstrap(peers) = config.birth else { panic!("the list is the birth") };
     assert_eq!(peers[0].name, "n2");
 }
 
@@ -363,10 +363,10 @@ fn join_or_bootstrap_overrides_the_other_from_a_lower_source() {
     let file = || file("bootstrap = ['node=a:1']").expect("parses");
     let joins = Options { join: Some("http://b:1".to_owned()), ..Options::default() };
     let config = Config::resolve(joins, Options::default(), file()).expect("resolves");
-    assert_eq!(config.birth, Birth::Join("http://b:1".to_owned()));
+    assert_eq!(config.birth, BootstrapMode::Join("http://b:1".to_owned()));
     let founds = Options { bootstrap: Some(vec!["node=a:1".to_owned()]), ..Options::default() };
     let config = Config::resolve(founds, options(&[("JOIN", "http://b:1")]), Options::default());
-    assert!(matches!(config.expect("resolves").birth, Birth::Bootstrap(_)));
+    assert!(matches!(config.expect("resolves").birth, BootstrapMode::Bootstrap(_)));
 }
 
 #[test]
@@ -374,7 +374,7 @@ fn a_node_that_may_found_or_join_need_not_be_among_the_founders() {
     let both = |name| resolve(&[("NAME", name), ("BOOTSTRAP", "n1=a:1"), ("JOIN", "http://b:1")]);
     for (name, is_founder) in [("n1", true), ("n2", false)] {
         let birth = both(name).expect("resolves").birth;
-        assert!(matches!(&birth, Birth::BootstrapOrJoin(_, url) if url == "http://b:1"));
+        assert!(matches!(&birth, BootstrapMode::BootstrapOrJoin(_, url) if url == "http://b:1"));
         assert_eq!(birth.is_founder(name), is_founder);
     }
     assert!(resolve(&[("NAME", "n2"), ("BOOTSTRAP", "n1=a:1")]).is_err());

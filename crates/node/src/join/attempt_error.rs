@@ -9,7 +9,7 @@
 use std::{io, sync::Arc, time::Duration};
 
 use mainstay_client::{CallError, Endpoint, Failure};
-use mainstay_consensus::{PeerAnswer, ask_peer};
+use mainstay_consensus::{PeerProbe, probe_peer};
 use mainstay_monitoring::VERSION;
 use mainstay_world::{self as world, Net, with_causes};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -22,7 +22,7 @@ const PROBE_BYTES_MAX: u64 = 1024;
 
 /// Why a node has not joined yet, as a clause.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum AttemptError {
+pub(super) enum JoinAttemptError {
     /// The error is temporary.
     Temporary(String),
     /// The server at the URL is not a member and can never add a node.
@@ -31,7 +31,7 @@ pub(super) enum AttemptError {
     Refused(String),
 }
 
-impl AttemptError {
+impl JoinAttemptError {
     /// Classifies the error of a member that runs `version`.
     pub(super) fn of_member(error: &CallError, version: &str) -> Self {
         match &error.failure {
@@ -73,8 +73,8 @@ impl AttemptError {
             Failure::Malformed { .. } | Failure::NotSent { .. } | Failure::Lost { .. } => {
                 let response = probe_in_plain_text(net, endpoint).await;
                 if response.as_ref().is_ok_and(Vec::is_empty)
-                    && let PeerAnswer::Node { name, .. } =
-                        ask_peer(net, endpoint.address(), PROBE_TIMEOUT).await
+                    && let PeerProbe::Node { name, .. } =
+                        probe_peer(net, endpoint.address(), PROBE_TIMEOUT).await
                 {
                     return Self::NoMember(format!(
                         "{endpoint} is the peer port of the node {name}, which has another port \

@@ -10,7 +10,9 @@
 
 use std::{collections::BTreeMap, convert::Infallible, time::Duration};
 
-use mainstay_consensus::{Birth, Consensus, MemberRequest, MemberStatus, MemberWish, Role};
+use mainstay_consensus::{
+    BootstrapMode, Consensus, MemberOperation, MemberRequest, MemberStatus, Role,
+};
 use mainstay_world::{Instant, sleep};
 use tracing::{debug, info};
 
@@ -18,8 +20,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const REMOVAL_MAX: Duration = Duration::from_secs(10);
 
 /// Runs until it is dropped.
-pub(crate) async fn run(consensus: &Consensus, birth: &Birth) -> Infallible {
-    if !matches!(birth, Birth::BootstrapOrJoin(..)) {
+pub(crate) async fn run(consensus: &Consensus, birth: &BootstrapMode) -> Infallible {
+    if !matches!(birth, BootstrapMode::BootstrapOrJoin(..)) {
         return std::future::pending().await;
     }
     let mut silent_since = BTreeMap::new();
@@ -40,7 +42,7 @@ pub(crate) async fn run(consensus: &Consensus, birth: &Birth) -> Infallible {
         let name = &status.members[&id].record.name;
         assert!(!birth.is_founder(name), "a founder is never removed for its silence");
         let request =
-            MemberRequest { wish: MemberWish::Remove { id }, force: false, dry_run: false };
+            MemberRequest { wish: MemberOperation::Remove { id }, force: false, dry_run: false };
         match consensus.change_members(&request, Instant::now() + REMOVAL_MAX).await {
             Ok(change) => {
                 info!(name = change.name, "a silent member that is no founder was removed")
@@ -52,7 +54,7 @@ pub(crate) async fn run(consensus: &Consensus, birth: &Birth) -> Infallible {
 
 /// The silent members that are not founders, provided that all founders vote and respond: otherwise
 /// the silence is an outage, or the list does not describe this cluster any more.
-fn removable(members: &BTreeMap<u64, MemberStatus>, birth: &Birth) -> Vec<u64> {
+fn removable(members: &BTreeMap<u64, MemberStatus>, birth: &BootstrapMode) -> Vec<u64> {
     let serves = |name: &str| {
         members.values().any(|member| member.record.name == name && member.voter && member.healthy)
     };
@@ -72,7 +74,7 @@ mod tests {
     #[test]
     fn only_added_members_are_removed_and_only_while_all_founders_serve() {
         let founder = |id| BootstrapPeer { name: format!("n{id}"), peer_address: String::new() };
-        let birth = Birth::BootstrapOrJoin((1..=3).map(founder).collect(), String::new());
+        let birth = BootstrapMode::BootstrapOrJoin((1..=3).map(founder).collect(), String::new());
         let of = |silent: &[u64]| {
             let member = |id| {
                 let record = MemberRecord { name: format!("n{id}"), ..MemberRecord::default() };

@@ -9,7 +9,7 @@ use std::{
 };
 
 use mainstay_node::ExitReason;
-use mainstay_world::{Disk, DiskCall, InterposedDisk, Interposer, Intervention};
+use mainstay_world::{Disk, DiskCall, DiskInterposer, DiskIntervention, InterposedDisk};
 
 use crate::harness::{Node, with_node_on};
 
@@ -23,18 +23,18 @@ pub(crate) struct Trouble {
 /// Injects the faults into the operations of a disk.
 struct InFront(Arc<Trouble>);
 
-impl Interposer for InFront {
-    fn intervene(&self, call: DiskCall) -> Intervention {
+impl DiskInterposer for InFront {
+    fn intervene(&self, call: DiskCall) -> DiskIntervention {
         let failing = self.0.failing.load(Ordering::Relaxed);
         let full = self.0.full.load(Ordering::Relaxed);
         match call {
             DiskCall::Write | DiskCall::SyncData if failing => {
-                Intervention::Fail(io::Error::other("the disk is broken"))
+                DiskIntervention::Fail(io::Error::other("the disk is broken"))
             }
             DiskCall::Write | DiskCall::FreeBytes if full => {
-                Intervention::Fail(io::ErrorKind::StorageFull.into())
+                DiskIntervention::Fail(io::ErrorKind::StorageFull.into())
             }
-            _ => Intervention::Pass,
+            _ => DiskIntervention::Pass,
         }
     }
 }

@@ -28,7 +28,7 @@ async fn a_port_in_use_is_named_with_the_option_to_change() {
 #[tokio::test]
 async fn a_data_folder_in_use_or_not_writable_is_named() {
     let folder = tempfile::tempdir().expect("a folder");
-    let _lock = mainstay_world::FolderLock::take(folder.path()).expect("is free");
+    let _lock = mainstay_world::DataDirLock::take(folder.path()).expect("is free");
     let start = |data_dir: &std::path::Path| {
         let options = Options {
             data_dir: Some(data_dir.to_path_buf()),

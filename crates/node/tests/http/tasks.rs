@@ -11,8 +11,8 @@ use std::{
 
 use mainstay_node::RunError;
 use mainstay_world::{
-    Buggify, Disk, DiskCall, InterposedDisk, Interposer, Intervention, RealNet, Saboteur,
-    TaskFailure, spawn_critical, spawn_restarted,
+    BugInjector, Buggify, Disk, DiskCall, DiskInterposer, DiskIntervention, InterposedDisk,
+    RealNet, TaskFailure, spawn_critical, spawn_restarted,
 };
 use tokio::sync::mpsc;
 
@@ -74,14 +74,14 @@ impl Bug {
     }
 }
 
-impl Interposer for Bug {
-    fn intervene(&self, call: DiskCall) -> Intervention {
+impl DiskInterposer for Bug {
+    fn intervene(&self, call: DiskCall) -> DiskIntervention {
         self.strike_if(call == DiskCall::SyncData);
-        Intervention::Pass
+        DiskIntervention::Pass
     }
 }
 
-impl Saboteur for Bug {
+impl BugInjector for Bug {
     fn delay(&self, _site: &'static str) -> Option<Duration> {
         None
     }

@@ -13,7 +13,7 @@ use tokio::sync::Semaphore;
 
 use crate::{
     admission::{cost::RequestCost, stats::LimitStats},
-    error::{DoorError, limit::Limit},
+    error::{ServiceError, limit::Limit},
 };
 
 /// Urgent requests get 1/8 of each limit as headroom.
@@ -33,7 +33,7 @@ const SLICES_MAX: usize = 4;
 
 /// The limits of one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Limits {
+pub struct InFlightLimits {
     /// Concurrent reads.
     pub reads_max: usize,
     /// Concurrent writes.
@@ -58,7 +58,7 @@ pub struct Limits {
     pub watch_changes_bytes_max: usize,
 }
 
-impl Default for Limits {
+impl Default for InFlightLimits {
     /// Enough for ten thousand watchers and as many clients on one node.
     fn default() -> Self {
         Self {
@@ -79,8 +79,8 @@ impl Default for Limits {
 /// Counts the work that runs or waits. Each counter is the sum of what its permits hold, so it
 /// never falls below zero.
 #[derive(Debug)]
-pub(crate) struct InFlight {
-    limits: Limits,
+pub(crate) struct InFlightCounters {
+    limits: InFlightLimits,
     reads: AtomicUsize,
     writes: AtomicUsize,
     write_bytes: AtomicUsize,
@@ -93,8 +93,8 @@ pub(crate) struct InFlight {
     pub(crate) stats: LimitStats,
 }
 
-impl InFlight {
-    pub(crate) fn new(limits: Limits) -> Self {
+impl InFlightCounters {
+    pub(crate) fn new(limits: InFlightLimits) -> Self {
         Self {
             limits,
             reads: AtomicUsize::new(0),
@@ -110,7 +110,7 @@ impl InFlight {
         }
     }
 
-    pub(crate) const fn limits(&self) -> &Limits {
+    pub(crate) const fn limits(&self) -> &InFlightLimits {
         &self.limits
     }
 
@@ -119,13 +119,13 @@ impl InFlight {
         &self,
         cost: RequestCost,
         is_urgent: bool,
-    ) -> Result<InFlightPermits<'_>, DoorError> {
+    ) -> Result<InFlightPermits<'_>, ServiceError> {
         let permit = |counter, amount, max: usize, limit| {
             let reserve = if is_urgent { max.div_ceil(URGENT_RESERVE) } else { 0 };
             let reserved = self.reserve(counter, amount, max.saturating_add(reserve), limit);
             reserved.map(|()| InFlightPermit { counter, amount })
         };
-        let Limits { reads_max, writes_max, write_bytes_max, .. } = self.limits;
+        let InFlightLimits { reads_max, writes_max, write_bytes_max, .. } = self.limits;
         Ok(match cost {
             RequestCost::Local | RequestCost::Read => {
                 (permit(&self.reads, 1, reads_max, Limit::Reads)?, None)
@@ -173,7 +173,7 @@ impl InFlight {
         amount: usize,
         max: usize,
         limit: Limit,
-    ) -> Result<(), DoorError> {
+    ) -> Result<(), ServiceError> {
         if counter.fetch_add(amount, Ordering::Relaxed).saturating_add(amount) > max {
             counter.fetch_sub(amount, Ordering::Relaxed);
             return Err(self.stats.refuse(limit));
@@ -181,8 +181,8 @@ impl InFlight {
         Ok(())
     }
 
-    /// Admits a watch; [`InFlight::watch_ended`] releases it.
-    pub(crate) fn watch_started(&self) -> Result<(), DoorError> {
+    /// Admits a watch; [`InFlightCounters::watch_ended`] releases it.
+    pub(crate) fn watch_started(&self) -> Result<(), ServiceError> {
         self.reserve(&self.watches, 1, self.limits.watches_max, Limit::Watches)
     }
 
@@ -190,8 +190,8 @@ impl InFlight {
         release(&self.watches, 1);
     }
 
-    /// Admits a reader of the history; [`InFlight::history_ended`] releases it.
-    pub(crate) fn history_started(&self) -> Result<(), DoorError> {
+    /// Admits a reader of the history; [`InFlightCounters::history_ended`] releases it.
+    pub(crate) fn history_started(&self) -> Result<(), ServiceError> {
         self.reserve(&self.histories, 1, self.limits.histories_max, Limit::Histories)
     }
 
@@ -209,7 +209,7 @@ impl InFlight {
     }
 }
 
-/// Takes `amount` off a counter of [`InFlight`].
+/// Takes `amount` off a counter of [`InFlightCounters`].
 fn release(counter: &AtomicUsize, amount: usize) {
     let before = counter.fetch_sub(amount, Ordering::Relaxed);
     assert!(before >= amount, "only what was reserved is released");
@@ -234,7 +234,7 @@ impl Drop for InFlightPermit<'_> {
 /// The bytes of one response, released when dropped.
 #[derive(Debug)]
 pub(crate) struct ResponseReservation<'a> {
-    in_flight: &'a InFlight,
+    in_flight: &'a InFlightCounters,
     bytes: usize,
 }
 
@@ -245,11 +245,11 @@ impl ResponseReservation<'_> {
     }
 
     /// Adds `bytes`.
-    pub(crate) fn grow(&mut self, bytes: usize) -> Result<(), DoorError> {
+    pub(crate) fn grow(&mut self, bytes: usize) -> Result<(), ServiceError> {
         let in_flight = self.in_flight;
         let limit = in_flight.within_memory(in_flight.limits.response_bytes_max);
         if self.bytes + bytes > limit {
-            return Err(DoorError::AnswerTooLarge { limit });
+            return Err(ServiceError::AnswerTooLarge { limit });
         }
         let together = in_flight.within_memory(in_flight.limits.responses_bytes_max);
         in_flight.reserve(&in_flight.building_bytes, bytes, together, Limit::ResponseBytes)?;
@@ -258,7 +258,7 @@ impl ResponseReservation<'_> {
     }
 
     /// Changes the total to `bytes`.
-    pub(crate) fn hold(&mut self, bytes: usize) -> Result<(), DoorError> {
+    pub(crate) fn hold(&mut self, bytes: usize) -> Result<(), ServiceError> {
         match self.bytes.checked_sub(bytes) {
             None => self.grow(bytes - self.bytes),
             Some(surplus) => {
@@ -279,13 +279,13 @@ impl Drop for ResponseReservation<'_> {
 /// The bytes of pairs that a response holds until its client has received them. They have their
 /// own limit, because a client decides how long that takes. Released when dropped.
 #[derive(Debug)]
-pub(crate) struct SendingPermit {
-    in_flight: Arc<InFlight>,
+pub(crate) struct ResponseMemoryPermit {
+    in_flight: Arc<InFlightCounters>,
     bytes: usize,
 }
 
-impl SendingPermit {
-    pub(crate) fn new(in_flight: &Arc<InFlight>) -> Self {
+impl ResponseMemoryPermit {
+    pub(crate) fn new(in_flight: &Arc<InFlightCounters>) -> Self {
         Self { in_flight: Arc::clone(in_flight), bytes: 0 }
     }
 
@@ -312,7 +312,7 @@ impl SendingPermit {
     }
 }
 
-impl Drop for SendingPermit {
+impl Drop for ResponseMemoryPermit {
     fn drop(&mut self) {
         self.release(self.bytes);
     }
@@ -322,31 +322,31 @@ impl Drop for SendingPermit {
 mod tests {
     use super::*;
 
-    fn in_flight() -> InFlight {
-        InFlight::new(Limits {
+    fn in_flight() -> InFlightCounters {
+        InFlightCounters::new(InFlightLimits {
             reads_max: 1,
             writes_max: 2,
             write_bytes_max: 10,
             watches_max: 1,
             response_bytes_max: 8,
             responses_bytes_max: 10,
-            ..Limits::default()
+            ..InFlightLimits::default()
         })
     }
 
-    impl InFlight {
-        fn read(&self) -> Result<InFlightPermits<'_>, DoorError> {
+    impl InFlightCounters {
+        fn read(&self) -> Result<InFlightPermits<'_>, ServiceError> {
             self.take(RequestCost::Read, false)
         }
 
-        fn write(&self, bytes: usize) -> Result<InFlightPermits<'_>, DoorError> {
+        fn write(&self, bytes: usize) -> Result<InFlightPermits<'_>, ServiceError> {
             self.take(RequestCost::Write { bytes, grows: true }, false)
         }
     }
 
-    fn overloaded(result: Result<impl Sized, DoorError>) -> Option<Limit> {
+    fn overloaded(result: Result<impl Sized, ServiceError>) -> Option<Limit> {
         match result {
-            Err(DoorError::Overloaded { limit, .. }) => Some(limit),
+            Err(ServiceError::Overloaded { limit, .. }) => Some(limit),
             Err(_) | Ok(_) => None,
         }
     }
@@ -386,7 +386,7 @@ mod tests {
         let in_flight = in_flight();
         let mut first = in_flight.reserve_response();
         first.grow(8).expect("fits");
-        assert_eq!(first.grow(1), Err(DoorError::AnswerTooLarge { limit: 8 }));
+        assert_eq!(first.grow(1), Err(ServiceError::AnswerTooLarge { limit: 8 }));
         let mut second = in_flight.reserve_response();
         assert_eq!(overloaded(second.grow(3)), Some(Limit::ResponseBytes));
         drop(first);

@@ -28,7 +28,7 @@ const KEY_BYTES_MAX: usize = 512;
 
 /// A protection that is rolled out by itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Mechanism {
+pub(crate) enum ProtectionMechanism {
     Rates,
     Fairness,
     Memory,
@@ -36,7 +36,7 @@ pub(crate) enum Mechanism {
     Fallback,
 }
 
-/// The names of the patterns, in the order of [`Mechanism`].
+/// The names of the patterns, in the order of [`ProtectionMechanism`].
 const MECHANISMS: [&str; 5] = ["rates", "fairness", "memory", "lanes", "fallback"];
 
 /// The limits that an operator sets for one node; `docs/protection.md` lists the keys.
@@ -125,7 +125,7 @@ impl Protection {
     /// [`ProtectionError`] for an unknown key or an invalid value.
     pub fn set(&mut self, key: &str, value: &str) -> Result<(), ProtectionError> {
         let unknown = || ProtectionError::Unknown { key: shortened(key) };
-        let given = Given { key, value };
+        let given = SettingText { key, value };
         match key.split_once('.').map_or((key, None), |(head, rest)| (head, Some(rest))) {
             (_, rest) if rest == Some("") || key.len() > KEY_BYTES_MAX => return Err(unknown()),
             ("node_rate", None) => self.rates.node = given.rate()?.flatten(),
@@ -206,12 +206,17 @@ impl Protection {
     }
 
     /// What `mechanism` does for a request of `client` at `listener`.
-    pub(crate) fn action(&self, mechanism: Mechanism, listener: ClientApi, client: u64) -> Action {
+    pub(crate) fn action(
+        &self,
+        mechanism: ProtectionMechanism,
+        listener: ClientApi,
+        client: u64,
+    ) -> Action {
         self.rollouts[mechanism as usize].action(ClientApi::NAMES[listener as usize], client)
     }
 
     /// Whether `mechanism` is enforced for every request.
-    pub(crate) fn is_on(&self, mechanism: Mechanism) -> bool {
+    pub(crate) fn is_on(&self, mechanism: ProtectionMechanism) -> bool {
         let Rollout { step, listeners } = &self.rollouts[mechanism as usize];
         listeners.values().chain([step]).all(|step| *step == Step::Percent(100))
     }
@@ -229,12 +234,12 @@ impl RateSettings {
 }
 
 /// A setting as text. Its parsers return `None` for `default`.
-struct Given<'a> {
+struct SettingText<'a> {
     key: &'a str,
     value: &'a str,
 }
 
-impl Given<'_> {
+impl SettingText<'_> {
     fn rate(&self) -> Result<Option<Option<NonZeroU32>>, ProtectionError> {
         self.parse("1 to 10000000 requests a second, or off", |text| match text {
             "off" => Some(None),
@@ -376,7 +381,7 @@ pub(crate) mod tests {
             (sign, blank) in ("\\+?", " ?"),
         ) {
             let value = format!("{sign}{number}{blank}{unit}");
-            let parsed = Given { key: "memory_bytes", value: &value }.bytes().ok().flatten();
+            let parsed = SettingText { key: "memory_bytes", value: &value }.bytes().ok().flatten();
             let wanted = number.checked_mul(factor).filter(|bytes| *bytes >= MEMORY_BYTES_MIN);
             prop_assert_eq!(parsed, wanted);
         }

@@ -9,19 +9,19 @@ use std::{
 };
 
 use crate::error::{
-    DoorError,
+    ServiceError,
     limit::{LIMITS, Limit, RETRY_AFTER},
 };
 
 /// The load of a node, and what its limits have done since it started.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Load {
+pub struct AdmissionLoad {
     /// One entry for every limit.
     pub limits: Vec<LimitCounts>,
     /// Linearizable reads.
-    pub reads: Compartment,
+    pub reads: QueueLoad,
     /// Writes that are not urgent.
-    pub writes: Compartment,
+    pub writes: QueueLoad,
     /// Requests that were admitted; a batch of keep-alives is one.
     pub admitted: u64,
     /// Those of them that took the urgent lane.
@@ -38,13 +38,13 @@ pub struct Load {
 
 /// The fair queue of one kind of request.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Compartment {
+pub struct QueueLoad {
     /// The slots that running requests hold.
     pub running: u64,
     /// The requests that wait for a slot.
     pub waiting: u64,
     /// The present number of slots.
-    pub places: u64,
+    pub slots: u64,
     /// The clients whose requests run or wait.
     pub clients: u64,
 }
@@ -72,7 +72,7 @@ pub(crate) struct LimitStats {
 
 impl LimitStats {
     /// Counts a refusal and returns its error.
-    pub(crate) fn refuse(&self, limit: Limit) -> DoorError {
+    pub(crate) fn refuse(&self, limit: Limit) -> ServiceError {
         self.refuse_for(limit, None, RETRY_AFTER)
     }
 
@@ -82,9 +82,9 @@ impl LimitStats {
         limit: Limit,
         of: Option<Arc<str>>,
         retry_after: Duration,
-    ) -> DoorError {
+    ) -> ServiceError {
         self.refused[limit as usize].fetch_add(1, Relaxed);
-        DoorError::Overloaded { limit, of, retry_after }
+        ServiceError::Overloaded { limit, of, retry_after }
     }
 
     pub(crate) fn observe(&self, limit: Limit) {

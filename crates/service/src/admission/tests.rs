@@ -50,7 +50,7 @@ fn admission(settings: &str) -> AdmissionController {
 }
 
 impl AdmissionController {
-    async fn request_permit(&self, spec: TestRequest) -> Result<AdmissionPermit<'_>, DoorError> {
+    async fn request_permit(&self, spec: TestRequest) -> Result<AdmissionPermit<'_>, ServiceError> {
         let (client, deadline) =
             (SocketAddr::from(([127, 0, 0, spec.host], 1)), Instant::now() + TIMEOUT);
         let mut context = RequestContext::new(Identity::Anonymous, client, deadline, spec.priority);
@@ -66,7 +66,7 @@ impl AdmissionController {
     /// The limit that refuses the request.
     async fn refusal(&self, spec: TestRequest) -> Option<Limit> {
         match self.request_permit(spec).await.err()? {
-            DoorError::Overloaded { limit, .. } => Some(limit),
+            ServiceError::Overloaded { limit, .. } => Some(limit),
             other => panic!("{other}"),
         }
     }
@@ -83,7 +83,7 @@ async fn a_request_waits_for_half_of_its_timeout_and_leaks_no_slot() {
         .expect_err("the client goes away");
     let (next, ()) = tokio::join!(admission.refusal(OTHER), async { drop(running) });
     assert_eq!(next, None);
-    assert_eq!(admission.load().writes, Compartment { places: 1, ..Compartment::default() });
+    assert_eq!(admission.load().writes, QueueLoad { places: 1, ..QueueLoad::default() });
 }
 
 #[tokio::test(start_paused = true)]

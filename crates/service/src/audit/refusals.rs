@@ -144,7 +144,7 @@ mod tests {
 
     use mainstay_world::MemoryHistory;
 
-    use crate::error::DoorError;
+    use crate::error::ServiceError;
 
     fn records(history: &MemoryHistory) -> Vec<RefusedRequest> {
         RefusalQuery { wall_ms: 0..=u64::MAX, principal: None, limit: 100 }.run(history)
@@ -197,7 +197,7 @@ mod tests {
                 || "ann".to_owned(),
                 client,
                 [7; 16],
-                &DoorError::ReadTimeout,
+                &ServiceError::ReadTimeout,
             )
         };
         for _ in 0..25 {
@@ -209,6 +209,6 @@ mod tests {
         let newest = records(&history).remove(0);
         assert_eq!((newest.skipped, newest.operation.as_str()), (15, "put"));
         assert_eq!((newest.principal.as_str(), newest.trace_id), ("ann", [7; 16]));
-        assert_eq!(newest.why, DoorError::ReadTimeout.to_string());
+        assert_eq!(newest.why, ServiceError::ReadTimeout.to_string());
     }
 }

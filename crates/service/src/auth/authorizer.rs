@@ -31,7 +31,7 @@ use crate::{
         tokens::{Claims, TokenId, TokenPolicy, TokenRenewals},
     },
     context::{Identity, RequestContext},
-    error::{Denied, DoorError},
+    error::{Denied, ServiceError},
     sabotage::Sabotage,
 };
 
@@ -151,7 +151,7 @@ impl Authorizer {
         context: &RequestContext,
         access: Access<'_>,
     ) -> Result<Caller, Denied> {
-        if self.consensus.auth_in_force() == 0 {
+        if self.consensus.auth_revision_if_enabled() == 0 {
             return Ok(Caller::Anybody);
         }
         self.check_user(context, access)
@@ -171,8 +171,8 @@ impl Authorizer {
     }
 
     /// Waits until this node knows all permissions that were changed before the call.
-    pub(crate) async fn catch_up(&self, context: &RequestContext) -> Result<(), DoorError> {
-        self.consensus.read_index(context.deadline).await.map_err(DoorError::from)
+    pub(crate) async fn catch_up(&self, context: &RequestContext) -> Result<(), ServiceError> {
+        self.consensus.read_index(context.deadline).await.map_err(ServiceError::from)
     }
 
     async fn authorize_after_catch_up(
@@ -204,11 +204,11 @@ impl Authorizer {
         context: &RequestContext,
         name: &str,
         password: &mainstay_kv::auth::Secret,
-    ) -> Result<Bytes, DoorError> {
+    ) -> Result<Bytes, ServiceError> {
         self.catch_up(context).await?;
         let auth = self.auth();
         if !auth.is_enabled() {
-            return Err(DoorError::AuthDisabled);
+            return Err(ServiceError::AuthDisabled);
         }
         let user = auth.user(name);
         let attempt = PasswordAttempt { connection: context.client, name, user, password };
@@ -301,7 +301,7 @@ impl Authorizer {
 
     /// The cache for the present auth revision.
     fn cache(&self) -> Arc<AuthCache> {
-        let in_force = self.consensus.auth_in_force();
+        let in_force = self.consensus.auth_revision_if_enabled();
         let cache = Arc::clone(&self.cache.read().unwrap_or_else(PoisonError::into_inner));
         let is_current = self.sabotage.is_current(cache.auth.revision() == in_force);
         if cache.auth.is_enabled() && is_current {

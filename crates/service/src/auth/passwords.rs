@@ -33,8 +33,8 @@ use mainstay_world::{Instant, Worker, secret_bytes, sleep, spawn};
 use sha2::{Digest as _, Sha256};
 use tokio::sync::watch;
 
-use self::guesses::{Digest, FREE_GUESSES, GuessLimiter, GuessSource};
-use crate::error::{Denied, DoorError};
+use self::guesses::{Digest, FREE_GUESSES, LoginSource, PasswordAttemptLimiter};
+use crate::error::{Denied, ServiceError};
 
 /// The cost of new hashes, as in etcd.
 const COST: u32 = 10;
@@ -71,7 +71,7 @@ struct CheckCache {
     /// The right password that a connection gave last. Any other ends its exemption from the delay,
     /// so a later connection from the same port gains one guess at most.
     connections: BTreeMap<SocketAddr, Digest>,
-    guesses: GuessLimiter,
+    guesses: PasswordAttemptLimiter,
     /// The checks under way; at most [`WAITING_MAX`].
     running: BTreeMap<Digest, VerdictReceiver>,
 }
@@ -87,8 +87,8 @@ pub(crate) struct PasswordAttempt<'a> {
 }
 
 impl PasswordAttempt<'_> {
-    fn client(&self) -> GuessSource {
-        GuessSource::new(self.connection.ip(), self.name, self.user.is_some())
+    fn client(&self) -> LoginSource {
+        LoginSource::new(self.connection.ip(), self.name, self.user.is_some())
     }
 }
 
@@ -140,9 +140,9 @@ impl PasswordChecker {
     }
 
     /// The bcrypt hash of a new password.
-    pub(crate) async fn hash(&self, password: Secret, salt: Salt) -> Result<Secret, DoorError> {
+    pub(crate) async fn hash(&self, password: Secret, salt: Salt) -> Result<Secret, ServiceError> {
         if password.expose().len() > PASSWORD_LEN_MAX {
-            return Err(DoorError::PasswordTooLong { limit: PASSWORD_LEN_MAX });
+            return Err(ServiceError::PasswordTooLong { limit: PASSWORD_LEN_MAX });
         }
         let hash = move || {
             let parts = bcrypt::hash_with_salt(password.expose(), COST, salt);
@@ -274,7 +274,7 @@ impl CheckCache {
         Ok((check, Some(sender)))
     }
 
-    fn record(&mut self, client: &GuessSource, digest: Digest, is_right: bool) {
+    fn record(&mut self, client: &LoginSource, digest: Digest, is_right: bool) {
         if is_right {
             self.guesses.uncount(client, &digest);
             if self.right.len() >= REMEMBERED_MAX {

@@ -15,10 +15,10 @@ use mainstay_world::Instant;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use crate::{
-    admission::limits::InFlight,
+    admission::limits::InFlightCounters,
     auth::{authorizer::Caller, rules::Access},
     context::RequestContext,
-    error::{Denied, DoorError, limit::Limit},
+    error::{Denied, ServiceError, limit::Limit},
     pipeline::{
         Pipeline,
         write::{ATTEMPTS_MAX, MISMATCHED_OUTCOME},
@@ -44,14 +44,14 @@ struct PendingKeepAlive {
     context: RequestContext,
     caller: Caller,
     id: u64,
-    respond: oneshot::Sender<Result<Written<KeepAlive>, DoorError>>,
+    respond: oneshot::Sender<Result<Written<KeepAlive>, ServiceError>>,
 }
 
 /// A handle to the batching task, which ends when all handles are dropped.
 #[derive(Clone)]
 pub(crate) struct KeepAliveBatcher {
     waiting: mpsc::Sender<PendingKeepAlive>,
-    in_flight: Arc<InFlight>,
+    in_flight: Arc<InFlightCounters>,
 }
 
 impl KeepAliveBatcher {
@@ -69,7 +69,7 @@ impl KeepAliveBatcher {
         context: RequestContext,
         caller: Caller,
         id: u64,
-    ) -> Result<Written<KeepAlive>, DoorError> {
+    ) -> Result<Written<KeepAlive>, ServiceError> {
         let (respond, outcome) = oneshot::channel();
         let deadline = context.deadline;
         if self.waiting.try_send(PendingKeepAlive { context, caller, id, respond }).is_err() {
@@ -78,9 +78,9 @@ impl KeepAliveBatcher {
         match mainstay_world::timeout(deadline.since(Instant::now()), outcome).await {
             Ok(Ok(outcome)) => outcome,
             Ok(Err(_dropped)) => {
-                Err(DoorError::OutcomeUnknown { why: "the node stopped while it was running" })
+                Err(ServiceError::OutcomeUnknown { why: "the node stopped while it was running" })
             }
-            Err(_elapsed) => Err(DoorError::OutcomeUnknown { why: "the deadline passed" }),
+            Err(_elapsed) => Err(ServiceError::OutcomeUnknown { why: "the deadline passed" }),
         }
     }
 }
@@ -162,7 +162,11 @@ async fn reauthorize(pipeline: &Pipeline, waiting: Vec<PendingKeepAlive>) -> Vec
         let checked = match pipeline.authorizer.catch_up(&one.context).await {
             Ok(()) => {
                 let access = Access::KeepAlive(one.id);
-                pipeline.authorizer.authorize(&one.context, access).await.map_err(DoorError::from)
+                pipeline
+                    .authorizer
+                    .authorize(&one.context, access)
+                    .await
+                    .map_err(ServiceError::from)
             }
             Err(error) => Err(error),
         };
@@ -183,13 +187,13 @@ fn batch_context(waiting: &[PendingKeepAlive]) -> Option<RequestContext> {
 
 /// Repeats a write of unknown outcome until the deadline. Renewing a lease is idempotent, and this
 /// hides a change of leader from its holder.
-async fn retry_if_unknown<T, W>(deadline: Instant, write: impl Fn() -> W) -> Result<T, DoorError>
+async fn retry_if_unknown<T, W>(deadline: Instant, write: impl Fn() -> W) -> Result<T, ServiceError>
 where
-    W: Future<Output = Result<T, DoorError>>,
+    W: Future<Output = Result<T, ServiceError>>,
 {
     loop {
         match write().await {
-            Err(DoorError::OutcomeUnknown { .. }) if Instant::now() + PAUSE < deadline => {
+            Err(ServiceError::OutcomeUnknown { .. }) if Instant::now() + PAUSE < deadline => {
                 mainstay_world::sleep(PAUSE).await;
             }
             written => return written,
@@ -234,7 +238,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_renewal_of_unknown_outcome_is_written_again_while_there_is_time() {
-        let unknown = || DoorError::OutcomeUnknown { why: "the leader changed" };
+        let unknown = || ServiceError::OutcomeUnknown { why: "the leader changed" };
         let writes = Cell::new(0);
         let write = |known_at: u32| {
             let writes = &writes;
@@ -255,8 +259,8 @@ mod tests {
         let writes = Cell::new(0);
         let refused = retry_if_unknown(Instant::now() + 10 * PAUSE, || async {
             writes.set(writes.get() + 1);
-            Err::<(), _>(DoorError::ReadTimeout)
+            Err::<(), _>(ServiceError::ReadTimeout)
         });
-        assert_eq!((refused.await, writes.get()), (Err(DoorError::ReadTimeout), 1));
+        assert_eq!((refused.await, writes.get()), (Err(ServiceError::ReadTimeout), 1));
     }
 }

@@ -9,7 +9,7 @@ use crate::{
     admission::{AdmissionPermit, cost::RequestCost},
     auth::{authorizer::Caller, rules::Access},
     context::RequestContext,
-    error::DoorError,
+    error::ServiceError,
     pipeline::Pipeline,
     response::{Consistency, Freshness, Read},
 };
@@ -22,9 +22,9 @@ impl Pipeline {
         (operation, access): (&'static str, Access<'_>),
         consistency: Consistency,
         execute: impl FnOnce(&'a Consensus) -> F,
-    ) -> Result<Read<T>, DoorError>
+    ) -> Result<Read<T>, ServiceError>
     where
-        F: Future<Output = Result<(T, u64), DoorError>>,
+        F: Future<Output = Result<(T, u64), ServiceError>>,
     {
         let consensus = &self.consensus;
         let cost =
@@ -64,8 +64,8 @@ impl Pipeline {
         context: &RequestContext,
         operation: (&'static str, Access<'_>),
         consistency: Consistency,
-        read: impl FnOnce(&Store) -> Result<T, DoorError>,
-    ) -> impl Future<Output = Result<Read<T>, DoorError>> {
+        read: impl FnOnce(&Store) -> Result<T, ServiceError>,
+    ) -> impl Future<Output = Result<Read<T>, ServiceError>> {
         self.read(context, operation, consistency, |consensus| {
             ready(consensus.read(|store| Ok((read(store)?, store.revision()))))
         })
@@ -78,11 +78,11 @@ impl Pipeline {
         permit: &AdmissionPermit<'_>,
         access: Access<'_>,
         freshness: Freshness,
-    ) -> Result<bool, DoorError> {
+    ) -> Result<bool, ServiceError> {
         if freshness != Freshness::Linearizable {
             self.authorizer.check_freshness()?;
         }
-        let in_force = self.consensus.auth_in_force();
+        let in_force = self.consensus.auth_revision_if_enabled();
         Ok(match (&permit.caller, access) {
             (Some(Caller::User(rights)), Access::Read(_)) => rights.auth_revision == in_force,
             _ => in_force == 0,
@@ -91,7 +91,7 @@ impl Pipeline {
 
     /// The epoch in which this site must still be the primary after a linearizable read. No read
     /// is served while a standby waits for the state of its primary.
-    fn epoch_to_confirm(&self, freshness: Freshness) -> Result<Option<u64>, DoorError> {
+    fn epoch_to_confirm(&self, freshness: Freshness) -> Result<Option<u64>, ServiceError> {
         let is_linearizable = freshness == Freshness::Linearizable;
         if !is_linearizable
             && matches!(self.consensus.site().role, SiteRole::Standby | SiteRole::Closed(_))

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use mainstay_consensus::{Handling, NotTaken, ReadOnlyReason, relieves};
+use mainstay_consensus::{Handling, ReadOnlyReason, RequestRejection, frees_space};
 use mainstay_kv::{
     Command, Operation, Origin, Outcome, Proposal, RangeEnd, RangeQuery, Refusal, Settings,
 };
@@ -12,7 +12,7 @@ use crate::{
     admission::AdmissionRequest,
     auth::{authorizer::Caller, rules::Access},
     context::{Priority, RequestContext},
-    error::{Denied, DoorError},
+    error::{Denied, ServiceError},
     pipeline::Pipeline,
     response::Written,
     write::{
@@ -25,8 +25,8 @@ use crate::{
 pub(super) const ATTEMPTS_MAX: u32 = 10;
 
 /// The outcome may have come from another node, so one that does not fit is no reason to panic.
-pub(super) const MISMATCHED_OUTCOME: DoorError =
-    DoorError::OutcomeUnknown { why: "the leader returned the outcome of another command" };
+pub(super) const MISMATCHED_OUTCOME: ServiceError =
+    ServiceError::OutcomeUnknown { why: "the leader returned the outcome of another command" };
 
 impl Pipeline {
     /// Runs a write, and returns its output once it is applied.
@@ -36,7 +36,7 @@ impl Pipeline {
         &self,
         context: &RequestContext,
         TypedCommand { operation, command, output }: TypedCommand<T>,
-    ) -> impl Future<Output = Result<Written<T>, DoorError>> {
+    ) -> impl Future<Output = Result<Written<T>, ServiceError>> {
         let mut sample = self.sampler.sample(context).filter(|_| !context.dry_run);
         let unlock = self.is_unlock(&command).then(|| context.with_priority(Priority::Urgent));
         let (principal, origin, trace_id) =
@@ -62,7 +62,7 @@ impl Pipeline {
         caller: &Caller,
         context: &RequestContext,
         TypedCommand { command, output, .. }: TypedCommand<T>,
-    ) -> Result<Written<T>, DoorError> {
+    ) -> Result<Written<T>, ServiceError> {
         let request =
             AdmissionRequest::new(context, Some(caller), Access::Run(&command), cost(&command));
         let mut permit = self.admission.permit(&request);
@@ -82,7 +82,7 @@ impl Pipeline {
         context: &RequestContext,
         proposal: &mut Proposal,
         sample: Option<&mut WriteSample>,
-    ) -> Result<Written<Outcome>, DoorError> {
+    ) -> Result<Written<Outcome>, ServiceError> {
         let command = &proposal.command;
         let (mut permit, stopwatch) = {
             let admitted = self.admit(context, Access::Run(command), cost(command)).await;
@@ -114,12 +114,12 @@ impl Pipeline {
         &self,
         context: &RequestContext,
         command: &Command,
-    ) -> Result<Written<Outcome>, DoorError> {
+    ) -> Result<Written<Outcome>, ServiceError> {
         let consensus = &self.consensus;
         let closed = (!consensus.is_site_open()).then_some(ReadOnlyReason::DisasterRecovery);
         match closed.or_else(|| consensus.read_only_reason()) {
-            Some(ReadOnlyReason::DiskReserve) if relieves(command) => {}
-            Some(reason) => return Err(NotTaken::ReadOnly { reason }.into()),
+            Some(ReadOnlyReason::DiskReserve) if frees_space(command) => {}
+            Some(reason) => return Err(RequestRejection::ReadOnly { reason }.into()),
             None => {}
         }
         consensus.read_index(context.deadline).await?;
@@ -136,14 +136,14 @@ impl Pipeline {
         proposal: &Proposal,
         handling: &Handling,
         deadline: Instant,
-    ) -> Result<Written<Outcome>, DoorError> {
+    ) -> Result<Written<Outcome>, ServiceError> {
         // Refusing invalid input here avoids a log entry. `apply` checks again with the settings in
         // force then.
         check(proposal, &self.consensus.settings())?;
         let applied = self.consensus.propose_as(proposal, handling, deadline).await?;
         self.acknowledged.fetch_max(applied.revision, Ordering::Relaxed);
         let outcome = match applied.result {
-            Err(refusal) if applied.repeated => return Err(DoorError::RefusedBefore(refusal)),
+            Err(refusal) if applied.repeated => return Err(ServiceError::RefusedBefore(refusal)),
             outcome => outcome?,
         };
         Ok(Written {

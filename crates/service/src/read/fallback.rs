@@ -16,7 +16,7 @@ use std::{
 use mainstay_consensus::Consensus;
 use mainstay_world::Instant;
 
-use crate::{context::RequestContext, error::DoorError, response::Freshness};
+use crate::{context::RequestContext, error::ServiceError, response::Freshness};
 
 /// The longest wait for a leader before the copy is used: enough for a usual election.
 const LEADER_WAIT_MAX: Duration = Duration::from_millis(500);
@@ -46,7 +46,7 @@ impl StaleFallback {
         consensus: &Consensus,
         context: &RequestContext,
         staleness_max: Duration,
-    ) -> Result<Freshness, DoorError> {
+    ) -> Result<Freshness, ServiceError> {
         let started = Instant::now();
         let soon = started + LEADER_WAIT_MAX.min(context.wait_max(started));
         if !consensus.is_site_open() || consensus.read_index(soon).await.is_err() {

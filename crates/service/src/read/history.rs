@@ -8,7 +8,7 @@ use std::{
 use mainstay_consensus::{Consensus, PinnedHistory};
 use mainstay_kv::Refusal;
 
-use crate::{admission::limits::InFlight, error::DoorError};
+use crate::{admission::limits::InFlightCounters, error::ServiceError};
 
 /// The history as of one moment, together with its share of the limit on readers.
 pub struct HistoryReader {
@@ -18,13 +18,13 @@ pub struct HistoryReader {
 
 /// A share of the limit, released when dropped.
 #[derive(Debug)]
-struct ReaderPermit(Arc<InFlight>);
+struct ReaderPermit(Arc<InFlightCounters>);
 
 impl HistoryReader {
     pub(crate) fn begin(
         consensus: &Consensus,
-        in_flight: Arc<InFlight>,
-    ) -> Result<Self, DoorError> {
+        in_flight: Arc<InFlightCounters>,
+    ) -> Result<Self, ServiceError> {
         in_flight.history_started()?;
         let permit = ReaderPermit(in_flight);
         let pinned = consensus.pin_history();

@@ -8,12 +8,12 @@
 
 use std::{collections::VecDeque, sync::Arc};
 
-use mainstay_kv::{KeyValue, QueryError, RangeAnswer, RangeEnd, RangeQuery};
+use mainstay_kv::{KeyValue, QueryError, RangeEnd, RangeOutcome, RangeQuery};
 use mainstay_world::Instant;
 
 use crate::{
-    admission::limits::{InFlight, SendingPermit},
-    error::{DoorError, limit::Limit},
+    admission::limits::{InFlightCounters, ResponseMemoryPermit},
+    error::{ServiceError, limit::Limit},
     read::{RESTARTS_MAX, RangeRead, SLICE_KEYS, StoreReader, pairs_bytes},
 };
 
@@ -26,10 +26,10 @@ const PART_KEYS: u64 = 256;
 /// The number of bytes that a pair takes in a response.
 pub type PairSize = fn(&KeyValue) -> usize;
 
-type ReadPage = Box<dyn Fn(&RangeQuery) -> Result<RangeAnswer, QueryError> + Send + Sync>;
+type ReadPage = Box<dyn Fn(&RangeQuery) -> Result<RangeOutcome, QueryError> + Send + Sync>;
 
 /// The result of a range read whose pairs are taken part by part.
-pub struct RangeParts {
+pub struct ChunkedRange {
     /// Whether the limit left out pairs.
     pub more: bool,
     /// The number of keys in the range, regardless of limit and filters.
@@ -37,17 +37,17 @@ pub struct RangeParts {
     /// The sum of the [`PairSize`] of all pairs.
     pub bytes: u64,
     kept: VecDeque<Vec<KeyValue>>,
-    permit: SendingPermit,
+    permit: ResponseMemoryPermit,
     /// The query for the pairs after the kept ones; its limit is their number.
     rest: Option<(RangeQuery, ReadPage)>,
 }
 
-impl RangeParts {
+impl ChunkedRange {
     /// The next pairs; `None` after the last ones.
     ///
     /// # Errors
     /// The revision of the read has been compacted.
-    pub fn next_part(&mut self) -> Result<Option<Vec<KeyValue>>, DoorError> {
+    pub fn next_part(&mut self) -> Result<Option<Vec<KeyValue>>, ServiceError> {
         if let Some(pairs) = self.kept.pop_front() {
             return Ok(Some(pairs));
         }
@@ -64,17 +64,17 @@ impl RangeParts {
 }
 
 /// Reads the ranges of one response.
-pub(crate) struct PartsReader<'a> {
-    in_flight: &'a Arc<InFlight>,
+pub(crate) struct ChunkedRangeReader<'a> {
+    in_flight: &'a Arc<InFlightCounters>,
     deadline: Instant,
     size: PairSize,
     /// The bytes that further ranges in key order may keep.
     keepable_bytes: usize,
 }
 
-impl<'a> PartsReader<'a> {
+impl<'a> ChunkedRangeReader<'a> {
     pub(crate) const fn new(
-        in_flight: &'a Arc<InFlight>,
+        in_flight: &'a Arc<InFlightCounters>,
         deadline: Instant,
         size: PairSize,
     ) -> Self {
@@ -86,7 +86,7 @@ impl<'a> PartsReader<'a> {
         &mut self,
         store_reader: &(impl StoreReader + Clone + Send + 'static),
         query: &RangeQuery,
-    ) -> Result<(RangeParts, u64), DoorError> {
+    ) -> Result<(ChunkedRange, u64), ServiceError> {
         let (in_flight, deadline) = (&**self.in_flight, self.deadline);
         let read = RangeRead { query, in_flight, deadline, page: None };
         if !query.is_plain() || query.count_only || query.range.end == RangeEnd::Single {
@@ -96,7 +96,7 @@ impl<'a> PartsReader<'a> {
         let mut restarts = 0;
         loop {
             match self.scan(store_reader, &read).await {
-                Err(DoorError::Query(QueryError::Compacted { .. }))
+                Err(ServiceError::Query(QueryError::Compacted { .. }))
                     if query.revision == 0 && restarts < RESTARTS_MAX =>
                 {
                     restarts += 1;
@@ -106,29 +106,29 @@ impl<'a> PartsReader<'a> {
         }
     }
 
-    fn keep_whole(&self, result: RangeAnswer) -> Result<RangeParts, DoorError> {
-        let RangeAnswer { pairs, more, count } = result;
-        let mut permit = SendingPermit::new(self.in_flight);
+    fn keep_whole(&self, result: RangeOutcome) -> Result<ChunkedRange, ServiceError> {
+        let RangeOutcome { pairs, more, count } = result;
+        let mut permit = ResponseMemoryPermit::new(self.in_flight);
         if !permit.try_grow(pairs_bytes(&pairs)) {
             return Err(self.in_flight.stats.refuse(Limit::ResponseBytes));
         }
         let bytes = self.measure(&pairs);
-        Ok(RangeParts { more, count, bytes, kept: [pairs].into(), permit, rest: None })
+        Ok(ChunkedRange { more, count, bytes, kept: [pairs].into(), permit, rest: None })
     }
 
     async fn scan(
         &mut self,
         store_reader: &(impl StoreReader + Clone + Send + 'static),
         read: &RangeRead<'_>,
-    ) -> Result<(RangeParts, u64), DoorError> {
+    ) -> Result<(ChunkedRange, u64), ServiceError> {
         let limit = if read.query.limit == 0 { u64::MAX } else { read.query.limit };
-        let (kept, permit) = (VecDeque::new(), SendingPermit::new(self.in_flight));
-        let mut parts = RangeParts { more: false, count: 0, bytes: 0, kept, permit, rest: None };
+        let (kept, permit) = (VecDeque::new(), ResponseMemoryPermit::new(self.in_flight));
+        let mut parts = ChunkedRange { more: false, count: 0, bytes: 0, kept, permit, rest: None };
         let (mut slice, mut first_revision) = (read.query.clone(), None);
         loop {
             slice.limit = SLICE_KEYS.min(limit - parts.count);
             let (page, now) = store_reader.read(|store| (store.page(&slice), store.revision()));
-            let RangeAnswer { mut pairs, more, .. } = page?;
+            let RangeOutcome { mut pairs, more, .. } = page?;
             // The first slice fixes the revision.
             let revision = *first_revision.get_or_insert(now);
             if slice.revision == 0 {
@@ -168,7 +168,7 @@ impl<'a> PartsReader<'a> {
     }
 
     /// How many of the first `pairs` may be kept; they are added to `permit`.
-    fn keepable(&self, pairs: &[KeyValue], permit: &mut SendingPermit) -> usize {
+    fn keepable(&self, pairs: &[KeyValue], permit: &mut ResponseMemoryPermit) -> usize {
         let mut left = self.keepable_bytes - permit.bytes();
         let fits = |pair: &&KeyValue| {
             let after = left.checked_sub(pairs_bytes(std::slice::from_ref(pair)));
@@ -203,32 +203,32 @@ mod tests {
         store
     }
 
-    fn in_flight(responses_bytes_max: usize) -> Arc<InFlight> {
-        Arc::new(InFlight::new(Limits { responses_bytes_max, ..Limits::default() }))
+    fn in_flight(responses_bytes_max: usize) -> Arc<InFlightCounters> {
+        Arc::new(InFlightCounters::new(Limits { responses_bytes_max, ..Limits::default() }))
     }
 
     async fn read(
         store: &TestStore,
         query: &RangeQuery,
-        in_flight: &Arc<InFlight>,
+        in_flight: &Arc<InFlightCounters>,
         keepable_bytes: usize,
-    ) -> Result<RangeParts, DoorError> {
+    ) -> Result<ChunkedRange, ServiceError> {
         let deadline = Instant::now() + Duration::from_secs(60);
         let size: PairSize = |pair| pair.key.len();
-        let mut reader = PartsReader { in_flight, deadline, size, keepable_bytes };
+        let mut reader = ChunkedRangeReader { in_flight, deadline, size, keepable_bytes };
         Ok(reader.read(store, query).await?.0)
     }
 
-    fn joined(mut parts: RangeParts) -> Result<RangeAnswer, DoorError> {
+    fn joined(mut parts: ChunkedRange) -> Result<RangeOutcome, ServiceError> {
         let mut pairs = Vec::new();
         while let Some(part) = parts.next_part()? {
             pairs.extend(part);
         }
         assert_eq!(parts.bytes, pairs.iter().map(|pair| pair.key.len() as u64).sum::<u64>());
-        Ok(RangeAnswer { pairs, more: parts.more, count: parts.count })
+        Ok(RangeOutcome { pairs, more: parts.more, count: parts.count })
     }
 
-    fn at_once(store: &TestStore, query: &RangeQuery) -> RangeAnswer {
+    fn at_once(store: &TestStore, query: &RangeQuery) -> RangeOutcome {
         store.read(|store| store.range(query)).expect("can be read")
     }
 
@@ -262,7 +262,7 @@ mod tests {
         let revision = store.put("k004001", "later");
         assert_eq!(joined(first).as_ref(), Ok(&before));
         store.compact(revision);
-        assert!(matches!(joined(second), Err(DoorError::Query(QueryError::Compacted { .. }))));
+        assert!(matches!(joined(second), Err(ServiceError::Query(QueryError::Compacted { .. }))));
         assert_eq!(joined(kept), Ok(before));
     }
 
@@ -277,6 +277,9 @@ mod tests {
             assert_eq!(joined(parts), Ok(at_once(&store, &query)));
         }
         let refused = read(&store, &sorted, &in_flight, KEPT_BYTES_MAX).await.err();
-        assert!(matches!(refused, Some(DoorError::Overloaded { limit: Limit::ResponseBytes, .. })));
+        assert!(matches!(
+            refused,
+            Some(ServiceError::Overloaded { limit: Limit::ResponseBytes, .. })
+        ));
     }
 }

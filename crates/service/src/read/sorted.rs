@@ -4,11 +4,11 @@
 //! recipes, is read under one lock. A large one is read in slices of one revision and sorted
 //! without the lock. The response is the same as that of [`Store::range`].
 
-use mainstay_kv::{KeyValue, RangeAnswer, RangeQuery, SortOrder, SortTarget, Store};
+use mainstay_kv::{KeyValue, RangeOutcome, RangeQuery, SortOrder, SortTarget, Store};
 
 use crate::{
     admission::limits::ResponseReservation,
-    error::DoorError,
+    error::ServiceError,
     read::{RangeRead, SLICE_KEYS, StoreReader, pairs_bytes},
 };
 
@@ -24,7 +24,7 @@ impl RangeRead<'_> {
         &self,
         reader: &impl StoreReader,
         reservation: &mut ResponseReservation<'_>,
-    ) -> Result<(RangeAnswer, u64), DoorError> {
+    ) -> Result<(RangeOutcome, u64), ServiceError> {
         let query = self.query;
         let few = |store: &Store| {
             let is_large = store.has_more_than(&query.range, FEW_KEYS);
@@ -42,7 +42,7 @@ impl RangeRead<'_> {
         &self,
         reader: &impl StoreReader,
         reservation: &mut ResponseReservation<'_>,
-    ) -> Result<(RangeAnswer, u64), DoorError> {
+    ) -> Result<(RangeOutcome, u64), ServiceError> {
         let query = self.query;
         let limit = match usize::try_from(query.limit) {
             Ok(0) | Err(_) => usize::MAX,
@@ -57,7 +57,7 @@ impl RangeRead<'_> {
             keys_only: query.keys_only && query.target != SortTarget::Value,
             ..RangeQuery::new(query.range.clone())
         };
-        let mut result = RangeAnswer::default();
+        let mut result = RangeOutcome::default();
         let mut first_revision = None;
         loop {
             let (next, now) = reader.read(|store| (store.page(&slice), store.revision()));
@@ -102,7 +102,7 @@ impl RangeRead<'_> {
     }
 
     /// Sorts pairs, many of them on another thread.
-    async fn sort(&self, pairs: &mut Vec<KeyValue>) -> Result<(), DoorError> {
+    async fn sort(&self, pairs: &mut Vec<KeyValue>) -> Result<(), ServiceError> {
         if pairs.len() <= SORTED_IN_PLACE_MAX {
             self.query.sort(pairs);
             return Ok(());
@@ -133,7 +133,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        admission::limits::{InFlight, Limits},
+        admission::limits::{InFlightCounters, Limits},
         test_store::TestStore,
     };
 
@@ -153,7 +153,7 @@ mod tests {
         for number in 0..keys {
             counted.0.put(&format!("k{number:06}"), "x");
         }
-        let in_flight = InFlight::new(Limits::default());
+        let in_flight = InFlightCounters::new(Limits::default());
         let deadline = Instant::now() + Duration::from_secs(60);
         let read = RangeRead { query: &query, in_flight: &in_flight, deadline, page: None };
         let (result, _revision) = read.run(&counted).await.expect("is read");

@@ -5,11 +5,11 @@ use mainstay_kv::{Operation, OperationOutcome, RangeQuery, Txn, TxnOutcome};
 
 /// Where the pairs of each operation of a transaction come from.
 pub(crate) struct ReadPlan {
-    success: Vec<PairSource>,
-    failure: Vec<PairSource>,
+    success: Vec<KeyValueSource>,
+    failure: Vec<KeyValueSource>,
 }
 
-enum PairSource {
+enum KeyValueSource {
     Outcome,
     /// This query, at the revision before the transaction unless it names one.
     Before(RangeQuery),
@@ -28,7 +28,7 @@ impl ReadPlan {
             let source = |(at, operation)| {
                 let follows_write = follows_write || first.is_some_and(|first| first < at);
                 let precedes_write = precedes_write || last.is_some_and(|last| last > at);
-                PairSource::take_from(operation, follows_write, precedes_write)
+                KeyValueSource::take_from(operation, follows_write, precedes_write)
             };
             branch.iter_mut().enumerate().map(source).collect()
         };
@@ -57,18 +57,18 @@ impl ReadPlan {
         let sources = if outcome.succeeded { &self.success } else { &self.failure };
         for (source, outcome) in sources.iter().zip(&outcome.operations) {
             match (source, outcome) {
-                (PairSource::Nested(plan), OperationOutcome::Txn(nested)) => {
+                (KeyValueSource::Nested(plan), OperationOutcome::Txn(nested)) => {
                     plan.collect(nested, before, after, queries);
                 }
-                (PairSource::Before(query), _) => queries.push(at(query, before)),
-                (PairSource::After(query), _) => queries.push(at(query, after)),
-                (PairSource::Outcome | PairSource::Nested(_), _) => queries.push(None),
+                (KeyValueSource::Before(query), _) => queries.push(at(query, before)),
+                (KeyValueSource::After(query), _) => queries.push(at(query, after)),
+                (KeyValueSource::Outcome | KeyValueSource::Nested(_), _) => queries.push(None),
             }
         }
     }
 }
 
-impl PairSource {
+impl KeyValueSource {
     fn take_from(operation: &mut Operation, follows_write: bool, precedes_write: bool) -> Self {
         match operation {
             Operation::Range(query) if !query.count_only => {

@@ -5,7 +5,7 @@
 
 use mainstay_kv::{Settings, TXN_DEPTH_MAX};
 
-use super::{Excess, ListLimits};
+use super::{ListLimitError, ListLimits};
 
 /// The most open objects and lists; the same as in `serde_json`.
 const OPEN_MAX: usize = 128;
@@ -19,9 +19,9 @@ const BLOCK_BYTES: usize = 512;
 
 /// The scan of one document, an object or a list.
 #[derive(Debug)]
-pub struct JsonScan {
+pub struct JsonLimitScanner {
     limits: ListLimits,
-    open: Vec<OpenContainer>,
+    open: Vec<OpenJsonContainer>,
     open_lists: u64,
     total: u64,
     /// The length of the string so far, if the scan is in one.
@@ -34,7 +34,7 @@ pub struct JsonScan {
 
 /// An object or a list that has not ended.
 #[derive(Debug)]
-struct OpenContainer {
+struct OpenJsonContainer {
     is_list: bool,
     /// The items of a list, or of the longest list of an object.
     items: u64,
@@ -42,7 +42,7 @@ struct OpenContainer {
     nested: u64,
 }
 
-impl JsonScan {
+impl JsonLimitScanner {
     /// Begins a document.
     #[must_use]
     pub const fn new(limits: ListLimits) -> Self {
@@ -61,7 +61,7 @@ impl JsonScan {
     ///
     /// # Errors
     /// The first limit that is exceeded.
-    pub fn push(&mut self, bytes: &[u8]) -> Result<Option<usize>, Excess> {
+    pub fn push(&mut self, bytes: &[u8]) -> Result<Option<usize>, ListLimitError> {
         let mut at = 0;
         while at < bytes.len() {
             if let Some(before) = self.text_bytes {
@@ -94,7 +94,7 @@ impl JsonScan {
     }
 
     /// Scans a string of which `before` bytes were seen; returns how many of `bytes` belong to it.
-    fn text(&mut self, before: usize, bytes: &[u8]) -> Result<usize, Excess> {
+    fn text(&mut self, before: usize, bytes: &[u8]) -> Result<usize, ListLimitError> {
         let (mut len, mut has_ended) = (0, false);
         while len < bytes.len() && !has_ended {
             // Skips the bulk of a value with the standard library's fast search.
@@ -112,40 +112,42 @@ impl JsonScan {
             len += 1;
         }
         if before + len > TEXT_BYTES_MAX {
-            return Err(Excess::Text(TEXT_BYTES_MAX));
+            return Err(ListLimitError::Text(TEXT_BYTES_MAX));
         }
         self.text_bytes = (!has_ended).then_some(before + len);
         Ok(len)
     }
 
-    fn item(&mut self) -> Result<(), Excess> {
+    fn item(&mut self) -> Result<(), ListLimitError> {
         let Some(list) = self.open.last_mut() else { return Ok(()) };
         list.items += 1;
         self.total += 1;
         if list.items > self.limits.items {
-            return Err(Excess::Items(self.limits.items));
+            return Err(ListLimitError::Items(self.limits.items));
         }
         if self.total > self.limits.total {
-            return Err(Excess::Total(self.limits.total));
+            return Err(ListLimitError::Total(self.limits.total));
         }
         Ok(())
     }
 
-    fn begin(&mut self, is_list: bool) -> Result<(), Excess> {
+    fn begin(&mut self, is_list: bool) -> Result<(), ListLimitError> {
         self.open_lists += u64::from(is_list);
         if self.open_lists > TXN_DEPTH_MAX || self.open.len() == OPEN_MAX {
-            return Err(Excess::Depth);
+            return Err(ListLimitError::Depth);
         }
-        self.open.push(OpenContainer { is_list, items: 0, nested: 0 });
+        self.open.push(OpenJsonContainer { is_list, items: 0, nested: 0 });
         self.awaits_item = is_list;
         Ok(())
     }
 
-    fn end(&mut self) -> Result<(), Excess> {
-        let Some(OpenContainer { is_list, items, nested }) = self.open.pop() else { return Ok(()) };
+    fn end(&mut self) -> Result<(), ListLimitError> {
+        let Some(OpenJsonContainer { is_list, items, nested }) = self.open.pop() else {
+            return Ok(());
+        };
         self.open_lists -= u64::from(is_list);
         if items + nested > self.limits.items {
-            return Err(Excess::Items(self.limits.items));
+            return Err(ListLimitError::Items(self.limits.items));
         }
         match self.open.last_mut() {
             Some(object) if is_list && !object.is_list => {
@@ -164,9 +166,9 @@ mod tests {
     use super::*;
 
     /// Scans a document, with the same result for every size of its parts.
-    fn scan(items: u64, total: u64, json: &str) -> Result<Option<usize>, Excess> {
+    fn scan(items: u64, total: u64, json: &str) -> Result<Option<usize>, ListLimitError> {
         let in_parts_of = |len: usize| {
-            let mut scan = JsonScan::new(ListLimits { items, total });
+            let mut scan = JsonLimitScanner::new(ListLimits { items, total });
             for (number, part) in json.as_bytes().chunks(len).enumerate() {
                 if let Some(end) = scan.push(part)? {
                     return Ok(Some(number * len + end));
@@ -194,24 +196,24 @@ mod tests {
     #[test]
     fn a_list_is_refused_at_the_first_item_over_the_limit() {
         assert_eq!(scan(2, 9, r#"{"a":[{"b":1,"c":2,"d":3},2"#), Ok(None));
-        assert_eq!(scan(2, 9, r#"{"a":[1,2,3"#), Err(Excess::Items(2)));
-        assert_eq!(scan(2, 3, r#"{"a":[1,2],"b":[1,2"#), Err(Excess::Total(3)));
+        assert_eq!(scan(2, 9, r#"{"a":[1,2,3"#), Err(ListLimitError::Items(2)));
+        assert_eq!(scan(2, 3, r#"{"a":[1,2],"b":[1,2"#), Err(ListLimitError::Total(3)));
     }
 
     #[test]
     fn a_nested_transaction_gets_what_the_longest_list_around_it_leaves() {
         let json = r#"{"success":[{"txn":{"success":[1,2],"failure":[1]}}],"compares":[1,2,3]}"#;
         assert_eq!(scan(5, 9, json), Ok(Some(json.len())));
-        assert_eq!(scan(4, 9, json), Err(Excess::Items(4)));
+        assert_eq!(scan(4, 9, json), Err(ListLimitError::Items(4)));
     }
 
     #[test]
     fn depth_and_the_length_of_strings_are_limited() {
         assert_eq!(scan(99, 99, &r#"{"a":["#.repeat(16)), Ok(None));
-        assert_eq!(scan(99, 99, &r#"{"a":["#.repeat(17)), Err(Excess::Depth));
-        assert_eq!(scan(99, 99, &r#"{"a":"#.repeat(129)), Err(Excess::Depth));
+        assert_eq!(scan(99, 99, &r#"{"a":["#.repeat(17)), Err(ListLimitError::Depth));
+        assert_eq!(scan(99, 99, &r#"{"a":"#.repeat(129)), Err(ListLimitError::Depth));
         let long = format!(r#"{{"{}"#, "x".repeat(TEXT_BYTES_MAX + 1));
-        let scanned = JsonScan::new(ListLimits::flat(1)).push(long.as_bytes());
-        assert_eq!(scanned, Err(Excess::Text(TEXT_BYTES_MAX)));
+        let scanned = JsonLimitScanner::new(ListLimits::flat(1)).push(long.as_bytes());
+        assert_eq!(scanned, Err(ListLimitError::Text(TEXT_BYTES_MAX)));
     }
 }

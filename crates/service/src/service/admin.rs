@@ -5,7 +5,7 @@
 use std::{fmt, io, sync::Arc};
 
 use mainstay_consensus::{
-    HandOver, HandOverError, MemberChange, MemberRequest, MemberWish, MembershipError,
+    HandOver, HandOverError, MemberChange, MemberOperation, MemberRequest, MembershipError,
 };
 use mainstay_kv::{Import, Settings, Store};
 
@@ -16,11 +16,11 @@ use crate::{
     },
     auth::rules::Access,
     context::RequestContext,
-    error::DoorError,
+    error::ServiceError,
     pipeline::Pipeline,
     read::history::HistoryReader,
     response::{Consistency, ImportState, Read, Written},
-    service::{Door, authorized::Authorized},
+    service::{Service, authorized::Authorized},
     write::command::{self, TypedCommand},
 };
 
@@ -60,28 +60,28 @@ impl Drop for AuditEntry<'_> {
     }
 }
 
-impl Door {
+impl Service {
     /// Replaces the replicated settings; of two concurrent changes the later one wins.
     ///
     /// # Errors
-    /// As [`Door::put`].
+    /// As [`Service::put`].
     pub async fn configure(
         &self,
         context: &RequestContext,
         settings: Settings,
-    ) -> Result<Written<()>, DoorError> {
+    ) -> Result<Written<()>, ServiceError> {
         self.write_audited(context, command::configure(settings)).await
     }
 
     /// Reads the replicated settings, which every user may.
     ///
     /// # Errors
-    /// As [`Door::range`].
+    /// As [`Service::range`].
     pub async fn read_settings(
         &self,
         context: &RequestContext,
         consistency: Consistency,
-    ) -> Result<Read<Settings>, DoorError> {
+    ) -> Result<Read<Settings>, ServiceError> {
         let settings = |store: &Store| Ok(store.settings().clone());
         self.0
             .pipeline
@@ -92,23 +92,23 @@ impl Door {
     /// Runs one step of an import; returns the number of keys and leases in the store.
     ///
     /// # Errors
-    /// As [`Door::put`].
+    /// As [`Service::put`].
     pub async fn import(
         &self,
         context: &RequestContext,
         step: Import,
-    ) -> Result<Written<(u64, u64)>, DoorError> {
+    ) -> Result<Written<(u64, u64)>, ServiceError> {
         self.write_audited(context, command::import(step)).await
     }
 
     /// Reads the state of an import and the size of the store.
     ///
     /// # Errors
-    /// As [`Door::range`].
+    /// As [`Service::range`].
     pub async fn import_state(
         &self,
         context: &RequestContext,
-    ) -> Result<Read<ImportState>, DoorError> {
+    ) -> Result<Read<ImportState>, ServiceError> {
         let operation = ("import_state", Access::Administer);
         let read = |store: &Store| {
             Ok(ImportState {
@@ -123,8 +123,8 @@ impl Door {
     /// Takes a snapshot on this node; returns the last log index that it covers.
     ///
     /// # Errors
-    /// [`DoorError::SnapshotFailed`]; the log is kept until a snapshot succeeds.
-    pub async fn snapshot(&self, context: &RequestContext) -> Result<u64, DoorError> {
+    /// [`ServiceError::SnapshotFailed`]; the log is kept until a snapshot succeeds.
+    pub async fn snapshot(&self, context: &RequestContext) -> Result<u64, ServiceError> {
         let entry = self.administer(context, "snapshot", "this node".to_owned()).await?;
         let failure = self.consensus().storage_failure().borrow().clone();
         let taken = match failure {
@@ -132,7 +132,7 @@ impl Door {
             Some(failure) => Err(io::Error::other(failure)),
             None => Ok(self.consensus().status().applied_index),
         };
-        let taken = taken.map_err(|error| DoorError::SnapshotFailed(error.to_string()));
+        let taken = taken.map_err(|error| ServiceError::SnapshotFailed(error.to_string()));
         match &taken {
             Ok(_index) => entry.done(),
             Err(error) => entry.refused(error),
@@ -141,15 +141,15 @@ impl Door {
     }
 
     /// Checks that the caller may have the whole state, and waits until this node's store is as
-    /// fresh as `consistency` requires; [`Door::snapshot`] then saves it.
+    /// fresh as `consistency` requires; [`Service::snapshot`] then saves it.
     ///
     /// # Errors
-    /// As [`Door::range`].
+    /// As [`Service::range`].
     pub async fn whole_state<'a>(
         &'a self,
         context: &'a RequestContext,
         consistency: Consistency,
-    ) -> Result<Read<Authorized<'a>>, DoorError> {
+    ) -> Result<Read<Authorized<'a>>, ServiceError> {
         let (pipeline, operation) = (&self.0.pipeline, ("whole_state", Access::Administer));
         let Read { revision, freshness, .. } =
             pipeline.read_store(context, operation, consistency, |_store| Ok(())).await?;
@@ -162,9 +162,9 @@ impl Door {
     /// quorum, and does not block writes.
     ///
     /// # Errors
-    /// [`DoorError::Overloaded`] if there are too many readers;
+    /// [`ServiceError::Overloaded`] if there are too many readers;
     /// [`Refusal::Importing`](mainstay_kv::Refusal::Importing) during an import.
-    pub fn history(&self, context: &RequestContext) -> Result<HistoryReader, DoorError> {
+    pub fn history(&self, context: &RequestContext) -> Result<HistoryReader, ServiceError> {
         self.0.pipeline.authorize_now(context, "history", Access::Administer)?;
         self.0.pipeline.record_allowed("history", context, None);
         HistoryReader::begin(self.consensus(), Arc::clone(&self.0.pipeline.in_flight))
@@ -178,7 +178,7 @@ impl Door {
         &self,
         context: &RequestContext,
         query: RefusalQuery,
-    ) -> Result<Vec<RefusedRequest>, DoorError> {
+    ) -> Result<Vec<RefusedRequest>, ServiceError> {
         self.0.pipeline.authorize_now(context, "refusals", Access::Administer)?;
         self.0.pipeline.record_allowed("refusals", context, None);
         let history = Arc::clone(&self.0.pipeline.history);
@@ -190,12 +190,12 @@ impl Door {
     /// during the transfer.
     ///
     /// # Errors
-    /// [`DoorError::HandOver`]; the leader stays the same, unless the outcome is unknown.
+    /// [`ServiceError::HandOver`]; the leader stays the same, unless the outcome is unknown.
     pub async fn transfer_leadership(
         &self,
         context: &RequestContext,
         to: Option<u64>,
-    ) -> Result<HandOver, DoorError> {
+    ) -> Result<HandOver, ServiceError> {
         let target = to.map_or_else(|| "any voter".to_owned(), |id| self.member_text(id));
         let subject = format!("to {target}");
         let mut entry = self.administer(context, "transfer_leadership", subject).await?;
@@ -223,12 +223,12 @@ impl Door {
     /// Changes the members, or reports what a change would do.
     ///
     /// # Errors
-    /// [`DoorError::Membership`]; the members stay the same, unless the outcome is unknown.
+    /// [`ServiceError::Membership`]; the members stay the same, unless the outcome is unknown.
     pub async fn change_members(
         &self,
         context: &RequestContext,
         request: &MemberRequest,
-    ) -> Result<MemberChange, DoorError> {
+    ) -> Result<MemberChange, ServiceError> {
         let dry_run = request.dry_run || context.dry_run;
         let request = &MemberRequest { dry_run, ..request.clone() };
         let context = &RequestContext { dry_run, ..context.clone() };
@@ -246,13 +246,13 @@ impl Door {
     /// Checks that the client may administer the cluster. `subject` names what is to be changed.
     ///
     /// # Errors
-    /// [`DoorError::Denied`], which is also recorded.
+    /// [`ServiceError::Denied`], which is also recorded.
     pub async fn administer<'a>(
         &'a self,
         context: &'a RequestContext,
         operation: &'static str,
         subject: String,
-    ) -> Result<AuditEntry<'a>, DoorError> {
+    ) -> Result<AuditEntry<'a>, ServiceError> {
         let authorized = self.0.pipeline.authorizer.authorize(context, Access::Administer).await;
         let (pipeline, outcome) = (&*self.0.pipeline, Some("outcome unknown"));
         let entry = AuditEntry { pipeline, context, operation, subject, outcome };
@@ -270,12 +270,12 @@ impl Door {
         &self,
         context: &RequestContext,
         write: TypedCommand<T>,
-    ) -> Result<Written<T>, DoorError> {
+    ) -> Result<Written<T>, ServiceError> {
         // First, so that clients without the permission cannot fill the log by disconnecting.
         let mut entry =
             self.administer(context, write.operation, audit::subject(&write.command)).await?;
         let written = self.0.pipeline.write(context, write).await;
-        if !matches!(written, Err(DoorError::OutcomeUnknown { .. })) {
+        if !matches!(written, Err(ServiceError::OutcomeUnknown { .. })) {
             entry.outcome = None;
         }
         written
@@ -283,10 +283,10 @@ impl Door {
 
     fn change_text(&self, request: &MemberRequest) -> String {
         let change = match &request.wish {
-            MemberWish::Add { peer_address, .. } => format!("add {peer_address}"),
-            MemberWish::Promote { id } => format!("promote {}", self.member_text(*id)),
-            MemberWish::Remove { id } => format!("remove {}", self.member_text(*id)),
-            MemberWish::Describe(record) => {
+            MemberOperation::Add { peer_address, .. } => format!("add {peer_address}"),
+            MemberOperation::Promote { id } => format!("promote {}", self.member_text(*id)),
+            MemberOperation::Remove { id } => format!("remove {}", self.member_text(*id)),
+            MemberOperation::Describe(record) => {
                 format!("update {} to {}", self.member_text(record.folder_id), record.peer_address)
             }
         };

@@ -12,9 +12,9 @@ use mainstay_world::{Instant, secret_bytes, sleep};
 use crate::{
     auth::{authorizer::Caller, passwords::salt, rules::Access, tokens::TokenPolicy},
     context::{Identity, RequestContext},
-    error::{Denied, DoorError},
+    error::{Denied, ServiceError},
     response::{Consistency, Written},
-    service::{Door, authorized::Authorized},
+    service::{Service, authorized::Authorized},
     write::command,
 };
 
@@ -25,12 +25,12 @@ const TOKEN_KEY_LEN: usize = 32;
 const FORMAT_WAIT: Duration = Duration::from_millis(1_500);
 const FORMAT_CHECK: Duration = Duration::from_millis(50);
 
-impl Door {
+impl Service {
     /// Sets which tokens this node issues, instead of [`TokenPolicy::DEFAULT`].
     ///
     /// # Panics
     /// If it was set before.
-    pub fn issue_tokens(&self, policy: TokenPolicy) {
+    pub fn set_token_policy(&self, policy: TokenPolicy) {
         self.0
             .pipeline
             .authorizer
@@ -40,18 +40,18 @@ impl Door {
     }
 
     /// Sets whether clients without a user may call etcd's `MemberList`; by default they may not.
-    pub fn publish_member_list(&self, is_public: bool) {
+    pub fn set_member_list_public(&self, is_public: bool) {
         self.0.pipeline.authorizer.is_member_list_public.store(is_public, Ordering::Relaxed);
     }
 
     /// Checks that the client may call etcd's `MemberList`.
     ///
     /// # Errors
-    /// [`DoorError::Denied`], which is recorded together with the option that allows the call.
+    /// [`ServiceError::Denied`], which is recorded together with the option that allows the call.
     pub async fn authorize_member_list<'a>(
         &'a self,
         context: &'a RequestContext,
-    ) -> Result<Authorized<'a>, DoorError> {
+    ) -> Result<Authorized<'a>, ServiceError> {
         let authorizer = &self.0.pipeline.authorizer;
         if authorizer.is_member_list_public.load(Ordering::Relaxed) {
             return Ok(Authorized { service: self, caller: Caller::Anybody });
@@ -74,13 +74,13 @@ impl Door {
     /// Logs a user in; returns a token for [`Identity::Token`](crate::Identity::Token).
     ///
     /// # Errors
-    /// [`Denied`], [`DoorError::AuthDisabled`], or as [`Door::range`].
+    /// [`Denied`], [`ServiceError::AuthDisabled`], or as [`Service::range`].
     pub async fn log_in(
         &self,
         context: &RequestContext,
         name: &str,
         password: &Secret,
-    ) -> Result<Bytes, DoorError> {
+    ) -> Result<Bytes, ServiceError> {
         let token = self.0.pipeline.authorizer.log_in(context, name, password).await;
         // The name is part of the request, and not of its identity.
         let identity = Identity::Password { user: name.into(), password: Secret::default() };
@@ -95,8 +95,8 @@ impl Door {
     /// Whether authentication is enabled, and the auth revision; for everybody.
     ///
     /// # Errors
-    /// As [`Door::range`].
-    pub async fn auth_status(&self, context: &RequestContext) -> Result<(bool, u64), DoorError> {
+    /// As [`Service::range`].
+    pub async fn auth_status(&self, context: &RequestContext) -> Result<(bool, u64), ServiceError> {
         self.catch_up(context).await?;
         Ok(self.consensus().read(|store| (store.auth().is_enabled(), store.auth().revision())))
     }
@@ -104,12 +104,12 @@ impl Door {
     /// Reads users and roles. `access` says which part the response will contain.
     ///
     /// # Errors
-    /// As [`Door::range`].
+    /// As [`Service::range`].
     pub async fn auth(
         &self,
         context: &RequestContext,
         access: Access<'_>,
-    ) -> Result<Arc<Auth>, DoorError> {
+    ) -> Result<Arc<Auth>, ServiceError> {
         let operation = ("auth", access);
         let read = |store: &Store| Ok(Arc::clone(store.auth()));
         Ok(self
@@ -123,8 +123,11 @@ impl Door {
     /// Enables authentication.
     ///
     /// # Errors
-    /// As [`Door::put`].
-    pub async fn enable_auth(&self, context: &RequestContext) -> Result<Written<u64>, DoorError> {
+    /// As [`Service::put`].
+    pub async fn enable_auth(
+        &self,
+        context: &RequestContext,
+    ) -> Result<Written<u64>, ServiceError> {
         let mut token_key = [0; TOKEN_KEY_LEN];
         secret_bytes(&mut token_key);
         let token_key = Secret::new(Bytes::copy_from_slice(&token_key));
@@ -134,13 +137,13 @@ impl Door {
     /// Adds a user; without a password it can only log in by certificate.
     ///
     /// # Errors
-    /// As [`Door::put`].
+    /// As [`Service::put`].
     pub async fn add_user(
         &self,
         context: &RequestContext,
         name: String,
         password: Option<Secret>,
-    ) -> Result<Written<u64>, DoorError> {
+    ) -> Result<Written<u64>, ServiceError> {
         let password = match password {
             Some(password) => Some(self.hash(context, &name, password).await?),
             None => None,
@@ -151,13 +154,13 @@ impl Door {
     /// Changes the password of a user.
     ///
     /// # Errors
-    /// As [`Door::put`].
+    /// As [`Service::put`].
     pub async fn change_password(
         &self,
         context: &RequestContext,
         name: String,
         password: Secret,
-    ) -> Result<Written<u64>, DoorError> {
+    ) -> Result<Written<u64>, ServiceError> {
         let password = self.hash(context, &name, password).await?;
         self.change_auth(context, AuthCommand::ChangePassword { name, password }).await
     }
@@ -165,12 +168,12 @@ impl Door {
     /// Changes users, roles or permissions; returns the auth revision from now on.
     ///
     /// # Errors
-    /// As [`Door::put`].
+    /// As [`Service::put`].
     pub async fn change_auth(
         &self,
         context: &RequestContext,
         change: AuthCommand,
-    ) -> Result<Written<u64>, DoorError> {
+    ) -> Result<Written<u64>, ServiceError> {
         self.await_format(context).await;
         self.write_audited(context, command::change_auth(change)).await
     }
@@ -190,7 +193,7 @@ impl Door {
         context: &RequestContext,
         user: &str,
         password: Secret,
-    ) -> Result<Secret, DoorError> {
+    ) -> Result<Secret, ServiceError> {
         self.authorize(context, "change_auth", Access::Administer).await?;
         self.0.pipeline.authorizer.passwords.hash(password, salt(&context.origin, user)).await
     }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use mainstay_consensus::Consensus;
 use mainstay_kv::Store;
 
-use crate::{auth::authorizer::Caller, service::Door, watch::registry::Watcher};
+use crate::{auth::authorizer::Caller, service::Service, watch::registry::Watcher};
 
 /// How long a token of [`Authorized::delegation_token`] is valid; it allows for clocks that differ.
 const DELEGATION: Duration = Duration::from_secs(5 * 60);
@@ -17,8 +17,8 @@ const DELEGATION: Duration = Duration::from_secs(5 * 60);
 /// it has named. Code that acts for the node itself needs none: it gets [`Consensus`] at wiring.
 ///
 /// ```
-/// # use mainstay_service::{Access, Door, RequestContext};
-/// async fn key_count(service: &Door, context: &RequestContext) -> Option<u64> {
+/// # use mainstay_service::{Access, Service, RequestContext};
+/// async fn key_count(service: &Service, context: &RequestContext) -> Option<u64> {
 ///     let authorized = service.authorize(context, "status", Access::Status).await.ok()?;
 ///     Some(authorized.consensus().read(|store| store.key_count()))
 /// }
@@ -27,8 +27,8 @@ const DELEGATION: Duration = Duration::from_secs(5 * 60);
 /// There is no way around the check:
 ///
 /// ```compile_fail,E0624
-/// # use mainstay_service::Door;
-/// fn key_count(service: &Door) -> u64 {
+/// # use mainstay_service::Service;
+/// fn key_count(service: &Service) -> u64 {
 ///     service.consensus().read(|store| store.key_count())
 /// }
 /// ```
@@ -36,13 +36,13 @@ const DELEGATION: Duration = Duration::from_secs(5 * 60);
 /// A proof does not outlive its request:
 ///
 /// ```compile_fail,E0515
-/// # use mainstay_service::{Access, Authorized, Door, RequestContext};
-/// async fn keep(service: &Door, context: RequestContext) -> Option<Authorized<'_>> {
+/// # use mainstay_service::{Access, Authorized, Service, RequestContext};
+/// async fn keep(service: &Service, context: RequestContext) -> Option<Authorized<'_>> {
 ///     service.authorize(&context, "status", Access::Status).await.ok()
 /// }
 /// ```
 pub struct Authorized<'a> {
-    pub(super) service: &'a Door,
+    pub(super) service: &'a Service,
     pub(super) caller: Caller,
 }
 

@@ -2,46 +2,46 @@
 
 use bytes::Bytes;
 use mainstay_kv::{
-    Delete, DeleteOutcome, KeyRange, KeyValue, Origin, Put, PutOutcome, RangeAnswer, RangeQuery,
+    Delete, DeleteOutcome, KeyRange, KeyValue, Origin, Put, PutOutcome, RangeOutcome, RangeQuery,
     Store, Txn,
 };
 
 use crate::{
     auth::rules::Access,
     context::RequestContext,
-    error::DoorError,
+    error::ServiceError,
     read::{
         PageBounds, RangeRead,
-        range_parts::{PairSize, PartsReader, RangeParts},
+        range_parts::{ChunkedRange, ChunkedRangeReader, PairSize},
         validation::check_range,
     },
     response::{Consistency, Freshness, Read, TxnResult, Written},
-    service::Door,
+    service::Service,
     write::command,
 };
 
-impl Door {
+impl Service {
     /// Writes one key.
     ///
     /// # Errors
-    /// [`DoorError`]; the write had no effect, except with [`DoorError::OutcomeUnknown`].
+    /// [`ServiceError`]; the write had no effect, except with [`ServiceError::OutcomeUnknown`].
     pub async fn put(
         &self,
         context: &RequestContext,
         put: Put,
-    ) -> Result<Written<PutOutcome>, DoorError> {
+    ) -> Result<Written<PutOutcome>, ServiceError> {
         self.0.pipeline.write(context, command::put(put)).await
     }
 
     /// Deletes a range of keys.
     ///
     /// # Errors
-    /// As [`Door::put`].
+    /// As [`Service::put`].
     pub async fn delete(
         &self,
         context: &RequestContext,
         delete: Delete,
-    ) -> Result<Written<DeleteOutcome>, DoorError> {
+    ) -> Result<Written<DeleteOutcome>, ServiceError> {
         check_range(&delete.range, &self.settings())?;
         self.0.pipeline.write(context, command::delete(delete)).await
     }
@@ -49,13 +49,13 @@ impl Door {
     /// Runs a transaction. One that only reads is served as a read with `consistency`.
     ///
     /// # Errors
-    /// As [`Door::put`] and [`Door::range`].
+    /// As [`Service::put`] and [`Service::range`].
     pub async fn txn(
         &self,
         context: &RequestContext,
         consistency: Consistency,
         txn: Txn,
-    ) -> Result<TxnResult, DoorError> {
+    ) -> Result<TxnResult, ServiceError> {
         if txn.is_read_only() && context.origin == Origin::Unnumbered {
             let operation = ("txn", Access::Txn(&txn));
             let read = |store: &Store| Ok(store.read(&txn)?);
@@ -72,26 +72,26 @@ impl Door {
     /// Returns the lowest readable revision.
     ///
     /// # Errors
-    /// As [`Door::put`].
+    /// As [`Service::put`].
     pub async fn compact(
         &self,
         context: &RequestContext,
         revision: u64,
-    ) -> Result<Written<u64>, DoorError> {
+    ) -> Result<Written<u64>, ServiceError> {
         self.0.pipeline.write(context, command::compact(revision)).await
     }
 
     /// Reads one key at `revision`, 0 for the present one; `None` if it does not exist there.
     ///
     /// # Errors
-    /// As [`Door::range`].
+    /// As [`Service::range`].
     pub async fn get(
         &self,
         context: &RequestContext,
         consistency: Consistency,
         key: Bytes,
         revision: u64,
-    ) -> Result<Read<Option<KeyValue>>, DoorError> {
+    ) -> Result<Read<Option<KeyValue>>, ServiceError> {
         let query = RangeQuery { revision, ..RangeQuery::new(KeyRange::key(key)) };
         check_range(&query.range, &self.settings())?;
         let operation = ("get", Access::Read(&query.range));
@@ -102,45 +102,46 @@ impl Door {
     /// Reads a range of keys.
     ///
     /// # Errors
-    /// [`DoorError`]: the range is refused, the revision is compacted or in the future, the
+    /// [`ServiceError`]: the range is refused, the revision is compacted or in the future, the
     /// response is too large, or there is no leader before the deadline.
     pub async fn range(
         &self,
         context: &RequestContext,
         consistency: Consistency,
         query: &RangeQuery,
-    ) -> Result<Read<RangeAnswer>, DoorError> {
+    ) -> Result<Read<RangeOutcome>, ServiceError> {
         self.range_or_page(context, consistency, query, None).await
     }
 
-    /// As [`Door::range`], but returns at most a page of the keys.
+    /// As [`Service::range`], but returns at most a page of the keys.
     ///
     /// # Errors
-    /// As [`Door::range`].
+    /// As [`Service::range`].
     pub async fn page(
         &self,
         context: &RequestContext,
         consistency: Consistency,
         query: &RangeQuery,
         bounds: PageBounds,
-    ) -> Result<Read<RangeAnswer>, DoorError> {
+    ) -> Result<Read<RangeOutcome>, ServiceError> {
         self.range_or_page(context, consistency, query, Some(bounds)).await
     }
 
-    /// As [`Door::range`], for a response of any size.
+    /// As [`Service::range`], for a response of any size.
     ///
     /// # Errors
-    /// As [`Door::range`].
+    /// As [`Service::range`].
     pub async fn range_in_parts(
         &self,
         context: &RequestContext,
         consistency: Consistency,
         query: &RangeQuery,
         size: PairSize,
-    ) -> Result<Read<RangeParts>, DoorError> {
+    ) -> Result<Read<ChunkedRange>, ServiceError> {
         check_range(&query.range, &self.settings())?;
         let operation = ("range", Access::Read(&query.range));
-        let mut reader = PartsReader::new(&self.0.pipeline.in_flight, context.deadline, size);
+        let mut reader =
+            ChunkedRangeReader::new(&self.0.pipeline.in_flight, context.deadline, size);
         self.0
             .pipeline
             .read(context, operation, consistency, |store| reader.read(store, query))
@@ -153,7 +154,7 @@ impl Door {
         consistency: Consistency,
         query: &RangeQuery,
         page: Option<PageBounds>,
-    ) -> Result<Read<RangeAnswer>, DoorError> {
+    ) -> Result<Read<RangeOutcome>, ServiceError> {
         check_range(&query.range, &self.settings())?;
         let operation = ("range", Access::Read(&query.range));
         let (in_flight, deadline) = (&*self.0.pipeline.in_flight, context.deadline);

@@ -11,30 +11,30 @@ use mainstay_kv::{Operation, Origin, QueryError, RangeEnd, Refusal, Store, Txn, 
 use crate::{
     auth::rules::Access,
     context::RequestContext,
-    error::DoorError,
+    error::ServiceError,
     read::{
         RESTARTS_MAX,
-        range_parts::{PairSize, PartsReader, RangeParts},
+        range_parts::{ChunkedRange, ChunkedRangeReader, PairSize},
         txn_plan::ReadPlan,
     },
     response::{Consistency, Read, TxnResult},
-    service::Door,
+    service::Service,
 };
 
 /// A branch with at most this many operations on single keys is not expected to be refused.
 const FEW_OPERATIONS: usize = 4;
 
 /// The result of a transaction, and the pairs that its outcome lacks.
-pub struct TxnParts {
+pub struct ChunkedTxnResult {
     /// The result.
     pub result: TxnResult,
     /// Empty if the outcome is complete. Otherwise one entry for each range, put and delete in the
     /// outcome, in order: the result of the range or the previous pairs of the delete, if missing.
-    pub parts: Vec<Option<RangeParts>>,
+    pub parts: Vec<Option<ChunkedRange>>,
 }
 
-impl Door {
-    /// Whether the response to `txn` may need [`Door::txn_in_parts`].
+impl Service {
+    /// Whether the response to `txn` may need [`Service::txn_in_parts`].
     #[must_use]
     pub fn may_need_parts(txn: &Txn) -> bool {
         let is_open_ended = |operation: &Operation| match operation {
@@ -52,25 +52,25 @@ impl Door {
         })
     }
 
-    /// As [`Door::txn`], for a response of any size.
+    /// As [`Service::txn`], for a response of any size.
     ///
     /// # Errors
-    /// As [`Door::txn`], or [`DoorError::ResponseLost`].
+    /// As [`Service::txn`], or [`ServiceError::ResponseLost`].
     pub async fn txn_in_parts(
         &self,
         context: &RequestContext,
         consistency: Consistency,
         txn: Txn,
         size: PairSize,
-    ) -> Result<TxnParts, DoorError> {
+    ) -> Result<ChunkedTxnResult, ServiceError> {
         match self.txn(context, consistency, txn.clone()).await {
             // A numbered write would get the same refusal again.
-            Err(DoorError::Refused(Refusal::AnswerTooLarge { .. }))
+            Err(ServiceError::Refused(Refusal::AnswerTooLarge { .. }))
                 if context.origin == Origin::Unnumbered =>
             {
                 self.txn_without_pairs(context, consistency, txn, size).await
             }
-            result => Ok(TxnParts { result: result?, parts: Vec::new() }),
+            result => Ok(ChunkedTxnResult { result: result?, parts: Vec::new() }),
         }
     }
 
@@ -81,7 +81,7 @@ impl Door {
         consistency: Consistency,
         mut txn: Txn,
         size: PairSize,
-    ) -> Result<TxnParts, DoorError> {
+    ) -> Result<ChunkedTxnResult, ServiceError> {
         let plan = ReadPlan::take_from(&mut txn, false, false);
         if txn.is_read_only() {
             return self.read_only_in_parts(context, consistency, &txn, &plan, size).await;
@@ -97,8 +97,8 @@ impl Door {
         };
         let parts = read
             .await
-            .map_err(|cause| DoorError::ResponseLost { revision, cause: Box::new(cause) })?;
-        Ok(TxnParts { result, parts })
+            .map_err(|cause| ServiceError::ResponseLost { revision, cause: Box::new(cause) })?;
+        Ok(ChunkedTxnResult { result, parts })
     }
 
     async fn read_only_in_parts(
@@ -108,7 +108,7 @@ impl Door {
         txn: &Txn,
         plan: &ReadPlan,
         size: PairSize,
-    ) -> Result<TxnParts, DoorError> {
+    ) -> Result<ChunkedTxnResult, ServiceError> {
         let read = |consensus| async move {
             let mut restarts = 0;
             loop {
@@ -116,7 +116,7 @@ impl Door {
                     Consensus::read(consensus, |store| (store.read(txn), store.revision()));
                 let outcome = outcome?;
                 match self.read_planned(context, plan, &outcome, revision, size).await {
-                    Err(DoorError::Query(QueryError::Compacted { .. }))
+                    Err(ServiceError::Query(QueryError::Compacted { .. }))
                         if restarts < RESTARTS_MAX =>
                     {
                         restarts += 1;
@@ -127,7 +127,10 @@ impl Door {
         };
         let Read { value: (outcome, parts), revision, freshness } =
             self.0.pipeline.read(context, ("txn", Access::Txn(txn)), consistency, read).await?;
-        Ok(TxnParts { result: TxnResult { outcome, revision, repeated: false, freshness }, parts })
+        Ok(ChunkedTxnResult {
+            result: TxnResult { outcome, revision, repeated: false, freshness },
+            parts,
+        })
     }
 
     async fn read_planned(
@@ -137,9 +140,10 @@ impl Door {
         outcome: &TxnOutcome,
         revision: u64,
         size: PairSize,
-    ) -> Result<Vec<Option<RangeParts>>, DoorError> {
+    ) -> Result<Vec<Option<ChunkedRange>>, ServiceError> {
         let queries = plan.queries(outcome, revision);
-        let mut reader = PartsReader::new(&self.0.pipeline.in_flight, context.deadline, size);
+        let mut reader =
+            ChunkedRangeReader::new(&self.0.pipeline.in_flight, context.deadline, size);
         let mut parts = Vec::with_capacity(queries.len());
         for query in queries {
             parts.push(match query {

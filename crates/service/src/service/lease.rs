@@ -5,48 +5,48 @@ use mainstay_kv::{KeepAlive, LeaseView, Refusal};
 use crate::{
     auth::rules::Access,
     context::RequestContext,
-    error::DoorError,
+    error::ServiceError,
     response::{Consistency, Read, Written},
-    service::Door,
+    service::Service,
     write::command,
 };
 
-impl Door {
+impl Service {
     /// Grants a lease with the requested id, or with an id chosen by the store if it is 0. Returns
     /// the id and the time to live in milliseconds.
     ///
     /// # Errors
-    /// As [`Door::put`].
+    /// As [`Service::put`].
     pub async fn lease_grant(
         &self,
         context: &RequestContext,
         id: u64,
         ttl_ms: u64,
-    ) -> Result<Written<(u64, u64)>, DoorError> {
+    ) -> Result<Written<(u64, u64)>, ServiceError> {
         self.0.pipeline.write(context, command::lease_grant(id, ttl_ms)).await
     }
 
     /// Revokes a lease and deletes its keys; returns their number.
     ///
     /// # Errors
-    /// As [`Door::put`].
+    /// As [`Service::put`].
     pub async fn lease_revoke(
         &self,
         context: &RequestContext,
         id: u64,
-    ) -> Result<Written<u64>, DoorError> {
+    ) -> Result<Written<u64>, ServiceError> {
         self.0.pipeline.write(context, command::lease_revoke(id)).await
     }
 
     /// Renews a lease; returns its time to live in milliseconds.
     ///
     /// # Errors
-    /// As [`Door::put`]; a lease that does not exist is [`Refusal::LeaseNotFound`].
+    /// As [`Service::put`]; a lease that does not exist is [`Refusal::LeaseNotFound`].
     pub async fn lease_keep_alive(
         &self,
         context: RequestContext,
         id: u64,
-    ) -> Result<Written<u64>, DoorError> {
+    ) -> Result<Written<u64>, ServiceError> {
         let caller =
             self.0.pipeline.authorize(&context, "lease_keep_alive", Access::KeepAlive(id)).await?;
         let written = if context.dry_run {
@@ -68,14 +68,14 @@ impl Door {
     /// left out, which need permissions.
     ///
     /// # Errors
-    /// As [`Door::range`].
+    /// As [`Service::range`].
     pub async fn lease(
         &self,
         context: &RequestContext,
         consistency: Consistency,
         id: u64,
         with_keys: bool,
-    ) -> Result<Read<Option<LeaseView>>, DoorError> {
+    ) -> Result<Read<Option<LeaseView>>, ServiceError> {
         let operation = ("lease", Access::Lease { id, with_keys });
         let mut read = self
             .0
@@ -91,12 +91,12 @@ impl Door {
     /// Lists the ids of all leases in ascending order.
     ///
     /// # Errors
-    /// As [`Door::range`].
+    /// As [`Service::range`].
     pub async fn leases(
         &self,
         context: &RequestContext,
         consistency: Consistency,
-    ) -> Result<Read<Vec<u64>>, DoorError> {
+    ) -> Result<Read<Vec<u64>>, ServiceError> {
         let operation = ("leases", Access::Leases);
         self.0
             .pipeline
@@ -107,8 +107,11 @@ impl Door {
     /// Opens a session of numbered writes; returns its id.
     ///
     /// # Errors
-    /// As [`Door::put`].
-    pub async fn session_open(&self, context: &RequestContext) -> Result<Written<u64>, DoorError> {
+    /// As [`Service::put`].
+    pub async fn session_open(
+        &self,
+        context: &RequestContext,
+    ) -> Result<Written<u64>, ServiceError> {
         self.0.pipeline.write(context, command::session_open()).await
     }
 }

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use mainstay_consensus::{Span, StageTimes, Status};
+use mainstay_consensus::{StageTimes, Status, TraceSpan};
 use mainstay_kv::Settings;
 
 use crate::{
@@ -14,12 +14,12 @@ use crate::{
         stats::Load,
     },
     context::RequestContext,
-    error::DoorError,
-    service::Door,
+    error::ServiceError,
+    service::Service,
     write::mode::{WriteConditions, WriteMode},
 };
 
-impl Door {
+impl Service {
     /// The settings of the store, without waiting for it.
     #[must_use]
     pub fn settings(&self) -> Arc<Settings> {
@@ -47,7 +47,7 @@ impl Door {
     /// Whether authentication is enabled, as far as this node has applied.
     #[must_use]
     pub fn is_auth_enabled(&self) -> bool {
-        self.consensus().auth_in_force() != 0
+        self.consensus().auth_revision_if_enabled() != 0
     }
 
     /// Why this node's storage has failed, if it has.
@@ -60,7 +60,7 @@ impl Door {
     ///
     /// # Errors
     /// There is no leader before the deadline.
-    pub async fn catch_up(&self, context: &RequestContext) -> Result<(), DoorError> {
+    pub async fn catch_up(&self, context: &RequestContext) -> Result<(), ServiceError> {
         self.0.pipeline.authorizer.catch_up(context).await
     }
 
@@ -85,7 +85,7 @@ impl Door {
     ///
     /// # Errors
     /// As [`Protection::check`]; the settings in force stay.
-    pub fn protect(&self, protection: Protection) -> Result<(), ProtectionError> {
+    pub fn set_protection(&self, protection: Protection) -> Result<(), ProtectionError> {
         protection.check()?;
         self.0.pipeline.admission.set_protection(protection);
         Ok(())
@@ -126,7 +126,7 @@ impl Door {
 
     /// Removes and returns the finished spans; at most 16,384.
     #[must_use]
-    pub fn take_spans(&self) -> Vec<Span> {
+    pub fn take_spans(&self) -> Vec<TraceSpan> {
         self.consensus().recorder().take_spans()
     }
 }

@@ -8,24 +8,24 @@ use crate::{
     admission::{AdmissionRequest, cost::RequestCost},
     auth::rules::Access,
     context::RequestContext,
-    error::DoorError,
+    error::ServiceError,
     read::validation::check_range,
-    service::Door,
+    service::Service,
     watch::{CancelReason, Watch, WatchRequest, permit::WatchPermit},
 };
 
-impl Door {
+impl Service {
     /// Starts a watch on this node's store. It needs no quorum: changes are reported once this node
     /// has applied them.
     ///
     /// # Errors
-    /// [`DoorError::Overloaded`] if too many are open, or the range is refused. A compacted start
+    /// [`ServiceError::Overloaded`] if too many are open, or the range is refused. A compacted start
     /// revision is reported by the watch itself.
     pub fn watch(
         &self,
         context: &RequestContext,
         mut request: WatchRequest,
-    ) -> Result<Watch, DoorError> {
+    ) -> Result<Watch, ServiceError> {
         let (pipeline, access) = (&self.0.pipeline, Access::Read(&request.range));
         pipeline.authorizer.check_freshness()?;
         let changes = pipeline.consensus.auth_changes();

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use mainstay_consensus::{AppliedTurn, AppliedTurns, Consensus};
+use mainstay_consensus::{AppliedBatch, Consensus, FeedSubscription};
 use mainstay_kv::{Changes, KeyRange, QueryError, RevisionChanges, UnfinishedRevision};
 
 use crate::sabotage::Sabotage;
@@ -30,7 +30,7 @@ pub(crate) trait ChangeSource: Send + Sync + 'static {
     fn bounds(&self) -> (u64, u64);
 
     /// Follows all changes after the present revision.
-    fn follow_changes(&self) -> AppliedTurns;
+    fn follow_changes(&self) -> FeedSubscription;
 }
 
 impl ChangeSource for Consensus {
@@ -48,18 +48,18 @@ impl ChangeSource for Consensus {
         self.read(|store| (store.revision(), store.compact_revision()))
     }
 
-    fn follow_changes(&self) -> AppliedTurns {
+    fn follow_changes(&self) -> FeedSubscription {
         Self::follow_changes(self)
     }
 }
 
 /// A cursor over the store's changes, fed by the feed and, across gaps, by the store.
 pub(crate) struct ChangeReader {
-    feed: Arc<AppliedTurns>,
+    feed: Arc<FeedSubscription>,
     /// The next revision to return. It only grows.
     next_revision: u64,
     /// The next turn of the feed, while revisions before it are read from the store.
-    after_gap: Option<AppliedTurn>,
+    after_gap: Option<AppliedBatch>,
     unfinished: UnfinishedRevision,
 }
 
@@ -76,7 +76,7 @@ impl ChangeReader {
     }
 
     /// The feed, to wait for the next changes.
-    pub(crate) fn feed(&self) -> Arc<AppliedTurns> {
+    pub(crate) fn feed(&self) -> Arc<FeedSubscription> {
         Arc::clone(&self.feed)
     }
 

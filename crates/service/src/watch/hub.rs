@@ -27,14 +27,14 @@ use tokio::sync::Notify;
 use tracing::warn;
 
 use crate::{
-    admission::limits::InFlight,
+    admission::limits::InFlightCounters,
     sabotage::Sabotage,
     watch::{
         CancelReason, WatchRequest,
         change_reader::{ChangeReader, ChangeSource},
         index::WatchIndex,
         queue::{WatchEnd, WatchQueue, passes},
-        revision::{QueuedBytes, SharedRevision, WatchedRevision},
+        revision::{QueuedBytes, SharedRevisionChanges, WatchedRevision},
     },
 };
 
@@ -54,7 +54,7 @@ const DELIVERIES_KEPT_MAX: usize = 32 * 1_024;
 /// All watches of one node.
 pub(crate) struct WatchHub {
     source: Box<dyn ChangeSource>,
-    in_flight: Arc<InFlight>,
+    in_flight: Arc<InFlightCounters>,
     subscribers: Mutex<Subscribers>,
     /// All changes up to this revision are in the queues.
     dispatched_revision: AtomicU64,
@@ -130,7 +130,7 @@ pub(crate) struct NeedsCatchUp {
 impl WatchHub {
     pub(crate) fn new(
         source: Box<dyn ChangeSource>,
-        in_flight: Arc<InFlight>,
+        in_flight: Arc<InFlightCounters>,
         buggify: Buggify,
     ) -> Self {
         Self {
@@ -217,7 +217,7 @@ impl WatchHub {
         if revision.events.len() > 1 {
             deliveries.sort_unstable();
         }
-        let revision = SharedRevision::new(revision, &self.held);
+        let revision = SharedRevisionChanges::new(revision, &self.held);
         let mut delivered = 0;
         for events in deliveries.chunk_by(|(one, _), (other, _)| one == other) {
             let [(id, _), ..] = events else { continue };
@@ -245,8 +245,8 @@ impl WatchHub {
     }
 
     /// Counts changes for as long as a watch holds them.
-    pub(crate) fn hold(&self, revision: RevisionChanges) -> Arc<SharedRevision> {
-        SharedRevision::new(Arc::new(revision), &self.held)
+    pub(crate) fn hold(&self, revision: RevisionChanges) -> Arc<SharedRevisionChanges> {
+        SharedRevisionChanges::new(Arc::new(revision), &self.held)
     }
 
     /// Subscribes a watch. It has received all changes before `next_revision`; 0 stands
@@ -351,7 +351,7 @@ impl WatchHub {
     }
 
     #[cfg(test)]
-    pub(crate) fn in_flight(&self) -> &InFlight {
+    pub(crate) fn in_flight(&self) -> &InFlightCounters {
         &self.in_flight
     }
 

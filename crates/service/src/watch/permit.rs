@@ -16,7 +16,7 @@ use crate::{
         authorizer::{Authorizer, Caller},
         rules::Access,
     },
-    watch::{hub::WatchHub, registry::Registration},
+    watch::{hub::WatchHub, registry::WatcherRegistration},
 };
 
 /// The authorization of a running watch, checked again when permissions change.
@@ -25,7 +25,7 @@ pub(crate) struct WatchPermit {
     caller: Caller,
     /// Subscribed before `caller` was checked.
     changes: watch::Receiver<u64>,
-    _registration: Registration,
+    _registration: WatcherRegistration,
 }
 
 impl WatchPermit {
@@ -33,7 +33,7 @@ impl WatchPermit {
         authorizer: Arc<Authorizer>,
         caller: Caller,
         changes: watch::Receiver<u64>,
-        registration: Registration,
+        registration: WatcherRegistration,
     ) -> Self {
         Self { authorizer, caller, changes, _registration: registration }
     }

@@ -35,7 +35,7 @@ pub(crate) enum WatchEnd {
 }
 
 /// The next element of a queue.
-pub(crate) enum QueueItem {
+pub(crate) enum WatchQueueItem {
     Revision(WatchedRevision),
     End(WatchEnd),
     Nothing,
@@ -44,14 +44,14 @@ pub(crate) enum QueueItem {
 /// The queue of one watch.
 #[derive(Debug)]
 pub(crate) struct WatchQueue {
-    state: Mutex<QueueState>,
+    state: Mutex<WatchQueueState>,
     filled: Notify,
     revisions_max: usize,
     bytes_max: usize,
 }
 
 #[derive(Debug, Default)]
-struct QueueState {
+struct WatchQueueState {
     /// With their bytes; strictly ascending, so that a watch gets no change twice or out of order.
     revisions: VecDeque<(WatchedRevision, usize)>,
     /// The sum of the bytes in `revisions`.
@@ -59,7 +59,7 @@ struct QueueState {
     end: Option<WatchEnd>,
 }
 
-impl QueueState {
+impl WatchQueueState {
     /// Accounts for the removal of a revision of `bytes`.
     fn release(&mut self, bytes: usize) {
         self.bytes -= bytes;
@@ -121,15 +121,15 @@ impl WatchQueue {
     }
 
     /// Removes the next element; the end of the watch stays.
-    pub(crate) fn pop(&self) -> QueueItem {
+    pub(crate) fn pop(&self) -> WatchQueueItem {
         let mut state = self.state();
         match (state.revisions.pop_front(), state.end) {
             (Some((revision, bytes)), _) => {
                 state.release(bytes);
-                QueueItem::Revision(revision)
+                WatchQueueItem::Revision(revision)
             }
-            (None, Some(end)) => QueueItem::End(end),
-            (None, None) => QueueItem::Nothing,
+            (None, Some(end)) => WatchQueueItem::End(end),
+            (None, None) => WatchQueueItem::Nothing,
         }
     }
 
@@ -157,7 +157,7 @@ impl WatchQueue {
         self.filled.notified().await;
     }
 
-    fn state(&self) -> MutexGuard<'_, QueueState> {
+    fn state(&self) -> MutexGuard<'_, WatchQueueState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -169,8 +169,8 @@ mod tests {
 
     fn pop_revision(queue: &WatchQueue) -> Option<u64> {
         match queue.pop() {
-            QueueItem::Revision(revision) => Some(revision.revision()),
-            QueueItem::End(_) | QueueItem::Nothing => None,
+            WatchQueueItem::Revision(revision) => Some(revision.revision()),
+            WatchQueueItem::End(_) | WatchQueueItem::Nothing => None,
         }
     }
 
@@ -192,7 +192,7 @@ mod tests {
         queue.end(WatchEnd::Compacted { compact_revision: 5 });
         queue.end(WatchEnd::Compacted { compact_revision: 6 });
         assert_eq!(pop_revision(&queue), Some(1));
-        let QueueItem::End(end) = queue.pop() else { panic!("the end is next") };
+        let WatchQueueItem::End(end) = queue.pop() else { panic!("the end is next") };
         assert_eq!(end, WatchEnd::Compacted { compact_revision: 5 });
     }
 
@@ -212,7 +212,7 @@ mod tests {
             queue.push(revision(number, 1), true).expect("fits");
         }
         queue.end_empty(7);
-        let QueueItem::End(WatchEnd::Cancelled { resume_revision, .. }) = queue.pop() else {
+        let WatchQueueItem::End(WatchEnd::Cancelled { resume_revision, .. }) = queue.pop() else {
             panic!("the end is next")
         };
         assert_eq!(resume_revision, 4);

@@ -28,7 +28,7 @@ pub struct Watcher {
 pub(crate) struct WatcherRegistry(Arc<Mutex<BTreeMap<u64, Watcher>>>);
 
 /// An entry of [`WatcherRegistry`], removed when dropped.
-pub(crate) struct Registration {
+pub(crate) struct WatcherRegistration {
     watchers: WatcherRegistry,
     id: u64,
 }
@@ -39,12 +39,12 @@ impl WatcherRegistry {
         caller: &Caller,
         client: SocketAddr,
         range: &KeyRange,
-    ) -> Registration {
+    ) -> WatcherRegistration {
         let (user, _auth_revision) = caller.signature();
         let mut all = self.all();
         let id = all.last_key_value().map_or(0, |(last, _watcher)| last + 1);
         all.insert(id, Watcher { user, client, range: range.clone() });
-        Registration { watchers: self.clone(), id }
+        WatcherRegistration { watchers: self.clone(), id }
     }
 
     /// The first `limit` watchers of `key`, and their total number.
@@ -59,7 +59,7 @@ impl WatcherRegistry {
     }
 }
 
-impl Drop for Registration {
+impl Drop for WatcherRegistration {
     fn drop(&mut self) {
         self.watchers.all().remove(&self.id);
     }

@@ -26,7 +26,7 @@ impl QueuedBytes {
 
 /// The changes of one revision, counted for as long as anybody holds them.
 #[derive(Debug)]
-pub(crate) struct SharedRevision {
+pub(crate) struct SharedRevisionChanges {
     changes: Arc<RevisionChanges>,
     bytes: usize,
     /// The encoded events without and with the previous pair.
@@ -38,7 +38,7 @@ pub(crate) struct SharedRevision {
 /// A cell for each event of a revision, filled when the first watcher needs it.
 type EncodedEvents = Box<[OnceLock<Bytes>]>;
 
-impl SharedRevision {
+impl SharedRevisionChanges {
     pub(crate) fn new(changes: Arc<RevisionChanges>, held: &QueuedBytes) -> Arc<Self> {
         let bytes = changes.events.iter().map(event_bytes).sum();
         held.0.fetch_add(bytes, Ordering::Relaxed);
@@ -65,7 +65,7 @@ impl SharedRevision {
     }
 }
 
-impl Drop for SharedRevision {
+impl Drop for SharedRevisionChanges {
     fn drop(&mut self) {
         self.held.0.fetch_sub(self.bytes + *self.encoded_bytes.get_mut(), Ordering::Relaxed);
     }
@@ -74,7 +74,7 @@ impl Drop for SharedRevision {
 /// The events of one revision that one watcher wants; shared with all that want the same.
 #[derive(Debug, Clone)]
 pub struct WatchedRevision {
-    held: Arc<SharedRevision>,
+    held: Arc<SharedRevisionChanges>,
     /// The indexes of these events, ascending; `None` is all.
     wanted: Option<Box<[usize]>>,
 }
@@ -82,7 +82,7 @@ pub struct WatchedRevision {
 impl WatchedRevision {
     /// The events of `held` that `wanted` lists, in ascending order; one at least.
     pub(crate) fn new(
-        held: &Arc<SharedRevision>,
+        held: &Arc<SharedRevisionChanges>,
         wanted: impl ExactSizeIterator<Item = usize>,
     ) -> Self {
         assert_ne!(wanted.len(), 0, "a watcher gets no revision without events");
@@ -153,8 +153,8 @@ pub(crate) mod tests {
         Event { kind: EventKind::Put, pair, previous: None }
     }
 
-    fn held(revision: u64, events: Vec<Event>, held: &QueuedBytes) -> Arc<SharedRevision> {
-        SharedRevision::new(Arc::new(RevisionChanges { revision, events }), held)
+    fn held(revision: u64, events: Vec<Event>, held: &QueuedBytes) -> Arc<SharedRevisionChanges> {
+        SharedRevisionChanges::new(Arc::new(RevisionChanges { revision, events }), held)
     }
 
     /// A revision with one event.

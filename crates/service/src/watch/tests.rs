@@ -9,7 +9,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::{
-    admission::limits::{InFlight, Limits},
+    admission::limits::{InFlightCounters, Limits},
     read::StoreReader as _,
     test_store::TestStore,
 };
@@ -32,7 +32,7 @@ impl Setup {
 
     fn with(limits: Limits) -> Self {
         let store = TestStore::new();
-        let in_flight = Arc::new(InFlight::new(limits));
+        let in_flight = Arc::new(InFlightCounters::new(limits));
         let hub = Arc::new(WatchHub::new(Box::new(store.clone()), in_flight, Buggify::none()));
         Self { store, hub }
     }

@@ -1,6 +1,6 @@
 //! The commands that clients can write, each paired with the type of its output.
 
-use mainstay_consensus::relieves;
+use mainstay_consensus::frees_space;
 use mainstay_kv::{
     AuthCommand, Command, Delete, DeleteOutcome, Import, KeepAlive, Operation, Outcome, Put,
     PutOutcome, Settings, Txn, TxnOutcome,
@@ -51,7 +51,7 @@ commands! {
 
 /// What admission control charges for a command.
 pub(crate) fn cost(command: &Command) -> RequestCost {
-    RequestCost::Write { bytes: command_bytes(command), grows: !relieves(command) }
+    RequestCost::Write { bytes: command_bytes(command), grows: !frees_space(command) }
 }
 
 /// The size of the keys and values in a command.

@@ -3,7 +3,7 @@
 //! The reasons have several sources: consensus (quorum, disk reserve, failed storage), the store
 //! (quota, import, the operator's setting) and the write gate (the permit of disaster recovery).
 //! This module combines them for status pages, probes and metrics; refused writes get the same
-//! reason ([`read_only`](crate::DoorError::read_only)).
+//! reason ([`read_only`](crate::ServiceError::read_only)).
 //!
 //! Writes are refused elsewhere: in `apply` for the quota and the operator's setting, so that all
 //! replicas refuse the same writes, and before the proposal for all other reasons.
@@ -63,11 +63,11 @@ impl WriteMode {
 
 #[cfg(test)]
 mod tests {
-    use mainstay_consensus::NotTaken;
+    use mainstay_consensus::RequestRejection;
     use mainstay_kv::Refusal;
 
     use super::*;
-    use crate::error::DoorError;
+    use crate::error::ServiceError;
 
     const WRITABLE: WriteConditions = WriteConditions {
         consensus: None,
@@ -111,18 +111,18 @@ mod tests {
     fn every_refusal_names_its_reason_and_says_that_the_data_is_safe() {
         let full = Refusal::SpaceExceeded { bytes: 2, quota_bytes: 1 };
         let mut refusals = vec![
-            (DoorError::Refused(full), ReadOnlyReason::Quota),
-            (DoorError::Refused(Refusal::ReadOnly), ReadOnlyReason::Operator),
-            (DoorError::Refused(Refusal::Importing), ReadOnlyReason::Import),
+            (ServiceError::Refused(full), ReadOnlyReason::Quota),
+            (ServiceError::Refused(Refusal::ReadOnly), ReadOnlyReason::Operator),
+            (ServiceError::Refused(Refusal::Importing), ReadOnlyReason::Import),
         ];
         for reason in ReadOnlyReason::ALL {
-            refusals.push((NotTaken::ReadOnly { reason }.into(), reason));
+            refusals.push((RequestRejection::ReadOnly { reason }.into(), reason));
         }
         for (error, reason) in refusals {
             assert_eq!(error.read_only(), Some(reason), "{error:?}");
             assert!(error.to_string().contains("the data is safe"), "{error}");
         }
-        assert_eq!(DoorError::ReadTimeout.read_only(), None);
-        assert_eq!(DoorError::Refused(Refusal::KeyEmpty).read_only(), None);
+        assert_eq!(ServiceError::ReadTimeout.read_only(), None);
+        assert_eq!(ServiceError::Refused(Refusal::KeyEmpty).read_only(), None);
     }
 }

@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use mainstay_consensus::{Recorder, SpanContext, StageTimes, Stopwatch};
+use mainstay_consensus::{Recorder, SpanContext, StageTimes, WriteStopwatch};
 use mainstay_world::{Instant, random_bytes, random_u64};
 
 use crate::context::RequestContext;
@@ -34,11 +34,11 @@ pub(crate) struct WriteSampler {
     recorder: Arc<Recorder>,
     traced_per_million: AtomicU32,
     is_timing: AtomicBool,
-    timings: Mutex<Timings>,
+    timings: Mutex<WriteTimings>,
 }
 
 #[derive(Debug)]
-struct Timings {
+struct WriteTimings {
     next: Instant,
     finished: Vec<StageTimes>,
 }
@@ -46,13 +46,13 @@ struct Timings {
 /// A write that was chosen.
 #[derive(Debug)]
 pub(crate) struct WriteSample {
-    stopwatch: Arc<Stopwatch>,
+    stopwatch: Arc<WriteStopwatch>,
     is_timed: bool,
 }
 
 impl WriteSample {
     /// Ends the admission. A wait for a rate is intended, so it stays out of the latency budget.
-    pub(crate) fn admitted(&mut self, was_throttled: bool) -> Arc<Stopwatch> {
+    pub(crate) fn admitted(&mut self, was_throttled: bool) -> Arc<WriteStopwatch> {
         self.is_timed &= !was_throttled;
         self.stopwatch.admitted();
         Arc::clone(&self.stopwatch)
@@ -65,7 +65,7 @@ impl WriteSampler {
             recorder,
             traced_per_million: AtomicU32::new(OFF),
             is_timing: AtomicBool::new(false),
-            timings: Mutex::new(Timings { next: Instant::now(), finished: Vec::new() }),
+            timings: Mutex::new(WriteTimings { next: Instant::now(), finished: Vec::new() }),
         }
     }
 
@@ -121,7 +121,7 @@ impl WriteSampler {
         is_due
     }
 
-    fn timings(&self) -> MutexGuard<'_, Timings> {
+    fn timings(&self) -> MutexGuard<'_, WriteTimings> {
         self.timings.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -26,12 +26,12 @@ use crate::{
 const FOLDER_FORMAT: u16 = 1;
 const FILE_NAME: &str = "folder";
 /// The longest name of a node in bytes, which bounds the size of the file.
-pub const FOLDER_NAME_BYTES_MAX: usize = 1024;
-const BODY_LEN_MAX: usize = FOLDER_NAME_BYTES_MAX + 64;
+pub const NODE_NAME_BYTES_MAX: usize = 1024;
+const BODY_LEN_MAX: usize = NODE_NAME_BYTES_MAX + 64;
 
 /// The record of a data folder.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Folder {
+pub struct NodeRecord {
     /// The id of the node, generated at random when the folder was created; never 0.
     pub node_id: u64,
     /// The cluster of the node; 0 while it has none.
@@ -53,7 +53,7 @@ struct NodeRecordBody {
 
 /// Why the record of a folder cannot be used.
 #[derive(Debug, thiserror::Error)]
-pub enum FolderReadError {
+pub enum NodeRecordError {
     /// The record cannot be read from the disk.
     #[error("cannot {action} the folder record; nothing was changed")]
     Read {
@@ -83,19 +83,19 @@ pub enum FolderReadError {
     },
 }
 
-impl Folder {
+impl NodeRecord {
     /// Reads the record of the folder on `disk`; `None` if the folder is new. The returned record
     /// is durable.
     ///
     /// # Errors
-    /// [`FolderReadError`].
-    pub async fn load(disk: &Arc<dyn Disk>) -> Result<Option<Self>, FolderReadError> {
+    /// [`NodeRecordError`].
+    pub async fn load(disk: &Arc<dyn Disk>) -> Result<Option<Self>, NodeRecordError> {
         let disk = RetryingDisk::over(Arc::clone(disk));
-        let failed = |action| move |source| FolderReadError::Read { action, source };
+        let failed = |action| move |source| NodeRecordError::Read { action, source };
         let names = disk.list().await.map_err(failed("look for"))?;
         if !names.iter().any(|name| name == FILE_NAME) {
             return match names.into_iter().find(|name| belongs_to_a_node(name)) {
-                Some(found) => Err(FolderReadError::Missing { found }),
+                Some(found) => Err(NodeRecordError::Missing { found }),
                 None => Ok(None),
             };
         }
@@ -114,18 +114,18 @@ impl Folder {
     /// The error of the disk; the previous record may then still be in effect.
     ///
     /// # Panics
-    /// If the name is longer than [`FOLDER_NAME_BYTES_MAX`].
+    /// If the name is longer than [`NODE_NAME_BYTES_MAX`].
     pub async fn save(&self, disk: &Arc<dyn Disk>) -> io::Result<()> {
         record_file::replace(disk, FILE_NAME, self.to_bytes()).await
     }
 
     fn to_bytes(&self) -> Bytes {
         assert!(
-            self.name.len() <= FOLDER_NAME_BYTES_MAX,
-            "a node's name has at most {FOLDER_NAME_BYTES_MAX} bytes"
+            self.name.len() <= NODE_NAME_BYTES_MAX,
+            "a node's name has at most {NODE_NAME_BYTES_MAX} bytes"
         );
         let header = FileHeader {
-            kind: FileKind::Folder,
+            kind: FileKind::NodeRecord,
             format: FOLDER_FORMAT,
             cipher: CIPHER_CLEAR,
             cluster_id: self.cluster_id,
@@ -138,12 +138,12 @@ impl Folder {
         record_file::to_bytes(&header, &body)
     }
 
-    fn from_bytes(bytes: &[u8]) -> Result<Self, FolderReadError> {
-        let header = FileHeader::from_bytes(bytes, FileKind::Folder, FOLDER_FORMAT)
-            .map_err(FolderReadError::Header)?;
-        let body = record_file::body(bytes).ok_or(FolderReadError::Damaged)?;
+    fn from_bytes(bytes: &[u8]) -> Result<Self, NodeRecordError> {
+        let header = FileHeader::from_bytes(bytes, FileKind::NodeRecord, FOLDER_FORMAT)
+            .map_err(NodeRecordError::Header)?;
+        let body = record_file::body(bytes).ok_or(NodeRecordError::Damaged)?;
         let body: NodeRecordBody = mainstay_codec::decode(body, BODY_LEN_MAX)
-            .map_err(|_malformed| FolderReadError::Damaged)?;
+            .map_err(|_malformed| NodeRecordError::Damaged)?;
         Ok(Self {
             node_id: header.node_id,
             cluster_id: header.cluster_id,
@@ -163,8 +163,8 @@ fn belongs_to_a_node(name: &str) -> bool {
 mod tests {
     use super::*;
 
-    fn folder() -> Folder {
-        Folder { node_id: 3, cluster_id: 7, epoch: 1, name: "a".to_owned(), removed: false }
+    fn folder() -> NodeRecord {
+        NodeRecord { node_id: 3, cluster_id: 7, epoch: 1, name: "a".to_owned(), removed: false }
     }
 
     #[test]
@@ -173,7 +173,7 @@ mod tests {
         assert_eq!(&bytes[..14], b"MAINSTAYFOLD\x01\x00");
         assert_eq!(bytes[64..68], [3, 0, 0, 0]);
         assert_eq!(bytes[72..], [1, b'a', 0]);
-        assert_eq!(Folder::from_bytes(&bytes).expect("reads"), folder());
+        assert_eq!(NodeRecord::from_bytes(&bytes).expect("reads"), folder());
     }
 
     #[test]
@@ -182,10 +182,10 @@ mod tests {
         for bit in 0..bytes.len() * 8 {
             let mut damaged = bytes.to_vec();
             damaged[bit / 8] ^= 1 << (bit % 8);
-            assert!(Folder::from_bytes(&damaged).is_err(), "bit {bit} was not noticed");
+            assert!(NodeRecord::from_bytes(&damaged).is_err(), "bit {bit} was not noticed");
         }
         for end in 0..bytes.len() {
-            assert!(Folder::from_bytes(&bytes[..end]).is_err(), "prefix of {end} bytes");
+            assert!(NodeRecord::from_bytes(&bytes[..end]).is_err(), "prefix of {end} bytes");
         }
     }
 }

@@ -7,7 +7,7 @@ use mainstay_world::Disk;
 use crate::{
     data_dir::{
         inventory::FileInventory,
-        node_record::{Folder, FolderReadError},
+        node_record::{Folder, NodeRecordError},
         scan::{DiskQueues, ScannedFiles, read_files},
     },
     entry::{LogEntry, LogPosition},
@@ -31,7 +31,7 @@ use crate::{
 /// Every frame of the log was verified; the chunks of the snapshot are verified when they are read
 /// ([`Self::snapshot_reader`]). The content may not be durable, so no node may use the folder while
 /// this value exists.
-pub struct FolderReading {
+pub struct OfflineReader {
     disk: Arc<dyn Disk>,
     folder: Folder,
     vote: Option<Vote>,
@@ -45,10 +45,10 @@ pub struct FolderReading {
 
 /// Why a folder cannot be read.
 #[derive(Debug, thiserror::Error)]
-pub enum FolderReadingError {
+pub enum OfflineReadError {
     /// The folder record cannot be used.
     #[error(transparent)]
-    Folder(#[from] FolderReadError),
+    Folder(#[from] NodeRecordError),
     /// There is no folder record: no node has ever used this folder.
     #[error("it holds no data of a node; give the folder that a node was started with")]
     Empty,
@@ -57,13 +57,13 @@ pub enum FolderReadingError {
     Files(#[from] OpenError),
 }
 
-impl FolderReading {
+impl OfflineReader {
     /// Reads the folder on `disk`, which may be a read-only disk.
     ///
     /// # Errors
-    /// [`FolderReadingError`], in the same cases in which a start refuses the folder.
-    pub async fn open(disk: Arc<dyn Disk>) -> Result<Self, FolderReadingError> {
-        let folder = Folder::load(&disk).await?.ok_or(FolderReadingError::Empty)?;
+    /// [`OfflineReadError`], in the same cases in which a start refuses the folder.
+    pub async fn open(disk: Arc<dyn Disk>) -> Result<Self, OfflineReadError> {
+        let folder = Folder::load(&disk).await?.ok_or(OfflineReadError::Empty)?;
         let identity = Self::identity_of(&folder);
         let listed = disk.list().await;
         let names = listed.map_err(|source| OpenError::file("list", "the folder", source))?;
@@ -183,10 +183,10 @@ impl FolderReading {
     }
 }
 
-impl std::fmt::Debug for FolderReading {
+impl std::fmt::Debug for OfflineReader {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         formatter
-            .debug_struct("FolderReading")
+            .debug_struct("OfflineReader")
             .field("folder", &self.folder)
             .field("last", &self.last())
             .finish_non_exhaustive()

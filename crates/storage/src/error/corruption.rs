@@ -1,6 +1,6 @@
 //! The kinds of damage to data that was written and synced.
 
-use crate::identity::ForeignFile;
+use crate::identity::ForeignFileError;
 
 /// Why a file counts as damaged, and not as torn by a power loss.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -43,7 +43,7 @@ pub(crate) enum CorruptionKind {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum VoteFileError {
     #[error(transparent)]
-    Foreign(#[from] ForeignFile),
+    Foreign(#[from] ForeignFileError),
     #[error("the first sector is damaged")]
     Header,
     #[error("both copies of the vote are damaged")]
@@ -81,7 +81,7 @@ pub(crate) enum RecordError {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum SegmentHeaderError {
     #[error(transparent)]
-    Foreign(#[from] ForeignFile),
+    Foreign(#[from] ForeignFileError),
     #[error("the first sector is damaged")]
     Damaged,
     #[error("the file says that it is segment {0}")]
@@ -100,7 +100,7 @@ pub(crate) struct IndexGap {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum SnapshotFormatError {
     #[error(transparent)]
-    Foreign(#[from] ForeignFile),
+    Foreign(#[from] ForeignFileError),
     #[error("the end of the snapshot is missing or damaged")]
     End,
     #[error("the head of the snapshot is missing or damaged")]

@@ -96,7 +96,7 @@ pub(crate) fn is_full(error: &io::Error) -> bool {
 
 /// Whether there is enough free space to accept writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum SpaceState {
+pub enum DiskSpaceState {
     /// The next segment is ready and there is room for a snapshot.
     Ok,
     /// The reserve is being used up: accept no new proposals until it is restored.

@@ -10,7 +10,7 @@ use crate::{
         corruption::{Corruption, CorruptionKind},
         failure::is_full,
     },
-    identity::ForeignFile,
+    identity::ForeignFileError,
 };
 
 /// Why this node must not use the folder.
@@ -45,7 +45,7 @@ pub enum OpenError {
         file: String,
         /// The reason.
         #[source]
-        source: ForeignFile,
+        source: ForeignFileError,
     },
     /// A file was damaged after it was written.
     #[error(
@@ -96,7 +96,7 @@ impl OpenError {
         }
     }
 
-    pub(crate) fn foreign(file: &str, source: ForeignFile) -> Self {
+    pub(crate) fn foreign(file: &str, source: ForeignFileError) -> Self {
         Self::Foreign { file: file.to_owned(), source }
     }
 

@@ -12,7 +12,7 @@ use mainstay_world::{Disk, FileId};
 
 use crate::{
     error::corruption::{Corruption, CorruptionKind, SnapshotFormatError},
-    identity::{ForeignFile, Identity},
+    identity::{ForeignFileError, Identity},
     snapshot::{
         SnapshotFile, SnapshotInfo, chain_seed,
         format::{
@@ -56,7 +56,7 @@ pub enum SnapshotReadError {
         file: String,
         /// The reason.
         #[source]
-        source: ForeignFile,
+        source: ForeignFileError,
     },
     /// The data was changed since it was written.
     #[error(

@@ -26,7 +26,7 @@ use crate::{
         retrying_disk::{RetryingDisk, TransientRetry},
     },
     entry::LogPosition,
-    error::{failure::SpaceState, open::OpenError},
+    error::{failure::DiskSpaceState, open::OpenError},
     identity::Identity,
     options::StorageOptions,
     sabotage,
@@ -54,7 +54,7 @@ use crate::{
 
 /// The content of a folder when it was opened. All of it is durable.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Recovered {
+pub struct RecoveredState {
     /// The vote; `None` if the node has never voted.
     pub vote: Option<Vote>,
     /// The purge point: the last position that was purged.
@@ -70,7 +70,7 @@ pub struct Recovered {
 }
 
 /// The two I/O queues of the disk and the parameters that all steps need.
-struct Opener {
+struct StorageOpener {
     log_disk: Arc<dyn Disk>,
     background_disk: Arc<dyn Disk>,
     identity: Identity,
@@ -82,7 +82,7 @@ impl Storage {
     /// Opens the data folder on `log_disk`, or creates its first files. `background_disk` is a
     /// second I/O queue to the same folder, used for everything except writes to log and vote.
     ///
-    /// Starts two tasks in the caller's scope. The content reported in [`Recovered`] is durable.
+    /// Starts two tasks in the caller's scope. The content reported in [`RecoveredState`] is durable.
     ///
     /// # Errors
     /// [`OpenError`]: the folder belongs to another node, is damaged, or cannot be read or written.
@@ -95,18 +95,18 @@ impl Storage {
         identity: Identity,
         options: StorageOptions,
         buggify: Buggify,
-    ) -> BoxFuture<'static, Result<(Self, Recovered), OpenError>> {
+    ) -> BoxFuture<'static, Result<(Self, RecoveredState), OpenError>> {
         Box::pin(async move {
             options.assert_valid();
             let log_disk = RetryingDisk::over(log_disk);
             let background_disk = RetryingDisk::over(background_disk);
-            Opener { log_disk, background_disk, identity, options, buggify }.run().await
+            StorageOpener { log_disk, background_disk, identity, options, buggify }.run().await
         })
     }
 }
 
-impl Opener {
-    async fn run(self) -> Result<(Storage, Recovered), OpenError> {
+impl StorageOpener {
+    async fn run(self) -> Result<(Storage, RecoveredState), OpenError> {
         let names = self.log_disk.list().await;
         let names = names.map_err(|source| OpenError::file("list", "the folder", source))?;
         let inventory = FileInventory::of(names);
@@ -138,7 +138,7 @@ impl Opener {
         let old_snapshots = older_snapshots.into_iter().map(|file| file.info.file_name.clone());
         let replaced = old_votes.chain(old_segments.map(segment_name)).chain(old_snapshots);
         self.remove(replaced).await;
-        let recovered = Recovered {
+        let recovered = RecoveredState {
             vote: vote.vote,
             purged: log.replay.terms.purged(),
             last: log.replay.terms.last(),
@@ -159,7 +159,7 @@ impl Opener {
     fn start(
         self,
         log: RewrittenLog,
-        recovered: &Recovered,
+        recovered: &RecoveredState,
         snapshots: SnapshotState,
         vote_file: VoteFile,
         probe: DiskProbe,
@@ -204,7 +204,7 @@ impl Opener {
             wake_writer: Notify::new(),
             wake_preallocator,
             failure: watch::Sender::new(None),
-            space: watch::Sender::new(SpaceState::Ok),
+            space: watch::Sender::new(DiskSpaceState::Ok),
             ended: watch::Sender::new(false),
         });
         let committed = recovered.committed;

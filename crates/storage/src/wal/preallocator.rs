@@ -15,7 +15,7 @@ use mainstay_world::{random_u64, sleep, timeout};
 
 use crate::{
     disk::{record_file::TEMPORARY, retrying_disk::TransientRetry},
-    error::failure::{SpaceState, StorageFailure, is_full},
+    error::failure::{DiskSpaceState, StorageFailure, is_full},
     wal::{
         WalShared, WriterPhase,
         segment::{SpareSegment, segment_header, segment_name},
@@ -210,7 +210,7 @@ impl Preallocator {
         let reserve = self.shared.options.snapshot_reserve_bytes.max(newest + newest / 4);
         let is_intact =
             has_spare_room && !is_disk_full && free.saturating_add(unfinished) >= reserve;
-        let now = if is_intact { SpaceState::Ok } else { SpaceState::ReserveUsed };
+        let now = if is_intact { DiskSpaceState::Ok } else { DiskSpaceState::ReserveUsed };
         let changed = self.shared.space.send_if_modified(|state| {
             let changed = *state != now;
             *state = now;
@@ -218,12 +218,12 @@ impl Preallocator {
         });
         if changed {
             match now {
-                SpaceState::Ok => tracing::info!(
+                DiskSpaceState::Ok => tracing::info!(
                     free_bytes = free,
                     reserve_bytes = reserve,
                     "the disk of the data folder has room again"
                 ),
-                SpaceState::ReserveUsed => tracing::warn!(
+                DiskSpaceState::ReserveUsed => tracing::warn!(
                     free_bytes = free,
                     reserve_bytes = reserve,
                     "the disk of the data folder is nearly full: its reserve is in use"

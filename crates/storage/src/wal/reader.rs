@@ -18,7 +18,7 @@ use crate::{
         WalShared, WalState,
         frame::FrameHeader,
         frame_index::FrameSpan,
-        record::{Record, read_records},
+        record::{WalRecord, read_records},
         segment::segment_name,
     },
 };
@@ -191,7 +191,7 @@ fn frame_entries(
     let entries: Vec<LogEntry> = read_records(head.payload(&frame, seed)?)?
         .into_iter()
         .filter_map(|record| match record {
-            Record::Entry(entry) if entry.index <= span.last => Some(entry),
+            WalRecord::Entry(entry) if entry.index <= span.last => Some(entry),
             _ => None,
         })
         .collect();

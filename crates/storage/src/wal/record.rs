@@ -5,7 +5,7 @@
 //! at all on reading. The other bodies are small and use [`mainstay_codec`]. Kinds are never
 //! renumbered or reused.
 //!
-//! In a frame, every [`Record::Truncate`] and [`Record::Purge`] precedes the entries, so the
+//! In a frame, every [`WalRecord::Truncate`] and [`WalRecord::Purge`] precedes the entries, so the
 //! entries of a frame have consecutive indexes.
 
 use bytes::Bytes;
@@ -25,9 +25,9 @@ const SMALL_BODY_MAX: usize = 256;
 
 /// A change of the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Record {
+pub(crate) enum WalRecord {
     /// The state of the log when the segment was started: the first record of each segment.
-    Base(SegmentBase),
+    Base(SegmentStartState),
     /// One entry.
     Entry(LogEntry),
     /// Truncates the log after this position; `None`: after the purge point.
@@ -40,7 +40,7 @@ pub(crate) enum Record {
 
 /// The state of the log at the start of a segment, so that earlier segments can be removed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct SegmentBase {
+pub(crate) struct SegmentStartState {
     /// The last frame before the segment; `None` in the first segment of a folder.
     pub(crate) predecessor: Option<LogEnd>,
     pub(crate) purged: Option<LogPosition>,
@@ -64,11 +64,11 @@ const KIND_TRUNCATE: u8 = 3;
 const KIND_PURGE: u8 = 4;
 const KIND_COMMITTED: u8 = 5;
 
-impl Record {
+impl WalRecord {
     /// An upper bound of the encoded length of all records other than entries.
     pub(crate) const SMALL_LEN_MAX: usize = 128;
 
-    /// An upper bound of the bytes that [`Record::write`] appends.
+    /// An upper bound of the bytes that [`WalRecord::write`] appends.
     pub(crate) fn len_max(&self) -> usize {
         match self {
             Self::Entry(entry) => entry_record_len(entry),
@@ -113,10 +113,10 @@ impl Record {
 }
 
 /// Decodes all records of a frame's payload.
-pub(crate) fn read_records(mut payload: Bytes) -> Result<Vec<Record>, RecordError> {
+pub(crate) fn read_records(mut payload: Bytes) -> Result<Vec<WalRecord>, RecordError> {
     let mut records = Vec::new();
     while !payload.is_empty() {
-        records.push(Record::read(&mut payload)?);
+        records.push(WalRecord::read(&mut payload)?);
     }
     Ok(records)
 }
@@ -162,8 +162,8 @@ mod tests {
 
     const AT: LogPosition = LogPosition { index: 7, term: 3 };
 
-    fn samples() -> Vec<(Record, &'static [u8])> {
-        let base = SegmentBase {
+    fn samples() -> Vec<(WalRecord, &'static [u8])> {
+        let base = SegmentStartState {
             predecessor: Some(LogEnd { segment: 1, sequence: 2, end: 1024, checksum: 255 }),
             purged: None,
             last: Some(AT),
@@ -172,17 +172,17 @@ mod tests {
         let entry = LogEntry { index: 7, term: 3, payload: Bytes::from_static(b"ab") };
         vec![
             (
-                Record::Base(base),
+                WalRecord::Base(base),
                 &[1, 16, 0, 0, 0, 1, 1, 2, 251, 0, 4, 251, 255, 0, 0, 1, 7, 3, 1, 7, 3],
             ),
             (
-                Record::Entry(entry),
+                WalRecord::Entry(entry),
                 &[2, 18, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0, 3, 0, 0, 0, 0, 0, 0, 0, b'a', b'b'],
             ),
-            (Record::Truncate(Some(AT)), &[3, 3, 0, 0, 0, 1, 7, 3]),
-            (Record::Truncate(None), &[3, 1, 0, 0, 0, 0]),
-            (Record::Purge(AT), &[4, 2, 0, 0, 0, 7, 3]),
-            (Record::Committed(AT), &[5, 2, 0, 0, 0, 7, 3]),
+            (WalRecord::Truncate(Some(AT)), &[3, 3, 0, 0, 0, 1, 7, 3]),
+            (WalRecord::Truncate(None), &[3, 1, 0, 0, 0, 0]),
+            (WalRecord::Purge(AT), &[4, 2, 0, 0, 0, 7, 3]),
+            (WalRecord::Committed(AT), &[5, 2, 0, 0, 0, 7, 3]),
         ]
     }
 

@@ -34,7 +34,7 @@ use crate::{
     },
     identity::Identity,
     wal::{
-        record::{LogEnd, Record, SegmentBase, read_records},
+        record::{LogEnd, SegmentStartState, WalRecord, read_records},
         segment::{ActiveSegment, FRAMES_AT, SegmentInfo, segment_name},
         term_index::TermIndex,
     },
@@ -67,7 +67,7 @@ pub(crate) struct ScannedLog {
 
 /// Frames that were read but may not be durable.
 pub(crate) struct UnsyncedTail {
-    pub(crate) base: SegmentBase,
+    pub(crate) base: SegmentStartState,
     /// The encoded records of each frame, without the segment's base record.
     pub(crate) payloads: Vec<Bytes>,
     /// The sequence of the last frame.
@@ -278,7 +278,7 @@ impl LogScanner {
         };
         let last = held.last().expect("the newest segment has a frame").end(segment);
         let torn = self.classify_end(segment, last, fault, open).await?;
-        let base = SegmentBase {
+        let base = SegmentStartState {
             predecessor: applied.or(open.base.predecessor),
             purged: replay.terms.purged(),
             last: replay.terms.last(),
@@ -341,13 +341,13 @@ impl LogScanner {
 /// A segment of the log with its base record.
 struct SegmentLink {
     segment: u64,
-    base: SegmentBase,
+    base: SegmentStartState,
 }
 
 /// What is known about the end of the log before the newest segment is read.
 #[derive(Clone, Copy)]
 struct TailEvidence {
-    base: SegmentBase,
+    base: SegmentStartState,
     /// Whether a later segment contains data.
     later_used: bool,
     /// The highest frame number recorded as synced.
@@ -357,7 +357,8 @@ struct TailEvidence {
 impl ScannedLog {
     /// The log of a new folder.
     pub(crate) fn empty(cache_bytes: usize) -> Self {
-        let base = SegmentBase { predecessor: None, purged: None, last: None, committed: None };
+        let base =
+            SegmentStartState { predecessor: None, purged: None, last: None, committed: None };
         Self {
             replay: LogReplay::starting_at(&base, cache_bytes),
             unsynced_tail: UnsyncedTail { base, payloads: Vec::new(), sequence: 0 },
@@ -403,13 +404,13 @@ fn follows(before: Option<&ScannedFrame>, frame: &ScannedFrame) -> Result<(), Fr
 fn extend_terms(terms: &mut TermIndex, records: &Bytes) -> Result<(), CorruptionKind> {
     for record in read_records(records.clone())? {
         match record {
-            Record::Base(_) => return Err(CorruptionKind::BaseInside),
-            Record::Entry(entry) => terms.append(entry.position())?,
-            Record::Truncate(last) => terms.truncate_to(last),
-            Record::Purge(upto) => {
+            WalRecord::Base(_) => return Err(CorruptionKind::BaseInside),
+            WalRecord::Entry(entry) => terms.append(entry.position())?,
+            WalRecord::Truncate(last) => terms.truncate_to(last),
+            WalRecord::Purge(upto) => {
                 terms.purge(upto);
             }
-            Record::Committed(_) => {}
+            WalRecord::Committed(_) => {}
         }
     }
     Ok(())

@@ -9,7 +9,7 @@ use crate::{
     entry::{LogEntry, LogPosition},
     error::failure::StorageFailure,
     vote::Vote,
-    wal::record::{Record, entry_record_len},
+    wal::record::{WalRecord, entry_record_len},
 };
 
 /// Called once, when everything queued before it is durable, or with the failure that prevents
@@ -17,7 +17,7 @@ use crate::{
 pub type SyncCallback = Box<dyn FnOnce(Result<(), StorageFailure>) + Send>;
 
 /// A queued item.
-pub(crate) enum WriteItem {
+pub(crate) enum QueuedWalWrite {
     Entry(LogEntry),
     /// Truncates the log after this position.
     Truncate(Option<LogPosition>),
@@ -30,25 +30,25 @@ pub(crate) enum WriteItem {
 
 /// Items that are written and synced together.
 pub(crate) enum WriteBatch {
-    Frame { records: Vec<Record>, callbacks: Vec<SyncCallback> },
+    Frame { records: Vec<WalRecord>, callbacks: Vec<SyncCallback> },
     Vote(Vote, SyncCallback),
 }
 
 /// The writer's queue.
 #[derive(Default)]
 pub(crate) struct WriteQueue {
-    items: VecDeque<WriteItem>,
+    items: VecDeque<QueuedWalWrite>,
     /// The number of items other than purges. Purges alone do not cause a write.
     urgent: usize,
 }
 
 impl WriteQueue {
-    pub(crate) fn push(&mut self, item: WriteItem) {
+    pub(crate) fn push(&mut self, item: QueuedWalWrite) {
         // A purge needs no write of its own: it is written with the next batch.
-        if !matches!(item, WriteItem::Purge(_)) {
+        if !matches!(item, QueuedWalWrite::Purge(_)) {
             self.urgent += 1;
-        } else if let Some(WriteItem::Purge(older)) = self.items.back_mut()
-            && let WriteItem::Purge(newer) = item
+        } else if let Some(QueuedWalWrite::Purge(older)) = self.items.back_mut()
+            && let QueuedWalWrite::Purge(newer) = item
         {
             *older = newer;
             return;
@@ -65,7 +65,7 @@ impl WriteQueue {
         let (mut bytes, mut has_entries) = (0, false);
         while let Some(item) = self.items.front() {
             let fits = match item {
-                WriteItem::Entry(entry) => {
+                QueuedWalWrite::Entry(entry) => {
                     let len = entry_record_len(entry);
                     let fits = !has_entries || bytes + len <= bytes_max;
                     bytes += len;
@@ -73,24 +73,26 @@ impl WriteQueue {
                 }
                 // The entries of a frame must have consecutive indexes, so a truncation or purge
                 // precedes them.
-                WriteItem::Truncate(_) | WriteItem::Purge(_) => !has_entries,
-                WriteItem::Synced(_) => true,
-                WriteItem::Vote(..) => records.is_empty() && callbacks.is_empty(),
+                QueuedWalWrite::Truncate(_) | QueuedWalWrite::Purge(_) => !has_entries,
+                QueuedWalWrite::Synced(_) => true,
+                QueuedWalWrite::Vote(..) => records.is_empty() && callbacks.is_empty(),
             };
             if !fits {
                 break;
             }
             let item = self.items.pop_front().expect("the front was just looked at");
-            self.urgent -= usize::from(!matches!(item, WriteItem::Purge(_)));
+            self.urgent -= usize::from(!matches!(item, QueuedWalWrite::Purge(_)));
             match item {
-                WriteItem::Entry(entry) => {
+                QueuedWalWrite::Entry(entry) => {
                     has_entries = true;
-                    records.push(Record::Entry(entry));
+                    records.push(WalRecord::Entry(entry));
                 }
-                WriteItem::Truncate(last) => records.push(Record::Truncate(last)),
-                WriteItem::Purge(upto) => records.push(Record::Purge(upto)),
-                WriteItem::Synced(callback) => callbacks.push(callback),
-                WriteItem::Vote(vote, callback) => return Some(WriteBatch::Vote(vote, callback)),
+                QueuedWalWrite::Truncate(last) => records.push(WalRecord::Truncate(last)),
+                QueuedWalWrite::Purge(upto) => records.push(WalRecord::Purge(upto)),
+                QueuedWalWrite::Synced(callback) => callbacks.push(callback),
+                QueuedWalWrite::Vote(vote, callback) => {
+                    return Some(WriteBatch::Vote(vote, callback));
+                }
             }
         }
         (!records.is_empty() || !callbacks.is_empty())
@@ -102,8 +104,10 @@ impl WriteQueue {
         self.urgent = 0;
         let waiting = std::mem::take(&mut self.items).into_iter();
         let callbacks = waiting.filter_map(|item| match item {
-            WriteItem::Synced(callback) | WriteItem::Vote(_, callback) => Some(callback),
-            WriteItem::Entry(_) | WriteItem::Truncate(_) | WriteItem::Purge(_) => None,
+            QueuedWalWrite::Synced(callback) | QueuedWalWrite::Vote(_, callback) => Some(callback),
+            QueuedWalWrite::Entry(_) | QueuedWalWrite::Truncate(_) | QueuedWalWrite::Purge(_) => {
+                None
+            }
         });
         callbacks.collect()
     }
@@ -114,8 +118,8 @@ mod tests {
     use super::*;
     use bytes::Bytes;
 
-    fn entry(index: u64) -> WriteItem {
-        WriteItem::Entry(LogEntry { index, term: 1, payload: Bytes::from_static(&[0; 79]) })
+    fn entry(index: u64) -> QueuedWalWrite {
+        QueuedWalWrite::Entry(LogEntry { index, term: 1, payload: Bytes::from_static(&[0; 79]) })
     }
 
     fn shape(batch: Option<WriteBatch>) -> String {
@@ -126,10 +130,10 @@ mod tests {
                 let kinds: String = records
                     .iter()
                     .map(|record| match record {
-                        Record::Entry(_) => 'e',
-                        Record::Truncate(_) => 't',
-                        Record::Purge(_) => 'p',
-                        Record::Base(_) | Record::Committed(_) => '?',
+                        WalRecord::Entry(_) => 'e',
+                        WalRecord::Truncate(_) => 't',
+                        WalRecord::Purge(_) => 'p',
+                        WalRecord::Base(_) | WalRecord::Committed(_) => '?',
                     })
                     .collect();
                 format!("{kinds}+{}", callbacks.len())
@@ -145,7 +149,7 @@ mod tests {
     fn a_batch_ends_at_its_byte_limit_but_holds_at_least_one_entry() {
         let mut queue = WriteQueue::default();
         (1..=3).for_each(|index| queue.push(entry(index)));
-        queue.push(WriteItem::Synced(nobody()));
+        queue.push(QueuedWalWrite::Synced(nobody()));
         assert_eq!(shape(queue.take(200, false)), "ee+0");
         assert_eq!(shape(queue.take(1, false)), "e+1");
         assert_eq!(shape(queue.take(1, false)), "nothing");
@@ -155,9 +159,9 @@ mod tests {
     fn a_vote_and_a_truncation_wait_for_the_entries_before_them() {
         let mut queue = WriteQueue::default();
         queue.push(entry(1));
-        queue.push(WriteItem::Vote(Vote { term: 4, node_id: 1, committed: false }, nobody()));
+        queue.push(QueuedWalWrite::Vote(Vote { term: 4, node_id: 1, committed: false }, nobody()));
         queue.push(entry(2));
-        queue.push(WriteItem::Truncate(None));
+        queue.push(QueuedWalWrite::Truncate(None));
         queue.push(entry(1));
         let shapes: Vec<_> = (0..5).map(|_| shape(queue.take(1_000, false))).collect();
         assert_eq!(shapes, ["e+0", "vote 4", "e+0", "te+0", "nothing"]);
@@ -167,12 +171,12 @@ mod tests {
     fn a_purge_alone_waits_for_another_item_or_for_shutdown() {
         let mut queue = WriteQueue::default();
         for index in 1..=3 {
-            queue.push(WriteItem::Purge(LogPosition { index, term: 1 }));
+            queue.push(QueuedWalWrite::Purge(LogPosition { index, term: 1 }));
         }
         assert_eq!(shape(queue.take(1_000, false)), "nothing");
         queue.push(entry(9));
         assert_eq!(shape(queue.take(1_000, false)), "pe+0");
-        queue.push(WriteItem::Purge(LogPosition { index: 4, term: 1 }));
+        queue.push(QueuedWalWrite::Purge(LogPosition { index: 4, term: 1 }));
         assert_eq!(shape(queue.take(1_000, true)), "p+0");
     }
 }

@@ -23,7 +23,7 @@ use crate::{
     vote::{Vote, VoteFile, VoteRecord, vote_name},
     wal::{
         WalShared, WriterPhase,
-        record::{LogEnd, Record},
+        record::{LogEnd, WalRecord},
         segment::ActiveSegment,
         term_index::TermIndex,
         write_queue::{SyncCallback, WriteBatch},
@@ -111,7 +111,7 @@ impl WalWriter {
     /// Writes and syncs one batch, then calls its callbacks.
     async fn write(
         &mut self,
-        records: Vec<Record>,
+        records: Vec<WalRecord>,
         mut callbacks: Vec<SyncCallback>,
     ) -> Result<(), WriterExit> {
         // Without records there is nothing to write: everything queued before is already durable.

@@ -2,7 +2,7 @@
 
 use std::{io::ErrorKind, time::Duration};
 
-use mainstay_storage::{ReadError, SpaceState, StorageFailure, StorageOptions, Vote};
+use mainstay_storage::{DiskSpaceState, ReadError, StorageFailure, StorageOptions, Vote};
 use mainstay_world::{Instant, sleep};
 
 use crate::{
@@ -36,7 +36,7 @@ fn failing(break_disk: impl FnOnce(&FaultyDisk)) -> (FaultyDisk, StorageFailure)
         append(&storage, entries(13..=14, 1)).await.expect_err("storage has failed");
         storage.save_vote(VOTE).await.expect_err("storage has failed");
         storage.truncate_after(Some(3)).await.expect_err("storage has failed");
-        storage.install_mark(at(99, 1)).await.expect_err("storage has failed");
+        storage.purge_for_snapshot(at(99, 1)).await.expect_err("storage has failed");
         storage.purge(at(3, 1));
         sleep(Duration::from_secs(30)).await;
         storage.shutdown().await;
@@ -201,11 +201,11 @@ fn entries_wait_on_a_full_disk_and_are_written_once_there_is_space() {
         let (storage, _recovered) = open(&disk).await.expect("opens");
         let space = storage.space();
         sleep(Duration::from_secs(1)).await;
-        assert_eq!(*space.borrow(), SpaceState::Ok);
+        assert_eq!(*space.borrow(), DiskSpaceState::Ok);
         let used = u64::MAX - disk.folder().free_bytes();
         disk.folder().capacity = used;
         sleep(Duration::from_secs(2)).await;
-        assert_eq!(*space.borrow(), SpaceState::ReserveUsed, "no room for a snapshot");
+        assert_eq!(*space.borrow(), DiskSpaceState::ReserveUsed, "no room for a snapshot");
         append(&storage, entries(1..=4, 1)).await.expect("the reserve is used");
         let mut waiting = Vec::new();
         for index in 5..=100 {
@@ -224,7 +224,7 @@ fn entries_wait_on_a_full_disk_and_are_written_once_there_is_space() {
             outcome.await.expect("is called").expect("is durable");
         }
         sleep(Duration::from_secs(2)).await;
-        assert_eq!(*space.borrow(), SpaceState::Ok);
+        assert_eq!(*space.borrow(), DiskSpaceState::Ok);
     });
     disk.folder().lose_power();
     run_process(async {

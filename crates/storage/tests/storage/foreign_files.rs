@@ -2,7 +2,7 @@
 
 use std::error::Error;
 
-use mainstay_storage::{Folder, FolderReadError, Identity, OpenError, Vote};
+use mainstay_storage::{Folder, Identity, NodeRecordError, OpenError, Vote};
 
 use crate::{
     faulty_disk::FaultyDisk,
@@ -88,7 +88,7 @@ fn a_folder_without_its_record_is_new_only_if_it_is_empty() {
         let (storage, _recovered) = open(&disk).await.expect("opens");
         append(&storage, entries(1..=8, 1)).await.expect("appends");
         let error = Folder::load(&lane).await.expect_err("the record was lost");
-        assert!(matches!(error, FolderReadError::Missing { .. }));
+        assert!(matches!(error, NodeRecordError::Missing { .. }));
     });
 }
 

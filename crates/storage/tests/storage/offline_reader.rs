@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use mainstay_storage::{
-    Folder, FolderReading, FolderReadingError, LogEntry, Recovered, Storage, Vote,
+    Folder, LogEntry, OfflineReadError, OfflineReader, Recovered, Storage, Vote,
 };
 
 use crate::{
@@ -27,7 +27,7 @@ fn recorded(files: &Files) -> Files {
     disk.folder().files()
 }
 
-async fn all_entries(reading: &FolderReading) -> Vec<LogEntry> {
+async fn all_entries(reading: &OfflineReader) -> Vec<LogEntry> {
     let mut next = reading.purged().map_or(1, |purged| purged.index + 1);
     let mut all = Vec::new();
     loop {
@@ -39,10 +39,10 @@ async fn all_entries(reading: &FolderReading) -> Vec<LogEntry> {
 }
 
 /// The result of reading the folder, in the form that a start returns.
-fn read(files: &Files) -> Result<(Recovered, Vec<LogEntry>), FolderReadingError> {
+fn read(files: &Files) -> Result<(Recovered, Vec<LogEntry>), OfflineReadError> {
     let disk = disk_with(files);
     let found = run_process(async {
-        let reading = FolderReading::open(disk.lane("side")).await?;
+        let reading = OfflineReader::open(disk.lane("side")).await?;
         let recovered = Recovered {
             vote: reading.vote(),
             purged: reading.purged(),
@@ -106,7 +106,7 @@ fn the_snapshot_is_read_and_checked_chunk_by_chunk() {
     let chunks_read = |files: &Files| {
         let disk = disk_with(files);
         run_process(async {
-            let reading = FolderReading::open(disk.lane("side")).await.expect("reads");
+            let reading = OfflineReader::open(disk.lane("side")).await.expect("reads");
             let mut reader = reading.snapshot_reader().await.expect("opens").expect("there is one");
             let mut all: Vec<Bytes> = Vec::new();
             while let Some(chunk) = reader.next().await? {
@@ -139,9 +139,9 @@ fn damage_is_refused_where_a_start_refuses_it() {
 #[test]
 fn an_unused_folder_is_distinguished_from_one_that_lost_its_record() {
     let empty = read(&Files::new()).expect_err("is refused");
-    assert!(matches!(empty, FolderReadingError::Empty), "{empty}");
+    assert!(matches!(empty, OfflineReadError::Empty), "{empty}");
     let lost = read(&folder_after(async |_storage| {})).expect_err("is refused");
-    assert!(matches!(lost, FolderReadingError::Folder(_)), "{lost}");
+    assert!(matches!(lost, OfflineReadError::Folder(_)), "{lost}");
 }
 
 #[test]
@@ -152,7 +152,7 @@ fn a_node_starts_on_a_folder_after_it_was_read() {
     });
     let disk: FaultyDisk = disk_with(&files);
     run_process(async {
-        drop(FolderReading::open(disk.lane("side")).await.expect("reads"));
+        drop(OfflineReader::open(disk.lane("side")).await.expect("reads"));
         let (storage, recovered) = open(&disk).await.expect("opens");
         assert_eq!(recovered.last, Some(at(10, 1)));
         assert_eq!(read_snapshot(&storage).await, Some(chunks(at(7, 1))));

@@ -12,8 +12,8 @@ use std::{
     time::Duration,
 };
 
-use mainstay_storage::{OpenError, SpaceState, Storage, Vote};
-use mainstay_world::{Buggify, Rng, Saboteur};
+use mainstay_storage::{DiskSpaceState, OpenError, Storage, Vote};
+use mainstay_world::{BugInjector, Buggify, Rng};
 use proptest::prelude::*;
 
 use crate::{
@@ -127,7 +127,7 @@ async fn install_snapshot(
         lock(requests).is_failed = true;
         return;
     }
-    let outcome = storage.install_mark(position).await;
+    let outcome = storage.purge_for_snapshot(position).await;
     record_outcome(requests, number, &outcome);
     lock(requests).is_installed = true;
 }
@@ -165,7 +165,7 @@ struct RandomSaboteur {
     rng: Mutex<Rng>,
 }
 
-impl Saboteur for RandomSaboteur {
+impl BugInjector for RandomSaboteur {
     fn is_planted(&self, bug: &'static str) -> bool {
         self.bug == Some(bug)
     }
@@ -226,7 +226,7 @@ impl History {
                 if rng.one_in(3) {
                     storage.shutdown().await;
                 }
-                coverage.full_disks += u64::from(*storage.space().borrow() != SpaceState::Ok);
+                coverage.full_disks += u64::from(*storage.space().borrow() != DiskSpaceState::Ok);
             });
             // On a full disk callers wait, as intended.
             let _ = mainstay_world::timeout(Duration::from_secs(60), async {

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use mainstay_storage::{SpaceState, StorageFailure, Vote};
+use mainstay_storage::{DiskSpaceState, StorageFailure, Vote};
 use mainstay_world::{Instant, sleep};
 
 use crate::{
@@ -134,7 +134,7 @@ fn a_vote_that_was_refused_is_saved_in_another_file() {
                 storage.save_vote(VOTE).await.expect("is durable");
                 append(&storage, entries(1..=1, 1)).await.expect("appends");
                 sleep(Duration::from_secs(3)).await;
-                assert_eq!(*storage.space().borrow(), SpaceState::Ok);
+                assert_eq!(*storage.space().borrow(), DiskSpaceState::Ok);
             });
             disk.folder().lose_power();
             run_process(async {
@@ -173,13 +173,13 @@ fn no_space_inside_a_preallocated_file_counts_as_a_full_disk_and_not_as_a_failur
         let waiting = submit(&storage, entries(3..=4, 1));
         let space = storage.space();
         sleep(Duration::from_secs(300)).await;
-        assert_eq!(*space.borrow(), SpaceState::ReserveUsed);
+        assert_eq!(*space.borrow(), DiskSpaceState::ReserveUsed);
         assert_eq!(storage.progress().oldest_unfinished, None, "full is not stalled");
         assert!(disk.folder().names().len() < 10, "{:?}", disk.folder().names());
         disk.folder().refusal = None;
         waiting.await.expect("is called").expect("is durable");
         sleep(Duration::from_secs(2)).await;
-        assert_eq!(*space.borrow(), SpaceState::Ok);
+        assert_eq!(*space.borrow(), DiskSpaceState::Ok);
         assert!(storage.failure().borrow().is_none());
     });
 }

@@ -117,7 +117,7 @@ fn a_large_snapshot_is_synced_in_steps() {
 async fn install(storage: &Storage, last: LogPosition) {
     append(storage, entries(1..=20, 1)).await.expect("appends");
     snapshot(storage, last).await.expect("writes");
-    storage.install_mark(last).await.expect("marks");
+    storage.purge_for_snapshot(last).await.expect("marks");
 }
 
 #[test]
@@ -175,7 +175,7 @@ fn a_snapshot_cut_short_at_any_call_leaves_the_old_state_or_the_new_one() {
                 let (storage, _recovered) = open(&disk).await.expect("opens");
                 append(&storage, entries(1..=20, 1)).await.expect("appends");
                 snapshot(&storage, at(10, 1)).await.expect("writes");
-                storage.install_mark(at(10, 1)).await.expect("marks");
+                storage.purge_for_snapshot(at(10, 1)).await.expect("marks");
                 storage.shutdown().await;
             });
             disk.folder().kill_process();
@@ -187,7 +187,7 @@ fn a_snapshot_cut_short_at_any_call_leaves_the_old_state_or_the_new_one() {
                     () = disk.died() => false,
                     () = async {
                         snapshot(&storage, at(50, 3)).await.expect("writes");
-                        storage.install_mark(at(50, 3)).await.expect("marks");
+                        storage.purge_for_snapshot(at(50, 3)).await.expect("marks");
                     } => true,
                 }
             });

@@ -18,7 +18,7 @@ pub(crate) const FILE_MODE: u32 = 0o600;
 
 /// Why a data folder cannot be used.
 #[derive(Debug, thiserror::Error)]
-pub enum FolderError {
+pub enum DataDirError {
     /// Another running process has locked the folder.
     #[error("{} is in use by a running process; stop it, or give this node a folder of its own", path.display())]
     InUse {
@@ -53,20 +53,21 @@ pub enum FolderError {
 
 /// An exclusive lock on a data folder, released when dropped or when the process ends.
 #[derive(Debug)]
-pub struct FolderLock {
+pub struct DataDirLock {
     _file: File,
 }
 
-impl FolderLock {
+impl DataDirLock {
     /// Creates `folder` if needed and locks it (`flock` on the file `LOCK`). Warns if other users
     /// have access to it; its mode is not changed, since it may be a shared one such as `/tmp`.
     ///
     /// # Errors
-    /// [`FolderError`] if the folder is in use or not writable.
-    pub fn take(folder: &Path) -> Result<Self, FolderError> {
-        let not_writable = |source| FolderError::NotWritable { path: folder.to_path_buf(), source };
+    /// [`DataDirError`] if the folder is in use or not writable.
+    pub fn take(folder: &Path) -> Result<Self, DataDirError> {
+        let not_writable =
+            |source| DataDirError::NotWritable { path: folder.to_path_buf(), source };
         if fs::metadata(folder).is_ok_and(|found| !found.is_dir()) {
-            return Err(FolderError::NotAFolder { path: folder.to_path_buf() });
+            return Err(DataDirError::NotAFolder { path: folder.to_path_buf() });
         }
         create_durably(folder, sync_folder).map_err(not_writable)?;
         let file = OpenOptions::new()
@@ -77,7 +78,7 @@ impl FolderLock {
             .open(folder.join("LOCK"))
             .map_err(not_writable)?;
         file.try_lock().map_err(|error| match error {
-            fs::TryLockError::WouldBlock => FolderError::InUse { path: folder.to_path_buf() },
+            fs::TryLockError::WouldBlock => DataDirError::InUse { path: folder.to_path_buf() },
             fs::TryLockError::Error(source) => not_writable(source),
         })?;
         if let Some(mode) = shared_mode(folder) {
@@ -94,9 +95,10 @@ impl FolderLock {
     /// if no node has ever used the folder, so that there is no lock file.
     ///
     /// # Errors
-    /// [`FolderError`] if the folder is in use or not readable.
-    pub fn take_existing(folder: &Path) -> Result<Option<Self>, FolderError> {
-        let not_readable = |source| FolderError::NotReadable { path: folder.to_path_buf(), source };
+    /// [`DataDirError`] if the folder is in use or not readable.
+    pub fn take_existing(folder: &Path) -> Result<Option<Self>, DataDirError> {
+        let not_readable =
+            |source| DataDirError::NotReadable { path: folder.to_path_buf(), source };
         fs::read_dir(folder).map_err(not_readable)?;
         let file = match File::open(folder.join("LOCK")) {
             Ok(file) => file,
@@ -106,7 +108,7 @@ impl FolderLock {
         match file.try_lock() {
             Ok(()) => Ok(Some(Self { _file: file })),
             Err(fs::TryLockError::WouldBlock) => {
-                Err(FolderError::InUse { path: folder.to_path_buf() })
+                Err(DataDirError::InUse { path: folder.to_path_buf() })
             }
             Err(fs::TryLockError::Error(source)) => Err(not_readable(source)),
         }
@@ -165,22 +167,22 @@ mod tests {
     #[test]
     fn a_folder_has_one_owner_at_a_time() {
         let folder = tempfile::tempdir().expect("a folder");
-        let lock = FolderLock::take(folder.path()).expect("is free");
-        assert!(matches!(FolderLock::take(folder.path()), Err(FolderError::InUse { .. })));
+        let lock = DataDirLock::take(folder.path()).expect("is free");
+        assert!(matches!(DataDirLock::take(folder.path()), Err(DataDirError::InUse { .. })));
         drop(lock);
-        FolderLock::take(folder.path()).expect("is free again");
+        DataDirLock::take(folder.path()).expect("is free again");
     }
 
     #[test]
     fn a_new_folder_is_private_and_a_shared_one_is_noticed_but_not_changed() {
         let root = tempfile::tempdir().expect("a folder");
         let folder = root.path().join("var/n1");
-        drop(FolderLock::take(&folder).expect("is free"));
+        drop(DataDirLock::take(&folder).expect("is free"));
         let mode = |name| fs::metadata(root.path().join(name)).expect("is there").mode() & 0o777;
         assert_eq!(["var", "var/n1", "var/n1/LOCK"].map(mode), [0o700, 0o700, 0o600]);
         assert_eq!(shared_mode(&folder), None);
         fs::set_permissions(&folder, fs::Permissions::from_mode(0o755)).expect("is changed");
-        FolderLock::take(&folder).expect("is used all the same");
+        DataDirLock::take(&folder).expect("is used all the same");
         assert_eq!(shared_mode(&folder), Some(0o755));
     }
 

@@ -27,7 +27,7 @@ pub enum DiskCall {
 }
 
 /// What to do with a call.
-pub enum Intervention {
+pub enum DiskIntervention {
     /// Pass the call to the disk.
     Pass,
     /// Return this error without calling the disk.
@@ -36,7 +36,7 @@ pub enum Intervention {
     Wait(Pin<Box<dyn Future<Output = ()> + Send>>),
 }
 
-impl std::fmt::Debug for Intervention {
+impl std::fmt::Debug for DiskIntervention {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Pass => formatter.write_str("Pass"),
@@ -47,18 +47,18 @@ impl std::fmt::Debug for Intervention {
 }
 
 /// Decides what to do with each call, at the time of the call.
-pub trait Interposer: Send + Sync + 'static {
+pub trait DiskInterposer: Send + Sync + 'static {
     /// What to do with this call.
-    fn intervene(&self, call: DiskCall) -> Intervention;
+    fn intervene(&self, call: DiskCall) -> DiskIntervention;
 }
 
-/// A disk that asks an [`Interposer`] whether each call passes, fails or waits.
+/// A disk that asks an [`DiskInterposer`] whether each call passes, fails or waits.
 pub struct InterposedDisk<I> {
     disk: Arc<dyn Disk>,
     interposer: I,
 }
 
-impl<I: Interposer> InterposedDisk<I> {
+impl<I: DiskInterposer> InterposedDisk<I> {
     /// Puts `interposer` in front of `disk`.
     #[must_use]
     pub fn new(disk: Arc<dyn Disk>, interposer: I) -> Self {
@@ -71,9 +71,9 @@ impl<I: Interposer> InterposedDisk<I> {
         make: impl FnOnce(&dyn Disk) -> DiskFuture<T>,
     ) -> DiskFuture<T> {
         match self.interposer.intervene(call) {
-            Intervention::Pass => make(self.disk.as_ref()),
-            Intervention::Fail(error) => Box::pin(std::future::ready(Err(error))),
-            Intervention::Wait(wait) => {
+            DiskIntervention::Pass => make(self.disk.as_ref()),
+            DiskIntervention::Fail(error) => Box::pin(std::future::ready(Err(error))),
+            DiskIntervention::Wait(wait) => {
                 let done = make(self.disk.as_ref());
                 Box::pin(async move {
                     wait.await;
@@ -90,7 +90,7 @@ impl<I> std::fmt::Debug for InterposedDisk<I> {
     }
 }
 
-impl<I: Interposer> Disk for InterposedDisk<I> {
+impl<I: DiskInterposer> Disk for InterposedDisk<I> {
     fn create(&self, name: &str) -> DiskFuture<FileId> {
         self.call(DiskCall::Name, |disk| disk.create(name))
     }
@@ -160,19 +160,19 @@ mod tests {
     /// Writes fail because the disk is full; syncs wait until they are released.
     struct FullAndSlow(watch::Receiver<bool>);
 
-    impl Interposer for FullAndSlow {
-        fn intervene(&self, call: DiskCall) -> Intervention {
+    impl DiskInterposer for FullAndSlow {
+        fn intervene(&self, call: DiskCall) -> DiskIntervention {
             match call {
                 DiskCall::Write | DiskCall::FreeBytes => {
-                    Intervention::Fail(io::ErrorKind::StorageFull.into())
+                    DiskIntervention::Fail(io::ErrorKind::StorageFull.into())
                 }
                 DiskCall::SyncData => {
                     let mut go_on = self.0.clone();
-                    Intervention::Wait(Box::pin(async move {
+                    DiskIntervention::Wait(Box::pin(async move {
                         drop(go_on.wait_for(|go_on| *go_on).await);
                     }))
                 }
-                _ => Intervention::Pass,
+                _ => DiskIntervention::Pass,
             }
         }
     }

@@ -23,11 +23,11 @@ use tokio::sync::oneshot;
 use crate::disk::{Disk, DiskFuture, FileId, data_dir_lock::FILE_MODE};
 
 /// The zeros that are written per call to allocate a file.
-static ZEROS: Zeros = Zeros([0; 1024 * 1024]);
+static ZEROS: AlignedZeros = AlignedZeros([0; 1024 * 1024]);
 
 /// Zeros, aligned for direct I/O.
 #[repr(align(4096))]
-struct Zeros([u8; 1024 * 1024]);
+struct AlignedZeros([u8; 1024 * 1024]);
 
 /// The alignment of offsets and lengths for direct I/O, in bytes.
 #[cfg(target_os = "linux")]

@@ -39,7 +39,7 @@ const ATTEMPTS_MAX: usize = 3;
 
 /// Objects as files below a folder.
 #[derive(Debug, Clone)]
-pub struct FolderObjects {
+pub struct FileSystemObjectStore {
     folder: Arc<Path>,
     place: Arc<str>,
     mount: Arc<MountGuard>,
@@ -77,7 +77,7 @@ impl MountGuard {
     }
 }
 
-impl FolderObjects {
+impl FileSystemObjectStore {
     /// Objects below `folder`, which is created with the first of them.
     #[must_use]
     pub fn new(folder: &Path) -> Self {
@@ -103,8 +103,8 @@ impl FolderObjects {
     }
 }
 
-impl ObjectStore for FolderObjects {
-    fn place(&self) -> &str {
+impl ObjectStore for FileSystemObjectStore {
+    fn location(&self) -> &str {
         &self.place
     }
 
@@ -308,7 +308,7 @@ mod tests {
     use rustix::io::Errno;
 
     use super::*;
-    use crate::MemoryObjects;
+    use crate::MemoryObjectStore;
 
     async fn fill(store: &dyn ObjectStore) {
         for name in ["a-b", "a/1/x", "a/1/y", "a/2/x", "b", "c/1"] {
@@ -325,7 +325,8 @@ mod tests {
     #[tokio::test]
     async fn a_folder_and_memory_list_the_same_names_in_the_same_order() {
         let folder = tempfile::tempdir().expect("a folder");
-        let (memory, files) = (MemoryObjects::default(), FolderObjects::new(folder.path()));
+        let (memory, files) =
+            (MemoryObjectStore::default(), FileSystemObjectStore::new(folder.path()));
         assert_eq!(names(&files, "", "").await, [""; 0], "nothing is there yet");
         fill(&memory).await;
         fill(&files).await;
@@ -342,7 +343,7 @@ mod tests {
     #[tokio::test]
     async fn objects_and_their_folders_are_for_their_owner_only() {
         let root = tempfile::tempdir().expect("a folder");
-        fill(&FolderObjects::new(&root.path().join("new"))).await;
+        fill(&FileSystemObjectStore::new(&root.path().join("new"))).await;
         let mode = |name| fs::metadata(root.path().join(name)).expect("is there").mode() & 0o777;
         assert_eq!(
             ["new", "new/a", "new/a/1", "new/a/1/x"].map(mode),
@@ -353,7 +354,7 @@ mod tests {
     #[tokio::test]
     async fn the_folder_that_a_file_system_keeps_for_root_is_not_entered() {
         let root = tempfile::tempdir().expect("a folder");
-        let store = FolderObjects::new(root.path());
+        let store = FileSystemObjectStore::new(root.path());
         store.create("lost+found/1", Bytes::from_static(b"1")).await.expect("it is new");
         assert_eq!(names(&store, "", "").await, [""; 0]);
     }
@@ -362,7 +363,7 @@ mod tests {
     async fn nothing_is_written_to_a_mount_point_whose_file_system_is_gone() {
         let root = tempfile::tempdir().expect("a folder");
         let folder = root.path().join("archive");
-        let store = FolderObjects::new(&folder);
+        let store = FileSystemObjectStore::new(&folder);
         let change_device = || *store.mount.0.lock().unwrap().as_mut().expect("was seen") ^= 1;
         let create = || store.create("a", Bytes::from_static(b"1"));
         fill(&store).await;
@@ -374,7 +375,7 @@ mod tests {
         fs::remove_dir_all(&folder).expect("is removed");
         change_device();
         let error = create().await.expect_err("it is not mounted");
-        assert!(error.may_pass() && error.why.contains("mount that again"), "{error}");
+        assert!(error.is_retryable() && error.why.contains("mount that again"), "{error}");
         store.list("", "").await.expect_err("it does not count as empty");
         assert!(!folder.exists());
     }
@@ -394,7 +395,7 @@ mod tests {
     #[tokio::test]
     async fn an_object_is_created_once_and_read_as_it_was_written() {
         let folder = tempfile::tempdir().expect("a folder");
-        let store = FolderObjects::new(&folder.path().join("new"));
+        let store = FileSystemObjectStore::new(&folder.path().join("new"));
         store.create("a/b", Bytes::from_static(b"one")).await.expect("it is new");
         let again = store.create("a/b", Bytes::from_static(b"two")).await.expect_err("it is not");
         assert_eq!(again.kind, ObjectErrorKind::AlreadyExists);

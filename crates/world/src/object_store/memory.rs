@@ -15,11 +15,11 @@ use crate::{
 
 /// Objects in memory.
 #[derive(Debug, Default)]
-pub struct MemoryObjects {
+pub struct MemoryObjectStore {
     objects: Mutex<BTreeMap<String, Bytes>>,
 }
 
-impl MemoryObjects {
+impl MemoryObjectStore {
     /// Replaces or creates an object; only for fault injection.
     pub fn overwrite(&self, name: &str, bytes: Bytes) {
         self.lock().insert(name.to_owned(), bytes);
@@ -78,8 +78,8 @@ impl MemoryObjects {
     }
 }
 
-impl ObjectStore for MemoryObjects {
-    fn place(&self) -> &'static str {
+impl ObjectStore for MemoryObjectStore {
+    fn location(&self) -> &'static str {
         "memory"
     }
 

@@ -15,7 +15,7 @@ use std::{
 use crate::BoxFuture;
 
 /// A future that polls another one only after that has used its waker.
-pub struct WhenWoken<'a, T> {
+pub struct PollWhenWoken<'a, T> {
     future: BoxFuture<'a, T>,
     relay: Option<Arc<FlagWaker>>,
 }
@@ -26,14 +26,14 @@ struct FlagWaker {
     task: Waker,
 }
 
-impl<'a, T> WhenWoken<'a, T> {
+impl<'a, T> PollWhenWoken<'a, T> {
     /// Wraps `future`.
     pub fn new(future: impl Future<Output = T> + Send + 'a) -> Self {
         Self { future: Box::pin(future), relay: None }
     }
 }
 
-impl<T> Future for WhenWoken<'_, T> {
+impl<T> Future for PollWhenWoken<'_, T> {
     type Output = T;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<T> {
@@ -70,7 +70,7 @@ mod tests {
     async fn the_inner_future_is_polled_only_after_its_own_wake_up_or_a_change_of_task() {
         let (signal, mut signalled) = oneshot::channel();
         let mut polls = 0;
-        let mut rare = WhenWoken::new(poll_fn(move |context| {
+        let mut rare = PollWhenWoken::new(poll_fn(move |context| {
             polls += 1;
             signalled.poll_unpin(context).map(|_signal| polls)
         }));

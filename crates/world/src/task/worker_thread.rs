@@ -20,7 +20,7 @@ use crate::{clock::is_simulated, scope::BoxFuture, task::supervision::spawn_crit
 type Job = Box<dyn FnOnce() + Send>;
 
 /// A thread that computes one thing at a time. It ends when this is dropped.
-pub struct Worker {
+pub struct WorkerThread {
     name: &'static str,
     waiting_max: usize,
     /// `None` if the thread could not be started.
@@ -32,7 +32,7 @@ pub struct Worker {
 #[error("too much waits to be computed")]
 pub struct WorkerThreadBusy;
 
-impl Worker {
+impl WorkerThread {
     /// A thread with this name, for which `waiting_max` computations may wait.
     #[must_use]
     pub const fn new(name: &'static str, waiting_max: usize) -> Self {
@@ -76,7 +76,7 @@ fn start(name: &'static str, waiting_max: usize) -> Option<SyncSender<Job>> {
     spawn_critical_thread(name, run).ok().map(|()| jobs)
 }
 
-impl fmt::Debug for Worker {
+impl fmt::Debug for WorkerThread {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.debug_struct("Worker").field("name", &self.name).finish_non_exhaustive()
     }
@@ -90,7 +90,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_computation_that_panics_does_not_end_the_thread() {
-        let worker = Worker::new("test", 2);
+        let worker = WorkerThread::new("test", 2);
         assert_eq!(worker.run(|| panic!("on purpose")).await, Err::<(), _>(WorkerThreadBusy));
         assert_eq!(worker.run(|| 2).await, Ok(2));
     }
@@ -98,7 +98,7 @@ mod tests {
     #[tokio::test]
     async fn nothing_is_computed_for_a_caller_that_stopped_waiting() {
         // The thread may not have taken the first one yet when the last one is queued.
-        let worker = Worker::new("test", 3);
+        let worker = WorkerThread::new("test", 3);
         let (go_on, wait) = mpsc::channel::<()>();
         let first = worker.run(move || wait.recv().is_ok());
         let (computed, results) = mpsc::channel();
@@ -112,7 +112,7 @@ mod tests {
 
     #[tokio::test]
     async fn work_is_done_on_the_thread_and_only_a_few_may_wait() {
-        let worker = Worker::new("test", 2);
+        let worker = WorkerThread::new("test", 2);
         let (go_on, wait) = mpsc::channel::<()>();
         let (began, has_begun) = mpsc::channel();
         let first = worker.run(move || {

@@ -19,7 +19,7 @@ pub(crate) struct TlsArguments {
 #[derive(Debug, Subcommand)]
 enum TlsCommand {
     /// Make an authority, and certificates for nodes and clients
-    Init(InitArguments),
+    Init(TlsInitArguments),
     /// Write the list of certificates that nodes refuse, revoked.pem; it replaces the one before
     Revoke(RevokeArguments),
 }
@@ -39,7 +39,7 @@ struct RevokeArguments {
 #[command(after_help = "An authority that the folder has already is used again, so the same \
     command renews the certificates\nand others add nodes. Keep ca.key secret: whoever has it can \
     be any node and any user.")]
-struct InitArguments {
+struct TlsInitArguments {
     /// Where the authority and the certificates are
     #[arg(long, env = "MAINSTAY_DIR", default_value = "./tls", value_name = "DIR")]
     #[arg(hide_env_values = true)]
@@ -100,7 +100,7 @@ pub(crate) fn run(arguments: &TlsArguments) -> anyhow::Result<Exit> {
     Ok(Exit::Done)
 }
 
-fn make(InitArguments { dir, client, nodes }: &InitArguments) -> anyhow::Result<()> {
+fn make(TlsInitArguments { dir, client, nodes }: &TlsInitArguments) -> anyhow::Result<()> {
     let authority = Authority::open(dir)?;
     let mut text = format!("authority  {}\n", authority.certificate().display());
     for NodeHosts { name, hosts } in nodes {

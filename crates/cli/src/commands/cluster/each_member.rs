@@ -17,14 +17,14 @@ use crate::{
 pub(crate) const MEMBER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The results of a call on each member.
-pub(crate) struct EachMember<T> {
+pub(crate) struct PerMemberResults<T> {
     /// The names and the responses of the members that responded, by name.
     pub(crate) responses: Vec<(String, T)>,
     /// The names or endpoints of the others, and why.
     pub(crate) failures: Vec<(String, String)>,
 }
 
-impl<T> EachMember<T> {
+impl<T> PerMemberResults<T> {
     /// Calls the endpoints of `client` and all members that they know, at once; or only `node`.
     ///
     /// # Errors

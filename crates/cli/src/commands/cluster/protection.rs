@@ -6,7 +6,7 @@ use clap::Args;
 use mainstay_client::{Client, Protection, ProtectionChange};
 
 use crate::{
-    commands::cluster::each_member::EachMember,
+    commands::cluster::each_member::PerMemberResults,
     exit::Exit,
     output::{Output, stdio, stdio::note, table::Table},
 };
@@ -42,7 +42,7 @@ pub(crate) async fn run(
     output: Output,
 ) -> anyhow::Result<Exit> {
     let change = ProtectionChange { settings: arguments.settings.iter().cloned().collect() };
-    let each = EachMember::call(client, arguments.node.as_deref(), async |member| {
+    let each = PerMemberResults::call(client, arguments.node.as_deref(), async |member| {
         if arguments.changes_something() {
             Ok(member.change_protection(&change).await?.value)
         } else {

@@ -6,7 +6,7 @@ use clap::Args;
 use mainstay_client::Client;
 
 use crate::{
-    commands::cluster::each_member::EachMember,
+    commands::cluster::each_member::PerMemberResults,
     exit::Exit,
     flags::point_in_time::parse_point_in_time,
     output::{
@@ -44,7 +44,7 @@ pub(crate) async fn run(
 ) -> anyhow::Result<Exit> {
     let RefusalsArguments { since, until, of_user, limit, node } = arguments;
     let at_ms = since.unwrap_or(0)..=until.unwrap_or(u64::MAX);
-    let members = EachMember::call(client, node.as_deref(), async |member| {
+    let members = PerMemberResults::call(client, node.as_deref(), async |member| {
         Ok(member.refusals(at_ms.clone(), of_user.as_deref(), *limit).await?.value)
     });
     let members = members.await?;

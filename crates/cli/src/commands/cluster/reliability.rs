@@ -4,7 +4,7 @@ use clap::{Args, Subcommand, ValueEnum};
 use mainstay_client::{CircuitBreaker, Client, ForcedBreakerState, Reliability};
 
 use crate::{
-    commands::cluster::each_member::EachMember,
+    commands::cluster::each_member::PerMemberResults,
     exit::Exit,
     output::{
         Output,
@@ -63,13 +63,13 @@ pub(crate) async fn run(
             ForcedStateArgument::Closed => ForcedBreakerState::Closed,
         });
         let reset = async |member: &Client| Ok(member.reset_breaker(breaker, force).await?.value);
-        let each = EachMember::call(client, node, reset).await?;
+        let each = PerMemberResults::call(client, node, reset).await?;
         let text = breakers(each.responses.iter().map(|(node, breaker)| (node, breaker)));
         stdio::show(output, &each.json(), || text.trim_end().to_owned(), || text.clone())?;
         return Ok(each.finish());
     }
     let ask = async |member: &Client| Ok(member.reliability().await?.value);
-    let each = EachMember::call(client, node, ask).await?;
+    let each = PerMemberResults::call(client, node, ask).await?;
     let reports: Vec<_> = each.responses.iter().map(|(_node, report)| report).collect();
     let text = overview(&reports);
     stdio::show(output, &each.json(), || text.trim_end().to_owned(), || text.clone())?;

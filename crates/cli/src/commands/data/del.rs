@@ -12,7 +12,7 @@ use mainstay_client::{
 };
 
 use crate::{
-    commands::data::put::RepeatArguments,
+    commands::data::put::IdempotencyArguments,
     exit::{Exit, UsageError},
     output::{Output, stdio::Screen, table::Table},
 };
@@ -33,7 +33,7 @@ pub(crate) struct DelArguments {
     #[arg(value_name = "REVISION")]
     if_match: Option<u64>,
     #[command(flatten)]
-    repeat: RepeatArguments,
+    repeat: IdempotencyArguments,
 }
 
 pub(crate) async fn run(

@@ -6,7 +6,7 @@ use anyhow::bail;
 use bytes::Bytes;
 use clap::{Args, ValueEnum};
 use mainstay_client::{
-    AnswerHeader, CallError, Client, Consistency, GetRequest, KeyValue, Page, PageRequest,
+    CallError, Client, Consistency, GetRequest, KeyValue, Page, PageRequest, ResponseMetadata,
     Staleness, pair_json,
 };
 
@@ -297,7 +297,7 @@ fn table(pairs: &[KeyValue], encoding: Encoding) -> String {
 }
 
 /// Prints how stale a response may be.
-fn note_staleness(header: &AnswerHeader, output: Output) {
+fn note_staleness(header: &ResponseMetadata, output: Output) {
     match header.staleness {
         Some(Staleness::Ms(ms)) => note(&format!("stale by at most {ms} ms"), output),
         Some(Staleness::Unknown) => {

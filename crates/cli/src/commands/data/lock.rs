@@ -51,7 +51,7 @@ pub(crate) struct LockArguments {
     /// The name of the lock
     name: String,
     #[command(flatten)]
-    options: HoldArguments,
+    options: LockHoldArguments,
 }
 
 #[derive(Debug, Args)]
@@ -70,11 +70,11 @@ pub(crate) struct ElectArguments {
     #[arg(long, env = "MAINSTAY_LISTEN", conflicts_with_all = ["value", "command"])]
     listen: bool,
     #[command(flatten)]
-    options: HoldArguments,
+    options: LockHoldArguments,
 }
 
 #[derive(Debug, Args)]
-struct HoldArguments {
+struct LockHoldArguments {
     /// For how long others wait if this program dies. A holder outlasts an outage of half as long:
     /// choose 40s to keep the command running through a failover of sites
     #[arg(long, env = "MAINSTAY_TTL", value_name = "TIME", default_value = "10s")]
@@ -182,7 +182,7 @@ async fn follow(name: String, client: &Client, output: Output) -> anyhow::Result
 /// Waits for the lock or leadership, and runs the command while it is held.
 async fn hold(
     waiting: BoxFuture<'_, Result<HeldLock, QueueError>>,
-    options: &HoldArguments,
+    options: &LockHoldArguments,
     output: Output,
 ) -> anyhow::Result<Exit> {
     let mut signals = Signals::new(&ENDING).context("listen for signals")?;

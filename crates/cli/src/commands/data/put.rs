@@ -33,19 +33,19 @@ pub(crate) struct PutArguments {
     #[arg(conflicts_with = "if_match")]
     create: bool,
     #[command(flatten)]
-    repeat: RepeatArguments,
+    repeat: IdempotencyArguments,
 }
 
 /// What makes a repeated write recognisable.
 #[derive(Debug, Args)]
-pub(crate) struct RepeatArguments {
+pub(crate) struct IdempotencyArguments {
     /// Idempotency key of 1 to 64 bytes: writes with the same one within 5 minutes are applied once
     /// [default: a new one]
     #[arg(long, env = "MAINSTAY_IDEMPOTENCY_KEY", value_name = "KEY")]
     idempotency_key: Option<String>,
 }
 
-impl RepeatArguments {
+impl IdempotencyArguments {
     /// The origin of the write. If the user gave no idempotency key, a new one is generated, so
     /// that the client can safely retry after a lost response.
     pub(crate) fn origin(self) -> Origin {

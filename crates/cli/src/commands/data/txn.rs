@@ -24,7 +24,7 @@ use mainstay_client::{
 use crate::{
     commands::data::{
         get::ConsistencyArgument,
-        put::{RepeatArguments, read_input},
+        put::{IdempotencyArguments, read_input},
     },
     exit::{Exit, UsageError},
     output::{Output, format::escaped, stdio::Screen},
@@ -59,7 +59,7 @@ pub(crate) struct TxnArguments {
     #[arg(long, env = "MAINSTAY_CONSISTENCY", value_enum, default_value_t, value_name = "KIND")]
     consistency: ConsistencyArgument,
     #[command(flatten)]
-    repeat: RepeatArguments,
+    repeat: IdempotencyArguments,
 }
 
 /// Exit code 3 means that a condition did not hold.

@@ -5,8 +5,8 @@ use std::{num::NonZero, thread, time::Duration};
 use anyhow::{Context, bail};
 use clap::Args;
 use mainstay_bench::{
-    Api, Mode, Network, PREFIX, Plan, Report, Watches, failover, interruption, measure, preload,
-    reach_etcd,
+    Api, Mode, Network, PREFIX, Plan, Report, WatchLoadOptions, failover, interruption, measure,
+    preload, reach_etcd,
 };
 use mainstay_client::Client;
 use mainstay_tls::Protocol;
@@ -134,7 +134,7 @@ fn plan(
         clients,
         connections,
         threads: threads.min(connections),
-        watches: Watches {
+        watches: WatchLoadOptions {
             writers: arguments.writers as usize,
             streams: arguments.streams.map_or(clients, |streams| clients.min(streams as usize)),
             one_key_each: arguments.one_key_each,

@@ -15,8 +15,8 @@ use mainstay_disaster_recovery::{Archive, ClusterName, Progress, Source, verify_
 use serde_json::json;
 
 use crate::{
-    commands::recovery::recover::Bar,
-    exit::{Exit, Refusal, UsageError},
+    commands::recovery::recover::RecoveryProgressBar,
+    exit::{CommandRefused, Exit, UsageError},
     output::{
         Output,
         format::{count, show_ms, show_time},
@@ -169,17 +169,17 @@ pub(crate) async fn archive_of(client: &Client) -> anyhow::Result<(String, Backu
     Ok((url_of(&backup.value)?, backup.value))
 }
 
-fn url_of(backup: &Backup) -> Result<String, Refusal> {
+fn url_of(backup: &Backup) -> Result<String, CommandRefused> {
     match (&backup.url, &backup.archive) {
         (Some(url), _) => Ok(url.clone()),
         (None, Some(place)) if place.starts_with("file://") => Ok(place.clone()),
         // Without its endpoint, signed requests would go to another service.
-        (None, Some(place)) => Err(Refusal(format!(
+        (None, Some(place)) => Err(CommandRefused(format!(
             "the cluster archives to {place}, and this node is too old to tell the settings of that \
              URL, such as its endpoint; give the whole URL with --from"
         ))),
         (None, None) => {
-            Err(Refusal("this cluster has no archive; name one with --from".to_owned()))
+            Err(CommandRefused("this cluster has no archive; name one with --from".to_owned()))
         }
     }
 }
@@ -238,7 +238,7 @@ async fn verify(
     current_chain: Option<String>,
     output: Output,
 ) -> anyhow::Result<Exit> {
-    let progress: Arc<dyn Progress> = Arc::new(Bar::default());
+    let progress: Arc<dyn Progress> = Arc::new(RecoveryProgressBar::default());
     let mut found = Box::pin(verify_archive(archive, &progress)).await?;
     let chains: Vec<_> = found.chains.iter().map(|id| format!("{id:016x}")).collect();
     if let Some(current) = current_chain.filter(|current| !chains.contains(current)) {

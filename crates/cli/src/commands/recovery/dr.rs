@@ -7,12 +7,12 @@ use std::{collections::BTreeMap, time::Duration};
 
 use clap::{Args, Subcommand};
 use futures_util::future::join_all;
-use mainstay_client::{Client, ClientOptions, SiteOrder, SitePlan, SiteRequest, SiteStatus};
+use mainstay_client::{Client, ClientOptions, SiteCommand, SitePlan, SiteRequest, SiteStatus};
 use serde_json::json;
 
 use crate::{
     commands::recovery::recover::is_confirmed,
-    exit::{Exit, Refusal},
+    exit::{CommandRefused, Exit},
     output::{
         Output,
         format::{legible_line, show_ms, show_time},
@@ -86,11 +86,11 @@ pub(crate) async fn run(
     let (order, DryRunArguments { dry_run }, force, yes) = match arguments.command {
         DrCommand::Status => return status(&sites, output),
         DrCommand::History => return history(&sites, output),
-        DrCommand::Switchover(rehearsal) => (SiteOrder::Switchover, rehearsal, false, true),
-        DrCommand::Failback(rehearsal) => (SiteOrder::Failback, rehearsal, false, true),
-        DrCommand::Drill(rehearsal) => (SiteOrder::Drill, rehearsal, false, true),
+        DrCommand::Switchover(rehearsal) => (SiteCommand::Switchover, rehearsal, false, true),
+        DrCommand::Failback(rehearsal) => (SiteCommand::Failback, rehearsal, false, true),
+        DrCommand::Drill(rehearsal) => (SiteCommand::Drill, rehearsal, false, true),
         DrCommand::Failover { rehearsal, force, yes } => {
-            (SiteOrder::Failover, rehearsal, force, yes)
+            (SiteCommand::Failover, rehearsal, force, yes)
         }
     };
     let is_fenced = |site: &SiteProbe| site.status.role == "fenced";
@@ -98,11 +98,11 @@ pub(crate) async fn run(
         let why = "a fenced cluster is among the endpoints, and a forced failover to it replaces the \
                    data of the others; nothing was done. Name only the endpoints of the site that \
                    is to take over";
-        return Err(Refusal(why.to_owned()).into());
+        return Err(CommandRefused(why.to_owned()).into());
     }
     // If no site has the required role, the first one is asked: its refusal says what to do.
     let is_meant = |site: &&SiteProbe| {
-        !is_fenced(site) && (site.status.role == "primary") != (order == SiteOrder::Failover)
+        !is_fenced(site) && (site.status.role == "primary") != (order == SiteCommand::Failover)
     };
     let newest = sites.iter().filter(is_meant).max_by_key(|site| site.status.epoch);
     let client = &newest.unwrap_or(&sites[0]).client;
@@ -110,7 +110,9 @@ pub(crate) async fn run(
         let plan = client.order_site(order, SiteRequest { dry_run: true, force }).await?.value;
         note(&describe(&plan));
         if !is_confirmed("Fail over")? {
-            return Err(Refusal("the answer was not yes: nothing was done".to_owned()).into());
+            return Err(
+                CommandRefused("the answer was not yes: nothing was done".to_owned()).into()
+            );
         }
     }
     let plan = client.order_site(order, SiteRequest { dry_run, force }).await?.value;

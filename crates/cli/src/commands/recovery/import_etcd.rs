@@ -14,9 +14,9 @@ use mainstay_client::{AuthChange, Client, Import};
 use mainstay_etcd::import::{ImportError, ImportProgress, ImportSource, Importer};
 use mainstay_tls::Protocol;
 
-use self::{interruption::Interruption, report::Report};
+use self::{interruption::InterruptListener, report::ImportReport};
 use crate::{
-    exit::{Exit, Refusal, Unavailable},
+    exit::{CommandRefused, Exit, ExternalServerUnavailable},
     flags::{
         cluster::{ClusterArguments, EndpointList},
         credentials::UserArgument,
@@ -107,9 +107,9 @@ pub(crate) async fn run(
         importer.read_users().await.map_err(classified)?;
     }
     // From here on a signal must not end the process before the spool is deleted.
-    let mut interruption = Interruption::listen()?;
+    let mut interruption = InterruptListener::listen()?;
     let data = interruption.or(importer.read().map_err(classified)).await?;
-    let mut report = Report::new(&importer.source_status, &data, &importer.users);
+    let mut report = ImportReport::new(&importer.source_status, &data, &importer.users);
     if !arguments.dry_run {
         interruption.or(importer.wait_for_format().map_err(classified)).await?;
         importer.begin().await.map_err(classified)?;
@@ -134,7 +134,7 @@ pub(crate) async fn run(
     Ok(Exit::Done)
 }
 
-fn print(report: &Report, output: Output) -> anyhow::Result<()> {
+fn print(report: &ImportReport, output: Output) -> anyhow::Result<()> {
     match output {
         Output::Simple | Output::Table => line(report.text().trim_end()),
         Output::Json => {
@@ -149,7 +149,7 @@ async fn abandon(client: &Client, output: Output) -> anyhow::Result<Exit> {
     let state = client.import_state().await?.value;
     if state.source.is_none() {
         let why = "no import is going on: there is nothing to abandon, and nothing was done";
-        return Err(Refusal(why.to_owned()).into());
+        return Err(CommandRefused(why.to_owned()).into());
     }
     let end = Import::End { after_revision: state.revision, revision: state.revision };
     let left = client.import(&end).await?.value;
@@ -195,8 +195,8 @@ fn show(bar: &ProgressBar, progress: ImportProgress<'_>, output: Output) {
 /// Converts an error to the type by which the exit code and the advice are chosen.
 fn classified(error: ImportError) -> anyhow::Error {
     match error {
-        ImportError::Refused(why) => Refusal(why).into(),
-        ImportError::Unavailable(why) => Unavailable(why).into(),
+        ImportError::Refused(why) => CommandRefused(why).into(),
+        ImportError::Unavailable(why) => ExternalServerUnavailable(why).into(),
         ImportError::Call(error) => error.into(),
         other => other.into(),
     }

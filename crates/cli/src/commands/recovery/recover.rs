@@ -27,7 +27,7 @@ use mainstay_disaster_recovery::{
 use mainstay_world::Net;
 
 use crate::{
-    exit::{Exit, Refusal, UsageError},
+    exit::{CommandRefused, Exit, UsageError},
     flags::cluster::ClusterArguments,
     output::{
         Output,
@@ -74,7 +74,7 @@ pub(crate) async fn run(
         let why = "with --output json nobody is asked: give --dry-run to look, or --yes to do it";
         return Err(UsageError(why.to_owned()).into());
     }
-    let progress: Arc<dyn Progress> = Arc::new(Bar::default());
+    let progress: Arc<dyn Progress> = Arc::new(RecoveryProgressBar::default());
     let survey = Survey::of(&arguments.data_dirs, &progress).await?;
     let findings = survey.findings();
     let best = &findings.folders[findings.best].path;
@@ -90,7 +90,9 @@ pub(crate) async fn run(
             note(&format!("warning: {refusal}; going on because of --force"));
         } else {
             let command = "mainstay recover --force";
-            return Err(Refusal(format!("{refusal}, or say {command} if you know better")).into());
+            return Err(
+                CommandRefused(format!("{refusal}, or say {command} if you know better")).into()
+            );
         }
     }
     if arguments.dry_run {
@@ -101,7 +103,7 @@ pub(crate) async fn run(
     }
     let question = format!("Make a new cluster in {}", into.display());
     if !arguments.yes && !is_confirmed(&question)? {
-        return Err(Refusal("the answer was not yes: nothing was done".to_owned()).into());
+        return Err(CommandRefused("the answer was not yes: nothing was done".to_owned()).into());
     }
     // Boxed, because the future contains a whole store.
     if let Some(name) = &arguments.name {
@@ -187,15 +189,15 @@ pub(crate) fn is_confirmed(what: &str) -> anyhow::Result<bool> {
 
 /// A progress bar on standard error, reused for one task after the other.
 #[derive(Default)]
-pub(crate) struct Bar(Mutex<Option<ProgressBar>>);
+pub(crate) struct RecoveryProgressBar(Mutex<Option<ProgressBar>>);
 
-impl Bar {
+impl RecoveryProgressBar {
     fn with(&self, act: impl FnOnce(&mut Option<ProgressBar>)) {
         act(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner));
     }
 }
 
-impl Progress for Bar {
+impl Progress for RecoveryProgressBar {
     fn begin(&self, what: String, bytes: u64) {
         let style = ProgressStyle::with_template("{msg} [{bar:40}] {bytes} of {total_bytes}")
             .expect("the template is a constant");

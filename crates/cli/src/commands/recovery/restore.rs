@@ -13,15 +13,17 @@ use std::{
 };
 
 use clap::Args;
-use mainstay_disaster_recovery::{ClusterName, Progress, Restoration, Source, Target, check_place};
+use mainstay_disaster_recovery::{
+    ClusterName, Progress, RestoredCluster, Source, Target, check_destination,
+};
 use mainstay_node::check_name;
 
 use crate::{
     commands::recovery::{
         backup::KeyFileArgument,
-        recover::{Bar, is_confirmed},
+        recover::{RecoveryProgressBar, is_confirmed},
     },
-    exit::{Exit, Refusal, UsageError},
+    exit::{CommandRefused, Exit, UsageError},
     flags::point_in_time::parse_point_in_time,
     output::{
         Output,
@@ -39,7 +41,7 @@ const NAME_DEFAULT: &str = "n1";
 )]
 pub(crate) struct RestoreArguments {
     #[command(flatten)]
-    source: SourceArguments,
+    source: RestoreSourceArguments,
     /// Where the new cluster's first node gets its data folder
     #[arg(long, value_name = "DIR", required_unless_present = "dry_run")]
     into: Option<PathBuf>,
@@ -59,7 +61,7 @@ pub(crate) struct RestoreArguments {
 
 /// Where and which state to restore.
 #[derive(Debug, Clone, Args)]
-pub(crate) struct SourceArguments {
+pub(crate) struct RestoreSourceArguments {
     /// The archive, by its URL or folder, or a file of `mainstay` or `etcdctl snapshot save`
     #[arg(long, value_name = "URL|FILE")]
     pub(crate) from: String,
@@ -76,16 +78,16 @@ pub(crate) struct SourceArguments {
     pub(crate) key_file: KeyFileArgument,
 }
 
-impl SourceArguments {
+impl RestoreSourceArguments {
     /// Restores the wanted state in memory.
     pub(crate) async fn restore(
         &self,
         progress: &Arc<dyn Progress>,
-    ) -> anyhow::Result<Restoration> {
+    ) -> anyhow::Result<RestoredCluster> {
         let keys = self.key_file.read()?;
         match Source::find(&self.from, self.cluster, &keys).await? {
             Source::Archive(archive) => {
-                Ok(Restoration::of_archive(&archive, self.target(), progress).await?)
+                Ok(RestoredCluster::of_archive(&archive, self.target(), progress).await?)
             }
             Source::File(_path) if self.target() != Target::Newest => {
                 let why = "a file has one state only: leave out --revision and --time, or give an \
@@ -93,7 +95,7 @@ impl SourceArguments {
                 Err(UsageError(why.to_owned()).into())
             }
             Source::File(path) => {
-                Ok(Restoration::of_file(&path, &keys, etcd_database::read, progress)?)
+                Ok(RestoredCluster::of_file(&path, &keys, etcd_database::read, progress)?)
             }
         }
     }
@@ -116,9 +118,9 @@ pub(crate) async fn run(arguments: RestoreArguments, output: Output) -> anyhow::
         mainstay_world::lower_priority();
     }
     if let Some(into) = &arguments.into {
-        check_place(into)?;
+        check_destination(into)?;
     }
-    let progress: Arc<dyn Progress> = Arc::new(Bar::default());
+    let progress: Arc<dyn Progress> = Arc::new(RecoveryProgressBar::default());
     // Boxed, because the futures contain a whole store.
     let restoration = Box::pin(arguments.source.restore(&progress)).await?;
     let restored = restoration.summary().clone();
@@ -134,7 +136,7 @@ pub(crate) async fn run(arguments: RestoreArguments, output: Output) -> anyhow::
     };
     let question = format!("Make a new cluster in {}", into.display());
     if !arguments.yes && !is_confirmed(&question)? {
-        return Err(Refusal("the answer was not yes: nothing was done".to_owned()).into());
+        return Err(CommandRefused("the answer was not yes: nothing was done".to_owned()).into());
     }
     let name = arguments.name.unwrap_or_else(|| name_for(into));
     check_name("name", &name)?;

@@ -14,16 +14,16 @@ use mainstay_client::{
     command::KeyRange,
     difference::{Change, Difference, Outcome},
 };
-use mainstay_disaster_recovery::{ClusterName, Progress, Restoration};
+use mainstay_disaster_recovery::{ClusterName, Progress, RestoredCluster};
 use serde_json::json;
 
 use crate::{
     commands::recovery::{
         backup::{KeyFileArgument, archive_of},
-        recover::{Bar, is_confirmed},
-        restore::SourceArguments,
+        recover::{RecoveryProgressBar, is_confirmed},
+        restore::RestoreSourceArguments,
     },
-    exit::{Exit, Refusal, UsageError},
+    exit::{CommandRefused, Exit, UsageError},
     flags::point_in_time::parse_point_in_time,
     output::{
         Output,
@@ -112,7 +112,7 @@ pub(crate) async fn run(
     }
     let is_asked = !arguments.dry_run && !arguments.yes && !difference.changes.is_empty();
     if is_asked && !is_confirmed("Write this difference")? {
-        return Err(Refusal("the answer was not yes: nothing was done".to_owned()).into());
+        return Err(CommandRefused("the answer was not yes: nothing was done".to_owned()).into());
     }
     let outcome = if arguments.dry_run {
         Outcome::default()
@@ -200,8 +200,8 @@ async fn old_pairs(
         }
     };
     let key_file = arguments.key_file.clone();
-    let source = SourceArguments { from, cluster, revision, time, key_file };
-    let progress: Arc<dyn Progress> = Arc::new(Bar::default());
+    let source = RestoreSourceArguments { from, cluster, revision, time, key_file };
+    let progress: Arc<dyn Progress> = Arc::new(RecoveryProgressBar::default());
     let restoration = Box::pin(source.restore(&progress)).await?;
     pairs_of(&restoration, arguments)
 }
@@ -212,7 +212,7 @@ fn is_compacted(error: &CallError) -> bool {
 
 /// The pairs of a restored state.
 fn pairs_of(
-    restoration: &Restoration,
+    restoration: &RestoredCluster,
     arguments: &RestoreKeysArguments,
 ) -> anyhow::Result<(Pairs, u64)> {
     let mut pairs = Pairs::new();

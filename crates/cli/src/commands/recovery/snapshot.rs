@@ -20,7 +20,7 @@ use serde_json::json;
 
 use crate::{
     commands::{data::get::ConsistencyArgument, recovery::backup::KeyFileArgument},
-    exit::{Exit, Refusal},
+    exit::{CommandRefused, Exit},
     output::{
         Output,
         format::show_time,
@@ -86,7 +86,7 @@ async fn save(
     if fs::symlink_metadata(path).is_ok() {
         return Err(taken(path).into());
     }
-    let unfinished = Unfinished::new(path);
+    let unfinished = TemporarySnapshotFile::new(path);
     let write = || format!("write {}", unfinished.path.display());
     let mut file = unfinished.create().with_context(write)?;
     let mut stream = client.snapshot(consistency).await?;
@@ -127,16 +127,16 @@ async fn save(
     Ok(status)
 }
 
-fn taken(path: &Path) -> Refusal {
-    Refusal(format!("{} exists already; nothing was saved, give a new name", path.display()))
+fn taken(path: &Path) -> CommandRefused {
+    CommandRefused(format!("{} exists already; nothing was saved, give a new name", path.display()))
 }
 
 /// The file under its temporary name, which is removed in the end.
-struct Unfinished {
+struct TemporarySnapshotFile {
     path: PathBuf,
 }
 
-impl Unfinished {
+impl TemporarySnapshotFile {
     fn new(path: &Path) -> Self {
         let mut name = path.file_name().unwrap_or_default().to_os_string();
         name.push(format!(".{}.unfinished", std::process::id()));
@@ -151,7 +151,7 @@ impl Unfinished {
     }
 }
 
-impl Drop for Unfinished {
+impl Drop for TemporarySnapshotFile {
     fn drop(&mut self) {
         let _gone = fs::remove_file(&self.path);
     }

@@ -70,14 +70,14 @@ fn status(id: u64) -> Told {
     }
 }
 
-fn examined(change: impl FnOnce(&mut [Told])) -> Examined {
+fn examined(change: impl FnOnce(&mut [Told])) -> ClusterProbe {
     let mut status: Vec<Told> = (1..=3).map(status).collect();
     change(&mut status);
     let asked = status.into_iter().map(|status| Asked {
         endpoint: format!("http://n{}:2379", status.node.id),
         told: Ok(status),
     });
-    Examined { asked: asked.collect(), now_ms: 1_000_000_000 }
+    ClusterProbe { asked: asked.collect(), now_ms: 1_000_000_000 }
 }
 
 /// The worst verdict of a check.
@@ -206,7 +206,7 @@ fn a_silent_endpoint_fails_and_a_member_that_was_not_asked_warns() {
     });
     unknown.asked.pop();
     assert_eq!(verdict(&judge(&unknown), "reach"), Verdict::Warn);
-    let nobody = Examined {
+    let nobody = ClusterProbe {
         asked: vec![Asked { endpoint: "http://a".to_owned(), told: Err("no".to_owned()) }],
         now_ms: 0,
     };

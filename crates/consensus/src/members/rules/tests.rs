@@ -103,7 +103,7 @@ fn force_lowers_the_failures_tolerated_and_never_breaks_the_quorum() {
     let decision =
         decide(&cluster(3, &[], 0), &ChangeRequest::Remove(3), true).expect("it is forced");
     assert_eq!((decision.before, decision.after), (1, 0));
-    assert_eq!(decision.plan, ChangePlan::Remove { id: 3, voter: true, leads: false });
+    assert_eq!(decision.plan, MembershipPlan::Remove { id: 3, voter: true, leads: false });
     assert_eq!(refusal(&cluster(3, &[3], 0), &ChangeRequest::Remove(2), true), "breaks_quorum");
     assert_eq!(refusal(&cluster(1, &[], 0), &ChangeRequest::Remove(1), true), "last_voter");
     assert_eq!(refusal(&cluster(3, &[], 0), &ChangeRequest::Remove(99), true), "removed");
@@ -114,12 +114,12 @@ fn a_learner_can_always_be_removed_and_a_leader_hands_over_first() {
     let view = cluster(3, &[3, 11], 2);
     for id in [11, 12] {
         let decision = decide(&view, &ChangeRequest::Remove(id), false).expect("it is granted");
-        assert_eq!(decision.plan, ChangePlan::Remove { id, voter: false, leads: false });
+        assert_eq!(decision.plan, MembershipPlan::Remove { id, voter: false, leads: false });
         assert_eq!((decision.before, decision.after), (0, 0));
     }
     let decision =
         decide(&cluster(4, &[], 0), &ChangeRequest::Remove(1), false).expect("it is granted");
-    assert_eq!(decision.plan, ChangePlan::Remove { id: 1, voter: true, leads: true });
+    assert_eq!(decision.plan, MembershipPlan::Remove { id: 1, voter: true, leads: true });
 }
 
 #[test]
@@ -129,7 +129,7 @@ fn a_learner_is_promoted_only_if_it_responds_and_keeps_up() {
     assert_eq!(after(&cluster(4, &[], 1), &ChangeRequest::Promote(11)), (1, 2));
     assert_eq!(after(&cluster(3, &[3], 1), &ChangeRequest::Promote(11)), (0, 0));
     let twice = decide(&view, &ChangeRequest::Promote(3), false).expect("a voter is one already");
-    assert_eq!(twice.plan, ChangePlan::Nothing);
+    assert_eq!(twice.plan, MembershipPlan::Nothing);
     let learner = view.members.get_mut(&11).expect("there is one");
     learner.not_ready_reason = Some("it is 7 log entries behind".to_owned());
     let lagging = decide(&view, &ChangeRequest::Promote(11), true).expect_err("it lags");
@@ -146,12 +146,12 @@ fn a_node_with_the_name_of_a_dead_member_replaces_it_in_one_change() {
     let new = candidate(20, "n3", "h3:1");
     let decision = decide(&view, &ChangeRequest::Add(new.clone()), false).expect("it is granted");
     let (record, instead_of) = (new.record.clone(), BTreeSet::new());
-    assert_eq!(decision.plan, ChangePlan::Add { record, instead_of, replaces: Some(3) });
+    assert_eq!(decision.plan, MembershipPlan::Add { record, instead_of, replaces: Some(3) });
     // It is a learner now, and keeps up.
     let learner = MemberView { record: new.record, responds: true, not_ready_reason: None };
     view.members.insert(20, learner);
     let decision = decide(&view, &ChangeRequest::Promote(20), false).expect("it is granted");
-    assert_eq!(decision.plan, ChangePlan::Promote { id: 20, replaces: Some(3) });
+    assert_eq!(decision.plan, MembershipPlan::Promote { id: 20, replaces: Some(3) });
     assert_eq!((decision.before, decision.after), (0, 1));
     assert_eq!(view.voters_after(&decision.plan), BTreeSet::from([1, 2, 20]));
     // The replacement loses its disk too before it is promoted: a third node replaces it as a
@@ -160,7 +160,7 @@ fn a_node_with_the_name_of_a_dead_member_replaces_it_in_one_change() {
     let third = candidate(21, "n3", "h3:1");
     let decision = decide(&view, &ChangeRequest::Add(third.clone()), false).expect("it is granted");
     let (record, instead_of) = (third.record, BTreeSet::from([20]));
-    assert_eq!(decision.plan, ChangePlan::Add { record, instead_of, replaces: Some(3) });
+    assert_eq!(decision.plan, MembershipPlan::Add { record, instead_of, replaces: Some(3) });
     // If the old voter comes back after all, it is not replaced.
     view.members.get_mut(&20).expect("there is one").responds = true;
     view.members.get_mut(&3).expect("there is one").responds = true;
@@ -198,11 +198,14 @@ fn a_node_that_may_not_join_gets_the_reason() {
 fn joining_twice_changes_nothing_and_a_moved_member_is_updated() {
     let view = cluster(3, &[], 1);
     let again = ChangeRequest::Add(JoiningNode { cluster_id: 7, ..candidate(11, "n11", "h11:1") });
-    assert_eq!(decide(&view, &again, false).expect("it is so already").plan, ChangePlan::Nothing);
+    assert_eq!(
+        decide(&view, &again, false).expect("it is so already").plan,
+        MembershipPlan::Nothing
+    );
     let moved = candidate(11, "n11", "h12:1").record;
     let decision =
         decide(&view, &ChangeRequest::Describe(moved.clone()), false).expect("it is granted");
-    assert_eq!(decision.plan, ChangePlan::Describe(moved));
+    assert_eq!(decision.plan, MembershipPlan::Describe(moved));
     let onto_another = candidate(11, "n11", "h2:1").record;
     assert_eq!(refusal(&view, &ChangeRequest::Describe(onto_another), true), "address_taken");
     let renamed = candidate(11, "n12", "h11:1").record;
@@ -255,22 +258,22 @@ fn any_change() -> impl Strategy<Value = ChangeRequest> {
 }
 
 /// The cluster after the plan.
-fn executed(mut view: ClusterView, plan: &ChangePlan) -> ClusterView {
+fn executed(mut view: ClusterView, plan: &MembershipPlan) -> ClusterView {
     view.voters = vec![view.voters_after(plan)];
     match plan {
-        ChangePlan::Nothing => {}
-        ChangePlan::Add { record, instead_of, .. } => {
+        MembershipPlan::Nothing => {}
+        MembershipPlan::Add { record, instead_of, .. } => {
             view.members.retain(|id, _member| !instead_of.contains(id));
             let new = MemberView { record: record.clone(), responds: true, not_ready_reason: None };
             view.members.insert(record.folder_id, new);
         }
-        ChangePlan::Promote { replaces, .. } => {
+        MembershipPlan::Promote { replaces, .. } => {
             view.members.retain(|id, _member| Some(*id) != *replaces);
         }
-        ChangePlan::Remove { id, .. } => {
+        MembershipPlan::Remove { id, .. } => {
             view.members.remove(id);
         }
-        ChangePlan::Describe(record) => {
+        MembershipPlan::Describe(record) => {
             let member = view.members.get_mut(&record.folder_id).expect("it is a member");
             member.record = record.clone();
         }
@@ -320,7 +323,7 @@ proptest! {
     ) {
         let Ok(decision) = decide(&view, &ChangeRequest::Promote(id), force) else { return Ok(()) };
         let member = &view.members[&id];
-        let granted = matches!(decision.plan, ChangePlan::Promote { .. });
+        let granted = matches!(decision.plan, MembershipPlan::Promote { .. });
         prop_assert!(!granted || member.responds && member.not_ready_reason.is_none());
     }
 }

@@ -10,7 +10,7 @@ pub struct AutopilotState {
     /// The leader, whose view this is.
     pub leader: u64,
     /// The recommended actions, including waiting.
-    pub advice: Vec<Advice>,
+    pub advice: Vec<Recommendation>,
     /// What that node decided as a leader, newest first.
     pub decisions: Vec<AutopilotDecision>,
 }
@@ -23,14 +23,14 @@ pub struct AutopilotDecision {
     /// Its term.
     pub term: u64,
     /// What was to be done, and why.
-    pub advice: Advice,
+    pub advice: Recommendation,
     /// The outcome: failures tolerated before and after, or why it was not done.
     pub outcome: Result<(i64, i64), String>,
 }
 
 /// What is to be done about one member, and why.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Advice {
+pub struct Recommendation {
     /// What is to be done.
     pub action: AutopilotAction,
     /// The member.

@@ -10,7 +10,7 @@ use crate::status::MemberRecord;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberRequest {
     /// The requested change.
-    pub wish: MemberWish,
+    pub operation: MemberOperation,
     /// Whether fewer failures may be tolerated afterwards.
     pub force: bool,
     /// Whether to return the plan without executing it.
@@ -19,7 +19,7 @@ pub struct MemberRequest {
 
 /// The membership changes that can be requested.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum MemberWish {
+pub enum MemberOperation {
     /// The node at a peer address is to become a learner; it replaces the member of its name that
     /// does not respond.
     Add {

@@ -239,7 +239,7 @@ impl MembershipError {
 
     /// Whether the refusal is transient: a later retry may succeed without any intervention.
     #[must_use]
-    pub const fn passes(&self) -> bool {
+    pub const fn is_transient(&self) -> bool {
         matches!(
             self,
             Self::NoLeader

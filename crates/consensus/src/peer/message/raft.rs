@@ -18,12 +18,12 @@ pub(crate) struct AppendRequest {
     /// The leader's vote.
     pub(crate) vote: Vote,
     prev_log_id: Option<LogId>,
-    entries: Vec<(LogId, Payload)>,
+    entries: Vec<(LogId, EntryPayloadMessage)>,
     leader_commit: Option<LogId>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-enum Payload {
+enum EntryPayloadMessage {
     Blank,
     Envelope(Bytes),
     Membership(Membership),
@@ -34,9 +34,11 @@ impl From<raft::AppendEntriesRequest<TypeConfig>> for AppendRequest {
         let raft::AppendEntriesRequest { vote, prev_log_id, entries, leader_commit } = request;
         let entry = |type_config::Entry { log_id, payload }| {
             let payload = match payload {
-                EntryPayload::Blank => Payload::Blank,
-                EntryPayload::Normal(envelope) => Payload::Envelope(envelope.0),
-                EntryPayload::Membership(members) => Payload::Membership(Membership(members)),
+                EntryPayload::Blank => EntryPayloadMessage::Blank,
+                EntryPayload::Normal(envelope) => EntryPayloadMessage::Envelope(envelope.0),
+                EntryPayload::Membership(members) => {
+                    EntryPayloadMessage::Membership(Membership(members))
+                }
             };
             (log_id.into(), payload)
         };
@@ -51,11 +53,13 @@ impl From<raft::AppendEntriesRequest<TypeConfig>> for AppendRequest {
 
 impl From<AppendRequest> for raft::AppendEntriesRequest<TypeConfig> {
     fn from(request: AppendRequest) -> Self {
-        let entry = |(log_id, payload): (LogId, Payload)| {
+        let entry = |(log_id, payload): (LogId, EntryPayloadMessage)| {
             let payload = match payload {
-                Payload::Blank => EntryPayload::Blank,
-                Payload::Envelope(bytes) => EntryPayload::Normal(EncodedEnvelope(bytes)),
-                Payload::Membership(members) => EntryPayload::Membership(members.0),
+                EntryPayloadMessage::Blank => EntryPayload::Blank,
+                EntryPayloadMessage::Envelope(bytes) => {
+                    EntryPayload::Normal(EncodedEnvelope(bytes))
+                }
+                EntryPayloadMessage::Membership(members) => EntryPayload::Membership(members.0),
             };
             type_config::Entry::new(log_id.into(), payload)
         };

@@ -181,7 +181,8 @@ fn the_messages_that_change_members_have_golden_bytes() {
     let golden = [&[5, 7, 9], RECORD, &[1, 1, b'a', 1, b'h', 2, 3, 1]].concat();
     assert_golden(&PeerResponse::Bootstrap(state), &golden);
 
-    let request = MemberRequest { wish: MemberWish::Remove { id: 7 }, force: true, dry_run: false };
+    let request =
+        MemberRequest { wish: MemberOperation::Remove { id: 7 }, force: true, dry_run: false };
     assert_golden(&PeerRequest::ChangeMembers(request), &[11, 2, 7, 1, 0]);
     let change = MemberChange {
         kind: MemberChangeKind::Removed,

@@ -1,7 +1,7 @@
 //! The states of the archiver loop and their transitions, without I/O or clock.
 //!
 //! Three state machines run side by side: [`ChainState`] says where the next segment goes,
-//! [`StoreRegistration`] whether the store may be written, and [`StallWatch`] whether a follower
+//! [`BucketRegistration`] whether the store may be written, and [`ArchiveStallTimer`] whether a follower
 //! writes in place of the leader.
 //!
 //! ```text
@@ -121,7 +121,7 @@ impl ChainState {
 
 /// Whether the witness knows the store that this node writes to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum StoreRegistration {
+pub(super) enum BucketRegistration {
     /// The site record was not read yet.
     Unchecked,
     /// The witness has to learn of a change.
@@ -132,7 +132,7 @@ pub(super) enum StoreRegistration {
     Recorded,
 }
 
-impl StoreRegistration {
+impl BucketRegistration {
     pub(super) const fn allows_writing(self) -> bool {
         matches!(self, Self::Reported | Self::Recorded)
     }
@@ -140,7 +140,7 @@ impl StoreRegistration {
 
 /// Measures how long the chain has stood still while writes wait.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum StallWatch {
+pub(super) enum ArchiveStallTimer {
     /// Nothing is measured: at the start, and after a failure, which may be that of every node.
     Idle,
     /// The segment `number` has been the newest `since` then.
@@ -149,7 +149,7 @@ pub(super) enum StallWatch {
     StandingIn { number: u64, since: Instant },
 }
 
-impl StallWatch {
+impl ArchiveStallTimer {
     /// Returns since when the chain has stalled at the segment `newest`; `now` if no write waits.
     pub(super) fn observe(&mut self, newest: u64, is_behind: bool, now: Instant) -> Instant {
         match self {
@@ -215,7 +215,7 @@ mod tests {
     async fn a_stall_lasts_while_writes_wait_at_the_same_segment() {
         let start = Instant::now();
         let [first, second, third, fourth] = [0, 1, 2, 3].map(|s| start + Duration::from_secs(s));
-        let mut watch = StallWatch::Idle;
+        let mut watch = ArchiveStallTimer::Idle;
         assert_eq!(watch.observe(7, true, first), first);
         assert_eq!(watch.observe(7, true, second), first);
         watch.set_standing_in(true);

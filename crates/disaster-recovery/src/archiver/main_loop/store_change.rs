@@ -16,7 +16,7 @@ use crate::{
     archiver::{
         main_loop::{
             ArchiverLoop, ArchivingError,
-            state::{ChainState, StoreRegistration},
+            state::{BucketRegistration, ChainState},
         },
         writer_identity::identity,
     },
@@ -39,9 +39,9 @@ impl ArchiverLoop {
             return Ok(false);
         }
         let could_write = self.chain.registration.allows_writing();
-        if self.chain.registration == StoreRegistration::Unchecked {
+        if self.chain.registration == BucketRegistration::Unchecked {
             if self.site_record().exists(archive).await? {
-                self.chain.registration = StoreRegistration::Recorded;
+                self.chain.registration = BucketRegistration::Recorded;
             } else {
                 self.begin_store_change();
             }
@@ -49,7 +49,7 @@ impl ArchiverLoop {
         if self.chain.registration.allows_writing() && self.inputs.is_other_store {
             self.begin_store_change();
         }
-        if let StoreRegistration::Reporting { change, since } = self.chain.registration {
+        if let BucketRegistration::Reporting { change, since } = self.chain.registration {
             let needs_report = has_witness
                 && self.inputs.reported_change != Some(change)
                 && !sabotage::hides_store_change(&self.shared.options.buggify);
@@ -57,13 +57,13 @@ impl ArchiverLoop {
                 let is_late = since.elapsed() > REPORT_WAIT_MAX;
                 return if is_late { Err(ArchivingError::Unreported) } else { Ok(false) };
             }
-            self.chain.registration = StoreRegistration::Reported;
+            self.chain.registration = BucketRegistration::Reported;
         }
-        if self.chain.registration == StoreRegistration::Reported
+        if self.chain.registration == BucketRegistration::Reported
             && self.chain.state.tail().is_some()
         {
             self.site_record().write(archive).await?;
-            self.chain.registration = StoreRegistration::Recorded;
+            self.chain.registration = BucketRegistration::Recorded;
             self.publish(|state| state.store_change = None);
         }
         if let Some(at) = self.chain.polled_at.filter(|_at| !could_write) {
@@ -74,7 +74,7 @@ impl ArchiverLoop {
 
     /// Checks that the record is still there, if it was.
     pub(super) async fn check_record(&mut self, archive: &Archive) -> Result<(), ArchivingError> {
-        if self.chain.registration == StoreRegistration::Recorded
+        if self.chain.registration == BucketRegistration::Recorded
             && !self.site_record().exists(archive).await?
         {
             self.on_record_lost();
@@ -89,7 +89,7 @@ impl ArchiverLoop {
 
     fn begin_store_change(&mut self) {
         let change = world::random_u64();
-        self.chain.registration = StoreRegistration::Reporting { change, since: Instant::now() };
+        self.chain.registration = BucketRegistration::Reporting { change, since: Instant::now() };
         if self.consensus.gate().rules().has_witness {
             self.publish(|state| state.store_change = Some(change));
             self.update_gate(|facts| facts.contact_at = None);

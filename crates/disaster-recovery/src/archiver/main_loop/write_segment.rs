@@ -20,7 +20,7 @@ use crate::{
     archiver::{
         main_loop::{
             ArchiverLoop, ArchivingError, PAUSE_MIN, STEP_INTERVAL_MAX,
-            state::{ChainState, StoreRegistration},
+            state::{BucketRegistration, ChainState},
         },
         segment_builder::{are_only_ticks, cut_at_checkpoint, point_after},
     },
@@ -136,7 +136,7 @@ impl ArchiverLoop {
             return Ok(Duration::ZERO);
         }
         self.record_complete(&newest, started);
-        let is_recorded = self.chain.registration == StoreRegistration::Recorded;
+        let is_recorded = self.chain.registration == BucketRegistration::Recorded;
         Ok(if is_recorded { interval.saturating_sub(started.elapsed()) } else { Duration::ZERO })
     }
 
@@ -178,7 +178,7 @@ impl ArchiverLoop {
         let (number, segment, started) = (segment.number, &Arc::new(segment), Instant::now());
         // A put succeeds in any store; the record shows that it is still the same one.
         let record =
-            (self.chain.registration == StoreRegistration::Recorded).then(|| self.site_record());
+            (self.chain.registration == BucketRegistration::Recorded).then(|| self.site_record());
         let is_same_store = async {
             match record {
                 Some(record) => record.exists(archive).await,

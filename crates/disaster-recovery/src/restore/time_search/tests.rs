@@ -5,14 +5,14 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use mainstay_kv::{Chain, Command, ENVELOPE_FORMAT, Proposal, Put, Stamp, Store};
 use mainstay_storage::{Identity, LogEntry, LogPosition};
-use mainstay_world::MemoryObjects;
+use mainstay_world::MemoryObjectStore;
 
 use crate::{
     archive::{
-        base::{Base, BasePart, PartBuffer},
+        base::{Base, BasePart, SnapshotPartBuffer},
         lineage::chain_after,
         object_names::BaseName,
-        point::StoreState,
+        point::StoreFingerprint,
         segment::{ChainEnd, ChainEndKind},
         tail::ChainTail,
     },
@@ -34,7 +34,7 @@ struct ArchivingCluster {
 
 impl ArchivingCluster {
     async fn begin() -> Self {
-        let archive = Archive::new(Arc::new(MemoryObjects::default()), 1).without_patience();
+        let archive = Archive::new(Arc::new(MemoryObjectStore::default()), 1).without_retries();
         let start_ms = world::wall_clock_ms() - 3_600_000;
         let first = archive.clone();
         let mut own = Self { first, archive, store: Store::new(), tail: None, start_ms, writes: 0 };
@@ -48,7 +48,7 @@ impl ArchivingCluster {
 
     fn point(&self) -> Point {
         let Self { store, writes, .. } = self;
-        let state = Some(StoreState { revision: store.revision(), hash: store.hash() });
+        let state = Some(StoreFingerprint { revision: store.revision(), hash: store.hash() });
         let position = LogPosition { index: *writes, term: 1 };
         Point { position, sequence: store.sequence(), wall_ms: store.wall_ms(), state }
     }
@@ -89,7 +89,7 @@ impl ArchivingCluster {
     async fn base(&mut self) -> BaseName {
         let (at, names) = (self.point(), self.archive.names());
         let name = BaseName { index: at.position.index, wall_ms: at.wall_ms, upload: 0 };
-        let (mut walk, mut buffer) = (self.store.snapshot_begin(), PartBuffer::default());
+        let (mut walk, mut buffer) = (self.store.snapshot_begin(), SnapshotPartBuffer::default());
         while let Some(chunk) = self.store.snapshot_next(&mut walk, 1 << 16) {
             assert_eq!(buffer.push(&chunk), None, "one part is enough");
         }

@@ -17,8 +17,8 @@ use crate::{
     sites::{
         SiteView, Sites,
         witness::{
-            Permit, PermitChange, ReportedSegment, SiteReport, StoreProof, Witness, WitnessError,
-            WitnessState,
+            PrimaryPermit, PrimaryPermitChange, ReportedSegment, SharedBucketProof, SiteReport,
+            Witness, WitnessError, WitnessState,
         },
     },
 };
@@ -62,8 +62,8 @@ impl PrimaryReporter {
         &mut self,
         view: &SiteView,
         state: &WitnessState,
-        held: Option<Permit>,
-    ) -> PermitChange {
+        held: Option<PrimaryPermit>,
+    ) -> PrimaryPermitChange {
         let ttl = self.sites.options.permit_ttl;
         let is_announced =
             state.report_of(view.identity.cluster_id, view.chain.epoch).is_some_and(|last| {
@@ -73,9 +73,9 @@ impl PrimaryReporter {
         *announced = is_announced.then(|| announced.unwrap_or_else(Instant::now));
         match held.map(|permit| Duration::from_millis(permit.ttl_ms)).zip(*announced) {
             Some((old, since)) if old != ttl && since.elapsed() > 2 * old => {
-                PermitChange::Take(ttl)
+                PrimaryPermitChange::Take(ttl)
             }
-            _ => PermitChange::Keep,
+            _ => PrimaryPermitChange::Keep,
         }
     }
 
@@ -87,7 +87,7 @@ impl PrimaryReporter {
         &mut self,
         view: &SiteView,
         state: &WitnessState,
-        permit: PermitChange,
+        permit: PrimaryPermitChange,
     ) -> Result<bool, WitnessError> {
         assert!(view.is_leader, "only the leader reports");
         let last = state.report_of(view.identity.cluster_id, view.chain.epoch);
@@ -117,7 +117,7 @@ impl PrimaryReporter {
                 .max_by_key(|s| s.number),
             proof,
             permit_ttl_ms: Some(whole_ms(self.sites.options.permit_ttl)),
-            yields: permit == PermitChange::Keep && self.yields(view, state),
+            yields: permit == PrimaryPermitChange::Keep && self.yields(view, state),
             ..self.sites.report(view)
         };
         if !self
@@ -167,7 +167,7 @@ impl PrimaryReporter {
         view: &SiteView,
         state: &WitnessState,
         last: Option<&SiteReport>,
-    ) -> Option<StoreProof> {
+    ) -> Option<SharedBucketProof> {
         let is_same_store = |last: &&SiteReport| {
             last.store == Some(self.sites.store())
                 || sabotage::hides_store_change(&self.sites.options.buggify)
@@ -193,7 +193,7 @@ impl PrimaryReporter {
         match world::timeout(PROOF_TIMEOUT, self.sites.archive(view.chain.id).has_marker(&name))
             .await
         {
-            Ok(Ok(is_read)) => Some(StoreProof { is_read, ..written }),
+            Ok(Ok(is_read)) => Some(SharedBucketProof { is_read, ..written }),
             _unknown => known,
         }
     }

@@ -8,7 +8,7 @@ use mainstay_kv::{
 
 use crate::db_file::{
     reader::*,
-    writer::{DatabasePlanner, DatabaseWriter, FileMetadata},
+    writer::{DatabaseMetadata, DatabasePlanner, DatabaseWriter},
 };
 
 struct Memory(Vec<u8>);
@@ -27,7 +27,7 @@ impl Source for Memory {
 /// The file of a store, as an etcd client gets it.
 fn file(store: &mut Store) -> Vec<u8> {
     let mut walk = store.history_begin();
-    let mut planner = DatabasePlanner::new(FileMetadata::new(&walk, 77, 5));
+    let mut planner = DatabasePlanner::new(DatabaseMetadata::new(&walk, 77, 5));
     while store
         .history_next(&mut walk, 1_000, |version| planner.version(version))
         .expect("is whole")

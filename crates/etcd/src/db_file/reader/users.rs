@@ -8,7 +8,7 @@
 use std::{collections::BTreeMap, io};
 
 use bytes::Bytes;
-use mainstay_bbolt::{FileReader, Source};
+use mainstay_bbolt::{FileBytes, FileReader};
 use mainstay_etcd_protocol::authpb::{self, permission::Type};
 use mainstay_kv::{AuthCommand, Command, auth::Secret};
 use mainstay_world::secret_bytes;
@@ -71,7 +71,7 @@ impl SavedUsers {
     /// # Errors
     /// [`SavedDatabaseError`].
     pub fn read(
-        source: impl Source<Error = io::Error>,
+        source: impl FileBytes<Error = io::Error>,
         len: u64,
     ) -> Result<Self, SavedDatabaseError> {
         let (mut file, _had_hash) = open(source, len)?;
@@ -79,7 +79,7 @@ impl SavedUsers {
     }
 
     /// Adds the roles and users of a file to a store, and enables authentication if it was.
-    pub(crate) fn add<S: Source<Error = io::Error>>(
+    pub(crate) fn add<S: FileBytes<Error = io::Error>>(
         file: &mut FileReader<S>,
         store: &mut StoreBuilder,
     ) -> Result<Self, SavedDatabaseError> {
@@ -192,7 +192,7 @@ fn quoted(bytes: &[u8]) -> String {
 }
 
 /// The messages in the rows of a bucket; none if it is missing.
-fn rows<M: Message + Default, S: Source<Error = io::Error>>(
+fn rows<M: Message + Default, S: FileBytes<Error = io::Error>>(
     file: &mut FileReader<S>,
     bucket: &'static str,
 ) -> Result<Vec<M>, SavedDatabaseError> {

@@ -19,7 +19,7 @@ const SLICE_BYTES: usize = 256 * 1024;
 const EMPTY_HASH: u32 = 1_084_519_789;
 
 /// A hash and the revisions that it covers.
-pub(crate) struct KeyHash {
+pub(crate) struct HashKvResult {
     pub(crate) hash: u32,
     pub(crate) revision: u64,
     pub(crate) compact_revision: u64,
@@ -33,7 +33,7 @@ pub(crate) async fn key_hash(
     authorized: &Authorized<'_>,
     revision: u64,
     deadline: Instant,
-) -> Result<KeyHash, Status> {
+) -> Result<HashKvResult, Status> {
     let (present, compact_revision) =
         authorized.store(|store| (store.revision(), store.compact_revision()));
     let revision = if revision == 0 { present } else { revision };
@@ -74,7 +74,7 @@ pub(crate) async fn key_hash(
         yield_until(deadline).await?;
     }
     let hash = if hash == 0 { EMPTY_HASH } else { hash };
-    Ok(KeyHash { hash, revision, compact_revision })
+    Ok(HashKvResult { hash, revision, compact_revision })
 }
 
 /// Lets other tasks use the store.

@@ -10,14 +10,14 @@ use bytes::{Bytes, BytesMut};
 use futures_util::stream;
 use mainstay_consensus::HistoryError;
 use mainstay_etcd_protocol::etcdserverpb::{SnapshotRequest, SnapshotResponse};
-use mainstay_service::{DoorError, HistoryReader, RequestContext};
+use mainstay_service::{HistoryReader, RequestContext, ServiceError};
 use sha2::{Digest as _, Sha256};
 use tokio::sync::{mpsc, oneshot};
 use tonic::Status;
 use tracing::debug;
 
 use crate::{
-    db_file::writer::{DatabasePlanner, DatabaseWriter, FileMetadata},
+    db_file::writer::{DatabaseMetadata, DatabasePlanner, DatabaseWriter},
     error,
     grpc::shutdown::{ResponseStream, until_stopped},
     state::ApiState,
@@ -47,7 +47,7 @@ pub(crate) fn stream(
     _request: SnapshotRequest,
 ) -> Result<ResponseStream<SnapshotResponse>, Status> {
     let history = api.service.history(&context).map_err(|error| match error {
-        DoorError::Overloaded { .. } => error::too_many_snapshots(),
+        ServiceError::Overloaded { .. } => error::too_many_snapshots(),
         other => error::from_service(other),
     })?;
     let (chunks, waiting) = mpsc::channel(CHUNKS_BUFFERED_MAX);
@@ -76,7 +76,7 @@ async fn send(
     chunks: mpsc::Sender<SnapshotResponse>,
 ) -> Result<(), Status> {
     let metadata =
-        FileMetadata::new(history.moment(), history.applied_index(), history.applied_term());
+        DatabaseMetadata::new(history.moment(), history.applied_index(), history.applied_term());
     let mut planner = DatabasePlanner::new(metadata);
     while history
         .next(SLICE_BYTES, |version| planner.version(version))

@@ -34,7 +34,7 @@ pub(crate) struct WatcherOptions {
 }
 
 /// The next input of a stream.
-pub(crate) enum StreamInput {
+pub(crate) enum WatchStreamInput {
     /// A request of the client, or why there can be no more.
     Request(Result<WatchRequest, Status>),
     /// Revisions with their events for a watcher, in order.
@@ -50,7 +50,7 @@ pub(crate) struct StreamWatchers {
     next_id: i64,
 }
 
-type InputStream = Pin<Box<dyn Stream<Item = StreamInput> + Send>>;
+type InputStream = Pin<Box<dyn Stream<Item = WatchStreamInput> + Send>>;
 
 struct StreamWatcher {
     options: WatcherOptions,
@@ -63,7 +63,7 @@ impl StreamWatchers {
     /// of the JSON gateway do that at once.
     pub(crate) fn new(requests: BoxStream<'static, Result<WatchRequest, Status>>) -> Self {
         let mut inputs = SelectAll::new();
-        inputs.push(Box::pin(requests.map(StreamInput::Request)) as InputStream);
+        inputs.push(Box::pin(requests.map(WatchStreamInput::Request)) as InputStream);
         Self { by_id: BTreeMap::new(), inputs, next_id: 0 }
     }
 
@@ -113,7 +113,7 @@ impl StreamWatchers {
     }
 
     /// The next input; pending if there is none.
-    pub(crate) fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<StreamInput> {
+    pub(crate) fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<WatchStreamInput> {
         match self.inputs.poll_next_unpin(context) {
             Poll::Ready(Some(input)) => Poll::Ready(input),
             // The client has closed its half of the stream, and there are no watchers.
@@ -123,10 +123,10 @@ impl StreamWatchers {
 }
 
 /// The next input from a watch: all queued changes, up to a limit, or another message.
-async fn next(id: i64, watch: &mut Watch) -> Option<StreamInput> {
+async fn next(id: i64, watch: &mut Watch) -> Option<WatchStreamInput> {
     let mut changes = match watch.next().await? {
         WatchMessage::Changes(first) => vec![first],
-        other => return Some(StreamInput::Message(id, other)),
+        other => return Some(WatchStreamInput::Message(id, other)),
     };
     let mut bytes = changes[0].bytes();
     while bytes < CHUNK_BYTES && changes.len() < CHUNK_REVISIONS {
@@ -134,5 +134,5 @@ async fn next(id: i64, watch: &mut Watch) -> Option<StreamInput> {
         bytes += next.bytes();
         changes.push(next);
     }
-    Some(StreamInput::Changes(id, changes))
+    Some(WatchStreamInput::Changes(id, changes))
 }

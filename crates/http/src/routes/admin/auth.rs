@@ -11,13 +11,13 @@ use mainstay_kv::{
     AuthCommand,
     auth::{Permission, Secret, User as StoredUser},
 };
-use mainstay_service::{Access, Door, DoorError, RequestContext, Written};
+use mainstay_service::{Access, RequestContext, Service, ServiceError, Written};
 use serde::Deserialize;
 
 use crate::{
     extract::{Context, Json, JsonResult, NoQuery, Path, StoreResult},
     problem::Problem,
-    response::Revision,
+    response::ResponseRevision,
     state::SharedState,
 };
 
@@ -34,7 +34,7 @@ pub(super) async fn status(
     Context(context): Context,
     _: NoQuery,
 ) -> JsonResult<AuthStatus> {
-    let (enabled, auth_revision) = state.door.auth_status(&context).await?;
+    let (enabled, auth_revision) = state.service.auth_status(&context).await?;
     Ok(Json(AuthStatus { enabled, auth_revision }))
 }
 
@@ -45,9 +45,9 @@ pub(super) async fn change(
     _: NoQuery,
     Json(change): Json<AuthChange>,
 ) -> StoreResult<AuthChanged> {
-    let written = run(&state.door, &context, change).await?;
+    let written = run(&state.service, &context, change).await?;
     let content = AuthChanged { auth_revision: written.outcome };
-    Ok((Revision::of_write(&written), Json(content)))
+    Ok((ResponseRevision::of_write(&written), Json(content)))
 }
 
 /// `POST /v1/auth/login`.
@@ -57,7 +57,7 @@ pub(super) async fn log_in(
     _: NoQuery,
     Json(LoginRequest { name, password }): Json<LoginRequest>,
 ) -> JsonResult<LoggedIn> {
-    let token = state.door.log_in(&context, &name, &secret(password)).await?;
+    let token = state.service.log_in(&context, &name, &secret(password)).await?;
     let token = String::from_utf8_lossy(&token).into_owned();
     Ok(Json(LoggedIn { token }))
 }
@@ -68,7 +68,7 @@ pub(super) async fn users(
     Context(context): Context,
     _: NoQuery,
 ) -> JsonResult<Users> {
-    let auth = state.door.auth(&context, Access::Administer).await?;
+    let auth = state.service.auth(&context, Access::Administer).await?;
     let users = auth.users().map(|(name, stored)| user(name, stored)).collect();
     Ok(Json(Users { users }))
 }
@@ -80,7 +80,7 @@ pub(super) async fn get_user(
     _: NoQuery,
     Path(NamePath { name }): Path<NamePath>,
 ) -> JsonResult<User> {
-    let auth = state.door.auth(&context, Access::User(&name)).await?;
+    let auth = state.service.auth(&context, Access::User(&name)).await?;
     match auth.user(&name) {
         Some(stored) => Ok(Json(user(&name, stored))),
         None => Err(missing("user_not_found", "No such user", &name)),
@@ -93,7 +93,7 @@ pub(super) async fn roles(
     Context(context): Context,
     _: NoQuery,
 ) -> JsonResult<Roles> {
-    let auth = state.door.auth(&context, Access::Administer).await?;
+    let auth = state.service.auth(&context, Access::Administer).await?;
     let roles = auth.roles().map(|(name, permissions)| role(name, permissions)).collect();
     Ok(Json(Roles { roles }))
 }
@@ -105,7 +105,7 @@ pub(super) async fn get_role(
     _: NoQuery,
     Path(NamePath { name }): Path<NamePath>,
 ) -> JsonResult<Role> {
-    let auth = state.door.auth(&context, Access::Role(&name)).await?;
+    let auth = state.service.auth(&context, Access::Role(&name)).await?;
     match auth.role(&name) {
         Some(permissions) => Ok(Json(role(&name, permissions))),
         None => Err(missing("role_not_found", "No such role", &name)),
@@ -113,17 +113,17 @@ pub(super) async fn get_role(
 }
 
 async fn run(
-    door: &Door,
+    service: &Service,
     context: &RequestContext,
     change: AuthChange,
-) -> Result<Written<u64>, DoorError> {
+) -> Result<Written<u64>, ServiceError> {
     let command = match change {
-        AuthChange::Enable {} => return door.enable_auth(context).await,
+        AuthChange::Enable {} => return service.enable_auth(context).await,
         AuthChange::AddUser { name, password } => {
-            return door.add_user(context, name, password.map(secret)).await;
+            return service.add_user(context, name, password.map(secret)).await;
         }
         AuthChange::ChangePassword { name, password } => {
-            return door.change_password(context, name, secret(password)).await;
+            return service.change_password(context, name, secret(password)).await;
         }
         AuthChange::Disable {} => AuthCommand::Disable,
         AuthChange::DeleteUser { name } => AuthCommand::DeleteUser { name },
@@ -138,7 +138,7 @@ async fn run(
             AuthCommand::RevokePermission { role, range: keys }
         }
     };
-    door.change_auth(context, command).await
+    service.change_auth(context, command).await
 }
 
 fn secret(password: Password) -> Secret {

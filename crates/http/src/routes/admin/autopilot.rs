@@ -10,7 +10,7 @@ use mainstay_monitoring::MemberNames;
 use mainstay_service::Access;
 
 use crate::{
-    extract::{Context, Json, JsonResult, Query, query::NewestQuery},
+    extract::{Context, Json, JsonResult, Query, query::NewestEntriesQuery},
     routes::admin::members::membership_problem,
     state::SharedState,
 };
@@ -19,9 +19,9 @@ use crate::{
 pub(super) async fn get(
     State(state): State<SharedState>,
     Context(context): Context,
-    Query(NewestQuery { limit }): Query<NewestQuery>,
+    Query(NewestEntriesQuery { limit }): Query<NewestEntriesQuery>,
 ) -> JsonResult<Autopilot> {
-    let authorized = state.door.authorize(&context, "autopilot", Access::Status).await?;
+    let authorized = state.service.authorize(&context, "autopilot", Access::Status).await?;
     let consensus = authorized.consensus();
     let autopilot = consensus.autopilot(limit.0 as usize, context.deadline).await;
     let autopilot = autopilot.map_err(|error| membership_problem(&error))?;

@@ -21,7 +21,7 @@ pub(super) async fn get(
     Context(context): Context,
     _: NoQuery,
 ) -> JsonResult<Backup> {
-    let authorized = state.door.authorize(&context, "backup_status", Access::Status).await?;
+    let authorized = state.service.authorize(&context, "backup_status", Access::Status).await?;
     if let Some(archiver) = state.archiver() {
         archiver.audit().await;
     }
@@ -40,7 +40,7 @@ pub(super) async fn archive_base(
     _: NoQuery,
     _: NoBody,
 ) -> JsonResult<BackupPoint> {
-    let authorized = state.door.authorize(&context, "backup", Access::Administer).await?;
+    let authorized = state.service.authorize(&context, "backup", Access::Administer).await?;
     let archiver = state.archiver().ok_or_else(no_archive)?;
     let failed = |status, why: String| {
         let detail = format!("no base was archived: {why}");
@@ -52,7 +52,7 @@ pub(super) async fn archive_base(
     if let Some(trouble) = status.trouble.filter(|_trouble| status.newest.is_none()) {
         return Err(failed(StatusCode::CONFLICT, trouble));
     }
-    let entry = state.door.administer(&context, "backup", "archive a base".to_owned()).await?;
+    let entry = state.service.administer(&context, "backup", "archive a base".to_owned()).await?;
     let base = if context.dry_run {
         foresee_base(archiver, authorized.consensus()).await
     } else {

@@ -17,7 +17,7 @@ pub(super) async fn get(
     Context(context): Context,
     _: NoQuery,
 ) -> JsonResult<Capacity> {
-    let authorized = state.door.authorize(&context, "capacity", Access::Status).await?;
+    let authorized = state.service.authorize(&context, "capacity", Access::Status).await?;
     let consensus = authorized.consensus();
     let disk_free_bytes = consensus.free_bytes().await;
     let (space, connections) = (authorized.store(Store::space), state.metrics.connections());
@@ -26,7 +26,7 @@ pub(super) async fn get(
         busy_ms: milliseconds(process::busy_time()),
         applied_index: consensus.status().applied_index,
         memory_bytes: process::resident_bytes(),
-        memory_bytes_max: state.door.load().memory_bytes_max,
+        memory_bytes_max: state.service.load().memory_bytes_max,
         store_bytes: space.bytes,
         quota_bytes: space.quota_bytes,
         log_bytes: consensus.storage().map_or(0, |storage| storage.log_bytes()),

@@ -16,7 +16,7 @@ pub(super) async fn get(
     Context(context): Context,
     _: NoQuery,
 ) -> JsonResult<Cluster<AllSettings>> {
-    let authorized = state.door.authorize(&context, "cluster", Access::Status).await?;
+    let authorized = state.service.authorize(&context, "cluster", Access::Status).await?;
     Ok(Json(cluster(&state, &authorized)))
 }
 
@@ -41,7 +41,7 @@ fn cluster(state: &AppState, authorized: &Authorized<'_>) -> Cluster<AllSettings
             committed_index: status.committed_index,
             applied_index: status.applied_index,
             snapshot_index: status.snapshot_index,
-            read_only: state.door.write_mode().reason().map(|reason| reason.as_str().to_owned()),
+            read_only: state.service.write_mode().reason().map(|reason| reason.as_str().to_owned()),
             trouble: status.trouble.as_deref().map(str::to_owned),
             certificate_expires_at_ms: certificates.iter().map(|one| one.expires_at_ms).min(),
         },
@@ -83,6 +83,6 @@ pub(super) async fn take_snapshot(
     _: NoQuery,
     _: NoBody,
 ) -> JsonResult<SnapshotTaken> {
-    let index = state.door.snapshot(&context).await?;
+    let index = state.service.snapshot(&context).await?;
     Ok(Json(SnapshotTaken { index }))
 }

@@ -12,7 +12,7 @@ use mainstay_monitoring::{MemberNames, milliseconds};
 use mainstay_service::Access;
 
 use crate::{
-    extract::{Context, Json, JsonResult, Query, query::NewestQuery},
+    extract::{Context, Json, JsonResult, Query, query::NewestEntriesQuery},
     problem::Problem,
     state::SharedState,
 };
@@ -21,9 +21,9 @@ use crate::{
 pub(super) async fn get(
     State(state): State<SharedState>,
     Context(context): Context,
-    Query(NewestQuery { limit }): Query<NewestQuery>,
+    Query(NewestEntriesQuery { limit }): Query<NewestEntriesQuery>,
 ) -> JsonResult<FailureDetector> {
-    let authorized = state.door.authorize(&context, "failure_detector", Access::Status).await?;
+    let authorized = state.service.authorize(&context, "failure_detector", Access::Status).await?;
     let consensus = authorized.consensus();
     let Some(detection) = consensus.detection() else {
         let detail = "this node is not in a cluster yet: it watches nobody";

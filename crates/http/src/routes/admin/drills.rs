@@ -7,7 +7,7 @@ use mainstay_service::Access;
 use serde::Deserialize;
 
 use crate::{
-    extract::{Context, Json, JsonResult, NoBody, NoQuery, Query, query::Bounded},
+    extract::{Context, Json, JsonResult, NoBody, NoQuery, Query, query::BoundedNumber},
     problem::Problem,
     state::SharedState,
 };
@@ -17,7 +17,7 @@ use crate::{
 #[serde(default, deny_unknown_fields)]
 pub(super) struct DrillsQuery {
     /// How many of the newest drills to list.
-    limit: Bounded<1, 1_000, 20>,
+    limit: BoundedNumber<1, 1_000, 20>,
 }
 
 /// `GET /v1/backup/drills`.
@@ -26,7 +26,7 @@ pub(super) async fn get(
     Context(context): Context,
     Query(DrillsQuery { limit }): Query<DrillsQuery>,
 ) -> JsonResult<Drills> {
-    state.door.authorize(&context, "backup", Access::Administer).await?;
+    state.service.authorize(&context, "backup", Access::Administer).await?;
     let drills = state.reliability.drills.newest(limit.0 as usize);
     Ok(Json(Drills { drills }))
 }
@@ -39,7 +39,7 @@ pub(super) async fn start(
     _: NoBody,
 ) -> JsonResult<DrillStarted> {
     let entry =
-        state.door.administer(&context, "backup", "start a restore drill".to_owned()).await?;
+        state.service.administer(&context, "backup", "start a restore drill".to_owned()).await?;
     let requested = state.reliability.drills.request(context.dry_run);
     match requested {
         Some(_started) => entry.done(),

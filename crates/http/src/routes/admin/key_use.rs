@@ -12,7 +12,7 @@ use serde::Deserialize;
 use crate::{
     extract::{
         Context, Json, JsonResult, Query,
-        query::{Base64Bytes, Bounded, RawBytes},
+        query::{Base64Bytes, BoundedNumber, RawBytes},
     },
     problem::Problem,
     state::SharedState,
@@ -27,7 +27,7 @@ pub(super) struct KeyUseQuery {
     /// The key in base64.
     key_base64: Base64Bytes,
     /// How many authors and watchers to list.
-    limit: Bounded<0, 1_000, 20>,
+    limit: BoundedNumber<0, 1_000, 20>,
 }
 
 /// `GET /v1/key-use`.
@@ -36,7 +36,7 @@ pub(super) async fn get(
     Context(context): Context,
     Query(query): Query<KeyUseQuery>,
 ) -> JsonResult<KeyUse> {
-    let authorized = state.door.authorize(&context, "key_use", Access::Administer).await?;
+    let authorized = state.service.authorize(&context, "key_use", Access::Administer).await?;
     let key = query.key.or(query.key_base64, "key")?;
     let key = key.ok_or_else(|| Problem::bad_parameter("key", "or key_base64 is required"))?;
     let limit = query.limit.0 as usize;

@@ -11,7 +11,7 @@ use mainstay_api::{LeaderChange, LeaderRequest};
 use mainstay_consensus::{HandOver, HandOverError};
 use mainstay_kv::Origin;
 use mainstay_monitoring::MemberNames;
-use mainstay_service::{Access, DoorError};
+use mainstay_service::{Access, ServiceError};
 use mainstay_world::whole_ms;
 
 use crate::{
@@ -32,7 +32,8 @@ pub(super) async fn transfer(
             repeated; leave Idempotency-Key and the session headers out";
         return Err(Problem::bad_request("bad_header", detail));
     }
-    let authorized = state.door.authorize(&context, "transfer_leadership", Access::Status).await?;
+    let authorized =
+        state.service.authorize(&context, "transfer_leadership", Access::Status).await?;
     let member_names = || MemberNames::of(&authorized.consensus().status());
     let names = member_names();
     if names.is_empty() {
@@ -42,18 +43,18 @@ pub(super) async fn transfer(
         Some(word) => Some(names.find(word).ok_or_else(|| unknown_member(word, &names))?),
         None => None,
     };
-    let done = state.door.transfer_leadership(&context, to).await;
+    let done = state.service.transfer_leadership(&context, to).await;
     // A node that has just started may have learned the members only now.
     let names = member_names();
     let change = match done {
         Ok(done) => response(&done, true, &names),
-        Err(DoorError::HandOver(HandOverError::AlreadyLeads { id })) => {
-            let term = state.door.term();
+        Err(ServiceError::HandOver(HandOverError::AlreadyLeads { id })) => {
+            let term = state.service.term();
             let took = Duration::ZERO;
             let leads = HandOver { from: id, leader: id, term, took, wanted: id };
             response(&leads, false, &names)
         }
-        Err(DoorError::HandOver(error)) => return Err(transfer_problem(&error, &names)),
+        Err(ServiceError::HandOver(error)) => return Err(transfer_problem(&error, &names)),
         Err(other) => return Err(other.into()),
     };
     Ok(Json(change))

@@ -8,10 +8,10 @@ use std::time::Duration;
 use axum::extract::State;
 use http::StatusCode;
 use mainstay_api::{Member, Members, NewMember};
-use mainstay_consensus::{MemberChange, MemberRequest, MemberWish, MembershipError};
+use mainstay_consensus::{MemberChange, MemberOperation, MemberRequest, MembershipError};
 use mainstay_kv::Origin;
 use mainstay_monitoring::MemberNames;
-use mainstay_service::{Access, DoorError, RequestContext};
+use mainstay_service::{Access, RequestContext, ServiceError};
 use mainstay_world::whole_ms;
 use serde::Deserialize;
 
@@ -28,7 +28,7 @@ const ADDRESS_BYTES_MAX: usize = 512;
 #[derive(Default, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
-pub(super) struct ChangeQuery {
+pub(super) struct MemberChangeQuery {
     /// Makes the change even if fewer failures are tolerated afterwards.
     force: bool,
 }
@@ -46,7 +46,7 @@ pub(super) async fn list(
     Context(context): Context,
     _: NoQuery,
 ) -> JsonResult<Members> {
-    let authorized = state.door.authorize(&context, "members", Access::Status).await?;
+    let authorized = state.service.authorize(&context, "members", Access::Status).await?;
     let status = authorized.consensus().status();
     let members = status.members.values().map(|known| cluster::member(known, &status));
     Ok(Json(Members { members: members.collect() }))
@@ -59,7 +59,7 @@ pub(super) async fn get(
     _: NoQuery,
     Path(MemberPath { id }): Path<MemberPath>,
 ) -> JsonResult<Member> {
-    let authorized = state.door.authorize(&context, "members", Access::Status).await?;
+    let authorized = state.service.authorize(&context, "members", Access::Status).await?;
     let status = authorized.consensus().status();
     let known = status.members.get(&member(&id, &MemberNames::of(&status))?);
     let unknown = || membership_problem(&MembershipError::UnknownMember { word: id });
@@ -70,7 +70,7 @@ pub(super) async fn get(
 pub(super) async fn add(
     State(state): State<SharedState>,
     Context(context): Context,
-    Query(query): Query<ChangeQuery>,
+    Query(query): Query<MemberChangeQuery>,
     Json(NewMember { peer_address, id }): Json<NewMember>,
 ) -> JsonResult<mainstay_api::MemberChange> {
     let is_address = peer_address.rsplit_once(':').is_some_and(|(host, port)| {
@@ -80,18 +80,18 @@ pub(super) async fn add(
         let detail = "peer_address is written host:port, as in 127.0.0.1:2380";
         return Err(Problem::bad_request("bad_request", detail));
     }
-    change(&state, &context, query, |_names| Ok(MemberWish::Add { peer_address, id })).await
+    change(&state, &context, query, |_names| Ok(MemberOperation::Add { peer_address, id })).await
 }
 
 /// `POST /v1/cluster/members/{id}/promote`: makes a learner a voter.
 pub(super) async fn promote(
     State(state): State<SharedState>,
     Context(context): Context,
-    Query(query): Query<ChangeQuery>,
+    Query(query): Query<MemberChangeQuery>,
     Path(MemberPath { id }): Path<MemberPath>,
     _: NoBody,
 ) -> JsonResult<mainstay_api::MemberChange> {
-    let wish = |names: &_| Ok(MemberWish::Promote { id: member(&id, names)? });
+    let wish = |names: &_| Ok(MemberOperation::Promote { id: member(&id, names)? });
     change(&state, &context, query, wish).await
 }
 
@@ -99,34 +99,34 @@ pub(super) async fn promote(
 pub(super) async fn remove(
     State(state): State<SharedState>,
     Context(context): Context,
-    Query(query): Query<ChangeQuery>,
+    Query(query): Query<MemberChangeQuery>,
     Path(MemberPath { id }): Path<MemberPath>,
     _: NoBody,
 ) -> JsonResult<mainstay_api::MemberChange> {
-    let wish = |names: &_| Ok(MemberWish::Remove { id: member(&id, names)? });
+    let wish = |names: &_| Ok(MemberOperation::Remove { id: member(&id, names)? });
     change(&state, &context, query, wish).await
 }
 
 async fn change(
     state: &AppState,
     context: &RequestContext,
-    ChangeQuery { force }: ChangeQuery,
-    wish: impl FnOnce(&MemberNames) -> Result<MemberWish, Problem>,
+    MemberChangeQuery { force }: MemberChangeQuery,
+    wish: impl FnOnce(&MemberNames) -> Result<MemberOperation, Problem>,
 ) -> JsonResult<mainstay_api::MemberChange> {
     if context.origin != Origin::Unnumbered {
         let detail = "a change of members is recognised by the member, not by a number or a key; \
             leave Idempotency-Key and the session headers out";
         return Err(Problem::bad_request("bad_header", detail));
     }
-    let authorized = state.door.authorize(context, "change_members", Access::Status).await?;
+    let authorized = state.service.authorize(context, "change_members", Access::Status).await?;
     let names = MemberNames::of(&authorized.consensus().status());
     if names.is_empty() {
         return Err(membership_problem(&MembershipError::NotReady));
     }
     let request = MemberRequest { wish: wish(&names)?, force, dry_run: context.dry_run };
-    match state.door.change_members(context, &request).await {
+    match state.service.change_members(context, &request).await {
         Ok(change) => Ok(Json(response(change))),
-        Err(DoorError::Membership(error)) => Err(membership_problem(&error)),
+        Err(ServiceError::Membership(error)) => Err(membership_problem(&error)),
         Err(other) => Err(other.into()),
     }
 }

@@ -26,7 +26,7 @@ pub(super) async fn get(
     Context(context): Context,
     _: NoQuery,
 ) -> JsonResult<NodeReport> {
-    let authorized = state.door.authorize(&context, "node", Access::Status).await?;
+    let authorized = state.service.authorize(&context, "node", Access::Status).await?;
     let free_bytes = authorized.consensus().free_bytes().await;
     Ok(Json(report(&state, &authorized, free_bytes)))
 }

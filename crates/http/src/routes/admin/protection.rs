@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, sync::PoisonError};
 
 use axum::extract::State;
 use mainstay_api::{LimitReport, Protection};
-use mainstay_service::{Access, Door, ProtectionError};
+use mainstay_service::{Access, ProtectionError, Service};
 use serde::Deserialize;
 use serde_json::Value;
 use tracing::info;
@@ -23,8 +23,8 @@ pub(super) async fn get(
     Context(context): Context,
     _: NoQuery,
 ) -> JsonResult<Protection> {
-    state.door.authorize(&context, "protection", Access::Administer).await?;
-    Ok(Json(report(&state.door, state.door.protection().entries())))
+    state.service.authorize(&context, "protection", Access::Administer).await?;
+    Ok(Json(report(&state.service, state.service.protection().entries())))
 }
 
 /// A change of the limits of a node, which lasts until its restart.
@@ -50,11 +50,11 @@ pub(super) async fn put(
     let text = |value: Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     let change: Vec<_> = body.settings.into_iter().map(|(key, to)| (key, text(to))).collect();
     let subject: Vec<_> = change.iter().map(|(key, to)| format!("{key}={to}")).collect();
-    let entry = state.door.administer(&context, "change_protection", subject.join(" ")).await?;
+    let entry = state.service.administer(&context, "change_protection", subject.join(" ")).await?;
     match apply(&state, &change, context.dry_run) {
         Ok(settings) => {
             entry.done();
-            Ok(Json(report(&state.door, settings)))
+            Ok(Json(report(&state.service, settings)))
         }
         Err(error) => {
             entry.refused(&error);
@@ -70,21 +70,21 @@ fn apply(
     dry_run: bool,
 ) -> Result<BTreeMap<String, String>, ProtectionError> {
     let _alone = state.port.changing_protection.lock().unwrap_or_else(PoisonError::into_inner);
-    let mut protection = state.door.protection();
+    let mut protection = state.service.protection();
     for (key, value) in change {
         protection.set(key, value)?;
     }
     protection.check()?;
     let settings = protection.entries();
     if !dry_run {
-        state.door.protect(protection)?;
+        state.service.protect(protection)?;
         info!(settings = ?change, "the limits of this node are changed until its restart");
     }
     Ok(settings)
 }
 
-fn report(door: &Door, settings: BTreeMap<String, String>) -> Protection {
-    let limits = door.load().limits.into_iter().map(|counts| LimitReport {
+fn report(service: &Service, settings: BTreeMap<String, String>) -> Protection {
+    let limits = service.load().limits.into_iter().map(|counts| LimitReport {
         name: counts.limit.to_owned(),
         refused: counts.refused,
         delayed: counts.delayed,

@@ -8,7 +8,7 @@ use mainstay_service::RefusalQuery;
 use serde::Deserialize;
 
 use crate::{
-    extract::{Context, Json, JsonResult, Query, query::Bounded},
+    extract::{Context, Json, JsonResult, Query, query::BoundedNumber},
     state::SharedState,
 };
 
@@ -23,7 +23,7 @@ pub(super) struct RefusalsQuery {
     /// Only the requests of this user.
     user: Option<String>,
     /// How many of the newest that match to list.
-    limit: Bounded<0, 10_000, 20>,
+    limit: BoundedNumber<0, 10_000, 20>,
 }
 
 /// `GET /v1/refusals`.
@@ -37,7 +37,7 @@ pub(super) async fn get(
         principal: query.user,
         limit: query.limit.0 as usize,
     };
-    let refusals = state.door.refusals(&context, query).await?.into_iter().map(|stored| {
+    let refusals = state.service.refusals(&context, query).await?.into_iter().map(|stored| {
         let trace_id = u128::from_be_bytes(stored.trace_id);
         RefusedRequest {
             at_ms: stored.wall_ms,

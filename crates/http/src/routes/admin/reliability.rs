@@ -23,15 +23,15 @@ pub(super) struct BreakerPath {
 #[derive(Default, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
-pub(super) struct ResetQuery {
+pub(super) struct BreakerResetQuery {
     /// The state that the breaker keeps until the next reset or restart.
-    hold: Option<Hold>,
+    hold: Option<ForcedBreakerState>,
 }
 
 #[derive(Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
-enum Hold {
+enum ForcedBreakerState {
     Open,
     Closed,
 }
@@ -42,7 +42,7 @@ pub(super) async fn get(
     Context(context): Context,
     _: NoQuery,
 ) -> JsonResult<Reliability> {
-    state.door.authorize(&context, "reliability", Access::Status).await?;
+    state.service.authorize(&context, "reliability", Access::Status).await?;
     Ok(Json(state.reliability.report()))
 }
 
@@ -50,11 +50,11 @@ pub(super) async fn get(
 pub(super) async fn reset(
     State(state): State<SharedState>,
     Context(context): Context,
-    Query(ResetQuery { hold }): Query<ResetQuery>,
+    Query(BreakerResetQuery { hold }): Query<BreakerResetQuery>,
     Path(BreakerPath { name }): Path<BreakerPath>,
     _: NoBody,
 ) -> JsonResult<CircuitBreaker> {
-    state.door.authorize(&context, "reset_breaker", Access::Administer).await?;
+    state.service.authorize(&context, "reset_breaker", Access::Administer).await?;
     let Some(dependency) = state.reliability.dependencies().find(|it| it.name() == name) else {
         let names: Vec<_> = state.reliability.dependencies().map(Dependency::name).collect();
         let names = if names.is_empty() { "none".to_owned() } else { names.join(", ") };
@@ -64,10 +64,11 @@ pub(super) async fn reset(
     };
     let (switch, held) = match hold {
         None => (Switch::Reset, ""),
-        Some(Hold::Open) => (Switch::ForceOpen, ", held open"),
-        Some(Hold::Closed) => (Switch::ForceClosed, ", held closed"),
+        Some(ForcedBreakerState::Open) => (Switch::ForceOpen, ", held open"),
+        Some(ForcedBreakerState::Closed) => (Switch::ForceClosed, ", held closed"),
     };
-    let entry = state.door.administer(&context, "reset_breaker", format!("{name}{held}")).await?;
+    let entry =
+        state.service.administer(&context, "reset_breaker", format!("{name}{held}")).await?;
     if !context.dry_run {
         dependency.switch(switch);
     }

@@ -14,7 +14,7 @@ use serde::{
 use crate::{
     extract::{Context, Json, NoQuery, Query, StoreResult, query::ReadQuery},
     problem::Problem,
-    response::Revision,
+    response::ResponseRevision,
     state::SharedState,
 };
 
@@ -24,8 +24,8 @@ pub(super) async fn get(
     Context(context): Context,
     Query(ReadQuery { consistency }): Query<ReadQuery>,
 ) -> StoreResult<AllSettings> {
-    let read = state.door.read_settings(&context, consistency.into()).await?;
-    Ok((Revision::of_read(&read), Json(AllSettings(read.value))))
+    let read = state.service.read_settings(&context, consistency.into()).await?;
+    Ok((ResponseRevision::of_read(&read), Json(AllSettings(read.value))))
 }
 
 /// `PUT /v1/cluster/settings`.
@@ -35,7 +35,7 @@ pub(super) async fn put(
     _: NoQuery,
     Json(SettingsBody { format, change }): Json<SettingsBody>,
 ) -> StoreResult<AllSettings> {
-    let authorized = state.door.authorize(&context, "configure", Access::Status).await?;
+    let authorized = state.service.authorize(&context, "configure", Access::Status).await?;
     let mut settings = authorized.store(|store| store.settings().clone());
     // Settings that were saved before an upgrade have a lower one.
     if format
@@ -58,8 +58,8 @@ pub(super) async fn put(
         return Err(Problem::bad_request("bad_setting", detail));
     }
     change.apply(&mut settings);
-    let written = state.door.configure(&context, settings.clone()).await?;
-    Ok((Revision::of_write(&written), Json(AllSettings(settings))))
+    let written = state.service.configure(&context, settings.clone()).await?;
+    Ok((ResponseRevision::of_write(&written), Json(AllSettings(settings))))
 }
 
 /// A change of some settings.
@@ -92,7 +92,7 @@ impl<'de> Deserialize<'de> for SettingsBody {
             }
 
             fn visit_map<A: MapAccess<'de>>(self, fields: A) -> Result<SettingsBody, A::Error> {
-                let mut rest = WithoutFormat { fields, format: None };
+                let mut rest = SettingsFieldsWithoutFormat { fields, format: None };
                 let change = SettingsChange::deserialize(MapAccessDeserializer::new(&mut rest))?;
                 Ok(SettingsBody { format: rest.format, change })
             }
@@ -102,12 +102,12 @@ impl<'de> Deserialize<'de> for SettingsBody {
 }
 
 /// The fields of an object, from which `format` is set aside.
-struct WithoutFormat<A> {
+struct SettingsFieldsWithoutFormat<A> {
     fields: A,
     format: Option<Format>,
 }
 
-impl<'de, A: MapAccess<'de>> MapAccess<'de> for WithoutFormat<A> {
+impl<'de, A: MapAccess<'de>> MapAccess<'de> for SettingsFieldsWithoutFormat<A> {
     type Error = A::Error;
 
     fn next_key_seed<K: DeserializeSeed<'de>>(

@@ -3,7 +3,7 @@
 use axum::{Extension, extract::State};
 use http::StatusCode;
 use mainstay_api::{SitePlan, SiteRequest, SiteStatus};
-use mainstay_disaster_recovery::{Order, OrderError, Plan};
+use mainstay_disaster_recovery::{Order, Plan, RoleChangeError};
 use mainstay_monitoring::site_status;
 use mainstay_service::Access;
 use mainstay_world::{Instant, whole_ms};
@@ -19,7 +19,7 @@ use crate::{
 #[derive(Default, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
-pub(super) struct OrderQuery {
+pub(super) struct RoleChangeQuery {
     /// Fails over whatever the witness says; only for a failover.
     force: bool,
 }
@@ -30,7 +30,7 @@ pub(super) async fn get(
     Context(context): Context,
     _: NoQuery,
 ) -> JsonResult<SiteStatus> {
-    state.door.authorize(&context, "site_status", Access::Status).await?;
+    state.service.authorize(&context, "site_status", Access::Status).await?;
     let sites = state.sites.as_ref().ok_or_else(no_archive)?;
     Ok(Json(site_status::of(sites)))
 }
@@ -40,7 +40,7 @@ pub(super) async fn order(
     State(state): State<SharedState>,
     Context(mut context): Context,
     Extension(order): Extension<Order>,
-    Query(query): Query<OrderQuery>,
+    Query(query): Query<RoleChangeQuery>,
     Json(body): Json<SiteRequest>,
 ) -> JsonResult<SitePlan> {
     context.dry_run |= body.dry_run;
@@ -54,7 +54,7 @@ pub(super) async fn order(
         Order::Switchover | Order::Failback | Order::Drill => (order, "switchover"),
     };
     let operation = if dry_run { "site_dry_run" } else { operation };
-    let entry = state.door.administer(&context, operation, format!("{order:?}")).await?;
+    let entry = state.service.administer(&context, operation, format!("{order:?}")).await?;
     let Some(sites) = &state.sites else {
         entry.refused(&"this node has no archive");
         return Err(no_archive());
@@ -66,12 +66,12 @@ pub(super) async fn order(
             sites.carry_out(&plan).await?;
             plan.duration = started.elapsed();
         }
-        Ok::<_, OrderError>(plan)
+        Ok::<_, RoleChangeError>(plan)
     }
     .await;
     match &outcome {
         Ok(_plan) => entry.done(),
-        Err(OrderError::Unfinished) => {}
+        Err(RoleChangeError::Unfinished) => {}
         Err(error) => entry.refused(error),
     }
     let plan = outcome.map_err(problem)?;
@@ -82,9 +82,9 @@ pub(super) async fn order(
     Ok(Json(plan))
 }
 
-fn problem(error: OrderError) -> Problem {
+fn problem(error: RoleChangeError) -> Problem {
     match error {
-        OrderError::Unfinished => Problem::outcome_unknown(error.to_string()),
+        RoleChangeError::Unfinished => Problem::outcome_unknown(error.to_string()),
         _ => Problem::new(
             StatusCode::CONFLICT,
             "site_order_refused",

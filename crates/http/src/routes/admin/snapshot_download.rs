@@ -21,12 +21,12 @@ use tracing::warn;
 use crate::{
     extract::{Context, Query, query::ReadQuery},
     problem::Problem,
-    response::Revision,
+    response::ResponseRevision,
     state::SharedState,
 };
 
 /// A file that is being sent.
-struct Download {
+struct SnapshotDownload {
     reader: SnapshotReader,
     writer: SnapshotFileWriter,
     /// The head, until it is sent.
@@ -39,9 +39,9 @@ pub(super) async fn get(
     Context(context): Context,
     Query(ReadQuery { consistency }): Query<ReadQuery>,
     method: Method,
-) -> Result<(Revision, [(HeaderName, &'static str); 3], Body), Problem> {
-    let read = state.door.whole_state(&context, consistency.into()).await?;
-    let at = Revision::new(read.revision, read.freshness);
+) -> Result<(ResponseRevision, [(HeaderName, &'static str); 3], Body), Problem> {
+    let read = state.service.whole_state(&context, consistency.into()).await?;
+    let at = ResponseRevision::new(read.revision, read.freshness);
     let headers = [
         (CONTENT_TYPE, "application/octet-stream"),
         (CACHE_CONTROL, "no-store"),
@@ -50,12 +50,13 @@ pub(super) async fn get(
     if method == Method::HEAD {
         return Ok((at, headers, Body::empty()));
     }
-    state.door.snapshot(&context).await?;
-    let pieces = stream::unfold(Some(Download::begin(read.value.consensus()).await?), next_piece);
+    state.service.snapshot(&context).await?;
+    let pieces =
+        stream::unfold(Some(SnapshotDownload::begin(read.value.consensus()).await?), next_piece);
     Ok((at, headers, Body::from_stream(pieces.map(Ok::<_, Infallible>))))
 }
 
-impl Download {
+impl SnapshotDownload {
     /// Opens the newest snapshot.
     async fn begin(consensus: &Consensus) -> Result<Self, Problem> {
         let failed = |why: String| {
@@ -79,7 +80,9 @@ impl Download {
 }
 
 /// The next part of the file.
-async fn next_piece(download: Option<Download>) -> Option<(Bytes, Option<Download>)> {
+async fn next_piece(
+    download: Option<SnapshotDownload>,
+) -> Option<(Bytes, Option<SnapshotDownload>)> {
     let mut download = download?;
     if let Some(head) = download.head.take() {
         return Some((head, Some(download)));

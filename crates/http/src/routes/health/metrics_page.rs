@@ -33,7 +33,7 @@ pub(super) async fn get(
     headers: HeaderMap,
 ) -> Result<MetricsPage, Problem> {
     if !state.are_metrics_public {
-        state.door.authorize(&context, "metrics", Access::Status).await?;
+        state.service.authorize(&context, "metrics", Access::Status).await?;
     }
     let text = state.metrics.render().map_err(|_format_error| {
         let detail = "the metrics could not be written down";

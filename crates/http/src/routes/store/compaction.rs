@@ -3,12 +3,12 @@
 use axum::extract::State;
 use mainstay_api::{CompactRequest, Compacted};
 use mainstay_kv::{QueryError, Refusal};
-use mainstay_service::DoorError;
+use mainstay_service::ServiceError;
 
 use crate::{
     extract::{Context, Json, NoQuery, StoreResult},
     problem::Problem,
-    response::Revision,
+    response::ResponseRevision,
     state::SharedState,
 };
 
@@ -19,16 +19,16 @@ pub(super) async fn post(
     _: NoQuery,
     Json(request): Json<CompactRequest>,
 ) -> StoreResult<Compacted> {
-    let written = state.door.compact(&context, request.revision).await.map_err(not_compacted)?;
+    let written = state.service.compact(&context, request.revision).await.map_err(not_compacted)?;
     let content = Compacted { revision: written.revision, compact_revision: written.outcome };
-    Ok((Revision::of_write(&written), Json(content)))
+    Ok((ResponseRevision::of_write(&written), Json(content)))
 }
 
 /// The error for a revision that is already compacted. The one for reads would suggest the lowest
 /// readable revision, which makes no sense here.
-fn not_compacted(error: DoorError) -> Problem {
-    let (DoorError::Refused(Refusal::Query(query))
-    | DoorError::RefusedBefore(Refusal::Query(query))) = &error
+fn not_compacted(error: ServiceError) -> Problem {
+    let (ServiceError::Refused(Refusal::Query(query))
+    | ServiceError::RefusedBefore(Refusal::Query(query))) = &error
     else {
         return error.into();
     };

@@ -14,7 +14,7 @@ const HEAD_LEN: usize = 19;
 
 /// A position in a listing.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Cursor {
+pub(crate) struct PageCursor {
     /// The revision of all pages.
     pub(crate) revision: u64,
     /// The number of keys in the whole listing.
@@ -25,7 +25,7 @@ pub(crate) struct Cursor {
     pub(crate) prefix: Bytes,
 }
 
-impl Cursor {
+impl PageCursor {
     pub(crate) fn encode(&self) -> String {
         let mut bytes = Vec::with_capacity(HEAD_LEN + self.last_key.len() + self.prefix.len());
         bytes.push(FORMAT);
@@ -62,19 +62,19 @@ mod tests {
 
     #[test]
     fn a_cursor_round_trips_and_a_truncated_one_is_refused() {
-        let cursor = Cursor {
+        let cursor = PageCursor {
             revision: 7,
             count: 9,
             last_key: Bytes::from_static(b"app/\xff"),
             prefix: Bytes::from_static(b"app/"),
         };
         let bytes = Bytes::from(FOR_URLS.decode(cursor.encode()).expect("decodes"));
-        assert_eq!(Cursor::decode(&bytes), Some(cursor));
+        assert_eq!(PageCursor::decode(&bytes), Some(cursor));
         for end in 0..HEAD_LEN + 5 {
-            assert_eq!(Cursor::decode(&bytes.slice(..end)), None, "{end} bytes");
+            assert_eq!(PageCursor::decode(&bytes.slice(..end)), None, "{end} bytes");
         }
         let mut foreign = bytes.to_vec();
         foreign[0] = 2;
-        assert_eq!(Cursor::decode(&Bytes::from(foreign)), None);
+        assert_eq!(PageCursor::decode(&Bytes::from(foreign)), None);
     }
 }

@@ -9,13 +9,13 @@ use mainstay_api::{ImportProgress, ImportRequest, ImportState};
 use mainstay_kv::ENVELOPE_BYTES_MAX;
 use mainstay_service::{
     Access,
-    request_limits::{Excess, ListLimits},
+    request_limits::{ListLimitError, ListLimits},
 };
 
 use crate::{
     extract::{Context, Json, LargeJson, NoQuery, StoreResult},
     problem::Problem,
-    response::Revision,
+    response::ResponseRevision,
     state::SharedState,
 };
 
@@ -31,14 +31,14 @@ pub(super) async fn get(
     Context(context): Context,
     _: NoQuery,
 ) -> StoreResult<ImportState> {
-    let read = state.door.import_state(&context).await?;
+    let read = state.service.import_state(&context).await?;
     let content = ImportState {
         source: read.value.source,
         revision: read.revision,
         keys: read.value.keys,
         leases: read.value.leases,
     };
-    Ok((Revision::of_read(&read), Json(content)))
+    Ok((ResponseRevision::of_read(&read), Json(content)))
 }
 
 /// `POST /v1/cluster/import`.
@@ -48,15 +48,15 @@ pub(super) async fn post(
     _: NoQuery,
     body: LargeJson<ImportRequest>,
 ) -> StoreResult<ImportProgress> {
-    state.door.authorize(&context, "import", Access::Administer).await?;
+    state.service.authorize(&context, "import", Access::Administer).await?;
     let ImportRequest(step) = body.read(&state, (BODY_BYTES_MAX, LISTS), too_large).await?;
-    let written = state.door.import(&context, step).await?;
+    let written = state.service.import(&context, step).await?;
     let (keys, leases) = written.outcome;
     let content = ImportProgress { revision: written.revision, keys, leases };
-    Ok((Revision::of_write(&written), Json(content)))
+    Ok((ResponseRevision::of_write(&written), Json(content)))
 }
 
-fn too_large(excess: Excess) -> Problem {
+fn too_large(excess: ListLimitError) -> Problem {
     let detail = format!("in this step of the import, {excess}; nothing was done: split it");
     Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", "Too large", detail)
 }

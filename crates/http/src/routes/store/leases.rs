@@ -11,7 +11,7 @@ use crate::{
         Context, Json, JsonResult, NoBody, NoQuery, Path, Query, StoreResult, query::ReadQuery,
     },
     problem::Problem,
-    response::Revision,
+    response::ResponseRevision,
     state::SharedState,
 };
 
@@ -29,10 +29,10 @@ pub(super) async fn grant(
     _: NoQuery,
     Json(request): Json<GrantRequest>,
 ) -> StoreResult<AtRevision<LeaseGranted>> {
-    let written = state.door.lease_grant(&context, request.id, request.ttl_ms).await?;
+    let written = state.service.lease_grant(&context, request.id, request.ttl_ms).await?;
     let (id, ttl_ms) = written.outcome;
     let content = AtRevision { answer: LeaseGranted { id, ttl_ms }, revision: written.revision };
-    Ok((Revision::of_write(&written), Json(content)))
+    Ok((ResponseRevision::of_write(&written), Json(content)))
 }
 
 /// `GET /v1/leases`.
@@ -41,8 +41,11 @@ pub(super) async fn list(
     Context(context): Context,
     Query(ReadQuery { consistency }): Query<ReadQuery>,
 ) -> StoreResult<Leases> {
-    let read = state.door.leases(&context, consistency.into()).await?;
-    Ok((Revision::of_read(&read), Json(Leases { revision: read.revision, leases: read.value })))
+    let read = state.service.leases(&context, consistency.into()).await?;
+    Ok((
+        ResponseRevision::of_read(&read),
+        Json(Leases { revision: read.revision, leases: read.value }),
+    ))
 }
 
 /// `GET /v1/leases/{id}`.
@@ -51,9 +54,9 @@ pub(super) async fn get(
     Context(context): Context,
     Query(ReadQuery { consistency }): Query<ReadQuery>,
     Path(LeasePath { id }): Path<LeasePath>,
-) -> Result<(Revision, JsonResult<AtRevision<Lease>>), Problem> {
-    let read = state.door.lease(&context, consistency.into(), id, true).await?;
-    let at = Revision::of_read(&read);
+) -> Result<(ResponseRevision, JsonResult<AtRevision<Lease>>), Problem> {
+    let read = state.service.lease(&context, consistency.into(), id, true).await?;
+    let at = ResponseRevision::of_read(&read);
     let Some(LeaseView { ttl_ms, remaining_ms, keys, .. }) = read.value else {
         let (detail, title) = (format!("there is no lease {id}"), "No such lease");
         return Ok((
@@ -72,9 +75,9 @@ pub(super) async fn revoke(
     _: NoQuery,
     Path(LeasePath { id }): Path<LeasePath>,
 ) -> StoreResult<Deleted> {
-    let written = state.door.lease_revoke(&context, id).await?;
+    let written = state.service.lease_revoke(&context, id).await?;
     let content = Deleted { deleted: written.outcome, revision: written.revision };
-    Ok((Revision::of_write(&written), Json(content)))
+    Ok((ResponseRevision::of_write(&written), Json(content)))
 }
 
 /// `POST /v1/leases/{id}/keep-alive`.
@@ -85,9 +88,9 @@ pub(super) async fn keep_alive(
     Path(LeasePath { id }): Path<LeasePath>,
     _: NoBody,
 ) -> StoreResult<LeaseGranted> {
-    let written = state.door.lease_keep_alive(context, id).await?;
+    let written = state.service.lease_keep_alive(context, id).await?;
     let content = LeaseGranted { id, ttl_ms: written.outcome };
-    Ok((Revision::of_write(&written), Json(content)))
+    Ok((ResponseRevision::of_write(&written), Json(content)))
 }
 
 /// `POST /v1/sessions`.
@@ -97,8 +100,8 @@ pub(super) async fn open_session(
     _: NoQuery,
     _: NoBody,
 ) -> StoreResult<SessionOpened> {
-    let written = state.door.session_open(&context).await?;
-    let ttl_ms = state.door.settings().session_ttl_ms;
+    let written = state.service.session_open(&context).await?;
+    let ttl_ms = state.service.settings().session_ttl_ms;
     let content = SessionOpened { session: written.outcome, ttl_ms };
-    Ok((Revision::of_write(&written), Json(content)))
+    Ok((ResponseRevision::of_write(&written), Json(content)))
 }

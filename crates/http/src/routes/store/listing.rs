@@ -3,18 +3,18 @@
 use axum::extract::State;
 use bytes::Bytes;
 use mainstay_api::Page;
-use mainstay_kv::{KeyRange, RangeAnswer, RangeQuery};
+use mainstay_kv::{KeyRange, RangeOutcome, RangeQuery};
 use mainstay_service::PageBounds;
 use serde::Deserialize;
 
 use crate::{
     extract::{
         Context, Json, Query, StoreResult,
-        query::{Base64Bytes, Bounded, Consistency, RawBytes},
+        query::{Base64Bytes, BoundedNumber, Consistency, RawBytes},
     },
     problem::Problem,
-    response::Revision,
-    routes::store::cursor::Cursor,
+    response::ResponseRevision,
+    routes::store::cursor::PageCursor,
     state::SharedState,
 };
 
@@ -30,7 +30,7 @@ pub(super) struct ListQuery {
     /// The prefix in base64.
     prefix_base64: Base64Bytes,
     /// The maximum number of keys in a page.
-    limit: Bounded<1, 10_000, 1_000>,
+    limit: BoundedNumber<1, 10_000, 1_000>,
     /// The cursor of the previous page.
     cursor: Base64Bytes,
     /// Omits the values.
@@ -65,12 +65,12 @@ pub(super) async fn get(
     let wanted = RangeQuery { limit: limit.0.into(), keys_only, count_only, ..wanted };
     // The cursor passes the count of the first page on.
     let bounds = PageBounds { bytes_max: PAGE_BYTES_MAX, counted: cursor.is_none() };
-    let read = state.door.page(&context, consistency.into(), &wanted, bounds).await?;
+    let read = state.service.page(&context, consistency.into(), &wanted, bounds).await?;
 
     let at = if wanted.revision == 0 { read.revision } else { wanted.revision };
     let count = cursor.as_ref().map_or(read.value.count, |cursor| cursor.count);
     let prefix = cursor.map(|cursor| cursor.prefix).or(prefix).unwrap_or_default();
-    Ok((Revision::of_read(&read), Json(page(read.value, at, count, prefix))))
+    Ok((ResponseRevision::of_read(&read), Json(page(read.value, at, count, prefix))))
 }
 
 /// The cursor, if there is one; the other parameters must agree with it.
@@ -78,12 +78,12 @@ fn cursor(
     Base64Bytes(bytes): Base64Bytes,
     prefix: Option<&Bytes>,
     revision: Option<u64>,
-) -> Result<Option<Cursor>, Problem> {
+) -> Result<Option<PageCursor>, Problem> {
     // Some clients send an empty cursor for the first page.
     let Some(bytes) = bytes.filter(|bytes| !bytes.is_empty()) else {
         return Ok(None);
     };
-    let Some(cursor) = Cursor::decode(&bytes) else {
+    let Some(cursor) = PageCursor::decode(&bytes) else {
         return Err(Problem::bad_parameter("cursor", "is not one that a page ended with"));
     };
     if prefix.is_some_and(|prefix| *prefix != cursor.prefix) {
@@ -95,8 +95,8 @@ fn cursor(
     Ok(Some(cursor))
 }
 
-fn page(answer: RangeAnswer, revision: u64, count: u64, prefix: Bytes) -> Page {
+fn page(answer: RangeOutcome, revision: u64, count: u64, prefix: Bytes) -> Page {
     let last_key = answer.pairs.last().filter(|_pair| answer.more).map(|pair| pair.key.clone());
-    let cursor = last_key.map(|last_key| Cursor { revision, count, last_key, prefix }.encode());
+    let cursor = last_key.map(|last_key| PageCursor { revision, count, last_key, prefix }.encode());
     Page { revision, count, pairs: answer.pairs, cursor }
 }

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use mainstay_api::{KeysRestored, RestoreKeysRequest};
 use mainstay_client::difference::{Difference, Outcome};
 use mainstay_kv::{KeyRange, KeyValue, Origin, RangeQuery};
-use mainstay_service::{Access, Consistency::Linearizable, Door, PageBounds, RequestContext};
+use mainstay_service::{Access, Consistency::Linearizable, PageBounds, RequestContext, Service};
 
 use crate::{
     extract::{Context, Json, JsonResult, NoQuery},
@@ -32,8 +32,8 @@ pub(super) async fn post(
     _: NoQuery,
     Json(request): Json<RestoreKeysRequest>,
 ) -> JsonResult<KeysRestored> {
-    let (door, context) = (&state.door, &context);
-    door.authorize(context, "restore_keys", Access::Administer).await?;
+    let (service, context) = (&state.service, &context);
+    service.authorize(context, "restore_keys", Access::Administer).await?;
     if context.origin != Origin::Unnumbered {
         let why = "and the session headers do not apply: this request takes several writes";
         return Err(Problem::bad_header("Idempotency-Key", why));
@@ -42,11 +42,11 @@ pub(super) async fn post(
         let detail = "revision is at least 1, and prefixes has at least one; nothing was done";
         return Err(Problem::bad_request("bad_request", detail));
     }
-    let then = pairs(door, context, &request, request.revision).await?;
-    let difference = Difference::between(&then, &pairs(door, context, &request, 0).await?);
+    let then = pairs(service, context, &request, request.revision).await?;
+    let difference = Difference::between(&then, &pairs(service, context, &request, 0).await?);
     let mut outcome = Outcome::default();
     let run = |txn| async move {
-        door.txn(context, Linearizable, txn).await.map(|it| it.outcome.succeeded)
+        service.txn(context, Linearizable, txn).await.map(|it| it.outcome.succeeded)
     };
     if let Err(error) = difference.write(&mut outcome, run).await {
         let (problem, written) = (Problem::from(error), outcome.written);
@@ -70,7 +70,7 @@ pub(super) async fn post(
 
 /// The selected pairs at `revision`; with 0, each page is of the present.
 async fn pairs(
-    door: &Door,
+    service: &Service,
     context: &RequestContext,
     request: &RestoreKeysRequest,
     revision: u64,
@@ -81,7 +81,7 @@ async fn pairs(
         let mut query = RangeQuery { revision, limit: PAGE_KEYS, ..RangeQuery::new(range) };
         let mut more = true;
         while more {
-            let page = door.page(context, Linearizable, &query, PAGE).await?.value;
+            let page = service.page(context, Linearizable, &query, PAGE).await?.value;
             more = page.more;
             for pair in page.pairs {
                 query.range.start_after(&pair.key);

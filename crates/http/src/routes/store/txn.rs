@@ -1,17 +1,17 @@
 //! `POST /v1/txn`: transactions as JSON.
 
 use axum::extract::State;
-use mainstay_api::{TxnAnswer, TxnForm};
+use mainstay_api::{TxnForm, TxnResponse};
 use mainstay_kv::{ENVELOPE_BYTES_MAX, Txn};
 use mainstay_service::{
     Access,
-    request_limits::{Excess, ListLimits},
+    request_limits::{ListLimitError, ListLimits},
 };
 
 use crate::{
     extract::{Context, Json, LargeJson, Query, StoreResult, query::ReadQuery},
     problem::Problem,
-    response::Revision,
+    response::ResponseRevision,
     state::SharedState,
 };
 
@@ -24,35 +24,40 @@ pub(super) async fn post(
     Context(context): Context,
     Query(ReadQuery { consistency }): Query<ReadQuery>,
     body: LargeJson<TxnForm>,
-) -> StoreResult<TxnAnswer> {
+) -> StoreResult<TxnResponse> {
     // Every user has this access; the permissions for the keys are checked when they are known.
-    state.door.authorize(&context, "txn", Access::Status).await?;
-    let limits = (BODY_BYTES_MAX, ListLimits::of_txn(&state.door.settings()));
+    state.service.authorize(&context, "txn", Access::Status).await?;
+    let limits = (BODY_BYTES_MAX, ListLimits::of_txn(&state.service.settings()));
     let txn = Txn::try_from(body.read(&state, limits, too_large).await?)
         .map_err(|malformed| Problem::bad_request("bad_request", malformed.to_string()))?;
     if let Some(key) = txn.changed_twice() {
         return Err(changed_twice(key));
     }
-    let done = state.door.txn(&context, consistency.into(), txn).await?;
-    let at = Revision { repeated: done.repeated, ..Revision::new(done.revision, done.freshness) };
-    Ok((at, Json(TxnAnswer { revision: done.revision, outcome: done.outcome })))
+    let done = state.service.txn(&context, consistency.into(), txn).await?;
+    let at = ResponseRevision {
+        repeated: done.repeated,
+        ..ResponseRevision::new(done.revision, done.freshness)
+    };
+    Ok((at, Json(TxnResponse { revision: done.revision, outcome: done.outcome })))
 }
 
-fn too_large(excess: Excess) -> Problem {
+fn too_large(excess: ListLimitError) -> Problem {
     let too_many = |what: String| {
         let detail = format!("the transaction has {what}; nothing was done: split it");
         Problem::bad_request("too_many_operations", detail)
     };
     match excess {
-        Excess::Items(limit) => {
+        ListLimitError::Items(limit) => {
             too_many(format!("more than the {limit} operations of the setting txn_operations_max"))
         }
-        Excess::Total(limit) => too_many(format!(
+        ListLimitError::Total(limit) => too_many(format!(
             "more than {limit} compares and operations on all levels together, the most that the \
              setting txn_operations_max allows"
         )),
-        Excess::Depth => Problem::bad_request("too_deep", format!("{excess}; nothing was done")),
-        Excess::Text(limit) => Problem::too_large("a key or value in base64", limit),
+        ListLimitError::Depth => {
+            Problem::bad_request("too_deep", format!("{excess}; nothing was done"))
+        }
+        ListLimitError::Text(limit) => Problem::too_large("a key or value in base64", limit),
     }
 }
 

@@ -22,10 +22,10 @@ use serde::{Deserialize, Serialize};
 use crate::{
     extract::{
         Context, Query, context,
-        query::{Base64Bytes, Bounded, RawBytes},
+        query::{Base64Bytes, BoundedNumber, RawBytes},
     },
     problem::Problem,
-    response::Revision,
+    response::ResponseRevision,
     state::SharedState,
 };
 
@@ -55,17 +55,17 @@ pub(super) struct WatchQuery {
     /// The first revision; by default the one after the present revision.
     from_revision: Option<u64>,
     /// Which events to omit.
-    filter: Option<Filter>,
+    filter: Option<WatchEventFilter>,
     /// Adds the replaced pair to each event.
     previous: bool,
     /// The interval of progress events.
-    progress_ms: Bounded<100, 600_000, 5_000>,
+    progress_ms: BoundedNumber<100, 600_000, 5_000>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
-enum Filter {
+enum WatchEventFilter {
     NoPut,
     NoDelete,
 }
@@ -88,12 +88,13 @@ pub(super) async fn get(
     Context(context): Context,
     Query(query): Query<WatchQuery>,
     LastEventId(last): LastEventId,
-) -> Result<(Revision, Headers, Events), Problem> {
+) -> Result<(ResponseRevision, Headers, Events), Problem> {
     let wanted = watch_request(query, last)?;
     let from_now = wanted.from_revision == 0;
     // Authorized here, because a password check may have to be awaited and `watch` is synchronous.
-    let authorized = state.door.authorize(&context, "watch", Access::Read(&wanted.range)).await?;
-    let watch = state.door.watch(&context, wanted)?;
+    let authorized =
+        state.service.authorize(&context, "watch", Access::Read(&wanted.range)).await?;
+    let watch = state.service.watch(&context, wanted)?;
     // The header has the revision after which a watch without a start revision begins.
     let revision = if from_now {
         watch.from_revision() - 1
@@ -103,7 +104,7 @@ pub(super) async fn get(
     // The first events can be as stale as this node.
     let freshness = Freshness::Stale(authorized.consensus().staleness());
     let events = Sse::new(stream::unfold(watch, next_event).map(Ok).boxed());
-    Ok((Revision::new(revision, freshness), UNBUFFERED.clone(), events))
+    Ok((ResponseRevision::new(revision, freshness), UNBUFFERED.clone(), events))
 }
 
 fn watch_request(query: WatchQuery, last_event: Option<u64>) -> Result<WatchRequest, Problem> {
@@ -123,8 +124,8 @@ fn watch_request(query: WatchQuery, last_event: Option<u64>) -> Result<WatchRequ
         range,
         from_revision: resumed.or(query.from_revision).unwrap_or_default(),
         previous: query.previous,
-        no_put: query.filter == Some(Filter::NoPut),
-        no_delete: query.filter == Some(Filter::NoDelete),
+        no_put: query.filter == Some(WatchEventFilter::NoPut),
+        no_delete: query.filter == Some(WatchEventFilter::NoDelete),
         progress_interval: Some(Duration::from_millis(query.progress_ms.0.into())),
         catch_up_when_slow: false,
     })

@@ -41,11 +41,11 @@ pub(super) struct FrameRewriter {
     /// The rest of a payload that passes unchanged.
     payload_left: usize,
     rewriter: HpackRewriter,
-    mode: RewriteMode,
+    mode: AuthorityRewriteMode,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum RewriteMode {
+enum AuthorityRewriteMode {
     /// There was no request yet.
     First,
     /// The first request had an authority that h2 refuses: all header blocks are encoded again.
@@ -81,7 +81,7 @@ impl FrameRewriter {
             ready: BytesMut::new(),
             payload_left: 0,
             rewriter: HpackRewriter::default(),
-            mode: RewriteMode::First,
+            mode: AuthorityRewriteMode::First,
         }
     }
 
@@ -89,7 +89,7 @@ impl FrameRewriter {
     pub(super) fn arrive(&mut self, bytes: &[u8]) {
         self.arrived.extend_from_slice(bytes);
         if bytes.is_empty() {
-            self.mode = RewriteMode::Passing;
+            self.mode = AuthorityRewriteMode::Passing;
         }
     }
 
@@ -104,7 +104,9 @@ impl FrameRewriter {
 
     /// Whether all output was read and the rest of the connection can pass unchanged.
     pub(super) fn is_finished(&self) -> bool {
-        self.mode == RewriteMode::Passing && self.ready.is_empty() && self.arrived.is_empty()
+        self.mode == AuthorityRewriteMode::Passing
+            && self.ready.is_empty()
+            && self.arrived.is_empty()
     }
 
     /// Produces the next output, if enough bytes were received.
@@ -112,7 +114,7 @@ impl FrameRewriter {
         if self.arrived.is_empty() {
             return false;
         }
-        if self.mode == RewriteMode::Passing {
+        if self.mode == AuthorityRewriteMode::Passing {
             self.pass(self.arrived.len());
             return true;
         }
@@ -131,19 +133,21 @@ impl FrameRewriter {
         match HeaderBlock::read(&self.arrived) {
             Ok(None) => return false,
             Ok(Some(headers)) => self.inspect(&headers),
-            Err(InvalidBlock) => self.mode = RewriteMode::Passing,
+            Err(InvalidBlock) => self.mode = AuthorityRewriteMode::Passing,
         }
         true
     }
 
     fn inspect(&mut self, headers: &HeaderBlock) {
         match self.rewriter.rewrite(&headers.block) {
-            Some(rewritten) if rewritten.left_out || self.mode == RewriteMode::Rewriting => {
-                self.mode = RewriteMode::Rewriting;
+            Some(rewritten)
+                if rewritten.left_out || self.mode == AuthorityRewriteMode::Rewriting =>
+            {
+                self.mode = AuthorityRewriteMode::Rewriting;
                 self.arrived.advance(headers.frames_bytes);
                 headers.write(&rewritten.block, &mut self.ready);
             }
-            _ => self.mode = RewriteMode::Passing,
+            _ => self.mode = AuthorityRewriteMode::Passing,
         }
     }
 

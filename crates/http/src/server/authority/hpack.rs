@@ -43,19 +43,19 @@ pub(super) struct RewrittenBlock {
 /// The client's dynamic table.
 struct DynamicTable {
     /// The fields, newest first.
-    fields: VecDeque<Field>,
+    fields: VecDeque<HpackField>,
     bytes: usize,
     bytes_max: usize,
 }
 
 #[derive(Clone)]
-struct Field {
-    name: Name,
+struct HpackField {
+    name: HpackFieldName,
     value: Bytes,
 }
 
 #[derive(Clone)]
-enum Name {
+enum HpackFieldName {
     /// The index of a name in the static table.
     Listed(usize),
     Text(Bytes),
@@ -104,12 +104,12 @@ impl HpackRewriter {
     }
 
     /// Decodes a literal field, whose name may be an index.
-    fn read_field(&self, rest: &mut &[u8], prefix_bits: u32) -> Option<Field> {
+    fn read_field(&self, rest: &mut &[u8], prefix_bits: u32) -> Option<HpackField> {
         let name = match read_integer(rest, prefix_bits)? {
-            0 => Name::Text(read_string(rest)?),
+            0 => HpackFieldName::Text(read_string(rest)?),
             index => self.table.name(index)?,
         };
-        Some(Field { name, value: read_string(rest)? })
+        Some(HpackField { name, value: read_string(rest)? })
     }
 }
 
@@ -121,21 +121,24 @@ impl Default for DynamicTable {
 
 impl DynamicTable {
     /// Looks up an indexed field that is in the dynamic table, or the authority of the static one.
-    fn field(&self, index: usize) -> Option<Field> {
+    fn field(&self, index: usize) -> Option<HpackField> {
         if index == AUTHORITY {
-            return Some(Field { name: Name::Listed(AUTHORITY), value: Bytes::new() });
+            return Some(HpackField {
+                name: HpackFieldName::Listed(AUTHORITY),
+                value: Bytes::new(),
+            });
         }
         self.fields.get(index.checked_sub(NAME_BYTES.len() + 1)?).cloned()
     }
 
-    fn name(&self, index: usize) -> Option<Name> {
+    fn name(&self, index: usize) -> Option<HpackFieldName> {
         if index <= NAME_BYTES.len() {
-            return Some(Name::Listed(index));
+            return Some(HpackFieldName::Listed(index));
         }
         self.field(index).map(|field| field.name)
     }
 
-    fn insert(&mut self, field: Field) {
+    fn insert(&mut self, field: HpackField) {
         self.bytes += field.table_bytes();
         self.fields.push_front(field);
         self.evict();
@@ -158,11 +161,11 @@ impl DynamicTable {
     }
 }
 
-impl Field {
+impl HpackField {
     fn table_bytes(&self) -> usize {
         let name_bytes = match &self.name {
-            Name::Listed(index) => usize::from(NAME_BYTES[index - 1]),
-            Name::Text(name) => name.len(),
+            HpackFieldName::Listed(index) => usize::from(NAME_BYTES[index - 1]),
+            HpackFieldName::Text(name) => name.len(),
         };
         FIELD_BYTES + name_bytes + self.value.len()
     }
@@ -170,16 +173,16 @@ impl Field {
     /// Whether h2 accepts the field. h2 validates authorities with the same function.
     fn is_taken(&self) -> bool {
         let is_authority = match &self.name {
-            Name::Listed(index) => *index == AUTHORITY,
-            Name::Text(name) => &name[..] == b":authority",
+            HpackFieldName::Listed(index) => *index == AUTHORITY,
+            HpackFieldName::Text(name) => &name[..] == b":authority",
         };
         !is_authority || Authority::try_from(&self.value[..]).is_ok()
     }
 
     fn write(&self, block: &mut Vec<u8>) {
         match &self.name {
-            Name::Listed(index) => write_integer(block, 0, 4, *index),
-            Name::Text(name) => {
+            HpackFieldName::Listed(index) => write_integer(block, 0, 4, *index),
+            HpackFieldName::Text(name) => {
                 block.push(0);
                 write_string(block, name);
             }
@@ -192,8 +195,8 @@ impl Field {
 fn too_large() -> Vec<u8> {
     // `GET`, `http` and `/` from the static table.
     let mut block = vec![0x82, 0x86, 0x84];
-    let name = Name::Text(Bytes::from_static(b"padding"));
-    Field { name, value: vec![b'x'; BLOCK_BYTES_MAX].into() }.write(&mut block);
+    let name = HpackFieldName::Text(Bytes::from_static(b"padding"));
+    HpackField { name, value: vec![b'x'; BLOCK_BYTES_MAX].into() }.write(&mut block);
     block
 }
 

@@ -27,33 +27,34 @@ const CODE_BITS: [u8; 256] = [
 const BITS_MIN: usize = 5;
 const BITS_MAX: usize = 30;
 
-static CODE: Code = Code::new();
+static CODE: HuffmanTables = HuffmanTables::new();
 
 /// The tables for decoding.
-struct Code {
+struct HuffmanTables {
     /// All bytes, sorted by their codes.
     bytes: [u8; 256],
     /// The codes by length.
-    lengths: [CodeLength; BITS_MAX + 1],
+    lengths: [HuffmanCodesOfLength; BITS_MAX + 1],
 }
 
 /// The codes of one length.
 #[derive(Clone, Copy)]
-struct CodeLength {
+struct HuffmanCodesOfLength {
     first_code: u32,
     codes: u32,
     /// The index of the first byte.
     index: u32,
 }
 
-impl Code {
+impl HuffmanTables {
     const fn new() -> Self {
         let mut bytes = [0; 256];
-        let mut lengths = [CodeLength { first_code: 0, codes: 0, index: 0 }; BITS_MAX + 1];
+        let mut lengths =
+            [HuffmanCodesOfLength { first_code: 0, codes: 0, index: 0 }; BITS_MAX + 1];
         let (mut bits, mut next_code, mut index) = (1, 0, 0);
         while bits <= BITS_MAX {
             next_code *= 2;
-            lengths[bits] = CodeLength { first_code: next_code, codes: 0, index };
+            lengths[bits] = HuffmanCodesOfLength { first_code: next_code, codes: 0, index };
             let mut byte: u8 = 0;
             loop {
                 if CODE_BITS[byte as usize] as usize == bits {
@@ -101,7 +102,7 @@ pub(super) fn encode(text: &[u8]) -> Vec<u8> {
     for byte in text {
         let width = usize::from(CODE_BITS[usize::from(*byte)]);
         let index = CODE.bytes.iter().position(|other| other == byte).expect("every byte has one");
-        let CodeLength { first_code, index: first, .. } = CODE.lengths[width];
+        let HuffmanCodesOfLength { first_code, index: first, .. } = CODE.lengths[width];
         let code = first_code + u32::try_from(index).expect("is small") - first;
         bits += &format!("{code:0width$b}");
     }

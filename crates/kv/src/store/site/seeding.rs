@@ -11,21 +11,21 @@ use crate::{
     site::{SiteRole, SourceBase},
     store::{
         Store,
-        snapshot::restore::{RestoreError, StoreRestore},
+        snapshot::restore::{RestoreError, StoreRestorer},
     },
 };
 
 /// A partially received base.
 #[derive(Debug)]
-pub(crate) struct IncomingBase {
+pub(crate) struct IncomingBaseSnapshot {
     base: SourceBase,
     offset: u64,
     /// The beginning of the next chunk.
     pending: Vec<u8>,
-    restore: StoreRestore,
+    restore: StoreRestorer,
 }
 
-impl IncomingBase {
+impl IncomingBaseSnapshot {
     fn push(&mut self, bytes: &[u8]) -> Result<(), RestoreError> {
         self.offset += bytes.len() as u64;
         self.pending.extend_from_slice(bytes);
@@ -65,11 +65,11 @@ impl Store {
             Some(fill) => fill,
             None if offset == 0 => {
                 self.fill = None;
-                Box::new(IncomingBase {
+                Box::new(IncomingBaseSnapshot {
                     base,
                     offset,
                     pending: Vec::new(),
-                    restore: StoreRestore::new(),
+                    restore: StoreRestorer::new(),
                 })
             }
             None => return Err(Refusal::SiteChanged),

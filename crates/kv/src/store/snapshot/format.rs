@@ -35,7 +35,7 @@ pub(crate) const ROW_HEADER_LEN: usize = 4;
 
 /// What a chunk holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ChunkKind {
+pub(crate) enum SnapshotChunkKind {
     Header = 0,
     Leases = 1,
     Sessions = 2,
@@ -119,7 +119,7 @@ pub(crate) struct ChunkWriter {
 }
 
 impl ChunkWriter {
-    pub(crate) fn new(number: u32, kind: ChunkKind, budget: usize) -> Self {
+    pub(crate) fn new(number: u32, kind: SnapshotChunkKind, budget: usize) -> Self {
         let mut bytes = vec![0; CHECKSUM_LEN];
         bytes.extend(number.to_le_bytes());
         bytes.push(kind as u8);

@@ -16,8 +16,8 @@ use crate::{
     store::{
         Store,
         snapshot::format::{
-            CHECKSUM_LEN, CHUNK_HEADER_LEN, ChunkKind, IdempotencyRow, ImportRow, LeaseRow,
-            ROW_HEADER_LEN, SNAPSHOT_FORMAT, SessionOutcomeRow, SessionOwnerRow, SessionRow,
+            CHECKSUM_LEN, CHUNK_HEADER_LEN, IdempotencyRow, ImportRow, LeaseRow, ROW_HEADER_LEN,
+            SNAPSHOT_FORMAT, SessionOutcomeRow, SessionOwnerRow, SessionRow, SnapshotChunkKind,
             SnapshotHeader,
         },
     },
@@ -29,20 +29,20 @@ const COUNT_MAX: u64 = u64::MAX / 2;
 
 /// A store being built from a snapshot; see [`Store::snapshot_next`].
 #[derive(Debug)]
-pub struct StoreRestore {
+pub struct StoreRestorer {
     store: Store,
     header: Option<SnapshotHeader>,
     /// The number of the next chunk.
     next_chunk: u32,
     /// The kind of the last chunk; kinds must be in order.
-    kind: ChunkKind,
+    kind: SnapshotChunkKind,
     last_position: VersionPosition,
     scratch: Vec<u8>,
 }
 
 /// The position and hash of the state, as the snapshot's header declares them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct StatedPosition {
+pub struct SnapshotPosition {
     /// The store's sequence.
     pub sequence: u64,
     /// The store's revision.
@@ -132,7 +132,7 @@ pub enum RestoreError {
     },
 }
 
-impl StoreRestore {
+impl StoreRestorer {
     /// A restore that expects the first chunk.
     #[must_use]
     pub fn new() -> Self {
@@ -140,7 +140,7 @@ impl StoreRestore {
             store: Store::new(),
             header: None,
             next_chunk: 0,
-            kind: ChunkKind::Header,
+            kind: SnapshotChunkKind::Header,
             last_position: (0, 0),
             scratch: Vec::new(),
         }
@@ -170,24 +170,24 @@ impl StoreRestore {
         let mut rows = RowReader { number, rest: rows };
         while let Some(row) = rows.next()? {
             let what = match kind {
-                ChunkKind::Header => self.header(rows.decode(row)?)?,
-                ChunkKind::Import => self.import(rows.decode(row)?),
-                ChunkKind::Site => {
+                SnapshotChunkKind::Header => self.header(rows.decode(row)?)?,
+                SnapshotChunkKind::Import => self.import(rows.decode(row)?),
+                SnapshotChunkKind::Site => {
                     self.store.site = Arc::new(rows.decode(row)?);
                     Ok(())
                 }
-                ChunkKind::Auth => self.store.auth.restore(rows.decode(row)?),
-                ChunkKind::Leases => self.lease(rows.decode(row)?),
-                ChunkKind::Sessions => self.session(rows.decode(row)?),
-                ChunkKind::SessionOwners => self.session_owner(&rows.decode(row)?),
-                ChunkKind::SessionOutcomes => self.session_outcome(rows.decode(row)?),
-                ChunkKind::IdempotencyKeys => self.idempotency_key(rows.decode(row)?),
-                ChunkKind::Versions => self.version(rows.decode(row)?),
-                ChunkKind::End => Err("the last chunk has no rows"),
+                SnapshotChunkKind::Auth => self.store.auth.restore(rows.decode(row)?),
+                SnapshotChunkKind::Leases => self.lease(rows.decode(row)?),
+                SnapshotChunkKind::Sessions => self.session(rows.decode(row)?),
+                SnapshotChunkKind::SessionOwners => self.session_owner(&rows.decode(row)?),
+                SnapshotChunkKind::SessionOutcomes => self.session_outcome(rows.decode(row)?),
+                SnapshotChunkKind::IdempotencyKeys => self.idempotency_key(rows.decode(row)?),
+                SnapshotChunkKind::Versions => self.version(rows.decode(row)?),
+                SnapshotChunkKind::End => Err("the last chunk has no rows"),
             };
             what.map_err(|what| RestoreError::Contradiction { number, what })?;
         }
-        if kind == ChunkKind::Header && self.header.is_none() {
+        if kind == SnapshotChunkKind::Header && self.header.is_none() {
             let what = "the first chunk has no header";
             return Err(RestoreError::Contradiction { number, what });
         }
@@ -197,15 +197,15 @@ impl StoreRestore {
     /// The position that the snapshot's header declares; known after the first chunk, and verified
     /// only if [`finish`](Self::finish) succeeds.
     #[must_use]
-    pub fn stated(&self) -> Option<StatedPosition> {
+    pub fn stated(&self) -> Option<SnapshotPosition> {
         let SnapshotHeader { sequence, revision, wall_ms, hash, ref settings, .. } =
             *self.header.as_ref()?;
-        Some(StatedPosition { sequence, revision, wall_ms, hash, format: settings.format })
+        Some(SnapshotPosition { sequence, revision, wall_ms, hash, format: settings.format })
     }
 
     /// Whether the last chunk was pushed.
     pub(crate) fn is_complete(&self) -> bool {
-        self.kind == ChunkKind::End
+        self.kind == SnapshotChunkKind::End
     }
 
     /// The restored store, if it is complete and has the expected hash.
@@ -214,7 +214,7 @@ impl StoreRestore {
     /// [`RestoreError`]; the snapshot cannot be used.
     pub fn finish(mut self) -> Result<Store, RestoreError> {
         let incomplete = RestoreError::Incomplete { chunks: self.next_chunk };
-        let Some(header) = self.header.filter(|_| self.kind == ChunkKind::End) else {
+        let Some(header) = self.header.filter(|_| self.kind == SnapshotChunkKind::End) else {
             return Err(incomplete);
         };
         self.store.auth.restored();
@@ -225,29 +225,29 @@ impl StoreRestore {
         Ok(self.store)
     }
 
-    fn next_kind(&self, kind: u8) -> Result<ChunkKind, RestoreError> {
+    fn next_kind(&self, kind: u8) -> Result<SnapshotChunkKind, RestoreError> {
         // In the order in which they must appear.
-        const KINDS: [ChunkKind; 11] = [
-            ChunkKind::Header,
-            ChunkKind::Import,
-            ChunkKind::Site,
-            ChunkKind::Auth,
-            ChunkKind::Leases,
-            ChunkKind::Sessions,
-            ChunkKind::SessionOwners,
-            ChunkKind::SessionOutcomes,
-            ChunkKind::IdempotencyKeys,
-            ChunkKind::Versions,
-            ChunkKind::End,
+        const KINDS: [SnapshotChunkKind; 11] = [
+            SnapshotChunkKind::Header,
+            SnapshotChunkKind::Import,
+            SnapshotChunkKind::Site,
+            SnapshotChunkKind::Auth,
+            SnapshotChunkKind::Leases,
+            SnapshotChunkKind::Sessions,
+            SnapshotChunkKind::SessionOwners,
+            SnapshotChunkKind::SessionOutcomes,
+            SnapshotChunkKind::IdempotencyKeys,
+            SnapshotChunkKind::Versions,
+            SnapshotChunkKind::End,
         ];
         let first = self.next_chunk == 0;
-        let ended = !first && self.kind == ChunkKind::End;
+        let ended = !first && self.kind == SnapshotChunkKind::End;
         let rank = |kind: u8| KINDS.iter().position(|known| *known as u8 == kind);
         let rank_before = rank(self.kind as u8);
         rank(kind)
             .filter(|rank| Some(*rank) >= rank_before && !ended)
             .map(|rank| KINDS[rank])
-            .filter(|kind| first == (*kind == ChunkKind::Header))
+            .filter(|kind| first == (*kind == SnapshotChunkKind::Header))
             .ok_or(RestoreError::Kind { number: self.next_chunk, kind })
     }
 
@@ -375,7 +375,7 @@ impl StoreRestore {
     }
 }
 
-impl Default for StoreRestore {
+impl Default for StoreRestorer {
     fn default() -> Self {
         Self::new()
     }
@@ -421,7 +421,7 @@ mod tests {
     /// The contradiction that is reported for a snapshot of this store.
     fn contradiction(mut store: Store) -> &'static str {
         let mut walk = store.snapshot_begin();
-        let mut restore = StoreRestore::new();
+        let mut restore = StoreRestorer::new();
         let refused = std::iter::from_fn(|| store.snapshot_next(&mut walk, 1))
             .find_map(|chunk| restore.push(&chunk).err());
         match refused {

@@ -2,17 +2,17 @@
 
 use bytes::Bytes;
 use mainstay_kv::{
-    Compare, KeyValue, Operand, RangeAnswer, RangeQuery, Relation, SortOrder, SortTarget,
+    Compare, KeyValue, Operand, RangeOutcome, RangeQuery, Relation, SortOrder, SortTarget,
 };
 
 use super::Pairs;
 
-pub(super) fn range(pairs: &Pairs, query: &RangeQuery) -> RangeAnswer {
+pub(super) fn range(pairs: &Pairs, query: &RangeQuery) -> RangeOutcome {
     let mut found: Vec<KeyValue> =
         pairs.values().filter(|pair| query.range.contains(&pair.key)).cloned().collect();
     let count = found.len() as u64;
     if query.count_only {
-        return RangeAnswer { pairs: vec![], more: false, count };
+        return RangeOutcome { pairs: vec![], more: false, count };
     }
     let limit = if query.limit == 0 {
         usize::MAX
@@ -56,7 +56,7 @@ pub(super) fn range(pairs: &Pairs, query: &RangeQuery) -> RangeAnswer {
     if query.keys_only {
         found.iter_mut().for_each(|pair| pair.value = Bytes::new());
     }
-    RangeAnswer { pairs: found, more, count }
+    RangeOutcome { pairs: found, more, count }
 }
 
 pub(super) fn holds(compare: &Compare, pairs: &Pairs) -> bool {

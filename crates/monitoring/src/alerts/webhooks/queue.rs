@@ -28,14 +28,14 @@ pub(crate) struct Notification {
 }
 
 /// A bounded queue with one consumer, stored as one record.
-pub(super) struct Queue {
+pub(super) struct NotificationQueue {
     history: Arc<dyn History>,
     kind: &'static str,
     waiting: Mutex<VecDeque<Notification>>,
     filled: Notify,
 }
 
-impl Queue {
+impl NotificationQueue {
     pub(super) fn load(history: Arc<dyn History>, kind: &'static str) -> Self {
         let record = history.newest(kind, 1).pop();
         let waiting = record.and_then(|record| serde_json::from_slice(&record.bytes).ok());
@@ -90,7 +90,7 @@ mod tests {
     #[test]
     fn a_notification_survives_restarts_until_it_is_removed_or_displaced() {
         let history = Arc::new(MemoryHistory::default());
-        let restarted = || Queue::load(Arc::clone(&history) as _, "webhook-1");
+        let restarted = || NotificationQueue::load(Arc::clone(&history) as _, "webhook-1");
         let oldest = || restarted().oldest().now_or_never().map(|oldest| oldest.id);
         assert_eq!(oldest(), None);
         let queue = restarted();

@@ -37,14 +37,14 @@ pub(super) type Digest = [u8; 32];
 /// The order is that of eviction: users that do not exist come first, so invented names cannot
 /// displace the count for a real one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct GuessSource {
+pub(super) struct LoginSource {
     user_exists: bool,
     /// Of fixed size, however long the name is.
     name: Digest,
     address: IpAddr,
 }
 
-impl GuessSource {
+impl LoginSource {
     pub(super) fn new(address: IpAddr, name: &str, user_exists: bool) -> Self {
         Self { user_exists, name: Sha256::digest(name).into(), address }
     }
@@ -52,9 +52,9 @@ impl GuessSource {
 
 /// The recent passwords of all clients that have not proved right.
 #[derive(Default)]
-pub(super) struct GuessLimiter(BTreeMap<GuessSource, GuessHistory>);
+pub(super) struct PasswordAttemptLimiter(BTreeMap<LoginSource, PasswordAttemptHistory>);
 
-struct GuessHistory {
+struct PasswordAttemptHistory {
     count: u32,
     /// When the last new password arrived.
     last: Instant,
@@ -68,14 +68,14 @@ pub(super) struct Guess {
     pub(super) refusals: u32,
 }
 
-impl GuessLimiter {
+impl PasswordAttemptLimiter {
     /// The password, if the client has tried it recently.
-    pub(super) fn find(&mut self, client: &GuessSource, digest: &Digest) -> Option<&mut Guess> {
+    pub(super) fn find(&mut self, client: &LoginSource, digest: &Digest) -> Option<&mut Guess> {
         self.0.get_mut(client)?.recent.iter_mut().find(|guess| guess.digest == *digest)
     }
 
     /// How long the client has to wait before it may try another password.
-    pub(super) fn delay(&self, client: &GuessSource, now: Instant) -> Option<Duration> {
+    pub(super) fn delay(&self, client: &LoginSource, now: Instant) -> Option<Duration> {
         let record = self.0.get(client)?;
         let doublings = record.count.checked_sub(FREE_GUESSES + 1)?;
         let next = record.last + DELAY.saturating_mul(1 << doublings.min(16)).min(DELAY_MAX);
@@ -83,7 +83,7 @@ impl GuessLimiter {
     }
 
     /// Counts a new password.
-    pub(super) fn count(&mut self, client: GuessSource, digest: Digest, now: Instant) {
+    pub(super) fn count(&mut self, client: LoginSource, digest: Digest, now: Instant) {
         if self.0.len() >= CLIENTS_MAX {
             self.0.retain(|_client, record| !record.is_outdated(now));
             // Room for many, so that a flood does not cause this pass each time.
@@ -91,7 +91,7 @@ impl GuessLimiter {
                 self.0.pop_first();
             }
         }
-        let new = || GuessHistory { count: 0, last: now, recent: VecDeque::new() };
+        let new = || PasswordAttemptHistory { count: 0, last: now, recent: VecDeque::new() };
         let record = self.0.entry(client).or_insert_with(new);
         record.count = if record.is_outdated(now) { 1 } else { record.count.saturating_add(1) };
         record.last = now;
@@ -103,7 +103,7 @@ impl GuessLimiter {
 
     /// Takes back the count of a password that has proved right. The others stay counted: the
     /// address may be shared with somebody who guesses.
-    pub(super) fn uncount(&mut self, client: &GuessSource, digest: &Digest) {
+    pub(super) fn uncount(&mut self, client: &LoginSource, digest: &Digest) {
         let Some(record) = self.0.get_mut(client) else { return };
         if let Some(at) = record.recent.iter().position(|guess| guess.digest == *digest) {
             record.recent.remove(at);
@@ -115,7 +115,7 @@ impl GuessLimiter {
     }
 }
 
-impl GuessHistory {
+impl PasswordAttemptHistory {
     fn is_outdated(&self, now: Instant) -> bool {
         now.since(self.last) >= FORGOTTEN_AFTER
     }
@@ -129,8 +129,8 @@ mod tests {
 
     #[tokio::test]
     async fn the_delay_doubles_up_to_a_minute_and_a_quiet_client_is_forgotten() {
-        let (mut guesses, now) = (GuessLimiter::default(), Instant::now());
-        let client = GuessSource::new(ADDRESS, "ann", true);
+        let (mut guesses, now) = (PasswordAttemptLimiter::default(), Instant::now());
+        let client = LoginSource::new(ADDRESS, "ann", true);
         let delays = (0..13).map(|guess| {
             guesses.count(client, [guess; 32], now);
             guesses.delay(&client, now).unwrap_or_default().as_secs()
@@ -144,13 +144,13 @@ mod tests {
 
     #[tokio::test]
     async fn invented_names_take_bounded_memory_and_do_not_end_the_delay_for_a_user() {
-        let (mut guesses, now) = (GuessLimiter::default(), Instant::now());
-        let client = GuessSource::new(ADDRESS, "ann", true);
+        let (mut guesses, now) = (PasswordAttemptLimiter::default(), Instant::now());
+        let client = LoginSource::new(ADDRESS, "ann", true);
         for guess in 0..10 {
             guesses.count(client, [guess; 32], now);
         }
         for number in 0..2 * CLIENTS_MAX {
-            guesses.count(GuessSource::new(ADDRESS, &number.to_string(), false), [0; 32], now);
+            guesses.count(LoginSource::new(ADDRESS, &number.to_string(), false), [0; 32], now);
             assert!(guesses.0.len() <= CLIENTS_MAX);
         }
         assert!(guesses.delay(&client, now).is_some());

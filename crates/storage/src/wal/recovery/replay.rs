@@ -10,7 +10,7 @@ use crate::{
     wal::{
         entry_cache::EntryCache,
         frame_index::FrameIndex,
-        record::{Record, SegmentBase, read_records},
+        record::{SegmentStartState, WalRecord, read_records},
         term_index::TermIndex,
     },
 };
@@ -28,7 +28,7 @@ pub(crate) struct LogReplay {
 
 impl LogReplay {
     /// Starts the replay at the oldest segment.
-    pub(crate) fn starting_at(base: &SegmentBase, cache_bytes: usize) -> Self {
+    pub(crate) fn starting_at(base: &SegmentStartState, cache_bytes: usize) -> Self {
         Self {
             terms: TermIndex::starting_after(base.last),
             committed: base.committed,
@@ -48,8 +48,8 @@ impl LogReplay {
         let mut run: Option<(u64, u64)> = None;
         for record in read_records(payload)? {
             match record {
-                Record::Base(_) => return Err(CorruptionKind::BaseInside),
-                Record::Entry(entry) => {
+                WalRecord::Base(_) => return Err(CorruptionKind::BaseInside),
+                WalRecord::Entry(entry) => {
                     self.terms.append(entry.position())?;
                     let first = run.map_or(entry.index, |(first, _last)| first);
                     run = Some((first, entry.index));
@@ -57,14 +57,14 @@ impl LogReplay {
                     let payload = Bytes::copy_from_slice(&entry.payload);
                     self.cache.push(LogEntry { payload, ..entry });
                 }
-                Record::Truncate(last) => {
+                WalRecord::Truncate(last) => {
                     let index = last.map(|last| last.index);
                     self.terms.truncate_to(last);
                     self.cache.truncate_after(index);
                     self.frames.truncate_after(index);
                 }
-                Record::Purge(upto) => self.purge(upto),
-                Record::Committed(committed) => self.committed = Some(committed),
+                WalRecord::Purge(upto) => self.purge(upto),
+                WalRecord::Committed(committed) => self.committed = Some(committed),
             }
         }
         match run {

@@ -20,7 +20,7 @@ use crate::{
     sabotage,
     wal::{
         frame::{FRAME_HEADER_LEN, FrameBuilder, FramePosition, SECTOR_LEN, SealedFrame},
-        record::{LogEnd, Record},
+        record::{LogEnd, WalRecord},
         recovery::{UnsyncedTail, replay::LogReplay},
         segment::{ActiveSegment, FRAMES_AT, segment_header, segment_name},
     },
@@ -36,7 +36,7 @@ pub(crate) async fn rewrite_tail(
     replay: &mut LogReplay,
 ) -> Result<(ActiveSegment, LogEnd), OpenError> {
     let mut image = SegmentImage::new(target, unsynced_tail);
-    image.frame(|payload| Record::Base(unsynced_tail.base).write(payload));
+    image.frame(|payload| WalRecord::Base(unsynced_tail.base).write(payload));
     for payload in &unsynced_tail.payloads {
         let (offset, len) = image.frame(|bytes| bytes.extend_from_slice(payload));
         replay
@@ -45,7 +45,7 @@ pub(crate) async fn rewrite_tail(
     }
     if let Some(upto) = restart_after {
         let mut purge = Vec::new();
-        Record::Purge(upto).write(&mut purge);
+        WalRecord::Purge(upto).write(&mut purge);
         let (offset, len) = image.frame(|bytes| bytes.extend_from_slice(&purge));
         replay
             .frame(target.id, offset, len, purge.into())

@@ -13,7 +13,7 @@ use crate::{
     identity::Identity,
     wal::{
         frame::{FramePosition, SECTOR_LEN},
-        record::{LogEnd, Record, SegmentBase},
+        record::{LogEnd, SegmentStartState, WalRecord},
         segment::{
             FRAMES_AT, Frame, SegmentReader, SegmentRemainder, read_segment_header, segment_name,
         },
@@ -71,9 +71,9 @@ impl SegmentFiles {
         };
         let mut base = None;
         if offset == FRAMES_AT {
-            let first = Record::read(&mut payload)
+            let first = WalRecord::read(&mut payload)
                 .map_err(|fault| SegmentError::damage(segment, offset, fault))?;
-            let Record::Base(found) = first else {
+            let WalRecord::Base(found) = first else {
                 return Err(SegmentError::damage(segment, offset, CorruptionKind::NoBase));
             };
             base = Some(found);
@@ -105,7 +105,7 @@ pub(crate) struct ScannedFrame {
     pub(crate) checksum: u32,
     pub(crate) len: usize,
     pub(crate) records: Bytes,
-    pub(crate) base: Option<SegmentBase>,
+    pub(crate) base: Option<SegmentStartState>,
 }
 
 impl ScannedFrame {

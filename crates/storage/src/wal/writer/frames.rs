@@ -9,11 +9,11 @@ use mainstay_world::Instant;
 use crate::{
     disk::retrying_disk::TransientRetry,
     entry::LogPosition,
-    error::failure::{SpaceState, StorageFailure},
+    error::failure::{DiskSpaceState, StorageFailure},
     sabotage,
     wal::{
         frame::{FRAME_HEADER_LEN, FrameBuilder, FramePosition, SealedFrame},
-        record::{LogEnd, Record, SegmentBase},
+        record::{LogEnd, SegmentStartState, WalRecord},
         segment::{ActiveSegment, FRAMES_AT, SegmentInfo, segment_name},
         write_queue::SyncCallback,
         writer::WalWriter,
@@ -24,7 +24,7 @@ use crate::{
 pub(crate) struct EncodedBatch {
     frame: FrameBuilder,
     /// The base record that is written first if the batch starts a new segment.
-    base: SegmentBase,
+    base: SegmentStartState,
     /// The first and the last index of the entries.
     run: Option<(u64, u64)>,
     index_changes: Vec<IndexChange>,
@@ -39,12 +39,12 @@ enum IndexChange {
 
 impl WalWriter {
     /// Applies the records to the writer's view of the log, and encodes them.
-    pub(crate) fn prepare(&mut self, records: Vec<Record>) -> EncodedBatch {
+    pub(crate) fn prepare(&mut self, records: Vec<WalRecord>) -> EncodedBatch {
         self.has_unsynced = true;
-        let len: usize = records.iter().map(Record::len_max).sum();
+        let len: usize = records.iter().map(WalRecord::len_max).sum();
         let mut prepared = EncodedBatch {
-            frame: FrameBuilder::with_capacity(len + Record::SMALL_LEN_MAX),
-            base: SegmentBase {
+            frame: FrameBuilder::with_capacity(len + WalRecord::SMALL_LEN_MAX),
+            base: SegmentStartState {
                 predecessor: Some(self.end),
                 purged: self.written.purged(),
                 last: self.written.last(),
@@ -56,17 +56,17 @@ impl WalWriter {
         for record in &records {
             record.write(prepared.frame.payload());
             match record {
-                Record::Entry(entry) => {
+                WalRecord::Entry(entry) => {
                     let appended = self.written.append(entry.position());
                     appended.expect("entries are checked before they are queued");
                     let first = prepared.run.map_or(entry.index, |(first, _last)| first);
                     prepared.run = Some((first, entry.index));
                 }
-                Record::Truncate(last) => {
+                WalRecord::Truncate(last) => {
                     self.written.truncate_to(*last);
                     prepared.index_changes.push(IndexChange::After(last.map(|last| last.index)));
                 }
-                Record::Purge(upto) => {
+                WalRecord::Purge(upto) => {
                     let rest_stays = self.written.purge(*upto);
                     let change = if rest_stays {
                         IndexChange::UpTo(upto.index)
@@ -75,13 +75,13 @@ impl WalWriter {
                     };
                     prepared.index_changes.push(change);
                 }
-                Record::Base(_) | Record::Committed(_) => {
+                WalRecord::Base(_) | WalRecord::Committed(_) => {
                     unreachable!("nobody queues what the writer adds by itself")
                 }
             }
         }
         if let Some(committed) = self.unsaved_commit() {
-            Record::Committed(committed).write(prepared.frame.payload());
+            WalRecord::Committed(committed).write(prepared.frame.payload());
             self.committed = Some(committed);
         }
         prepared
@@ -220,7 +220,7 @@ impl WalWriter {
             if let Some(failure) = self.shared.failed() {
                 return Err(failure);
             }
-            let is_full = *self.shared.space.borrow() != SpaceState::Ok;
+            let is_full = *self.shared.space.borrow() != DiskSpaceState::Ok;
             {
                 let mut state = self.shared.state();
                 if let Some(spare) = state.spare.take_if(|spare| spare.len >= needed) {
@@ -259,9 +259,9 @@ impl WalWriter {
 }
 
 /// The records after the base record of a new segment, and the length of that base record.
-fn with_base(base: SegmentBase, records: &[u8]) -> (FrameBuilder, usize) {
-    let mut frame = FrameBuilder::with_capacity(Record::SMALL_LEN_MAX + records.len());
-    Record::Base(base).write(frame.payload());
+fn with_base(base: SegmentStartState, records: &[u8]) -> (FrameBuilder, usize) {
+    let mut frame = FrameBuilder::with_capacity(WalRecord::SMALL_LEN_MAX + records.len());
+    WalRecord::Base(base).write(frame.payload());
     let base_len = frame.records().len();
     frame.payload().extend_from_slice(records);
     (frame, base_len)

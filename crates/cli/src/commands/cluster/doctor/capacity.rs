@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use mainstay_client::{Capacity, Client, doctor::Finding};
 
-use crate::commands::cluster::each_member::EachMember;
+use crate::commands::cluster::each_member::PerMemberResults;
 
 /// The time between the two readings from which rates are computed.
 const OBSERVATION: Duration = Duration::from_secs(3);
@@ -34,7 +34,7 @@ struct ResourceUsage {
 }
 
 pub(super) async fn check(client: &Client) -> anyhow::Result<Vec<Finding>> {
-    let each = EachMember::call(client, None, async |member| {
+    let each = PerMemberResults::call(client, None, async |member| {
         let before = member.capacity().await?.value;
         mainstay_world::sleep(OBSERVATION).await;
         Ok((before, member.capacity().await?.value))

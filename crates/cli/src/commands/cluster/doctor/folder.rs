@@ -3,16 +3,16 @@
 use std::{path::Path, sync::Arc};
 
 use mainstay_client::doctor::Finding;
-use mainstay_disaster_recovery::{Examination, Progress};
+use mainstay_disaster_recovery::{OfflineCheck, Progress};
 
-use crate::commands::recovery::recover::Bar;
+use crate::commands::recovery::recover::RecoveryProgressBar;
 
 /// Reads everything in the folder. Returns a finding for each part, or a single one if an error
 /// ended the check.
 pub(super) async fn check(data_dir: &Path) -> Vec<Finding> {
-    let progress: Arc<dyn Progress> = Arc::new(Bar::default());
+    let progress: Arc<dyn Progress> = Arc::new(RecoveryProgressBar::default());
     let subject = data_dir.display().to_string();
-    match Examination::of(data_dir, &progress).await {
+    match OfflineCheck::of(data_dir, &progress).await {
         Ok(examination) => findings(&subject, &examination),
         Err(error) => {
             let remedy = if error.is_in_use() {
@@ -27,8 +27,8 @@ pub(super) async fn check(data_dir: &Path) -> Vec<Finding> {
     }
 }
 
-fn findings(subject: &str, examination: &Examination) -> Vec<Finding> {
-    let Examination { folder, members, .. } = examination;
+fn findings(subject: &str, examination: &OfflineCheck) -> Vec<Finding> {
+    let OfflineCheck { folder, members, .. } = examination;
     let mut findings = vec![Finding::ok(
         "folder",
         subject,

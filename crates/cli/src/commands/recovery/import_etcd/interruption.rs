@@ -6,12 +6,12 @@ use anyhow::{Context, bail};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// Receives the signals. Once this exists, they no longer end the process.
-pub(super) struct Interruption {
+pub(super) struct InterruptListener {
     interrupt: Signal,
     terminate: Signal,
 }
 
-impl Interruption {
+impl InterruptListener {
     pub(super) fn listen() -> anyhow::Result<Self> {
         Ok(Self {
             interrupt: signal(SignalKind::interrupt()).context("listen for SIGINT")?,

@@ -5,27 +5,27 @@ use std::fmt::Write as _;
 
 use mainstay_etcd::{
     SavedUsers,
-    import::{EtcdStatus, SourceData, StoreTotals},
+    import::{EtcdStatus, ImportSourceData, KeyspaceTotals},
 };
 use serde_json::{Value, json};
 
 use crate::output::table::Table;
 
 /// The result of an import.
-pub(super) struct Report {
+pub(super) struct ImportReport {
     status: EtcdStatus,
-    source: StoreTotals,
+    source: KeyspaceTotals,
     users: usize,
     roles: usize,
     /// Whether the import enables authentication.
     authentication: bool,
     /// The content of the destination, as read back; `None` after a dry run.
-    pub(super) here: Option<StoreTotals>,
+    pub(super) here: Option<KeyspaceTotals>,
     /// What was not imported, one sentence each.
     not_kept: Vec<String>,
 }
 
-const fn rows(totals: &StoreTotals) -> [(&'static str, u64); 4] {
+const fn rows(totals: &KeyspaceTotals) -> [(&'static str, u64); 4] {
     [
         ("keys", totals.keys),
         ("bytes", totals.bytes),
@@ -34,8 +34,8 @@ const fn rows(totals: &StoreTotals) -> [(&'static str, u64); 4] {
     ]
 }
 
-impl Report {
-    pub(super) fn new(status: &EtcdStatus, data: &SourceData, saved: &SavedUsers) -> Self {
+impl ImportReport {
+    pub(super) fn new(status: &EtcdStatus, data: &ImportSourceData, saved: &SavedUsers) -> Self {
         let source = data.totals();
         let mut not_kept = not_kept(status, &source, data.ended_leases());
         let (users, roles, authentication) =
@@ -109,7 +109,7 @@ impl Report {
     }
 }
 
-fn not_kept(status: &EtcdStatus, source: &StoreTotals, ended_leases: usize) -> Vec<String> {
+fn not_kept(status: &EtcdStatus, source: &KeyspaceTotals, ended_leases: usize) -> Vec<String> {
     let mut lost = vec![format!(
         "history before revision {}: it reads as compacted, and a watch that resumes after it \
          misses nothing",
@@ -148,14 +148,14 @@ mod tests {
             errors: Vec::new(),
             has_users: false,
         };
-        let side = StoreTotals { keys: 2, bytes: 10, leases: 0, revision: 9 };
+        let side = KeyspaceTotals { keys: 2, bytes: 10, leases: 0, revision: 9 };
         let plain = not_kept(&status, &side, 0).join("\n");
         assert!(plain.contains("before revision 9") && plain.contains("3 members"), "{plain}");
         for word in ["lease", "alarm"] {
             assert!(!plain.contains(word), "{plain}");
         }
         let status = EtcdStatus { errors: vec!["NOSPACE".to_owned()], ..status };
-        let all = not_kept(&status, &StoreTotals { leases: 1, ..side }, 3).join("\n");
+        let all = not_kept(&status, &KeyspaceTotals { leases: 1, ..side }, 3).join("\n");
         for word in ["whole time to live", "3 leases ended", "NOSPACE"] {
             assert!(all.contains(word), "{word}: {all}");
         }

@@ -5,7 +5,7 @@ use std::{fmt::Write as _, path::Path};
 
 use mainstay_disaster_recovery::{
     NewCluster,
-    quorum_loss::{Findings, FolderFinding, MemberFinding},
+    quorum_loss::{Findings, FolderReport, MemberReport},
 };
 use mainstay_node::LogPosition;
 use serde_json::{Value, json};
@@ -143,7 +143,7 @@ pub(super) fn json(findings: &Findings, into: &Path, new: Option<&NewCluster>) -
     let position = |position: Option<LogPosition>| {
         position.map(|at| json!({"index": at.index.to_string(), "term": at.term.to_string()}))
     };
-    let folder = |folder: &FolderFinding| {
+    let folder = |folder: &FolderReport| {
         json!({
             "path": folder.path.display().to_string(),
             "node_id": folder.node_id.to_string(),
@@ -154,7 +154,7 @@ pub(super) fn json(findings: &Findings, into: &Path, new: Option<&NewCluster>) -
             "removed": folder.removed,
         })
     };
-    let member = |member: &MemberFinding| {
+    let member = |member: &MemberReport| {
         json!({
             "id": member.id.to_string(),
             "name": member.record.name,
@@ -221,7 +221,7 @@ pub(super) mod tests {
     /// One of three nodes is left. Its log ends two entries after its saved commit index.
     pub(in super::super) fn findings() -> Findings {
         let at = |index| Some(LogPosition { index, term: 4 });
-        let member = |id: u64, name: &str| MemberFinding {
+        let member = |id: u64, name: &str| MemberReport {
             id,
             record: MemberRecord {
                 name: name.to_owned(),
@@ -234,7 +234,7 @@ pub(super) mod tests {
         Findings {
             cluster_id: 7,
             epoch: 1,
-            folders: vec![FolderFinding {
+            folders: vec![FolderReport {
                 path: "/data/n1".into(),
                 node_id: 1,
                 name: "n1".to_owned(),
