@@ -7,7 +7,7 @@
 //!
 //! They know the guarantees of the store and of Raft, but not their implementation.
 
-mod bounds;
+mod tolerances;
 mod coverage;
 pub mod durability;
 pub mod elections;
@@ -34,17 +34,7 @@ use serde::Serialize;
 
 use crate::timeline::Seconds;
 
-pub use self::{
-    bounds::CheckerTolerances,
-    coverage::Coverage,
-    raft::{
-        RaftChecker, VoterChange,
-        events::{
-            DurabilitySource, EntryDigest, MembershipConfig, NodeEvent, ObservedRaftState, Vote,
-        },
-    },
-    whole_run::{CheckResults, check_run},
-};
+pub use self::{tolerances::CheckerTolerances, coverage::Coverage, raft::{RaftChecker, VoterChange, events::{DurabilitySource, EntryDigest, MembershipConfig, NodeEvent, ObservedRaftState, Vote}}, whole_run::{CheckResults, check_run}};
 
 /// A violation of a rule.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]

@@ -3,7 +3,8 @@
 //! An unconditional write is a single command. A conditional one is a transaction that compares and
 //! writes, or reads the key if the condition fails, to report its state.
 
-mod conditions;
+mod conditional_requests;
+
 
 use std::{fmt::Write as _, future::ready};
 
@@ -21,7 +22,7 @@ use mainstay_service::{Access, Consistency, Priority, RequestContext};
 use mainstay_world::BoxFuture;
 use serde::Deserialize;
 
-use self::conditions::{IfNoneMatchRevisions, WritePrecondition};
+use self::conditional_requests::{IfNoneMatchRevisions, WritePrecondition};
 use crate::{
     body_reader::SMALL_BODY_BYTES_MAX,
     extract::{

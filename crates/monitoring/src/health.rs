@@ -10,7 +10,7 @@ use mainstay_disaster_recovery::Sites;
 use mainstay_service::Service;
 use mainstay_world::TaskReport;
 
-use crate::reliability::Reliability;
+use crate::reliability_state::Reliability;
 
 /// The number of checks.
 const CHECK_COUNT: usize = 10;

@@ -17,6 +17,7 @@
 //!
 //! Start reading at [`monitor::run`] and [`Metrics`].
 
+mod reliability_state;
 mod alerts;
 mod config;
 mod drill_log;
@@ -27,7 +28,6 @@ mod metrics;
 pub mod monitor;
 mod outbound;
 pub mod process;
-mod reliability;
 mod request_counters;
 mod slo;
 mod traces;
@@ -41,7 +41,7 @@ pub use history::SledHistory;
 pub use member_names::MemberNames;
 pub use metrics::{ConnectionCounts, Metrics};
 pub use outbound::{Dependency, HttpUrl, ReceiverError, Switch};
-pub use reliability::{Observed, Reliability};
+pub use reliability_state::{Observed, Reliability};
 pub use request_counters::{RequestTotals, Requests, RouteCounts, traffic::ClientTraffic};
 pub use slo::{ledger::record_last_run, percent::Percent};
 

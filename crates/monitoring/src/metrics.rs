@@ -26,7 +26,7 @@ use prometheus_client::{encoding::text::encode, registry::Registry};
 
 pub use self::collector::ConnectionCounts;
 use self::collector::NodeCollector;
-use crate::{reliability::Observed, request_counters::RequestTotals};
+use crate::{reliability_state::Observed, request_counters::RequestTotals};
 
 /// The metrics of a node.
 pub struct Metrics {

@@ -11,14 +11,7 @@ use mainstay_consensus::ReadOnlyReason;
 use mainstay_world::{Instant, restarted, sleep, sleep_until, wall_clock_ms};
 use tracing::{info, warn};
 
-use crate::{
-    alerts::webhooks::Notification,
-    reliability::{Observed, wall_clock},
-    slo::{
-        availability::RequestOutcomes,
-        ledger::{LedgerEvent, RequestCounts},
-    },
-};
+use crate::{alerts::webhooks::Notification, reliability_state::{Observed, wall_clock}, slo::{availability::RequestOutcomes, ledger::{LedgerEvent, RequestCounts}}};
 
 const COLLECT_INTERVAL: Duration = Duration::from_secs(1);
 

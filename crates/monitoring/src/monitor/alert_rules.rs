@@ -8,12 +8,7 @@ use mainstay_consensus::{ReadOnlyReason, Role, Status};
 use mainstay_disaster_recovery::Sites;
 use mainstay_world::{TaskReport, wall_clock_ms};
 
-use crate::{
-    alerts::AlertCondition,
-    health::{archive_status, site_status},
-    member_names::MemberNames,
-    reliability::Observed,
-};
+use crate::{alerts::AlertCondition, health::{archive_status, site_status}, member_names::MemberNames, reliability_state::Observed};
 
 /// Longer than the restart of a member.
 const MEMBER_HOLD: Duration = Duration::from_secs(120);

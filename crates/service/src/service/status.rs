@@ -8,16 +8,7 @@ use std::sync::Arc;
 use mainstay_consensus::{StageTimes, Status, TraceSpan};
 use mainstay_kv::Settings;
 
-use crate::{
-    admission::{
-        protection::{Protection, ProtectionError},
-        stats::Load,
-    },
-    context::RequestContext,
-    error::ServiceError,
-    service::Service,
-    write::mode::{WriteConditions, WriteMode},
-};
+use crate::{admission::{protection::{Protection, ProtectionError}, stats::Load}, context::RequestContext, error::ServiceError, service::Service, write::read_only_mode::{WriteConditions, WriteMode}};
 
 impl Service {
     /// The settings of the store, without waiting for it.
