@@ -4,7 +4,7 @@
 #   scripts/bench-archive.sh [--rounds N] [--seconds N] [--outage SECONDS] [--only SECTIONS]
 #                            [--binary MAINSTAY]
 #
-# Three real nodes run on loopback and archive to a folder. SECTIONS are words of "cost key rpo
+# Three real nodes run on loopback and archive to a directory. SECTIONS are words of "cost key rpo
 # outage" (default: all).
 #   cost     puts with and without an archive in turn, on new clusters
 #   key      puts with an archive that is encrypted and one that is not in turn, on new clusters

@@ -4,7 +4,7 @@
 #
 #   scripts/bench-at-size.sh [--keys N] [--value-size BYTES] [--seconds N] [--binary MAINSTAY]
 #
-# Three nodes on loopback, with data in a temporary folder, store the keys (default: 1,000,000 of
+# Three nodes on loopback, with data in a temporary directory, store the keys (default: 1,000,000 of
 # 16 B). Then 1,000 puts per second are sent at a fixed rate: first without any other load, then
 # while every node repeatedly takes snapshots, old revisions are compacted and all keys are read.
 # Finally each node is killed and restarted.

@@ -3,9 +3,9 @@
 # transfer, or when its disk stalls, and prints a table.
 #
 #   scripts/bench-failover.sh [--rounds N] [--only SECTIONS] [--binary MAINSTAY STALLING]
-#                             [--keep-logs FOLDER]
+#                             [--keep-logs DIRECTORY]
 #
-# Three real nodes run on loopback with default flags and data in a temporary folder. One client
+# Three real nodes run on loopback with default flags and data in a temporary directory. One client
 # that knows all endpoints writes continuously, with a timeout of 100 ms for each attempt. SECTIONS
 # are words of "kill transfer freeze stall" (default: all). The second program of --binary is
 # mainstay-on-a-stalling-disk, for the section stall.

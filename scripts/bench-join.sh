@@ -3,9 +3,9 @@
 # this slows the writes down.
 #
 #   scripts/bench-join.sh [--mebibytes N] [--value-size BYTES] [--rate PER-SECOND]
-#                         [--binary MAINSTAY] [--keep-logs FOLDER]
+#                         [--binary MAINSTAY] [--keep-logs DIRECTORY]
 #
-# Three real nodes on loopback, with default flags and data in a temporary folder, store 1,024 MiB
+# Three real nodes on loopback, with default flags and data in a temporary directory, store 1,024 MiB
 # in values of 64 KiB (defaults) and take a snapshot. Then clients write at a fixed rate (default:
 # 500 per second), first for ten seconds without other load, then while a fourth node joins through
 # a follower. The output has the p99 of the writes before and during the join, and the time from the

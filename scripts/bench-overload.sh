@@ -2,7 +2,7 @@
 # Overloads three real nodes, and measures what clients get.
 #
 #   scripts/bench-overload.sh [--only overload|greedy|light|kills] [--seconds N] [--connections N]
-#                             [--binary MAINSTAY] [--keep-logs FOLDER]
+#                             [--binary MAINSTAY] [--keep-logs DIRECTORY]
 #
 #   overload   puts are due at three times the capacity (that of 256 clients) for --seconds (60), over
 #              --connections (3000), while a lease of 3 s is renewed through each node

@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# Measures the time and the memory of a restore from an archive in a local folder.
+# Measures the time and the memory of a restore from an archive in a local directory.
 #
 #   scripts/bench-restore.sh [--keys N] [--value-size BYTES] [--seconds N] [--binary MAINSTAY]
 #
 # One node is filled (default: 1 GiB of values of 256 bytes), archives a base, and then takes single
 # puts for some seconds. The memory of the restore is compared with the peak of a node that starts on
-# the restored folder. It needs jq and GNU time.
+# the restored directory. It needs jq and GNU time.
 
 # shellcheck source=scripts/measuring.sh
 source "$(dirname "$0")/measuring.sh"

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
 # Measures the effect of a rolling restart of all nodes on programs that use the Rust client.
 #
-#   scripts/bench-rolling-restart.sh [--rounds N] [--rate PER-SECOND] [--binary MAINSTAY] [--keep-logs FOLDER]
+#   scripts/bench-rolling-restart.sh [--rounds N] [--rate PER-SECOND] [--binary MAINSTAY] [--keep-logs DIRECTORY]
 #
-# Three real nodes run on loopback with default flags and data in a temporary folder. The client
+# Three real nodes run on loopback with default flags and data in a temporary directory. The client
 # writes new keys at a fixed rate (default: 500 per second) through 16 sessions, while each node is
 # stopped (SIGTERM) and restarted in turn, starting with the leader, --rounds times. Then every
 # acknowledged write is verified. The output has the failed requests, lost writes, writes that took

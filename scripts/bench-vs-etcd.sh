@@ -2,16 +2,16 @@
 # Measures Mainstay against etcd on this machine, in one run, and prints a table of ratios.
 #
 #   scripts/bench-vs-etcd.sh ETCD_BINARY [--rounds N] [--seconds N] [--only SECTIONS]
-#                            [--profiled | --built FOLDER] [--earlier MAINSTAY]
+#                            [--profiled | --built DIRECTORY] [--earlier MAINSTAY]
 #
-# Both systems run three nodes on loopback with default flags and data in a temporary folder. Each
+# Both systems run three nodes on loopback with default flags and data in a temporary directory. Each
 # gets load through its own API; the generator's CPU time is printed. They are measured in turns,
-# each alone on the machine, and the table has medians. SECTIONS are words of "load memory failover start
-# api clients watchers" (default: all). The last three use etcd's API and one generator for both
-# systems; that of clients is the public crate etcd-client, as ordinary programs use it. --profiled
-# measures the program as it is shipped, built by scripts/build-dist.sh; --built uses the folder that
-# such a build has printed; otherwise the profile release is built. --earlier lets an earlier
-# version take turns, too, and prints a second table against it.
+# each alone on the machine, and the table has medians. SECTIONS are words of "load memory failover
+# start api clients watchers" (default: all). The last three use etcd's API and one generator for
+# both systems; that of clients is the public crate etcd-client, as ordinary programs use it.
+# --profiled measures the program as it is shipped, built by scripts/build-dist.sh; --built uses the
+# directory that such a build has printed; otherwise the profile release is built. --earlier lets an
+# earlier version take turns, too, and prints a second table against it.
 
 # shellcheck source=scripts/measuring.sh
 source "$(dirname "$0")/measuring.sh"
@@ -26,10 +26,10 @@ sides=(etcd mainstay ${earlier:+earlier})
 
 start_node() { # N
   local n cluster="" client peer
-  [[ "$side" == etcd ]] || { start_mainstay_node "$1" "$folder" "${!side}"; return; }
+  [[ "$side" == etcd ]] || { start_mainstay_node "$1" "$directory" "${!side}"; return; }
   for n in 0 1 2; do cluster+="${cluster:+,}$(founder "$n" | sed 's|=|=http://|')"; done
   client="$(mainstay_url "$1" "")" peer="http://$(founder "$1" | cut -d= -f2)"
-  daemon "$folder/m$1.log" "$etcd" --name "m$1" --data-dir "$folder/m$1" \
+  daemon "$directory/m$1.log" "$etcd" --name "m$1" --data-dir "$directory/m$1" \
     --listen-client-urls "$client" --advertise-client-urls "$client" --listen-peer-urls "$peer" \
     --initial-advertise-peer-urls "$peer" --initial-cluster "$cluster" --initial-cluster-state new
   mainstay_pids[$1]=$!
@@ -55,12 +55,12 @@ leader() { # its number, from 0
 
 # Calls the function for each system in turn, on three new nodes that have acknowledged a write.
 on_each_side() { # ROUNDS FUNCTION
-  local round side folder n pid began
+  local round side directory n pid began
   for round in $(seq "$1"); do
     echo "$2: round $round of $1" >&2
     for side in "${sides[@]}"; do
-      folder="$work/$2-$side-$round" began="$(now_ms)"
-      mkdir "$folder"
+      directory="$work/$2-$side-$round" began="$(now_ms)"
+      mkdir "$directory"
       for n in 0 1 2; do start_node "$n"; done
       generate first-write --clients 1 >/dev/null
       "$2"

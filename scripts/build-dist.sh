@@ -27,7 +27,7 @@ fi
 target="$(realpath -m "${CARGO_TARGET_DIR:-target}")"
 counts="$target/counts"
 
-build_dist() { # FOLDER FLAGS: with an explicit target, so that the flags do not apply to build scripts
+build_dist() { # DIRECTORY FLAGS: with an explicit target, so that the flags do not apply to build scripts
   CARGO_TARGET_DIR="$1" RUSTFLAGS="--cfg tokio_unstable $2" cargo build --quiet --locked \
     --profile dist --target "$host" -p mainstay-cli --bin mainstay
 }

@@ -6,7 +6,7 @@
 #
 # The build of that crate calls `protoc`. It need not be installed, because tests/etcd-client/protoc
 # replaces it and is built first. The program under test is given by MAINSTAY; by default it is
-# built from this workspace. All output goes below the target folder.
+# built from this workspace. All output goes below the target directory.
 
 set -euo pipefail
 cd "$(dirname "$0")/.."

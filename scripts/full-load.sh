@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs three real nodes under full load on two cores, and demands that there is no election.
 #
-#   scripts/full-load.sh [--seconds N] [--binary MAINSTAY] [--keep-logs FOLDER]
+#   scripts/full-load.sh [--seconds N] [--binary MAINSTAY] [--keep-logs DIRECTORY]
 #
 # 256 clients write values of 256 B without a pause; load and nodes share two cores. Old revisions
 # are compacted every five seconds, so that the store does not grow. The script prints a line for

@@ -3,8 +3,8 @@
 #
 #   PATH="$(scripts/install-test-tools.sh):$PATH" cargo test --workspace
 #
-#   etcd, etcdctl   Debian's packages, extracted below the target folder, so no service is started
-#   moto_server     an S3 server, in a Python environment below the target folder
+#   etcd, etcdctl   Debian's packages, extracted below the target directory, so no service is started
+#   moto_server     an S3 server, in a Python environment below the target directory
 #   chromedriver    Debian's package, installed with Chromium on the system; this needs root
 #
 # An etcd or a chromedriver in PATH is used as it is. If a program cannot be installed, the script

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs that take too long for CI. Each writes its results as JSON into the folder long-run/.
+# Runs that take too long for CI. Each writes its results as JSON into the directory long-run/.
 #
 #   scripts/long-run.sh swarm       1,000 swarm seeds
 #   scripts/long-run.sh scenarios   every named scenario with 50 seeds

@@ -39,7 +39,7 @@ read_options() {
       [[ -z "${BASH_REMATCH[3]}" ]] || { shift && [[ -n "${1:-}" ]]; } || usage
       case "${BASH_REMATCH[3]}" in
         "") printf -v "${name//-/_}" 1 ;;
-        MAINSTAY | CHAOS | FILE | FOLDER | DIR) printf -v "${name//-/_}" %s "$(realpath -m "$1")" ;;
+        MAINSTAY | CHAOS | FILE | DIRECTORY | DIR) printf -v "${name//-/_}" %s "$(realpath -m "$1")" ;;
         *) printf -v "${name//-/_}" %s "$1" ;;
       esac
     else
@@ -120,7 +120,7 @@ use_ports() { # FIRST [NODES]: unless MAINSTAY_PORT is set; commands then go to 
   export MAINSTAY_ENDPOINTS
 }
 
-serve() { # N FOLDER OPTION...: data and log in FOLDER
+serve() { # N DIRECTORY OPTION...: data and log in DIRECTORY
   local port
   port="$(mainstay_port "$1")"
   daemon "$2/m$1.log" "$mainstay" serve --name "m$1" --data-dir "$2/m$1" \
@@ -130,12 +130,12 @@ serve() { # N FOLDER OPTION...: data and log in FOLDER
 
 founder() { echo "m$1=127.0.0.1:$(($(mainstay_port "$1") + 1))"; } # N: as in --bootstrap
 
-start_mainstay_node() { # N [FOLDER [PROGRAM]]: one of three founders
+start_mainstay_node() { # N [DIRECTORY [PROGRAM]]: one of three founders
   mainstay="${3:-$mainstay}" serve "$1" "${2:-$work}" --bootstrap "$(founder 0),$(founder 1),$(founder 2)"
 }
 
 # shellcheck disable=SC2120
-start_cluster() { # [FOLDER [PROGRAM]]: and waits until every node accepts writes
+start_cluster() { # [DIRECTORY [PROGRAM]]: and waits until every node accepts writes
   local n
   build_mainstay
   mkdir -p "${1:-$work}"

@@ -19,7 +19,7 @@ program="" into=""
 while (($#)); do
   case "$1" in
     --binary) program="$(realpath "${2:?--binary needs a program}")"; shift 2 ;;
-    --into) mkdir -p "${2:?--into needs a folder}"; into="$(realpath "$2")"; shift 2 ;;
+    --into) mkdir -p "${2:?--into needs a directory}"; into="$(realpath "$2")"; shift 2 ;;
     *) usage ;;
   esac
 done
@@ -39,7 +39,7 @@ esac
 SOURCE_DATE_EPOCH="$(git log -1 --format=%ct)"
 export SOURCE_DATE_EPOCH
 
-pack() { # FOLDER: a tar archive on standard output that depends on the content only
+pack() { # DIRECTORY: a tar archive on standard output that depends on the content only
   tar --create --directory "$1" --sort=name --format=gnu --mtime="@$SOURCE_DATE_EPOCH" \
     --owner=0 --group=0 --numeric-owner "${@:2}" .
 }
@@ -113,8 +113,8 @@ dpkg-deb --root-owner-group -Zgzip --build "$deb" "$into/mainstay_${version}_$ar
 
 # ---- the container image ------------------------------------------------------------------------
 
-# The program, the libraries that it needs, the public certificate authorities, a temporary folder,
-# and a folder for data that its user owns.
+# The program, the libraries that it needs, the public certificate authorities, a temporary directory,
+# and a directory for data that its user owns.
 root="$work/root"
 install -D -m 755 "$program" "$root/usr/bin/mainstay"
 ldd "$program" | grep -o '/[^ ]*' | sort -u | while read -r library; do

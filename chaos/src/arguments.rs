@@ -54,7 +54,7 @@ pub(crate) struct RunArguments {
     /// Write the results of all runs to this file as JUnit XML, for CI systems
     #[arg(long, value_name = "FILE")]
     pub(crate) junit: Option<PathBuf>,
-    /// Write a report to this folder, as one HTML page
+    /// Write a report to this directory, as one HTML page
     #[arg(long, value_name = "DIR")]
     pub(crate) report: Option<PathBuf>,
     /// Number of processes that run seeds in parallel; --report requires 1

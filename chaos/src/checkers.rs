@@ -7,7 +7,6 @@
 //!
 //! They know the guarantees of the store and of Raft, but not their implementation.
 
-mod tolerances;
 mod coverage;
 pub mod durability;
 pub mod elections;
@@ -25,6 +24,7 @@ pub(crate) mod sites;
 pub mod staleness;
 #[cfg(test)]
 mod test_histories;
+mod tolerances;
 pub mod watches;
 mod whole_run;
 
@@ -34,7 +34,17 @@ use serde::Serialize;
 
 use crate::timeline::Seconds;
 
-pub use self::{tolerances::CheckerTolerances, coverage::Coverage, raft::{RaftChecker, VoterChange, events::{DurabilitySource, EntryDigest, MembershipConfig, NodeEvent, ObservedRaftState, Vote}}, whole_run::{CheckResults, check_run}};
+pub use self::{
+    coverage::Coverage,
+    raft::{
+        RaftChecker, VoterChange,
+        events::{
+            DurabilitySource, EntryDigest, MembershipConfig, NodeEvent, ObservedRaftState, Vote,
+        },
+    },
+    tolerances::CheckerTolerances,
+    whole_run::{CheckResults, check_run},
+};
 
 /// A violation of a rule.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -178,7 +188,8 @@ rules! {
     UrgentPasses => "urgent-passes",
     /// An overloaded node serves 90 % of its capacity, and all calls that are within it.
     Goodput => "goodput",
-    /// A node sheds scans and then writes before its memory is full, and serves both once it is free.
+    /// A node sheds scans and then writes before its memory is full, and serves both once it is
+    /// free.
     MemoryBounded => "memory-bounded",
     /// A client retries no more often than its budget allows.
     RetriesBounded => "retries-bounded",

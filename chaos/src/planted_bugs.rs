@@ -33,7 +33,7 @@ pub const PLANTED_BUGS: &[PlantedBug] = &[
     },
     PlantedBug {
         name: "skip-dir-sync",
-        summary: "the folder is not synced after files are created or renamed",
+        summary: "the directory is not synced after files are created or renamed",
         scenario: "power-loss-of-all",
         rules: &[Rule::PromiseKept, Rule::LostWrite],
     },
@@ -147,7 +147,7 @@ pub const PLANTED_BUGS: &[PlantedBug] = &[
     },
     PlantedBug {
         name: "reuse-wiped-id",
-        summary: "a node whose folder was lost takes part under its old id",
+        summary: "a node whose directory was lost takes part under its old id",
         scenario: "lost-disk",
         rules: &[Rule::IdentityReused],
     },

@@ -130,7 +130,7 @@ impl Report {
         html::page("Mainstay: report of the simulated world", body).into_string()
     }
 
-    /// Writes the page into the folder `dir`, which is created if necessary. Returns the path of
+    /// Writes the page into the directory `dir`, which is created if necessary. Returns the path of
     /// the page.
     ///
     /// # Errors
@@ -193,7 +193,7 @@ impl Report {
     }
 }
 
-/// Writes a report of `runs` into the folder `dir`. Returns the path of the page.
+/// Writes a report of `runs` into the directory `dir`. Returns the path of the page.
 ///
 /// # Errors
 /// As [`Report::write`].

@@ -99,7 +99,7 @@ pub enum EventKind {
         /// The new leader.
         to: u32,
     },
-    /// The node id in a node's data folder became known.
+    /// The node id in a node's data directory became known.
     Named {
         /// The node id.
         id: u64,

@@ -19,24 +19,24 @@ fn main() {
 /// The first digits of the current commit's id.
 fn commit() -> Option<String> {
     let manifest = PathBuf::from(env::var_os("CARGO_MANIFEST_DIR")?);
-    let folder = git_folder(manifest.parent()?.parent()?)?;
-    let head = read(&folder.join("HEAD"))?;
+    let directory = git_directory(manifest.parent()?.parent()?)?;
+    let head = read(&directory.join("HEAD"))?;
     // Read only so that cargo rebuilds the program after each commit: this file changes with each
     // one, no matter in which file the branch's commit is stored.
-    read(&folder.join("logs/HEAD"));
+    read(&directory.join("logs/HEAD"));
     let id = match head.strip_prefix("ref: ") {
         None => head,
         Some(branch) => {
             // A linked work tree keeps its branches in the main repository.
-            let common = read(&folder.join("commondir"))
-                .map_or_else(|| folder.clone(), |common| folder.join(common));
+            let common = read(&directory.join("commondir"))
+                .map_or_else(|| directory.clone(), |common| directory.join(common));
             read(&common.join(branch)).or_else(|| packed(&common, branch))?
         }
     };
     id.get(..9).map(str::to_owned)
 }
 
-fn git_folder(root: &Path) -> Option<PathBuf> {
+fn git_directory(root: &Path) -> Option<PathBuf> {
     let git = root.join(".git");
     if git.is_dir() {
         return Some(git);
@@ -46,8 +46,8 @@ fn git_folder(root: &Path) -> Option<PathBuf> {
 }
 
 /// The commit of a branch that is stored in `packed-refs` instead of a file of its own.
-fn packed(folder: &Path, branch: &str) -> Option<String> {
-    let refs = read(&folder.join("packed-refs"))?;
+fn packed(directory: &Path, branch: &str) -> Option<String> {
+    let refs = read(&directory.join("packed-refs"))?;
     refs.lines()
         .find_map(|line| line.strip_suffix(branch)?.split_whitespace().next().map(str::to_owned))
 }

@@ -19,7 +19,7 @@ pub struct Browser {
     driver: Client,
     session: String,
     _process: Process,
-    _folder: TempDir,
+    _directory: TempDir,
 }
 
 impl Browser {
@@ -32,8 +32,8 @@ impl Browser {
     /// If the browser does not start.
     pub async fn open() -> Result<Self, String> {
         let program = find_program("CHROMEDRIVER", "chromedriver")?;
-        let folder = tempfile::tempdir().expect("the system has a temporary folder");
-        let (log, port) = (folder.path().join("driver.log"), free_port());
+        let directory = tempfile::tempdir().expect("the system has a temporary directory");
+        let (log, port) = (directory.path().join("driver.log"), free_port());
         let process = Process::start(&program, [format!("--port={port}")], &log, &log);
         let driver = Client::new(&format!("http://127.0.0.1:{port}"));
         let mut arguments = vec![
@@ -47,8 +47,8 @@ impl Browser {
             "--remote-debugging-pipe",
             "--window-size=1200,1600",
         ];
-        // Chromium does not start as root with its sandbox. A new folder belongs to this user.
-        if folder.path().metadata().is_ok_and(|metadata| metadata.uid() == 0) {
+        // Chromium does not start as root with its sandbox. A new directory belongs to this user.
+        if directory.path().metadata().is_ok_and(|metadata| metadata.uid() == 0) {
             arguments.push("--no-sandbox");
         }
         let wanted = json!({"capabilities": {"alwaysMatch": {
@@ -63,7 +63,7 @@ impl Browser {
         })
         .await;
         let session = response.json()["value"]["sessionId"].as_str().expect("has an id").to_owned();
-        Ok(Self { driver, session, _process: process, _folder: folder })
+        Ok(Self { driver, session, _process: process, _directory: directory })
     }
 
     async fn command(&self, name: &str, parameters: &Value) -> Value {
@@ -72,7 +72,7 @@ impl Browser {
             Value::Null => self.driver.request("GET", &path),
             parameters => self.driver.post(&path, parameters),
         };
-        let response = request.within(COMMAND_MAX).answer().await;
+        let response = request.within(COMMAND_MAX).response().await;
         response.expect_status(200).json()["value"].take()
     }
 

@@ -2,7 +2,7 @@
 //!
 //! Only a few tests may run clusters at the same time, regardless of the number of test threads,
 //! because each cluster has three busy processes. If a test fails, the end of every node's log is
-//! printed. `MAINSTAY_TEST_LOG=1` keeps the folder.
+//! printed. `MAINSTAY_TEST_LOG=1` keeps the directory.
 
 use std::{
     cell::RefCell,
@@ -48,7 +48,7 @@ pub struct ClusterPermit {
 pub struct Cluster {
     nodes: Vec<Node>,
     program: PathBuf,
-    folder: TempDir,
+    directory: TempDir,
     _permit: ClusterPermit,
 }
 
@@ -75,21 +75,21 @@ impl Cluster {
         cluster
     }
 
-    /// Plans `count` nodes without starting them, with data folders in a temporary folder.
+    /// Plans `count` nodes without starting them, with data directories in a temporary directory.
     ///
     /// # Panics
-    /// If the temporary folder or the ports are not available.
+    /// If the temporary directory or the ports are not available.
     pub async fn planned(program: &str, count: usize) -> Self {
-        let folder = tempfile::tempdir().expect("the system has a temporary folder");
-        let data = folder.path().to_owned();
-        Self::planned_in(program, count, folder, &data).await
+        let directory = tempfile::tempdir().expect("the system has a temporary directory");
+        let data = directory.path().to_owned();
+        Self::planned_in(program, count, directory, &data).await
     }
 
-    /// Plans `count` nodes without starting them, with data folders below `data`.
+    /// Plans `count` nodes without starting them, with data directories below `data`.
     ///
     /// # Panics
     /// If the ports are not available.
-    pub async fn planned_in(program: &str, count: usize, folder: TempDir, data: &Path) -> Self {
+    pub async fn planned_in(program: &str, count: usize, directory: TempDir, data: &Path) -> Self {
         let permit = cluster_permit().await;
         let names: Vec<_> = (1..=count).map(|number| format!("n{number}")).collect();
         let ports: Vec<_> = names.iter().map(|_name| (free_port(), free_port())).collect();
@@ -99,7 +99,7 @@ impl Cluster {
         let node = |(name, (client_port, peer_port)): (String, (u16, u16))| {
             Node::new(NodePlan {
                 data_dir: data.join(&name),
-                log: folder.path().join(format!("{name}.log")),
+                log: directory.path().join(format!("{name}.log")),
                 name,
                 client_port,
                 peer_port,
@@ -110,7 +110,7 @@ impl Cluster {
             })
         };
         let nodes = names.into_iter().zip(ports).map(node).collect();
-        Self { nodes, program: PathBuf::from(program), folder, _permit: permit }
+        Self { nodes, program: PathBuf::from(program), directory, _permit: permit }
     }
 
     /// The number of nodes.
@@ -125,10 +125,10 @@ impl Cluster {
         self.nodes.is_empty()
     }
 
-    /// The folder of the cluster, also for files of the test.
+    /// The directory of the cluster, also for files of the test.
     #[must_use]
-    pub fn folder(&self) -> &Path {
-        self.folder.path()
+    pub fn directory(&self) -> &Path {
+        self.directory.path()
     }
 
     /// Clients for all nodes.
@@ -148,10 +148,10 @@ impl Cluster {
     pub fn plan_joining(&mut self, name: &str, through: usize) -> usize {
         let plan = NodePlan {
             name: name.to_owned(),
-            data_dir: self.folder.path().join(format!("{name}-{}", self.len())),
+            data_dir: self.directory.path().join(format!("{name}-{}", self.len())),
             client_port: free_port(),
             peer_port: free_port(),
-            log: self.folder.path().join(format!("{name}-{}.log", self.len())),
+            log: self.directory.path().join(format!("{name}-{}.log", self.len())),
             bootstrap: String::new(),
             extra: ["--log", "info,openraft=warn", "--join", &self[through].plan.url()]
                 .map(str::to_owned)
@@ -199,7 +199,7 @@ impl Cluster {
     /// If this does not happen, or a node ends.
     pub async fn serves(&mut self) {
         for node in self.nodes.iter_mut().filter(|node| node.runs()) {
-            node.answers().await;
+            node.wait_until_started().await;
         }
         let client = self.running().next().expect("a node runs").client().clone();
         until("a write", async || match client.put("harness/serves", "yes").send().await {
@@ -293,8 +293,8 @@ impl Drop for Cluster {
             }
         }
         if std::env::var_os("MAINSTAY_TEST_LOG").is_some_and(|value| value == "1") {
-            self.folder.disable_cleanup(true);
-            say(&format!("the cluster's folder is kept: {}", self.folder.path().display()));
+            self.directory.disable_cleanup(true);
+            say(&format!("the cluster's directory is kept: {}", self.directory.path().display()));
         }
     }
 }

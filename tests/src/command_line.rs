@@ -11,7 +11,7 @@ use crate::process::Process;
 #[derive(Debug)]
 pub struct CommandLine {
     program: PathBuf,
-    folder: TempDir,
+    directory: TempDir,
 }
 
 /// The result of a command.
@@ -29,11 +29,11 @@ impl CommandLine {
     /// Creates a runner for `program`.
     ///
     /// # Panics
-    /// If there is no temporary folder.
+    /// If there is no temporary directory.
     #[must_use]
     pub fn new(program: &str) -> Self {
-        let folder = tempfile::tempdir().expect("the system has a temporary folder");
-        Self { program: PathBuf::from(program), folder }
+        let directory = tempfile::tempdir().expect("the system has a temporary directory");
+        Self { program: PathBuf::from(program), directory }
     }
 
     /// Runs the program with these arguments and waits for its end.
@@ -57,16 +57,17 @@ impl CommandLine {
         Process::start(&self.program, args, &stdout, &stderr)
     }
 
-    /// A folder for files of the test.
+    /// A directory for files of the test.
     #[must_use]
-    pub fn folder(&self) -> &Path {
-        self.folder.path()
+    pub fn directory(&self) -> &Path {
+        self.directory.path()
     }
 
     /// The path of the file for the output of the next command.
     fn file(&self) -> PathBuf {
-        let taken = std::fs::read_dir(self.folder.path()).expect("the folder is ours").count();
-        self.folder.path().join(format!("command-{taken}.out"))
+        let taken =
+            std::fs::read_dir(self.directory.path()).expect("the directory is ours").count();
+        self.directory.path().join(format!("command-{taken}.out"))
     }
 }
 

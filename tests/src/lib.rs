@@ -1,11 +1,12 @@
 //! The harness of the black-box tests, which run real processes of the shipped program.
 //!
-//! A [`Cluster`] starts nodes on free ports with data in a temporary folder, and ends them when it
-//! is dropped. A [`Client`] uses the native HTTP API. It is a second implementation on purpose: the
-//! tests compare the program with `docs/http-api.md`, not with its own client. A [`BackgroundWriter`]
-//! generates a load and records the outcomes in a [`WriteHistory`], which is then compared with the
-//! content of the cluster. Conditions are awaited with [`until`], which fails after [`WAIT_TIMEOUT`].
-//! A test that needs a program or a privilege gets it through [`or_skip`].
+//! A [`Cluster`] starts nodes on free ports with data in a temporary directory, and ends them when
+//! it is dropped. A [`Client`] uses the native HTTP API. It is a second implementation on purpose:
+//! the tests compare the program with `docs/http-api.md`, not with its own client. A
+//! [`BackgroundWriter`] generates a load and records the outcomes in a [`WriteHistory`], which is
+//! then compared with the content of the cluster. Conditions are awaited with [`until`], which
+//! fails after [`WAIT_TIMEOUT`]. A test that needs a program or a privilege gets it through
+//! [`or_skip`].
 //!
 //! The harness does not depend on the internals of a node. Errors and unmet expectations panic,
 //! because all callers are tests.
@@ -29,7 +30,7 @@ mod watch;
 pub use browser::Browser;
 pub use checksum::crc32c;
 pub use client::{Client, NoResponse, Problem, Request, Response, http_client};
-pub use cluster::{Cluster, ClusterPermit, place};
+pub use cluster::{Cluster, ClusterPermit, cluster_permit};
 pub use command_line::{CommandLine, CommandOutput};
 pub use faults::cpu_throttle::CpuThrottle;
 pub use faults::log_pipe::LogPipe;

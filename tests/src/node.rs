@@ -13,7 +13,7 @@ use crate::{
 pub struct NodePlan {
     /// Its name.
     pub name: String,
-    /// Its data folder.
+    /// Its data directory.
     pub data_dir: PathBuf,
     /// The port for clients.
     pub client_port: u16,
@@ -185,12 +185,12 @@ impl Node {
         String::from_utf8_lossy(&bytes).into_owned()
     }
 
-    /// Removes the data folder.
+    /// Removes the data directory.
     ///
     /// # Panics
-    /// If the node is running, or the folder cannot be removed.
+    /// If the node is running, or the directory cannot be removed.
     pub fn wipe(&self) {
-        assert!(!self.runs(), "{} runs on its folder", self.plan.name);
+        assert!(!self.runs(), "{} runs on its directory", self.plan.name);
         std::fs::remove_dir_all(&self.plan.data_dir)
             .unwrap_or_else(|error| panic!("{}: {error}", self.plan.data_dir.display()));
     }

@@ -21,18 +21,18 @@ pub struct S3Server {
 }
 
 impl S3Server {
-    /// Starts a server with an empty bucket. Its output goes to a file in `folder`.
+    /// Starts a server with an empty bucket. Its output goes to a file in `directory`.
     ///
     /// # Errors
     /// The reason to skip, if the server is not installed.
     ///
     /// # Panics
     /// If the server is installed and does not start.
-    pub async fn start(folder: &Path, bucket: &str) -> Result<Self, String> {
+    pub async fn start(directory: &Path, bucket: &str) -> Result<Self, String> {
         let program = find_program("MOTO_SERVER", "moto_server")?;
         let port = free_port();
         let client = Client::new(&format!("http://127.0.0.1:{port}"));
-        let process = run(&program, port, folder).expect("the server starts");
+        let process = run(&program, port, directory).expect("the server starts");
         let server = Self { process, client };
         let started = Instant::now();
         loop {
@@ -52,8 +52,8 @@ impl S3Server {
     }
 }
 
-fn run(program: &Path, port: u16, folder: &Path) -> io::Result<Child> {
-    let log = File::create(folder.join("s3.log"))?;
+fn run(program: &Path, port: u16, directory: &Path) -> io::Result<Child> {
+    let log = File::create(directory.join("s3.log"))?;
     Command::new(program)
         .args(["-H", "127.0.0.1", "-p", &port.to_string()])
         .stdin(Stdio::null())

@@ -57,6 +57,7 @@ pub fn find_program(variable: &str, name: &str) -> Result<PathBuf, String> {
         return Ok(named);
     }
     let path = env::var_os("PATH").unwrap_or_default();
-    let found = env::split_paths(&path).map(|folder| folder.join(name)).find(|file| file.is_file());
+    let found =
+        env::split_paths(&path).map(|directory| directory.join(name)).find(|file| file.is_file());
     found.ok_or_else(|| format!("{name} is not in PATH and {variable} is not set"))
 }

@@ -1,8 +1,8 @@
 //! Checks the rules that apply to the whole repository.
 //!
 //! Crates depend only on lower ones, and so do their modules; openraft and bincode are
-//! each used by one crate only; every crate inherits the lints; every file starts with a description;
-//! no unfinished work is left; and links in the documentation are valid.
+//! each used by one crate only; every crate inherits the lints; every file starts with a
+//! description; no unfinished work is left; and links in the documentation are valid.
 
 #[path = "tidy/imports.rs"]
 mod imports;
@@ -175,10 +175,10 @@ fn every_crate_inherits_the_lints_and_takes_its_dependencies_from_the_workspace(
 fn pure_crates_ban_the_machine_and_depend_on_nothing_that_touches_it() {
     let bans = read(&root().join("crates/codec/clippy.toml"));
     for name in PURE {
-        let folder = root().join("crates").join(name);
-        assert_eq!(read(&folder.join("clippy.toml")), bans, "the bans of {name} differ");
+        let directory = root().join("crates").join(name);
+        assert_eq!(read(&directory.join("clippy.toml")), bans, "the bans of {name} differ");
         let parsed: toml::Table =
-            read(&folder.join("Cargo.toml")).parse().expect("a manifest is TOML");
+            read(&directory.join("Cargo.toml")).parse().expect("a manifest is TOML");
         let dependencies = parsed["dependencies"].as_table().expect("has dependencies");
         for machine in ["tokio", "tracing", "libc", "hyper", "rand"] {
             assert!(!dependencies.contains_key(machine), "{name} depends on {machine}");
@@ -258,14 +258,14 @@ fn files_are_named_after_the_domain() {
 fn links_in_the_documents_lead_somewhere() {
     for document in documents() {
         let text = read(&document);
-        let folder = document.parent().expect("a file is in a folder");
+        let directory = document.parent().expect("a file is in a directory");
         for target in links(&text) {
             let path = target.split('#').next().unwrap_or_default();
             if path.is_empty() || path.contains("://") || path.starts_with("mailto:") {
                 continue;
             }
             assert!(
-                folder.join(path).exists(),
+                directory.join(path).exists(),
                 "{} links to {target}, which is not there",
                 relative(&document)
             );
@@ -291,12 +291,12 @@ fn documents_have_one_title() {
 /// A separate workspace, which cannot inherit the lints and versions of this one.
 #[test]
 fn the_workspace_of_etcd_client_keeps_the_same_rules() {
-    let folder = root().join("tests/etcd-client");
+    let directory = root().join("tests/etcd-client");
     let parsed = |path: &Path| -> toml::Table { read(path).parse().expect("is TOML") };
     let lints = |path: &Path| parsed(path)["workspace"]["lints"].clone();
-    assert_eq!(lints(&folder.join("Cargo.toml")), lints(&root().join("Cargo.toml")));
+    assert_eq!(lints(&directory.join("Cargo.toml")), lints(&root().join("Cargo.toml")));
     let ours = locked(&root().join("Cargo.lock"));
-    for (name, versions) in locked(&folder.join("Cargo.lock")) {
+    for (name, versions) in locked(&directory.join("Cargo.lock")) {
         for version in versions {
             let ours = ours.get(&name).into_iter().flatten();
             let mut compatible =
@@ -364,7 +364,7 @@ fn crate_name(manifest: &Path) -> String {
 fn manifests() -> Vec<PathBuf> {
     let mut found: Vec<_> = ["crates", "chaos"]
         .into_iter()
-        .flat_map(|folder| walk(&root().join(folder)))
+        .flat_map(|directory| walk(&root().join(directory)))
         .filter(|path| path.file_name().is_some_and(|name| name == "Cargo.toml"))
         .collect();
     found.push(root().join("tests/Cargo.toml"));
@@ -375,7 +375,7 @@ fn manifests() -> Vec<PathBuf> {
 fn sources() -> impl Iterator<Item = PathBuf> {
     ["chaos", "crates", "tests"]
         .into_iter()
-        .flat_map(|folder| walk(&root().join(folder)))
+        .flat_map(|directory| walk(&root().join(directory)))
         .filter(|path| path.extension().is_some_and(|extension| extension == "rs"))
 }
 
@@ -386,17 +386,17 @@ fn documents() -> Vec<PathBuf> {
     found
 }
 
-fn walk(folder: &Path) -> Vec<PathBuf> {
+fn walk(directory: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
-    let mut folders = vec![folder.to_path_buf()];
-    while let Some(folder) = folders.pop() {
-        let entries =
-            fs::read_dir(&folder).unwrap_or_else(|error| panic!("{}: {error}", folder.display()));
+    let mut directories = vec![directory.to_path_buf()];
+    while let Some(directory) = directories.pop() {
+        let entries = fs::read_dir(&directory)
+            .unwrap_or_else(|error| panic!("{}: {error}", directory.display()));
         for entry in entries {
-            let path = entry.expect("a folder can be listed").path();
+            let path = entry.expect("a directory can be listed").path();
             if path.is_dir() {
                 if !path.ends_with("target") && !path.ends_with("proptest-regressions") {
-                    folders.push(path);
+                    directories.push(path);
                 }
             } else {
                 found.push(path);

@@ -22,7 +22,7 @@ const CERTAIN_US: u64 = 3_000_000;
 /// The state of a host at one time.
 #[derive(Debug, Clone, Copy, Default)]
 struct HostState {
-    /// The node id in its data folder.
+    /// The node id in its data directory.
     id: Option<u64>,
     /// The time since which the process has been up or down.
     since_us: u64,
@@ -43,7 +43,8 @@ pub fn check(timeline: &Timeline) -> Vec<Violation> {
         let host = hosts.entry(node).or_default();
         match &event.kind {
             EventKind::Started { .. } => {
-                // The node reports its id after the start. It differs if the data folder was lost.
+                // The node reports its id after the start. It differs if the data directory was
+                // lost.
                 *host = HostState { up: true, since_us: event.at_us, ..HostState::default() };
             }
             EventKind::Named { id } => (host.id, host.up) = (Some(*id), true),
@@ -203,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn a_voter_whose_host_has_a_new_data_folder_counts_as_down() {
+    fn a_voter_whose_host_has_a_new_data_directory_counts_as_down() {
         let replaced = |timeline: &mut Timeline| {
             timeline.record(12 * S, Some(2), EventKind::Stopped);
             timeline.record(13 * S, Some(2), EventKind::Started { incarnation: 1 });

@@ -1,8 +1,8 @@
 //! Checks the rules of Raft and of replication while the nodes run.
 //!
-//! [`RaftChecker`] receives every event of every node and, as often as the simulation reports it, the
-//! state of each node, and finds a violation at the event that causes it. It keeps a copy of every
-//! log (without payloads), the committed entries, and a hash of the store's state for each
+//! [`RaftChecker`] receives every event of every node and, as often as the simulation reports it,
+//! the state of each node, and finds a violation at the event that causes it. It keeps a copy of
+//! every log (without payloads), the committed entries, and a hash of the store's state for each
 //! sequence.
 //!
 //! The rules are those of the Raft paper (Ongaro and Ousterhout 2014, figure 3) with a strict
@@ -287,7 +287,7 @@ impl RaftChecker {
         }
     }
 
-    /// Counts a ballot with a candidate as the vote of the node id that is in this node's folder.
+    /// Counts a ballot with a candidate as the vote of the node id that is in this node's directory.
     fn votes(&mut self, number: u32, vote: Option<Vote>) {
         let id = self.nodes.get(&number).and_then(|node| node.identity);
         if let Some(Vote { term, voted_for: Some(candidate) }) = vote

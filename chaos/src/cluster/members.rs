@@ -1,8 +1,8 @@
 //! Membership from the point of view of the operator: which hosts are in use, and which nodes are
 //! members.
 //!
-//! A host keeps its number, machine and clock; the node id changes with the data folder. Changes of
-//! the membership itself are requested by the scenario's operator, not here.
+//! A host keeps its number, machine and clock; the node id changes with the data directory. Changes
+//! of the membership itself are requested by the scenario's operator, not here.
 
 use mainstay_consensus::{BootstrapMode, MemberStatus};
 
@@ -10,13 +10,13 @@ use super::{Cluster, at};
 use crate::{checkers::MembershipConfig, simulated::addresses::client_url};
 
 impl Cluster {
-    /// The node id in the data folder, as reported by the node's process.
+    /// The node id in the data directory, as reported by the node's process.
     #[must_use]
     pub fn identity(&self, node: u32) -> Option<u64> {
         Some(self.observers[at(node)].identity()).filter(|id| *id != 0)
     }
 
-    /// The host of the node with this id, if its data folder still exists.
+    /// The host of the node with this id, if its data directory still exists.
     #[must_use]
     pub fn host_of(&self, id: u64) -> Option<u32> {
         self.all_hosts().find(|node| self.identity(*node) == Some(id))
@@ -28,7 +28,7 @@ impl Cluster {
         self.all_hosts().filter(|node| !self.in_use[at(*node)]).collect()
     }
 
-    /// Starts the node with `--join` and the client URL of another node. A folder that already
+    /// Starts the node with `--join` and the client URL of another node. A directory that already
     /// belongs to the cluster ignores it.
     pub fn start_to_join(&mut self, node: u32, through: u32) {
         self.hosts[at(node)].set_birth(BootstrapMode::Join(client_url(through)));
@@ -77,7 +77,7 @@ impl Cluster {
         self.has_intact_disk(node) && newest.is_none_or(|newest| newest.members().contains(&id))
     }
 
-    /// Whether the node's disk was neither lost nor damaged since its data folder was created.
+    /// Whether the node's disk was neither lost nor damaged since its data directory was created.
     pub(super) fn has_intact_disk(&self, node: u32) -> bool {
         self.identity(node).is_none_or(|id| !self.lost_ids.contains(&id))
     }

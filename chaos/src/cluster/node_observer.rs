@@ -48,8 +48,8 @@ impl NodeObserver {
         if was_started { vec![NodeEvent::Stopped] } else { Vec::new() }
     }
 
-    /// Forgets the node id after the data folder was lost.
-    pub(crate) const fn forget_folder(&mut self) {
+    /// Forgets the node id after the data directory was lost.
+    pub(crate) const fn forget_directory(&mut self) {
         self.identity = 0;
     }
 
@@ -58,7 +58,7 @@ impl NodeObserver {
         self.state
     }
 
-    /// The node id in the data folder; 0 if unknown.
+    /// The node id in the data directory; 0 if unknown.
     pub(crate) const fn identity(&self) -> u64 {
         self.identity
     }
@@ -217,7 +217,7 @@ impl NodeObserver {
     }
 
     fn read_state(&mut self, consensus: &Consensus, seen: &mut StepObservation) {
-        let standing = consensus.standing();
+        let standing = consensus.raft_position();
         let state = ObservedRaftState {
             role: role(standing.role),
             term: standing.term,

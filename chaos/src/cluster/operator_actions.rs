@@ -105,7 +105,8 @@ impl Cluster {
         });
     }
 
-    /// Starts a copy of `node` with the disk `image` on the spare host `spare`; [`Self::kill`] ends it.
+    /// Starts a copy of `node` with the disk `image` on the spare host `spare`; [`Self::kill`] ends
+    /// it.
     pub(crate) fn start_clone(&mut self, node: u32, image: &DiskImage, spare: u32) {
         let mut original = config(&self.spec, node);
         self.hosts[at(node)].configure(|config| original = config.clone());

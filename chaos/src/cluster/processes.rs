@@ -46,7 +46,7 @@ impl Cluster {
         assert!(!self.up[at(node)], "a disk is lost while the machine is down");
         self.hosts[at(node)].disk.lose_everything();
         self.lost_ids.extend(self.identity(node));
-        self.observers[at(node)].forget_folder();
+        self.observers[at(node)].forget_directory();
         let now_us = self.now_us();
         self.record.lock().node_event(now_us, node, NodeEvent::DiskLost);
     }

@@ -42,8 +42,9 @@ pub(crate) fn run(arguments: &RunArguments) -> anyhow::Result<ExitCode> {
     // The files are created before the runs, so that an invalid path is reported at once.
     let json = arguments.json.as_deref().map(create).transpose()?;
     let junit = arguments.junit.as_deref().map(create).transpose()?;
-    if let Some(folder) = &arguments.report {
-        std::fs::create_dir_all(folder).with_context(|| format!("create {}", folder.display()))?;
+    if let Some(directory) = &arguments.report {
+        std::fs::create_dir_all(directory)
+            .with_context(|| format!("create {}", directory.display()))?;
     }
     let run_list = RunList::new(arguments);
     let started = Instant::now();
@@ -52,10 +53,10 @@ pub(crate) fn run(arguments: &RunArguments) -> anyhow::Result<ExitCode> {
         output::print_line(format_args!("runs begin for {seconds} s, with seeds from {first} on"));
     }
     let progress = progress_bar(run_list.len());
-    let cases = if let Some(folder) = &arguments.report {
+    let cases = if let Some(directory) = &arguments.report {
         let mut page = Report::new(build_info());
         let cases = one_by_one(&run_list, &progress, &mut page);
-        page.write(folder)?;
+        page.write(directory)?;
         cases
     } else {
         in_processes(&run_list, arguments.jobs, &progress)?

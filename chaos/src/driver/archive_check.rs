@@ -7,11 +7,11 @@
 use std::{collections::BTreeMap, error::Error, sync::Arc};
 
 use mainstay_client::Backup;
-use mainstay_consensus::{MemberRecord, NewCluster, OfflineState, Seed};
+use mainstay_consensus::{ClusterSeed, MemberRecord, NewCluster, OfflineState};
 use mainstay_disaster_recovery::{
-    Archive, Base, Restored, Segment, Target, restore as restore_point,
+    Archive, BaseSnapshot, RestoreTarget, RestoredState, Segment, restore as restore_point,
 };
-use mainstay_kv::{Envelope, KeyRange, KeyValue, RangeQuery, Reached, Store, StoreRestorer};
+use mainstay_kv::{Envelope, HighWaterMarks, KeyRange, KeyValue, RangeQuery, Store, StoreRestorer};
 use mainstay_storage::OfflineReader;
 use mainstay_world::{MemoryObjectStore, NodeClock, ObjectStore, Rng, Scope, with_causes};
 
@@ -50,8 +50,8 @@ pub(crate) fn restore_all(objects: Arc<MemoryObjectStore>) -> Result<RestorableR
     block_on(restore_each(objects))
 }
 
-/// Restores `revision` into a new data folder as `mainstay restore` does, and returns the store
-/// that a node finds in that folder.
+/// Restores `revision` into a new data directory as `mainstay restore` does, and returns the store
+/// that a node finds in that directory.
 ///
 /// # Errors
 /// The step that failed, as a sentence.
@@ -62,28 +62,29 @@ pub(crate) fn restore_cluster(
 ) -> Result<Store, String> {
     let archive = block_on(only_archive(objects))?;
     let (image, _revision) =
-        restored_image(&archive, Target::Revision(revision), revision, spec, 0)?;
+        restored_image(&archive, RestoreTarget::Revision(revision), revision, spec, 0)?;
     with_a_disk(revision, async |disk| {
         disk.put_back(&image);
-        let folder = OfflineReader::open(disk.handle()).await.map_err(describe)?;
-        Ok(OfflineState::of(&folder).await.map_err(describe)?.store)
+        let directory = OfflineReader::open(disk.handle()).await.map_err(describe)?;
+        Ok(OfflineState::of(&directory).await.map_err(describe)?.store)
     })
 }
 
 /// The disk of `node` as `mainstay restore` writes it, and the revision that was restored.
 pub(crate) fn restored_image(
     archive: &Archive,
-    target: Target,
+    target: RestoreTarget,
     seed: u64,
     spec: &ClusterSpec,
     node: u32,
 ) -> Result<(DiskImage, u64), String> {
     with_a_disk(seed, async |disk| {
         let restored = restore_point(archive, target, &|_step| {}).await.map_err(describe)?;
-        let Restored { mut store, last, epoch, reached, newest, .. } = restored;
+        let RestoredState { mut store, last, epoch, reached, newest, .. } = restored;
         store.record_origin(archive.cluster_id());
         let (term, member) = (newest.position.term, member(node));
-        write_new_cluster(disk, Seed { store, last, term, reached, epoch, member }, spec).await
+        write_new_cluster(disk, ClusterSeed { store, last, term, reached, epoch, member }, spec)
+            .await
     })
 }
 
@@ -99,11 +100,12 @@ pub(crate) fn recovered_image(
         let reading = OfflineReader::open(disk.handle()).await.map_err(describe)?;
         let OfflineState { mut store, last, .. } =
             OfflineState::of(&reading).await.map_err(describe)?;
-        store.record_origin(reading.folder().cluster_id);
-        let (term, epoch) = (reading.vote().map_or(0, |vote| vote.term), reading.folder().epoch);
+        store.record_origin(reading.directory().cluster_id);
+        let (term, epoch) = (reading.vote().map_or(0, |vote| vote.term), reading.directory().epoch);
         disk.lose_everything();
-        let (reached, member) = (Reached::default(), member(node));
-        write_new_cluster(disk, Seed { store, last, term, reached, epoch, member }, spec).await
+        let (reached, member) = (HighWaterMarks::default(), member(node));
+        write_new_cluster(disk, ClusterSeed { store, last, term, reached, epoch, member }, spec)
+            .await
     })
 }
 
@@ -113,7 +115,7 @@ fn member(node: u32) -> MemberRecord {
 
 async fn write_new_cluster(
     disk: &SimulatedDisk,
-    seed: Seed,
+    seed: ClusterSeed,
     spec: &ClusterSpec,
 ) -> Result<(DiskImage, u64), String> {
     let (options, buggify) = (storage_options(spec), buggify_with_bug(spec.planted));
@@ -137,7 +139,7 @@ fn with_a_disk<T>(seed: u64, command: impl AsyncFnOnce(&SimulatedDisk) -> T) -> 
 }
 
 /// The revision that `mainstay restore` reaches, or why it fails.
-pub(crate) fn restored_revision(archive: &Archive, target: Target) -> Result<u64, String> {
+pub(crate) fn restored_revision(archive: &Archive, target: RestoreTarget) -> Result<u64, String> {
     let restored = block_on(restore_point(archive, target, &|_step| {}));
     restored.map(|restored| restored.store.revision()).map_err(describe)
 }
@@ -145,7 +147,7 @@ pub(crate) fn restored_revision(archive: &Archive, target: Target) -> Result<u64
 /// Requires that the first and the last point that a node calls restorable can be restored.
 pub(crate) fn require_true_status(driver: &ScenarioDriver, archive: &Archive, status: &Backup) {
     for revision in [status.oldest, status.newest].iter().filter_map(|point| (*point)?.revision) {
-        let restored = restored_revision(archive, Target::Revision(revision));
+        let restored = restored_revision(archive, RestoreTarget::Revision(revision));
         driver.require(restored == Ok(revision), Rule::StatusTruth, || {
             format!("the status calls revision {revision} restorable; a restore gives {restored:?}")
         });
@@ -199,7 +201,7 @@ async fn restore_random_points(
     let mut points: Vec<_> = states.iter().collect();
     rng.shuffle(&mut points);
     for (&revision, wanted) in points.into_iter().take(RANDOM_POINTS) {
-        let restored = restore_point(archive, Target::Revision(revision), &|_step| {});
+        let restored = restore_point(archive, RestoreTarget::Revision(revision), &|_step| {});
         let store = restored.await.map_err(|error| format!("revision {revision}: {error}"))?.store;
         if store.revision() != revision || pairs(&store) != *wanted {
             let reached = store.revision();
@@ -245,7 +247,7 @@ async fn next_number(archive: &Archive, known: &[Segment]) -> Result<Option<u64>
 /// Applies everything after `base`, and compares the state wherever it is known.
 async fn restore(
     archive: &Archive,
-    base: &Base,
+    base: &BaseSnapshot,
     segments: &[Segment],
     states: &mut StatesByRevision,
 ) -> Result<RestorableRange, String> {
@@ -284,7 +286,7 @@ async fn restore(
 
 fn check(
     store: &Store,
-    known: Option<mainstay_disaster_recovery::StoreState>,
+    known: Option<mainstay_disaster_recovery::StoreFingerprint>,
     index: u64,
 ) -> Result<(), String> {
     match known {

@@ -146,9 +146,9 @@ fn an_empty_sweep_and_an_empty_timeline_have_a_page_too() {
 }
 
 #[test]
-fn a_report_is_written_into_a_new_folder() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let dir = folder.path().join("a/b");
+fn a_report_is_written_into_a_new_directory() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let dir = directory.path().join("a/b");
     let path = write(&dir, BuildInfo::default(), [run(1, Vec::new())]).expect("it is written");
     let page = fs::read_to_string(path).expect("it is there");
     assert!(page.starts_with("<!DOCTYPE html>"));
@@ -156,9 +156,9 @@ fn a_report_is_written_into_a_new_folder() {
 
 #[test]
 fn a_report_that_cannot_be_written_says_where() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let dir = folder.path().join("file");
+    let directory = tempfile::tempdir().expect("a directory");
+    let dir = directory.path().join("file");
     fs::write(&dir, "in the way").expect("a file");
-    let error = Report::default().write(&dir).expect_err("a file is no folder");
+    let error = Report::default().write(&dir).expect_err("a file is no directory");
     assert!(error.to_string().contains("file/index.html was not written"));
 }

@@ -4,7 +4,7 @@
 //! itself.
 
 use bytes::Bytes;
-use mainstay_disaster_recovery::{Archive, Target};
+use mainstay_disaster_recovery::{Archive, RestoreTarget};
 use mainstay_world::Rng;
 
 use super::{Scenario, default_workload};
@@ -74,11 +74,11 @@ fn damage(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     }
     wait_for_repair(driver, &archive)?;
     let (archived, middle) =
-        (restored_revision(&archive, Target::Newest), segments[segments.len() / 2]);
+        (restored_revision(&archive, RestoreTarget::Newest), segments[segments.len() / 2]);
     let doomed = *driver.rng().pick(&["", "/segments/", "/bases/", "/parts/", middle.as_str()]);
     driver.note(format!("objects with {doomed:?} in their name are deleted"));
     driver.bucket().delete_where(|name| name.contains(doomed));
-    let restored = restored_revision(&archive, Target::Newest);
+    let restored = restored_revision(&archive, RestoreTarget::Newest);
     driver.require(restored.is_err() || restored == archived, Rule::StatusTruth, || {
         format!("a restore of the newest point gives {restored:?} in place of {archived:?}")
     });
@@ -114,8 +114,8 @@ fn wait_for_repair(driver: &mut ScenarioDriver, archive: &Archive) -> Result<(),
     for _second in 0..REPAIR_MS / 1_000 {
         driver.run_ms(1_000);
         let (restored, held) = (
-            restored_revision(archive, Target::Newest),
-            restored_revision(&direct, Target::Newest),
+            restored_revision(archive, RestoreTarget::Newest),
+            restored_revision(&direct, RestoreTarget::Newest),
         );
         driver.require(restored.is_err() || restored == held, Rule::StatusTruth, || {
             format!("a restore of the newest point gives {restored:?} in place of {held:?}")
@@ -127,7 +127,7 @@ fn wait_for_repair(driver: &mut ScenarioDriver, archive: &Archive) -> Result<(),
     driver.require(false, Rule::ArchiveComplete, || {
         format!(
             "revision {wanted} cannot be restored: {:?}",
-            restored_revision(archive, Target::Newest)
+            restored_revision(archive, RestoreTarget::Newest)
         )
     });
     Ok(())
@@ -147,7 +147,7 @@ fn set_clocks_wrong(driver: &mut ScenarioDriver, archive: &Archive) -> Result<()
     let applied = driver.nodes().filter_map(|node| driver.consensus(node));
     let after = applied.map(|node| node.read(mainstay_kv::Store::revision)).max().unwrap_or(0);
     wait_for_repair(driver, archive)?;
-    let restored = restored_revision(archive, Target::Time(time_ms));
+    let restored = restored_revision(archive, RestoreTarget::Time(time_ms));
     let is_right = restored.as_ref().is_ok_and(|revision| (before..=after).contains(revision));
     driver.require(is_right, Rule::ArchiveTruth, || {
         format!(

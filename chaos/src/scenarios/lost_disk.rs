@@ -5,7 +5,7 @@ use crate::driver::{ScenarioDriver, WaitTimeout};
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "lost-disk",
-    summary: "a node returns with an empty folder while another one is cut off",
+    summary: "a node returns with an empty directory while another one is cut off",
     spec: three_nodes,
     workload: default_workload,
     script,

@@ -94,8 +94,8 @@ impl BuggifyHook {
         self.state().delays_per_mille = per_mille;
     }
 
-    /// Sets a crash point: the next task that reaches `site` blocks there, and [`Self::reached_crash_point`]
-    /// returns the site.
+    /// Sets a crash point: the next task that reaches `site` blocks there, and
+    /// [`Self::reached_crash_point`] returns the site.
     pub fn set_crash_point(&self, site: &'static str) {
         let mut state = self.state();
         state.crash_point = Some(site);

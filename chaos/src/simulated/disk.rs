@@ -43,7 +43,7 @@ struct SharedDisk {
 }
 
 impl SimulatedDisk {
-    /// Creates an empty data folder for `node`.
+    /// Creates an empty data directory for `node`.
     #[must_use]
     pub fn new(seed: u64, node: u32, trace: Trace) -> Self {
         let disk_state = DiskState::new(Rng::derive(seed, "disk", u64::from(node)));

@@ -3,7 +3,7 @@
 
 use mainstay_client::{PutRequest, SiteCommand, SiteRequest};
 use mainstay_consensus::ArchiveAck;
-use mainstay_disaster_recovery::Target;
+use mainstay_disaster_recovery::RestoreTarget;
 
 use crate::{
     checkers::Rule,
@@ -32,7 +32,7 @@ pub(crate) fn restore_beside_the_standby(pair: &mut TwoSiteDriver<'_>, primary: 
     let made = if pair.rng().percent(50) {
         recovered_image(&pair.snapshot_disk(nodes[0]), seed, pair.spec(), nodes[0])
     } else {
-        restored_image(&pair.archive(chain.id), Target::Newest, seed, pair.spec(), nodes[0])
+        restored_image(&pair.archive(chain.id), RestoreTarget::Newest, seed, pair.spec(), nodes[0])
     };
     let (image, revision) = match made {
         Ok(made) => made,
@@ -137,8 +137,8 @@ pub(crate) fn clone_the_primary(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     pair.kill(host);
 }
 
-/// The primary is restarted with another archive, or finds another store at the same URL, and is then
-/// lost for a while. The standby must not take over.
+/// The primary is restarted with another archive, or finds another store at the same URL, and is
+/// then lost for a while. The standby must not take over.
 pub(crate) fn move_the_primary(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     let nodes = pair.sites.cluster(primary);
     let (content, has_own_url) = *pair.rng().pick(&[
@@ -186,7 +186,8 @@ pub(crate) fn divert_the_standby(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     pair.bucket().undo_diversion(None);
 }
 
-/// Objects are deleted below the running or stopped primary, which is lost when it has repaired that.
+/// Objects are deleted below the running or stopped primary, which is lost when it has repaired
+/// that.
 pub(crate) fn empty_the_store(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     let (nodes, is_stopped) = (pair.sites.cluster(primary), pair.rng().percent(40));
     let doomed = *pair.rng().pick(&["", "", "/segments/", "/bases/", "/parts/"]);

@@ -7,7 +7,7 @@ use std::{
 
 use mainstay_client::SiteStatus;
 use mainstay_consensus::Consensus;
-use mainstay_disaster_recovery::{Archive, Target};
+use mainstay_disaster_recovery::{Archive, RestoreTarget};
 use mainstay_kv::{Chain, KeyRange, RangeQuery, Site, SiteEventKind, SiteRole, Store};
 
 use crate::{
@@ -159,8 +159,8 @@ impl<'a> TwoSiteDriver<'a> {
         Some(status.take()?.ok()?.value)
     }
 
-    /// Waits for at most `ms` milliseconds until the status of a site is `wanted`; returns whether it
-    /// was.
+    /// Waits for at most `ms` milliseconds until the status of a site is `wanted`; returns whether
+    /// it was.
     pub(crate) fn wait_for_status(
         &mut self,
         ms: u64,
@@ -188,7 +188,8 @@ impl<'a> TwoSiteDriver<'a> {
         });
     }
 
-    /// Waits until both sites call themselves sound and the newest point restorable, and checks that.
+    /// Waits until both sites call themselves sound and the newest point restorable, and checks
+    /// that.
     fn wait_for_green_status(&mut self) -> bool {
         let primary = self.primary();
         let is_sound =
@@ -293,8 +294,8 @@ impl<'a> TwoSiteDriver<'a> {
             == 2 * self.sites.nodes_each as usize
     }
 
-    /// The end of a run: no hash of the standby has ever differed, and the archive restores the newest
-    /// writes across all changes of roles.
+    /// The end of a run: no hash of the standby has ever differed, and the archive restores the
+    /// newest writes across all changes of roles.
     pub(crate) fn finish(&mut self) -> Result<(), WaitTimeout> {
         self.settle()?;
         let standby = 1 - self.primary();
@@ -311,7 +312,7 @@ impl<'a> TwoSiteDriver<'a> {
         let Chain { id, home, .. } = self.chain(standby);
         let archive = self.archive(if has_lost_objects { id } else { home });
         let followed = self.revision(standby);
-        let restored = || restored_revision(&archive, Target::Newest);
+        let restored = || restored_revision(&archive, RestoreTarget::Newest);
         // The first base of the newest chain may not be uploaded yet.
         for _second in 0..SETTLING_MS / 1_000 {
             if restored().is_ok_and(|revision| revision >= followed) {

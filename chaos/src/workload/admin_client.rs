@@ -252,7 +252,7 @@ impl AdminClient {
 }
 
 fn changed(
-    response: Result<mainstay_client::Answer<MemberChange>, CallError>,
+    response: Result<mainstay_client::Response<MemberChange>, CallError>,
 ) -> Result<AdminOutcome, CallError> {
     let MemberChange { change, id, replaces, .. } = response?.value;
     Ok(AdminOutcome::Members { change, id, replaces })

@@ -5,8 +5,8 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use mainstay_client::{
     CallError, Client, ClientOptions, Consistency as ClientConsistency, Credentials, DeleteRequest,
-    GetRequest, PutRequest, ResponseMetadata, Staleness as ClientStaleness, TookEffect, TxnRequest,
-    WriteIdentity as ClientOrigin,
+    GetRequest, Origin as ClientOrigin, PutRequest, ResponseMetadata, Staleness as ClientStaleness,
+    TookEffect, TxnRequest,
     command::{Compare, KeyRange, Operand, Operation, Put, Relation, Txn},
 };
 use mainstay_world::{Net, Rng};
@@ -331,7 +331,7 @@ fn failed(error: &CallError, writes: bool) -> Outcome {
 }
 
 fn kept_alive(
-    response: Result<mainstay_client::Answer<mainstay_client::LeaseGranted>, CallError>,
+    response: Result<mainstay_client::Response<mainstay_client::LeaseGranted>, CallError>,
 ) -> CallResult {
     match response {
         Err(error) if error.code() == Some("lease_not_found") => {

@@ -16,8 +16,8 @@ fn a_closed_pipe_is_no_error() {
 
 #[test]
 fn runs_for_a_duration_use_random_seeds_and_write_junit_xml() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let (junit, json) = (folder.path().join("runs.xml"), folder.path().join("runs.json"));
+    let directory = tempfile::tempdir().expect("a directory");
+    let (junit, json) = (directory.path().join("runs.xml"), directory.path().join("runs.json"));
     let mut run = Command::new(CHAOS);
     run.args(["run", "--for", "1s", "--scenario", "steady", "--junit"]).arg(&junit);
     let output = run.arg("--json").arg(&json).output().expect("the program starts");

@@ -9,7 +9,8 @@
 //! routes and these types, to which the feature `schema` adds their JSON Schema.
 //!
 //! The modules follow the routes: `store`, `auth`, `cluster`, `node`, `disaster_recovery` and
-//! `doctor`. `problem` has the errors, and `encoding` the encodings of fields. This crate does no I/O.
+//! `doctor`. `problem` has the errors, and `encoding` the encodings of fields. This crate does no
+//! I/O.
 
 /// The OpenAPI document.
 pub const OPENAPI: &str = include_str!("../openapi.json");
@@ -80,3 +81,7 @@ pub use store::{
     txn_result::{TxnResponse, TxnResult},
     watch::{Cancelled, Change, EventForm, Progress, StartCompacted},
 };
+
+/// The former name of [`TxnResponse`].
+#[deprecated(note = "renamed to `TxnResponse`")]
+pub type TxnAnswer = TxnResponse;

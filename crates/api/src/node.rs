@@ -28,7 +28,7 @@ pub struct NodeReport {
     /// The supported replicated formats; `None` if the node is too old to report them.
     #[serde(default)]
     pub formats: Option<FormatReport>,
-    /// Its wall clock at the time of the answer, in milliseconds since 1970.
+    /// Its wall clock at the time of the response, in milliseconds since 1970.
     pub wall_clock_ms: u64,
     /// Its disk.
     pub disk: DiskReport,

@@ -35,7 +35,7 @@ pub struct Operation {
     pub parameters: &'static [Parameter],
     /// The body of the request.
     pub request: Content,
-    /// The body of the answer.
+    /// The body of the response.
     pub answer: Content,
     /// The status codes that it can answer besides 200 and those of its kind.
     pub statuses: &'static [u16],

@@ -5,9 +5,9 @@
 //! delays counts from the time at which it was due). With the native API each client has its own
 //! connection; with etcd's they share a few, as in etcd's own benchmark.
 //!
-//! The program often runs on the same machine as the cluster, so it builds and parses native requests
-//! by hand to use little CPU, and reports its own CPU time. It uses all cores, since one of its
-//! threads would be saturated before the cluster is.
+//! The program often runs on the same machine as the cluster, so it builds and parses native
+//! requests by hand to use little CPU, and reports its own CPU time. It uses all cores, since one
+//! of its threads would be saturated before the cluster is.
 //!
 //! Start reading at [`Plan`], then at `load`, which runs the clients. `sender` sends one operation,
 //! through `http_connection` or `etcd`. `watch_load`, `checked_writes`, [`failover`] and

@@ -121,7 +121,7 @@ pub(crate) enum Command {
     Reliability(ReliabilityArguments),
     /// Show or change the limits against overload
     Protection(ProtectionArguments),
-    /// Diagnose a cluster, or the data folder of a stopped node, and recommend actions
+    /// Diagnose a cluster, or the data directory of a stopped node, and recommend actions
     Doctor(DoctorArguments),
     /// Create a new cluster from the surviving data after the loss of a majority
     Recover(RecoverArguments),
@@ -188,8 +188,8 @@ fn all_arguments() -> clap::Command {
     all
 }
 
-/// Refuses paths that only a shell expands, such as `~/data`: the program would create a folder of
-/// that literal name.
+/// Refuses paths that only a shell expands, such as `~/data`: the program would create a directory
+/// of that literal name.
 fn with_checked_paths(command: clap::Command) -> clap::Command {
     let check = |path: PathBuf| Options::check_path(&path).map(|()| path);
     command

@@ -1,8 +1,9 @@
 //! Runs a command so that every process that it starts can be ended, also if this program is killed.
 //!
 //! A supervisor stands between this program and the command: the same executable under another
-//! name. It adopts the command's orphans, so the tree stays whole, and it exits only when the tree is
-//! empty. It kills the tree when this program dies, and this program does if the supervisor dies.
+//! name. It adopts the command's orphans, so the tree stays whole, and it exits only when the tree
+//! is empty. It kills the tree when this program dies, and this program does if the supervisor
+//! dies.
 //!
 //! The command stays in this program's process group, so the terminal, Ctrl-C and Ctrl-Z work as
 //! without a supervisor. A group of its own would also not hold processes that make yet another one.
@@ -143,7 +144,8 @@ pub(crate) fn run_supervisor() -> Option<ExitCode> {
     Some(ExitCode::from(code))
 }
 
-/// Runs the command until its tree is empty; returns its exit code. Fails only if it was not started.
+/// Runs the command until its tree is empty; returns its exit code. Fails only if it was not
+/// started.
 async fn supervise(parent: u32, mut command: Command) -> io::Result<u8> {
     let mut signals = Signals::new(&[&ENDING[..], &[TERMINATE_TREE, KILL_TREE]].concat())?;
     let mut child_ended = signal(SignalKind::child())?;

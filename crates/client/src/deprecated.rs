@@ -23,3 +23,19 @@ pub type NotText = crate::TextDecodeError;
 /// The former name of [`ForcedBreakerState`](crate::ForcedBreakerState).
 #[deprecated(note = "renamed to `ForcedBreakerState`")]
 pub type ForcedState = crate::ForcedBreakerState;
+
+/// The former name of [`Response`](crate::Response).
+#[deprecated(note = "renamed to `Response`")]
+pub type Answer<T> = crate::Response<T>;
+
+/// The former name of [`ResponseMetadata`](crate::ResponseMetadata).
+#[deprecated(note = "renamed to `ResponseMetadata`")]
+pub type AnswerHeader = crate::ResponseMetadata;
+
+/// The former name of [`SiteCommand`](crate::SiteCommand).
+#[deprecated(note = "renamed to `SiteCommand`")]
+pub type SiteOrder = crate::SiteCommand;
+
+/// The former name of [`TxnResponse`](crate::TxnResponse).
+#[deprecated(note = "renamed to `TxnResponse`")]
+pub type TxnAnswer = crate::TxnResponse;

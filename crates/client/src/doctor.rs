@@ -156,8 +156,8 @@ impl ClusterProbe {
     }
 }
 
-/// Asks these endpoints, and every member that any of them knows. Each has the timeout of `client` to
-/// respond.
+/// Asks these endpoints, and every member that any of them knows. Each has the timeout of `client`
+/// to respond.
 pub fn probe_cluster(client: &Client, endpoints: Vec<Endpoint>) -> BoxFuture<'_, ClusterProbe> {
     Box::pin(async move {
         let mut probes = probe_all(client, endpoints).await;

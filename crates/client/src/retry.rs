@@ -6,8 +6,8 @@
 //! otherwise a cluster that responds late would get a multiple of its load. If the budget is
 //! exhausted, the call waits for it until the deadline. After one attempt at every endpoint, there
 //! is always a pause. If an earlier attempt had an unknown outcome, the call's outcome stays
-//! unknown unless the last response settles it. While the circuit breakers of all endpoints are open,
-//! first attempts are charged, too.
+//! unknown unless the last response settles it. While the circuit breakers of all endpoints are
+//! open, first attempts are charged, too.
 
 mod call;
 mod policy;

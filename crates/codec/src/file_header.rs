@@ -9,7 +9,7 @@
 //!                          "ABAS", "EOBJ", "ESAV"
 //! 12  format               u16, of this kind of file
 //! 14  cipher               u16, 0 is clear, 1 is AES-256-GCM
-//! 16  cluster id           u64, 0 while the folder has no cluster
+//! 16  cluster id           u64, 0 while the directory has no cluster
 //! 24  node id              u64
 //! 32  epoch                u64
 //! 40  key id               u64, 0 while the cipher is clear
@@ -40,8 +40,8 @@ pub enum FileKind {
     Vote,
     /// A snapshot of the state.
     Snapshot,
-    /// The identity of a data folder.
-    Folder,
+    /// The identity of a data directory.
+    NodeRecord,
     /// The whole state in one file, saved by an operator.
     SavedState,
     /// A segment of a cluster's archive.
@@ -62,7 +62,7 @@ impl FileKind {
             Self::LogSegment => *b"WAL ",
             Self::Vote => *b"VOTE",
             Self::Snapshot => *b"SNAP",
-            Self::Folder => *b"FOLD",
+            Self::NodeRecord => *b"FOLD",
             Self::SavedState => *b"SAVE",
             Self::ArchiveSegment => *b"ASEG",
             Self::ArchiveBase => *b"ABAS",

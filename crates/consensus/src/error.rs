@@ -94,29 +94,29 @@ pub enum ReadIndexError {
 /// Why a node cannot start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The identity in the folder cannot be read.
-    #[error("the data folder cannot be read")]
-    Folder(#[from] mainstay_storage::NodeRecordError),
-    /// The identity in the folder cannot be written.
-    #[error("the data folder cannot be written")]
-    FolderWrite(#[source] std::io::Error),
-    /// The folder belongs to a node of another name.
+    /// The identity in the directory cannot be read.
+    #[error("the data directory cannot be read")]
+    Directory(#[from] mainstay_storage::NodeRecordError),
+    /// The identity in the directory cannot be written.
+    #[error("the data directory cannot be written")]
+    DirectoryWrite(#[source] std::io::Error),
+    /// The directory belongs to a node of another name.
     #[error(
-        "the data folder belongs to node {folder}, not to {wanted}; give {wanted} a folder of its own, or start it as {folder}"
+        "the data directory belongs to node {directory}, not to {wanted}; give {wanted} a directory of its own, or start it as {directory}"
     )]
     OtherNode {
-        /// The name in the folder.
-        folder: String,
+        /// The name in the directory.
+        directory: String,
         /// The name the node was started with.
         wanted: String,
     },
-    /// The folder belongs to another cluster than the nodes of the bootstrap list.
+    /// The directory belongs to another cluster than the nodes of the bootstrap list.
     #[error(
-        "the data folder belongs to cluster {folder}, but {peer} of the bootstrap list is in cluster {found}; start this node with a folder of that cluster, or with the list of its own"
+        "the data directory belongs to cluster {directory}, but {peer} of the bootstrap list is in cluster {found}; start this node with a directory of that cluster, or with the list of its own"
     )]
     OtherCluster {
-        /// The cluster in the folder.
-        folder: u64,
+        /// The cluster in the directory.
+        directory: u64,
         /// A node of the list.
         peer: String,
         /// The cluster that node is in.
@@ -124,19 +124,19 @@ pub enum StartError {
     },
     /// The node was removed from its cluster.
     #[error(
-        "the node of this data folder was removed from its cluster; start it with an empty folder to join again as a new node"
+        "the node of this data directory was removed from its cluster; start it with an empty directory to join again as a new node"
     )]
     Removed,
-    /// The data folder is empty, and neither a cluster to create nor one to join was given.
+    /// The data directory is empty, and neither a cluster to create nor one to join was given.
     #[error(
-        "the data folder is empty; say with --bootstrap which nodes form the cluster, or with --join which one to join"
+        "the data directory is empty; say with --bootstrap which nodes form the cluster, or with --join which one to join"
     )]
     NoCluster,
     /// The log, vote or snapshot cannot be used.
-    #[error("the data folder cannot be opened")]
+    #[error("the data directory cannot be opened")]
     Storage(#[from] mainstay_storage::OpenError),
     /// This program cannot apply what is in the log or the snapshot.
-    #[error("the data folder cannot be used by this program: {why}")]
+    #[error("the data directory cannot be used by this program: {why}")]
     Unusable {
         /// What cannot be applied, and what to do.
         why: String,
@@ -146,7 +146,7 @@ pub enum StartError {
         "the timings contradict each other: heartbeat must be below the shortest election timeout, and that below the longest"
     )]
     Timings(#[source] Box<dyn std::error::Error + Send + Sync>),
-    /// openraft refuses the content of the folder.
-    #[error("consensus cannot start on this data folder")]
+    /// openraft refuses the content of the directory.
+    #[error("consensus cannot start on this data directory")]
     Consensus(#[source] Box<dyn std::error::Error + Send + Sync>),
 }

@@ -6,7 +6,7 @@
 //! It is layered; a module imports only from its own layer and those below:
 //!
 //! ```text
-//! node, offline    `Consensus`, the crate's handle; the data folders of stopped nodes
+//! node, offline    `Consensus`, the crate's handle; the data directories of stopped nodes
 //! members          membership changes and autopilot
 //! leadership       failure detection, when to campaign, leader transfer
 //! propose, read    the paths of a write and of a linearizable read
@@ -47,13 +47,13 @@ mod versions;
 mod write_trace;
 
 pub use apply::{
-    feed::{AppliedBatch, Feed, FeedSubscription},
+    feed::{AppliedBatch, ApplyFeed, FeedSubscription},
     pinned_history::{HistoryError, PinnedHistory},
     revision_authors::RevisionAuthor,
 };
 pub use error::{ProposeError, ReadIndexError, RequestRejection, StartError};
-pub use histogram::{DurationCounts, Durations};
-pub use leadership::failure_detection::Detection;
+pub use histogram::{DurationCounts, DurationHistogram};
+pub use leadership::failure_detection::DetectorStatus;
 pub use log::{archive_floor::ArchiveFloor, disk_space::frees_space};
 pub use mainstay_failure_detector::{
     Adaptation, IgnoredCounts, Level, OwnHealth, OwnReading, Reading, Reason,
@@ -64,27 +64,33 @@ pub use node::{
     options::{BootstrapMode, Options},
 };
 pub use offline::{
-    new_cluster::{NewCluster, NewClusterError, Seed},
-    stored_state::{OfflineState, OfflineStateError, completeness},
+    new_cluster::{ClusterSeed, NewCluster, NewClusterError},
+    stored_state::{OfflineState, OfflineStateError, log_order_key},
 };
 #[cfg(any(test, feature = "fuzzing"))]
 pub use peer::fuzzing;
 pub use peer::{
     message::{
-        Advice, AutopilotAction, AutopilotDecision, AutopilotState, BootstrapPeer, Election,
-        ElectionCause, ElectionPhases, HandOver, HandOverError, MemberChange, MemberChangeKind,
-        MemberOperation, MemberRequest, MembershipError,
+        AutopilotAction, AutopilotDecision, AutopilotState, BootstrapPeer, Election, ElectionCause,
+        ElectionPhases, HandOver, HandOverError, MemberChange, MemberChangeKind, MemberOperation,
+        MemberRequest, MembershipError, Recommendation,
     },
     probe::{PeerProbe, probe_peer},
 };
 pub use propose::{
     format_upgrade::BlockedFormatUpgrade,
-    priority_lanes::Handling,
+    priority_lanes::ProposeOptions,
     write_gate::{ARCHIVE_LAG_MAX, ArchiveAck, WriteGate, WriteGateConfig, WriteGateState},
 };
 pub use status::{
-    AppliedPosition, Counters, MemberRecord, MemberStatus, PeerBytes, ReadOnlyReason, Role,
-    Standing, Status,
+    AppliedPosition, Counters, MemberRecord, MemberStatus, PeerBytes, RaftPosition, ReadOnlyReason,
+    Role, Status,
 };
 pub use versions::{PeerVersions, UnsupportedFormat, Versions};
-pub use write_trace::{Recorder, SpanContext, StageTimes, TraceSpan, WRITE_STAGES, WriteStopwatch};
+pub use write_trace::{
+    SpanContext, StageTimes, TraceSpan, WRITE_STAGES, WriteRecorder, WriteStopwatch,
+};
+
+/// The former name of [`BootstrapMode`].
+#[deprecated(note = "renamed to `BootstrapMode`")]
+pub type Birth = BootstrapMode;

@@ -69,14 +69,15 @@ struct RequestCounters {
 }
 
 impl Consensus {
-    /// Reads the data folder, replays what is known to be committed, starts all tasks and returns.
+    /// Reads the data directory, replays what is known to be committed, starts all tasks and
+    /// returns.
     ///
     /// The bootstrap of a new cluster goes on in the background: see
     /// [`Status::cluster_id`](crate::Status::cluster_id) and
     /// [`Status::trouble`](crate::Status::trouble). Call inside the node's [`world::Scope`].
     ///
     /// # Errors
-    /// [`StartError`]: the folder is another node's, damaged, or its disk fails.
+    /// [`StartError`]: the directory is another node's, damaged, or its disk fails.
     pub fn start(
         options: Options,
         world: World,
@@ -90,7 +91,7 @@ impl Consensus {
         world: World,
         peer_listener: Box<dyn Listener>,
     ) -> Result<Self, StartError> {
-        let birth = options.birth.clone();
+        let birth = options.bootstrap.clone();
         let core = NodeState::open(options, world).await?;
         if core.is_in_cluster() {
             if !birth.founders().is_empty() {
@@ -200,8 +201,8 @@ impl Consensus {
         self.core.store.feed().follow()
     }
 
-    /// Subscribes to what is applied with all changes of keys, from [`FeedSubscription::changes_from`]
-    /// on.
+    /// Subscribes to what is applied with all changes of keys, from
+    /// [`FeedSubscription::changes_from`] on.
     #[must_use]
     pub fn follow_changes(&self) -> FeedSubscription {
         self.read(|store| self.core.store.feed().follow_changes(store))
@@ -243,11 +244,11 @@ impl Consensus {
         self.core.record()
     }
 
-    /// Stores in the data folder which cluster this node is in, and starts taking part; does
+    /// Stores in the data directory which cluster this node is in, and starts taking part; does
     /// nothing when it is in that cluster already.
     ///
     /// # Errors
-    /// A message: the folder is in another cluster, or its disk fails.
+    /// A message: the directory is in another cluster, or its disk fails.
     pub fn enter_cluster(&self, cluster_id: u64, epoch: u64) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async move {
             let notice = ClusterAssignment { cluster_id, epoch, founders: BTreeMap::new() };
@@ -264,7 +265,7 @@ impl Consensus {
     }
 
     /// Becomes true when the founders batch out to be in a cluster that this node is not in,
-    /// although it is one of them: its data folder was lost.
+    /// although it is one of them: its data directory was lost.
     #[must_use]
     pub fn excluded_from_bootstrap(&self) -> watch::Receiver<bool> {
         self.core.signals.excluded_from_bootstrap.subscribe()
@@ -282,8 +283,8 @@ impl Consensus {
         self.core.running().map(|running| running.storage.clone())
     }
 
-    /// The free space of the data folder's file system in bytes; `None` if the disk does not report
-    /// it.
+    /// The free space of the data directory's file system in bytes; `None` if the disk does not
+    /// report it.
     pub fn free_bytes(&self) -> BoxFuture<'_, Option<u64>> {
         Box::pin(async move {
             let query = self.core.world().snapshot_disk.free_bytes();

@@ -1,8 +1,9 @@
 //! The planted bugs of this crate.
 //!
-//! A simulation plants one of them to show that its checkers detect it; `chaos/src/plants.rs` lists
-//! them. The place that a bug breaks calls a function here, which changes or skips something only
-//! if that bug is planted. In production none is: a function returns the value that it is given.
+//! A simulation plants one of them to show that its checkers detect it; `chaos/src/planted_bugs.rs`
+//! lists them. The place that a bug breaks calls a function here, which changes or skips something
+//! only if that bug is planted. In production none is: a function returns the value that it is
+//! given.
 //!
 //! This is the lowest layer of the crate, so it knows none of the others' types. The bugs of the
 //! state machine and of the write gate need them, and are in the `sabotage.rs` of their layers.
@@ -27,9 +28,9 @@ use crate::{
 
 // Identity
 
-/// `reuse-wiped-id`: a node whose folder was lost takes part under its old id, since the id is
+/// `reuse-wiped-id`: a node whose directory was lost takes part under its old id, since the id is
 /// derived from its name.
-pub(crate) fn folder_id(buggify: &Buggify, random: u64, name: &str) -> u64 {
+pub(crate) fn directory_id(buggify: &Buggify, random: u64, name: &str) -> u64 {
     if buggify.is_planted("reuse-wiped-id") {
         return u64::from(mainstay_codec::checksum(0, name.as_bytes())).max(1);
     }

@@ -12,8 +12,8 @@ use crate::{histogram::DurationCounts, versions::PeerVersions};
 pub struct MemberRecord {
     /// The name, unique among living members.
     pub name: String,
-    /// The data folder's id, which is the node id: a member id with another folder is refused.
-    pub folder_id: u64,
+    /// The data directory's id, which is the node id: a member id with another directory is refused.
+    pub directory_id: u64,
     /// The address for peers, `host:port`.
     pub peer_address: String,
     /// The URL for clients.
@@ -127,7 +127,7 @@ impl ReadOnlyReason {
             }
             Self::Quota => "delete what is not needed, then compact, or raise quota_bytes",
             Self::DiskReserve => {
-                "delete what is not needed, then compact, or make room on the disks of the data folders"
+                "delete what is not needed, then compact, or make room on the disks of the data directories"
             }
             Self::StorageFailed => "restart this node, others may take writes meanwhile",
             Self::Operator => "mainstay read-only off lets writes in again",

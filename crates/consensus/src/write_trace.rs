@@ -1,9 +1,9 @@
 //! Times the stages of single writes, for latency budgets and traces.
 //!
-//! A sampled write carries a [`WriteStopwatch`]. Inside openraft a write has no identity, so while any
-//! stopwatch runs, the [`WriteRecorder`] notes when log indexes become durable and committed; the write
-//! looks its index up once it is applied. Without a stopwatch, each of these places costs one
-//! atomic load.
+//! A sampled write carries a [`WriteStopwatch`]. Inside openraft a write has no identity, so while
+//! any stopwatch runs, the [`WriteRecorder`] notes when log indexes become durable and committed;
+//! the write looks its index up once it is applied. Without a stopwatch, each of these places costs
+//! one atomic load.
 //!
 //! Nothing is exported from here: spans wait in a bounded buffer until they are taken.
 

@@ -45,7 +45,7 @@ use mainstay_world::{
 };
 
 use self::{
-    base::{BASE_BYTES_MAX, Base, PART_BYTES_MAX},
+    base::{BASE_BYTES_MAX, BaseSnapshot, PART_BYTES_MAX},
     digest::Digest,
     hedging::{HEDGE_AFTER, Hedger},
     object_frame::InvalidObject,
@@ -215,13 +215,16 @@ impl Archive {
     ///
     /// # Errors
     /// [`ArchiveError`].
-    pub fn base<'a>(&'a self, name: &'a BaseName) -> BoxFuture<'a, Result<Base, ArchiveError>> {
+    pub fn base<'a>(
+        &'a self,
+        name: &'a BaseName,
+    ) -> BoxFuture<'a, Result<BaseSnapshot, ArchiveError>> {
         Box::pin(async move {
             let object = self.names.base(name);
             let Some(bytes) = self.get(&object, BASE_BYTES_MAX + FRAME_BYTES_MAX).await? else {
                 return Err(ArchiveError::Missing { name: object });
             };
-            let found = Base::from_bytes(&bytes).and_then(|base| {
+            let found = BaseSnapshot::from_bytes(&bytes).and_then(|base| {
                 self.check_cluster(base.written_by.cluster_id)?;
                 if base.name == *name {
                     Ok(base)
@@ -234,14 +237,14 @@ impl Archive {
     }
 
     /// The description of the newest base; `None` if there is no base, or that one cannot be read.
-    pub(crate) async fn newest_base(&self) -> Result<Option<Base>, ArchiveError> {
+    pub(crate) async fn newest_base(&self) -> Result<Option<BaseSnapshot>, ArchiveError> {
         let Some(name) = self.bases().await?.pop() else { return Ok(None) };
         Ok(self.base(&name).await.ok())
     }
 
     /// Reads the content of a base.
     #[must_use]
-    pub fn read_base(&self, base: &Base) -> BaseReader {
+    pub fn read_base(&self, base: &BaseSnapshot) -> BaseReader {
         BaseReader { archive: self.clone(), base: base.clone(), next: 0, chunks: VecDeque::new() }
     }
 
@@ -368,7 +371,7 @@ impl Archive {
                     Err(ObjectError::new(ObjectErrorKind::Temporary, no_response(CALL_TIMEOUT)))
                 });
             match response {
-                Err(error) if error.may_pass() && started.elapsed() < self.retry_for => {
+                Err(error) if error.is_retryable() && started.elapsed() < self.retry_for => {
                     world::sleep(backoff.wait(world::random_u64())).await;
                 }
                 response => return response,
@@ -395,7 +398,7 @@ impl std::fmt::Debug for Archive {
 #[derive(Debug)]
 pub struct BaseReader {
     archive: Archive,
-    base: Base,
+    base: BaseSnapshot,
     next: usize,
     chunks: VecDeque<Bytes>,
 }

@@ -1,7 +1,7 @@
 //! Archives a cluster for as long as its node runs.
 //!
-//! Every node does it: [`ArchiverLoop`] is the task, this is the handle for the rest of the node. The
-//! handle measures the lag itself, so a task that has stopped without an error is noticed, too.
+//! Every node does it: [`ArchiverLoop`] is the task, this is the handle for the rest of the node.
+//! The handle measures the lag itself, so a task that has stopped without an error is noticed, too.
 //!
 //! ```text
 //! main_loop        follows the end of the chain, and writes the next segment
@@ -36,7 +36,7 @@ use self::{
     status::ArchiveStatus,
     writer_identity::chain_writer,
 };
-use crate::archive::base::Base;
+use crate::archive::base::BaseSnapshot;
 
 /// The usual time between two segments.
 pub const ARCHIVE_INTERVAL_DEFAULT: Duration = Duration::from_secs(1);
@@ -88,7 +88,7 @@ impl Archiver {
             && status.end.is_none()
             && consensus.read(Store::sequence) > sequence;
         let lag = if is_waiting { since.elapsed() } else { Duration::ZERO };
-        let failure = status.trouble.take().or(maintenance_error);
+        let failure = status.error.take().or(maintenance_error);
         let late = (lag > LAG_MAX + *interval).then(|| {
             let why = failure.as_deref().unwrap_or("the archiver makes no progress");
             format!("writes have not been archived for {} s: {why}", lag.as_secs())
@@ -96,7 +96,7 @@ impl Archiver {
         status.lag = if status.archives || late.is_some() { lag } else { Duration::ZERO };
         let fork = (facts.is_forked && site.is_primary()).then(|| FORK_ALARM.to_owned());
         status.alarm = fork.or(late).or(damage);
-        status.trouble = status.alarm.clone().or(failure);
+        status.error = status.alarm.clone().or(failure);
         status
     }
 
@@ -107,7 +107,7 @@ impl Archiver {
             self.shared.inputs.send_modify(|inputs| inputs.audits += 1);
             let is_done = |state: &PublishedArchiverState| {
                 state.audit_attempted_at >= Some(requested_at)
-                    || state.status.trouble.is_some()
+                    || state.status.error.is_some()
                     || state.status.chain == 0
             };
             let _slow = world::timeout(AUDIT_WAIT_MAX, state.wait_for(is_done)).await;
@@ -143,7 +143,7 @@ impl Archiver {
     ///
     /// # Errors
     /// [`BaseWriteError`]; the archive is as it was.
-    pub fn write_base(&self) -> BoxFuture<'_, Result<Base, BaseWriteError>> {
+    pub fn write_base(&self) -> BoxFuture<'_, Result<BaseSnapshot, BaseWriteError>> {
         Box::pin(async move {
             let ArchiverShared { options: ArchiverOptions { consensus, .. }, state, .. } =
                 &*self.shared;

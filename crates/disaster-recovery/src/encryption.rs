@@ -16,7 +16,7 @@ mod store;
 mod stream;
 
 pub use key_file::{KeyFile, KeyFileError};
-pub use keys::{CLEAR_ENTRY, KeyId, KeyParseError, Keys};
+pub use keys::{CLEAR_ENTRY, EncryptionKeys, KeyId, KeyParseError};
 pub use store::EncryptedStore;
 pub use stream::{
     DecryptError, Decryptor, ENCRYPTED_HEAD_LEN, ENCRYPTED_SNAPSHOT_MAGIC, Encryptor,

@@ -16,11 +16,11 @@
 //! archive        the objects of a chain: formats, names, listing, audit, retention
 //! archiver       the task that writes the chain on the leader, and follows it on other nodes
 //! restore        the state at any point of an archive or of a saved file, as a new cluster
-//! quorum_loss    a new cluster from the data folders that are left of a lost majority
+//! quorum_loss    a new cluster from the data directories that are left of a lost majority
 //! sites          a standby site, failover and switchover
 //! drills         scheduled restores and switchovers
-//! offline_check  verifies the data folder of a stopped node
-//! offline        reads and creates data folders for these offline commands
+//! offline_check  verifies the data directory of a stopped node
+//! offline        reads and creates data directories for these offline commands
 //! encryption     encrypts objects and saved snapshots; key files
 //! snapshot_file  the whole state in one file
 //! sabotage       the hooks of the simulator's planted bugs
@@ -44,11 +44,11 @@ mod snapshot_file;
 
 pub use archive::{
     Archive, ArchiveError, BaseReader,
-    base::{Base, BasePart},
+    base::{BasePart, BaseSnapshot},
     digest::Digest,
     object_frame::InvalidObject,
     object_names::BaseName,
-    point::{Point, StoreFingerprint},
+    point::{RestorePoint, StoreFingerprint},
     retention::RetentionRule,
     segment::{ChainEnd, ChainEndKind, Segment, SegmentContent},
 };
@@ -59,29 +59,29 @@ pub use archiver::{
 pub use drills::{DrillMonitor, RestoreDrills, run_switchover_drills};
 pub use encryption::{
     CLEAR_ENTRY, DecryptError, Decryptor, ENCRYPTED_HEAD_LEN, ENCRYPTED_SNAPSHOT_MAGIC,
-    EncryptedStore, Encryptor, KeyFile, KeyFileError, KeyId, KeyParseError, Keys,
+    EncryptedStore, EncryptionKeys, Encryptor, KeyFile, KeyFileError, KeyId, KeyParseError,
 };
 pub use mainstay_consensus::{MemberRecord, NewCluster};
 pub use offline::{
-    Progress,
-    new_cluster::{NewFolderError, check_destination},
+    ProgressReporter,
+    new_cluster::{NewDirectoryError, check_destination},
 };
 pub use offline_check::{OfflineCheck, OfflineCheckError};
 pub use restore::{
     NearestRestorePoints, ProgressCallback, RestoreFailure, RestoreFailureCause, RestoreProgress,
-    Restored, Target, restore,
-    restored_cluster::{RestoredCluster, SourceKind, Summary, verify_archive},
+    RestoreTarget, RestoredState, restore,
+    restored_cluster::{RestoreSummary, RestoredCluster, SourceKind, verify_archive},
     saved_file::{
         ReadEtcdDatabase, SavedFileError, SavedFileKind, SavedState, SnapshotStatus,
         snapshot_status,
     },
-    source::{ClusterName, Source, SourceError},
+    source::{ClusterName, RestoreSource, SourceError},
     verification::{ArchiveVerification, verify},
 };
 pub use sites::{
-    FailoverMode, Findings, Order, PERMIT_TTL_DEFAULT, Plan, PrimaryPermit, PrimaryPermitChange,
-    RoleChangeError, SiteReport, Sites, SitesOptions, Witness, WitnessClient, WitnessError,
-    WitnessState,
+    FailoverMode, PERMIT_TTL_DEFAULT, PrimaryPermit, PrimaryPermitChange, RoleChange,
+    RoleChangeError, RoleChangePlan, SiteObservations, SiteReport, Sites, SitesOptions, Witness,
+    WitnessClient, WitnessError, WitnessState,
 };
 pub use snapshot_file::{
     SNAPSHOT_FILE_MAGIC, SnapshotFileError, SnapshotFileHead, SnapshotFilePart, SnapshotFileReader,

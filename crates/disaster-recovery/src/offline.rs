@@ -1,5 +1,5 @@
-//! What commands need that work on data folders without a running node: reading one, writing that of
-//! a new cluster, and reporting the progress.
+//! What commands need that work on data directories without a running node: reading one, writing
+//! that of a new cluster, and reporting the progress.
 
 pub(crate) mod new_cluster;
 
@@ -19,24 +19,24 @@ pub trait ProgressReporter: Send + Sync {
     fn end(&self);
 }
 
-/// Opens the folder read-only.
+/// Opens the directory read-only.
 pub(crate) fn read_only(
     path: &Path,
     progress: &Arc<dyn ProgressReporter>,
 ) -> io::Result<Arc<dyn Disk>> {
     let progress = Arc::clone(progress);
     let on_read = Arc::new(move |bytes| progress.advance(bytes));
-    Ok(Arc::new(ReadOnlyDisk::start(path, "folder-reading", on_read)?))
+    Ok(Arc::new(ReadOnlyDisk::start(path, "directory-reading", on_read)?))
 }
 
-/// The total length of the folder's files, without those that cannot be read.
+/// The total length of the directory's files, without those that cannot be read.
 pub(crate) fn readable_bytes(path: &Path) -> u64 {
     let Ok(entries) = fs::read_dir(path) else { return 0 };
     let files = entries.flatten().filter_map(|entry| entry.metadata().ok());
     files.filter(fs::Metadata::is_file).map(|file| file.len()).sum()
 }
 
-/// Syncs the folder around `path`, which makes its creation or renaming durable.
+/// Syncs the directory around `path`, which makes its creation or renaming durable.
 #[expect(clippy::disallowed_types, reason = "offline commands are never simulated")]
 pub(crate) fn sync_parent(path: &Path) -> io::Result<()> {
     let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());

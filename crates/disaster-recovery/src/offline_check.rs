@@ -1,4 +1,4 @@
-//! Checks the data folder of a stopped node completely, without changing it.
+//! Checks the data directory of a stopped node completely, without changing it.
 //!
 //! It reads and verifies every frame of the log and every chunk of the snapshot, and applies every
 //! entry. This includes everything that a node does at its start, and verifies more data than a
@@ -8,18 +8,18 @@ use std::{path::Path, sync::Arc};
 
 use mainstay_consensus::OfflineState;
 use mainstay_storage::LogPosition;
-use mainstay_world::{DataDirLock, FolderError};
+use mainstay_world::{DataDirError, DataDirLock};
 
 use crate::{
-    offline::{Progress, readable_bytes},
-    quorum_loss::{FolderReport, RecoveryError, finding_of, open_folder},
+    offline::{ProgressReporter, readable_bytes},
+    quorum_loss::{DirectoryReport, RecoveryError, finding_of, open_directory},
 };
 
-/// The result of the check of a valid data folder.
+/// The result of the check of a valid data directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OfflineCheck {
-    /// The node of the folder, and the end of its log.
-    pub folder: FolderReport,
+    /// The node of the directory, and the end of its log.
+    pub directory: DirectoryReport,
     /// The cluster id.
     pub cluster_id: u64,
     /// The cluster's epoch.
@@ -40,28 +40,31 @@ pub struct OfflineCheck {
     pub revision: u64,
 }
 
-/// The folder is damaged or cannot be read.
+/// The directory is damaged or cannot be read.
 #[derive(Debug, thiserror::Error)]
 #[error(transparent)]
 pub struct OfflineCheckError(#[from] RecoveryError);
 
 impl OfflineCheckError {
-    /// Whether a running process has locked the folder. Its content was not checked then.
+    /// Whether a running process has locked the directory. Its content was not checked then.
     #[must_use]
     pub const fn is_in_use(&self) -> bool {
-        matches!(self.0, RecoveryError::Folder(FolderError::InUse { .. }))
+        matches!(self.0, RecoveryError::Directory(DataDirError::InUse { .. }))
     }
 }
 
 impl OfflineCheck {
-    /// Reads and checks the whole folder.
+    /// Reads and checks the whole directory.
     ///
     /// # Errors
     /// [`OfflineCheckError`] names the damaged file and the offset.
-    pub async fn of(path: &Path, progress: &Arc<dyn Progress>) -> Result<Self, OfflineCheckError> {
+    pub async fn of(
+        path: &Path,
+        progress: &Arc<dyn ProgressReporter>,
+    ) -> Result<Self, OfflineCheckError> {
         let _lock = DataDirLock::take_existing(path).map_err(RecoveryError::from)?;
         progress.begin(format!("checking the log of {}", path.display()), readable_bytes(path));
-        let reading = open_folder(path, progress).await?;
+        let reading = open_directory(path, progress).await?;
         progress.begin(format!("applying {}", path.display()), readable_bytes(path));
         let survivor = OfflineState::of(&reading).await;
         progress.end();
@@ -69,9 +72,9 @@ impl OfflineCheck {
             .map_err(|source| RecoveryError::Unusable { path: path.to_path_buf(), source })?;
         let snapshot = reading.snapshot();
         Ok(Self {
-            folder: finding_of(path, &reading),
-            cluster_id: reading.folder().cluster_id,
-            epoch: reading.folder().epoch,
+            directory: finding_of(path, &reading),
+            cluster_id: reading.directory().cluster_id,
+            epoch: reading.directory().epoch,
             members: survivor.members.len(),
             log_bytes: reading.log_bytes(),
             snapshot: snapshot.and_then(|snapshot| snapshot.last),

@@ -1,12 +1,12 @@
-//! Offline recovery: creates a new cluster from the data folders of stopped nodes after a majority
-//! was lost.
+//! Offline recovery: creates a new cluster from the data directories of stopped nodes after a
+//! majority was lost.
 //!
-//! [`QuorumRecovery::of`] reads the folders and picks the one with the most complete log. The operator
-//! reviews what may be lost ([`QuorumRecovery::report`]) and decides. [`QuorumRecovery::create_cluster`] writes the new
-//! cluster. The given folders are only read.
+//! [`QuorumRecovery::of`] reads the directories and picks the one with the most complete log. The
+//! operator reviews what may be lost ([`QuorumRecovery::report`]) and decides.
+//! [`QuorumRecovery::create_cluster`] writes the new cluster. The given directories are only read.
 //!
-//! [`QuorumRecovery::running_members`] checks whether members of the old cluster are still running. The caller
-//! decides what to do about them, and asks the operator.
+//! [`QuorumRecovery::running_members`] checks whether members of the old cluster are still running.
+//! The caller decides what to do about them, and asks the operator.
 
 mod error;
 mod report;
@@ -19,78 +19,85 @@ use std::{
 };
 
 use mainstay_consensus::{
-    MemberRecord, NewCluster, OfflineState, PeerProbe, Seed, completeness, probe_peer,
+    ClusterSeed, MemberRecord, NewCluster, OfflineState, PeerProbe, log_order_key, probe_peer,
 };
-use mainstay_kv::{EPOCH_JUMP, Reached};
+use mainstay_kv::{EPOCH_JUMP, HighWaterMarks};
 use mainstay_storage::OfflineReader;
 use mainstay_world::{DataDirLock, Net};
 
-use crate::offline::{Progress, new_cluster, read_only, readable_bytes};
+use crate::offline::{ProgressReporter, new_cluster, read_only, readable_bytes};
 
 pub use self::{
     error::RecoveryError,
-    report::{Answering, Findings, FolderReport, MemberReport},
+    report::{DirectoryReport, MemberReport, RecoveryReport, RunningMember},
 };
 
 /// The timeout for the response of a member.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The data folders of stopped nodes, and the state of the cluster according to the most complete
-/// one.
+/// The data directories of stopped nodes, and the state of the cluster according to the most
+/// complete one.
 #[derive(Debug)]
 pub struct QuorumRecovery {
-    folders: Vec<OpenFolder>,
+    directories: Vec<OpenDirectory>,
     best: usize,
     survivor: OfflineState,
 }
 
 #[derive(Debug)]
-struct OpenFolder {
+struct OpenDirectory {
     path: PathBuf,
     reading: OfflineReader,
-    /// Held until the survey is dropped; `None` if the folder has no lock file.
+    /// Held until the survey is dropped; `None` if the directory has no lock file.
     _lock: Option<DataDirLock>,
 }
 
 impl QuorumRecovery {
-    /// Reads the folders of stopped nodes and picks the one with the most complete log.
+    /// Reads the directories of stopped nodes and picks the one with the most complete log.
     ///
     /// # Errors
-    /// [`RecoveryError`]: a folder is in use or damaged, or the folders do not belong together.
+    /// [`RecoveryError`]: a directory is in use or damaged, or the directories do not belong
+    /// together.
     ///
     /// # Panics
-    /// If `folders` is empty.
+    /// If `directories` is empty.
     pub async fn of(
-        folders: &[PathBuf],
-        progress: &Arc<dyn Progress>,
+        directories: &[PathBuf],
+        progress: &Arc<dyn ProgressReporter>,
     ) -> Result<Self, RecoveryError> {
-        let mut surveyed: Vec<OpenFolder> = Vec::new();
-        for path in folders {
-            let folder = read_folder(path, progress).await?;
+        let mut surveyed: Vec<OpenDirectory> = Vec::new();
+        for path in directories {
+            let directory = read_directory(path, progress).await?;
             for other in &surveyed {
-                check_same_cluster(other, &folder)?;
+                check_same_cluster(other, &directory)?;
             }
-            surveyed.push(folder);
+            surveyed.push(directory);
         }
         let best = (0..surveyed.len())
-            .max_by_key(|at| completeness(surveyed[*at].reading.last()))
-            .expect("a survey is of at least one folder");
-        let OpenFolder { path, reading, .. } = &surveyed[best];
+            .max_by_key(|at| log_order_key(surveyed[*at].reading.last()))
+            .expect("a survey is of at least one directory");
+        let OpenDirectory { path, reading, .. } = &surveyed[best];
         progress.begin(format!("applying {}", path.display()), readable_bytes(path));
         let survivor = OfflineState::of(reading).await;
         progress.end();
         let survivor =
             survivor.map_err(|source| RecoveryError::Unusable { path: path.clone(), source })?;
-        Ok(Self { folders: surveyed, best, survivor })
+        Ok(Self { directories: surveyed, best, survivor })
     }
 
     /// The result of the survey.
     #[must_use]
-    pub fn report(&self) -> Findings {
-        let folders: Vec<_> =
-            self.folders.iter().map(|folder| finding_of(&folder.path, &folder.reading)).collect();
-        let given: BTreeSet<u64> =
-            folders.iter().filter(|folder| !folder.removed).map(|folder| folder.node_id).collect();
+    pub fn report(&self) -> RecoveryReport {
+        let directories: Vec<_> = self
+            .directories
+            .iter()
+            .map(|directory| finding_of(&directory.path, &directory.reading))
+            .collect();
+        let given: BTreeSet<u64> = directories
+            .iter()
+            .filter(|directory| !directory.removed)
+            .map(|directory| directory.node_id)
+            .collect();
         let survivor = &self.survivor;
         let members = survivor.members.iter().map(|(id, record)| MemberReport {
             id: *id,
@@ -98,12 +105,12 @@ impl QuorumRecovery {
             voter: survivor.is_voter(*id),
             is_given: given.contains(id),
         });
-        let folder = self.folders[self.best].reading.folder();
-        let committed = folders[self.best].committed.map_or(0, |committed| committed.index);
+        let directory = self.directories[self.best].reading.directory();
+        let committed = directories[self.best].committed.map_or(0, |committed| committed.index);
         let revision = survivor.store.revision();
-        Findings {
-            cluster_id: folder.cluster_id,
-            epoch: folder.epoch,
+        RecoveryReport {
+            cluster_id: directory.cluster_id,
+            epoch: directory.epoch,
             best: self.best,
             members: members.collect(),
             is_quorum: survivor.is_quorum(&given),
@@ -112,13 +119,13 @@ impl QuorumRecovery {
             revision,
             revision_new: revision + EPOCH_JUMP,
             wall_ms: survivor.store.wall_ms(),
-            folders,
+            directories,
         }
     }
 
     /// The members of the old cluster whose peer addresses still respond.
-    pub async fn running_members(&self, net: &Arc<dyn Net>) -> Vec<Answering> {
-        let cluster_id = self.folders[self.best].reading.folder().cluster_id;
+    pub async fn running_members(&self, net: &Arc<dyn Net>) -> Vec<RunningMember> {
+        let cluster_id = self.directories[self.best].reading.directory().cluster_id;
         let mut running_members = Vec::new();
         for record in self.survivor.members.values() {
             let address = &record.peer_address;
@@ -134,67 +141,67 @@ impl QuorumRecovery {
                 PeerProbe::Silent => false,
             };
             let (name, address) = (record.name.clone(), address.clone());
-            running_members.push(Answering { name, address, is_certain });
+            running_members.push(RunningMember { name, address, is_certain });
         }
         running_members
     }
 
-    /// Writes the new cluster into the folder `into`, which must not exist. The default for `name`
-    /// is the node name of the best folder; the caller validates another one.
+    /// Writes the new cluster into the directory `into`, which must not exist. The default for
+    /// `name` is the node name of the best directory; the caller validates another one.
     ///
     /// # Errors
-    /// [`RecoveryError`]. The folder `into` does not exist then.
+    /// [`RecoveryError`]. The directory `into` does not exist then.
     pub async fn create_cluster(
         self,
         into: &Path,
         name: Option<String>,
-        progress: &Arc<dyn Progress>,
+        progress: &Arc<dyn ProgressReporter>,
     ) -> Result<NewCluster, RecoveryError> {
         new_cluster::check_is_free(into)?;
-        let best = &self.folders[self.best];
-        let folder = best.reading.folder();
+        let best = &self.directories[self.best];
+        let directory = best.reading.directory();
         let term = best.reading.vote().map_or(0, |vote| vote.term);
         let OfflineState { mut store, last, members, .. } = self.survivor;
-        store.record_origin(folder.cluster_id);
-        let record = members.get(&folder.node_id).cloned().unwrap_or_default();
-        let name = name.unwrap_or_else(|| folder.name.clone());
+        store.record_origin(directory.cluster_id);
+        let record = members.get(&directory.node_id).cloned().unwrap_or_default();
+        let name = name.unwrap_or_else(|| directory.name.clone());
 
         let member = MemberRecord { name, ..record };
-        let reached = Reached::default();
-        let seed = Seed { store, last, term, reached, epoch: folder.epoch, member };
+        let reached = HighWaterMarks::default();
+        let seed = ClusterSeed { store, last, term, reached, epoch: directory.epoch, member };
         Ok(new_cluster::create(into, seed, progress).await?)
     }
 }
 
-/// Summarizes a folder.
-pub(crate) fn finding_of(path: &Path, reading: &OfflineReader) -> FolderReport {
-    let folder = reading.folder();
-    FolderReport {
+/// Summarizes a directory.
+pub(crate) fn finding_of(path: &Path, reading: &OfflineReader) -> DirectoryReport {
+    let directory = reading.directory();
+    DirectoryReport {
         path: path.to_path_buf(),
-        node_id: folder.node_id,
-        name: folder.name.clone(),
+        node_id: directory.node_id,
+        name: directory.name.clone(),
         last: reading.last(),
         committed: reading.committed(),
         torn: reading.torn_tail().is_some(),
-        removed: folder.removed,
+        removed: directory.removed,
     }
 }
 
-async fn read_folder(
+async fn read_directory(
     path: &Path,
-    progress: &Arc<dyn Progress>,
-) -> Result<OpenFolder, RecoveryError> {
+    progress: &Arc<dyn ProgressReporter>,
+) -> Result<OpenDirectory, RecoveryError> {
     let lock = DataDirLock::take_existing(path)?;
     progress.begin(format!("reading {}", path.display()), readable_bytes(path));
-    let reading = open_folder(path, progress).await?;
-    if reading.folder().cluster_id == 0 {
+    let reading = open_directory(path, progress).await?;
+    if reading.directory().cluster_id == 0 {
         return Err(RecoveryError::NoCluster { path: path.to_path_buf() });
     }
-    Ok(OpenFolder { path: path.to_path_buf(), reading, _lock: lock })
+    Ok(OpenDirectory { path: path.to_path_buf(), reading, _lock: lock })
 }
 
-fn check_same_cluster(first: &OpenFolder, other: &OpenFolder) -> Result<(), RecoveryError> {
-    let (one, two) = (first.reading.folder(), other.reading.folder());
+fn check_same_cluster(first: &OpenDirectory, other: &OpenDirectory) -> Result<(), RecoveryError> {
+    let (one, two) = (first.reading.directory(), other.reading.directory());
     if (one.cluster_id, one.epoch) != (two.cluster_id, two.epoch) {
         return Err(RecoveryError::OtherCluster {
             first: first.path.clone(),
@@ -212,10 +219,10 @@ fn check_same_cluster(first: &OpenFolder, other: &OpenFolder) -> Result<(), Reco
     Ok(())
 }
 
-/// Opens the folder read-only, and ends the step of `progress` that the caller has begun.
-pub(crate) async fn open_folder(
+/// Opens the directory read-only, and ends the step of `progress` that the caller has begun.
+pub(crate) async fn open_directory(
     path: &Path,
-    progress: &Arc<dyn Progress>,
+    progress: &Arc<dyn ProgressReporter>,
 ) -> Result<OfflineReader, RecoveryError> {
     let disk = read_only(path, progress)
         .map_err(|source| RecoveryError::Thread { path: path.to_path_buf(), source })?;

@@ -35,14 +35,14 @@ mod time_search;
 pub(crate) mod verification;
 
 use mainstay_consensus::Versions;
-use mainstay_kv::{Reached, Store, StoreRestorer};
+use mainstay_kv::{HighWaterMarks, Store, StoreRestorer};
 use mainstay_storage::LogPosition;
 use mainstay_world::BoxFuture;
 
-use crate::archive::{Archive, ArchiveError, base::Base, point::Point};
+use crate::archive::{Archive, ArchiveError, base::BaseSnapshot, point::RestorePoint};
 
 pub use failure::{NearestRestorePoints, RestoreFailure, RestoreFailureCause};
-pub use target::Target;
+pub use target::RestoreTarget;
 
 use self::base_selection::BaseCandidates;
 pub(crate) use replay::SegmentReplay;
@@ -51,7 +51,7 @@ pub(crate) use replay::SegmentReplay;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RestoreProgress {
     /// This much of the base was read.
-    Base {
+    BaseSnapshot {
         /// Bytes read.
         bytes: u64,
         /// All its bytes.
@@ -79,11 +79,11 @@ pub struct RestoredState {
     /// The epoch of the cluster that wrote it.
     pub epoch: u64,
     /// The highest sequence and revision of the whole archive.
-    pub reached: Reached,
+    pub reached: HighWaterMarks,
     /// The newest point of the archive.
-    pub newest: Point,
+    pub newest: RestorePoint,
     /// The base that it started from.
-    pub base: Point,
+    pub base: RestorePoint,
     /// How many entries were applied after the base.
     pub entries: u64,
     /// How often the state hash was compared with a recorded one.
@@ -96,7 +96,7 @@ pub struct RestoredState {
 /// [`RestoreFailure`]: the cause, and the nearest points that can be restored.
 pub fn restore<'a>(
     archive: &'a Archive,
-    target: Target,
+    target: RestoreTarget,
     on_progress: ProgressCallback<'a>,
 ) -> BoxFuture<'a, Result<RestoredState, RestoreFailure>> {
     Box::pin(async move {
@@ -137,7 +137,7 @@ pub fn restore<'a>(
 struct FailedRestoreAttempt {
     failure: RestoreFailureCause,
     /// The last point that it reached; `None` if the base could not be used.
-    last: Option<Point>,
+    last: Option<RestorePoint>,
 }
 
 /// Whether the object store itself failed, as opposed to an object being damaged or missing.
@@ -147,8 +147,8 @@ const fn is_store_failure(failure: &RestoreFailureCause) -> bool {
 
 async fn from_base(
     archive: &Archive,
-    base: &Base,
-    target: Target,
+    base: &BaseSnapshot,
+    target: RestoreTarget,
     on_progress: ProgressCallback<'_>,
 ) -> Result<RestoredState, FailedRestoreAttempt> {
     let store = read_base(archive, base, on_progress).await;
@@ -162,7 +162,7 @@ async fn from_base(
 
 pub(crate) async fn read_base(
     archive: &Archive,
-    base: &Base,
+    base: &BaseSnapshot,
     on_progress: ProgressCallback<'_>,
 ) -> Result<Store, RestoreFailureCause> {
     let of = base.bytes();
@@ -173,7 +173,7 @@ pub(crate) async fn read_base(
     while let Some(chunk) = reader.next_chunk().await.map_err(RestoreFailureCause::Base)? {
         restore.push(&chunk).map_err(unusable)?;
         bytes += chunk.len() as u64;
-        on_progress(RestoreProgress::Base { bytes: bytes.min(of), of });
+        on_progress(RestoreProgress::BaseSnapshot { bytes: bytes.min(of), of });
     }
     let mut store = restore.finish().map_err(unusable)?;
     store.set_wall_ms(base.at.wall_ms);

@@ -49,7 +49,7 @@ use crate::{
     archiver::writer_identity::identity,
 };
 
-pub use self::commands::{Order, Plan, RoleChangeError};
+pub use self::commands::{RoleChange, RoleChangeError, RoleChangePlan};
 pub use witness::{
     PERMIT_TTL_DEFAULT, PrimaryPermit, PrimaryPermitChange, SiteReport, Witness, WitnessError,
     WitnessState,
@@ -251,7 +251,7 @@ impl Sites {
     /// `None` before the node is in a cluster.
     fn view(&self) -> Option<SiteView> {
         let identity = identity(self.consensus())?;
-        let (site, standing) = (self.consensus().site(), self.consensus().standing());
+        let (site, standing) = (self.consensus().site(), self.consensus().raft_position());
         let chain = chain_of(&site, identity);
         Some(SiteView {
             identity,
@@ -290,7 +290,7 @@ impl Sites {
 
     /// The fingerprint of the archive's URL.
     fn store(&self) -> u64 {
-        fingerprint(self.options.archiver.place())
+        fingerprint(self.options.archiver.location())
     }
 
     async fn run(&self, command: SiteCommand) -> Result<(), SiteStepError> {
@@ -306,7 +306,7 @@ impl Sites {
     /// This site's report for the other site.
     fn report(&self, view: &SiteView) -> SiteReport {
         let (reached, status) =
-            (self.consensus().read(Store::reached), self.consensus().own_record());
+            (self.consensus().read(Store::high_water_marks), self.consensus().own_record());
         SiteReport {
             cluster_id: view.identity.cluster_id,
             site: status.site,

@@ -147,7 +147,7 @@ pub(crate) fn from_service(error: ServiceError) -> Status {
         ServiceError::Overloaded { limit, retry_after, .. } => {
             overloaded(limit.name(), retry_after)
         }
-        ServiceError::AnswerTooLarge { .. } => response_too_large(&error),
+        ServiceError::ResponseTooLarge { .. } => response_too_large(&error),
         ServiceError::RequestRejection(rejection) => from_not_taken(&rejection),
         ServiceError::OutcomeUnknown { .. } | ServiceError::ReadTimeout => timed_out(),
         // A code that clients do not retry.

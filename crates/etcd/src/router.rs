@@ -20,7 +20,7 @@ use std::{
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use http::{Request, Response, request};
-use mainstay_consensus::{DurationCounts, Durations};
+use mainstay_consensus::{DurationCounts, DurationHistogram};
 use mainstay_etcd_protocol::schema::{self, METHODS};
 use mainstay_world::Instant;
 use tonic::{Code, Status, body::Body};
@@ -67,7 +67,7 @@ struct GrpcRoute {
     started: AtomicU64,
     ended: [AtomicU64; CODES],
     /// The durations of unary calls.
-    durations: Durations,
+    durations: DurationHistogram,
 }
 
 /// The codes that are reported from the start. Panels subtract and add up these counts, and show
@@ -205,7 +205,7 @@ impl GrpcRoute {
             },
             started: AtomicU64::new(0),
             ended: std::array::from_fn(|_code| AtomicU64::new(0)),
-            durations: Durations::default(),
+            durations: DurationHistogram::default(),
         }
     }
 

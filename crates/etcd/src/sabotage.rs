@@ -1,7 +1,7 @@
 //! The planted bugs of this crate.
 //!
-//! A simulation plants one of them to show that its checkers detect it; `chaos/src/plants.rs` lists
-//! them. The code that a bug breaks calls a function here, which returns the value that it is
+//! A simulation plants one of them to show that its checkers detect it; `chaos/src/planted_bugs.rs`
+//! lists them. The code that a bug breaks calls a function here, which returns the value that it is
 //! given unless that bug is planted. In production none is.
 
 use mainstay_world::Buggify;

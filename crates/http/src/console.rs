@@ -1,9 +1,9 @@
 //! The web console: the state of the cluster as a page at `/` of every node.
 //!
-//! The page is rendered here, so a browser without scripts shows it, too; a small script replaces its
-//! content every second. It asks every member, as `mainstay doctor` does, at most twice a second
-//! however many browsers are open. The page for keys is a script that uses the native API, with the
-//! rights of its user.
+//! The page is rendered here, so a browser without scripts shows it, too; a small script replaces
+//! its content every second. It asks every member, as `mainstay doctor` does, at most twice a
+//! second however many browsers are open. The page for keys is a script that uses the native API,
+//! with the rights of its user.
 //!
 //! Only the commands of [`admin`] write. The templates escape text from the cluster, and the content
 //! security policy allows only the scripts and styles of this module.
@@ -36,7 +36,7 @@ use http::{
 };
 use mainstay_client::{
     Client, ClientOptions, Credentials,
-    doctor::{ClusterProbe, examine},
+    doctor::{ClusterProbe, probe_cluster},
 };
 use mainstay_consensus::Consensus;
 use mainstay_monitoring::{archive_status, site_status};
@@ -127,7 +127,7 @@ impl Console {
             |token: Bytes| HeaderValue::from_bytes(&[b"Bearer ", &token[..]].concat()).ok();
         let credentials = token.and_then(bearer).map(Credentials::of_header);
         let members = authorized.consensus().status().members;
-        // Browsers that ask at the same time wait for the same answers.
+        // Browsers that ask at the same time wait for the same responses.
         let mut examined = self.examined.lock().await;
         if let Some((at, examined)) = &*examined
             && at.elapsed() < FRESH
@@ -141,7 +141,7 @@ impl Console {
         endpoints.sort_by_key(ToString::to_string);
         endpoints.dedup();
         let client = self.client.with_credentials(credentials);
-        let new = Arc::new(examine(&client, endpoints).await);
+        let new = Arc::new(probe_cluster(&client, endpoints).await);
         *examined = Some((Instant::now(), Arc::clone(&new)));
         Ok(new)
     }

@@ -76,11 +76,11 @@ impl Dispatcher {
         let state = &*self.state;
         let (started, running) = (Instant::now(), RunningRequestGuard::enter(state));
         let (method, version) = (request.method().clone(), request.version());
-        let is_etcd = EtcdApi::is_meant(&request);
+        let is_etcd = EtcdApi::matches(&request);
         let is_key = fast_path::matches(request.uri());
         let dry_run = self.check(&request, is_etcd);
         let responding = if is_etcd && dry_run.is_ok() {
-            state.etcd.answer(client, request).map(|it| Ok(it.map(Body::etcd))).left_future()
+            state.etcd.handle(client, request).map(|it| Ok(it.map(Body::etcd))).left_future()
         } else {
             let (is_stopping, is_dry_run) = (state.is_stopping(), matches!(dry_run, Ok(true)));
             let arrival = RequestInfo { client, started, is_stopping, dry_run: is_dry_run };

@@ -5,7 +5,6 @@
 
 mod conditional_requests;
 
-
 use std::{fmt::Write as _, future::ready};
 
 use bytes::{Bytes, BytesMut};

@@ -40,6 +40,6 @@ mod state;
 pub use console::Console;
 pub use dispatch::Dispatcher;
 pub use origin_policy::OriginPolicy;
-pub use probe_listener::Probes;
+pub use probe_listener::ProbeListener;
 pub use server::{Server, connection::Connections, starting::reject_while_starting};
 pub use state::{AppState, ArchiveAccess, ClientPortState};

@@ -261,7 +261,7 @@ impl From<ServiceError> for Problem {
             ServiceError::Overloaded { limit, retry_after, .. } => {
                 Self::overloaded(detail, retry_after).of_limit(limit.name())
             }
-            ServiceError::AnswerTooLarge { .. } => Self::bad_request("answer_too_large", detail),
+            ServiceError::ResponseTooLarge { .. } => Self::bad_request("answer_too_large", detail),
             ServiceError::RequestRejection(rejection) => rejection_problem(&rejection, detail),
             // The routes for leadership and members translate their errors, with the members' names.
             ServiceError::OutcomeUnknown { .. }

@@ -8,7 +8,7 @@ use http::{
     HeaderMap, HeaderName, HeaderValue, Response, StatusCode,
     header::{ALLOW, CONTENT_TYPE},
 };
-use mainstay_service::{Freshness, Read, Written};
+use mainstay_service::{Freshness, ReadResult, WriteResult};
 use serde::Serialize;
 
 use crate::{json_writer, response_body::Body};
@@ -68,11 +68,11 @@ impl ResponseRevision {
         Self { revision, freshness, repeated: false }
     }
 
-    pub(crate) const fn of_read<T>(read: &Read<T>) -> Self {
+    pub(crate) const fn of_read<T>(read: &ReadResult<T>) -> Self {
         Self::new(read.revision, read.freshness)
     }
 
-    pub(crate) const fn of_write<T>(written: &Written<T>) -> Self {
+    pub(crate) const fn of_write<T>(written: &WriteResult<T>) -> Self {
         Self { repeated: written.repeated, ..Self::new(written.revision, Freshness::Linearizable) }
     }
 }

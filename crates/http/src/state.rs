@@ -8,7 +8,7 @@ use std::sync::{
 use mainstay_consensus::Consensus;
 use mainstay_disaster_recovery::{Archiver, Sites};
 use mainstay_etcd::EtcdApi;
-use mainstay_monitoring::{Metrics, Observed, Reliability, Requests};
+use mainstay_monitoring::{Metrics, MonitoredNode, Reliability, Requests};
 use mainstay_service::{Service, request_limits::BodyBudget};
 use tokio::sync::Notify;
 
@@ -75,9 +75,9 @@ impl ClientPortState {
 
 impl AppState {
     /// The parts that the monitor reads.
-    pub fn observed<'a>(&'a self, consensus: &'a Consensus) -> Observed<'a> {
+    pub fn observed<'a>(&'a self, consensus: &'a Consensus) -> MonitoredNode<'a> {
         let Self { reliability, service, requests, etcd, sites, .. } = self;
-        Observed { reliability, service, consensus, requests, etcd, sites: sites.as_ref() }
+        MonitoredNode { reliability, service, consensus, requests, etcd, sites: sites.as_ref() }
     }
 
     pub(crate) fn archiver(&self) -> Option<&Archiver> {

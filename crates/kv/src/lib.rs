@@ -100,3 +100,7 @@ pub use store::{
 };
 pub use txn_depth::TXN_DEPTH_MAX;
 pub use version_log::ReleasedVersions;
+
+/// The former name of [`RangeOutcome`].
+#[deprecated(note = "renamed to `RangeOutcome`")]
+pub type RangeAnswer = RangeOutcome;

@@ -76,7 +76,7 @@ pub struct Successor {
 /// Identifies a chain. Every epoch has its own.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Chain {
-    /// Its id, which names its folder in the archive.
+    /// Its id, which names its directory in the archive.
     pub id: u64,
     /// Its epoch.
     pub epoch: u64,

@@ -1,9 +1,9 @@
 //! All versions of all keys, in the order in which they were written.
 //!
 //! Each version gets an ordinal, its index in this log. Ordinals are local to a process and differ
-//! between replicas. Versions are stored in chunks, see [`VersionChunk`]. A freed version leaves a gap,
-//! and a chunk with more gaps than versions is compacted, so memory is proportional to the live
-//! versions.
+//! between replicas. Versions are stored in chunks, see [`VersionChunk`]. A freed version leaves a
+//! gap, and a chunk with more gaps than versions is compacted, so memory is proportional to the
+//! live versions.
 //!
 //! ```text
 //! closed chunks, by first ordinal             open chunk

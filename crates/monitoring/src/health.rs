@@ -81,7 +81,7 @@ impl NodeHealth {
                 failure: service.storage_failure(),
                 stopping,
                 tasks: failing_tasks(&reliability.tasks.reports()),
-                archive: sites.map(Sites::archiver).and_then(archive_status::trouble),
+                archive: sites.map(Sites::archiver).and_then(archive_status::problem),
                 site: sites.and_then(|sites| site_status::of(sites).alarms.into_iter().next()),
                 site_closed: !conditions.is_site_open,
             },
@@ -112,7 +112,8 @@ impl NodeHealth {
                 needed_to_write,
             };
         let member = status.role != Role::Outsider && status.cluster_id != 0;
-        let trouble = status.trouble.as_deref().unwrap_or("this node is not in a cluster yet");
+        let trouble =
+            status.unavailable_reason.as_deref().unwrap_or("this node is not in a cluster yet");
         let is = |reason| status.read_only == Some(reason);
         let quorum = status.leader.is_some() && status.has_quorum;
         let is_disk_reserved = is(ReadOnlyReason::DiskReserve);
@@ -121,7 +122,7 @@ impl NodeHealth {
             check(
                 "leader",
                 quorum,
-                status.trouble.as_deref().unwrap_or("there is no leader with a quorum"),
+                status.unavailable_reason.as_deref().unwrap_or("there is no leader with a quorum"),
                 true,
                 true,
             ),
@@ -294,7 +295,7 @@ mod tests {
             disk_nearly_full: false,
             read_only: None,
             leader_changes: 1,
-            trouble: None,
+            unavailable_reason: None,
         }
     }
 

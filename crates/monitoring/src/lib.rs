@@ -17,7 +17,6 @@
 //!
 //! Start reading at [`monitor::run`] and [`Metrics`].
 
-mod reliability_state;
 mod alerts;
 mod config;
 mod drill_log;
@@ -28,6 +27,7 @@ mod metrics;
 pub mod monitor;
 mod outbound;
 pub mod process;
+mod reliability_state;
 mod request_counters;
 mod slo;
 mod traces;
@@ -40,8 +40,8 @@ pub use health::{NodeHealth, archive_status, site_status};
 pub use history::SledHistory;
 pub use member_names::MemberNames;
 pub use metrics::{ConnectionCounts, Metrics};
-pub use outbound::{Dependency, HttpUrl, ReceiverError, Switch};
-pub use reliability_state::{Observed, Reliability};
+pub use outbound::{BreakerCommand, Dependency, HttpUrl, ReceiverError};
+pub use reliability_state::{MonitoredNode, Reliability};
 pub use request_counters::{RequestTotals, Requests, RouteCounts, traffic::ClientTraffic};
 pub use slo::{ledger::record_last_run, percent::Percent};
 

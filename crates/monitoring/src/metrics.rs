@@ -26,7 +26,7 @@ use prometheus_client::{encoding::text::encode, registry::Registry};
 
 pub use self::collector::ConnectionCounts;
 use self::collector::NodeCollector;
-use crate::{reliability_state::Observed, request_counters::RequestTotals};
+use crate::{reliability_state::MonitoredNode, request_counters::RequestTotals};
 
 /// The metrics of a node.
 pub struct Metrics {
@@ -38,7 +38,7 @@ impl Metrics {
     /// The metrics of a node that has been running since `started`. The functions are called at
     /// each scrape.
     pub fn new(
-        node: Observed<'_>,
+        node: MonitoredNode<'_>,
         started: Instant,
         connections: impl Fn() -> ConnectionCounts + Send + Sync + 'static,
         certificates: impl Fn() -> Vec<CertificateReport> + Send + Sync + 'static,

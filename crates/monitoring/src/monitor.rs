@@ -11,7 +11,14 @@ use mainstay_consensus::ReadOnlyReason;
 use mainstay_world::{Instant, restarted, sleep, sleep_until, wall_clock_ms};
 use tracing::{info, warn};
 
-use crate::{alerts::webhooks::Notification, reliability_state::{Observed, wall_clock}, slo::{availability::RequestOutcomes, ledger::{LedgerEvent, RequestCounts}}};
+use crate::{
+    alerts::webhooks::Notification,
+    reliability_state::{MonitoredNode, wall_clock},
+    slo::{
+        availability::RequestOutcomes,
+        ledger::{LedgerEvent, RequestCounts},
+    },
+};
 
 const COLLECT_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -19,7 +26,7 @@ const COLLECT_INTERVAL: Duration = Duration::from_secs(1);
 const CHECK_MAX: Duration = Duration::from_secs(5);
 
 /// Checks, collects, alerts and exports until the node stops.
-pub async fn run(node: Observed<'_>) {
+pub async fn run(node: MonitoredNode<'_>) {
     let reliability = node.reliability;
     node.service.time_writes(true);
     let export = reliability.exporter.as_ref().map(|exporter| {
@@ -42,11 +49,11 @@ pub async fn run(node: Observed<'_>) {
 }
 
 /// Records the requests since the last check, at the end of the node.
-pub fn finish(node: Observed<'_>) {
+pub fn finish(node: MonitoredNode<'_>) {
     record(node, LedgerEvent::Stopped);
 }
 
-async fn check(node: Observed<'_>) -> Infallible {
+async fn check(node: MonitoredNode<'_>) -> Infallible {
     let interval = node.reliability.config.check_interval;
     let mut started = Instant::now();
     loop {
@@ -60,7 +67,7 @@ async fn check(node: Observed<'_>) -> Infallible {
 
 /// Why a client would not be served now. The read index proves a leader, its quorum, and that this
 /// node applies what is committed.
-async fn failure(node: Observed<'_>, deadline: Instant) -> Option<String> {
+async fn failure(node: MonitoredNode<'_>, deadline: Instant) -> Option<String> {
     use ReadOnlyReason::{DisasterRecovery, Import, Operator};
     if let Err(error) = node.consensus.read_index(deadline).await {
         return Some(format!("a linearizable read failed: {error}"));
@@ -70,7 +77,7 @@ async fn failure(node: Observed<'_>, deadline: Instant) -> Option<String> {
     (!is_intended).then(|| format!("writes are refused: {}", reason.why()))
 }
 
-fn record(node: Observed<'_>, event: LedgerEvent) {
+fn record(node: MonitoredNode<'_>, event: LedgerEvent) {
     let outcomes = RequestOutcomes::of(node.requests, node.etcd, node.service);
     let mut state = node.reliability.state();
     let mut availability = state.intervals.end(outcomes);
@@ -87,7 +94,7 @@ fn record(node: Observed<'_>, event: LedgerEvent) {
     state.ledger.record(event, requests, wall_clock());
 }
 
-async fn collect(node: Observed<'_>) -> Infallible {
+async fn collect(node: MonitoredNode<'_>) -> Infallible {
     loop {
         sleep(COLLECT_INTERVAL).await;
         node.reliability.state().latency.record(&node.service.take_timings());
@@ -99,7 +106,7 @@ async fn collect(node: Observed<'_>) -> Infallible {
 }
 
 /// Logs the alerts that begin or end, and queues them for the webhooks.
-fn announce(node: Observed<'_>) {
+fn announce(node: MonitoredNode<'_>) {
     let (reliability, conditions) = (node.reliability, alert_rules::evaluate(node));
     let changes = reliability.state().alerts.update(conditions, wall_clock_ms());
     for change in changes {
@@ -115,7 +122,7 @@ fn announce(node: Observed<'_>) {
     }
 }
 
-fn notification(node: Observed<'_>, alert: Alert, fires: bool) -> Notification {
+fn notification(node: MonitoredNode<'_>, alert: Alert, fires: bool) -> Notification {
     let cluster_id = node.consensus.status().cluster_id;
     Notification::new(alert, fires, cluster_id, &node.reliability.node)
 }

@@ -8,7 +8,7 @@ use std::{convert::Infallible, time::Duration};
 
 use http::HeaderMap;
 use mainstay_consensus::Consensus;
-use mainstay_service::Span;
+use mainstay_service::TraceSpan;
 use mainstay_world::Instant;
 
 use self::otlp::SpanSource;
@@ -29,7 +29,7 @@ const DELIVERY_MAX: Duration = Duration::from_secs(30);
 /// Queues spans and sends them to the collector in batches.
 pub(crate) struct TraceExporter {
     pub(crate) receiver: HttpReceiver,
-    waiting: Outbox<Span>,
+    waiting: Outbox<TraceSpan>,
 }
 
 impl TraceExporter {
@@ -37,7 +37,7 @@ impl TraceExporter {
         Self { receiver: receiver.of_otlp(), waiting: Outbox::new(WAITING_MAX) }
     }
 
-    pub(crate) fn queue(&self, spans: Vec<Span>) {
+    pub(crate) fn queue(&self, spans: Vec<TraceSpan>) {
         let dropped = spans.into_iter().filter_map(|span| self.waiting.push(span)).count();
         self.receiver.dependency.count_dropped(dropped);
     }
@@ -48,7 +48,7 @@ impl TraceExporter {
             let spans = self.waiting.take(BATCH_MAX).await;
             let status = consensus.status();
             let names = MemberNames::of(&status);
-            let members = status.members.keys().map(|id| (*id, names.spoken(*id))).collect();
+            let members = status.members.keys().map(|id| (*id, names.display_name(*id))).collect();
             let body =
                 otlp::encode(&SpanSource { node, cluster_id: status.cluster_id, members }, &spans);
             let message = || (HeaderMap::new(), body.clone());

@@ -78,7 +78,7 @@ const BOOTSTRAP_NODES_MAX: usize = 9;
 pub struct Config {
     /// The name of this node.
     pub name: String,
-    /// The data folder.
+    /// The data directory.
     pub data_dir: PathBuf,
     /// The address to listen on for clients, `host:port`.
     pub client_addr: String,
@@ -294,7 +294,7 @@ fn audit_log(text: Option<String>) -> Result<Option<AuditLog>, ConfigError> {
 }
 
 /// How the node finds its cluster: by the bootstrap list, by the URL of a member, by either, or from
-/// its data folder.
+/// its data directory.
 fn birth(
     name: &str,
     bootstrap: &[String],

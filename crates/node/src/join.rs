@@ -1,9 +1,9 @@
-//! Joins a node with an empty data folder to a running cluster.
+//! Joins a node with an empty data directory to a running cluster.
 //!
 //! The node asks the server at the configured URL to identify itself, and then requests from that
 //! member to be added as a learner. The response contains the cluster id, which is stored in the
-//! folder before anything else. Temporary errors are logged and retried up to a time limit; a
-//! permanent error ends the node with the reason. If the folder already belongs to a cluster,
+//! directory before anything else. Temporary errors are logged and retried up to a time limit; a
+//! permanent error ends the node with the reason. If the directory already belongs to a cluster,
 //! its cluster id is only compared with the member's, provided that the member responds.
 
 mod attempt_error;
@@ -74,7 +74,7 @@ pub enum JoinError {
     /// No attempt succeeded within the time limit.
     #[error(
         "nothing came of it within {} s, at last: {why}; start this node again with --join and the \
-         client URL of a member that runs (mainstay member list shows them), its data folder may \
+         client URL of a member that runs (mainstay member list shows them), its data directory may \
          stay as it is",
         waited.as_secs_f64()
     )]
@@ -84,21 +84,21 @@ pub enum JoinError {
         /// The reason why the last attempt failed, as a clause that contains the URL.
         why: String,
     },
-    /// The data folder belongs to another cluster.
+    /// The data directory belongs to another cluster.
     #[error(
-        "the data folder belongs to cluster {folder:016x}, but {url} is in cluster {found:016x}; \
-         start this node without --join to go on in its own cluster, or with an empty folder to \
+        "the data directory belongs to cluster {directory:016x}, but {url} is in cluster {found:016x}; \
+         start this node without --join to go on in its own cluster, or with an empty directory to \
          join the other one"
     )]
     OtherCluster {
-        /// The id of the folder's cluster.
-        folder: u64,
+        /// The id of the directory's cluster.
+        directory: u64,
         /// The URL of the member that was asked.
         url: String,
         /// The id of the member's cluster.
         found: u64,
     },
-    /// The cluster added this node, but the cluster id could not be stored in the folder.
+    /// The cluster added this node, but the cluster id could not be stored in the directory.
     #[error("the cluster took this node, which cannot take part: {why}")]
     Enter {
         /// The reason.
@@ -107,7 +107,7 @@ pub enum JoinError {
 }
 
 /// Joins the cluster of the member at `url`. Returns when the cluster id is stored in the data
-/// folder. Temporary errors are retried for `timeout`. `user_file` names the user that may add
+/// directory. Temporary errors are retried for `timeout`. `user_file` names the user that may add
 /// this node.
 pub(crate) async fn join(
     consensus: &Consensus,
@@ -123,13 +123,13 @@ pub(crate) async fn join(
     let options =
         ClientOptions { timeout: ATTEMPT_TIMEOUT, ..ClientOptions::new(vec![endpoint.clone()]) };
     let client = Client::new(Arc::clone(&net), options).with_credentials(credentials);
-    let folder = consensus.status().cluster_id;
-    if folder != 0 {
-        return check_same_cluster(folder, &client, url).await;
+    let directory = consensus.status().cluster_id;
+    if directory != 0 {
+        return check_same_cluster(directory, &client, url).await;
     }
-    consensus.set_trouble(&format!("this node is joining the cluster of {url}"));
+    consensus.set_unavailable_reason(&format!("this node is joining the cluster of {url}"));
     let record = consensus.own_record();
-    let member = NewMember { peer_address: record.peer_address, id: Some(record.folder_id) };
+    let member = NewMember { peer_address: record.peer_address, id: Some(record.directory_id) };
     let mut joining = Joiner { net, client, endpoint, member, version: None };
     let give_up = Instant::now() + timeout;
     let mut pause = PAUSE;
@@ -160,7 +160,7 @@ pub(crate) async fn join(
         if should_log {
             // Rounded up to whole seconds.
             let left_s = left.as_millis().div_ceil(1000);
-            consensus.set_trouble(&format!(
+            consensus.set_unavailable_reason(&format!(
                 "this node could not join yet: {why}; it goes on trying for {left_s} s"
             ));
             last_logged = Some((why, now));
@@ -223,14 +223,14 @@ impl Joiner {
     }
 }
 
-/// Returns an error if the data folder and the member belong to different clusters.
-async fn check_same_cluster(folder: u64, client: &Client, url: &str) -> Result<(), JoinError> {
+/// Returns an error if the data directory and the member belong to different clusters.
+async fn check_same_cluster(directory: u64, client: &Client, url: &str) -> Result<(), JoinError> {
     // Without a response there is nothing to compare, and the node continues in the cluster of its
-    // folder.
+    // directory.
     if let Ok(Ok(response)) = world::timeout(CLUSTER_ID_TIMEOUT, client.version()).await {
         let found = response.header.cluster_id;
-        if found != 0 && found != folder {
-            return Err(JoinError::OtherCluster { folder, url: url.to_owned(), found });
+        if found != 0 && found != directory {
+            return Err(JoinError::OtherCluster { directory, url: url.to_owned(), found });
         }
     }
     Ok(())

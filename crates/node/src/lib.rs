@@ -1,6 +1,6 @@
 //! The Mainstay process: configuration, life cycle, and the wiring of the crates.
 //!
-//! [`run`] runs a node from start to end: it locks the data folder, binds two sockets, starts
+//! [`run`] runs a node from start to end: it locks the data directory, binds two sockets, starts
 //! consensus, opens the service (`mainstay_service`) and serves it over HTTP until the node is told
 //! to stop. Everything runs inside one scope of `world`, and all I/O goes through a
 //! [`World`](mainstay_world::World), so [`run_in`] runs the same node in a simulation.

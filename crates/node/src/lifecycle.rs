@@ -1,6 +1,6 @@
-//! The life cycle of a node, from locking its data folder to releasing it.
+//! The life cycle of a node, from locking its data directory to releasing it.
 //!
-//! The order matters. The folder is locked and the sockets are bound first, because their errors
+//! The order matters. The directory is locked and the sockets are bound first, because their errors
 //! need an operator and nothing has changed yet. Consensus starts next, then the HTTP server. The
 //! shutdown runs in reverse: the server refuses new requests while leadership is transferred,
 //! running requests finish with the next leader, then consensus stops. After the failure of a
@@ -24,9 +24,9 @@ use mainstay_http::{
     reject_while_starting,
 };
 use mainstay_monitoring::{
-    Metrics, Observed, Reliability, SledHistory, VERSION, monitor, record_last_run,
+    Metrics, MonitoredNode, Reliability, SledHistory, VERSION, monitor, record_last_run,
 };
-use mainstay_service::{Limits, Service};
+use mainstay_service::{InFlightLimits, Service};
 use mainstay_storage::StorageOptions;
 use mainstay_world::{
     Buggify, DataDirLock, Disk, Instant, Listener, Net, RealDisk, RealNet, Scope, TaskSupervisor,
@@ -67,7 +67,7 @@ pub enum ExitReason {
         /// The error.
         why: String,
     },
-    /// The cluster removed it. Restarting it with the same folder has no use.
+    /// The cluster removed it. Restarting it with the same directory has no use.
     Removed,
 }
 
@@ -173,7 +173,7 @@ async fn open_and_run(
 }
 
 /// Runs a node in `world` on bound sockets until `shutdown` completes or its storage fails. The
-/// caller provides the scope and holds the lock of the data folder.
+/// caller provides the scope and holds the lock of the data directory.
 ///
 /// # Errors
 /// As [`run`].
@@ -291,10 +291,10 @@ async fn start_and_serve(
     let sites = archiver
         .clone()
         .map(|archiver| sites::start(&config, &world, &consensus, archiver, witness_user));
-    let service = Service::open(consensus.clone(), &world, Limits::default());
+    let service = Service::start(consensus.clone(), &world, InFlightLimits::default());
     service.set_token_policy(config.security.auth_token.policy());
     service.set_member_list_public(config.security.is_member_list_public);
-    service.protect(config.protection.clone())?;
+    service.set_protection(config.protection.clone())?;
     let connections = Arc::new(Connections::new(world.net.connections_max()));
     let etcd = EtcdApi::new(
         service.clone(),
@@ -305,7 +305,7 @@ async fn start_and_serve(
     drills::start(&config, sites.as_ref(), &reliability.drills);
     let requests = Arc::default();
     let urls = consensus.own_record().client_urls;
-    let observed = Observed {
+    let observed = MonitoredNode {
         reliability: &reliability,
         service: &service,
         consensus: &consensus,
@@ -374,7 +374,7 @@ async fn join_if_needed(
 ) -> Result<(), JoinError> {
     let Some(url) = config.birth.join_url() else { return Ok(()) };
     // A founder joins only if the others are in a cluster without it.
-    let mut left_out = consensus.left_out();
+    let mut left_out = consensus.excluded_from_bootstrap();
     if config.birth.is_founder(&config.name)
         && left_out.wait_for(|left_out| *left_out).await.is_err()
     {
@@ -472,7 +472,7 @@ fn consensus_options(
         zone: config.zone.clone(),
         site: config.site.clone(),
         version: VERSION.to_owned(),
-        birth: config.birth.clone(),
+        bootstrap: config.birth.clone(),
         settings: config.settings(),
         storage,
         archive_floor: mainstay_consensus::ArchiveFloor::default(),
@@ -491,8 +491,8 @@ fn bound_address(listener: &dyn Listener, configured: &str) -> String {
     }
 }
 
-/// When a file of the data directory was last written, as time since 1970; zero if unknown. A running
-/// node writes its log or its probe every second.
+/// When a file of the data directory was last written, as time since 1970; zero if unknown. A
+/// running node writes its log or its probe every second.
 fn last_write(data_dir: &Path) -> Duration {
     let entries = data_dir.read_dir().into_iter().flatten().flatten();
     let files = entries.filter_map(|entry| entry.metadata().ok()).filter(|found| found.is_file());

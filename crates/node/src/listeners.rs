@@ -2,7 +2,7 @@
 
 use std::io;
 
-use mainstay_http::Probes;
+use mainstay_http::ProbeListener;
 use mainstay_world::{Listener, Net};
 
 use crate::{
@@ -33,12 +33,12 @@ impl Listeners {
 }
 
 /// The listener for probes and metrics, bound if `config` asks for one.
-pub(crate) async fn bind_probes(net: &dyn Net, config: &Config) -> Result<Probes, RunError> {
+pub(crate) async fn bind_probes(net: &dyn Net, config: &Config) -> Result<ProbeListener, RunError> {
     let listener = match &config.security.metrics_addr {
         Some(address) => Some(bind(net, "metrics_addr", address).await?),
         None => None,
     };
-    Ok(Probes::new(listener, config.security.metrics_access == MetricsAccess::All))
+    Ok(ProbeListener::new(listener, config.security.metrics_access == MetricsAccess::All))
 }
 
 async fn bind(

@@ -1,10 +1,11 @@
-//! Sets the files of a removed node aside, so that a new node can begin in its folder.
+//! Sets the files of a removed node aside, so that a new node can begin in its directory.
 //!
 //! The id of a removed node is never admitted again. Where volumes outlive their nodes, as in
-//! Kubernetes, the next node of the same name starts on such a folder.
+//! Kubernetes, the next node of the same name starts on such a directory.
 //!
-//! The files move to `removed-ID` within the folder, and those of an earlier removal are deleted. The
-//! record that identifies the folder moves last, so the next start completes an interrupted move.
+//! The files move to `removed-ID` within the directory, and those of an earlier removal are
+//! deleted. The record that identifies the directory moves last, so the next start completes an
+//! interrupted move.
 
 use std::{
     fs::{self, File},
@@ -14,16 +15,16 @@ use std::{
     sync::Arc,
 };
 
-use mainstay_storage::Folder;
+use mainstay_storage::NodeRecord;
 use mainstay_world::Disk;
 use tracing::warn;
 
 use crate::run_error::RunError;
 
-/// The beginning of the names of folders with the files of removed nodes.
+/// The beginning of the names of directories with the files of removed nodes.
 const ASIDE: &str = "removed-";
 
-/// The record that identifies a data folder.
+/// The record that identifies a data directory.
 const RECORD: &str = "folder";
 
 /// Files that are not moved at first: the lock of this process, the node's history, and the record.
@@ -35,16 +36,16 @@ pub(crate) async fn reset_if_removed(
     disk: &Arc<dyn Disk>,
 ) -> Result<(), RunError> {
     // An unreadable record is reported by the start of the node.
-    let Ok(Some(folder)) = Folder::load(disk).await else { return Ok(()) };
-    if !folder.removed {
+    let Ok(Some(directory)) = NodeRecord::load(disk).await else { return Ok(()) };
+    if !directory.removed {
         return Ok(());
     }
-    let aside = format!("{ASIDE}{}", folder.node_id);
+    let aside = format!("{ASIDE}{}", directory.node_id);
     set_aside(data_dir, &aside)
         .map_err(|source| RunError::SetAside { folder: data_dir.display().to_string(), source })?;
     warn!(
-        node = folder.node_id,
-        folder = %data_dir.join(&aside).display(),
+        node = directory.node_id,
+        directory = %data_dir.join(&aside).display(),
         "the cluster had removed this node: its files were set aside, and it begins as a new node"
     );
     Ok(())
@@ -72,16 +73,16 @@ fn set_aside(data_dir: &Path, aside: &str) -> io::Result<()> {
     sync(data_dir)
 }
 
-fn sync(folder: &Path) -> io::Result<()> {
-    File::open(folder)?.sync_all()
+fn sync(directory: &Path) -> io::Result<()> {
+    File::open(directory)?.sync_all()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn names(folder: &Path) -> Vec<String> {
-        let entries = fs::read_dir(folder).expect("can be listed");
+    fn names(directory: &Path) -> Vec<String> {
+        let entries = fs::read_dir(directory).expect("can be listed");
         let names = entries.map(|entry| entry.expect("is there").file_name());
         let mut names: Vec<_> = names.map(|name| name.to_string_lossy().into_owned()).collect();
         names.sort();
@@ -90,18 +91,18 @@ mod tests {
 
     #[test]
     fn the_newest_removed_node_is_kept_and_an_interrupted_move_is_completed() {
-        let folder = tempfile::tempdir().expect("a temporary folder");
-        let folder = folder.path();
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let directory = directory.path();
         for name in ["LOCK", "folder", "log-1", "vote-1"] {
-            fs::write(folder.join(name), name).expect("is written");
+            fs::write(directory.join(name), name).expect("is written");
         }
         for name in ["history", "removed-7", "removed-8"] {
-            fs::create_dir(folder.join(name)).expect("is made");
+            fs::create_dir(directory.join(name)).expect("is made");
         }
         // An earlier attempt got this far.
-        fs::write(folder.join("removed-8/log-0"), "").expect("is written");
-        set_aside(folder, "removed-8").expect("moves");
-        assert_eq!(names(folder), ["LOCK", "history", "removed-8"]);
-        assert_eq!(names(&folder.join("removed-8")), ["folder", "log-0", "log-1", "vote-1"]);
+        fs::write(directory.join("removed-8/log-0"), "").expect("is written");
+        set_aside(directory, "removed-8").expect("moves");
+        assert_eq!(names(directory), ["LOCK", "history", "removed-8"]);
+        assert_eq!(names(&directory.join("removed-8")), ["folder", "log-0", "log-1", "vote-1"]);
     }
 }

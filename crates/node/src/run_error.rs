@@ -6,20 +6,20 @@ use mainstay_consensus::StartError;
 use mainstay_monitoring::ReceiverError;
 use mainstay_service::ProtectionError;
 use mainstay_tls::TlsError;
-use mainstay_world::{FolderError, TaskFailure};
+use mainstay_world::{DataDirError, TaskFailure};
 
 use crate::join::JoinError;
 
 /// The node could not start, or a task that it cannot do without has failed.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
-    /// The data folder cannot be locked or used.
-    #[error("the data folder cannot be used")]
-    Folder(#[from] FolderError),
+    /// The data directory cannot be locked or used.
+    #[error("the data directory cannot be used")]
+    Folder(#[from] DataDirError),
     /// The disk thread could not be started.
     #[error("the disk thread of {folder} could not be started")]
     Disk {
-        /// The data folder.
+        /// The data directory.
         folder: String,
         /// The error of the OS.
         #[source]
@@ -31,7 +31,7 @@ pub enum RunError {
          away, and start the node again"
     )]
     SetAside {
-        /// The data folder.
+        /// The data directory.
         folder: String,
         /// The error of the OS.
         #[source]

@@ -68,8 +68,8 @@ mod tests {
 
     #[test]
     fn systemd_is_notified_at_a_path_and_at_an_abstract_name() {
-        let folder = tempfile::tempdir().expect("a temporary folder");
-        let path = folder.path().join("notify");
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let path = directory.path().join("notify");
         let socket = UnixDatagram::bind(&path).expect("binds");
         send(path.as_os_str(), SystemdState::Ready.message()).expect("is sent");
         assert!(received(&socket).starts_with("READY=1\n"));
@@ -83,6 +83,6 @@ mod tests {
                 .expect("is sent");
             assert!(received(&socket).starts_with("STOPPING=1\n"));
         }
-        assert!(send(folder.path().join("nobody").as_os_str(), "").is_err());
+        assert!(send(directory.path().join("nobody").as_os_str(), "").is_err());
     }
 }

@@ -26,27 +26,32 @@ fn failed(call: ObjectCall) -> impl Fn(object_store::Error) -> ObjectError {
     move |error| translate(&error, call)
 }
 
-/// The objects below a folder of a bucket.
+/// The objects below a directory of a bucket.
 pub(crate) struct CloudObjects {
     bucket: Bucket,
     place: String,
-    folder: String,
+    directory: String,
     /// Whether the bucket has refused a put without a checksum and taken it with one.
     needs_checksum: AtomicBool,
 }
 
 impl CloudObjects {
     pub(crate) fn new(bucket: Bucket, location: &CloudLocation) -> Self {
-        let folder = match location.folder.as_str() {
+        let directory = match location.directory.as_str() {
             "" => String::new(),
-            folder => format!("{folder}/"),
+            directory => format!("{directory}/"),
         };
-        Self { bucket, place: location.place(), folder, needs_checksum: AtomicBool::new(false) }
+        Self {
+            bucket,
+            place: location.display_url(),
+            directory,
+            needs_checksum: AtomicBool::new(false),
+        }
     }
 
     /// The path of an object in the bucket.
     fn path(&self, name: &str) -> Result<Path, ObjectError> {
-        Path::parse(format!("{}{name}", self.folder)).map_err(|_malformed| {
+        Path::parse(format!("{}{name}", self.directory)).map_err(|_malformed| {
             let why = format!("{name:?} cannot be the name of an object in {}", self.place);
             ObjectError::new(ObjectErrorKind::Refused, why)
         })
@@ -147,7 +152,7 @@ impl ObjectStore for CloudObjects {
             let below = (!below.as_ref().is_empty()).then(|| format!("{below}/"));
             let has_offset = !after.is_empty() && !is_unordered;
             let mut options = PaginatedListOptions {
-                offset: has_offset.then(|| format!("{}{after}", self.folder)),
+                offset: has_offset.then(|| format!("{}{after}", self.directory)),
                 ..PaginatedListOptions::default()
             };
             let mut page = ListingPage::new(prefix, after, *is_unordered);
@@ -155,7 +160,7 @@ impl ObjectStore for CloudObjects {
                 let listed = client.list_paginated(below.as_deref(), options.clone()).await;
                 let listed = listed.map_err(failed(ObjectCall::List))?;
                 let objects = listed.result.objects.iter().filter_map(|object| {
-                    Some((object.location.as_ref().strip_prefix(&self.folder)?, object.size))
+                    Some((object.location.as_ref().strip_prefix(&self.directory)?, object.size))
                 });
                 page.add(&objects.collect::<Vec<_>>());
                 options.page_token = listed.page_token.filter(|token| !token.is_empty());
@@ -166,7 +171,7 @@ impl ObjectStore for CloudObjects {
             let why = format!(
                 "it does not list its objects in order from an offset, and has too many to sort \
                  (over {RESPONSES_MAX} responses): copy the archive to a general purpose bucket \
-                 or a folder, and use that"
+                 or a directory, and use that"
             );
             Err(ObjectError::new(ObjectErrorKind::Refused, why))
         })

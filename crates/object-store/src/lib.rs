@@ -1,4 +1,4 @@
-//! Opens an object store by its URL: a folder, S3 and what is compatible with it, Google Cloud
+//! Opens an object store by its URL: a directory, S3 and what is compatible with it, Google Cloud
 //! Storage, Azure.
 //!
 //! The cloud protocols are implemented by the crate `object_store`. This crate parses the URL,
@@ -39,17 +39,17 @@ pub use environment::Environment;
 pub use location::{Location, LocationError};
 pub use open_error::OpenError;
 
-/// Opens the object store at `url`, or in the folder `url`, with the credentials that `environment`
-/// has. No call is made yet.
+/// Opens the object store at `url`, or in the directory `url`, with the credentials that
+/// `environment` has. No call is made yet.
 ///
 /// # Errors
 /// [`OpenError`], as one sentence without credentials.
 pub fn open(url: &str, environment: &Environment) -> Result<Arc<dyn ObjectStore>, OpenError> {
     match Location::parse(url)? {
-        Location::Folder(folder) => {
+        Location::Directory(directory) => {
             // Fails only without a working directory.
-            let folder = std::path::absolute(&folder).unwrap_or(folder);
-            Ok(Arc::new(FileSystemObjectStore::new(&folder)))
+            let directory = std::path::absolute(&directory).unwrap_or(directory);
+            Ok(Arc::new(FileSystemObjectStore::new(&directory)))
         }
         Location::Cloud(cloud) => {
             let bucket = connect(&cloud, environment)?;
@@ -67,7 +67,7 @@ fn connect(location: &CloudLocation, environment: &Environment) -> Result<Bucket
         CloudProvider::Google => google::connect(location, environment),
         CloudProvider::Azure => azure::connect(location, environment),
     };
-    let place = location.place();
+    let place = location.display_url();
     connected.map_err(|error| match error {
         SetupError::NoCredentials(remedy) => OpenError::NoCredentials { place, remedy },
         SetupError::Settings(why) => OpenError::Settings { place, why },

@@ -1,8 +1,8 @@
 //! Makes one page in the order of the names out of the responses to a listing.
 //!
 //! Services differ from the contract of `ObjectStore::list`: their responses may be short, hold
-//! folder markers, begin before the offset, or be unsorted. So responses are read until the page is
-//! full, and to the end if they are unsorted.
+//! directory markers, begin before the offset, or be unsorted. So responses are read until the page
+//! is full, and to the end if they are unsorted.
 
 use std::collections::BTreeMap;
 
@@ -27,7 +27,7 @@ impl<'a> ListingPage<'a> {
     pub(crate) fn add(&mut self, response: &[(&str, u64)]) {
         for (at, &(name, bytes)) in response.iter().enumerate() {
             let next = response.get(at + 1).map_or("", |(name, _bytes)| *name);
-            if is_folder_marker(name, bytes, next) || !name.starts_with(self.prefix) {
+            if is_directory_marker(name, bytes, next) || !name.starts_with(self.prefix) {
                 continue;
             }
             self.is_unordered |= name < self.previous.as_str();
@@ -51,9 +51,9 @@ impl<'a> ListingPage<'a> {
     }
 }
 
-/// Whether this is an object `NAME/`, which consoles and copy tools make for each folder.
+/// Whether this is an object `NAME/`, which consoles and copy tools make for each directory.
 /// `object_store` drops the slash, so a marker is told by being empty, which no object of an
-/// archive is, or by the content of its folder following it.
-fn is_folder_marker(name: &str, bytes: u64, next: &str) -> bool {
+/// archive is, or by the content of its directory following it.
+fn is_directory_marker(name: &str, bytes: u64, next: &str) -> bool {
     bytes == 0 || next.strip_prefix(name).is_some_and(|rest| rest.starts_with('/'))
 }

@@ -1,7 +1,7 @@
 //! The URL of an object store.
 //!
 //! ```text
-//! /backup/mainstay                a folder
+//! /backup/mainstay                a directory
 //! file:///backup/mainstay         the same
 //! s3://bucket/path                also gs:// and az://
 //! s3://bucket/path?endpoint=https://minio:9000&region=eu-1
@@ -14,21 +14,21 @@ use percent_encoding::percent_decode_str;
 /// Where an object store is.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Location {
-    /// A local folder.
-    Folder(PathBuf),
+    /// A local directory.
+    Directory(PathBuf),
     /// A bucket.
     Cloud(CloudLocation),
 }
 
-/// A bucket, and a folder in it.
+/// A bucket, and a directory in it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CloudLocation {
     /// The service.
     pub service: CloudProvider,
     /// The bucket, or Azure's container.
     pub bucket: String,
-    /// The folder, without slashes around it; may be empty.
-    pub folder: String,
+    /// The directory, without slashes around it; may be empty.
+    pub directory: String,
     /// Settings after the `?`.
     pub settings: BTreeMap<String, String>,
 }
@@ -48,7 +48,7 @@ pub enum CloudProvider {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LocationError {
     /// The URL is empty.
-    #[error("the URL of the archive is empty; write a folder, or s3://BUCKET/PATH")]
+    #[error("the URL of the archive is empty; write a directory, or s3://BUCKET/PATH")]
     Empty,
     /// An unsupported scheme.
     #[error("{scheme}:// is no archive: use file://, s3://, gs:// or az://")]
@@ -117,8 +117,8 @@ impl CloudLocation {
     /// The URL without settings.
     #[must_use]
     pub fn display_url(&self) -> String {
-        let slash = if self.folder.is_empty() { "" } else { "/" };
-        format!("{}://{}{slash}{}", self.service.scheme(), self.bucket, self.folder)
+        let slash = if self.directory.is_empty() { "" } else { "/" };
+        format!("{}://{}{slash}{}", self.service.scheme(), self.bucket, self.directory)
     }
 
     pub(crate) fn setting(&self, name: &str) -> Option<&str> {
@@ -132,7 +132,7 @@ impl CloudLocation {
 }
 
 impl Location {
-    /// Reads a URL or the path of a folder.
+    /// Reads a URL or the path of a directory.
     ///
     /// # Errors
     /// [`LocationError`]; the sentence does not repeat the URL, which may contain credentials.
@@ -142,17 +142,17 @@ impl Location {
             return Err(LocationError::Empty);
         }
         let Some((scheme, rest)) = text.split_once("://") else {
-            return Ok(Self::Folder(PathBuf::from(text)));
+            return Ok(Self::Directory(PathBuf::from(text)));
         };
         let service = match scheme.to_ascii_lowercase().as_str() {
-            "file" => return folder(rest),
+            "file" => return directory(rest),
             "s3" | "s3a" => CloudProvider::S3,
             "gs" => CloudProvider::Google,
             "az" | "azure" => CloudProvider::Azure,
             _ => return Err(LocationError::Scheme { scheme: scheme.to_owned() }),
         };
         let (display_url, settings) = rest.split_once('?').unwrap_or((rest, ""));
-        let (bucket, folder) = display_url.split_once('/').unwrap_or((display_url, ""));
+        let (bucket, directory) = display_url.split_once('/').unwrap_or((display_url, ""));
         if bucket.contains('@') || bucket.contains(':') {
             return Err(LocationError::Credentials);
         }
@@ -166,7 +166,7 @@ impl Location {
         Ok(Self::Cloud(CloudLocation {
             service,
             bucket: bucket.to_owned(),
-            folder: decoded(folder.trim_matches('/')),
+            directory: decoded(directory.trim_matches('/')),
             settings: read_settings(settings)?,
         }))
     }
@@ -175,16 +175,16 @@ impl Location {
     #[must_use]
     pub fn display_url(&self) -> String {
         match self {
-            Self::Folder(folder) => format!("file://{}", folder.display()),
+            Self::Directory(directory) => format!("file://{}", directory.display()),
             Self::Cloud(cloud) => cloud.display_url(),
         }
     }
 }
 
-fn folder(rest: &str) -> Result<Location, LocationError> {
+fn directory(rest: &str) -> Result<Location, LocationError> {
     match rest.split_once('/') {
         Some(("" | "localhost", path)) => {
-            Ok(Location::Folder(PathBuf::from(format!("/{}", decoded(path)))))
+            Ok(Location::Directory(PathBuf::from(format!("/{}", decoded(path)))))
         }
         _relative => {
             let host = rest.split('/').next().unwrap_or_default().to_owned();
@@ -248,14 +248,14 @@ mod tests {
     }
 
     #[test]
-    fn folders_and_buckets_are_told_apart() {
+    fn directories_and_buckets_are_told_apart() {
         for (text, path) in [
             ("/a/b", "/a/b"),
             ("backup", "backup"),
             ("file:///a/b%20c", "/a/b c"),
             (" file://localhost/a ", "/a"),
         ] {
-            assert_eq!(Location::parse(text), Ok(Location::Folder(path.into())), "{text}");
+            assert_eq!(Location::parse(text), Ok(Location::Directory(path.into())), "{text}");
         }
         let found = cloud("s3://bucket/a/b/?endpoint=http%3A%2F%2F127.0.0.1%3A9000&region=eu-1");
         assert_eq!(found.display_url(), "s3://bucket/a/b");

@@ -85,7 +85,7 @@ pub enum ReapResult {
 /// Collects any one child that has ended, without waiting.
 pub fn reap() -> ReapResult {
     let mut status = 0;
-    // SAFETY: `status` is a valid place for the answer.
+    // SAFETY: `status` is a valid place for the response.
     let pid = unsafe { libc::waitpid(-1, &raw mut status, libc::WNOHANG) };
     match u32::try_from(pid) {
         Ok(0) => ReapResult::Running,
@@ -167,7 +167,7 @@ pub fn send_signal(pid: u32, signal: Signal) -> io::Result<()> {
 /// CPU time that this process has used, in user and kernel mode together.
 pub fn cpu_time() -> Duration {
     let mut usage = MaybeUninit::<libc::rusage>::zeroed();
-    // SAFETY: `usage` is a valid place for the answer, and all zeroes are a valid `rusage`.
+    // SAFETY: `usage` is a valid place for the response, and all zeroes are a valid `rusage`.
     let usage = unsafe {
         libc::getrusage(libc::RUSAGE_SELF, usage.as_mut_ptr());
         usage.assume_init()

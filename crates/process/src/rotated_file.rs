@@ -3,7 +3,8 @@
 //! `audit.log` becomes `audit.log.1`, that becomes `audit.log.2`, and the oldest is removed. Only
 //! the user of the process may read the files.
 //!
-//! If another program, such as logrotate, moves or removes the file, the next line creates a new one.
+//! If another program, such as logrotate, moves or removes the file, the next line creates a new
+//! one.
 
 use std::{
     fs::{self, File, OpenOptions},
@@ -94,8 +95,8 @@ mod tests {
 
     #[test]
     fn lines_go_to_the_path_after_a_move_and_to_the_moved_file_while_that_fails() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let (path, moved) = (folder.path().join("audit.log"), folder.path().join("moved"));
+        let directory = tempfile::tempdir().expect("a directory");
+        let (path, moved) = (directory.path().join("audit.log"), directory.path().join("moved"));
         let mut file = RotatedFile::open(&path).expect("opens");
         fs::rename(&path, &moved).expect("moves");
         fs::create_dir(&path).expect("blocks the path");
@@ -108,8 +109,8 @@ mod tests {
 
     #[test]
     fn a_full_file_is_renamed_and_the_oldest_is_removed() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let path = folder.path().join("audit.log");
+        let directory = tempfile::tempdir().expect("a directory");
+        let path = directory.path().join("audit.log");
         fs::write(&path, "0000\n").expect("writes");
         let mut file = RotatedFile::open(&path).expect("opens");
         file.bytes_max = 10;

@@ -1,8 +1,8 @@
 //! The overhead of the service for a request on a running node: [`Service::admit`] and releasing the
 //! permit.
 //!
-//! Run `cargo bench -p mainstay-service`. The targets: 350 ns for the whole stack, and 300 ns for the
-//! permission check of a user with 100 roles. Requests come from 1,000 addresses in turn.
+//! Run `cargo bench -p mainstay-service`. The targets: 350 ns for the whole stack, and 300 ns for
+//! the permission check of a user with 100 roles. Requests come from 1,000 addresses in turn.
 
 use std::{error::Error, hint::black_box, path::Path, sync::Arc, time::Duration};
 
@@ -15,7 +15,7 @@ use mainstay_kv::{
     auth::{KeyAccess, Permission, Secret},
 };
 use mainstay_service::{
-    Access, Identity, Limits, Priority, Protection, RequestContext, RequestCost, Service,
+    Access, Identity, InFlightLimits, Priority, Protection, RequestContext, RequestCost, Service,
 };
 use mainstay_world::{
     Buggify, Instant, MemoryHistory, Net, RealDisk, RealNet, Scope, World, sleep, timeout,
@@ -32,13 +32,13 @@ const ROUNDS: usize = 501;
 const TIMEOUT: Duration = Duration::from_secs(600);
 
 fn main() -> Outcome {
-    let folder = tempfile::tempdir()?;
+    let directory = tempfile::tempdir()?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    runtime.block_on(Scope::production().run(Box::pin(run(folder.path()))))
+    runtime.block_on(Scope::production().run(Box::pin(run(directory.path()))))
 }
 
-async fn run(folder: &Path) -> Outcome {
-    let service = open(folder).await?;
+async fn run(directory: &Path) -> Outcome {
+    let service = open(directory).await?;
     let key = KeyRange::key(Bytes::from_static(b"team/057/config"));
     let admit = async |context: &RequestContext| {
         Ok(service.admit(context, Access::Read(&key), RequestCost::Read).await.map(drop)?)
@@ -51,7 +51,7 @@ async fn run(folder: &Path) -> Outcome {
     for key in ["node_rate", "client_rate", "prefix_rate.team/", "prefix_rate.other/"] {
         protection.set(key, "10000000")?;
     }
-    service.protect(protection)?;
+    service.set_protection(protection)?;
     measure("admission with client, prefix and node rates", &Identity::Anonymous, admit).await?;
     let user = user_with_many_roles(&service).await?;
     measure("permission check: token, 100 roles", &user, check).await?;
@@ -105,7 +105,7 @@ async fn user_with_many_roles(service: &Service) -> Outcome<Identity> {
 }
 
 /// Starts a cluster of one node.
-async fn open(folder: &Path) -> Outcome<Service> {
+async fn open(directory: &Path) -> Outcome<Service> {
     let listener = RealNet.bind("127.0.0.1:0").await?;
     let own =
         BootstrapPeer { name: "bench".into(), peer_address: listener.local_addr()?.to_string() };
@@ -116,14 +116,14 @@ async fn open(folder: &Path) -> Outcome<Service> {
         zone: String::new(),
         site: String::new(),
         version: String::new(),
-        birth: BootstrapMode::Bootstrap(vec![own]),
+        bootstrap: BootstrapMode::Bootstrap(vec![own]),
         settings: Settings::default(),
         storage: Default::default(),
         archive_floor: ArchiveFloor::default(),
         gate: WriteGate::default(),
         versions: Versions::default(),
     };
-    let disk = Arc::new(RealDisk::start(folder, "log")?);
+    let disk = Arc::new(RealDisk::start(directory, "log")?);
     let world = World {
         log_disk: disk.clone(),
         snapshot_disk: disk,
@@ -140,5 +140,5 @@ async fn open(folder: &Path) -> Outcome<Service> {
         }
     };
     timeout(TIMEOUT, has_users).await?;
-    Ok(Service::open(consensus, &world, Limits::default()))
+    Ok(Service::start(consensus, &world, InFlightLimits::default()))
 }

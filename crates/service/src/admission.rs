@@ -45,7 +45,7 @@ use self::{
     memory::MemoryGauge,
     protection::{Protection, ProtectionMechanism},
     rates::{RateLimiter, Throttled},
-    stats::{Load, QueueLoad},
+    stats::{AdmissionLoad, QueueLoad},
 };
 use crate::{
     auth::authorizer::Caller,
@@ -373,15 +373,15 @@ impl AdmissionController {
     }
 
     /// The part of the load that admission control knows.
-    pub(crate) fn load(&self) -> Load {
+    pub(crate) fn load(&self) -> AdmissionLoad {
         let state = self.state();
         let compartment = |queue: &Queue| QueueLoad {
             running: queue.used(),
             waiting: queue.waiting() as u64,
-            places: queue.places().into(),
+            slots: queue.places().into(),
             clients: queue.clients() as u64,
         };
-        Load {
+        AdmissionLoad {
             limits: self.in_flight.stats.counts(),
             reads: compartment(&state.reads),
             writes: compartment(&state.writes),
@@ -389,7 +389,7 @@ impl AdmissionController {
             urgent: state.urgent,
             memory_bytes: self.memory_bytes(&state),
             memory_bytes_max: state.memory_bytes_max,
-            ..Load::default()
+            ..AdmissionLoad::default()
         }
     }
 

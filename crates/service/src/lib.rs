@@ -1,8 +1,8 @@
 //! The only way from a request to the store.
 //!
 //! Every request of a client, over any protocol, becomes a call of [`Service`] with a
-//! [`RequestContext`]. It is authorized, admitted and executed, and a [`ServiceError`] says whether it
-//! may have taken effect.
+//! [`RequestContext`]. It is authorized, admitted and executed, and a [`ServiceError`] says whether
+//! it may have taken effect.
 //!
 //! | module | job |
 //! |---|---|
@@ -41,9 +41,9 @@ mod write;
 pub use admission::{
     AdmissionPermit,
     cost::RequestCost,
-    limits::Limits,
+    limits::InFlightLimits,
     protection::{Protection, ProtectionError},
-    stats::{LimitCounts, Load, QueueLoad},
+    stats::{AdmissionLoad, LimitCounts, QueueLoad},
 };
 pub use audit::{
     AUDIT_TARGET,
@@ -61,7 +61,7 @@ pub use read::{
     history::HistoryReader,
     range_parts::{ChunkedRange, PairSize},
 };
-pub use response::{Consistency, Freshness, ImportState, Read, TxnResult, Written};
+pub use response::{Consistency, Freshness, ImportState, ReadResult, TxnResult, WriteResult};
 pub use service::{
     Service, admin::AuditEntry, authorized::Authorized, large_txn::ChunkedTxnResult,
 };

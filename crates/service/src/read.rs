@@ -220,7 +220,7 @@ mod tests {
     use bytes::Bytes;
     use mainstay_kv::{SortOrder, SortTarget};
 
-    use crate::{admission::limits::Limits, test_store::TestStore};
+    use crate::{admission::limits::InFlightLimits, test_store::TestStore};
 
     fn filled(keys: usize) -> TestStore {
         let store = TestStore::new();
@@ -236,13 +236,13 @@ mod tests {
     }
 
     async fn sliced(store: &TestStore, query: &RangeQuery) -> Result<RangeOutcome, ServiceError> {
-        bounded(store, query, Limits::default(), None).await
+        bounded(store, query, InFlightLimits::default(), None).await
     }
 
     async fn bounded(
         store: &TestStore,
         query: &RangeQuery,
-        limits: Limits,
+        limits: InFlightLimits,
         page: Option<PageBounds>,
     ) -> Result<RangeOutcome, ServiceError> {
         let in_flight = InFlightCounters::new(limits);
@@ -329,10 +329,10 @@ mod tests {
     #[tokio::test]
     async fn a_response_that_grows_too_large_is_refused() {
         let store = filled(100);
-        let limits = Limits { response_bytes_max: 5_000, ..Limits::default() };
+        let limits = InFlightLimits { response_bytes_max: 5_000, ..InFlightLimits::default() };
         let query = RangeQuery::new(KeyRange::all());
         let refused = bounded(&store, &query, limits.clone(), None).await;
-        assert_eq!(refused, Err(ServiceError::AnswerTooLarge { limit: 5_000 }));
+        assert_eq!(refused, Err(ServiceError::ResponseTooLarge { limit: 5_000 }));
         let few = RangeQuery { limit: 10, ..query };
         bounded(&store, &few, limits, None).await.expect("fewer keys fit");
     }
@@ -347,10 +347,10 @@ mod tests {
         cuts.push(pairs_bytes(&all.pairs[..keys - 50]));
         for cut_bytes in cuts {
             let bounds = PageBounds { bytes_max: cut_bytes, counted: true };
-            let page = bounded(&store, &query, Limits::default(), Some(bounds)).await;
+            let page = bounded(&store, &query, InFlightLimits::default(), Some(bounds)).await;
             let page = page.expect("is read");
             let bounds = PageBounds { counted: false, ..bounds };
-            let uncounted = bounded(&store, &query, Limits::default(), Some(bounds)).await;
+            let uncounted = bounded(&store, &query, InFlightLimits::default(), Some(bounds)).await;
             let count = page.pairs.len() as u64;
             assert_eq!(uncounted, Ok(RangeOutcome { count, ..page.clone() }));
             let stays = page.pairs.len();
@@ -360,7 +360,7 @@ mod tests {
             assert!(pairs_bytes(&page.pairs) >= cut_bytes, "{cut_bytes}: {stays} pairs");
         }
         let bounds = PageBounds { bytes_max: 1 << 30, counted: true };
-        let whole = bounded(&store, &query, Limits::default(), Some(bounds)).await;
+        let whole = bounded(&store, &query, InFlightLimits::default(), Some(bounds)).await;
         assert_eq!(whole, Ok(all));
     }
 
@@ -368,7 +368,7 @@ mod tests {
     async fn a_read_that_takes_too_long_times_out() {
         let store = filled(usize::try_from(SLICE_KEYS).expect("fits") + 1);
         let query = RangeQuery::new(KeyRange::all());
-        let in_flight = InFlightCounters::new(Limits::default());
+        let in_flight = InFlightCounters::new(InFlightLimits::default());
         let deadline = Instant::now();
         let read = RangeRead { query: &query, in_flight: &in_flight, deadline, page: None };
         assert_eq!(read.run(&store).await, Err(ServiceError::ReadTimeout));

@@ -21,7 +21,7 @@ use crate::{
     admission::{
         AdmissionPermit,
         cost::RequestCost,
-        limits::{InFlightCounters, Limits},
+        limits::{InFlightCounters, InFlightLimits},
     },
     auth::{authorizer::detect_cut_off, rules::Access},
     context::RequestContext,
@@ -47,7 +47,7 @@ struct ServiceState {
 impl Service {
     /// Starts the tasks of the service; they end with `consensus` or with the service.
     #[must_use]
-    pub fn start(consensus: Consensus, world: &World, limits: Limits) -> Self {
+    pub fn start(consensus: Consensus, world: &World, limits: InFlightLimits) -> Self {
         let in_flight = Arc::new(InFlightCounters::new(limits));
         let source = Box::new(consensus.clone());
         let hub = Arc::new(WatchHub::new(source, Arc::clone(&in_flight), world.buggify.clone()));

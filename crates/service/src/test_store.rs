@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
-use mainstay_consensus::{AppliedBatch, Feed, FeedSubscription};
+use mainstay_consensus::{AppliedBatch, ApplyFeed, FeedSubscription};
 use mainstay_kv::{
     Applied, Changes, Command, Delete, ENVELOPE_FORMAT, Envelope, KeyRange, Proposal, Put,
     QueryError, Stamp, Store, UnfinishedRevision,
@@ -15,7 +15,7 @@ use crate::{read::StoreReader, watch::change_reader::ChangeSource};
 #[derive(Clone)]
 pub(crate) struct TestStore {
     store: Arc<Mutex<Store>>,
-    feed: Arc<Feed>,
+    feed: Arc<ApplyFeed>,
 }
 
 impl TestStore {

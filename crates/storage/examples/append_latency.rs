@@ -1,7 +1,7 @@
-//! The latency of an acknowledged append in a real folder: one at a time, and many concurrently.
+//! The latency of an acknowledged append in a real directory: one at a time, and many concurrently.
 //!
-//! `cargo run --release -p mainstay-storage --example append_latency -- FOLDER [SECONDS]` writes
-//! into FOLDER, which should be empty and on the disk to be measured.
+//! `cargo run --release -p mainstay-storage --example append_latency -- DIRECTORY [SECONDS]` writes
+//! into DIRECTORY, which should be empty and on the disk to be measured.
 #![expect(clippy::print_stdout, reason = "the figures are the output of this program")]
 
 use std::{error::Error, path::Path, sync::Arc, time::Duration};
@@ -17,13 +17,13 @@ const PAYLOAD_LEN: usize = 320;
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn Error>> {
     let mut arguments = std::env::args().skip(1);
-    let folder = arguments.next().ok_or("give a folder to write into")?;
+    let directory = arguments.next().ok_or("give a directory to write into")?;
     let seconds = arguments.next().map_or(Ok(3), |seconds| seconds.parse())?;
-    std::fs::create_dir_all(&folder)?;
-    let folder = Path::new(&folder);
-    println!("{} MiB free", free_bytes(folder)? / 1024 / 1024);
-    let log = Arc::new(RealDisk::start(folder, "log")?);
-    let side = Arc::new(RealDisk::start(folder, "side")?);
+    std::fs::create_dir_all(&directory)?;
+    let directory = Path::new(&directory);
+    println!("{} MiB free", free_bytes(directory)? / 1024 / 1024);
+    let log = Arc::new(RealDisk::start(directory, "log")?);
+    let side = Arc::new(RealDisk::start(directory, "side")?);
     let identity = Identity { cluster_id: 1, node_id: 1, epoch: 1 };
     let began = Instant::now();
     let (storage, recovered) =

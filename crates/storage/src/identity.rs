@@ -2,7 +2,7 @@
 //!
 //! Every file begins with a [`FileHeader`]. Reading a file checks that the header is valid and of
 //! the expected kind, and that it names this node, this cluster and this epoch. A file written
-//! before the folder joined a cluster has cluster id 0 and is accepted.
+//! before the directory joined a cluster has cluster id 0 and is accepted.
 
 use bytes::Bytes;
 use mainstay_codec::{CIPHER_CLEAR, FileHeader, FileHeaderError, FileKind};
@@ -10,9 +10,9 @@ use mainstay_codec::{CIPHER_CLEAR, FileHeader, FileHeaderError, FileKind};
 /// The owner of the files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Identity {
-    /// The cluster; 0 before the folder joined one.
+    /// The cluster; 0 before the directory joined one.
     pub cluster_id: u64,
-    /// The node that the folder permanently belongs to.
+    /// The node that the directory permanently belongs to.
     pub node_id: u64,
     /// The epoch of the cluster.
     pub epoch: u64,
@@ -28,7 +28,7 @@ pub(crate) const fn remedy_for_header(error: &FileHeaderError) -> &'static str {
         | FileHeaderError::ForeignMagic
         | FileHeaderError::Checksum { .. }
         | FileHeaderError::Kind { .. } => {
-            "keep the folder aside and let this node join again with an empty one"
+            "keep the directory aside and let this node join again with an empty one"
         }
     }
 }
@@ -39,7 +39,7 @@ impl ForeignFileError {
         match self {
             Self::Header(error) => remedy_for_header(error),
             Self::Node { .. } | Self::Cluster { .. } | Self::Epoch { .. } => {
-                "start the node with its own data folder"
+                "start the node with its own data directory"
             }
         }
     }
@@ -54,7 +54,7 @@ pub enum ForeignFileError {
     /// A file of another node.
     #[error(
         "it belongs to node {found}, this is node {expected}: \
-         the data folder of another node, or a file copied from one"
+         the data directory of another node, or a file copied from one"
     )]
     Node {
         /// The node in the header.

@@ -1,8 +1,8 @@
 //! The planted bugs of this crate.
 //!
-//! A simulation plants one of them to show that its checkers detect it; `chaos/src/plants.rs` lists
-//! them. The code that a bug breaks calls a function here, which changes or skips something only
-//! if that bug is planted. In production none is.
+//! A simulation plants one of them to show that its checkers detect it; `chaos/src/planted_bugs.rs`
+//! lists them. The code that a bug breaks calls a function here, which changes or skips something
+//! only if that bug is planted. In production none is.
 
 use std::{io, sync::Arc};
 
@@ -22,7 +22,7 @@ pub(crate) fn vote_record(buggify: &Buggify, record: VoteRecord) -> VoteRecord {
     if buggify.is_planted("forget-vote") { VoteRecord { vote: None, ..record } } else { record }
 }
 
-/// Syncs the folder. `skip-dir-sync`: it does not, so created and renamed files may be lost.
+/// Syncs the directory. `skip-dir-sync`: it does not, so created and renamed files may be lost.
 pub(crate) async fn sync_directory(buggify: &Buggify, disk: &Arc<dyn Disk>) -> io::Result<()> {
     if buggify.is_planted("skip-dir-sync") { Ok(()) } else { disk.sync_directory().await }
 }

@@ -2,7 +2,7 @@
 //!
 //! A snapshot is written under a temporary name, synced, and renamed to
 //! `snapshot-<index>-<term>-<number>`; after that it is immutable. The number increases with every
-//! snapshot of the folder, so two snapshots of the same position have different names. Only the
+//! snapshot of the directory, so two snapshots of the same position have different names. Only the
 //! newest is kept. A replaced snapshot that is being read is removed when its last reader is
 //! dropped.
 

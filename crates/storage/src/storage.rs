@@ -9,7 +9,7 @@ use tokio::sync::{oneshot, watch};
 
 use crate::{
     entry::{LogEntry, LogPosition},
-    error::failure::{DiskSpaceState, StorageFailure},
+    error::failure::{FreeSpaceState, StorageFailure},
     snapshot::{
         SnapshotInfo,
         reader::{SnapshotReadError, SnapshotReader},
@@ -27,7 +27,7 @@ use crate::{
 /// The size limit of an entry's payload in bytes.
 pub const ENTRY_BYTES_MAX: usize = 256 * 1024 * 1024;
 
-/// The log, the vote and the snapshots of a data folder. Clones are handles to the same storage.
+/// The log, the vote and the snapshots of a data directory. Clones are handles to the same storage.
 ///
 /// When the last handle is dropped, queued items are still written and then the tasks end;
 /// [`Storage::shutdown`] waits for that.
@@ -236,7 +236,7 @@ impl Storage {
 
     /// Whether the reserve is intact: the next segment, and space for a snapshot.
     #[must_use]
-    pub fn space(&self) -> watch::Receiver<DiskSpaceState> {
+    pub fn space(&self) -> watch::Receiver<FreeSpaceState> {
         self.shared().space.subscribe()
     }
 

@@ -153,7 +153,7 @@ pub(crate) struct VoteFile {
 
 impl VoteFile {
     /// Creates a new file with `record` in both slots. Its content is durable; its name becomes
-    /// durable with the next sync of the folder.
+    /// durable with the next sync of the directory.
     pub(crate) async fn create(
         disk: &Arc<dyn Disk>,
         identity: &Identity,

@@ -40,7 +40,7 @@ use self::{
 };
 use crate::{
     entry::LogPosition,
-    error::failure::{DiskSpaceState, StorageFailure},
+    error::failure::{FreeSpaceState, StorageFailure},
     identity::Identity,
     options::StorageOptions,
     sabotage,
@@ -65,7 +65,7 @@ pub(crate) struct WalShared {
     /// Wakes the preallocator.
     pub(crate) wake_preallocator: Arc<Notify>,
     pub(crate) failure: watch::Sender<Option<StorageFailure>>,
-    pub(crate) space: watch::Sender<DiskSpaceState>,
+    pub(crate) space: watch::Sender<FreeSpaceState>,
     /// Whether the writer has ended.
     pub(crate) ended: watch::Sender<bool>,
 }
@@ -149,7 +149,7 @@ impl WalShared {
         self.wake_preallocator.notify_one();
     }
 
-    /// Syncs the folder.
+    /// Syncs the directory.
     pub(crate) async fn sync_directory(&self, disk: &Arc<dyn Disk>) -> std::io::Result<()> {
         sabotage::sync_directory(&self.buggify, disk).await
     }

@@ -1,7 +1,7 @@
 //! A small certificate authority: for development, tests, and clusters without another one.
 //!
-//! It is a folder with `ca.crt` and `ca.key`; every certificate that it signs is a pair of files
-//! beside them. The folder is as secret as the cluster.
+//! It is a directory with `ca.crt` and `ca.key`; every certificate that it signs is a pair of files
+//! beside them. The directory is as secret as the cluster.
 
 use std::{
     fs::{self, OpenOptions},
@@ -46,12 +46,12 @@ pub enum AuthorityError {
     },
     /// One of `ca.crt` and `ca.key` is missing or is not of this authority.
     #[error(
-        "{} has no authority that was made by this program; name another folder",
-        folder.display()
+        "{} has no authority that was made by this program; name another directory",
+        directory.display()
     )]
     Foreign {
-        /// The folder.
-        folder: PathBuf,
+        /// The directory.
+        directory: PathBuf,
     },
     /// A certificate cannot be made.
     #[error("no certificate can be made")]
@@ -74,9 +74,9 @@ impl Default for ValidityDays {
     }
 }
 
-/// An authority in a folder.
+/// An authority in a directory.
 pub struct Authority {
-    folder: PathBuf,
+    directory: PathBuf,
     issuer: Issuer<'static, KeyPair>,
 }
 
@@ -90,42 +90,42 @@ pub struct IssuedCertificate {
 }
 
 impl Authority {
-    /// Opens the authority in `folder`, or makes one if there is none.
+    /// Opens the authority in `directory`, or makes one if there is none.
     ///
     /// # Errors
     /// [`AuthorityError`]; an existing authority is never overwritten.
-    pub fn open(folder: &Path) -> Result<Self, AuthorityError> {
-        let files = issued(folder, AUTHORITY);
+    pub fn open(directory: &Path) -> Result<Self, AuthorityError> {
+        let files = issued(directory, AUTHORITY);
         if !files.certificate.exists() && !files.key.exists() {
-            return Self::create(folder);
+            return Self::create(directory);
         }
-        let foreign = || AuthorityError::Foreign { folder: folder.to_path_buf() };
+        let foreign = || AuthorityError::Foreign { directory: directory.to_path_buf() };
         let read = |file: &Path| fs::read_to_string(file).map_err(|source| of_file(file, source));
         let key = KeyPair::from_pem(&read(&files.key)?).map_err(|_malformed| foreign())?;
         let found = read_certificate(&files.certificate)?;
         if found.and_then(|found| found.name).as_deref() != Some(&*name(&key)) {
             return Err(foreign());
         }
-        Self::with_key(folder, key)
+        Self::with_key(directory, key)
     }
 
-    fn create(folder: &Path) -> Result<Self, AuthorityError> {
-        fs::create_dir_all(folder).map_err(|source| of_file(folder, source))?;
+    fn create(directory: &Path) -> Result<Self, AuthorityError> {
+        fs::create_dir_all(directory).map_err(|source| of_file(directory, source))?;
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         let certificate = authority_parameters(&key)?.self_signed(&key)?;
-        write(folder, AUTHORITY, &certificate.pem(), &key.serialize_pem())?;
-        Self::with_key(folder, key)
+        write(directory, AUTHORITY, &certificate.pem(), &key.serialize_pem())?;
+        Self::with_key(directory, key)
     }
 
-    fn with_key(folder: &Path, key: KeyPair) -> Result<Self, AuthorityError> {
+    fn with_key(directory: &Path, key: KeyPair) -> Result<Self, AuthorityError> {
         let issuer = Issuer::new(authority_parameters(&key)?, key);
-        Ok(Self { folder: folder.to_path_buf(), issuer })
+        Ok(Self { directory: directory.to_path_buf(), issuer })
     }
 
     /// The file with the certificate of the authority, which the other end needs.
     #[must_use]
     pub fn certificate(&self) -> PathBuf {
-        issued(&self.folder, AUTHORITY).certificate
+        issued(&self.directory, AUTHORITY).certificate
     }
 
     /// Signs a certificate for both ends of a connection, and writes `FILE.crt` and `FILE.key`. Its
@@ -150,7 +150,7 @@ impl Authority {
         limit(&mut parameters, valid);
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         let certificate = parameters.signed_by(&key, &self.issuer)?;
-        write(&self.folder, file, &certificate.pem(), &key.serialize_pem())
+        write(&self.directory, file, &certificate.pem(), &key.serialize_pem())
     }
 
     /// Writes the list of revoked certificates, which replaces an earlier one.
@@ -178,7 +178,7 @@ impl Authority {
             revoked_certs,
             key_identifier_method: KeyIdMethod::Sha256,
         };
-        let path = self.folder.join(REVOKED);
+        let path = self.directory.join(REVOKED);
         let text = list.signed_by(&self.issuer)?.pem()?;
         replace(&path, &text, 0o644).map_err(|source| of_file(&path, source))?;
         Ok(path)
@@ -227,21 +227,21 @@ fn read_certificate(file: &Path) -> Result<Option<Certificate>, AuthorityError> 
     Ok(certificate.and_then(|certificate| Certificate::read(&certificate)))
 }
 
-fn issued(folder: &Path, file: &str) -> IssuedCertificate {
+fn issued(directory: &Path, file: &str) -> IssuedCertificate {
     IssuedCertificate {
-        certificate: folder.join(format!("{file}.crt")),
-        key: folder.join(format!("{file}.key")),
+        certificate: directory.join(format!("{file}.crt")),
+        key: directory.join(format!("{file}.key")),
     }
 }
 
 /// Writes both files. A running node may read them meanwhile, so each is replaced atomically.
 fn write(
-    folder: &Path,
+    directory: &Path,
     file: &str,
     certificate: &str,
     key: &str,
 ) -> Result<IssuedCertificate, AuthorityError> {
-    let files = issued(folder, file);
+    let files = issued(directory, file);
     for (path, text, mode) in [(&files.key, key, 0o600), (&files.certificate, certificate, 0o644)] {
         replace(path, text, mode).map_err(|source| of_file(path, source))?;
     }

@@ -4,7 +4,7 @@ use std::{fs, io, sync::Arc, time::Duration};
 
 use mainstay_tls::{
     Acceptor, AllowedNames, Certificates, Files, Mode, PeerNet, Protocol, ServerOptions, TlsNet,
-    authority::{Authority, Days, Issued},
+    authority::{Authority, IssuedCertificate, ValidityDays},
     certified_client, reload_now,
 };
 use mainstay_world::{Listener, Net, NetFuture, RealNet, Scope, Stream, spawn};
@@ -20,28 +20,28 @@ const SPEAK_TLS: &[u8] = b"speak TLS";
 
 /// An authority, and the files that it signed.
 struct TestAuthority {
-    folder: TempDir,
+    directory: TempDir,
     authority: Authority,
 }
 
 impl TestAuthority {
     fn open() -> Self {
-        let folder = tempfile::tempdir().expect("a folder");
-        let authority = Authority::open(folder.path()).expect("an authority");
-        Self { folder, authority }
+        let directory = tempfile::tempdir().expect("a directory");
+        let authority = Authority::open(directory.path()).expect("an authority");
+        Self { directory, authority }
     }
 
-    fn issue(&self, name: &str, host: &str, valid: Days) -> Issued {
+    fn issue(&self, name: &str, host: &str, valid: ValidityDays) -> IssuedCertificate {
         let hosts = [host.to_owned()];
         self.authority.issue(name, name, &hosts, valid).expect("a certificate")
     }
 
-    fn node(&self) -> Issued {
-        self.issue("node", "127.0.0.1", Days::default())
+    fn node(&self) -> IssuedCertificate {
+        self.issue("node", "127.0.0.1", ValidityDays::default())
     }
 
     /// The files of one end.
-    fn files(&self, own: Option<&Issued>) -> Files {
+    fn files(&self, own: Option<&IssuedCertificate>) -> Files {
         Files {
             certificate: own.map(|own| own.certificate.clone()),
             key: own.map(|own| own.key.clone()),
@@ -143,7 +143,7 @@ fn a_client_with_a_certificate_is_known_by_its_name() {
         let mut server = Server::start(Mode::Require, files, Certificates::Optional).await;
         assert_eq!(request_over(&*secured(authority.files(None)), &server.address).await, "nobody");
         assert_eq!(server.next_outcome().await, "served ");
-        let alice = authority.issue("alice", "localhost", Days::default());
+        let alice = authority.issue("alice", "localhost", ValidityDays::default());
         let net = secured(authority.files(Some(&alice)));
         assert_eq!(request_over(&*net, &server.address).await, "alice");
         assert_eq!(server.next_outcome().await, "served alice");
@@ -154,8 +154,8 @@ fn a_client_with_a_certificate_is_known_by_its_name() {
 fn the_reason_for_an_invalid_certificate_is_reported_on_both_ends() {
     run(async {
         let (authority, foreign) = (TestAuthority::open(), TestAuthority::open());
-        let expired = Days { from: -30, to: -1 };
-        let future = Days { from: 10, to: 30 };
+        let expired = ValidityDays { from: -30, to: -1 };
+        let future = ValidityDays { from: 10, to: 30 };
         for (certificate, to_client, to_server) in [
             (
                 authority.issue("old", "127.0.0.1", expired),
@@ -173,7 +173,7 @@ fn the_reason_for_an_invalid_certificate_is_reported_on_both_ends() {
                 "signed by an authority that it does not trust",
             ),
             (
-                authority.issue("other", "n2.example", Days::default()),
+                authority.issue("other", "n2.example", ValidityDays::default()),
                 "is for n2.example, and not for 127.0.0.1",
                 "not valid for the name that was dialled",
             ),
@@ -190,21 +190,21 @@ fn the_reason_for_an_invalid_certificate_is_reported_on_both_ends() {
 }
 
 /// The certificate of an authority, used by a server.
-fn self_signed(authority: &TestAuthority) -> Issued {
-    let path = |end| authority.folder.path().join(format!("ca.{end}"));
-    Issued { certificate: path("crt"), key: path("key") }
+fn self_signed(authority: &TestAuthority) -> IssuedCertificate {
+    let path = |end| authority.directory.path().join(format!("ca.{end}"));
+    IssuedCertificate { certificate: path("crt"), key: path("key") }
 }
 
 #[test]
 fn a_client_certificate_is_verified_as_strictly_as_a_server_certificate() {
     run(async {
         let (authority, foreign) = (TestAuthority::open(), TestAuthority::open());
-        let revoked = authority.issue("mallory", "localhost", Days::default());
+        let revoked = authority.issue("mallory", "localhost", ValidityDays::default());
         let list = authority.authority.revoke(&[&revoked.certificate]).expect("a list");
         let files = Files { revoked: Some(list), ..authority.files(Some(&authority.node())) };
         let mut server = Server::start(Mode::Require, files, Certificates::Required).await;
-        let expired = authority.issue("old", "localhost", Days { from: -30, to: -1 });
-        let stranger = foreign.issue("stranger", "localhost", Days::default());
+        let expired = authority.issue("old", "localhost", ValidityDays { from: -30, to: -1 });
+        let stranger = foreign.issue("stranger", "localhost", ValidityDays::default());
         for (certificate, to_client, to_server) in [
             (None, "it demands a certificate", "it presented no certificate"),
             (Some(expired), "has expired", "its certificate expired on "),
@@ -217,7 +217,7 @@ fn a_client_certificate_is_verified_as_strictly_as_a_server_certificate() {
             let reported = server.next_outcome().await;
             assert!(reported.contains(to_server), "{reported}");
         }
-        let alice = authority.issue("alice", "localhost", Days::default());
+        let alice = authority.issue("alice", "localhost", ValidityDays::default());
         assert_eq!(
             request_over(&*secured(authority.files(Some(&alice))), &server.address).await,
             "alice"
@@ -229,8 +229,9 @@ fn a_client_certificate_is_verified_as_strictly_as_a_server_certificate() {
 fn a_self_signed_certificate_is_accepted_where_it_is_trusted_itself() {
     run(async {
         // As `openssl req -x509` makes them: marked as an authority, and used by the server.
-        let folder = tempfile::tempdir().expect("a folder");
-        let (certificate, key) = (folder.path().join("own.crt"), folder.path().join("own.key"));
+        let directory = tempfile::tempdir().expect("a directory");
+        let (certificate, key) =
+            (directory.path().join("own.crt"), directory.path().join("own.key"));
         let pair = rcgen::KeyPair::generate().expect("a key");
         let mut own = rcgen::CertificateParams::new(["127.0.0.1".to_owned()]).expect("a host");
         own.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
@@ -317,7 +318,7 @@ fn changed_files_apply_to_new_connections_and_bad_ones_not_at_all() {
         assert_eq!(request(&mut old).await.expect("responds"), "nobody");
         let before = server.acceptor.expiring()[0].not_after;
 
-        authority.issue("node", "127.0.0.1", Days { from: -1, to: 5 });
+        authority.issue("node", "127.0.0.1", ValidityDays { from: -1, to: 5 });
         server.acceptor.refresh();
         let after = server.acceptor.expiring()[0].not_after;
         assert!(after < before, "the new certificate is shorter");
@@ -336,8 +337,8 @@ fn changed_files_apply_to_new_connections_and_bad_ones_not_at_all() {
 fn every_revocation_list_of_an_authority_counts_in_pem_and_in_der() {
     run(async {
         let authority = TestAuthority::open();
-        let [ann, bob, eve] =
-            ["ann", "bob", "eve"].map(|name| authority.issue(name, "localhost", Days::default()));
+        let [ann, bob, eve] = ["ann", "bob", "eve"]
+            .map(|name| authority.issue(name, "localhost", ValidityDays::default()));
         let pem = [&ann, &bob].map(|one| {
             fs::read(authority.authority.revoke(&[&one.certificate]).expect("a list"))
                 .expect("reads")
@@ -346,7 +347,7 @@ fn every_revocation_list_of_an_authority_counts_in_pem_and_in_der() {
             .each_ref()
             .map(|pem| CertificateRevocationListDer::from_pem_slice(pem).expect("is PEM").to_vec());
         for lists in [pem, der] {
-            let file = authority.folder.path().join("lists");
+            let file = authority.directory.path().join("lists");
             fs::write(&file, lists.concat()).expect("written");
             let files = Files { revoked: Some(file), ..authority.files(Some(&authority.node())) };
             let server = Server::start(Mode::Require, files, Certificates::Required).await;
@@ -365,7 +366,7 @@ fn a_revocation_ends_the_idle_connections_of_that_certificate_on_request_and_no_
         let authority = TestAuthority::open();
         let node = authority.node();
         let [ann, bob] =
-            ["ann", "bob"].map(|name| authority.issue(name, "localhost", Days::default()));
+            ["ann", "bob"].map(|name| authority.issue(name, "localhost", ValidityDays::default()));
         let revoked = Some(authority.authority.revoke(&[] as &[&str]).expect("an empty list"));
         let files = |own| Files { revoked: revoked.clone(), ..authority.files(Some(own)) };
         let server = Server::start(Mode::Require, files(&node), Certificates::Required).await;
@@ -406,12 +407,12 @@ fn a_private_key_works_under_the_label_of_another_format() {
 fn files_that_cannot_be_used_are_named() {
     let (authority, foreign) = (TestAuthority::open(), TestAuthority::open());
     let (node, other) = (authority.node(), foreign.node());
-    let empty = authority.folder.path().join("empty");
+    let empty = authority.directory.path().join("empty");
     fs::write(&empty, "").expect("written");
-    let encrypted = authority.folder.path().join("encrypted");
+    let encrypted = authority.directory.path().join("encrypted");
     let text = "-----BEGIN ENCRYPTED PRIVATE KEY-----\nAAAA\n-----END ENCRYPTED PRIVATE KEY-----\n";
     fs::write(&encrypted, text).expect("written");
-    let missing = authority.folder.path().join("missing");
+    let missing = authority.directory.path().join("missing");
     let good = authority.files(Some(&node));
     for (files, wanted) in [
         (Files { certificate: Some(missing), ..good.clone() }, "missing cannot be read"),
@@ -471,9 +472,9 @@ async fn a_stalled_handshake_times_out_after_ten_seconds() {
 fn reopening_keeps_an_authority_and_a_foreign_one_is_refused() {
     let authority = TestAuthority::open();
     let before = fs::read(authority.authority.certificate()).expect("reads");
-    Authority::open(authority.folder.path()).expect("opens again");
+    Authority::open(authority.directory.path()).expect("opens again");
     assert_eq!(fs::read(authority.authority.certificate()).expect("reads"), before);
-    let (other, foreign) = (authority.node(), tempfile::tempdir().expect("a folder"));
+    let (other, foreign) = (authority.node(), tempfile::tempdir().expect("a directory"));
     for (from, to) in [(&other.certificate, "ca.crt"), (&other.key, "ca.key")] {
         fs::copy(from, foreign.path().join(to)).expect("copies");
     }

@@ -1,4 +1,4 @@
-//! The disk: one folder with flat names, positional reads and writes, and two kinds of sync.
+//! The disk: one directory with flat names, positional reads and writes, and two kinds of sync.
 //!
 //! The trait is deliberately small, because a simulated disk must be able to inject faults into all
 //! of it. A call is *submitted when it is made*, not when its future is first polled, and the calls
@@ -26,7 +26,7 @@ pub type DiskFuture<T> = Pin<Box<dyn Future<Output = io::Result<T>> + Send>>;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct FileId(pub u64);
 
-/// One folder of files. Names are plain file names without separators.
+/// One directory of files. Names are plain file names without separators.
 ///
 /// Errors are those of the operating system, with `raw_os_error` set if available. Callers use
 /// [`ErrorClass`](crate::ErrorClass) to distinguish temporary errors from a failing disk.

@@ -38,7 +38,7 @@ fn is_out_of_descriptors(error: &io::Error) -> bool {
 }
 
 /// Whether a network file system fails like this while its server is away or restarts. Not part of
-/// [`ErrorClass`]: on the disk of a data folder, `EIO` is never retried.
+/// [`ErrorClass`]: on the disk of a data directory, `EIO` is never retried.
 pub(crate) fn is_file_server_outage(error: &io::Error) -> bool {
     const ERRNOS: [Errno; 7] = [
         Errno::STALE,

@@ -7,9 +7,10 @@
 //! new tasks. So a simulated node has its own seed and clock without passing them as parameters.
 //! The scope also has the [`TaskSupervisor`], to which background tasks report their failures.
 //!
-//! The production implementations are here, too ([`RealDisk`], [`RealNet`], [`FileSystemObjectStore`]),
-//! except those of cloud storage and the history, which are in `object-store` and `monitoring`; the
-//! simulated ones are in `chaos`. The crate does not know logs, Raft, keys or HTTP.
+//! The production implementations are here, too ([`RealDisk`], [`RealNet`],
+//! [`FileSystemObjectStore`]), except those of cloud storage and the history, which are in
+//! `object-store` and `monitoring`; the simulated ones are in `chaos`. The crate does not know
+//! logs, Raft, keys or HTTP.
 //!
 //! The interfaces are used as trait objects, not as type parameters: see
 //! `docs/adr/0005-seams-are-objects.md`.
@@ -72,9 +73,9 @@ pub use task_supervisor::{TaskFailure, TaskReport, TaskSupervisor};
 /// All interfaces to the outside that a node needs.
 #[derive(Clone)]
 pub struct World {
-    /// The data folder, for log and vote. Its calls are executed in order.
+    /// The data directory, for log and vote. Its calls are executed in order.
     pub log_disk: Arc<dyn Disk>,
-    /// The same folder through a second I/O queue with its own thread, so that a log write
+    /// The same directory through a second I/O queue with its own thread, so that a log write
     /// never waits for a snapshot.
     pub snapshot_disk: Arc<dyn Disk>,
     /// The network.

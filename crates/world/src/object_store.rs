@@ -1,5 +1,5 @@
 //! The interface to an object store: named, immutable objects in a bucket or a
-//! folder.
+//! directory.
 //!
 //! Only what the archive needs: an object is created once and never overwritten, read as a whole,
 //! listed in the order of the names, and deleted. Retries, deadlines and the meaning of the names

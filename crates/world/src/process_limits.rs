@@ -114,10 +114,10 @@ mod tests {
     use super::*;
 
     fn machine(files: &[(&str, &str)]) -> tempfile::TempDir {
-        let root = tempfile::tempdir().expect("a folder");
+        let root = tempfile::tempdir().expect("a directory");
         for (name, text) in files {
             let path = root.path().join(name);
-            fs::create_dir_all(path.parent().expect("is in a folder")).expect("creates");
+            fs::create_dir_all(path.parent().expect("is in a directory")).expect("creates");
             fs::write(path, text).expect("writes");
         }
         root

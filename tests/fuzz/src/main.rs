@@ -7,7 +7,7 @@
 
 mod archive;
 mod bbolt;
-mod folder;
+mod directory;
 mod hpack;
 mod memory_disk;
 mod peer;
@@ -39,8 +39,8 @@ struct Target {
 static TARGETS: [Target; 9] = [
     Target { name: "hpack", run: hpack::run, seeds: hpack::seeds },
     Target { name: "peer", run: peer::run, seeds: peer::seeds },
-    Target { name: "log", run: folder::run_log, seeds: folder::log_seeds },
-    Target { name: "snapshot", run: folder::run_snapshot, seeds: folder::snapshot_seeds },
+    Target { name: "log", run: directory::run_log, seeds: directory::log_seeds },
+    Target { name: "snapshot", run: directory::run_snapshot, seeds: directory::snapshot_seeds },
     Target { name: "saved-snapshot", run: archive::run_saved, seeds: archive::saved_seeds },
     Target { name: "archive", run: archive::run_object, seeds: archive::object_seeds },
     Target { name: "encrypted", run: archive::run_encrypted, seeds: archive::encrypted_seeds },

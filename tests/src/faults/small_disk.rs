@@ -17,7 +17,7 @@ const BLOCK: usize = 1024 * 1024;
 /// A mounted file system, which is unmounted on drop.
 #[derive(Debug)]
 pub struct SmallDisk {
-    folder: TempDir,
+    directory: TempDir,
 }
 
 impl SmallDisk {
@@ -27,16 +27,16 @@ impl SmallDisk {
     /// The reason to skip, if it cannot be mounted.
     ///
     /// # Panics
-    /// If there is no temporary folder.
+    /// If there is no temporary directory.
     pub fn mount(mebibytes: u64) -> Result<Self, String> {
-        let folder = tempfile::tempdir().expect("the system has a temporary folder");
+        let directory = tempfile::tempdir().expect("the system has a temporary directory");
         let mounted = Command::new("mount")
             .args(["-t", "tmpfs", "-o", &format!("size={mebibytes}m"), "mainstay-tests"])
-            .arg(folder.path())
+            .arg(directory.path())
             .output()
             .map_err(|error| format!("`mount` does not start: {error}"))?;
         if mounted.status.success() {
-            return Ok(Self { folder });
+            return Ok(Self { directory });
         }
         let error = String::from_utf8_lossy(&mounted.stderr);
         Err(format!("mounting a tmpfs needs root ({})", error.lines().next().unwrap_or_default()))
@@ -45,7 +45,7 @@ impl SmallDisk {
     /// The path of the file system.
     #[must_use]
     pub fn path(&self) -> &Path {
-        self.folder.path()
+        self.directory.path()
     }
 
     /// Fills the remaining space.

@@ -186,7 +186,7 @@ impl WriteHistory {
         for some in versions.chunks(READS) {
             let read = |(write, revision): &(&Write, u64)| json!({"range": {"key": base64(&write.key), "revision": revision.to_string()}});
             let reads: Vec<Value> = some.iter().map(read).collect();
-            let response = client.post("/v1/txn", &json!({ "success": reads })).answer().await;
+            let response = client.post("/v1/txn", &json!({ "success": reads })).response().await;
             let document = response.expect_status(200).json();
             for (at, (write, revision)) in some.iter().enumerate() {
                 let pair = &document["operations"][at]["range"]["pairs"][0];

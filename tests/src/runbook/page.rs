@@ -36,7 +36,7 @@ impl RunbookPage {
     /// exit=N,...` or `sh until`.
     #[must_use]
     pub fn read(name: &str) -> Self {
-        let path = folder().join(name);
+        let path = directory().join(name);
         let text =
             fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
         Self::parse(name, &text)
@@ -78,17 +78,17 @@ impl RunbookPage {
 /// The file names of all pages.
 ///
 /// # Panics
-/// If the folder of the runbook does not exist.
+/// If the directory of the runbook does not exist.
 #[must_use]
 pub fn pages() -> Vec<String> {
-    let entries = fs::read_dir(folder()).expect("there is a runbook");
+    let entries = fs::read_dir(directory()).expect("there is a runbook");
     let names = entries.map(|entry| entry.expect("it can be listed").file_name());
     let mut names: Vec<_> = names.map(|name| name.to_string_lossy().into_owned()).collect();
     names.sort();
     names
 }
 
-fn folder() -> PathBuf {
+fn directory() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../docs/runbook")
 }
 

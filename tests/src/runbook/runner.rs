@@ -1,4 +1,4 @@
-//! Executes the commands of the runbook on three simulated machines, which are folders.
+//! Executes the commands of the runbook on three simulated machines, which are directories.
 //!
 //! The commands run unchanged in a shell, except for machine-specific parts: addresses,
 //! `/etc/mainstay` and `/var/lib/mainstay` are replaced, and `systemctl` starts and stops real
@@ -10,7 +10,7 @@ use tempfile::TempDir;
 
 use crate::{
     client::Client,
-    cluster::{ClusterPermit, place, print_end_of},
+    cluster::{ClusterPermit, cluster_permit, print_end_of},
     command_line::{CommandLine, CommandOutput},
     free_ports::free_port,
     process::{Process, Signal},
@@ -24,7 +24,7 @@ const NODES: [&str; 3] = ["n1", "n2", "n3"];
 /// Three machines with one node each.
 pub struct RunbookRunner {
     program: PathBuf,
-    folder: TempDir,
+    directory: TempDir,
     shell: CommandLine,
     processes: BTreeMap<String, Process>,
     /// Replacements for texts in the pages.
@@ -68,14 +68,14 @@ impl RunbookRunner {
     }
 
     async fn set_up(program: &str, options: [&str; 3], are_sites: bool) -> Self {
-        let permit = place().await;
-        let folder = tempfile::tempdir().expect("the system has a temporary folder");
-        let (etc, data) = (folder.path().join("etc"), folder.path().join("data"));
-        let bin = folder.path().join("bin");
+        let permit = cluster_permit().await;
+        let directory = tempfile::tempdir().expect("the system has a temporary directory");
+        let (etc, data) = (directory.path().join("etc"), directory.path().join("data"));
+        let bin = directory.path().join("bin");
         for made in [&etc, &data, &bin] {
-            fs::create_dir(made).expect("the folder is ours");
+            fs::create_dir(made).expect("the directory is ours");
         }
-        std::os::unix::fs::symlink(program, bin.join("mainstay")).expect("the folder is ours");
+        std::os::unix::fs::symlink(program, bin.join("mainstay")).expect("the directory is ours");
         let mut replacements = vec![
             ("/etc/mainstay".to_owned(), etc.display().to_string()),
             ("/var/lib/mainstay".to_owned(), data.display().to_string()),
@@ -95,7 +95,7 @@ impl RunbookRunner {
                  peer_addr = \"127.0.0.1:{peer}\"\nlog = \"info,openraft=warn\"\n",
                 data.join(name).display(),
             );
-            fs::write(etc.join(format!("{name}.toml")), file).expect("the folder is ours");
+            fs::write(etc.join(format!("{name}.toml")), file).expect("the directory is ours");
         }
         for (at, name) in NODES.iter().enumerate() {
             let options = replacements
@@ -105,7 +105,7 @@ impl RunbookRunner {
             let file = etc.join(format!("{name}.toml"));
             let text = fs::read_to_string(&file).expect("it was written");
             let list = format!("bootstrap = [{}]\n{text}{options}", founders.join(", "));
-            fs::write(&file, list).expect("the folder is ours");
+            fs::write(&file, list).expect("the directory is ours");
         }
         let mut runner = Self {
             program: PathBuf::from(program),
@@ -115,7 +115,7 @@ impl RunbookRunner {
             ports,
             exports: String::new(),
             endpoints: NODES.len() - usize::from(are_sites),
-            folder,
+            directory,
             _permit: permit,
         };
         for name in NODES {
@@ -138,16 +138,16 @@ impl RunbookRunner {
         self.replacements.push((there.to_owned(), here.to_owned()));
     }
 
-    /// A file below the folder in which the commands run; `etc` there is `/etc/mainstay`.
+    /// A file below the directory in which the commands run; `etc` there is `/etc/mainstay`.
     #[must_use]
     pub fn file(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
+        self.directory.path().join(name)
     }
 
-    /// The initial data folder of a node.
+    /// The initial data directory of a node.
     #[must_use]
     pub fn data_dir(&self, name: &str) -> PathBuf {
-        self.folder.path().join("data").join(name)
+        self.directory.path().join("data").join(name)
     }
 
     /// Kills a node, as `kill -9` does.
@@ -213,8 +213,8 @@ impl RunbookRunner {
             .collect();
         let script = format!(
             "cd '{}'\nexport PATH='{}':\"$PATH\" MAINSTAY_ENDPOINTS={}\n{command}",
-            self.folder.path().display(),
-            self.folder.path().join("bin").display(),
+            self.directory.path().display(),
+            self.directory.path().join("bin").display(),
             endpoints.join(",")
         );
         self.shell.run(&["-euc", &script]).await
@@ -241,7 +241,7 @@ impl RunbookRunner {
     /// # Panics
     /// If it is running.
     pub fn start(&mut self, name: &str) {
-        let file = self.folder.path().join("etc").join(format!("{name}.toml"));
+        let file = self.directory.path().join("etc").join(format!("{name}.toml"));
         let log = self.log(name);
         let args = ["serve".as_ref(), "--config".as_ref(), file.as_os_str()];
         let process = Process::start(&self.program, args, &log, &log);
@@ -256,7 +256,7 @@ impl RunbookRunner {
     }
 
     fn log(&self, name: &str) -> PathBuf {
-        self.folder.path().join(format!("{name}.log"))
+        self.directory.path().join(format!("{name}.log"))
     }
 }
 

@@ -1,9 +1,9 @@
 //! Compatibility with released versions: the current program opens their data, returns the same
-//! answers, and can write to it.
+//! responses, and can write to it.
 //!
 //! `released/` contains an archive for each version, created with GNU tar and `--sparse`. It has
-//! the data folders of three nodes after an orderly stop, and `answers.json` with their answers
-//! before that. From a247ec8 on it also has their archive and a saved snapshot.
+//! the data directories of three nodes after an orderly stop, and `answers.json` with their
+//! responses before that. From a247ec8 on it also has their archive and a saved snapshot.
 
 use std::{
     fs::{self, File},
@@ -13,7 +13,7 @@ use std::{
 };
 
 use flate2::read::GzDecoder;
-use mainstay_tests::{Client, Cluster, CommandLine, Signal, free_port, place, until};
+use mainstay_tests::{Client, Cluster, CommandLine, Signal, cluster_permit, free_port, until};
 use serde_json::{Value, json};
 
 use crate::PROGRAM;
@@ -25,14 +25,14 @@ const OF_A247EC8: &[u8] = include_bytes!("released/a247ec8.tar.gz");
 /// An example of format 3: two sites of one node after a failover from a1 to b1, and their archive.
 pub(crate) const FORMAT_3: &[u8] = include_bytes!("released/format-3.tar.gz");
 
-/// The peer ports of the released clusters. They are stored in the data, so they must be the same, and
-/// `free_port` does not hand them out.
+/// The peer ports of the released clusters. They are stored in the data, so they must be the same,
+/// and `free_port` does not hand them out.
 const PEER_PORTS: [u16; 3] = [25_380, 25_390, 25_400];
 
 /// The block size of the tar format.
 const BLOCK: usize = 512;
 
-/// Extracts a tar archive with folders, files, and sparse files whose only hole is at the end.
+/// Extracts a tar archive with directories, files, and sparse files whose only hole is at the end.
 pub(crate) fn unpack(archive: &[u8], into: &Path) {
     let mut bytes = Vec::new();
     GzDecoder::new(archive).read_to_end(&mut bytes).expect("the archive is whole");
@@ -52,9 +52,9 @@ pub(crate) fn unpack(archive: &[u8], into: &Path) {
             _ => len,
         };
         if header[156] == b'5' {
-            fs::create_dir(&path).expect("the folder is ours");
+            fs::create_dir(&path).expect("the directory is ours");
         } else {
-            let mut file = File::create_new(&path).expect("the folder is ours");
+            let mut file = File::create_new(&path).expect("the directory is ours");
             file.write_all(&behind[..len]).expect("there is room");
             file.set_len(u64::try_from(whole_len).expect("fits")).expect("there is room");
         }
@@ -64,7 +64,7 @@ pub(crate) fn unpack(archive: &[u8], into: &Path) {
 
 /// Calls the JSON gateway.
 async fn gateway(client: &Client, path: &str, request: &Value) -> Value {
-    client.post(path, request).answer().await.expect_status(200).json()
+    client.post(path, request).response().await.expect_status(200).json()
 }
 
 /// All keys with their metadata, at a revision or the current one.
@@ -74,8 +74,8 @@ async fn all_keys(client: &Client, revision: &Value) -> Value {
     json!({ "count": answer["count"], "kvs": answer["kvs"] })
 }
 
-/// Requires that the node of `client` returns the recorded answers. `facts` contains the parameters
-/// of the requests.
+/// Requires that the node of `client` returns the recorded responses. `facts` contains the
+/// parameters of the requests.
 async fn assert_answers(client: &Client, answers: &Value, facts: &Value) {
     let list = |value: &Value| value.as_array().expect("a list").clone();
     assert_eq!(all_keys(client, &json!("0")).await, answers["all keys"]);
@@ -121,7 +121,7 @@ async fn assert_answers(client: &Client, answers: &Value, facts: &Value) {
     }
 
     let key = facts["key"].as_str().expect("a key");
-    let repeated = client.put("keyed", "").key(key).answer().await;
+    let repeated = client.put("keyed", "").key(key).response().await;
     assert_eq!(json!([repeated.status, repeated.json()]), answers["a write repeated by its key"]);
     assert_eq!(repeated.header("Mainstay-Repeated"), "true");
 }
@@ -135,7 +135,7 @@ fn unpack_release(release: &[u8], into: &Path) -> Value {
 
 /// Requires that the oldest elections that a node reports are these, by term, leader and cause.
 async fn assert_first_elections(client: &Client, wanted: &[[&str; 3]]) {
-    let report = client.request("GET", "/v1/failure-detector").answer().await.json();
+    let report = client.request("GET", "/v1/failure-detector").response().await.json();
     let oldest_first = report["elections"].as_array().expect("a list").iter().rev();
     let found = oldest_first.map(|it| json!([it["term"], it["leader"], it["cause"]]));
     assert_eq!(json!(found.take(wanted.len()).collect::<Vec<_>>()), json!(wanted), "{report}");
@@ -155,17 +155,17 @@ async fn data_of_each_released_version_opens_intact_and_accepts_writes() {
 
 async fn assert_opens(release: &[u8], elections: &[[&str; 3]]) {
     let mut cluster = Cluster::planned(PROGRAM, 3).await;
-    let stored = unpack_release(release, cluster.folder());
+    let stored = unpack_release(release, cluster.directory());
     for (at, port) in PEER_PORTS.into_iter().enumerate() {
         // Another run of these tests may be using the ports.
         until("a port of then", async || TcpListener::bind(("127.0.0.1", port))).await;
         cluster[at].plan.peer_port = port;
-        // The data folder already contains the cluster.
+        // The data directory already contains the cluster.
         cluster[at].plan.bootstrap = String::new();
     }
     cluster.start_all();
     for at in 0..3 {
-        cluster[at].answers().await;
+        cluster[at].wait_until_started().await;
     }
     cluster.leader().await;
     for client in cluster.clients() {
@@ -175,7 +175,7 @@ async fn assert_opens(release: &[u8], elections: &[[&str; 3]]) {
     for start in ["first", "second"] {
         cluster.serves().await;
         for (at, client) in cluster.clients().iter().enumerate() {
-            client.put(&format!("{start}/{at}"), "new").answer().await.expect_status(200);
+            client.put(&format!("{start}/{at}"), "new").response().await.expect_status(200);
         }
         let mut views = Vec::new();
         for client in cluster.clients() {
@@ -202,7 +202,7 @@ async fn a_history_with_the_files_of_both_releases_is_read_whole() {
     let history = cluster[0].plan.data_dir.join("history");
     fs::create_dir_all(&history).expect("the directory is ours");
     for release in [OF_79D0E00, OF_A247EC8] {
-        let unpacked = tempfile::tempdir_in(cluster.folder()).expect("the directory is ours");
+        let unpacked = tempfile::tempdir_in(cluster.directory()).expect("the directory is ours");
         unpack(release, unpacked.path());
         for file in fs::read_dir(unpacked.path().join("n1/history")).expect("it was unpacked") {
             let file = file.expect("it is listed");
@@ -223,7 +223,7 @@ async fn a_history_with_the_files_of_both_releases_is_read_whole() {
 #[tokio::test]
 async fn the_archive_and_the_saved_snapshot_of_a247ec8_restore_the_recorded_keys() {
     let mut cluster = Cluster::planned(PROGRAM, 1).await;
-    let directory = cluster.folder().to_owned();
+    let directory = cluster.directory().to_owned();
     let stored = unpack_release(OF_A247EC8, &directory);
     let revisions = stored["facts"]["archived"].as_array().expect("a list").iter();
     let points = revisions.map(|at| (format!("archive at {at}"), "archive", Some(at.to_string())));
@@ -236,7 +236,7 @@ async fn the_archive_and_the_saved_snapshot_of_a247ec8_restore_the_recorded_keys
         CommandLine::new(PROGRAM).run(&words).await.expect_exit(0);
         (cluster[0].plan.data_dir, cluster[0].plan.bootstrap) = (into.into(), String::new());
         cluster.start(0);
-        cluster[0].answers().await;
+        cluster[0].wait_until_started().await;
         cluster.leader().await;
         let keys = all_keys(cluster[0].client(), &json!("0")).await;
         assert_eq!(keys, stored["answers"][&answer], "{answer}");
@@ -246,10 +246,10 @@ async fn the_archive_and_the_saved_snapshot_of_a247ec8_restore_the_recorded_keys
 
 #[tokio::test]
 async fn the_stored_example_of_format_3_opens_with_its_users_sites_and_archive() {
-    let _place = place().await;
+    let _place = cluster_permit().await;
     let commands = CommandLine::new(PROGRAM);
-    unpack(FORMAT_3, commands.folder());
-    let path = |name: &str| commands.folder().join(name).display().to_string();
+    unpack(FORMAT_3, commands.directory());
+    let path = |name: &str| commands.directory().join(name).display().to_string();
     let archive = path("archive");
     for point in [&["--revision", "2"][..], &[]] {
         commands

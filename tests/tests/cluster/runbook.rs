@@ -63,7 +63,7 @@ async fn written(options: &str) -> (RunbookRunner, WriteHistory) {
     let history = writer.stop().await;
     for client in &clients {
         // After a linearizable read, the node has all acknowledged writes.
-        client.get("operator/serves").answer().await.expect_status(200);
+        client.get("operator/serves").response().await.expect_status(200);
     }
     (runner, history)
 }
@@ -105,7 +105,7 @@ async fn a_store_at_its_quota_takes_writes_again_when_old_keys_are_gone() {
     let mut written = 0;
     loop {
         let value = vec![b'x'; 1024 * 1024];
-        let response = client.put(&format!("old/{written}"), value).answer().await;
+        let response = client.put(&format!("old/{written}"), value).response().await;
         if response.status == 503 {
             response.expect_problem(503, "read_only");
             break;
@@ -132,7 +132,7 @@ async fn a_lost_majority_is_recovered() {
 }
 
 #[tokio::test]
-async fn a_cluster_is_measured_and_a_folder_is_moved_to_another_disk() {
+async fn a_cluster_is_measured_and_a_directory_is_moved_to_another_disk() {
     let (mut runner, history) = written("").await;
     runner.follow(&page("tuning.md")).await;
     runner.follow(&page("slow-disk.md")).await;
@@ -156,9 +156,9 @@ async fn all_nodes_are_restarted_one_after_the_other_while_clients_write() {
 
 /// Waits until the archive has everything that was written before.
 async fn archived(client: &Client) {
-    let revision = client.put("last", "1").answer().await.revision();
+    let revision = client.put("last", "1").response().await.revision();
     until("the archive of the last write", async || {
-        let state = client.request("GET", "/v1/backup").answer().await.json();
+        let state = client.request("GET", "/v1/backup").response().await.json();
         let newest = state["newest"]["revision"].as_str().and_then(|text| text.parse().ok());
         if newest.is_some_and(|newest: u64| newest >= revision) { Ok(()) } else { Err(state) }
     })
@@ -170,15 +170,15 @@ async fn keys_that_were_deleted_by_mistake_are_put_back_from_the_archive() {
     let (mut runner, _history) = written(ARCHIVED).await;
     let client = runner.client("n1");
     for number in 0..10 {
-        client.put(&format!("config/{number}"), "good").answer().await.expect_status(200);
+        client.put(&format!("config/{number}"), "good").response().await.expect_status(200);
     }
     archived(&client).await;
-    let good = client.get("config/9").answer().await.number("Mainstay-Revision");
+    let good = client.get("config/9").response().await.number("Mainstay-Revision");
     for number in 0..5 {
-        client.delete(&format!("config/{number}")).answer().await.expect_status(200);
+        client.delete(&format!("config/{number}")).response().await.expect_status(200);
     }
     let compact = serde_json::json!({ "revision": (good + 1).to_string() });
-    client.post("/v1/compact", &compact).answer().await.expect_status(200);
+    client.post("/v1/compact", &compact).response().await.expect_status(200);
     runner.replace("4711", &good.to_string());
     runner.follow(&page("deleted-keys.md")).await;
     assert_eq!(client.pairs("config/").await.len(), 10);
@@ -205,8 +205,8 @@ async fn an_archive_that_stays_unavailable_is_replaced_by_another() {
     until("the failure in the state of every node", async || {
         for name in ["n1", "n2", "n3"] {
             let client = runner.client(name);
-            client.put("more", "1").answer().await.expect_status(200);
-            let state = client.request("GET", "/v1/backup").answer().await.json();
+            client.put("more", "1").response().await.expect_status(200);
+            let state = client.request("GET", "/v1/backup").response().await.json();
             if state["trouble"].is_null() {
                 return Err(state);
             }

@@ -18,7 +18,7 @@ pub(crate) struct RunningCommand {
     process: Process,
     base: i64,
     taken: usize,
-    _folder: TempDir,
+    _directory: TempDir,
 }
 
 /// The path of `etcdctl`, if it is installed.
@@ -31,7 +31,7 @@ pub(crate) fn etcdctl() -> Result<PathBuf, String> {
 
 /// Runs a command until its end. Returns its output, and its exit code if that is not 0.
 pub(crate) async fn run(args: &[String], input: &str, base: i64) -> Vec<String> {
-    let (mut process, _folder) = start(args, input);
+    let (mut process, _directory) = start(args, input);
     let lines = finished(&mut process, base).await;
     let shows_columns = args.iter().any(|word| word == "endpoint" || word == "member");
     if !shows_columns {
@@ -46,8 +46,8 @@ pub(crate) async fn run(args: &[String], input: &str, base: i64) -> Vec<String> 
 impl RunningCommand {
     /// Starts a command.
     pub(crate) fn start(args: &[String], base: i64) -> Self {
-        let (process, folder) = start(args, "");
-        Self { process, base, taken: 0, _folder: folder }
+        let (process, directory) = start(args, "");
+        Self { process, base, taken: 0, _directory: directory }
     }
 
     /// Waits for the next `lines` lines of output.
@@ -75,7 +75,7 @@ impl RunningCommand {
 }
 
 fn start(args: &[String], input: &str) -> (Process, TempDir) {
-    let folder = tempfile::tempdir().expect("the system has a temporary folder");
+    let directory = tempfile::tempdir().expect("the system has a temporary directory");
     let (program, args) = args.split_first().expect("a command has words");
     assert_eq!(program, "etcdctl", "cases know no other command");
     let program = etcdctl().expect("whoever plays such a case has looked");
@@ -83,13 +83,13 @@ fn start(args: &[String], input: &str) -> (Process, TempDir) {
         .create_new(true)
         .read(true)
         .write(true)
-        .open(folder.path().join("in"))
-        .expect("the folder is ours");
-    file.write_all(input.as_bytes()).expect("the folder is ours");
+        .open(directory.path().join("in"))
+        .expect("the directory is ours");
+    file.write_all(input.as_bytes()).expect("the directory is ours");
     file.seek(SeekFrom::Start(0)).expect("a file can be read again");
-    let (stdout, stderr) = (folder.path().join("out"), folder.path().join("err"));
+    let (stdout, stderr) = (directory.path().join("out"), directory.path().join("err"));
     let process = Process::start_with_input(&program, args, file, &stdout, &stderr);
-    (process, folder)
+    (process, directory)
 }
 
 async fn finished(process: &mut Process, base: i64) -> Vec<String> {

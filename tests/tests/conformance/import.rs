@@ -161,7 +161,7 @@ impl Migration {
         let mut here = Cluster::planned(PROGRAM, 3).await;
         here.start_all();
         for at in 0..here.len() {
-            here[at].answers().await;
+            here[at].wait_until_started().await;
         }
         here.leader().await;
         Self { source, here, commands: CommandLine::new(PROGRAM), _alone: alone }
@@ -197,7 +197,7 @@ impl Migration {
 
     /// Executes a single step of an import through the API.
     async fn step(&self, step: Value) -> Value {
-        let response = self.here[0].client().post("/v1/cluster/import", &step).answer().await;
+        let response = self.here[0].client().post("/v1/cluster/import", &step).response().await;
         response.expect_status(200).json()
     }
 
@@ -292,7 +292,7 @@ async fn users_are_imported_with_their_passwords_and_permissions() {
         ("user/grant", json!({"user": "root", "role": "root"})),
         ("enable", json!({})),
     ] {
-        gateway.post(&format!("/v3/auth/{call}"), &request).answer().await.expect_status(200);
+        gateway.post(&format!("/v3/auth/{call}"), &request).response().await.expect_status(200);
     }
     for (args, wanted) in [
         (&[][..], "--from-user"),
@@ -357,7 +357,7 @@ async fn an_impossible_import_is_refused_before_anything_is_written() {
     let settings = json!({"value_bytes_max": "4999"});
     let client = migration.here[0].client();
     let request = client.request("PUT", "/v1/cluster/settings").json(&settings);
-    request.answer().await.expect_status(200);
+    request.response().await.expect_status(200);
     for args in [&["--dry-run"][..], &[]] {
         let refused = migration.refused(args, FAILED).await;
         assert!(refused.contains("large (a value of 5000 bytes)"), "{refused}");
@@ -366,7 +366,7 @@ async fn an_impossible_import_is_refused_before_anything_is_written() {
     assert_eq!(migration.here().all(0).await, (vec![], 1));
 
     // The cluster is not empty any more.
-    client.put("mine", "v").answer().await.expect_status(200);
+    client.put("mine", "v").response().await.expect_status(200);
     let refused = migration.refused(&[], FAILED).await;
     assert!(refused.contains("1 keys and 0 leases"), "{refused}");
 }
@@ -398,7 +398,7 @@ async fn an_interrupted_import_is_reported_and_resumes_with_the_sources_current_
     let begin = json!({"begin": {"source": id}});
     until("the import to begin", async || {
         let request = migration.here[0].client().post("/v1/cluster/import", &begin);
-        let response = request.answer().await;
+        let response = request.response().await;
         if response.status == 200 { Ok(()) } else { Err(response.text()) }
     })
     .await;
@@ -409,7 +409,7 @@ async fn an_interrupted_import_is_reported_and_resumes_with_the_sources_current_
 
     // During the import all other writes are refused, with the reason.
     let client = migration.here[2].client().clone();
-    let refused = client.put("mine", "v").answer().await;
+    let refused = client.put("mine", "v").response().await;
     let problem = refused.expect_problem(503, "read_only");
     assert!(problem.detail.contains("mainstay import-etcd"), "{problem:?}");
     until("all nodes to say so", async || {
@@ -427,7 +427,7 @@ async fn an_interrupted_import_is_reported_and_resumes_with_the_sources_current_
     let report = migration.import(&[]).await;
     migration.compare(&report).await;
     assert_eq!(migration.here().leases().await, [(0x1234, 600), (0x5678, 900)]);
-    client.put("mine", "v").answer().await.expect_status(200);
+    client.put("mine", "v").response().await.expect_status(200);
 }
 
 #[tokio::test]
@@ -436,7 +436,7 @@ async fn an_import_that_is_given_up_leaves_a_cluster_that_takes_writes() {
     let begin = json!({"begin": {"source": "77"}});
     until("the import to begin", async || {
         let request = migration.here[0].client().post("/v1/cluster/import", &begin);
-        let response = request.answer().await;
+        let response = request.response().await;
         if response.status == 200 { Ok(()) } else { Err(response.text()) }
     })
     .await;
@@ -447,7 +447,7 @@ async fn an_import_that_is_given_up_leaves_a_cluster_that_takes_writes() {
     assert!(nothing.expect_exit(FAILED).stderr.contains("no import is going on"));
     let client = migration.here[0].client();
     until("writes to be taken", async || {
-        let response = client.put("k", "v").within(Duration::from_secs(5)).answer().await;
+        let response = client.put("k", "v").within(Duration::from_secs(5)).response().await;
         if response.status == 200 { Ok(()) } else { Err(response.text()) }
     })
     .await;

@@ -37,8 +37,8 @@ leader=two members/one=running members/two=running status={\"optime\": 1}
 /// If the program fails, or its output differs.
 pub(crate) async fn check(comparison: &Comparison, python: &Path) {
     for system in comparison.systems() {
-        let folder = tempfile::tempdir().expect("the system has a temporary folder");
-        let (stdout, stderr) = (folder.path().join("out"), folder.path().join("err"));
+        let directory = tempfile::tempdir().expect("the system has a temporary directory");
+        let (stdout, stderr) = (directory.path().join("out"), directory.path().join("err"));
         let args = [PROGRAM.to_owned(), system.addresses.join(",")];
         let mut process = Process::start(python, args, &stdout, &stderr);
         let code = process.exit_code().await;

@@ -20,22 +20,25 @@ use crate::{
     system_under_test::{Etcd, SystemUnderTest},
 };
 
-/// `etcdctl` and a folder for its files.
+/// `etcdctl` and a directory for its files.
 struct SnapshotTool {
     etcdctl: PathBuf,
-    folder: TempDir,
+    directory: TempDir,
 }
 
 impl SnapshotTool {
     fn new(etcdctl: PathBuf) -> Self {
-        Self { etcdctl, folder: tempfile::tempdir().expect("the system has a temporary folder") }
+        Self {
+            etcdctl,
+            directory: tempfile::tempdir().expect("the system has a temporary directory"),
+        }
     }
 
     /// Runs `etcdctl`, which must succeed, and returns its output.
     async fn run(&self, args: &[&str]) -> String {
         // Each command needs its own files, because output is appended.
-        let folder = tempfile::tempdir().expect("the system has a temporary folder");
-        let (out, err) = (folder.path().join("out"), folder.path().join("err"));
+        let directory = tempfile::tempdir().expect("the system has a temporary directory");
+        let (out, err) = (directory.path().join("out"), directory.path().join("err"));
         let args = args.iter().map(|word| (*word).to_owned());
         let mut process = Process::start(&self.etcdctl, args, &out, &err);
         let code = process.exit_code().await;
@@ -46,7 +49,7 @@ impl SnapshotTool {
     /// Saves a snapshot of the node at `address`. Returns the file and the output of `snapshot
     /// status`.
     async fn save(&self, address: &str, name: &str) -> (PathBuf, Value) {
-        let file = self.folder.path().join(name);
+        let file = self.directory.path().join(name);
         let path = text(&file);
         self.run(&["--endpoints", address, "snapshot", "save", path]).await;
         let status = self.run(&["snapshot", "status", path, "--write-out", "json"]).await;
@@ -55,20 +58,20 @@ impl SnapshotTool {
 
     /// Starts an etcd restored from a file.
     async fn restore(&self, etcd: &Etcd, file: &Path) -> SystemUnderTest {
-        let (folder, peer) = (tempfile::tempdir().expect("a folder"), free_port());
+        let (directory, peer) = (tempfile::tempdir().expect("a directory"), free_port());
         let url = format!("http://127.0.0.1:{peer}");
-        let data = folder.path().join("data");
+        let data = directory.path().join("data");
         let cluster = format!("e1={url}");
         let args = ["snapshot", "restore", text(file), "--data-dir", text(&data)];
         let names = ["--name", "e1", "--initial-cluster", &cluster];
         let args = [&args[..], &names, &["--initial-advertise-peer-urls", &url]].concat();
         self.run(&args).await;
-        SystemUnderTest::etcd_in(etcd, folder, peer).await
+        SystemUnderTest::etcd_in(etcd, directory, peer).await
     }
 }
 
 fn text(path: &Path) -> &str {
-    path.to_str().expect("the folders of tests are text")
+    path.to_str().expect("the directories of tests are text")
 }
 
 /// Writes all kinds of data, with a compaction in between. Returns the compaction revision.

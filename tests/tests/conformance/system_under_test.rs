@@ -79,19 +79,19 @@ impl SystemUnderTest {
 
     /// Starts one node of etcd.
     pub(crate) async fn etcd(etcd: &Etcd) -> Self {
-        let folder = tempfile::tempdir().expect("the system has a temporary folder");
-        Self::etcd_in(etcd, folder, free_port()).await
+        let directory = tempfile::tempdir().expect("the system has a temporary directory");
+        Self::etcd_in(etcd, directory, free_port()).await
     }
 
-    /// Starts one node of etcd with the data below `data` in the folder, if there is any. Restored
-    /// data contains the peer port, so it must be given.
-    pub(crate) async fn etcd_in(etcd: &Etcd, folder: TempDir, peer: u16) -> Self {
+    /// Starts one node of etcd with the data below `data` in the directory, if there is any.
+    /// Restored data contains the peer port, so it must be given.
+    pub(crate) async fn etcd_in(etcd: &Etcd, directory: TempDir, peer: u16) -> Self {
         let client = free_port();
         let client_url = format!("http://127.0.0.1:{client}");
         let peer_url = format!("http://127.0.0.1:{peer}");
         let args = [
             ("--name", "e1".to_owned()),
-            ("--data-dir", folder.path().join("data").display().to_string()),
+            ("--data-dir", directory.path().join("data").display().to_string()),
             ("--listen-client-urls", client_url.clone()),
             ("--advertise-client-urls", client_url.clone()),
             ("--listen-peer-urls", peer_url.clone()),
@@ -100,7 +100,7 @@ impl SystemUnderTest {
             (etcd.version.progress_flag(), format!("{PROGRESS_INTERVAL_MS}ms")),
         ];
         let args = args.into_iter().flat_map(|(flag, value)| [flag.to_owned(), value]);
-        let log = folder.path().join("log");
+        let log = directory.path().join("log");
         let process = Process::start(&etcd.program, args, &log, &log);
         until("etcd to serve", async || {
             let response = http_client().get(format!("{client_url}/health")).send().await;
@@ -109,7 +109,7 @@ impl SystemUnderTest {
             if text.contains("\"true\"") { Ok(()) } else { Err(text) }
         })
         .await;
-        Self::new("etcd", vec![format!("127.0.0.1:{client}")], Processes::Etcd(process, folder))
+        Self::new("etcd", vec![format!("127.0.0.1:{client}")], Processes::Etcd(process, directory))
     }
 
     fn new(name: &'static str, addresses: Vec<String>, processes: Processes) -> Self {

@@ -13,12 +13,12 @@ const SOME: usize = 200;
 async fn nodes_with_a_share_of_a_processor_keep_their_leader_and_take_writes() {
     let mut cluster = Cluster::three(PROGRAM).await;
     let leader = cluster.leader().await;
-    let term = cluster[leader].client().get("none").answer().await.number("Mainstay-Term");
+    let term = cluster[leader].client().get("none").response().await.number("Mainstay-Term");
     let writer = BackgroundWriter::start(&cluster.clients(), "load", 6);
     let throttles: Vec<_> =
         (0..3).map(|at| CpuThrottle::to_percent(cluster[at].process().id(), SHARE)).collect();
     writer.acknowledges(SOME).await;
-    let now = cluster[leader].client().get("none").answer().await.number("Mainstay-Term");
+    let now = cluster[leader].client().get("none").response().await.number("Mainstay-Term");
     drop(throttles);
     let history = writer.stop().await;
     for client in cluster.clients() {

@@ -30,7 +30,7 @@ async fn surplus_clients_are_refused_and_the_log_keeps_its_descriptors() {
     let refused = loop {
         assert!(clients.len() < FILES, "more clients than files");
         let newcomer = Client::new(client.url());
-        let response = newcomer.get("harness/serves").answer().await;
+        let response = newcomer.get("harness/serves").response().await;
         if response.status != 200 {
             break response;
         }
@@ -44,7 +44,7 @@ async fn surplus_clients_are_refused_and_the_log_keeps_its_descriptors() {
     // Existing clients are not affected.
     for number in 0..VALUES {
         let put = client.put(&format!("k{}", number % 4), vec![b'v'; VALUE_BYTES]);
-        put.answer().await.expect_status(200);
+        put.response().await.expect_status(200);
     }
     drop(clients);
     let newcomer = Client::new(client.url());
@@ -63,7 +63,7 @@ async fn a_soft_limit_that_is_low_by_default_is_raised_at_the_start() {
     let mut clients = Vec::new();
     for _client in 0..FILES + 50 {
         let client = Client::new(cluster[0].client().url());
-        client.get("harness/serves").answer().await.expect_status(200);
+        client.get("harness/serves").response().await.expect_status(200);
         // The client keeps its connection open.
         clients.push(client);
     }

@@ -38,7 +38,7 @@ async fn fill(client: &Client, prefix: &str, more: &Value) {
                     json!({ "put": put })
                 });
                 let txn = json!({ "success": puts.collect::<Vec<_>>() });
-                client.post("/v1/txn", &txn).answer().await.expect_status(200);
+                client.post("/v1/txn", &txn).response().await.expect_status(200);
             }
         });
     }
@@ -59,7 +59,7 @@ impl LatencyProbe {
             let mut longest = Duration::ZERO;
             while !stopped.load(Ordering::Relaxed) {
                 let began = Instant::now();
-                request().answer().await.expect_status(200);
+                request().response().await.expect_status(200);
                 longest = longest.max(began.elapsed());
             }
             longest
@@ -83,7 +83,7 @@ async fn beside_others(client: &Client, command: Request) -> Response {
     let other = client.clone();
     let prober = LatencyProbe::start(move || other.request("GET", "/health/live"));
     let began = Instant::now();
-    let response = command.answer().await;
+    let response = command.response().await;
     let took = began.elapsed();
     let (write, probe) = (writer.waited_at_most().await, prober.waited_at_most().await);
     assert!(probe < took * 4 / 5, "nothing was answered for {probe:?} of {took:?}");
@@ -96,7 +96,7 @@ async fn a_delete_and_a_lease_of_very_many_keys_keep_no_node_from_responding() {
     let cluster = Cluster::three(PROGRAM).await;
     let leader = cluster.leader().await;
     let client = cluster[leader].client();
-    let term = client.get("none").answer().await.number("Mainstay-Term");
+    let term = client.get("none").response().await.number("Mainstay-Term");
     let lease = client.grant_lease(3_600_000).await;
     fill(client, "deleted/", &json!({})).await;
     fill(client, "leased/", &json!({ "lease": lease })).await;
@@ -106,6 +106,6 @@ async fn a_delete_and_a_lease_of_very_many_keys_keep_no_node_from_responding() {
     assert_eq!(deleted["operations"][0]["delete"]["deleted"], KEYS.to_string());
     beside_others(client, client.request("DELETE", &format!("/v1/leases/{lease}"))).await;
     assert!(client.pairs("leased/").await.is_empty(), "keys outlive their lease");
-    let now = client.get("none").answer().await.number("Mainstay-Term");
+    let now = client.get("none").response().await.number("Mainstay-Term");
     assert_eq!(now, term, "the leader lost its title");
 }

@@ -25,8 +25,8 @@ async fn logging_to(log: &Path) -> Cluster {
 async fn logs_and_writes(cluster: &Cluster) {
     let client = cluster[0].client();
     for number in 0..SNAPSHOTS {
-        client.put("k", number.to_string()).answer().await.expect_status(200);
-        client.request("POST", "/v1/cluster/snapshot").answer().await.expect_status(200);
+        client.put("k", number.to_string()).response().await.expect_status(200);
+        client.request("POST", "/v1/cluster/snapshot").response().await.expect_status(200);
     }
 }
 
@@ -37,8 +37,8 @@ async fn ends_in_good_order(mut cluster: Cluster) {
 
 #[tokio::test]
 async fn a_node_goes_on_when_the_reader_of_its_log_has_gone() {
-    let folder = tempfile::tempdir().expect("the system has a temporary folder");
-    let mut pipe = LogPipe::make(&folder.path().join("log"));
+    let directory = tempfile::tempdir().expect("the system has a temporary directory");
+    let mut pipe = LogPipe::make(&directory.path().join("log"));
     let cluster = logging_to(pipe.path()).await;
     assert!(pipe.read().contains("n1"), "it logs to the pipe");
     drop(pipe);
@@ -48,8 +48,8 @@ async fn a_node_goes_on_when_the_reader_of_its_log_has_gone() {
 
 #[tokio::test]
 async fn an_unread_log_pipe_does_not_block_the_node_and_loses_no_lines() {
-    let folder = tempfile::tempdir().expect("the system has a temporary folder");
-    let mut pipe = LogPipe::make(&folder.path().join("log"));
+    let directory = tempfile::tempdir().expect("the system has a temporary directory");
+    let mut pipe = LogPipe::make(&directory.path().join("log"));
     let cluster = logging_to(pipe.path()).await;
     pipe.fill();
     logs_and_writes(&cluster).await;

@@ -18,6 +18,6 @@ async fn a_store_reaches_its_quota_before_the_process_is_out_of_memory() {
     assert!(written > 16, "next to nothing fits: {problem:?}");
     assert!(problem.detail.contains("quota"), "{problem:?}");
     assert!(cluster[0].process().ended().is_none(), "the node ended");
-    client.get("k0").answer().await.expect_status(200);
-    client.delete("k0").answer().await.expect_status(200);
+    client.get("k0").response().await.expect_status(200);
+    client.delete("k0").response().await.expect_status(200);
 }

@@ -225,7 +225,7 @@ async fn a_large_request_without_a_user_is_refused_for_that_reason() {
         let path = format!("/v3/auth/{path}");
         // A new cluster takes users once it has raised its format.
         until(&path, async || {
-            let response = client.post(&path, &request).answer().await;
+            let response = client.post(&path, &request).response().await;
             if response.status == 200 { Ok(()) } else { Err(response.text()) }
         })
         .await;

@@ -15,7 +15,7 @@ const VALUE_BYTES: usize = 1024 * 1024;
 pub(crate) async fn fill(client: &Client, prefix: &str, values_max: usize) -> (usize, Problem) {
     for number in 0..values_max {
         let put = client.put(&format!("{prefix}{number}"), vec![b'v'; VALUE_BYTES]);
-        let response = put.answer().await;
+        let response = put.response().await;
         if response.status != 200 {
             return (number, response.expect_problem(503, "read_only"));
         }
@@ -26,8 +26,8 @@ pub(crate) async fn fill(client: &Client, prefix: &str, values_max: usize) -> (u
 #[tokio::test]
 async fn a_disk_full_of_own_data_takes_deletes_and_then_writes_again() {
     let Some(disk) = or_skip(SmallDisk::mount(DISK_MIB)) else { return };
-    let folder = tempfile::tempdir().expect("the system has a temporary folder");
-    let mut cluster = Cluster::planned_in(PROGRAM, 1, folder, disk.path()).await;
+    let directory = tempfile::tempdir().expect("the system has a temporary directory");
+    let mut cluster = Cluster::planned_in(PROGRAM, 1, directory, disk.path()).await;
     // The quota is far above the size of the disk, so that only the disk limits the store.
     cluster[0].plan.extra.extend(["--quota-bytes", "8589934592"].map(str::to_owned));
     cluster.start_all();
@@ -42,13 +42,13 @@ async fn a_disk_full_of_own_data_takes_deletes_and_then_writes_again() {
         assert!(problem.detail.contains(word), "{problem:?}");
     }
     for number in 0..written {
-        client.delete(&format!("old/{number}")).answer().await.expect_status(200);
+        client.delete(&format!("old/{number}")).response().await.expect_status(200);
     }
-    let now = client.get("harness/serves").answer().await.number("Mainstay-Revision");
+    let now = client.get("harness/serves").response().await.number("Mainstay-Revision");
     let compact = json!({ "revision": now.to_string() });
-    client.post("/v1/compact", &compact).answer().await.expect_status(200);
+    client.post("/v1/compact", &compact).response().await.expect_status(200);
     until("a write into the room that was given back", async || {
-        let response = client.put("new", vec![b'v'; VALUE_BYTES]).answer().await;
+        let response = client.put("new", vec![b'v'; VALUE_BYTES]).response().await;
         if response.status == 200 { Ok(()) } else { Err(response.text()) }
     })
     .await;

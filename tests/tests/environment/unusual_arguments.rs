@@ -39,7 +39,7 @@ async fn an_empty_variable_counts_as_one_that_is_not_set_and_a_flag_wins_over_al
     ] {
         let words = [variable, PROGRAM, "put", "k", variable, "--endpoints", &url];
         commands.run(&words).await.expect_exit(0);
-        let read = cluster[0].client().get("k").answer().await;
+        let read = cluster[0].client().get("k").response().await;
         assert_eq!(read.expect_status(200).text(), variable);
     }
 }
@@ -48,7 +48,7 @@ async fn an_empty_variable_counts_as_one_that_is_not_set_and_a_flag_wins_over_al
 async fn a_transaction_in_a_file_is_read_as_editors_and_programs_write_it() {
     let cluster = Cluster::one(PROGRAM).await;
     let commands = CommandLine::new(PROGRAM);
-    let file = commands.folder().join("transaction.json");
+    let file = commands.directory().join("transaction.json");
     let url = cluster[0].plan.url();
     let put = r#""success":[{"put":{"key":"YQ==","value":"MQ=="}}]"#;
     let compare = r#""key":"YQ==","target":"version","relation":"equal","operand":0"#;
@@ -57,27 +57,27 @@ async fn a_transaction_in_a_file_is_read_as_editors_and_programs_write_it() {
         format!("\u{feff}{{{put}}}"),
         format!("{{\"compares\":[{{{compare}}}],{put}}}"),
     ] {
-        fs::write(&file, &text).expect("the folder is ours");
+        fs::write(&file, &text).expect("the directory is ours");
         let words = ["txn", file.to_str().expect("a plain name"), "--endpoints", &url];
         commands.run(&words).await.expect_exit(0);
-        assert_eq!(cluster[0].client().get("a").answer().await.expect_status(200).text(), "1");
-        cluster[0].client().delete("a").answer().await.expect_status(200);
+        assert_eq!(cluster[0].client().get("a").response().await.expect_status(200).text(), "1");
+        cluster[0].client().delete("a").response().await.expect_status(200);
     }
 }
 
 #[tokio::test]
 async fn a_value_that_would_be_misinterpreted_is_refused_with_the_correct_form() {
     let commands = CommandLine::new(PROGRAM);
-    let file = commands.folder().join("mainstay.toml");
+    let file = commands.directory().join("mainstay.toml");
     let path = file.to_str().expect("a plain name");
     for (line, words) in [
-        // These values could be misinterpreted as the name of a folder, the name of a crate, and a
-        // client URL.
+        // These values could be misinterpreted as the name of a directory, the name of a crate, and
+        // a client URL.
         (r#"data_dir = "~/mainstay""#, ["data_dir", "write the whole path"]),
         (r#"log = "verbose""#, ["log", "the levels are"]),
         (r#"advertise_client_urls = ["ftp://n1:2379"]"#, ["client URL", "http://host:port"]),
     ] {
-        fs::write(&file, format!("name = \"n1\"\n{line}\n")).expect("the folder is ours");
+        fs::write(&file, format!("name = \"n1\"\n{line}\n")).expect("the directory is ours");
         let finished = commands.run(&["serve", "--config", path]).await;
         for word in words {
             assert!(finished.expect_exit(2).stderr.contains(word), "{}", finished.stderr);

@@ -19,7 +19,7 @@ fn address(cluster: &Cluster) -> &str {
 
 /// Calls the JSON gateway.
 async fn gateway(client: &Client, path: &str, request: &Value) -> Value {
-    client.post(path, request).answer().await.expect_status(200).json()
+    client.post(path, request).response().await.expect_status(200).json()
 }
 
 #[tokio::test]
@@ -47,7 +47,7 @@ async fn a_compressed_request_is_understood() {
     let path = "/etcdserverpb.KV/Put";
     let call = Call { path, authority: address, message: &ZIPPED_PUT, gzip: true };
     call.make(address).await.expect("is answered");
-    let written = cluster[0].client().get("zipped").answer().await;
+    let written = cluster[0].client().get("zipped").response().await;
     assert_eq!(written.expect_status(200).text(), "yes");
 }
 
@@ -59,8 +59,8 @@ async fn base64_in_lines_is_read_by_the_gateway() {
     for (value, end) in [("aGVs\nbG8=\n", "\n"), ("aGVs\r\nbG8=\r\n", "\r\n")] {
         let put = json!({ "key": format!("aw=={end}"), "value": value });
         gateway(client, "/v3/kv/put", &put).await;
-        assert_eq!(client.get("k").answer().await.expect_status(200).text(), "hello");
-        client.delete("k").answer().await.expect_status(200);
+        assert_eq!(client.get("k").response().await.expect_status(200).text(), "hello");
+        client.delete("k").response().await.expect_status(200);
     }
 }
 
@@ -77,5 +77,5 @@ async fn an_alarm_that_a_client_raises_stays_until_one_clears_it() {
     assert_eq!(alarm("GET").await[0]["alarm"], "NOSPACE");
     alarm("DEACTIVATE").await;
     assert_eq!(alarm("GET").await, Value::Null);
-    client.put("k", "v").answer().await.expect_status(200);
+    client.put("k", "v").response().await.expect_status(200);
 }

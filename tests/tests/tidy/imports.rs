@@ -37,9 +37,9 @@ const LAYERS: &[&[&str]] = &[
 #[test]
 fn no_circle_of_imports_leaves_a_module() {
     for manifest in manifests() {
-        let folder = manifest.with_file_name("src");
-        let circles = in_circles(imports(&folder));
-        assert!(circles.is_empty(), "{} has circles of imports: {circles:?}", relative(&folder));
+        let directory = manifest.with_file_name("src");
+        let circles = in_circles(imports(&directory));
+        assert!(circles.is_empty(), "{} has circles of imports: {circles:?}", relative(&directory));
     }
 }
 
@@ -65,12 +65,13 @@ fn the_layers_of_consensus_import_downwards_only() {
     }
 }
 
-/// The imports of the crate whose sources are in `folder`, without those of its unit tests. A name
-/// that the root re-exports counts for the module that defines it.
-fn imports(folder: &Path) -> Imports {
+/// The imports of the crate whose sources are in `directory`, without those of its unit tests. A
+/// name that the root re-exports counts for the module that defines it.
+fn imports(directory: &Path) -> Imports {
     let mut named = Imports::new();
-    for file in walk(folder) {
-        let path = file.strip_prefix(folder).expect("it lies in the folder").to_string_lossy();
+    for file in walk(directory) {
+        let path =
+            file.strip_prefix(directory).expect("it lies in the directory").to_string_lossy();
         let Some(path) = path.strip_suffix(".rs").filter(|path| !path.ends_with("tests")) else {
             continue;
         };
@@ -83,7 +84,7 @@ fn imports(folder: &Path) -> Imports {
         named.entry(module.to_owned()).or_default().extend(modules_named(&code));
     }
     named.retain(|module, _named| module != "lib" && module != "main");
-    let lib = code(&folder.join("lib.rs"));
+    let lib = code(&directory.join("lib.rs"));
     let exports: Vec<Vec<&str>> = lib
         .split("use ")
         .skip(1)

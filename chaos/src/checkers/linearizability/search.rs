@@ -7,9 +7,9 @@
 //! invocation, or never.
 //!
 //! Two optimizations limit the search. Responses contain the store's revision, which determines the
-//! order of those calls ([`CallInterval::rank`]). And the search tracks a set of possible states, so an
-//! unknown, for example whether a lease ended before the call, adds a state instead of a branch. If
-//! the search exceeds its number of steps, the result is unknown.
+//! order of those calls ([`CallInterval::rank`]). And the search tracks a set of possible states,
+//! so an unknown, for example whether a lease ended before the call, adds a state instead of a
+//! branch. If the search exceeds its number of steps, the result is unknown.
 //!
 //! Keys and values are known only to the model.
 

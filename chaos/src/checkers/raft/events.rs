@@ -1,11 +1,11 @@
 //! The events and states that the simulation reports for each node.
 //!
-//! [`ObservedRaftState`] is cheap and may be reported after every simulated step; an unchanged state costs
-//! one comparison. [`NodeEvent`]s are reported in the order in which they happened on the node,
-//! before the acknowledgements that depend on them.
+//! [`ObservedRaftState`] is cheap and may be reported after every simulated step; an unchanged
+//! state costs one comparison. [`NodeEvent`]s are reported in the order in which they happened on
+//! the node, before the acknowledgements that depend on them.
 //!
 //! Nodes are numbered from 0 by the simulation. A number identifies a host, and stays the same if
-//! the data folder and thus the node id changes.
+//! the data directory and thus the node id changes.
 
 use std::collections::BTreeSet;
 
@@ -87,7 +87,7 @@ impl MembershipConfig {
 pub enum NodeEvent {
     /// The process started and read its disk.
     Started {
-        /// The node id in its data folder; a new folder gets a new one.
+        /// The node id in its data directory; a new directory gets a new one.
         identity: u64,
         /// The persisted vote.
         vote: Option<Vote>,

@@ -15,7 +15,7 @@ use crate::{
 /// The known state of one node.
 #[derive(Debug, Default)]
 pub(super) struct NodeChecker {
-    /// The node id in its data folder.
+    /// The node id in its data directory.
     pub(super) identity: Option<u64>,
     /// The last reported state of the running process.
     pub(super) state: Option<ObservedRaftState>,

@@ -14,8 +14,8 @@ const fn mark(index: u64, term: u64) -> EntryDigest {
     EntryDigest { index, term, hash: 100 * term + index }
 }
 
-fn state(role: Role, term: u64, committed: u64) -> NodeState {
-    NodeState {
+fn state(role: Role, term: u64, committed: u64) -> ObservedRaftState {
+    ObservedRaftState {
         role,
         term,
         last: Some(committed.max(3)),
@@ -63,7 +63,7 @@ impl Fixture {
         voters: &[&[u64]],
         learners: &[u64],
     ) {
-        let configuration = Configuration {
+        let configuration = MembershipConfig {
             voters: voters.iter().map(|set| set.iter().copied().collect()).collect(),
             learners: learners.iter().copied().collect(),
         };
@@ -71,7 +71,7 @@ impl Fixture {
     }
 
     /// Reports the state of a node. A leader gets the votes of all three nodes.
-    fn observe_state(&mut self, node: u32, state: NodeState) {
+    fn observe_state(&mut self, node: u32, state: ObservedRaftState) {
         if state.role == Role::Leader {
             for id in 0..3 {
                 self.cluster.members.vote(state.term, node, id);
@@ -147,7 +147,7 @@ fn a_log_being_replaced_by_a_snapshot_is_not_compared_with_committed_entries() {
         let now = state(Role::Follower, 1, 3);
         fixture.observe_state(
             2,
-            NodeState { snapshot: Some(snapshot), applied: Some(applied), ..now },
+            ObservedRaftState { snapshot: Some(snapshot), applied: Some(applied), ..now },
         );
         fixture.rules()
     };
@@ -372,7 +372,7 @@ fn applied_positions_may_go_back_with_a_restart_and_terms_may_not() {
 #[test]
 fn positions_out_of_order_are_found() {
     let mut fixture = Fixture::settled();
-    let applied_too_far = NodeState { applied: Some(4), ..state(Role::Leader, 1, 3) };
+    let applied_too_far = ObservedRaftState { applied: Some(4), ..state(Role::Leader, 1, 3) };
     fixture.observe_state(0, applied_too_far);
     assert_eq!(fixture.rules(), [Rule::PositionOrder]);
 }
@@ -386,7 +386,7 @@ fn a_snapshot_may_be_ahead_of_the_store_only_on_a_non_leader_and_if_committed() 
     ] {
         let mut fixture = Fixture::settled();
         let before_it_is_taken_over =
-            NodeState { applied: Some(1), snapshot: Some(snapshot), ..state(role, 2, 1) };
+            ObservedRaftState { applied: Some(1), snapshot: Some(snapshot), ..state(role, 2, 1) };
         fixture.observe_state(1, before_it_is_taken_over);
         assert_eq!(fixture.rules(), rules, "{role:?} {snapshot}");
     }

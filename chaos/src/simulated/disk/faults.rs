@@ -27,7 +27,7 @@ pub struct DiskFaults {
     pub refuses_files: bool,
     /// How many of the next writes and syncs fail with a temporary error.
     pub transient_failures: u32,
-    /// The capacity of the folder in bytes.
+    /// The capacity of the directory in bytes.
     pub capacity_bytes: u64,
 }
 

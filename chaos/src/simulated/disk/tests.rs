@@ -15,7 +15,7 @@ async fn write_synced(handle: &Arc<dyn Disk>, name: &str, text: &'static [u8]) {
     let file = handle.create(name).await.expect("creates");
     handle.write_at(file, 0, Bytes::from_static(text)).await.expect("writes");
     handle.sync_data(file).await.expect("syncs");
-    handle.sync_directory().await.expect("syncs the folder");
+    handle.sync_directory().await.expect("syncs the directory");
 }
 
 async fn read(handle: &Arc<dyn Disk>, name: &str) -> io::Result<Bytes> {
@@ -43,7 +43,7 @@ async fn synced_data_survives_a_power_loss() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_name_without_a_sync_of_the_folder_may_be_lost_with_its_synced_content() {
+async fn a_name_without_a_sync_of_the_directory_may_be_lost_with_its_synced_content() {
     let mut lost = false;
     for seed in 0..50 {
         let disk = SimulatedDisk::new(seed, 1, Trace::default());

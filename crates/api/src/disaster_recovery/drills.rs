@@ -12,7 +12,7 @@ pub struct Drills {
     pub drills: Vec<Drill>,
 }
 
-/// One restore into a scratch folder.
+/// One restore into a scratch directory.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
@@ -37,7 +37,7 @@ pub struct Drill {
     pub error: Option<String>,
 }
 
-/// The answer to a request for a drill.
+/// The response to a request for a drill.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct DrillStarted {

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::encoding::{As, Decimal};
 
-/// What a node uses of its resources, and their limits. Rates follow from two answers.
+/// What a node uses of its resources, and their limits. Rates follow from two responses.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Capacity {

@@ -56,11 +56,11 @@ pub struct Leases {
     pub leases: Vec<u64>,
 }
 
-/// An answer with the store's revision.
+/// A response with the store's revision.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "{T}AtRevision"))]
 pub struct AtRevision<T> {
-    /// The answer.
+    /// The response.
     #[serde(flatten)]
     pub answer: T,
     /// The store's revision.

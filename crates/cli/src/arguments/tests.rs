@@ -272,9 +272,9 @@ fn an_invalid_command_line_is_a_usage_error() {
 }
 
 /// Flags without an environment variable: those that widen a delete, since a forgotten variable
-/// would delete too much; those that determine what a recovery does and on which folder; those that
-/// determine the kind of a membership change or of an import; those of a restore. The flags of `serve` are missing too,
-/// because the node reads their variables itself.
+/// would delete too much; those that determine what a recovery does and on which directory; those
+/// that determine the kind of a membership change or of an import; those of a restore. The flags of
+/// `serve` are missing too, because the node reads their variables itself.
 const NOT_IN_ENVIRONMENT: [&str; 51] = [
     "del --prefix",
     "del --all",

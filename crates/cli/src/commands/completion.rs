@@ -5,7 +5,7 @@ use std::io::Write;
 use clap::Args;
 use clap_complete::Shell;
 
-use crate::{exit::Exit, output::stdio::Screen};
+use crate::{exit::Exit, output::stdio::BufferedStdout};
 
 #[derive(Debug, Args)]
 pub(crate) struct CompletionArguments {
@@ -16,7 +16,7 @@ pub(crate) struct CompletionArguments {
 pub(crate) fn run(arguments: &CompletionArguments, mut all: clap::Command) -> anyhow::Result<Exit> {
     let mut script = Vec::new();
     clap_complete::generate(arguments.shell, &mut all, "mainstay", &mut script);
-    let mut screen = Screen::new();
+    let mut screen = BufferedStdout::new();
     screen.write_all(&script)?;
     screen.finish()?;
     Ok(Exit::Done)

@@ -8,7 +8,7 @@ use mainstay_node::{Config, Options};
 
 use crate::{
     exit::{Exit, UsageError},
-    output::{stdio, stdio::Screen},
+    output::{stdio, stdio::BufferedStdout},
 };
 
 #[derive(Debug, Args)]
@@ -31,7 +31,7 @@ enum ConfigCommand {
 pub(crate) fn run(arguments: &ConfigArguments) -> anyhow::Result<Exit> {
     match &arguments.command {
         ConfigCommand::Init => {
-            let mut screen = Screen::new();
+            let mut screen = BufferedStdout::new();
             screen.write_all(template().as_bytes())?;
             screen.finish()?;
         }

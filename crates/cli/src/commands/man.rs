@@ -9,12 +9,12 @@ use crate::exit::Exit;
 
 #[derive(Debug, Args)]
 pub(crate) struct ManArguments {
-    /// An existing folder for mainstay.1, mainstay-get.1 and so on
-    folder: PathBuf,
+    /// An existing directory for mainstay.1, mainstay-get.1 and so on
+    directory: PathBuf,
 }
 
 pub(crate) fn run(arguments: &ManArguments, all: clap::Command) -> anyhow::Result<Exit> {
-    clap_mangen::generate_to(all, &arguments.folder)
-        .with_context(|| format!("write manual pages to {}", arguments.folder.display()))?;
+    clap_mangen::generate_to(all, &arguments.directory)
+        .with_context(|| format!("write manual pages to {}", arguments.directory.display()))?;
     Ok(Exit::Done)
 }

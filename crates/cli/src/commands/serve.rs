@@ -52,7 +52,7 @@ pub(crate) fn run(arguments: ServeArguments) -> anyhow::Result<Exit> {
         ExitReason::Requested => Ok(Exit::Done),
         ExitReason::Removed => {
             note(
-                "the cluster removed this node; its data folder is of no use any more, and with an \
+                "the cluster removed this node; its data directory is of no use any more, and with an \
                  empty one and --join it can join again as a new node; with both --bootstrap and \
                  --join, starting it again is enough",
             );
@@ -158,8 +158,8 @@ mod tests {
 
     #[test]
     fn flags_override_the_environment_which_overrides_the_file() {
-        let folder = tempfile::tempdir().expect("a temporary folder");
-        let file = folder.path().join("mainstay.toml");
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let file = directory.path().join("mainstay.toml");
         let text = "name = \"of-file\"\nzone = \"of-file\"\nsite = \"of-file\"\n";
         std::fs::write(&file, text).expect("written");
         let path = file.to_str().expect("text");
@@ -174,8 +174,8 @@ mod tests {
 
     #[test]
     fn an_invalid_file_is_reported_with_line_and_key() {
-        let folder = tempfile::tempdir().expect("a temporary folder");
-        let file = folder.path().join("mainstay.toml");
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let file = directory.path().join("mainstay.toml");
         std::fs::write(&file, "name = \"n1\"\nnmae = \"n2\"\n").expect("written");
         let arguments = parse(&["--config", file.to_str().expect("text")]);
         let error = resolve(arguments, variables(&[])).expect_err("an unknown key").to_string();

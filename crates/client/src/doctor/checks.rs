@@ -16,7 +16,7 @@ use certificates::certificates;
 use encryption::encryption;
 use mainstay_world::whole_ms;
 
-use super::{ClusterProbe, Finding, Told};
+use super::{ClusterProbe, Finding, NodeObservation};
 use crate::{Cluster, FormatReport, Member};
 
 /// Syncs above this make writes slow.
@@ -50,14 +50,14 @@ const ELECTIONS_WARN: usize = 4;
 const ELECTIONS_SPAN: Duration = Duration::from_secs(15 * 60);
 
 /// The name of a node in the findings.
-fn name(status: &Told) -> String {
+fn name(status: &NodeObservation) -> String {
     status.node.name.clone().unwrap_or_else(|| status.node.id.to_string())
 }
 
 /// Runs all checks.
 pub(super) fn judge(examined: &ClusterProbe) -> Vec<Finding> {
-    let status: Vec<&Told> =
-        examined.asked.iter().filter_map(|asked| asked.told.as_ref().ok()).collect();
+    let status: Vec<&NodeObservation> =
+        examined.probes.iter().filter_map(|asked| asked.observation.as_ref().ok()).collect();
     let mut findings = reach(examined, &status);
     if status.is_empty() {
         return findings;
@@ -85,10 +85,10 @@ pub(super) fn judge(examined: &ClusterProbe) -> Vec<Finding> {
 }
 
 /// Which nodes respond.
-fn reach(examined: &ClusterProbe, status: &[&Told]) -> Vec<Finding> {
+fn reach(examined: &ClusterProbe, status: &[&NodeObservation]) -> Vec<Finding> {
     let mut findings = Vec::new();
-    for asked in &examined.asked {
-        match &asked.told {
+    for asked in &examined.probes {
+        match &asked.observation {
             Ok(status) => {
                 findings.push(Finding::ok(
                     "reach",
@@ -106,7 +106,7 @@ fn reach(examined: &ClusterProbe, status: &[&Told]) -> Vec<Finding> {
     }
     let responded: BTreeSet<u64> = status.iter().map(|status| status.node.id).collect();
     let addresses: BTreeSet<String> =
-        examined.asked.iter().map(|asked| asked.endpoint.clone()).collect();
+        examined.probes.iter().map(|asked| asked.endpoint.clone()).collect();
     let mut silent: Vec<&Member> = status
         .iter()
         .flat_map(|status| &status.cluster.members)
@@ -126,7 +126,7 @@ fn reach(examined: &ClusterProbe, status: &[&Told]) -> Vec<Finding> {
     findings
 }
 
-fn one_cluster(status: &[&Told]) -> Finding {
+fn one_cluster(status: &[&NodeObservation]) -> Finding {
     // Members differ in their epoch while the sites change roles.
     let mut clusters = BTreeMap::new();
     for status in status {
@@ -152,7 +152,7 @@ fn one_cluster(status: &[&Told]) -> Finding {
     }
 }
 
-fn quorum(status: &[&Told]) -> Finding {
+fn quorum(status: &[&NodeObservation]) -> Finding {
     let best =
         status.iter().max_by_key(|status| (status.cluster.leader.is_some(), status.cluster.term));
     let Some(cluster) = best.map(|status| &status.cluster) else {
@@ -170,7 +170,7 @@ fn quorum(status: &[&Told]) -> Finding {
             "quorum",
             "-",
             format!("{found}; there is no leader with a quorum"),
-            "start the missing nodes; if their folders are lost, docs/runbook/lost-quorum.md",
+            "start the missing nodes; if their directories are lost, docs/runbook/lost-quorum.md",
         ),
         (Some(_), 0) => Finding::warn(
             "quorum",
@@ -182,7 +182,7 @@ fn quorum(status: &[&Told]) -> Finding {
     }
 }
 
-fn versions(status: &[&Told]) -> Finding {
+fn versions(status: &[&NodeObservation]) -> Finding {
     let versions: BTreeSet<&str> =
         status.iter().map(|status| status.node.version.as_str()).collect();
     let found = versions.into_iter().collect::<Vec<_>>();
@@ -198,8 +198,8 @@ fn versions(status: &[&Told]) -> Finding {
 }
 
 /// Whether every node supports the format in force, and which nodes prevent a newer one.
-fn formats(status: &[&Told]) -> Option<Finding> {
-    let known: Vec<(&Told, &FormatReport)> =
+fn formats(status: &[&NodeObservation]) -> Option<Finding> {
+    let known: Vec<(&NodeObservation, &FormatReport)> =
         status.iter().filter_map(|status| Some((*status, status.node.formats.as_ref()?))).collect();
     let in_force = known.iter().map(|(_told, formats)| formats.in_force).max()?;
     let behind: Vec<String> = known
@@ -241,7 +241,7 @@ fn formats(status: &[&Told]) -> Option<Finding> {
 
 /// The minimum difference between the wall clocks of the nodes, given the error of each
 /// measurement.
-fn clocks(status: &[&Told]) -> Finding {
+fn clocks(status: &[&NodeObservation]) -> Finding {
     let mut apart_ms = 0;
     let mut who = None;
     for one in status {
@@ -271,7 +271,7 @@ fn clocks(status: &[&Told]) -> Finding {
 }
 
 /// Elections in the last 15 minutes that neither an operator nor a shutdown caused.
-fn elections(status: &[&Told], now_ms: u64) -> Finding {
+fn elections(status: &[&NodeObservation], now_ms: u64) -> Finding {
     let span_ms = whole_ms(ELECTIONS_SPAN);
     let recent = status.iter().filter_map(|status| status.detector.as_ref()).map(|detector| {
         let counts = |election: &&crate::Election| {
@@ -291,11 +291,11 @@ fn elections(status: &[&Told], now_ms: u64) -> Finding {
 }
 
 /// Whether the node serves writes, and if not, why.
-fn serving(status: &Told) -> Vec<Finding> {
+fn serving(status: &NodeObservation) -> Vec<Finding> {
     let node = &status.cluster.node;
     let mut findings = Vec::new();
     if let Some(trouble) = &node.trouble {
-        let remedy = "for a new folder, let it join again as a new member, \
+        let remedy = "for a new directory, let it join again as a new member, \
             docs/runbook/wiped-node.md; for another version, docs/runbook/rolling-upgrade.md";
         findings.push(Finding::fail("serving", &name(status), trouble.clone(), remedy));
     }
@@ -328,7 +328,9 @@ fn serving(status: &Told) -> Vec<Finding> {
                 "delete what is not needed, then compact, or raise quota_bytes; \
                  docs/runbook/full-disk.md"
             }
-            "storage_failed" => "restart the node; if it fails again, replace its disk and folder",
+            "storage_failed" => {
+                "restart the node; if it fails again, replace its disk and directory"
+            }
             "no_quorum" => "see quorum above",
             "import" => "repeat mainstay import-etcd to go on with it, or --abandon it",
             "disaster_recovery" => "write at the site that has the title",
@@ -343,9 +345,9 @@ fn serving(status: &Told) -> Vec<Finding> {
     findings
 }
 
-fn sync(status: &Told) -> Finding {
+fn sync(status: &NodeObservation) -> Finding {
     let disk = &status.node.disk;
-    let remedy = "give the data folder a faster disk of its own; docs/runbook/slow-disk.md";
+    let remedy = "give the data directory a faster disk of its own; docs/runbook/slow-disk.md";
     if disk.oldest_sync_ms >= STALL_MS_FAIL {
         let found = format!("its disk has not answered for {:.0} ms", disk.oldest_sync_ms);
         return Finding::fail("sync", &name(status), found, remedy);
@@ -363,9 +365,9 @@ fn sync(status: &Told) -> Finding {
     }
 }
 
-fn space(status: &Told) -> Finding {
+fn space(status: &NodeObservation) -> Finding {
     let disk = &status.node.disk;
-    let remedy = "make room, or move the folder to a larger disk; docs/runbook/full-disk.md";
+    let remedy = "make room, or move the directory to a larger disk; docs/runbook/full-disk.md";
     let Some(free_bytes) = disk.free_bytes else {
         let found = "the disk does not say how much is free".to_owned();
         return Finding::warn("disk", &name(status), found, remedy);
@@ -382,7 +384,7 @@ fn space(status: &Told) -> Finding {
     }
 }
 
-fn quota(status: &Told) -> Finding {
+fn quota(status: &NodeObservation) -> Finding {
     let store = &status.node.store;
     let percent = store.bytes.saturating_mul(100) / store.quota_bytes.max(1);
     let found = format!("{percent} % of {} MiB, {} keys", store.quota_bytes >> 20, store.keys);
@@ -397,7 +399,7 @@ fn quota(status: &Told) -> Finding {
     }
 }
 
-fn scheduling(status: &Told) -> Finding {
+fn scheduling(status: &NodeObservation) -> Finding {
     let late_ms = status.detector.as_ref().map_or(0.0, |detector| detector.node.scheduling_lag_ms);
     let found = format!("its timers are {late_ms:.1} ms late");
     let remedy = "the machine is too busy: give the node processors of its own";
@@ -411,7 +413,7 @@ fn scheduling(status: &Told) -> Finding {
 }
 
 /// The round-trip times to the other nodes, and the nodes that it does not hear.
-fn round_trips(status: &Told) -> Vec<Finding> {
+fn round_trips(status: &NodeObservation) -> Vec<Finding> {
     let heartbeat_ms = heartbeat_ms(&status.cluster);
     let mut findings = Vec::new();
     for peer in &status.node.peers {
@@ -445,10 +447,11 @@ fn heartbeat_ms(cluster: &Cluster) -> f64 {
 }
 
 /// Which node lags behind the most.
-fn lag(status: &[&Told]) -> Finding {
+fn lag(status: &[&NodeObservation]) -> Finding {
     let committed =
         status.iter().map(|status| status.cluster.node.committed_index).max().unwrap_or(0);
-    let behind = |status: &&&Told| committed.saturating_sub(status.cluster.node.applied_index);
+    let behind =
+        |status: &&&NodeObservation| committed.saturating_sub(status.cluster.node.applied_index);
     let Some(last) = status.iter().max_by_key(behind) else {
         return Finding::ok("lag", "-", "nobody answers".to_owned());
     };

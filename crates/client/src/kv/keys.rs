@@ -126,8 +126,9 @@ impl Client {
         self.read_key(request.into(), None).await
     }
 
-    /// As [`Client::get`], but a node that reaches no leader responds from its copy if that is at most
-    /// `staleness_max` old, in whole seconds. Such a response has an [`ResponseMetadata::staleness`].
+    /// As [`Client::get`], but a node that reaches no leader responds from its copy if that is at
+    /// most `staleness_max` old, in whole seconds. Such a response has an
+    /// [`ResponseMetadata::staleness`].
     ///
     /// # Errors
     /// [`CallError`].

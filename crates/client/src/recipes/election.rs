@@ -1,8 +1,8 @@
 //! Elections among programs: one candidate is elected, the others wait in order.
 //!
 //! They are independent of the cluster's own leader. The elected program publishes a value, such as
-//! its address, which others can read and follow. As with locks, a leadership ends with its lease, and
-//! a fencing token distinguishes a former winner from the present one.
+//! its address, which others can read and follow. As with locks, a leadership ends with its lease,
+//! and a fencing token distinguishes a former winner from the present one.
 
 use std::time::Duration;
 
@@ -118,8 +118,8 @@ impl Client {
 }
 
 impl Leadership {
-    /// The fencing token, which increases with every winner: the revision that created the leadership's
-    /// key.
+    /// The fencing token, which increases with every winner: the revision that created the
+    /// leadership's key.
     #[must_use]
     pub const fn fencing_token(&self) -> u64 {
         self.entry.token()

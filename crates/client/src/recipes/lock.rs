@@ -49,8 +49,9 @@ impl Client {
     ///
     /// # Errors
     /// [`QueueError::Taken`] after the time limit, [`QueueError::Lost`] if the lease was revoked
-    /// while waiting or an outage outlasted [`watch_patience`](crate::ClientOptions::watch_patience), or the error of a request. After an error, the program neither holds the lock nor
-    /// waits for it.
+    /// while waiting or an outage outlasted
+    /// [`watch_patience`](crate::ClientOptions::watch_patience), or the error of a request. After
+    /// an error, the program neither holds the lock nor waits for it.
     pub async fn lock(&self, request: LockRequest) -> Result<Lock, QueueError> {
         let LockRequest { name, ttl, patience } = request;
         let entry = WaitQueueEntry::acquire(self, &name, Bytes::new(), ttl, patience).await?;

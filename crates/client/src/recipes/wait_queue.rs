@@ -7,8 +7,8 @@
 //! ones, so an external store that remembers the highest token can refuse a program that does not
 //! know yet that it has lost its place.
 //!
-//! A program that waits endangers nobody, so it waits through an outage, such as a failover of sites,
-//! for as long as a watch does. It becomes first only while its lease is certainly alive.
+//! A program that waits endangers nobody, so it waits through an outage, such as a failover of
+//! sites, for as long as a watch does. It becomes first only while its lease is certainly alive.
 //!
 //! The keys have the same form as in etcd's recipes (`name/lease-in-hex`), so clients of both can
 //! share a queue.

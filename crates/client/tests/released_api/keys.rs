@@ -12,7 +12,7 @@ use mainstay_world::RealNet;
 pub(crate) async fn run(endpoints: Vec<Endpoint>) -> Result<(), Box<dyn Error>> {
     let client = Client::new(Arc::new(RealNet), ClientOptions::new(endpoints));
 
-    // If the answer is lost, the client retries, and the write still takes effect only once.
+    // If the response is lost, the client retries, and the write still takes effect only once.
     let written = client.put(PutRequest::new("example/colour", "blue")).await?.value;
     println!("written at revision {}", written.revision);
 

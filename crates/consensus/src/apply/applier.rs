@@ -3,13 +3,13 @@
 //! Applying holds the store's write lock, and readers that wait for it block threads that
 //! heartbeats and votes need too. So a batch ends after a bounded number of changes, and before an
 //! entry that deletes many keys: such a deletion is prepared first, while others read (see
-//! [`Preparation`]). Between two batches the store is in the state after some entry; only then is
-//! it published and do proposers get their outcomes, so nobody sees half an entry.
+//! [`PreparedDeletes`]). Between two batches the store is in the state after some entry; only then
+//! is it published and do proposers get their outcomes, so nobody sees half an entry.
 
 use std::collections::VecDeque;
 
 use mainstay_kv::{
-    Command, Envelope, Preparation, Store,
+    Command, Envelope, PreparedDeletes, Store,
     outcome::{Applied, Outcome},
 };
 use mainstay_world::{Buggify, Instant};
@@ -74,7 +74,7 @@ struct ApplyBatch {
     last: Option<LogId>,
     responses: Vec<(Responder, Applied)>,
     /// Pending preparation for the next entry, a large delete.
-    preparation: Option<Preparation>,
+    preparation: Option<PreparedDeletes>,
     /// Whether the last entry replaced the store by a base of the primary.
     has_replaced: bool,
 }
@@ -117,7 +117,7 @@ impl Applier {
     fn apply_locked(
         &self,
         commands: &mut VecDeque<CommittedEntry>,
-        mut preparation: Option<Preparation>,
+        mut preparation: Option<PreparedDeletes>,
     ) -> ApplyBatch {
         let started = Instant::now();
         let mut batch = ApplyBatch::default();
@@ -202,7 +202,7 @@ impl Applier {
     }
 
     /// Prepares a deletion in steps; others read and write between them.
-    async fn prepare(&self, mut preparation: Preparation) -> Preparation {
+    async fn prepare(&self, mut preparation: PreparedDeletes) -> PreparedDeletes {
         while self.store.read(|store| store.prepare_next(&mut preparation, STEP_KEYS)) {
             self.note_work(STEP_KEYS as u64);
             tokio::task::yield_now().await;
@@ -213,7 +213,7 @@ impl Applier {
     /// Finishes the work that large deletions postponed, also in steps.
     async fn tidy(&self) {
         while self.store.read(Store::has_deferred_cleanup) {
-            self.store.lock_mut().tidy(STEP_KEYS);
+            self.store.lock_mut().clean_up(STEP_KEYS);
             self.note_work(STEP_KEYS as u64);
             tokio::task::yield_now().await;
         }
@@ -227,7 +227,7 @@ impl Applier {
 }
 
 fn free_in_steps(store: Store) {
-    let mut remains = store.dismantle();
+    let mut remains = store.into_deferred_drop();
     mainstay_world::spawn(async move {
         while remains.free_next(STEP_KEYS) {
             tokio::task::yield_now().await;

@@ -133,8 +133,8 @@ impl ApplyFeed {
         subscriber
     }
 
-    /// Subscribes to the changes of keys, too, from [`FeedSubscription::changes_from`] on. `store` is
-    /// the one whose changes are published, locked.
+    /// Subscribes to the changes of keys, too, from [`FeedSubscription::changes_from`] on. `store`
+    /// is the one whose changes are published, locked.
     pub fn follow_changes(&self, store: &Store) -> FeedSubscription {
         let mut state = self.state();
         if !state.wants_changes() {

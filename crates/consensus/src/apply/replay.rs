@@ -109,10 +109,10 @@ mod tests {
 
     #[tokio::test]
     async fn a_start_reads_each_frame_of_the_log_once_to_apply_it() {
-        let folder = tempfile::tempdir().expect("a folder");
+        let directory = tempfile::tempdir().expect("a directory");
         let reads = ReadCounter::default();
         let disk: Arc<dyn Disk> =
-            Arc::new(RealDisk::start(folder.path(), "log").expect("a thread"));
+            Arc::new(RealDisk::start(directory.path(), "log").expect("a thread"));
         let disk: Arc<dyn Disk> = Arc::new(InterposedDisk::new(disk, reads.clone()));
         let storage = open(&disk).await;
         for first in (0..ENTRIES).step_by(BATCH) {

@@ -19,10 +19,10 @@ use tokio::sync::watch;
 use crate::{
     apply::{
         auth_revision::AuthRevision,
-        feed::{AppliedBatch, Feed},
+        feed::{AppliedBatch, ApplyFeed},
         revision_authors::RevisionAuthors,
     },
-    histogram::{DurationCounts, Durations},
+    histogram::{DurationCounts, DurationHistogram},
     raft::type_config::LogId,
     status::AppliedPosition,
     versions::ActiveFormat,
@@ -46,7 +46,7 @@ struct SharedStoreState {
     /// Term of the newest applied entry; a leader stamps only after an entry of its own term.
     applied_term: AtomicU64,
     slow_applies: AtomicU64,
-    apply_times: Durations,
+    apply_times: DurationHistogram,
     format: ActiveFormat,
     auth: AuthRevision,
     /// A copy of the store's settings, which every request reads.
@@ -58,7 +58,7 @@ struct SharedStoreState {
     /// Nodes that were members and are not any more.
     removed: watch::Sender<BTreeSet<u64>>,
     /// Locked after `store`, if both are.
-    feed: Feed,
+    feed: ApplyFeed,
     /// Locked after `store`, if both are.
     authors: Mutex<RevisionAuthors>,
 }
@@ -195,7 +195,7 @@ impl SharedStore {
     }
 
     /// The feed of applied entries.
-    pub(crate) fn feed(&self) -> &Feed {
+    pub(crate) fn feed(&self) -> &ApplyFeed {
         &self.inner.feed
     }
 

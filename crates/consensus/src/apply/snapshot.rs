@@ -233,7 +233,7 @@ mod tests {
     fn header() -> SnapshotHeader {
         let record = MemberRecord {
             name: "a".to_owned(),
-            folder_id: 7,
+            directory_id: 7,
             peer_address: "h:1".to_owned(),
             ..MemberRecord::default()
         };
@@ -248,7 +248,7 @@ mod tests {
     fn snapshot_metadata_has_golden_bytes_and_round_trips() {
         let bytes = header().to_bytes().expect("encodes");
         // Format; the last entry's term and index; the entry of the members, a set of one voter,
-        // and one record of id, name, folder, address and four empty texts; the removed nodes.
+        // and one record of id, name, directory, address and four empty texts; the removed nodes.
         let golden = [
             &[1][..],
             &[1, 3, 9],

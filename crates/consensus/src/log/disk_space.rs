@@ -16,7 +16,7 @@ use mainstay_kv::{
     ENVELOPE_BYTES_MAX, Proposal, SiteCommand,
     command::{Command, Operation, Txn},
 };
-use mainstay_storage::{DiskSpaceState, Storage};
+use mainstay_storage::{FreeSpaceState, Storage};
 use tokio::sync::watch;
 
 use crate::peer::message::DiskPressure;
@@ -66,7 +66,7 @@ pub(crate) struct DiskSpace(Arc<DiskSpaceState>);
 
 struct DiskSpaceState {
     storage: Storage,
-    space: watch::Receiver<DiskSpaceState>,
+    space: watch::Receiver<FreeSpaceState>,
     write_policy: watch::Sender<WritePolicy>,
     /// The first log index that was written from the reserve; `None` while the reserve is unused.
     used_since: Mutex<Option<u64>>,
@@ -81,7 +81,7 @@ impl DiskSpace {
 
     /// Whether this node's disk is nearly full.
     pub(crate) fn is_nearly_full(&self) -> bool {
-        *self.0.space.borrow() != DiskSpaceState::Ok
+        *self.0.space.borrow() != FreeSpaceState::Ok
     }
 
     /// What is accepted if this node leads, as of the last check.

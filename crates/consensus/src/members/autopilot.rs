@@ -30,7 +30,8 @@ use crate::{
     },
     peer::{
         message::{
-            Advice, AutopilotAction, DowntimeReport, MemberOperation, MemberRequest, PeerRequest,
+            AutopilotAction, DowntimeReport, MemberOperation, MemberRequest, PeerRequest,
+            Recommendation,
         },
         peers::Peers,
     },
@@ -123,7 +124,7 @@ impl Autopilot {
             AutopilotAction::Remove => MemberOperation::Remove { id },
             AutopilotAction::Complete | AutopilotAction::Wait => return,
         };
-        let request = MemberRequest { wish, force: false, dry_run: false };
+        let request = MemberRequest { operation: wish, force: false, dry_run: false };
         let changed = self.changes.run(&request, Instant::now() + CHANGE_DEADLINE).await;
         let outcome = changed
             .as_ref()
@@ -210,7 +211,7 @@ impl Autopilot {
         let guard = sabotage::lock_to_complete(&self.buggify, self.changes.try_lock());
         let Some(guard) = guard else { return };
         let outcome = self.changes.complete(&guard).await;
-        let advice = Advice {
+        let advice = Recommendation {
             action: AutopilotAction::Complete,
             id: self.peers.node_id,
             name: String::new(),

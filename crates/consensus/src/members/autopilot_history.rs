@@ -16,7 +16,9 @@ use crate::{
     leader::KnownLeader,
     leadership::failure_detection::PeerMonitor,
     members::downtime::MemberDowntimes,
-    peer::message::{Advice, AutopilotDecision, AutopilotState, DowntimeReport, MembershipError},
+    peer::message::{
+        AutopilotDecision, AutopilotState, DowntimeReport, MembershipError, Recommendation,
+    },
 };
 
 /// Kind of the records in the history.
@@ -39,7 +41,7 @@ pub(crate) struct AutopilotHistory {
 
 #[derive(Default)]
 struct AutopilotHistoryState {
-    advice: Vec<Advice>,
+    advice: Vec<Recommendation>,
     last: Option<AutopilotDecision>,
     counts: BTreeMap<&'static str, u64>,
     downtimes: MemberDowntimes,
@@ -93,7 +95,7 @@ impl AutopilotHistory {
         work(&mut self.lock().downtimes, self.origin.elapsed())
     }
 
-    pub(super) fn set_advice(&self, advice: Vec<Advice>) {
+    pub(super) fn set_advice(&self, advice: Vec<Recommendation>) {
         self.lock().advice = advice;
     }
 
@@ -101,7 +103,7 @@ impl AutopilotHistory {
     pub(super) fn decided(
         &self,
         term: u64,
-        advice: Advice,
+        advice: Recommendation,
         outcome: Result<(i64, i64), &MembershipError>,
     ) {
         let outcome = outcome.map_err(ToString::to_string);
@@ -116,7 +118,7 @@ impl AutopilotHistory {
             });
         let decision = AutopilotDecision { wall_ms: world::wall_clock_ms(), term, advice, outcome };
         if is_new {
-            let Advice { action, name, why, .. } = &decision.advice;
+            let Recommendation { action, name, why, .. } = &decision.advice;
             match &decision.outcome {
                 Ok(_tolerated) => info!(what = action.as_str(), name, why, "autopilot"),
                 Err(error) => warn!(what = action.as_str(), name, error, "autopilot did nothing"),
@@ -140,10 +142,10 @@ mod tests {
     use super::*;
     use crate::peer::message::AutopilotAction;
 
-    fn promotion() -> Advice {
+    fn promotion() -> Recommendation {
         let why = "it keeps up".to_owned();
         let (id, name) = (4, "n4".to_owned());
-        Advice { action: AutopilotAction::Promote, id, name, replaces: None, why }
+        Recommendation { action: AutopilotAction::Promote, id, name, replaces: None, why }
     }
 
     #[test]

@@ -141,7 +141,7 @@ impl MembershipChanger {
     ) -> Result<MemberChange, MembershipError> {
         let guard = self.try_lock().ok_or(MembershipError::Busy)?;
         let started = Instant::now();
-        let requested = self.resolve(&request.wish).await?;
+        let requested = self.resolve(&request.operation).await?;
         let check = self.check().await?;
         let force = sabotage::force(&self.0.context.buggify, request.force);
         let decision = decide(&check.view, &requested, force)?;
@@ -184,12 +184,12 @@ impl MembershipChanger {
             Some(itself) => itself,
             None => self.query_node(address).await?,
         };
-        let MemberRecord { folder_id, name, .. } = &found.record;
-        match wanted.filter(|wanted| wanted != folder_id) {
+        let MemberRecord { directory_id, name, .. } = &found.record;
+        match wanted.filter(|wanted| wanted != directory_id) {
             Some(wanted) => Err(MembershipError::OtherNode {
                 address: address.to_owned(),
                 wanted,
-                found: *folder_id,
+                found: *directory_id,
                 name: name.clone(),
             }),
             None => Ok(found),
@@ -276,7 +276,7 @@ impl MembershipChanger {
     ) -> MemberChange {
         let (id, name) = match requested {
             ChangeRequest::Add(JoiningNode { record, .. }) | ChangeRequest::Describe(record) => {
-                (record.folder_id, record.name.clone())
+                (record.directory_id, record.name.clone())
             }
             ChangeRequest::Promote(id) | ChangeRequest::Remove(id) => (*id, view.name(*id)),
         };
@@ -317,7 +317,7 @@ impl MembershipChanger {
                 return self.hand_over(&check.view, *id, deadline).await;
             }
             MembershipPlan::Add { record, instead_of, .. } => {
-                let added = BTreeMap::from([(record.folder_id, record.clone())]);
+                let added = BTreeMap::from([(record.directory_id, record.clone())]);
                 ChangeMembers::Batch(vec![
                     ChangeMembers::RemoveNodes(instead_of.clone()),
                     ChangeMembers::AddNodes(added),
@@ -328,7 +328,7 @@ impl MembershipChanger {
                 ChangeMembers::RemoveNodes(BTreeSet::from([*id]))
             }
             MembershipPlan::Describe(record) => {
-                ChangeMembers::SetNodes(BTreeMap::from([(record.folder_id, record.clone())]))
+                ChangeMembers::SetNodes(BTreeMap::from([(record.directory_id, record.clone())]))
             }
         };
         let proposed = self.propose(guard, &check.membership, change);
@@ -404,7 +404,7 @@ impl MembershipChanger {
     fn send_assignment(&self, record: MemberRecord) {
         let LocalIdentity { cluster_id, epoch, .. } = *self.0.context.local_identity;
         let (channel, _announced) = self.0.context.peers.links.channel_to(&record.peer_address);
-        let founders = BTreeMap::from([(record.folder_id, record)]);
+        let founders = BTreeMap::from([(record.directory_id, record)]);
         let notice = ClusterAssignment { cluster_id, epoch, founders };
         world::spawn(async move {
             for _attempt in 0..ASSIGN_ATTEMPTS_MAX {

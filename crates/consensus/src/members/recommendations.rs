@@ -9,7 +9,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use crate::{
     members::rules::{ChangeRequest, ClusterView, MembershipPlan, decide},
-    peer::message::{Advice, AutopilotAction},
+    peer::message::{AutopilotAction, Recommendation},
 };
 
 /// The recommended changes, most urgent first. `silent` says for how long members have not
@@ -18,7 +18,7 @@ pub(crate) fn advise(
     view: &ClusterView,
     silent: &BTreeMap<u64, Duration>,
     dead_after: Duration,
-) -> Vec<Advice> {
+) -> Vec<Recommendation> {
     let mut advice = Vec::new();
     for (id, member) in &view.members {
         if !view.is_voter(*id) {
@@ -32,7 +32,7 @@ pub(crate) fn advise(
     advice
 }
 
-fn on_learner(view: &ClusterView, id: u64) -> Advice {
+fn on_learner(view: &ClusterView, id: u64) -> Recommendation {
     let (action, replaces, why) = match decide(view, &ChangeRequest::Promote(id), false) {
         Ok(decision) => {
             let replaces = match decision.plan {
@@ -55,10 +55,15 @@ fn on_learner(view: &ClusterView, id: u64) -> Advice {
         }
         Err(refusal) => (AutopilotAction::Wait, None, refusal.to_string()),
     };
-    Advice { action, id, name: view.name(id), replaces, why }
+    Recommendation { action, id, name: view.name(id), replaces, why }
 }
 
-fn on_silent_voter(view: &ClusterView, id: u64, silence: Duration, dead_after: Duration) -> Advice {
+fn on_silent_voter(
+    view: &ClusterView,
+    id: u64,
+    silence: Duration,
+    dead_after: Duration,
+) -> Recommendation {
     let name = view.name(id);
     let silent_s = silence.as_secs();
     let wait = |why: String| (AutopilotAction::Wait, why);
@@ -91,7 +96,7 @@ fn on_silent_voter(view: &ClusterView, id: u64, silence: Duration, dead_after: D
         )),
         (None, Err(refusal)) => wait(format!("it has not answered for {silent_s} s; {refusal}")),
     };
-    Advice { action, id, name, replaces: None, why }
+    Recommendation { action, id, name, replaces: None, why }
 }
 
 #[cfg(test)]
@@ -106,7 +111,7 @@ mod tests {
     /// Voters with whether they respond, and learners with what they lack; names by id.
     fn cluster(voters: &[(u64, bool)], learners: &[(u64, &str, Option<&str>)]) -> ClusterView {
         let member = |id: u64, name: String, responds, not_ready_reason: Option<&str>| {
-            let record = MemberRecord { name, folder_id: id, ..MemberRecord::default() };
+            let record = MemberRecord { name, directory_id: id, ..MemberRecord::default() };
             (
                 id,
                 MemberView {

@@ -48,7 +48,7 @@ pub(crate) struct MemberView {
 /// A node that asks to be added, as it describes itself.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct JoiningNode {
-    /// Its member record; the folder id is the node id.
+    /// Its member record; the directory id is the node id.
     pub(crate) record: MemberRecord,
     /// Its cluster, 0 for none.
     pub(crate) cluster_id: u64,
@@ -171,7 +171,7 @@ impl ClusterView {
 
     fn add(&self, candidate: &JoiningNode) -> Result<MembershipPlan, MembershipError> {
         let record = &candidate.record;
-        let id = record.folder_id;
+        let id = record.directory_id;
         let name = || record.name.clone();
         if self.removed.contains(&id) {
             return Err(MembershipError::Removed { id });
@@ -232,7 +232,7 @@ impl ClusterView {
     }
 
     fn describe(&self, record: &MemberRecord) -> Result<MembershipPlan, MembershipError> {
-        let id = record.folder_id;
+        let id = record.directory_id;
         let known = &self.member(id)?.record;
         if known.name != record.name {
             return Err(MembershipError::IdTaken { id, name: known.name.clone() });

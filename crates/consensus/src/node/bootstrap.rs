@@ -1,13 +1,13 @@
-//! Creates a new cluster, and detects when a node with an empty folder cannot take part.
+//! Creates a new cluster, and detects when a node with an empty directory cannot take part.
 //!
 //! Every founding node is started with the same list of names and addresses. The first node of the
-//! list waits until all others respond with an empty folder and the same list. It then generates
+//! list waits until all others respond with an empty directory and the same list. It then generates
 //! the cluster id, sends it to them, and initialises consensus when all have stored it. Every step
 //! is stored before the next one, so after a crash the nodes are simply started again.
 //!
-//! A node whose folder is empty while its peers are already in a cluster is a new node, whatever
-//! its name. It casts no vote, and joins if it has a URL for that ([`BootstrapMode::BootstrapOrJoin`]);
-//! otherwise it reports the problem and changes nothing.
+//! A node whose directory is empty while its peers are already in a cluster is a new node, whatever
+//! its name. It casts no vote, and joins if it has a URL for that
+//! ([`BootstrapMode::BootstrapOrJoin`]); otherwise it reports the problem and changes nothing.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -37,7 +37,7 @@ const CALL_DEADLINE: Duration = Duration::from_millis(500);
 /// member.
 const CHECKS_BEFORE_REPORT: u32 = 20;
 
-/// Refuses a folder of another cluster than the one that the listed nodes are in.
+/// Refuses a directory of another cluster than the one that the listed nodes are in.
 ///
 /// The membership changes while the list stays the same, so the list is wrong only if one of its
 /// nodes is in another cluster and none is in this one. Nodes that do not respond prove nothing.
@@ -45,14 +45,14 @@ pub(crate) async fn check_cluster(
     core: &Arc<NodeState>,
     list: &[BootstrapPeer],
 ) -> Result<(), StartError> {
-    let folder = core.local_identity().cluster_id;
+    let directory = core.local_identity().cluster_id;
     let responses = query_all(&channels(core, list)).await;
-    if responses.iter().any(|state| state.cluster_id == folder) {
+    if responses.iter().any(|state| state.cluster_id == directory) {
         return Ok(());
     }
     match responses.into_iter().find(|state| state.cluster_id != 0) {
         Some(other) => Err(StartError::OtherCluster {
-            folder,
+            directory,
             peer: other.record.name,
             found: other.cluster_id,
         }),
@@ -71,18 +71,18 @@ pub(crate) async fn run(core: Arc<NodeState>, list: Vec<BootstrapPeer>) {
         if let Some(member) = responses.iter().find(|state| belongs_elsewhere(&core, state)) {
             checks += 1;
             sabotage::enter_uninvited(&core.world().buggify, enter(&core, member)).await;
-            let joins = matches!(core.options().birth, BootstrapMode::BootstrapOrJoin(..));
+            let joins = matches!(core.options().bootstrap, BootstrapMode::BootstrapOrJoin(..));
             if joins {
                 // A cluster is initialised only after all founders have stored its id. So this
-                // node's folder was lost, or the list is that of another cluster.
+                // node's directory was lost, or the list is that of another cluster.
                 if responses
                     .iter()
                     .any(|state| belongs_elsewhere(&core, state) && state.initialised)
                 {
-                    core.signals.left_out.send_replace(true);
+                    core.signals.excluded_from_bootstrap.send_replace(true);
                 }
             } else if checks >= CHECKS_BEFORE_REPORT || founder {
-                report_new_folder(&core, member);
+                report_new_directory(&core, member);
             }
         } else if responses.iter().any(|state| state.initialised) {
             // The cluster exists, and this node was added to it: the leader will send the log.
@@ -98,7 +98,7 @@ pub(crate) async fn run(core: Arc<NodeState>, list: Vec<BootstrapPeer>) {
     }
 }
 
-/// Enters the cluster of `member`, which a new folder must never do by itself.
+/// Enters the cluster of `member`, which a new directory must never do by itself.
 async fn enter(core: &Arc<NodeState>, member: &BootstrapState) -> Result<(), String> {
     let (cluster_id, founders) = (member.cluster_id, BTreeMap::new());
     core.enter(&ClusterAssignment { cluster_id, epoch: 1, founders }).await
@@ -109,10 +109,10 @@ fn belongs_elsewhere(core: &NodeState, peer: &BootstrapState) -> bool {
     peer.cluster_id != 0 && peer.cluster_id != core.local_identity().cluster_id
 }
 
-fn report_new_folder(core: &NodeState, peer: &BootstrapState) {
-    core.set_trouble(&format!(
-        "the data folder of {} is new, and {} is in cluster {} already: this node casts no vote and changes nothing; \
-         if its folder was lost, have it replace its former self with: mainstay member add {}",
+fn report_new_directory(core: &NodeState, peer: &BootstrapState) {
+    core.set_unavailable_reason(&format!(
+        "the data directory of {} is new, and {} is in cluster {} already: this node casts no vote and changes nothing; \
+         if its directory was lost, have it replace its former self with: mainstay member add {}",
         core.options().name, peer.record.name, peer.cluster_id, core.options().peer_address,
     ));
 }
@@ -120,7 +120,7 @@ fn report_new_folder(core: &NodeState, peer: &BootstrapState) {
 fn same_list(core: &NodeState, list: &[BootstrapPeer], responses: &[BootstrapState]) -> bool {
     let other = responses.iter().find(|state| state.list != list);
     if let Some(other) = other {
-        core.set_trouble(&format!(
+        core.set_unavailable_reason(&format!(
             "{} was started with another bootstrap list; start all nodes with the same one",
             other.record.name
         ));
@@ -134,7 +134,7 @@ fn same_oldest_format(core: &NodeState, responses: &[BootstrapState]) -> bool {
     let ours = core.options().versions.formats;
     let other = responses.iter().find(|state| state.formats.0 != ours.0);
     if let Some(BootstrapState { record, formats, .. }) = other {
-        core.set_trouble(&format!(
+        core.set_unavailable_reason(&format!(
             "{} applies format {} of the log and this node {}; found a cluster with one version of \
              mainstay on all nodes",
             record.name,
@@ -152,7 +152,9 @@ async fn found(core: &Arc<NodeState>, others: &[RpcChannel], responses: &[Bootst
     let myself = core.bootstrap_state();
     founders.insert(myself.node_id, myself.record);
     if founders.len() != responses.len() + 1 {
-        core.set_trouble("two nodes of the bootstrap list have the same id; check the addresses");
+        core.set_unavailable_reason(
+            "two nodes of the bootstrap list have the same id; check the addresses",
+        );
         return;
     }
     let cluster_id = match core.local_identity().cluster_id {
@@ -161,7 +163,7 @@ async fn found(core: &Arc<NodeState>, others: &[RpcChannel], responses: &[Bootst
     };
     let notice = ClusterAssignment { cluster_id, epoch: 1, founders };
     if let Err(error) = core.enter(&notice).await {
-        core.set_trouble(&error);
+        core.set_unavailable_reason(&error);
         return;
     }
     for other in others {

@@ -28,13 +28,13 @@ pub(crate) async fn keep_current(consensus: Consensus) {
     let mut stopping = consensus.core.signals.stopping.subscribe();
     let mut pause = PAUSE;
     loop {
-        let recorded = membership.borrow_and_update().get_node(&record.folder_id).cloned();
+        let recorded = membership.borrow_and_update().get_node(&record.directory_id).cloned();
         let is_current = recorded.is_none_or(|recorded| recorded == record);
         if is_current {
             pause = PAUSE;
         } else {
             let wish = MemberOperation::Describe(record.clone());
-            let request = MemberRequest { wish, force: false, dry_run: false };
+            let request = MemberRequest { operation: wish, force: false, dry_run: false };
             match consensus.change_members(&request, Instant::now() + DEADLINE).await {
                 Ok(_changed) => {
                     info!(?record, "the cluster has updated the member record of this node")

@@ -45,10 +45,10 @@ pub enum BootstrapMode {
     /// Join the cluster of the node that serves clients at this URL. The caller sends the request
     /// to join, and then calls [`Consensus::enter_cluster`](crate::Consensus::enter_cluster).
     Join(String),
-    /// Either of both: the founders create the cluster if all of them are new. A node whose folder
-    /// is new while they are in a cluster, or that is no founder, joins through the URL.
+    /// Either of both: the founders create the cluster if all of them are new. A node whose
+    /// directory is new while they are in a cluster, or that is no founder, joins through the URL.
     BootstrapOrJoin(Vec<BootstrapPeer>, String),
-    /// Continue with the cluster in the data folder.
+    /// Continue with the cluster in the data directory.
     Resume,
 }
 

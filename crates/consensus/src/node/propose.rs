@@ -21,9 +21,9 @@ use crate::{
     error::{ProposeError, RequestRejection},
     node::{Consensus, PAUSE, wait_for_change},
     peer::message::ProposalFailure,
-    propose::priority_lanes::Handling,
+    propose::priority_lanes::ProposeOptions,
     status::ReadOnlyReason,
-    write_trace::Recorder,
+    write_trace::WriteRecorder,
 };
 
 /// Extra time for the outcome of a proposal that was sent just before its deadline: a definite
@@ -53,7 +53,7 @@ impl Consensus {
         proposal: &Proposal,
         deadline: Instant,
     ) -> Result<Applied, ProposeError> {
-        self.propose_as(proposal, &Handling::default(), deadline).await
+        self.propose_as(proposal, &ProposeOptions::default(), deadline).await
     }
 
     /// As [`Self::propose`], for a proposal that may be urgent or timed.
@@ -63,7 +63,7 @@ impl Consensus {
     pub async fn propose_as(
         &self,
         proposal: &Proposal,
-        handling: &Handling,
+        handling: &ProposeOptions,
         deadline: Instant,
     ) -> Result<Applied, ProposeError> {
         let _pending = PendingProposalGuard::count(&self.counters.pending);
@@ -84,7 +84,7 @@ impl Consensus {
 
     /// Times the stages of writes.
     #[must_use]
-    pub fn recorder(&self) -> &Arc<Recorder> {
+    pub fn recorder(&self) -> &Arc<WriteRecorder> {
         &self.core.signals.recorder
     }
 
@@ -99,7 +99,7 @@ impl Consensus {
     pub(crate) async fn try_propose(
         &self,
         proposal: &Proposal,
-        handling: &Handling,
+        handling: &ProposeOptions,
         deadline: Instant,
     ) -> Result<Applied, ProposeError> {
         let running = self.core.running().ok_or(RequestRejection::NotReady)?;

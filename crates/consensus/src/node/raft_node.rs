@@ -56,7 +56,7 @@ use crate::{
     },
     raft::log_store::LogStore,
     read::{ReadQueue, ReadTask},
-    write_trace::Recorder,
+    write_trace::WriteRecorder,
 };
 
 /// The time limit for connecting to a member.
@@ -71,7 +71,7 @@ pub(crate) struct RaftNode {
     pub(crate) leadership: watch::Receiver<KnownLeader>,
     pub(crate) proposals: ProposalQueue,
     pub(crate) forwarding: Forwarding,
-    pub(crate) recorder: Arc<Recorder>,
+    pub(crate) recorder: Arc<WriteRecorder>,
     pub(crate) reads: ReadQueue,
     pub(crate) retention: Arc<LogRetention>,
     pub(crate) batch_counters: Arc<BatchCounters>,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
-use crate::{leader::KnownLeader, raft::type_config::StoredMembership, write_trace::Recorder};
+use crate::{leader::KnownLeader, raft::type_config::StoredMembership, write_trace::WriteRecorder};
 
 /// The senders; readers subscribe.
 pub(crate) struct NodeSignals {
@@ -13,7 +13,7 @@ pub(crate) struct NodeSignals {
     /// What prevents the node from taking part, as a sentence.
     pub(crate) trouble: watch::Sender<Option<Arc<str>>>,
     /// Whether the other founders are in a running cluster without this node.
-    pub(crate) left_out: watch::Sender<bool>,
+    pub(crate) excluded_from_bootstrap: watch::Sender<bool>,
     /// Set when the storage has failed for good, to the reason.
     pub(crate) storage_failure: watch::Sender<Option<String>>,
     /// Set when the node neither leads nor accepts leadership any more.
@@ -23,7 +23,7 @@ pub(crate) struct NodeSignals {
     /// Set when the node accepts no new proposals and is about to end.
     pub(crate) stopping: watch::Sender<bool>,
     /// Where the tasks note the stages of timed writes.
-    pub(crate) recorder: Arc<Recorder>,
+    pub(crate) recorder: Arc<WriteRecorder>,
 }
 
 impl NodeSignals {
@@ -32,7 +32,7 @@ impl NodeSignals {
             leadership: watch::Sender::new(KnownLeader::UNKNOWN),
             membership: watch::Sender::new(Arc::default()),
             trouble: watch::Sender::new(None),
-            left_out: watch::Sender::new(false),
+            excluded_from_bootstrap: watch::Sender::new(false),
             storage_failure: watch::Sender::new(None),
             leaving: watch::Sender::new(false),
             removal: watch::Sender::new(false),

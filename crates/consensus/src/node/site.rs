@@ -11,7 +11,7 @@ use crate::{
     error::{ProposeError, ReadIndexError, RequestRejection},
     node::Consensus,
     propose::{
-        priority_lanes::Handling,
+        priority_lanes::ProposeOptions,
         write_gate::{ArchiveAck, WriteGate},
     },
 };
@@ -54,7 +54,7 @@ impl Consensus {
     }
 
     /// The epoch that clients are shown. Every change of roles raises it, unlike
-    /// [`crate::Status::epoch`], which identifies the data folders and never changes.
+    /// [`crate::Status::epoch`], which identifies the data directories and never changes.
     #[must_use]
     pub fn site_epoch(&self) -> u64 {
         self.core.local_identity().epoch.max(self.site().chain.epoch)
@@ -99,7 +99,7 @@ impl Consensus {
         Box::pin(async move {
             let command = Command::Site(Box::new(SiteCommand::Barrier { epoch }));
             let applied = self
-                .try_propose(&Proposal::by_system(command), &Handling::default(), deadline)
+                .try_propose(&Proposal::by_system(command), &ProposeOptions::default(), deadline)
                 .await?;
             if self.gate().rules().ack == ArchiveAck::After {
                 // Later reads of this state then need no barrier.

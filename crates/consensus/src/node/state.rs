@@ -1,12 +1,12 @@
 //! The state of a node, before and after it is in a cluster.
 //!
-//! A [`NodeState`] exists once the data folder was read. When the node enters a cluster, storage is
-//! opened, openraft is started, and a [`RaftNode`] is set; until then, requests that need one are
-//! refused.
+//! A [`NodeState`] exists once the data directory was read. When the node enters a cluster, storage
+//! is opened, openraft is started, and a [`RaftNode`] is set; until then, requests that need one
+//! are refused.
 
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 
-use mainstay_storage::{Folder, Identity, Storage};
+use mainstay_storage::{Identity, NodeRecord, Storage};
 use mainstay_world::{self as world, World, with_causes};
 use tracing::{error, info, warn};
 
@@ -34,7 +34,7 @@ use crate::{
 pub(crate) struct NodeState {
     options: Options,
     world: World,
-    folder: Mutex<Folder>,
+    directory: Mutex<NodeRecord>,
     local_identity: RwLock<Arc<LocalIdentity>>,
     running: OnceLock<Arc<RaftNode>>,
     entering: tokio::sync::Mutex<()>,
@@ -45,23 +45,28 @@ pub(crate) struct NodeState {
 }
 
 impl NodeState {
-    /// Reads the identity in the data folder, or creates one.
+    /// Reads the identity in the data directory, or creates one.
     pub(crate) async fn open(options: Options, world: World) -> Result<Arc<Self>, StartError> {
-        let folder = match Folder::load(&world.log_disk).await? {
-            Some(folder) if folder.name != options.name => {
-                return Err(StartError::OtherNode { folder: folder.name, wanted: options.name });
+        let directory = match NodeRecord::load(&world.log_disk).await? {
+            Some(directory) if directory.name != options.name => {
+                return Err(StartError::OtherNode {
+                    directory: directory.name,
+                    wanted: options.name,
+                });
             }
-            Some(folder) if folder.removed => return Err(StartError::Removed),
-            Some(folder) => folder,
-            None if options.birth == BootstrapMode::Resume => return Err(StartError::NoCluster),
-            None => new_folder(&options, &world).await?,
+            Some(directory) if directory.removed => return Err(StartError::Removed),
+            Some(directory) => directory,
+            None if options.bootstrap == BootstrapMode::Resume => {
+                return Err(StartError::NoCluster);
+            }
+            None => new_directory(&options, &world).await?,
         };
         let store = SharedStore::new();
-        let local_identity = local_identity(&options, &folder, store.format());
+        let local_identity = local_identity(&options, &directory, store.format());
         Ok(Arc::new(Self {
             options,
             world,
-            folder: Mutex::new(folder),
+            directory: Mutex::new(directory),
             local_identity: RwLock::new(Arc::new(local_identity)),
             running: OnceLock::new(),
             entering: tokio::sync::Mutex::default(),
@@ -85,9 +90,9 @@ impl NodeState {
         self.running.get().cloned()
     }
 
-    /// Whether the folder is in a cluster.
+    /// Whether the directory is in a cluster.
     pub(crate) fn is_in_cluster(&self) -> bool {
-        self.folder().cluster_id != 0
+        self.directory().cluster_id != 0
     }
 
     /// Whether the cluster has been initialised, as far as this node's log shows.
@@ -107,8 +112,8 @@ impl NodeState {
         Arc::clone(&self.local_identity.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Whether another member is recorded at this node's address: the earlier node whose folder was
-    /// lost, which this one will replace.
+    /// Whether another member is recorded at this node's address: the earlier node whose directory
+    /// was lost, which this one will replace.
     pub(crate) fn replaces_a_member(&self) -> bool {
         let own = self.local_identity().node_id;
         let membership = self.signals.membership.borrow();
@@ -117,7 +122,7 @@ impl NodeState {
             .any(|(id, record)| *id != own && record.peer_address == self.options.peer_address)
     }
 
-    pub(crate) fn set_trouble(&self, text: &str) {
+    pub(crate) fn set_unavailable_reason(&self, text: &str) {
         let changed = self.signals.trouble.send_if_modified(|trouble| {
             let new = trouble.as_deref() != Some(text);
             if new {
@@ -136,7 +141,7 @@ impl NodeState {
         let options = &self.options;
         MemberRecord {
             name: options.name.clone(),
-            folder_id: self.folder().node_id,
+            directory_id: self.directory().node_id,
             peer_address: options.peer_address.clone(),
             client_urls: options.client_urls.clone(),
             zone: options.zone.clone(),
@@ -148,14 +153,14 @@ impl NodeState {
     /// What this node reports to peers that create a cluster.
     pub(crate) fn bootstrap_state(&self) -> BootstrapState {
         let (node_id, cluster_id) = {
-            let folder = self.folder();
-            (folder.node_id, folder.cluster_id)
+            let directory = self.directory();
+            (directory.node_id, directory.cluster_id)
         };
         BootstrapState {
             node_id,
             cluster_id,
             record: self.record(),
-            list: self.options.birth.founders().to_vec(),
+            list: self.options.bootstrap.founders().to_vec(),
             formats: self.options.versions.formats,
             initialised: self.running().is_some_and(|running| running.storage.last().is_some()),
         }
@@ -163,13 +168,13 @@ impl NodeState {
 
     /// Records that the cluster removed this node. That is permanent.
     pub(crate) async fn note_removal(&self) {
-        let folder = Folder { removed: true, ..self.folder().clone() };
-        if let Err(error) = folder.save(&self.world.log_disk).await {
-            warn!(%error, "the folder could not be marked as that of a removed node");
+        let directory = NodeRecord { removed: true, ..self.directory().clone() };
+        if let Err(error) = directory.save(&self.world.log_disk).await {
+            warn!(%error, "the directory could not be marked as that of a removed node");
         }
-        *self.folder() = folder;
-        self.set_trouble(
-            "this node was removed from its cluster; its data folder is of no use any more, and \
+        *self.directory() = directory;
+        self.set_unavailable_reason(
+            "this node was removed from its cluster; its data directory is of no use any more, and \
              with an empty one it can join again as a new node",
         );
         self.signals.removal.send_replace(true);
@@ -180,7 +185,7 @@ impl NodeState {
         self: &Arc<Self>,
         notice: ClusterAssignment,
     ) -> PeerResponse {
-        let node_id = self.folder().node_id;
+        let node_id = self.directory().node_id;
         if !notice.founders.contains_key(&node_id) {
             return PeerResponse::Refused("this node is not among those that are meant".to_owned());
         }
@@ -190,20 +195,21 @@ impl NodeState {
         }
     }
 
-    /// Stores the cluster in the folder and starts consensus. Does nothing if that was done
+    /// Stores the cluster in the directory and starts consensus. Does nothing if that was done
     /// already.
     pub(crate) async fn enter(self: &Arc<Self>, notice: &ClusterAssignment) -> Result<(), String> {
         let _guard = self.entering.lock().await;
-        let folder = self.folder().clone();
-        if folder.cluster_id != 0 && folder.cluster_id != notice.cluster_id {
-            return Err(format!("the folder is in cluster {}", folder.cluster_id));
+        let directory = self.directory().clone();
+        if directory.cluster_id != 0 && directory.cluster_id != notice.cluster_id {
+            return Err(format!("the directory is in cluster {}", directory.cluster_id));
         }
-        if folder.cluster_id == 0 {
-            let folder = Folder { cluster_id: notice.cluster_id, epoch: notice.epoch, ..folder };
-            folder.save(&self.world.log_disk).await.map_err(|error| with_causes(&error))?;
+        if directory.cluster_id == 0 {
+            let directory =
+                NodeRecord { cluster_id: notice.cluster_id, epoch: notice.epoch, ..directory };
+            directory.save(&self.world.log_disk).await.map_err(|error| with_causes(&error))?;
             *self.local_identity.write().unwrap_or_else(PoisonError::into_inner) =
-                Arc::new(local_identity(&self.options, &folder, self.store.format()));
-            *self.folder() = folder;
+                Arc::new(local_identity(&self.options, &directory, self.store.format()));
+            *self.directory() = directory;
         }
         if self.running.get().is_some() {
             return Ok(());
@@ -211,7 +217,7 @@ impl NodeState {
         self.start_raft().await.map_err(|error| with_causes(&error))
     }
 
-    /// Opens the storage and starts openraft and all tasks; the folder is in a cluster.
+    /// Opens the storage and starts openraft and all tasks; the directory is in a cluster.
     pub(crate) async fn start_raft(self: &Arc<Self>) -> Result<(), StartError> {
         let local_identity = self.local_identity();
         let identity = Identity {
@@ -221,7 +227,7 @@ impl NodeState {
         };
         let world = &self.world;
         let secret = &local_identity.secret;
-        secret.open(&world.log_disk, identity).await.map_err(StartError::FolderWrite)?;
+        secret.open(&world.log_disk, identity).await.map_err(StartError::DirectoryWrite)?;
         let (storage, recovered) = Storage::open(
             Arc::clone(&world.log_disk),
             Arc::clone(&world.snapshot_disk),
@@ -235,7 +241,7 @@ impl NodeState {
             node = identity.node_id,
             last = ?recovered.last, committed = ?recovered.committed, vote = ?recovered.vote,
             snapshot = ?recovered.snapshot.as_ref().and_then(|snapshot| snapshot.last),
-            "the data folder was recovered"
+            "the data directory was recovered"
         );
         if let Some(tail) = &recovered.torn_tail {
             warn!(?tail, "the log ended in a torn write, which was cut");
@@ -292,29 +298,33 @@ impl NodeState {
         });
     }
 
-    fn folder(&self) -> MutexGuard<'_, Folder> {
-        self.folder.lock().unwrap_or_else(PoisonError::into_inner)
+    fn directory(&self) -> MutexGuard<'_, NodeRecord> {
+        self.directory.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-async fn new_folder(options: &Options, world: &World) -> Result<Folder, StartError> {
-    let folder = Folder {
-        node_id: sabotage::folder_id(&world.buggify, world::random_u64().max(1), &options.name),
+async fn new_directory(options: &Options, world: &World) -> Result<NodeRecord, StartError> {
+    let directory = NodeRecord {
+        node_id: sabotage::directory_id(&world.buggify, world::random_u64().max(1), &options.name),
         cluster_id: 0,
         epoch: 0,
         name: options.name.clone(),
         removed: false,
     };
-    folder.save(&world.log_disk).await.map_err(StartError::FolderWrite)?;
-    info!(node = folder.node_id, name = %folder.name, "the data folder is new");
-    Ok(folder)
+    directory.save(&world.log_disk).await.map_err(StartError::DirectoryWrite)?;
+    info!(node = directory.node_id, name = %directory.name, "the data directory is new");
+    Ok(directory)
 }
 
-fn local_identity(options: &Options, folder: &Folder, format: ActiveFormat) -> LocalIdentity {
+fn local_identity(
+    options: &Options,
+    directory: &NodeRecord,
+    format: ActiveFormat,
+) -> LocalIdentity {
     LocalIdentity {
-        cluster_id: folder.cluster_id,
-        epoch: folder.epoch,
-        node_id: folder.node_id,
+        cluster_id: directory.cluster_id,
+        epoch: directory.epoch,
+        node_id: directory.node_id,
         versions: options.versions,
         format,
         name: options.name.clone(),

@@ -10,13 +10,13 @@ use openraft::async_runtime::WatchReceiver as _;
 
 use crate::{
     leader::KnownLeader,
-    leadership::failure_detection::{self, Detection},
+    leadership::failure_detection::{self, DetectorStatus},
     log::disk_space::WritePolicy,
     node::{Consensus, raft_node::RaftNode},
     peer::message::Election,
     quorum::failures_tolerated,
     raft::type_config::LogId,
-    status::{Counters, MemberStatus, ReadOnlyReason, Standing, Status},
+    status::{Counters, MemberStatus, RaftPosition, ReadOnlyReason, Status},
 };
 
 /// After looking for a leader for this long, a node reports which voters it hears.
@@ -54,13 +54,13 @@ impl Consensus {
                 .is_some_and(|running| running.disk_space.is_nearly_full()),
             read_only: self.read_only(leadership, running.as_deref()),
             leader_changes: leadership.changes,
-            trouble: self.core.signals.trouble.borrow().clone(),
+            unavailable_reason: self.core.signals.trouble.borrow().clone(),
         };
         if let Some(running) = running {
             if status.leader.is_none() {
                 // If no peer accepts connections, the reason is reported.
-                status.trouble = status
-                    .trouble
+                status.unavailable_reason = status
+                    .unavailable_reason
                     .or_else(|| running.peers.links.peer_versions().incompatibility());
             }
             // Right after a leader change, there has not been enough time to hear from the voters.
@@ -69,7 +69,7 @@ impl Consensus {
                 let voters = status.members.values().filter(|member| member.voter);
                 let voters = voters.map(|member| (member.id, member.healthy));
                 let cause = isolation(voters, status.node_id).map(Arc::from);
-                status.trouble = status.trouble.or(cause);
+                status.unavailable_reason = status.unavailable_reason.or(cause);
             }
             let metrics = running.raft.data_metrics();
             let metrics = metrics.borrow_watched();
@@ -84,9 +84,9 @@ impl Consensus {
     /// The positions of this node: the part of [`Self::status`] that is cheap enough for frequent
     /// calls.
     #[must_use]
-    pub fn raft_position(&self) -> Standing {
+    pub fn raft_position(&self) -> RaftPosition {
         let leadership = *self.core.signals.leadership.borrow();
-        let mut raft_position = Standing {
+        let mut raft_position = RaftPosition {
             role: leadership.role,
             term: leadership.term,
             leader: leadership.leader,
@@ -172,7 +172,7 @@ impl Consensus {
 
     /// The state of the failure detector; `None` without a cluster.
     #[must_use]
-    pub fn detection(&self) -> Option<Detection> {
+    pub fn detection(&self) -> Option<DetectorStatus> {
         let running = self.core.running()?;
         Some(running.detector.report(failure_detection::stall_budget(&running.storage)))
     }

@@ -1,12 +1,12 @@
-//! Writes a new cluster with the content of one store into an empty data folder.
+//! Writes a new cluster with the content of one store into an empty data directory.
 //!
-//! The result is a folder as a stopped node leaves it: a snapshot of the store, a log that begins
-//! after it, a vote, and last the record that makes it a data folder. Without that record the
-//! folder is refused by every start, so an unfinished one is never taken for a cluster.
+//! The result is a directory as a stopped node leaves it: a snapshot of the store, a log that begins
+//! after it, a vote, and last the record that makes it a data directory. Without that record the
+//! directory is refused by every start, so an unfinished one is never taken for a cluster.
 //!
 //! The new cluster cannot be mistaken for the old one: it has a new cluster id and a higher epoch,
-//! node and folder are new, and term, revision and sequence have jumped above every value that the
-//! old cluster can have used. Its one member is the new node; others join.
+//! node and directory are new, and term, revision and sequence have jumped above every value that
+//! the old cluster can have used. Its one member is the new node; others join.
 //!
 //! It does not matter here where the store comes from.
 
@@ -16,9 +16,9 @@ use std::{
     sync::Arc,
 };
 
-use mainstay_kv::{EPOCH_JUMP, Reached, Store};
+use mainstay_kv::{EPOCH_JUMP, HighWaterMarks, Store};
 use mainstay_storage::{
-    Folder, Identity, LogPosition, OpenError, Storage, StorageFailure, StorageOptions, Vote,
+    Identity, LogPosition, NodeRecord, OpenError, Storage, StorageFailure, StorageOptions, Vote,
 };
 use mainstay_world::{self as world, BoxFuture, Buggify, Disk};
 use openraft::Membership;
@@ -41,14 +41,14 @@ pub struct ClusterSeed {
     pub term: u64,
     /// The highest sequence and revision that are known of the old cluster, if the store is older
     /// than that.
-    pub reached: Reached,
+    pub reached: HighWaterMarks,
     /// The old cluster's epoch.
     pub epoch: u64,
-    /// The new cluster's first member; its folder id is drawn anew.
+    /// The new cluster's first member; its directory id is drawn anew.
     pub member: MemberRecord,
 }
 
-/// A new cluster, durable in its folder.
+/// A new cluster, durable in its directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewCluster {
     /// Its id.
@@ -61,17 +61,17 @@ pub struct NewCluster {
     pub name: String,
     /// The store's revision; everything below reads as compacted.
     pub revision: u64,
-    /// The hash of the store, as the new folder holds it.
+    /// The hash of the store, as the new directory holds it.
     pub hash: u128,
 }
 
-/// A new cluster that could not be written. The folder holds no cluster; remove it and try again.
+/// A new cluster that could not be written. The directory holds no cluster; remove it and try again.
 #[derive(Debug, thiserror::Error)]
 pub enum NewClusterError {
     /// The new log cannot be made.
     #[error("the new log cannot be made")]
     Open(#[from] OpenError),
-    /// The snapshot or the record of the folder cannot be written.
+    /// The snapshot or the record of the directory cannot be written.
     #[error("the {what} cannot be written")]
     Write {
         /// What was being written.
@@ -81,12 +81,12 @@ pub enum NewClusterError {
         source: io::Error,
     },
     /// The storage failed while the cluster was being written.
-    #[error("the new folder cannot be written")]
+    #[error("the new directory cannot be written")]
     Storage(#[from] StorageFailure),
 }
 
 impl NewCluster {
-    /// Writes the folder on `disk`, which must be empty. `on_written` is notified of the store's
+    /// Writes the directory on `disk`, which must be empty. `on_written` is notified of the store's
     /// bytes as they are written.
     ///
     /// Starts tasks in the caller's scope, which have ended on return.
@@ -120,7 +120,7 @@ impl NewCluster {
             };
             let (log, side) = (Arc::clone(disk), Arc::clone(disk));
             let (storage, _new) = Storage::open(log, side, identity, options, buggify).await?;
-            let member = MemberRecord { folder_id: identity.node_id, ..member };
+            let member = MemberRecord { directory_id: identity.node_id, ..member };
             let header = sole_member(last, identity.node_id, member);
             let written = write_snapshot(&storage, &mut store, last, &header, on_written).await;
             written.map_err(|source| NewClusterError::Write { what: "snapshot", source })?;
@@ -130,15 +130,15 @@ impl NewCluster {
             storage.save_vote(vote).await?;
             storage.save_committed(last);
             storage.shutdown().await;
-            let folder = Folder {
+            let directory = NodeRecord {
                 node_id: identity.node_id,
                 cluster_id: identity.cluster_id,
                 epoch: identity.epoch,
                 name: new.name.clone(),
                 removed: false,
             };
-            let saved = folder.save(disk).await;
-            saved.map_err(|source| NewClusterError::Write { what: "folder record", source })?;
+            let saved = directory.save(disk).await;
+            saved.map_err(|source| NewClusterError::Write { what: "directory record", source })?;
             Ok(new)
         })
     }

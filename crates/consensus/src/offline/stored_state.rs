@@ -1,15 +1,15 @@
-//! Reads the store, and the members of its cluster, from a stopped node's data folder.
+//! Reads the store, and the members of its cluster, from a stopped node's data directory.
 //!
 //! All entries of the log are applied, also those after the saved commit index. They may have been
 //! acknowledged; applying one that was not is allowed, because its proposer was told that the
 //! outcome is unknown. So nothing that is on the disk is lost.
 //!
-//! Of several folders of one cluster, the best is the one with the most complete log by Raft's own
-//! rule (Ongaro and Ousterhout 2014, section 5.4.1): the higher last term, then the higher index.
-//! The vote says nothing about data. If there are folders of a quorum of the voters, the best of
-//! them holds every acknowledged write; with fewer, it cannot be known what is missing.
+//! Of several directories of one cluster, the best is the one with the most complete log by Raft's
+//! own rule (Ongaro and Ousterhout 2014, section 5.4.1): the higher last term, then the higher
+//! index. The vote says nothing about data. If there are directories of a quorum of the voters, the
+//! best of them holds every acknowledged write; with fewer, it cannot be known what is missing.
 //!
-//! It changes no folder.
+//! It changes no directory.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -46,10 +46,10 @@ pub struct OfflineState {
     voters: Vec<BTreeSet<u64>>,
 }
 
-/// Why a folder cannot be used.
+/// Why a directory cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum OfflineStateError {
-    /// The folder holds no entry and no snapshot.
+    /// The directory holds no entry and no snapshot.
     #[error("it holds nothing of a cluster: its node never took part in one")]
     Nothing,
     /// The snapshot cannot be read to its end.
@@ -105,10 +105,10 @@ pub fn log_order_key(last: Option<LogPosition>) -> (u64, u64) {
 }
 
 impl OfflineState {
-    /// Applies everything in the folder.
+    /// Applies everything in the directory.
     ///
     /// # Errors
-    /// [`OfflineStateError`]: then nothing in the folder may be used.
+    /// [`OfflineStateError`]: then nothing in the directory may be used.
     pub fn of(reading: &OfflineReader) -> BoxFuture<'_, Result<Self, OfflineStateError>> {
         Box::pin(async move {
             let last = reading.last().ok_or(OfflineStateError::Nothing)?;

@@ -3,7 +3,7 @@
 //!
 //! The node that connects describes itself; the other responds with its own description and a
 //! verdict. The connection is refused with a reason if the nodes are in different clusters, have no
-//! common protocol or format, or if the caller was removed or its folder belongs to another node.
+//! common protocol or format, or if the caller was removed or its directory belongs to another node.
 //! Nothing else is read before.
 //!
 //! Both frames begin with a header that every version understands, little endian:
@@ -70,8 +70,8 @@ pub(crate) struct Hello {
     pub(crate) epoch: u64,
     /// The node.
     pub(crate) node_id: u64,
-    /// The data folder's id, which never changes.
-    pub(crate) folder_id: u64,
+    /// The data directory's id, which never changes.
+    pub(crate) directory_id: u64,
     /// The node's name.
     pub(crate) name: String,
     /// Heartbeat interval in milliseconds.
@@ -118,7 +118,7 @@ impl LocalIdentity {
             cluster_id: self.cluster_id,
             epoch: self.epoch,
             node_id: self.node_id,
-            folder_id: self.node_id,
+            directory_id: self.node_id,
             name: self.name.clone(),
             heartbeat_ms: self.heartbeat_ms,
             election_timeout_ms_min: self.election_timeout_ms_min,
@@ -275,8 +275,8 @@ pub(crate) fn negotiate(ours: &LocalIdentity, theirs: &Hello) -> Result<u16, Han
     if theirs.node_id == ours.node_id {
         return Err(HandshakeRefusal::Myself);
     }
-    if theirs.folder_id != theirs.node_id {
-        return Err(HandshakeRefusal::Folder { node_id: theirs.node_id });
+    if theirs.directory_id != theirs.node_id {
+        return Err(HandshakeRefusal::Directory { node_id: theirs.node_id });
     }
     let is_bootstrapping = ours.cluster_id == 0 || theirs.cluster_id == 0;
     if is_bootstrapping && theirs.kind == ConnectionKind::Control {

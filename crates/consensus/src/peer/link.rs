@@ -14,7 +14,7 @@ use mainstay_world::{Instant, Net};
 use tokio::sync::watch;
 
 use crate::{
-    histogram::{DurationCounts, Durations},
+    histogram::{DurationCounts, DurationHistogram},
     peer::{
         channel::{Dialer, RpcChannel},
         handshake::{ConnectionKind, LocalIdentity},
@@ -45,7 +45,7 @@ pub(crate) struct PeerLink {
     pub(crate) forward: RpcChannel,
     log_route: Dialer,
     last_heartbeat: Arc<Mutex<LastHeartbeat>>,
-    round_trips: Arc<Durations>,
+    round_trips: Arc<DurationHistogram>,
 }
 
 /// The newest response to a heartbeat.

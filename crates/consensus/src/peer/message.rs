@@ -34,7 +34,7 @@ pub(crate) use self::{
     secret::{SecretRequest, SecretResponse},
 };
 pub use self::{
-    autopilot::{Advice, AutopilotAction, AutopilotDecision, AutopilotState},
+    autopilot::{AutopilotAction, AutopilotDecision, AutopilotState, Recommendation},
     bootstrap::BootstrapPeer,
     election::{Election, ElectionCause, ElectionPhases},
     leader_transfer::{HandOver, HandOverError},

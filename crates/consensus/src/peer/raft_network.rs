@@ -37,7 +37,7 @@ use crate::{
     sabotage,
     status::MemberRecord,
     versions::FAULT_REPORTS_SINCE,
-    write_trace::{LogTraceEvent, Recorder},
+    write_trace::{LogTraceEvent, WriteRecorder},
 };
 
 /// The cause of the current hand-over, for the message to the next leader.
@@ -47,7 +47,7 @@ pub(crate) type TransferCause = Arc<Mutex<ElectionCause>>;
 pub(crate) struct PeerNetworkFactory {
     pub(crate) links: Arc<PeerLinks>,
     pub(crate) buggify: Buggify,
-    pub(crate) recorder: Arc<Recorder>,
+    pub(crate) recorder: Arc<WriteRecorder>,
     /// The longest wait for the response to one append; after it the stream is dropped.
     pub(crate) response_deadline: Duration,
     /// The cause of the current hand-over, if there is one.
@@ -102,7 +102,7 @@ pub(crate) struct PeerNetwork {
     link: PeerLink,
     links: Arc<PeerLinks>,
     buggify: Buggify,
-    recorder: Arc<Recorder>,
+    recorder: Arc<WriteRecorder>,
     dial_deadline: Duration,
     response_deadline: Duration,
     cause: TransferCause,

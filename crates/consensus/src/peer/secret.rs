@@ -1,8 +1,8 @@
 //! The secret by which the members of a cluster recognise each other.
 //!
-//! Every member has it in its data folder. A node that opens a connection proves that it knows the
-//! secret (`authentication`) without sending it. The leader chooses it when all members can handle
-//! it (`members::secret_distribution`); until then nothing is demanded.
+//! Every member has it in its data directory. A node that opens a connection proves that it knows
+//! the secret (`authentication`) without sending it. The leader chooses it when all members can
+//! handle it (`members::secret_distribution`); until then nothing is demanded.
 
 use std::{
     fmt, io,
@@ -53,7 +53,7 @@ impl fmt::Debug for ClusterSecret {
 }
 
 impl ClusterSecret {
-    /// Reads the record from the data folder, in which changes are stored from now on.
+    /// Reads the record from the data directory, in which changes are stored from now on.
     pub(crate) async fn open(&self, disk: &Arc<dyn Disk>, identity: Identity) -> io::Result<()> {
         let record = PeerSecret::load(disk, &identity).await?;
         *self.record() = record.unwrap_or_default();

@@ -35,7 +35,7 @@ use crate::{
     propose::{
         acknowledger::PendingBatchAcks,
         cancellation::CancelToken,
-        priority_lanes::{Handling, PriorityLanes, QueueDelay},
+        priority_lanes::{PriorityLanes, ProposeOptions, QueueDelay},
         replicated_clock::ReplicatedClock,
         write_gate::{WriteGate, passes_closed_gate},
     },
@@ -90,7 +90,7 @@ struct PendingProposal {
     body: Bytes,
     reply: OutcomeSender,
     cancel_token: CancelToken,
-    handling: Handling,
+    handling: ProposeOptions,
     queued: Instant,
     _bytes: OwnedSemaphorePermit,
 }
@@ -108,14 +108,14 @@ pub(crate) struct ProposalQueue {
 impl ProposalQueue {
     /// Queues a proposal of the leader itself, such as a compaction, which is urgent.
     pub(crate) fn submit(&self, body: Bytes) -> Result<QueuedProposal, ProposalFailure> {
-        self.submit_as(body, Handling { is_urgent: true, stopwatch: None })
+        self.submit_as(body, ProposeOptions { is_urgent: true, stopwatch: None })
     }
 
     /// Queues an encoded proposal; its outcome comes through the receiver.
     pub(crate) fn submit_as(
         &self,
         body: Bytes,
-        handling: Handling,
+        handling: ProposeOptions,
     ) -> Result<QueuedProposal, ProposalFailure> {
         let write_policy = *self.write_policy.borrow();
         match write_policy {
@@ -457,7 +457,7 @@ async fn internal_proposal(command: Command) -> Option<(PendingProposal, Outcome
     let (reply, outcome) = oneshot::channel();
     let permit = Arc::new(Semaphore::new(1)).acquire_owned().await;
     let permit = permit.expect("the semaphore is never closed");
-    let (handling, queued) = (Handling::default(), Instant::now());
+    let (handling, queued) = (ProposeOptions::default(), Instant::now());
     Some((
         PendingProposal {
             body,
@@ -475,7 +475,7 @@ async fn internal_proposal(command: Command) -> Option<(PendingProposal, Outcome
 async fn write(
     raft: RaftHandle,
     envelopes: Vec<EncodedEnvelope>,
-    replies: Vec<(OutcomeSender, Handling, OwnedSemaphorePermit)>,
+    replies: Vec<(OutcomeSender, ProposeOptions, OwnedSemaphorePermit)>,
     permit: OwnedSemaphorePermit,
     mut acknowledger: PendingBatchAcks,
 ) {

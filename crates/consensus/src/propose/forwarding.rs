@@ -29,7 +29,7 @@ use crate::{
     propose::{
         batcher::{OutcomeSender, QueuedProposal},
         cancellation::CancelToken,
-        priority_lanes::{Handling, PriorityLanes, QueueDelay},
+        priority_lanes::{PriorityLanes, ProposeOptions, QueueDelay},
     },
     sabotage,
     versions::FORWARD_OPTIONS_SINCE,
@@ -55,7 +55,7 @@ struct PendingForward {
     body: Bytes,
     reply: OutcomeSender,
     cancel_token: CancelToken,
-    handling: Handling,
+    handling: ProposeOptions,
     queued: Instant,
 }
 
@@ -92,7 +92,7 @@ impl Forwarding {
     pub(crate) fn submit(
         &self,
         body: Bytes,
-        handling: Handling,
+        handling: ProposeOptions,
     ) -> Result<QueuedProposal, ProposalFailure> {
         let (reply, outcome) = oneshot::channel();
         let cancel_token = CancelToken::new();

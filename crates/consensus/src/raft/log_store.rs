@@ -27,7 +27,7 @@ use crate::{
         },
     },
     status::MemberRecord,
-    write_trace::{LogTraceEvent, Recorder},
+    write_trace::{LogTraceEvent, WriteRecorder},
 };
 
 /// Bytes of entries in one replication request; at least one entry goes whatever its size.
@@ -43,11 +43,15 @@ pub(crate) struct LogStore {
     /// one vote, a vote is durable before it is granted, and no committed entry is truncated.
     storage: Storage,
     buggify: Buggify,
-    recorder: Arc<Recorder>,
+    recorder: Arc<WriteRecorder>,
 }
 
 impl LogStore {
-    pub(crate) const fn new(storage: Storage, buggify: Buggify, recorder: Arc<Recorder>) -> Self {
+    pub(crate) const fn new(
+        storage: Storage,
+        buggify: Buggify,
+        recorder: Arc<WriteRecorder>,
+    ) -> Self {
         Self { storage, buggify, recorder }
     }
 
@@ -295,9 +299,9 @@ mod tests {
     use super::*;
 
     /// A log with the entries 6 to 9, of which 7 is committed.
-    async fn log_in(folder: &tempfile::TempDir) -> LogStore {
+    async fn log_in(directory: &tempfile::TempDir) -> LogStore {
         let disk: Arc<dyn Disk> =
-            Arc::new(RealDisk::start(folder.path(), "log").expect("a thread"));
+            Arc::new(RealDisk::start(directory.path(), "log").expect("a thread"));
         let identity = Identity { cluster_id: 1, node_id: 1, epoch: 1 };
         let options = StorageOptions::default();
         let opened = Storage::open(Arc::clone(&disk), disk, identity, options, Buggify::none());
@@ -312,24 +316,24 @@ mod tests {
     #[tokio::test]
     #[should_panic(expected = "Some(7) is committed")]
     async fn truncating_a_committed_entry_stops_the_node() {
-        let folder = tempfile::tempdir().expect("a folder");
+        let directory = tempfile::tempdir().expect("a directory");
         let last = log_id(LogPosition { index: 6, term: 1 });
-        drop(log_in(&folder).await.truncate_after(Some(last)).await);
+        drop(log_in(&directory).await.truncate_after(Some(last)).await);
     }
 
     #[tokio::test]
     #[should_panic(expected = "contradicts")]
     async fn a_second_vote_in_one_term_stops_the_node() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let mut log = log_in(&folder).await;
+        let directory = tempfile::tempdir().expect("a directory");
+        let mut log = log_in(&directory).await;
         log.save_vote(&Vote::new(2, 5)).await.expect("is saved");
         drop(log.save_vote(&Vote::new(2, 6)).await);
     }
 
     #[tokio::test]
     async fn reading_purged_entries_omits_them_without_an_error() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let mut log = log_in(&folder).await;
+        let directory = tempfile::tempdir().expect("a directory");
+        let mut log = log_in(&directory).await;
         let indexes = |entries: Vec<Entry>| -> Vec<u64> {
             entries.iter().map(|entry| entry.log_id.index).collect()
         };

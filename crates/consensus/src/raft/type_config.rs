@@ -1,7 +1,7 @@
 //! The types with which openraft is used.
 //!
-//! Node ids are random u64s, each of which identifies one data folder for ever. A term has at most
-//! one leader (`leader_id_std`), so a log id is (term, index), and a term serves as a fencing
+//! Node ids are random u64s, each of which identifies one data directory for ever. A term has at
+//! most one leader (`leader_id_std`), so a log id is (term, index), and a term serves as a fencing
 //! token. The data of an entry is an encoded envelope that openraft never decodes, and the response
 //! is the store's outcome.
 

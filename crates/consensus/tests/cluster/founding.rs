@@ -23,16 +23,16 @@ fn three_nodes_with_the_same_list_become_one_cluster() {
 }
 
 #[test]
-fn a_wiped_node_reports_its_empty_folder_and_changes_nothing() {
+fn a_wiped_node_reports_its_empty_directory_and_changes_nothing() {
     let mut cluster = Cluster::three();
     let leader = cluster.leader();
     cluster.put(leader, "k", "before").expect("is written");
     let wiped = cluster.follower();
     cluster.kill(wiped);
-    cluster.folders[wiped] = tempfile::tempdir().expect("an empty folder");
+    cluster.directories[wiped] = tempfile::tempdir().expect("an empty directory");
     cluster.start(wiped);
-    wait_for("the wiped node to say that its folder is new", || {
-        let trouble = cluster.node(wiped).status().trouble?;
+    wait_for("the wiped node to say that its directory is new", || {
+        let trouble = cluster.node(wiped).status().unavailable_reason?;
         trouble.contains("is new").then_some(())
     });
     let status = cluster.node(wiped).status();
@@ -51,13 +51,13 @@ fn a_wiped_node_reports_its_empty_folder_and_changes_nothing() {
 }
 
 #[test]
-fn a_folder_of_another_node_is_refused_by_name() {
+fn a_directory_of_another_node_is_refused_by_name() {
     let mut cluster = Cluster::three();
     cluster.kill(0);
     cluster.kill(1);
-    let started = Node::start(cluster.folders[0].path(), "n2", &cluster.list);
-    let Err(StartError::OtherNode { folder, wanted }) = started else {
-        panic!("a folder of n1 was taken by n2");
+    let started = Node::start(cluster.directories[0].path(), "n2", &cluster.list);
+    let Err(StartError::OtherNode { directory, wanted }) = started else {
+        panic!("a directory of n1 was taken by n2");
     };
-    assert_eq!((folder.as_str(), wanted.as_str()), ("n1", "n2"));
+    assert_eq!((directory.as_str(), wanted.as_str()), ("n1", "n2"));
 }

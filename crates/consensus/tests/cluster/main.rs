@@ -1,4 +1,4 @@
-//! Clusters of real nodes in one process: real sockets, real folders, one runtime a node.
+//! Clusters of real nodes in one process: real sockets, real directories, one runtime a node.
 //!
 //! What consensus promises to the crates above it, and what it relies on in openraft, each as a
 //! test. Killing a node here is dropping its runtime: sockets close, nothing is written any more.

@@ -16,7 +16,7 @@ fn change(
     wish: &MemberOperation,
 ) -> Result<MemberChange, MembershipError> {
     wait_for("a change that nothing else delays", || {
-        let request = MemberRequest { wish: wish.clone(), force: false, dry_run: false };
+        let request = MemberRequest { operation: wish.clone(), force: false, dry_run: false };
         let deadline = Instant::now() + DEADLINE;
         match block_on(cluster.node(at).change_members(&request, deadline)) {
             Err(MembershipError::Busy) => None,
@@ -40,7 +40,7 @@ fn a_node_that_was_removed_stays_out_over_snapshots_and_restarts() {
     promote_at_once(&cluster, leader);
     cluster.put(leader, "before", "v").expect("is written");
     let fourth = cluster.start_waiting("n4");
-    let id = cluster.node(fourth).own_record().folder_id;
+    let id = cluster.node(fourth).own_record().directory_id;
     let peer_address = cluster.list[fourth].peer_address.clone();
     let through = (leader + 1) % 3;
     let other = MemberOperation::Add { peer_address: peer_address.clone(), id: Some(id ^ 1) };
@@ -64,8 +64,8 @@ fn a_node_that_was_removed_stays_out_over_snapshots_and_restarts() {
         (*cluster.node(fourth).removal().borrow()).then_some(())
     });
     cluster.kill(fourth);
-    let started = Node::start(cluster.folders[fourth].path(), "n4", &cluster.list);
-    assert!(matches!(started, Err(StartError::Removed)), "its folder is of no use any more");
+    let started = Node::start(cluster.directories[fourth].path(), "n4", &cluster.list);
+    assert!(matches!(started, Err(StartError::Removed)), "its directory is of no use any more");
 
     // The removed nodes are recorded in the snapshots, and in the log after them.
     for at in 0..3 {

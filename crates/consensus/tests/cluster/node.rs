@@ -53,19 +53,19 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    /// Starts a node on `folder`, listening on the address its peers know.
+    /// Starts a node on `directory`, listening on the address its peers know.
     pub(crate) fn start(
-        folder: &Path,
+        directory: &Path,
         name: &str,
         list: &[BootstrapPeer],
     ) -> Result<Self, StartError> {
         let own = list.iter().find(|peer| peer.name == name).expect("the list names the node");
-        Self::start_as(folder, own, BootstrapMode::Bootstrap(list.to_vec()), steady())
+        Self::start_as(directory, own, BootstrapMode::Bootstrap(list.to_vec()), steady())
     }
 
-    /// Starts a node on `folder` that finds its cluster by `birth`, as the program of `versions`.
+    /// Starts a node on `directory` that finds its cluster by `birth`, as the program of `versions`.
     pub(crate) fn start_as(
-        folder: &Path,
+        directory: &Path,
         own: &BootstrapPeer,
         birth: BootstrapMode,
         versions: Versions,
@@ -80,7 +80,7 @@ impl Node {
             zone: String::new(),
             site: String::new(),
             version: "0.0.0".to_owned(),
-            birth,
+            bootstrap: birth,
             settings: Settings::default(),
             storage: small_logs(),
             archive_floor: ArchiveFloor::default(),
@@ -88,7 +88,7 @@ impl Node {
             versions,
         };
         let address = own.peer_address.clone();
-        let disk = Arc::new(RealDisk::start(folder, "log").expect("a thread"));
+        let disk = Arc::new(RealDisk::start(directory, "log").expect("a thread"));
         let (stall, filling, cuts) = (Stall::default(), Filling::default(), Cuts::default());
         let world = World {
             log_disk: Arc::new(stall.of(disk.clone())),
@@ -155,9 +155,9 @@ pub(crate) struct Frozen {
     _thaw: mpsc::Sender<()>,
 }
 
-/// Three nodes on folders of their own.
+/// Three nodes on directories of their own.
 pub(crate) struct Cluster {
-    pub(crate) folders: Vec<tempfile::TempDir>,
+    pub(crate) directories: Vec<tempfile::TempDir>,
     pub(crate) list: Vec<BootstrapPeer>,
     pub(crate) nodes: Vec<Option<Node>>,
     /// The protocols and formats that each node supports from its next start on.
@@ -172,7 +172,7 @@ impl Cluster {
 
     /// Starts `count` nodes of the program of `versions`, and waits until all follow one leader.
     pub(crate) fn of(count: usize, versions: Versions) -> Self {
-        let folders = (0..count).map(|_| tempfile::tempdir().expect("a folder")).collect();
+        let directories = (0..count).map(|_| tempfile::tempdir().expect("a directory")).collect();
         let list = free_ports(count)
             .into_iter()
             .enumerate()
@@ -182,7 +182,7 @@ impl Cluster {
             })
             .collect();
         let nodes = (0..count).map(|_| None).collect();
-        let mut cluster = Self { folders, list, nodes, versions: vec![versions; count] };
+        let mut cluster = Self { directories, list, nodes, versions: vec![versions; count] };
         for at in 0..count {
             cluster.start(at);
         }
@@ -200,10 +200,10 @@ impl Cluster {
         let port = free_ports(1)[0];
         let peer_address = format!("127.0.0.1:{port}");
         let own = BootstrapPeer { name: name.to_owned(), peer_address };
-        let folder = tempfile::tempdir().expect("a folder");
+        let directory = tempfile::tempdir().expect("a directory");
         let birth = BootstrapMode::Join("http://nowhere:1".to_owned());
-        let node = Node::start_as(folder.path(), &own, birth, versions);
-        self.folders.push(folder);
+        let node = Node::start_as(directory.path(), &own, birth, versions);
+        self.directories.push(directory);
         self.list.push(own);
         self.nodes.push(Some(node.expect("the node starts")));
         self.versions.push(versions);
@@ -215,15 +215,15 @@ impl Cluster {
         self.list[at].peer_address = format!("127.0.0.1:{}", free_ports(1)[0]);
     }
 
-    /// Starts node `at` on its folder.
+    /// Starts node `at` on its directory.
     pub(crate) fn start(&mut self, at: usize) {
         self.nodes[at] = Some(self.try_start(at).expect("the node starts"));
     }
 
-    /// Starts node `at` on its folder, if it can.
+    /// Starts node `at` on its directory, if it can.
     pub(crate) fn try_start(&self, at: usize) -> Result<Node, StartError> {
         let birth = BootstrapMode::Bootstrap(self.list.clone());
-        Node::start_as(self.folders[at].path(), &self.list[at], birth, self.versions[at])
+        Node::start_as(self.directories[at].path(), &self.list[at], birth, self.versions[at])
     }
 
     /// Kills node `at`.

@@ -41,8 +41,8 @@ fn a_member_that_falls_ever_further_behind_does_not_prevent_purging() {
     cluster.set_syncs(slow, Syncs::Slow(Duration::from_millis(150)));
     wait_for("a log that begins after what the slow member has", || {
         write_much(&cluster, leader);
-        let purged = cluster.node(leader).standing().purged?;
-        (Some(purged) > cluster.node(slow).standing().last).then_some(())
+        let purged = cluster.node(leader).raft_position().purged?;
+        (Some(purged) > cluster.node(slow).raft_position().last).then_some(())
     });
     cluster.set_syncs(slow, Syncs::Untouched);
     cluster.put(leader, "after", "v").expect("is written");

@@ -1,23 +1,23 @@
-//! Reading the store from a stopped node's folder, and creating a new cluster from it.
+//! Reading the store from a stopped node's directory, and creating a new cluster from it.
 
 use std::{path::Path, sync::Arc};
 
 use mainstay_consensus::{
-    ArchiveFloor, BootstrapMode, Consensus, NewCluster, OfflineState, Options, PeerProbe, Seed,
-    Versions, WriteGate, probe_peer,
+    ArchiveFloor, BootstrapMode, ClusterSeed, Consensus, NewCluster, OfflineState, Options,
+    PeerProbe, Versions, WriteGate, probe_peer,
 };
-use mainstay_kv::{EPOCH_JUMP, Reached, Settings};
+use mainstay_kv::{EPOCH_JUMP, HighWaterMarks, Settings};
 use mainstay_storage::{OfflineReader, StorageOptions};
 use mainstay_world::{Buggify, Disk, Instant, MemoryHistory, Net, RealDisk, RealNet, Scope, World};
 
 use crate::node::{Cluster, DEADLINE, TIMEOUT, block_on, put, stale, wait_for};
 
-fn disk(folder: &Path) -> Arc<dyn Disk> {
-    Arc::new(RealDisk::start(folder, "disk").expect("a thread"))
+fn disk(directory: &Path) -> Arc<dyn Disk> {
+    Arc::new(RealDisk::start(directory, "disk").expect("a thread"))
 }
 
-async fn survivor_of(folder: &Path) -> (OfflineReader, OfflineState) {
-    let reading = OfflineReader::open(disk(folder)).await.expect("reads");
+async fn survivor_of(directory: &Path) -> (OfflineReader, OfflineState) {
+    let reading = OfflineReader::open(disk(directory)).await.expect("reads");
     let survivor = OfflineState::of(&reading).await.expect("can be used");
     (reading, survivor)
 }
@@ -30,7 +30,7 @@ fn options(name: &str) -> Options {
         zone: String::new(),
         site: String::new(),
         version: "0.0.0".to_owned(),
-        birth: BootstrapMode::Resume,
+        bootstrap: BootstrapMode::Resume,
         settings: Settings::default(),
         storage: StorageOptions::default(),
         archive_floor: ArchiveFloor::default(),
@@ -56,15 +56,15 @@ fn a_survivor_holds_what_its_node_held_with_and_without_a_snapshot() {
             let node = cluster.node(leader);
             let storage = node.storage()?;
             let last = storage.last();
-            let is_applied = node.standing().applied == last.map(|last| last.index);
+            let is_applied = node.raft_position().applied == last.map(|last| last.index);
             (is_applied && storage.progress().synced == last)
                 .then(|| node.read(|store| (store.sequence(), store.hash())))
         });
         let id = cluster.node(leader).status().node_id;
         cluster.kill(leader);
-        let (reading, survivor) = block_on(survivor_of(cluster.folders[leader].path()));
+        let (reading, survivor) = block_on(survivor_of(cluster.directories[leader].path()));
         assert_eq!((survivor.store.sequence(), survivor.store.hash()), before);
-        assert_eq!(reading.folder().node_id, id);
+        assert_eq!(reading.directory().node_id, id);
         assert_eq!(survivor.members.len(), 3);
         assert!(survivor.members.keys().all(|id| survivor.is_voter(*id)));
         assert_eq!(reading.snapshot().is_some(), snapshot);
@@ -83,15 +83,15 @@ fn a_new_cluster_serves_the_store_in_a_higher_epoch_and_term() {
     for at in 0..3 {
         cluster.kill(at);
     }
-    let folder = tempfile::tempdir().expect("a folder");
+    let directory = tempfile::tempdir().expect("a directory");
     let (new, hash) = block_on(async {
-        let (reading, survivor) = survivor_of(cluster.folders[leader].path()).await;
-        let old = reading.folder().clone();
+        let (reading, survivor) = survivor_of(cluster.directories[leader].path()).await;
+        let old = reading.directory().clone();
         let OfflineState { store, last, members, .. } = survivor;
         let member = members[&old.node_id].clone();
-        let reached = Reached::default();
-        let seed = Seed { store, last, term, reached, epoch: old.epoch, member };
-        let disk = disk(folder.path());
+        let reached = HighWaterMarks::default();
+        let seed = ClusterSeed { store, last, term, reached, epoch: old.epoch, member };
+        let disk = disk(directory.path());
         let new = NewCluster::write(
             &disk,
             seed,
@@ -104,7 +104,7 @@ fn a_new_cluster_serves_the_store_in_a_higher_epoch_and_term() {
         assert_ne!((new.cluster_id, new.node_id), (old.cluster_id, old.node_id));
         assert_eq!(new.epoch, old.epoch + 1);
         assert_eq!(new.name, old.name);
-        let (_reading, survivor) = survivor_of(folder.path()).await;
+        let (_reading, survivor) = survivor_of(directory.path()).await;
         (new, survivor.store.hash())
     });
     assert_eq!(new.hash, hash, "what was written is what is read back");
@@ -117,8 +117,8 @@ fn a_new_cluster_serves_the_store_in_a_higher_epoch_and_term() {
         .expect("a runtime");
     let started = runtime.block_on(Scope::production().run(async {
         let world = World {
-            log_disk: disk(folder.path()),
-            snapshot_disk: disk(folder.path()),
+            log_disk: disk(directory.path()),
+            snapshot_disk: disk(directory.path()),
             net: Arc::new(RealNet),
             history: Arc::new(MemoryHistory::default()),
             archive: None,

@@ -9,7 +9,7 @@ use mainstay_consensus::{
 };
 use mainstay_kv::{Envelope, Proposal, Stamp, command::Command};
 use mainstay_storage::{
-    Folder, Identity, LogEntry, LogPosition, OfflineReader, Storage, StorageOptions,
+    Identity, LogEntry, LogPosition, NodeRecord, OfflineReader, Storage, StorageOptions,
 };
 use mainstay_world::{Buggify, Disk, Instant, RealDisk, Scope};
 
@@ -46,7 +46,7 @@ fn protocols(cluster: &Cluster, at: usize) -> Vec<u16> {
 fn add(cluster: &Cluster, at: usize) -> Result<(), MembershipError> {
     let peer_address = cluster.list[at].peer_address.clone();
     let wish = MemberOperation::Add { peer_address, id: None };
-    let request = MemberRequest { wish, force: false, dry_run: false };
+    let request = MemberRequest { operation: wish, force: false, dry_run: false };
     let through = (0..3).find(|at| {
         let status = cluster.node(*at).status();
         status.leader.is_some_and(|leader| leader != status.node_id)
@@ -134,7 +134,8 @@ fn why_it_stops(cluster: &Cluster, at: usize) -> String {
         Ok(node) => {
             let mut failure = node.consensus.storage_failure();
             let reported = wait_for("a node that says why it stops", || {
-                let trouble = || node.consensus.status().trouble.map(|text| text.to_string());
+                let trouble =
+                    || node.consensus.status().unavailable_reason.map(|text| text.to_string());
                 failure.borrow_and_update().clone().or_else(trouble)
             });
             node.kill();
@@ -151,7 +152,7 @@ fn nodes_without_a_common_protocol_refuse_each_other_and_the_others_continue() {
     cluster.versions[2] = program((3, 4), (1, 1));
     let node = cluster.try_start(2).expect("its log is its own affair");
     let trouble = wait_for("a node that says why nobody talks to it", || {
-        node.consensus.status().trouble.map(|text| text.to_string())
+        node.consensus.status().unavailable_reason.map(|text| text.to_string())
     });
     assert!(trouble.contains("peer protocol 2 only, this node 3 to 4"), "{trouble}");
     assert!(trouble.contains("upgrade the older"), "{trouble}");
@@ -193,7 +194,7 @@ fn a_node_can_join_only_if_it_supports_the_format_in_force() {
     let purged = |cluster: &Cluster| {
         let status = cluster.node(0).status();
         let leader = (0..3).find(|at| status.leader == Some(cluster.node(*at).status().node_id))?;
-        cluster.node(leader).standing().purged.map(drop)
+        cluster.node(leader).raft_position().purged.map(drop)
     };
     wait_for("the log before the raise to be gone", || purged(&cluster));
     let at = cluster.start_waiting_as("n4", AFTER_NEXT);
@@ -212,21 +213,21 @@ fn founders_with_different_oldest_formats_create_no_cluster_and_report_it() {
     cluster.kill(0);
     cluster.kill(at);
     cluster.versions = vec![PRESENT, newer];
-    cluster.folders = (0..2).map(|_| tempfile::tempdir().expect("a folder")).collect();
+    cluster.directories = (0..2).map(|_| tempfile::tempdir().expect("a directory")).collect();
     for at in 0..2 {
         cluster.start(at);
     }
     let trouble = wait_for("a founder that says what is wrong", || {
-        cluster.node(0).status().trouble.map(|text| text.to_string())
+        cluster.node(0).status().unavailable_reason.map(|text| text.to_string())
     });
     assert!(trouble.contains("n2 applies format 2 to 3 of the log and this node 1 only"));
 }
 
-/// Appends an entry to the log of the stopped node of `folder`, as a newer program would.
-async fn append(folder: &Path, payload: Bytes, committed: bool) -> u64 {
-    let disk: Arc<dyn Disk> = Arc::new(RealDisk::start(folder, "disk").expect("a thread"));
-    let record = Folder::load(&disk).await.expect("reads").expect("is a data folder");
-    let Folder { cluster_id, node_id, epoch, .. } = record;
+/// Appends an entry to the log of the stopped node of `directory`, as a newer program would.
+async fn append(directory: &Path, payload: Bytes, committed: bool) -> u64 {
+    let disk: Arc<dyn Disk> = Arc::new(RealDisk::start(directory, "disk").expect("a thread"));
+    let record = NodeRecord::load(&disk).await.expect("reads").expect("is a data directory");
+    let NodeRecord { cluster_id, node_id, epoch, .. } = record;
     let identity = Identity { cluster_id, node_id, epoch };
     let (storage, recovered) = Storage::open(
         Arc::clone(&disk),
@@ -256,7 +257,8 @@ async fn append(folder: &Path, payload: Bytes, committed: bool) -> u64 {
 
 #[test]
 fn an_entry_of_a_newer_program_stops_the_node_with_an_explanation() {
-    // An entry with an unknown format, for both the node and the reader of a stopped node's folder.
+    // An entry with an unknown format, for both the node and the reader of a stopped node's
+    // directory.
     let newer = Versions::default().formats.1 + 1;
     let proposal = Proposal::unattributed(Command::RaiseFormat { format: newer });
     let body = proposal.to_bytes().expect("encodes");
@@ -274,8 +276,8 @@ fn an_entry_of_a_newer_program_stops_the_node_with_an_explanation() {
             let mut cluster = Cluster::of(1, PRESENT);
             cluster.put(0, "k", "v").expect("is written");
             cluster.kill(0);
-            let folder = cluster.folders[0].path();
-            let appended = append(folder, payload.clone(), committed);
+            let directory = cluster.directories[0].path();
+            let appended = append(directory, payload.clone(), committed);
             let index = block_on(Scope::production().run(appended));
             let sentence = why_it_stops(&cluster, 0);
             assert!(sentence.contains(reported), "{sentence}");
@@ -283,7 +285,7 @@ fn an_entry_of_a_newer_program_stops_the_node_with_an_explanation() {
             assert!(sentence.contains("start this node with the version"), "{sentence}");
             let reading = async {
                 let disk: Arc<dyn Disk> =
-                    Arc::new(RealDisk::start(folder, "disk").expect("a thread"));
+                    Arc::new(RealDisk::start(directory, "disk").expect("a thread"));
                 let reading = OfflineReader::open(disk).await.expect("reads");
                 OfflineState::of(&reading).await.expect_err("nothing of it may be used")
             };
@@ -306,7 +308,7 @@ fn a_node_that_cannot_apply_an_entry_serves_stale_reads_and_serves_no_peer() {
     let proposal = Proposal::unattributed(Command::RaiseFormat { format: 2 });
     let body = proposal.to_bytes().expect("encodes");
     let payload = Envelope::stamp_bytes(1, Stamp { term: 1, time_ms: 0 }, 0, &body);
-    block_on(Scope::production().run(append(cluster.folders[0].path(), payload, false)));
+    block_on(Scope::production().run(append(cluster.directories[0].path(), payload, false)));
     cluster.start(0);
     let node = cluster.node(0);
     let mut failure = node.storage_failure();

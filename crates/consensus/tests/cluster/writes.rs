@@ -4,7 +4,7 @@ use std::pin::pin;
 
 use futures_util::FutureExt as _;
 use mainstay_consensus::{
-    Handling, ProposeError, ReadIndexError, ReadOnlyReason, RequestRejection,
+    ProposeError, ProposeOptions, ReadIndexError, ReadOnlyReason, RequestRejection,
 };
 use mainstay_world::Instant;
 
@@ -27,7 +27,8 @@ fn an_urgent_proposal_passes_a_backlog_on_the_leader_and_on_a_follower() {
     // Several batches, so that a backlog remains when the first ones have left.
     const BACKLOG: usize = 24;
     let (large, small) = (put("large", &"x".repeat(256 * 1024)), put("small", "x"));
-    let (ordinary, urgent) = (Handling::default(), Handling { is_urgent: true, stopwatch: None });
+    let (ordinary, urgent) =
+        (ProposeOptions::default(), ProposeOptions { is_urgent: true, stopwatch: None });
     for size in [1, 3] {
         let cluster = Cluster::of(size, steady());
         let at = if size == 1 { cluster.leader() } else { cluster.follower() };

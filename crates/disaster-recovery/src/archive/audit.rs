@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use crate::{
     Archive, ArchiveError,
-    archive::{base::Base, object_names::BaseName, point::Point, tail::ChainTail},
+    archive::{base::BaseSnapshot, object_names::BaseName, point::RestorePoint, tail::ChainTail},
 };
 
 /// The most objects that are fetched because a listing lacks them; more count as missing.
@@ -18,7 +18,7 @@ const UNLISTED_MAX: usize = 1_000;
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ChainAudit {
     /// The oldest and the newest base from which the tail can be restored.
-    pub(crate) bases: Option<(Base, Base)>,
+    pub(crate) bases: Option<(BaseSnapshot, BaseSnapshot)>,
     /// Why the tail cannot be restored from the newest base; `None` also without any base.
     pub(crate) damage: Option<ArchiveError>,
     /// Whether the tail itself is missing.
@@ -89,7 +89,9 @@ impl ChainAudit {
     }
 
     /// The points from the first to the last that can be restored of a chain that has ended.
-    pub(crate) async fn of_ended(archive: &Archive) -> Result<Option<[Point; 2]>, ArchiveError> {
+    pub(crate) async fn of_ended(
+        archive: &Archive,
+    ) -> Result<Option<[RestorePoint; 2]>, ArchiveError> {
         let tail = match archive.tail(0).await {
             Ok(Some(tail)) => tail,
             Err(error @ ArchiveError::Store { .. }) => return Err(error),
@@ -101,7 +103,11 @@ impl ChainAudit {
 }
 
 /// The base `name`, if it has all its parts and needs no segment before `first`.
-async fn usable(archive: &Archive, name: &BaseName, first: u64) -> Result<Base, ArchiveError> {
+async fn usable(
+    archive: &Archive,
+    name: &BaseName,
+    first: u64,
+) -> Result<BaseSnapshot, ArchiveError> {
     let base = archive.base(name).await?;
     if base.next_segment < first {
         return Err(missing_segment(archive, first - 1));

@@ -16,7 +16,7 @@ use crate::archive::{
     digest::Digest,
     object_frame::{InvalidObject, open, seal},
     object_names::BaseName,
-    point::Point,
+    point::RestorePoint,
 };
 
 /// The newest format of bases that this program reads, and the one that it writes.
@@ -40,7 +40,7 @@ pub struct BaseSnapshot {
     /// Its name.
     pub name: BaseName,
     /// The point whose state it holds; its revision and hash are known.
-    pub at: Point,
+    pub at: RestorePoint,
     /// The first segment that can have entries after the base.
     pub next_segment: u64,
     /// Its content.
@@ -59,7 +59,7 @@ pub struct BasePart {
 #[derive(Serialize, Deserialize)]
 struct BaseHeader {
     upload: u32,
-    at: Point,
+    at: RestorePoint,
     next_segment: u64,
     parts: Vec<BasePart>,
 }
@@ -159,7 +159,7 @@ mod tests {
         BaseSnapshot {
             written_by: Identity { cluster_id: 1, node_id: 2, epoch: 3 },
             name: BaseName { index: 9, wall_ms: 100, upload: 7 },
-            at: Point { position, sequence: 8, wall_ms: 100, state },
+            at: RestorePoint { position, sequence: 8, wall_ms: 100, state },
             next_segment: 4,
             parts: vec![BasePart { bytes: 3, digest: Digest::from_bytes([1; Digest::LEN]) }],
         }

@@ -137,25 +137,26 @@ mod tests {
 
     use super::*;
     use crate::archive::{
-        base::{Base, BasePart},
-        point::{Point, StoreFingerprint},
+        base::{BasePart, BaseSnapshot},
+        point::{RestorePoint, StoreFingerprint},
         segment::{ChainEnd, Segment, SegmentContent},
         tail::ChainTail,
     };
 
     const WRITTEN_BY: Identity = Identity { cluster_id: 1, node_id: 2, epoch: 1 };
 
-    fn point(index: u64, day: u64) -> Point {
+    fn point(index: u64, day: u64) -> RestorePoint {
         let state = Some(StoreFingerprint { revision: index, hash: 1 });
         let position = LogPosition { index, term: 1 };
-        Point { position, sequence: index, wall_ms: day * DAY_MS, state }
+        RestorePoint { position, sequence: index, wall_ms: day * DAY_MS, state }
     }
 
     async fn add_base(archive: &Archive, day: u64, next_segment: u64) {
         let at = point(next_segment, day);
         let name = BaseName { index: at.position.index, wall_ms: at.wall_ms, upload: 7 };
         let (part, bytes) = BasePart::pack(b"content");
-        let base = Base { written_by: WRITTEN_BY, name, at, next_segment, parts: vec![part] };
+        let base =
+            BaseSnapshot { written_by: WRITTEN_BY, name, at, next_segment, parts: vec![part] };
         let deadline = Duration::from_secs(1);
         archive.create(&archive.names().part(&name, 0), bytes, deadline).await.expect("is new");
         let object = archive.names().base(&name);

@@ -39,7 +39,7 @@ impl Hedger {
             let _permit = self.0.acquire().await;
             loop {
                 match world::timeout(2 * delay, attempt()).await {
-                    Ok(Err(error)) if error.may_pass() => world::sleep(delay).await,
+                    Ok(Err(error)) if error.is_retryable() => world::sleep(delay).await,
                     Ok(result) => return result,
                     Err(_elapsed) => {}
                 }

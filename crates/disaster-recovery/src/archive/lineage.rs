@@ -5,13 +5,13 @@
 
 use std::sync::Arc;
 
-use mainstay_kv::{Chain, Reached, Site};
+use mainstay_kv::{Chain, HighWaterMarks, Site};
 use mainstay_storage::Identity;
 use mainstay_world::{BoxFuture, ObjectStore};
 
 use crate::{
     Archive, ArchiveError,
-    archive::{object_names::BaseName, point::Point, segment::ChainEnd},
+    archive::{object_names::BaseName, point::RestorePoint, segment::ChainEnd},
 };
 
 /// More commands than a cluster applies in a millisecond.
@@ -36,16 +36,16 @@ fn next_id(end: &ChainEnd) -> u64 {
 }
 
 /// The highest numbers that a cluster can have used `elapsed_ms` after it had `reached`.
-pub(crate) const fn reachable_in(reached: Reached, elapsed_ms: u64) -> Reached {
+pub(crate) const fn reachable_in(reached: HighWaterMarks, elapsed_ms: u64) -> HighWaterMarks {
     let more = elapsed_ms.saturating_mul(COMMANDS_PER_MS_MAX);
-    Reached {
+    HighWaterMarks {
         sequence: reached.sequence.saturating_add(more),
         revision: reached.revision.saturating_add(more),
     }
 }
 
 /// A chain, and its end if it has one.
-type ChainWithEnd = (u64, Option<(ChainEnd, Point)>);
+type ChainWithEnd = (u64, Option<(ChainEnd, RestorePoint)>);
 
 async fn list(store: &Arc<dyn ObjectStore>) -> Result<Vec<ChainWithEnd>, ArchiveError> {
     let mut chains = Vec::new();
@@ -103,7 +103,7 @@ impl Archive {
     /// has a base, and the last one of all.
     pub(crate) async fn follow_ends(
         &self,
-        passes: impl Fn(&Point) -> bool,
+        passes: impl Fn(&RestorePoint) -> bool,
     ) -> Result<(Self, Self), ArchiveError> {
         let (mut found, mut chain, mut epoch) = (self.clone(), self.clone(), 0);
         while let Some((end, at)) = chain.end().await?
@@ -120,7 +120,7 @@ impl Archive {
 
     /// The END of this chain and its point; `None` if the newest segment is not an END, or is
     /// damaged.
-    pub(crate) async fn end(&self) -> Result<Option<(ChainEnd, Point)>, ArchiveError> {
+    pub(crate) async fn end(&self) -> Result<Option<(ChainEnd, RestorePoint)>, ArchiveError> {
         match self.tail(0).await {
             Ok(tail) => Ok(tail.and_then(|tail| Some((tail.end?, tail.to)))),
             Err(error @ ArchiveError::Store { .. }) => Err(error),

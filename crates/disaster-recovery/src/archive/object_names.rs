@@ -10,12 +10,13 @@
 //! ```
 //!
 //! Names sort as the numbers in them, so one listing finds what comes after a known object. Every
-//! cluster has a folder of its own, so a restored cluster can be given the same URL as the old one.
+//! cluster has a directory of its own, so a restored cluster can be given the same URL as the old
+//! one.
 
 use std::fmt;
 
-/// Segments in one folder.
-const FOLDER_SEGMENTS: u64 = 10_000;
+/// Segments in one directory.
+const DIRECTORY_SEGMENTS: u64 = 10_000;
 
 /// The highest number that the names have digits for: one segment a second for 30,000 years.
 pub(crate) const SEGMENT_NUMBER_MAX: u64 = 999_999_999_999;
@@ -71,14 +72,14 @@ impl ObjectNames {
     }
 
     pub(crate) fn segment(&self, number: u64) -> String {
-        let (folder, own) = (number / FOLDER_SEGMENTS, number % FOLDER_SEGMENTS);
-        format!("{}/segments/{folder:08}/{own:04}", self.cluster)
+        let (directory, own) = (number / DIRECTORY_SEGMENTS, number % DIRECTORY_SEGMENTS);
+        format!("{}/segments/{directory:08}/{own:04}", self.cluster)
     }
 
     /// The number of the segment with this name; `None` for anything else.
     pub(crate) fn segment_number(&self, name: &str) -> Option<u64> {
-        let (folder, own) = name.strip_prefix(&self.segments())?.split_once('/')?;
-        let number = folder.parse::<u64>().ok()?.checked_mul(FOLDER_SEGMENTS)?;
+        let (directory, own) = name.strip_prefix(&self.segments())?.split_once('/')?;
+        let number = directory.parse::<u64>().ok()?.checked_mul(DIRECTORY_SEGMENTS)?;
         let number = number.checked_add(own.parse().ok()?)?;
         (self.segment(number) == name).then_some(number)
     }

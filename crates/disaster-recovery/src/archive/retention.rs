@@ -2,8 +2,8 @@
 //!
 //! Every point of the last days can be restored; before that, one base a day is kept. The decision
 //! depends only on what is listed and on the time, and keeps whatever the same decision at an
-//! earlier time, or on another node, would have kept for a point that is still retained. So nodes may
-//! clean up at the same time.
+//! earlier time, or on another node, would have kept for a point that is still retained. So nodes
+//! may clean up at the same time.
 //!
 //! The times in the names, and the present time, may come from a wrong clock. So an age is not the
 //! difference of two times but the sum of the steps from base to base, in which a jump does not

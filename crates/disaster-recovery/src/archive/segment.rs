@@ -16,7 +16,7 @@ use crate::archive::{
     compression::{pack, unpack},
     digest::Digest,
     object_frame::{InvalidObject, open, seal},
-    point::Point,
+    point::RestorePoint,
 };
 
 /// The newest format of segments that this program reads, and the one that it writes.
@@ -39,9 +39,9 @@ pub struct Segment {
     /// where the previous one ended.
     pub unbroken_since: u64,
     /// The point before its first entry.
-    pub from: Point,
+    pub from: RestorePoint,
     /// The point after its last entry.
-    pub to: Point,
+    pub to: RestorePoint,
     /// What happened between.
     pub content: SegmentContent,
 }
@@ -85,8 +85,8 @@ struct SegmentHeader {
     number: u64,
     previous: Digest,
     unbroken_since: u64,
-    from: Point,
-    to: Point,
+    from: RestorePoint,
+    to: RestorePoint,
     end: Option<ChainEnd>,
 }
 
@@ -151,7 +151,11 @@ impl Segment {
 }
 
 /// Reads the entries between two points, and checks that they match these points.
-fn read_entries(body: &[u8], from: &Point, to: &Point) -> Result<Vec<LogEntry>, InvalidObject> {
+fn read_entries(
+    body: &[u8],
+    from: &RestorePoint,
+    to: &RestorePoint,
+) -> Result<Vec<LogEntry>, InvalidObject> {
     let rows = unpack(body, SEGMENT_BYTES_MAX)?;
     let rows: Vec<(u64, Bytes)> = mainstay_codec::decode(&rows, SEGMENT_BYTES_MAX)
         .map_err(|_malformed| InvalidObject::Content("has malformed entries"))?;
@@ -183,9 +187,14 @@ mod tests {
 
     const WRITTEN_BY: Identity = Identity { cluster_id: 0x0102, node_id: 3, epoch: 1 };
 
-    fn point(index: u64, term: u64, sequence: u64) -> Point {
+    fn point(index: u64, term: u64, sequence: u64) -> RestorePoint {
         let state = Some(StoreFingerprint { revision: 5, hash: 6 });
-        Point { position: LogPosition { index, term }, sequence, wall_ms: 100 + index, state }
+        RestorePoint {
+            position: LogPosition { index, term },
+            sequence,
+            wall_ms: 100 + index,
+            state,
+        }
     }
 
     fn segment(payloads: &[&'static [u8]]) -> Segment {
@@ -301,7 +310,7 @@ mod tests {
             let segment = Segment {
                 number,
                 unbroken_since: number,
-                to: Point { position: last, sequence: 8 + commands, wall_ms, state },
+                to: RestorePoint { position: last, sequence: 8 + commands, wall_ms, state },
                 content: SegmentContent::Entries(entries),
                 ..segment(&[])
             };

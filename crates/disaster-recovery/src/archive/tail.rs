@@ -4,7 +4,7 @@ use mainstay_storage::{Identity, LogEntry};
 
 use crate::archive::{
     digest::Digest,
-    point::Point,
+    point::RestorePoint,
     segment::{ChainEnd, Segment, SegmentContent},
 };
 
@@ -14,7 +14,7 @@ pub(crate) struct ChainTail {
     pub(crate) number: u64,
     pub(crate) digest: Digest,
     pub(crate) unbroken_since: u64,
-    pub(crate) to: Point,
+    pub(crate) to: RestorePoint,
     pub(crate) end: Option<ChainEnd>,
 }
 
@@ -34,7 +34,7 @@ impl ChainTail {
     pub(crate) fn end(
         tail: Option<&Self>,
         written_by: Identity,
-        at: Point,
+        at: RestorePoint,
         end: ChainEnd,
     ) -> Segment {
         Segment {
@@ -48,8 +48,8 @@ impl ChainTail {
     pub(crate) fn next(
         tail: Option<&Self>,
         written_by: Identity,
-        from: Point,
-        to: Point,
+        from: RestorePoint,
+        to: RestorePoint,
         entries: Vec<LogEntry>,
     ) -> Segment {
         let number = tail.map_or(1, |tail| tail.number + 1);
@@ -75,8 +75,13 @@ mod tests {
 
     const WRITTEN_BY: Identity = Identity { cluster_id: 1, node_id: 2, epoch: 1 };
 
-    fn point(index: u64) -> Point {
-        Point { position: LogPosition { index, term: 1 }, sequence: index, wall_ms: 9, state: None }
+    fn point(index: u64) -> RestorePoint {
+        RestorePoint {
+            position: LogPosition { index, term: 1 },
+            sequence: index,
+            wall_ms: 9,
+            state: None,
+        }
     }
 
     fn next(tail: Option<&ChainTail>, from: u64) -> Segment {

@@ -16,9 +16,9 @@ use tracing::info;
 use crate::{
     Archive, ArchiveError,
     archive::{
-        base::{Base, BasePart, SnapshotPartBuffer},
+        base::{BasePart, BaseSnapshot, SnapshotPartBuffer},
         object_names::BaseName,
-        point::{Point, StoreFingerprint},
+        point::{RestorePoint, StoreFingerprint},
     },
     archiver::writer_identity::chain_writer,
 };
@@ -75,7 +75,7 @@ impl BaseWriter {
         written_by: Identity,
         next_segment: u64,
         archived: Option<LogPosition>,
-    ) -> BoxFuture<'static, Result<Base, BaseWriteError>> {
+    ) -> BoxFuture<'static, Result<BaseSnapshot, BaseWriteError>> {
         let own = self.clone();
         Box::pin(async move {
             let _guard = own.lock.lock().await;
@@ -104,7 +104,7 @@ impl BaseWriter {
     /// before the state that the base will have.
     async fn catch_up(&self, position: LogPosition) -> Result<(), BaseWriteError> {
         let started = Instant::now();
-        while self.consensus.standing().applied < Some(position.index) {
+        while self.consensus.raft_position().applied < Some(position.index) {
             if started.elapsed() > CATCH_UP_TIMEOUT {
                 return Err(BaseWriteError::Behind);
             }
@@ -145,10 +145,10 @@ impl BaseUpload {
         mut self,
         written_by: Identity,
         next_segment: u64,
-    ) -> Result<Base, BaseWriteError> {
+    ) -> Result<BaseSnapshot, BaseWriteError> {
         let first = self.reader.next().await?.unwrap_or_default();
         let stated = stated(&first)?;
-        let at = Point {
+        let at = RestorePoint {
             position: self.last,
             sequence: stated.sequence,
             wall_ms: stated.wall_ms.min(self.wall_ms),
@@ -168,7 +168,7 @@ impl BaseUpload {
         if let Some(content) = buffer.finish() {
             parts.push(self.write_part(&name, parts.len(), content).await?);
         }
-        let base = Base { written_by, name, at, next_segment, parts };
+        let base = BaseSnapshot { written_by, name, at, next_segment, parts };
         self.write(&self.archive.names().base(&name), &base.to_bytes()).await?;
         Ok(base)
     }
@@ -191,7 +191,7 @@ impl BaseUpload {
         loop {
             match self.archive.create_once(name, bytes.clone()).await {
                 Err(ArchiveError::Store { source, .. })
-                    if source.may_pass() && started.elapsed() < RETRY_FOR =>
+                    if source.is_retryable() && started.elapsed() < RETRY_FOR =>
                 {
                     world::sleep(backoff.wait(world::random_u64())).await;
                 }

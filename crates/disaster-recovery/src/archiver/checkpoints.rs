@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use mainstay_consensus::{AppliedBatch, FeedSubscription};
 use mainstay_storage::LogPosition;
 
-use crate::archive::point::{Point, StoreFingerprint};
+use crate::archive::point::{RestorePoint, StoreFingerprint};
 
 /// The most points that are kept: more than an hour of them.
 const CHECKPOINTS_MAX: usize = 8 * 1024;
@@ -22,7 +22,7 @@ const DISTANCE_ENTRIES: u64 = 2 * 1024;
 pub(crate) struct StateHashCheckpoints {
     batches: FeedSubscription,
     /// Ascending; the last one is the newest of all.
-    kept: VecDeque<Point>,
+    kept: VecDeque<RestorePoint>,
 }
 
 impl StateHashCheckpoints {
@@ -38,18 +38,18 @@ impl StateHashCheckpoints {
     }
 
     /// The point after the newest applied entry.
-    pub(crate) fn newest(&self) -> Option<&Point> {
+    pub(crate) fn newest(&self) -> Option<&RestorePoint> {
         self.kept.back()
     }
 
     /// The last kept point after the entry `after`, up to and including the entry `upto`.
-    pub(crate) fn last_within(&self, after: u64, upto: u64) -> Option<Point> {
+    pub(crate) fn last_within(&self, after: u64, upto: u64) -> Option<RestorePoint> {
         let end = self.kept.partition_point(|checkpoint| checkpoint.position.index <= upto);
         let checkpoint = self.kept.get(end.checked_sub(1)?)?;
         (checkpoint.position.index > after).then_some(*checkpoint)
     }
 
-    fn push(&mut self, checkpoint: Point) {
+    fn push(&mut self, checkpoint: RestorePoint) {
         let newest = self.kept.back().map_or(0, |newest| newest.position.index);
         // A batch without entries adds no point.
         if !self.kept.is_empty() && checkpoint.position.index <= newest {
@@ -69,8 +69,8 @@ impl StateHashCheckpoints {
     }
 }
 
-fn point(batch: &AppliedBatch) -> Point {
-    Point {
+fn point(batch: &AppliedBatch) -> RestorePoint {
+    RestorePoint {
         position: LogPosition { index: batch.index, term: batch.term },
         sequence: batch.sequence,
         wall_ms: batch.wall_ms,
@@ -80,12 +80,12 @@ fn point(batch: &AppliedBatch) -> Point {
 
 #[cfg(test)]
 mod tests {
-    use mainstay_consensus::Feed;
+    use mainstay_consensus::ApplyFeed;
 
     use super::*;
 
     fn checkpoints(batches: impl IntoIterator<Item = (u64, u64)>) -> StateHashCheckpoints {
-        let feed = Feed::default();
+        let feed = ApplyFeed::default();
         let mut checkpoints = StateHashCheckpoints::new(feed.follow());
         for (index, wall_ms) in batches {
             feed.publish(AppliedBatch { index, wall_ms, revision: 1, ..AppliedBatch::default() });

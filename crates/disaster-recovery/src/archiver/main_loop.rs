@@ -41,7 +41,7 @@ use tracing::{info, warn};
 use self::state::{ArchiveStallTimer, BucketRegistration, ChainState};
 use crate::{
     Archive, ArchiveError,
-    archive::point::Point,
+    archive::point::RestorePoint,
     archiver::{
         base_writer::BaseWriteError,
         checkpoints::StateHashCheckpoints,
@@ -116,12 +116,12 @@ struct TrackedChain {
     /// The highest number that is known to have been used; never below that of the tail.
     number_used: u64,
     /// On a follower: a point that it had applied at that time, and has not seen archived yet.
-    awaited: Option<(Point, Instant)>,
+    awaited: Option<(RestorePoint, Instant)>,
     maintenance: ChainMaintenance,
 }
 
 impl TrackedChain {
-    fn new(shared: &Arc<ArchiverShared>, id: u64, base: Option<Point>) -> Self {
+    fn new(shared: &Arc<ArchiverShared>, id: u64, base: Option<RestorePoint>) -> Self {
         Self {
             id,
             state: ChainState::NoTail { base },
@@ -223,7 +223,7 @@ impl ArchiverLoop {
         let chain = identity.cluster_id;
         if self.chain.id != chain {
             self.chain =
-                TrackedChain::new(&self.shared, chain, self.site.opened_at.map(Point::from));
+                TrackedChain::new(&self.shared, chain, self.site.opened_at.map(RestorePoint::from));
             self.publish(|state| {
                 let ArchiveStatus { failures, gaps, .. } = state.status;
                 // After a restart of this task, the writes that wait have still waited.
@@ -241,7 +241,7 @@ impl ArchiverLoop {
         if let Some(newest) = self.checkpoints.newest().filter(|_newest| !self.is_own_chain()) {
             self.shared.options.floor.note_archived(newest.position.index);
         }
-        let is_leader = self.consensus.standing().role == Role::Leader && self.is_own_chain();
+        let is_leader = self.consensus.raft_position().role == Role::Leader && self.is_own_chain();
         let inputs = *self.shared.inputs.borrow();
         if is_leader != self.is_leader {
             // A new leader searches for the end of the chain, and a deposed one stops writing.
@@ -342,19 +342,19 @@ impl ArchiverLoop {
 
     fn record_success(&self) {
         self.update_gate(|facts| facts.stalled_since = None);
-        if self.shared.state.send_if_modified(|state| state.status.trouble.take().is_some()) {
-            info!(archive = self.shared.options.store.place(), "the archive can be used again");
+        if self.shared.state.send_if_modified(|state| state.status.error.take().is_some()) {
+            info!(archive = self.shared.options.store.location(), "the archive can be used again");
         }
     }
 
     fn record_failure(&self, failure: &ArchivingError) {
         let why = with_causes(failure);
         self.publish(|state| {
-            if state.status.trouble.is_none() {
+            if state.status.error.is_none() {
                 warn!(%why, "the archive falls behind; the log is kept and archived later");
             }
             state.status.failures += 1;
-            (state.status.trouble, state.has_polled) = (Some(why), true);
+            (state.status.error, state.has_polled) = (Some(why), true);
         });
     }
 }

@@ -14,10 +14,10 @@ use crate::{
     Archive, ArchiveError,
     archive::{
         audit::ChainAudit,
-        base::Base,
+        base::BaseSnapshot,
         cleanup::{clean_up, clean_up_ended},
         object_names::BaseName,
-        point::Point,
+        point::RestorePoint,
         tail::ChainTail,
     },
     archiver::{base_writer::BaseWriteError, shared_state::ArchiverShared},
@@ -51,7 +51,7 @@ const FEW_SEGMENTS: u64 = 900;
 const IDLE_AFTER: Duration = Duration::from_secs(60 * 60);
 
 /// The restorable points of the earlier chains, if they were audited.
-type EarlierRanges = Option<Vec<[Point; 2]>>;
+type EarlierRanges = Option<Vec<[RestorePoint; 2]>>;
 
 type AuditTask = JoinHandle<Result<(ChainAudit, EarlierRanges), ArchiveError>>;
 
@@ -68,7 +68,7 @@ pub(crate) struct MaintenanceContext<'a> {
 pub(crate) struct ChainMaintenance {
     shared: Arc<ArchiverShared>,
     auditing: Option<(Instant, AuditTask)>,
-    writing: Option<JoinHandle<Result<Base, BaseWriteError>>>,
+    writing: Option<JoinHandle<Result<BaseSnapshot, BaseWriteError>>>,
     cleaning: Option<JoinHandle<()>>,
     audit: Option<ChainAudit>,
     /// When each is due; `None` for at once.

@@ -3,7 +3,7 @@
 use mainstay_kv::{Command, Envelope};
 use mainstay_storage::LogEntry;
 
-use crate::{archive::point::Point, archiver::checkpoints::StateHashCheckpoints};
+use crate::{archive::point::RestorePoint, archiver::checkpoints::StateHashCheckpoints};
 
 /// An entry of a clock tick is shorter than this.
 const TICK_BYTES_MAX: usize = 128;
@@ -13,9 +13,9 @@ const TICK_BYTES_MAX: usize = 128;
 /// state.
 pub(crate) fn cut_at_checkpoint(
     entries: &mut Vec<LogEntry>,
-    from: &Point,
+    from: &RestorePoint,
     checkpoints: &StateHashCheckpoints,
-) -> Option<Point> {
+) -> Option<RestorePoint> {
     let last = entries.last()?.position();
     if let Some(checkpoint) = checkpoints.last_within(from.position.index, last.index) {
         entries.truncate(usize::try_from(checkpoint.position.index - from.position.index).ok()?);
@@ -25,11 +25,11 @@ pub(crate) fn cut_at_checkpoint(
 }
 
 /// The point after `entries`, which follow `from`, as far as it can be computed without the store.
-pub(crate) fn point_after(entries: &[LogEntry], from: &Point) -> Option<Point> {
+pub(crate) fn point_after(entries: &[LogEntry], from: &RestorePoint) -> Option<RestorePoint> {
     let last = entries.last()?.position();
     let envelopes = entries.iter().filter(|entry| !entry.payload.is_empty());
     let times = envelopes.clone().rev().find_map(|entry| Envelope::times_in(&entry.payload));
-    Some(Point {
+    Some(RestorePoint {
         position: last,
         sequence: from.sequence + envelopes.count() as u64,
         wall_ms: times.map_or(from.wall_ms, |(_stamp, wall_ms)| wall_ms),
@@ -50,7 +50,7 @@ pub(crate) fn are_only_ticks(entries: &[LogEntry]) -> bool {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use mainstay_consensus::{AppliedBatch, Feed};
+    use mainstay_consensus::{AppliedBatch, ApplyFeed};
     use mainstay_kv::{Proposal, Stamp};
     use mainstay_storage::LogPosition;
 
@@ -66,7 +66,7 @@ mod tests {
         payloads.into_iter().zip(11..).map(entry).collect()
     }
 
-    const FROM: Point = Point {
+    const FROM: RestorePoint = RestorePoint {
         position: LogPosition { index: 10, term: 1 },
         sequence: 8,
         wall_ms: 100,
@@ -74,12 +74,12 @@ mod tests {
     };
 
     fn unknown() -> StateHashCheckpoints {
-        StateHashCheckpoints::new(Feed::default().follow())
+        StateHashCheckpoints::new(ApplyFeed::default().follow())
     }
 
     #[test]
     fn a_segment_ends_where_the_state_is_known() {
-        let feed = Feed::default();
+        let feed = ApplyFeed::default();
         let mut checkpoints = StateHashCheckpoints::new(feed.follow());
         let batch =
             AppliedBatch { index: 12, sequence: 10, revision: 3, ..AppliedBatch::default() };

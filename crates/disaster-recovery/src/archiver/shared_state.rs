@@ -12,7 +12,7 @@ use tracing::{info, warn};
 use crate::{
     Archive,
     archive::{
-        base::Base,
+        base::BaseSnapshot,
         lineage::chain_of,
         retention::RetentionRule,
         site_record::{SiteRecord, fingerprint},
@@ -37,7 +37,8 @@ pub struct ArchiverOptions {
     pub consensus: Consensus,
     /// Where the archive is.
     pub store: Arc<dyn ObjectStore>,
-    /// The floor that `consensus` was started with. At a primary, it never passes the newest segment.
+    /// The floor that `consensus` was started with. At a primary, it never passes the newest
+    /// segment.
     pub floor: ArchiveFloor,
     /// How long archived objects are kept.
     pub retention: RetentionRule,
@@ -131,7 +132,7 @@ impl ArchiverShared {
         &self,
         written_by: Identity,
         tail: &ChainTail,
-    ) -> BoxFuture<'static, Result<Base, BaseWriteError>> {
+    ) -> BoxFuture<'static, Result<BaseSnapshot, BaseWriteError>> {
         let archive = self.archive(written_by.cluster_id);
         self.bases.write(archive, written_by, tail.number + 1, Some(tail.to.position))
     }
@@ -143,7 +144,7 @@ impl ArchiverShared {
             home: chain_of(site, own).home,
             cluster_id: own.cluster_id,
             site: fingerprint(&consensus.own_record().site),
-            store: fingerprint(store.place()),
+            store: fingerprint(store.location()),
             is_paired: site.chain.id != 0 || consensus.gate().rules().has_witness,
         }
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use mainstay_world::Instant;
 
-use crate::archive::{point::Point, segment::ChainEnd};
+use crate::archive::{point::RestorePoint, segment::ChainEnd};
 
 /// What a node knows of its cluster's archive. A follower polls it every few seconds.
 #[derive(Debug, Clone, Default)]
@@ -16,15 +16,15 @@ pub struct ArchiveStatus {
     /// The number of the newest segment; 0 if there is none.
     pub newest_segment: u64,
     /// Where the newest segment ends.
-    pub newest: Option<Point>,
+    pub newest: Option<RestorePoint>,
     /// The last audit found the objects for every point from here to the newest one.
-    pub oldest: Option<Point>,
+    pub oldest: Option<RestorePoint>,
     /// The point of the newest base.
-    pub newest_base: Option<Point>,
+    pub newest_base: Option<RestorePoint>,
     /// When the last audit began that came to an end.
     pub audited_at: Option<Instant>,
     /// The first and the last point that can be restored of each earlier chain, the oldest first.
-    pub earlier: Vec<[Point; 2]>,
+    pub earlier: Vec<[RestorePoint; 2]>,
     /// How long the oldest write that is missing in the archive has been waiting. A node that does
     /// not archive reports it only when it raises the alarm.
     pub lag: Duration,
@@ -43,7 +43,7 @@ pub struct ArchiveStatus {
 impl ArchiveStatus {
     /// The newest point that can be restored. A base can be ahead of the known segments.
     #[must_use]
-    pub fn newest_restorable(&self) -> Option<Point> {
+    pub fn newest_restorable(&self) -> Option<RestorePoint> {
         self.oldest?;
         self.newest.into_iter().chain(self.newest_base).max_by_key(|point| point.position.index)
     }

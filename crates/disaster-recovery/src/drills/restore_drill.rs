@@ -1,4 +1,4 @@
-//! Restore drills: regularly restores the archive into a scratch folder, and records the result.
+//! Restore drills: regularly restores the archive into a scratch directory, and records the result.
 //!
 //! Each drill restores the newest point and a random one. The restore is a process of its own, the
 //! same `mainstay restore` that an operator would run. So a drill tests exactly that, its memory is
@@ -20,7 +20,7 @@ use tracing::{info, warn};
 use super::{
     promotion_drill::record_promotion, restore_process::RestoreProcess, schedule::next_time,
 };
-use crate::{Point, Sites};
+use crate::{RestorePoint, Sites};
 
 /// Memory that a restore needs beside the state.
 const MEMORY_BESIDE: u64 = 256 * 1024 * 1024;
@@ -47,7 +47,7 @@ pub struct RestoreDrills {
     pub key_file: Option<PathBuf>,
     /// When to do drills, in cron's syntax; `None` for only on request.
     pub schedule: Option<String>,
-    /// The folder for the restored state; removed after each drill.
+    /// The directory for the restored state; removed after each drill.
     pub scratch: PathBuf,
     /// The node's site, with its archiver.
     pub sites: Sites,
@@ -149,8 +149,8 @@ impl RestoreDrills {
                 left >> 20
             ));
         }
-        let folder = self.scratch.parent().unwrap_or(&self.scratch);
-        let free = free_bytes(folder).ok().filter(|free| *free < bytes.saturating_mul(3));
+        let directory = self.scratch.parent().unwrap_or(&self.scratch);
+        let free = free_bytes(directory).ok().filter(|free| *free < bytes.saturating_mul(3));
         free.map(|free| {
             format!("{} MiB are free on the disk, which the node itself may need", free >> 20)
         })
@@ -160,7 +160,7 @@ impl RestoreDrills {
     /// node does not know it yet.
     fn random_revision(&self) -> Option<u64> {
         let status = self.sites.archiver().status();
-        let revision = |point: Option<Point>| Some(point?.state?.revision);
+        let revision = |point: Option<RestorePoint>| Some(point?.state?.revision);
         let (from, to) = (revision(status.oldest)?, revision(status.newest)?);
         let span = to.checked_sub(from).filter(|span| *span > 0)?;
         Some(from + random_u64() % span)
@@ -170,8 +170,8 @@ impl RestoreDrills {
         if let Err(error) = std::fs::remove_dir_all(&self.scratch)
             && error.kind() != std::io::ErrorKind::NotFound
         {
-            warn!(%error, folder = %self.scratch.display(),
-                "the scratch folder of a drill cannot be removed");
+            warn!(%error, directory = %self.scratch.display(),
+                "the scratch directory of a drill cannot be removed");
         }
     }
 }

@@ -11,7 +11,7 @@ use mainstay_world::wall_clock_ms;
 use tracing::warn;
 
 use super::schedule::next_time;
-use crate::{Order, Sites};
+use crate::{RoleChange, Sites};
 
 /// The share of the error budget that must be left for a switchover drill, in per cent.
 const BUDGET_LEFT_MIN: f64 = 25.0;
@@ -34,7 +34,7 @@ pub async fn run_switchover_drills(
             site.opened_at.is_none_or(|at| wall_clock_ms().abs_diff(at.wall_ms) > SETTLING_MS);
         if site.is_primary()
             && is_settled
-            && sites.consensus().standing().role == Role::Leader
+            && sites.consensus().raft_position().role == Role::Leader
             && let Err(why) = switch(sites, budget_left()).await
         {
             warn!(why, "a switchover drill was missed");
@@ -50,6 +50,6 @@ async fn switch(sites: &Sites, budget_left: f64) -> Result<(), String> {
             "postponed to its next time: {percent:.0} % of the error budget are left"
         ));
     }
-    let plan = sites.plan(Order::Drill).await.map_err(|why| why.to_string())?;
-    sites.carry_out(&plan).await.map_err(|why| why.to_string())
+    let plan = sites.plan(RoleChange::Drill).await.map_err(|why| why.to_string())?;
+    sites.execute(&plan).await.map_err(|why| why.to_string())
 }

@@ -1,5 +1,5 @@
 //! The file with the keys that encrypt an archive and saved snapshots: reads it, creates it, and
-//! adds a key. Its content is defined by [`Keys`].
+//! adds a key. Its content is defined by [`EncryptionKeys`].
 
 #![expect(
     clippy::disallowed_types,
@@ -13,7 +13,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{CLEAR_ENTRY, KeyParseError, Keys};
+use super::{CLEAR_ENTRY, EncryptionKeys, KeyParseError};
 use crate::offline::sync_parent;
 
 /// Room for ten thousand keys.
@@ -30,7 +30,7 @@ pub struct KeyFile {
     /// Where it is.
     pub path: PathBuf,
     /// Its entries.
-    pub keys: Keys,
+    pub keys: EncryptionKeys,
 }
 
 /// A key file cannot be used. No message contains a key.
@@ -92,7 +92,7 @@ impl KeyFile {
         match file.and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)) {
             Err(source) => Err(KeyFileError::Read { path, source }),
             Ok(len) if len as u64 > FILE_BYTES_MAX => Err(KeyFileError::TooLarge { path }),
-            Ok(_len) => match Keys::parse(&String::from_utf8_lossy(&bytes)) {
+            Ok(_len) => match EncryptionKeys::parse(&String::from_utf8_lossy(&bytes)) {
                 Ok(keys) => Ok(Self { path, keys }),
                 Err(source) => Err(KeyFileError::Content { path, source }),
             },
@@ -108,7 +108,7 @@ impl KeyFile {
             io::ErrorKind::AlreadyExists => KeyFileError::Exists { path: path.to_path_buf() },
             _other => KeyFileError::Write { path: path.to_path_buf(), source },
         };
-        let mut text = format!("{FILE_COMMENT}{}", Keys::generate_line());
+        let mut text = format!("{FILE_COMMENT}{}", EncryptionKeys::generate_line());
         if accepts_clear {
             text.push_str(&format!("{CLEAR_ENTRY}\n"));
         }
@@ -135,7 +135,7 @@ impl KeyFile {
         let append = || {
             let line_end = if fs::read(path)?.ends_with(b"\n") { "" } else { "\n" };
             let mut file = OpenOptions::new().append(true).open(path)?;
-            file.write_all(format!("{line_end}{}", Keys::generate_line()).as_bytes())?;
+            file.write_all(format!("{line_end}{}", EncryptionKeys::generate_line()).as_bytes())?;
             file.sync_all()
         };
         append().map_err(|source| KeyFileError::Write { path: path.to_path_buf(), source })?;

@@ -16,7 +16,7 @@ use mainstay_world::{
 };
 
 use super::{
-    keys::{Keys, MasterKey},
+    keys::{EncryptionKeys, MasterKey},
     stream::{DecryptError, Decryptor, ENCRYPTED_HEAD_LEN, Encryptor, FORMAT, encrypted_len},
 };
 
@@ -30,13 +30,13 @@ const INLINE_BYTES_MAX: usize = 64 * 1024;
 /// Encrypts the objects of another store.
 pub struct EncryptedStore {
     store: Arc<dyn ObjectStore>,
-    keys: Keys,
+    keys: EncryptionKeys,
 }
 
 impl EncryptedStore {
     /// `store` as it is seen with `keys`.
     #[must_use]
-    pub fn around(store: Arc<dyn ObjectStore>, keys: Keys) -> Arc<dyn ObjectStore> {
+    pub fn around(store: Arc<dyn ObjectStore>, keys: EncryptionKeys) -> Arc<dyn ObjectStore> {
         Arc::new(Self { store, keys })
     }
 
@@ -57,7 +57,7 @@ impl EncryptedStore {
 
 impl ObjectStore for EncryptedStore {
     fn location(&self) -> &str {
-        self.store.place()
+        self.store.location()
     }
 
     fn create<'a>(&'a self, name: &'a str, bytes: Bytes) -> BoxFuture<'a, Result<(), ObjectError>> {
@@ -117,7 +117,7 @@ fn encrypt(key: &MasterKey, name: &str, clear: &[u8]) -> Bytes {
     stored.into()
 }
 
-fn decrypt(keys: &Keys, name: &str, stored: &[u8]) -> Result<Bytes, DecryptError> {
+fn decrypt(keys: &EncryptionKeys, name: &str, stored: &[u8]) -> Result<Bytes, DecryptError> {
     let mut decryptor = Decryptor::begin(keys, KIND, name, stored)?;
     let mut clear = Vec::with_capacity(stored.len());
     decryptor.push(&stored[ENCRYPTED_HEAD_LEN..], &mut clear)?;
@@ -144,19 +144,22 @@ mod tests {
     const SECRET: Bytes = Bytes::from_static(b"a value that nobody else may read");
 
     fn with(objects: &Arc<MemoryObjectStore>, lines: &[&str]) -> Arc<dyn ObjectStore> {
-        let keys =
-            if lines.is_empty() { Ok(Keys::default()) } else { Keys::parse(&lines.join("\n")) };
+        let keys = if lines.is_empty() {
+            Ok(EncryptionKeys::default())
+        } else {
+            EncryptionKeys::parse(&lines.join("\n"))
+        };
         EncryptedStore::around(Arc::clone(objects) as _, keys.unwrap())
     }
 
     fn id(line: &str) -> String {
-        Keys::parse(line).unwrap().names().remove(0)
+        EncryptionKeys::parse(line).unwrap().names().remove(0)
     }
 
     #[tokio::test]
     async fn the_first_entry_writes_and_all_entries_read() {
         let objects = Arc::default();
-        let (old, new) = (Keys::generate_line(), Keys::generate_line());
+        let (old, new) = (EncryptionKeys::generate_line(), EncryptionKeys::generate_line());
         with(&objects, &["clear", &old]).create("clear", SECRET).await.unwrap();
         with(&objects, &[&old, &new]).create("old", SECRET).await.unwrap();
         with(&objects, &[&new, &old]).create("new", SECRET).await.unwrap();
@@ -171,7 +174,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_limit_applies_to_the_content_of_small_and_large_objects() {
-        let store = with(&Arc::default(), &[&Keys::generate_line()]);
+        let store = with(&Arc::default(), &[&EncryptionKeys::generate_line()]);
         for len in [1, INLINE_BYTES_MAX, 5 * INLINE_BYTES_MAX + 1] {
             let (name, content) = (len.to_string(), Bytes::from(vec![9; len]));
             store.create(&name, content.clone()).await.unwrap();
@@ -183,7 +186,7 @@ mod tests {
     #[tokio::test]
     async fn a_missing_key_is_a_refusal_that_names_the_key_and_the_option() {
         let objects = Arc::default();
-        let (right, wrong) = (Keys::generate_line(), Keys::generate_line());
+        let (right, wrong) = (EncryptionKeys::generate_line(), EncryptionKeys::generate_line());
         with(&objects, &[&right]).create("a", SECRET).await.unwrap();
         for (lines, cause) in [(&[][..], "no key file".to_owned()), (&[&*wrong], id(&wrong))] {
             let error = with(&objects, lines).get("a", SECRET.len()).await.unwrap_err();
@@ -197,7 +200,7 @@ mod tests {
     #[tokio::test]
     async fn an_altered_or_renamed_object_is_damaged() {
         let objects = Arc::default();
-        let store = with(&objects, &[&Keys::generate_line()]);
+        let store = with(&objects, &[&EncryptionKeys::generate_line()]);
         store.create("a", SECRET).await.unwrap();
         let stored = objects.get("a", usize::MAX).await.unwrap();
         objects.overwrite("b", stored.clone());
@@ -216,7 +219,7 @@ mod tests {
     #[tokio::test]
     async fn objects_of_other_times_are_refused_and_not_taken_for_damaged() {
         let objects = Arc::default();
-        let store = with(&objects, &[&Keys::generate_line()]);
+        let store = with(&objects, &[&EncryptionKeys::generate_line()]);
         store.create("a", SECRET).await.unwrap();
         let stored = objects.get("a", usize::MAX).await.unwrap();
         let header = FileHeader::from_bytes(&stored, KIND, FORMAT).unwrap();

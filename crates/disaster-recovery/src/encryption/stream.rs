@@ -18,7 +18,7 @@ use ring::{
     hkdf::{HKDF_SHA256, Salt},
 };
 
-use super::keys::{CLEAR_ENTRY, KeyId, Keys, MasterKey};
+use super::keys::{CLEAR_ENTRY, EncryptionKeys, KeyId, MasterKey};
 
 /// The newest format that this program reads, and the one that it writes.
 pub(super) const FORMAT: u16 = 1;
@@ -152,7 +152,7 @@ pub struct Encryptor(ChunkCipher);
 
 impl Encryptor {
     /// Begins a saved snapshot under the first key; `None` if there is no key.
-    pub fn of_snapshot(keys: &Keys, output: &mut Vec<u8>) -> Option<Self> {
+    pub fn of_snapshot(keys: &EncryptionKeys, output: &mut Vec<u8>) -> Option<Self> {
         Some(Self::begin(keys.first_key()?, FileKind::EncryptedSavedState, "", output))
     }
 
@@ -209,12 +209,12 @@ impl Decryptor {
     ///
     /// # Errors
     /// [`DecryptError`].
-    pub fn of_snapshot(keys: &Keys, head: &[u8]) -> Result<Self, DecryptError> {
+    pub fn of_snapshot(keys: &EncryptionKeys, head: &[u8]) -> Result<Self, DecryptError> {
         Self::begin(keys, FileKind::EncryptedSavedState, "", head)
     }
 
     pub(super) fn begin(
-        keys: &Keys,
+        keys: &EncryptionKeys,
         kind: FileKind,
         name: &str,
         head: &[u8],
@@ -271,8 +271,9 @@ mod tests {
 
     const STORED_CHUNK_LEN: usize = CHUNK_LEN + TAG_LEN;
 
-    fn keys() -> Keys {
-        Keys::parse("000102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1e1f").unwrap()
+    fn keys() -> EncryptionKeys {
+        EncryptionKeys::parse("000102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1e1f")
+            .unwrap()
     }
 
     fn encrypt(kind: FileKind, name: &str, clear: &[u8], step: usize) -> Vec<u8> {

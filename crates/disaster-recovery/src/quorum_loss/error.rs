@@ -1,82 +1,82 @@
-//! Why a cluster cannot be recovered from the given data folders.
+//! Why a cluster cannot be recovered from the given data directories.
 
 use std::{io, path::PathBuf};
 
 use mainstay_consensus::OfflineStateError;
 use mainstay_storage::OfflineReadError;
-use mainstay_world::FolderError;
+use mainstay_world::DataDirError;
 
-use crate::offline::new_cluster::NewFolderError;
+use crate::offline::new_cluster::NewDirectoryError;
 
-/// The recovery was refused or failed. The given folders are unchanged.
+/// The recovery was refused or failed. The given directories are unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum RecoveryError {
-    /// A folder is in use or cannot be read.
+    /// A directory is in use or cannot be read.
     #[error(transparent)]
-    Folder(#[from] FolderError),
-    /// The OS could not start a thread for reading or writing a folder.
+    Directory(#[from] DataDirError),
+    /// The OS could not start a thread for reading or writing a directory.
     #[error("cannot read {}", path.display())]
     Thread {
-        /// The folder.
+        /// The directory.
         path: PathBuf,
         /// The error of the OS.
         #[source]
         source: io::Error,
     },
-    /// A folder is damaged, empty, or has a newer format.
+    /// A directory is damaged, empty, or has a newer format.
     #[error("{} cannot be recovered from; nothing was changed", path.display())]
     Unreadable {
-        /// The folder.
+        /// The directory.
         path: PathBuf,
         /// The reason.
         #[source]
         source: OfflineReadError,
     },
-    /// The entries of a folder cannot be applied to a store.
+    /// The entries of a directory cannot be applied to a store.
     #[error("{} cannot be recovered from; nothing was changed", path.display())]
     Unusable {
-        /// The folder.
+        /// The directory.
         path: PathBuf,
         /// The reason.
         #[source]
         source: OfflineStateError,
     },
-    /// The node of a folder was never in a cluster.
+    /// The node of a directory was never in a cluster.
     #[error(
         "{} never was in a cluster, so there is nothing to recover; leave it out",
         path.display()
     )]
     NoCluster {
-        /// The folder.
+        /// The directory.
         path: PathBuf,
     },
-    /// The folders belong to different clusters, or to different epochs of one cluster.
+    /// The directories belong to different clusters, or to different epochs of one cluster.
     #[error(
         "{} is of cluster {first_cluster} in epoch {first_epoch}, {} of cluster \
-         {other_cluster} in epoch {other_epoch}; give folders of one cluster only",
+         {other_cluster} in epoch {other_epoch}; give directories of one cluster only",
         first.display(), other.display()
     )]
     OtherCluster {
-        /// The first folder.
+        /// The first directory.
         first: PathBuf,
         /// Its cluster.
         first_cluster: u64,
         /// Its epoch.
         first_epoch: u64,
-        /// The folder that does not match the first one.
+        /// The directory that does not match the first one.
         other: PathBuf,
         /// Its cluster.
         other_cluster: u64,
         /// Its epoch.
         other_epoch: u64,
     },
-    /// Two folders belong to the same node.
+    /// Two directories belong to the same node.
     #[error(
         "{} and {} are of the same node {name}; give one of them",
         first.display(), other.display()
     )]
     SameNode {
-        /// One folder.
+        /// One directory.
         first: PathBuf,
         /// The other.
         other: PathBuf,
@@ -86,5 +86,5 @@ pub enum RecoveryError {
 
     /// The new cluster cannot be written.
     #[error(transparent)]
-    NewFolder(#[from] NewFolderError),
+    NewDirectory(#[from] NewDirectoryError),
 }

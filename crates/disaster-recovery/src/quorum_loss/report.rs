@@ -1,4 +1,4 @@
-//! What the surviving data folders show, for the operator to decide on a recovery.
+//! What the surviving data directories show, for the operator to decide on a recovery.
 
 use std::path::PathBuf;
 
@@ -12,16 +12,16 @@ pub struct RecoveryReport {
     pub cluster_id: u64,
     /// The epoch of the old cluster.
     pub epoch: u64,
-    /// The given folders.
-    pub folders: Vec<FolderReport>,
-    /// The index of the folder with the most complete log.
+    /// The given directories.
+    pub directories: Vec<DirectoryReport>,
+    /// The index of the directory with the most complete log.
     pub best: usize,
     /// The members of the old cluster.
     pub members: Vec<MemberReport>,
-    /// Whether the given folders are those of a quorum of the voters. Then no acknowledged write is
-    /// missing, and the nodes can simply be started.
+    /// Whether the given directories are those of a quorum of the voters. Then no acknowledged
+    /// write is missing, and the nodes can simply be started.
     pub is_quorum: bool,
-    /// The number of entries after the saved commit index of the best folder. The recovery keeps
+    /// The number of entries after the saved commit index of the best directory. The recovery keeps
     /// them, whether they were acknowledged or not.
     pub undecided: u64,
     /// The number of keys in the store.
@@ -34,9 +34,9 @@ pub struct RecoveryReport {
     pub wall_ms: u64,
 }
 
-/// One of the given folders.
+/// One of the given directories.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct FolderReport {
+pub struct DirectoryReport {
     /// Its path.
     pub path: PathBuf,
     /// The id of its node.
@@ -62,7 +62,7 @@ pub struct MemberReport {
     pub record: MemberRecord,
     /// Whether it is a voter.
     pub voter: bool,
-    /// Whether its folder is among the given ones.
+    /// Whether its directory is among the given ones.
     pub is_given: bool,
 }
 

@@ -6,9 +6,11 @@
 use mainstay_storage::LogPosition;
 
 use crate::{
-    archive::{Archive, ArchiveError, base::Base, object_names::BaseName, point::Point},
+    archive::{
+        Archive, ArchiveError, base::BaseSnapshot, object_names::BaseName, point::RestorePoint,
+    },
     restore::{
-        Target,
+        RestoreTarget,
         clock_skew::GAP_MS_MAX,
         failure::{NearestRestorePoints, RestoreFailure, RestoreFailureCause},
         target::LocatedTime,
@@ -29,7 +31,7 @@ impl<'a> BaseCandidates<'a> {
     /// The bases at or before `target`.
     pub(super) async fn before(
         archive: &'a Archive,
-        target: Target,
+        target: RestoreTarget,
     ) -> Result<Self, RestoreFailure> {
         let alone = |failure| RestoreFailure {
             failure: Box::new(failure),
@@ -37,12 +39,14 @@ impl<'a> BaseCandidates<'a> {
         };
         let names = archive.usable_bases().await.map_err(|error| alone(error.into()))?;
         if names.is_empty() {
-            return Err(alone(RestoreFailureCause::Empty { location: archive.place().to_owned() }));
+            return Err(alone(RestoreFailureCause::Empty {
+                location: archive.location().to_owned(),
+            }));
         }
         let mut bases = Self { archive, names, left: 0, before_target: 0 };
         let count = match (target, target.time()) {
             (_, Some(time)) => bases.up_to_time(time).await,
-            (Target::Revision(wanted), None) => {
+            (RestoreTarget::Revision(wanted), None) => {
                 bases.count(|at| at.state.is_none_or(|state| state.revision <= wanted)).await
             }
             (_newest, None) => Ok(bases.names.len()),
@@ -53,7 +57,7 @@ impl<'a> BaseCandidates<'a> {
     }
 
     /// The next base to try; `None` if there is none left.
-    pub(super) async fn next(&mut self) -> Option<Result<Base, RestoreFailureCause>> {
+    pub(super) async fn next(&mut self) -> Option<Result<BaseSnapshot, RestoreFailureCause>> {
         self.left = self.left.checked_sub(1)?;
         Some(self.archive.base(&self.names[self.left]).await.map_err(RestoreFailureCause::Base))
     }
@@ -62,7 +66,7 @@ impl<'a> BaseCandidates<'a> {
     pub(super) async fn explain(
         &self,
         failure: RestoreFailureCause,
-        last: Option<Point>,
+        last: Option<RestorePoint>,
     ) -> RestoreFailure {
         let behind = match (&failure, last) {
             // No point follows the newest one.
@@ -100,7 +104,7 @@ impl<'a> BaseCandidates<'a> {
     /// are left out.
     async fn count(
         &mut self,
-        is_early: impl Fn(&Point) -> bool,
+        is_early: impl Fn(&RestorePoint) -> bool,
     ) -> Result<usize, RestoreFailureCause> {
         let (mut low, mut high) = (0, self.names.len());
         while low < high {
@@ -118,11 +122,11 @@ impl<'a> BaseCandidates<'a> {
         Ok(low)
     }
 
-    async fn point_of(&self, name: &BaseName) -> Point {
+    async fn point_of(&self, name: &BaseName) -> RestorePoint {
         match self.archive.base(name).await {
             Ok(base) => base.at,
             // Fall back to the index and time in its name.
-            Err(_unreadable) => Point {
+            Err(_unreadable) => RestorePoint {
                 position: LogPosition { index: name.index, term: 0 },
                 sequence: 0,
                 wall_ms: name.wall_ms,

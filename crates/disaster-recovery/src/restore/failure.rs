@@ -6,8 +6,8 @@ use mainstay_kv::{EnvelopeError, RestoreError};
 use mainstay_storage::LogPosition;
 
 use crate::{
-    archive::{ArchiveError, object_names::BaseName, point::Point},
-    restore::Target,
+    archive::{ArchiveError, object_names::BaseName, point::RestorePoint},
+    restore::RestoreTarget,
 };
 
 /// Why a point cannot be restored, with the nearest points that can.
@@ -25,9 +25,9 @@ pub struct RestoreFailure {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct NearestRestorePoints {
     /// The last one before the target.
-    pub before: Option<Point>,
+    pub before: Option<RestorePoint>,
     /// The first one after it.
-    pub after: Option<Point>,
+    pub after: Option<RestorePoint>,
 }
 
 /// The cause of a failed restore.
@@ -43,13 +43,13 @@ pub enum RestoreFailureCause {
     #[error("{wanted} lies before everything that the archive keeps")]
     NothingBefore {
         /// The point.
-        wanted: Target,
+        wanted: RestoreTarget,
     },
     /// The point lies after everything that was archived.
     #[error("{wanted} lies after everything that was archived")]
     NothingThatFar {
         /// The point.
-        wanted: Target,
+        wanted: RestoreTarget,
     },
     /// The wall times of the entries do not tell which of them were written before the point.
     #[error(
@@ -58,13 +58,13 @@ pub enum RestoreFailureCause {
     )]
     UnknownTime {
         /// The point.
-        wanted: Target,
+        wanted: RestoreTarget,
     },
     /// The point lies in a later chain, which has no base.
     #[error("{wanted} lies after a change of roles, and the new primary has archived no base")]
     NoBaseAfterEnd {
         /// The point.
-        wanted: Target,
+        wanted: RestoreTarget,
     },
     /// The segments around the newest base are gone, so it is not known what followed it.
     #[error("the newest segments of the archive are gone, so it cannot show where it ended")]
@@ -145,7 +145,7 @@ impl RestoreFailureCause {
 
 impl std::fmt::Display for NearestRestorePoints {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let text = |point: &Point| {
+        let text = |point: &RestorePoint| {
             let revision = point.state.map_or_else(
                 || format!("entry {}", point.position.index),
                 |state| format!("revision {}", state.revision),
@@ -184,7 +184,7 @@ mod tests {
 
     #[test]
     fn a_failure_is_one_sentence_with_the_nearest_points() {
-        let point = |revision, wall_ms| Point {
+        let point = |revision, wall_ms| RestorePoint {
             position: LogPosition { index: 9, term: 1 },
             sequence: 8,
             wall_ms,

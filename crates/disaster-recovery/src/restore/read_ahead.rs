@@ -12,7 +12,7 @@ use mainstay_storage::LogPosition;
 use mainstay_world::{self as world, JoinHandle};
 
 use crate::{
-    archive::{Archive, ArchiveError, digest::Digest, point::Point},
+    archive::{Archive, ArchiveError, digest::Digest, point::RestorePoint},
     restore::RestoreFailureCause,
 };
 
@@ -33,8 +33,8 @@ type FetchTask = JoinHandle<Result<Option<Bytes>, ArchiveError>>;
 /// A segment with decoded entries.
 pub(super) struct DecodedSegment {
     pub(super) number: u64,
-    pub(super) from: Point,
-    pub(super) to: Point,
+    pub(super) from: RestorePoint,
+    pub(super) to: RestorePoint,
     pub(super) entries: Vec<DecodedEntry>,
 }
 

@@ -1,18 +1,18 @@
 //! Applies the entries of an archive on top of a base, up to the target.
 
 use mainstay_consensus::Versions;
-use mainstay_kv::{Command, Envelope, Proposal, Reached, Store};
+use mainstay_kv::{Command, Envelope, HighWaterMarks, Proposal, Store};
 use mainstay_storage::LogPosition;
 
 use crate::{
     archive::{
         Archive, ArchiveError,
-        base::Base,
-        point::{Point, StoreFingerprint},
+        base::BaseSnapshot,
+        point::{RestorePoint, StoreFingerprint},
         site_record::SiteRecord,
     },
     restore::{
-        ProgressCallback, RestoreFailureCause, RestoreProgress, Restored, Target,
+        ProgressCallback, RestoreFailureCause, RestoreProgress, RestoreTarget, RestoredState,
         read_ahead::{DecodedEntry, DecodedSegment, SegmentReadAhead},
         target::ReplayAction,
     },
@@ -32,8 +32,8 @@ pub(crate) struct SegmentReplay {
     /// The epoch of the base.
     epoch: u64,
     /// The end of the last segment, or the base.
-    point: Point,
-    target: Target,
+    point: RestorePoint,
+    target: RestoreTarget,
     versions: Versions,
     entries: u64,
     comparisons: u64,
@@ -41,7 +41,7 @@ pub(crate) struct SegmentReplay {
 
 /// The newest point of an archive, and the epoch in which it was written.
 pub(super) struct NewestPoint {
-    point: Point,
+    point: RestorePoint,
     epoch: u64,
 }
 
@@ -73,7 +73,7 @@ impl NewestPoint {
 
 impl SegmentReplay {
     /// Begins with the store of a base.
-    pub(crate) fn begin(store: Store, base: &Base, target: Target) -> Self {
+    pub(crate) fn begin(store: Store, base: &BaseSnapshot, target: RestoreTarget) -> Self {
         Self {
             store,
             last: base.at.position,
@@ -87,7 +87,7 @@ impl SegmentReplay {
     }
 
     /// The last point whose state is known to be the cluster's.
-    pub(super) const fn point(&self) -> Point {
+    pub(super) const fn point(&self) -> RestorePoint {
         self.point
     }
 
@@ -191,12 +191,12 @@ impl SegmentReplay {
     }
 
     /// The restored state; `newest` is what [`Self::run`] returned.
-    pub(super) fn finish(self, base: Point, newest: Option<NewestPoint>) -> Restored {
+    pub(super) fn finish(self, base: RestorePoint, newest: Option<NewestPoint>) -> RestoredState {
         let newest = newest.unwrap_or(NewestPoint { point: base, epoch: self.epoch });
         let reached = self.reached(&newest.point);
         let Self { store, last, entries, comparisons, .. } = self;
         let NewestPoint { point: newest, epoch } = newest;
-        Restored { store, last, epoch, reached, newest, base, entries, comparisons }
+        RestoredState { store, last, epoch, reached, newest, base, entries, comparisons }
     }
 
     /// Applies the entries of a segment up to the target; returns whether that is reached.
@@ -229,7 +229,7 @@ impl SegmentReplay {
             }
             self.comparisons += 1;
         }
-        self.point = Point { state: Some(state), ..to };
+        self.point = RestorePoint { state: Some(state), ..to };
         Ok(self.target.is_met_by(&self.store))
     }
 
@@ -266,8 +266,8 @@ impl SegmentReplay {
     }
 
     /// The highest numbers that the cluster can have used up to `newest`.
-    fn reached(&self, newest: &Point) -> Reached {
-        let own = self.store.reached();
+    fn reached(&self, newest: &RestorePoint) -> HighWaterMarks {
+        let own = self.store.high_water_marks();
         let revision = newest.state.map_or_else(
             || {
                 // The revision is unknown, so use an upper bound: each entry adds one revision, and
@@ -277,6 +277,6 @@ impl SegmentReplay {
             },
             |state| state.revision,
         );
-        own.max(Reached { sequence: newest.sequence, revision })
+        own.max(HighWaterMarks { sequence: newest.sequence, revision })
     }
 }

@@ -1,7 +1,7 @@
 //! Offline restore: makes a new cluster of a point in an archive, or of a saved snapshot.
 //!
-//! [`RestoredCluster`] has the restored state in memory, and says what it is, so that the operator can
-//! decide. [`RestoredCluster::create_cluster`] writes it as a new cluster, as a recovery does.
+//! [`RestoredCluster`] has the restored state in memory, and says what it is, so that the operator
+//! can decide. [`RestoredCluster::create_cluster`] writes it as a new cluster, as a recovery does.
 //!
 //! The new cluster begins above every revision that clients can have seen. Known are only those of
 //! the archive or the snapshot. But the old cluster may have gone on after that, and another cluster
@@ -13,25 +13,25 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-use mainstay_consensus::{MemberRecord, NewCluster, Seed};
-use mainstay_kv::{EPOCH_JUMP, Reached, Store};
+use mainstay_consensus::{ClusterSeed, MemberRecord, NewCluster};
+use mainstay_kv::{EPOCH_JUMP, HighWaterMarks, Store};
 use mainstay_storage::LogPosition;
 use mainstay_world::{Scope, wall_clock_ms};
 
 use super::{
-    RestoreFailure, RestoreProgress, Restored, Target, restore,
+    RestoreFailure, RestoreProgress, RestoreTarget, RestoredState, restore,
     saved_file::{self, ReadEtcdDatabase, SavedFileError, SavedFileKind},
     verification::{ArchiveVerification, verify},
 };
 use crate::{
-    Archive, ArchiveError, Keys,
+    Archive, ArchiveError, EncryptionKeys,
     archive::{
         lineage::reachable_in,
         point::{UNKNOWN_ELAPSED_MS, elapsed_at_most},
     },
     offline::{
-        Progress,
-        new_cluster::{self, NewFolderError, check_destination},
+        ProgressReporter,
+        new_cluster::{self, NewDirectoryError, check_destination},
     },
 };
 
@@ -41,7 +41,7 @@ pub struct RestoredCluster {
     store: Store,
     last: LogPosition,
     term: u64,
-    reached: Reached,
+    reached: HighWaterMarks,
     summary: RestoreSummary,
 }
 
@@ -96,7 +96,7 @@ pub enum SourceKind {
 /// [`ArchiveError`] if the archive cannot be read.
 pub async fn verify_archive(
     archive: &Archive,
-    progress: &Arc<dyn Progress>,
+    progress: &Arc<dyn ProgressReporter>,
 ) -> Result<ArchiveVerification, ArchiveError> {
     let adapter = ProgressAdapter::new(progress);
     let on_progress = |step| adapter.step(step);
@@ -112,21 +112,22 @@ impl RestoredCluster {
     /// [`RestoreFailure`]: the cause, and the nearest points that can be restored.
     pub async fn of_archive(
         archive: &Archive,
-        target: Target,
-        progress: &Arc<dyn Progress>,
+        target: RestoreTarget,
+        progress: &Arc<dyn ProgressReporter>,
     ) -> Result<Self, RestoreFailure> {
         let adapter = ProgressAdapter::new(progress);
         let on_progress = |step| adapter.step(step);
         let restored = Scope::production().run(restore(archive, target, &on_progress)).await;
         progress.end();
-        let Restored { store, last, epoch, reached, newest, entries, comparisons, .. } = restored?;
+        let RestoredState { store, last, epoch, reached, newest, entries, comparisons, .. } =
+            restored?;
         let kind = SourceKind::Archive {
             newest_revision: newest.state.map_or(0, |state| state.revision),
             newest_wall_ms: newest.wall_ms,
             entries,
             comparisons,
         };
-        let from = archive.place().to_owned();
+        let from = archive.location().to_owned();
         let origin = RestoreOrigin { from, kind, cluster_id: archive.cluster_id(), epoch };
         let reached = reached_since(reached, newest.wall_ms);
         Ok(Self::new(store, last, newest.position.term, reached, origin))
@@ -138,12 +139,12 @@ impl RestoredCluster {
     /// [`SavedFileError`].
     pub fn of_file(
         path: &Path,
-        keys: &Keys,
+        keys: &EncryptionKeys,
         read_etcd_database: ReadEtcdDatabase,
-        progress: &Arc<dyn Progress>,
+        progress: &Arc<dyn ProgressReporter>,
     ) -> Result<Self, SavedFileError> {
         let saved = saved_file::read(path, keys, read_etcd_database, progress)?;
-        let reached = reached_since(saved.store.reached(), saved.store.wall_ms());
+        let reached = reached_since(saved.store.high_water_marks(), saved.store.wall_ms());
         let from = path.display().to_string();
         let kind = SourceKind::File(saved.kind);
         let origin = RestoreOrigin { from, kind, cluster_id: saved.cluster_id, epoch: saved.epoch };
@@ -156,7 +157,7 @@ impl RestoredCluster {
         mut store: Store,
         last: LogPosition,
         term: u64,
-        reached: Reached,
+        reached: HighWaterMarks,
         origin: RestoreOrigin,
     ) -> Self {
         store.record_origin(origin.cluster_id);
@@ -170,7 +171,7 @@ impl RestoredCluster {
             wall_ms: store.wall_ms(),
             keys: store.key_count(),
             leases: store.lease_count(),
-            revision_new: store.reached().max(reached).revision + EPOCH_JUMP,
+            revision_new: store.high_water_marks().max(reached).revision + EPOCH_JUMP,
             omitted: Vec::new(),
         };
         Self { store, last, term, reached, summary }
@@ -188,22 +189,22 @@ impl RestoredCluster {
         &self.store
     }
 
-    /// Writes the new cluster into the folder `into`, which must not exist or be empty. The caller
-    /// validates `name`, that of its node.
+    /// Writes the new cluster into the directory `into`, which must not exist or be empty. The
+    /// caller validates `name`, that of its node.
     ///
     /// # Errors
-    /// [`NewFolderError`]. Nothing is at `into` then that was not there before.
+    /// [`NewDirectoryError`]. Nothing is at `into` then that was not there before.
     pub async fn create_cluster(
         self,
         into: &Path,
         name: String,
-        progress: &Arc<dyn Progress>,
-    ) -> Result<NewCluster, NewFolderError> {
+        progress: &Arc<dyn ProgressReporter>,
+    ) -> Result<NewCluster, NewDirectoryError> {
         check_destination(into)?;
 
         let member = MemberRecord { name, ..MemberRecord::default() };
         let Self { store, last, term, reached, summary } = self;
-        let seed = Seed { store, last, term, reached, epoch: summary.epoch, member };
+        let seed = ClusterSeed { store, last, term, reached, epoch: summary.epoch, member };
         new_cluster::create(into, seed, progress).await
     }
 }
@@ -217,7 +218,7 @@ struct RestoreOrigin {
 }
 
 /// The highest numbers that any cluster that continued from this state can have used.
-fn reached_since(reached: Reached, wall_ms: u64) -> Reached {
+fn reached_since(reached: HighWaterMarks, wall_ms: u64) -> HighWaterMarks {
     let age_ms = match wall_ms {
         0 => UNKNOWN_ELAPSED_MS,
         wall_ms => elapsed_at_most(wall_ms, wall_clock_ms()),
@@ -227,20 +228,20 @@ fn reached_since(reached: Reached, wall_ms: u64) -> Reached {
 
 /// Turns the steps of a restore into progress of one task after the other.
 struct ProgressAdapter<'a> {
-    progress: &'a Arc<dyn Progress>,
+    progress: &'a Arc<dyn ProgressReporter>,
     /// The present task and how far it is: 0 none, 1 the base, 2 the entries.
     done: Mutex<(u8, u64)>,
 }
 
 impl<'a> ProgressAdapter<'a> {
-    fn new(progress: &'a Arc<dyn Progress>) -> Self {
+    fn new(progress: &'a Arc<dyn ProgressReporter>) -> Self {
         Self { progress, done: Mutex::new((0, 0)) }
     }
 
     fn step(&self, step: RestoreProgress) {
         let mut done = self.done.lock().unwrap_or_else(PoisonError::into_inner);
         let (task, reached, of) = match step {
-            RestoreProgress::Base { bytes, of } => (1, bytes, of),
+            RestoreProgress::BaseSnapshot { bytes, of } => (1, bytes, of),
             RestoreProgress::Segments { count, of } => (2, count, of),
         };
         if done.0 != task || done.1 > reached {
@@ -264,7 +265,7 @@ mod tests {
 
     #[test]
     fn the_older_a_state_is_the_further_the_revision_jumps() {
-        let reached = Reached { sequence: 10, revision: 5 };
+        let reached = HighWaterMarks { sequence: 10, revision: 5 };
         let hour_ago = wall_clock_ms() - 3_600_000;
         let since = reached_since(reached, hour_ago);
         assert!(since.revision >= 5 + 3_600_000 * 1_000);

@@ -15,9 +15,9 @@ use mainstay_kv::{RestoreError, SnapshotPosition, Store, StoreRestorer};
 use mainstay_storage::LogPosition;
 
 use crate::{
-    DecryptError, Decryptor, Digest, ENCRYPTED_HEAD_LEN, ENCRYPTED_SNAPSHOT_MAGIC, KeyId, Keys,
-    SNAPSHOT_FILE_MAGIC, SnapshotFileError, SnapshotFileHead, SnapshotFilePart, SnapshotFileReader,
-    offline::Progress,
+    DecryptError, Decryptor, Digest, ENCRYPTED_HEAD_LEN, ENCRYPTED_SNAPSHOT_MAGIC, EncryptionKeys,
+    KeyId, SNAPSHOT_FILE_MAGIC, SnapshotFileError, SnapshotFileHead, SnapshotFilePart,
+    SnapshotFileReader, offline::ProgressReporter,
 };
 
 /// The file is read in pieces of this size.
@@ -52,7 +52,7 @@ pub enum SavedFileError {
     /// Neither a snapshot of this program nor of etcd.
     #[error(
         "{} is no snapshot: give a file of `mainstay snapshot save` or `etcdctl snapshot save`, or \
-         the URL or folder of an archive",
+         the URL or directory of an archive",
         path.display()
     )]
     Foreign {
@@ -154,7 +154,7 @@ pub struct SavedState {
 /// Reads an open file of the given length as a database of etcd, whose format this crate does not
 /// know.
 pub type ReadEtcdDatabase =
-    fn(&Path, File, u64, &Arc<dyn Progress>) -> Result<SavedState, SavedFileError>;
+    fn(&Path, File, u64, &Arc<dyn ProgressReporter>) -> Result<SavedState, SavedFileError>;
 
 /// An open file, and what its first bytes say.
 struct OpenSnapshotFile {
@@ -166,7 +166,7 @@ struct OpenSnapshotFile {
 }
 
 impl OpenSnapshotFile {
-    fn at(path: &Path, keys: &Keys) -> Result<Self, SavedFileError> {
+    fn at(path: &Path, keys: &EncryptionKeys) -> Result<Self, SavedFileError> {
         let failed = |source| SavedFileError::Read { path: path.to_path_buf(), source };
         let undecrypted = |fault| SavedFileError::Decrypt { path: path.to_path_buf(), fault };
         let mut file = File::open(path).map_err(failed)?;
@@ -188,9 +188,9 @@ impl OpenSnapshotFile {
 /// Reads a whole file into a store.
 pub(super) fn read(
     path: &Path,
-    keys: &Keys,
+    keys: &EncryptionKeys,
     read_etcd_database: ReadEtcdDatabase,
-    progress: &Arc<dyn Progress>,
+    progress: &Arc<dyn ProgressReporter>,
 ) -> Result<SavedState, SavedFileError> {
     let opened = OpenSnapshotFile::at(path, keys)?;
     progress.begin(format!("reading {}", path.display()), opened.len);
@@ -207,7 +207,10 @@ pub(super) fn read(
 ///
 /// # Errors
 /// [`SavedFileError`].
-pub fn snapshot_status(path: &Path, keys: &Keys) -> Result<SnapshotStatus, SavedFileError> {
+pub fn snapshot_status(
+    path: &Path,
+    keys: &EncryptionKeys,
+) -> Result<SnapshotStatus, SavedFileError> {
     let opened = OpenSnapshotFile::at(path, keys)?;
     if !opened.is_ours {
         return Err(SavedFileError::NotOurs { path: path.to_path_buf() });
@@ -270,7 +273,7 @@ fn read_parts(
 fn read_snapshot(
     path: &Path,
     opened: OpenSnapshotFile,
-    progress: &Arc<dyn Progress>,
+    progress: &Arc<dyn ProgressReporter>,
 ) -> Result<SavedState, SavedFileError> {
     let mut restore = StoreRestorer::new();
     let on_read = |len| progress.advance(len);

@@ -1,4 +1,4 @@
-//! Where to restore from: an archive, given as a URL or a folder, or a saved file.
+//! Where to restore from: an archive, given as a URL or a directory, or a saved file.
 
 use std::{fmt, fs, io, path::PathBuf, str::FromStr, sync::Arc};
 
@@ -6,7 +6,7 @@ use chrono::DateTime;
 use mainstay_object_store::{Environment, Location, OpenError, open};
 use mainstay_world::ObjectStore;
 
-use crate::{Archive, ArchiveError, EncryptedStore, Keys};
+use crate::{Archive, ArchiveError, EncryptedStore, EncryptionKeys};
 
 /// The most clusters that a message lists with their dates, each of which takes several calls.
 const DATED_MAX: usize = 20;
@@ -67,8 +67,8 @@ pub enum RestoreSource {
 /// Nothing can be restored from there.
 #[derive(Debug, thiserror::Error)]
 pub enum SourceError {
-    /// There is no such file or folder.
-    #[error("{} cannot be read; give the URL or folder of an archive, or a snapshot", path.display())]
+    /// There is no such file or directory.
+    #[error("{} cannot be read; give the URL or directory of an archive, or a snapshot", path.display())]
     NotThere {
         /// The path.
         path: PathBuf,
@@ -119,9 +119,9 @@ impl RestoreSource {
     pub async fn find(
         text: &str,
         cluster: Option<ClusterName>,
-        keys: &Keys,
+        keys: &EncryptionKeys,
     ) -> Result<Self, SourceError> {
-        if let Location::Folder(path) = Location::parse(text).map_err(OpenError::from)? {
+        if let Location::Directory(path) = Location::parse(text).map_err(OpenError::from)? {
             let found = fs::metadata(&path);
             let found =
                 found.map_err(|source| SourceError::NotThere { path: path.clone(), source })?;
@@ -139,7 +139,7 @@ async fn archive_in(
     store: Arc<dyn ObjectStore>,
     cluster: Option<ClusterName>,
 ) -> Result<Archive, SourceError> {
-    let location = store.place().to_owned();
+    let location = store.location().to_owned();
     let clusters = Archive::clusters(Arc::clone(&store)).await?;
     let clusters = if cluster.is_none() && clusters.len() > 1 {
         Archive::first_chains(Arc::clone(&store)).await?

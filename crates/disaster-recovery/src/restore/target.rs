@@ -9,7 +9,7 @@ use std::fmt;
 use mainstay_kv::{Envelope, Store};
 
 use crate::{
-    archive::point::Point,
+    archive::point::RestorePoint,
     restore::{clock_skew::WallAndReplicatedTime, failure::time_text},
 };
 
@@ -96,7 +96,7 @@ impl RestoreTarget {
     }
 
     /// Whether the target is in a chain after the one that ends at `end`.
-    pub(crate) fn lies_after(self, end: &Point) -> bool {
+    pub(crate) fn lies_after(self, end: &RestorePoint) -> bool {
         match self {
             Self::Newest => true,
             Self::Revision(wanted) => end.state.is_some_and(|state| wanted > state.revision),
@@ -109,7 +109,7 @@ impl RestoreTarget {
     }
 
     /// Whether everything up to `point` is wanted.
-    pub(super) fn includes(self, point: &Point) -> bool {
+    pub(super) fn includes(self, point: &RestorePoint) -> bool {
         match self {
             Self::Newest => true,
             Self::Revision(wanted) => point.state.is_some_and(|state| state.revision < wanted),

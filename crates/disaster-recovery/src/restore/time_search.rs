@@ -10,13 +10,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::try_join_all;
-use mainstay_kv::{Envelope, Reached};
+use mainstay_kv::{Envelope, HighWaterMarks};
 use mainstay_world as world;
 
 use crate::{
-    archive::{Archive, ArchiveError, point::Point, segment::Segment},
+    archive::{Archive, ArchiveError, point::RestorePoint, segment::Segment},
     restore::{
-        NearestRestorePoints, RestoreFailure, RestoreFailureCause, Restored, Target,
+        NearestRestorePoints, RestoreFailure, RestoreFailureCause, RestoreTarget, RestoredState,
         clock_skew::{ClockReading, TimeBounds, WallAndReplicatedTime, locate_in_readings},
         target::LocatedTime,
     },
@@ -36,8 +36,8 @@ type SegmentKey = (usize, u64);
 
 /// What is kept of a segment.
 struct SegmentSample {
-    from: Point,
-    to: Point,
+    from: RestorePoint,
+    to: RestorePoint,
     readings: Vec<ClockReading>,
 }
 
@@ -49,8 +49,11 @@ struct TimeSearch {
 
 /// Finds a time among the entries of `archive` and the chains that continue it. Other targets are
 /// returned as they are.
-pub(super) async fn locate(archive: &Archive, target: Target) -> Result<Target, RestoreFailure> {
-    let Target::Time(wall_ms) = target else { return Ok(target) };
+pub(super) async fn locate(
+    archive: &Archive,
+    target: RestoreTarget,
+) -> Result<RestoreTarget, RestoreFailure> {
+    let RestoreTarget::Time(wall_ms) = target else { return Ok(target) };
     let mut search = TimeSearch { chains: archive.history().await?, samples: BTreeMap::new() };
     let mut keys = search.spread().await?;
     // Every round halves the distances between the segments that matter.
@@ -66,7 +69,7 @@ pub(super) async fn locate(archive: &Archive, target: Target) -> Result<Target, 
         let last_before = readings[..verdict.before].last().map_or(0, |reading| reading.last);
         let first_after = readings.get(verdict.after).map(|reading| reading.first);
         if verdict.is_certain {
-            return Ok(Target::Located(LocatedTime { wall_ms, last_before, first_after }));
+            return Ok(RestoreTarget::Located(LocatedTime { wall_ms, last_before, first_after }));
         }
         let failure = Box::new(RestoreFailureCause::UnknownTime { wanted: target });
         return Err(RestoreFailure { failure, nearest: search.around(last_before, first_after) });
@@ -77,8 +80,8 @@ pub(super) async fn locate(archive: &Archive, target: Target) -> Result<Target, 
 /// far their revisions jumped depended on clocks, so it cannot be estimated from the time.
 pub(super) async fn above_later_chains(
     archive: &Archive,
-    mut restored: Restored,
-) -> Result<Restored, RestoreFailure> {
+    mut restored: RestoredState,
+) -> Result<RestoredState, RestoreFailure> {
     for chain in archive.history().await?.iter().skip(1).rev() {
         let mut points = Vec::new();
         if let Some(name) = chain.bases().await?.last() {
@@ -90,7 +93,8 @@ pub(super) async fn above_later_chains(
         }
         for point in &points {
             let revision = point.state.map_or(0, |state| state.revision);
-            restored.reached = restored.reached.max(Reached { sequence: point.sequence, revision });
+            restored.reached =
+                restored.reached.max(HighWaterMarks { sequence: point.sequence, revision });
         }
         if points.iter().any(|point| point.state.is_some()) {
             break;
@@ -161,10 +165,11 @@ impl TimeSearch {
 
     /// The nearest ends of segments outside two sequences.
     fn around(&self, last_before: u64, first_after: Option<u64>) -> NearestRestorePoints {
-        let points: Vec<Point> =
+        let points: Vec<RestorePoint> =
             self.read_samples().flat_map(|sample| [sample.from, sample.to]).collect();
         let before = points.iter().rfind(|point| point.sequence <= last_before).or(points.first());
-        let is_after = |point: &&Point| first_after.is_some_and(|first| point.sequence >= first);
+        let is_after =
+            |point: &&RestorePoint| first_after.is_some_and(|first| point.sequence >= first);
         let after = points.iter().find(is_after).or(points.last());
         NearestRestorePoints { before: before.copied(), after: after.copied() }
     }

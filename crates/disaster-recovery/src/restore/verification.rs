@@ -8,8 +8,8 @@
 use mainstay_world::{BoxFuture, with_causes};
 
 use crate::{
-    archive::{Archive, ArchiveError, base::Base},
-    restore::{ProgressCallback, RestoreFailureCause, SegmentReplay, Target, read_base},
+    archive::{Archive, ArchiveError, base::BaseSnapshot},
+    restore::{ProgressCallback, RestoreFailureCause, RestoreTarget, SegmentReplay, read_base},
 };
 
 /// The most problems that are reported.
@@ -47,7 +47,7 @@ pub fn verify<'a>(
         }
         if found.bases == 0 && found.problems.is_empty() {
             found.problems.push(
-                RestoreFailureCause::Empty { location: archive.place().to_owned() }.to_string(),
+                RestoreFailureCause::Empty { location: archive.location().to_owned() }.to_string(),
             );
         }
         Ok(found)
@@ -121,12 +121,12 @@ impl ArchiveVerification {
 /// Restores a base and applies the segments after it; returns how often the hash was compared.
 async fn check(
     archive: &Archive,
-    base: &Base,
+    base: &BaseSnapshot,
     segments: Option<(u64, u64)>,
     on_progress: ProgressCallback<'_>,
 ) -> Result<u64, RestoreFailureCause> {
     let store = read_base(archive, base, on_progress).await?;
-    let mut replay = SegmentReplay::begin(store, base, Target::Newest);
+    let mut replay = SegmentReplay::begin(store, base, RestoreTarget::Newest);
     if let Some(segments) = segments {
         replay.segments(archive, segments, on_progress).await?;
     }

@@ -1,6 +1,6 @@
 //! Switchover, failover and failback at an operator's request. The request is checked, becomes a
-//! [`RoleChangePlan`], and is executed as one replicated change; the leaders of both sites do the rest,
-//! whether or not a caller waits for it.
+//! [`RoleChangePlan`], and is executed as one replicated change; the leaders of both sites do the
+//! rest, whether or not a caller waits for it.
 
 use std::time::Duration;
 
@@ -47,8 +47,8 @@ pub struct RoleChangePlan {
     pub steps: Vec<String>,
     /// Every write up to this revision is kept.
     pub kept_revision: u64,
-    /// The longest time span of acknowledged writes that is lost, in milliseconds; `None` if there is
-    /// no bound.
+    /// The longest time span of acknowledged writes that is lost, in milliseconds; `None` if there
+    /// is no bound.
     pub loss_ms_max: Option<u64>,
     /// The safeguard that is overridden.
     pub overrides: Option<String>,
@@ -161,7 +161,7 @@ impl Sites {
     ) -> Result<u64, RoleChangeError> {
         let is_proven = |last: &SiteReport| {
             last.has_read(view.identity.cluster_id, Some(self.store()))
-                && !self.findings.borrow().doubts_store
+                && !self.observations.borrow().doubts_store
                 || sabotage::skips_proofs(&self.options.buggify)
         };
         match &state.primary {
@@ -194,11 +194,11 @@ impl Sites {
             let current = self.consensus().read_index(Instant::now() + PROPOSAL_TIMEOUT).await;
             let view = current.ok().and_then(|()| self.view()).ok_or(RoleChangeError::NoQuorum)?;
             let is_failover = matches!(order, RoleChange::Failover | RoleChange::ForcedFailover);
-            let WitnessState { primary, standby, .. } = self.findings().witness;
+            let WitnessState { primary, standby, .. } = self.observations().witness;
             let endpoint = |report: Option<SiteReport>| report.unwrap_or_default().endpoint;
             // A restored cluster at the site that began as the standby is not checked by itself.
             let is_new = view.site.chain.id == 0
-                && (self.findings().fenced_by.is_some()
+                && (self.observations().fenced_by.is_some()
                     || self.consensus().primary_epoch().is_err()
                         && self.consensus().read(Store::revision) > 1);
             match view.site.role {
@@ -241,7 +241,7 @@ impl Sites {
             }
             let deadline = Instant::now() + COMPLETION_MAX;
             while Instant::now() < deadline {
-                let (site, witness) = (self.consensus().site(), self.findings().witness);
+                let (site, witness) = (self.consensus().site(), self.observations().witness);
                 let last = witness.primary.unwrap_or_default();
                 let is_open = if site.is_primary() {
                     self.consensus().is_site_open()
@@ -338,7 +338,7 @@ impl Sites {
             let found = shared_store_proof::find(self, view, reported)
                 .await
                 .map_err(|error| archive_error(&error))?;
-            let is_stuck = self.findings().lags_report && self.findings().trouble.is_some();
+            let is_stuck = self.observations().lags_report && self.observations().error.is_some();
             let revision = state.primary.map_or(0, |last| last.revision);
             found
                 .filter(|_to| !is_stuck)
@@ -376,7 +376,7 @@ impl Sites {
     }
 
     async fn plan_replacement(&self, view: &SiteView) -> Result<RoleChangePlan, RoleChangeError> {
-        let home = match self.findings().fenced_by {
+        let home = match self.observations().fenced_by {
             Some(home) => Some(home),
             None => fencing::pair_with_own_name(self, view)
                 .await

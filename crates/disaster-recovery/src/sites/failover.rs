@@ -9,7 +9,9 @@
 
 use std::time::Duration;
 
-use mainstay_kv::{Reached, SiteChange, SiteEvent, SiteEventKind, SiteRole, Store, Takeover};
+use mainstay_kv::{
+    HighWaterMarks, SiteChange, SiteEvent, SiteEventKind, SiteRole, Store, Takeover,
+};
 use mainstay_storage::{Identity, LogPosition};
 use mainstay_world as world;
 
@@ -17,7 +19,7 @@ use crate::{
     ArchiveError,
     archive::{
         lineage::{chain_after, reachable_in},
-        point::{Point, StoreFingerprint, elapsed_at_most},
+        point::{RestorePoint, StoreFingerprint, elapsed_at_most},
         segment::{ChainEnd, ChainEndKind, Segment},
         tail::ChainTail,
     },
@@ -125,7 +127,7 @@ async fn decide(
     view: &SiteView,
     follower: &mut ChainFollower,
 ) -> Result<(), SiteStepError> {
-    let findings = sites.findings();
+    let findings = sites.observations();
     if findings.witness_error.is_some() || sites.check_failover(&findings.witness, view).is_err() {
         return Ok(());
     }
@@ -168,7 +170,7 @@ async fn take_permit(
     };
     let next = chain_after(view.chain, end);
     let state = witness.read(view.chain.home).await?;
-    sites.findings.send_modify(|findings| findings.witness = state.clone());
+    sites.observations.send_modify(|findings| findings.witness = state.clone());
     let last = state.primary.clone().unwrap_or_default();
     let replaces = if state.report_of(end.successor, next.epoch).is_some() {
         last.replaces
@@ -234,11 +236,11 @@ async fn create_end(sites: &Sites, view: &SiteView, end: &ChainEnd) -> Result<bo
 }
 
 /// The state of this standby, whose last segment ends with the entry `applied`.
-fn own_point(sites: &Sites, view: &SiteView, applied: Option<LogPosition>) -> Point {
+fn own_point(sites: &Sites, view: &SiteView, applied: Option<LogPosition>) -> RestorePoint {
     // A base can be ahead of the segments.
     let of_base = view.site.base.map(|base| LogPosition { index: base.index, term: base.term });
     let known = applied.into_iter().chain(of_base);
-    sites.consensus().read(|store| Point {
+    sites.consensus().read(|store| RestorePoint {
         position: known.max_by_key(|at| at.index).unwrap_or(LogPosition { index: 0, term: 0 }),
         sequence: store.sequence(),
         wall_ms: store.wall_ms(),
@@ -255,7 +257,7 @@ async fn open(sites: &Sites, view: &SiteView, end: &ChainEnd) -> Result<(), Site
         rpo_ms: Some(0),
         ..sites.event(kind, "became the primary; nothing was lost".to_owned())
     };
-    let last = sites.findings().witness.primary;
+    let last = sites.observations().witness.primary;
     let event = match end.kind {
         ChainEndKind::Switchover => planned(SiteEventKind::Switchover),
         ChainEndKind::Drill => planned(SiteEventKind::SwitchoverDrill),
@@ -276,7 +278,7 @@ async fn open(sites: &Sites, view: &SiteView, end: &ChainEnd) -> Result<(), Site
             }
         }
     };
-    let reported = Reached { sequence: 0, revision: last.map_or(0, |last| last.revision) };
+    let reported = HighWaterMarks { sequence: 0, revision: last.map_or(0, |last| last.revision) };
     open_above(sites, view, end, reported, event).await
 }
 
@@ -286,11 +288,12 @@ pub(super) async fn open_above(
     sites: &Sites,
     view: &SiteView,
     end: &ChainEnd,
-    reached: Reached,
+    reached: HighWaterMarks,
     event: SiteEvent,
 ) -> Result<(), SiteStepError> {
     assert_ne!(view.site.role, SiteRole::Primary, "a site opens once for each END");
-    let (own, written_ms) = sites.consensus().read(|store| (store.reached(), store.wall_ms()));
+    let (own, written_ms) =
+        sites.consensus().read(|store| (store.high_water_marks(), store.wall_ms()));
     let elapsed_ms = elapsed_at_most(written_ms, world::wall_clock_ms());
     let jumps = end.kind == ChainEndKind::Failover && sabotage::jumps(&sites.options.buggify);
     let chain = chain_after(view.chain, end);

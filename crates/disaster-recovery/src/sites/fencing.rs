@@ -39,7 +39,8 @@ impl Sites {
 
 /// Admits the cluster, or fences it.
 pub(super) async fn check(sites: &Sites, view: &SiteView) -> Result<(), SiteStepError> {
-    let may_open = sites.options.witness.is_none() && sites.findings.borrow().fenced_by.is_none();
+    let may_open =
+        sites.options.witness.is_none() && sites.observations.borrow().fenced_by.is_none();
     let open_meanwhile = async {
         world::sleep(UNCHECKED_MAX).await;
         sites.fence(false);
@@ -54,7 +55,7 @@ pub(super) async fn check(sites: &Sites, view: &SiteView) -> Result<(), SiteStep
         Ok(Some(home)) if !sabotage::ignores_taken_name(&sites.options.buggify) => home,
         Ok(_free) => {
             sites.fence(false);
-            sites.findings.send_modify(|findings| findings.fenced_by = None);
+            sites.observations.send_modify(|findings| findings.fenced_by = None);
             sites.options.archiver.shared.inputs.send_modify(|inputs| inputs.is_admitted = true);
             return Ok(());
         }
@@ -71,7 +72,7 @@ pub(super) async fn check(sites: &Sites, view: &SiteView) -> Result<(), SiteStep
     if !is_current || sites.consensus().site().chain.id != 0 {
         return Ok(());
     }
-    sites.findings.send_modify(|findings| findings.fenced_by = Some(home));
+    sites.observations.send_modify(|findings| findings.fenced_by = Some(home));
     Err(SiteStepError::Fenced { home })
 }
 

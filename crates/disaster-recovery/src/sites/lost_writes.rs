@@ -10,7 +10,7 @@ use mainstay_consensus::ArchiveAck;
 use mainstay_kv::{Command, Envelope, KeyRange, Operation, Proposal, Put, RangeEnd, Txn};
 
 use crate::{
-    archive::point::Point,
+    archive::point::RestorePoint,
     sites::{SiteStepError, SiteView, Sites},
 };
 
@@ -65,21 +65,21 @@ impl fmt::Display for LostWrites {
 pub(super) async fn report(
     sites: &Sites,
     view: &SiteView,
-    end: &Point,
+    end: &RestorePoint,
 ) -> Result<LostWrites, SiteStepError> {
     assert!(!view.site.is_primary(), "a site has closed before its lost writes are counted");
     let (consensus, archive) = (sites.consensus(), sites.archive(view.chain.id));
-    let folder = archive.names().lost_writes();
+    let directory = archive.names().lost_writes();
     let kept = end.position.index.max(view.site.opened_at.map_or(0, |at| at.index));
     let closed = view.site.closed_at.map_or(0, |at| at.index);
-    let mut after = kept.max(consensus.standing().purged.unwrap_or(0).min(closed));
-    let location = format!("{}/{folder}", archive.place().trim_end_matches('/'));
+    let mut after = kept.max(consensus.raft_position().purged.unwrap_or(0).min(closed));
+    let location = format!("{}/{directory}", archive.location().trim_end_matches('/'));
     let mut lost = LostWrites { purged: after - kept, location, ..LostWrites::default() };
     lost.waited_for_archive = consensus.gate().rules().ack == ArchiveAck::After;
     loop {
         let entries = consensus.applied_entries(after + 1..closed, PART_BYTES).await?;
         let Some(last) = entries.last() else { return Ok(lost) };
-        let name = format!("{folder}{:020}-{:020}.txt", after + 1, last.index);
+        let name = format!("{directory}{:020}-{:020}.txt", after + 1, last.index);
         after = last.index;
         let mut text = String::new();
         for envelope in entries.iter().filter_map(|entry| Envelope::from_bytes(&entry.payload).ok())

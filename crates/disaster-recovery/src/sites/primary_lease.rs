@@ -99,7 +99,7 @@ impl PermitRenewalLoop {
         let state = self.witness.read(view.chain.home).await;
         self.update_archiver(view, state.as_ref().ok());
         let state = state?;
-        self.sites.findings.send_modify(|findings| {
+        self.sites.observations.send_modify(|findings| {
             let brief = |state: &WitnessState| {
                 (state.permit.is_some(), shared_store_proof::reported(state, view))
             };
@@ -218,7 +218,7 @@ impl PermitRenewalLoop {
     /// the term may be published a moment late, so it must be seen twice.
     fn is_behind(&mut self, view: &SiteView, last: Option<&SiteReport>) -> bool {
         let consensus = self.sites.consensus();
-        let (revision, term) = (consensus.read(Store::revision), consensus.standing().term);
+        let (revision, term) = (consensus.read(Store::revision), consensus.raft_position().term);
         let is_behind = last.is_some_and(|last| last.revision > revision || last.term > term)
             && !sabotage::adopts_fork(&self.sites.options.buggify);
         if std::mem::replace(&mut self.seemed_forked, is_behind) && is_behind {
@@ -260,8 +260,8 @@ impl PermitRenewalLoop {
         }
         self.update_progress(view, state);
         // A report says that the standby could take over: it has a quorum and reads the chain.
-        let findings = self.sites.findings();
-        let follows = findings.trouble.is_none()
+        let findings = self.sites.observations();
+        let follows = findings.error.is_none()
             && findings.followed_at.is_some_and(|at| at.elapsed() < POLL_FRESH);
         if let Some(token) = findings.proof.filter(|_token| view.is_leader && follows)
             && self.is_confirmed(view).await
@@ -295,11 +295,11 @@ impl PermitRenewalLoop {
             self.unreached.get_or_insert((reported, Instant::now()));
         }
         let lags = self.unreached.is_some_and(|(_number, since)| since.elapsed() > REACH_MAX);
-        self.sites.findings.send_modify(|findings| findings.lags_report = lags);
+        self.sites.observations.send_modify(|findings| findings.lags_report = lags);
     }
 
     fn set_witness_error(&self, error: Option<WitnessError>) {
-        self.sites.findings.send_modify(|findings| {
+        self.sites.observations.send_modify(|findings| {
             match (&findings.witness_error, &error) {
                 (None, Some(error)) => warn!(%error, "there is no automatic failover for now"),
                 (Some(_before), None) => info!("the witness can be used again"),

@@ -7,14 +7,14 @@
 //! The epoch rises by two. That outranks a standby that is taking over at the same time, and tells
 //! the other site that what the chain holds is not kept.
 
-use mainstay_kv::{Chain, Reached, SiteChange, SiteEvent, SiteEventKind};
+use mainstay_kv::{Chain, HighWaterMarks, SiteChange, SiteEvent, SiteEventKind};
 use mainstay_storage::LogPosition;
 use mainstay_world as world;
 
 use crate::{
     archive::{
         lineage::{chain_after, open_chains},
-        point::Point,
+        point::RestorePoint,
         segment::{ChainEnd, ChainEndKind},
         tail::ChainTail,
     },
@@ -86,7 +86,7 @@ pub(super) async fn step(sites: &Sites, view: &SiteView) -> Result<(), SiteStepE
     }
     sites.options.archiver.shared.site_record(&view.site, view.identity).write(&archive).await?;
     let nothing = LogPosition { index: 0, term: 0 };
-    let nothing = Point { position: nothing, sequence: 0, wall_ms: 0, state: None };
+    let nothing = RestorePoint { position: nothing, sequence: 0, wall_ms: 0, state: None };
     let at = tail.as_ref().map_or(nothing, |tail| tail.to);
 
     let segment = ChainTail::end(tail.as_ref(), failover::written_by(view), at, end);
@@ -126,11 +126,18 @@ async fn open(
     sites: &Sites,
     view: &SiteView,
     end: &ChainEnd,
-    at: Point,
+    at: RestorePoint,
 ) -> Result<(), SiteStepError> {
-    let reported = sites.findings().witness.primary.map_or(0, |last| last.revision);
+    let reported = sites.observations().witness.primary.map_or(0, |last| last.revision);
     let revision = at.state.map_or(at.sequence, |state| state.revision).max(reported);
     let detail = "replaced the primary by force, with a state of its own".to_owned();
     let event = SiteEvent { revision: 0, ..sites.event(SiteEventKind::Failover, detail) };
-    failover::open_above(sites, view, end, Reached { sequence: at.sequence, revision }, event).await
+    failover::open_above(
+        sites,
+        view,
+        end,
+        HighWaterMarks { sequence: at.sequence, revision },
+        event,
+    )
+    .await
 }

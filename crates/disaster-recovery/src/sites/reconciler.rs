@@ -27,7 +27,7 @@ use crate::{
     },
     sabotage,
     sites::{
-        Order, PROPOSAL_TIMEOUT, SiteStepError, SiteView, Sites, fencing, lost_writes,
+        PROPOSAL_TIMEOUT, RoleChange, SiteStepError, SiteView, Sites, fencing, lost_writes,
         primary_replacement, replication::ChainFollower, seeding::fill,
     },
 };
@@ -65,13 +65,13 @@ pub(super) async fn run(sites: Sites) {
             Err(error @ SiteStepError::Fenced { .. }) => (FENCED_PAUSE, Some(error.to_string())),
             Err(error) => (IDLE_PAUSE, Some(with_causes(&error))),
         };
-        sites.findings.send_modify(|findings| {
+        sites.observations.send_modify(|findings| {
             let is_new_error =
-                findings.trouble.is_none() || pause == FENCED_PAUSE && findings.trouble != trouble;
+                findings.error.is_none() || pause == FENCED_PAUSE && findings.error != trouble;
             if let Some(why) = trouble.as_ref().filter(|_why| is_new_error) {
                 warn!(%why, "disaster recovery is held up");
             }
-            findings.trouble = trouble;
+            findings.error = trouble;
         });
         sites.wait(view.as_ref(), pause, sites.wake_reconciler.notified()).await;
     }
@@ -127,7 +127,7 @@ async fn enroll_as_standby(sites: &Sites, view: &SiteView) -> Result<(), SiteSte
                 .to_owned(),
         );
     }
-    let location = sites.options.archiver.place();
+    let location = sites.options.archiver.location();
     let id = match sites.options.first_chain {
         Some(id) => id,
         None => match open_chains(&sites.options.archiver.store()).await?[..] {
@@ -159,7 +159,7 @@ async fn step_as_primary(sites: &Sites, view: &SiteView) -> Result<(), SiteStepE
     let (consensus, epoch) = (sites.consensus(), view.site.chain.epoch);
     let is_drill =
         |event: &SiteEvent| (event.kind, event.epoch) == (SiteEventKind::SwitchoverDrill, epoch);
-    let has_successor = sites.findings().witness.successor_of(view.chain.epoch).is_some()
+    let has_successor = sites.observations().witness.successor_of(view.chain.epoch).is_some()
         && !sabotage::forgets_higher_epoch(&sites.options.buggify);
     if consensus.gate().facts(epoch).has_ended || has_successor {
         sites.change(SiteChange { role: SiteRole::Closed(None), ..view.site.change() }).await?;
@@ -169,7 +169,7 @@ async fn step_as_primary(sites: &Sites, view: &SiteView) -> Result<(), SiteStepE
     } else if view.site.history.iter().any(is_drill) {
         let blocked =
             |why| SiteStepError::Blocked(format!("the drill cannot switch back yet: {why}"));
-        sites.change(sites.plan(Order::Switchover).await.map_err(blocked)?.change).await?;
+        sites.change(sites.plan(RoleChange::Switchover).await.map_err(blocked)?.change).await?;
     }
     Ok(())
 }
@@ -179,7 +179,7 @@ async fn follow_successor(sites: &Sites, view: &SiteView) -> Result<(), SiteStep
     let status = sites.options.archiver.status();
     let ended = status.end.zip(status.newest).filter(|_ended| status.chain == view.chain.id);
     let Some((end, at)) = ended else {
-        let why = match (status.trouble, view.site.role) {
+        let why = match (status.error, view.site.role) {
             (None, SiteRole::Closed(None)) => Some("this site has closed for good".to_owned()),
             (trouble, _role) => trouble,
         };
@@ -221,7 +221,7 @@ async fn skip_to_successor(
     view: &SiteView,
     why: String,
 ) -> Result<Duration, SiteStepError> {
-    let witness = sites.findings().witness;
+    let witness = sites.observations().witness;
     let successor = witness
         .successor_of(view.chain.epoch)
         .filter(|last| last.cluster_id != view.identity.cluster_id && !view.site.is_primary());
@@ -238,7 +238,7 @@ async fn skip_to_successor(
         return Err(SiteStepError::Blocked(format!(
             "cluster {cluster_id} is the primary in epoch {epoch}, but its chain is not at {}; give \
              this site the archive of that one, and it becomes the standby",
-            sites.options.archiver.place()
+            sites.options.archiver.location()
         )));
     }
     let detail = format!("cluster {cluster_id} took over; the archive does not say what it kept");

@@ -89,7 +89,7 @@ impl ChainFollower {
                 {
                     return followed;
                 }
-                let why = sites.findings().trouble;
+                let why = sites.observations().error;
                 let why =
                     why.unwrap_or_else(|| "the archive or the witness is too slow".to_owned());
                 failover::abandon(sites, view, why).await.map(|()| INTERVAL)
@@ -101,7 +101,7 @@ impl ChainFollower {
     async fn follow(&mut self, sites: &Sites, view: &SiteView) -> Result<Duration, SiteStepError> {
         let (archive, next) = (sites.archive(view.chain.id), view.site.next_segment);
         // What the primary had reported before the next read must be in the store by then.
-        let state = sites.findings().witness;
+        let state = sites.observations().witness;
         let ahead = (2 * std::mem::take(&mut self.found)).clamp(1, AHEAD_MAX);
         for read in join_all((next..next + ahead).map(|number| archive.segment(number))).await {
             let (segment, digest) = match read {
@@ -121,7 +121,7 @@ impl ChainFollower {
             }
             self.proofs.record_reached(ReportedSegment { number: segment.number, digest });
         }
-        sites.findings.send_modify(|findings| findings.followed_at = Some(Instant::now()));
+        sites.observations.send_modify(|findings| findings.followed_at = Some(Instant::now()));
         if self.found > 0 {
             if view.site.takeover.is_none() {
                 self.proofs.renew(sites, view, &state).await?;
@@ -163,7 +163,7 @@ impl ChainFollower {
             return Ok(Some(format!(
                 "the primary has archived segment {number}, which this site cannot reach at {}, so \
                  it will not take over; both sites need the same archive",
-                archive.place()
+                archive.location()
             )));
         }
         let is_reported =

@@ -12,7 +12,7 @@ use mainstay_world::{self as world, Instant};
 
 use crate::{
     ArchiveError,
-    archive::{object_names::ObjectNames, point::Point},
+    archive::{object_names::ObjectNames, point::RestorePoint},
     sites::{
         SiteView, Sites,
         witness::{ReportedSegment, WitnessState},
@@ -63,7 +63,7 @@ impl StoreProofs {
             .zip(result)
             .is_some_and(|((token, _at), read)| read.is_read && read.token == token)
         {
-            sites.findings.send_modify(|findings| findings.doubts_store = false);
+            sites.observations.send_modify(|findings| findings.doubts_store = false);
         }
         let archive = sites.archive(view.chain.id);
         let is_due = is_due && sites.options.witness.is_some();
@@ -98,7 +98,7 @@ impl StoreProofs {
         let (name, text) =
             (ObjectNames::new(view.chain.home).proof(token), b"for the primary to read\n");
         sites.archive(view.chain.id).create_once(&name, Bytes::from_static(text)).await?;
-        sites.findings.send_modify(|findings| findings.proof = Some(token));
+        sites.observations.send_modify(|findings| findings.proof = Some(token));
         let old = self.written.replace((token, Instant::now()));
         if let Some((unread, _at)) = old.filter(|(old, _at)| Some(*old) != self.checked) {
             discard(sites, view, unread);
@@ -110,7 +110,7 @@ impl StoreProofs {
     /// would pass the other check. The next one has to be read first.
     pub(super) fn withdraw(&mut self, sites: &Sites) {
         self.written = None;
-        sites.findings.send_modify(|findings| findings.doubts_store = true);
+        sites.observations.send_modify(|findings| findings.doubts_store = true);
     }
 
     /// Notes a segment that this standby has applied.
@@ -151,7 +151,7 @@ pub(super) async fn find(
     sites: &Sites,
     view: &SiteView,
     reported: ReportedSegment,
-) -> Result<Option<Point>, ArchiveError> {
+) -> Result<Option<RestorePoint>, ArchiveError> {
     match sites.archive(view.chain.id).segment(reported.number).await {
         Ok(Some((segment, digest))) if digest == reported.digest => Ok(Some(segment.to)),
         Err(error @ ArchiveError::Store { .. }) => Err(error),

@@ -3,17 +3,17 @@
 use std::sync::Arc;
 
 use mainstay_disaster_recovery::{
-    Archive, ArchiveError, EncryptedStore, Keys, Target, restore, verify,
+    Archive, ArchiveError, EncryptedStore, EncryptionKeys, RestoreTarget, restore, verify,
 };
 use mainstay_world::{MemoryObjectStore, ObjectStore as _, with_causes};
 
 use crate::{CLUSTER, Recorded, small};
 
-fn keys(lines: &[&str]) -> Keys {
-    Keys::parse(&lines.join("\n")).expect("has a key")
+fn keys(lines: &[&str]) -> EncryptionKeys {
+    EncryptionKeys::parse(&lines.join("\n")).expect("has a key")
 }
 
-fn opened(recorded: &Recorded, keys: Keys) -> Archive {
+fn opened(recorded: &Recorded, keys: EncryptionKeys) -> Archive {
     Archive::new(EncryptedStore::around(Arc::clone(&recorded.objects) as _, keys), CLUSTER)
 }
 
@@ -30,14 +30,15 @@ async fn encrypt(recorded: &Recorded, key: &str, is_chosen: impl Fn(&str) -> boo
 
 #[tokio::test]
 async fn a_restore_falls_back_to_the_base_before_an_altered_one() {
-    for folder in ["/parts/", "/bases/"] {
-        let (recorded, key) = (small().await, Keys::generate_line());
+    for directory in ["/parts/", "/bases/"] {
+        let (recorded, key) = (small().await, EncryptionKeys::generate_line());
         encrypt(&recorded, &key, |_name| true).await;
-        let name = recorded.objects.names().into_iter().rfind(|name| name.contains(folder));
+        let name = recorded.objects.names().into_iter().rfind(|name| name.contains(directory));
         let name = name.expect("there are bases");
         recorded.spoil(&name, |bytes| bytes[100] ^= 1).await;
         let archive = opened(&recorded, keys(&[&key]));
-        let restored = restore(&archive, Target::Newest, &|_| {}).await.expect("has another base");
+        let restored =
+            restore(&archive, RestoreTarget::Newest, &|_| {}).await.expect("has another base");
         assert_eq!((restored.store.hash(), restored.entries), (recorded.store.hash(), 12));
         let problems = verify(&archive, &|_| {}).await.expect("is read").problems;
         let [problem] = &problems[..] else { panic!("{problems:?}") };
@@ -47,20 +48,22 @@ async fn a_restore_falls_back_to_the_base_before_an_altered_one() {
 
 #[tokio::test]
 async fn a_missing_key_ends_a_restore_instead_of_making_it_end_early() {
-    let (key, wrong) = (Keys::generate_line(), Keys::generate_line());
+    let (key, wrong) = (EncryptionKeys::generate_line(), EncryptionKeys::generate_line());
     let id = keys(&[&key]).names().remove(0);
     for encrypted in ["/segments/00000000/0004", "/segments/00000000/0003", "/bases/", "/parts/"] {
         let recorded = small().await;
         encrypt(&recorded, &key, |name| name.contains(encrypted)).await;
-        for lacking in [Keys::default(), keys(&[&wrong, "clear"])] {
+        for lacking in [EncryptionKeys::default(), keys(&[&wrong, "clear"])] {
             let archive = opened(&recorded, lacking);
-            let failure = restore(&archive, Target::Newest, &|_| {}).await.expect_err(encrypted);
+            let failure =
+                restore(&archive, RestoreTarget::Newest, &|_| {}).await.expect_err(encrypted);
             assert!(with_causes(&failure).contains(&id), "{failure:?}");
             let error = verify(&archive, &|_| {}).await.expect_err(encrypted);
             assert!(matches!(error, ArchiveError::Store { .. }), "{error:?}");
         }
         let archive = opened(&recorded, keys(&[&wrong, &key, "clear"]));
-        let restored = restore(&archive, Target::Newest, &|_| {}).await.expect("has the key");
+        let restored =
+            restore(&archive, RestoreTarget::Newest, &|_| {}).await.expect("has the key");
         assert_eq!(restored.store.hash(), recorded.store.hash());
     }
 }

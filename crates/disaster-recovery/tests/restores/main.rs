@@ -6,12 +6,13 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use mainstay_disaster_recovery::{
-    Archive, Base, BaseName, BasePart, Digest, Point, RestoreFailure, RestoreFailureCause,
-    Restored, Segment, SegmentContent, StoreFingerprint, Target, restore, verify,
+    Archive, BaseName, BasePart, BaseSnapshot, Digest, RestoreFailure, RestoreFailureCause,
+    RestorePoint, RestoreTarget, RestoredState, Segment, SegmentContent, StoreFingerprint, restore,
+    verify,
 };
 use mainstay_kv::{
-    Command, Delete, ENVELOPE_FORMAT, Envelope, KeyRange, KeyValue, Proposal, Put, RangeQuery,
-    Reached, Stamp, Store,
+    Command, Delete, ENVELOPE_FORMAT, Envelope, HighWaterMarks, KeyRange, KeyValue, Proposal, Put,
+    RangeQuery, Stamp, Store,
 };
 use mainstay_storage::{Identity, LogEntry, LogPosition};
 use mainstay_world::{MemoryObjectStore, ObjectStore};
@@ -31,7 +32,7 @@ struct Recorded {
     time_ms: u64,
     last: LogPosition,
     /// The end of the last segment.
-    cut: Point,
+    cut: RestorePoint,
     entries: Vec<LogEntry>,
     segments: u64,
     previous: Digest,
@@ -124,7 +125,7 @@ impl Recorded {
         }
         self.store.snapshot_end(walk);
         let next_segment = self.segments + 1;
-        let base = Base { written_by: WRITTEN_BY, name, at, next_segment, parts };
+        let base = BaseSnapshot { written_by: WRITTEN_BY, name, at, next_segment, parts };
         let location = format!("{CLUSTER:016x}/bases/{name}");
         self.objects.create(&location, base.to_bytes()).await.expect("is new");
     }
@@ -139,11 +140,11 @@ impl Recorded {
         }
     }
 
-    async fn restored(&self, target: Target) -> Restored {
+    async fn restored(&self, target: RestoreTarget) -> RestoredState {
         restore(&self.archive, target, &|_progress| {}).await.expect("can be restored")
     }
 
-    async fn refused(&self, target: Target) -> RestoreFailure {
+    async fn refused(&self, target: RestoreTarget) -> RestoreFailure {
         restore(&self.archive, target, &|_progress| {}).await.expect_err("cannot be restored")
     }
 }
@@ -162,9 +163,9 @@ fn segment_name(number: u64) -> String {
     format!("{CLUSTER:016x}/segments/00000000/{number:04}")
 }
 
-fn point(store: &Store, position: LogPosition) -> Point {
+fn point(store: &Store, position: LogPosition) -> RestorePoint {
     let state = Some(StoreFingerprint { revision: store.revision(), hash: store.hash() });
-    Point { position, sequence: store.sequence(), wall_ms: store.wall_ms(), state }
+    RestorePoint { position, sequence: store.sequence(), wall_ms: store.wall_ms(), state }
 }
 
 fn put(key: &str, value: &str, lease: u64) -> Command {
@@ -192,19 +193,19 @@ async fn small() -> Recorded {
 #[tokio::test]
 async fn the_newest_state_is_that_of_the_cluster_in_every_way() {
     let recorded = small().await;
-    let restored = recorded.restored(Target::Newest).await;
+    let restored = recorded.restored(RestoreTarget::Newest).await;
     assert_eq!(restored.store.hash(), recorded.store.hash());
     assert_eq!((restored.last, restored.epoch), (recorded.last, WRITTEN_BY.epoch));
     assert_eq!((restored.entries, restored.comparisons), (6, 3), "from the second base on");
-    assert_eq!(restored.reached, recorded.store.reached());
+    assert_eq!(restored.reached, recorded.store.high_water_marks());
 }
 
 #[tokio::test]
 async fn a_restore_to_an_earlier_point_reports_the_highest_numbers_of_the_archive() {
     let recorded = small().await;
-    let restored = recorded.restored(Target::Revision(3)).await;
+    let restored = recorded.restored(RestoreTarget::Revision(3)).await;
     assert_eq!(restored.store.revision(), 3);
-    assert_eq!(restored.reached, recorded.store.reached());
+    assert_eq!(restored.reached, recorded.store.high_water_marks());
     assert_eq!(restored.newest.state.map(|state| state.revision), Some(13));
 }
 
@@ -214,7 +215,7 @@ async fn a_restore_falls_back_to_an_earlier_base_if_one_is_damaged() {
     let names = recorded.objects.names();
     let part = names.iter().rfind(|name| name.contains("/parts/")).expect("there are bases");
     recorded.spoil(part, |bytes| bytes[10] ^= 1).await;
-    let restored = recorded.restored(Target::Newest).await;
+    let restored = recorded.restored(RestoreTarget::Newest).await;
     assert_eq!(restored.store.hash(), recorded.store.hash());
     assert_eq!(restored.entries, 12, "from the first base on");
 }
@@ -222,16 +223,17 @@ async fn a_restore_falls_back_to_an_earlier_base_if_one_is_damaged() {
 #[tokio::test]
 async fn a_point_outside_the_archive_is_refused_with_the_nearest_one() {
     let recorded = small().await;
-    let late = recorded.refused(Target::Revision(14)).await.to_string();
+    let late = recorded.refused(RestoreTarget::Revision(14)).await.to_string();
     assert!(late.contains("revision 14 lies after everything that was archived"), "{late}");
     assert!(late.contains("the nearest point that can be restored is revision 13"), "{late}");
     let first = recorded.objects.names().into_iter().find(|name| name.contains("/bases/"));
     recorded.spoil(&first.expect("there are bases"), Vec::clear).await;
-    let early = recorded.refused(Target::Time(1_000_010)).await.to_string();
+    let early = recorded.refused(RestoreTarget::Time(1_000_010)).await.to_string();
     assert!(early.contains("lies before everything that the archive keeps"), "{early}");
     assert!(early.contains("is revision 7 of"), "{early}");
     let empty = Archive::new(Arc::new(MemoryObjectStore::default()), CLUSTER);
-    let empty = restore(&empty, Target::Newest, &|_| {}).await.expect_err("empty").to_string();
+    let empty =
+        restore(&empty, RestoreTarget::Newest, &|_| {}).await.expect_err("empty").to_string();
     assert!(empty.contains("has no base yet"), "{empty}");
 }
 
@@ -245,11 +247,14 @@ async fn a_missing_or_damaged_segment_is_named_with_the_points_around_it() {
         let fourth = segment_name(4);
         let spoil = |bytes: &mut Vec<u8>| if is_missing { bytes.clear() } else { bytes[90] ^= 1 };
         recorded.spoil(&fourth, spoil).await;
-        assert_eq!(recorded.restored(Target::Newest).await.store.hash(), recorded.store.hash());
-        for target in [Target::Revision(10), Target::Time(1_001_090)] {
+        assert_eq!(
+            recorded.restored(RestoreTarget::Newest).await.store.hash(),
+            recorded.store.hash()
+        );
+        for target in [RestoreTarget::Revision(10), RestoreTarget::Time(1_001_090)] {
             assert_eq!(recorded.restored(target).await.store.revision(), 10, "as is said below");
         }
-        let refusal = recorded.refused(Target::Revision(12)).await.to_string();
+        let refusal = recorded.refused(RestoreTarget::Revision(12)).await.to_string();
         assert!(refusal.contains(if is_missing { "segment 4" } else { &fourth }), "{refusal}");
         assert!(
             refusal.contains("revision 10 of") && refusal.contains("revision 14 of"),
@@ -262,10 +267,10 @@ async fn a_missing_or_damaged_segment_is_named_with_the_points_around_it() {
 async fn a_damaged_end_of_the_archive_does_not_prevent_restoring_earlier_points() {
     let recorded = small().await;
     recorded.spoil(&segment_name(4), |bytes| bytes[90] ^= 1).await;
-    let restored = recorded.restored(Target::Revision(9)).await;
+    let restored = recorded.restored(RestoreTarget::Revision(9)).await;
     assert_eq!(restored.store.revision(), 9);
     assert_eq!(restored.reached.revision, 10, "as far as the archive can be read");
-    let newest = recorded.refused(Target::Newest).await.to_string();
+    let newest = recorded.refused(RestoreTarget::Newest).await.to_string();
     assert!(newest.contains("the nearest point that can be restored is revision 10"), "{newest}");
 }
 
@@ -281,7 +286,7 @@ async fn a_state_that_diverges_from_the_cluster_is_refused() {
     other.proposal.command = put("a", "3", 0);
     last.payload = other.to_bytes().expect("encodes");
     recorded.cut().await;
-    let refusal = recorded.refused(Target::Newest).await;
+    let refusal = recorded.refused(RestoreTarget::Newest).await;
     assert!(matches!(*refusal.failure, RestoreFailureCause::Diverged { segment: 2 }), "{refusal}");
     assert_eq!(refusal.nearest.before.map(|point| point.position.index), Some(1));
 }
@@ -329,7 +334,7 @@ proptest! {
             let by_revision: BTreeMap<u64, &Vec<KeyValue>> =
                 recorded.states.iter().map(|(revision, _time, pairs)| (*revision, pairs)).collect();
             for wanted in (1..=newest).step_by(3).chain([newest]) {
-                let restored = recorded.restored(Target::Revision(wanted)).await;
+                let restored = recorded.restored(RestoreTarget::Revision(wanted)).await;
                 let reached = restored.store.revision();
                 prop_assert!(reached <= wanted, "{reached} is behind {wanted}");
                 match by_revision.get(&wanted) {
@@ -345,7 +350,7 @@ proptest! {
                 }
             }
             for (_revision, time, _pairs) in recorded.states.iter().skip(1).step_by(7) {
-                let restored = recorded.restored(Target::Time(*time)).await;
+                let restored = recorded.restored(RestoreTarget::Time(*time)).await;
                 let expected = recorded.states.iter().rfind(|state| state.1 <= *time);
                 let (revision, _time, expected) = expected.expect("there is one");
                 prop_assert_eq!(restored.store.revision(), *revision);
@@ -385,7 +390,7 @@ fn no_revision_goes_back(new: &Store, old_revision: u64) -> bool {
 }
 
 /// A way to begin the epoch of a new cluster.
-type Beginning = fn(&mut Store, Reached);
+type Beginning = fn(&mut Store, HighWaterMarks);
 
 /// The last two ways to begin an epoch are planted bugs, which the check must detect.
 #[tokio::test]
@@ -409,7 +414,7 @@ async fn clients_of_the_old_cluster_are_told_that_their_revision_is_compacted() 
         }),
     ];
     for (is_right, begin) in begin {
-        let mut restored = recorded.restored(Target::Revision(5)).await;
+        let mut restored = recorded.restored(RestoreTarget::Revision(5)).await;
         begin(&mut restored.store, restored.reached);
         assert_eq!(no_revision_goes_back(&restored.store, old_revision), is_right);
     }

@@ -9,7 +9,7 @@
 //! etcd's limits are not in the file, so the store's are raised to fit every version that is.
 //!
 //! Nothing in the file is trusted. `etcdctl` appends the SHA-256 hash of the database, which is
-//! verified first. A file that was copied from the folder of an etcd has none.
+//! verified first. A file that was copied from the directory of an etcd has none.
 
 #[cfg(test)]
 mod tests;

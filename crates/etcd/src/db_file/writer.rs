@@ -21,7 +21,7 @@
 //! etcd that starts from the file completes it, as after a crash.
 
 use bytes::Bytes;
-use mainstay_bbolt::{FilePlan, FilePlanner, FileWriter, Unplanned};
+use mainstay_bbolt::{FilePlan, FilePlanner, FileWriter, PlanMismatch};
 use mainstay_etcd_protocol::authpb::UserAddOptions;
 use mainstay_kv::{
     Auth, HistoryVersion, HistoryWalk,
@@ -220,7 +220,7 @@ impl DatabaseWriter {
     ///
     /// # Errors
     /// The versions differ from the planned ones.
-    pub(crate) fn finish(mut self) -> Result<Vec<u8>, Unplanned> {
+    pub(crate) fn finish(mut self) -> Result<Vec<u8>, PlanMismatch> {
         self.metadata.after_leases(&mut self.file);
         self.file.finish()
     }

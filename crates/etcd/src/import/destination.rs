@@ -112,7 +112,7 @@ impl<'a> ImportDestination<'a> {
             Some(running) => Err(ImportError::Refused(format!(
                 "this cluster is being filled from another one, {running:x}, and not from \
                  {:x}: go on with that import, give it up with --abandon, or take new data \
-                 folders; nothing was done",
+                 directories; nothing was done",
                 source.cluster_id
             ))),
             None if keys == 0 && leases == 0 => Ok(()),
@@ -136,7 +136,7 @@ impl<'a> ImportDestination<'a> {
         Err(ImportError::Refused(format!(
             "this cluster is at revision {here} already, the oldest key of the source was written \
              at {first} and the source is at {last}; revisions never go back: start a cluster \
-             with new data folders; nothing was done"
+             with new data directories; nothing was done"
         )))
     }
 
@@ -190,7 +190,7 @@ impl<'a> ImportDestination<'a> {
             return Err(ImportError::Refused(format!(
                 "what an interrupted import left behind is not the beginning of what the source \
                  has now ({same} keys up to revision {revision} are the same, of {wanted}): it \
-                 cannot be gone on with; give it up with --abandon and take new data folders"
+                 cannot be gone on with; give it up with --abandon and take new data directories"
             )));
         }
         for keys in changed.chunks(STEP_ROWS) {

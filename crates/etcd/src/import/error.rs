@@ -25,7 +25,7 @@ pub enum ImportError {
     #[error(
         "the import ended, but {found} keys were read back at revision {revision} and are not the \
          {expected} keys that were read from etcd: do not use this cluster, and begin again with \
-         new data folders"
+         new data directories"
     )]
     Mismatch {
         /// The number of keys in the destination.

@@ -99,7 +99,7 @@ async fn change(
     context: &RequestContext,
     wish: MemberOperation,
 ) -> Result<MemberChange, Status> {
-    let request = MemberRequest { wish, force: false, dry_run: false };
+    let request = MemberRequest { operation: wish, force: false, dry_run: false };
     let changed =
         api.service.change_members(context, &request).await.map_err(error::from_service)?;
     // The response lists the members as known to this node, which may lag behind the leader.

@@ -13,7 +13,7 @@ use mainstay_kv::{
     RangeOutcome, RangeQuery, Relation, SortOrder, SortTarget, Txn,
 };
 use mainstay_service::{
-    Consistency, Read, RequestContext, TxnResult, Watch, WatchMessage, WatchRequest,
+    Consistency, ReadResult, RequestContext, TxnResult, Watch, WatchMessage, WatchRequest,
 };
 use tokio::sync::oneshot;
 use tonic::Status;
@@ -229,7 +229,7 @@ impl WaitQueueClient {
         result.map_err(error::from_service)
     }
 
-    async fn range(&self, query: &RangeQuery) -> Result<Read<RangeOutcome>, Status> {
+    async fn range(&self, query: &RangeQuery) -> Result<ReadResult<RangeOutcome>, Status> {
         let context = with_new_deadline(&self.context);
         let read = self.api.service.range(&context, Consistency::Linearizable, query).await;
         read.map_err(error::from_service)

@@ -128,7 +128,8 @@ impl Command {
         match self {
             Self::Leader(id) => {
                 let done = service.transfer_leadership(context, Some(id)).await?;
-                let name = MemberNames::of(&authorized.consensus().status()).spoken(done.leader);
+                let name =
+                    MemberNames::of(&authorized.consensus().status()).display_name(done.leader);
                 Ok(format!("{name} leads, in term {}", done.term))
             }
             Self::Promote(id) => {
@@ -158,7 +159,7 @@ async fn change(
     wish: MemberOperation,
     dry_run: bool,
 ) -> CommandResult {
-    let request = MemberRequest { wish, force: false, dry_run };
+    let request = MemberRequest { operation: wish, force: false, dry_run };
     let MemberChange { kind, name, failures_tolerated_before, failures_tolerated_after, .. } =
         service.change_members(context, &request).await?;
     Ok(format!(

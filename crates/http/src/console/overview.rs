@@ -6,7 +6,7 @@ use std::{cmp::Reverse, collections::BTreeMap};
 use mainstay_api::{Backup, Drill, Reliability, SiteStatus};
 use mainstay_client::{
     Cluster, Election, Member,
-    doctor::{Asked, ClusterProbe, Finding, Told, Verdict},
+    doctor::{ClusterProbe, EndpointProbe, Finding, NodeObservation, Verdict},
 };
 use maud::{Markup, html};
 
@@ -43,15 +43,15 @@ pub(super) fn state(
     report: &Reliability,
     samples: &[ChartSample],
 ) -> Markup {
-    let told = examined.asked.iter().filter_map(|asked| asked.told.as_ref().ok());
-    let told: Vec<&Told> = told.collect();
+    let told = examined.probes.iter().filter_map(|asked| asked.observation.as_ref().ok());
+    let told: Vec<&NodeObservation> = told.collect();
     let best = told.iter().max_by_key(|told| (told.cluster.leader.is_some(), told.cluster.term));
     let Some(best) = best else {
         return html! {
             section.fail {
                 h1 { "No node answers" }
-                @for asked in &examined.asked {
-                    p { (asked.endpoint) ": " @if let Err(why) = &asked.told { (why) } }
+                @for asked in &examined.probes {
+                    p { (asked.endpoint) ": " @if let Err(why) = &asked.observation { (why) } }
                 }
             }
         };
@@ -70,14 +70,14 @@ pub(super) fn state(
 }
 
 /// How many failures are tolerated, and whether writes are accepted.
-fn verdict(cluster: &Cluster, told: &[&Told]) -> Markup {
+fn verdict(cluster: &Cluster, told: &[&NodeObservation]) -> Markup {
     let voters = cluster.members.iter().filter(|member| member.voter);
     let (all, heard) =
         voters.fold((0, 0), |(all, heard), voter| (all + 1, heard + i32::from(voter.healthy)));
-    let refuses = |told: &&&Told| told.cluster.node.read_only.is_some();
+    let refuses = |told: &&&NodeObservation| told.cluster.node.read_only.is_some();
     let (leads, others): (Vec<_>, Vec<_>) =
         told.iter().filter(refuses).partition(|told| Some(told.node.id) == cluster.leader);
-    let reason = |told: &Told| told.cluster.node.read_only.clone().unwrap_or_default();
+    let reason = |told: &NodeObservation| told.cluster.node.read_only.clone().unwrap_or_default();
     let (class, title) = match (cluster.leader, cluster.failures_tolerated) {
         (None, _) | (_, ..0) => ("fail", "Writes fail: there is no quorum".to_owned()),
         _ if !leads.is_empty() => ("fail", format!("Writes are refused: {}", reason(leads[0]))),
@@ -99,7 +99,7 @@ fn verdict(cluster: &Cluster, told: &[&Told]) -> Markup {
 }
 
 /// Who leads, since when and why, and the changes before.
-fn leader(cluster: &Cluster, told: &[&Told], now_ms: u64) -> Markup {
+fn leader(cluster: &Cluster, told: &[&NodeObservation], now_ms: u64) -> Markup {
     let detectors = told.iter().filter_map(|told| told.detector.as_ref());
     let newest = |elections: &&Vec<Election>| elections.first().map_or(0, |newest| newest.term);
     let elections = detectors.map(|detector| &detector.elections).max_by_key(newest);
@@ -129,12 +129,12 @@ fn leader(cluster: &Cluster, told: &[&Told], now_ms: u64) -> Markup {
 }
 
 fn members(cluster: &Cluster, examined: &ClusterProbe, own: u64) -> Markup {
-    let answers = examined.asked.iter().filter_map(Asked::cluster);
+    let answers = examined.probes.iter().filter_map(EndpointProbe::cluster);
     let committed = answers.map(|cluster| cluster.node.committed_index).max().unwrap_or(0);
     let mut members: Vec<&Member> = cluster.members.iter().collect();
     members.sort_by_key(|member| &member.name);
-    let told = |member| match examined.asked.iter().find(|asked| is_of(asked, member)) {
-        Some(asked) => asked.told.as_ref().map_err(String::as_str),
+    let told = |member| match examined.probes.iter().find(|asked| is_of(asked, member)) {
+        Some(asked) => asked.observation.as_ref().map_err(String::as_str),
         None => Err("it gives no address that can be asked"),
     };
     let rows = html! {
@@ -162,8 +162,8 @@ fn members(cluster: &Cluster, examined: &ClusterProbe, own: u64) -> Markup {
     html! { section { h2 { "Members" } (table(Some("members"), &columns, rows)) } }
 }
 
-fn is_of(asked: &Asked, member: &Member) -> bool {
-    match &asked.told {
+fn is_of(asked: &EndpointProbe, member: &Member) -> bool {
+    match &asked.observation {
         Ok(told) => told.node.id == member.id,
         Err(_) => member.client_urls.contains(&asked.endpoint),
     }
@@ -300,8 +300,8 @@ mod tests {
     #[test]
     fn without_a_response_the_page_names_the_endpoints_that_were_asked() {
         let told = Err("connection <refused>".to_owned());
-        let asked = vec![Asked { endpoint: "http://a:1".to_owned(), told }];
-        let (examined, backup) = (ClusterProbe { asked, now_ms: 0 }, Backup::default());
+        let asked = vec![EndpointProbe { endpoint: "http://a:1".to_owned(), observation: told }];
+        let (examined, backup) = (ClusterProbe { probes: asked, now_ms: 0 }, Backup::default());
         let text =
             state(&examined, 1, &backup, None, None, &Reliability::default(), &[]).into_string();
         assert!(text.contains("http://a:1: connection &lt;refused&gt;"), "{text}");

@@ -33,7 +33,7 @@ const PAGES: [(&str, &str); 24] = [
 ];
 
 /// Where the pages are in the repository, as the findings of the doctor name them.
-const FOLDER: &str = "docs/runbook/";
+const DIRECTORY: &str = "docs/runbook/";
 
 /// The page called `name` as it is written, with links to the others.
 pub(super) fn page(name: &str) -> Option<Markup> {
@@ -50,13 +50,13 @@ pub(super) fn page(name: &str) -> Option<Markup> {
 
 /// A remedy of the doctor, with links to the pages that it names.
 pub(super) fn remedy(remedy: &str) -> Markup {
-    let mut parts = remedy.split(FOLDER);
+    let mut parts = remedy.split(DIRECTORY);
     html! {
         (parts.next().unwrap_or_default())
         @for part in parts {
             @match PAGES.iter().find(|(page, _text)| part.starts_with(page)) {
                 Some((page, _text)) => { (link("runbook: ", page)) (&part[page.len()..]) }
-                None => { (FOLDER) (part) }
+                None => { (DIRECTORY) (part) }
             }
         }
     }
@@ -84,8 +84,8 @@ mod tests {
 
     #[test]
     fn every_page_of_the_runbook_is_here() {
-        let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/runbook");
-        let found = std::fs::read_dir(folder).expect("there is a runbook").count();
+        let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/runbook");
+        let found = std::fs::read_dir(directory).expect("there is a runbook").count();
         assert_eq!(found, PAGES.len());
     }
 }

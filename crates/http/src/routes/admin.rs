@@ -19,7 +19,7 @@ mod settings;
 mod sites;
 mod snapshot_download;
 
-use mainstay_disaster_recovery::Order;
+use mainstay_disaster_recovery::RoleChange;
 use mainstay_service::Priority;
 
 use crate::api_router::{ApiRouter, delete, get, post, put};
@@ -119,11 +119,20 @@ fn backup_routes() -> ApiRouter {
 
 fn site_routes() -> ApiRouter {
     let order =
-        |order: Order, id, summary| [post(sites::order, id, summary).with(order).or(&[409])];
+        |order: RoleChange, id, summary| [post(sites::order, id, summary).with(order).or(&[409])];
     ApiRouter::default()
         .route("/", [get(sites::get, "site", "Describes the role of this site").or(&[409])])
-        .route("/switchover", order(Order::Switchover, "switchOver", "Hands over to the standby"))
-        .route("/failover", order(Order::Failover, "failOver", "Takes over from a lost primary"))
-        .route("/failback", order(Order::Failback, "failBack", "Hands over to the first primary"))
-        .route("/drill", order(Order::Drill, "drillSites", "Switches over and back"))
+        .route(
+            "/switchover",
+            order(RoleChange::Switchover, "switchOver", "Hands over to the standby"),
+        )
+        .route(
+            "/failover",
+            order(RoleChange::Failover, "failOver", "Takes over from a lost primary"),
+        )
+        .route(
+            "/failback",
+            order(RoleChange::Failback, "failBack", "Hands over to the first primary"),
+        )
+        .route("/drill", order(RoleChange::Drill, "drillSites", "Switches over and back"))
 }

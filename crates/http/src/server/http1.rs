@@ -30,9 +30,9 @@ pub(super) async fn serve(
             .map(|response| Ok::<_, Infallible>(response.map(|body| GuardedBody::new(body, guard))))
     });
     let stream = CoalescingStream::new(stream);
-    // `response_headers` writes the date, since hyper would read the clock of the OS instead of the node's.
-    // `pipeline_flush` must stay off. It delays responses while input is pending, so the errors for
-    // malformed input and for too large heads would never be sent.
+    // `response_headers` writes the date, since hyper would read the clock of the OS instead of the
+    // node's. `pipeline_flush` must stay off. It delays responses while input is pending, so the
+    // errors for malformed input and for too large heads would never be sent.
     let connection = Builder::new()
         .auto_date_header(false)
         .max_buf_size(HEAD_BYTES_MAX as usize)

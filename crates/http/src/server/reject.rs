@@ -51,8 +51,8 @@ pub(crate) struct ConnectionRejector {
 }
 
 impl ConnectionRejector {
-    /// Refuses all requests with `problem`, on at most `permits` connections at a time. Each client has
-    /// to send its request and receive the response `within` that time.
+    /// Refuses all requests with `problem`, on at most `permits` connections at a time. Each client
+    /// has to send its request and receive the response `within` that time.
     pub(crate) fn new(problem: Problem, permits: usize, within: Duration) -> Self {
         let connections = Arc::new(Connections::new(permits));
         let waiting = Arc::new(Semaphore::new(permits / 2));
@@ -110,7 +110,7 @@ impl RejectedConnection {
 
     pub(super) fn respond(&self, request: &Request<RequestBody>) -> Response<Body> {
         self.stage.send_replace(ShutdownStage::Closing);
-        let mut response = if EtcdApi::is_meant(request) {
+        let mut response = if EtcdApi::matches(request) {
             EtcdApi::unavailable(request).map(Body::etcd)
         } else if matches!(request.uri().path().trim_end_matches('/'), "/livez" | "/health/live") {
             response::bytes(HeaderMap::new(), "text/plain", Bytes::from_static(b"ok\n"))

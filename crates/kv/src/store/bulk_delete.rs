@@ -49,8 +49,8 @@ struct PartialDelete {
 impl Store {
     /// Checks whether the next entry, written in `entry_term`, deletes more than `small_max` keys
     /// at once. If so, call [`Self::prepare_next`] until it is done, then [`Self::apply_prepared`].
-    /// Nothing is prepared while the store [is untidy](Self::has_deferred_cleanup): leases may still have
-    /// deleted keys.
+    /// Nothing is prepared while the store [is untidy](Self::has_deferred_cleanup): leases may
+    /// still have deleted keys.
     #[must_use]
     pub fn prepare(
         &self,

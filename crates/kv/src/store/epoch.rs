@@ -53,8 +53,8 @@ impl Store {
     }
 
     /// Makes this the initial state of a new epoch, above everything that the old cluster is known
-    /// to have `high_water_marks`: revision and sequence jump, older revisions read as compacted, and leases
-    /// are renewed.
+    /// to have `high_water_marks`: revision and sequence jump, older revisions read as compacted,
+    /// and leases are renewed.
     ///
     /// # Panics
     /// If a snapshot of the store is being taken.

@@ -19,7 +19,8 @@ use self::queue::NotificationQueue;
 pub(crate) use self::{queue::Notification, signature::SigningKey};
 use crate::{config::WebhookFormat, outbound::HttpReceiver};
 
-/// The names of the webhooks in the order of their URLs, and the kinds of their queues in the history.
+/// The names of the webhooks in the order of their URLs, and the kinds of their queues in the
+/// history.
 pub(crate) const NAMES: [&str; 8] = [
     "webhook-1",
     "webhook-2",

@@ -2,7 +2,7 @@
 
 use mainstay_api::{Backup, BackupPoint, BackupRange};
 use mainstay_consensus::Consensus;
-use mainstay_disaster_recovery::{ArchiveStatus, Archiver, Point};
+use mainstay_disaster_recovery::{ArchiveStatus, Archiver, RestorePoint};
 use mainstay_world::whole_ms;
 
 /// The archive as this node sees it.
@@ -11,7 +11,7 @@ pub fn report(archiver: Option<&Archiver>, consensus: &Consensus) -> Backup {
     let ArchiveStatus { oldest, newest_base, .. } = status;
     let chain = consensus.site().chain;
     Backup {
-        archive: archiver.map(|archiver| archiver.place().to_owned()),
+        archive: archiver.map(|archiver| archiver.location().to_owned()),
         // `GET /v1/backup` adds these two from the configuration.
         url: None,
         keys: Vec::new(),
@@ -28,17 +28,17 @@ pub fn report(archiver: Option<&Archiver>, consensus: &Consensus) -> Backup {
         log_bytes_max: archiver.map_or(0, |archiver| archiver.log_bytes_max()),
         failures: status.failures,
         gaps: status.gaps,
-        problem: status.problem,
+        trouble: status.error,
         successor: status.end.map(|end| end.successor),
     }
 }
 
-fn range([oldest, newest]: &[Point; 2]) -> BackupRange {
+fn range([oldest, newest]: &[RestorePoint; 2]) -> BackupRange {
     BackupRange { oldest: point(*oldest), newest: point(*newest) }
 }
 
 /// A point of the archive as the API reports it.
-pub fn point(point: Point) -> BackupPoint {
+pub fn point(point: RestorePoint) -> BackupPoint {
     BackupPoint {
         time_ms: point.wall_ms,
         revision: point.state.map(|state| state.revision),

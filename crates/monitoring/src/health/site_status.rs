@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use mainstay_api::{OtherSite, SiteHistoryEvent, SiteStatus};
 use mainstay_consensus::ARCHIVE_LAG_MAX;
-use mainstay_disaster_recovery::{FailoverMode, Findings, Sites};
+use mainstay_disaster_recovery::{FailoverMode, SiteObservations, Sites};
 use mainstay_kv::{SiteEvent, SiteEventKind, SiteRole, Store};
 use mainstay_world::{Instant, wall_clock_ms, whole_ms};
 
@@ -17,7 +17,7 @@ const SILENCE_MS_MAX: u64 = 30_000;
 
 /// The site as this node sees it.
 pub fn of(sites: &Sites) -> SiteStatus {
-    let (consensus, findings) = (sites.consensus(), sites.findings());
+    let (consensus, findings) = (sites.consensus(), sites.observations());
     let (own, site, gate) = (consensus.status(), consensus.site(), consensus.gate());
     let is_primary = gate.rules().is_primary(&site);
     // A restored cluster with `standby_of` keeps its data, like a fenced one.
@@ -71,7 +71,7 @@ pub fn of(sites: &Sites) -> SiteStatus {
     // A fork or a fence explains every other alarm.
     let is_forked = is_primary && gate.facts(site.chain.epoch).is_forked;
     status.alarms = match (role, sites.archiver().status().alarm) {
-        ("fenced", _archive) => findings.trouble.into_iter().collect(),
+        ("fenced", _archive) => findings.error.into_iter().collect(),
         (_role, Some(fork)) if is_forked => vec![fork],
         (_role, archive) => {
             alarms(&status, findings, is_primary).into_iter().chain(archive).collect()
@@ -80,8 +80,8 @@ pub fn of(sites: &Sites) -> SiteStatus {
     status
 }
 
-fn alarms(status: &SiteStatus, findings: Findings, is_primary: bool) -> Vec<String> {
-    let Findings { witness, witness_error, trouble, doubts_store, .. } = findings;
+fn alarms(status: &SiteStatus, findings: SiteObservations, is_primary: bool) -> Vec<String> {
+    let SiteObservations { witness, witness_error, error: trouble, doubts_store, .. } = findings;
     let is_known = witness_error.is_none() && witness.primary.is_some();
     let primary = witness.primary.clone().unwrap_or_default();
     let is_silent = status.other.as_ref().is_none_or(|other| other.age_ms > SILENCE_MS_MAX);

@@ -9,7 +9,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use mainstay_world::{HistoryRecord, Records};
+use mainstay_world::{HistoryRecord, RecordBuffer};
 
 /// The bytes of pages that sled keeps in memory. Writes touch only the two ends of each tree.
 const CACHE_BYTES: u64 = 256 * 1024;
@@ -21,7 +21,7 @@ const FLUSH_RECORDS: usize = 100;
 pub(super) const LOADED_MAX: usize = 20_000;
 
 /// The records that are kept, by kind.
-pub(super) type RecordsByKind = BTreeMap<String, Records>;
+pub(super) type RecordsByKind = BTreeMap<String, RecordBuffer>;
 
 /// An open database.
 pub(super) struct HistoryDatabase {
@@ -127,7 +127,7 @@ impl HistoryDatabase {
     }
 }
 
-fn read(tree: &sled::Tree, records: &mut Records) -> sled::Result<()> {
+fn read(tree: &sled::Tree, records: &mut RecordBuffer) -> sled::Result<()> {
     for entry in tree {
         let (key, value) = entry?;
         let key = key[..].try_into().or(Err(io::Error::from(ErrorKind::InvalidData)))?;

@@ -1,4 +1,5 @@
-//! The directory `history`: the current database, its replacement, and the files of earlier releases.
+//! The directory `history`: the current database, its replacement, and the files of earlier
+//! releases.
 //!
 //! The database is `sled-<generation>`. If it fails or grows too large, the next generation is
 //! written from memory, and then the current one is renamed away. So the lowest generation is always
@@ -13,7 +14,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use mainstay_world::Records;
+use mainstay_world::RecordBuffer;
 use tracing::warn;
 
 use super::{
@@ -217,8 +218,8 @@ impl HistoryDirectory {
     }
 }
 
-/// Reads the database at `path` into `kinds`. sled writes when it opens a database, so on a full disk
-/// a temporary copy is read, and no open database is returned.
+/// Reads the database at `path` into `kinds`. sled writes when it opens a database, so on a full
+/// disk a temporary copy is read, and no open database is returned.
 fn read(
     path: &Path,
     segment_bytes: usize,
@@ -243,7 +244,7 @@ fn read(
 }
 
 /// Appends the records after the last one that `kept` has: an interrupted import stored the others.
-fn append_unknown(kept: &mut Records, mut records: Vec<Bytes>) {
+fn append_unknown(kept: &mut RecordBuffer, mut records: Vec<Bytes>) {
     let known: BTreeSet<&[u8]> = kept.iter().map(|record| &record.bytes[..]).collect();
     let last_known = records.iter().rposition(|record| known.contains(&record[..]));
     for record in records.split_off(last_known.map_or(0, |at| at + 1)) {
@@ -251,7 +252,8 @@ fn append_unknown(kept: &mut Records, mut records: Vec<Bytes>) {
     }
 }
 
-/// The names of sled's files in a directory. The first is `db`, without which the others are not read.
+/// The names of sled's files in a directory. The first is `db`, without which the others are not
+/// read.
 fn sled_files(directory: &Path) -> io::Result<Vec<String>> {
     let mut names = Vec::from_iter(names(directory)?);
     names.retain(|name| matches!(&name[..], "conf" | "db" | "blobs") || name.starts_with("snap."));

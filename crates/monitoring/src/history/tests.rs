@@ -12,13 +12,13 @@ const KEEP: usize = 10_000;
 
 /// The directory's blocking calls, without the thread.
 struct Opened {
-    directory: Directory,
+    directory: HistoryDirectory,
     kinds: RecordsByKind,
 }
 
 impl Opened {
     fn at(path: &Path) -> Self {
-        let (directory, kinds) = Directory::load(path.to_owned()).expect("loads");
+        let (directory, kinds) = HistoryDirectory::load(path.to_owned()).expect("loads");
         Self { directory, kinds }
     }
 

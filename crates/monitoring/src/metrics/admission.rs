@@ -30,7 +30,7 @@ impl NodeCollector {
         };
         by_kind("mainstay_admission_running", "Requests that have a place", |it| it.running)?;
         by_kind("mainstay_admission_waiting", "Requests that wait for one", |it| it.waiting)?;
-        by_kind("mainstay_admission_places", "Requests that may run at once", |it| it.places)?;
+        by_kind("mainstay_admission_places", "Requests that may run at once", |it| it.slots)?;
         by_kind("mainstay_admission_clients", "Clients that share the places", |it| it.clients)?;
         let help = "Memory that admission counts as used";
         page.gauges(&[("mainstay_memory_accounted_bytes", help, load.memory_bytes)])?;

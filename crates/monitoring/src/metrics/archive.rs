@@ -2,7 +2,7 @@
 
 use std::{fmt, time::Duration};
 
-use mainstay_disaster_recovery::Point;
+use mainstay_disaster_recovery::RestorePoint;
 
 use super::{collector::NodeCollector, page::MetricsEncoder};
 
@@ -10,7 +10,7 @@ impl NodeCollector {
     pub(super) fn archive(&self, page: &mut MetricsEncoder<'_>) -> fmt::Result {
         let Some(sites) = &self.sites else { return Ok(()) };
         let status = sites.archiver().status();
-        let seconds = |point: Option<Point>| {
+        let seconds = |point: Option<RestorePoint>| {
             point.map_or(0.0, |point| Duration::from_millis(point.wall_ms).as_secs_f64())
         };
         page.gauges(&[
@@ -22,7 +22,7 @@ impl NodeCollector {
             (
                 "mainstay_archive_failing",
                 "Whether the last attempt to use the archive failed",
-                status.trouble.is_some().into(),
+                status.error.is_some().into(),
             ),
             ("mainstay_archive_segment", "The newest segment", status.newest_segment),
             (

@@ -12,7 +12,16 @@ use mainstay_service::Service;
 use mainstay_world::Instant;
 use prometheus_client::{collector::Collector, encoding::DescriptorEncoder};
 
-use crate::{VERSION, metrics::{file_descriptors, page::{Histogram, MetricsEncoder}}, process, reliability_state::Reliability, request_counters::Requests};
+use crate::{
+    VERSION,
+    metrics::{
+        file_descriptors,
+        page::{Histogram, MetricsEncoder},
+    },
+    process,
+    reliability_state::Reliability,
+    request_counters::Requests,
+};
 
 /// The connections of clients.
 #[derive(Debug, Clone, Copy)]

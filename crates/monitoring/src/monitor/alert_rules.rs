@@ -8,7 +8,12 @@ use mainstay_consensus::{ReadOnlyReason, Role, Status};
 use mainstay_disaster_recovery::Sites;
 use mainstay_world::{TaskReport, wall_clock_ms};
 
-use crate::{alerts::AlertCondition, health::{archive_status, site_status}, member_names::MemberNames, reliability_state::Observed};
+use crate::{
+    alerts::AlertCondition,
+    health::{archive_status, site_status},
+    member_names::MemberNames,
+    reliability_state::MonitoredNode,
+};
 
 /// Longer than the restart of a member.
 const MEMBER_HOLD: Duration = Duration::from_secs(120);
@@ -20,10 +25,10 @@ const SITE_HOLD: Duration = Duration::from_secs(15);
 const FAILOVER_SHOWN_MS: u64 = 10 * 60 * 1_000;
 
 /// All conditions that hold now.
-pub(super) fn evaluate(node: Observed<'_>) -> Vec<AlertCondition> {
+pub(super) fn evaluate(node: MonitoredNode<'_>) -> Vec<AlertCondition> {
     let mut conditions = of_members(&node.consensus.status());
     conditions.extend(node.service.write_mode().reason().and_then(of_read_only));
-    let archive = node.sites.map(Sites::archiver).and_then(archive_status::trouble);
+    let archive = node.sites.map(Sites::archiver).and_then(archive_status::problem);
     conditions.extend(archive.map(|why| AlertCondition::new("archive_behind", "", why)));
     conditions.extend(node.sites.iter().flat_map(|sites| of_site(&site_status::of(sites))));
     conditions.extend(of_drills(&node.reliability.drills.newest(2)));
@@ -45,7 +50,7 @@ fn of_members(status: &Status) -> Vec<AlertCondition> {
     let names = MemberNames::of(status);
     let silent = status.members.values().filter(|it| !it.healthy && it.id != status.node_id);
     let lost = silent.map(|member| {
-        let name = names.spoken(member.id);
+        let name = names.display_name(member.id);
         let summary = format!("{name} is not heard; see docs/runbook/lost-node.md");
         AlertCondition::new("member_lost", &name, summary).after(MEMBER_HOLD)
     });

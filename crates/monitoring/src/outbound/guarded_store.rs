@@ -27,7 +27,7 @@ struct GuardedStore {
 /// Puts `store` behind a breaker that opens after `failures` in a row.
 pub(crate) fn guard(store: &mut Arc<dyn ObjectStore>, failures: u32) -> Arc<Dependency> {
     let breaker = BreakerSettings { failures, open_for: OPEN_FOR, slow_after: None };
-    let (name, place) = ("archive".to_owned(), store.place().to_owned());
+    let (name, place) = ("archive".to_owned(), store.location().to_owned());
     let dependency = Arc::new(Dependency::new(name, place, breaker, CALLS_MAX));
     *store =
         Arc::new(GuardedStore { store: Arc::clone(store), dependency: Arc::clone(&dependency) });
@@ -46,7 +46,7 @@ impl GuardedStore {
             })?;
             let result = begin().await;
             call.finish(match &result {
-                Err(error) if error.may_pass() => CallOutcome::Failed(error.to_string()),
+                Err(error) if error.is_retryable() => CallOutcome::Failed(error.to_string()),
                 Err(error) if error.kind == ObjectErrorKind::Refused => {
                     CallOutcome::Refused(error.to_string())
                 }
@@ -59,7 +59,7 @@ impl GuardedStore {
 
 impl ObjectStore for GuardedStore {
     fn location(&self) -> &str {
-        self.store.place()
+        self.store.location()
     }
 
     fn create<'a>(&'a self, name: &'a str, bytes: Bytes) -> BoxFuture<'a, Result<(), ObjectError>> {
@@ -92,7 +92,7 @@ mod tests {
     use mainstay_world::MemoryObjectStore;
 
     use super::*;
-    use crate::outbound::Switch;
+    use crate::outbound::BreakerCommand;
 
     fn kind<T>(result: Result<T, ObjectError>) -> Option<ObjectErrorKind> {
         result.err().map(|error| error.kind)
@@ -119,12 +119,12 @@ mod tests {
         // A second guard below the one under test makes the store fail on request.
         let outage = guard(&mut store, 1);
         let dependency = guard(&mut store, 3);
-        outage.switch(Switch::ForceOpen);
+        outage.switch(BreakerCommand::ForceOpen);
         for _call in 0..10 {
             assert_eq!(kind(store.list("", "").await), Some(ObjectErrorKind::Temporary));
         }
         assert_eq!((dependency.report().failed, dependency.report().rejected), (3, 7));
-        outage.switch(Switch::Reset);
+        outage.switch(BreakerCommand::Reset);
         assert_eq!(kind(store.create("a", "one".into()).await), Some(ObjectErrorKind::Temporary));
         tokio::time::advance(Duration::from_secs(1)).await;
         assert_eq!(kind(store.get("a", 9).await), Some(ObjectErrorKind::NotFound));

@@ -154,8 +154,9 @@ pub(super) mod tests {
 
     const HOUR: Duration = Duration::from_secs(3_600);
 
-    /// A server that gives these responses in turn, and none after them. Each is a status, optionally
-    /// with the value of `Retry-After` after a space; anything else is a broken connection.
+    /// A server that gives these responses in turn, and none after them. Each is a status,
+    /// optionally with the value of `Retry-After` after a space; anything else is a broken
+    /// connection.
     pub(crate) struct Scripted {
         responses: &'static [&'static str],
         bodies: Mutex<Vec<Bytes>>,

@@ -1,8 +1,8 @@
 //! Posts one request with reqwest, which follows `HTTP_PROXY`, `HTTPS_PROXY`, `ALL_PROXY` and
 //! `NO_PROXY`, and trusts the authorities of the machine.
 //!
-//! Each request has a connection of its own: messages are rare or batched, and no idle connection can
-//! go stale. Redirects are not followed, and the body of a response is not read.
+//! Each request has a connection of its own: messages are rare or batched, and no idle connection
+//! can go stale. Redirects are not followed, and the body of a response is not read.
 
 use std::{
     fs::File,

@@ -1,8 +1,9 @@
 //! Which requests count against the availability, read from the counters of both APIs.
 //!
-//! Only requests for keys, leases and sessions count: probes fail by design, and streams and locks end
-//! whenever their client likes. A request that is shed counts as failed, or shedding would hide its
-//! cost. One that exceeds a configured rate does not count, so one client cannot spend the budget.
+//! Only requests for keys, leases and sessions count: probes fail by design, and streams and locks
+//! end whenever their client likes. A request that is shed counts as failed, or shedding would hide
+//! its cost. One that exceeds a configured rate does not count, so one client cannot spend the
+//! budget.
 
 use mainstay_etcd::EtcdApi;
 use mainstay_resilience::Counts;

@@ -1,8 +1,8 @@
 //! Health checks and request counts of the last 30 days, kept across restarts.
 //!
 //! The sums have some hundred kilobytes, too much to write at every check. So each check appends a
-//! small entry to the node's history, and every [`CHECKPOINT_ENTRIES`]th one the sums as well. A start
-//! reads the sums and replays the entries after them. What cannot be read is skipped.
+//! small entry to the node's history, and every [`CHECKPOINT_ENTRIES`]th one the sums as well. A
+//! start reads the sums and replays the entries after them. What cannot be read is skipped.
 //!
 //! A check that passes without any request causes no write, so a crash of an idle node loses such
 //! entries. The next start counts them from the time at which the node last ran.

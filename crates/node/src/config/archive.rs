@@ -3,7 +3,9 @@
 use std::{ops::RangeInclusive, str::FromStr as _, time::Duration};
 
 use croner::Cron;
-use mainstay_disaster_recovery::{ARCHIVE_INTERVAL_DEFAULT, KeyFile, Keys, RetentionRule};
+use mainstay_disaster_recovery::{
+    ARCHIVE_INTERVAL_DEFAULT, EncryptionKeys, KeyFile, RetentionRule,
+};
 use mainstay_http::ArchiveAccess;
 use mainstay_object_store::Location;
 
@@ -32,7 +34,7 @@ const S3_ENDPOINT_VARIABLES: [&str; 3] =
 /// Where and how a cluster is archived.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ArchiveConfig {
-    /// A folder, or the URL of an object store. It contains no credentials.
+    /// A directory, or the URL of an object store. It contains no credentials.
     pub url: String,
     /// How long what is archived is kept.
     pub retention: RetentionRule,
@@ -81,7 +83,7 @@ impl ArchiveConfig {
         Ok(Some(Self { url, retention, interval, log_bytes, drills, key_file }))
     }
 
-    pub(crate) fn keys(&self) -> Keys {
+    pub(crate) fn keys(&self) -> EncryptionKeys {
         self.key_file.as_ref().map(|file| file.keys.clone()).unwrap_or_default()
     }
 
@@ -91,12 +93,12 @@ impl ArchiveConfig {
         ArchiveAccess { url, key_names: self.keys().names() }
     }
 
-    /// The URL by which another process reaches the same archive: a folder by its absolute path,
+    /// The URL by which another process reaches the same archive: a directory by its absolute path,
     /// and a bucket with the endpoint, also if this node has that from an environment `variable`.
     pub(crate) fn whole_url(&self, variable: impl Fn(&str) -> Option<String>) -> String {
         let url = self.url.trim();
         match Location::parse(url) {
-            Ok(Location::Folder(path)) => {
+            Ok(Location::Directory(path)) => {
                 std::path::absolute(&path).unwrap_or(path).display().to_string()
             }
             Ok(Location::Cloud(cloud))

@@ -32,7 +32,8 @@ pub(super) fn list(text: &str) -> Vec<String> {
     text.split(',').map(str::trim).filter(|part| !part.is_empty()).map(str::to_owned).collect()
 }
 
-/// Derives clap's `Args` and [`MergeOptions`] for a struct whose fields are `Option`s or other groups.
+/// Derives clap's `Args` and [`MergeOptions`] for a struct whose fields are `Option`s or other
+/// groups.
 macro_rules! option_group {
     (
         $(#[$attribute:meta])*

@@ -228,11 +228,11 @@ impl Options {
     /// The reason, and what to write instead.
     pub fn check_path(path: &Path) -> Result<(), &'static str> {
         if path.as_os_str().is_empty() {
-            return Err("it is empty; write . for the present folder");
+            return Err("it is empty; write . for the present directory");
         }
         if path.starts_with("~") {
             return Err(
-                "only a shell knows what ~ is; write the whole path, or ./~ for a folder of \
+                "only a shell knows what ~ is; write the whole path, or ./~ for a directory of \
                 that name",
             );
         }

@@ -382,8 +382,8 @@ fn a_node_that_may_found_or_join_need_not_be_among_the_founders() {
 
 #[test]
 fn the_byte_order_mark_of_a_file_selects_its_encoding() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
-    let path = folder.path().join("node.toml");
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let path = directory.path().join("node.toml");
     let text = "\u{feff}name = 'n1'\r\n";
     let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
     for bytes in [text.as_bytes(), &utf16] {

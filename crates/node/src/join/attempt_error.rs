@@ -1,7 +1,7 @@
 //! Classifies a failed attempt to join: the reason as a sentence, and whether it is temporary.
 //!
-//! Until a node has identified itself at the URL, any server may listen there. If the response is not
-//! that of a node, one more plain-text request finds out what the server is, so that the error
+//! Until a node has identified itself at the URL, any server may listen there. If the response is
+//! not that of a node, one more plain-text request finds out what the server is, so that the error
 //! message can name it: another HTTP server, a TLS server, the peer port of a node, or a proxy
 //! without reachable backends. Only the last case is temporary. A missing response always counts as
 //! temporary.

@@ -41,8 +41,11 @@ pub(crate) async fn run(consensus: &Consensus, birth: &BootstrapMode) -> Infalli
         };
         let name = &status.members[&id].record.name;
         assert!(!birth.is_founder(name), "a founder is never removed for its silence");
-        let request =
-            MemberRequest { wish: MemberOperation::Remove { id }, force: false, dry_run: false };
+        let request = MemberRequest {
+            operation: MemberOperation::Remove { id },
+            force: false,
+            dry_run: false,
+        };
         match consensus.change_members(&request, Instant::now() + REMOVAL_MAX).await {
             Ok(change) => {
                 info!(name = change.name, "a silent member that is no founder was removed")

@@ -34,7 +34,7 @@ pub(crate) fn start(
     floor: ArchiveFloor,
 ) -> Option<Archiver> {
     let (archive, store) = (config.archive.as_ref()?, world.archive.clone()?);
-    info!(archive = store.place(), "every change is archived");
+    info!(archive = store.location(), "every change is archived");
     Some(Archiver::start(ArchiverOptions {
         consensus: consensus.clone(),
         store,

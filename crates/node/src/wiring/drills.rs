@@ -45,7 +45,7 @@ struct NodeDrillMonitor(Arc<DrillLog>);
 
 impl DrillMonitor for NodeDrillMonitor {
     fn requested(&self) -> BoxFuture<'_, ()> {
-        Box::pin(self.0.wanted())
+        Box::pin(self.0.requested())
     }
 
     fn set_running(&self, is_running: bool) {

@@ -1,4 +1,4 @@
-//! A node of one member in a temporary folder, and a client that sends requests exactly as given.
+//! A node of one member in a temporary directory, and a client that sends requests exactly as given.
 
 use std::{future::Future, pin::Pin, sync::Arc, time::Duration};
 
@@ -19,7 +19,7 @@ pub(crate) struct Node {
     pub(crate) scope: Scope,
     stop: Option<oneshot::Sender<()>>,
     task: JoinHandle<Result<ExitReason, RunError>>,
-    _folder: tempfile::TempDir,
+    _directory: tempfile::TempDir,
 }
 
 /// The response of a node.
@@ -99,9 +99,9 @@ impl Node {
         net: Arc<dyn Net>,
         buggify: Buggify,
     ) -> Self {
-        let folder = tempfile::tempdir().expect("a folder");
+        let directory = tempfile::tempdir().expect("a directory");
         let disk = |name| {
-            let disk = RealDisk::start(folder.path(), name).expect("a disk thread");
+            let disk = RealDisk::start(directory.path(), name).expect("a disk thread");
             wrap(Arc::new(disk))
         };
         let history = Arc::new(MemoryHistory::default());
@@ -139,7 +139,7 @@ impl Node {
         };
         let scope = Scope::production();
         let task = mainstay_world::spawn(scope.clone().run(Box::pin(running)));
-        let node = Self { address, history, scope, stop: Some(stop), task, _folder: folder };
+        let node = Self { address, history, scope, stop: Some(stop), task, _directory: directory };
         node.until("the node is ready", async |node| {
             match node.try_send("GET", "/health/ready", &[], Bytes::new()).await {
                 Some(response) => response.status == StatusCode::OK,

@@ -26,9 +26,9 @@ async fn a_port_in_use_is_named_with_the_option_to_change() {
 }
 
 #[tokio::test]
-async fn a_data_folder_in_use_or_not_writable_is_named() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let _lock = mainstay_world::DataDirLock::take(folder.path()).expect("is free");
+async fn a_data_directory_in_use_or_not_writable_is_named() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let _lock = mainstay_world::DataDirLock::take(directory.path()).expect("is free");
     let start = |data_dir: &std::path::Path| {
         let options = Options {
             data_dir: Some(data_dir.to_path_buf()),
@@ -38,25 +38,25 @@ async fn a_data_folder_in_use_or_not_writable_is_named() {
         };
         mainstay_node::run(config(options), std::future::pending())
     };
-    let error = start(folder.path()).await.expect_err("is in use");
+    let error = start(directory.path()).await.expect_err("is in use");
     let RunError::Folder(cause) = &error else { panic!("{error}") };
     assert!(cause.to_string().contains("is in use by a running process"), "{cause}");
 
-    let file = folder.path().join("a-file");
+    let file = directory.path().join("a-file");
     std::fs::write(&file, "").expect("writes");
     let error = start(&file.join("data")).await.expect_err("cannot be created");
     let RunError::Folder(cause) = &error else { panic!("{error}") };
     assert!(cause.to_string().contains("cannot be created or written"), "{cause}");
     let error = start(&file).await.expect_err("is a file");
     let RunError::Folder(cause) = &error else { panic!("{error}") };
-    assert!(cause.to_string().contains("is not a folder"), "{cause}");
+    assert!(cause.to_string().contains("is not a directory"), "{cause}");
 }
 
 #[tokio::test]
-async fn an_empty_folder_without_bootstrap_or_join_is_refused_with_a_remedy() {
-    let folder = tempfile::tempdir().expect("a folder");
+async fn an_empty_directory_without_bootstrap_or_join_is_refused_with_a_remedy() {
+    let directory = tempfile::tempdir().expect("a directory");
     let options = Options {
-        data_dir: Some(folder.path().join("data")),
+        data_dir: Some(directory.path().join("data")),
         client_addr: Some("127.0.0.1:0".to_owned()),
         peer_addr: Some("127.0.0.1:0".to_owned()),
         ..Options::default()
@@ -69,10 +69,10 @@ async fn an_empty_folder_without_bootstrap_or_join_is_refused_with_a_remedy() {
 
 #[tokio::test]
 async fn a_node_that_is_told_to_stop_while_it_starts_stops() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let directory = tempfile::tempdir().expect("a directory");
     let options = Options {
         name: Some("n1".to_owned()),
-        data_dir: Some(folder.path().to_path_buf()),
+        data_dir: Some(directory.path().to_path_buf()),
         client_addr: Some("127.0.0.1:0".to_owned()),
         peer_addr: Some("127.0.0.1:0".to_owned()),
         bootstrap: Some(vec!["n1=127.0.0.1:1".to_owned(), "n2=127.0.0.1:2".to_owned()]),

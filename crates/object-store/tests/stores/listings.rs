@@ -30,13 +30,13 @@ async fn a_sorted_listing_takes_one_request() {
 }
 
 #[tokio::test]
-async fn folder_markers_are_left_out_and_do_not_shorten_the_page() {
+async fn directory_markers_are_left_out_and_do_not_shorten_the_page() {
     let mock = Mock::start();
     let names = fill(&mock);
     for content in ["", "placeholder"] {
-        let folders = (10..=20).map(|folder| format!("backup/c/{folder}/"));
-        let folders = folders.chain(["backup/", "backup/c/"].map(str::to_owned));
-        mock.state().objects.extend(folders.map(|folder| (folder, content.to_owned())));
+        let directories = (10..=20).map(|directory| format!("backup/c/{directory}/"));
+        let directories = directories.chain(["backup/", "backup/c/"].map(str::to_owned));
+        mock.state().objects.extend(directories.map(|directory| (directory, content.to_owned())));
         mock.state().objects.insert("backup/c/empty/".to_owned(), String::new());
         assert_contract(&*mock.store(), &names).await;
     }

@@ -249,7 +249,7 @@ impl ResponseReservation<'_> {
         let in_flight = self.in_flight;
         let limit = in_flight.within_memory(in_flight.limits.response_bytes_max);
         if self.bytes + bytes > limit {
-            return Err(ServiceError::AnswerTooLarge { limit });
+            return Err(ServiceError::ResponseTooLarge { limit });
         }
         let together = in_flight.within_memory(in_flight.limits.responses_bytes_max);
         in_flight.reserve(&in_flight.building_bytes, bytes, together, Limit::ResponseBytes)?;
@@ -386,7 +386,7 @@ mod tests {
         let in_flight = in_flight();
         let mut first = in_flight.reserve_response();
         first.grow(8).expect("fits");
-        assert_eq!(first.grow(1), Err(ServiceError::AnswerTooLarge { limit: 8 }));
+        assert_eq!(first.grow(1), Err(ServiceError::ResponseTooLarge { limit: 8 }));
         let mut second = in_flight.reserve_response();
         assert_eq!(overloaded(second.grow(3)), Some(Limit::ResponseBytes));
         drop(first);

@@ -7,7 +7,7 @@ use mainstay_kv::KeyRange;
 use mainstay_world::Buggify;
 
 use crate::{
-    Access, ClientApi, Identity, Limits, Priority, RequestContext,
+    Access, ClientApi, Identity, InFlightLimits, Priority, RequestContext,
     admission::{protection::tests::protection, *},
 };
 
@@ -43,7 +43,8 @@ const READ: TestRequest =
 const SCAN: TestRequest = TestRequest { priority: Priority::Scan, ..READ };
 
 fn admission(settings: &str) -> AdmissionController {
-    let in_flight = InFlight::new(Limits { writes_max: 8, ..Limits::default() });
+    let in_flight =
+        InFlightCounters::new(InFlightLimits { writes_max: 8, ..InFlightLimits::default() });
     let admission = AdmissionController::new(Arc::new(in_flight), Sabotage(Buggify::none()));
     admission.set_protection(protection(settings).expect("are valid"));
     admission
@@ -83,7 +84,7 @@ async fn a_request_waits_for_half_of_its_timeout_and_leaks_no_slot() {
         .expect_err("the client goes away");
     let (next, ()) = tokio::join!(admission.refusal(OTHER), async { drop(running) });
     assert_eq!(next, None);
-    assert_eq!(admission.load().writes, QueueLoad { places: 1, ..QueueLoad::default() });
+    assert_eq!(admission.load().writes, QueueLoad { slots: 1, ..QueueLoad::default() });
 }
 
 #[tokio::test(start_paused = true)]
@@ -201,7 +202,7 @@ async fn a_standing_queue_of_proposals_lowers_the_slots_for_writes_until_it_is_g
             world::sleep(Duration::from_millis(100)).await;
             admission.record_load(MemorySample::default(), delay);
         }
-        assert_eq!(admission.load().writes.places, places);
+        assert_eq!(admission.load().writes.slots, places);
     }
 }
 

@@ -21,7 +21,7 @@ use std::{
 use bytes::Bytes;
 use mainstay_consensus::Consensus;
 use mainstay_kv::Auth;
-use mainstay_world::{Buggify, Instant, Worker, timeout, wall_clock_ms, whole_ms};
+use mainstay_world::{Buggify, Instant, WorkerThread, timeout, wall_clock_ms, whole_ms};
 use tokio::sync::watch;
 
 use crate::{
@@ -63,7 +63,7 @@ pub(crate) struct Authorizer {
     /// Whether clients without a user may call etcd's `MemberList`.
     pub(crate) is_member_list_public: AtomicBool,
     /// Signs JWTs: with RSA that takes milliseconds.
-    signer: Worker,
+    signer: WorkerThread,
     /// Whether this node has been unable to confirm its permissions for too long.
     is_cut_off: AtomicBool,
 }
@@ -132,7 +132,7 @@ impl Authorizer {
             policy: OnceLock::new(),
             renewals: Mutex::default(),
             is_member_list_public: AtomicBool::new(false),
-            signer: Worker::new("tokens", SIGNATURES_MAX),
+            signer: WorkerThread::new("tokens", SIGNATURES_MAX),
             is_cut_off: AtomicBool::new(false),
         }
     }

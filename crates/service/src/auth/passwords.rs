@@ -29,7 +29,7 @@ use mainstay_kv::{
     Origin,
     auth::{Secret, User},
 };
-use mainstay_world::{Instant, Worker, secret_bytes, sleep, spawn};
+use mainstay_world::{Instant, WorkerThread, secret_bytes, sleep, spawn};
 use sha2::{Digest as _, Sha256};
 use tokio::sync::watch;
 
@@ -58,7 +58,7 @@ const DUMMY_HASH: &str = "$2a$10$abcdefghijklmnopqrstuunobody.has.this.password.
 
 /// Checks passwords for one node.
 pub(crate) struct PasswordChecker {
-    worker: Worker,
+    worker: WorkerThread,
     /// The key for the digests of remembered passwords.
     key: OnceLock<[u8; 32]>,
     cache: Arc<Mutex<CheckCache>>,
@@ -133,7 +133,7 @@ pub(crate) fn salt(origin: &Origin, user: &str) -> Salt {
 impl PasswordChecker {
     pub(crate) fn new() -> Self {
         Self {
-            worker: Worker::new("passwords", WAITING_MAX),
+            worker: WorkerThread::new("passwords", WAITING_MAX),
             key: OnceLock::new(),
             cache: Arc::default(),
         }

@@ -23,7 +23,7 @@ use crate::{
         Pipeline,
         write::{ATTEMPTS_MAX, MISMATCHED_OUTCOME},
     },
-    response::Written,
+    response::WriteResult,
     write::command,
 };
 
@@ -44,7 +44,7 @@ struct PendingKeepAlive {
     context: RequestContext,
     caller: Caller,
     id: u64,
-    respond: oneshot::Sender<Result<Written<KeepAlive>, ServiceError>>,
+    respond: oneshot::Sender<Result<WriteResult<KeepAlive>, ServiceError>>,
 }
 
 /// A handle to the batching task, which ends when all handles are dropped.
@@ -69,7 +69,7 @@ impl KeepAliveBatcher {
         context: RequestContext,
         caller: Caller,
         id: u64,
-    ) -> Result<Written<KeepAlive>, ServiceError> {
+    ) -> Result<WriteResult<KeepAlive>, ServiceError> {
         let (respond, outcome) = oneshot::channel();
         let deadline = context.deadline;
         if self.waiting.try_send(PendingKeepAlive { context, caller, id, respond }).is_err() {

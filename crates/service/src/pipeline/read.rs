@@ -11,7 +11,7 @@ use crate::{
     context::RequestContext,
     error::ServiceError,
     pipeline::Pipeline,
-    response::{Consistency, Freshness, Read},
+    response::{Consistency, Freshness, ReadResult},
 };
 
 impl Pipeline {
@@ -22,7 +22,7 @@ impl Pipeline {
         (operation, access): (&'static str, Access<'_>),
         consistency: Consistency,
         execute: impl FnOnce(&'a Consensus) -> F,
-    ) -> Result<Read<T>, ServiceError>
+    ) -> Result<ReadResult<T>, ServiceError>
     where
         F: Future<Output = Result<(T, u64), ServiceError>>,
     {
@@ -55,7 +55,7 @@ impl Pipeline {
             consensus.confirm_read(epoch, context.deadline).await?;
         }
         let (value, revision) = result?;
-        Ok(Read { value, revision, freshness })
+        Ok(ReadResult { value, revision, freshness })
     }
 
     /// As [`Self::read`], for a read that is short enough to run under one lock.
@@ -65,7 +65,7 @@ impl Pipeline {
         operation: (&'static str, Access<'_>),
         consistency: Consistency,
         read: impl FnOnce(&Store) -> Result<T, ServiceError>,
-    ) -> impl Future<Output = Result<Read<T>, ServiceError>> {
+    ) -> impl Future<Output = Result<ReadResult<T>, ServiceError>> {
         self.read(context, operation, consistency, |consensus| {
             ready(consensus.read(|store| Ok((read(store)?, store.revision()))))
         })

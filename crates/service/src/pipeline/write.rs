@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use mainstay_consensus::{Handling, ReadOnlyReason, RequestRejection, frees_space};
+use mainstay_consensus::{ProposeOptions, ReadOnlyReason, RequestRejection, frees_space};
 use mainstay_kv::{
     Command, Operation, Origin, Outcome, Proposal, RangeEnd, RangeQuery, Refusal, Settings,
 };
@@ -14,7 +14,7 @@ use crate::{
     context::{Priority, RequestContext},
     error::{Denied, ServiceError},
     pipeline::Pipeline,
-    response::Written,
+    response::WriteResult,
     write::{
         command::{TypedCommand, cost},
         sampler::WriteSample,
@@ -36,7 +36,7 @@ impl Pipeline {
         &self,
         context: &RequestContext,
         TypedCommand { operation, command, output }: TypedCommand<T>,
-    ) -> impl Future<Output = Result<Written<T>, ServiceError>> {
+    ) -> impl Future<Output = Result<WriteResult<T>, ServiceError>> {
         let mut sample = self.sampler.sample(context).filter(|_| !context.dry_run);
         let unlock = self.is_unlock(&command).then(|| context.with_priority(Priority::Urgent));
         let (principal, origin, trace_id) =
@@ -62,12 +62,12 @@ impl Pipeline {
         caller: &Caller,
         context: &RequestContext,
         TypedCommand { command, output, .. }: TypedCommand<T>,
-    ) -> Result<Written<T>, ServiceError> {
+    ) -> Result<WriteResult<T>, ServiceError> {
         let request =
             AdmissionRequest::new(context, Some(caller), Access::Run(&command), cost(&command));
         let mut permit = self.admission.permit(&request);
         self.admission.admit(&request, &mut permit).await?;
-        let handling = Handling { is_urgent: permit.is_urgent, stopwatch: None };
+        let handling = ProposeOptions { is_urgent: permit.is_urgent, stopwatch: None };
         let (principal, auth_revision) = self.authorizer.signature(caller);
         let (origin, trace_id) = (context.origin.clone(), context.trace_id);
         let proposal = Proposal { principal, auth_revision, origin, trace_id, command };
@@ -82,7 +82,7 @@ impl Pipeline {
         context: &RequestContext,
         proposal: &mut Proposal,
         sample: Option<&mut WriteSample>,
-    ) -> Result<Written<Outcome>, ServiceError> {
+    ) -> Result<WriteResult<Outcome>, ServiceError> {
         let command = &proposal.command;
         let (mut permit, stopwatch) = {
             let admitted = self.admit(context, Access::Run(command), cost(command)).await;
@@ -94,7 +94,7 @@ impl Pipeline {
             // Boxed: rare, and it keeps the futures of writes small.
             return Box::pin(self.dry_run(context, command)).await;
         }
-        let handling = Handling { is_urgent: permit.is_urgent, stopwatch };
+        let handling = ProposeOptions { is_urgent: permit.is_urgent, stopwatch };
         for _attempt in 0..ATTEMPTS_MAX {
             let caller = match permit.caller.take() {
                 Some(caller) => caller,
@@ -114,7 +114,7 @@ impl Pipeline {
         &self,
         context: &RequestContext,
         command: &Command,
-    ) -> Result<Written<Outcome>, ServiceError> {
+    ) -> Result<WriteResult<Outcome>, ServiceError> {
         let consensus = &self.consensus;
         let closed = (!consensus.is_site_open()).then_some(ReadOnlyReason::DisasterRecovery);
         match closed.or_else(|| consensus.read_only_reason()) {
@@ -127,16 +127,21 @@ impl Pipeline {
         self.authorizer.authorize(context, Access::Run(command)).await?;
         consensus.read(|store| {
             let (revision, sequence) = (store.revision(), store.sequence());
-            Ok(Written { outcome: store.dry_run(command)?, revision, sequence, repeated: false })
+            Ok(WriteResult {
+                outcome: store.dry_run(command)?,
+                revision,
+                sequence,
+                repeated: false,
+            })
         })
     }
 
     async fn propose(
         &self,
         proposal: &Proposal,
-        handling: &Handling,
+        handling: &ProposeOptions,
         deadline: Instant,
-    ) -> Result<Written<Outcome>, ServiceError> {
+    ) -> Result<WriteResult<Outcome>, ServiceError> {
         // Refusing invalid input here avoids a log entry. `apply` checks again with the settings in
         // force then.
         check(proposal, &self.consensus.settings())?;
@@ -146,7 +151,7 @@ impl Pipeline {
             Err(refusal) if applied.repeated => return Err(ServiceError::RefusedBefore(refusal)),
             outcome => outcome?,
         };
-        Ok(Written {
+        Ok(WriteResult {
             outcome,
             revision: applied.revision,
             sequence: applied.sequence,

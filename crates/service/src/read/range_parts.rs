@@ -190,7 +190,7 @@ mod tests {
     use mainstay_kv::{KeyRange, SortOrder};
 
     use super::*;
-    use crate::{admission::limits::Limits, test_store::TestStore};
+    use crate::{admission::limits::InFlightLimits, test_store::TestStore};
 
     const KEYS: u64 = SLICE_KEYS + 1_000;
     const ALL: RangeQuery = RangeQuery::new(KeyRange::all());
@@ -204,7 +204,10 @@ mod tests {
     }
 
     fn in_flight(responses_bytes_max: usize) -> Arc<InFlightCounters> {
-        Arc::new(InFlightCounters::new(Limits { responses_bytes_max, ..Limits::default() }))
+        Arc::new(InFlightCounters::new(InFlightLimits {
+            responses_bytes_max,
+            ..InFlightLimits::default()
+        }))
     }
 
     async fn read(

@@ -133,7 +133,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        admission::limits::{InFlightCounters, Limits},
+        admission::limits::{InFlightCounters, InFlightLimits},
         test_store::TestStore,
     };
 
@@ -153,7 +153,7 @@ mod tests {
         for number in 0..keys {
             counted.0.put(&format!("k{number:06}"), "x");
         }
-        let in_flight = InFlightCounters::new(Limits::default());
+        let in_flight = InFlightCounters::new(InFlightLimits::default());
         let deadline = Instant::now() + Duration::from_secs(60);
         let read = RangeRead { query: &query, in_flight: &in_flight, deadline, page: None };
         let (result, _revision) = read.run(&counted).await.expect("is read");

@@ -19,7 +19,7 @@ use crate::{
     error::ServiceError,
     pipeline::Pipeline,
     read::history::HistoryReader,
-    response::{Consistency, ImportState, Read, Written},
+    response::{Consistency, ImportState, ReadResult, WriteResult},
     service::{Service, authorized::Authorized},
     write::command::{self, TypedCommand},
 };
@@ -69,7 +69,7 @@ impl Service {
         &self,
         context: &RequestContext,
         settings: Settings,
-    ) -> Result<Written<()>, ServiceError> {
+    ) -> Result<WriteResult<()>, ServiceError> {
         self.write_audited(context, command::configure(settings)).await
     }
 
@@ -81,7 +81,7 @@ impl Service {
         &self,
         context: &RequestContext,
         consistency: Consistency,
-    ) -> Result<Read<Settings>, ServiceError> {
+    ) -> Result<ReadResult<Settings>, ServiceError> {
         let settings = |store: &Store| Ok(store.settings().clone());
         self.0
             .pipeline
@@ -97,7 +97,7 @@ impl Service {
         &self,
         context: &RequestContext,
         step: Import,
-    ) -> Result<Written<(u64, u64)>, ServiceError> {
+    ) -> Result<WriteResult<(u64, u64)>, ServiceError> {
         self.write_audited(context, command::import(step)).await
     }
 
@@ -108,7 +108,7 @@ impl Service {
     pub async fn import_state(
         &self,
         context: &RequestContext,
-    ) -> Result<Read<ImportState>, ServiceError> {
+    ) -> Result<ReadResult<ImportState>, ServiceError> {
         let operation = ("import_state", Access::Administer);
         let read = |store: &Store| {
             Ok(ImportState {
@@ -149,13 +149,13 @@ impl Service {
         &'a self,
         context: &'a RequestContext,
         consistency: Consistency,
-    ) -> Result<Read<Authorized<'a>>, ServiceError> {
+    ) -> Result<ReadResult<Authorized<'a>>, ServiceError> {
         let (pipeline, operation) = (&self.0.pipeline, ("whole_state", Access::Administer));
-        let Read { revision, freshness, .. } =
+        let ReadResult { revision, freshness, .. } =
             pipeline.read_store(context, operation, consistency, |_store| Ok(())).await?;
         let value = self.authorize(context, "whole_state", Access::Administer).await?;
         pipeline.record_allowed("whole_state", context, None);
-        Ok(Read { value, revision, freshness })
+        Ok(ReadResult { value, revision, freshness })
     }
 
     /// Reads all versions of all keys, and all leases, as of this moment on this node. It needs no
@@ -270,7 +270,7 @@ impl Service {
         &self,
         context: &RequestContext,
         write: TypedCommand<T>,
-    ) -> Result<Written<T>, ServiceError> {
+    ) -> Result<WriteResult<T>, ServiceError> {
         // First, so that clients without the permission cannot fill the log by disconnecting.
         let mut entry =
             self.administer(context, write.operation, audit::subject(&write.command)).await?;
@@ -282,12 +282,16 @@ impl Service {
     }
 
     fn change_text(&self, request: &MemberRequest) -> String {
-        let change = match &request.wish {
+        let change = match &request.operation {
             MemberOperation::Add { peer_address, .. } => format!("add {peer_address}"),
             MemberOperation::Promote { id } => format!("promote {}", self.member_text(*id)),
             MemberOperation::Remove { id } => format!("remove {}", self.member_text(*id)),
             MemberOperation::Describe(record) => {
-                format!("update {} to {}", self.member_text(record.folder_id), record.peer_address)
+                format!(
+                    "update {} to {}",
+                    self.member_text(record.directory_id),
+                    record.peer_address
+                )
             }
         };
         let force = if request.force { ", forced" } else { "" };

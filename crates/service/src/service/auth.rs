@@ -13,7 +13,7 @@ use crate::{
     auth::{authorizer::Caller, passwords::salt, rules::Access, tokens::TokenPolicy},
     context::{Identity, RequestContext},
     error::{Denied, ServiceError},
-    response::{Consistency, Written},
+    response::{Consistency, WriteResult},
     service::{Service, authorized::Authorized},
     write::command,
 };
@@ -127,7 +127,7 @@ impl Service {
     pub async fn enable_auth(
         &self,
         context: &RequestContext,
-    ) -> Result<Written<u64>, ServiceError> {
+    ) -> Result<WriteResult<u64>, ServiceError> {
         let mut token_key = [0; TOKEN_KEY_LEN];
         secret_bytes(&mut token_key);
         let token_key = Secret::new(Bytes::copy_from_slice(&token_key));
@@ -143,7 +143,7 @@ impl Service {
         context: &RequestContext,
         name: String,
         password: Option<Secret>,
-    ) -> Result<Written<u64>, ServiceError> {
+    ) -> Result<WriteResult<u64>, ServiceError> {
         let password = match password {
             Some(password) => Some(self.hash(context, &name, password).await?),
             None => None,
@@ -160,7 +160,7 @@ impl Service {
         context: &RequestContext,
         name: String,
         password: Secret,
-    ) -> Result<Written<u64>, ServiceError> {
+    ) -> Result<WriteResult<u64>, ServiceError> {
         let password = self.hash(context, &name, password).await?;
         self.change_auth(context, AuthCommand::ChangePassword { name, password }).await
     }
@@ -173,7 +173,7 @@ impl Service {
         &self,
         context: &RequestContext,
         change: AuthCommand,
-    ) -> Result<Written<u64>, ServiceError> {
+    ) -> Result<WriteResult<u64>, ServiceError> {
         self.await_format(context).await;
         self.write_audited(context, command::change_auth(change)).await
     }

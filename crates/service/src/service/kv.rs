@@ -15,7 +15,7 @@ use crate::{
         range_parts::{ChunkedRange, ChunkedRangeReader, PairSize},
         validation::check_range,
     },
-    response::{Consistency, Freshness, Read, TxnResult, Written},
+    response::{Consistency, Freshness, ReadResult, TxnResult, WriteResult},
     service::Service,
     write::command,
 };
@@ -29,7 +29,7 @@ impl Service {
         &self,
         context: &RequestContext,
         put: Put,
-    ) -> Result<Written<PutOutcome>, ServiceError> {
+    ) -> Result<WriteResult<PutOutcome>, ServiceError> {
         self.0.pipeline.write(context, command::put(put)).await
     }
 
@@ -41,7 +41,7 @@ impl Service {
         &self,
         context: &RequestContext,
         delete: Delete,
-    ) -> Result<Written<DeleteOutcome>, ServiceError> {
+    ) -> Result<WriteResult<DeleteOutcome>, ServiceError> {
         check_range(&delete.range, &self.settings())?;
         self.0.pipeline.write(context, command::delete(delete)).await
     }
@@ -59,11 +59,11 @@ impl Service {
         if txn.is_read_only() && context.origin == Origin::Unnumbered {
             let operation = ("txn", Access::Txn(&txn));
             let read = |store: &Store| Ok(store.read(&txn)?);
-            let Read { value: outcome, revision, freshness } =
+            let ReadResult { value: outcome, revision, freshness } =
                 self.0.pipeline.read_store(context, operation, consistency, read).await?;
             return Ok(TxnResult { outcome, revision, repeated: false, freshness });
         }
-        let Written { outcome, revision, repeated, .. } =
+        let WriteResult { outcome, revision, repeated, .. } =
             self.0.pipeline.write(context, command::txn(txn)).await?;
         Ok(TxnResult { outcome, revision, repeated, freshness: Freshness::Linearizable })
     }
@@ -77,7 +77,7 @@ impl Service {
         &self,
         context: &RequestContext,
         revision: u64,
-    ) -> Result<Written<u64>, ServiceError> {
+    ) -> Result<WriteResult<u64>, ServiceError> {
         self.0.pipeline.write(context, command::compact(revision)).await
     }
 
@@ -91,7 +91,7 @@ impl Service {
         consistency: Consistency,
         key: Bytes,
         revision: u64,
-    ) -> Result<Read<Option<KeyValue>>, ServiceError> {
+    ) -> Result<ReadResult<Option<KeyValue>>, ServiceError> {
         let query = RangeQuery { revision, ..RangeQuery::new(KeyRange::key(key)) };
         check_range(&query.range, &self.settings())?;
         let operation = ("get", Access::Read(&query.range));
@@ -109,7 +109,7 @@ impl Service {
         context: &RequestContext,
         consistency: Consistency,
         query: &RangeQuery,
-    ) -> Result<Read<RangeOutcome>, ServiceError> {
+    ) -> Result<ReadResult<RangeOutcome>, ServiceError> {
         self.range_or_page(context, consistency, query, None).await
     }
 
@@ -123,7 +123,7 @@ impl Service {
         consistency: Consistency,
         query: &RangeQuery,
         bounds: PageBounds,
-    ) -> Result<Read<RangeOutcome>, ServiceError> {
+    ) -> Result<ReadResult<RangeOutcome>, ServiceError> {
         self.range_or_page(context, consistency, query, Some(bounds)).await
     }
 
@@ -137,7 +137,7 @@ impl Service {
         consistency: Consistency,
         query: &RangeQuery,
         size: PairSize,
-    ) -> Result<Read<ChunkedRange>, ServiceError> {
+    ) -> Result<ReadResult<ChunkedRange>, ServiceError> {
         check_range(&query.range, &self.settings())?;
         let operation = ("range", Access::Read(&query.range));
         let mut reader =
@@ -154,7 +154,7 @@ impl Service {
         consistency: Consistency,
         query: &RangeQuery,
         page: Option<PageBounds>,
-    ) -> Result<Read<RangeOutcome>, ServiceError> {
+    ) -> Result<ReadResult<RangeOutcome>, ServiceError> {
         check_range(&query.range, &self.settings())?;
         let operation = ("range", Access::Read(&query.range));
         let (in_flight, deadline) = (&*self.0.pipeline.in_flight, context.deadline);

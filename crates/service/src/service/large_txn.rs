@@ -17,7 +17,7 @@ use crate::{
         range_parts::{ChunkedRange, ChunkedRangeReader, PairSize},
         txn_plan::ReadPlan,
     },
-    response::{Consistency, Read, TxnResult},
+    response::{Consistency, ReadResult, TxnResult},
     service::Service,
 };
 
@@ -125,7 +125,7 @@ impl Service {
                 }
             }
         };
-        let Read { value: (outcome, parts), revision, freshness } =
+        let ReadResult { value: (outcome, parts), revision, freshness } =
             self.0.pipeline.read(context, ("txn", Access::Txn(txn)), consistency, read).await?;
         Ok(ChunkedTxnResult {
             result: TxnResult { outcome, revision, repeated: false, freshness },

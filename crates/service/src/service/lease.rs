@@ -6,7 +6,7 @@ use crate::{
     auth::rules::Access,
     context::RequestContext,
     error::ServiceError,
-    response::{Consistency, Read, Written},
+    response::{Consistency, ReadResult, WriteResult},
     service::Service,
     write::command,
 };
@@ -22,7 +22,7 @@ impl Service {
         context: &RequestContext,
         id: u64,
         ttl_ms: u64,
-    ) -> Result<Written<(u64, u64)>, ServiceError> {
+    ) -> Result<WriteResult<(u64, u64)>, ServiceError> {
         self.0.pipeline.write(context, command::lease_grant(id, ttl_ms)).await
     }
 
@@ -34,7 +34,7 @@ impl Service {
         &self,
         context: &RequestContext,
         id: u64,
-    ) -> Result<Written<u64>, ServiceError> {
+    ) -> Result<WriteResult<u64>, ServiceError> {
         self.0.pipeline.write(context, command::lease_revoke(id)).await
     }
 
@@ -46,7 +46,7 @@ impl Service {
         &self,
         context: RequestContext,
         id: u64,
-    ) -> Result<Written<u64>, ServiceError> {
+    ) -> Result<WriteResult<u64>, ServiceError> {
         let caller =
             self.0.pipeline.authorize(&context, "lease_keep_alive", Access::KeepAlive(id)).await?;
         let written = if context.dry_run {
@@ -75,7 +75,7 @@ impl Service {
         consistency: Consistency,
         id: u64,
         with_keys: bool,
-    ) -> Result<Read<Option<LeaseView>>, ServiceError> {
+    ) -> Result<ReadResult<Option<LeaseView>>, ServiceError> {
         let operation = ("lease", Access::Lease { id, with_keys });
         let mut read = self
             .0
@@ -96,7 +96,7 @@ impl Service {
         &self,
         context: &RequestContext,
         consistency: Consistency,
-    ) -> Result<Read<Vec<u64>>, ServiceError> {
+    ) -> Result<ReadResult<Vec<u64>>, ServiceError> {
         let operation = ("leases", Access::Leases);
         self.0
             .pipeline
@@ -111,7 +111,7 @@ impl Service {
     pub async fn session_open(
         &self,
         context: &RequestContext,
-    ) -> Result<Written<u64>, ServiceError> {
+    ) -> Result<WriteResult<u64>, ServiceError> {
         self.0.pipeline.write(context, command::session_open()).await
     }
 }

@@ -8,7 +8,16 @@ use std::sync::Arc;
 use mainstay_consensus::{StageTimes, Status, TraceSpan};
 use mainstay_kv::Settings;
 
-use crate::{admission::{protection::{Protection, ProtectionError}, stats::Load}, context::RequestContext, error::ServiceError, service::Service, write::read_only_mode::{WriteConditions, WriteMode}};
+use crate::{
+    admission::{
+        protection::{Protection, ProtectionError},
+        stats::AdmissionLoad,
+    },
+    context::RequestContext,
+    error::ServiceError,
+    service::Service,
+    write::read_only_mode::{WriteConditions, WriteMode},
+};
 
 impl Service {
     /// The settings of the store, without waiting for it.
@@ -90,8 +99,8 @@ impl Service {
 
     /// The present load.
     #[must_use]
-    pub fn load(&self) -> Load {
-        Load {
+    pub fn load(&self) -> AdmissionLoad {
+        AdmissionLoad {
             degraded: self.0.pipeline.fallback.used(),
             spans_dropped: self.consensus().recorder().spans_dropped(),
             ..self.0.pipeline.admission.load()

@@ -9,7 +9,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::{
-    admission::limits::{InFlightCounters, Limits},
+    admission::limits::{InFlightCounters, InFlightLimits},
     read::StoreReader as _,
     test_store::TestStore,
 };
@@ -22,15 +22,15 @@ struct Setup {
 
 impl Setup {
     fn new() -> Self {
-        Self::with(Limits {
+        Self::with(InFlightLimits {
             watch_queue_revisions_max: 4,
             watch_queue_bytes_max: 10_000,
             watch_changes_bytes_max: 100_000,
-            ..Limits::default()
+            ..InFlightLimits::default()
         })
     }
 
-    fn with(limits: Limits) -> Self {
+    fn with(limits: InFlightLimits) -> Self {
         let store = TestStore::new();
         let in_flight = Arc::new(InFlightCounters::new(limits));
         let hub = Arc::new(WatchHub::new(Box::new(store.clone()), in_flight, Buggify::none()));
@@ -107,7 +107,7 @@ async fn a_watch_goes_from_the_past_into_the_present_without_a_gap() {
 #[tokio::test]
 async fn a_revision_of_very_many_keys_is_read_in_slices_and_delivered_whole() {
     const KEYS: usize = 20_000;
-    let setup = Setup::with(Limits::default());
+    let setup = Setup::with(InFlightLimits::default());
     for number in 0..KEYS {
         setup.store.put(&format!("k{number}"), "x");
     }

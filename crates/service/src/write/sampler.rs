@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use mainstay_consensus::{Recorder, SpanContext, StageTimes, WriteStopwatch};
+use mainstay_consensus::{SpanContext, StageTimes, WriteRecorder, WriteStopwatch};
 use mainstay_world::{Instant, random_bytes, random_u64};
 
 use crate::context::RequestContext;
@@ -31,7 +31,7 @@ const OFF: u32 = u32::MAX;
 /// Chooses the writes that are timed or traced, and buffers their timings.
 #[derive(Debug)]
 pub(crate) struct WriteSampler {
-    recorder: Arc<Recorder>,
+    recorder: Arc<WriteRecorder>,
     traced_per_million: AtomicU32,
     is_timing: AtomicBool,
     timings: Mutex<WriteTimings>,
@@ -60,7 +60,7 @@ impl WriteSample {
 }
 
 impl WriteSampler {
-    pub(crate) fn new(recorder: Arc<Recorder>) -> Self {
+    pub(crate) fn new(recorder: Arc<WriteRecorder>) -> Self {
         Self {
             recorder,
             traced_per_million: AtomicU32::new(OFF),

@@ -1,4 +1,4 @@
-//! Classifies the files of a folder by their names.
+//! Classifies the files of a directory by their names.
 
 use crate::{
     disk::{probe::PROBE, record_file::TEMPORARY},
@@ -7,7 +7,7 @@ use crate::{
     wal::segment::segment_id,
 };
 
-/// The files of a folder by kind. Unknown files are ignored.
+/// The files of a directory by kind. Unknown files are ignored.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct FileInventory {
     /// Numbers of the vote files, oldest first.
@@ -19,7 +19,7 @@ pub(crate) struct FileInventory {
     /// Temporary files that were never completed.
     pub(crate) leftovers: Vec<String>,
     pub(crate) has_probe: bool,
-    /// An id above those of all segments in the folder, including unfinished ones.
+    /// An id above those of all segments in the directory, including unfinished ones.
     pub(crate) next_segment: u64,
 }
 

@@ -1,11 +1,11 @@
-//! The record that identifies a data folder: its permanent node id, and its cluster.
+//! The record that identifies a data directory: its permanent node id, and its cluster.
 //!
-//! It is a small file named `folder` (see `record_file`): the header has the kind "FOLD", cluster
+//! It is a small file named `directory` (see `record_file`): the header has the kind "FOLD", cluster
 //! id, node id and epoch, and the body the name and the removal mark in the codec's format.
 //!
-//! A folder without the record counts as new only if it has no log, vote or snapshot. Otherwise the
-//! record was lost, and a node that generated a new id there would be a second node with the same
-//! data.
+//! A directory without the record counts as new only if it has no log, vote or snapshot. Otherwise
+//! the record was lost, and a node that generated a new id there would be a second node with the
+//! same data.
 
 use std::{io, sync::Arc};
 
@@ -22,17 +22,17 @@ use crate::{
     wal::segment::segment_id,
 };
 
-/// The newest format of folder records that this program can read; it writes this format.
-const FOLDER_FORMAT: u16 = 1;
+/// The newest format of directory records that this program can read; it writes this format.
+const DIRECTORY_FORMAT: u16 = 1;
 const FILE_NAME: &str = "folder";
 /// The longest name of a node in bytes, which bounds the size of the file.
 pub const NODE_NAME_BYTES_MAX: usize = 1024;
 const BODY_LEN_MAX: usize = NODE_NAME_BYTES_MAX + 64;
 
-/// The record of a data folder.
+/// The record of a data directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeRecord {
-    /// The id of the node, generated at random when the folder was created; never 0.
+    /// The id of the node, generated at random when the directory was created; never 0.
     pub node_id: u64,
     /// The cluster of the node; 0 while it has none.
     pub cluster_id: u64,
@@ -51,11 +51,11 @@ struct NodeRecordBody {
     removed: bool,
 }
 
-/// Why the record of a folder cannot be used.
+/// Why the record of a directory cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum NodeRecordError {
     /// The record cannot be read from the disk.
-    #[error("cannot {action} the folder record; nothing was changed")]
+    #[error("cannot {action} the directory record; nothing was changed")]
     Read {
         /// The failed action, as a verb.
         action: &'static str,
@@ -64,28 +64,28 @@ pub enum NodeRecordError {
         source: io::Error,
     },
     /// The record belongs to another program or a newer version, or its header is damaged.
-    #[error("the folder record cannot be used; nothing was changed, {}", remedy_for_header(.0))]
+    #[error("the directory record cannot be used; nothing was changed, {}", remedy_for_header(.0))]
     Header(#[source] FileHeaderError),
     /// The checksum or the encoding is wrong.
     #[error(
-        "the folder record is damaged; keep the folder aside and let this node join again with an \
+        "the directory record is damaged; keep the directory aside and let this node join again with an \
          empty one"
     )]
     Damaged,
-    /// The record is missing in a folder that is not new.
+    /// The record is missing in a directory that is not new.
     #[error(
-        "the folder has no record of whose it is, but has the file {found}; keep the folder aside \
+        "the directory has no record of whose it is, but has the file {found}; keep the directory aside \
          and let this node join again with an empty one"
     )]
     Missing {
-        /// A file that exists only in folders with a record.
+        /// A file that exists only in directories with a record.
         found: String,
     },
 }
 
 impl NodeRecord {
-    /// Reads the record of the folder on `disk`; `None` if the folder is new. The returned record
-    /// is durable.
+    /// Reads the record of the directory on `disk`; `None` if the directory is new. The returned
+    /// record is durable.
     ///
     /// # Errors
     /// [`NodeRecordError`].
@@ -102,10 +102,10 @@ impl NodeRecord {
         let file = disk.open(FILE_NAME).await.map_err(failed("open"))?;
         let read = disk.read_at(file, 0, record_file::BODY_AT + BODY_LEN_MAX + 1).await;
         drop(disk.close(file));
-        let folder = Self::from_bytes(&read.map_err(failed("read"))?)?;
+        let directory = Self::from_bytes(&read.map_err(failed("read"))?)?;
         // The content was synced before the file got its name, but the name may not be durable yet.
         disk.sync_directory().await.map_err(failed("sync"))?;
-        Ok(Some(folder))
+        Ok(Some(directory))
     }
 
     /// Writes the record; it is durable when this returns.
@@ -126,7 +126,7 @@ impl NodeRecord {
         );
         let header = FileHeader {
             kind: FileKind::NodeRecord,
-            format: FOLDER_FORMAT,
+            format: DIRECTORY_FORMAT,
             cipher: CIPHER_CLEAR,
             cluster_id: self.cluster_id,
             node_id: self.node_id,
@@ -139,7 +139,7 @@ impl NodeRecord {
     }
 
     fn from_bytes(bytes: &[u8]) -> Result<Self, NodeRecordError> {
-        let header = FileHeader::from_bytes(bytes, FileKind::NodeRecord, FOLDER_FORMAT)
+        let header = FileHeader::from_bytes(bytes, FileKind::NodeRecord, DIRECTORY_FORMAT)
             .map_err(NodeRecordError::Header)?;
         let body = record_file::body(bytes).ok_or(NodeRecordError::Damaged)?;
         let body: NodeRecordBody = mainstay_codec::decode(body, BODY_LEN_MAX)
@@ -163,22 +163,22 @@ fn belongs_to_a_node(name: &str) -> bool {
 mod tests {
     use super::*;
 
-    fn folder() -> NodeRecord {
+    fn directory() -> NodeRecord {
         NodeRecord { node_id: 3, cluster_id: 7, epoch: 1, name: "a".to_owned(), removed: false }
     }
 
     #[test]
-    fn golden_bytes_of_a_folder_record() {
-        let bytes = folder().to_bytes();
+    fn golden_bytes_of_a_directory_record() {
+        let bytes = directory().to_bytes();
         assert_eq!(&bytes[..14], b"MAINSTAYFOLD\x01\x00");
         assert_eq!(bytes[64..68], [3, 0, 0, 0]);
         assert_eq!(bytes[72..], [1, b'a', 0]);
-        assert_eq!(NodeRecord::from_bytes(&bytes).expect("reads"), folder());
+        assert_eq!(NodeRecord::from_bytes(&bytes).expect("reads"), directory());
     }
 
     #[test]
     fn every_flipped_bit_and_every_prefix_is_refused() {
-        let bytes = folder().to_bytes();
+        let bytes = directory().to_bytes();
         for bit in 0..bytes.len() * 8 {
             let mut damaged = bytes.to_vec();
             damaged[bit / 8] ^= 1 << (bit % 8);

@@ -7,7 +7,7 @@ use mainstay_world::Disk;
 use crate::{
     data_dir::{
         inventory::FileInventory,
-        node_record::{Folder, NodeRecordError},
+        node_record::{NodeRecord, NodeRecordError},
         scan::{DiskQueues, ScannedFiles, read_files},
     },
     entry::{LogEntry, LogPosition},
@@ -26,14 +26,14 @@ use crate::{
     },
 };
 
-/// Read-only access to the folder of a stopped node.
+/// Read-only access to the directory of a stopped node.
 ///
 /// Every frame of the log was verified; the chunks of the snapshot are verified when they are read
-/// ([`Self::snapshot_reader`]). The content may not be durable, so no node may use the folder while
-/// this value exists.
+/// ([`Self::snapshot_reader`]). The content may not be durable, so no node may use the directory
+/// while this value exists.
 pub struct OfflineReader {
     disk: Arc<dyn Disk>,
-    folder: Folder,
+    directory: NodeRecord,
     vote: Option<Vote>,
     terms: TermIndex,
     frames: FrameIndex,
@@ -43,14 +43,14 @@ pub struct OfflineReader {
     torn_tail: Option<TornTail>,
 }
 
-/// Why a folder cannot be read.
+/// Why a directory cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub enum OfflineReadError {
-    /// The folder record cannot be used.
+    /// The directory record cannot be used.
     #[error(transparent)]
-    Folder(#[from] NodeRecordError),
-    /// There is no folder record: no node has ever used this folder.
-    #[error("it holds no data of a node; give the folder that a node was started with")]
+    NodeRecord(#[from] NodeRecordError),
+    /// There is no directory record: no node has ever used this directory.
+    #[error("it holds no data of a node; give the directory that a node was started with")]
     Empty,
     /// The log, the vote or a snapshot cannot be used.
     #[error(transparent)]
@@ -58,15 +58,15 @@ pub enum OfflineReadError {
 }
 
 impl OfflineReader {
-    /// Reads the folder on `disk`, which may be a read-only disk.
+    /// Reads the directory on `disk`, which may be a read-only disk.
     ///
     /// # Errors
-    /// [`OfflineReadError`], in the same cases in which a start refuses the folder.
+    /// [`OfflineReadError`], in the same cases in which a start refuses the directory.
     pub async fn open(disk: Arc<dyn Disk>) -> Result<Self, OfflineReadError> {
-        let folder = Folder::load(&disk).await?.ok_or(OfflineReadError::Empty)?;
-        let identity = Self::identity_of(&folder);
+        let directory = NodeRecord::load(&disk).await?.ok_or(OfflineReadError::Empty)?;
+        let identity = Self::identity_of(&directory);
         let listed = disk.list().await;
-        let names = listed.map_err(|source| OpenError::file("list", "the folder", source))?;
+        let names = listed.map_err(|source| OpenError::file("list", "the directory", source))?;
         let disks = DiskQueues { log: &disk, side: &disk };
         // Keep no entries in memory, only the frame index.
         let limits = ReadLimits { cache_bytes: 0, copy_bytes_max: 0 };
@@ -87,7 +87,7 @@ impl OfflineReader {
         let last = terms.last().map(|last| last.index);
         let committed = replay.committed.filter(|committed| Some(committed.index) <= last);
         Ok(Self {
-            folder,
+            directory,
             vote: vote.vote,
             terms,
             frames,
@@ -99,10 +99,10 @@ impl OfflineReader {
         })
     }
 
-    /// The folder record.
+    /// The directory record.
     #[must_use]
-    pub const fn folder(&self) -> &Folder {
-        &self.folder
+    pub const fn directory(&self) -> &NodeRecord {
+        &self.directory
     }
 
     /// The vote; `None` if the node has never voted.
@@ -154,7 +154,7 @@ impl OfflineReader {
     /// [`SnapshotReadError`]: the file cannot be read or is damaged.
     pub async fn snapshot_reader(&self) -> Result<Option<SnapshotReader>, SnapshotReadError> {
         let Some(snapshot) = &self.snapshot else { return Ok(None) };
-        let (disk, identity) = (Arc::clone(&self.disk), Self::identity_of(&self.folder));
+        let (disk, identity) = (Arc::clone(&self.disk), Self::identity_of(&self.directory));
         SnapshotReader::open(disk, &identity, Arc::clone(snapshot)).await.map(Some)
     }
 
@@ -178,8 +178,12 @@ impl OfflineReader {
         read_frames(&self.disk, &read, usize::MAX).await
     }
 
-    const fn identity_of(folder: &Folder) -> Identity {
-        Identity { cluster_id: folder.cluster_id, node_id: folder.node_id, epoch: folder.epoch }
+    const fn identity_of(directory: &NodeRecord) -> Identity {
+        Identity {
+            cluster_id: directory.cluster_id,
+            node_id: directory.node_id,
+            epoch: directory.epoch,
+        }
     }
 }
 
@@ -187,7 +191,7 @@ impl std::fmt::Debug for OfflineReader {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         formatter
             .debug_struct("OfflineReader")
-            .field("folder", &self.folder)
+            .field("directory", &self.directory)
             .field("last", &self.last())
             .finish_non_exhaustive()
     }

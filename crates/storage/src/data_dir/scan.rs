@@ -19,14 +19,14 @@ use crate::{
 /// The most bytes that are read of a vote file; the format needs less.
 const VOTE_FILE_LEN_MAX: usize = 64 * 1024;
 
-/// The two I/O queues to the folder.
+/// The two I/O queues to the directory.
 #[derive(Clone, Copy)]
 pub(crate) struct DiskQueues<'a> {
     pub(crate) log: &'a Arc<dyn Disk>,
     pub(crate) side: &'a Arc<dyn Disk>,
 }
 
-/// The content of a folder's files.
+/// The content of a directory's files.
 pub(crate) struct ScannedFiles {
     pub(crate) vote: VoteRecord,
     /// The newest snapshot.
@@ -80,7 +80,7 @@ pub(crate) async fn read_files(
     Ok(files)
 }
 
-/// The vote in the newest vote file; an empty folder has none.
+/// The vote in the newest vote file; an empty directory has none.
 async fn read_vote(
     disks: DiskQueues<'_>,
     identity: &Identity,

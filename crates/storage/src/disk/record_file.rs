@@ -2,7 +2,7 @@
 //!
 //! A file header is followed by `length u32, CRC32C u32 (of header, length and body), body`. A new
 //! record is written to a temporary file, which is synced and renamed over the old one, and then
-//! the folder is synced. So a complete record exists at all times.
+//! the directory is synced. So a complete record exists at all times.
 
 use std::{io, sync::Arc};
 

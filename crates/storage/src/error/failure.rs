@@ -24,7 +24,7 @@ pub enum StorageFailure {
     /// A sync failed. Data written since the previous sync may or may not be durable.
     #[error("cannot sync {file}; what was last written may be lost, restart the node")]
     Sync {
-        /// The file's name, or the folder.
+        /// The file's name, or the directory.
         file: String,
         /// The error of the disk.
         #[source]
@@ -44,7 +44,7 @@ pub enum StorageFailure {
     /// A part of the log that was valid before is damaged now.
     #[error(
         "{file} is damaged at byte {offset}; the disk does not keep what it is given, \
-         replace it and let this node join again with an empty folder"
+         replace it and let this node join again with an empty directory"
     )]
     Damaged {
         /// The file's name.
@@ -96,7 +96,7 @@ pub(crate) fn is_full(error: &io::Error) -> bool {
 
 /// Whether there is enough free space to accept writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum DiskSpaceState {
+pub enum FreeSpaceState {
     /// The next segment is ready and there is room for a snapshot.
     Ok,
     /// The reserve is being used up: accept no new proposals until it is restored.

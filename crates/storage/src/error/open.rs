@@ -1,4 +1,4 @@
-//! Why a folder cannot be opened.
+//! Why a directory cannot be opened.
 //!
 //! Each message states the finding, that nothing was changed, and the remedy.
 
@@ -13,7 +13,7 @@ use crate::{
     identity::ForeignFileError,
 };
 
-/// Why this node must not use the folder.
+/// Why this node must not use the directory.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     /// A call to the disk failed.
@@ -50,7 +50,7 @@ pub enum OpenError {
     /// A file was damaged after it was written.
     #[error(
         "{file} is damaged at byte {offset} and acknowledged writes may be missing; nothing was \
-         changed, keep the folder aside and let this node join again with an empty one"
+         changed, keep the directory aside and let this node join again with an empty one"
     )]
     Damaged {
         /// The file's name.
@@ -63,8 +63,8 @@ pub enum OpenError {
     },
     /// A file that must exist is missing.
     #[error(
-        "the folder has no {missing} though it has {present}; a file was removed or lost, keep \
-         the folder aside and let this node join again with an empty one"
+        "the directory has no {missing} though it has {present}; a file was removed or lost, keep \
+         the directory aside and let this node join again with an empty one"
     )]
     Missing {
         /// The kind of the missing file.
@@ -75,7 +75,7 @@ pub enum OpenError {
     /// The oldest segments are missing, and no snapshot covers their entries.
     #[error(
         "the log begins after {purged}, but the snapshot covers {}; a file was removed or lost, \
-         keep the folder aside and let this node join again with an empty one",
+         keep the directory aside and let this node join again with an empty one",
         covered.map_or_else(|| "nothing".to_owned(), |covered| covered.to_string())
     )]
     BeginningMissing {

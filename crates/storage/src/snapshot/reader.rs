@@ -61,7 +61,7 @@ pub enum SnapshotReadError {
     /// The data was changed since it was written.
     #[error(
         "{file} is damaged at byte {offset}; nothing of it may be used, \
-         let this node join again with an empty folder"
+         let this node join again with an empty directory"
     )]
     Damaged {
         /// The file's name.

@@ -2,8 +2,8 @@
 //!
 //! Chunks are written as they arrive and synced every few MiB, so that no single sync is large
 //! enough to delay those of the log. [`SnapshotWriter::finish`] writes the end record, syncs,
-//! renames the file and syncs the folder; only then does the snapshot exist. If a writer is dropped
-//! earlier, its temporary file is removed.
+//! renames the file and syncs the directory; only then does the snapshot exist. If a writer is
+//! dropped earlier, its temporary file is removed.
 
 use std::{io, sync::Arc};
 

@@ -1,14 +1,14 @@
-//! Opening a folder: read and verify everything, then make the result durable.
+//! Opening a directory: read and verify everything, then make the result durable.
 //!
-//! A power loss between any two of these steps leaves a folder that can be opened again:
+//! A power loss between any two of these steps leaves a directory that can be opened again:
 //!
 //! 1. read the vote, the first and last records of the snapshots, and the log; refuse files that
 //!    are damaged or belong to others
-//! 2. write the vote to a new file, sync it, rename it, sync the folder
-//! 3. write the end of the log to a new segment, sync it, rename it, sync the folder
+//! 2. write the vote to a new file, sync it, rename it, sync the directory
+//! 3. write the end of the log to a new segment, sync it, rename it, sync the directory
 //! 4. remove the replaced files
 //!
-//! Only then is the content of the log reported. The vote is written before the log, so a folder
+//! Only then is the content of the log reported. The vote is written before the log, so a directory
 //! with a log but no vote must have lost its vote.
 
 use std::sync::{Arc, Mutex};
@@ -26,7 +26,7 @@ use crate::{
         retrying_disk::{RetryingDisk, TransientRetry},
     },
     entry::LogPosition,
-    error::{failure::DiskSpaceState, open::OpenError},
+    error::{failure::FreeSpaceState, open::OpenError},
     identity::Identity,
     options::StorageOptions,
     sabotage,
@@ -52,7 +52,7 @@ use crate::{
     },
 };
 
-/// The content of a folder when it was opened. All of it is durable.
+/// The content of a directory when it was opened. All of it is durable.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RecoveredState {
     /// The vote; `None` if the node has never voted.
@@ -79,13 +79,15 @@ struct StorageOpener {
 }
 
 impl Storage {
-    /// Opens the data folder on `log_disk`, or creates its first files. `background_disk` is a
-    /// second I/O queue to the same folder, used for everything except writes to log and vote.
+    /// Opens the data directory on `log_disk`, or creates its first files. `background_disk` is a
+    /// second I/O queue to the same directory, used for everything except writes to log and vote.
     ///
-    /// Starts two tasks in the caller's scope. The content reported in [`RecoveredState`] is durable.
+    /// Starts two tasks in the caller's scope. The content reported in [`RecoveredState`] is
+    /// durable.
     ///
     /// # Errors
-    /// [`OpenError`]: the folder belongs to another node, is damaged, or cannot be read or written.
+    /// [`OpenError`]: the directory belongs to another node, is damaged, or cannot be read or
+    /// written.
     ///
     /// # Panics
     /// If the options are out of bounds.
@@ -108,7 +110,7 @@ impl Storage {
 impl StorageOpener {
     async fn run(self) -> Result<(Storage, RecoveredState), OpenError> {
         let names = self.log_disk.list().await;
-        let names = names.map_err(|source| OpenError::file("list", "the folder", source))?;
+        let names = names.map_err(|source| OpenError::file("list", "the directory", source))?;
         let inventory = FileInventory::of(names);
 
         let disks = DiskQueues { log: &self.log_disk, side: &self.background_disk };
@@ -119,7 +121,7 @@ impl StorageOpener {
         let files = read_files(disks, &self.identity, &inventory, limits).await?;
         let covered = files.covered();
         let ScannedFiles { vote, snapshot, older_snapshots, log: found } = files;
-        // Not earlier: a folder that is refused stays as it is.
+        // Not earlier: a directory that is refused stays as it is.
         self.remove(inventory.leftovers.iter().cloned()).await;
         // Remove the old spare segment first: on a full disk, its space is needed for the next
         // steps.
@@ -204,7 +206,7 @@ impl StorageOpener {
             wake_writer: Notify::new(),
             wake_preallocator,
             failure: watch::Sender::new(None),
-            space: watch::Sender::new(DiskSpaceState::Ok),
+            space: watch::Sender::new(FreeSpaceState::Ok),
             ended: watch::Sender::new(false),
         });
         let committed = recovered.committed;
@@ -296,7 +298,7 @@ impl StorageOpener {
 
     async fn sync_directory(&self) -> Result<(), OpenError> {
         let synced = sabotage::sync_directory(&self.buggify, &self.log_disk).await;
-        synced.map_err(|source| OpenError::file("sync", "the folder", source))
+        synced.map_err(|source| OpenError::file("sync", "the directory", source))
     }
 }
 

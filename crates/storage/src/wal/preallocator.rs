@@ -15,7 +15,7 @@ use mainstay_world::{random_u64, sleep, timeout};
 
 use crate::{
     disk::{record_file::TEMPORARY, retrying_disk::TransientRetry},
-    error::failure::{DiskSpaceState, StorageFailure, is_full},
+    error::failure::{FreeSpaceState, StorageFailure, is_full},
     wal::{
         WalShared, WriterPhase,
         segment::{SpareSegment, segment_header, segment_name},
@@ -137,7 +137,7 @@ impl Preallocator {
         disk.rename(&temporary, name).await.map_err(file_error("rename"))?;
         self.shared.buggify.pause("storage.after-segment-rename").await;
         let entered = self.shared.sync_directory(disk).await;
-        entered.map_err(file_error("enter in its folder"))?;
+        entered.map_err(file_error("enter in its directory"))?;
         let file = self.shared.log_disk.open(name).await.map_err(file_error("open"))?;
         Ok(SpareSegment { id, file, len, seed })
     }
@@ -171,7 +171,7 @@ impl Preallocator {
         if removed
             && let Err(error) = self.shared.sync_directory(&self.shared.background_disk).await
         {
-            tracing::warn!(%error, "cannot sync the folder after segments were removed");
+            tracing::warn!(%error, "cannot sync the directory after segments were removed");
         }
     }
 
@@ -210,7 +210,7 @@ impl Preallocator {
         let reserve = self.shared.options.snapshot_reserve_bytes.max(newest + newest / 4);
         let is_intact =
             has_spare_room && !is_disk_full && free.saturating_add(unfinished) >= reserve;
-        let now = if is_intact { DiskSpaceState::Ok } else { DiskSpaceState::ReserveUsed };
+        let now = if is_intact { FreeSpaceState::Ok } else { FreeSpaceState::ReserveUsed };
         let changed = self.shared.space.send_if_modified(|state| {
             let changed = *state != now;
             *state = now;
@@ -218,15 +218,15 @@ impl Preallocator {
         });
         if changed {
             match now {
-                DiskSpaceState::Ok => tracing::info!(
+                FreeSpaceState::Ok => tracing::info!(
                     free_bytes = free,
                     reserve_bytes = reserve,
-                    "the disk of the data folder has room again"
+                    "the disk of the data directory has room again"
                 ),
-                DiskSpaceState::ReserveUsed => tracing::warn!(
+                FreeSpaceState::ReserveUsed => tracing::warn!(
                     free_bytes = free,
                     reserve_bytes = reserve,
-                    "the disk of the data folder is nearly full: its reserve is in use"
+                    "the disk of the data directory is nearly full: its reserve is in use"
                 ),
             }
             self.shared.wake_writer.notify_one();

@@ -41,7 +41,7 @@ pub(crate) enum WalRecord {
 /// The state of the log at the start of a segment, so that earlier segments can be removed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SegmentStartState {
-    /// The last frame before the segment; `None` in the first segment of a folder.
+    /// The last frame before the segment; `None` in the first segment of a directory.
     pub(crate) predecessor: Option<LogEnd>,
     pub(crate) purged: Option<LogPosition>,
     pub(crate) last: Option<LogPosition>,

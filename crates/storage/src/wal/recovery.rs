@@ -170,7 +170,7 @@ impl LogScanner {
                 }
             }
         }
-        // The first segment of a folder is created with a frame, so a log always has one.
+        // The first segment of a directory is created with a frame, so a log always has one.
         let (id, fault) = first_fault.expect("a log has at least one segment");
         Err(SegmentError::damage(id, FRAMES_AT, fault))
     }
@@ -355,7 +355,7 @@ struct TailEvidence {
 }
 
 impl ScannedLog {
-    /// The log of a new folder.
+    /// The log of a new directory.
     pub(crate) fn empty(cache_bytes: usize) -> Self {
         let base =
             SegmentStartState { predecessor: None, purged: None, last: None, committed: None };

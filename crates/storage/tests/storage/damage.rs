@@ -6,8 +6,8 @@ use mainstay_storage::{OpenError, Vote};
 
 use crate::{
     files::{
-        SECTOR_LEN, disk_with, eight_batches, folder_after, frame_ends, is_damaged, newest_segment,
-        try_open, with,
+        SECTOR_LEN, directory_after, disk_with, eight_batches, frame_ends, is_damaged,
+        newest_segment, try_open, with,
     },
     helpers::{append, at, chunks, entries, entry, open, run_process, snapshot},
 };
@@ -66,7 +66,7 @@ fn a_flipped_bit_is_refused_before_the_last_batch_and_never_served_from_the_last
 
 #[test]
 fn a_flipped_bit_in_an_older_segment_is_refused() {
-    let files = folder_after(async |storage| {
+    let files = directory_after(async |storage| {
         for index in 1..=60 {
             append(storage, vec![entry(index, 1)]).await.expect("appends");
         }
@@ -97,7 +97,7 @@ fn a_flipped_bit_in_an_older_segment_is_refused() {
 
 #[test]
 fn a_lost_segment_in_the_middle_of_a_log_is_refused_even_with_a_snapshot() {
-    let files = folder_after(async |storage| {
+    let files = directory_after(async |storage| {
         for index in 1..=60 {
             append(storage, vec![entry(index, 1)]).await.expect("appends");
         }
@@ -120,7 +120,7 @@ fn a_lost_segment_in_the_middle_of_a_log_is_refused_even_with_a_snapshot() {
 
 #[test]
 fn a_lost_snapshot_is_refused_although_no_segment_is_gone() {
-    let files = folder_after(async |storage| {
+    let files = directory_after(async |storage| {
         append(storage, entries(1..=8, 1)).await.expect("appends");
         snapshot(storage, at(5, 1)).await.expect("writes");
         storage.purge(at(5, 1));
@@ -140,20 +140,20 @@ fn a_damaged_header_is_not_mistaken_for_a_foreign_file() {
     let flipped = with(&files, &name, |content| content[20] ^= 1);
     for damaged in [empty, flipped] {
         let error = try_open(&damaged).expect_err("is refused").to_string();
-        assert!(error.contains("keep the folder aside"), "{error}");
-        assert!(!error.contains("its own data folder"), "{error}");
+        assert!(error.contains("keep the directory aside"), "{error}");
+        assert!(!error.contains("its own data directory"), "{error}");
     }
 }
 
 #[test]
 fn a_missing_batch_that_is_known_to_have_been_synced_is_refused() {
     let vote = Vote { term: 2, node_id: 1, committed: false };
-    let by_vote = folder_after(async |storage| {
+    let by_vote = directory_after(async |storage| {
         append(storage, entries(1..=8, 1)).await.expect("appends");
         append(storage, entries(9..=10, 1)).await.expect("appends");
         storage.save_vote(vote).await.expect("saves");
     });
-    let by_snapshot = folder_after(async |storage| {
+    let by_snapshot = directory_after(async |storage| {
         append(storage, entries(1..=8, 1)).await.expect("appends");
         append(storage, entries(9..=10, 1)).await.expect("appends");
         snapshot(storage, at(3, 1)).await.expect("writes");
@@ -209,7 +209,7 @@ fn a_torn_batch_is_discarded_and_reported() {
 #[test]
 fn no_flipped_bit_in_the_vote_file_changes_the_vote() {
     let vote = Vote { term: 300, node_id: 9, committed: true };
-    let files = folder_after(async |storage| {
+    let files = directory_after(async |storage| {
         storage.save_vote(vote).await.expect("saves");
         storage.shutdown().await;
     });
@@ -233,7 +233,7 @@ fn no_flipped_bit_in_the_vote_file_changes_the_vote() {
 
 #[test]
 fn a_damaged_snapshot_is_refused_or_never_read_to_its_end() {
-    let files = folder_after(async |storage| {
+    let files = directory_after(async |storage| {
         append(storage, entries(1..=8, 1)).await.expect("appends");
         snapshot(storage, at(5, 1)).await.expect("writes");
     });

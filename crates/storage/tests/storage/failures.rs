@@ -2,7 +2,7 @@
 
 use std::{io::ErrorKind, time::Duration};
 
-use mainstay_storage::{DiskSpaceState, ReadError, StorageFailure, StorageOptions, Vote};
+use mainstay_storage::{FreeSpaceState, ReadError, StorageFailure, StorageOptions, Vote};
 use mainstay_world::{Instant, sleep};
 
 use crate::{
@@ -32,7 +32,7 @@ fn failing(break_disk: impl FnOnce(&FaultyDisk)) -> (FaultyDisk, StorageFailure)
         let failure = first.await.expect("is called").expect_err("was not synced");
         assert_eq!(began.elapsed(), Duration::from_millis(200), "is reported a moment later");
         after.await.expect("is called").expect_err("was not synced either");
-        let touched = disk.folder().writes_and_syncs("log-");
+        let touched = disk.directory().writes_and_syncs("log-");
         append(&storage, entries(13..=14, 1)).await.expect_err("storage has failed");
         storage.save_vote(VOTE).await.expect_err("storage has failed");
         storage.truncate_after(Some(3)).await.expect_err("storage has failed");
@@ -40,7 +40,11 @@ fn failing(break_disk: impl FnOnce(&FaultyDisk)) -> (FaultyDisk, StorageFailure)
         storage.purge(at(3, 1));
         sleep(Duration::from_secs(30)).await;
         storage.shutdown().await;
-        assert_eq!(disk.folder().writes_and_syncs("log-"), touched, "nothing is written after it");
+        assert_eq!(
+            disk.directory().writes_and_syncs("log-"),
+            touched,
+            "nothing is written after it"
+        );
         assert_eq!(storage.progress().synced, Some(at(8, 1)));
         assert_eq!(storage.vote(), None);
         assert_eq!(storage.read(5..9, 10_000).await.expect("reads go on"), entries(5..=8, 1));
@@ -52,10 +56,10 @@ fn failing(break_disk: impl FnOnce(&FaultyDisk)) -> (FaultyDisk, StorageFailure)
 
 #[test]
 fn a_failed_sync_ends_storage_and_is_never_tried_again() {
-    let (disk, failure) = failing(|disk| disk.folder().fail_sync = Some("log-".to_owned()));
+    let (disk, failure) = failing(|disk| disk.directory().fail_sync = Some("log-".to_owned()));
     assert!(matches!(&failure, StorageFailure::Sync { file, .. } if file.starts_with("log-")));
     // After the failed sync, the next process may find the data in the page cache ...
-    disk.folder().kill_process();
+    disk.directory().kill_process();
     let found = run_process(async {
         let (storage, recovered) = open(&disk).await.expect("opens");
         assert_eq!(Some(recovered.last), Some(storage.last()));
@@ -63,7 +67,7 @@ fn a_failed_sync_ends_storage_and_is_never_tried_again() {
     });
     assert_eq!(found, 10);
     // ... and makes it durable, although the pages of the first file never reach the disk.
-    disk.folder().lose_power();
+    disk.directory().lose_power();
     run_process(async {
         let (storage, _recovered) = open(&disk).await.expect("opens");
         assert_eq!(read_all(&storage).await, entries(1..=10, 1));
@@ -73,7 +77,7 @@ fn a_failed_sync_ends_storage_and_is_never_tried_again() {
 #[test]
 fn a_failed_write_ends_storage() {
     let (_disk, failure) = failing(|disk| {
-        disk.folder().fail_write = Some(("log-".to_owned(), ErrorKind::Other));
+        disk.directory().fail_write = Some(("log-".to_owned(), ErrorKind::Other));
     });
     assert!(matches!(&failure, StorageFailure::Write { file, .. } if file.starts_with("log-")));
 }
@@ -83,13 +87,13 @@ fn a_vote_whose_sync_fails_does_not_take_effect() {
     let disk = FaultyDisk::new(1);
     run_process(async {
         let (storage, _recovered) = open(&disk).await.expect("opens");
-        let before = disk.folder().writes_and_syncs("vote-");
-        disk.folder().fail_sync = Some("vote-".to_owned());
+        let before = disk.directory().writes_and_syncs("vote-");
+        disk.directory().fail_sync = Some("vote-".to_owned());
         let failure = storage.save_vote(VOTE).await.expect_err("was not synced");
         assert!(matches!(failure, StorageFailure::Sync { file, .. } if file.starts_with("vote-")));
         assert_eq!(storage.vote(), None);
         append(&storage, entries(1..=1, 1)).await.expect_err("storage has failed");
-        let touched = disk.folder().writes_and_syncs("vote-") - before;
+        let touched = disk.directory().writes_and_syncs("vote-") - before;
         assert_eq!(touched, 2, "one write, one sync, and nothing after them");
     });
 }
@@ -99,7 +103,7 @@ fn a_probe_detects_a_broken_disk_before_any_write_does() {
     let disk = FaultyDisk::new(1);
     run_process(async {
         let (storage, _recovered) = open(&disk).await.expect("opens");
-        disk.folder().fail_sync = Some("probe".to_owned());
+        disk.directory().fail_sync = Some("probe".to_owned());
         let mut published = storage.failure();
         let began = Instant::now();
         published.changed().await.expect("storage lives");
@@ -117,7 +121,7 @@ fn a_stalled_sync_reports_its_age_and_storage_continues_after_it() {
         let (storage, _recovered) = open(&disk).await.expect("opens");
         append(&storage, entries(1..=8, 1)).await.expect("appends");
         assert_eq!(storage.progress().oldest_unfinished, None);
-        disk.folder().stall_next_sync = Some("log");
+        disk.directory().stall_next_sync = Some("log");
         let stalled = submit(&storage, entries(9..=9, 1));
         for age in 1..=5 {
             sleep(Duration::from_secs(1)).await;
@@ -138,7 +142,7 @@ fn a_stalled_sync_reports_its_age_and_storage_continues_after_it() {
 fn a_disk_that_hangs_while_the_next_segment_is_created_is_detected() {
     let disk = FaultyDisk::new(1);
     run_process(async {
-        disk.folder().stall_next_sync = Some("side");
+        disk.directory().stall_next_sync = Some("side");
         let (storage, _recovered) = open(&disk).await.expect("opens");
         let waiting: Vec<_> =
             (1..=40).map(|index| submit(&storage, vec![entry(index, 1)])).collect();
@@ -160,7 +164,7 @@ fn an_idle_disk_that_hangs_is_seen_by_the_probe() {
         let (storage, _recovered) = open(&disk).await.expect("opens");
         sleep(Duration::from_millis(2_500)).await;
         assert_eq!(storage.progress().oldest_unfinished, None);
-        disk.folder().stall_next_sync = Some("log");
+        disk.directory().stall_next_sync = Some("log");
         sleep(Duration::from_secs(3)).await;
         let age = storage.progress().oldest_unfinished.expect("the probe hangs");
         assert!(age >= Duration::from_secs(2));
@@ -175,9 +179,9 @@ fn damage_found_by_a_reader_ends_storage() {
         for index in 1..=40 {
             append(&storage, vec![entry(index, 1)]).await.expect("appends");
         }
-        let name = disk.folder().names().into_iter().find(|name| name.starts_with("log-"));
+        let name = disk.directory().names().into_iter().find(|name| name.starts_with("log-"));
         let name = name.expect("there is a segment");
-        disk.folder().rot(&name, 1_100);
+        disk.directory().rot(&name, 1_100);
         let mut published = storage.failure();
         let mut next = 1;
         let error = loop {
@@ -201,11 +205,11 @@ fn entries_wait_on_a_full_disk_and_are_written_once_there_is_space() {
         let (storage, _recovered) = open(&disk).await.expect("opens");
         let space = storage.space();
         sleep(Duration::from_secs(1)).await;
-        assert_eq!(*space.borrow(), DiskSpaceState::Ok);
-        let used = u64::MAX - disk.folder().free_bytes();
-        disk.folder().capacity = used;
+        assert_eq!(*space.borrow(), FreeSpaceState::Ok);
+        let used = u64::MAX - disk.directory().free_bytes();
+        disk.directory().capacity = used;
         sleep(Duration::from_secs(2)).await;
-        assert_eq!(*space.borrow(), DiskSpaceState::ReserveUsed, "no room for a snapshot");
+        assert_eq!(*space.borrow(), FreeSpaceState::ReserveUsed, "no room for a snapshot");
         append(&storage, entries(1..=4, 1)).await.expect("the reserve is used");
         let mut waiting = Vec::new();
         for index in 5..=100 {
@@ -219,14 +223,14 @@ fn entries_wait_on_a_full_disk_and_are_written_once_there_is_space() {
         assert_eq!(storage.last(), Some(at(100, 1)));
         assert_eq!(read_all(&storage).await, entries(1..=100, 1), "reads go on");
         assert!(storage.failure().borrow().is_none());
-        disk.folder().capacity = u64::MAX;
+        disk.directory().capacity = u64::MAX;
         for outcome in waiting {
             outcome.await.expect("is called").expect("is durable");
         }
         sleep(Duration::from_secs(2)).await;
-        assert_eq!(*space.borrow(), DiskSpaceState::Ok);
+        assert_eq!(*space.borrow(), FreeSpaceState::Ok);
     });
-    disk.folder().lose_power();
+    disk.directory().lose_power();
     run_process(async {
         let (storage, _recovered) = open(&disk).await.expect("opens");
         assert_eq!(read_all(&storage).await, entries(1..=100, 1));
@@ -244,9 +248,9 @@ fn a_restart_on_a_full_disk_reuses_the_space_of_the_spare_segment() {
         sleep(Duration::from_secs(1)).await;
         storage.shutdown().await;
     });
-    let used = u64::MAX - disk.folder().free_bytes();
-    disk.folder().capacity = used;
-    disk.folder().kill_process();
+    let used = u64::MAX - disk.directory().free_bytes();
+    disk.directory().capacity = used;
+    disk.directory().kill_process();
     run_process(async {
         let (storage, _recovered) = open_as(&disk, OURS, options()).await.expect("opens");
         assert_eq!(read_all(&storage).await, entries(1..=4, 1));
@@ -262,17 +266,17 @@ fn a_write_that_finds_no_room_goes_to_another_segment() {
         append(&storage, entries(1..=2, 1)).await.expect("appends");
         for index in 3..=12 {
             // Copy-on-write file systems report this even for preallocated blocks.
-            disk.folder().fail_write = Some(("log-".to_owned(), ErrorKind::StorageFull));
-            let before = disk.folder().calls.len();
+            disk.directory().fail_write = Some(("log-".to_owned(), ErrorKind::StorageFull));
+            let before = disk.directory().calls.len();
             append(&storage, vec![entry(index, 1)]).await.expect("appends");
-            let written = disk.folder().written_since(before, "log-");
+            let written = disk.directory().written_since(before, "log-");
             let (refused, later) = written.split_first().expect("a write was refused");
             assert!(!later.contains(refused), "{refused} is not touched again");
             sleep(Duration::from_millis(1)).await;
         }
         assert!(storage.failure().borrow().is_none());
     });
-    disk.folder().lose_power();
+    disk.directory().lose_power();
     run_process(async {
         let (storage, _recovered) = open(&disk).await.expect("opens");
         assert_eq!(read_all(&storage).await, entries(1..=12, 1));
@@ -285,8 +289,8 @@ fn shutdown_on_a_full_disk_abandons_pending_writes() {
     run_process(async {
         let (storage, _recovered) = open(&disk).await.expect("opens");
         sleep(Duration::from_secs(1)).await;
-        let used = u64::MAX - disk.folder().free_bytes();
-        disk.folder().capacity = used;
+        let used = u64::MAX - disk.directory().free_bytes();
+        disk.directory().capacity = used;
         let waiting: Vec<_> =
             (1..=100).map(|index| submit(&storage, vec![entry(index, 1)])).collect();
         sleep(Duration::from_secs(5)).await;
@@ -311,7 +315,7 @@ fn an_entry_larger_than_a_segment_gets_one_of_its_own() {
         append(&storage, vec![entry(1, 1), large.clone()]).await.expect("appends");
         append(&storage, vec![entry(3, 1)]).await.expect("appends");
     });
-    disk.folder().lose_power();
+    disk.directory().lose_power();
     run_process(async {
         let (storage, _recovered) = open(&disk).await.expect("opens");
         assert_eq!(read_all(&storage).await, [entry(1, 1), large, entry(3, 1)]);
@@ -331,7 +335,7 @@ fn nothing_is_accepted_after_a_shutdown() {
         assert!(matches!(refused, Err(StorageFailure::Stopped)));
         assert_eq!(storage.last(), Some(at(3, 1)));
     });
-    disk.folder().lose_power();
+    disk.directory().lose_power();
     run_process(async {
         let (_storage, recovered) = open(&disk).await.expect("opens");
         assert_eq!((recovered.last, recovered.committed), (Some(at(3, 1)), Some(at(2, 1))));

@@ -2,7 +2,7 @@
 //!
 //! Written data is visible at once and durable after a sync, as with a page cache. A power loss
 //! keeps, drops or garbles each sector of every unsynced write independently, and keeps any subset
-//! of the name changes since the last sync of the folder. After a failed sync the data stays
+//! of the name changes since the last sync of the directory. After a failed sync the data stays
 //! visible, but later syncs do not make it durable, as on Linux.
 
 mod state;
@@ -17,16 +17,16 @@ use bytes::Bytes;
 use mainstay_world::{Disk, DiskFuture, FileId, sleep};
 use tokio::sync::{Notify, oneshot};
 
-pub(crate) use state::{Call, Folder, InjectedError};
+pub(crate) use state::{Call, Directory, InjectedError};
 
-/// The disk of a folder, shared by its lanes and the test.
+/// The disk of a directory, shared by its lanes and the test.
 #[derive(Clone)]
 pub(crate) struct FaultyDisk {
     shared: Arc<SharedDisk>,
 }
 
 struct SharedDisk {
-    folder: Mutex<Folder>,
+    directory: Mutex<Directory>,
     died: Notify,
 }
 
@@ -39,26 +39,26 @@ struct Lane {
     stalled: Arc<Mutex<VecDeque<Job>>>,
 }
 
-type Job = Box<dyn FnOnce(&mut Folder) + Send>;
+type Job = Box<dyn FnOnce(&mut Directory) + Send>;
 
 impl FaultyDisk {
     pub(crate) fn new(seed: u64) -> Self {
-        let folder = Mutex::new(Folder::new(seed));
-        Self { shared: Arc::new(SharedDisk { folder, died: Notify::new() }) }
+        let directory = Mutex::new(Directory::new(seed));
+        Self { shared: Arc::new(SharedDisk { directory, died: Notify::new() }) }
     }
 
-    pub(crate) fn folder(&self) -> MutexGuard<'_, Folder> {
-        lock(&self.shared.folder)
+    pub(crate) fn directory(&self) -> MutexGuard<'_, Directory> {
+        lock(&self.shared.directory)
     }
 
     /// The lane named `log` or `side`, valid until the next restart.
     pub(crate) fn lane(&self, name: &'static str) -> Arc<dyn Disk> {
         let stalled = Arc::new(Mutex::new(VecDeque::new()));
-        let mut folder = self.folder();
-        folder.lanes.push((name, Arc::clone(&stalled)));
+        let mut directory = self.directory();
+        directory.lanes.push((name, Arc::clone(&stalled)));
         Arc::new(Lane {
             shared: Arc::clone(&self.shared),
-            run_process: folder.run_process,
+            run_process: directory.run_process,
             name,
             stalled,
         })
@@ -68,7 +68,7 @@ impl FaultyDisk {
     pub(crate) async fn died(&self) {
         loop {
             let died = self.shared.died.notified();
-            if self.folder().is_dead() {
+            if self.directory().is_dead() {
                 return;
             }
             died.await;
@@ -78,14 +78,14 @@ impl FaultyDisk {
     /// Lets stalled calls continue.
     pub(crate) fn release(&self) {
         let lanes = {
-            let mut folder = self.folder();
-            folder.stall_next_sync = None;
-            folder.lanes.clone()
+            let mut directory = self.directory();
+            directory.stall_next_sync = None;
+            directory.lanes.clone()
         };
         for (_name, stalled) in lanes {
             loop {
                 let Some(job) = lock(&stalled).pop_front() else { break };
-                job(&mut self.folder());
+                job(&mut self.directory());
             }
         }
     }
@@ -95,25 +95,25 @@ impl Lane {
     fn call<T: Send + 'static>(
         &self,
         call: Call,
-        work: impl FnOnce(&mut Folder) -> io::Result<T> + Send + 'static,
+        work: impl FnOnce(&mut Directory) -> io::Result<T> + Send + 'static,
     ) -> DiskFuture<T> {
-        let mut folder = lock(&self.shared.folder);
-        if folder.run_process != self.run_process || folder.is_dead() {
+        let mut directory = lock(&self.shared.directory);
+        if directory.run_process != self.run_process || directory.is_dead() {
             return Box::pin(std::future::pending());
         }
         let is_sync = matches!(call, Call::SyncData(_));
-        let is_stalled = is_sync && folder.stall_next_sync == Some(self.name);
+        let is_stalled = is_sync && directory.stall_next_sync == Some(self.name);
         if is_stalled || !lock(&self.stalled).is_empty() {
             let (sender, outcome) = oneshot::channel();
-            lock(&self.stalled).push_back(Box::new(move |folder| {
+            lock(&self.stalled).push_back(Box::new(move |directory| {
                 let _ = sender
-                    .send(folder.call(call, work).unwrap_or(Err(io::ErrorKind::Other.into())));
+                    .send(directory.call(call, work).unwrap_or(Err(io::ErrorKind::Other.into())));
             }));
             return Box::pin(async move { outcome.await.expect("stalled calls are kept") });
         }
-        let latency = folder.latency();
-        let outcome = folder.call(call, work);
-        drop(folder);
+        let latency = directory.latency();
+        let outcome = directory.call(call, work);
+        drop(directory);
         let Some(outcome) = outcome else {
             self.shared.died.notify_waiters();
             return Box::pin(std::future::pending());
@@ -130,58 +130,58 @@ impl Lane {
 impl Disk for Lane {
     fn create(&self, name: &str) -> DiskFuture<FileId> {
         let name = name.to_owned();
-        self.call(Call::Create(name.clone()), move |folder| folder.create(&name))
+        self.call(Call::Create(name.clone()), move |directory| directory.create(&name))
     }
 
     fn open(&self, name: &str) -> DiskFuture<FileId> {
         let name = name.to_owned();
-        self.call(Call::Open(name.clone()), move |folder| folder.open(&name))
+        self.call(Call::Open(name.clone()), move |directory| directory.open(&name))
     }
 
     fn close(&self, file: FileId) -> DiskFuture<()> {
-        self.call(Call::Close, move |folder| folder.close(file))
+        self.call(Call::Close, move |directory| directory.close(file))
     }
 
     fn write_at(&self, file: FileId, offset: u64, data: Bytes) -> DiskFuture<()> {
-        self.call(Call::Write(file), move |folder| folder.write(file, offset, &data))
+        self.call(Call::Write(file), move |directory| directory.write(file, offset, &data))
     }
 
     fn read_at(&self, file: FileId, offset: u64, len: usize) -> DiskFuture<Bytes> {
-        self.call(Call::Read(file), move |folder| folder.read(file, offset, len))
+        self.call(Call::Read(file), move |directory| directory.read(file, offset, len))
     }
 
     fn length(&self, file: FileId) -> DiskFuture<u64> {
-        self.call(Call::Read(file), move |folder| folder.length(file))
+        self.call(Call::Read(file), move |directory| directory.length(file))
     }
 
     fn allocate(&self, file: FileId, len: u64) -> DiskFuture<()> {
-        self.call(Call::Allocate(file), move |folder| folder.allocate(file, len))
+        self.call(Call::Allocate(file), move |directory| directory.allocate(file, len))
     }
 
     fn sync_data(&self, file: FileId) -> DiskFuture<()> {
-        self.call(Call::SyncData(file), move |folder| folder.sync_data(file))
+        self.call(Call::SyncData(file), move |directory| directory.sync_data(file))
     }
 
     fn sync_directory(&self) -> DiskFuture<()> {
-        self.call(Call::SyncDirectory, Folder::sync_directory)
+        self.call(Call::SyncDirectory, Directory::sync_directory)
     }
 
     fn rename(&self, from: &str, to: &str) -> DiskFuture<()> {
         let (from, to) = (from.to_owned(), to.to_owned());
-        self.call(Call::Rename(to.clone()), move |folder| folder.rename(&from, &to))
+        self.call(Call::Rename(to.clone()), move |directory| directory.rename(&from, &to))
     }
 
     fn remove(&self, name: &str) -> DiskFuture<()> {
         let name = name.to_owned();
-        self.call(Call::Remove(name.clone()), move |folder| folder.remove(&name))
+        self.call(Call::Remove(name.clone()), move |directory| directory.remove(&name))
     }
 
     fn list(&self) -> DiskFuture<Vec<String>> {
-        self.call(Call::List, |folder| Ok(folder.names()))
+        self.call(Call::List, |directory| Ok(directory.names()))
     }
 
     fn free_bytes(&self) -> DiskFuture<u64> {
-        self.call(Call::FreeBytes, |folder| Ok(folder.free_bytes()))
+        self.call(Call::FreeBytes, |directory| Ok(directory.free_bytes()))
     }
 }
 

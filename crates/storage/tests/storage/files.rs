@@ -1,8 +1,8 @@
-//! Folders as plain files, to modify them and to test whether they can be opened.
+//! Directories as plain files, to modify them and to test whether they can be opened.
 
 use std::collections::BTreeMap;
 
-use mainstay_storage::{LogEntry, OpenError, Recovered, Storage, StorageOptions};
+use mainstay_storage::{LogEntry, OpenError, RecoveredState, Storage, StorageOptions};
 
 use crate::{
     faulty_disk::FaultyDisk,
@@ -13,30 +13,30 @@ pub(crate) type Files = BTreeMap<String, Vec<u8>>;
 
 pub(crate) const SECTOR_LEN: usize = 512;
 
-/// The files of a folder after `body` ran.
-pub(crate) fn folder_after(body: impl AsyncFnOnce(&Storage)) -> Files {
-    folder_with(small(), body)
+/// The files of a directory after `body` ran.
+pub(crate) fn directory_after(body: impl AsyncFnOnce(&Storage)) -> Files {
+    directory_with(small(), body)
 }
 
-pub(crate) fn folder_with(options: StorageOptions, body: impl AsyncFnOnce(&Storage)) -> Files {
+pub(crate) fn directory_with(options: StorageOptions, body: impl AsyncFnOnce(&Storage)) -> Files {
     let disk = FaultyDisk::new(1);
     run_process(async {
         let (storage, _recovered) = open_as(&disk, OURS, options).await.expect("opens");
         body(&storage).await;
     });
-    disk.folder().files()
+    disk.directory().files()
 }
 
 pub(crate) fn disk_with(files: &Files) -> FaultyDisk {
     let disk = FaultyDisk::new(1);
     for (name, content) in files {
-        disk.folder().put(name, content.clone());
+        disk.directory().put(name, content.clone());
     }
     disk
 }
 
 /// Opens the files and reads all entries.
-pub(crate) fn try_open(files: &Files) -> Result<(Recovered, Vec<LogEntry>), OpenError> {
+pub(crate) fn try_open(files: &Files) -> Result<(RecoveredState, Vec<LogEntry>), OpenError> {
     let disk = disk_with(files);
     run_process(async {
         let (storage, recovered) = open(&disk).await?;
@@ -54,7 +54,7 @@ pub(crate) fn with(files: &Files, name: &str, change: impl FnOnce(&mut Vec<u8>))
 /// A log of eight batches in one segment: the files, the segment's name, and the end of each frame.
 pub(crate) fn eight_batches() -> (Files, String, Vec<usize>) {
     let options = StorageOptions { first_segment_bytes: 16 * 1024, ..small() };
-    let files = folder_with(options, async |storage| {
+    let files = directory_with(options, async |storage| {
         for index in 1..=8 {
             append(storage, entries(2 * index - 1..=2 * index, 1)).await.expect("appends");
         }

@@ -1,25 +1,25 @@
-//! Folders that belong to others or lost a file are refused with the right message.
+//! Directories that belong to others or lost a file are refused with the right message.
 
 use std::error::Error;
 
-use mainstay_storage::{Folder, Identity, NodeRecordError, OpenError, Vote};
+use mainstay_storage::{Identity, NodeRecord, NodeRecordError, OpenError, Vote};
 
 use crate::{
     faulty_disk::FaultyDisk,
-    files::{disk_with, eight_batches, folder_after, try_open, with},
+    files::{directory_after, disk_with, eight_batches, try_open, with},
     helpers::{OURS, append, entries, open, open_as, read_all, run_process, small},
 };
 
 #[test]
 fn files_of_another_node_cluster_or_epoch_are_refused_by_name() {
-    let files = folder_after(async |storage| {
+    let files = directory_after(async |storage| {
         append(storage, entries(1..=8, 1)).await.expect("appends");
     });
     let refusal = |identity: Identity| {
         let disk = disk_with(&files);
         let error = run_process(open_as(&disk, identity, small())).expect_err("is refused");
         assert!(matches!(error, OpenError::Foreign { .. }), "{error}");
-        assert_eq!(disk.folder().files(), files, "nothing was changed");
+        assert_eq!(disk.directory().files(), files, "nothing was changed");
         error.source().expect("has a reason").to_string()
     };
     let node = refusal(Identity { node_id: 4, ..OURS });
@@ -44,19 +44,19 @@ fn a_newer_format_is_refused_by_name() {
 }
 
 #[test]
-fn a_folder_keeps_its_content_when_it_joins_a_cluster() {
+fn a_directory_keeps_its_content_when_it_joins_a_cluster() {
     let unjoined = Identity { cluster_id: 0, epoch: 0, ..OURS };
     let disk = FaultyDisk::new(1);
     run_process(async {
         let (storage, _recovered) = open_as(&disk, unjoined, small()).await.expect("opens");
         append(&storage, entries(1..=40, 1)).await.expect("appends");
     });
-    disk.folder().kill_process();
+    disk.directory().kill_process();
     run_process(async {
         let (storage, _recovered) = open(&disk).await.expect("opens");
         append(&storage, entries(41..=80, 1)).await.expect("appends");
     });
-    disk.folder().kill_process();
+    disk.directory().kill_process();
     run_process(async {
         let (storage, _recovered) = open(&disk).await.expect("opens");
         assert_eq!(read_all(&storage).await, entries(1..=80, 1));
@@ -64,9 +64,9 @@ fn a_folder_keeps_its_content_when_it_joins_a_cluster() {
 }
 
 #[test]
-fn a_folder_that_lost_its_vote_or_its_log_is_refused() {
+fn a_directory_that_lost_its_vote_or_its_log_is_refused() {
     let vote = Vote { term: 2, node_id: 1, committed: false };
-    let files = folder_after(async |storage| {
+    let files = directory_after(async |storage| {
         append(storage, entries(1..=8, 1)).await.expect("appends");
         storage.save_vote(vote).await.expect("saves");
     });
@@ -75,26 +75,26 @@ fn a_folder_that_lost_its_vote_or_its_log_is_refused() {
         files.retain(|name, _content| !name.starts_with(prefix));
         try_open(&files).expect_err("is refused").to_string()
     };
-    assert!(without("vote-").starts_with("the folder has no vote though it has a log"));
-    assert!(without("log-").starts_with("the folder has no log though it has a vote"));
+    assert!(without("vote-").starts_with("the directory has no vote though it has a log"));
+    assert!(without("log-").starts_with("the directory has no log though it has a vote"));
 }
 
 #[test]
-fn a_folder_without_its_record_is_new_only_if_it_is_empty() {
+fn a_directory_without_its_record_is_new_only_if_it_is_empty() {
     let disk = FaultyDisk::new(1);
     run_process(async {
         let lane = disk.lane("log");
-        assert!(matches!(Folder::load(&lane).await, Ok(None)));
+        assert!(matches!(NodeRecord::load(&lane).await, Ok(None)));
         let (storage, _recovered) = open(&disk).await.expect("opens");
         append(&storage, entries(1..=8, 1)).await.expect("appends");
-        let error = Folder::load(&lane).await.expect_err("the record was lost");
+        let error = NodeRecord::load(&lane).await.expect_err("the record was lost");
         assert!(matches!(error, NodeRecordError::Missing { .. }));
     });
 }
 
 #[test]
-fn a_folder_record_survives_a_loss_of_power_at_any_call() {
-    let record = |name: &str| Folder {
+fn a_directory_record_survives_a_loss_of_power_at_any_call() {
+    let record = |name: &str| NodeRecord {
         node_id: 3,
         cluster_id: 7,
         epoch: 1,
@@ -107,7 +107,7 @@ fn a_folder_record_survives_a_loss_of_power_at_any_call() {
             run_process(async {
                 record("old").save(&disk.lane("log")).await.expect("saves");
             });
-            disk.folder().calls_left = Some(calls);
+            disk.directory().calls_left = Some(calls);
             let is_saved = run_process(async {
                 let lane = disk.lane("log");
                 tokio::select! {
@@ -116,8 +116,8 @@ fn a_folder_record_survives_a_loss_of_power_at_any_call() {
                     saved = async { record("new").save(&lane).await } => saved.is_ok(),
                 }
             });
-            disk.folder().lose_power();
-            let found = run_process(async { Folder::load(&disk.lane("log")).await });
+            disk.directory().lose_power();
+            let found = run_process(async { NodeRecord::load(&disk.lane("log")).await });
             let found = found.expect("is sound").expect("is there");
             assert!(found == record("new") || (!is_saved && found == record("old")));
         }

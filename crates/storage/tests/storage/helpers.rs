@@ -1,10 +1,11 @@
-//! Common helpers: a folder on a faulty disk, small sizes, and entries.
+//! Common helpers: a directory on a faulty disk, small sizes, and entries.
 
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use mainstay_storage::{
-    Identity, LogEntry, LogPosition, OpenError, Recovered, Storage, StorageFailure, StorageOptions,
+    Identity, LogEntry, LogPosition, OpenError, RecoveredState, Storage, StorageFailure,
+    StorageOptions,
 };
 use mainstay_world::Buggify;
 use tokio::sync::oneshot;
@@ -31,7 +32,7 @@ pub(crate) fn small() -> StorageOptions {
     }
 }
 
-pub(crate) async fn open(disk: &FaultyDisk) -> Result<(Storage, Recovered), OpenError> {
+pub(crate) async fn open(disk: &FaultyDisk) -> Result<(Storage, RecoveredState), OpenError> {
     open_as(disk, OURS, small()).await
 }
 
@@ -39,7 +40,7 @@ pub(crate) async fn open_as(
     disk: &FaultyDisk,
     identity: Identity,
     options: StorageOptions,
-) -> Result<(Storage, Recovered), OpenError> {
+) -> Result<(Storage, RecoveredState), OpenError> {
     open_sabotaged(disk, identity, options, Buggify::none()).await
 }
 
@@ -48,7 +49,7 @@ pub(crate) async fn open_sabotaged(
     identity: Identity,
     options: StorageOptions,
     buggify: Buggify,
-) -> Result<(Storage, Recovered), OpenError> {
+) -> Result<(Storage, RecoveredState), OpenError> {
     let (log, side) = (disk.lane("log"), disk.lane("side"));
     Storage::open(log, side, identity, options, buggify).await
 }

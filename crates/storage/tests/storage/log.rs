@@ -54,7 +54,7 @@ fn a_truncated_log_goes_on_with_other_entries() {
         let expected = [entries(1..=40, 1), entries(41..=60, 2)].concat();
         assert_eq!(read_all(&storage).await, expected);
         storage.shutdown().await;
-        disk.folder().lose_power();
+        disk.directory().lose_power();
         let (storage, recovered) = open(&disk).await.expect("opens again");
         assert_eq!(recovered.last, Some(at(60, 2)));
         assert_eq!(read_all(&storage).await, expected);
@@ -69,7 +69,7 @@ fn entries_truncated_before_they_are_synced_never_count_as_durable() {
         let disk = FaultyDisk::new(1);
         let (storage, _recovered) = open(&disk).await.expect("opens");
         append(&storage, entries(1..=8, 1)).await.expect("appends");
-        disk.folder().stall_next_sync = Some("log");
+        disk.directory().stall_next_sync = Some("log");
         let (sender, seen) = oneshot::channel();
         let witness = storage.clone();
         let callback = move |_outcome| sender.send(witness.progress().synced).expect("is awaited");
@@ -92,7 +92,7 @@ fn a_first_start_cut_short_at_any_call_can_be_tried_again() {
     for calls in 1..40 {
         for seed in 0..20 {
             let disk = FaultyDisk::new(seed);
-            disk.folder().calls_left = Some(calls);
+            disk.directory().calls_left = Some(calls);
             run_process(async {
                 tokio::select! {
                     biased;
@@ -100,7 +100,7 @@ fn a_first_start_cut_short_at_any_call_can_be_tried_again() {
                     opened = open(&disk) => drop(opened.expect("opens")),
                 }
             });
-            disk.folder().lose_power();
+            disk.directory().lose_power();
             run_process(async {
                 let (_storage, recovered) = open(&disk).await.expect("opens");
                 assert_eq!((recovered.last, recovered.vote), (None, None));
@@ -118,7 +118,7 @@ fn a_purge_removes_whole_segments_once_a_snapshot_covers_them() {
             append(&storage, vec![entry(index, 1)]).await.expect("appends");
         }
         let segments = |disk: &FaultyDisk| {
-            disk.folder().names().iter().filter(|name| name.starts_with("log-")).count()
+            disk.directory().names().iter().filter(|name| name.starts_with("log-")).count()
         };
         snapshot(&storage, at(5, 1)).await.expect("writes");
         let before = segments(&disk);
@@ -133,7 +133,7 @@ fn a_purge_removes_whole_segments_once_a_snapshot_covers_them() {
             Err(ReadError::Purged { wanted: 250, purged }) if purged == at(250, 1)
         ));
         assert_eq!(read_all(&storage).await, entries(251..=300, 1));
-        disk.folder().lose_power();
+        disk.directory().lose_power();
         let (storage, recovered) = open(&disk).await.expect("opens again");
         assert_eq!(recovered.last, Some(at(300, 1)));
         assert_eq!(read_all(&storage).await.last(), Some(&entry(300, 1)));
@@ -169,11 +169,11 @@ fn votes_are_durable_and_ordered_after_appends() {
             storage.save_vote(vote).await.expect("saves");
             assert_eq!(storage.progress().synced, Some(at(term, term)));
             appended.await.expect("was called").expect("is durable");
-            disk.folder().lose_power();
+            disk.directory().lose_power();
             let (_storage, recovered) = open(&disk).await.expect("opens again");
             assert_eq!(recovered.vote, Some(vote));
             assert_eq!(recovered.last, Some(at(term, term)));
-            disk.folder().kill_process();
+            disk.directory().kill_process();
         }
     });
 }

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use mainstay_storage::{LogEntry, LogPosition, Recovered, Storage, StorageFailure, Vote};
+use mainstay_storage::{LogEntry, LogPosition, RecoveredState, Storage, StorageFailure, Vote};
 
 use crate::helpers::{chunks, read_all, read_snapshot};
 
@@ -87,10 +87,10 @@ pub(crate) fn record_outcome(
     }
 }
 
-/// Checks the content of the folder against the requests, and returns it.
+/// Checks the content of the directory against the requests, and returns it.
 pub(crate) async fn check(
     storage: &Storage,
-    recovered: &Recovered,
+    recovered: &RecoveredState,
     requests: &Requests,
 ) -> Requests {
     let found = ModelLog { purged: recovered.purged, entries: read_all(storage).await };

@@ -1,30 +1,31 @@
-//! Read-only access to a stopped node's folder: it finds the same as a start, and changes nothing.
+//! Read-only access to a stopped node's directory: it finds the same as a start, and changes
+//! nothing.
 
 use bytes::Bytes;
 use mainstay_storage::{
-    Folder, LogEntry, OfflineReadError, OfflineReader, Recovered, Storage, Vote,
+    LogEntry, NodeRecord, OfflineReadError, OfflineReader, RecoveredState, Storage, Vote,
 };
 
 use crate::{
     faulty_disk::FaultyDisk,
-    files::{Files, disk_with, eight_batches, folder_after, newest_segment, try_open, with},
+    files::{Files, directory_after, disk_with, eight_batches, newest_segment, try_open, with},
     helpers::{
         OURS, append, at, chunks, entries, entry, open, read_snapshot, run_process, snapshot,
     },
 };
 
-/// The files with a folder record.
+/// The files with a directory record.
 fn recorded(files: &Files) -> Files {
     let disk = disk_with(files);
-    let folder = Folder {
+    let directory = NodeRecord {
         node_id: OURS.node_id,
         cluster_id: OURS.cluster_id,
         epoch: OURS.epoch,
         name: "n1".to_owned(),
         removed: false,
     };
-    run_process(async { folder.save(&disk.lane("log")).await.expect("is saved") });
-    disk.folder().files()
+    run_process(async { directory.save(&disk.lane("log")).await.expect("is saved") });
+    disk.directory().files()
 }
 
 async fn all_entries(reading: &OfflineReader) -> Vec<LogEntry> {
@@ -38,12 +39,12 @@ async fn all_entries(reading: &OfflineReader) -> Vec<LogEntry> {
     }
 }
 
-/// The result of reading the folder, in the form that a start returns.
-fn read(files: &Files) -> Result<(Recovered, Vec<LogEntry>), OfflineReadError> {
+/// The result of reading the directory, in the form that a start returns.
+fn read(files: &Files) -> Result<(RecoveredState, Vec<LogEntry>), OfflineReadError> {
     let disk = disk_with(files);
     let found = run_process(async {
         let reading = OfflineReader::open(disk.lane("side")).await?;
-        let recovered = Recovered {
+        let recovered = RecoveredState {
             vote: reading.vote(),
             purged: reading.purged(),
             last: reading.last(),
@@ -54,28 +55,28 @@ fn read(files: &Files) -> Result<(Recovered, Vec<LogEntry>), OfflineReadError> {
         let entries = all_entries(&reading).await;
         Ok((recovered, entries))
     });
-    assert_eq!(disk.folder().files(), *files, "a reading changes nothing");
+    assert_eq!(disk.directory().files(), *files, "a reading changes nothing");
     found
 }
 
-fn folder_of(body: impl AsyncFnOnce(&Storage)) -> Files {
-    recorded(&folder_after(body))
+fn directory_of(body: impl AsyncFnOnce(&Storage)) -> Files {
+    recorded(&directory_after(body))
 }
 
 #[test]
 fn a_read_only_inspection_finds_the_same_content_as_a_start() {
     let vote = Vote { term: 4, node_id: 9, committed: true };
     let histories = [
-        folder_of(async |_storage| {}),
+        directory_of(async |_storage| {}),
         recorded(&eight_batches().0),
-        folder_of(async |storage| {
+        directory_of(async |storage| {
             for index in 1..=90 {
                 append(storage, vec![entry(index, 1)]).await.expect("appends");
                 storage.save_committed(at(index.saturating_sub(3), 1));
             }
             storage.save_vote(vote).await.expect("is saved");
         }),
-        folder_of(async |storage| {
+        directory_of(async |storage| {
             append(storage, entries(1..=60, 1)).await.expect("appends");
             snapshot(storage, at(40, 1)).await.expect("is taken");
             storage.purge(at(30, 1));
@@ -83,7 +84,7 @@ fn a_read_only_inspection_finds_the_same_content_as_a_start() {
             append(storage, entries(56..=70, 3)).await.expect("appends");
         }),
         // A snapshot was installed, but the log was not purged yet.
-        folder_of(async |storage| {
+        directory_of(async |storage| {
             append(storage, entries(1..=20, 1)).await.expect("appends");
             storage.save_vote(vote).await.expect("is saved");
             snapshot(storage, at(200, 4)).await.expect("is taken");
@@ -99,7 +100,7 @@ fn a_read_only_inspection_finds_the_same_content_as_a_start() {
 
 #[test]
 fn the_snapshot_is_read_and_checked_chunk_by_chunk() {
-    let files = folder_of(async |storage| {
+    let files = directory_of(async |storage| {
         append(storage, entries(1..=10, 1)).await.expect("appends");
         snapshot(storage, at(7, 1)).await.expect("is taken");
     });
@@ -137,16 +138,16 @@ fn damage_is_refused_where_a_start_refuses_it() {
 }
 
 #[test]
-fn an_unused_folder_is_distinguished_from_one_that_lost_its_record() {
+fn an_unused_directory_is_distinguished_from_one_that_lost_its_record() {
     let empty = read(&Files::new()).expect_err("is refused");
     assert!(matches!(empty, OfflineReadError::Empty), "{empty}");
-    let lost = read(&folder_after(async |_storage| {})).expect_err("is refused");
-    assert!(matches!(lost, OfflineReadError::Folder(_)), "{lost}");
+    let lost = read(&directory_after(async |_storage| {})).expect_err("is refused");
+    assert!(matches!(lost, OfflineReadError::NodeRecord(_)), "{lost}");
 }
 
 #[test]
-fn a_node_starts_on_a_folder_after_it_was_read() {
-    let files = folder_of(async |storage| {
+fn a_node_starts_on_a_directory_after_it_was_read() {
+    let files = directory_of(async |storage| {
         append(storage, entries(1..=10, 1)).await.expect("appends");
         snapshot(storage, at(7, 1)).await.expect("is taken");
     });
@@ -157,5 +158,5 @@ fn a_node_starts_on_a_folder_after_it_was_read() {
         assert_eq!(recovered.last, Some(at(10, 1)));
         assert_eq!(read_snapshot(&storage).await, Some(chunks(at(7, 1))));
     });
-    assert!(newest_segment(&disk.folder().files()) > newest_segment(&files));
+    assert!(newest_segment(&disk.directory().files()) > newest_segment(&files));
 }

@@ -7,7 +7,7 @@ use mainstay_world::{Instant, sleep};
 
 use crate::{
     faulty_disk::FaultyDisk,
-    files::{disk_with, folder_after},
+    files::{directory_after, disk_with},
     helpers::{OURS, append, open_as, run_process, small},
 };
 
@@ -25,7 +25,7 @@ fn a_spare_segment_is_filled_slowly_unless_the_log_needs_it() {
         let disk = FaultyDisk::new(1);
         let (storage, _recovered) = open_as(&disk, OURS, options).await.expect("opens");
         sleep(Duration::from_millis(9)).await;
-        let spare = disk.folder().files().into_iter().find(|(name, _)| name.ends_with(".tmp"));
+        let spare = disk.directory().files().into_iter().find(|(name, _)| name.ends_with(".tmp"));
         assert_eq!(spare.map(|(_name, zeros)| zeros.len()), Some(5 * 64 * 1024));
 
         let began = Instant::now();
@@ -39,9 +39,9 @@ fn a_spare_segment_is_filled_slowly_unless_the_log_needs_it() {
 
 #[test]
 fn a_refused_start_leaves_an_unfinished_segment_in_place() {
-    let mut files = folder_after(async |_storage| {});
+    let mut files = directory_after(async |_storage| {});
     files.insert("log-00000000000000000009.tmp".to_owned(), vec![0; 512]);
     let (disk, another) = (disk_with(&files), Identity { cluster_id: 8, ..OURS });
     assert!(run_process(open_as(&disk, another, small())).is_err());
-    assert_eq!(disk.folder().files(), files);
+    assert_eq!(disk.directory().files(), files);
 }

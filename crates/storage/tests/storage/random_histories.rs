@@ -2,7 +2,7 @@
 //!
 //! A history consists of several lives. In each one, storage is opened, used at random and
 //! interrupted: the disk stops after a random number of calls, and the process is killed or the
-//! power fails. After the next start, the folder must contain the state after some prefix of the
+//! power fails. After the next start, the directory must contain the state after some prefix of the
 //! requests, which includes everything acknowledged. What a start reports counts as acknowledged,
 //! too.
 
@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use mainstay_storage::{DiskSpaceState, OpenError, Storage, Vote};
+use mainstay_storage::{FreeSpaceState, OpenError, Storage, Vote};
 use mainstay_world::{BugInjector, Buggify, Rng};
 use proptest::prelude::*;
 
@@ -204,20 +204,20 @@ impl History {
                         coverage.failed_starts += 1;
                         return;
                     }
-                    Err(error) => panic!("refused a folder that nothing happened to: {error:?}"),
+                    Err(error) => panic!("refused a directory that nothing happened to: {error:?}"),
                 };
                 // The check must not use up the calls that are left.
                 let (calls_left, writes_left) = {
-                    let mut folder = disk.folder();
-                    (folder.calls_left.take(), folder.log_writes_left.take())
+                    let mut directory = disk.directory();
+                    (directory.calls_left.take(), directory.log_writes_left.take())
                 };
                 let now = Arc::new(Mutex::new(check(&storage, &recovered, before).await));
                 *requests.lock().expect("no panics") = Some(Arc::clone(&now));
                 {
-                    let mut folder = disk.folder();
-                    folder.calls_left = calls_left;
-                    folder.log_writes_left = writes_left;
-                    folder.fail_sync = failing.map(str::to_owned);
+                    let mut directory = disk.directory();
+                    directory.calls_left = calls_left;
+                    directory.log_writes_left = writes_left;
+                    directory.fail_sync = failing.map(str::to_owned);
                 }
                 coverage.torn_tails += u64::from(recovered.torn_tail.is_some());
                 coverage.purged += u64::from(recovered.purged.is_some());
@@ -226,7 +226,7 @@ impl History {
                 if rng.one_in(3) {
                     storage.shutdown().await;
                 }
-                coverage.full_disks += u64::from(*storage.space().borrow() != DiskSpaceState::Ok);
+                coverage.full_disks += u64::from(*storage.space().borrow() != FreeSpaceState::Ok);
             });
             // On a full disk callers wait, as intended.
             let _ = mainstay_world::timeout(Duration::from_secs(60), async {
@@ -246,13 +246,13 @@ impl History {
 
     fn plan_faults(&mut self) {
         let rng = &mut self.rng;
-        let mut folder = self.disk.folder();
-        folder.is_slow = rng.one_in(2);
+        let mut directory = self.disk.directory();
+        directory.is_slow = rng.one_in(2);
         match rng.below(4) {
-            0 => folder.calls_left = Some(1 + rng.below(60)),
-            1 => folder.calls_left = Some(1 + rng.below(400)),
+            0 => directory.calls_left = Some(1 + rng.below(60)),
+            1 => directory.calls_left = Some(1 + rng.below(400)),
             // Stops the disk between a write and its sync.
-            2 => folder.log_writes_left = Some(2 + rng.below(30)),
+            2 => directory.log_writes_left = Some(2 + rng.below(30)),
             _ => {}
         }
         self.failing = rng.one_in(4).then(|| {
@@ -260,19 +260,19 @@ impl History {
             victims[usize::try_from(rng.below(4)).expect("is small")]
         });
         if rng.one_in(8) {
-            folder.fail_sync = self.failing.map(str::to_owned);
+            directory.fail_sync = self.failing.map(str::to_owned);
         }
-        folder.capacity = if rng.one_in(4) { (24 + rng.below(40)) * 1024 } else { u64::MAX };
+        directory.capacity = if rng.one_in(4) { (24 + rng.below(40)) * 1024 } else { u64::MAX };
     }
 
     fn die(&mut self) {
         // Start a new term: unacknowledged entries of the old term may reappear.
         self.term += 1;
-        let mut folder = self.disk.folder();
+        let mut directory = self.disk.directory();
         if self.rng.one_in(3) {
-            folder.kill_process();
+            directory.kill_process();
         } else {
-            folder.lose_power();
+            directory.lose_power();
         }
     }
 }
@@ -298,7 +298,7 @@ fn history(seed: u64, bug: Option<&'static str>) -> Coverage {
         history.live();
         history.die();
     }
-    history.disk.folder().capacity = u64::MAX;
+    history.disk.directory().capacity = u64::MAX;
     run_process(async {
         let opened = open_sabotaged(&history.disk, OURS, small(), history.buggify.clone()).await;
         let (storage, recovered) = opened.expect("the last start finds a sound disk");

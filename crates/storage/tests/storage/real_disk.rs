@@ -2,32 +2,32 @@
 
 use std::sync::Arc;
 
-use mainstay_storage::{Folder, Storage, StorageOptions, Vote};
+use mainstay_storage::{NodeRecord, Storage, StorageOptions, Vote};
 use mainstay_world::{Buggify, Disk, RealDisk};
 
 use crate::helpers::{OURS, append, at, entries, entry, read_all, read_snapshot, snapshot};
 
-fn lanes(folder: &tempfile::TempDir) -> (Arc<dyn Disk>, Arc<dyn Disk>) {
-    let lane = |name| Arc::new(RealDisk::start(folder.path(), name).expect("a thread"));
+fn lanes(directory: &tempfile::TempDir) -> (Arc<dyn Disk>, Arc<dyn Disk>) {
+    let lane = |name| Arc::new(RealDisk::start(directory.path(), name).expect("a thread"));
     (lane("log"), lane("side"))
 }
 
 #[tokio::test]
 async fn acknowledged_data_survives_a_restart() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let directory = tempfile::tempdir().expect("a directory");
     let vote = Vote { term: 4, node_id: 9, committed: true };
     {
-        let (log, side) = lanes(&folder);
-        let ours = Folder {
+        let (log, side) = lanes(&directory);
+        let ours = NodeRecord {
             node_id: OURS.node_id,
             cluster_id: OURS.cluster_id,
             epoch: OURS.epoch,
             name: "a".to_owned(),
             removed: false,
         };
-        assert_eq!(Folder::load(&log).await.expect("loads"), None);
+        assert_eq!(NodeRecord::load(&log).await.expect("loads"), None);
         ours.save(&log).await.expect("saves");
-        assert_eq!(Folder::load(&log).await.expect("loads"), Some(ours));
+        assert_eq!(NodeRecord::load(&log).await.expect("loads"), Some(ours));
         let options = StorageOptions::default();
         let (storage, recovered) =
             Storage::open(log, side, OURS, options, Buggify::none()).await.expect("opens");
@@ -40,7 +40,7 @@ async fn acknowledged_data_survives_a_restart() {
         append(&storage, vec![entry(501, 4)]).await.expect("appends");
         storage.shutdown().await;
     }
-    let (log, side) = lanes(&folder);
+    let (log, side) = lanes(&directory);
     let options = StorageOptions::default();
     let (storage, recovered) =
         Storage::open(log, side, OURS, options, Buggify::none()).await.expect("opens again");

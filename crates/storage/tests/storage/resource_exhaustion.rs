@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use mainstay_storage::{DiskSpaceState, StorageFailure, Vote};
+use mainstay_storage::{FreeSpaceState, StorageFailure, Vote};
 use mainstay_world::{Instant, sleep};
 
 use crate::{
@@ -23,7 +23,7 @@ const ENOSPC: i32 = 28;
 const VOTE: Vote = Vote { term: 2, node_id: 1, committed: false };
 
 fn refuse(disk: &FaultyDisk, errno: i32, left: usize, is_meant: fn(&Call, &str) -> bool) {
-    disk.folder().refusal = Some(InjectedError { is_meant, errno, left });
+    disk.directory().refusal = Some(InjectedError { is_meant, errno, left });
 }
 
 fn takes_descriptors(call: &Call, _name: &str) -> bool {
@@ -54,7 +54,7 @@ fn a_process_without_descriptors_holds_its_writes_until_it_has_some() {
             assert_ne!(storage.progress().synced, Some(at(100, 1)), "a segment is lacking");
             let age = storage.progress().oldest_unfinished.expect("others may lead meanwhile");
             assert!(age >= Duration::from_secs(10));
-            disk.folder().refusal = None;
+            disk.directory().refusal = None;
         };
         let (read, written, ()) = tokio::join!(reading, snapshot, relief);
         assert_eq!(read.expect("reads"), entries(1..=1, 1));
@@ -64,7 +64,7 @@ fn a_process_without_descriptors_holds_its_writes_until_it_has_some() {
         }
         assert!(storage.failure().borrow().is_none());
     });
-    disk.folder().lose_power();
+    disk.directory().lose_power();
     run_process(async {
         refuse(&disk, EMFILE, 20, takes_descriptors);
         let (storage, _recovered) = open(&disk).await.expect("opens");
@@ -103,15 +103,15 @@ fn a_write_or_sync_that_was_refused_is_repeated_in_another_file() {
                 for index in 3..=8 {
                     // The second refusal affects the new file.
                     refuse(&disk, errno, 2, is_meant);
-                    let before = disk.folder().calls.len();
+                    let before = disk.directory().calls.len();
                     append(&storage, vec![entry(index, 1)]).await.expect("appends");
-                    let written = disk.folder().written_since(before, "log-");
+                    let written = disk.directory().written_since(before, "log-");
                     let [first, second, last] = &written[..] else { panic!("{written:?}") };
                     assert!(first != second && second != last, "a refused file is left alone");
                 }
                 assert!(storage.failure().borrow().is_none());
             });
-            disk.folder().lose_power();
+            disk.directory().lose_power();
             run_process(async {
                 let (storage, _recovered) = open(&disk).await.expect("opens");
                 assert_eq!(read_all(&storage).await, entries(1..=8, 1), "errno {errno}");
@@ -134,9 +134,9 @@ fn a_vote_that_was_refused_is_saved_in_another_file() {
                 storage.save_vote(VOTE).await.expect("is durable");
                 append(&storage, entries(1..=1, 1)).await.expect("appends");
                 sleep(Duration::from_secs(3)).await;
-                assert_eq!(*storage.space().borrow(), DiskSpaceState::Ok);
+                assert_eq!(*storage.space().borrow(), FreeSpaceState::Ok);
             });
-            disk.folder().lose_power();
+            disk.directory().lose_power();
             run_process(async {
                 let (storage, recovered) = open(&disk).await.expect("opens");
                 assert_eq!(recovered.vote, Some(VOTE), "errno {errno}, {left} calls");
@@ -173,13 +173,13 @@ fn no_space_inside_a_preallocated_file_counts_as_a_full_disk_and_not_as_a_failur
         let waiting = submit(&storage, entries(3..=4, 1));
         let space = storage.space();
         sleep(Duration::from_secs(300)).await;
-        assert_eq!(*space.borrow(), DiskSpaceState::ReserveUsed);
+        assert_eq!(*space.borrow(), FreeSpaceState::ReserveUsed);
         assert_eq!(storage.progress().oldest_unfinished, None, "full is not stalled");
-        assert!(disk.folder().names().len() < 10, "{:?}", disk.folder().names());
-        disk.folder().refusal = None;
+        assert!(disk.directory().names().len() < 10, "{:?}", disk.directory().names());
+        disk.directory().refusal = None;
         waiting.await.expect("is called").expect("is durable");
         sleep(Duration::from_secs(2)).await;
-        assert_eq!(*space.borrow(), DiskSpaceState::Ok);
+        assert_eq!(*space.borrow(), FreeSpaceState::Ok);
         assert!(storage.failure().borrow().is_none());
     });
 }

@@ -13,7 +13,7 @@ use crate::{
 };
 
 fn snapshot_files(disk: &FaultyDisk) -> Vec<String> {
-    let names = disk.folder().names();
+    let names = disk.directory().names();
     names.into_iter().filter(|name| name.starts_with("snapshot-")).collect()
 }
 
@@ -29,7 +29,7 @@ fn a_snapshot_is_read_back_with_its_metadata_and_its_chunks() {
             (info.last, info.meta.as_ref()),
             (Some(at(5, 2)), &b"state at index 5 of term 2"[..])
         );
-        assert_eq!(info.bytes, disk.folder().content(&info.file_name).len() as u64);
+        assert_eq!(info.bytes, disk.directory().content(&info.file_name).len() as u64);
         assert_eq!(read_snapshot(&storage).await, Some(chunks(at(5, 2))));
         let mut empty = storage.snapshot_writer(None, Bytes::new()).await.expect("begins");
         empty.write(Bytes::new()).await.expect("writes");
@@ -68,7 +68,7 @@ fn an_abandoned_snapshot_leaves_no_file() {
         assert_eq!(snapshot_files(&disk).len(), 1);
         drop(writer);
         assert_eq!(snapshot_files(&disk), Vec::<String>::new());
-        disk.folder().fail_write = Some(("snapshot-".to_owned(), ErrorKind::StorageFull));
+        disk.directory().fail_write = Some(("snapshot-".to_owned(), ErrorKind::StorageFull));
         let error = snapshot(&storage, at(5, 1)).await.expect_err("the disk is full");
         assert_eq!(error.kind(), ErrorKind::StorageFull);
         assert_eq!((snapshot_files(&disk), storage.snapshot()), (Vec::new(), None));
@@ -84,7 +84,7 @@ fn a_snapshot_with_a_part_that_was_not_written_is_never_finished() {
         snapshot(&storage, at(5, 1)).await.expect("writes");
         let begun = storage.snapshot_writer(Some(at(9, 1)), Bytes::new()).await;
         let mut writer = begun.expect("begins");
-        disk.folder().fail_write = Some(("snapshot-".to_owned(), ErrorKind::StorageFull));
+        disk.directory().fail_write = Some(("snapshot-".to_owned(), ErrorKind::StorageFull));
         writer.write(entry(1, 1).payload).await.expect_err("the disk is full");
         writer.write(entry(2, 1).payload).await.expect_err("a part is missing");
         writer.finish().await.expect_err("a part is missing");
@@ -104,8 +104,8 @@ fn a_large_snapshot_is_synced_in_steps() {
             writer.write(Bytes::from_static(&[3; 512])).await.expect("writes");
         }
         writer.finish().await.expect("finishes");
-        let folder = disk.folder();
-        let syncs = folder.calls.iter().filter(|(call, name)| {
+        let directory = disk.directory();
+        let syncs = directory.calls.iter().filter(|(call, name)| {
             matches!(call, crate::faulty_disk::Call::SyncData(_))
                 && name.as_ref().is_some_and(|name| name.starts_with("snapshot-"))
         });
@@ -132,7 +132,7 @@ fn an_installed_snapshot_decides_where_the_log_begins() {
             assert_eq!(storage.purged(), Some(last));
             assert_eq!(read_all(&storage).await, kept);
         });
-        disk.folder().lose_power();
+        disk.directory().lose_power();
         run_process(async {
             let (storage, recovered) = open(&disk).await.expect("opens");
             assert_eq!(recovered.purged, Some(last));
@@ -158,7 +158,7 @@ fn the_log_continues_after_an_installed_snapshot() {
             assert_eq!(log, [kept, entries(next..=next + 39, 4)].concat());
             log
         });
-        disk.folder().lose_power();
+        disk.directory().lose_power();
         run_process(async {
             let (storage, _recovered) = open(&disk).await.expect("opens");
             assert_eq!(read_all(&storage).await, log);
@@ -178,10 +178,10 @@ fn a_snapshot_cut_short_at_any_call_leaves_the_old_state_or_the_new_one() {
                 storage.purge_for_snapshot(at(10, 1)).await.expect("marks");
                 storage.shutdown().await;
             });
-            disk.folder().kill_process();
+            disk.directory().kill_process();
             let is_done = run_process(async {
                 let (storage, _recovered) = open(&disk).await.expect("opens");
-                disk.folder().calls_left = Some(calls);
+                disk.directory().calls_left = Some(calls);
                 tokio::select! {
                     biased;
                     () = disk.died() => false,
@@ -191,7 +191,7 @@ fn a_snapshot_cut_short_at_any_call_leaves_the_old_state_or_the_new_one() {
                     } => true,
                 }
             });
-            disk.folder().lose_power();
+            disk.directory().lose_power();
             run_process(async {
                 let (storage, recovered) = open(&disk).await.expect("opens");
                 let covered = recovered.snapshot.and_then(|info| info.last).expect("is there");

@@ -80,9 +80,9 @@ fn one_allowed_name_suffices_and_each_kind_is_compared_with_its_own_field() {
 
 #[test]
 fn the_first_of_chain_and_authorities_to_expire_is_reported() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let directory = tempfile::tempdir().expect("a directory");
     let text = |name| std::fs::read_to_string(path(&format!("{name}.crt"))).expect("reads");
-    let chain = folder.path().join("chain.crt");
+    let chain = directory.path().join("chain.crt");
     std::fs::write(&chain, text("by-of-a-day") + &text("ca-of-a-day")).expect("written");
     for (certificate, authorities) in
         [(chain, None), (path("good.crt"), Some(path("ca-of-a-day.crt")))]
@@ -96,8 +96,8 @@ fn the_first_of_chain_and_authorities_to_expire_is_reported() {
 
 #[test]
 fn own_files_that_are_not_supported_get_their_cause_and_a_command() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let key = folder.path().join("key");
+    let directory = tempfile::tempdir().expect("a directory");
+    let key = directory.path().join("key");
     let pem = |head| {
         format!("-----BEGIN EC PRIVATE KEY-----\n{head}AAAA\n-----END EC PRIVATE KEY-----\n")
     };

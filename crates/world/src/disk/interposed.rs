@@ -179,8 +179,9 @@ mod tests {
 
     #[tokio::test]
     async fn calls_pass_fail_or_wait_as_the_interposer_decides() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let disk: Arc<dyn Disk> = Arc::new(RealDisk::start(folder.path(), "disk").expect("starts"));
+        let directory = tempfile::tempdir().expect("a directory");
+        let disk: Arc<dyn Disk> =
+            Arc::new(RealDisk::start(directory.path(), "disk").expect("starts"));
         let (go_on, waiting) = watch::channel(false);
         let disk = InterposedDisk::new(disk, FullAndSlow(waiting));
         let file = disk.create("a").await.expect("creates");

@@ -1,7 +1,7 @@
 //! A read-only disk, to inspect the data of a stopped node.
 //!
 //! No call can create, change, rename or remove a file. So the data, which may be the only copy
-//! left, is safe, and the folder may be on a file system that is mounted read-only. Syncs do
+//! left, is safe, and the directory may be on a file system that is mounted read-only. Syncs do
 //! nothing and succeed. The number of bytes read is reported, for a progress bar.
 
 use std::{io, path::Path, sync::Arc};
@@ -13,20 +13,20 @@ use crate::disk::{Disk, DiskFuture, FileId, real::RealDisk};
 /// Called with the number of bytes of each read.
 pub type OnRead = Arc<dyn Fn(u64) + Send + Sync>;
 
-/// A folder of the file system, read-only.
+/// A directory of the file system, read-only.
 pub struct ReadOnlyDisk {
     disk: RealDisk,
     on_read: OnRead,
 }
 
 impl ReadOnlyDisk {
-    /// Starts the thread for `folder`, which must exist. `on_read` is called with the length of
+    /// Starts the thread for `directory`, which must exist. `on_read` is called with the length of
     /// each read.
     ///
     /// # Errors
     /// If the thread cannot be started.
-    pub fn start(folder: &Path, thread_name: &'static str, on_read: OnRead) -> io::Result<Self> {
-        Ok(Self { disk: RealDisk::start_reading(folder, thread_name)?, on_read })
+    pub fn start(directory: &Path, thread_name: &'static str, on_read: OnRead) -> io::Result<Self> {
+        Ok(Self { disk: RealDisk::start_reading(directory, thread_name)?, on_read })
     }
 }
 
@@ -37,7 +37,7 @@ impl std::fmt::Debug for ReadOnlyDisk {
 }
 
 fn refused<T: Send + 'static>() -> DiskFuture<T> {
-    let text = "the folder is open for reading only";
+    let text = "the directory is open for reading only";
     Box::pin(async move { Err(io::Error::new(io::ErrorKind::ReadOnlyFilesystem, text)) })
 }
 
@@ -107,15 +107,15 @@ mod tests {
     use std::sync::atomic::{AtomicU64, Ordering};
 
     #[tokio::test]
-    async fn nothing_in_the_folder_can_be_changed() {
-        let folder = tempfile::tempdir().expect("a folder");
-        std::fs::write(folder.path().join("file"), b"what it holds").expect("is written");
+    async fn nothing_in_the_directory_can_be_changed() {
+        let directory = tempfile::tempdir().expect("a directory");
+        std::fs::write(directory.path().join("file"), b"what it holds").expect("is written");
         let read = Arc::new(AtomicU64::new(0));
         let counter = Arc::clone(&read);
         let on_read: OnRead = Arc::new(move |bytes| {
             counter.fetch_add(bytes, Ordering::Relaxed);
         });
-        let disk = ReadOnlyDisk::start(folder.path(), "test", on_read).expect("a thread");
+        let disk = ReadOnlyDisk::start(directory.path(), "test", on_read).expect("a thread");
         let file = disk.open("file").await.expect("opens");
         assert_eq!(disk.read_at(file, 8, 100).await.expect("reads"), "holds");
         assert_eq!(read.load(Ordering::Relaxed), 5);
@@ -126,7 +126,7 @@ mod tests {
         assert!(disk.remove("file").await.is_err());
         disk.sync_data(file).await.expect("nothing to do");
         assert_eq!(disk.list().await.expect("lists"), ["file"]);
-        let content = std::fs::read(folder.path().join("file")).expect("reads");
+        let content = std::fs::read(directory.path().join("file")).expect("reads");
         assert_eq!(content, b"what it holds");
     }
 }

@@ -1,4 +1,4 @@
-//! The production disk: a folder of the file system, accessed by one dedicated thread.
+//! The production disk: a directory of the file system, accessed by one dedicated thread.
 //!
 //! Calls never block the async runtime: each one becomes a job in the thread's queue, and its
 //! result is returned through a oneshot channel. A single thread executes the calls in order, as
@@ -38,7 +38,8 @@ type Job = Box<dyn FnOnce(&mut DiskThread) + Send>;
 /// The state of the thread.
 struct DiskThread {
     path: PathBuf,
-    /// The folder itself, opened at start, so that syncing it never fails for lack of a descriptor.
+    /// The directory itself, opened at start, so that syncing it never fails for lack of a
+    /// descriptor.
     directory: File,
     files: BTreeMap<FileId, File>,
     next_file: u64,
@@ -46,42 +47,42 @@ struct DiskThread {
     is_read_only: bool,
 }
 
-/// A folder of the file system.
+/// A directory of the file system.
 #[derive(Debug)]
 pub struct RealDisk {
     jobs: mpsc::Sender<Job>,
 }
 
 impl RealDisk {
-    /// Starts the thread for `folder`, which must exist.
+    /// Starts the thread for `directory`, which must exist.
     ///
     /// # Errors
-    /// If the folder cannot be opened or the thread cannot be started.
-    pub fn start(folder: &Path, thread_name: &'static str) -> io::Result<Self> {
-        Self::start_thread(folder, thread_name, false)
+    /// If the directory cannot be opened or the thread cannot be started.
+    pub fn start(directory: &Path, thread_name: &'static str) -> io::Result<Self> {
+        Self::start_thread(directory, thread_name, false)
     }
 
     /// As [`Self::start`], but opens files read-only; see [`crate::ReadOnlyDisk`].
-    pub(crate) fn start_reading(folder: &Path, thread_name: &'static str) -> io::Result<Self> {
-        Self::start_thread(folder, thread_name, true)
+    pub(crate) fn start_reading(directory: &Path, thread_name: &'static str) -> io::Result<Self> {
+        Self::start_thread(directory, thread_name, true)
     }
 
     fn start_thread(
-        folder: &Path,
+        directory: &Path,
         thread_name: &'static str,
         is_read_only: bool,
     ) -> io::Result<Self> {
         let (jobs, queue) = mpsc::channel::<Job>();
-        let mut folder = DiskThread {
-            path: folder.to_path_buf(),
-            directory: File::open(folder)?,
+        let mut directory = DiskThread {
+            path: directory.to_path_buf(),
+            directory: File::open(directory)?,
             files: BTreeMap::new(),
             next_file: 0,
             is_read_only,
         };
         crate::spawn_critical_thread(thread_name, move || {
             while let Ok(job) = queue.recv() {
-                job(&mut folder);
+                job(&mut directory);
             }
         })?;
         Ok(Self { jobs })
@@ -92,9 +93,9 @@ impl RealDisk {
         work: impl FnOnce(&mut DiskThread) -> io::Result<T> + Send + 'static,
     ) -> DiskFuture<T> {
         let (sender, outcome) = oneshot::channel();
-        let job: Job = Box::new(move |folder| {
+        let job: Job = Box::new(move |directory| {
             // The caller may have stopped waiting; the call is executed anyway.
-            let _ = sender.send(work(folder));
+            let _ = sender.send(work(directory));
         });
         let sent = self.jobs.send(job);
         Box::pin(async move {
@@ -108,43 +109,43 @@ impl RealDisk {
 impl Disk for RealDisk {
     fn create(&self, name: &str) -> DiskFuture<FileId> {
         let name = name.to_owned();
-        self.submit(move |folder| {
+        self.submit(move |directory| {
             let mut options = OpenOptions::new();
             options.read(true).write(true).create_new(true).mode(FILE_MODE);
-            folder.open(&name, &options)
+            directory.open(&name, &options)
         })
     }
 
     fn open(&self, name: &str) -> DiskFuture<FileId> {
         let name = name.to_owned();
-        self.submit(move |folder| {
-            let writes = !folder.is_read_only;
-            folder.open(&name, OpenOptions::new().read(true).write(writes))
+        self.submit(move |directory| {
+            let writes = !directory.is_read_only;
+            directory.open(&name, OpenOptions::new().read(true).write(writes))
         })
     }
 
     fn close(&self, file: FileId) -> DiskFuture<()> {
-        self.submit(move |folder| {
-            folder.files.remove(&file);
+        self.submit(move |directory| {
+            directory.files.remove(&file);
             Ok(())
         })
     }
 
     fn write_at(&self, file: FileId, offset: u64, data: Bytes) -> DiskFuture<()> {
-        self.submit(move |folder| folder.file(file)?.write_all_at(&data, offset))
+        self.submit(move |directory| directory.file(file)?.write_all_at(&data, offset))
     }
 
     fn read_at(&self, file: FileId, offset: u64, len: usize) -> DiskFuture<Bytes> {
-        self.submit(move |folder| read_up_to(folder.file(file)?, offset, len))
+        self.submit(move |directory| read_up_to(directory.file(file)?, offset, len))
     }
 
     fn length(&self, file: FileId) -> DiskFuture<u64> {
-        self.submit(move |folder| Ok(folder.file(file)?.metadata()?.len()))
+        self.submit(move |directory| Ok(directory.file(file)?.metadata()?.len()))
     }
 
     fn allocate(&self, file: FileId, len: u64) -> DiskFuture<()> {
-        self.submit(move |folder| {
-            let file = folder.file(file)?;
+        self.submit(move |directory| {
+            let file = directory.file(file)?;
             let begun = file.metadata()?.len();
             let filled = fill_past_the_cache(file, begun, len)?;
             fill(file, filled, len)
@@ -152,27 +153,29 @@ impl Disk for RealDisk {
     }
 
     fn sync_data(&self, file: FileId) -> DiskFuture<()> {
-        self.submit(move |folder| sync_data(folder.file(file)?))
+        self.submit(move |directory| sync_data(directory.file(file)?))
     }
 
     fn sync_directory(&self) -> DiskFuture<()> {
-        self.submit(|folder| folder.directory.sync_all())
+        self.submit(|directory| directory.directory.sync_all())
     }
 
     fn rename(&self, from: &str, to: &str) -> DiskFuture<()> {
         let (from, to) = (from.to_owned(), to.to_owned());
-        self.submit(move |folder| std::fs::rename(folder.path.join(from), folder.path.join(to)))
+        self.submit(move |directory| {
+            std::fs::rename(directory.path.join(from), directory.path.join(to))
+        })
     }
 
     fn remove(&self, name: &str) -> DiskFuture<()> {
         let name = name.to_owned();
-        self.submit(move |folder| std::fs::remove_file(folder.path.join(name)))
+        self.submit(move |directory| std::fs::remove_file(directory.path.join(name)))
     }
 
     fn list(&self) -> DiskFuture<Vec<String>> {
-        self.submit(|folder| {
+        self.submit(|directory| {
             let mut names = Vec::new();
-            for entry in std::fs::read_dir(&folder.path)? {
+            for entry in std::fs::read_dir(&directory.path)? {
                 let entry = entry?;
                 if entry.file_type()?.is_file() {
                     names.push(entry.file_name().to_string_lossy().into_owned());
@@ -184,7 +187,7 @@ impl Disk for RealDisk {
     }
 
     fn free_bytes(&self) -> DiskFuture<u64> {
-        self.submit(|folder| free_bytes(&folder.path))
+        self.submit(|directory| free_bytes(&directory.path))
     }
 }
 
@@ -289,23 +292,23 @@ mod tests {
     use super::*;
 
     fn disk() -> (tempfile::TempDir, RealDisk) {
-        let folder = tempfile::tempdir().expect("a folder");
-        let disk = RealDisk::start(folder.path(), "disk").expect("a thread");
-        (folder, disk)
+        let directory = tempfile::tempdir().expect("a directory");
+        let disk = RealDisk::start(directory.path(), "disk").expect("a thread");
+        (directory, disk)
     }
 
     #[tokio::test]
     async fn files_are_for_their_owner_only() {
         use std::os::unix::fs::PermissionsExt;
-        let (folder, disk) = disk();
+        let (directory, disk) = disk();
         disk.create("a").await.expect("creates");
-        let mode = std::fs::metadata(folder.path().join("a")).expect("is there").permissions();
+        let mode = std::fs::metadata(directory.path().join("a")).expect("is there").permissions();
         assert_eq!(mode.mode() & 0o077, 0, "{mode:?}");
     }
 
     #[tokio::test]
     async fn written_data_is_read_back_and_reads_stop_at_the_end() {
-        let (_folder, disk) = disk();
+        let (_directory, disk) = disk();
         let file = disk.create("a").await.expect("creates");
         disk.write_at(file, 3, Bytes::from_static(b"abc")).await.expect("writes");
         assert_eq!(disk.read_at(file, 2, 100).await.expect("reads"), &b"\0abc"[..]);
@@ -314,7 +317,7 @@ mod tests {
 
     #[tokio::test]
     async fn calls_are_executed_in_the_order_they_are_made_even_if_nobody_waits() {
-        let (_folder, disk) = disk();
+        let (_directory, disk) = disk();
         let file = disk.create("a").await.expect("creates");
         drop(disk.write_at(file, 0, Bytes::from_static(b"first")));
         drop(disk.write_at(file, 0, Bytes::from_static(b"second")));
@@ -323,7 +326,7 @@ mod tests {
 
     #[tokio::test]
     async fn names_are_listed_in_order_and_an_existing_name_is_not_created_again() {
-        let (_folder, disk) = disk();
+        let (_directory, disk) = disk();
         for name in ["b", "a"] {
             disk.create(name).await.expect("creates");
         }
@@ -338,7 +341,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_allocated_file_is_zeros_of_the_wanted_length() {
-        let (_folder, disk) = disk();
+        let (_directory, disk) = disk();
         let file = disk.create("a").await.expect("creates");
         let len = ZEROS.0.len() as u64 + 5;
         disk.allocate(file, len).await.expect("allocates");

@@ -1,14 +1,15 @@
-//! An object store in a local folder, or in one that is mounted from elsewhere.
+//! An object store in a local directory, or in one that is mounted from elsewhere.
 //!
 //! An object is written under a temporary name, synced, and linked to its own name, which fails if
 //! that name is taken. So an object is complete as soon as it has a name, and is never overwritten,
-//! also when several machines share the folder over NFS.
+//! also when several machines share the directory over NFS.
 //!
-//! A listing descends only into the folders that can hold names after the wanted one, so its cost
-//! depends on the page, not on the size of the archive.
+//! A listing descends only into the directories that can hold names after the wanted one, so its
+//! cost depends on the page, not on the size of the archive.
 //!
-//! A mount point without its file system looks like an empty folder, so calls fail while the folder
-//! is empty and on another device than before. New files and folders are for their owner only.
+//! A mount point without its file system looks like an empty directory, so calls fail while the
+//! directory is empty and on another device than before. New files and directories are for their
+//! owner only.
 
 use std::{
     fs::{self, DirBuilder, DirEntry, File},
@@ -22,7 +23,7 @@ use bytes::Bytes;
 
 use crate::{
     BoxFuture,
-    disk::data_dir_lock::{FILE_MODE, FOLDER_MODE},
+    disk::data_dir_lock::{DIRECTORY_MODE, FILE_MODE},
     error_class::{ErrorClass, is_file_server_outage},
     object_store::{OBJECT_PAGE_MAX, ObjectEntry, ObjectError, ObjectErrorKind, ObjectStore},
     scope::random_u64,
@@ -31,45 +32,45 @@ use crate::{
 /// Temporary files begin with this, and objects never do.
 const TEMPORARY_PREFIX: &str = ".";
 
-/// The folder at the top of a file system that only root can read.
+/// The directory at the top of a file system that only root can read.
 const LOST_AND_FOUND: &str = "lost+found";
 
-/// How often a file is created again because its folder was removed concurrently.
+/// How often a file is created again because its directory was removed concurrently.
 const ATTEMPTS_MAX: usize = 3;
 
-/// Objects as files below a folder.
+/// Objects as files below a directory.
 #[derive(Debug, Clone)]
 pub struct FileSystemObjectStore {
-    folder: Arc<Path>,
+    directory: Arc<Path>,
     place: Arc<str>,
     mount: Arc<MountGuard>,
 }
 
-/// The device on which the folder was last seen with content.
+/// The device on which the directory was last seen with content.
 #[derive(Debug, Default)]
 struct MountGuard(Mutex<Option<u64>>);
 
 impl MountGuard {
-    /// Fails if the file system that held `folder` is no longer mounted. One that is mounted again
-    /// may have a new device number, and is recognised by its content.
-    fn check(&self, folder: &Path) -> Result<(), ObjectError> {
+    /// Fails if the file system that held `directory` is no longer mounted. One that is mounted
+    /// again may have a new device number, and is recognised by its content.
+    fn check(&self, directory: &Path) -> Result<(), ObjectError> {
         let seen = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut around = folder.ancestors().map(fs::metadata);
+        let mut around = directory.ancestors().map(fs::metadata);
         let nearest =
             around.find(|found| !found.as_ref().is_err_and(|it| it.kind() == ErrorKind::NotFound));
         let Some(nearest) = nearest else { return Ok(()) };
-        let device = nearest.map_err(|error| failure("read", folder, &error))?.dev();
+        let device = nearest.map_err(|error| failure("read", directory, &error))?.dev();
         let before = *seen();
         if before == Some(device) {
             return Ok(());
         }
-        if fs::read_dir(folder).is_ok_and(|mut entries| entries.next().is_some()) {
+        if fs::read_dir(directory).is_ok_and(|mut entries| entries.next().is_some()) {
             *seen() = Some(device);
         } else if before.is_some() {
             let why = format!(
                 "{} is empty and on another file system than before: mount that again, or restart \
                  the node to use this one",
-                folder.display()
+                directory.display()
             );
             return Err(ObjectError::new(ObjectErrorKind::Temporary, why));
         }
@@ -78,11 +79,11 @@ impl MountGuard {
 }
 
 impl FileSystemObjectStore {
-    /// Objects below `folder`, which is created with the first of them.
+    /// Objects below `directory`, which is created with the first of them.
     #[must_use]
-    pub fn new(folder: &Path) -> Self {
-        let place = format!("file://{}", folder.display()).into();
-        Self { folder: folder.into(), place, mount: Arc::default() }
+    pub fn new(directory: &Path) -> Self {
+        let place = format!("file://{}", directory.display()).into();
+        Self { directory: directory.into(), place, mount: Arc::default() }
     }
 
     /// Runs `work` on a thread that may block.
@@ -90,10 +91,10 @@ impl FileSystemObjectStore {
         &'a self,
         work: impl FnOnce(&Path) -> Result<T, ObjectError> + Send + 'static,
     ) -> BoxFuture<'a, Result<T, ObjectError>> {
-        let (folder, mount) = (Arc::clone(&self.folder), Arc::clone(&self.mount));
+        let (directory, mount) = (Arc::clone(&self.directory), Arc::clone(&self.mount));
         let working = tokio::task::spawn_blocking(move || {
-            mount.check(&folder)?;
-            work(&folder)
+            mount.check(&directory)?;
+            work(&directory)
         });
         Box::pin(async move {
             working.await.unwrap_or_else(|_stopped| {
@@ -110,7 +111,7 @@ impl ObjectStore for FileSystemObjectStore {
 
     fn create<'a>(&'a self, name: &'a str, bytes: Bytes) -> BoxFuture<'a, Result<(), ObjectError>> {
         let (name, number) = (name.to_owned(), random_u64());
-        self.blocking(move |folder| create(&folder.join(name), number, &bytes))
+        self.blocking(move |directory| create(&directory.join(name), number, &bytes))
     }
 
     fn get<'a>(
@@ -119,8 +120,8 @@ impl ObjectStore for FileSystemObjectStore {
         bytes_max: usize,
     ) -> BoxFuture<'a, Result<Bytes, ObjectError>> {
         let name = name.to_owned();
-        self.blocking(move |folder| {
-            let path = folder.join(name);
+        self.blocking(move |directory| {
+            let path = directory.join(name);
             let failed = |error| failure("read", &path, &error);
             let len = fs::metadata(&path).map_err(failed)?.len();
             if len > bytes_max as u64 {
@@ -137,26 +138,26 @@ impl ObjectStore for FileSystemObjectStore {
         after: &'a str,
     ) -> BoxFuture<'a, Result<Vec<ObjectEntry>, ObjectError>> {
         let (prefix, after) = (prefix.to_owned(), after.to_owned());
-        self.blocking(move |folder| {
+        self.blocking(move |directory| {
             let mut found = Vec::new();
-            let walk = SortedListing { folder, after: &after };
+            let walk = SortedListing { directory, after: &after };
             walk.collect(&prefix, &mut found)
-                .map_err(|error| failure("list", &folder.join(&prefix), &error))?;
+                .map_err(|error| failure("list", &directory.join(&prefix), &error))?;
             Ok(found)
         })
     }
 
     fn delete<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<(), ObjectError>> {
         let name = name.to_owned();
-        self.blocking(move |folder| {
-            let path = folder.join(name);
+        self.blocking(move |directory| {
+            let path = directory.join(name);
             match fs::remove_file(&path) {
                 Ok(()) => {}
                 Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
                 Err(error) => return Err(failure("delete", &path, &error)),
             }
-            // Succeeds for the last object of a folder only.
-            if let Some(parent) = path.parent().filter(|parent| *parent != folder) {
+            // Succeeds for the last object of a directory only.
+            if let Some(parent) = path.parent().filter(|parent| *parent != directory) {
                 let _ = fs::remove_dir(parent);
             }
             Ok(())
@@ -174,10 +175,10 @@ fn create(path: &Path, number: u64, bytes: &[u8]) -> Result<(), ObjectError> {
     let mut attempts = 0;
     loop {
         attempts += 1;
-        let made = make_folder(parent).and_then(|()| write(&temporary, bytes));
+        let made = make_directory(parent).and_then(|()| write(&temporary, bytes));
         match made {
             Ok(()) => break,
-            // A concurrent deletion removed the folder together with its last object.
+            // A concurrent deletion removed the directory together with its last object.
             Err(error) if error.kind() == ErrorKind::NotFound && attempts < ATTEMPTS_MAX => {}
             Err(error) => {
                 let _ = fs::remove_file(&temporary);
@@ -189,7 +190,7 @@ fn create(path: &Path, number: u64, bytes: &[u8]) -> Result<(), ObjectError> {
     // A temporary file that is left behind is never listed.
     let _ = fs::remove_file(&temporary);
     linked.map_err(|error| failure_of_link(path, &error))?;
-    sync_folder(parent).map_err(|error| {
+    sync_directory(parent).map_err(|error| {
         let why = format!("{} may not be durable: {error}", path.display());
         ObjectError::new(ObjectErrorKind::OutcomeUnknown, why)
     })
@@ -201,36 +202,36 @@ fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
     file.sync_all()
 }
 
-/// Creates a folder and those above it, durably.
-fn make_folder(folder: &Path) -> io::Result<()> {
-    if folder.is_dir() {
+/// Creates a directory and those above it, durably.
+fn make_directory(directory: &Path) -> io::Result<()> {
+    if directory.is_dir() {
         return Ok(());
     }
-    let above = folder.parent().filter(|above| !above.as_os_str().is_empty());
+    let above = directory.parent().filter(|above| !above.as_os_str().is_empty());
     if let Some(above) = above {
-        make_folder(above)?;
+        make_directory(above)?;
     }
-    match DirBuilder::new().mode(FOLDER_MODE).create(folder) {
+    match DirBuilder::new().mode(DIRECTORY_MODE).create(directory) {
         Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error),
-        _made => sync_folder(above.unwrap_or_else(|| Path::new("."))),
+        _made => sync_directory(above.unwrap_or_else(|| Path::new("."))),
     }
 }
 
-fn sync_folder(folder: &Path) -> io::Result<()> {
-    File::open(folder)?.sync_all()
+fn sync_directory(directory: &Path) -> io::Result<()> {
+    File::open(directory)?.sync_all()
 }
 
 /// A listing in the order of whole names.
 struct SortedListing<'a> {
-    folder: &'a Path,
+    directory: &'a Path,
     after: &'a str,
 }
 
 impl SortedListing<'_> {
-    /// Adds the objects whose names begin with `prefix`, the name of a folder.
+    /// Adds the objects whose names begin with `prefix`, the name of a directory.
     fn collect(&self, prefix: &str, found: &mut Vec<ObjectEntry>) -> io::Result<()> {
         let mut names = Vec::new();
-        match fs::read_dir(self.folder.join(prefix)) {
+        match fs::read_dir(self.directory.join(prefix)) {
             Ok(entries) => {
                 for entry in entries {
                     names.extend(self.name_of(prefix, &entry?)?);
@@ -248,7 +249,7 @@ impl SortedListing<'_> {
                 self.collect(&name, found)?;
                 continue;
             }
-            match fs::metadata(self.folder.join(&name)) {
+            match fs::metadata(self.directory.join(&name)) {
                 Ok(metadata) => found.push(ObjectEntry { name, bytes: metadata.len() }),
                 Err(error) if error.kind() == ErrorKind::NotFound => {}
                 Err(error) => return Err(error),
@@ -257,7 +258,7 @@ impl SortedListing<'_> {
         Ok(())
     }
 
-    /// The name of a file, or of a folder with a trailing `/`, unless all its objects sort before
+    /// The name of a file, or of a directory with a trailing `/`, unless all its objects sort before
     /// the wanted names.
     fn name_of(&self, prefix: &str, entry: &DirEntry) -> io::Result<Option<String>> {
         let own = entry.file_name();
@@ -265,10 +266,10 @@ impl SortedListing<'_> {
         let Some(own) = own.to_str().filter(is_listed) else {
             return Ok(None);
         };
-        let is_folder = entry.file_type()?.is_dir();
-        let name = format!("{prefix}{own}{}", if is_folder { "/" } else { "" });
+        let is_directory = entry.file_type()?.is_dir();
+        let name = format!("{prefix}{own}{}", if is_directory { "/" } else { "" });
         let is_wanted =
-            name.as_str() > self.after || is_folder && self.after.starts_with(name.as_str());
+            name.as_str() > self.after || is_directory && self.after.starts_with(name.as_str());
         Ok(is_wanted.then_some(name))
     }
 }
@@ -323,10 +324,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_folder_and_memory_list_the_same_names_in_the_same_order() {
-        let folder = tempfile::tempdir().expect("a folder");
+    async fn a_directory_and_memory_list_the_same_names_in_the_same_order() {
+        let directory = tempfile::tempdir().expect("a directory");
         let (memory, files) =
-            (MemoryObjectStore::default(), FileSystemObjectStore::new(folder.path()));
+            (MemoryObjectStore::default(), FileSystemObjectStore::new(directory.path()));
         assert_eq!(names(&files, "", "").await, [""; 0], "nothing is there yet");
         fill(&memory).await;
         fill(&files).await;
@@ -341,8 +342,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn objects_and_their_folders_are_for_their_owner_only() {
-        let root = tempfile::tempdir().expect("a folder");
+    async fn objects_and_their_directories_are_for_their_owner_only() {
+        let root = tempfile::tempdir().expect("a directory");
         fill(&FileSystemObjectStore::new(&root.path().join("new"))).await;
         let mode = |name| fs::metadata(root.path().join(name)).expect("is there").mode() & 0o777;
         assert_eq!(
@@ -352,8 +353,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_folder_that_a_file_system_keeps_for_root_is_not_entered() {
-        let root = tempfile::tempdir().expect("a folder");
+    async fn the_directory_that_a_file_system_keeps_for_root_is_not_entered() {
+        let root = tempfile::tempdir().expect("a directory");
         let store = FileSystemObjectStore::new(root.path());
         store.create("lost+found/1", Bytes::from_static(b"1")).await.expect("it is new");
         assert_eq!(names(&store, "", "").await, [""; 0]);
@@ -361,23 +362,23 @@ mod tests {
 
     #[tokio::test]
     async fn nothing_is_written_to_a_mount_point_whose_file_system_is_gone() {
-        let root = tempfile::tempdir().expect("a folder");
-        let folder = root.path().join("archive");
-        let store = FileSystemObjectStore::new(&folder);
+        let root = tempfile::tempdir().expect("a directory");
+        let directory = root.path().join("archive");
+        let store = FileSystemObjectStore::new(&directory);
         let change_device = || *store.mount.0.lock().unwrap().as_mut().expect("was seen") ^= 1;
         let create = || store.create("a", Bytes::from_static(b"1"));
         fill(&store).await;
         change_device();
         assert_eq!(names(&store, "c/", "").await, ["c/1"], "mounted again, with its content");
-        fs::remove_dir_all(&folder).expect("is removed");
-        create().await.expect("an emptied folder on the same device is filled again");
+        fs::remove_dir_all(&directory).expect("is removed");
+        create().await.expect("an emptied directory on the same device is filled again");
 
-        fs::remove_dir_all(&folder).expect("is removed");
+        fs::remove_dir_all(&directory).expect("is removed");
         change_device();
         let error = create().await.expect_err("it is not mounted");
         assert!(error.is_retryable() && error.why.contains("mount that again"), "{error}");
         store.list("", "").await.expect_err("it does not count as empty");
-        assert!(!folder.exists());
+        assert!(!directory.exists());
     }
 
     #[test]
@@ -394,15 +395,15 @@ mod tests {
 
     #[tokio::test]
     async fn an_object_is_created_once_and_read_as_it_was_written() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let store = FileSystemObjectStore::new(&folder.path().join("new"));
+        let directory = tempfile::tempdir().expect("a directory");
+        let store = FileSystemObjectStore::new(&directory.path().join("new"));
         store.create("a/b", Bytes::from_static(b"one")).await.expect("it is new");
         let again = store.create("a/b", Bytes::from_static(b"two")).await.expect_err("it is not");
         assert_eq!(again.kind, ObjectErrorKind::AlreadyExists);
         assert_eq!(store.get("a/b", 3).await.expect("it is there"), "one");
         let large = store.get("a/b", 2).await.expect_err("it is larger");
         assert_eq!(large.kind, ObjectErrorKind::Refused);
-        let left = fs::read_dir(folder.path().join("new/a")).expect("a folder").count();
+        let left = fs::read_dir(directory.path().join("new/a")).expect("a directory").count();
         assert_eq!(left, 1, "no temporary file is left");
         store.delete("a/b").await.expect("it goes");
         store.delete("a/b").await.expect("there is nothing to delete");

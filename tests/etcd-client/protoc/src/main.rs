@@ -12,7 +12,7 @@ struct Call {
     imports: bool,
     source_info: bool,
     output: Option<PathBuf>,
-    folders: Vec<PathBuf>,
+    directories: Vec<PathBuf>,
     files: Vec<PathBuf>,
 }
 
@@ -35,7 +35,7 @@ fn call(mut args: impl Iterator<Item = OsString>) -> Result<Call, Box<dyn Error>
             "--include_imports" => call.imports = true,
             "--include_source_info" => call.source_info = true,
             "-o" => call.output = Some(args.next().ok_or("-o wants a file")?.into()),
-            "-I" => call.folders.push(args.next().ok_or("-I wants a folder")?.into()),
+            "-I" => call.directories.push(args.next().ok_or("-I wants a directory")?.into()),
             flag if flag.starts_with('-') => return Err(format!("{flag} is not known").into()),
             _file => call.files.push(word.into()),
         }
@@ -45,7 +45,7 @@ fn call(mut args: impl Iterator<Item = OsString>) -> Result<Call, Box<dyn Error>
 
 fn compile(call: &Call) -> Result<(), Box<dyn Error>> {
     let output = call.output.as_ref().ok_or("descriptors are all that is made; -o is missing")?;
-    let mut compiler = protox::Compiler::new(&call.folders)?;
+    let mut compiler = protox::Compiler::new(&call.directories)?;
     compiler.include_imports(call.imports).include_source_info(call.source_info);
     compiler.open_files(&call.files)?;
     fs::write(output, compiler.encode_file_descriptor_set())?;

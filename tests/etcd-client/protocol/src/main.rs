@@ -32,26 +32,26 @@ fn main() -> ExitCode {
     }
 }
 
-/// The folder of the crate `etcd-protocol`.
+/// The directory of the crate `etcd-protocol`.
 fn protocol() -> &'static Path {
     Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../../crates/etcd-protocol"))
 }
 
-/// Writes the descriptors and a module for each package into `folder`.
-fn generate(folder: &Path) -> Result<(), Box<dyn Error>> {
-    fs::create_dir_all(folder)?;
+/// Writes the descriptors and a module for each package into `directory`.
+fn generate(directory: &Path) -> Result<(), Box<dyn Error>> {
+    fs::create_dir_all(directory)?;
     let mut compiler = protox::Compiler::new([protocol().join("proto")])?;
     compiler.include_imports(true).open_files(FILES)?;
-    fs::write(folder.join("descriptors.bin"), compiler.encode_file_descriptor_set())?;
+    fs::write(directory.join("descriptors.bin"), compiler.encode_file_descriptor_set())?;
     // Only the Rust code needs the comments, not the descriptors.
     compiler.include_source_info(true);
     tonic_prost_build::configure()
         .build_transport(false)
         .build_server(false)
         .bytes(".")
-        .out_dir(folder)
+        .out_dir(directory)
         .compile_fds(compiler.file_descriptor_set())?;
-    for entry in fs::read_dir(folder)? {
+    for entry in fs::read_dir(directory)? {
         let path = entry?.path();
         if path.extension().is_some_and(|extension| extension == "rs") {
             let code = fs::read_to_string(&path)?;
@@ -69,11 +69,11 @@ mod tests {
 
     use super::*;
 
-    fn files(folder: &Path) -> BTreeMap<String, Vec<u8>> {
-        let entries = fs::read_dir(folder).expect("the folder can be read");
+    fn files(directory: &Path) -> BTreeMap<String, Vec<u8>> {
+        let entries = fs::read_dir(directory).expect("the directory can be read");
         entries
             .map(|entry| {
-                let entry = entry.expect("the folder can be listed");
+                let entry = entry.expect("the directory can be listed");
                 let name = entry.file_name().into_string().expect("a name is text");
                 (name, fs::read(entry.path()).expect("a file can be read"))
             })
@@ -82,9 +82,9 @@ mod tests {
 
     #[test]
     fn the_committed_code_matches_the_protocol_files() {
-        let folder = tempfile::tempdir().expect("a temporary folder");
-        generate(folder.path()).expect("the protocol files compile");
-        let (wanted, found) = (files(folder.path()), files(&protocol().join("src/generated")));
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        generate(directory.path()).expect("the protocol files compile");
+        let (wanted, found) = (files(directory.path()), files(&protocol().join("src/generated")));
         assert_eq!(
             wanted.keys().collect::<Vec<_>>(),
             found.keys().collect::<Vec<_>>(),

@@ -11,7 +11,7 @@ use crate::{
 };
 
 async fn ask(client: &Client, method: &str, path: &str) -> Value {
-    client.request(method, path).answer().await.json()
+    client.request(method, path).response().await.json()
 }
 
 #[tokio::test]
@@ -37,7 +37,7 @@ async fn leader_and_follower_check_a_transfer_in_a_dry_run() {
         for at in [leader, follower] {
             until(wanted, async || {
                 let path = "/v1/cluster/leader?dry_run=true";
-                let said = cluster[at].client().post(path, &json!({"to": name})).answer().await;
+                let said = cluster[at].client().post(path, &json!({"to": name})).response().await;
                 if said.json()[field] == wanted { Ok(()) } else { Err(said.text()) }
             })
             .await;
@@ -51,13 +51,14 @@ async fn leader_and_follower_check_a_transfer_in_a_dry_run() {
 
 #[tokio::test]
 async fn dry_runs_leave_the_archive_its_breaker_and_the_drills_alone() {
-    let mut cluster = archived(1, |folder| format!("file://{}/archive", folder.display())).await;
+    let mut cluster =
+        archived(1, |directory| format!("file://{}/archive", directory.display())).await;
     cluster.start_all();
     cluster.serves().await;
     wait_until_archived(&cluster).await;
     let client = cluster[0].client();
-    client.post("/v1/backup/base", &json!({})).answer().await.expect_status(200);
-    let revision = client.put("later", "1").answer().await.revision().to_string();
+    client.post("/v1/backup/base", &json!({})).response().await.expect_status(200);
+    let revision = client.put("later", "1").response().await.revision().to_string();
 
     assert_eq!(ask(client, "POST", "/v1/backup/base?dry_run").await["revision"], revision);
     let hold = "/reliability/circuit-breaker/archive/reset?hold=open&dry_run";

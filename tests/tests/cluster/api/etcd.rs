@@ -316,7 +316,7 @@ async fn enabling_authentication_makes_watchers_log_in_and_an_option_opens_the_m
         (1, "/v3/cluster/member/list", &nothing, true),
         (0, "/v3/cluster/member/list", &nothing, false),
     ] {
-        let response = cluster[at].client().post(path, body).answer().await;
+        let response = cluster[at].client().post(path, body).response().await;
         assert_eq!(response.status == 200, is_served, "{path}: {}", response.text());
     }
     until("the advice", async || {

@@ -62,11 +62,11 @@ async fn writes_survive_a_leader_change(
     cluster.serves().await;
     for (number, first) in (1..=WRITES).zip(&first) {
         for client in &clients {
-            let again = request(client, number).answer().await;
+            let again = request(client, number).response().await;
             assert!(is_repeated(again.expect_status(200)), "it does not say so: {}", again.text());
             assert_eq!(again.text(), first.text(), "the same write, another response");
         }
-        let read = clients[leader].get(&format!("once/{number}")).answer().await;
+        let read = clients[leader].get(&format!("once/{number}")).response().await;
         assert_eq!(read.expect_status(200).number("Mainstay-Version"), 1, "applied twice");
         assert_eq!(read.number("Mainstay-Mod-Revision"), first.revision());
     }
@@ -84,7 +84,7 @@ async fn a_keyed_write_repeated_across_a_leader_change_takes_effect_once() {
 #[tokio::test]
 async fn a_session_write_repeated_across_a_leader_change_takes_effect_once() {
     let mut cluster = Cluster::three(PROGRAM).await;
-    let opened = cluster[0].client().request("POST", "/v1/sessions").answer().await;
+    let opened = cluster[0].client().request("POST", "/v1/sessions").response().await;
     let session = opened.expect_status(200).json()["session"].as_str().expect("an id").to_owned();
     let put = |client: &Client, number: u64| {
         client.put(&format!("once/{number}"), number.to_string()).session(&session, number)
@@ -97,9 +97,9 @@ async fn a_session_write_repeated_across_a_leader_change_takes_effect_once() {
     .await;
     // Without the header, the client no longer awaits older writes, so their outcomes are
     // discarded. A repetition must be refused and not be applied as a new write.
-    put(cluster[0].client(), WRITES + 1).answer().await.expect_status(200);
-    put(cluster[1].client(), 1).answer().await.expect_problem(400, "session_number");
-    let read = cluster[2].client().get("once/1").answer().await;
+    put(cluster[0].client(), WRITES + 1).response().await.expect_status(200);
+    put(cluster[1].client(), 1).response().await.expect_problem(400, "session_number");
+    let read = cluster[2].client().get("once/1").response().await;
     assert_eq!(read.expect_status(200).number("Mainstay-Version"), 1);
 }
 
@@ -107,18 +107,18 @@ async fn a_session_write_repeated_across_a_leader_change_takes_effect_once() {
 async fn a_retry_gets_the_original_refusal_and_an_idempotency_key_cannot_be_reused() {
     let cluster = Cluster::one(PROGRAM).await;
     let client = cluster[0].client();
-    client.put("k", "1").answer().await.expect_status(200);
+    client.put("k", "1").response().await.expect_status(200);
     let create = || client.put("k", "2").header("If-None-Match", "*").key("create");
-    let first = create().answer().await;
+    let first = create().response().await;
     assert_eq!(first.expect_problem(409, "exists").took_effect, "no");
-    client.delete("k").answer().await.expect_status(200);
+    client.delete("k").response().await.expect_status(200);
     // The condition would hold now, but the outcome of the first attempt is returned.
-    let again = create().answer().await;
+    let again = create().response().await;
     again.expect_problem(409, "exists");
     assert_eq!(again.header("Mainstay-Repeated"), "true");
-    client.get("k").answer().await.expect_problem(404, "not_found");
+    client.get("k").response().await.expect_problem(404, "not_found");
 
-    let other = client.put("k", "3").key("create").answer().await;
+    let other = client.put("k", "3").key("create").response().await;
     assert_eq!(other.expect_problem(422, "key_reused").took_effect, "no");
-    client.get("k").answer().await.expect_problem(404, "not_found");
+    client.get("k").response().await.expect_problem(404, "not_found");
 }

@@ -268,7 +268,7 @@ fn transfers(client: &Client) -> Vec<Case> {
 
 /// All pairs and the revision, as text.
 async fn everything(client: &Client) -> String {
-    let response = client.request("GET", "/v1/kv?prefix=").answer().await;
+    let response = client.request("GET", "/v1/kv?prefix=").response().await;
     response.expect_status(200).text()
 }
 
@@ -277,11 +277,11 @@ async fn a_bad_request_gets_a_status_a_code_a_sentence_and_changes_nothing() {
     let cluster = Cluster::one(PROGRAM).await;
     let client = cluster[0].client();
     for value in ["1", "2", "3"] {
-        client.put("k", value).answer().await.expect_status(200);
+        client.put("k", value).response().await.expect_status(200);
     }
-    let used = client.put("other", "1").key("used").answer().await;
+    let used = client.put("other", "1").key("used").response().await;
     let compact = json!({"revision": used.expect_status(200).revision().to_string()});
-    client.post("/v1/compact", &compact).answer().await.expect_status(200);
+    client.post("/v1/compact", &compact).response().await.expect_status(200);
     let before = everything(client).await;
 
     let mut wrong = Vec::new();
@@ -324,15 +324,15 @@ async fn requests_just_within_the_limits_are_accepted() {
     let cluster = Cluster::three(PROGRAM).await;
     let client = cluster[0].client();
     let key = "k".repeat(KEY_MAX);
-    client.put(&key, "v").answer().await.expect_status(200);
-    client.put("large", vec![b'v'; VALUE_MAX]).answer().await.expect_status(200);
+    client.put(&key, "v").response().await.expect_status(200);
+    client.put("large", vec![b'v'; VALUE_MAX]).response().await.expect_status(200);
     for other in cluster.clients() {
-        assert_eq!(other.get(&key).answer().await.expect_status(200).text(), "v");
-        let read = other.get("large").answer().await;
+        assert_eq!(other.get(&key).response().await.expect_status(200).text(), "v");
+        let read = other.get("large").response().await;
         assert_eq!(read.expect_status(200).body.len(), VALUE_MAX);
     }
     let many: Vec<_> = (0..128).map(|number| put_operation(&format!("many/{number}"))).collect();
-    let response = txn(client, &many).answer().await;
+    let response = txn(client, &many).response().await;
     assert_eq!(response.expect_status(200).json()["succeeded"], true);
     assert_eq!(client.pairs("many/").await.len(), 128);
 }
@@ -354,5 +354,5 @@ async fn a_connection_that_speaks_no_http_is_closed_and_the_node_goes_on() {
         let ended = tokio::time::timeout(mainstay_tests::WAIT_TIMEOUT, read).await;
         assert!(ended.is_ok(), "the connection stays open");
     }
-    cluster[0].client().get("harness/serves").answer().await.expect_status(200);
+    cluster[0].client().get("harness/serves").response().await.expect_status(200);
 }

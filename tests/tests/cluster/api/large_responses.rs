@@ -62,7 +62,7 @@ async fn large_ranges_transactions_and_deletes_return_all_their_pairs() {
     assert_pairs(&read.kvs, (0..GROUP).rev());
 
     let two = json!({"key": base64("k\x00"), "range_end": base64("k\x02")});
-    let json = cluster[0].client().post("/v3/kv/range", &two).answer().await;
+    let json = cluster[0].client().post("/v3/kv/range", &two).response().await;
     let json = json.expect_status(200).json();
     assert!(json["kvs"][1]["value"] == base64("\x01".repeat(VALUE_BYTES)));
     assert_eq!(json["count"], "2");

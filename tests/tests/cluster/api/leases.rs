@@ -16,7 +16,7 @@ const LATE_MAX: Duration = Duration::from_millis(2_500);
 
 async fn put_leased(client: &Client, key: &str, lease: &str) -> u64 {
     let request = client.request("PUT", &format!("/v1/kv/{key}?lease={lease}")).body("held");
-    request.answer().await.expect_status(200).revision()
+    request.response().await.expect_status(200).revision()
 }
 
 /// The lease as reported by the first node that responses.
@@ -72,7 +72,7 @@ async fn a_lease_is_not_restarted_by_an_election_and_its_keys_go_once_and_in_tim
     assert!(left_ms < 3_000, "the election gave the lease {left_ms} ms");
 
     let deleted_at = until("the end of the lease", async || {
-        let response = survivors[1].get("lease/a").answer().await;
+        let response = survivors[1].get("lease/a").response().await;
         if response.status == 404 { Ok(Instant::now()) } else { Err(response.text()) }
     })
     .await;
@@ -80,9 +80,9 @@ async fn a_lease_is_not_restarted_by_an_election_and_its_keys_go_once_and_in_tim
     assert!(lived + EARLY_MAX >= ttl, "the lease of 6 s lived {lived:?}");
     assert!(lived <= ttl + outage + LATE_MAX, "the lease lived {lived:?}, the outage {outage:?}");
 
-    let missing = survivors[0].request("GET", &format!("/v1/leases/{id}")).answer().await;
+    let missing = survivors[0].request("GET", &format!("/v1/leases/{id}")).response().await;
     missing.expect_problem(404, "lease_not_found");
-    let end = survivors[0].put("lease/after", "1").answer().await.revision();
+    let end = survivors[0].put("lease/after", "1").response().await.revision();
     watch.reaches(end).await;
     let (changes, _resumed) = watch.stop();
     let deleted: Vec<_> = changes
@@ -132,14 +132,14 @@ async fn keys_stay_while_their_lease_is_kept_alive_across_leader_changes() {
         }
     }
     cluster.serves().await;
-    let read = cluster[1].client().get("held").answer().await;
+    let read = cluster[1].client().get("held").response().await;
     assert_eq!(read.expect_status(200).number("Mainstay-Mod-Revision"), revision);
 
     // Without further renewals the lease expires, which causes a single event.
     let mut watch = Watch::open(cluster[2].client(), &query, None).await.expect("opens");
     let gone = watch.change().await;
     assert_eq!((gone.events.len(), gone.events[0].kind.as_str()), (1, "delete"));
-    let after = cluster[2].client().put("other", "1").answer().await.revision();
+    let after = cluster[2].client().put("other", "1").response().await.revision();
     loop {
         match watch.next(WAIT_TIMEOUT).await.expect("the watch goes on") {
             Message::Progress { revision } if revision >= after => break,
@@ -158,12 +158,12 @@ async fn an_outage_neither_expires_nor_extends_a_lease() {
     cluster.kill_all().await;
     // A node without a quorum waits for longer than the lease's time to live.
     cluster.start(0);
-    cluster[0].answers().await;
-    let alone = cluster[0].client().put("alone", "1").timeout_ms(4_500).answer().await;
+    cluster[0].wait_until_started().await;
+    let alone = cluster[0].client().put("alone", "1").timeout_ms(4_500).response().await;
     assert_eq!(alone.status, 503, "{}", alone.text());
     cluster.start_all();
     cluster.serves().await;
     let after = lease(&cluster.clients(), &id).await["remaining_ms"].as_u64().expect("a number");
     assert!(after <= before, "a restart gave the lease time: {before} ms, then {after} ms");
-    cluster[0].client().get("held").answer().await.expect_status(200);
+    cluster[0].client().get("held").response().await.expect_status(200);
 }

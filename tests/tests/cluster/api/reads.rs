@@ -39,13 +39,13 @@ async fn stale_reads_say_how_stale_they_are_and_go_on_without_a_quorum() {
     let mut cluster = Cluster::three(PROGRAM).await;
     let leader = cluster.leader().await;
     let [lost, alone] = cluster.others(leader)[..] else { panic!("three nodes") };
-    cluster[leader].client().put("k", "v").answer().await.expect_status(200);
+    cluster[leader].client().put("k", "v").response().await.expect_status(200);
     let follower = cluster[alone].client().clone();
 
-    let fresh = follower.get("k").answer().await;
+    let fresh = follower.get("k").response().await;
     assert_eq!(fresh.expect_status(200).header("Mainstay-Staleness-Ms"), "", "it is linearizable");
     let bounded = until("a stale read with its age", async || {
-        let read = follower.get_stale("k").answer().await;
+        let read = follower.get_stale("k").response().await;
         let printed = read.header("Mainstay-Staleness-Ms").parse::<u64>();
         printed.map_err(|_error| format!("{:?} {}", read.headers, read.text()))
     })
@@ -55,10 +55,10 @@ async fn stale_reads_say_how_stale_they_are_and_go_on_without_a_quorum() {
     cluster[leader].kill().await;
     cluster[lost].kill().await;
     // Linearizable reads and writes need a quorum, and fail with the reason.
-    let read = follower.get("k").timeout_ms(1_500).answer().await;
+    let read = follower.get("k").timeout_ms(1_500).response().await;
     let problem = read.problem().unwrap_or_else(|| panic!("without a quorum: {}", read.text()));
     assert!(matches!(problem.status, 503 | 504) && problem.took_effect == "no", "{problem:?}");
-    let write = follower.put("k", "w").timeout_ms(1_500).answer().await;
+    let write = follower.put("k", "w").timeout_ms(1_500).response().await;
     let problem = write.problem().unwrap_or_else(|| panic!("without a quorum: {}", write.text()));
     assert!(matches!(problem.code.as_str(), "read_only" | "outcome_unknown"), "{problem:?}");
     if problem.code == "read_only" {
@@ -69,7 +69,7 @@ async fn stale_reads_say_how_stale_they_are_and_go_on_without_a_quorum() {
         );
     }
 
-    let stale = follower.get_stale("k").answer().await;
+    let stale = follower.get_stale("k").response().await;
     assert_eq!(stale.expect_status(200).text(), "v");
     let printed = stale.header("Mainstay-Staleness-Ms");
     let ms = printed.parse::<u64>();
@@ -77,17 +77,17 @@ async fn stale_reads_say_how_stale_they_are_and_go_on_without_a_quorum() {
         printed == "unknown" || ms.as_ref().is_ok_and(|ms| *ms >= 1_000),
         "it says {printed:?}"
     );
-    let page = follower.request("GET", "/v1/kv?prefix=k&consistency=stale").answer().await;
+    let page = follower.request("GET", "/v1/kv?prefix=k&consistency=stale").response().await;
     assert_ne!(page.expect_status(200).header("Mainstay-Staleness-Ms"), "");
     // The health endpoint reports that stale reads are served and writes are not.
     until("a degraded node", async || {
-        let health = follower.request("GET", "/health").answer().await;
+        let health = follower.request("GET", "/health").response().await;
         let health = health.expect_status(200).json();
         let reported = (health["status"].as_str(), health["health"].as_str());
         if reported == (Some("degraded"), Some("false")) { Ok(()) } else { Err(health) }
     })
     .await;
-    follower.request("GET", "/health/live").answer().await.expect_status(200);
+    follower.request("GET", "/health/live").response().await.expect_status(200);
     until("the reason", async || {
         let reported = follower.cluster().await.map_err(|error| error.to_string())?.json();
         let reason = reported["node"]["read_only"].clone();
@@ -109,6 +109,6 @@ async fn stale_reads_say_how_stale_they_are_and_go_on_without_a_quorum() {
         if log.contains("this node takes writes again") { Ok(()) } else { Err("not yet") }
     })
     .await;
-    let read = follower.get("k").within(Duration::from_secs(6)).answer().await;
+    let read = follower.get("k").within(Duration::from_secs(6)).response().await;
     assert!(["v", "w"].contains(&read.expect_status(200).text().as_str()));
 }

@@ -11,7 +11,7 @@ use crate::PROGRAM;
 
 async fn protect(node: &mainstay_tests::Client, settings: Value) {
     let request = node.request("PUT", "/v1/protection").json(&json!({ "settings": settings }));
-    request.answer().await.expect_status(200);
+    request.response().await.expect_status(200);
 }
 
 #[tokio::test]
@@ -23,7 +23,7 @@ async fn a_node_short_of_memory_says_so_and_still_renews_leases_and_deletes() {
     succeeds(|| node.request("PUT", &format!("/v1/kv/lock?lease={lease}")).body("held")).await;
     // Less than any process needs.
     protect(node, json!({ "memory_bytes": "1MiB" })).await;
-    let refused = node.put("k", "v").answer().await;
+    let refused = node.put("k", "v").response().await;
     refused.expect_problem(503, "overloaded");
     assert_eq!(
         (refused.number("Retry-After"), &refused.json()["reason"]),
@@ -31,7 +31,7 @@ async fn a_node_short_of_memory_says_so_and_still_renews_leases_and_deletes() {
     );
     assert!(refused.text().contains("protection.memory_bytes"), "{}", refused.text());
     let over_etcd = || node.post("/v3/kv/put", &json!({ "key": "aw==", "value": "dg==" }));
-    let refused = over_etcd().answer().await;
+    let refused = over_etcd().response().await;
     assert_eq!(refused.expect_status(429).json()["message"], "etcdserver: too many requests");
 
     succeeds(|| node.request("POST", &format!("/v1/leases/{lease}/keep-alive"))).await;
@@ -45,13 +45,13 @@ async fn a_node_short_of_memory_says_so_and_still_renews_leases_and_deletes() {
     assert!(urgent_requests(node).await > before, "the release of a lock is urgent");
     protect(node, json!({ "rollout.memory.etcd": "observe" })).await;
     succeeds(over_etcd).await;
-    node.put("k", "v").answer().await.expect_problem(503, "overloaded");
+    node.put("k", "v").response().await.expect_problem(503, "overloaded");
     protect(node, json!({ "memory_bytes": "default" })).await;
     succeeds(|| node.put("k", "v")).await;
 }
 
 async fn urgent_requests(node: &mainstay_tests::Client) -> u64 {
-    let page = node.request("GET", "/metrics").answer().await.text();
+    let page = node.request("GET", "/metrics").response().await.text();
     let count = page.lines().find_map(|line| line.strip_prefix("mainstay_admission_urgent_total "));
     count.expect("is on the page").parse().expect("a count")
 }
@@ -59,7 +59,7 @@ async fn urgent_requests(node: &mainstay_tests::Client) -> u64 {
 /// Repeats a request, since the leader may change on a busy machine.
 async fn succeeds(request: impl Fn() -> mainstay_tests::Request) {
     until("a success", async || {
-        let response = request().answer().await;
+        let response = request().response().await;
         if response.status == 200 { Ok(()) } else { Err(response.text()) }
     })
     .await;
@@ -73,7 +73,7 @@ async fn without_a_quorum_a_read_falls_back_only_as_far_as_its_client_allows() {
         |seconds: u32| node.get("k").header("Cache-Control", &format!("stale-if-error={seconds}"));
     succeeds(|| node.put("k", "v")).await;
     until("a linearizable response", async || {
-        let response = get(600).answer().await;
+        let response = get(600).response().await;
         let is_fresh = response.status == 200 && response.header("Mainstay-Degraded").is_empty();
         if is_fresh { Ok(()) } else { Err(response.text()) }
     })
@@ -81,9 +81,9 @@ async fn without_a_quorum_a_read_falls_back_only_as_far_as_its_client_allows() {
     cluster[1].kill().await;
     cluster[2].kill().await;
 
-    let too_old = get(0).timeout_ms(1_000).answer().await;
+    let too_old = get(0).timeout_ms(1_000).response().await;
     assert!(matches!(too_old.status, 503 | 504), "{}", too_old.text());
-    let degraded = get(600).answer().await;
+    let degraded = get(600).response().await;
     assert_eq!(degraded.expect_status(200).text(), "v");
     assert_eq!(degraded.header("Mainstay-Degraded"), "stale");
     let staleness_ms = degraded.number("Mainstay-Staleness-Ms");

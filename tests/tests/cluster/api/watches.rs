@@ -76,7 +76,7 @@ async fn a_watch_on_a_stopping_node_is_cancelled_and_resumes_elsewhere_by_its_la
     let mut cluster = Cluster::three(PROGRAM).await;
     let client = cluster[0].client().clone();
     let mut watch = Watch::open(&client, "key=k&progress_ms=100", None).await.expect("opens");
-    client.put("k", "1").answer().await.expect_status(200);
+    client.put("k", "1").response().await.expect_status(200);
     let first = watch.change().await;
     cluster[0].signal(mainstay_tests::Signal::Terminate);
     let reason = loop {
@@ -91,7 +91,7 @@ async fn a_watch_on_a_stopping_node_is_cancelled_and_resumes_elsewhere_by_its_la
 
     cluster.leader_of(&[1, 2]).await;
     let other = cluster[1].client();
-    let written = other.put("k", "2").answer().await.expect_status(200).revision();
+    let written = other.put("k", "2").response().await.expect_status(200).revision();
     let mut watch =
         Watch::open(other, "key=k", Some(first.revision)).await.expect("opens elsewhere");
     let second = watch.change().await;
@@ -119,16 +119,16 @@ async fn a_watch_survives_the_death_of_every_node_at_once() {
 async fn a_watch_that_starts_in_the_future_waits_and_one_that_is_compacted_says_so() {
     let cluster = Cluster::one(PROGRAM).await;
     let client = cluster[0].client();
-    let now = client.put("k", "1").answer().await.revision();
+    let now = client.put("k", "1").response().await.revision();
     let query = format!("key=k&from_revision={}&progress_ms=100", now + 2);
     let mut future = Watch::open(client, &query, None).await.expect("opens");
     for value in ["2", "3"] {
-        client.put("k", value).answer().await.expect_status(200);
+        client.put("k", value).response().await.expect_status(200);
     }
     assert_eq!(future.change().await.events[0].value, "3");
 
     let compacted = serde_json::json!({"revision": (now + 1).to_string()});
-    client.post("/v1/compact", &compacted).answer().await.expect_status(200);
+    client.post("/v1/compact", &compacted).response().await.expect_status(200);
     let query = format!("key=k&from_revision={now}");
     let mut late = Watch::open(client, &query, None).await.expect("opens");
     let wanted = Message::Compacted { compact_revision: now + 1 };
@@ -143,9 +143,9 @@ async fn a_watch_from_the_present_on_a_follower_starts_after_the_writes_that_it_
     // The load makes the follower apply entries later than the leader.
     let writer = BackgroundWriter::start(&cluster.clients(), "load", LOAD);
     for _round in 0..100 {
-        client.put("k", "before").answer().await.expect_status(200);
+        client.put("k", "before").response().await.expect_status(200);
         let mut watch = Watch::open(client, "key=k", None).await.expect("opens");
-        let written = client.put("k", "after").answer().await.expect_status(200).revision();
+        let written = client.put("k", "after").response().await.expect_status(200).revision();
         assert_eq!(watch.change().await.revision, written);
     }
     writer.stop().await;

@@ -101,7 +101,7 @@ async fn transactions_leases_and_watches_work_from_the_command_line() {
     let take = ["txn", "--if", "version(lock) = 0", "--then", "put lock me", "--else", "get lock"];
     let first = shell.json(&take).await;
     assert_eq!(first["succeeded"], true, "{first}");
-    let file = shell.commands.folder().join("transaction.json");
+    let file = shell.commands.directory().join("transaction.json");
     let put = serde_json::json!({"success": [{"put": {"key": base64("t"), "value": base64("1")}}]});
     std::fs::write(&file, put.to_string()).expect("written");
     let written = shell.json(&["txn", file.to_str().expect("a plain name")]).await;
@@ -247,7 +247,7 @@ async fn a_write_whose_result_cannot_be_printed_is_reported_as_having_taken_effe
     let shell = Shell::new().await;
     let unseen = async |words: &[&str]| {
         let words = [words, &["--endpoints", &shell.endpoints, "--output", "json"]].concat();
-        let stderr = shell.commands.folder().join("complaint");
+        let stderr = shell.commands.directory().join("complaint");
         let _earlier = std::fs::remove_file(&stderr);
         let mut process =
             Process::start(Path::new(PROGRAM), words, Path::new("/dev/full"), &stderr);
@@ -319,7 +319,7 @@ async fn an_operator_makes_the_cluster_read_only_and_ends_it_again() {
         // Each node refuses writes as soon as it has applied the setting.
         let client = shell.cluster[at].client();
         let refused = until("a refused write", async || {
-            let response = client.put("k", "during").answer().await;
+            let response = client.put("k", "during").response().await;
             if response.status == 503 { Ok(response) } else { Err(response.text()) }
         })
         .await;

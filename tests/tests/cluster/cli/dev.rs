@@ -7,8 +7,8 @@ use std::{
 };
 
 use mainstay_tests::{
-    Client, ClusterPermit, CommandLine, LogPipe, NoResponse, Process, Signal, free_port_range,
-    place, send, until,
+    Client, ClusterPermit, CommandLine, LogPipe, NoResponse, Process, Signal, cluster_permit,
+    free_port_range, send, until,
 };
 use serde_json::Value;
 
@@ -70,14 +70,14 @@ impl DevNode {
 }
 
 impl Dev {
-    /// Starts three nodes in a new folder.
+    /// Starts three nodes in a new directory.
     async fn start() -> Self {
         Self::start_by(run).await
     }
 
     /// The same, with the process that `run` starts.
     async fn start_by(run: impl FnOnce(&CommandLine, &str) -> Process) -> Self {
-        let place = place().await;
+        let place = cluster_permit().await;
         let commands = CommandLine::new(PROGRAM);
         // Three pairs of ports with a distance of ten.
         let base_port = free_port_range(3, 10).to_string();
@@ -90,7 +90,7 @@ impl Dev {
     /// Waits until `dev.json` contains other processes than `before`. The file must be complete at
     /// any time.
     async fn has_started(&mut self, before: &[DevNode]) {
-        let file = self.commands.folder().join("data/dev.json");
+        let file = self.commands.directory().join("data/dev.json");
         let process = &mut self.process;
         self.nodes = until("dev.json", async || {
             if let Some(status) = process.ended() {
@@ -108,7 +108,7 @@ impl Dev {
         .await;
     }
 
-    /// Ends the command and starts it again with the same folder.
+    /// Ends the command and starts it again with the same directory.
     async fn restart(&mut self) {
         self.process.signal(Signal::Terminate);
         assert_eq!(self.process.exit_code().await, 0, "{}", self.process.stderr());
@@ -134,7 +134,7 @@ fn run(commands: &CommandLine, base_port: &str) -> Process {
 }
 
 fn words(commands: &CommandLine, base_port: &str) -> [String; 5] {
-    let data_dir = commands.folder().join("data").display().to_string();
+    let data_dir = commands.directory().join("data").display().to_string();
     ["dev", "--base-port", base_port, "--data-dir", &data_dir].map(str::to_owned)
 }
 
@@ -161,7 +161,7 @@ async fn leader_of(client: &Client, before: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_second_run_on_the_same_folder_continues_the_same_cluster() {
+async fn a_second_run_on_the_same_directory_continues_the_same_cluster() {
     let mut dev = Dev::start().await;
     let first = dev.nodes.clone();
     let names: Vec<_> = first.iter().map(|node| node.name.as_str()).collect();
@@ -177,7 +177,7 @@ async fn a_second_run_on_the_same_folder_continues_the_same_cluster() {
     writes(&first[0].client(), "k", "kept").await;
     let mut responses = Vec::new();
     for node in &first {
-        let response = node.client().get("k").answer().await;
+        let response = node.client().get("k").response().await;
         assert_eq!(response.expect_status(200).header("Mainstay-Member-Id"), node.id);
         responses.push(response);
     }
@@ -188,15 +188,15 @@ async fn a_second_run_on_the_same_folder_continues_the_same_cluster() {
         let as_before = DevNode { pid: before.pid, ..node.clone() };
         assert_eq!(as_before, *before, "only the process is another");
         let response = until("a read", async || {
-            let response = node.client().get("k").answer().await;
+            let response = node.client().get("k").response().await;
             if response.status == 200 { Ok(response) } else { Err(response.text()) }
         })
         .await;
         assert_eq!(response.text(), "kept");
         assert_eq!(response.number("Mainstay-Cluster-Id"), cluster_id);
     }
-    let folder = dev.commands.folder().join("data");
-    let entries = std::fs::read_dir(&folder).expect("the folder is there");
+    let directory = dev.commands.directory().join("data");
+    let entries = std::fs::read_dir(&directory).expect("the directory is there");
     let names = entries.map(|entry| entry.expect("listed").file_name());
     let left_over: Vec<_> = names.filter(|name| name.to_string_lossy().contains("tmp")).collect();
     assert!(left_over.is_empty(), "{left_over:?}");
@@ -211,8 +211,8 @@ async fn stopping_dev_shuts_its_nodes_down_gracefully_before_it_exits() {
     for node in &dev.nodes {
         let response = node.client().request("GET", "/health/live").send().await;
         assert!(matches!(response, Err(NoResponse::NotSent(_))), "{} outlived dev", node.name);
-        let log = std::fs::read_dir(dev.commands.folder().join("data"))
-            .expect("the folder is there")
+        let log = std::fs::read_dir(dev.commands.directory().join("data"))
+            .expect("the directory is there")
             .map(|entry| entry.expect("listed").path())
             .find(|path| {
                 path.file_name().is_some_and(|name| *name == *format!("{}.log", node.name))
@@ -258,8 +258,8 @@ async fn a_node_that_dies_is_reported_and_not_started_again_and_the_rest_goes_on
 
 #[tokio::test]
 async fn dev_keeps_running_after_its_output_pipe_is_closed() {
-    let folder = tempfile::tempdir().expect("the system has a temporary folder");
-    let screen = LogPipe::make(&folder.path().join("screen"));
+    let directory = tempfile::tempdir().expect("the system has a temporary directory");
+    let screen = LogPipe::make(&directory.path().join("screen"));
     let mut dev = Dev::start_by(|commands, base_port| {
         let words = words(commands, base_port);
         Process::start(Path::new(PROGRAM), words, screen.path(), screen.path())
@@ -289,6 +289,6 @@ async fn a_port_in_use_is_reported_with_a_remedy() {
         assert!(printed.contains(word), "{word} is not in: {printed}");
     }
     // The refused start must not have written a file that would prevent a start with other ports.
-    let left = std::fs::read_dir(commands.folder().join("data")).map(Iterator::count);
+    let left = std::fs::read_dir(commands.directory().join("data")).map(Iterator::count);
     assert!(left.is_err(), "nothing was written: {left:?}");
 }

@@ -89,18 +89,18 @@ async fn a_cluster_that_cannot_be_reached_is_a_finding() {
 }
 
 #[tokio::test]
-async fn the_folder_of_a_stopped_node_is_checked_to_the_last_frame() {
+async fn the_directory_of_a_stopped_node_is_checked_to_the_last_frame() {
     let commands = CommandLine::new(PROGRAM);
     let mut cluster = Cluster::one(PROGRAM).await;
-    let folder = cluster[0].plan.data_dir.clone();
-    let data_dir = folder.to_str().expect("a plain name").to_owned();
+    let directory = cluster[0].plan.data_dir.clone();
+    let data_dir = directory.to_str().expect("a plain name").to_owned();
     let words = ["doctor", "--data-dir", &data_dir, "-o", "json"];
     let client = cluster[0].client().clone();
     for number in 0..20 {
-        client.put(&format!("k{number}"), "v").answer().await.expect_status(200);
+        client.put(&format!("k{number}"), "v").response().await.expect_status(200);
     }
-    client.request("POST", "/v1/cluster/snapshot").answer().await.expect_status(200);
-    client.put("after", "v").answer().await.expect_status(200);
+    client.request("POST", "/v1/cluster/snapshot").response().await.expect_status(200);
+    client.put("after", "v").response().await.expect_status(200);
 
     let report = commands.run(&words).await.expect_exit(FAILED).json();
     let [running] = of_check(&report, "folder")[..] else { panic!("{report}") };
@@ -109,15 +109,15 @@ async fn the_folder_of_a_stopped_node_is_checked_to_the_last_frame() {
 
     cluster[0].signal(Signal::Terminate);
     cluster[0].ended().await;
-    let before = content(&folder);
+    let before = content(&directory);
     let report = commands.run(&words).await.expect_exit(DONE).json();
     assert_status(&report, &["folder", "log", "snapshot", "store"], "ok");
     let store = of_check(&report, "store")[0]["found"].as_str().expect("a sentence");
     assert!(store.starts_with("22 keys"), "twenty, one after, and the harness's own: {store}");
-    assert_eq!(content(&folder), before, "nothing is changed");
+    assert_eq!(content(&directory), before, "nothing is changed");
 
     for (kind, at) in [(b"WAL ", 700), (b"SNAP", 100), (b"FOLD", 66)] {
-        let file = files_of_kind(&folder, kind).remove(0);
+        let file = files_of_kind(&directory, kind).remove(0);
         let sound = fs::read(&file).expect("is read");
         let mut damaged = sound.clone();
         damaged[at] ^= 1;

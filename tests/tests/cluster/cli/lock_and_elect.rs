@@ -35,7 +35,7 @@ async fn a_command_runs_while_its_lock_is_held_and_is_ended_when_that_is_lost() 
     run(&["lock", "jobs", "no-such-program"]).await.expect_exit(127);
 
     // Others wait, and a signal reaches the command.
-    let held = commands.folder().join("held");
+    let held = commands.directory().join("held");
     let script = format!(
         "trap 'echo ended >>{0}; exit 0' TERM; echo held >{0}; while :; do sleep 0.02; done",
         held.display()

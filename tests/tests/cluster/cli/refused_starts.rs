@@ -1,5 +1,5 @@
 //! Tests for starts that must fail: with an exit code, a single clear error message, and an
-//! unchanged data folder.
+//! unchanged data directory.
 
 use std::{
     collections::BTreeMap,
@@ -40,24 +40,24 @@ async fn serve(
     let (client, peer) = (free_port(), free_port());
     let client_addr = format!("127.0.0.1:{client}");
     let peer_addr = format!("127.0.0.1:{peer}");
-    let data_dir = data_dir.to_str().expect("temporary folders have plain names");
+    let data_dir = data_dir.to_str().expect("temporary directories have plain names");
     let mut words = vec!["serve", "--name", name, "--data-dir", data_dir];
     words.extend(["--client-addr", &client_addr, "--peer-addr", &peer_addr]);
     words.extend(more);
     commands.run(&words).await
 }
 
-/// All files below `folder` with their content.
-pub(crate) fn content(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+/// All files below `directory` with their content.
+pub(crate) fn content(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut found = BTreeMap::new();
-    let mut folders = vec![folder.to_owned()];
-    while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(&folder).expect("the folder is there") {
+    let mut directories = vec![directory.to_owned()];
+    while let Some(directory) = directories.pop() {
+        for entry in fs::read_dir(&directory).expect("the directory is there") {
             let path = entry.expect("it can be listed").path();
             // The history is not part of the replicated state, and may be opened before the start
             // is refused.
             if path.is_dir() && path.file_name().is_some_and(|name| name != "history") {
-                folders.push(path);
+                directories.push(path);
             } else if path.is_file() {
                 let bytes = fs::read(&path).expect("it can be read");
                 found.insert(path, bytes);
@@ -67,11 +67,11 @@ pub(crate) fn content(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     found
 }
 
-/// The files in `folder` with the magic number of this kind, the one with the most content first.
-pub(crate) fn files_of_kind(folder: &Path, kind: &[u8; 4]) -> Vec<PathBuf> {
+/// The files in `directory` with the magic number of this kind, the one with the most content first.
+pub(crate) fn files_of_kind(directory: &Path, kind: &[u8; 4]) -> Vec<PathBuf> {
     let magic = [&b"MAINSTAY"[..], kind].concat();
     let used = |bytes: &[u8]| bytes.iter().rposition(|byte| *byte != 0).unwrap_or(0);
-    let files = content(folder).into_iter().filter(|(_path, bytes)| bytes.starts_with(&magic));
+    let files = content(directory).into_iter().filter(|(_path, bytes)| bytes.starts_with(&magic));
     let mut files: Vec<_> = files.map(|(path, bytes)| (used(&bytes), path)).collect();
     files.sort();
     files.into_iter().rev().map(|(_used, path)| path).collect()
@@ -80,9 +80,9 @@ pub(crate) fn files_of_kind(folder: &Path, kind: &[u8; 4]) -> Vec<PathBuf> {
 #[tokio::test]
 async fn an_invalid_configuration_file_is_reported_with_line_and_key() {
     let commands = CommandLine::new(PROGRAM);
-    let file = commands.folder().join("mainstay.toml");
+    let file = commands.directory().join("mainstay.toml");
     let path = file.to_str().expect("a plain name").to_owned();
-    let data_dir = commands.folder().join("data");
+    let data_dir = commands.directory().join("data");
     for (text, words) in [
         ("name = \"n1\"\ndata_dri = \"x\"\n", &["line 2", "data_dri", "data_dir"][..]),
         ("name = \"n1\"\n\nquota_bytes = \"much\"\n", &["line 3", "quota_bytes", "number"]),
@@ -97,13 +97,13 @@ async fn an_invalid_configuration_file_is_reported_with_line_and_key() {
     fs::remove_file(&file).expect("it is there");
     let finished = serve(&commands, "n1", &data_dir, &["--config", &path]).await;
     assert_refused(&finished, USAGE, &[&path]);
-    assert!(!data_dir.exists(), "a node that is not started makes no folder");
+    assert!(!data_dir.exists(), "a node that is not started makes no directory");
 }
 
 #[tokio::test]
 async fn invalid_options_are_refused_by_name() {
     let commands = CommandLine::new(PROGRAM);
-    let data_dir = commands.folder().join("data");
+    let data_dir = commands.directory().join("data");
     for (more, words) in [
         (&["--bootstrap", "n2=127.0.0.1:1"][..], &["bootstrap", "own name"][..]),
         (&["--bootstrap", "n1"], &["bootstrap", "NAME=PEER"]),
@@ -121,13 +121,13 @@ async fn invalid_options_are_refused_by_name() {
     let finished = serve(&commands, "n1", &data_dir, &["--datadir", "x"]).await;
     finished.expect_exit(USAGE);
     assert!(finished.stderr.contains("--data-dir"), "{}", finished.stderr);
-    assert!(!data_dir.exists(), "a node that is not started makes no folder");
+    assert!(!data_dir.exists(), "a node that is not started makes no directory");
 }
 
 #[tokio::test]
-async fn an_empty_folder_without_bootstrap_or_join_is_refused() {
+async fn an_empty_directory_without_bootstrap_or_join_is_refused() {
     let commands = CommandLine::new(PROGRAM);
-    let data_dir = commands.folder().join("data");
+    let data_dir = commands.directory().join("data");
     let finished = serve(&commands, "n1", &data_dir, &[]).await;
     assert_refused(&finished, FAILED, &["empty", "--bootstrap"]);
 }
@@ -135,7 +135,7 @@ async fn an_empty_folder_without_bootstrap_or_join_is_refused() {
 #[tokio::test]
 async fn a_port_in_use_is_reported_with_the_option_to_change() {
     let commands = CommandLine::new(PROGRAM);
-    let data_dir = commands.folder().join("data");
+    let data_dir = commands.directory().join("data");
     let taken = format!("127.0.0.1:{}", free_port());
     let _holder = TcpListener::bind(&taken).expect("the port is free");
     let free = format!("127.0.0.1:{}", free_port());
@@ -150,10 +150,10 @@ async fn a_port_in_use_is_reported_with_the_option_to_change() {
 }
 
 #[tokio::test]
-async fn a_folder_that_cannot_be_written_is_refused() {
+async fn a_directory_that_cannot_be_written_is_refused() {
     let commands = CommandLine::new(PROGRAM);
-    // No user can create a folder below a file, not even root.
-    let file = commands.folder().join("file");
+    // No user can create a directory below a file, not even root.
+    let file = commands.directory().join("file");
     fs::write(&file, "").expect("written");
     let data_dir = file.join("data");
     let bootstrap = format!("n1=127.0.0.1:{}", free_port());
@@ -162,17 +162,17 @@ async fn a_folder_that_cannot_be_written_is_refused() {
 }
 
 #[tokio::test]
-async fn a_folder_in_use_by_a_running_process_is_refused_and_that_process_goes_on() {
+async fn a_directory_in_use_by_a_running_process_is_refused_and_that_process_goes_on() {
     let cluster = Cluster::one(PROGRAM).await;
     let commands = CommandLine::new(PROGRAM);
     let data_dir = &cluster[0].plan.data_dir;
     let finished = serve(&commands, "n1", data_dir, &[]).await;
     assert_refused(&finished, FAILED, &["in use", data_dir.to_str().expect("a plain name")]);
-    cluster[0].client().put("k", "v").answer().await.expect_status(200);
+    cluster[0].client().put("k", "v").response().await.expect_status(200);
 }
 
 #[tokio::test]
-async fn a_folder_of_another_node_is_refused_and_left_as_it_is() {
+async fn a_directory_of_another_node_is_refused_and_left_as_it_is() {
     let mut cluster = Cluster::three(PROGRAM).await;
     cluster[0].signal(Signal::Terminate);
     cluster[0].ended().await;
@@ -180,15 +180,16 @@ async fn a_folder_of_another_node_is_refused_and_left_as_it_is() {
     let before = content(&data_dir);
     let commands = CommandLine::new(PROGRAM);
     let finished = serve(&commands, "n2", &data_dir, &[]).await;
-    assert_refused(&finished, FAILED, &["n1", "n2", "folder"]);
-    assert_eq!(content(&data_dir), before, "the refused start changed the folder");
+    assert_refused(&finished, FAILED, &["n1", "n2", "directory"]);
+    assert_eq!(content(&data_dir), before, "the refused start changed the directory");
 
     // The name is correct, but the log belongs to another node.
     cluster[1].kill().await;
     let own = files_of_kind(&data_dir, b"WAL ");
     let others = files_of_kind(&cluster[1].plan.data_dir, b"WAL ");
     for file in &own {
-        fs::rename(file, commands.folder().join(file.file_name().expect("a name"))).expect("moved");
+        fs::rename(file, commands.directory().join(file.file_name().expect("a name")))
+            .expect("moved");
     }
     for file in &others {
         fs::copy(file, data_dir.join(file.file_name().expect("a name"))).expect("copied");
@@ -201,16 +202,17 @@ async fn a_folder_of_another_node_is_refused_and_left_as_it_is() {
         fs::remove_file(data_dir.join(file.file_name().expect("a name"))).expect("removed");
     }
     for file in &own {
-        fs::rename(commands.folder().join(file.file_name().expect("a name")), file).expect("moved");
+        fs::rename(commands.directory().join(file.file_name().expect("a name")), file)
+            .expect("moved");
     }
     cluster.start_all();
     cluster.serves().await;
 }
 
 #[tokio::test]
-async fn a_folder_of_another_cluster_is_refused_and_serves_nobody() {
+async fn a_directory_of_another_cluster_is_refused_and_serves_nobody() {
     let mut old = Cluster::one(PROGRAM).await;
-    old[0].client().put("old", "1").answer().await.expect_status(200);
+    old[0].client().put("old", "1").response().await.expect_status(200);
     old[0].signal(Signal::Terminate);
     old[0].ended().await;
 
@@ -225,18 +227,18 @@ async fn a_folder_of_another_cluster_is_refused_and_serves_nobody() {
         .map(|word| if *word == own { data_dir.as_str() } else { word.as_str() })
         .collect();
     let finished = commands.run(&words).await;
-    assert_refused(&finished, FAILED, &["folder", "cluster"]);
+    assert_refused(&finished, FAILED, &["directory", "cluster"]);
 
     cluster.start(0);
     cluster.serves().await;
-    let read = cluster[0].client().get("old").answer().await;
+    let read = cluster[0].client().get("old").response().await;
     read.expect_problem(404, "not_found");
 }
 
 #[tokio::test]
 async fn a_newer_format_is_refused_by_its_number_and_left_as_it_is() {
     let mut cluster = Cluster::one(PROGRAM).await;
-    cluster[0].client().put("k", "v").answer().await.expect_status(200);
+    cluster[0].client().put("k", "v").response().await.expect_status(200);
     cluster[0].signal(Signal::Terminate);
     cluster[0].ended().await;
     let data_dir = cluster[0].plan.data_dir.clone();
@@ -257,7 +259,7 @@ async fn a_newer_format_is_refused_by_its_number_and_left_as_it_is() {
     }
     cluster.start(0);
     cluster.serves().await;
-    assert_eq!(cluster[0].client().get("k").answer().await.text(), "v");
+    assert_eq!(cluster[0].client().get("k").response().await.text(), "v");
 }
 
 #[tokio::test]
@@ -280,9 +282,9 @@ async fn a_corrupt_log_is_refused_with_the_location_and_the_other_nodes_continue
     let log = cluster[0].log();
     let finished = CommandOutput { exit, stdout: String::new(), stderr: log };
     let name = segment.file_name().and_then(|name| name.to_str()).expect("a plain name");
-    let advice = "keep the folder aside";
+    let advice = "keep the directory aside";
     assert_refused(&finished, FAILED, &[name, "damaged", "byte", "nothing was changed", advice]);
-    assert_eq!(content(&data_dir), before, "the refused start changed the folder");
+    assert_eq!(content(&data_dir), before, "the refused start changed the directory");
 
     writer.acknowledges(200).await;
     let history = writer.stop().await;

@@ -11,7 +11,7 @@ use crate::{PROGRAM, cli::refused_starts::assert_refused};
 /// A cluster that is archived at `url`.
 pub(crate) async fn archived(count: usize, url: impl Fn(&Path) -> String) -> Cluster {
     let mut cluster = Cluster::planned(PROGRAM, count).await;
-    let url = url(cluster.folder());
+    let url = url(cluster.directory());
     for at in 0..count {
         cluster[at].plan.extra.extend(["--archive".to_owned(), url.clone()]);
     }
@@ -20,7 +20,7 @@ pub(crate) async fn archived(count: usize, url: impl Fn(&Path) -> String) -> Clu
 
 /// The state of the archive as node `at` sees it.
 async fn backup(cluster: &Cluster, at: usize) -> Value {
-    let response = cluster[at].client().request("GET", "/v1/backup").answer().await;
+    let response = cluster[at].client().request("GET", "/v1/backup").response().await;
     response.expect_status(200).json()
 }
 
@@ -30,7 +30,7 @@ fn number(value: &Value) -> u64 {
 
 /// Waits until the archive has everything that is written now.
 pub(crate) async fn wait_until_archived(cluster: &Cluster) {
-    let written = cluster[0].client().put("last", "1").answer().await;
+    let written = cluster[0].client().put("last", "1").response().await;
     let revision = written.expect_status(200).revision();
     until("the archive of the last write", async || {
         for at in 0..cluster.len() {
@@ -49,16 +49,16 @@ pub(crate) async fn wait_until_archived(cluster: &Cluster) {
 /// The numbers of the segments in a local archive.
 fn segments(archive: &Path) -> Vec<u64> {
     let mut numbers = Vec::new();
-    let cluster = fs::read_dir(archive).expect("a folder").next().expect("one cluster");
-    let folders = cluster.expect("it can be listed").path().join("segments");
-    for folder in fs::read_dir(folders).expect("a folder") {
-        let folder = folder.expect("it can be listed").path();
+    let cluster = fs::read_dir(archive).expect("a directory").next().expect("one cluster");
+    let directories = cluster.expect("it can be listed").path().join("segments");
+    for directory in fs::read_dir(directories).expect("a directory") {
+        let directory = directory.expect("it can be listed").path();
         let number = |path: &Path| -> u64 {
             let name = path.file_name().and_then(|name| name.to_str()).expect("a plain name");
             name.parse().expect("a number")
         };
-        let above = number(&folder) * 10_000;
-        for file in fs::read_dir(&folder).expect("a folder") {
+        let above = number(&directory) * 10_000;
+        for file in fs::read_dir(&directory).expect("a directory") {
             let file = file.expect("it can be listed");
             // Skips temporary files: objects being written, or left incomplete by a killed node.
             if !file.file_name().as_encoded_bytes().starts_with(b".") {
@@ -72,7 +72,8 @@ fn segments(archive: &Path) -> Vec<u64> {
 
 #[tokio::test]
 async fn every_write_is_archived_while_leaders_are_killed() {
-    let mut cluster = archived(3, |folder| format!("file://{}/archive", folder.display())).await;
+    let mut cluster =
+        archived(3, |directory| format!("file://{}/archive", directory.display())).await;
     cluster.start_all();
     cluster.serves().await;
     let writer = BackgroundWriter::start(&cluster.clients(), "archived", 8);
@@ -85,7 +86,7 @@ async fn every_write_is_archived_while_leaders_are_killed() {
     }
     writer.stop().await;
     wait_until_archived(&cluster).await;
-    let numbers = segments(&cluster.folder().join("archive"));
+    let numbers = segments(&cluster.directory().join("archive"));
     let last = numbers.len() as u64;
     assert_eq!(numbers, (1..=last).collect::<Vec<_>>(), "the chain has a gap");
     let state = backup(&cluster, 0).await;
@@ -94,9 +95,10 @@ async fn every_write_is_archived_while_leaders_are_killed() {
 
 #[tokio::test]
 async fn an_unavailable_archive_is_reported_and_catches_up_afterwards() {
-    let mut cluster = archived(1, |folder| folder.join("archive").display().to_string()).await;
-    let archive = cluster.folder().join("archive");
-    // A file where the folder should be.
+    let mut cluster =
+        archived(1, |directory| directory.join("archive").display().to_string()).await;
+    let archive = cluster.directory().join("archive");
+    // A file where the directory should be.
     fs::write(&archive, "in the way").expect("written");
     cluster.start_all();
     cluster.serves().await;
@@ -116,17 +118,17 @@ async fn an_unavailable_archive_is_reported_and_catches_up_afterwards() {
     wait_until_archived(&cluster).await;
     let state = backup(&cluster, 0).await;
     assert!(state["trouble"].is_null() && number(&state["failures"]) > 0, "{state}");
-    let base = cluster[0].client().request("POST", "/v1/backup/base").answer().await;
+    let base = cluster[0].client().request("POST", "/v1/backup/base").response().await;
     let base = base.expect_status(200).json();
     assert!(number(&base["revision"]) > 1, "{base}");
 }
 
 #[tokio::test]
 async fn an_s3_bucket_is_an_archive() {
-    let folder = tempfile::tempdir().expect("the system has a temporary folder");
-    let Some(server) = or_skip(S3Server::start(folder.path(), "backups").await) else { return };
+    let directory = tempfile::tempdir().expect("the system has a temporary directory");
+    let Some(server) = or_skip(S3Server::start(directory.path(), "backups").await) else { return };
     let url = format!("s3://backups/mainstay?endpoint={}", server.url());
-    let mut cluster = archived(1, |_folder| url.clone()).await;
+    let mut cluster = archived(1, |_directory| url.clone()).await;
     // Nothing listens at the default endpoint, so the one in the URL must be used.
     let variables = format!(
         "export AWS_ACCESS_KEY_ID=hunter1 AWS_SECRET_ACCESS_KEY=hunter2 \
@@ -146,7 +148,7 @@ async fn an_s3_bucket_is_an_archive() {
     );
     CommandLine::new("/bin/sh").run(&["-c", &script, PROGRAM]).await.expect_exit(0);
     let log = fs::read_to_string(&cluster[0].plan.log).expect("it has a log");
-    let metrics = cluster[0].client().request("GET", "/metrics").answer().await;
+    let metrics = cluster[0].client().request("GET", "/metrics").response().await;
     let metrics = metrics.expect_status(200).text();
     for text in [log, metrics, state.to_string()] {
         assert!(!text.contains("hunter"), "{text}");
@@ -156,7 +158,7 @@ async fn an_s3_bucket_is_an_archive() {
 #[tokio::test]
 async fn an_archive_that_cannot_be_used_is_refused_with_the_remedy() {
     let commands = CommandLine::new(PROGRAM);
-    let data_dir = commands.folder().join("data");
+    let data_dir = commands.directory().join("data");
     let data_dir = data_dir.to_str().expect("a plain name");
     for (url, exit, words) in [
         ("s3://hunter2:hunter2@bucket/path", 2, ["archive", "environment"]),

@@ -3,7 +3,7 @@
 
 use std::{fs, os::unix::fs::PermissionsExt as _, path::Path};
 
-use mainstay_tests::{Cluster, CommandLine, place, until};
+use mainstay_tests::{Cluster, CommandLine, cluster_permit, until};
 use serde_json::Value;
 
 use crate::{
@@ -32,7 +32,7 @@ fn mode(path: &str) -> u32 {
     fs::metadata(path).expect("is there").permissions().mode() & 0o777
 }
 
-/// Whether the file, or any file below the folder, contains [`SECRET`].
+/// Whether the file, or any file below the directory, contains [`SECRET`].
 fn reveals_the_secret(path: &Path) -> bool {
     if let Ok(entries) = fs::read_dir(path) {
         return entries.flatten().any(|entry| reveals_the_secret(&entry.path()));
@@ -42,7 +42,7 @@ fn reveals_the_secret(path: &Path) -> bool {
 
 /// Makes a key file; returns its path and the id of its key.
 async fn new_key(commands: &CommandLine, name: &str, more: &[&str]) -> (String, String) {
-    let path = text(&commands.folder().join(name));
+    let path = text(&commands.directory().join(name));
     let made = commands.run(&[&["backup", "key", "new", &path], more].concat()).await;
     let id = made.expect_exit(0).stdout.split('\t').next().expect("an id").to_owned();
     (path, id)
@@ -58,14 +58,14 @@ async fn restart(cluster: &mut Cluster, key_file: Option<&str>) {
 }
 
 async fn get(cluster: &Cluster, path: &str) -> Value {
-    cluster[0].client().request("GET", path).answer().await.expect_status(200).json()
+    cluster[0].client().request("GET", path).response().await.expect_status(200).json()
 }
 
 #[tokio::test]
 async fn a_clear_archive_takes_a_key_and_then_another_and_stays_readable() {
     let commands = CommandLine::new(PROGRAM);
-    let mut cluster = archived(1, |folder| text(&folder.join("archive"))).await;
-    let (archive, endpoints) = (cluster.folder().join("archive"), cluster.endpoints());
+    let mut cluster = archived(1, |directory| text(&directory.join("archive"))).await;
+    let (archive, endpoints) = (cluster.directory().join("archive"), cluster.endpoints());
     let run =
         async |words: &[&str]| commands.run(&[words, &["--endpoints", &endpoints]].concat()).await;
     restart(&mut cluster, None).await;
@@ -76,11 +76,11 @@ async fn a_clear_archive_takes_a_key_and_then_another_and_stays_readable() {
     let (keys, first) = new_key(&commands, "keys", &[]).await;
     assert_eq!(mode(&keys), 0o600);
     restart(&mut cluster, Some(&keys)).await;
-    cluster[0].client().put("secret", SECRET).answer().await.expect_status(200);
+    cluster[0].client().put("secret", SECRET).response().await.expect_status(200);
     wait_until_archived(&cluster).await;
     assert!(run(&["doctor"]).await.stdout.contains(&format!("encrypted with the key {first}")));
 
-    let old_keys = text(&commands.folder().join("old keys"));
+    let old_keys = text(&commands.directory().join("old keys"));
     fs::copy(&keys, &old_keys).expect("is copied");
     run(&["backup", "key", "add", &keys]).await.expect_exit(0);
     let lines = fs::read_to_string(&keys).expect("is text");
@@ -119,15 +119,15 @@ async fn a_clear_archive_takes_a_key_and_then_another_and_stays_readable() {
 #[tokio::test]
 async fn a_node_without_the_right_key_names_it_and_leaves_the_archive_as_it_is() {
     let commands = CommandLine::new(PROGRAM);
-    let mut cluster = archived(1, |folder| text(&folder.join("archive"))).await;
-    let (archive, endpoints) = (cluster.folder().join("archive"), cluster.endpoints());
+    let mut cluster = archived(1, |directory| text(&directory.join("archive"))).await;
+    let (archive, endpoints) = (cluster.directory().join("archive"), cluster.endpoints());
     let (right, id) = new_key(&commands, "right", &["--encrypted-only"]).await;
     let (wrong, _id) = new_key(&commands, "wrong", &[]).await;
     restart(&mut cluster, Some(&right)).await;
     wait_until_archived(&cluster).await;
     for key_file in [None, Some(&*wrong)] {
         restart(&mut cluster, key_file).await;
-        cluster[0].client().put("secret", SECRET).answer().await.expect_status(200);
+        cluster[0].client().put("secret", SECRET).response().await.expect_status(200);
         let trouble = until("the trouble", async || {
             let state = get(&cluster, "/v1/backup").await;
             state["trouble"].as_str().map(str::to_owned).ok_or_else(|| state.to_string())
@@ -146,7 +146,7 @@ async fn a_node_without_the_right_key_names_it_and_leaves_the_archive_as_it_is()
         .expect_exit(0);
 
     fs::write(&wrong, "hunter2").expect("is written");
-    let data_dir = text(&commands.folder().join("data"));
+    let data_dir = text(&commands.directory().join("data"));
     let addresses = ["--client-addr", "127.0.0.1:0", "--peer-addr", "127.0.0.1:0"];
     let serve = ["serve", "--data-dir", &data_dir, "--archive", &data_dir, KEY_FILE, &wrong];
     let refused = commands.run(&[&serve[..], &addresses].concat()).await;
@@ -158,14 +158,15 @@ async fn a_node_without_the_right_key_names_it_and_leaves_the_archive_as_it_is()
 async fn a_saved_snapshot_is_private_and_with_a_key_encrypted_and_authenticated() {
     let commands = CommandLine::new(PROGRAM);
     let cluster = Cluster::one(PROGRAM).await;
-    cluster[0].client().put("secret", SECRET).answer().await.expect_status(200);
+    cluster[0].client().put("secret", SECRET).response().await.expect_status(200);
     // More than one piece of the reader.
     for key in ["a", "b", "c"] {
-        cluster[0].client().put(key, "v".repeat(400_000)).answer().await.expect_status(200);
+        cluster[0].client().put(key, "v".repeat(400_000)).response().await.expect_status(200);
     }
     let count = cluster[0].client().pairs("").await.len().to_string();
     let (keys, id) = new_key(&commands, "keys", &[]).await;
-    let [clear, encrypted] = ["clear", "encrypted"].map(|name| text(&commands.folder().join(name)));
+    let [clear, encrypted] =
+        ["clear", "encrypted"].map(|name| text(&commands.directory().join(name)));
     let endpoints = cluster.endpoints();
     for (file, key_id) in [(&clear, None), (&encrypted, Some(&*id))] {
         let save = ["snapshot", "save", file, "--endpoints", &endpoints, KEY_FILE, &keys];
@@ -195,11 +196,11 @@ async fn a_saved_snapshot_is_private_and_with_a_key_encrypted_and_authenticated(
 
 #[tokio::test]
 async fn the_stored_example_of_encrypted_format_1_is_read_with_its_report_of_lost_writes() {
-    let _place = place().await;
+    let _place = cluster_permit().await;
     let commands = CommandLine::new(PROGRAM);
-    unpack(EXAMPLE, commands.folder());
+    unpack(EXAMPLE, commands.directory());
     let [archive, snapshot, keys] =
-        ["archive", "snapshot", "keys"].map(|name| text(&commands.folder().join(name)));
+        ["archive", "snapshot", "keys"].map(|name| text(&commands.directory().join(name)));
     let run = async |words: &[&str]| {
         commands.run(&[words, &[KEY_FILE, &keys, "-o", "json"]].concat()).await
     };

@@ -3,7 +3,7 @@
 
 use std::{fs, path::Path};
 
-use mainstay_tests::{Cluster, CommandLine, place, until};
+use mainstay_tests::{Cluster, CommandLine, cluster_permit, until};
 use serde_json::Value;
 
 use crate::{
@@ -22,7 +22,7 @@ const POINTS: usize = 20;
 const STEP: u64 = 17;
 
 fn text(path: &Path) -> &str {
-    path.to_str().expect("temporary folders have plain names")
+    path.to_str().expect("temporary directories have plain names")
 }
 
 /// A state of the store: its revision, the time after it was written, and all pairs.
@@ -39,16 +39,16 @@ async fn record(cluster: &Cluster) -> Vec<RecordedState> {
         // A prime multiplier scatters the writes over the keys.
         let key = format!("key/{}", step * 7_919 % 61);
         let written = if step % 5 == 0 {
-            client.delete(&key).answer().await
+            client.delete(&key).response().await
         } else {
-            client.put(&key, format!("{step}").repeat(20)).answer().await
+            client.put(&key, format!("{step}").repeat(20)).response().await
         };
         let revision = written.expect_status(200).revision();
         if step % STEP == 0 {
             recorded.push(RecordedState { revision, pairs: client.pairs("").await });
         }
         if step == 100 {
-            let base = client.request("POST", "/v1/backup/base").answer().await;
+            let base = client.request("POST", "/v1/backup/base").response().await;
             base.expect_status(200);
         }
     }
@@ -58,8 +58,8 @@ async fn record(cluster: &Cluster) -> Vec<RecordedState> {
 #[tokio::test]
 async fn twenty_points_of_an_archive_respond_byte_for_byte_as_the_cluster_did() {
     let commands = CommandLine::new(PROGRAM);
-    let mut cluster = archived(1, |folder| text(&folder.join("archive")).to_owned()).await;
-    let archive = cluster.folder().join("archive");
+    let mut cluster = archived(1, |directory| text(&directory.join("archive")).to_owned()).await;
+    let archive = cluster.directory().join("archive");
     cluster.start_all();
     cluster.serves().await;
     // Points before the first base cannot be restored.
@@ -74,19 +74,19 @@ async fn twenty_points_of_an_archive_respond_byte_for_byte_as_the_cluster_did() 
     cluster[0].plan.bootstrap = String::new();
     cluster[0].plan.extra.clear();
     for (at, RecordedState { revision, pairs }) in recorded.iter().enumerate() {
-        let into = commands.folder().join(format!("point-{at}"));
+        let into = commands.directory().join(format!("point-{at}"));
         let revision = revision.to_string();
         let restore = ["restore", "--from", text(&archive), "--revision", &revision];
-        let into_folder = ["--into", text(&into), "--name", "n1", "--yes", "-o", "json"];
-        let restore = [&restore[..], &into_folder].concat();
+        let into_directory = ["--into", text(&into), "--name", "n1", "--yes", "-o", "json"];
+        let restore = [&restore[..], &into_directory].concat();
         let done = commands.run(&restore).await.expect_exit(0).json();
         assert_eq!(done["revision"], revision, "{done}");
         cluster[0].plan.data_dir = into;
         cluster.start(0);
-        cluster[0].answers().await;
+        cluster[0].wait_until_started().await;
         let client = cluster[0].client().clone();
         let found = until("the restored keys", async || {
-            let listed = client.request("GET", "/v1/kv").answer().await;
+            let listed = client.request("GET", "/v1/kv").response().await;
             if listed.status == 200 { Ok(listed) } else { Err(listed.text()) }
         })
         .await;
@@ -96,7 +96,7 @@ async fn twenty_points_of_an_archive_respond_byte_for_byte_as_the_cluster_did() 
     }
 
     let late = (newest + 1_000).to_string();
-    let into = commands.folder().join("never");
+    let into = commands.directory().join("never");
     let words = ["restore", "--from", text(&archive), "--revision", &late, "--yes", "--into"];
     let refused = commands.run(&[&words[..], &[text(&into)]].concat()).await;
     assert_refused(&refused, FAILED, &["lies after everything", "the nearest point", "revision"]);
@@ -105,15 +105,15 @@ async fn twenty_points_of_an_archive_respond_byte_for_byte_as_the_cluster_did() 
 
 #[tokio::test]
 async fn a_drill_restores_the_archive_and_its_result_survives_a_restart() {
-    let mut cluster = archived(1, |folder| text(&folder.join("archive")).to_owned()).await;
+    let mut cluster = archived(1, |directory| text(&directory.join("archive")).to_owned()).await;
     cluster.start_all();
     cluster.serves().await;
     wait_until_archived(&cluster).await;
     let client = cluster[0].client().clone();
-    let started = client.request("POST", "/v1/backup/drills").answer().await;
+    let started = client.request("POST", "/v1/backup/drills").response().await;
     assert_eq!(started.expect_status(200).json()["started"], true);
     let drills = async || {
-        let listed = client.request("GET", "/v1/backup/drills").answer().await;
+        let listed = client.request("GET", "/v1/backup/drills").response().await;
         listed.expect_status(200).json()["drills"].as_array().cloned().unwrap_or_default()
     };
     let drill = until("the first drill", async || {
@@ -122,7 +122,7 @@ async fn a_drill_restores_the_archive_and_its_result_survives_a_restart() {
     .await;
     assert_eq!((&drill["point"], &drill["error"]), (&"newest".into(), &Value::Null), "{drill}");
     assert!(drill["restore_ms"].as_u64().is_some_and(|took| took > 0), "{drill}");
-    until("a clean folder", async || {
+    until("a clean directory", async || {
         let left = cluster[0].plan.data_dir.join("drill").exists();
         if left { Err("the restored state is still there") } else { Ok(()) }
     })
@@ -131,16 +131,16 @@ async fn a_drill_restores_the_archive_and_its_result_survives_a_restart() {
     cluster.start(0);
     cluster.serves().await;
     assert_eq!(drills().await.last(), Some(&drill), "it survives a restart");
-    let metrics = client.request("GET", "/metrics").answer().await.text();
+    let metrics = client.request("GET", "/metrics").response().await.text();
     assert!(metrics.contains("mainstay_restore_drill_duration_seconds"), "{metrics}");
 }
 
 #[tokio::test]
 async fn list_and_verify_cover_the_chain_from_before_a_failover() {
-    let _place = place().await;
+    let _place = cluster_permit().await;
     let commands = CommandLine::new(PROGRAM);
-    unpack(FORMAT_3, commands.folder());
-    let archive = commands.folder().join("archive");
+    unpack(FORMAT_3, commands.directory());
+    let archive = commands.directory().join("archive");
     let backup = async |words: &[&str]| {
         commands.run(&[&["backup"], words, &["--from", text(&archive), "-ojson"]].concat()).await
     };

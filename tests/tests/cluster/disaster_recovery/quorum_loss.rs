@@ -26,8 +26,8 @@ const JUMP: u64 = 1 << 20;
 const LOAD: usize = 16;
 const SOME: usize = 200;
 
-fn path(folder: &Path) -> &str {
-    folder.to_str().expect("temporary folders have plain names")
+fn path(directory: &Path) -> &str {
+    directory.to_str().expect("temporary directories have plain names")
 }
 
 /// Waits until all nodes in `among` have applied the same entries.
@@ -63,7 +63,7 @@ async fn written(count: usize) -> (Cluster, WriteHistory) {
     (cluster, history)
 }
 
-/// Kills all nodes and deletes the folders of the nodes in `lost`.
+/// Kills all nodes and deletes the directories of the nodes in `lost`.
 async fn lose(cluster: &mut Cluster, lost: &[usize]) {
     cluster.kill_all().await;
     for at in lost {
@@ -71,9 +71,9 @@ async fn lose(cluster: &mut Cluster, lost: &[usize]) {
     }
 }
 
-/// Makes node `at` use another data folder, without a bootstrap list.
-fn move_to(cluster: &mut Cluster, at: usize, folder: PathBuf) {
-    cluster[at].plan.data_dir = folder;
+/// Makes node `at` use another data directory, without a bootstrap list.
+fn move_to(cluster: &mut Cluster, at: usize, directory: PathBuf) {
+    cluster[at].plan.data_dir = directory;
     cluster[at].plan.bootstrap = String::new();
 }
 
@@ -84,10 +84,10 @@ async fn a_lost_majority_comes_back_as_a_new_cluster() {
     let client = cluster[0].client().clone();
     let lease = client.grant_lease(600_000).await;
     client.put("leased", "v").send().await.expect("is written");
-    let keyed = client.put("keyed", "once").key("the-key").answer().await;
+    let keyed = client.put("keyed", "once").key("the-key").response().await;
     keyed.expect_status(200);
     all_caught_up(&cluster, &[0, 1, 2]).await;
-    let before = client.get("keyed").answer().await;
+    let before = client.get("keyed").response().await;
     let revision = before.number("Mainstay-Revision");
     lose(&mut cluster, &[1, 2]).await;
 
@@ -111,12 +111,12 @@ async fn a_lost_majority_comes_back_as_a_new_cluster() {
             done.stdout
         );
     }
-    assert_eq!(content(&survivor), untouched, "the original folder stays as it is");
+    assert_eq!(content(&survivor), untouched, "the original directory stays as it is");
 
     move_to(&mut cluster, 0, survivor.with_extension("recovered"));
     cluster.start(0);
     cluster.serves().await;
-    let after = client.get("keyed").answer().await;
+    let after = client.get("keyed").response().await;
     assert_eq!(after.number("Mainstay-Epoch"), 2);
     for id in ["Mainstay-Cluster-Id", "Mainstay-Member-Id"] {
         assert_ne!(after.number(id), before.number(id), "{id} is new");
@@ -133,16 +133,16 @@ async fn a_lost_majority_comes_back_as_a_new_cluster() {
     let message = watch.next(WAIT_TIMEOUT).await.expect("a message");
     assert!(matches!(message, Message::Compacted { .. }), "{message:?}");
     // A retried write is recognised, and leases start again with their full time to live.
-    let again = client.put("keyed", "once").key("the-key").answer().await;
+    let again = client.put("keyed", "once").key("the-key").response().await;
     assert_eq!(again.revision(), keyed.revision(), "{}", again.text());
-    let lease = client.request("GET", &format!("/v1/leases/{lease}")).answer().await.json();
+    let lease = client.request("GET", &format!("/v1/leases/{lease}")).response().await.json();
     let remaining_ms = lease["remaining_ms"].as_u64().expect("a time");
     assert!(remaining_ms > 500_000, "{lease}");
     assert_eq!(client.cluster().await.expect("it responds").json()["failures_tolerated"], 0);
 }
 
 #[tokio::test]
-async fn the_most_up_to_date_folder_is_used_regardless_of_argument_order() {
+async fn the_most_up_to_date_directory_is_used_regardless_of_argument_order() {
     let commands = CommandLine::new(PROGRAM);
     let (mut cluster, _) = written(3).await;
     cluster[2].kill().await;
@@ -152,10 +152,10 @@ async fn the_most_up_to_date_folder_is_used_regardless_of_argument_order() {
     lose(&mut cluster, &[0]).await;
 
     let [ahead, behind] = [1, 2].map(|at| cluster[at].plan.data_dir.clone());
-    let into = cluster.folder().join("new");
-    let folders = ["recover", "--data-dir", path(&behind), "--data-dir", path(&ahead)];
-    let words = [&folders[..], &["--into", path(&into), "--name", "first", "--yes"]].concat();
-    // Two of three folders are a majority, so no recovery is necessary.
+    let into = cluster.directory().join("new");
+    let directories = ["recover", "--data-dir", path(&behind), "--data-dir", path(&ahead)];
+    let words = [&directories[..], &["--into", path(&into), "--name", "first", "--yes"]].concat();
+    // Two of three directories are a majority, so no recovery is necessary.
     let refused = commands.run(&words).await;
     assert_refused(&refused, FAILED, &["nothing is lost", "mainstay serve", "--force"]);
     assert!(!into.exists(), "nothing is done");
@@ -169,12 +169,13 @@ async fn the_most_up_to_date_folder_is_used_regardless_of_argument_order() {
     cluster.start(1);
     cluster.serves().await;
     history.assert_newest_kept_by(cluster[1].client()).await;
-    // The new folder is an ordinary data folder: the node can be restarted, and keeps new writes.
-    cluster[1].client().put("after", "v").answer().await.expect_status(200);
+    // The new directory is an ordinary data directory: the node can be restarted, and keeps new
+    // writes.
+    cluster[1].client().put("after", "v").response().await.expect_status(200);
     cluster[1].kill().await;
     cluster.start(1);
     cluster.serves().await;
-    cluster[1].client().get("after").answer().await.expect_status(200);
+    cluster[1].client().get("after").response().await.expect_status(200);
     history.assert_newest_kept_by(cluster[1].client()).await;
 }
 
@@ -182,12 +183,12 @@ async fn the_most_up_to_date_folder_is_used_regardless_of_argument_order() {
 async fn a_cluster_of_which_a_node_responds_is_not_recovered() {
     let commands = CommandLine::new(PROGRAM);
     let (mut cluster, _) = written(3).await;
-    let folder = cluster[0].plan.data_dir.clone();
-    let recover = ["recover", "--data-dir", path(&folder), "--yes"];
+    let directory = cluster[0].plan.data_dir.clone();
+    let recover = ["recover", "--data-dir", path(&directory), "--yes"];
     let in_use = commands.run(&recover).await;
     assert_refused(&in_use, FAILED, &["n1", "in use by a running process"]);
     cluster[0].kill().await;
-    let before = content(&folder);
+    let before = content(&directory);
     let healthy = commands.run(&recover).await;
     assert_refused(&healthy, FAILED, &["n2 answers at", "n3 answers at", "start them", "--force"]);
     // A paused node may resume at any time.
@@ -195,16 +196,16 @@ async fn a_cluster_of_which_a_node_responds_is_not_recovered() {
     cluster[2].signal(Signal::Stop);
     let standing = commands.run(&recover).await;
     assert_refused(&standing, FAILED, &["something takes connections at", "where n3 was"]);
-    assert!(!folder.with_extension("recovered").exists(), "nothing is done");
-    assert_eq!(content(&folder), before);
+    assert!(!directory.with_extension("recovered").exists(), "nothing is done");
+    assert_eq!(content(&directory), before);
 
     let forced = commands.run(&[&recover[..], &["--force"]].concat()).await;
     forced.expect_exit(0);
     assert!(forced.stderr.contains("going on because of --force"), "{}", forced.stderr);
-    assert_eq!(content(&folder), before);
+    assert_eq!(content(&directory), before);
     // The old nodes and the new one do not connect to each other.
     cluster[2].signal(Signal::Continue);
-    move_to(&mut cluster, 0, folder.with_extension("recovered"));
+    move_to(&mut cluster, 0, directory.with_extension("recovered"));
     cluster.start(0);
     until("the new cluster to serve", async || {
         let read = cluster[0].client().put("new", "v").send().await;
@@ -214,7 +215,7 @@ async fn a_cluster_of_which_a_node_responds_is_not_recovered() {
         })
     })
     .await;
-    let old = cluster[2].client().get_stale("new").answer().await;
+    let old = cluster[2].client().get_stale("new").response().await;
     assert_eq!(old.status, 404, "{}", old.text());
 }
 
@@ -223,16 +224,16 @@ async fn a_recovery_requires_confirmation() {
     let commands = CommandLine::new(PROGRAM);
     let (mut cluster, _) = written(3).await;
     lose(&mut cluster, &[1, 2]).await;
-    let folder = cluster[0].plan.data_dir.clone();
+    let directory = cluster[0].plan.data_dir.clone();
     // Standard input is empty, which does not confirm the recovery.
-    let asked = commands.run(&["recover", "--data-dir", path(&folder)]).await;
+    let asked = commands.run(&["recover", "--data-dir", path(&directory)]).await;
     assert_refused_at_the_end(&asked.stderr, "the answer was not yes: nothing was done");
     asked.expect_exit(FAILED);
     assert!(asked.stdout.contains("What may be lost"), "{}", asked.stdout);
-    let json = commands.run(&["recover", "--data-dir", path(&folder), "-o", "json"]).await;
+    let json = commands.run(&["recover", "--data-dir", path(&directory), "-o", "json"]).await;
     json.expect_exit(USAGE);
     assert!(json.stderr.contains("--dry-run") && json.stderr.contains("--yes"), "{}", json.stderr);
-    assert!(!folder.with_extension("recovered").exists());
+    assert!(!directory.with_extension("recovered").exists());
 }
 
 fn assert_refused_at_the_end(stderr: &str, words: &str) {
@@ -240,34 +241,34 @@ fn assert_refused_at_the_end(stderr: &str, words: &str) {
 }
 
 #[tokio::test]
-async fn folders_that_cannot_be_recovered_from_are_refused_with_the_reason() {
+async fn directories_that_cannot_be_recovered_from_are_refused_with_the_reason() {
     let commands = CommandLine::new(PROGRAM);
     let (mut cluster, _) = written(3).await;
     lose(&mut cluster, &[1, 2]).await;
-    let folder = cluster[0].plan.data_dir.clone();
-    let recover = async |folders: &[&Path], more: &[&str]| {
+    let directory = cluster[0].plan.data_dir.clone();
+    let recover = async |directories: &[&Path], more: &[&str]| {
         let mut words = vec!["recover", "--yes"];
-        for folder in folders {
-            words.extend(["--data-dir", path(folder)]);
+        for directory in directories {
+            words.extend(["--data-dir", path(directory)]);
         }
         words.extend(more);
         commands.run(&words).await
     };
-    let place = commands.folder().to_owned();
+    let place = commands.directory().to_owned();
     let nowhere = recover(&[&place.join("nowhere")], &[]).await;
     assert_refused(&nowhere, FAILED, &["nowhere", "cannot be read"]);
     let empty = place.join("empty");
     fs::create_dir(&empty).expect("is made");
     let refused = recover(&[&empty], &[]).await;
     assert_refused(&refused, FAILED, &["empty", "holds no data of a node"]);
-    let twice = recover(&[&folder, &folder], &[]).await;
+    let twice = recover(&[&directory, &directory], &[]).await;
     assert_refused(&twice, FAILED, &["in use"]);
-    let copy = copy_of(&folder, &place.join("copy"));
-    let same = recover(&[&folder, &copy], &[]).await;
+    let copy = copy_of(&directory, &place.join("copy"));
+    let same = recover(&[&directory, &copy], &[]).await;
     assert_refused(&same, FAILED, &["same node n1", "give one of them"]);
-    let taken = recover(&[&folder], &["--into", path(&empty)]).await;
+    let taken = recover(&[&directory], &["--into", path(&empty)]).await;
     assert_refused(&taken, FAILED, &["exists already", "--into"]);
-    let named = recover(&[&folder], &["--name", "no such name"]).await;
+    let named = recover(&[&directory], &["--name", "no such name"]).await;
     assert_refused(&named, FAILED, &["no such name", "letters, digits"]);
 
     // Damage in the middle of the log.
@@ -278,10 +279,10 @@ async fn folders_that_cannot_be_recovered_from_are_refused_with_the_reason() {
     let corrupt = recover(&[&copy], &[]).await;
     let name = log.file_name().expect("a name").to_string_lossy().into_owned();
     assert_refused(&corrupt, FAILED, &["copy", &name, "damaged", "nothing was changed"]);
-    // A folder of another cluster: the recovered one.
-    recover(&[&folder], &[]).await.expect_exit(0);
-    let other = folder.with_extension("recovered");
-    let mixed = recover(&[&folder, &other], &[]).await;
+    // A directory of another cluster: the recovered one.
+    recover(&[&directory], &[]).await.expect_exit(0);
+    let other = directory.with_extension("recovered");
+    let mixed = recover(&[&directory, &other], &[]).await;
     assert_refused(&mixed, FAILED, &["one cluster only", "in epoch 1", "in epoch 2"]);
 }
 
@@ -290,17 +291,17 @@ async fn an_interrupted_recovery_starts_over() {
     let commands = CommandLine::new(PROGRAM);
     let (mut cluster, history) = written(3).await;
     lose(&mut cluster, &[1, 2]).await;
-    let folder = cluster[0].plan.data_dir.clone();
+    let directory = cluster[0].plan.data_dir.clone();
     let (into, unfinished) =
-        (cluster.folder().join("new"), cluster.folder().join("new.unfinished"));
-    let words = ["recover", "--data-dir", path(&folder), "--into", path(&into), "--yes"];
+        (cluster.directory().join("new"), cluster.directory().join("new.unfinished"));
+    let words = ["recover", "--data-dir", path(&directory), "--into", path(&into), "--yes"];
     // The remains of an interrupted recovery: some of the files, all incomplete.
     fs::create_dir(&unfinished).expect("is made");
     fs::write(unfinished.join("LOCK"), b"").expect("is written");
     fs::write(unfinished.join("log-00000000000000000001"), b"MAINSTAY").expect("is written");
     commands.run(&words).await.expect_exit(0);
     assert!(!unfinished.exists(), "nothing is left behind");
-    // A folder of that name with other content is not removed.
+    // A directory of that name with other content is not removed.
     fs::remove_dir_all(&into).expect("is removed");
     fs::create_dir(&unfinished).expect("is made");
     fs::write(unfinished.join("thesis.txt"), b"years of work").expect("is written");
@@ -315,10 +316,10 @@ async fn an_interrupted_recovery_starts_over() {
     history.assert_newest_kept_by(cluster[0].client()).await;
 }
 
-/// Copies a data folder without its history.
-fn copy_of(folder: &Path, to: &Path) -> PathBuf {
+/// Copies a data directory without its history.
+fn copy_of(directory: &Path, to: &Path) -> PathBuf {
     fs::create_dir(to).expect("is made");
-    for (file, bytes) in content(folder) {
+    for (file, bytes) in content(directory) {
         let name = file.file_name().expect("files have names");
         fs::write(to.join(name), bytes).expect("is written");
     }

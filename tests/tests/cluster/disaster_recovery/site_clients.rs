@@ -107,7 +107,7 @@ async fn succeeds(runner: &RunbookRunner, command: &str) {
 async fn shows_epoch(runner: &RunbookRunner, node: &str, epoch: u64) {
     let wanted = epoch.to_string();
     until(&format!("epoch {epoch} at {node}"), async || {
-        let response = runner.client(node).request("GET", "/v1/cluster").answer().await;
+        let response = runner.client(node).request("GET", "/v1/cluster").response().await;
         let (header, field) = (response.header("mainstay-epoch"), &response.json()["epoch"]);
         (header == wanted && *field == wanted).then_some(()).ok_or(format!("{header} and {field}"))
     })
@@ -164,7 +164,7 @@ async fn clients_leave_the_old_primary_and_those_of_the_standby_stay() {
         (standby.request("GET", "/readyz/primary"), 503, ""),
         (primary.put("k", "v"), 200, ""),
     ] {
-        let response = request.answer().await;
+        let response = request.response().await;
         assert_eq!(response.expect_status(status).header("connection"), connection);
     }
 }

@@ -3,7 +3,8 @@
 use std::fs;
 
 use mainstay_tests::{
-    BackgroundWriter, CommandLine, RunbookRunner, Signal, free_port_range, place, send, until,
+    BackgroundWriter, CommandLine, RunbookRunner, Signal, cluster_permit, free_port_range, send,
+    until,
 };
 use serde_json::Value;
 
@@ -76,7 +77,7 @@ async fn take_the_archive_away(runner: &RunbookRunner) {
     succeeds(runner, "mainstay put early write").await;
     succeeds(runner, "mainstay get early --consistency stale --endpoints 10.0.0.2:2379").await;
     let archive = runner.data_dir("archive");
-    fs::rename(&archive, archive.with_extension("moved")).expect("the folder is ours");
+    fs::rename(&archive, archive.with_extension("moved")).expect("the directory is ours");
     fs::write(&archive, "").expect("nothing was left to archive");
     succeeds(runner, "mainstay put late write").await;
 }
@@ -188,7 +189,7 @@ async fn drills_lose_nothing_and_watches_go_on_through_them() {
     .await;
     let authors = async |site: &str| {
         let client = runner.client(site);
-        client.request("GET", "/v1/key-use?key=k").answer().await.json()["authors"].take()
+        client.request("GET", "/v1/key-use?key=k").response().await.json()["authors"].take()
     };
     until("the same three authors at both sites", async || {
         let (first, second) = (authors("n1").await, authors("n2").await);
@@ -213,10 +214,10 @@ async fn a_witness_inside_a_site_and_a_standby_with_data_are_refused() {
 
 #[tokio::test]
 async fn the_second_site_of_dev_takes_over_by_itself() {
-    let _place = place().await;
+    let _place = cluster_permit().await;
     let commands = CommandLine::new(PROGRAM);
-    let (folder, port) = (commands.folder().join("data"), free_port_range(9, 10).to_string());
-    let data = folder.to_str().expect("is text");
+    let (directory, port) = (commands.directory().join("data"), free_port_range(9, 10).to_string());
+    let data = directory.to_str().expect("is text");
     let dev = commands.start(&["dev", "--sites", "2", "--base-port", &port, "--data-dir", data]);
     let expect_output = async |words: &str| {
         until(words, async || {
@@ -225,8 +226,9 @@ async fn the_second_site_of_dev_takes_over_by_itself() {
         .await;
     };
     expect_output("Site a is the primary").await;
-    let json: Value = serde_json::from_slice(&fs::read(folder.join("dev.json")).expect("is there"))
-        .expect("is JSON");
+    let json: Value =
+        serde_json::from_slice(&fs::read(directory.join("dev.json")).expect("is there"))
+            .expect("is JSON");
     let nodes = json["nodes"].as_array().expect("a list");
     let urls = nodes
         .iter()

@@ -27,7 +27,7 @@ const USAGE: i32 = 2;
 const NOT_HELD: i32 = 3;
 
 fn text(path: &Path) -> &str {
-    path.to_str().expect("temporary folders have plain names")
+    path.to_str().expect("temporary directories have plain names")
 }
 
 /// A cluster of one node with some data, and the history of the writes.
@@ -38,10 +38,10 @@ async fn written() -> (Cluster, WriteHistory) {
     (cluster, writer.stop().await)
 }
 
-/// Starts the restored folder in place of node 0.
-async fn start_restored(cluster: &mut Cluster, folder: PathBuf) {
+/// Starts the restored directory in place of node 0.
+async fn start_restored(cluster: &mut Cluster, directory: PathBuf) {
     cluster.kill_all().await;
-    cluster[0].plan.data_dir = folder;
+    cluster[0].plan.data_dir = directory;
     cluster[0].plan.bootstrap = String::new();
     cluster.start(0);
     cluster.serves().await;
@@ -78,8 +78,8 @@ async fn a_saved_snapshot_becomes_a_cluster_whose_revisions_do_not_go_back() {
     let (mut cluster, history) = written().await;
     let client = cluster[0].client().clone();
     let lease = client.grant_lease(600_000).await;
-    let keyed = client.put("keyed", "once").key("the-key").answer().await;
-    let file = commands.folder().join("one.snapshot");
+    let keyed = client.put("keyed", "once").key("the-key").response().await;
+    let file = commands.directory().join("one.snapshot");
     let endpoints = cluster.endpoints();
     let save = ["snapshot", "save", text(&file), "--endpoints", &endpoints];
     commands.run(&save).await.expect_exit(0);
@@ -89,9 +89,9 @@ async fn a_saved_snapshot_becomes_a_cluster_whose_revisions_do_not_go_back() {
     let status = status.expect_exit(0).json();
     assert_eq!(status["revision"], keyed.revision().to_string(), "{status}");
     // The old cluster continues, so clients see revisions newer than the snapshot.
-    let late = client.put("late", "lost").answer().await.revision();
+    let late = client.put("late", "lost").response().await.revision();
 
-    let into = commands.folder().join("n1");
+    let into = commands.directory().join("n1");
     let restore = ["restore", "--from", text(&file), "--into", text(&into), "-o", "json"];
     let looked = commands.run(&[&restore[..], &["--dry-run"]].concat()).await;
     assert_eq!(looked.expect_exit(0).json()["revision"], status["revision"]);
@@ -101,12 +101,12 @@ async fn a_saved_snapshot_becomes_a_cluster_whose_revisions_do_not_go_back() {
     assert_eq!(done["new_cluster"]["name"], "n1", "{done}");
     start_restored(&mut cluster, into).await;
     history.assert_newest_kept_by(&client).await;
-    assert_eq!(client.get("late").answer().await.status, 404, "it was written afterwards");
-    let read = client.get("keyed").answer().await;
+    assert_eq!(client.get("late").response().await.status, 404, "it was written afterwards");
+    let read = client.get("keyed").response().await;
     assert!(read.number("Mainstay-Revision") > late + (1 << 20), "{:?}", read.headers);
-    let repeated = client.put("keyed", "once").key("the-key").answer().await;
+    let repeated = client.put("keyed", "once").key("the-key").response().await;
     assert_eq!(repeated.revision(), keyed.revision(), "the write is recognised");
-    client.request("GET", &format!("/v1/leases/{lease}")).answer().await.expect_status(200);
+    client.request("GET", &format!("/v1/leases/{lease}")).response().await.expect_status(200);
 
     // A watch from any old revision is reported as compacted, so that its client reads again.
     for from in [2, late, late + 1] {
@@ -124,7 +124,7 @@ async fn a_database_file_of_etcd_becomes_a_cluster() {
     let commands = CommandLine::new(PROGRAM);
     let (mut cluster, history) = written().await;
     let client = cluster[0].client().clone();
-    let before = client.get("load/0").answer().await;
+    let before = client.get("load/0").response().await;
     let channel: HttpClient<_, Body> =
         HttpClient::builder(TokioExecutor::new()).http2_only(true).build_http();
     let origin: http::Uri = client.url().parse().expect("is a URI");
@@ -134,19 +134,19 @@ async fn a_database_file_of_etcd_becomes_a_cluster() {
     while let Some(piece) = pieces.next().await {
         bytes.extend_from_slice(&piece.expect("a piece").blob);
     }
-    let file = commands.folder().join("etcd.db");
+    let file = commands.directory().join("etcd.db");
     fs::write(&file, &bytes).expect("is written");
-    let into = commands.folder().join("n1");
+    let into = commands.directory().join("n1");
     let restore = ["restore", "--from", text(&file), "--into", text(&into), "--yes"];
     commands.run(&restore).await.expect_exit(0);
     start_restored(&mut cluster, into).await;
     history.assert_newest_kept_by(&client).await;
-    let after = client.get("load/0").answer().await;
+    let after = client.get("load/0").response().await;
     assert_eq!(after.headers.get("ETag"), before.headers.get("ETag"), "keys keep their revisions");
 
     bytes[10_000] ^= 1;
     fs::write(&file, &bytes).expect("is written");
-    let other = commands.folder().join("n2");
+    let other = commands.directory().join("n2");
     let restore = ["restore", "--from", text(&file), "--into", text(&other), "--yes"];
     let damaged = commands.run(&restore).await;
     assert_refused(&damaged, FAILED, &["etcd.db cannot be restored", "hash"]);
@@ -157,8 +157,8 @@ async fn a_database_file_of_etcd_becomes_a_cluster() {
 async fn an_impossible_restore_is_refused_with_one_sentence_and_leaves_nothing_behind() {
     let commands = CommandLine::new(PROGRAM);
     let (cluster, _history) = written().await;
-    let folder = commands.folder().to_owned();
-    let (file, into) = (folder.join("good"), folder.join("new"));
+    let directory = commands.directory().to_owned();
+    let (file, into) = (directory.join("good"), directory.join("new"));
     let endpoints = cluster.endpoints();
     let save = ["snapshot", "save", text(&file), "--endpoints", &endpoints];
     commands.run(&save).await.expect_exit(0);
@@ -169,7 +169,7 @@ async fn an_impossible_restore_is_refused_with_one_sentence_and_leaves_nothing_b
         commands.run(&[&words[..], more].concat()).await
     };
     let corrupted = |name: &str, spoil: &dyn Fn(&mut Vec<u8>)| {
-        let (mut bytes, path) = (good.clone(), folder.join(name));
+        let (mut bytes, path) = (good.clone(), directory.join(name));
         spoil(&mut bytes);
         fs::write(&path, bytes).expect("is written");
         path
@@ -178,7 +178,7 @@ async fn an_impossible_restore_is_refused_with_one_sentence_and_leaves_nothing_b
     let short = corrupted("short", &|bytes| bytes.truncate(middle));
     let newer = corrupted("newer", &|bytes| bytes[12] = 9);
     let other = corrupted("other", &|bytes| *bytes = b"MZ, no snapshot at all".repeat(1_000));
-    let taken = folder.join("taken");
+    let taken = directory.join("taken");
     fs::create_dir(&taken).expect("is made");
     fs::write(taken.join("thesis.txt"), b"years of work").expect("is written");
     for (from, words) in [
@@ -186,11 +186,11 @@ async fn an_impossible_restore_is_refused_with_one_sentence_and_leaves_nothing_b
         (&short, &["short cannot be restored", "not complete"]),
         (&newer, &["newer cannot be restored"]),
         (&other, &["other is no snapshot", "mainstay snapshot save"]),
-        (&folder.join("nowhere"), &["nowhere cannot be read"]),
+        (&directory.join("nowhere"), &["nowhere cannot be read"]),
         (&taken, &["there is no archive at"]),
     ] {
         assert_refused(&restore(text(from), &[]).await, FAILED, words);
-        assert!(!into.exists() && !folder.join("new.unfinished").exists(), "{from:?}");
+        assert!(!into.exists() && !directory.join("new.unfinished").exists(), "{from:?}");
     }
     let status = commands.run(&["snapshot", "status", text(&flipped)]).await;
     assert_refused(&status, FAILED, &["flipped cannot be restored"]);
@@ -214,28 +214,28 @@ async fn keys_are_put_back_as_they_were_and_newer_writes_are_not_overwritten() {
     let cluster = Cluster::one(PROGRAM).await;
     let client = cluster[0].client().clone();
     for number in 0..300 {
-        client.put(&format!("config/{number}"), "old").answer().await.expect_status(200);
+        client.put(&format!("config/{number}"), "old").response().await.expect_status(200);
     }
-    let good = client.put("config/more", "old").answer().await.revision().to_string();
+    let good = client.put("config/more", "old").response().await.revision().to_string();
     for number in 0..150 {
-        client.delete(&format!("config/{number}")).answer().await.expect_status(200);
+        client.delete(&format!("config/{number}")).response().await.expect_status(200);
     }
-    client.put("config/200", "changed").answer().await.expect_status(200);
-    client.put("config/new", "added").answer().await.expect_status(200);
-    client.put("other/key", "stays").answer().await.expect_status(200);
+    client.put("config/200", "changed").response().await.expect_status(200);
+    client.put("config/new", "added").response().await.expect_status(200);
+    client.put("other/key", "stays").response().await.expect_status(200);
     let endpoints = cluster.endpoints();
     let words = ["restore-keys", "--prefix", "config/", "--revision", &good];
     let words = [&words[..], &["--endpoints", &endpoints, "-o", "json"]].concat();
     let looked = commands.run(&[&words[..], &["--dry-run"]].concat()).await.expect_exit(0).json();
     let numbers = ["to_write", "to_delete", "unchanged", "done"].map(|name| looked[name].clone());
     assert_eq!(numbers, ["151", "1", "150", "0"], "{looked}");
-    assert_eq!(client.get("config/0").answer().await.status, 404, "nothing is changed yet");
+    assert_eq!(client.get("config/0").response().await.status, 404, "nothing is changed yet");
     let done = commands.run(&[&words[..], &["--yes"]].concat()).await.expect_exit(0).json();
     assert_eq!(done["done"], "152", "{done}");
     let values = client.pairs("config/").await;
     assert_eq!(values.len(), 301);
     assert!(values.iter().all(|pair| pair["value"] == mainstay_tests::base64("old")));
-    client.get("other/key").answer().await.expect_status(200);
+    client.get("other/key").response().await.expect_status(200);
     let again = commands.run(&[&words[..], &["--yes"]].concat()).await.expect_exit(0).json();
     assert_eq!((&again["to_write"], &again["to_delete"]), (&"0".into(), &"0".into()), "{again}");
 
@@ -252,12 +252,12 @@ async fn a_key_that_is_written_meanwhile_is_skipped_and_the_other_selected_keys_
     let keys = ["a/1", "a/busy", "a/excluded/1", "a/z", "b/1", "other"];
     let mut good = 0;
     for key in keys {
-        good = client.put(key, "old").answer().await.revision();
+        good = client.put(key, "old").response().await.revision();
     }
     for key in keys {
-        client.put(key, "bad").answer().await.expect_status(200);
+        client.put(key, "bad").response().await.expect_status(200);
     }
-    let shown = cluster.folder().join("shown");
+    let shown = cluster.directory().join("shown");
     let mut command = Command::new(PROGRAM)
         .args(["restore-keys", "--revision", &good.to_string(), "--exclude", "a/excluded/"])
         .args(["--prefix", "a/", "--prefix", "b/", "--prefix", "a/1"])
@@ -272,11 +272,11 @@ async fn a_key_that_is_written_meanwhile_is_skipped_and_the_other_selected_keys_
         output().contains("4 to write").then_some(()).ok_or_else(output)
     })
     .await;
-    client.put("a/busy", "newer").answer().await.expect_status(200);
+    client.put("a/busy", "newer").response().await.expect_status(200);
     command.stdin.take().expect("is piped").write_all(b"yes\n").expect("is read");
     assert_eq!(command.wait().expect("ends").code(), Some(NOT_HELD));
     assert!(output().contains("skipped\ta/busy\n3 keys were put back"), "{}", output());
     for (key, wanted) in keys.into_iter().zip(["old", "newer", "bad", "old", "old", "bad"]) {
-        assert_eq!(client.get(key).answer().await.text(), wanted, "{key}");
+        assert_eq!(client.get(key).response().await.text(), wanted, "{key}");
     }
 }

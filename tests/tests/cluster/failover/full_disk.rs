@@ -12,19 +12,19 @@ const DISK_MIB: u64 = 320;
 #[tokio::test]
 async fn a_full_disk_refuses_writes_serves_reads_and_recovers_by_itself() {
     let Some(disk) = or_skip(SmallDisk::mount(DISK_MIB)) else { return };
-    let folder = tempfile::tempdir().expect("the system has a temporary folder");
-    let mut cluster = Cluster::planned_in(PROGRAM, 3, folder, disk.path()).await;
+    let directory = tempfile::tempdir().expect("the system has a temporary directory");
+    let mut cluster = Cluster::planned_in(PROGRAM, 3, directory, disk.path()).await;
     cluster.start_all();
     cluster.serves().await;
     let clients = cluster.clients();
-    clients[0].put("k", "before").answer().await.expect_status(200);
+    clients[0].put("k", "before").response().await.expect_status(200);
     let writer = BackgroundWriter::start(&clients, "load", 8);
     writer.acknowledges(100).await;
 
     disk.fill();
     for client in &clients {
         let refused = until("a refused write", async || {
-            let response = client.put("k", "full").answer().await;
+            let response = client.put("k", "full").response().await;
             let problem = response.problem().filter(|problem| problem.code == "read_only");
             problem.map(|_problem| response.clone()).ok_or_else(|| response.text())
         })
@@ -36,10 +36,10 @@ async fn a_full_disk_refuses_writes_serves_reads_and_recovers_by_itself() {
         assert_ne!(refused.header("Retry-After"), "");
     }
     for client in &clients {
-        client.get("k").answer().await.expect_status(200);
-        client.get_stale("k").answer().await.expect_status(200);
+        client.get("k").response().await.expect_status(200);
+        client.get_stale("k").response().await.expect_status(200);
         until("a health that says that writes cannot succeed", async || {
-            let health = client.request("GET", "/health").answer().await;
+            let health = client.request("GET", "/health").response().await;
             let health = health.expect_status(200).json();
             let reported = (health["status"].as_str(), health["health"].as_str());
             if reported == (Some("degraded"), Some("false")) { Ok(()) } else { Err(health) }
@@ -50,7 +50,7 @@ async fn a_full_disk_refuses_writes_serves_reads_and_recovers_by_itself() {
     disk.empty();
     for client in &clients {
         until("a write after there is room again", async || {
-            let response = client.put("k", "after").answer().await;
+            let response = client.put("k", "after").response().await;
             if response.status == 200 { Ok(()) } else { Err(response.text()) }
         })
         .await;

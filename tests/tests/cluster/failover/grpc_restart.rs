@@ -81,7 +81,7 @@ async fn a_rolling_restart_fails_no_write_of_a_grpc_client() {
     // Reading these takes a starting node long enough for clients to connect.
     for key in 0..8 {
         let put = cluster[0].client().put(&format!("large/{key}"), "x".repeat(1_000_000));
-        put.answer().await.expect_status(200);
+        put.response().await.expect_status(200);
     }
     let stop = Arc::<AtomicBool>::default();
     let writers = [0, 1, 2].map(|at| {

@@ -45,11 +45,11 @@ async fn a_killed_follower_disturbs_nobody_and_comes_back_whole() {
     writer.acknowledges(SOME).await;
 
     let leader = cluster.leader().await;
-    let term = cluster[leader].client().get("none").answer().await.number("Mainstay-Term");
+    let term = cluster[leader].client().get("none").response().await.number("Mainstay-Term");
     let follower = cluster.others(leader)[0];
     cluster[follower].kill().await;
     writer.acknowledges(SOME).await;
-    let response = cluster[leader].client().get("none").answer().await;
+    let response = cluster[leader].client().get("none").response().await;
     assert_eq!(response.number("Mainstay-Term"), term, "a follower's death made an election");
 
     cluster.start(follower);
@@ -114,16 +114,16 @@ async fn a_paused_leader_that_resumes_serves_no_stale_reads() {
     let mut cluster = Cluster::three(PROGRAM).await;
     let leader = cluster.leader().await;
     let old = cluster[leader].client().clone();
-    old.put("k", "before").answer().await.expect_status(200);
+    old.put("k", "before").response().await.expect_status(200);
 
     cluster[leader].signal(Signal::Stop);
     let survivors = cluster.others(leader);
     let successor = cluster.leader_of(&survivors).await;
-    let written = cluster[successor].client().put("k", "after").answer().await;
+    let written = cluster[successor].client().put("k", "after").response().await;
     let revision = written.expect_status(200).revision();
 
     cluster[leader].signal(Signal::Continue);
-    let read = old.get("k").answer().await;
+    let read = old.get("k").response().await;
     if read.status == 200 {
         assert_eq!(read.text(), "after", "a read of the old leader is from the past");
     } else {
@@ -131,7 +131,7 @@ async fn a_paused_leader_that_resumes_serves_no_stale_reads() {
         assert_eq!(problem.took_effect, "no");
     }
     cluster.serves().await;
-    let read = old.get("k").answer().await;
+    let read = old.get("k").response().await;
     assert_eq!(read.expect_status(200).text(), "after");
     assert_eq!(read.number("Mainstay-Mod-Revision"), revision);
 }
@@ -142,7 +142,7 @@ async fn a_new_cluster_takes_its_first_write_and_every_node_shows_it() {
     let mut ids = BTreeSet::new();
     let mut clusters = BTreeSet::new();
     for client in cluster.clients() {
-        let read = client.get("harness/serves").answer().await;
+        let read = client.get("harness/serves").response().await;
         assert_eq!(read.expect_status(200).text(), "yes");
         ids.insert(read.number("Mainstay-Member-Id"));
         clusters.insert(read.number("Mainstay-Cluster-Id"));
@@ -154,7 +154,7 @@ async fn a_new_cluster_takes_its_first_write_and_every_node_shows_it() {
             if view["failures_tolerated"] == 1 { Ok(()) } else { Err(view.to_string()) }
         })
         .await;
-        client.request("GET", "/health/ready").answer().await.expect_status(200);
+        client.request("GET", "/health/ready").response().await.expect_status(200);
     }
     assert_eq!((ids.len(), clusters.len()), (3, 1), "three nodes of one cluster");
     assert!(!ids.contains(&0) && !clusters.contains(&0), "ids are never 0");

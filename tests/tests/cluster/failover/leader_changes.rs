@@ -22,12 +22,12 @@ const BACKLOG_VALUE_BYTES: usize = 128 * 1024;
 
 /// The response to `GET /v1/failure-detector`.
 async fn detector(client: &Client) -> Value {
-    client.request("GET", "/v1/failure-detector").answer().await.expect_status(200).json()
+    client.request("GET", "/v1/failure-detector").response().await.expect_status(200).json()
 }
 
 /// Requests a leadership transfer.
 async fn transfer(client: &Client, to: &str) -> Response {
-    client.post("/v1/cluster/leader", &json!({ "to": to })).answer().await
+    client.post("/v1/cluster/leader", &json!({ "to": to })).response().await
 }
 
 /// Retries the transfer until the target has caught up.
@@ -62,7 +62,7 @@ pub(crate) async fn election_of(client: &Client, term: u64, causes: &[&str]) -> 
 
 /// The current term of a node.
 pub(crate) async fn term_at(client: &Client) -> u64 {
-    client.request("GET", "/v1/cluster").answer().await.number("Mainstay-Term")
+    client.request("GET", "/v1/cluster").response().await.number("Mainstay-Term")
 }
 
 /// Waits until the node reports one of these levels for the peer.
@@ -110,7 +110,8 @@ async fn a_planned_transfer_under_writes_loses_nothing_and_says_that_an_operator
 
     // Without a target, the new leader is any node other than the current one.
     let anybody = until("a transfer to anybody", async || {
-        let response = cluster[other].client().request("POST", "/v1/cluster/leader").answer().await;
+        let response =
+            cluster[other].client().request("POST", "/v1/cluster/leader").response().await;
         if response.status == 200 { Ok(response.json()) } else { Err(response.text()) }
     })
     .await;
@@ -155,7 +156,7 @@ async fn a_transfer_to_a_node_that_cannot_lead_is_refused_and_the_leader_carries
         assert_eq!(dead.took_effect, "no");
         assert!(dead.detail.contains(&victim_name), "{dead:?}");
     }
-    client.put("k", "v").answer().await.expect_status(200);
+    client.put("k", "v").response().await.expect_status(200);
     assert_eq!(term_at(&client).await, term, "a refusal cost an election");
     assert_eq!(cluster.leader_of(&[leader, other]).await, leader);
 }
@@ -170,7 +171,7 @@ async fn transfer_while_it_lags(cluster: &mut Cluster) -> Option<Problem> {
     cluster[victim].kill().await;
     for number in 0..BACKLOG {
         let value = vec![b'v'; BACKLOG_VALUE_BYTES];
-        client.put(&format!("backlog/{}", number % 16), value).answer().await.expect_status(200);
+        client.put(&format!("backlog/{}", number % 16), value).response().await.expect_status(200);
     }
     cluster.start(victim);
     until("a response about the node that lags", async || {
@@ -195,7 +196,7 @@ async fn a_transfer_to_a_node_that_lags_is_refused_and_the_leader_carries_on() {
         if let Some(problem) = &refused {
             assert_eq!((problem.status, problem.took_effect.as_str()), (409, "no"), "{problem:?}");
             assert!(problem.detail.contains("entries behind; the leader stays"), "{problem:?}");
-            cluster[leader].client().put("k", "v").answer().await.expect_status(200);
+            cluster[leader].client().put("k", "v").response().await.expect_status(200);
             assert_eq!(term_at(cluster[leader].client()).await, term, "it cost an election");
             break;
         }

@@ -100,7 +100,7 @@ async fn a_stopping_leader_hands_over_before_its_running_requests_finish() {
     assert!(response.starts_with("HTTP/1.1 404") && !response.contains("connection: close"));
     let reader = cluster[leader].client().clone();
     until("both requests to have arrived", async || {
-        let page = reader.request("GET", "/metrics").answer().await.text();
+        let page = reader.request("GET", "/metrics").response().await.text();
         // The second running request is the one for the metrics.
         if page.contains("mainstay_http_requests_running 2\n") { Ok(()) } else { Err("not yet") }
     })
@@ -124,16 +124,16 @@ async fn a_stopping_leader_hands_over_before_its_running_requests_finish() {
         "{response}"
     );
     assert_eq!(read_some(&mut kept).await, "", "closed after the word");
-    let ready = reader.request("GET", "/health/ready").answer().await;
+    let ready = reader.request("GET", "/health/ready").response().await;
     assert_eq!(ready.status, 503, "{}", ready.text());
-    let live = reader.request("GET", "/health/live").answer().await;
+    let live = reader.request("GET", "/health/live").response().await;
     assert_eq!(live.status, 200, "a node that finishes its work is not to be killed");
 
     // The others have a new leader while the old one still has a request in progress.
     let next = cluster.leader_of(&others).await;
-    let put = cluster[next].client().put("while", "1").answer().await;
+    let put = cluster[next].client().put("while", "1").response().await;
     put.expect_status(200);
-    let elections = cluster[next].client().request("GET", "/v1/failure-detector").answer().await;
+    let elections = cluster[next].client().request("GET", "/v1/failure-detector").response().await;
     assert_eq!(elections.json()["elections"][0]["cause"], "shutdown", "{}", elections.text());
     assert!(cluster[leader].process().ended().is_none(), "it left a request unfinished");
 
@@ -145,7 +145,7 @@ async fn a_stopping_leader_hands_over_before_its_running_requests_finish() {
         "{response}"
     );
     assert_eq!(cluster[leader].ended().await, 0);
-    cluster[next].client().get("slow").answer().await.expect_status(200);
+    cluster[next].client().get("slow").response().await.expect_status(200);
 }
 
 async fn read_some(stream: &mut TcpStream) -> String {

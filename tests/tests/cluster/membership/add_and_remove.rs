@@ -67,11 +67,11 @@ async fn a_fourth_node_joins_holds_every_key_gets_a_vote_by_itself_and_is_remove
     let through = cluster.others(leader)[0];
     let fourth = cluster.plan_joining("n4", through);
     cluster.start(fourth);
-    cluster[fourth].answers().await;
+    cluster[fourth].wait_until_started().await;
     wait_for_view(&cluster, leader, &["n1:voter", "n2:voter", "n3:voter", "n4:learner"], 1).await;
     until("the leader to say what it waits for", async || {
         let request = cluster[through].client().request("GET", "/v1/cluster/autopilot");
-        let state = request.answer().await.expect_status(200).json();
+        let state = request.response().await.expect_status(200).json();
         let why = state["advice"][0]["why"].as_str().unwrap_or_default();
         let waits = state["advice"][0]["action"] == "wait" && why.contains("kept up for");
         if waits { Ok(()) } else { Err(state.to_string()) }
@@ -85,7 +85,7 @@ async fn a_fourth_node_joins_holds_every_key_gets_a_vote_by_itself_and_is_remove
 
     // The reason for the promotion is recorded.
     let request = cluster[fourth].client().request("GET", "/v1/cluster/autopilot?limit=1");
-    let state = request.answer().await.expect_status(200).json();
+    let state = request.response().await.expect_status(200).json();
     let decision = &state["decisions"][0];
     assert_eq!((&decision["action"], &decision["name"]), (&"promote".into(), &"n4".into()));
     assert!(decision["why"].as_str().is_some_and(|why| why.contains("keeps up")), "{decision}");
@@ -146,10 +146,10 @@ async fn a_wiped_node_replaces_its_old_member_with_one_command_and_no_write_is_l
     let url = cluster[leader].plan.url();
     cluster[lost].joins_through(&url);
     cluster.start(lost);
-    cluster[lost].answers().await;
+    cluster[lost].wait_until_started().await;
     wait_for_view(&cluster, lost, &["n1:voter", "n2:voter", "n3:voter"], 1).await;
     let after = id(&view(&cluster, leader).await.expect("the leader responds"), &name);
-    assert_ne!(before, after, "a folder is a node");
+    assert_ne!(before, after, "a directory is a node");
     writer.acknowledges(SOME).await;
 
     // The new node counts as a voter: after the loss of another node the cluster continues with all

@@ -62,8 +62,8 @@ async fn a_wiped_node_and_a_removed_node_rejoin_with_unchanged_options() {
     cluster.start(fourth);
     let anew = sees_voters(&cluster, 0, &["n1", "n2", "n3", "n4"]).await;
     assert_ne!(anew, removed);
-    assert!(cluster[fourth].plan.data_dir.join(format!("removed-{removed}/folder")).exists());
-    cluster[fourth].client().get("harness/serves").answer().await.expect_status(200);
+    assert!(cluster[fourth].plan.data_dir.join(format!("removed-{removed}/directory")).exists());
+    cluster[fourth].client().get("harness/serves").response().await.expect_status(200);
 }
 
 #[tokio::test]
@@ -90,7 +90,7 @@ async fn nodes_that_were_scaled_away_are_removed_and_can_come_back() {
     cluster.serves().await;
     client.configure(r#"{"dead_after_ms":"1000"}"#).await;
     until("three members that tolerate a failure", async || {
-        let view = client.request("GET", "/v1/cluster").answer().await.json();
+        let view = client.request("GET", "/v1/cluster").response().await.json();
         let members = view["members"].as_array().map_or(0, Vec::len);
         if members == 3 && view["failures_tolerated"] == 1 { Ok(()) } else { Err(view) }
     })

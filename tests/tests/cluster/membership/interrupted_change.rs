@@ -106,7 +106,7 @@ async fn a_successor_completes_a_change_that_its_leader_left_half_done() {
     advertise(&mut cluster, fourth, &routes[fourth]);
     cluster[fourth].plan.extra.extend(["--zone".to_owned(), MARK.to_owned()]);
     cluster.start(fourth);
-    cluster[fourth].answers().await;
+    cluster[fourth].wait_until_started().await;
     let four = ["n1", "n2", "n3", "n4"];
     for at in 0..4 {
         wait_for_view(&cluster, at, &four, 1).await;

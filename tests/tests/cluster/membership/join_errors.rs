@@ -30,8 +30,8 @@ async fn join_from(
     more: &[&str],
 ) -> CommandOutput {
     let peer_addr = format!("127.0.0.1:{}", free_port());
-    let data_dir = commands.folder().join(format!("data-{}", free_port()));
-    let data_dir = data_dir.to_str().expect("temporary folders have plain names");
+    let data_dir = commands.directory().join(format!("data-{}", free_port()));
+    let data_dir = data_dir.to_str().expect("temporary directories have plain names");
     let mut words = vec!["serve", "--name", "n4", "--data-dir", data_dir];
     words.extend(["--client-addr", client_addr, "--peer-addr", &peer_addr, "--join", url]);
     words.extend(more);
@@ -184,9 +184,9 @@ async fn an_invalid_join_url_is_a_usage_error() {
     let day = ["--join-timeout-ms", "86400001"];
     let finished = join(&commands, "http://127.0.0.1:1", &day).await;
     assert_refused(&finished, USAGE, &["join_timeout_ms", "at most a day", "supervisor"]);
-    let made = std::fs::read_dir(commands.folder()).expect("the folder is ours");
+    let made = std::fs::read_dir(commands.directory()).expect("the directory is ours");
     let made: Vec<_> = made.map(|entry| entry.expect("it can be listed").path()).collect();
-    assert!(made.iter().all(|path| !Path::is_dir(path)), "a folder was made: {made:?}");
+    assert!(made.iter().all(|path| !Path::is_dir(path)), "a directory was made: {made:?}");
 }
 
 #[tokio::test]
@@ -194,7 +194,7 @@ async fn a_node_may_be_started_before_the_member_that_it_joins_through() {
     let mut cluster = Cluster::planned(PROGRAM, 3).await;
     let fourth = cluster.plan_joining("n4", 0);
     cluster.start(fourth);
-    cluster[fourth].answers().await;
+    cluster[fourth].wait_until_started().await;
     // The health endpoint reports the obstacle while the node waits.
     let health = until("its health to say what it waits for", async || {
         let health = cluster[fourth].client().request("GET", "/health");

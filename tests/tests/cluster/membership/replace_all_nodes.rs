@@ -65,7 +65,7 @@ async fn clients_follow_a_cluster_whose_nodes_are_all_replaced_and_no_request_fa
         let name = format!("n{}", cluster.len() + 1);
         let joining = cluster.plan_joining(&name, through);
         cluster.start(joining);
-        cluster[joining].answers().await;
+        cluster[joining].wait_until_started().await;
         wait_for_view(&cluster, through, &name, true).await;
         programs.write_more(SOME).await;
 

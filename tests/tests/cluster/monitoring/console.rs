@@ -23,7 +23,7 @@ async fn the_console_says_who_leads_and_why_and_keys_stay_text() {
     let leader = cluster.leader().await;
     let other = cluster.others(leader)[0];
     let url = cluster[other].plan.url();
-    cluster[other].client().put(HOSTILE, "<script>alert(1)</script>").answer().await;
+    cluster[other].client().put(HOSTILE, "<script>alert(1)</script>").response().await;
 
     browser.go(&format!("{url}/")).await;
     shows(&browser, "#verdict h1", "One more node may fail").await;
@@ -86,7 +86,7 @@ async fn a_command_has_a_dry_run_and_is_carried_out_only_where_the_option_allows
     let expect_output = async |method: &str, command: &str, wanted: &str| {
         until(wanted, async || {
             let page =
-                allowing.request(method, &format!("/console/admin?{command}")).answer().await;
+                allowing.request(method, &format!("/console/admin?{command}")).response().await;
             let page = String::from_utf8_lossy(&page.body).into_owned();
             if page.contains(wanted) { Ok(()) } else { Err(page) }
         })
@@ -94,22 +94,22 @@ async fn a_command_has_a_dry_run_and_is_carried_out_only_where_the_option_allows
     };
     let path = "/console/admin?read_only=true";
     expect_output("GET", "read_only=true", "mainstay read-only on").await;
-    reading.request("POST", path).answer().await.expect_problem(403, "not_permitted");
+    reading.request("POST", path).response().await.expect_problem(403, "not_permitted");
     let foreign = allowing.request("POST", path).header("origin", "http://other.example");
-    foreign.answer().await.expect_problem(403, "foreign_origin");
-    let written = reading.put("a", "nothing has happened").answer().await;
+    foreign.response().await.expect_problem(403, "foreign_origin");
+    let written = reading.put("a", "nothing has happened").response().await;
     let revision = written.expect_status(200).revision();
 
     expect_output("GET", "compact=999", "This would be refused").await;
     expect_output("GET", &format!("compact={revision}"), "could no longer be read").await;
     expect_output("POST", &format!("compact={revision}"), "The history begins").await;
     let next = cluster.others(cluster.leader().await)[0];
-    let id = cluster[next].client().get("a").answer().await.number("Mainstay-Member-Id");
+    let id = cluster[next].client().get("a").response().await.number("Mainstay-Member-Id");
     expect_output("GET", &format!("remove={id}"), "This would be refused").await;
     expect_output("GET", &format!("leader={id}"), "would lead").await;
     expect_output("POST", &format!("leader={id}"), " leads").await;
     expect_output("POST", "read_only=true", "Read-only mode is on").await;
-    allowing.put("a", "2").answer().await.expect_problem(503, "read_only");
+    allowing.put("a", "2").response().await.expect_problem(503, "read_only");
 }
 
 /// Waits until an element contains a text.
@@ -121,9 +121,9 @@ async fn shows(browser: &Browser, selector: &str, wanted: &str) {
     .await;
 }
 
-/// Saves a screenshot if `MAINSTAY_TEST_PICTURES` names a folder.
+/// Saves a screenshot if `MAINSTAY_TEST_PICTURES` names a directory.
 async fn save_screenshot(browser: &Browser, name: &str) {
-    if let Some(folder) = std::env::var_os("MAINSTAY_TEST_PICTURES") {
-        browser.save_screenshot(&PathBuf::from(folder).join(name)).await;
+    if let Some(directory) = std::env::var_os("MAINSTAY_TEST_PICTURES") {
+        browser.save_screenshot(&PathBuf::from(directory).join(name)).await;
     }
 }

@@ -39,7 +39,7 @@ async fn more_checks(cluster: &Cluster) -> Vec<MonitorCheck> {
 /// Writes keys until the log of the node has `line` so many times.
 async fn write_until_logged(cluster: &Cluster, line: &str, times: usize) {
     until(line, async || {
-        cluster[0].client().put("key", "value").answer().await.expect_status(200);
+        cluster[0].client().put("key", "value").response().await.expect_status(200);
         let log = cluster[0].log();
         if log.matches(line).count() >= times { Ok(()) } else { Err(log) }
     })

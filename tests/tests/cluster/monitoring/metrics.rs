@@ -9,7 +9,7 @@ use crate::PROGRAM;
 #[tokio::test]
 async fn every_metric_is_documented_with_its_normal_values() {
     let cluster = Cluster::one(PROGRAM).await;
-    let page = cluster[0].client().request("GET", "/metrics").answer().await;
+    let page = cluster[0].client().request("GET", "/metrics").response().await;
     let page = page.expect_status(200).text();
     let families: Vec<_> = page
         .lines()
@@ -30,7 +30,7 @@ async fn every_metric_is_documented_with_its_normal_values() {
 
 /// The value of a metric, whose labels are part of `name`.
 pub(crate) async fn metric(client: &Client, name: &str) -> f64 {
-    let page = client.request("GET", "/metrics").answer().await.expect_status(200).text();
+    let page = client.request("GET", "/metrics").response().await.expect_status(200).text();
     let value = page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
     value.map_or(0.0, |value| value.parse().unwrap_or_else(|error| panic!("{value}: {error}")))
 }

@@ -15,7 +15,7 @@ use crate::{
 /// A serving cluster whose nodes have these flags, a secret for webhooks, and keys for a bucket.
 pub(crate) async fn started(count: usize, flags: &str) -> Cluster {
     let mut cluster = Cluster::planned(PROGRAM, count).await;
-    let secret = cluster.folder().join("secret");
+    let secret = cluster.directory().join("secret");
     fs::write(&secret, base64("s".repeat(32))).expect("written");
     for at in 0..count {
         let plan = &mut cluster[at].plan;
@@ -35,7 +35,7 @@ pub(crate) async fn reported(
     holds: impl Fn(&Reliability) -> bool,
 ) -> Reliability {
     until(what, async || {
-        let response = client.request("GET", "/reliability").answer().await;
+        let response = client.request("GET", "/reliability").response().await;
         let report =
             serde_json::from_value(response.expect_status(200).json()).expect("is a report");
         if holds(&report) { Ok(report) } else { Err(response.text()) }
@@ -112,7 +112,7 @@ async fn a_failing_webhook_is_notified_later_and_does_not_delay_the_others() {
     assert!(accepted.headers["webhook-signature"].starts_with("v1,"));
     let attempts = failing.requests();
     assert_eq!(attempts[0].headers["webhook-id"], attempts[2].headers["webhook-id"]);
-    let report = client.request("GET", "/reliability").answer().await.text();
+    let report = client.request("GET", "/reliability").response().await.text();
     assert!(!(report + &cluster[0].log()).contains("hunter2"));
 }
 
@@ -124,7 +124,7 @@ async fn a_failing_object_store_opens_its_breaker_and_is_probed_while_writes_go_
     let client = cluster[0].client();
     let report = reported(client, "a probe", |it| it.breakers[0].failed >= 2).await;
     assert_eq!(report.breakers[0].opened, 1);
-    client.put("key", "value").answer().await.expect_status(200);
+    client.put("key", "value").response().await.expect_status(200);
     assert!(metric(client, "mainstay_circuit_breaker_open{dependency=\"archive\"}").await > 0.0);
     let timed = reported(client, "a timed write", |it| it.latency_budgets[0].samples > 0).await;
     let stages = &timed.latency_budgets[0].stages;
@@ -142,9 +142,9 @@ async fn limits_are_changed_on_every_member_wholly_or_not_at_all() {
     .await;
     for client in cluster.clients() {
         let wrong = json!({"settings": {"client_rate": "7", "node_rate": "fast"}});
-        let refused = client.request("PUT", "/v1/protection").json(&wrong).answer().await;
+        let refused = client.request("PUT", "/v1/protection").json(&wrong).response().await;
         refused.expect_problem(400, "bad_setting");
-        let settings = &client.request("GET", "/v1/protection").answer().await.json()["settings"];
+        let settings = &client.request("GET", "/v1/protection").response().await.json()["settings"];
         assert_eq!([&settings["node_rate"], &settings["client_rate"]], ["9000", "500"]);
     }
 }
@@ -154,7 +154,7 @@ async fn the_doctor_finds_a_store_near_its_quota() {
     let cluster = started(1, "--quota-bytes 16777216").await;
     for key in 0..14 {
         let put = cluster[0].client().put(&key.to_string(), vec![0; 1_000_000]);
-        put.timeout_ms(30_000).answer().await.expect_status(200);
+        put.timeout_ms(30_000).response().await.expect_status(200);
     }
     let expected = ["writes", "memory", "quota", "disk", "connections", "first"];
     // Retried, because the disk's finding is omitted if the query for free space is slow.

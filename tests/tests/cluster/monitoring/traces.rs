@@ -57,7 +57,7 @@ async fn spans_that_the_collector_refuses_are_counted() {
     let collector = HttpReceiver::start(400).await;
     let cluster = started(1, &format!("--trace-percent 100 --trace-url {}", collector.url)).await;
     let client = cluster[0].client();
-    client.put("key", "value").answer().await.expect_status(200);
+    client.put("key", "value").response().await.expect_status(200);
     let report = reported(client, "the dropped spans", |report| {
         let dropped = report.breakers[0].dropped;
         dropped > 0 && dropped == spans(&collector).len() as u64

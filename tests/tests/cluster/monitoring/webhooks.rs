@@ -38,7 +38,7 @@ async fn an_undelivered_notification_is_sent_after_a_restart() {
 /// A node that is not started, with these variables and flags, and a secret for webhooks.
 async fn planned(variables: &str, flags: &str) -> Cluster {
     let mut cluster = Cluster::planned(PROGRAM, 1).await;
-    let secret = cluster.folder().join("secret");
+    let secret = cluster.directory().join("secret");
     fs::write(&secret, "s".repeat(32)).expect("is written");
     let flags = format!("{flags} --webhook-secret-file={}", secret.display());
     cluster[0].plan.extra.extend(flags.split(' ').map(str::to_owned));
@@ -79,7 +79,7 @@ async fn alertmanager_and_the_collector_each_get_their_own_authorization() {
         (HttpReceiver::start(200).await, HttpReceiver::start(200).await);
     let mut cluster = Cluster::planned(PROGRAM, 1).await;
     for name in ["webhook", "trace"] {
-        let file = cluster.folder().join(name);
+        let file = cluster.directory().join(name);
         fs::write(&file, format!("Bearer hunter2-{name}\n")).expect("is written");
         cluster[0].plan.extra.push(format!("--{name}-authorization-file={}", file.display()));
     }

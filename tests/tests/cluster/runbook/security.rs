@@ -19,7 +19,7 @@ const NODES: [&str; 3] = ["n1", "n2", "n3"];
 /// The status of a read of ann's key with this `Authorization`, once the node serves.
 async fn status_of_read(client: &Client, authorization: &str) -> u16 {
     until("a read", async || {
-        let response = client.get("app/a").header("authorization", authorization).answer().await;
+        let response = client.get("app/a").header("authorization", authorization).response().await;
         if response.status < 500 { Ok(response.status) } else { Err(response.text()) }
     })
     .await
@@ -30,7 +30,7 @@ async fn a_cluster_is_secured_and_its_authority_is_rotated_while_clients_write()
     let mut runner = RunbookRunner::three(PROGRAM, "").await;
     fs::write(runner.file("root.password"), "top\n").expect("is written");
     runner.follow(&page("securing.md")).await;
-    runner.client("n1").get("secured").answer().await.expect_problem(400, "tls_required");
+    runner.client("n1").get("secured").response().await.expect_problem(400, "tls_required");
 
     let file = |name| Some(runner.file("etc/tls").join(name));
     let files = Files {

@@ -41,7 +41,7 @@ async fn assert_undisturbed(cluster: &mut Cluster, term: u64, history: &WriteHis
     cluster.serves().await;
     for client in cluster.clients() {
         history.assert_kept_by(&client).await;
-        let now = client.get("none").answer().await.number("Mainstay-Term");
+        let now = client.get("none").response().await.number("Mainstay-Term");
         assert_eq!(now, term, "strangers made an election");
     }
 }
@@ -49,7 +49,7 @@ async fn assert_undisturbed(cluster: &mut Cluster, term: u64, history: &WriteHis
 #[tokio::test]
 async fn garbage_on_the_peer_port_closes_that_connection_only() {
     let mut cluster = Cluster::three(PROGRAM).await;
-    let term = cluster[0].client().get("none").answer().await.number("Mainstay-Term");
+    let term = cluster[0].client().get("none").response().await.number("Mainstay-Term");
     let writer = BackgroundWriter::start(&cluster.clients(), "load", 8);
     let mut damaged = frame(HELLO, b"MSTYPEER");
     damaged[4] ^= 1;
@@ -101,11 +101,11 @@ fn forged(greeting: &[u8], change: impl FnOnce(&mut [u8])) -> Vec<u8> {
 #[tokio::test]
 async fn peers_of_another_cluster_or_protocol_are_turned_away_by_name() {
     let mut cluster = Cluster::three(PROGRAM).await;
-    let response = cluster[0].client().put("k", "v").answer().await;
+    let response = cluster[0].client().put("k", "v").response().await;
     let cluster_id = response.expect_status(200).number("Mainstay-Cluster-Id").to_le_bytes();
     let leader = cluster.leader().await;
     let [gone, other] = cluster.others(leader)[..] else { panic!("three nodes") };
-    let response = cluster[leader].client().get("k").answer().await;
+    let response = cluster[leader].client().get("k").response().await;
     let leader_id = response.expect_status(200).number("Mainstay-Member-Id").to_le_bytes();
     let greeting = greeting_to(&mut cluster, gone).await;
     // Both remaining nodes connect to the stopped one. The greeting is sent to the node from which
@@ -147,7 +147,7 @@ async fn peers_of_another_cluster_or_protocol_are_turned_away_by_name() {
     }
     cluster.start(gone);
     cluster.serves().await;
-    let read = cluster[asked].client().get("k").answer().await;
+    let read = cluster[asked].client().get("k").response().await;
     assert_eq!(read.expect_status(200).text(), "v");
 }
 
@@ -164,7 +164,7 @@ async fn a_stranger_that_poses_as_a_member_gets_no_further_than_the_greeting() {
     }
     let leader = cluster.leader().await;
     let [gone, other] = cluster.others(leader)[..] else { panic!("three nodes") };
-    let response = cluster[leader].client().get("k").answer().await;
+    let response = cluster[leader].client().get("k").response().await;
     let leader_id = response.number("Mainstay-Member-Id").to_le_bytes();
     let greeting = greeting_to(&mut cluster, gone).await;
     let from_leader = greeting.windows(8).any(|eight| eight == leader_id);
@@ -192,7 +192,7 @@ async fn a_node_of_another_cluster_at_a_members_address_joins_nothing() {
     let mut cluster = Cluster::three(PROGRAM).await;
     let leader = cluster.leader().await;
     let gone = cluster.others(leader)[0];
-    cluster[leader].client().put("ours", "1").answer().await.expect_status(200);
+    cluster[leader].client().put("ours", "1").response().await.expect_status(200);
     cluster[gone].kill().await;
 
     let mut stranger = Cluster::planned(PROGRAM, 1).await;
@@ -201,19 +201,19 @@ async fn a_node_of_another_cluster_at_a_members_address_joins_nothing() {
     plan.bootstrap = format!("n1={}", plan.peer_address());
     stranger.start(0);
     stranger.serves().await;
-    stranger[0].client().put("theirs", "1").answer().await.expect_status(200);
-    let stranger_id = stranger[0].client().get("theirs").answer().await;
+    stranger[0].client().put("theirs", "1").response().await.expect_status(200);
+    let stranger_id = stranger[0].client().get("theirs").response().await;
     let stranger_id = stranger_id.number("Mainstay-Cluster-Id");
 
     let survivors = cluster.others(gone);
     for at in survivors.iter().copied() {
         let client = cluster[at].client();
-        client.put("ours", "2").answer().await.expect_status(200);
-        let read = client.get("theirs").answer().await;
+        client.put("ours", "2").response().await.expect_status(200);
+        let read = client.get("theirs").response().await;
         read.expect_problem(404, "not_found");
         assert_ne!(read.number("Mainstay-Cluster-Id"), stranger_id);
     }
-    stranger[0].client().get("ours").answer().await.expect_problem(404, "not_found");
+    stranger[0].client().get("ours").response().await.expect_problem(404, "not_found");
     until("a node that turns strangers away", async || {
         let log = stranger[0].log();
         if log.contains("turned away") { Ok(()) } else { Err(log) }
@@ -222,6 +222,6 @@ async fn a_node_of_another_cluster_at_a_members_address_joins_nothing() {
     stranger[0].kill().await;
     cluster.start(gone);
     cluster.serves().await;
-    let read = cluster[gone].client().get("ours").within(Duration::from_secs(6)).answer().await;
+    let read = cluster[gone].client().get("ours").within(Duration::from_secs(6)).response().await;
     assert_eq!(read.expect_status(200).text(), "2");
 }

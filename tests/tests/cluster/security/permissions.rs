@@ -183,23 +183,23 @@ async fn is_refused_natively(
 
 /// Restores what an earlier call may have changed. Tokens end when authentication is disabled.
 async fn prepare(client: &Client, tokens: &mut Tokens) {
-    if client.request("GET", "/v1/auth").answer().await.json()["enabled"] == false {
-        client.post("/v1/auth", &json!({"enable": {}})).answer().await.expect_status(200);
+    if client.request("GET", "/v1/auth").response().await.json()["enabled"] == false {
+        client.post("/v1/auth", &json!({"enable": {}})).response().await.expect_status(200);
         *tokens = log_in(client).await;
     }
     let bearer = format!("Bearer {}", tokens.root);
     for (whose, lease) in LEASES {
         let grant = client.post("/v1/leases", &json!({"ttl_ms": 600_000, "id": lease.to_string()}));
-        let _granted_or_there = grant.header("authorization", &bearer).answer().await;
+        let _granted_or_there = grant.header("authorization", &bearer).response().await;
         let put = client.request("PUT", &format!("/v1/kv/{whose}?lease={lease}")).body("v");
-        put.header("authorization", &bearer).answer().await.expect_status(200);
+        put.header("authorization", &bearer).response().await.expect_status(200);
     }
 }
 
 async fn log_in(client: &Client) -> Tokens {
     let log_in = async |name: &str| {
         let login = client.post("/v1/auth/login", &json!({"name": name, "password": name}));
-        login.answer().await.json()["token"].as_str().expect("is text").to_owned()
+        login.response().await.json()["token"].as_str().expect("is text").to_owned()
     };
     Tokens { limited: log_in("ann").await, root: log_in("root").await }
 }
@@ -209,7 +209,7 @@ async fn guard(client: &Client) -> Tokens {
     let keys = json!({"prefix": base64("own")});
     until("users and roles", async || {
         let add = client.post("/v1/auth", &json!({"add_role": {"name": "limited"}}));
-        let response = add.answer().await;
+        let response = add.response().await;
         if response.status == 200 { Ok(()) } else { Err(response.text()) }
     })
     .await;
@@ -225,7 +225,7 @@ async fn guard(client: &Client) -> Tokens {
         json!({"grant_role": {"user": "root", "role": "root"}}),
         json!({"enable": {}}),
     ] {
-        client.post("/v1/auth", &change).answer().await.expect_status(200);
+        client.post("/v1/auth", &change).response().await.expect_status(200);
     }
     log_in(client).await
 }

@@ -4,10 +4,12 @@
 use std::{path::Path, sync::Arc};
 
 use mainstay_client::{Client, ClientOptions};
-use mainstay_tests::{Cluster, CommandLine, Signal, free_port, free_port_range, place, until};
+use mainstay_tests::{
+    Cluster, CommandLine, Signal, cluster_permit, free_port, free_port_range, until,
+};
 use mainstay_tls::{
     Files, Protocol, TlsNet,
-    authority::{Authority, Days, Issued},
+    authority::{Authority, IssuedCertificate, ValidityDays},
 };
 use mainstay_world::RealNet;
 
@@ -23,19 +25,20 @@ const PROGRAMS: usize = 10;
 const SOME: usize = 1_500;
 
 /// Signs the certificates of all nodes and of the clients.
-fn issue(folder: &Path) -> (Authority, Issued) {
-    let authority = Authority::open(folder).expect("an authority");
+fn issue(directory: &Path) -> (Authority, IssuedCertificate) {
+    let authority = Authority::open(directory).expect("an authority");
     let hosts = ["127.0.0.1".to_owned(), "localhost".to_owned()];
     for node in ["n1", "n2", "n3"] {
-        authority.issue(node, node, &hosts, Days::default()).expect("a certificate");
+        authority.issue(node, node, &hosts, ValidityDays::default()).expect("a certificate");
     }
-    let client = authority.issue("client", "root", &[], Days::default()).expect("a certificate");
+    let client =
+        authority.issue("client", "root", &[], ValidityDays::default()).expect("a certificate");
     (authority, client)
 }
 
 /// The flags of a node in one stage of the migration.
-fn flags(folder: &Path, name: &str, client_mode: &str, peer_mode: &str) -> Vec<String> {
-    let file = |name: &str| folder.join(name).display().to_string();
+fn flags(directory: &Path, name: &str, client_mode: &str, peer_mode: &str) -> Vec<String> {
+    let file = |name: &str| directory.join(name).display().to_string();
     let (certificate, key) = (file(&format!("{name}.crt")), file(&format!("{name}.key")));
     let trusted = file("trusted.crt");
     let pairs = [
@@ -55,11 +58,11 @@ fn flags(folder: &Path, name: &str, client_mode: &str, peer_mode: &str) -> Vec<S
 }
 
 /// A client with TLS and a certificate of its own.
-fn secured(cluster: &Cluster, folder: &Path, own: &Issued) -> Client {
+fn secured(cluster: &Cluster, directory: &Path, own: &IssuedCertificate) -> Client {
     let files = Files {
         certificate: Some(own.certificate.clone()),
         key: Some(own.key.clone()),
-        authorities: Some(folder.join("trusted.crt")),
+        authorities: Some(directory.join("trusted.crt")),
         revoked: None,
     };
     let net = TlsNet::new(Arc::new(RealNet), files, Protocol::Http1).expect("usable files");
@@ -71,9 +74,9 @@ fn secured(cluster: &Cluster, folder: &Path, own: &Issued) -> Client {
 #[tokio::test]
 async fn a_running_cluster_moves_to_tls_and_replaces_its_authority_without_a_failed_request() {
     let mut cluster = Cluster::three(PROGRAM).await;
-    let folder = cluster.folder().join("tls");
-    let (old, client) = issue(&folder);
-    let trusted = folder.join("trusted.crt");
+    let directory = cluster.directory().join("tls");
+    let (old, client) = issue(&directory);
+    let trusted = directory.join("trusted.crt");
     std::fs::copy(old.certificate(), &trusted).expect("copies");
 
     let endpoints = cluster.clients().into_iter().map(|client| client.url().parse());
@@ -83,7 +86,7 @@ async fn a_running_cluster_moves_to_tls_and_replaces_its_authority_without_a_fai
     for peer_mode in ["allow", "require"] {
         for at in 0..3 {
             let name = cluster[at].plan.name.clone();
-            cluster[at].plan.extra = flags(&folder, &name, "allow", peer_mode);
+            cluster[at].plan.extra = flags(&directory, &name, "allow", peer_mode);
             cluster[at].signal(Signal::Terminate);
             assert_eq!(cluster[at].ended().await, 0);
             cluster.start(at);
@@ -94,20 +97,21 @@ async fn a_running_cluster_moves_to_tls_and_replaces_its_authority_without_a_fai
     let written = programs.stop().await;
     assert_holds(cluster[0].client(), "plain/", &written).await;
 
-    let secured = secured(&cluster, &folder, &client);
+    let secured = secured(&cluster, &directory, &client);
     let programs = ClientLoad::start("secured/", vec![secured; PROGRAMS]);
     programs.write_more(SOME).await;
-    // A new authority is created in the same folder, whose files are replaced while the nodes run.
+    // A new authority is created in the same directory, whose files are replaced while the nodes
+    // run.
     let both = [std::fs::read(&trusted), {
-        std::fs::remove_file(folder.join("ca.crt")).expect("is there");
-        std::fs::remove_file(folder.join("ca.key")).expect("is there");
-        std::fs::read(Authority::open(&folder).expect("a new one").certificate())
+        std::fs::remove_file(directory.join("ca.crt")).expect("is there");
+        std::fs::remove_file(directory.join("ca.key")).expect("is there");
+        std::fs::read(Authority::open(&directory).expect("a new one").certificate())
     }];
     let both = both.map(|file| file.expect("reads")).concat();
     std::fs::write(&trusted, both).expect("written");
     programs.write_more(SOME).await;
     programs.write_more(SOME).await;
-    let (new, _client) = issue(&folder);
+    let (new, _client) = issue(&directory);
     programs.write_more(SOME).await;
     programs.write_more(SOME).await;
     std::fs::copy(new.certificate(), &trusted).expect("copies");
@@ -130,11 +134,12 @@ async fn a_running_cluster_moves_to_tls_and_replaces_its_authority_without_a_fai
 #[tokio::test]
 async fn probes_need_no_certificate_and_peers_need_an_allowed_name() {
     let mut cluster = Cluster::planned(PROGRAM, 3).await;
-    let folder = cluster.folder().join("tls");
-    let (authority, _client) = issue(&folder);
-    std::fs::copy(authority.certificate(), folder.join("trusted.crt")).expect("copies");
+    let directory = cluster.directory().join("tls");
+    let (authority, _client) = issue(&directory);
+    std::fs::copy(authority.certificate(), directory.join("trusted.crt")).expect("copies");
     let dial_as = |name: &str| {
-        let issued = authority.issue(name, name, &[], Days::default()).expect("a certificate");
+        let issued =
+            authority.issue(name, name, &[], ValidityDays::default()).expect("a certificate");
         [
             format!("--peer-client-cert-file={}", issued.certificate.display()),
             format!("--peer-client-key-file={}", issued.key.display()),
@@ -142,7 +147,7 @@ async fn probes_need_no_certificate_and_peers_need_an_allowed_name() {
     };
     let (member, ports) = (dial_as("member"), [(); 3].map(|()| free_port()));
     for (at, port) in ports.into_iter().enumerate() {
-        let mut extra = flags(&folder, &cluster[at].plan.name, "require", "require");
+        let mut extra = flags(&directory, &cluster[at].plan.name, "require", "require");
         extra.push(format!("--metrics-addr={port}"));
         extra.push("--peer-cert-allowed-cn=member,n1,n2,n3".to_owned());
         extra.extend((at == 1).then(|| "--metrics-access=users".to_owned()));
@@ -158,7 +163,7 @@ async fn probes_need_no_certificate_and_peers_need_an_allowed_name() {
         })
         .await;
     }
-    let metrics = probes[0].request("GET", "/metrics").answer().await;
+    let metrics = probes[0].request("GET", "/metrics").response().await;
     assert!(metrics.expect_status(200).text().contains("mainstay_certificate_expiry"));
     assert_eq!(probes[1].request("GET", "/metrics").status().await, 404);
     for path in ["/v1/kv/a", "/v1/cluster", "/v3/kv/range", "/"] {
@@ -186,10 +191,10 @@ async fn probes_need_no_certificate_and_peers_need_an_allowed_name() {
 
 #[tokio::test]
 async fn a_development_cluster_with_tls_needs_only_its_authority() {
-    let _place = place().await;
+    let _place = cluster_permit().await;
     let commands = CommandLine::new(PROGRAM);
     let base_port = free_port_range(3, 10).to_string();
-    let data = commands.folder().join("data");
+    let data = commands.directory().join("data");
     let data_dir = data.display().to_string();
     let words = ["dev", "--tls", "--data-dir", &data_dir, "--base-port", &base_port];
     let mut dev = commands.start(&words);
@@ -230,19 +235,19 @@ async fn a_development_cluster_with_tls_needs_only_its_authority() {
 #[tokio::test]
 async fn certificates_are_made_renewed_and_revoked_by_command() {
     let commands = CommandLine::new(PROGRAM);
-    let folder = commands.folder().join("tls");
-    let dir = folder.display().to_string();
+    let directory = commands.directory().join("tls");
+    let dir = directory.display().to_string();
     let init = ["tls", "init", "--dir", &dir, "--client", "root,alice", "n1=10.0.0.1,n1.example"];
     let made = commands.run(&init).await;
     assert!(made.expect_exit(0).stdout.contains("for 10.0.0.1, n1.example, localhost"), "{made:?}");
-    let authority = std::fs::read(folder.join("ca.crt")).expect("an authority");
-    let certificate = std::fs::read(folder.join("n1.crt")).expect("a certificate");
+    let authority = std::fs::read(directory.join("ca.crt")).expect("an authority");
+    let certificate = std::fs::read(directory.join("n1.crt")).expect("a certificate");
     commands.run(&init).await.expect_exit(0);
-    assert_eq!(std::fs::read(folder.join("ca.crt")).expect("it stays"), authority);
-    assert_ne!(std::fs::read(folder.join("n1.crt")).expect("it is renewed"), certificate);
-    let alice = folder.join("alice.crt").display().to_string();
+    assert_eq!(std::fs::read(directory.join("ca.crt")).expect("it stays"), authority);
+    assert_ne!(std::fs::read(directory.join("n1.crt")).expect("it is renewed"), certificate);
+    let alice = directory.join("alice.crt").display().to_string();
     commands.run(&["tls", "revoke", "--dir", &dir, &alice]).await.expect_exit(0);
-    assert!(folder.join("revoked.pem").exists());
+    assert!(directory.join("revoked.pem").exists());
     let wrong = commands.run(&["tls", "init", "--dir", &dir, "n1=10.0.0.1:2379"]).await;
     assert!(wrong.expect_exit(2).stderr.contains("without a port"), "{wrong:?}");
 }

@@ -37,7 +37,7 @@ impl Shell {
 /// Waits until a new cluster uses a format that supports users.
 async fn takes_users(client: &Client) {
     until("the format with users", async || {
-        let view = client.request("GET", "/v1/cluster").answer().await.json();
+        let view = client.request("GET", "/v1/cluster").response().await.json();
         let format = view["settings"]["format"].to_string().trim_matches('"').parse::<u64>();
         if format.is_ok_and(|format| format >= 3) { Ok(()) } else { Err(view) }
     })
@@ -66,7 +66,7 @@ pub(crate) async fn enable_for_root_and_ann(client: &Client) {
 pub(crate) async fn log_in(client: &Client, name: &str, password: &str) -> String {
     until("a login", async || {
         let login = json!({"name": name, "password": password});
-        let response = client.post("/v1/auth/login", &login).answer().await.json();
+        let response = client.post("/v1/auth/login", &login).response().await.json();
         response["token"].as_str().map(|token| format!("Bearer {token}")).ok_or(response)
     })
     .await
@@ -76,8 +76,8 @@ pub(crate) async fn log_in(client: &Client, name: &str, password: &str) -> Strin
 async fn a_jwt_is_valid_on_every_node_until_it_expires_and_a_password_without_a_quorum() {
     let mut cluster = Cluster::planned(PROGRAM, 2).await;
     // Any private key will do.
-    Authority::open(&cluster.folder().join("tls")).expect("an authority");
-    let key = cluster.folder().join("tls/ca.key");
+    Authority::open(&cluster.directory().join("tls")).expect("an authority");
+    let key = cluster.directory().join("tls/ca.key");
     for (at, ttl) in ["1h", "1s"].into_iter().enumerate() {
         let option = format!("--auth-token=jwt,priv-key={},ttl={ttl}", key.display());
         cluster[at].plan.extra.push(option);
@@ -94,7 +94,7 @@ async fn a_jwt_is_valid_on_every_node_until_it_expires_and_a_password_without_a_
     let gets = async |path: &str, authorization: &str, status: u16| {
         until(&format!("{status} for {path}"), async || {
             let response =
-                second.request("GET", path).header("authorization", authorization).answer().await;
+                second.request("GET", path).header("authorization", authorization).response().await;
             if response.status == status { Ok(()) } else { Err(response.text()) }
         })
         .await;
@@ -112,7 +112,7 @@ async fn a_jwt_is_valid_on_every_node_until_it_expires_and_a_password_without_a_
     // The error text must differ from etcd's, on which etcd's Go client would cancel its watches.
     let login = json!({"name": "ann", "password": "secret"});
     until("a refused login", async || {
-        let refused = second.post("/v3/auth/authenticate", &login).answer().await.text();
+        let refused = second.post("/v3/auth/authenticate", &login).response().await.text();
         if refused.contains("; log in again") { Ok(()) } else { Err(refused) }
     })
     .await;
@@ -122,7 +122,7 @@ async fn a_jwt_is_valid_on_every_node_until_it_expires_and_a_password_without_a_
 async fn a_user_may_do_what_its_roles_permit_until_they_are_revoked() {
     let mut cluster = Cluster::planned(PROGRAM, 3).await;
     let audit_logs: Vec<_> =
-        (0..3).map(|at| cluster.folder().join(format!("audit-{at}.log"))).collect();
+        (0..3).map(|at| cluster.directory().join(format!("audit-{at}.log"))).collect();
     for (at, path) in audit_logs.iter().enumerate() {
         let words = ["--audit-log", &path.display().to_string()].map(str::to_owned);
         cluster[at].plan.extra.extend(words);
@@ -146,7 +146,7 @@ async fn a_user_may_do_what_its_roles_permit_until_they_are_revoked() {
     cluster[leader].kill().await;
     shell.run_as("ann:secret", &["put", "app/a", "2"]).await.expect_exit(DONE);
     cluster.start(leader);
-    cluster[leader].answers().await;
+    cluster[leader].wait_until_started().await;
 
     let common = ["--user", "ann:secret", "--endpoints", &shell.endpoints];
     let watch = [&["watch", "app/", "--prefix", "--from-revision", "2"], &common[..]].concat();

@@ -7,7 +7,7 @@ use mainstay_client::{AuthChange, Client};
 
 use crate::{
     exit::Exit,
-    output::{Output, stdio::Screen},
+    output::{Output, stdio::BufferedStdout},
 };
 
 #[derive(Debug, Args)]
@@ -47,7 +47,7 @@ pub(crate) async fn run(
         AuthCommand::Disable => AuthChange::Disable {},
         AuthCommand::Status => {
             let status = client.auth_status().await?.value;
-            let mut screen = Screen::new();
+            let mut screen = BufferedStdout::new();
             if output == Output::Json {
                 screen.json(&status)?;
             } else {
@@ -68,7 +68,7 @@ pub(super) async fn change_auth(
     output: Output,
 ) -> anyhow::Result<Exit> {
     let changed = client.change_auth(change).await?.value;
-    let mut screen = Screen::new();
+    let mut screen = BufferedStdout::new();
     match output {
         Output::Json => screen.json(&changed)?,
         Output::Simple | Output::Table => {

@@ -12,7 +12,7 @@ use mainstay_client::{
 use crate::{
     commands::auth::enable::change_auth,
     exit::Exit,
-    output::{Output, format::legible_line, stdio::Screen, table::Table},
+    output::{Output, format::legible_line, stdio::BufferedStdout, table::Table},
 };
 
 #[derive(Debug, Args)]
@@ -135,7 +135,7 @@ pub(crate) async fn run(
 }
 
 fn show(roles: &[Role], output: Output) -> anyhow::Result<Exit> {
-    let mut screen = Screen::new();
+    let mut screen = BufferedStdout::new();
     match output {
         Output::Simple => {
             for role in roles {

@@ -1,9 +1,9 @@
-//! `mainstay tls`: a small certificate authority in a folder, and the certificates that it signs.
+//! `mainstay tls`: a small certificate authority in a directory, and the certificates that it signs.
 
 use std::{fmt::Write as _, path::PathBuf, str::FromStr};
 
 use clap::{Args, Subcommand};
-use mainstay_tls::authority::{Authority, Days};
+use mainstay_tls::authority::{Authority, ValidityDays};
 
 use crate::{exit::Exit, output::stdio::line};
 
@@ -36,7 +36,7 @@ struct RevokeArguments {
 }
 
 #[derive(Debug, Args)]
-#[command(after_help = "An authority that the folder has already is used again, so the same \
+#[command(after_help = "An authority that the directory has already is used again, so the same \
     command renews the certificates\nand others add nodes. Keep ca.key secret: whoever has it can \
     be any node and any user.")]
 struct TlsInitArguments {
@@ -104,13 +104,13 @@ fn make(TlsInitArguments { dir, client, nodes }: &TlsInitArguments) -> anyhow::R
     let authority = Authority::open(dir)?;
     let mut text = format!("authority  {}\n", authority.certificate().display());
     for NodeHosts { name, hosts } in nodes {
-        let files = authority.issue(name, name, hosts, Days::default())?;
+        let files = authority.issue(name, name, hosts, ValidityDays::default())?;
         let (certificate, hosts) = (files.certificate.display(), hosts.join(", "));
         let _never_fails = writeln!(text, "node       {certificate}  for {hosts}");
     }
     for name in client {
         let file = if client.len() == 1 { "client" } else { name };
-        let files = authority.issue(file, name, &[], Days::default())?;
+        let files = authority.issue(file, name, &[], ValidityDays::default())?;
         let certificate = files.certificate.display();
         let _never_fails = writeln!(text, "client     {certificate}  for the user {name}");
     }

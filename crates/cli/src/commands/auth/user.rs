@@ -9,7 +9,7 @@ use crate::{
     commands::auth::enable::change_auth,
     exit::Exit,
     flags::credentials::UserArgument,
-    output::{Output, format::legible_line, stdio::Screen, table::Table},
+    output::{Output, format::legible_line, stdio::BufferedStdout, table::Table},
 };
 
 #[derive(Debug, Args)]
@@ -97,7 +97,7 @@ pub(crate) async fn run(
 }
 
 fn show(users: &[User], output: Output) -> anyhow::Result<Exit> {
-    let mut screen = Screen::new();
+    let mut screen = BufferedStdout::new();
     match output {
         Output::Simple => {
             for user in users {

@@ -8,7 +8,7 @@ use mainstay_client::{Client, Election, ElectionPhases, FailureDetector, OwnRead
 
 use crate::{
     exit::Exit,
-    output::{Output, format::show_time, stdio::Screen, table::Table},
+    output::{Output, format::show_time, stdio::BufferedStdout, table::Table},
 };
 
 #[derive(Debug, Args)]
@@ -28,7 +28,7 @@ pub(crate) async fn run(
     if output != Output::Json {
         detector.peers.sort_by(|one, other| one.name.cmp(&other.name));
     }
-    let mut screen = Screen::new();
+    let mut screen = BufferedStdout::new();
     match output {
         Output::Json => screen.json(&detector)?,
         Output::Simple => screen.write_all(lines(&detector).as_bytes())?,

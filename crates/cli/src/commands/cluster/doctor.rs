@@ -1,12 +1,12 @@
-//! `mainstay doctor`: diagnoses a cluster, or the data folder of a stopped node, and says what to
+//! `mainstay doctor`: diagnoses a cluster, or the data directory of a stopped node, and says what to
 //! do about each problem.
 //!
-//! The checks are in `mainstay_client::doctor`. With `--data-dir` it verifies a whole folder: every
-//! frame, every chunk of the snapshot, every entry. In both cases it changes nothing. Exit code 1
-//! means that a check failed.
+//! The checks are in `mainstay_client::doctor`. With `--data-dir` it verifies a whole directory:
+//! every frame, every chunk of the snapshot, every entry. In both cases it changes nothing. Exit
+//! code 1 means that a check failed.
 
 mod capacity;
-mod folder;
+mod directory;
 mod report;
 
 use std::path::PathBuf;
@@ -14,20 +14,20 @@ use std::path::PathBuf;
 use clap::Args;
 use mainstay_client::{
     Client, ClientOptions,
-    doctor::{Finding, Verdict, examine},
+    doctor::{Finding, Verdict, probe_cluster},
 };
 
 use crate::{
     commands::cluster::each_member::MEMBER_TIMEOUT,
     exit::Exit,
-    output::{Output, format::legible, stdio::Screen},
+    output::{Output, format::legible, stdio::BufferedStdout},
 };
 
 #[derive(Debug, Args)]
 #[command(after_help = "Exit code 1 says that something failed. docs/operations.md has the \
     thresholds, and docs/runbook/\nwhat to do, step by step.")]
 pub(crate) struct DoctorArguments {
-    /// Check the data folder of a stopped node instead; it is only read
+    /// Check the data directory of a stopped node instead; it is only read
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
     /// Say instead how far each member is from its limits, and which limit comes first
@@ -41,14 +41,14 @@ pub(crate) async fn run(
     output: Output,
 ) -> anyhow::Result<Exit> {
     let findings = match arguments.data_dir {
-        Some(data_dir) => folder::check(&data_dir).await,
+        Some(data_dir) => directory::check(&data_dir).await,
         None if arguments.capacity => capacity::check(client).await?,
         None => {
             let options = client.options().clone();
             let timeout = options.timeout.min(MEMBER_TIMEOUT);
             let endpoints = options.endpoints.clone();
             let client = client.with_options(ClientOptions { timeout, ..options });
-            examine(&client, endpoints).await.findings()
+            probe_cluster(&client, endpoints).await.findings()
         }
     };
     show(&findings, output)?;
@@ -58,7 +58,7 @@ pub(crate) async fn run(
 
 fn show(findings: &[Finding], output: Output) -> anyhow::Result<()> {
     use std::io::Write as _;
-    let mut screen = Screen::new();
+    let mut screen = BufferedStdout::new();
     match output {
         Output::Simple => {
             screen.write_all(legible(report::lines(findings).as_bytes()).as_bytes())?

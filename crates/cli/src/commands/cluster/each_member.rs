@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::bail;
 use futures_util::future::join_all;
-use mainstay_client::{CallError, Client, ClientOptions, doctor::examine};
+use mainstay_client::{CallError, Client, ClientOptions, doctor::probe_cluster};
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -41,8 +41,8 @@ impl<T> PerMemberResults<T> {
         let (timeout, endpoints) = (options.timeout.min(MEMBER_TIMEOUT), options.endpoints.clone());
         let impatient = client.with_options(ClientOptions { timeout, ..options });
         let (mut members, mut failures) = (Vec::new(), Vec::new());
-        for asked in examine(&impatient, endpoints).await.asked {
-            match asked.told {
+        for asked in probe_cluster(&impatient, endpoints).await.probes {
+            match asked.observation {
                 Ok(status) => {
                     let member = client.only(asked.endpoint.parse()?);
                     members.push((

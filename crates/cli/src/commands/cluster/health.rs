@@ -8,7 +8,9 @@ use mainstay_world::{Instant, spawn, whole_ms};
 
 use crate::{
     exit::Exit,
-    output::{Output, error_report::note, format::legible_line, stdio::Screen, table::Table},
+    output::{
+        Output, error_report::note, format::legible_line, stdio::BufferedStdout, table::Table,
+    },
 };
 
 #[derive(Debug, Args)]
@@ -69,7 +71,7 @@ pub(crate) async fn run(
     for finding in tasks {
         findings.push(finding.await?);
     }
-    let mut screen = Screen::new();
+    let mut screen = BufferedStdout::new();
     match output {
         Output::Simple => {
             for finding in &findings {

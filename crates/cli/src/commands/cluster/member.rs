@@ -8,12 +8,12 @@ use mainstay_client::{Client, Cluster, Endpoint, Member, MemberChange, NewMember
 
 use crate::{
     exit::{Exit, MembersUnknown},
-    output::{Output, stdio, stdio::Screen, table::Table},
+    output::{Output, stdio, stdio::BufferedStdout, table::Table},
 };
 
 #[derive(Debug, Args)]
 #[command(
-    after_help = "A node that is started with an empty folder and --join URL joins automatically, \
+    after_help = "A node that is started with an empty directory and --join URL joins automatically, \
     and becomes a voter\nonce it has kept up for ten seconds. If it has the name of a dead member, it \
     replaces that member."
 )]
@@ -113,7 +113,7 @@ pub(crate) async fn run(
 async fn list(client: &Client, output: Output) -> anyhow::Result<Exit> {
     let mut cluster = client.cluster().await?.value;
     cluster.members.sort_by(|one, other| (&one.name, one.id).cmp(&(&other.name, other.id)));
-    let mut screen = Screen::new();
+    let mut screen = BufferedStdout::new();
     match output {
         Output::Simple => {
             for member in &cluster.members {

@@ -7,7 +7,7 @@ use mainstay_client::Client;
 
 use crate::{
     exit::Exit,
-    output::{Output, stdio::Screen, table::Table},
+    output::{Output, stdio::BufferedStdout, table::Table},
 };
 
 #[derive(Debug, Args)]
@@ -52,7 +52,7 @@ pub(crate) async fn run(
         Err(_untold) if arguments.switch.is_some() => None,
         Err(error) => return Err(error.into()),
     };
-    let mut screen = Screen::new();
+    let mut screen = BufferedStdout::new();
     match output {
         Output::Simple => writeln!(screen, "{}", sentence(is_on, other.as_deref()))?,
         Output::Table => {

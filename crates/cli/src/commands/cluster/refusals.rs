@@ -12,7 +12,7 @@ use crate::{
     output::{
         Output,
         format::{legible_line, show_time},
-        stdio::Screen,
+        stdio::BufferedStdout,
         table::Table,
     },
 };
@@ -57,7 +57,7 @@ pub(crate) async fn run(
         let user = if it.user.is_empty() { "-" } else { &it.user };
         [&show_time(it.at_ms), node.as_str(), user, &it.operation, &it.why].map(legible_line)
     });
-    let mut screen = Screen::new();
+    let mut screen = BufferedStdout::new();
     match output {
         Output::Json => screen.json(&members.json())?,
         Output::Simple => {

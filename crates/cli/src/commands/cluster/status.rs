@@ -14,7 +14,7 @@ use mainstay_world::{Instant, spawn, timeout, wall_clock_ms};
 
 use crate::{
     exit::Exit,
-    output::{Output, format::legible, stdio::Screen, table::Table},
+    output::{Output, format::legible, stdio::BufferedStdout, table::Table},
 };
 
 /// A certificate with fewer days left is mentioned.
@@ -31,7 +31,7 @@ pub(crate) async fn run(client: &Client, output: Output) -> anyhow::Result<Exit>
     let mut cluster = client.cluster().await?.value;
     cluster.members.sort_by(|one, other| one.name.cmp(&other.name));
     let states = states(client, &cluster.members, left()).await;
-    let mut screen = Screen::new();
+    let mut screen = BufferedStdout::new();
     match output {
         Output::Simple | Output::Table => {
             screen.write_all(headline(&cluster).as_bytes())?;

@@ -7,7 +7,7 @@ use mainstay_client::Client;
 
 use crate::{
     exit::Exit,
-    output::{Output, stdio::Screen, table::Table},
+    output::{Output, stdio::BufferedStdout, table::Table},
 };
 
 #[derive(Debug, Args)]
@@ -22,7 +22,7 @@ pub(crate) async fn run(
     output: Output,
 ) -> anyhow::Result<Exit> {
     let compacted = client.compact(arguments.revision).await?.value;
-    let mut screen = Screen::new();
+    let mut screen = BufferedStdout::new();
     match output {
         Output::Simple => writeln!(
             screen,

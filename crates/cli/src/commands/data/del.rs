@@ -14,7 +14,7 @@ use mainstay_client::{
 use crate::{
     commands::data::put::IdempotencyArguments,
     exit::{Exit, UsageError},
-    output::{Output, stdio::Screen, table::Table},
+    output::{Output, stdio::BufferedStdout, table::Table},
 };
 
 #[derive(Debug, Args)]
@@ -67,7 +67,7 @@ pub(crate) async fn run(
             .await?
             .value
     };
-    let mut screen = Screen::new();
+    let mut screen = BufferedStdout::new();
     match output {
         Output::Simple => {
             let plural = if deleted.deleted == 1 { "" } else { "s" };

@@ -15,7 +15,7 @@ use crate::{
     output::{
         Output,
         format::{Encoding, show_ms},
-        stdio::Screen,
+        stdio::BufferedStdout,
         table::cut,
     },
 };
@@ -53,7 +53,7 @@ pub(crate) async fn run(
 ) -> anyhow::Result<Exit> {
     let Some(explanation) = explain(&arguments, client).await? else {
         if output == Output::Json {
-            let mut screen = Screen::new();
+            let mut screen = BufferedStdout::new();
             screen.json(&serde_json::Value::Null)?;
             screen.finish()?;
         } else {
@@ -61,7 +61,7 @@ pub(crate) async fn run(
         }
         return Ok(Exit::NotHeld);
     };
-    let mut screen = Screen::new();
+    let mut screen = BufferedStdout::new();
     match output {
         Output::Json => screen.json(&serde_json::json!({
             "versions": explanation.versions.iter().map(pair_json).collect::<Vec<_>>(),

@@ -16,7 +16,7 @@ use crate::{
         Output,
         error_report::note,
         format::{Encoding, legible},
-        stdio::Screen,
+        stdio::BufferedStdout,
         table::Table,
     },
 };
@@ -124,7 +124,7 @@ async fn one(arguments: GetArguments, client: &Client, output: Output) -> anyhow
     };
     let response = client.get(request).await?;
     note_staleness(&response.header, output);
-    let mut screen = Screen::new();
+    let mut screen = BufferedStdout::new();
     let pairs = response.value.as_slice();
     match (output, &response.value) {
         (Output::Json, _) => {
@@ -166,7 +166,7 @@ async fn count(arguments: GetArguments, client: &Client, output: Output) -> anyh
     let request = PageRequest { count_only: true, ..page_request(&arguments) };
     let response = client.page(&request).await?;
     note_staleness(&response.header, output);
-    let mut screen = Screen::new();
+    let mut screen = BufferedStdout::new();
     let Page { revision, count, .. } = response.value;
     match output {
         Output::Simple => writeln!(screen, "{count}")?,
@@ -187,7 +187,7 @@ async fn count(arguments: GetArguments, client: &Client, output: Output) -> anyh
 /// Prints the pages as they arrive, so that memory does not grow with the number of keys.
 async fn many(arguments: GetArguments, client: &Client, output: Output) -> anyhow::Result<Exit> {
     let mut pages = LimitedPages::new(client, &arguments, output);
-    let mut screen = Screen::new();
+    let mut screen = BufferedStdout::new();
     let encoding = arguments.encoding.encoding();
     let mut is_first = true;
     while let Some(page) = pages.next().await? {

@@ -11,7 +11,7 @@ use crate::{
     output::{
         Output,
         format::{escaped, parse_duration, show_ms},
-        stdio::Screen,
+        stdio::BufferedStdout,
         table::Table,
     },
 };
@@ -84,7 +84,7 @@ pub(crate) async fn run(
         }
         LeaseCommand::Revoke { id } => {
             let revoked = client.lease_revoke(id).await?.value;
-            let mut screen = Screen::new();
+            let mut screen = BufferedStdout::new();
             match output {
                 Output::Simple => {
                     let plural = if revoked.deleted == 1 { "" } else { "s" };
@@ -122,7 +122,7 @@ pub(crate) async fn run(
 }
 
 fn print_granted(lease: LeaseGranted, output: Output, sentence: &str) -> anyhow::Result<()> {
-    let mut screen = Screen::new();
+    let mut screen = BufferedStdout::new();
     let (id, ttl) = (lease.id.to_string(), show_ms(lease.ttl_ms));
     match output {
         Output::Simple => {
@@ -141,7 +141,7 @@ fn print_granted(lease: LeaseGranted, output: Output, sentence: &str) -> anyhow:
 async fn list(client: &Client, output: Output) -> anyhow::Result<()> {
     let response = client.leases().await?;
     let ids: Vec<_> = response.value.iter().map(u64::to_string).collect();
-    let mut screen = Screen::new();
+    let mut screen = BufferedStdout::new();
     match output {
         Output::Simple => {
             for id in ids {
@@ -164,7 +164,7 @@ async fn list(client: &Client, output: Output) -> anyhow::Result<()> {
 }
 
 fn show(lease: &Lease, output: Output) -> anyhow::Result<()> {
-    let mut screen = Screen::new();
+    let mut screen = BufferedStdout::new();
     match output {
         Output::Simple => {
             let (ttl, left) = (show_ms(lease.ttl_ms), left(lease));

@@ -28,7 +28,7 @@ use crate::{
         error_report::note,
         format::{escaped, parse_duration},
         stdio,
-        stdio::Screen,
+        stdio::BufferedStdout,
     },
     process_tree::{ENDING, ProcessTree, Signals},
 };
@@ -161,7 +161,7 @@ async fn follow(name: String, client: &Client, output: Output) -> anyhow::Result
     loop {
         let elected = election.next().await.map_err(unwrap_call_error)?;
         if output == Output::Json {
-            let mut screen = Screen::new();
+            let mut screen = BufferedStdout::new();
             screen.json(&elected.map(|elected| {
                 serde_json::json!({
                     "value": escaped(&elected.value),
@@ -249,7 +249,8 @@ async fn run(
     }
 }
 
-/// Prints the lock or leadership, and holds it until this program is interrupted or the lease is lost.
+/// Prints the lock or leadership, and holds it until this program is interrupted or the lease is
+/// lost.
 async fn hold_until_interrupted(
     held: &HeldLock,
     signals: &mut Signals,
@@ -258,7 +259,7 @@ async fn hold_until_interrupted(
     let (key, token) = (escaped(held.key()), held.token().to_string());
     match output {
         Output::Json => {
-            let mut screen = Screen::new();
+            let mut screen = BufferedStdout::new();
             screen.json(&serde_json::json!({ "key": key, "fencing_token": token }))?;
             screen.finish()?;
         }

@@ -9,7 +9,7 @@ use mainstay_client::{Client, Condition, Origin, PutRequest};
 
 use crate::{
     exit::{Exit, UsageError},
-    output::{Output, error_report::note, stdio::Screen, table::Table},
+    output::{Output, error_report::note, stdio::BufferedStdout, table::Table},
 };
 
 /// The limit for standard input. Nodes accept far less, and report their limit.
@@ -77,7 +77,7 @@ pub(crate) async fn run(
         ..PutRequest::new(arguments.key, value)
     };
     let written = client.put(request).await?.value;
-    let mut screen = Screen::new();
+    let mut screen = BufferedStdout::new();
     match output {
         Output::Simple => writeln!(screen, "revision {}", written.revision)?,
         Output::Table => {

@@ -27,7 +27,7 @@ use crate::{
         put::{IdempotencyArguments, read_input},
     },
     exit::{Exit, UsageError},
-    output::{Output, format::escaped, stdio::Screen},
+    output::{Output, format::escaped, stdio::BufferedStdout},
 };
 
 #[derive(Debug, Args)]
@@ -82,7 +82,7 @@ pub(crate) async fn run(
         origin: arguments.repeat.origin(),
     };
     let response = client.txn(request).await?.value;
-    let mut screen = Screen::new();
+    let mut screen = BufferedStdout::new();
     match output {
         Output::Simple | Output::Table => {
             let verdict = if response.outcome.succeeded { "succeeded" } else { "failed" };

@@ -11,7 +11,7 @@ use mainstay_client::{
 use crate::{
     commands::data::get::EncodingArguments,
     exit::{Exit, UsageError},
-    output::{Output, format::Encoding, stdio::Screen, table::cut},
+    output::{Output, format::Encoding, stdio::BufferedStdout, table::cut},
 };
 
 /// Fixed column widths: the table is printed row by row, before later values are known.
@@ -75,7 +75,7 @@ fn print_change(
     encoding: Encoding,
     previous: bool,
 ) -> anyhow::Result<()> {
-    let mut screen = Screen::new();
+    let mut screen = BufferedStdout::new();
     match output {
         Output::Simple => {
             for event in &change.events {

@@ -220,7 +220,7 @@ fn print(report: &Report, output: Output) -> anyhow::Result<()> {
     match output {
         Output::Simple | Output::Table => crate::output::stdio::line(&report.text()),
         Output::Json => {
-            let mut screen = crate::output::stdio::Screen::new();
+            let mut screen = crate::output::stdio::BufferedStdout::new();
             screen.json(&report.json())?;
             screen.finish()
         }

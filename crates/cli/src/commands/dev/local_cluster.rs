@@ -20,7 +20,7 @@ use anyhow::{Context, bail};
 use clap::Args;
 use mainstay_client::Credentials;
 use mainstay_process::Signal;
-use mainstay_tls::authority::{Authority, Days};
+use mainstay_tls::authority::{Authority, ValidityDays};
 use mainstay_world::{Instant, sleep, timeout};
 use tokio::signal::unix::{Signal as SignalStream, SignalKind, signal};
 
@@ -43,27 +43,27 @@ const START_POLL: Duration = Duration::from_millis(5);
 
 #[derive(Debug, Args)]
 pub(crate) struct DevArguments {
-    /// How many nodes in a site, 1 to 9 [default: 3, or as many as the folder has]
+    /// How many nodes in a site, 1 to 9 [default: 3, or as many as the directory has]
     #[arg(long, env = "MAINSTAY_NODES", value_name = "COUNT")]
     #[arg(value_parser = clap::value_parser!(u16).range(1..=9))]
     nodes: Option<u16>,
     /// 2 starts a primary site, a standby and a witness, with automatic failover [default: 1, or as
-    /// many as the folder has]
+    /// many as the directory has]
     #[arg(long, env = "MAINSTAY_SITES", value_name = "COUNT")]
     #[arg(value_parser = clap::value_parser!(u16).range(1..=2))]
     sites: Option<u16>,
     /// Port for clients of the first node; the next nodes are 10 further each, peers one above; 0
-    /// picks free ports [default: 2379, or the ports that the folder has]
+    /// picks free ports [default: 2379, or the ports that the directory has]
     #[arg(long, env = "MAINSTAY_BASE_PORT", value_name = "PORT")]
     base_port: Option<u16>,
-    /// Where the nodes keep their data; a folder that has a cluster continues it
+    /// Where the nodes keep their data; a directory that has a cluster continues it
     #[arg(long, env = "MAINSTAY_DATA_DIR", default_value = "./mainstay-dev")]
     #[arg(hide_env_values = true, value_name = "DIR")]
     data_dir: PathBuf,
-    /// Where to archive every change: a folder, or s3://BUCKET/PATH, gs://... or az://...
+    /// Where to archive every change: a directory, or s3://BUCKET/PATH, gs://... or az://...
     #[arg(long, env = "MAINSTAY_ARCHIVE", value_name = "URL")]
     archive: Option<String>,
-    /// Speak TLS, with certificates that are made in the folder: clients need tls/ca.crt, and may
+    /// Speak TLS, with certificates that are made in the directory: clients need tls/ca.crt, and may
     /// present tls/client.crt
     #[arg(long, env = "MAINSTAY_TLS")]
     tls: bool,
@@ -91,7 +91,7 @@ pub(crate) async fn run(
     layout.check_ports()?;
     layout.keep()?;
     if arguments.tls {
-        layout.certificates = Some(certificates(&layout.folder.join("tls"))?);
+        layout.certificates = Some(certificates(&layout.directory.join("tls"))?);
     }
     let mut nodes = Vec::new();
     for plan in &layout.nodes {
@@ -119,11 +119,11 @@ pub(crate) async fn run(
 
 /// Makes the certificates of the nodes and of a client. The authority of an earlier run is kept, so
 /// that clients go on trusting the cluster.
-fn certificates(folder: &Path) -> anyhow::Result<Certificates> {
-    let authority = Authority::open(folder)?;
+fn certificates(directory: &Path) -> anyhow::Result<Certificates> {
+    let authority = Authority::open(directory)?;
     let hosts = ["localhost", "127.0.0.1", "::1"].map(str::to_owned);
-    authority.issue("client", "root", &[], Days::default())?;
-    let node = authority.issue("node", "node", &hosts, Days::default())?;
+    authority.issue("client", "root", &[], ValidityDays::default())?;
+    let node = authority.issue("node", "node", &hosts, ValidityDays::default())?;
     Ok(Certificates { authority: authority.certificate(), node })
 }
 
@@ -143,7 +143,7 @@ async fn start_all(
             match node.client().cluster().await {
                 Ok(response) => break response.header.member_id,
                 Err(error) if node_process::needs_user(&error) => {
-                    bail!("the cluster in this folder has users: name one with --user");
+                    bail!("the cluster in this directory has users: name one with --user");
                 }
                 Err(_starting) => {}
             }

@@ -11,7 +11,9 @@ use std::sync::Arc;
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use mainstay_client::{Backup, BackupPoint, Client, Drill};
-use mainstay_disaster_recovery::{Archive, ClusterName, Progress, Source, verify_archive};
+use mainstay_disaster_recovery::{
+    Archive, ClusterName, ProgressReporter, RestoreSource, verify_archive,
+};
 use serde_json::json;
 
 use crate::{
@@ -20,7 +22,7 @@ use crate::{
     output::{
         Output,
         format::{count, show_ms, show_time},
-        stdio::{Screen, line},
+        stdio::{BufferedStdout, line},
         table::Table,
     },
 };
@@ -67,7 +69,7 @@ enum BackupCommand {
 /// Which archive to read.
 #[derive(Debug, Args)]
 struct ArchiveArguments {
-    /// The archive, by its URL or folder [default: that of the cluster]
+    /// The archive, by its URL or directory [default: that of the cluster]
     #[arg(long, value_name = "URL", env = "MAINSTAY_FROM", hide_env_values = true)]
     from: Option<String>,
     /// Whose archive to take, if several clusters have one there: an id, or a directory name
@@ -151,9 +153,9 @@ impl ArchiveArguments {
                 (url, self.cluster.or(Some(cluster_id.into())), chain)
             }
         };
-        match Source::find(&from, cluster, &keys).await? {
-            Source::Archive(archive) => Ok((archive, chain)),
-            Source::File(path) => {
+        match RestoreSource::find(&from, cluster, &keys).await? {
+            RestoreSource::Archive(archive) => Ok((archive, chain)),
+            RestoreSource::File(path) => {
                 let why = format!("{} is a file; --from is the URL of an archive", path.display());
                 Err(UsageError(why).into())
             }
@@ -238,7 +240,7 @@ async fn verify(
     current_chain: Option<String>,
     output: Output,
 ) -> anyhow::Result<Exit> {
-    let progress: Arc<dyn Progress> = Arc::new(RecoveryProgressBar::default());
+    let progress: Arc<dyn ProgressReporter> = Arc::new(RecoveryProgressBar::default());
     let mut found = Box::pin(verify_archive(archive, &progress)).await?;
     let chains: Vec<_> = found.chains.iter().map(|id| format!("{id:016x}")).collect();
     if let Some(current) = current_chain.filter(|current| !chains.contains(current)) {
@@ -291,7 +293,7 @@ fn drills_table(drills: &[Drill]) -> String {
 }
 
 fn json_line(document: &serde_json::Value) -> anyhow::Result<()> {
-    let mut screen = Screen::new();
+    let mut screen = BufferedStdout::new();
     screen.json(document)?;
     screen.finish()
 }

@@ -1,7 +1,7 @@
 //! `mainstay dr`: a primary and its standby.
 //!
-//! The endpoints may name nodes of both sites. All are asked, and an order goes to the site that it is
-//! meant for.
+//! The endpoints may name nodes of both sites. All are asked, and an order goes to the site that it
+//! is meant for.
 
 use std::{collections::BTreeMap, time::Duration};
 

@@ -25,7 +25,7 @@ use crate::{
     output::{
         Output,
         error_report::note,
-        stdio::{Screen, line},
+        stdio::{BufferedStdout, line},
     },
 };
 
@@ -70,7 +70,7 @@ pub(crate) struct ImportEtcdArguments {
     #[arg(long, conflicts_with_all = ["from", "dry_run"])]
     abandon: bool,
     /// Where to keep what was read until it is written; it needs the room that the data needs
-    /// [default: the system's folder for temporary files]
+    /// [default: the system's directory for temporary files]
     #[arg(long, value_name = "DIR", env = "MAINSTAY_SPOOL_DIR", hide_env_values = true)]
     spool_dir: Option<PathBuf>,
 }
@@ -138,7 +138,7 @@ fn print(report: &ImportReport, output: Output) -> anyhow::Result<()> {
     match output {
         Output::Simple | Output::Table => line(report.text().trim_end()),
         Output::Json => {
-            let mut screen = Screen::new();
+            let mut screen = BufferedStdout::new();
             screen.json(&report.json())?;
             screen.finish()
         }
@@ -156,11 +156,11 @@ async fn abandon(client: &Client, output: Output) -> anyhow::Result<Exit> {
     match output {
         Output::Simple | Output::Table => line(&format!(
             "the import was given up: {} keys and {} leases of it are here, and writes are taken \
-             again; `mainstay del --all` deletes them, and for another import take new data folders",
+             again; `mainstay del --all` deletes them, and for another import take new data directories",
             left.keys, left.leases
         ))?,
         Output::Json => {
-            let mut screen = Screen::new();
+            let mut screen = BufferedStdout::new();
             screen.json(&left)?;
             screen.finish()?;
         }

@@ -1,8 +1,8 @@
-//! `mainstay recover`: creates a new cluster from the remaining data folders after a majority was
-//! lost.
+//! `mainstay recover`: creates a new cluster from the remaining data directories after a majority
+//! was lost.
 //!
-//! It works on the data folders of stopped nodes, and contacts members of the old cluster only to
-//! make sure that none is running. It first shows its findings, the possible data loss and its
+//! It works on the data directories of stopped nodes, and contacts members of the old cluster only
+//! to make sure that none is running. It first shows its findings, the possible data loss and its
 //! decisions, and then asks for confirmation, unless `--yes` was given. The recovery itself is in
 //! `mainstay_disaster_recovery::quorum_loss`.
 
@@ -21,8 +21,8 @@ use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
 use mainstay_client::{Client, ClientOptions, Endpoint};
 use mainstay_disaster_recovery::{
-    Progress,
-    quorum_loss::{Answering, Findings, Survey},
+    ProgressReporter,
+    quorum_loss::{QuorumRecovery, RecoveryReport, RunningMember},
 };
 use mainstay_world::Net;
 
@@ -31,7 +31,7 @@ use crate::{
     flags::cluster::ClusterArguments,
     output::{
         Output,
-        stdio::{Screen, line, note},
+        stdio::{BufferedStdout, line, note},
     },
 };
 
@@ -40,18 +40,18 @@ const CLIENT_DEADLINE: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Give the data folders of all nodes that are left, copied to this machine if \
+    after_help = "Give the data directories of all nodes that are left, copied to this machine if \
     need be: the one\nwhose log goes furthest is used, and none of them is changed. Then start the \
     new node and\nlet others join it. docs/runbook/lost-quorum.md has the whole procedure."
 )]
 pub(crate) struct RecoverArguments {
-    /// The data folder of a stopped node; give all that are left
+    /// The data directory of a stopped node; give all that are left
     #[arg(long = "data-dir", value_name = "DIR", required = true)]
     data_dirs: Vec<PathBuf>,
-    /// Where the new cluster's first node gets its data folder [default: the best DIR.recovered]
+    /// Where the new cluster's first node gets its data directory [default: the best DIR.recovered]
     #[arg(long, value_name = "DIR")]
     into: Option<PathBuf>,
-    /// What to call that node [default: as the node of the best folder]
+    /// What to call that node [default: as the node of the best directory]
     #[arg(long)]
     name: Option<String>,
     /// Show what was found and what may be lost, and do nothing
@@ -74,16 +74,16 @@ pub(crate) async fn run(
         let why = "with --output json nobody is asked: give --dry-run to look, or --yes to do it";
         return Err(UsageError(why.to_owned()).into());
     }
-    let progress: Arc<dyn Progress> = Arc::new(RecoveryProgressBar::default());
-    let survey = Survey::of(&arguments.data_dirs, &progress).await?;
-    let findings = survey.findings();
-    let best = &findings.folders[findings.best].path;
+    let progress: Arc<dyn ProgressReporter> = Arc::new(RecoveryProgressBar::default());
+    let survey = QuorumRecovery::of(&arguments.data_dirs, &progress).await?;
+    let findings = survey.report();
+    let best = &findings.directories[findings.best].path;
     let into = arguments.into.clone().unwrap_or_else(|| recovered_beside(best));
     if output != Output::Json {
         line(findings::text(&findings, &into).trim_end())?;
     }
     let net = cluster.net()?;
-    let mut answering = survey.answering(&net).await;
+    let mut answering = survey.running_members(&net).await;
     answering.extend(answering_clients(&findings, &net).await);
     if let Some(refusal) = refusal(&findings, &answering) {
         if arguments.force {
@@ -109,7 +109,7 @@ pub(crate) async fn run(
     if let Some(name) = &arguments.name {
         mainstay_node::check_name("name", name)?;
     }
-    let new = Box::pin(survey.found(&into, arguments.name, &progress)).await?;
+    let new = Box::pin(survey.create_cluster(&into, arguments.name, &progress)).await?;
     match output {
         Output::Json => show_json(&findings::json(&findings, &into, Some(&new)))?,
         Output::Simple | Output::Table => line(done(&new, &into).trim_end())?,
@@ -118,23 +118,23 @@ pub(crate) async fn run(
 }
 
 fn show_json(document: &serde_json::Value) -> anyhow::Result<()> {
-    let mut screen = Screen::new();
+    let mut screen = BufferedStdout::new();
     screen.json(document)?;
     screen.finish()
 }
 
-/// The folder `DIR.recovered` next to `DIR`.
-fn recovered_beside(folder: &Path) -> PathBuf {
-    let mut name = folder.file_name().unwrap_or_default().to_os_string();
+/// The directory `DIR.recovered` next to `DIR`.
+fn recovered_beside(directory: &Path) -> PathBuf {
+    let mut name = directory.file_name().unwrap_or_default().to_os_string();
     name.push(".recovered");
-    folder.with_file_name(name)
+    directory.with_file_name(name)
 }
 
 /// Why the recovery should not be done; `None` if nothing speaks against it.
-fn refusal(findings: &Findings, answering: &[Answering]) -> Option<String> {
+fn refusal(findings: &RecoveryReport, answering: &[RunningMember]) -> Option<String> {
     if !answering.is_empty() {
         let who = answering.iter().map(|member| {
-            let Answering { name, address, is_certain } = member;
+            let RunningMember { name, address, is_certain } = member;
             if *is_certain {
                 format!("{name} answers at {address}")
             } else {
@@ -149,14 +149,14 @@ fn refusal(findings: &Findings, answering: &[Answering]) -> Option<String> {
         ));
     }
     findings.is_quorum.then(|| {
-        "these are the folders of a majority of the voters: nothing is lost, and nothing was done. \
+        "these are the directories of a majority of the voters: nothing is lost, and nothing was done. \
          Start these nodes with `mainstay serve`, and they go on by themselves"
             .to_owned()
     })
 }
 
 /// The members of the old cluster that still answer at their client addresses.
-async fn answering_clients(findings: &Findings, net: &Arc<dyn Net>) -> Vec<Answering> {
+async fn answering_clients(findings: &RecoveryReport, net: &Arc<dyn Net>) -> Vec<RunningMember> {
     let mut answering = Vec::new();
     for member in &findings.members {
         for url in &member.record.client_urls {
@@ -166,7 +166,7 @@ async fn answering_clients(findings: &Findings, net: &Arc<dyn Net>) -> Vec<Answe
             // Requesting the version needs no login, even if authentication is enabled.
             let answer = Client::new(Arc::clone(net), options).version().await;
             if answer.is_ok_and(|answer| answer.header.cluster_id == findings.cluster_id) {
-                answering.push(Answering {
+                answering.push(RunningMember {
                     name: member.record.name.clone(),
                     address: url.clone(),
                     is_certain: true,
@@ -177,7 +177,7 @@ async fn answering_clients(findings: &Findings, net: &Arc<dyn Net>) -> Vec<Answe
     answering
 }
 
-/// Asks for confirmation. Every answer except `yes` declines.
+/// Asks for confirmation. Every response except `yes` declines.
 pub(crate) fn is_confirmed(what: &str) -> anyhow::Result<bool> {
     let mut error = io::stderr().lock();
     write!(error, "{what}? Type yes to go on: ")?;
@@ -197,7 +197,7 @@ impl RecoveryProgressBar {
     }
 }
 
-impl Progress for RecoveryProgressBar {
+impl ProgressReporter for RecoveryProgressBar {
     fn begin(&self, what: String, bytes: u64) {
         let style = ProgressStyle::with_template("{msg} [{bar:40}] {bytes} of {total_bytes}")
             .expect("the template is a constant");
@@ -234,7 +234,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_new_folder_is_next_to_the_old_one() {
+    fn the_new_directory_is_next_to_the_old_one() {
         assert_eq!(recovered_beside(Path::new("/data/n1")), Path::new("/data/n1.recovered"));
         assert_eq!(recovered_beside(Path::new("n1.mainstay/")), Path::new("n1.mainstay.recovered"));
     }
@@ -242,8 +242,8 @@ mod tests {
     #[test]
     fn members_that_still_answer_are_named_with_their_addresses() {
         let answering = [
-            Answering { name: "n1".to_owned(), address: "a:1".to_owned(), is_certain: true },
-            Answering { name: "n2".to_owned(), address: "b:2".to_owned(), is_certain: false },
+            RunningMember { name: "n1".to_owned(), address: "a:1".to_owned(), is_certain: true },
+            RunningMember { name: "n2".to_owned(), address: "b:2".to_owned(), is_certain: false },
         ];
         let refusal = refusal(&findings::tests::findings(), &answering).expect("is refused");
         assert!(refusal.contains("n1 answers at a:1"), "{refusal}");

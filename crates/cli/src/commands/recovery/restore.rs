@@ -14,7 +14,7 @@ use std::{
 
 use clap::Args;
 use mainstay_disaster_recovery::{
-    ClusterName, Progress, RestoredCluster, Source, Target, check_destination,
+    ClusterName, ProgressReporter, RestoreSource, RestoreTarget, RestoredCluster, check_destination,
 };
 use mainstay_node::check_name;
 
@@ -27,11 +27,11 @@ use crate::{
     flags::point_in_time::parse_point_in_time,
     output::{
         Output,
-        stdio::{Screen, line},
+        stdio::{BufferedStdout, line},
     },
 };
 
-/// The name of the first node if the folder's name cannot be one.
+/// The name of the first node if the directory's name cannot be one.
 const NAME_DEFAULT: &str = "n1";
 
 #[derive(Debug, Args)]
@@ -42,7 +42,7 @@ const NAME_DEFAULT: &str = "n1";
 pub(crate) struct RestoreArguments {
     #[command(flatten)]
     source: RestoreSourceArguments,
-    /// Where the new cluster's first node gets its data folder
+    /// Where the new cluster's first node gets its data directory
     #[arg(long, value_name = "DIR", required_unless_present = "dry_run")]
     into: Option<PathBuf>,
     /// What to call that node [default: as DIR]
@@ -62,7 +62,7 @@ pub(crate) struct RestoreArguments {
 /// Where and which state to restore.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct RestoreSourceArguments {
-    /// The archive, by its URL or folder, or a file of `mainstay` or `etcdctl snapshot save`
+    /// The archive, by its URL or directory, or a file of `mainstay` or `etcdctl snapshot save`
     #[arg(long, value_name = "URL|FILE")]
     pub(crate) from: String,
     /// Whose archive to take, if several clusters have one there: an id, or a directory name
@@ -82,29 +82,29 @@ impl RestoreSourceArguments {
     /// Restores the wanted state in memory.
     pub(crate) async fn restore(
         &self,
-        progress: &Arc<dyn Progress>,
+        progress: &Arc<dyn ProgressReporter>,
     ) -> anyhow::Result<RestoredCluster> {
         let keys = self.key_file.read()?;
-        match Source::find(&self.from, self.cluster, &keys).await? {
-            Source::Archive(archive) => {
+        match RestoreSource::find(&self.from, self.cluster, &keys).await? {
+            RestoreSource::Archive(archive) => {
                 Ok(RestoredCluster::of_archive(&archive, self.target(), progress).await?)
             }
-            Source::File(_path) if self.target() != Target::Newest => {
+            RestoreSource::File(_path) if self.target() != RestoreTarget::Newest => {
                 let why = "a file has one state only: leave out --revision and --time, or give an \
                     archive with --from";
                 Err(UsageError(why.to_owned()).into())
             }
-            Source::File(path) => {
+            RestoreSource::File(path) => {
                 Ok(RestoredCluster::of_file(&path, &keys, etcd_database::read, progress)?)
             }
         }
     }
 
-    fn target(&self) -> Target {
+    fn target(&self) -> RestoreTarget {
         match (self.revision, self.time) {
-            (Some(revision), _) => Target::Revision(revision),
-            (None, Some(time)) => Target::Time(time),
-            (None, None) => Target::Newest,
+            (Some(revision), _) => RestoreTarget::Revision(revision),
+            (None, Some(time)) => RestoreTarget::Time(time),
+            (None, None) => RestoreTarget::Newest,
         }
     }
 }
@@ -120,7 +120,7 @@ pub(crate) async fn run(arguments: RestoreArguments, output: Output) -> anyhow::
     if let Some(into) = &arguments.into {
         check_destination(into)?;
     }
-    let progress: Arc<dyn Progress> = Arc::new(RecoveryProgressBar::default());
+    let progress: Arc<dyn ProgressReporter> = Arc::new(RecoveryProgressBar::default());
     // Boxed, because the futures contain a whole store.
     let restoration = Box::pin(arguments.source.restore(&progress)).await?;
     let restored = restoration.summary().clone();
@@ -140,7 +140,7 @@ pub(crate) async fn run(arguments: RestoreArguments, output: Output) -> anyhow::
     }
     let name = arguments.name.unwrap_or_else(|| name_for(into));
     check_name("name", &name)?;
-    let new = Box::pin(restoration.found(into, name, &progress)).await?;
+    let new = Box::pin(restoration.create_cluster(into, name, &progress)).await?;
     match output {
         Output::Json => show_json(&summary::json(&restored, Some(into), Some(&new)))?,
         Output::Simple | Output::Table => line(summary::done(&restored, &new, into).trim_end())?,
@@ -148,14 +148,14 @@ pub(crate) async fn run(arguments: RestoreArguments, output: Output) -> anyhow::
     Ok(Exit::Done)
 }
 
-/// The name of a folder, if a node can have it.
+/// The name of a directory, if a node can have it.
 fn name_for(into: &Path) -> String {
     let name = into.file_name().and_then(|name| name.to_str());
     name.filter(|name| check_name("name", name).is_ok()).unwrap_or(NAME_DEFAULT).to_owned()
 }
 
 fn show_json(document: &serde_json::Value) -> anyhow::Result<()> {
-    let mut screen = Screen::new();
+    let mut screen = BufferedStdout::new();
     screen.json(document)?;
     screen.finish()
 }
@@ -165,9 +165,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_is_named_after_its_folder_if_that_is_a_valid_name() {
+    fn a_node_is_named_after_its_directory_if_that_is_a_valid_name() {
         assert_eq!(name_for(Path::new("/var/lib/mainstay/n3")), "n3");
-        assert_eq!(name_for(Path::new("/data/my folder")), NAME_DEFAULT);
+        assert_eq!(name_for(Path::new("/data/my directory")), NAME_DEFAULT);
         assert_eq!(name_for(Path::new("/")), NAME_DEFAULT);
     }
 }

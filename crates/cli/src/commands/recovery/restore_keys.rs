@@ -1,9 +1,10 @@
 //! `mainstay restore-keys`: puts the keys of some prefixes back in a running cluster.
 //!
 //! The old state is read from the cluster's own history, or restored in memory from its archive if
-//! that revision is compacted or a time is given. The difference is shown first; then it is written with ordinary
-//! transactions of bounded size. Each requires that its keys are still as they were shown, so a write
-//! that happens meanwhile is never overwritten: that key is skipped, and the others are put back.
+//! that revision is compacted or a time is given. The difference is shown first; then it is written
+//! with ordinary transactions of bounded size. Each requires that its keys are still as they were
+//! shown, so a write that happens meanwhile is never overwritten: that key is skipped, and the
+//! others are put back.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -14,7 +15,7 @@ use mainstay_client::{
     command::KeyRange,
     difference::{Change, Difference, Outcome},
 };
-use mainstay_disaster_recovery::{ClusterName, Progress, RestoredCluster};
+use mainstay_disaster_recovery::{ClusterName, ProgressReporter, RestoredCluster};
 use serde_json::json;
 
 use crate::{
@@ -29,7 +30,7 @@ use crate::{
         Output,
         error_report::note,
         format::{count, escaped},
-        stdio::{Screen, line},
+        stdio::{BufferedStdout, line},
     },
 };
 
@@ -56,7 +57,7 @@ pub(crate) struct RestoreKeysArguments {
     /// Put them back as they were at this time, such as '10m ago'
     #[arg(long, value_name = "TIME", value_parser = parse_point_in_time)]
     time: Option<u64>,
-    /// The archive, by its URL or folder [default: that of the cluster]
+    /// The archive, by its URL or directory [default: that of the cluster]
     #[arg(long, value_name = "URL")]
     from: Option<String>,
     /// Whose archive to take, if several clusters have one there: an id, or a directory name
@@ -149,7 +150,7 @@ fn report(
 ) -> anyhow::Result<()> {
     let skipped: Vec<_> = skipped.iter().map(|key| escaped(key)).collect();
     if output == Output::Json {
-        let mut screen = Screen::new();
+        let mut screen = BufferedStdout::new();
         screen.json(&json!({
             "revision": revision.to_string(),
             "to_write": difference.writes().to_string(),
@@ -201,7 +202,7 @@ async fn old_pairs(
     };
     let key_file = arguments.key_file.clone();
     let source = RestoreSourceArguments { from, cluster, revision, time, key_file };
-    let progress: Arc<dyn Progress> = Arc::new(RecoveryProgressBar::default());
+    let progress: Arc<dyn ProgressReporter> = Arc::new(RecoveryProgressBar::default());
     let restoration = Box::pin(source.restore(&progress)).await?;
     pairs_of(&restoration, arguments)
 }

@@ -15,7 +15,7 @@ use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use indicatif::{ProgressBar, ProgressStyle};
 use mainstay_client::{Client, Consistency};
-use mainstay_disaster_recovery::{Encryptor, Keys, SnapshotStatus, snapshot_status};
+use mainstay_disaster_recovery::{EncryptionKeys, Encryptor, SnapshotStatus, snapshot_status};
 use serde_json::json;
 
 use crate::{
@@ -24,7 +24,7 @@ use crate::{
     output::{
         Output,
         format::show_time,
-        stdio::{Screen, line},
+        stdio::{BufferedStdout, line},
         table::Table,
     },
 };
@@ -81,7 +81,7 @@ async fn save(
     client: &Client,
     path: &Path,
     consistency: Consistency,
-    keys: &Keys,
+    keys: &EncryptionKeys,
 ) -> anyhow::Result<SnapshotStatus> {
     if fs::symlink_metadata(path).is_ok() {
         return Err(taken(path).into());
@@ -121,9 +121,9 @@ async fn save(
         Err(_unsupported) => fs::rename(&unfinished.path, path).with_context(write)?,
         Ok(()) => {}
     }
-    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
-    let folder = File::open(folder.unwrap_or_else(|| Path::new(".")));
-    folder.and_then(|folder| folder.sync_all()).with_context(write)?;
+    let directory = path.parent().filter(|directory| !directory.as_os_str().is_empty());
+    let directory = File::open(directory.unwrap_or_else(|| Path::new(".")));
+    directory.and_then(|directory| directory.sync_all()).with_context(write)?;
     Ok(status)
 }
 
@@ -195,7 +195,7 @@ fn show(status: &SnapshotStatus, path: &Path, output: Output) -> anyhow::Result<
             for (name, value) in rows {
                 document[name] = value.into();
             }
-            let mut screen = Screen::new();
+            let mut screen = BufferedStdout::new();
             screen.json(&document)?;
             screen.finish()
         }

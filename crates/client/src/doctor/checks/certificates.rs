@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Finding, Told, name};
+use super::{Finding, NodeObservation, name};
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 /// A certificate with less time left than this should have been renewed.
@@ -11,7 +11,7 @@ const LEFT_WARN: Duration = Duration::from_secs(30 * DAY.as_secs());
 const LEFT_FAIL: Duration = Duration::from_secs(3 * DAY.as_secs());
 
 /// The findings about the certificates that a node presents and trusts; none without TLS.
-pub(super) fn certificates(status: &Told) -> Vec<Finding> {
+pub(super) fn certificates(status: &NodeObservation) -> Vec<Finding> {
     let certificates = status.node.certificates.iter().map(|certificate| {
         let left_ms = certificate.expires_at_ms.saturating_sub(status.node.wall_clock_ms);
         let left = Duration::from_millis(left_ms);

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use super::*;
 use crate::{
     DiskReport, HeldUpFormat, NodeReport, NodeState, PeerReport, Span, StoreReport,
-    doctor::{Asked, ClockOffset, Verdict},
+    doctor::{ClockOffset, EndpointProbe, Verdict},
 };
 
-fn status(id: u64) -> Told {
+fn status(id: u64) -> NodeObservation {
     let member = |id: u64| Member {
         id,
         name: format!("n{id}"),
@@ -28,7 +28,7 @@ fn status(id: u64) -> Told {
         protocol: Some(1),
         formats: Some(Span { oldest: 1, newest: 1 }),
     };
-    Told {
+    NodeObservation {
         cluster: Cluster {
             cluster_id: 7,
             epoch: 1,
@@ -70,14 +70,14 @@ fn status(id: u64) -> Told {
     }
 }
 
-fn examined(change: impl FnOnce(&mut [Told])) -> ClusterProbe {
-    let mut status: Vec<Told> = (1..=3).map(status).collect();
+fn examined(change: impl FnOnce(&mut [NodeObservation])) -> ClusterProbe {
+    let mut status: Vec<NodeObservation> = (1..=3).map(status).collect();
     change(&mut status);
-    let asked = status.into_iter().map(|status| Asked {
+    let asked = status.into_iter().map(|status| EndpointProbe {
         endpoint: format!("http://n{}:2379", status.node.id),
-        told: Ok(status),
+        observation: Ok(status),
     });
-    ClusterProbe { asked: asked.collect(), now_ms: 1_000_000_000 }
+    ClusterProbe { probes: asked.collect(), now_ms: 1_000_000_000 }
 }
 
 /// The worst verdict of a check.
@@ -87,7 +87,7 @@ fn verdict(findings: &[Finding], check: &str) -> Verdict {
 }
 
 #[track_caller]
-fn assert_verdict(check: &str, expected: Verdict, change: impl FnOnce(&mut [Told])) {
+fn assert_verdict(check: &str, expected: Verdict, change: impl FnOnce(&mut [NodeObservation])) {
     let findings = judge(&examined(change));
     assert_eq!(verdict(&findings, check), expected, "{findings:#?}");
     for finding in &findings {
@@ -149,7 +149,7 @@ fn problems_that_nodes_report_become_findings() {
     assert_verdict("version", Warn, |status| "1.1.0".clone_into(&mut status[0].node.version));
     assert_verdict("link", Fail, |status| status[0].node.peers[0].healthy = false);
     assert_verdict("serving", Fail, |status| {
-        status[0].cluster.node.trouble = Some("its folder is new".to_owned());
+        status[0].cluster.node.trouble = Some("its directory is new".to_owned());
     });
     assert_verdict("serving", Fail, |status| {
         status[0].cluster.node.read_only = Some("disk_reserve".to_owned());
@@ -169,10 +169,10 @@ fn problems_that_nodes_report_become_findings() {
 #[test]
 fn an_unsupported_format_is_reported_with_the_node_that_lacks_it() {
     use Verdict::{Fail, Ok, Warn};
-    let knows = |status: &mut Told, oldest, newest, in_force| {
+    let knows = |status: &mut NodeObservation, oldest, newest, in_force| {
         status.node.formats = Some(FormatReport { oldest, newest, in_force, held_up: None });
     };
-    let all = |status: &mut [Told], oldest, newest, in_force| {
+    let all = |status: &mut [NodeObservation], oldest, newest, in_force| {
         status.iter_mut().for_each(|status| knows(status, oldest, newest, in_force));
     };
     assert_verdict("format", Ok, |status| all(status, 1, 2, 2));
@@ -198,16 +198,19 @@ fn an_unsupported_format_is_reported_with_the_node_that_lacks_it() {
 #[test]
 fn a_silent_endpoint_fails_and_a_member_that_was_not_asked_warns() {
     let mut silent = examined(|_told| {});
-    silent.asked[1].told = Err("connection refused".to_owned());
+    silent.probes[1].observation = Err("connection refused".to_owned());
     let findings = judge(&silent);
     assert_eq!(verdict(&findings, "reach"), Verdict::Fail);
     let mut unknown = examined(|status| {
         status[0].cluster.members[2].client_urls = vec!["http://elsewhere:1".to_owned()];
     });
-    unknown.asked.pop();
+    unknown.probes.pop();
     assert_eq!(verdict(&judge(&unknown), "reach"), Verdict::Warn);
     let nobody = ClusterProbe {
-        asked: vec![Asked { endpoint: "http://a".to_owned(), told: Err("no".to_owned()) }],
+        probes: vec![EndpointProbe {
+            endpoint: "http://a".to_owned(),
+            observation: Err("no".to_owned()),
+        }],
         now_ms: 0,
     };
     assert_eq!(judge(&nobody).len(), 1);

@@ -8,7 +8,7 @@ use super::*;
 fn member(id: u64, responds: bool) -> MemberView {
     let record = MemberRecord {
         name: format!("n{id}"),
-        folder_id: id,
+        directory_id: id,
         peer_address: format!("h{id}:1"),
         ..MemberRecord::default()
     };
@@ -31,7 +31,7 @@ fn cluster(voters: u64, dead: &[u64], learners: u64) -> ClusterView {
 fn candidate(id: u64, name: &str, address: &str) -> JoiningNode {
     let record = MemberRecord {
         name: name.to_owned(),
-        folder_id: id,
+        directory_id: id,
         peer_address: address.to_owned(),
         ..MemberRecord::default()
     };
@@ -265,7 +265,7 @@ fn executed(mut view: ClusterView, plan: &MembershipPlan) -> ClusterView {
         MembershipPlan::Add { record, instead_of, .. } => {
             view.members.retain(|id, _member| !instead_of.contains(id));
             let new = MemberView { record: record.clone(), responds: true, not_ready_reason: None };
-            view.members.insert(record.folder_id, new);
+            view.members.insert(record.directory_id, new);
         }
         MembershipPlan::Promote { replaces, .. } => {
             view.members.retain(|id, _member| Some(*id) != *replaces);
@@ -274,7 +274,7 @@ fn executed(mut view: ClusterView, plan: &MembershipPlan) -> ClusterView {
             view.members.remove(id);
         }
         MembershipPlan::Describe(record) => {
-            let member = view.members.get_mut(&record.folder_id).expect("it is a member");
+            let member = view.members.get_mut(&record.directory_id).expect("it is a member");
             member.record = record.clone();
         }
     }

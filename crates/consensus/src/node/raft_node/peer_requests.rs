@@ -14,7 +14,7 @@ use crate::{
         HandOver, HandOverError, HeartbeatRequest, HeartbeatResponse, MemberChange, MemberRequest,
         MembershipError, PeerRequest, PeerResponse, ProposalFailure,
     },
-    propose::priority_lanes::Handling,
+    propose::priority_lanes::ProposeOptions,
     raft::type_config::{LogId, TypeConfig, Vote},
 };
 
@@ -182,7 +182,7 @@ impl RaftNode {
             let span = traced.next_if(|(traced, _span)| *traced == position);
             let stopwatch = span.and_then(|(_position, span)| self.recorder.resume(span));
             self.proposals
-                .submit_as(body, Handling { is_urgent: forward_options.is_urgent, stopwatch })
+                .submit_as(body, ProposeOptions { is_urgent: forward_options.is_urgent, stopwatch })
         };
         let submitted: Vec<_> = (0..).zip(bodies).map(submit).collect();
         let mut outcomes = Vec::with_capacity(submitted.len());

@@ -17,8 +17,8 @@ pub(crate) enum HandshakeRefusal {
          time", VersionRange(theirs.0, theirs.1), VersionRange(ours.0, ours.1)
     )]
     Protocol { ours: (u16, u16), theirs: (u16, u16) },
-    #[error("node {node_id} is known with another data folder")]
-    Folder { node_id: u64 },
+    #[error("node {node_id} is known with another data directory")]
+    Directory { node_id: u64 },
     #[error("that is this node itself; check the peer addresses")]
     Myself,
     #[error("this node's storage failed; it answers no peer until it is restarted")]

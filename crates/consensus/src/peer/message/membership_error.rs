@@ -34,7 +34,7 @@ pub enum MembershipError {
     /// The id was removed before.
     #[error(
         "node {id} was removed already, and an id that was removed is never admitted again; to \
-         bring that machine back, start it with an empty data folder and --join"
+         bring that machine back, start it with an empty data directory and --join"
     )]
     Removed {
         /// The node.
@@ -151,7 +151,7 @@ pub enum MembershipError {
     /// The node is in another cluster.
     #[error(
         "{name} is in cluster {theirs}, this is cluster {ours}; start it with an empty \
-         data folder to have it join this one"
+         data directory to have it join this one"
     )]
     OtherCluster {
         /// The node.

@@ -25,7 +25,7 @@ const RECORD: &[u8] = &[1, b'a', 7, 3, b'h', b':', b'1', 0, 0, 0, 0];
 
 fn record() -> MemberRecord {
     let (name, peer_address) = ("a".to_owned(), "h:1".to_owned());
-    MemberRecord { name, folder_id: 7, peer_address, ..MemberRecord::default() }
+    MemberRecord { name, directory_id: 7, peer_address, ..MemberRecord::default() }
 }
 
 pub(crate) fn local_identity(cluster_id: u64, node_id: u64) -> LocalIdentity {
@@ -182,7 +182,7 @@ fn the_messages_that_change_members_have_golden_bytes() {
     assert_golden(&PeerResponse::Bootstrap(state), &golden);
 
     let request =
-        MemberRequest { wish: MemberOperation::Remove { id: 7 }, force: true, dry_run: false };
+        MemberRequest { operation: MemberOperation::Remove { id: 7 }, force: true, dry_run: false };
     assert_golden(&PeerRequest::ChangeMembers(request), &[11, 2, 7, 1, 0]);
     let change = MemberChange {
         kind: MemberChangeKind::Removed,
@@ -201,7 +201,7 @@ fn the_messages_that_change_members_have_golden_bytes() {
     assert_golden(&PeerResponse::MembersChanged(Box::new(Err(MembershipError::Busy))), &[9, 1, 3]);
 
     let (name, why) = ("a".to_owned(), "w".to_owned());
-    let advice = Advice { action: AutopilotAction::Wait, id: 7, name, replaces: None, why };
+    let advice = Recommendation { action: AutopilotAction::Wait, id: 7, name, replaces: None, why };
     let state =
         AutopilotState { enabled: true, leader: 2, advice: vec![advice], decisions: vec![] };
     let golden = [10, 0, 1, 2, 1, 4, 7, 1, b'a', 0, 1, b'w', 0];

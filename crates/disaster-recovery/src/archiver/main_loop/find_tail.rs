@@ -15,7 +15,7 @@ use crate::{
     Archive, ArchiveError,
     archive::{
         digest::Digest,
-        point::Point,
+        point::RestorePoint,
         segment::{SEGMENT_BYTES_MAX, Segment},
         tail::ChainTail,
     },
@@ -42,7 +42,7 @@ const READ_INDEX_TIMEOUT: Duration = Duration::from_secs(2);
 impl ArchiverLoop {
     /// Whether this node has applied writes that the known chain lacks.
     pub(super) fn is_behind(&self) -> bool {
-        let revision = |point: &Point| point.state.map(|state| state.revision);
+        let revision = |point: &RestorePoint| point.state.map(|state| state.revision);
         let archived = self.chain.state.tail().and_then(|tail| revision(&tail.to));
         self.checkpoints.newest().and_then(revision) > archived
     }
@@ -198,7 +198,7 @@ impl ArchiverLoop {
     /// Whether the segment ends as this node's log does there, unless that part is purged.
     async fn matches_log(&mut self, segment: &Segment) -> Result<bool, ArchivingError> {
         let last = segment.to.position.index;
-        let purged = self.consensus.standing().purged.unwrap_or(0);
+        let purged = self.consensus.raft_position().purged.unwrap_or(0);
         let theirs = segment.entries();
         let theirs = &theirs[theirs.len().saturating_sub(COMPARED_MAX)..];
         let theirs = &theirs[theirs.partition_point(|entry| entry.index <= purged)..];

@@ -1,8 +1,8 @@
 //! The states of the archiver loop and their transitions, without I/O or clock.
 //!
 //! Three state machines run side by side: [`ChainState`] says where the next segment goes,
-//! [`BucketRegistration`] whether the store may be written, and [`ArchiveStallTimer`] whether a follower
-//! writes in place of the leader.
+//! [`BucketRegistration`] whether the store may be written, and [`ArchiveStallTimer`] whether a
+//! follower writes in place of the leader.
 //!
 //! ```text
 //!            a segment is read or written           END is read or written
@@ -15,7 +15,7 @@
 
 use mainstay_world::Instant;
 
-use crate::archive::{point::Point, tail::ChainTail};
+use crate::archive::{point::RestorePoint, tail::ChainTail};
 
 /// Where the chain ends, as far as this node knows, and so where the next segment goes.
 ///
@@ -25,21 +25,21 @@ pub(super) enum ChainState {
     /// No segment is known: the chain is new, was not read yet, or has lost its tail.
     NoTail {
         /// The point after which the first segment begins, once there is one.
-        base: Option<Point>,
+        base: Option<RestorePoint>,
     },
     /// The tail is lost, and this leader begins the chain again with a base.
     Restarting {
         /// The number of the next segment, above every one that was known to be used.
         number: u64,
         /// The point of that base, once it is written.
-        base: Option<Point>,
+        base: Option<RestorePoint>,
     },
     /// The next segment follows `tail`.
     Open {
         /// The newest segment; never END.
         tail: ChainTail,
         /// The base that closes the gap, if the log no longer reaches back to `tail`.
-        base: Option<Point>,
+        base: Option<RestorePoint>,
         /// When this node last wrote a segment, unless that left entries waiting.
         caught_up_at: Option<Instant>,
     },
@@ -58,7 +58,7 @@ impl ChainState {
         }
     }
 
-    pub(super) const fn base(&self) -> Option<Point> {
+    pub(super) const fn base(&self) -> Option<RestorePoint> {
         match self {
             Self::NoTail { base } | Self::Restarting { base, .. } | Self::Open { base, .. } => {
                 *base
@@ -82,7 +82,7 @@ impl ChainState {
     }
 
     /// The next segment begins after the base at `point`.
-    pub(super) fn continue_from_base(&mut self, point: Point) {
+    pub(super) fn continue_from_base(&mut self, point: RestorePoint) {
         match self {
             Self::NoTail { base } | Self::Restarting { base, .. } | Self::Open { base, .. } => {
                 *base = Some(point);
@@ -186,8 +186,12 @@ mod tests {
     use super::*;
     use crate::archive::digest::Digest;
 
-    const POINT: Point =
-        Point { position: LogPosition { index: 9, term: 1 }, sequence: 9, wall_ms: 0, state: None };
+    const POINT: RestorePoint = RestorePoint {
+        position: LogPosition { index: 9, term: 1 },
+        sequence: 9,
+        wall_ms: 0,
+        state: None,
+    };
 
     fn tail(number: u64) -> ChainTail {
         ChainTail { number, digest: Digest::default(), unbroken_since: 1, to: POINT, end: None }

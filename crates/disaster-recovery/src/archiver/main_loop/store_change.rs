@@ -1,8 +1,8 @@
 //! Detects that the store is not the one that held the chain, and continues the chain there.
 //!
-//! A standby ends the chain in the store that it reads, at the next number that it knows. So END does
-//! not fence a leader that finds another store, or that has to skip numbers. Such a leader first
-//! reports the change to the witness, which makes the standby ineligible; until then, no
+//! A standby ends the chain in the store that it reads, at the next number that it knows. So END
+//! does not fence a leader that finds another store, or that has to skip numbers. Such a leader
+//! first reports the change to the witness, which makes the standby ineligible; until then, no
 //! acknowledgement relies on the chain. The [`SiteRecord`] shows that the change was reported, so a
 //! restarted node does not need the witness.
 
@@ -107,7 +107,7 @@ impl ArchiverLoop {
         });
         if self.is_leader && matches!(self.chain.state, ChainState::NoTail { .. }) {
             // Every segment has an entry, so no number exceeds the log index.
-            let applied = self.consensus.standing().applied.unwrap_or(0);
+            let applied = self.consensus.raft_position().applied.unwrap_or(0);
             let bound = if applied < SEGMENT_NUMBER_MAX / 2 { applied } else { 0 };
             self.chain.state = ChainState::Restarting { number: bound.max(used) + 1, base: None };
             self.begin_store_change();

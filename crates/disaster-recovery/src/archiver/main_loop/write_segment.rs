@@ -13,7 +13,7 @@ use crate::{
     Archive, ArchiveError,
     archive::{
         PUT_TIMEOUT,
-        point::Point,
+        point::RestorePoint,
         segment::{ChainEnd, ChainEndKind, Segment},
         tail::ChainTail,
     },
@@ -51,7 +51,7 @@ impl ArchiverLoop {
         let (Some(tail), Some(polled_at)) = (self.chain.state.tail(), self.chain.polled_at) else {
             return self.is_leader && self.chain.polled_at.is_some();
         };
-        let has_entries = self.consensus.standing().purged <= Some(tail.to.position.index);
+        let has_entries = self.consensus.raft_position().purged <= Some(tail.to.position.index);
         let (newest, is_behind) = (tail.number, !has_entries || self.is_behind());
         let stall = &mut self.chain.stall;
         let stalled_for = polled_at.since(stall.observe(newest, is_behind, Instant::now()));
@@ -74,7 +74,7 @@ impl ArchiverLoop {
         started: Instant,
     ) -> Result<Duration, ArchivingError> {
         let from = self.start_point(archive, identity).await?;
-        let closed_at = self.site.closed_at.map(Point::from);
+        let closed_at = self.site.closed_at.map(RestorePoint::from);
         if let SiteRole::Closed(Some(successor)) = self.site.role
             && let Some(at) = closed_at.filter(|at| at.is_same_entry(&from))
         {
@@ -152,7 +152,7 @@ impl ArchiverLoop {
     }
 
     /// Notes that the archive has every write up to `newest`, which was the last applied entry `at`.
-    fn record_complete(&mut self, newest: &Point, at: Instant) {
+    fn record_complete(&mut self, newest: &RestorePoint, at: Instant) {
         self.publish(|state| state.complete = Some((newest.sequence, at)));
         self.chain.stall.set_standing_in(false);
         self.update_gate(|facts| facts.archived_until = Some((newest.position.term, at)));
@@ -230,9 +230,9 @@ impl ArchiverLoop {
         &mut self,
         archive: &Archive,
         identity: Identity,
-    ) -> Result<Point, ArchivingError> {
-        let purged = self.consensus.standing().purged.unwrap_or(0);
-        let is_kept = |point: &Point| point.position.index >= purged;
+    ) -> Result<RestorePoint, ArchivingError> {
+        let purged = self.consensus.raft_position().purged.unwrap_or(0);
+        let is_kept = |point: &RestorePoint| point.position.index >= purged;
         let tail = self.chain.state.tail();
         if let Some(from) =
             tail.map(|tail| tail.to).filter(is_kept).or(self.chain.state.base().filter(is_kept))
@@ -243,7 +243,7 @@ impl ArchiverLoop {
         let next = self.chain.state.next_number();
         // Another leader may have written the base, and no segment after it.
         let newest = archive.newest_base().await?;
-        let applied = self.consensus.standing().applied;
+        let applied = self.consensus.raft_position().applied;
         let usable = newest.filter(|base| {
             let index = Some(base.at.position.index);
             is_kept(&base.at)

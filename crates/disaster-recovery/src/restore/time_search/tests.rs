@@ -9,7 +9,7 @@ use mainstay_world::MemoryObjectStore;
 
 use crate::{
     archive::{
-        base::{Base, BasePart, SnapshotPartBuffer},
+        base::{BasePart, BaseSnapshot, SnapshotPartBuffer},
         lineage::chain_after,
         object_names::BaseName,
         point::StoreFingerprint,
@@ -46,11 +46,11 @@ impl ArchivingCluster {
         Identity { cluster_id: self.archive.cluster_id(), node_id: 1, epoch: 1 }
     }
 
-    fn point(&self) -> Point {
+    fn point(&self) -> RestorePoint {
         let Self { store, writes, .. } = self;
         let state = Some(StoreFingerprint { revision: store.revision(), hash: store.hash() });
         let position = LogPosition { index: *writes, term: 1 };
-        Point { position, sequence: store.sequence(), wall_ms: store.wall_ms(), state }
+        RestorePoint { position, sequence: store.sequence(), wall_ms: store.wall_ms(), state }
     }
 
     /// Writes `count` keys; `clock` makes the wall time of each from the true one.
@@ -96,7 +96,8 @@ impl ArchivingCluster {
         self.store.snapshot_end(walk);
         let (part, bytes) = BasePart::pack(&buffer.finish().expect("it has chunks"));
         let next_segment = self.tail.as_ref().map_or(1, |tail| tail.number + 1);
-        let base = Base { written_by: self.identity(), name, at, next_segment, parts: vec![part] };
+        let base =
+            BaseSnapshot { written_by: self.identity(), name, at, next_segment, parts: vec![part] };
         self.archive.create(&names.part(&name, 0), bytes, WAIT).await.expect("is new");
         self.archive.create(&names.base(&name), base.to_bytes(), WAIT).await.expect("is new");
         name
@@ -108,14 +109,14 @@ impl ArchivingCluster {
             ChainEnd { successor: 2, successor_epoch: 2, wall_ms: 0, kind: ChainEndKind::Failover };
         let next = self.archive.sibling(chain_after(Chain::default(), &end).id);
         self.add(ChainTail::end(self.tail.as_ref(), self.identity(), self.point(), end)).await;
-        self.store.begin_epoch(Reached { sequence: jump, revision: jump });
+        self.store.begin_epoch(HighWaterMarks { sequence: jump, revision: jump });
         (self.archive, self.tail) = (next, None);
         self.base().await;
     }
 
     /// Restores the state five seconds after the write with this number.
-    async fn after(&self, write: u64) -> Result<Restored, RestoreFailure> {
-        let target = Target::Time(self.start_ms + write * 10_000 + 5_000);
+    async fn after(&self, write: u64) -> Result<RestoredState, RestoreFailure> {
+        let target = RestoreTarget::Time(self.start_ms + write * 10_000 + 5_000);
         restore(&self.first, target, &|_progress| {}).await
     }
 
@@ -167,7 +168,10 @@ async fn a_time_is_found_in_its_chain_and_revisions_stay_above_those_of_later_ch
     writer.fail_over(JUMP).await;
     writer.write(5, off_by(0)).await;
     writer.assert_restores([3, 8, 11, 15]).await;
-    assert_eq!(writer.after(3).await.expect("is restored").reached, writer.store.reached());
+    assert_eq!(
+        writer.after(3).await.expect("is restored").reached,
+        writer.store.high_water_marks()
+    );
 }
 
 #[tokio::test]
@@ -185,6 +189,7 @@ async fn where_the_segments_have_expired_only_the_times_of_bases_are_restored() 
     for write in [3, 7, 12] {
         writer.after(write).await.expect_err("has expired");
     }
-    let of_base = restore(&writer.first, Target::Time(bases[0].wall_ms), &|_progress| {}).await;
+    let of_base =
+        restore(&writer.first, RestoreTarget::Time(bases[0].wall_ms), &|_progress| {}).await;
     assert_eq!(of_base.expect("is restored").store.key_count(), 5);
 }

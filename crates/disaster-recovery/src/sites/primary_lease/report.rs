@@ -184,7 +184,7 @@ impl PrimaryReporter {
             archiver.status.chain == view.chain.id
                 && archiver.tail.is_some()
                 && archiver.store_change.is_none()
-                && archiver.status.trouble.is_none()
+                && archiver.status.error.is_none()
         };
         if !has_chain {
             return known;

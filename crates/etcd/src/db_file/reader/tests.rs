@@ -13,7 +13,7 @@ use crate::db_file::{
 
 struct Memory(Vec<u8>);
 
-impl Source for Memory {
+impl FileBytes for Memory {
     type Error = io::Error;
 
     fn read_at(&mut self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {

@@ -11,7 +11,7 @@ use mainstay_kv::{
     AuthCommand,
     auth::{Permission, Secret, User as StoredUser},
 };
-use mainstay_service::{Access, RequestContext, Service, ServiceError, Written};
+use mainstay_service::{Access, RequestContext, Service, ServiceError, WriteResult};
 use serde::Deserialize;
 
 use crate::{
@@ -116,7 +116,7 @@ async fn run(
     service: &Service,
     context: &RequestContext,
     change: AuthChange,
-) -> Result<Written<u64>, ServiceError> {
+) -> Result<WriteResult<u64>, ServiceError> {
     let command = match change {
         AuthChange::Enable {} => return service.enable_auth(context).await,
         AuthChange::AddUser { name, password } => {

@@ -1,11 +1,11 @@
 //! `GET /v1/cluster/autopilot`: the automatic changes of the membership, with their reasons.
 //!
 //! Any node accepts the request and asks the leader. While the setting `autopilot` is off, the
-//! answer lists the changes that the leader would make.
+//! response lists the changes that the leader would make.
 
 use axum::extract::State;
 use mainstay_api::{Autopilot, AutopilotAdvice};
-use mainstay_consensus::{Advice, AutopilotDecision, AutopilotState};
+use mainstay_consensus::{AutopilotDecision, AutopilotState, Recommendation};
 use mainstay_monitoring::MemberNames;
 use mainstay_service::Access;
 
@@ -48,7 +48,7 @@ fn decision(decision: AutopilotDecision) -> mainstay_api::AutopilotDecision {
     }
 }
 
-fn advice(advice: Advice) -> AutopilotAdvice {
+fn advice(advice: Recommendation) -> AutopilotAdvice {
     AutopilotAdvice {
         action: advice.action.as_str().to_owned(),
         id: advice.id,
@@ -68,7 +68,7 @@ mod tests {
     #[test]
     fn planned_actions_and_past_decisions_are_reported_with_their_reasons() {
         let names = MemberNames::from_iter([(11, "n1"), (13, "n3"), (14, "n3")]);
-        let advice = Advice {
+        let advice = Recommendation {
             action: AutopilotAction::Replace,
             id: 14,
             name: "n3".to_owned(),

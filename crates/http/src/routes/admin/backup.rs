@@ -49,7 +49,7 @@ pub(super) async fn archive_base(
     // A node that cannot read the chain may have the wrong key, or none. Its base would be
     // unreadable for the others, or in the clear. Clients do not retry a conflict.
     let status = archiver.status();
-    if let Some(trouble) = status.trouble.filter(|_trouble| status.newest.is_none()) {
+    if let Some(trouble) = status.error.filter(|_trouble| status.newest.is_none()) {
         return Err(failed(StatusCode::CONFLICT, trouble));
     }
     let entry = state.service.administer(&context, "backup", "archive a base".to_owned()).await?;
@@ -79,7 +79,7 @@ async fn foresee_base(archiver: &Archiver, consensus: &Consensus) -> Result<Back
         let (revision, sequence) = (Some(store.revision()), store.sequence());
         BackupPoint { time_ms: store.wall_ms(), revision, sequence, log_index }
     });
-    archiver.status().trouble.map_or(Ok(point), Err)
+    archiver.status().error.map_or(Ok(point), Err)
 }
 
 pub(super) fn no_archive() -> Problem {

@@ -42,7 +42,7 @@ fn cluster(state: &AppState, authorized: &Authorized<'_>) -> Cluster<AllSettings
             applied_index: status.applied_index,
             snapshot_index: status.snapshot_index,
             read_only: state.service.write_mode().reason().map(|reason| reason.as_str().to_owned()),
-            trouble: status.trouble.as_deref().map(str::to_owned),
+            trouble: status.unavailable_reason.as_deref().map(str::to_owned),
             certificate_expires_at_ms: certificates.iter().map(|one| one.expires_at_ms).min(),
         },
     }

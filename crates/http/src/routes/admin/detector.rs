@@ -5,7 +5,7 @@
 use axum::extract::State;
 use mainstay_api::{FailureDetector, IgnoredHeartbeats, OwnReading, PeerReading};
 use mainstay_consensus::{
-    Detection, Election, ElectionCause, ElectionPhases, IgnoredCounts, Level, Reading, Reason,
+    DetectorStatus, Election, ElectionCause, ElectionPhases, IgnoredCounts, Level, Reading, Reason,
     Status,
 };
 use mainstay_monitoring::{MemberNames, milliseconds};
@@ -43,8 +43,8 @@ pub(super) async fn get(
     Ok(Json(report))
 }
 
-fn own_reading(detection: &Detection, status: &Status, names: &MemberNames) -> OwnReading {
-    let Detection { own, own_health, stall_budget, .. } = detection;
+fn own_reading(detection: &DetectorStatus, status: &Status, names: &MemberNames) -> OwnReading {
+    let DetectorStatus { own, own_health, stall_budget, .. } = detection;
     OwnReading {
         id: status.node_id,
         name: names.owned(status.node_id),

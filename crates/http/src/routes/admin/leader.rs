@@ -98,17 +98,17 @@ fn transfer_problem(error: &HandOverError, names: &MemberNames) -> Problem {
         HandOverError::ShuttingDown => Problem::shutting_down(),
         HandOverError::UnknownMember { id } => unknown_member(&id.to_string(), names),
         HandOverError::NotAVoter { id } => {
-            stays("not_a_voter", format!("{} has no vote and cannot lead", names.spoken(*id)))
+            stays("not_a_voter", format!("{} has no vote and cannot lead", names.display_name(*id)))
         }
         HandOverError::AlreadyLeads { id } => {
-            stays("already_leads", format!("{} leads already", names.spoken(*id)))
+            stays("already_leads", format!("{} leads already", names.display_name(*id)))
         }
         HandOverError::NotHealthy { id, why } => {
-            let why = format!("{} cannot take over now: {why}", names.spoken(*id));
+            let why = format!("{} cannot take over now: {why}", names.display_name(*id));
             stays("not_healthy", why).retry_after(soon)
         }
         HandOverError::Lagging { id, behind } => {
-            let why = format!("{} is {behind} log entries behind", names.spoken(*id));
+            let why = format!("{} is {behind} log entries behind", names.display_name(*id));
             stays("lagging", why).retry_after(soon)
         }
         HandOverError::NoCandidate => {

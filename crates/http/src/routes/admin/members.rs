@@ -123,7 +123,7 @@ async fn change(
     if names.is_empty() {
         return Err(membership_problem(&MembershipError::NotReady));
     }
-    let request = MemberRequest { wish: wish(&names)?, force, dry_run: context.dry_run };
+    let request = MemberRequest { operation: wish(&names)?, force, dry_run: context.dry_run };
     match state.service.change_members(context, &request).await {
         Ok(change) => Ok(Json(response(change))),
         Err(ServiceError::Membership(error)) => Err(membership_problem(&error)),
@@ -184,7 +184,7 @@ pub(super) fn membership_problem(error: &MembershipError) -> Problem {
             Problem::new(StatusCode::CONFLICT, error.code(), title, detail)
         }
     };
-    if error.passes() { problem.retry_after(Duration::from_secs(1)) } else { problem }
+    if error.is_transient() { problem.retry_after(Duration::from_secs(1)) } else { problem }
 }
 
 #[cfg(test)]

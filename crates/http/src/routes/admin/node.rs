@@ -79,7 +79,7 @@ fn versions(authorized: &Authorized<'_>, names: &MemberNames) -> (Span, FormatRe
     let held_up = consensus.held_up_format().map(|held| HeldUpFormat {
         newest: held.format,
         for_ms: milliseconds(held.since),
-        by: held.by.iter().map(|id| names.spoken(*id)).collect(),
+        by: held.by.iter().map(|id| names.display_name(*id)).collect(),
     });
     let in_force = authorized.store(|store| store.settings().format);
     (span(versions.protocols), FormatReport { oldest, newest, in_force, held_up })

@@ -77,7 +77,7 @@ fn apply(
     protection.check()?;
     let settings = protection.entries();
     if !dry_run {
-        state.service.protect(protection)?;
+        state.service.set_protection(protection)?;
         info!(settings = ?change, "the limits of this node are changed until its restart");
     }
     Ok(settings)

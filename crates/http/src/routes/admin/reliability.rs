@@ -3,7 +3,7 @@
 use axum::extract::State;
 use http::StatusCode;
 use mainstay_api::{CircuitBreaker, Reliability};
-use mainstay_monitoring::{Dependency, Switch};
+use mainstay_monitoring::{BreakerCommand, Dependency};
 use mainstay_service::Access;
 use serde::Deserialize;
 
@@ -63,9 +63,9 @@ pub(super) async fn reset(
         return Err(Problem::new(StatusCode::NOT_FOUND, "breaker_not_found", title, detail));
     };
     let (switch, held) = match hold {
-        None => (Switch::Reset, ""),
-        Some(ForcedBreakerState::Open) => (Switch::ForceOpen, ", held open"),
-        Some(ForcedBreakerState::Closed) => (Switch::ForceClosed, ", held closed"),
+        None => (BreakerCommand::Reset, ""),
+        Some(ForcedBreakerState::Open) => (BreakerCommand::ForceOpen, ", held open"),
+        Some(ForcedBreakerState::Closed) => (BreakerCommand::ForceClosed, ", held closed"),
     };
     let entry =
         state.service.administer(&context, "reset_breaker", format!("{name}{held}")).await?;

@@ -3,7 +3,7 @@
 use axum::{Extension, extract::State};
 use http::StatusCode;
 use mainstay_api::{SitePlan, SiteRequest, SiteStatus};
-use mainstay_disaster_recovery::{Order, Plan, RoleChangeError};
+use mainstay_disaster_recovery::{RoleChange, RoleChangeError, RoleChangePlan};
 use mainstay_monitoring::site_status;
 use mainstay_service::Access;
 use mainstay_world::{Instant, whole_ms};
@@ -39,19 +39,21 @@ pub(super) async fn get(
 pub(super) async fn order(
     State(state): State<SharedState>,
     Context(mut context): Context,
-    Extension(order): Extension<Order>,
+    Extension(order): Extension<RoleChange>,
     Query(query): Query<RoleChangeQuery>,
     Json(body): Json<SiteRequest>,
 ) -> JsonResult<SitePlan> {
     context.dry_run |= body.dry_run;
     let (dry_run, force) = (context.dry_run, query.force || body.force);
     let (order, operation) = match order {
-        Order::Failover if !force => (order, "failover"),
-        Order::Failover | Order::ForcedFailover => (Order::ForcedFailover, "forced_failover"),
+        RoleChange::Failover if !force => (order, "failover"),
+        RoleChange::Failover | RoleChange::ForcedFailover => {
+            (RoleChange::ForcedFailover, "forced_failover")
+        }
         _ if force => {
             return Err(Problem::bad_request("bad_request", "only a failover can be forced"));
         }
-        Order::Switchover | Order::Failback | Order::Drill => (order, "switchover"),
+        RoleChange::Switchover | RoleChange::Failback | RoleChange::Drill => (order, "switchover"),
     };
     let operation = if dry_run { "site_dry_run" } else { operation };
     let entry = state.service.administer(&context, operation, format!("{order:?}")).await?;
@@ -63,7 +65,7 @@ pub(super) async fn order(
         let mut plan = sites.plan(order).await?;
         if !dry_run {
             let started = Instant::now();
-            sites.carry_out(&plan).await?;
+            sites.execute(&plan).await?;
             plan.duration = started.elapsed();
         }
         Ok::<_, RoleChangeError>(plan)
@@ -75,7 +77,7 @@ pub(super) async fn order(
         Err(error) => entry.refused(error),
     }
     let plan = outcome.map_err(problem)?;
-    let Plan { steps, kept_revision, loss_ms_max, overrides, duration, epoch, .. } = plan;
+    let RoleChangePlan { steps, kept_revision, loss_ms_max, overrides, duration, epoch, .. } = plan;
     let duration_ms = whole_ms(duration);
     let plan =
         SitePlan { dry_run, steps, kept_revision, loss_ms_max, overrides, duration_ms, epoch };

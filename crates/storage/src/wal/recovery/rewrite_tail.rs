@@ -3,7 +3,7 @@
 //! The last frames that were read may only be in the page cache: the process may have died between
 //! write and sync, or the sync may have failed. Another sync of the same file would prove nothing,
 //! because a kernel reports a failed write-back once and then drops it. So the frames are written
-//! again to a new segment, which is synced and renamed, and then the folder is synced. The old
+//! again to a new segment, which is synced and renamed, and then the directory is synced. The old
 //! segments are not changed.
 
 use std::sync::Arc;
@@ -123,7 +123,7 @@ impl SegmentImage {
         disk.rename(&temporary, &name).await.map_err(failed("rename"))?;
         target.buggify.pause("storage.after-seal-rename").await;
         let entered = sabotage::sync_directory(target.buggify, disk).await;
-        entered.map_err(failed("enter in its folder"))?;
+        entered.map_err(failed("enter in its directory"))?;
         let active =
             ActiveSegment { id: self.id, name, file, len, seed: self.seed, offset: self.end.end };
         Ok((active, self.end))

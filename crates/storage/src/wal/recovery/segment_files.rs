@@ -1,4 +1,4 @@
-//! The segments of a folder, opened for reading, and their errors.
+//! The segments of a directory, opened for reading, and their errors.
 
 use std::{collections::BTreeMap, io, sync::Arc};
 

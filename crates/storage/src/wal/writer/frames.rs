@@ -9,7 +9,7 @@ use mainstay_world::Instant;
 use crate::{
     disk::retrying_disk::TransientRetry,
     entry::LogPosition,
-    error::failure::{DiskSpaceState, StorageFailure},
+    error::failure::{FreeSpaceState, StorageFailure},
     sabotage,
     wal::{
         frame::{FRAME_HEADER_LEN, FrameBuilder, FramePosition, SealedFrame},
@@ -220,7 +220,7 @@ impl WalWriter {
             if let Some(failure) = self.shared.failed() {
                 return Err(failure);
             }
-            let is_full = *self.shared.space.borrow() != DiskSpaceState::Ok;
+            let is_full = *self.shared.space.borrow() != FreeSpaceState::Ok;
             {
                 let mut state = self.shared.state();
                 if let Some(spare) = state.spare.take_if(|spare| spare.len >= needed) {

@@ -62,8 +62,8 @@ enum NameChange {
     Rename { from: String, to: String, inode: u64 },
 }
 
-/// One folder.
-pub(crate) struct Folder {
+/// One directory.
+pub(crate) struct Directory {
     /// Incremented whenever the machine or the process restarts.
     pub(crate) run_process: u64,
     pub(crate) lanes: Vec<(&'static str, Arc<Mutex<VecDeque<Job>>>)>,
@@ -93,7 +93,7 @@ pub(crate) struct Folder {
     next_id: u64,
 }
 
-impl Folder {
+impl Directory {
     pub(crate) fn new(seed: u64) -> Self {
         Self {
             run_process: 0,

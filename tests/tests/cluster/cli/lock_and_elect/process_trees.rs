@@ -42,7 +42,7 @@ async fn the_whole_process_tree_has_ended_when_the_next_holder_begins() {
         (End::SupervisorKilled, ignores, 137),
         (End::Holder(Signal::Kill), ignores, 137),
     ] {
-        let finish = cluster.folder().join(format!("{end:?}")).display().to_string();
+        let finish = cluster.directory().join(format!("{end:?}")).display().to_string();
         let mut holder = commands.start(&[&lock[..], &[SCRIPT, finish.as_str(), worker]].concat());
         let [supervisor, script, worker] = until("the worker", async || {
             let reported = holder.stdout();

@@ -54,8 +54,8 @@ const COMMANDS: &[(&str, i32)] = &[
 #[tokio::test]
 async fn every_command_logs_in_and_reads_the_password_once() {
     let mut cluster = Cluster::planned(PROGRAM, 1).await;
-    let folder = cluster.folder().to_owned();
-    cluster[0].plan.extra.push(format!("--archive={}", folder.join("archive").display()));
+    let directory = cluster.directory().to_owned();
+    cluster[0].plan.extra.push(format!("--archive={}", directory.join("archive").display()));
     cluster.start_all();
     cluster.serves().await;
     enable_for_root_and_ann(cluster[0].client()).await;
@@ -66,7 +66,8 @@ async fn every_command_logs_in_and_reads_the_password_once() {
         let is_run = COMMANDS.iter().any(|(line, _exit)| line.split(' ').next() == Some(name));
         assert!(is_run || WITHOUT_CLUSTER.contains(&name), "no test runs {name} with a user");
     }
-    let (password, saved) = (folder.join("password"), folder.join("saved").display().to_string());
+    let (password, saved) =
+        (directory.join("password"), directory.join("saved").display().to_string());
     fs::write(&password, "top\n").expect("writes");
     let mut wrong = Vec::new();
     for (at, (line, exit)) in COMMANDS.iter().enumerate() {
@@ -75,7 +76,7 @@ async fn every_command_logs_in_and_reads_the_password_once() {
         let line = format!("--endpoints {} --user root {line}{brief}", cluster.endpoints());
         let words = line.split(' ').map(|word| word.replace('\t', " ").replace("FILE", &saved));
         let input = fs::File::open(&password).expect("opens");
-        let output = folder.join(format!("output-{at}"));
+        let output = directory.join(format!("output-{at}"));
         let mut process =
             Process::start_with_input(Path::new(PROGRAM), words, input, &output, &output);
         let (code, reported) = (process.exit_code().await, process.stdout());
@@ -103,7 +104,7 @@ async fn a_simple_token_that_is_in_use_outlives_its_time_to_live_and_a_change_of
         roles += 1;
         let change = serde_json::json!({"add_role": {"name": format!("role-{roles}")}});
         let request = client.post("/v1/auth", &change).header("authorization", &token);
-        request.answer().await.expect_status(200);
+        request.response().await.expect_status(200);
         is_over.then_some(()).ok_or("not yet")
     })
     .await;

@@ -13,7 +13,7 @@ async fn refusals_are_listed_by_time_and_user_after_a_restart_for_root_only() {
     enable_for_root_and_ann(cluster[0].client()).await;
     let shell = Shell { commands: CommandLine::new(PROGRAM), endpoints: cluster.endpoints() };
     shell.run_as("ann:secret", &["put", "foreign", "1"]).await.expect_exit(FAILED);
-    cluster[0].client().get("app/a").answer().await.expect_status(401);
+    cluster[0].client().get("app/a").response().await.expect_status(401);
     cluster[0].signal(Signal::Terminate);
     assert_eq!(cluster[0].ended().await, 0);
     cluster.start(0);

@@ -1,4 +1,5 @@
-//! `mainstay doctor --capacity`: how far each member is from its limits, and which limit comes first.
+//! `mainstay doctor --capacity`: how far each member is from its limits, and which limit comes
+//! first.
 //!
 //! It observes the present load and adds none. The rate of writes at a full event loop is a linear
 //! extrapolation, which is low as a rule, because batches grow with the load.

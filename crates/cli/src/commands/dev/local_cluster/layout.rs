@@ -1,4 +1,4 @@
-//! The folder of a development cluster: the names and addresses of its nodes, and `dev.json`.
+//! The directory of a development cluster: the names and addresses of its nodes, and `dev.json`.
 //!
 //! Names and ports are written to `layout.json` before the first start and never change, because
 //! the members know each other by their addresses. `dev.json` is for scripts and tests: it
@@ -13,7 +13,7 @@ use std::{
 };
 
 use anyhow::{Context, bail};
-use mainstay_tls::authority::Issued;
+use mainstay_tls::authority::IssuedCertificate;
 use serde::{Deserialize, Serialize};
 
 use crate::{commands::dev::local_cluster::sites, exit::UsageError};
@@ -26,16 +26,16 @@ const NODES: u16 = 3;
 /// The file with the names and addresses of the nodes.
 const LAYOUT_JSON: &str = "layout.json";
 
-/// The nodes of a cluster and the folder with their data.
+/// The nodes of a cluster and the directory with their data.
 #[derive(Debug)]
 pub(super) struct ClusterLayout {
-    pub(super) folder: PathBuf,
+    pub(super) directory: PathBuf,
     pub(super) nodes: Vec<NodeConfig>,
     /// Where the nodes archive, if they do.
     pub(super) archive: Option<String>,
     /// What the nodes need for TLS; `None` if they speak plain text.
     pub(super) certificates: Option<Certificates>,
-    /// Whether the folder contained no cluster.
+    /// Whether the directory contained no cluster.
     is_new: bool,
 }
 
@@ -45,7 +45,7 @@ pub(super) struct Certificates {
     /// The file that clients need to trust the nodes.
     pub(super) authority: PathBuf,
     /// The certificate that all nodes present.
-    pub(super) node: Issued,
+    pub(super) node: IssuedCertificate,
 }
 
 /// One node: its name and addresses.
@@ -93,20 +93,20 @@ struct LayoutJson {
 }
 
 impl ClusterLayout {
-    /// Reads the layout of `folder`. If there is none, plans a new one without writing it.
+    /// Reads the layout of `directory`. If there is none, plans a new one without writing it.
     pub(super) fn open(
-        folder: &Path,
+        directory: &Path,
         nodes: Option<u16>,
         base_port: Option<u16>,
         sites: Option<u16>,
     ) -> anyhow::Result<Self> {
-        if fs::metadata(folder).is_ok_and(|found| !found.is_dir()) {
+        if fs::metadata(directory).is_ok_and(|found| !found.is_dir()) {
             bail!(UsageError(format!(
-                "{} is not a folder; name another one with --data-dir",
-                folder.display()
+                "{} is not a directory; name another one with --data-dir",
+                directory.display()
             )));
         }
-        let file = folder.join(LAYOUT_JSON);
+        let file = directory.join(LAYOUT_JSON);
         let (nodes, is_new) = match fs::read(&file) {
             Ok(text) => {
                 let json: LayoutJson = serde_json::from_slice(&text)
@@ -116,11 +116,11 @@ impl ClusterLayout {
                     bail!(UsageError(format!(
                         "{} has another number of sites; leave --sites out to continue, or choose \
                          another --data-dir",
-                        folder.display()
+                        directory.display()
                     )));
                 }
                 check_unchanged(
-                    folder,
+                    directory,
                     clusters.first().copied().unwrap_or_default(),
                     nodes,
                     base_port,
@@ -140,11 +140,17 @@ impl ClusterLayout {
                 return Err(error).with_context(|| format!("read {}", file.display()));
             }
         };
-        Ok(Self { folder: folder.to_owned(), nodes, archive: None, certificates: None, is_new })
+        Ok(Self {
+            directory: directory.to_owned(),
+            nodes,
+            archive: None,
+            certificates: None,
+            is_new,
+        })
     }
 
-    /// Writes a new layout to the folder, which binds the folder to these ports. Called only after
-    /// all checks have passed, so that the user can still choose other ports after an error.
+    /// Writes a new layout to the directory, which binds the directory to these ports. Called only
+    /// after all checks have passed, so that the user can still choose other ports after an error.
     pub(super) fn keep(&self) -> anyhow::Result<()> {
         if !self.is_new {
             return Ok(());
@@ -152,9 +158,9 @@ impl ClusterLayout {
         fs::DirBuilder::new()
             .recursive(true)
             .mode(0o700)
-            .create(&self.folder)
-            .with_context(|| format!("create the folder {}", self.folder.display()))?;
-        write_whole(&self.folder.join(LAYOUT_JSON), &LayoutJson { nodes: self.nodes.clone() })
+            .create(&self.directory)
+            .with_context(|| format!("create the directory {}", self.directory.display()))?;
+        write_whole(&self.directory.join(LAYOUT_JSON), &LayoutJson { nodes: self.nodes.clone() })
     }
 
     /// Returns an error if another process uses one of the ports.
@@ -180,13 +186,13 @@ impl ClusterLayout {
     }
 
     pub(super) fn data_dir(&self, plan: &NodeConfig) -> PathBuf {
-        self.folder.join(&plan.name)
+        self.directory.join(&plan.name)
     }
 
-    /// The log file is next to the data folder, not in it, so that it survives if a user deletes
-    /// the folder.
+    /// The log file is next to the data directory, not in it, so that it survives if a user deletes
+    /// the directory.
     pub(super) fn log(&self, plan: &NodeConfig) -> PathBuf {
-        self.folder.join(format!("{}.log", plan.name))
+        self.directory.join(format!("{}.log", plan.name))
     }
 
     /// `NAME=PEER,...`, the same list for every node of a cluster.
@@ -219,7 +225,7 @@ impl ClusterLayout {
             json
         };
         let nodes: Vec<_> = started.iter().map(node).collect();
-        write_whole(&self.folder.join("dev.json"), &serde_json::json!({ "nodes": nodes }))
+        write_whole(&self.directory.join("dev.json"), &serde_json::json!({ "nodes": nodes }))
     }
 
     /// The URL at which clients reach a node.
@@ -308,15 +314,15 @@ fn free_ports(nodes: u16) -> anyhow::Result<Vec<(u16, u16)>> {
 /// Returns an error if the command line asks for another size or other ports than the existing
 /// cluster has.
 fn check_unchanged(
-    folder: &Path,
+    directory: &Path,
     plans: &[NodeConfig],
     nodes: Option<u16>,
     base_port: Option<u16>,
 ) -> anyhow::Result<()> {
-    let folder = folder.display();
+    let directory = directory.display();
     if let Some(nodes) = nodes.filter(|nodes| usize::from(*nodes) != plans.len()) {
         bail!(UsageError(format!(
-            "{folder} has a cluster of {} nodes, not {nodes}; leave --nodes out to continue it, or \
+            "{directory} has a cluster of {} nodes, not {nodes}; leave --nodes out to continue it, or \
              choose another --data-dir",
             plans.len()
         )));
@@ -325,7 +331,7 @@ fn check_unchanged(
     let wanted = base_port.filter(|port| *port != 0).map(|port| port.to_string());
     if let Some(wanted) = wanted.filter(|wanted| wanted != first) {
         bail!(UsageError(format!(
-            "{folder} has a cluster from port {first} on, not {wanted}; leave --base-port out to \
+            "{directory} has a cluster from port {first} on, not {wanted}; leave --base-port out to \
              continue it, or choose another --data-dir"
         )));
     }
@@ -352,13 +358,13 @@ fn write_whole(file: &Path, content: &impl Serialize) -> anyhow::Result<()> {
         .with_context(|| format!("write {}", file.display()))
 }
 
-/// How to call this program in a shell: by its name if `PATH` contains its folder, otherwise by its
-/// path.
+/// How to call this program in a shell: by its name if `PATH` contains its directory, otherwise by
+/// its path.
 pub(super) fn program() -> String {
     let Ok(program) = std::env::current_exe() else { return "mainstay".to_owned() };
     let name = program.file_name().unwrap_or_default().to_owned();
     let path = std::env::var_os("PATH").unwrap_or_default();
-    if std::env::split_paths(&path).any(|folder| folder.join(&name) == program) {
+    if std::env::split_paths(&path).any(|directory| directory.join(&name) == program) {
         return name.to_string_lossy().into_owned();
     }
     let here = std::env::current_dir().unwrap_or_default();
@@ -372,8 +378,8 @@ pub(super) fn program() -> String {
 mod tests {
     use super::*;
 
-    fn folder() -> tempfile::TempDir {
-        tempfile::tempdir().expect("a temporary folder")
+    fn directory() -> tempfile::TempDir {
+        tempfile::tempdir().expect("a temporary directory")
     }
 
     fn error_of(result: anyhow::Result<ClusterLayout>) -> String {
@@ -382,8 +388,8 @@ mod tests {
 
     #[test]
     fn the_documented_ports_are_ten_apart_with_peers_one_above() {
-        let folder = folder();
-        let layout = ClusterLayout::open(folder.path(), None, None, None).expect("a layout");
+        let directory = directory();
+        let layout = ClusterLayout::open(directory.path(), None, None, None).expect("a layout");
         let ports: Vec<_> = layout
             .nodes
             .iter()
@@ -397,19 +403,21 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_keeps_its_nodes_and_ports() {
-        let folder = folder();
-        let first = ClusterLayout::open(folder.path(), Some(2), Some(0), None).expect("a layout");
+    fn a_directory_keeps_its_nodes_and_ports() {
+        let directory = directory();
+        let first =
+            ClusterLayout::open(directory.path(), Some(2), Some(0), None).expect("a layout");
         first.keep().expect("written");
         let first = first.nodes;
         for (nodes, base_port) in [(None, None), (Some(2), Some(0))] {
-            let again =
-                ClusterLayout::open(folder.path(), nodes, base_port, None).expect("the same").nodes;
+            let again = ClusterLayout::open(directory.path(), nodes, base_port, None)
+                .expect("the same")
+                .nodes;
             assert_eq!(again, first);
         }
-        let error = error_of(ClusterLayout::open(folder.path(), Some(3), None, None));
+        let error = error_of(ClusterLayout::open(directory.path(), Some(3), None, None));
         assert!(error.contains("cluster of 2 nodes, not 3"), "{error}");
-        let error = error_of(ClusterLayout::open(folder.path(), None, Some(1), None));
+        let error = error_of(ClusterLayout::open(directory.path(), None, Some(1), None));
         assert!(error.contains("leave --base-port out"), "{error}");
     }
 
@@ -425,7 +433,7 @@ mod tests {
             peer_addr: address.clone(),
         };
         let layout = ClusterLayout {
-            folder: PathBuf::new(),
+            directory: PathBuf::new(),
             nodes: vec![plan],
             archive: None,
             certificates: None,
@@ -436,44 +444,47 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_that_did_not_start_leaves_the_folder_free_for_other_ports() {
-        let outer = folder();
-        let folder = outer.path().join("dev");
-        ClusterLayout::open(&folder, None, Some(4_000), None).expect("a layout");
-        assert!(!folder.exists(), "nothing is written before the ports are known to be free");
-        let other = ClusterLayout::open(&folder, None, Some(5_000), None).expect("other ports");
+    fn a_cluster_that_did_not_start_leaves_the_directory_free_for_other_ports() {
+        let outer = directory();
+        let directory = outer.path().join("dev");
+        ClusterLayout::open(&directory, None, Some(4_000), None).expect("a layout");
+        assert!(!directory.exists(), "nothing is written before the ports are known to be free");
+        let other = ClusterLayout::open(&directory, None, Some(5_000), None).expect("other ports");
         other.keep().expect("written");
         assert!(
-            error_of(ClusterLayout::open(&folder, None, Some(4_000), None))
+            error_of(ClusterLayout::open(&directory, None, Some(4_000), None))
                 .contains("from port 5000")
         );
     }
 
     #[test]
-    fn a_file_at_the_path_of_the_folder_is_reported() {
-        let outer = folder();
+    fn a_file_at_the_path_of_the_directory_is_reported() {
+        let outer = directory();
         let file = outer.path().join("file");
         fs::write(&file, "").expect("written");
-        assert!(error_of(ClusterLayout::open(&file, None, None, None)).contains("is not a folder"));
+        assert!(
+            error_of(ClusterLayout::open(&file, None, None, None)).contains("is not a directory")
+        );
     }
 
     #[test]
     fn ports_above_65535_are_a_usage_error() {
-        let folder = folder();
-        let error =
-            ClusterLayout::open(folder.path(), Some(3), Some(65_530), None).expect_err("too high");
+        let directory = directory();
+        let error = ClusterLayout::open(directory.path(), Some(3), Some(65_530), None)
+            .expect_err("too high");
         assert!(error.is::<UsageError>());
-        assert!(!folder.path().join("layout.json").exists());
+        assert!(!directory.path().join("layout.json").exists());
     }
 
     #[test]
     fn dev_json_holds_what_scripts_need() {
-        let folder = folder();
-        let layout = ClusterLayout::open(folder.path(), Some(1), Some(0), None).expect("a layout");
+        let directory = directory();
+        let layout =
+            ClusterLayout::open(directory.path(), Some(1), Some(0), None).expect("a layout");
         let plan = layout.nodes[0].clone();
         let started = StartedNode { id: u64::MAX, pid: 7, plan: plan.clone() };
         layout.write_dev_json(&[started]).expect("written");
-        let text = fs::read(folder.path().join("dev.json")).expect("a file");
+        let text = fs::read(directory.path().join("dev.json")).expect("a file");
         let json: serde_json::Value = serde_json::from_slice(&text).expect("JSON");
         let node = &json["nodes"][0];
         assert_eq!(node["id"], "18446744073709551615");

@@ -249,8 +249,8 @@ mod tests {
 
     #[test]
     fn only_the_last_lines_of_a_log_are_shown() {
-        let folder = tempfile::tempdir().expect("a temporary folder");
-        let log = folder.path().join("n1.log");
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let log = directory.path().join("n1.log");
         let text: String = (0..10_000).map(|number| format!("line {number}\n\n")).collect();
         fs::write(&log, text).expect("written");
         let lines = last_lines(&log).expect("read");
@@ -260,14 +260,14 @@ mod tests {
 
     #[test]
     fn a_log_that_grew_too_long_is_set_aside() {
-        let folder = tempfile::tempdir().expect("a temporary folder");
-        let log = folder.path().join("n1.log");
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let log = directory.path().join("n1.log");
         fs::write(&log, "short").expect("written");
         open_log(&log).expect("opened");
-        assert!(!folder.path().join("n1.log.old").exists());
+        assert!(!directory.path().join("n1.log.old").exists());
         File::create(&log).and_then(|file| file.set_len(LOG_BYTES_MAX + 1)).expect("grown");
         open_log(&log).expect("opened");
-        assert!(folder.path().join("n1.log.old").exists());
+        assert!(directory.path().join("n1.log.old").exists());
         assert_eq!(fs::metadata(&log).expect("a file").len(), 0);
     }
 

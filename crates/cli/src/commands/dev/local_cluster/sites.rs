@@ -1,4 +1,4 @@
-//! `mainstay dev --sites 2`: a primary, a standby and a witness, with the chain in the folder.
+//! `mainstay dev --sites 2`: a primary, a standby and a witness, with the chain in the directory.
 
 use std::collections::BTreeMap;
 
@@ -29,12 +29,12 @@ pub(super) fn distribute(plans: &mut [NodeConfig], nodes: usize) {
 pub(super) fn arguments(plan: &NodeConfig, layout: &ClusterLayout) -> Vec<String> {
     let mut words = vec!["--site".to_owned(), plan.site.clone()];
     if !plan.is_witness {
-        let folder = layout.folder.join("archive");
-        let folder = std::path::absolute(&folder).unwrap_or(folder).display().to_string();
+        let directory = layout.directory.join("archive");
+        let directory = std::path::absolute(&directory).unwrap_or(directory).display().to_string();
         let witness = layout.nodes.iter().filter(|plan| plan.is_witness);
         words.extend([
             if plan.site == PLACES[0] { "--archive" } else { "--standby-of" }.to_owned(),
-            layout.archive.clone().unwrap_or(folder),
+            layout.archive.clone().unwrap_or(directory),
             "--witness".to_owned(),
             witness.map(|plan| layout.url(plan)).collect::<Vec<_>>().join(","),
         ]);

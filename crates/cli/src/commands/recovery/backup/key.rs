@@ -3,12 +3,12 @@
 use std::{io::Write as _, path::PathBuf};
 
 use clap::{Args, Subcommand};
-use mainstay_disaster_recovery::{CLEAR_ENTRY, KeyFile, Keys};
+use mainstay_disaster_recovery::{CLEAR_ENTRY, EncryptionKeys, KeyFile};
 use serde_json::json;
 
 use crate::{
     exit::UsageError,
-    output::{Output, error_report::note, stdio::Screen, table::Table},
+    output::{Output, error_report::note, stdio::BufferedStdout, table::Table},
 };
 
 /// The key file of a command that reads an archive, or reads or writes a snapshot.
@@ -20,8 +20,8 @@ pub(crate) struct KeyFileArgument {
 }
 
 impl KeyFileArgument {
-    pub(crate) fn read(&self) -> Result<Keys, UsageError> {
-        let Some(path) = &self.archive_key_file else { return Ok(Keys::default()) };
+    pub(crate) fn read(&self) -> Result<EncryptionKeys, UsageError> {
+        let Some(path) = &self.archive_key_file else { return Ok(EncryptionKeys::default()) };
         let file = KeyFile::read(path);
         file.map(|file| file.keys).map_err(|error| UsageError(mainstay_world::with_causes(&error)))
     }
@@ -68,9 +68,9 @@ pub(super) fn run(command: &KeyCommand, output: Output) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn show(keys: &Keys, output: Output) -> anyhow::Result<()> {
+fn show(keys: &EncryptionKeys, output: Output) -> anyhow::Result<()> {
     let mut table = Table::new(&["ID", "USE"]);
-    let mut screen = Screen::new();
+    let mut screen = BufferedStdout::new();
     for (at, id) in keys.names().into_iter().enumerate() {
         let purpose = match (at == 0, id == CLEAR_ENTRY) {
             (true, false) => "writes and reads",

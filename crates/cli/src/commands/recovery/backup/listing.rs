@@ -9,14 +9,14 @@ use crate::output::{
     Output,
     error_report::note,
     format::{legible_line, show_time},
-    stdio::Screen,
+    stdio::BufferedStdout,
     table::Table,
 };
 
 /// Prints the bases, the oldest first.
 pub(super) async fn bases(archive: &Archive, output: Output) -> anyhow::Result<()> {
     let mut table = Table::new(&["REVISION", "LAST WRITE (UTC)", "BYTES", "STATE HASH", "CHAIN"]);
-    let mut screen = Screen::new();
+    let mut screen = BufferedStdout::new();
     for chain in archive.history().await? {
         for name in chain.usable_bases().await? {
             let base = chain.base(&name).await?;
@@ -49,7 +49,7 @@ pub(super) async fn bases(archive: &Archive, output: Output) -> anyhow::Result<(
 
 /// Prints the writes that former primaries reported as lost, one a line.
 pub(super) async fn lost_writes(archive: &Archive, output: Output) -> anyhow::Result<()> {
-    let (mut screen, mut is_empty) = (Screen::new(), true);
+    let (mut screen, mut is_empty) = (BufferedStdout::new(), true);
     for chain in archive.history().await? {
         for name in chain.lost_write_reports().await? {
             is_empty = false;

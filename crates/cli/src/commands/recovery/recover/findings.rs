@@ -5,7 +5,7 @@ use std::{fmt::Write as _, path::Path};
 
 use mainstay_disaster_recovery::{
     NewCluster,
-    quorum_loss::{Findings, FolderReport, MemberReport},
+    quorum_loss::{DirectoryReport, MemberReport, RecoveryReport},
 };
 use mainstay_node::LogPosition;
 use serde_json::{Value, json};
@@ -13,13 +13,13 @@ use serde_json::{Value, json};
 use crate::output::{format::count, table::Table};
 
 /// The information on which the user decides.
-pub(super) fn text(findings: &Findings, into: &Path) -> String {
-    let best = &findings.folders[findings.best];
+pub(super) fn text(findings: &RecoveryReport, into: &Path) -> String {
+    let best = &findings.directories[findings.best];
     format!(
-        "Folders of cluster {}, epoch {}:\n{}\nMembers of the cluster as {} knew it:\n{}\n{}\n{}",
+        "Directories of cluster {}, epoch {}:\n{}\nMembers of the cluster as {} knew it:\n{}\n{}\n{}",
         findings.cluster_id,
         findings.epoch,
-        folders_table(findings),
+        directories_table(findings),
         best.name,
         members_table(findings),
         losses(findings),
@@ -27,32 +27,32 @@ pub(super) fn text(findings: &Findings, into: &Path) -> String {
     )
 }
 
-fn folders_table(findings: &Findings) -> String {
-    let mut table = Table::new(&["FOLDER", "NODE", "LAST ENTRY", "SAVED COMMIT", "NOTES"]);
-    for (at, folder) in findings.folders.iter().enumerate() {
+fn directories_table(findings: &RecoveryReport) -> String {
+    let mut table = Table::new(&["DIRECTORY", "NODE", "LAST ENTRY", "SAVED COMMIT", "NOTES"]);
+    for (at, directory) in findings.directories.iter().enumerate() {
         let mut notes = Vec::new();
         if at == findings.best {
             notes.push("goes furthest");
         }
-        if folder.torn {
+        if directory.torn {
             notes.push("last write cut short");
         }
-        if folder.removed {
+        if directory.removed {
             notes.push("was removed from the cluster");
         }
         table.row([
-            folder.path.display().to_string(),
-            folder.name.clone(),
-            place(folder.last),
-            place(folder.committed),
+            directory.path.display().to_string(),
+            directory.name.clone(),
+            place(directory.last),
+            place(directory.committed),
             notes.join(", "),
         ]);
     }
     table.render()
 }
 
-fn members_table(findings: &Findings) -> String {
-    let mut table = Table::new(&["NAME", "ID", "VOTER", "PEER", "FOLDER"]);
+fn members_table(findings: &RecoveryReport) -> String {
+    let mut table = Table::new(&["NAME", "ID", "VOTER", "PEER", "DIRECTORY"]);
     for member in &findings.members {
         table.row([
             member.record.name.clone(),
@@ -66,14 +66,14 @@ fn members_table(findings: &Findings) -> String {
 }
 
 /// The possible data loss, and how uncommitted entries are treated.
-fn losses(findings: &Findings) -> String {
-    let best = &findings.folders[findings.best];
+fn losses(findings: &RecoveryReport) -> String {
+    let best = &findings.directories[findings.best];
     let mut text = String::new();
     let mut say = |line: String| {
         writeln!(text, "{line}").expect("a string takes all that is written");
     };
     if findings.is_quorum {
-        say("Nothing is lost: the folders of a majority of the voters are here.".to_owned());
+        say("Nothing is lost: the directories of a majority of the voters are here.".to_owned());
     } else {
         say(format!(
             "What may be lost: every write that the cluster acknowledged after {} of {}.\n\
@@ -103,8 +103,8 @@ fn losses(findings: &Findings) -> String {
 }
 
 /// A description of the new cluster.
-fn plan(findings: &Findings, into: &Path) -> String {
-    let best = &findings.folders[findings.best];
+fn plan(findings: &RecoveryReport, into: &Path) -> String {
+    let best = &findings.directories[findings.best];
     format!(
         "The new cluster: {} as of revision {}, in epoch {}, with a new id and one node, in\n  {}\n\
          It begins at revision {}; everything below reads as compacted, leases get their whole\n\
@@ -124,11 +124,11 @@ pub(crate) fn done(new: &NewCluster, into: &Path) -> String {
         "Cluster {} is in {}: epoch {}, revision {}.\n\
          Start its first node, with the addresses that it is to have:\n  \
          mainstay serve --name {} --data-dir {} --client-addr HOST:PORT --peer-addr HOST:PORT\n\
-         Then let others join it, each with an empty folder:\n  \
+         Then let others join it, each with an empty directory:\n  \
          mainstay serve --name NAME --data-dir DIR --client-addr HOST:PORT --peer-addr HOST:PORT \
          --join URL\n\
          With the options of one of two sites it starts fenced; mainstay dr status says how to go on.\n\
-         Keep the old folders until you are sure that nothing in them is needed.\n",
+         Keep the old directories until you are sure that nothing in them is needed.\n",
         new.cluster_id,
         into.display(),
         new.epoch,
@@ -139,19 +139,19 @@ pub(crate) fn done(new: &NewCluster, into: &Path) -> String {
 }
 
 /// The same as JSON.
-pub(super) fn json(findings: &Findings, into: &Path, new: Option<&NewCluster>) -> Value {
+pub(super) fn json(findings: &RecoveryReport, into: &Path, new: Option<&NewCluster>) -> Value {
     let position = |position: Option<LogPosition>| {
         position.map(|at| json!({"index": at.index.to_string(), "term": at.term.to_string()}))
     };
-    let folder = |folder: &FolderReport| {
+    let directory = |directory: &DirectoryReport| {
         json!({
-            "path": folder.path.display().to_string(),
-            "node_id": folder.node_id.to_string(),
-            "name": folder.name,
-            "last": position(folder.last),
-            "committed": position(folder.committed),
-            "torn": folder.torn,
-            "removed": folder.removed,
+            "path": directory.path.display().to_string(),
+            "node_id": directory.node_id.to_string(),
+            "name": directory.name,
+            "last": position(directory.last),
+            "committed": position(directory.committed),
+            "torn": directory.torn,
+            "removed": directory.removed,
         })
     };
     let member = |member: &MemberReport| {
@@ -164,12 +164,12 @@ pub(super) fn json(findings: &Findings, into: &Path, new: Option<&NewCluster>) -
             "folder_given": member.is_given,
         })
     };
-    let best = &findings.folders[findings.best];
+    let best = &findings.directories[findings.best];
     json!({
         "cluster_id": findings.cluster_id.to_string(),
         "epoch": findings.epoch.to_string(),
         "best": best.path.display().to_string(),
-        "folders": findings.folders.iter().map(folder).collect::<Vec<_>>(),
+        "folders": findings.directories.iter().map(directory).collect::<Vec<_>>(),
         "members": findings.members.iter().map(member).collect::<Vec<_>>(),
         "may_lose_writes": !findings.is_quorum,
         "undecided_entries": findings.undecided.to_string(),
@@ -191,8 +191,8 @@ pub(crate) fn new_cluster_json(new: &NewCluster) -> Value {
     })
 }
 
-/// The names of the voters whose folders were not given.
-fn missing(findings: &Findings) -> String {
+/// The names of the voters whose directories were not given.
+fn missing(findings: &RecoveryReport) -> String {
     let missing = findings.members.iter().filter(|member| member.voter && !member.is_given);
     missing.map(|member| member.record.name.as_str()).collect::<Vec<_>>().join(" and ")
 }
@@ -219,7 +219,7 @@ pub(super) mod tests {
     use super::*;
 
     /// One of three nodes is left. Its log ends two entries after its saved commit index.
-    pub(in super::super) fn findings() -> Findings {
+    pub(in super::super) fn findings() -> RecoveryReport {
         let at = |index| Some(LogPosition { index, term: 4 });
         let member = |id: u64, name: &str| MemberReport {
             id,
@@ -231,10 +231,10 @@ pub(super) mod tests {
             voter: true,
             is_given: id == 1,
         };
-        Findings {
+        RecoveryReport {
             cluster_id: 7,
             epoch: 1,
-            folders: vec![FolderReport {
+            directories: vec![DirectoryReport {
                 path: "/data/n1".into(),
                 node_id: 1,
                 name: "n1".to_owned(),
@@ -270,8 +270,8 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn no_loss_is_reported_when_a_majority_of_the_folders_is_given() {
-        let findings = Findings { is_quorum: true, undecided: 0, ..findings() };
+    fn no_loss_is_reported_when_a_majority_of_the_directories_is_given() {
+        let findings = RecoveryReport { is_quorum: true, undecided: 0, ..findings() };
         let text = losses(&findings);
         assert!(text.starts_with("Nothing is lost"), "{text}");
         assert!(!text.contains("decided"), "{text}");

@@ -2,7 +2,7 @@
 
 use std::{fs::File, io, os::unix::fs::FileExt as _, path::Path, sync::Arc};
 
-use mainstay_disaster_recovery::{Progress, SavedFileError, SavedFileKind, SavedState};
+use mainstay_disaster_recovery::{ProgressReporter, SavedFileError, SavedFileKind, SavedState};
 use mainstay_etcd::{DatabaseSource, SavedDatabase};
 use mainstay_node::LogPosition;
 
@@ -10,7 +10,7 @@ pub(super) fn read(
     path: &Path,
     file: File,
     len: u64,
-    progress: &Arc<dyn Progress>,
+    progress: &Arc<dyn ProgressReporter>,
 ) -> Result<SavedState, SavedFileError> {
     let source = DatabaseFile { file, progress: Arc::clone(progress) };
     let (database, omitted) = SavedDatabase::read_with_omissions(source, len).map_err(|fault| {
@@ -35,7 +35,7 @@ pub(super) fn read(
 /// A database file that reports the progress of reading it.
 struct DatabaseFile {
     file: File,
-    progress: Arc<dyn Progress>,
+    progress: Arc<dyn ProgressReporter>,
 }
 
 impl DatabaseSource for DatabaseFile {

@@ -3,7 +3,7 @@
 
 use std::{fmt::Write as _, path::Path};
 
-use mainstay_disaster_recovery::{NewCluster, SavedFileKind, SourceKind, Summary};
+use mainstay_disaster_recovery::{NewCluster, RestoreSummary, SavedFileKind, SourceKind};
 use serde_json::{Value, json};
 
 use crate::{
@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// The information on which the user decides.
-pub(super) fn text(restored: &Summary, into: Option<&Path>) -> String {
+pub(super) fn text(restored: &RestoreSummary, into: Option<&Path>) -> String {
     let mut text = String::new();
     let mut say = |line: String| {
         writeln!(text, "{line}").expect("a string takes all that is written");
@@ -72,13 +72,13 @@ pub(super) fn text(restored: &Summary, into: Option<&Path>) -> String {
 }
 
 /// The result, and the next steps.
-pub(super) fn done(restored: &Summary, new: &NewCluster, into: &Path) -> String {
+pub(super) fn done(restored: &RestoreSummary, new: &NewCluster, into: &Path) -> String {
     format!("Restored: {}.\n{}", point(restored), recover::done(new, into))
 }
 
 /// Describes the exact point that the restore reached.
-fn point(restored: &Summary) -> String {
-    let Summary { revision, sequence, wall_ms, .. } = restored;
+fn point(restored: &RestoreSummary) -> String {
+    let RestoreSummary { revision, sequence, wall_ms, .. } = restored;
     let written = match wall_ms {
         0 => String::new(),
         wall_ms => format!(", last written {}.{:03} UTC", show_time(*wall_ms), wall_ms % 1_000),
@@ -87,7 +87,11 @@ fn point(restored: &Summary) -> String {
 }
 
 /// The same as JSON.
-pub(super) fn json(restored: &Summary, into: Option<&Path>, new: Option<&NewCluster>) -> Value {
+pub(super) fn json(
+    restored: &RestoreSummary,
+    into: Option<&Path>,
+    new: Option<&NewCluster>,
+) -> Value {
     let newest = match restored.kind {
         SourceKind::Archive { newest_revision, newest_wall_ms, .. } => json!({
             "revision": newest_revision.to_string(),
@@ -121,8 +125,8 @@ pub(super) fn json(restored: &Summary, into: Option<&Path>, new: Option<&NewClus
 mod tests {
     use super::*;
 
-    fn summary() -> Summary {
-        Summary {
+    fn summary() -> RestoreSummary {
+        RestoreSummary {
             from: "file:///backup".to_owned(),
             kind: SourceKind::Archive {
                 newest_revision: 900,
@@ -161,7 +165,8 @@ mod tests {
     fn the_limitations_of_an_etcd_snapshot_are_stated() {
         let kind = SavedFileKind::Etcd { had_hash: false, had_authentication: true };
         let omitted = vec!["a permission of the role r".to_owned()];
-        let summary = Summary { kind: SourceKind::File(kind), cluster_id: 0, omitted, ..summary() };
+        let summary =
+            RestoreSummary { kind: SourceKind::File(kind), cluster_id: 0, omitted, ..summary() };
         let text = text(&summary, None);
         assert!(text.contains("left out: a permission of the role r"), "{text}");
         assert!(text.contains("has no hash") && text.contains("users and roles"), "{text}");

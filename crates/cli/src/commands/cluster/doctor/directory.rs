@@ -1,16 +1,16 @@
-//! Verifies the data folder of a stopped node completely.
+//! Verifies the data directory of a stopped node completely.
 
 use std::{path::Path, sync::Arc};
 
 use mainstay_client::doctor::Finding;
-use mainstay_disaster_recovery::{OfflineCheck, Progress};
+use mainstay_disaster_recovery::{OfflineCheck, ProgressReporter};
 
 use crate::commands::recovery::recover::RecoveryProgressBar;
 
-/// Reads everything in the folder. Returns a finding for each part, or a single one if an error
+/// Reads everything in the directory. Returns a finding for each part, or a single one if an error
 /// ended the check.
 pub(super) async fn check(data_dir: &Path) -> Vec<Finding> {
-    let progress: Arc<dyn Progress> = Arc::new(RecoveryProgressBar::default());
+    let progress: Arc<dyn ProgressReporter> = Arc::new(RecoveryProgressBar::default());
     let subject = data_dir.display().to_string();
     match OfflineCheck::of(data_dir, &progress).await {
         Ok(examination) => findings(&subject, &examination),
@@ -18,7 +18,7 @@ pub(super) async fn check(data_dir: &Path) -> Vec<Finding> {
             let remedy = if error.is_in_use() {
                 "stop the node first, or ask it: mainstay doctor --endpoints URL"
             } else {
-                "keep the folder aside and let the node join again with an empty one; \
+                "keep the directory aside and let the node join again with an empty one; \
                  docs/runbook/wiped-node.md"
             };
             let found = crate::output::error_report::chain(&error.into());
@@ -28,21 +28,21 @@ pub(super) async fn check(data_dir: &Path) -> Vec<Finding> {
 }
 
 fn findings(subject: &str, examination: &OfflineCheck) -> Vec<Finding> {
-    let OfflineCheck { folder, members, .. } = examination;
+    let OfflineCheck { directory, members, .. } = examination;
     let mut findings = vec![Finding::ok(
         "folder",
         subject,
         format!(
             "node {} ({}) of cluster {} in epoch {}, with {members} members",
-            folder.name, folder.node_id, examination.cluster_id, examination.epoch
+            directory.name, directory.node_id, examination.cluster_id, examination.epoch
         ),
     )];
-    if folder.removed {
+    if directory.removed {
         findings.push(Finding::warn(
             "folder",
             subject,
             "its node was removed from the cluster".to_owned(),
-            "start it with an empty folder to join again as a new node",
+            "start it with an empty directory to join again as a new node",
         ));
     }
     let place = |position: Option<mainstay_node::LogPosition>| {
@@ -54,11 +54,11 @@ fn findings(subject: &str, examination: &OfflineCheck) -> Vec<Finding> {
         format!(
             "{} bytes, sound up to {}; saved commit {}",
             examination.log_bytes,
-            place(folder.last),
-            place(folder.committed)
+            place(directory.last),
+            place(directory.committed)
         ),
     ));
-    if folder.torn {
+    if directory.torn {
         findings.push(Finding::warn(
             "log",
             subject,
