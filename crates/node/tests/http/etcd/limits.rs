@@ -219,7 +219,7 @@ fn with_metadata<T>(message: T, metadata: &[(&'static str, &'static str)]) -> Re
     request
 }
 
-/// What `hasleader` does without a leader takes a cluster: see `tests/tests/cluster/etcd.rs`.
+/// What `hasleader` does without a leader takes a cluster: see `tests/tests/cluster`.
 #[test]
 fn known_metadata_is_honoured_and_the_rest_is_ignored() {
     with_node(async |node| {
