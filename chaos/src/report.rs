@@ -22,7 +22,7 @@ use std::{
 use maud::{Markup, html};
 
 use crate::{
-    checkers::{Coverage, Violation, durability::WriteLoss, recovery_time::Recovery},
+    checkers::{Coverage, Violation, durability::WriteLoss, recovery_time::FaultRecovery},
     run::{RunReport, replay_command},
     timeline::Timeline,
 };
@@ -63,7 +63,7 @@ pub struct Run {
     /// The number of events of each kind.
     pub coverage: Coverage,
     /// The faults, and the time to recover from each.
-    pub recoveries: Vec<Recovery>,
+    pub recoveries: Vec<FaultRecovery>,
     /// The number of lost acknowledged writes.
     pub loss: WriteLoss,
     /// The timeline to draw; optional.

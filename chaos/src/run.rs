@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     checkers::{
         self, CheckerTolerances, Coverage, Rule, Violation, durability::WriteLoss,
-        recovery_time::Recovery,
+        recovery_time::FaultRecovery,
     },
     cluster::{Cluster, ClusterSpec},
     driver::{ScenarioDriver, WaitTimeout},
@@ -83,7 +83,7 @@ pub struct RunReport {
     /// The number of events of each kind.
     pub coverage: Coverage,
     /// The faults, and the time to recover from each.
-    pub recoveries: Vec<Recovery>,
+    pub recoveries: Vec<FaultRecovery>,
     /// The number of lost acknowledged writes.
     pub loss: WriteLoss,
     /// The events of the run.
@@ -124,7 +124,10 @@ impl RunReport {
             trace_hash: format!("{:032x}", self.trace_hash),
             violations: self.violations.iter().map(ToString::to_string).collect(),
             coverage: self.coverage.iter().map(|(name, count)| (name.to_owned(), count)).collect(),
-            longest_recovery_ms: is_single.filter_map(Recovery::took_us).max().map(|us| us / 1_000),
+            longest_recovery_ms: is_single
+                .filter_map(FaultRecovery::took_us)
+                .max()
+                .map(|us| us / 1_000),
         }
     }
 }

@@ -32,7 +32,7 @@ impl fmt::Display for FaultClass {
 
 /// A fault and the recovery from it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Recovery {
+pub struct FaultRecovery {
     /// The category of the fault.
     pub class: FaultClass,
     /// The start of the measured time, in simulated microseconds.
@@ -43,7 +43,7 @@ pub struct Recovery {
     pub is_single: bool,
 }
 
-impl Recovery {
+impl FaultRecovery {
     /// The time to recover in simulated microseconds.
     #[must_use]
     pub fn took_us(&self) -> Option<u64> {
@@ -54,7 +54,7 @@ impl Recovery {
 /// The recovery from each fault of a run, in the order of the faults. Faults that left no quorum
 /// and never ended are omitted.
 #[must_use]
-pub fn recoveries(timeline: &Timeline) -> Vec<Recovery> {
+pub fn recoveries(timeline: &Timeline) -> Vec<FaultRecovery> {
     let faults = timeline.faults();
     let writes = AcknowledgedWrites::of(timeline);
     let leaders = LeaderHistory::of(timeline);
@@ -69,7 +69,7 @@ pub fn recoveries(timeline: &Timeline) -> Vec<Recovery> {
             other.0 != number && other.1.touches(window.began_us, until_us)
         };
         let leader = leaders.at(window.began_us);
-        recoveries.push(Recovery {
+        recoveries.push(FaultRecovery {
             class: FaultClass {
                 kind: window.fault.kind,
                 leader: leader.is_some_and(|leader| window.fault.nodes.contains(&leader)),
@@ -85,7 +85,11 @@ pub fn recoveries(timeline: &Timeline) -> Vec<Recovery> {
 /// Reports recoveries from single faults that exceeded the time limit. If the run ends before the
 /// limit, the recovery is not checked.
 #[must_use]
-pub fn check(recoveries: &[Recovery], end_us: u64, bounds: &CheckerTolerances) -> Vec<Violation> {
+pub fn check(
+    recoveries: &[FaultRecovery],
+    end_us: u64,
+    bounds: &CheckerTolerances,
+) -> Vec<Violation> {
     recoveries
         .iter()
         .filter(|recovery| recovery.is_single)
@@ -146,7 +150,7 @@ impl Distribution {
 /// The recovery times of single faults by category.
 #[must_use]
 pub fn distributions<'a>(
-    recoveries: impl IntoIterator<Item = &'a Recovery>,
+    recoveries: impl IntoIterator<Item = &'a FaultRecovery>,
 ) -> BTreeMap<FaultClass, Distribution> {
     let mut times: BTreeMap<FaultClass, Vec<u64>> = BTreeMap::new();
     for recovery in recoveries {

@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, ops::Range};
 use mainstay_consensus::{ARCHIVE_LAG_MAX, ArchiveAck};
 
 use crate::{
-    checkers::{CheckResults, Rule, durability::WriteLoss, recovery_time::Recovery},
+    checkers::{CheckResults, Rule, durability::WriteLoss, recovery_time::FaultRecovery},
     timeline::{EventKind, Role, Seconds, Timeline},
 };
 
@@ -34,7 +34,7 @@ pub(crate) struct SitesRecord {
     pub(crate) has_lost_objects: bool,
     /// The number of episodes; each counts as one fault.
     pub(crate) episodes: u64,
-    pub(crate) recoveries: Vec<Recovery>,
+    pub(crate) recoveries: Vec<FaultRecovery>,
     pub(crate) loss: WriteLoss,
 }
 

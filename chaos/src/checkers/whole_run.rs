@@ -6,7 +6,7 @@ use crate::{
         durability::{self, FinalReplicaContent, WriteLoss},
         elections::{self, Election},
         etcd, fault_tolerance, healthy_nodes, leases, linearizability, liveness,
-        recovery_time::{self, Recovery},
+        recovery_time::{self, FaultRecovery},
         revisions, staleness, watches,
     },
     history::History,
@@ -23,7 +23,7 @@ pub struct CheckResults {
     /// The elections and their reasons.
     pub elections: Vec<Election>,
     /// The faults, and the time to recover from each.
-    pub recoveries: Vec<Recovery>,
+    pub recoveries: Vec<FaultRecovery>,
     /// The number of lost acknowledged writes.
     pub loss: WriteLoss,
 }

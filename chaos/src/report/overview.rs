@@ -53,7 +53,7 @@ fn tiles(runs: &[Run]) -> Vec<(&'static str, String, String)> {
         .iter()
         .flat_map(|run| &run.recoveries)
         .filter(|recovery| recovery.is_single && recovery.class.leader)
-        .filter_map(crate::checkers::recovery_time::Recovery::took_us);
+        .filter_map(crate::checkers::recovery_time::FaultRecovery::took_us);
     let leader_times = Distribution::new(leader_times.collect());
     let percentile = |percent| leader_times.percentile_us(percent).map_or("–".to_owned(), duration);
     vec![

@@ -56,7 +56,7 @@ pub(super) fn section(runs: &[Run]) -> Markup {
 /// The longest recovery from a single fault.
 fn longest_recovery_us(run: &Run) -> Option<u64> {
     let is_single = run.recoveries.iter().filter(|recovery| recovery.is_single);
-    is_single.filter_map(crate::checkers::recovery_time::Recovery::took_us).max()
+    is_single.filter_map(crate::checkers::recovery_time::FaultRecovery::took_us).max()
 }
 
 fn every_run(runs: &[Run]) -> Markup {

@@ -13,7 +13,7 @@ use mainstay_kv::{Chain, KeyRange, RangeQuery, Site, SiteEventKind, SiteRole, St
 use crate::{
     checkers::{
         Rule,
-        recovery_time::{FaultClass, Recovery},
+        recovery_time::{FaultClass, FaultRecovery},
         sites::{NOTICE_US, SitePromotion, SitesRecord},
     },
     cluster::SitesSpec,
@@ -218,7 +218,7 @@ impl<'a> TwoSiteDriver<'a> {
             })
         };
         self.wait_until(ms, |pair| first(pair).is_some());
-        let recovery = Recovery {
+        let recovery = FaultRecovery {
             class: FaultClass { kind, leader: true },
             from_us: since_us,
             recovered_us: first(self),

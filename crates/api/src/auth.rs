@@ -135,7 +135,7 @@ pub enum AuthChange {
         /// The role.
         role: String,
         /// The permission.
-        #[serde(with = "PermissionForm")]
+        #[serde(with = "PermissionJson")]
         permission: Permission,
     },
     /// Removes the permission for exactly these keys from a role.
@@ -184,7 +184,7 @@ pub struct Role {
     /// Its name.
     pub name: String,
     /// What it allows; role `root` allows everything.
-    #[serde(with = "As::<Vec<PermissionForm>>")]
+    #[serde(with = "As::<Vec<PermissionJson>>")]
     pub permissions: Vec<Permission>,
 }
 
@@ -200,20 +200,20 @@ pub struct Roles {
 #[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Permission"))]
 #[serde(remote = "Permission", deny_unknown_fields)]
-struct PermissionForm {
+struct PermissionJson {
     #[serde(rename = "keys", with = "As::<Keys>")]
     range: KeyRange,
-    #[serde(with = "AccessForm")]
+    #[serde(with = "KeyAccessJson")]
     access: KeyAccess,
 }
 
-encoding_of_remote!(PermissionForm for Permission);
+encoding_of_remote!(PermissionJson for Permission);
 
 /// `read` includes watching, `write` includes deleting.
 #[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "KeyAccess"))]
 #[serde(remote = "KeyAccess", rename_all = "snake_case")]
-enum AccessForm {
+enum KeyAccessJson {
     Read,
     Write,
     ReadWrite,

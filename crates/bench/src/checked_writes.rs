@@ -15,7 +15,7 @@ use mainstay_world::{Instant, random_u64, sleep, sleep_until, spawn};
 
 use crate::{
     load::{LoadState, Pacer},
-    plan::Plan,
+    plan::LoadPlan,
     report::{LostWriteCheck, Report},
     request::{PREFIX, value},
 };
@@ -26,7 +26,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(10);
 const WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// Runs the load of `plan` and checks it.
-pub(crate) async fn run(plan: &Plan, client: &Client) -> anyhow::Result<Report> {
+pub(crate) async fn run(plan: &LoadPlan, client: &Client) -> anyhow::Result<Report> {
     let shared = LoadState::new(plan);
     let prefix = format!("{PREFIX}checked/{:016x}/", random_u64());
     let writers: Vec<_> = (0..plan.clients)

@@ -16,7 +16,7 @@ use mainstay_etcd_protocol::{
 use tonic::{Status, Streaming, codegen::http::Uri};
 
 use crate::{
-    plan::{Api, Plan},
+    plan::{LoadPlan, TargetApi},
     request::{PREFIX, key},
 };
 
@@ -34,7 +34,7 @@ pub(crate) struct Connection {
 
 impl Connection {
     /// Connects to the endpoint with this index.
-    pub(crate) async fn open(plan: &Plan, index: usize) -> io::Result<Self> {
+    pub(crate) async fn open(plan: &LoadPlan, index: usize) -> io::Result<Self> {
         let endpoint = plan.endpoint(index);
         let origin = endpoint.to_string().parse().map_err(io::Error::other)?;
         let channel = Channel::open(endpoint.connect(plan.net.0.as_ref()), None).await?;
@@ -77,9 +77,9 @@ impl Connection {
 
 /// Opens the connections with these indexes, for clients to share; none for the native API. A client
 /// whose connection is missing opens its own, and counts the failure.
-pub(crate) async fn shared_connections(plan: &Plan, indexes: Range<usize>) -> Vec<Kv> {
+pub(crate) async fn shared_connections(plan: &LoadPlan, indexes: Range<usize>) -> Vec<Kv> {
     let mut connections = Vec::new();
-    for index in indexes.filter(|_index| plan.api == Api::Etcd) {
+    for index in indexes.filter(|_index| plan.api == TargetApi::Etcd) {
         connections.extend(Connection::open(plan, index).await.as_ref().map(Connection::kv));
     }
     connections

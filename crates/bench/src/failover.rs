@@ -12,7 +12,7 @@ use mainstay_world::{Instant, Rng, random_u64, sleep};
 use serde_json::{Value, json};
 
 use crate::{
-    plan::Plan,
+    plan::LoadPlan,
     sender::{Operation, RETRY_DELAY, Sender},
 };
 
@@ -23,7 +23,7 @@ const STEADY: Duration = Duration::from_secs(1);
 const WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// Kills the process `pid`, and measures the time to the next acknowledged write.
-pub async fn run(plan: &Plan, pid: u32) -> anyhow::Result<Value> {
+pub async fn run(plan: &LoadPlan, pid: u32) -> anyhow::Result<Value> {
     let mut writer = FailoverWriter::new(plan);
     writer.until_steady(plan).await.context("nothing was killed")?;
     send_signal(pid, Signal::Kill).with_context(|| format!("kill process {pid}"))?;
@@ -34,7 +34,7 @@ pub async fn run(plan: &Plan, pid: u32) -> anyhow::Result<Value> {
 }
 
 /// Writes until a write is acknowledged. Scripts use it to measure the start of a cluster.
-pub async fn first_write(plan: &Plan) -> anyhow::Result<Value> {
+pub async fn first_write(plan: &LoadPlan) -> anyhow::Result<Value> {
     let begun = Instant::now();
     let attempts = FailoverWriter::new(plan).until_acknowledged(plan).await?;
     let first_write_ms = begun.elapsed().as_secs_f64() * 1_000.0;
@@ -48,12 +48,12 @@ pub(crate) struct FailoverWriter {
 }
 
 impl FailoverWriter {
-    pub(crate) fn new(plan: &Plan) -> Self {
+    pub(crate) fn new(plan: &LoadPlan) -> Self {
         Self { sender: Sender::new(plan, 0, None), random: Rng::new(random_u64()) }
     }
 
     /// Retries until a write is acknowledged. Returns the number of attempts.
-    async fn until_acknowledged(&mut self, plan: &Plan) -> anyhow::Result<u32> {
+    async fn until_acknowledged(&mut self, plan: &LoadPlan) -> anyhow::Result<u32> {
         let begun = Instant::now();
         let mut attempts = 1;
         while !self.attempt(plan).await {
@@ -67,7 +67,7 @@ impl FailoverWriter {
 
     /// Writes until no write has failed for a whole second. Returns the longest time between two
     /// successive acknowledged writes.
-    pub(crate) async fn until_steady(&mut self, plan: &Plan) -> anyhow::Result<Duration> {
+    pub(crate) async fn until_steady(&mut self, plan: &LoadPlan) -> anyhow::Result<Duration> {
         let begun = Instant::now();
         let (mut steady_since, mut last, mut longest) = (begun, begun, Duration::ZERO);
         while steady_since.elapsed() < STEADY {
@@ -85,7 +85,7 @@ impl FailoverWriter {
     }
 
     /// Sends one write. If it is not acknowledged, returns false and changes to the next endpoint.
-    async fn attempt(&mut self, plan: &Plan) -> bool {
+    async fn attempt(&mut self, plan: &LoadPlan) -> bool {
         let key = self.random.below(plan.keys);
         if self.sender.send(plan, Operation::Put, key, ATTEMPT).await.is_ok() {
             return true;

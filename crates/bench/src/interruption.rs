@@ -12,10 +12,10 @@ use mainstay_process::{Signal, send_signal};
 use mainstay_world::{Instant, spawn};
 use serde_json::{Value, json};
 
-use crate::{failover::FailoverWriter, plan::Plan};
+use crate::{failover::FailoverWriter, plan::LoadPlan};
 
 /// Transfers the leadership to a node that the cluster chooses.
-pub async fn transfer(plan: &Plan, client: &Client) -> anyhow::Result<Value> {
+pub async fn transfer(plan: &LoadPlan, client: &Client) -> anyhow::Result<Value> {
     let mut writer = FailoverWriter::new(plan);
     writer.until_steady(plan).await.context("nothing was handed over")?;
     let client = client.clone();
@@ -33,7 +33,7 @@ pub async fn transfer(plan: &Plan, client: &Client) -> anyhow::Result<Value> {
 }
 
 /// Freezes the process until writes succeed without it, then resumes it.
-pub async fn freeze(plan: &Plan, pid: u32) -> anyhow::Result<Value> {
+pub async fn freeze(plan: &LoadPlan, pid: u32) -> anyhow::Result<Value> {
     let mut writer = FailoverWriter::new(plan);
     writer.until_steady(plan).await.context("nothing was frozen")?;
     let frozen = FrozenProcess::new(pid).with_context(|| format!("freeze process {pid}"))?;
@@ -48,7 +48,7 @@ pub async fn freeze(plan: &Plan, pid: u32) -> anyhow::Result<Value> {
 
 /// Writes for the duration given on the command line, while the calling script interrupts the
 /// cluster.
-pub async fn gap(plan: &Plan) -> anyhow::Result<Value> {
+pub async fn gap(plan: &LoadPlan) -> anyhow::Result<Value> {
     let mut writer = FailoverWriter::new(plan);
     writer.until_steady(plan).await.context("nothing was measured")?;
     let begun = Instant::now();

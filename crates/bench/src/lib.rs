@@ -9,7 +9,7 @@
 //! requests by hand to use little CPU, and reports its own CPU time. It uses all cores, since one
 //! of its threads would be saturated before the cluster is.
 //!
-//! Start reading at [`Plan`], then at `load`, which runs the clients. `sender` sends one operation,
+//! Start reading at [`LoadPlan`], then at `load`, which runs the clients. `sender` sends one operation,
 //! through `http_connection` or `etcd`. `watch_load`, `checked_writes`, [`failover`] and
 //! [`interruption`] are the other modes, and `report` prints the result.
 
@@ -32,26 +32,29 @@ use mainstay_client::Client;
 use mainstay_world::BoxFuture;
 
 pub use http_connection::Network;
-pub use plan::{Api, Mode, Plan, WatchLoadOptions};
+pub use plan::{LoadMode, LoadPlan, TargetApi, WatchLoadOptions};
 pub use report::Report;
 pub use request::PREFIX;
 
 /// Checks that the first endpoint accepts a gRPC connection.
-pub async fn reach_etcd(plan: &Plan) -> anyhow::Result<()> {
+pub async fn reach_etcd(plan: &LoadPlan) -> anyhow::Result<()> {
     let connection = etcd::Connection::open(plan, 0).await;
     connection.map(drop).with_context(|| format!("connect to {}", plan.endpoint(0)))
 }
 
 /// Writes all keys of `plan`.
-pub fn preload<'a>(plan: &'a Plan, client: &'a Client) -> BoxFuture<'a, anyhow::Result<()>> {
+pub fn preload<'a>(plan: &'a LoadPlan, client: &'a Client) -> BoxFuture<'a, anyhow::Result<()>> {
     Box::pin(preload::run(plan, client))
 }
 
 /// Runs the load of `plan`. The modes that measure an interruption have functions of their own.
-pub fn measure<'a>(plan: &'a Plan, client: &'a Client) -> BoxFuture<'a, anyhow::Result<Report>> {
+pub fn measure<'a>(
+    plan: &'a LoadPlan,
+    client: &'a Client,
+) -> BoxFuture<'a, anyhow::Result<Report>> {
     match plan.mode {
-        Mode::Watch => Box::pin(watch_load::run(plan, client)),
-        Mode::Checked => Box::pin(checked_writes::run(plan, client)),
+        LoadMode::Watch => Box::pin(watch_load::run(plan, client)),
+        LoadMode::Checked => Box::pin(checked_writes::run(plan, client)),
         _ => Box::pin(load::run(plan)),
     }
 }

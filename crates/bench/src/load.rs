@@ -18,7 +18,7 @@ use tokio::{
 
 use crate::{
     etcd::{self, Kv},
-    plan::{Mode, Plan},
+    plan::{LoadMode, LoadPlan},
     progress::progress_bar,
     report::{LoadCounters, Report},
     sender::{Operation, OperationResult, RETRY_DELAY, Sender},
@@ -31,7 +31,7 @@ const READS_PER_TEN: u64 = 8;
 
 /// The state that all clients of a load share.
 pub(crate) struct LoadState {
-    pub(crate) plan: Plan,
+    pub(crate) plan: LoadPlan,
     pub(crate) counters: Mutex<LoadCounters>,
     pub(crate) start: Instant,
     /// Operations count from this time on, after the warm-up.
@@ -42,7 +42,7 @@ pub(crate) struct LoadState {
 }
 
 impl LoadState {
-    pub(crate) fn new(plan: &Plan) -> Arc<Self> {
+    pub(crate) fn new(plan: &LoadPlan) -> Arc<Self> {
         let start = Instant::now();
         let measure_from = start + plan.warm_up;
         Arc::new(Self {
@@ -128,7 +128,7 @@ impl LoadState {
 }
 
 /// Runs the load of `plan`.
-pub(crate) async fn run(plan: &Plan) -> anyhow::Result<Report> {
+pub(crate) async fn run(plan: &LoadPlan) -> anyhow::Result<Report> {
     let shared = LoadState::new(plan);
     let threads: Vec<_> =
         (0..plan.threads).map(|thread| on_a_thread(thread, Arc::clone(&shared))).collect();
@@ -172,9 +172,9 @@ async fn client(shared: Arc<LoadState>, index: usize, connection: Option<Kv>) {
     while !shared.is_over() {
         let due = pace.next().await;
         let operation = match plan.mode {
-            Mode::Get | Mode::StaleGet => Operation::Get,
-            Mode::Mixed if random.below(10) < READS_PER_TEN => Operation::Get,
-            Mode::Cas => Operation::CompareAndSet,
+            LoadMode::Get | LoadMode::StaleGet => Operation::Get,
+            LoadMode::Mixed if random.below(10) < READS_PER_TEN => Operation::Get,
+            LoadMode::Cas => Operation::CompareAndSet,
             _ => Operation::Put,
         };
         let outcome = sender.send(plan, operation, random.below(plan.keys), plan.timeout).await;
@@ -227,12 +227,12 @@ impl Pacer {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Api, Network, WatchLoadOptions};
+    use crate::{Network, TargetApi, WatchLoadOptions};
 
-    fn plan() -> Plan {
-        Plan {
-            mode: Mode::Put,
-            api: Api::Native,
+    fn plan() -> LoadPlan {
+        LoadPlan {
+            mode: LoadMode::Put,
+            api: TargetApi::Native,
             net: Network::default(),
             credentials: None,
             endpoints: vec!["a:1".parse().expect("an endpoint")],

@@ -9,7 +9,7 @@ use crate::http_connection::Network;
 
 /// The workload of the clients.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
-pub enum Mode {
+pub enum LoadMode {
     /// Write random keys.
     #[default]
     Put,
@@ -46,7 +46,7 @@ pub enum Mode {
 
 /// The API through which the clients send their requests.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
-pub enum Api {
+pub enum TargetApi {
     /// Mainstay's own, over HTTP/1.1.
     #[default]
     Native,
@@ -54,7 +54,7 @@ pub enum Api {
     Etcd,
 }
 
-/// The parameters of [`Mode::Watch`]. All but `writers` apply to [`Api::Etcd`] only.
+/// The parameters of [`LoadMode::Watch`]. All but `writers` apply to [`TargetApi::Etcd`] only.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct WatchLoadOptions {
     /// The number of clients that write.
@@ -69,11 +69,11 @@ pub struct WatchLoadOptions {
 
 /// The parameters of a measurement, with all defaults filled in.
 #[derive(Debug, Clone)]
-pub struct Plan {
+pub struct LoadPlan {
     /// The workload.
-    pub mode: Mode,
+    pub mode: LoadMode,
     /// The API.
-    pub api: Api,
+    pub api: TargetApi,
     /// The network on which clients connect.
     pub net: Network,
     /// The user that clients log in as.
@@ -86,7 +86,7 @@ pub struct Plan {
     pub connections: usize,
     /// Between 1 and the number of connections.
     pub threads: usize,
-    /// The writers and watches of [`Mode::Watch`].
+    /// The writers and watches of [`LoadMode::Watch`].
     pub watches: WatchLoadOptions,
     /// The size of a value in bytes.
     pub value_size: usize,
@@ -102,7 +102,7 @@ pub struct Plan {
     pub timeout: Duration,
 }
 
-impl Plan {
+impl LoadPlan {
     /// The endpoint of a client. Clients are assigned to the endpoints in turn.
     pub(crate) fn endpoint(&self, client: usize) -> &Endpoint {
         &self.endpoints[client % self.endpoints.len()]
@@ -124,7 +124,7 @@ impl Plan {
     }
 }
 
-impl Mode {
+impl LoadMode {
     /// Whether the mode leaves keys in the store.
     pub const fn writes(self) -> bool {
         !matches!(self, Self::Get | Self::StaleGet)

@@ -18,7 +18,7 @@ use mainstay_world::{spawn, timeout};
 
 use crate::{
     etcd,
-    plan::{Api, Plan},
+    plan::{LoadPlan, TargetApi},
     progress::progress_bar,
     request::{key, value},
 };
@@ -33,7 +33,7 @@ const BATCH_BYTES: u64 = 1024 * 1024;
 /// same values.
 const ATTEMPTS: u32 = 5;
 
-pub(crate) async fn run(plan: &Plan, client: &Client) -> anyhow::Result<()> {
+pub(crate) async fn run(plan: &LoadPlan, client: &Client) -> anyhow::Result<()> {
     let bar = progress_bar(plan.keys, "loading [{bar:50}] {pos} of {len} keys");
     let next = Arc::new(AtomicU64::new(0));
     let value = Bytes::from(value(plan.value_size));
@@ -45,8 +45,8 @@ pub(crate) async fn run(plan: &Plan, client: &Client) -> anyhow::Result<()> {
                 (Arc::clone(&next), value.clone(), bar.clone(), plan.clone());
             spawn(async move {
                 let mut kv = match plan.api {
-                    Api::Native => None,
-                    Api::Etcd => Some(etcd::Connection::open(&plan, index).await?.kv()),
+                    TargetApi::Native => None,
+                    TargetApi::Etcd => Some(etcd::Connection::open(&plan, index).await?.kv()),
                 };
                 loop {
                     let first = next.fetch_add(batch, Ordering::Relaxed);
@@ -75,7 +75,7 @@ pub(crate) async fn run(plan: &Plan, client: &Client) -> anyhow::Result<()> {
 
 /// Writes `keys` in one transaction, through `kv` if there is one.
 async fn write(
-    plan: &Plan,
+    plan: &LoadPlan,
     client: &Client,
     kv: Option<&mut etcd::Kv>,
     keys: Range<u64>,

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, fmt::Write as _, time::Duration};
 
 use hdrhistogram::Histogram;
 
-use crate::plan::Plan;
+use crate::plan::LoadPlan;
 
 /// The largest latency of the histogram; it records from 1 µs on, with three significant digits.
 const LATENCY_US_MAX: u64 = 120_000_000;
@@ -66,7 +66,7 @@ pub(crate) struct LostWriteCheck {
 /// The outcome of a measurement.
 #[derive(Debug)]
 pub struct Report {
-    plan: Plan,
+    plan: LoadPlan,
     counters: LoadCounters,
     elapsed: Duration,
     cpu: Duration,
@@ -77,7 +77,7 @@ pub struct Report {
 
 impl Report {
     pub(crate) const fn new(
-        plan: Plan,
+        plan: LoadPlan,
         counters: LoadCounters,
         elapsed: Duration,
         cpu: Duration,
@@ -116,7 +116,7 @@ impl Report {
 
     /// The report for people.
     pub fn text(&self) -> String {
-        let Plan { clients, value_size, keys, endpoints, .. } = &self.plan;
+        let LoadPlan { clients, value_size, keys, endpoints, .. } = &self.plan;
         let latency = |quantile| format!("{:.2}", self.latency_ms(quantile));
         let mut text = format!(
             "{}: clients {clients}, endpoints {}, values of {value_size} B, {keys} keys, {:.1} s\n",
@@ -217,12 +217,12 @@ impl Report {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Api, Mode, WatchLoadOptions, http_connection::Network};
+    use crate::{LoadMode, TargetApi, WatchLoadOptions, http_connection::Network};
 
     fn report() -> Report {
-        let plan = Plan {
-            mode: Mode::Cas,
-            api: Api::Native,
+        let plan = LoadPlan {
+            mode: LoadMode::Cas,
+            api: TargetApi::Native,
             net: Network::default(),
             credentials: None,
             endpoints: vec!["a:1".parse().expect("an endpoint")],

@@ -8,7 +8,7 @@ use mainstay_world::timeout;
 use crate::{
     etcd::{self, Kv},
     http_connection::{HttpConnection, HttpResponse},
-    plan::{Api, Mode, Plan},
+    plan::{LoadMode, LoadPlan, TargetApi},
     request::{Request, value},
 };
 
@@ -53,7 +53,7 @@ struct NativeConnection {
 
 impl Sender {
     /// A sender that uses the `shared` gRPC connection, if there is one, until its first failure.
-    pub(crate) fn new(plan: &Plan, index: usize, shared: Option<Kv>) -> Self {
+    pub(crate) fn new(plan: &LoadPlan, index: usize, shared: Option<Kv>) -> Self {
         Self { index, link: shared.map(ApiConnection::Etcd), value: value(plan.value_size).into() }
     }
 
@@ -68,7 +68,7 @@ impl Sender {
     /// The error is a short text, by which failures are counted.
     pub(crate) async fn send(
         &mut self,
-        plan: &Plan,
+        plan: &LoadPlan,
         operation: Operation,
         key: u64,
         limit: Duration,
@@ -88,7 +88,7 @@ impl Sender {
     /// The inner error is the refusal of a node.
     async fn exchange(
         &mut self,
-        plan: &Plan,
+        plan: &LoadPlan,
         operation: Operation,
         key: u64,
     ) -> io::Result<Result<OperationResult, String>> {
@@ -103,7 +103,7 @@ impl Sender {
                 return native.exchange(operation, key, &self.value).await;
             }
             (ApiConnection::Etcd(kv), Operation::Get) => {
-                kv.get(key, plan.mode == Mode::StaleGet).await
+                kv.get(key, plan.mode == LoadMode::StaleGet).await
             }
             (ApiConnection::Etcd(kv), Operation::Put) => kv.put(key, self.value.clone()).await,
             (ApiConnection::Etcd(_), Operation::CompareAndSet) => {
@@ -115,14 +115,14 @@ impl Sender {
 }
 
 impl ApiConnection {
-    async fn open(plan: &Plan, index: usize, value: &[u8]) -> io::Result<Self> {
-        if plan.api == Api::Etcd {
+    async fn open(plan: &LoadPlan, index: usize, value: &[u8]) -> io::Result<Self> {
+        if plan.api == TargetApi::Etcd {
             return Ok(Self::Etcd(etcd::Connection::open(plan, index).await?.kv()));
         }
         let headers = plan.headers(index);
         Ok(Self::Native(NativeConnection {
             connection: HttpConnection::open(&plan.net, plan.endpoint(index)).await?,
-            get: Request::get(&headers, plan.mode == Mode::StaleGet),
+            get: Request::get(&headers, plan.mode == LoadMode::StaleGet),
             put: Request::put(&headers, value),
             headers,
         }))

@@ -23,7 +23,7 @@ use mainstay_world::{Instant, Rng, random_u64, sleep, spawn, timeout};
 use crate::{
     etcd::{self, Kv},
     load::{LoadState, Pacer},
-    plan::{Api, Plan},
+    plan::{LoadPlan, TargetApi},
     report::Report,
     request::{PREFIX, value},
     sender::{Operation, RETRY_DELAY, Sender},
@@ -40,11 +40,11 @@ const DRAIN_POLL: Duration = Duration::from_millis(5);
 /// The messages of a watch, each as the timestamps of its events.
 type Events = BoxStream<'static, Result<Vec<u64>, String>>;
 
-pub(crate) async fn run(plan: &Plan, client: &Client) -> anyhow::Result<Report> {
+pub(crate) async fn run(plan: &LoadPlan, client: &Client) -> anyhow::Result<Report> {
     let opening = async {
         match plan.api {
-            Api::Native => Ok((open_native(plan, client).await?, Vec::new())),
-            Api::Etcd => anyhow::Ok((open_etcd(plan).await?, open_unread(plan).await?)),
+            TargetApi::Native => Ok((open_native(plan, client).await?, Vec::new())),
+            TargetApi::Etcd => anyhow::Ok((open_etcd(plan).await?, open_unread(plan).await?)),
         }
     };
     let opened = timeout(OPEN, Box::pin(opening)).await.ok();
@@ -77,7 +77,7 @@ pub(crate) async fn run(plan: &Plan, client: &Client) -> anyhow::Result<Report> 
     Ok(report)
 }
 
-async fn open_native(plan: &Plan, client: &Client) -> anyhow::Result<Vec<Events>> {
+async fn open_native(plan: &LoadPlan, client: &Client) -> anyhow::Result<Vec<Events>> {
     let mut watches = Vec::new();
     for index in 0..plan.clients {
         let only = client.only(plan.endpoint(index).clone());
@@ -98,7 +98,7 @@ async fn open_native(plan: &Plan, client: &Client) -> anyhow::Result<Vec<Events>
 }
 
 /// Spreads the watches over the streams, and the streams over the connections.
-async fn open_etcd(plan: &Plan) -> anyhow::Result<Vec<Events>> {
+async fn open_etcd(plan: &LoadPlan) -> anyhow::Result<Vec<Events>> {
     let (streams, mut connections, mut watches) = (plan.watches.streams, Vec::new(), Vec::new());
     for index in 0..streams {
         if index < plan.connections {
@@ -122,7 +122,7 @@ async fn open_etcd(plan: &Plan) -> anyhow::Result<Vec<Events>> {
 
 /// Opens the watches that are never read. Each has a connection of its own, because its full
 /// flow-control window would otherwise block the other watchers.
-async fn open_unread(plan: &Plan) -> anyhow::Result<Vec<impl Sized + use<>>> {
+async fn open_unread(plan: &LoadPlan) -> anyhow::Result<Vec<impl Sized + use<>>> {
     let mut deaf = Vec::new();
     for index in 0..plan.watches.deaf {
         let connection = etcd::Connection::open(plan, index).await?;

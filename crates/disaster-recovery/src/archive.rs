@@ -283,7 +283,8 @@ impl Archive {
         Ok(self.get(name, FRAME_BYTES_MAX).await?.is_some())
     }
 
-    /// Some of the next names below `prefix` after `after`, ascending whatever the store returns.
+    /// Some of the next names below `prefix` after `after`, ascending and distinct whatever the store
+    /// returns.
     pub(crate) async fn list(
         &self,
         prefix: &str,
@@ -294,6 +295,7 @@ impl Archive {
         let mut names: Vec<String> = names.map(|entry| entry.name).collect();
         names.retain(|name| name.starts_with(prefix) && name.as_str() > after);
         names.sort_unstable();
+        names.dedup();
         Ok(names)
     }
 

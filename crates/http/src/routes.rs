@@ -3,7 +3,7 @@
 mod admin;
 mod health;
 #[cfg(test)]
-mod openapi;
+mod openapi_generator;
 mod store;
 
 use axum::{

@@ -8,7 +8,7 @@ use std::sync::{
 use mainstay_consensus::Consensus;
 use mainstay_disaster_recovery::{Archiver, Sites};
 use mainstay_etcd::EtcdApi;
-use mainstay_monitoring::{Metrics, MonitoredNode, Reliability, Requests};
+use mainstay_monitoring::{Metrics, MonitoredNode, Reliability, RequestCounters};
 use mainstay_service::{Service, request_limits::BodyBudget};
 use tokio::sync::Notify;
 
@@ -21,7 +21,7 @@ pub struct AppState {
     /// The etcd API.
     pub etcd: EtcdApi,
     /// The counters of requests.
-    pub requests: Arc<Requests>,
+    pub requests: Arc<RequestCounters>,
     /// The metrics.
     pub metrics: Metrics,
     /// Whether the metrics are served without a user.

@@ -28,7 +28,7 @@ use crate::{
     config::ReliabilityConfig,
     drill_log::DrillLog,
     outbound::{Dependency, HttpReceiver, ReceiverError, guard, read_authorization},
-    request_counters::Requests,
+    request_counters::RequestCounters,
     slo::{availability::IntervalCounter, ledger::SloLedger, write_latency::WriteLatency},
     traces::TraceExporter,
 };
@@ -59,7 +59,7 @@ pub struct MonitoredNode<'a> {
     /// Consensus and the store, which the node reads for itself without authorization.
     pub consensus: &'a Consensus,
     /// The counters of the native API.
-    pub requests: &'a Arc<Requests>,
+    pub requests: &'a Arc<RequestCounters>,
     /// The etcd API, which counts its own calls.
     pub etcd: &'a EtcdApi,
     /// The site and its archive, if the node has one.

@@ -59,7 +59,7 @@ impl RequestTotals {
 
 /// The number of requests by route, method and status, and their durations by route.
 #[derive(Default)]
-pub struct Requests {
+pub struct RequestCounters {
     /// The number of requests in progress.
     pub running: AtomicUsize,
     /// The bytes on client connections.
@@ -101,7 +101,7 @@ impl RouteCounts {
     }
 }
 
-impl Requests {
+impl RequestCounters {
     /// The counters of the route with this label. They are kept for ever, so a label must never
     /// come from a request.
     pub fn route(&self, label: String) -> Arc<RouteCounts> {
@@ -160,7 +160,7 @@ mod tests {
 
     #[test]
     fn requests_are_counted_by_label_and_unknown_ones_separately() {
-        let requests = Requests::default();
+        let requests = RequestCounters::default();
         let route = requests.route("/v1/kv/{key}".to_owned());
         let count = |method: &[u8], status: u16, took_ms| {
             let method = Method::from_bytes(method).expect("is a method");

@@ -4,3 +4,6 @@
 pub(crate) mod probe;
 pub(crate) mod record_file;
 pub(crate) mod retrying_disk;
+
+/// The unit that a disk writes atomically, in bytes; every frame starts at a multiple of it.
+pub(crate) const SECTOR_LEN: usize = 512;

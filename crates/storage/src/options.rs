@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::wal::frame::SECTOR_LEN;
+use crate::disk::SECTOR_LEN;
 
 const MIB: u64 = 1024 * 1024;
 

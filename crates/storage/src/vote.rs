@@ -29,10 +29,9 @@ use mainstay_world::{Disk, FileId};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    disk::record_file::TEMPORARY,
+    disk::{SECTOR_LEN, record_file::TEMPORARY},
     error::{corruption::VoteFileError, failure::StorageFailure},
     identity::Identity,
-    wal::frame::SECTOR_LEN,
 };
 
 /// The vote of this node (Raft's `currentTerm` and `votedFor`).

@@ -10,14 +10,14 @@ use crate::encoding::{As, Decimal};
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[cfg_attr(feature = "schema", schemars(inline))]
 #[serde(transparent)]
-pub struct AllSettings(#[serde(with = "SettingsForm")] pub Settings);
+pub struct AllSettings(#[serde(with = "SettingsJson")] pub Settings);
 
 /// All settings: sizes and counts are decimal strings, durations and percentages are numbers.
 // The encoding of `Settings`.
 #[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Settings"))]
 #[serde(remote = "Settings")]
-struct SettingsForm {
+struct SettingsJson {
     #[serde(with = "As::<Decimal>")]
     format: u64,
     #[serde(with = "As::<Decimal>")]

@@ -22,11 +22,11 @@ use crate::encoding::{As, Base64, Decimal, lenient_base64};
 #[serde(deny_unknown_fields)]
 pub struct TxnForm {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    compares: Vec<CompareForm>,
+    compares: Vec<CompareJson>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    success: Vec<OperationForm>,
+    success: Vec<OperationJson>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    failure: Vec<OperationForm>,
+    failure: Vec<OperationJson>,
 }
 
 /// Why a transaction that is correct JSON is not a transaction.
@@ -37,7 +37,7 @@ pub struct MalformedTxn(pub(crate) &'static str);
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Compare"))]
 #[serde(deny_unknown_fields)]
-struct CompareForm {
+struct CompareJson {
     #[serde(default, with = "As::<Option<Base64>>", skip_serializing_if = "Option::is_none")]
     key: Option<Bytes>,
     #[serde(default, with = "As::<Option<Base64>>", skip_serializing_if = "Option::is_none")]
@@ -47,7 +47,7 @@ struct CompareForm {
     #[serde(default, skip_serializing_if = "is_false")]
     from_key: bool,
     target: Target,
-    #[serde(with = "RelationForm")]
+    #[serde(with = "RelationJson")]
     relation: Relation,
     /// Base64 for a value, otherwise a whole number as a string or a JSON number.
     #[cfg_attr(feature = "schema", schemars(extend("type" = ["string", "integer"])))]
@@ -115,7 +115,7 @@ enum Target {
 #[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Relation"))]
 #[serde(remote = "Relation", rename_all = "snake_case")]
-enum RelationForm {
+enum RelationJson {
     Equal,
     NotEqual,
     Greater,
@@ -125,10 +125,10 @@ enum RelationForm {
 #[derive(Debug, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Operation"))]
 #[serde(rename_all = "snake_case")]
-enum OperationForm {
-    Put(PutForm),
-    Delete(DeleteForm),
-    Range(RangeForm),
+enum OperationJson {
+    Put(PutJson),
+    Delete(DeleteJson),
+    Range(RangeJson),
     Txn(TxnForm),
 }
 
@@ -143,23 +143,23 @@ enum OperationKind {
 }
 
 /// Implemented manually, because serde's error for a missing or a second operation is unhelpful.
-impl<'de> Deserialize<'de> for OperationForm {
+impl<'de> Deserialize<'de> for OperationJson {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         struct OneOf;
         impl<'de> Visitor<'de> for OneOf {
-            type Value = OperationForm;
+            type Value = OperationJson;
 
             fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
                 formatter.write_str(ONE_OPERATION)
             }
 
-            fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<OperationForm, A::Error> {
+            fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<OperationJson, A::Error> {
                 let one_of = || A::Error::custom(format_args!("expected {ONE_OPERATION}"));
                 let form = match map.next_key()?.ok_or_else(one_of)? {
-                    OperationKind::Put => OperationForm::Put(map.next_value()?),
-                    OperationKind::Delete => OperationForm::Delete(map.next_value()?),
-                    OperationKind::Range => OperationForm::Range(map.next_value()?),
-                    OperationKind::Txn => OperationForm::Txn(map.next_value()?),
+                    OperationKind::Put => OperationJson::Put(map.next_value()?),
+                    OperationKind::Delete => OperationJson::Delete(map.next_value()?),
+                    OperationKind::Range => OperationJson::Range(map.next_value()?),
+                    OperationKind::Txn => OperationJson::Txn(map.next_value()?),
                 };
                 match map.next_key::<OperationKind>()? {
                     None => Ok(form),
@@ -176,7 +176,7 @@ const ONE_OPERATION: &str = "an object with one of put, delete, range, txn";
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "PutOperation"))]
 #[serde(deny_unknown_fields)]
-struct PutForm {
+struct PutJson {
     #[serde(with = "As::<Base64>")]
     key: Bytes,
     #[serde(default, with = "As::<Option<Base64>>", skip_serializing_if = "Option::is_none")]
@@ -194,7 +194,7 @@ struct PutForm {
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "DeleteOperation"))]
 #[serde(deny_unknown_fields)]
-struct DeleteForm {
+struct DeleteJson {
     #[serde(default, with = "As::<Option<Base64>>", skip_serializing_if = "Option::is_none")]
     key: Option<Bytes>,
     #[serde(default, with = "As::<Option<Base64>>", skip_serializing_if = "Option::is_none")]
@@ -210,7 +210,7 @@ struct DeleteForm {
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "RangeOperation"))]
 #[serde(deny_unknown_fields)]
-struct RangeForm {
+struct RangeJson {
     #[serde(default, with = "As::<Option<Base64>>", skip_serializing_if = "Option::is_none")]
     key: Option<Bytes>,
     #[serde(default, with = "As::<Option<Base64>>", skip_serializing_if = "Option::is_none")]
@@ -276,10 +276,10 @@ impl TxnForm {
     #[must_use]
     pub fn new(txn: &Txn) -> Option<Self> {
         let list = |operations: &[Operation]| -> Option<Vec<_>> {
-            operations.iter().map(OperationForm::new).collect()
+            operations.iter().map(OperationJson::new).collect()
         };
         Some(Self {
-            compares: txn.compares.iter().map(CompareForm::new).collect(),
+            compares: txn.compares.iter().map(CompareJson::new).collect(),
             success: list(&txn.success)?,
             failure: list(&txn.failure)?,
         })
@@ -290,7 +290,7 @@ impl TryFrom<TxnForm> for Txn {
     type Error = MalformedTxn;
 
     fn try_from(form: TxnForm) -> Result<Self, MalformedTxn> {
-        let operations = |forms: Vec<OperationForm>| {
+        let operations = |forms: Vec<OperationJson>| {
             forms.into_iter().map(Operation::try_from).collect::<Result<Vec<_>, _>>()
         };
         Ok(Self {
@@ -301,7 +301,7 @@ impl TryFrom<TxnForm> for Txn {
     }
 }
 
-impl CompareForm {
+impl CompareJson {
     fn new(compare: &Compare) -> Self {
         let (key, range_end, from_key) = range_fields(&compare.range);
         let (target, operand) = match &compare.operand {
@@ -316,10 +316,10 @@ impl CompareForm {
     }
 }
 
-impl TryFrom<CompareForm> for Compare {
+impl TryFrom<CompareJson> for Compare {
     type Error = MalformedTxn;
 
-    fn try_from(form: CompareForm) -> Result<Self, MalformedTxn> {
+    fn try_from(form: CompareJson) -> Result<Self, MalformedTxn> {
         let number = || {
             let number = match &form.operand {
                 Value::String(text) => text.parse().ok(),
@@ -346,10 +346,10 @@ impl TryFrom<CompareForm> for Compare {
     }
 }
 
-impl OperationForm {
+impl OperationJson {
     fn new(operation: &Operation) -> Option<Self> {
         Some(match operation {
-            Operation::Put(put) => Self::Put(PutForm {
+            Operation::Put(put) => Self::Put(PutJson {
                 key: put.key.clone(),
                 value: put.value.clone(),
                 keep_value: put.value.is_none(),
@@ -360,7 +360,7 @@ impl OperationForm {
             Operation::Delete(delete) => {
                 let (key, range_end, from_key) = range_fields(&delete.range);
                 let want_previous = delete.want_previous;
-                Self::Delete(DeleteForm { key, range_end, prefix: None, from_key, want_previous })
+                Self::Delete(DeleteJson { key, range_end, prefix: None, from_key, want_previous })
             }
             Operation::Range(query) => {
                 let (key, range_end, from_key) = range_fields(&query.range);
@@ -375,7 +375,7 @@ impl OperationForm {
                 if *query != plain {
                     return None;
                 }
-                Self::Range(RangeForm {
+                Self::Range(RangeJson {
                     key,
                     range_end,
                     prefix: None,
@@ -391,32 +391,32 @@ impl OperationForm {
     }
 }
 
-impl TryFrom<OperationForm> for Operation {
+impl TryFrom<OperationJson> for Operation {
     type Error = MalformedTxn;
 
-    fn try_from(form: OperationForm) -> Result<Self, MalformedTxn> {
+    fn try_from(form: OperationJson) -> Result<Self, MalformedTxn> {
         Ok(match form {
-            OperationForm::Put(form) => Self::Put(Put::try_from(form)?),
-            OperationForm::Delete(form) => Self::Delete(Delete {
+            OperationJson::Put(form) => Self::Put(Put::try_from(form)?),
+            OperationJson::Delete(form) => Self::Delete(Delete {
                 range: range(form.key, form.range_end, form.prefix, form.from_key)?,
                 want_previous: form.want_previous,
             }),
-            OperationForm::Range(form) => Self::Range(RangeQuery {
+            OperationJson::Range(form) => Self::Range(RangeQuery {
                 revision: form.revision,
                 limit: form.limit,
                 keys_only: form.keys_only,
                 count_only: form.count_only,
                 ..RangeQuery::new(range(form.key, form.range_end, form.prefix, form.from_key)?)
             }),
-            OperationForm::Txn(form) => Self::Txn(Txn::try_from(form)?),
+            OperationJson::Txn(form) => Self::Txn(Txn::try_from(form)?),
         })
     }
 }
 
-impl TryFrom<PutForm> for Put {
+impl TryFrom<PutJson> for Put {
     type Error = MalformedTxn;
 
-    fn try_from(form: PutForm) -> Result<Self, MalformedTxn> {
+    fn try_from(form: PutJson) -> Result<Self, MalformedTxn> {
         if form.value.is_some() == form.keep_value {
             return Err(MalformedTxn("a put has either a value or \"keep_value\": true"));
         }

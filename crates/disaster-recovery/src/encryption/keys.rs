@@ -191,7 +191,7 @@ mod tests {
         }
         assert_eq!(
             format!("{:?}", EncryptionKeys::parse(KEY).unwrap()),
-            "Keys { entries: [Key(Key(def4f45b9cd456f8))] }"
+            "EncryptionKeys { entries: [Key(Key(def4f45b9cd456f8))] }"
         );
     }
 

@@ -93,7 +93,7 @@ fn a_write_that_took_effect_is_recognised_and_ids_are_not_reused() {
 }
 
 #[test]
-#[should_panic(expected = "stands still")]
+#[should_panic(expected = "an idle store")]
 fn no_epoch_begins_while_a_snapshot_is_taken() {
     let mut harness = harness_with_two_keys();
     let _walk = harness.store.snapshot_begin();

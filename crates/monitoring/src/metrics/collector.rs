@@ -20,7 +20,7 @@ use crate::{
     },
     process,
     reliability_state::Reliability,
-    request_counters::Requests,
+    request_counters::RequestCounters,
 };
 
 /// The connections of clients.
@@ -44,7 +44,7 @@ pub(super) struct NodeCollector {
     pub(super) reliability: Arc<Reliability>,
     pub(super) started: Instant,
     pub(super) started_wall_ms: u64,
-    pub(super) requests: Arc<Requests>,
+    pub(super) requests: Arc<RequestCounters>,
     pub(super) certificates: Box<dyn Fn() -> Vec<CertificateReport> + Send + Sync>,
 }
 

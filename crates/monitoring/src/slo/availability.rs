@@ -9,7 +9,7 @@ use mainstay_etcd::EtcdApi;
 use mainstay_resilience::Counts;
 use mainstay_service::Service;
 
-use crate::request_counters::Requests;
+use crate::request_counters::RequestCounters;
 
 /// The beginnings of the routes that count.
 const ROUTES: [&str; 4] = ["/v1/kv", "/v1/txn", "/v1/leases", "/v1/sessions"];
@@ -30,7 +30,7 @@ pub(crate) struct RequestOutcomes {
 }
 
 impl RequestOutcomes {
-    pub(crate) fn of(requests: &Requests, etcd: &EtcdApi, service: &Service) -> Self {
+    pub(crate) fn of(requests: &RequestCounters, etcd: &EtcdApi, service: &Service) -> Self {
         let mut outcomes = Self::default();
         let counts = |route: &str| ROUTES.iter().any(|prefix| route.starts_with(prefix));
         for (status, count) in requests.statuses(counts) {

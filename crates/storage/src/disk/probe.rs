@@ -5,7 +5,7 @@ use std::{io, sync::Arc};
 use bytes::Bytes;
 use mainstay_world::{Disk, ErrorClass, FileId};
 
-use crate::{error::failure::StorageFailure, wal::frame::SECTOR_LEN};
+use crate::{disk::SECTOR_LEN, error::failure::StorageFailure};
 
 /// The file's name.
 pub(crate) const PROBE: &str = "probe";

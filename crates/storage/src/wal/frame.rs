@@ -23,10 +23,9 @@
 use bytes::Bytes;
 use mainstay_codec::checksum;
 
+use crate::disk::SECTOR_LEN;
 use crate::error::corruption::FrameError;
 
-/// The unit that a disk writes atomically, in bytes; every frame starts at a multiple of it.
-pub(crate) const SECTOR_LEN: usize = 512;
 /// The size of a page in the operating system's page cache. Padding a write with zeros to the end
 /// of its last page avoids that the kernel first reads this page from disk.
 const PAGE_LEN: usize = 4096;

@@ -21,9 +21,10 @@ use mainstay_codec::{FileKind, checksum};
 use mainstay_world::{Disk, FileId};
 
 use crate::{
+    disk::SECTOR_LEN,
     error::corruption::{FrameError, SegmentHeaderError},
     identity::Identity,
-    wal::frame::{FRAME_HEADER_LEN, FrameHeader, SECTOR_LEN},
+    wal::frame::{FRAME_HEADER_LEN, FrameHeader},
 };
 
 /// The newest segment format that this program can read; it writes this format.

@@ -9,7 +9,7 @@ use crate::{
         SECTOR_LEN, directory_after, disk_with, eight_batches, frame_ends, is_damaged,
         newest_segment, try_open, with,
     },
-    helpers::{append, at, chunks, entries, entry, open, run_process, snapshot},
+    harness::{append, at, chunks, entries, entry, open, run_process, snapshot},
 };
 
 #[test]

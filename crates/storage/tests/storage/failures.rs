@@ -7,7 +7,7 @@ use mainstay_world::{Instant, sleep};
 
 use crate::{
     faulty_disk::FaultyDisk,
-    helpers::{
+    harness::{
         OURS, append, at, entries, entry, open, open_as, read_all, run_process, small, snapshot,
         submit,
     },

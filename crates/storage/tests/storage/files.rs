@@ -6,7 +6,7 @@ use mainstay_storage::{LogEntry, OpenError, RecoveredState, Storage, StorageOpti
 
 use crate::{
     faulty_disk::FaultyDisk,
-    helpers::{OURS, append, entries, open, open_as, read_all, run_process, small},
+    harness::{OURS, append, entries, open, open_as, read_all, run_process, small},
 };
 
 pub(crate) type Files = BTreeMap<String, Vec<u8>>;

@@ -7,7 +7,7 @@ use mainstay_storage::{Identity, NodeRecord, NodeRecordError, OpenError, Vote};
 use crate::{
     faulty_disk::FaultyDisk,
     files::{directory_after, disk_with, eight_batches, try_open, with},
-    helpers::{OURS, append, entries, open, open_as, read_all, run_process, small},
+    harness::{OURS, append, entries, open, open_as, read_all, run_process, small},
 };
 
 #[test]

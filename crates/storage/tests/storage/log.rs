@@ -8,7 +8,7 @@ use tokio::sync::oneshot;
 
 use crate::{
     faulty_disk::FaultyDisk,
-    helpers::{append, at, entries, entry, open, read_all, run_process, snapshot, submit},
+    harness::{append, at, entries, entry, open, read_all, run_process, snapshot, submit},
 };
 
 #[test]

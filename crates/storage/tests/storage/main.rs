@@ -5,7 +5,7 @@ mod failures;
 mod faulty_disk;
 mod files;
 mod foreign_files;
-mod helpers;
+mod harness;
 mod log;
 mod model;
 mod offline_reader;

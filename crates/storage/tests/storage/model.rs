@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use mainstay_storage::{LogEntry, LogPosition, RecoveredState, Storage, StorageFailure, Vote};
 
-use crate::helpers::{chunks, read_all, read_snapshot};
+use crate::harness::{chunks, read_all, read_snapshot};
 
 /// A naive log.
 #[derive(Debug, Clone, Default, PartialEq)]

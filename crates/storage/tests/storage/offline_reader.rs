@@ -9,7 +9,7 @@ use mainstay_storage::{
 use crate::{
     faulty_disk::FaultyDisk,
     files::{Files, directory_after, disk_with, eight_batches, newest_segment, try_open, with},
-    helpers::{
+    harness::{
         OURS, append, at, chunks, entries, entry, open, read_snapshot, run_process, snapshot,
     },
 };

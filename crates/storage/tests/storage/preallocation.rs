@@ -8,7 +8,7 @@ use mainstay_world::{Instant, sleep};
 use crate::{
     faulty_disk::FaultyDisk,
     files::{directory_after, disk_with},
-    helpers::{OURS, append, open_as, run_process, small},
+    harness::{OURS, append, open_as, run_process, small},
 };
 
 const MIB: u64 = 1024 * 1024;

@@ -18,7 +18,7 @@ use proptest::prelude::*;
 
 use crate::{
     faulty_disk::FaultyDisk,
-    helpers::{OURS, at, entries, open_sabotaged, run_process, small, snapshot},
+    harness::{OURS, at, entries, open_sabotaged, run_process, small, snapshot},
     model::{ModelLog, Requests, SharedRequests, check, lock, record_outcome, record_request},
 };
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use mainstay_storage::{NodeRecord, Storage, StorageOptions, Vote};
 use mainstay_world::{Buggify, Disk, RealDisk};
 
-use crate::helpers::{OURS, append, at, entries, entry, read_all, read_snapshot, snapshot};
+use crate::harness::{OURS, append, at, entries, entry, read_all, read_snapshot, snapshot};
 
 fn lanes(directory: &tempfile::TempDir) -> (Arc<dyn Disk>, Arc<dyn Disk>) {
     let lane = |name| Arc::new(RealDisk::start(directory.path(), name).expect("a thread"));

@@ -8,7 +8,7 @@ use mainstay_world::{Instant, sleep};
 
 use crate::{
     faulty_disk::{Call, FaultyDisk, InjectedError},
-    helpers::{
+    harness::{
         append, at, entries, entry, open, read_all, read_snapshot, run_process, snapshot, submit,
     },
 };

@@ -7,7 +7,7 @@ use mainstay_storage::{LogPosition, Storage};
 
 use crate::{
     faulty_disk::FaultyDisk,
-    helpers::{
+    harness::{
         append, at, chunks, entries, entry, open, read_all, read_snapshot, run_process, snapshot,
     },
 };

@@ -5,8 +5,8 @@ use std::{num::NonZero, thread, time::Duration};
 use anyhow::{Context, bail};
 use clap::Args;
 use mainstay_bench::{
-    Api, Mode, Network, PREFIX, Plan, Report, WatchLoadOptions, failover, interruption, measure,
-    preload, reach_etcd,
+    LoadMode, LoadPlan, Network, PREFIX, Report, TargetApi, WatchLoadOptions, failover,
+    interruption, measure, preload, reach_etcd,
 };
 use mainstay_client::Client;
 use mainstay_tls::Protocol;
@@ -27,10 +27,10 @@ const CONNECTIONS: u32 = 12;
 pub(crate) struct BenchArguments {
     /// Workload of the clients
     #[arg(long, env = "MAINSTAY_MODE", value_enum, default_value_t, value_name = "MODE")]
-    mode: Mode,
+    mode: LoadMode,
     /// The API that the clients use
     #[arg(long, env = "MAINSTAY_API", value_enum, default_value_t, value_name = "API")]
-    api: Api,
+    api: TargetApi,
     /// Number of clients; they are spread over all endpoints
     #[arg(long, env = "MAINSTAY_CLIENTS", default_value_t = 64, value_name = "COUNT")]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=10_000))]
@@ -93,13 +93,15 @@ pub(crate) struct BenchArguments {
 fn check_api(arguments: &BenchArguments, has_user: bool) -> Result<(), UsageError> {
     let BenchArguments { api, mode, connections, streams, one_key_each, deaf, .. } = arguments;
     let why = match api {
-        Api::Native if connections.or(*streams).is_some() || *one_key_each || *deaf > 0 => {
+        TargetApi::Native if connections.or(*streams).is_some() || *one_key_each || *deaf > 0 => {
             "--connections, --streams, --one-key-each and --deaf need --api etcd".to_owned()
         }
-        Api::Etcd if matches!(mode, Mode::Cas | Mode::Checked | Mode::Transfer) => {
+        TargetApi::Etcd
+            if matches!(mode, LoadMode::Cas | LoadMode::Checked | LoadMode::Transfer) =>
+        {
             format!("--mode {} needs --api native", mode.name())
         }
-        Api::Etcd if has_user => "--user needs --api native".to_owned(),
+        TargetApi::Etcd if has_user => "--user needs --api native".to_owned(),
         _ => return Ok(()),
     };
     Err(UsageError(why))
@@ -109,23 +111,23 @@ fn plan(
     arguments: &BenchArguments,
     client: &Client,
     cluster: &ClusterArguments,
-) -> anyhow::Result<Plan> {
+) -> anyhow::Result<LoadPlan> {
     check_api(arguments, client.credentials().is_some())?;
     let keys = match arguments.mode {
-        Mode::Cas => CAS_KEYS,
+        LoadMode::Cas => CAS_KEYS,
         _ if arguments.one_key_each => arguments.clients.into(),
         _ => KEYS,
     };
     let (protocol, connections) = match arguments.api {
-        Api::Native => (Protocol::Http1, arguments.clients),
-        Api::Etcd => (Protocol::Http2, arguments.connections.unwrap_or(CONNECTIONS)),
+        TargetApi::Native => (Protocol::Http1, arguments.clients),
+        TargetApi::Etcd => (Protocol::Http2, arguments.connections.unwrap_or(CONNECTIONS)),
     };
-    let busy = if arguments.mode == Mode::Watch { arguments.writers } else { 1 };
+    let busy = if arguments.mode == LoadMode::Watch { arguments.writers } else { 1 };
     let connections = connections.min(arguments.clients.max(busy)) as usize;
     let clients = arguments.clients as usize;
     let cores = || thread::available_parallelism().map_or(1, NonZero::get);
     let threads = arguments.threads.map_or_else(cores, |threads| threads as usize);
-    Ok(Plan {
+    Ok(LoadPlan {
         mode: arguments.mode,
         api: arguments.api,
         net: Network(cluster.certificates.net(&cluster.endpoints(), protocol)?),
@@ -156,8 +158,8 @@ pub(crate) async fn run(
 ) -> anyhow::Result<Exit> {
     let plan = plan(&arguments, client, cluster)?;
     for (pid, flag, mode) in [
-        (arguments.kill_pid, "--kill-pid", Mode::Failover),
-        (arguments.stop_pid, "--stop-pid", Mode::Freeze),
+        (arguments.kill_pid, "--kill-pid", LoadMode::Failover),
+        (arguments.stop_pid, "--stop-pid", LoadMode::Freeze),
     ] {
         if pid.is_some() != (plan.mode == mode) {
             let needs = format!("{flag} and --mode {} must be used together", mode.name());
@@ -165,9 +167,9 @@ pub(crate) async fn run(
         }
     }
     let interrupted = match (plan.mode, arguments.kill_pid, arguments.stop_pid) {
-        (Mode::FirstWrite, ..) => failover::first_write(&plan).await,
-        (Mode::Gap, ..) => interruption::gap(&plan).await,
-        (Mode::Transfer, ..) => interruption::transfer(&plan, client).await,
+        (LoadMode::FirstWrite, ..) => failover::first_write(&plan).await,
+        (LoadMode::Gap, ..) => interruption::gap(&plan).await,
+        (LoadMode::Transfer, ..) => interruption::transfer(&plan, client).await,
         (_, Some(pid), _) => failover::run(&plan, pid).await,
         (_, _, Some(pid)) => interruption::freeze(&plan, pid).await,
         (_, None, None) => return load(&plan, arguments.preload, client, cluster.output).await,
@@ -177,15 +179,15 @@ pub(crate) async fn run(
 }
 
 async fn load(
-    plan: &Plan,
+    plan: &LoadPlan,
     preloads: bool,
     client: &Client,
     output: Output,
 ) -> anyhow::Result<Exit> {
     // If the cluster cannot be reached, this reports it once, instead of a million failed requests.
     let (members, delete) = match plan.api {
-        Api::Native => (client.cluster().await?.value.members.len(), "mainstay del"),
-        Api::Etcd => reach_etcd(plan).await.map(|()| (0, "etcdctl del"))?,
+        TargetApi::Native => (client.cluster().await?.value.members.len(), "mainstay del"),
+        TargetApi::Etcd => reach_etcd(plan).await.map(|()| (0, "etcdctl del"))?,
     };
     if members > plan.endpoints.len() {
         let (asked, all) = (plan.endpoints.len(), members);

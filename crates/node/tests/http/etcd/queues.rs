@@ -19,7 +19,7 @@ async fn grant(api: &mut Api, id: i64) {
 }
 
 fn lock(lease: i64) -> LockRequest {
-    LockRequest { name: bytes("service"), lease }
+    LockRequest { name: bytes("door"), lease }
 }
 
 fn campaign(lease: i64, value: &'static str) -> CampaignRequest {
@@ -34,7 +34,7 @@ fn a_lock_has_one_owner_and_passes_to_the_longest_waiter() {
             grant(&mut api, id).await;
         }
         let first = api.lock.lock(lock(1)).await.expect("is free").into_inner();
-        assert_eq!(first.key, "service/1");
+        assert_eq!(first.key, "door/1");
         // Locking again with the same lease succeeds at once.
         assert_eq!(api.lock.lock(lock(1)).await.expect("is held").into_inner().key, first.key);
         let mut other = api.clone();
@@ -46,12 +46,12 @@ fn a_lock_has_one_owner_and_passes_to_the_longest_waiter() {
         assert!(!second.is_finished() && !third.is_finished());
         api.lock.unlock(UnlockRequest { key: first.key }).await.expect("is let go");
         let second = second.await.expect("ends").expect("is next").into_inner();
-        assert_eq!(second.key, "service/2");
+        assert_eq!(second.key, "door/2");
         assert!(!third.is_finished());
         // Revoking the lease releases the lock, too.
         api.lease.lease_revoke(LeaseRevokeRequest { id: 2 }).await.expect("is ended");
         let third = third.await.expect("ends").expect("is next").into_inner();
-        assert_eq!(third.key, "service/3");
+        assert_eq!(third.key, "door/3");
         node
     });
 }

@@ -12,14 +12,14 @@ use bytes::{BufMut as _, BytesMut};
 use mainstay_world::{Buggify, Disk, random_u64};
 
 use crate::{
-    disk::record_file::TEMPORARY,
+    disk::{SECTOR_LEN, record_file::TEMPORARY},
     entry::LogPosition,
     error::{corruption::CorruptionKind, open::OpenError},
     identity::Identity,
     options::StorageOptions,
     sabotage,
     wal::{
-        frame::{FRAME_HEADER_LEN, FrameBuilder, FramePosition, SECTOR_LEN, SealedFrame},
+        frame::{FRAME_HEADER_LEN, FrameBuilder, FramePosition, SealedFrame},
         record::{LogEnd, WalRecord},
         recovery::{UnsyncedTail, replay::LogReplay},
         segment::{ActiveSegment, FRAMES_AT, segment_header, segment_name},

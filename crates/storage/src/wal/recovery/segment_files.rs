@@ -6,13 +6,14 @@ use bytes::Bytes;
 use mainstay_world::{Disk, FileId};
 
 use crate::{
+    disk::SECTOR_LEN,
     error::{
         corruption::{Corruption, CorruptionKind, FrameError, SegmentHeaderError},
         open::OpenError,
     },
     identity::Identity,
     wal::{
-        frame::{FramePosition, SECTOR_LEN},
+        frame::FramePosition,
         record::{LogEnd, SegmentStartState, WalRecord},
         segment::{
             FRAMES_AT, Frame, SegmentReader, SegmentRemainder, read_segment_header, segment_name,

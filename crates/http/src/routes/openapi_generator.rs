@@ -6,10 +6,6 @@ use mainstay_service::Priority;
 use schemars::{JsonSchema, Schema, generate::SchemaSettings, transform::RecursiveTransform};
 use serde_json::{Map, Value, json};
 
-use super::{
-    health::{OpenApiDocument, ProbeQuery, metrics_page::MetricsPage},
-    store::watches::LastEventId,
-};
 use crate::{
     api_router::{
         Declaration,
@@ -21,6 +17,10 @@ use crate::{
     extract::{Context, Json, Query},
     fast_path::{self, DeleteQuery, GetQuery, PutQuery},
     response::ResponseRevision,
+    routes::{
+        health::{OpenApiDocument, ProbeQuery, metrics_page::MetricsPage},
+        store::watches::LastEventId,
+    },
 };
 
 /// The statuses besides 200, with their names in the document and their meaning.

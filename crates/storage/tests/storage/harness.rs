@@ -1,4 +1,4 @@
-//! Common helpers: a directory on a faulty disk, small sizes, and entries.
+//! What the tests share: a directory on a faulty disk, small sizes, and entries.
 
 use std::{sync::Arc, time::Duration};
 
