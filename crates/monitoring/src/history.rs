@@ -13,7 +13,8 @@ mod records_file;
 mod tests;
 
 use std::{
-    io,
+    collections::BTreeSet,
+    io, mem,
     path::Path,
     sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
     time::Duration,
@@ -31,7 +32,8 @@ use self::{database::RecordsByKind, directory::HistoryDirectory};
 /// The time limit for reading the history at a start.
 const LOAD_MAX: Duration = Duration::from_secs(10);
 
-/// The pause after a write, so that a flood of records shares few syncs.
+/// The pause after a write, so that a flood of records shares few syncs. A record of another kind
+/// ends it.
 const WRITE_PAUSE: Duration = Duration::from_millis(500);
 
 /// The pause after a failed write.
@@ -57,7 +59,9 @@ struct WriterShared {
 #[derive(Default)]
 struct WriterState {
     kinds: RecordsByKind,
-    needs_write: bool,
+    /// The kinds with records that need a write, and those of the last write.
+    unwritten_kinds: BTreeSet<&'static str>,
+    last_written_kinds: BTreeSet<&'static str>,
     /// Whether a deferred record waits for a write.
     has_deferred: bool,
     /// Whether any record was worth a write. If not, the node failed to start, and the files of an
@@ -118,7 +122,11 @@ fn write_until_closed(directory: &mut HistoryDirectory, shared: &WriterShared) {
             break;
         }
         let pause = if is_failing { RETRY_PAUSE } else { WRITE_PAUSE };
-        drop(shared.changed.wait_timeout_while(shared.state(), pause, |state| !state.is_closed));
+        let goes_on = |state: &mut WriterState| {
+            let is_same_flood = state.unwritten_kinds.is_subset(&state.last_written_kinds);
+            !state.is_closed && (is_failing || is_same_flood)
+        };
+        drop(shared.changed.wait_timeout_while(shared.state(), pause, goes_on));
     }
     directory.close();
     shared.ended.notify_one();
@@ -128,11 +136,14 @@ impl WriterShared {
     /// Waits until a write is due, and returns whether it is the last. `None` if the history is
     /// closed and complete on disk.
     fn next_write(&self, is_retry: bool) -> Option<bool> {
-        let is_idle = |state: &mut WriterState| !(is_retry || state.needs_write || state.is_closed);
+        let is_idle = |state: &mut WriterState| {
+            !is_retry && state.unwritten_kinds.is_empty() && !state.is_closed
+        };
         let state = self.changed.wait_while(self.state(), is_idle);
         let mut state = state.unwrap_or_else(PoisonError::into_inner);
-        let is_due = is_retry || state.needs_write || (state.has_deferred && state.is_used);
-        (state.needs_write, state.has_deferred) = (false, false);
+        state.last_written_kinds = mem::take(&mut state.unwritten_kinds);
+        let has_deferred = mem::take(&mut state.has_deferred) && state.is_used;
+        let is_due = is_retry || !state.last_written_kinds.is_empty() || has_deferred;
         is_due.then_some(state.is_closed)
     }
 
@@ -150,7 +161,8 @@ impl History for SledHistory {
     fn append(&self, kind: &'static str, record: Bytes, keep: usize) {
         self.append_deferred(kind, record, keep);
         let mut state = self.shared.state();
-        (state.needs_write, state.is_used) = (true, true);
+        state.unwritten_kinds.insert(kind);
+        state.is_used = true;
         self.shared.changed.notify_one();
     }
 

@@ -105,7 +105,7 @@ fn a_deferred_record_is_written_only_with_another_or_at_the_end() {
     let history = SledHistory { shared: Arc::default() };
     history.append_deferred(KIND, record(1, 4), KEEP);
     assert_eq!(history.newest(KIND, 9).len(), 1);
-    assert!(!history.shared.state().needs_write);
+    assert!(history.shared.state().unwritten_kinds.is_empty());
     history.append(KIND, record(2, 4), KEEP);
     assert_eq!(history.shared.next_write(false), Some(false));
     history.append_deferred(KIND, record(3, 4), KEEP);

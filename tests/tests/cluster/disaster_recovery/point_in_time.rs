@@ -127,6 +127,14 @@ async fn a_drill_restores_the_archive_and_its_result_survives_a_restart() {
         if left { Err("the restored state is still there") } else { Ok(()) }
     })
     .await;
+    // The history is written in the background, and a crash may lose its last records.
+    until("the drill on disk", async || {
+        let database = fs::read(cluster[0].plan.data_dir.join("history/sled-1/db"));
+        let has_drill =
+            String::from_utf8_lossy(&database.unwrap_or_default()).contains("restore_ms");
+        if has_drill { Ok(()) } else { Err("it is only in memory") }
+    })
+    .await;
     cluster[0].kill().await;
     cluster.start(0);
     cluster.serves().await;
