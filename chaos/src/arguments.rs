@@ -34,13 +34,13 @@ pub(crate) enum Command {
 pub(crate) struct RunArguments {
     /// The scenario; `all` runs all except those that simulate an hour, `long` runs those
     #[arg(long, value_name = "NAME", default_value = "all", value_parser = scenarios)]
-    pub(crate) scenario: Scenarios,
+    pub(crate) scenario: ScenarioSelection,
     /// Run this seed
     #[arg(long, value_name = "N", conflicts_with = "seeds")]
     pub(crate) seed: Option<u64>,
     /// Run the seeds from A to B, both included
     #[arg(long, value_name = "A..B", value_parser = seeds)]
-    pub(crate) seeds: Option<Seeds>,
+    pub(crate) seeds: Option<SeedRange>,
     /// Start new runs for this time, such as 90s, 5m or 2h; with random seeds unless --seeds is
     /// given
     #[arg(long = "for", value_name = "TIME", conflicts_with = "seed", value_parser = duration)]
@@ -80,13 +80,13 @@ pub(crate) struct ReplayArguments {
 
 /// The selection of scenarios to run.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Scenarios {
+pub(crate) enum ScenarioSelection {
     All,
     Long,
     One(&'static Scenario),
 }
 
-impl Scenarios {
+impl ScenarioSelection {
     pub(crate) fn list(self) -> Vec<&'static Scenario> {
         match self {
             Self::All => SCENARIOS.iter().collect(),
@@ -98,7 +98,7 @@ impl Scenarios {
 
 /// A range of seeds, both ends included.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Seeds {
+pub(crate) struct SeedRange {
     pub(crate) first: u64,
     pub(crate) last: u64,
 }
@@ -106,11 +106,11 @@ pub(crate) struct Seeds {
 /// The maximum number of seeds of one command.
 pub(crate) const SEEDS_MAX: u64 = 10_000_000;
 
-fn scenarios(text: &str) -> Result<Scenarios, String> {
+fn scenarios(text: &str) -> Result<ScenarioSelection, String> {
     match text {
-        "all" => Ok(Scenarios::All),
-        "long" => Ok(Scenarios::Long),
-        name => scenario(name).map(Scenarios::One),
+        "all" => Ok(ScenarioSelection::All),
+        "long" => Ok(ScenarioSelection::Long),
+        name => scenario(name).map(ScenarioSelection::One),
     }
 }
 
@@ -128,7 +128,7 @@ fn plant(text: &str) -> Result<&'static PlantedBug, String> {
     })
 }
 
-fn seeds(text: &str) -> Result<Seeds, String> {
+fn seeds(text: &str) -> Result<SeedRange, String> {
     let Some((first, last)) = text.split_once("..") else {
         return Err("a range of seeds has the form A..B, both included".to_owned());
     };
@@ -142,7 +142,7 @@ fn seeds(text: &str) -> Result<Seeds, String> {
     if last - first >= SEEDS_MAX {
         return Err(format!("at most {SEEDS_MAX} seeds at a time"));
     }
-    Ok(Seeds { first, last })
+    Ok(SeedRange { first, last })
 }
 
 /// The maximum duration of one command: a week.
@@ -167,8 +167,8 @@ mod tests {
 
     #[test]
     fn a_range_of_seeds_includes_both_ends() {
-        assert_eq!(seeds("3..7"), Ok(Seeds { first: 3, last: 7 }));
-        assert_eq!(seeds("3..3"), Ok(Seeds { first: 3, last: 3 }));
+        assert_eq!(seeds("3..7"), Ok(SeedRange { first: 3, last: 7 }));
+        assert_eq!(seeds("3..3"), Ok(SeedRange { first: 3, last: 3 }));
     }
 
     #[test]

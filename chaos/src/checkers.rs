@@ -32,14 +32,15 @@ use std::fmt;
 
 use serde::Serialize;
 
-use crate::timeline::Seconds;
+use crate::timeline::SecondsDisplay;
 
 pub use self::{
     coverage::Coverage,
     raft::{
         RaftChecker, VoterChange,
         events::{
-            DurabilitySource, EntryDigest, MembershipConfig, NodeEvent, ObservedRaftState, Vote,
+            DurabilityEvidence, EntryDigest, MembershipConfig, ObservedRaftState, RaftNodeEvent,
+            Vote,
         },
     },
     tolerances::CheckerTolerances,
@@ -65,7 +66,7 @@ impl fmt::Display for Violation {
         if let Some(node) = self.node {
             write!(formatter, " on node {node}")?;
         }
-        write!(formatter, " at {}: {}", Seconds(self.at_us), self.what)
+        write!(formatter, " at {}: {}", SecondsDisplay(self.at_us), self.what)
     }
 }
 

@@ -36,7 +36,7 @@ use self::{
 };
 use crate::{
     checkers::{ObservedRaftState, durability::FinalReplicaContent},
-    history::FoundValue,
+    history::ValueRead,
     planted_bugs,
     record::SharedRunRecord,
     simulated::{
@@ -436,7 +436,7 @@ impl Cluster {
         consensus.read(|store| {
             let pairs = store.range(&RangeQuery::new(KeyRange::all())).ok()?.pairs;
             let found =
-                |pair: KeyValue| FoundValue { value: pair.value, mod_revision: pair.mod_revision };
+                |pair: KeyValue| ValueRead { value: pair.value, mod_revision: pair.mod_revision };
             Some(FinalReplicaContent {
                 node,
                 sequence: store.sequence(),

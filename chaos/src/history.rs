@@ -19,7 +19,7 @@ use bytes::Bytes;
 pub use self::{
     text::EscapedBytes,
     watches::{
-        ReceivedStreamMessage, ReceivedWatchMessage, StreamEvent, StreamMessage, WatchEvent,
+        EtcdWatchEvent, EtcdWatchMessage, ReceivedStreamMessage, ReceivedWatchMessage, WatchEvent,
         WatchMessage, WatchedKeyValue, Watcher,
     },
 };
@@ -334,7 +334,7 @@ pub enum Response {
     /// The response to a get.
     Got {
         /// The value; `None` if the key does not exist.
-        found: Option<FoundValue>,
+        found: Option<ValueRead>,
         /// The reported staleness; `None` for a linearizable read.
         staleness: Option<Staleness>,
     },
@@ -385,7 +385,7 @@ pub enum Staleness {
 
 /// The value of a key as returned by a read.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct FoundValue {
+pub struct ValueRead {
     /// The value.
     pub value: Bytes,
     /// Its mod revision.

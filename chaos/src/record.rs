@@ -12,8 +12,8 @@ use mainstay_client::Credentials;
 
 use crate::{
     checkers::{
-        self, DurabilitySource, MembershipConfig, NodeEvent, ObservedRaftState, Violation,
-        sites::SitesRecord,
+        self, DurabilityEvidence, MembershipConfig, ObservedRaftState, RaftNodeEvent, Violation,
+        sites::TwoSiteRunRecord,
     },
     history::{Call, History, OperationId, Outcome, Response},
     timeline::{EventKind, Timeline, Voter},
@@ -45,7 +45,7 @@ pub struct RunRecord {
     /// The violations found so far.
     pub violations: Vec<Violation>,
     /// The record of a run with two sites.
-    pub(crate) sites: SitesRecord,
+    pub(crate) sites: TwoSiteRunRecord,
     /// Checks the rules of consensus during the run.
     consensus: Option<checkers::RaftChecker>,
     /// Acknowledged writes of the current step as (node, revision). They are checked after the
@@ -66,7 +66,7 @@ pub struct RunRecord {
 
 impl RunRecord {
     /// Records an event of a node.
-    pub fn node_event(&mut self, at_us: u64, node: u32, event: NodeEvent) {
+    pub fn node_event(&mut self, at_us: u64, node: u32, event: RaftNodeEvent) {
         if let Some(consensus) = &mut self.consensus {
             consensus.record_event(at_us, node, event);
         }
@@ -81,7 +81,7 @@ impl RunRecord {
 
     /// Starts checking the rules of consensus.
     pub fn start_raft_checker(&mut self) {
-        self.consensus = Some(checkers::RaftChecker::new(DurabilitySource::Disks));
+        self.consensus = Some(checkers::RaftChecker::new(DurabilityEvidence::Disks));
     }
 
     /// The configurations that may decide about entries; empty before the first one.

@@ -47,7 +47,7 @@ pub struct BuildInfo {
 
 /// The result of a run.
 #[derive(Debug, Clone)]
-pub struct Run {
+pub struct RunSummary {
     /// Its scenario.
     pub scenario: String,
     /// Its seed.
@@ -70,7 +70,7 @@ pub struct Run {
     pub timeline: Option<Timeline>,
 }
 
-impl Run {
+impl RunSummary {
     /// The command that replays the run.
     #[must_use]
     pub fn replay_command(&self) -> String {
@@ -94,7 +94,7 @@ pub struct WriteReportError {
 pub struct Report {
     build_info: BuildInfo,
     /// The runs. The timeline is kept only if it will be drawn.
-    runs: Vec<Run>,
+    runs: Vec<RunSummary>,
     failing_pictures: usize,
     /// By scenario, the index of the clean run that will be drawn.
     clean_pictures: BTreeMap<String, usize>,
@@ -108,7 +108,7 @@ impl Report {
     }
 
     /// Adds a run. Its timeline is dropped unless it will be drawn.
-    pub fn add(&mut self, mut run: Run) {
+    pub fn add(&mut self, mut run: RunSummary) {
         let draw = run.timeline.is_some() && self.is_drawn(&run);
         if !draw {
             run.timeline = None;
@@ -145,7 +145,7 @@ impl Report {
 
     /// Whether the timeline of the run will be drawn: that of failed runs, and for each scenario
     /// that of the clean run with the most events.
-    fn is_drawn(&mut self, run: &Run) -> bool {
+    fn is_drawn(&mut self, run: &RunSummary) -> bool {
         let number = self.runs.len();
         if !run.violations.is_empty() {
             self.failing_pictures += 1;
@@ -200,7 +200,7 @@ impl Report {
 pub fn write(
     dir: &Path,
     build_info: BuildInfo,
-    runs: impl IntoIterator<Item = Run>,
+    runs: impl IntoIterator<Item = RunSummary>,
 ) -> Result<PathBuf, WriteReportError> {
     let mut report = Report::new(build_info);
     for run in runs {
@@ -209,7 +209,7 @@ pub fn write(
     report.write(dir)
 }
 
-fn picture_title(run: &Run) -> String {
+fn picture_title(run: &RunSummary) -> String {
     let mut title = format!("{} · seed {}", run.scenario, run.seed);
     if let Some(bug) = &run.planted {
         title.push_str(&format!(" · planted: {bug}"));
@@ -222,11 +222,11 @@ fn picture_title(run: &Run) -> String {
     title
 }
 
-fn eventfulness(run: &Run) -> u64 {
+fn eventfulness(run: &RunSummary) -> u64 {
     3 * run.coverage.get("elections") + run.coverage.get("faults") + run.coverage.get("restarts")
 }
 
-impl From<RunReport> for Run {
+impl From<RunReport> for RunSummary {
     fn from(run: RunReport) -> Self {
         Self {
             scenario: run.scenario.to_owned(),

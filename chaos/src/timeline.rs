@@ -168,9 +168,9 @@ impl Role {
 
 /// A simulated time in microseconds, formatted in seconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Seconds(pub u64);
+pub struct SecondsDisplay(pub u64);
 
-impl fmt::Display for Seconds {
+impl fmt::Display for SecondsDisplay {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "{}.{:03} s", self.0 / 1_000_000, self.0 / 1_000 % 1_000)
     }

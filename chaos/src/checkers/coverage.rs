@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use super::elections::Election;
 use crate::{
-    history::{Call, Consistency, History, Outcome, Response, StreamMessage, WatchMessage},
+    history::{Call, Consistency, EtcdWatchMessage, History, Outcome, Response, WatchMessage},
     timeline::{EventKind, Timeline},
 };
 
@@ -89,11 +89,11 @@ impl Coverage {
         self.add("operations", history.operations.len() as u64);
         for streamed in &history.streamed {
             let name = match streamed.message {
-                StreamMessage::Created { .. } => "etcd-watchers",
-                StreamMessage::Events(_) => "etcd-events",
-                StreamMessage::Progress => "etcd-progress",
-                StreamMessage::Compacted { .. } => "etcd-watchers-compacted",
-                StreamMessage::Cancelled => "etcd-watchers-cancelled",
+                EtcdWatchMessage::Created { .. } => "etcd-watchers",
+                EtcdWatchMessage::Events(_) => "etcd-events",
+                EtcdWatchMessage::Progress => "etcd-progress",
+                EtcdWatchMessage::Compacted { .. } => "etcd-watchers-compacted",
+                EtcdWatchMessage::Cancelled => "etcd-watchers-cancelled",
             };
             self.add(name, 1);
         }

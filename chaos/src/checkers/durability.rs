@@ -13,7 +13,7 @@ use serde::Serialize;
 use super::{Rule, Violation};
 use crate::{
     checkers::known_writes::KnownWrites,
-    history::{EscapedBytes, FoundValue, History, Operation},
+    history::{EscapedBytes, History, Operation, ValueRead},
 };
 
 /// The content of a replica at the end of the run.
@@ -28,7 +28,7 @@ pub struct FinalReplicaContent {
     /// The hash of its state.
     pub state_hash: u128,
     /// The keys and values.
-    pub pairs: BTreeMap<Bytes, FoundValue>,
+    pub pairs: BTreeMap<Bytes, ValueRead>,
 }
 
 /// The number of lost acknowledged writes.
@@ -129,7 +129,7 @@ mod tests {
 
     fn replica(revision: u64, pairs: &[(&str, &str, u64)]) -> FinalReplicaContent {
         let pairs = pairs.iter().map(|(key, value, mod_revision)| {
-            (bytes(key), FoundValue { value: bytes(value), mod_revision: *mod_revision })
+            (bytes(key), ValueRead { value: bytes(value), mod_revision: *mod_revision })
         });
         FinalReplicaContent {
             node: 2,

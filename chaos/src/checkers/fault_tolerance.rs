@@ -21,7 +21,7 @@ const CERTAIN_US: u64 = 3_000_000;
 
 /// The state of a host at one time.
 #[derive(Debug, Clone, Copy, Default)]
-struct HostState {
+struct HostAvailability {
     /// The node id in its data directory.
     id: Option<u64>,
     /// The time since which the process has been up or down.
@@ -35,7 +35,7 @@ struct HostState {
 #[must_use]
 pub fn check(timeline: &Timeline) -> Vec<Violation> {
     let faults = timeline.faults();
-    let mut hosts: BTreeMap<u32, HostState> = BTreeMap::new();
+    let mut hosts: BTreeMap<u32, HostAvailability> = BTreeMap::new();
     let mut forced = BTreeSet::new();
     let mut violations = Vec::new();
     for event in timeline.events() {
@@ -45,7 +45,11 @@ pub fn check(timeline: &Timeline) -> Vec<Violation> {
             EventKind::Started { .. } => {
                 // The node reports its id after the start. It differs if the data directory was
                 // lost.
-                *host = HostState { up: true, since_us: event.at_us, ..HostState::default() };
+                *host = HostAvailability {
+                    up: true,
+                    since_us: event.at_us,
+                    ..HostAvailability::default()
+                };
             }
             EventKind::Named { id } => (host.id, host.up) = (Some(*id), true),
             EventKind::Stopped => (host.up, host.since_us) = (false, event.at_us),
@@ -86,18 +90,19 @@ pub fn check(timeline: &Timeline) -> Vec<Violation> {
 struct MembershipChangeContext<'a> {
     at_us: u64,
     leader: u32,
-    hosts: &'a BTreeMap<u32, HostState>,
+    hosts: &'a BTreeMap<u32, HostAvailability>,
     faults: &'a [FaultWindow],
 }
 
 impl MembershipChangeContext<'_> {
-    fn host(&self, voter: &Voter) -> Option<&HostState> {
+    fn host(&self, voter: &Voter) -> Option<&HostAvailability> {
         self.hosts.get(&voter.node).filter(|host| host.id == Some(voter.id))
     }
 
     fn is_certainly_working(&self, voter: &Voter) -> bool {
         let since_us = self.at_us.saturating_sub(CERTAIN_US);
-        let is_working = |host: &HostState| host.up && !host.failed && host.since_us <= since_us;
+        let is_working =
+            |host: &HostAvailability| host.up && !host.failed && host.since_us <= since_us;
         let has_fault = |window: &FaultWindow| {
             let fault = &window.fault;
             // A fault of a link concerns both of its nodes.

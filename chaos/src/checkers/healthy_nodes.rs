@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use super::{CheckerTolerances, Rule, Violation};
 use crate::{
     history::{Call, History, Operation, Response},
-    timeline::{EventKind, FaultKind, FaultWindow, Seconds, Timeline},
+    timeline::{EventKind, FaultKind, FaultWindow, SecondsDisplay, Timeline},
 };
 
 /// The time without any other fault before a single fault, in simulated microseconds.
@@ -103,7 +103,7 @@ impl NonOverlappingFault<'_> {
                 self.bounds.healthy_node_ms,
                 self.window.fault.kind.as_str(),
                 self.window.fault.nodes,
-                Seconds(began_us),
+                SecondsDisplay(began_us),
             ),
         })
     }
@@ -140,7 +140,7 @@ impl NonOverlappingFault<'_> {
                                  its holder tried to renew it all the while",
                                 self.window.fault.kind.as_str(),
                                 self.window.fault.nodes,
-                                Seconds(began_us),
+                                SecondsDisplay(began_us),
                             ),
                         });
                     }

@@ -34,19 +34,19 @@ pub(super) struct KnownWrite<'a> {
     /// The value; `None` for a deletion.
     pub(super) value: Option<&'a Bytes>,
     /// The source of this information.
-    pub(super) source: WriteSource<'a>,
+    pub(super) source: KnownWriteEvidence<'a>,
 }
 
 /// The source of the information about a write.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum WriteSource<'a> {
+pub(super) enum KnownWriteEvidence<'a> {
     /// A call that wrote or read the value.
     Operation(&'a Operation),
     /// A watch that reported the change.
     Watch(&'a ReceivedWatchMessage),
 }
 
-impl WriteSource<'_> {
+impl KnownWriteEvidence<'_> {
     pub(super) const fn at_us(&self) -> u64 {
         match self {
             // Only completed calls prove a write.
@@ -63,7 +63,7 @@ impl WriteSource<'_> {
     }
 }
 
-impl fmt::Display for WriteSource<'_> {
+impl fmt::Display for KnownWriteEvidence<'_> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Operation(operation) => operation.fmt(formatter),
@@ -89,15 +89,17 @@ impl<'a> KnownWrites<'a> {
                 writes.unresolved_us.entry(key).or_insert(operation.invoked_us);
             }
             if let Some((key, revision, value)) = proven_write(operation) {
-                let write = KnownWrite { value, source: WriteSource::Operation(operation) };
+                let write = KnownWrite { value, source: KnownWriteEvidence::Operation(operation) };
                 violations.extend(writes.note(key, revision, write));
             }
         }
         for watched in &history.watched {
             let WatchMessage::Changed { revision, events } = &watched.message else { continue };
             for WatchEvent { key, value } in events {
-                let write =
-                    KnownWrite { value: value.as_ref(), source: WriteSource::Watch(watched) };
+                let write = KnownWrite {
+                    value: value.as_ref(),
+                    source: KnownWriteEvidence::Watch(watched),
+                };
                 violations.extend(writes.note(key, *revision, write));
             }
         }
@@ -112,8 +114,8 @@ impl<'a> KnownWrites<'a> {
         Some(Violation {
             at_us: write.source.at_us(),
             rule: match write.source {
-                WriteSource::Operation(_) => Rule::Revisions,
-                WriteSource::Watch(_) => Rule::WatchTruth,
+                KnownWriteEvidence::Operation(_) => Rule::Revisions,
+                KnownWriteEvidence::Watch(_) => Rule::WatchTruth,
             },
             node: Some(write.source.node()),
             what: format!(

@@ -14,7 +14,7 @@ use bytes::Bytes;
 
 use super::{CheckerTolerances, Rule, Violation};
 use crate::{
-    checkers::known_writes::{KnownWrites, WriteSource},
+    checkers::known_writes::{KnownWriteEvidence, KnownWrites},
     history::{
         Call, CasExpectation, Consistency, EscapedBytes, History, Operation, Outcome, Response,
     },
@@ -84,11 +84,11 @@ fn revived(history: &History) -> Vec<Violation> {
 }
 
 /// The known facts about each lease.
-struct LeaseFacts<'a>(BTreeMap<u64, Lease<'a>>);
+struct LeaseFacts<'a>(BTreeMap<u64, ObservedLease<'a>>);
 
 /// The known facts about a lease.
 #[derive(Default)]
-struct Lease<'a> {
+struct ObservedLease<'a> {
     /// Its time to live.
     ttl_ms: u64,
     /// The grant, and the keep-alives that renewed it or may have.
@@ -97,7 +97,7 @@ struct Lease<'a> {
     revoked_us: Option<u64>,
 }
 
-impl Lease<'_> {
+impl ObservedLease<'_> {
     fn earliest_end_us(&self, bounds: &CheckerTolerances) -> u64 {
         let certain = self.renewals.iter().filter(|renewal| renewal.response().is_some());
         let renewed_us = certain.map(|renewal| renewal.invoked_us).max().unwrap_or(0);
@@ -118,7 +118,7 @@ impl Lease<'_> {
 
 impl<'a> LeaseFacts<'a> {
     fn gather(history: &'a History) -> Self {
-        let mut leases: BTreeMap<u64, Lease<'a>> = BTreeMap::new();
+        let mut leases: BTreeMap<u64, ObservedLease<'a>> = BTreeMap::new();
         for operation in &history.operations {
             match (&operation.call, &operation.outcome) {
                 (_, Outcome::Refused { .. }) => {}
@@ -166,7 +166,7 @@ impl<'a> LeaseFacts<'a> {
         for (key, known) in writes.iter() {
             let mut attached: Option<u64> = None;
             for (revision, write) in known {
-                let (WriteSource::Watch(watched), None) = (write.source, write.value) else {
+                let (KnownWriteEvidence::Watch(watched), None) = (write.source, write.value) else {
                     attached = write.value.and_then(|value| single_lease(writes, key, value));
                     continue;
                 };
@@ -183,7 +183,7 @@ impl<'a> LeaseFacts<'a> {
                             "{} went with lease {id} at revision {revision}, but the lease was \
                              promised to live until {}",
                             EscapedBytes(key),
-                            crate::timeline::Seconds(lease.earliest_end_us(bounds)),
+                            crate::timeline::SecondsDisplay(lease.earliest_end_us(bounds)),
                         ),
                     });
                 }
@@ -331,7 +331,7 @@ fn too_short(id: u64, operation: &Operation, end_us: u64, reported: String) -> V
         node: Some(operation.node),
         what: format!(
             "lease {id} was promised to live until {}, but: {reported}",
-            crate::timeline::Seconds(end_us)
+            crate::timeline::SecondsDisplay(end_us)
         ),
     }
 }

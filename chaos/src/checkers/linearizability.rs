@@ -15,8 +15,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use self::{
-    key_model::{CompareExpectation, KeyCall, KeyModel, KeyOp, KeyResponse, KeyState},
-    search::{CallInterval, SearchResult, search},
+    key_model::{CompareExpectation, KeyCall, KeyModel, KeyOp, KeyResponse, ModelKeyState},
+    search::{CallInterval, LinearizationResult, search},
 };
 use super::{Rule, Violation};
 use crate::history::{
@@ -47,9 +47,9 @@ pub fn check(
     for (key, operations) in by_key(history) {
         let partition = KeyHistory::new(operations);
         match search(&KeyModel { lease_ends_us }, &partition.calls, steps_max) {
-            SearchResult::Linearizable => found.keys_settled += 1,
-            SearchResult::GaveUp => found.keys_given_up += 1,
-            SearchResult::NotLinearizable { stuck, states } => {
+            LinearizationResult::Linearizable => found.keys_settled += 1,
+            LinearizationResult::GaveUp => found.keys_given_up += 1,
+            LinearizationResult::NotLinearizable { stuck, states } => {
                 found.keys_settled += 1;
                 found.violations.push(partition.violation(key, stuck, &states));
             }
@@ -103,7 +103,7 @@ impl<'a> KeyHistory<'a> {
         Self { operations, calls, values: numbers.values }
     }
 
-    fn violation(&self, key: &Bytes, stuck: usize, states: &[KeyState]) -> Violation {
+    fn violation(&self, key: &Bytes, stuck: usize, states: &[ModelKeyState]) -> Violation {
         let operation = self.operations[stuck];
         let states: Vec<_> = states.iter().take(3).map(|state| self.describe(state)).collect();
         let what = format!(
@@ -119,7 +119,7 @@ impl<'a> KeyHistory<'a> {
         }
     }
 
-    fn describe(&self, state: &KeyState) -> String {
+    fn describe(&self, state: &ModelKeyState) -> String {
         let Some(present) = state.present else {
             return format!("absent at revision {} or later", state.revision);
         };

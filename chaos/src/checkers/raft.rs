@@ -24,7 +24,7 @@ use self::{
 };
 use crate::{
     checkers::{
-        DurabilitySource, EntryDigest, MembershipConfig, NodeEvent, ObservedRaftState, Rule,
+        DurabilityEvidence, EntryDigest, MembershipConfig, ObservedRaftState, RaftNodeEvent, Rule,
         Violation, Vote,
     },
     timeline::Role,
@@ -36,7 +36,7 @@ const VIOLATIONS_MAX: usize = 50;
 /// Checks a cluster while it runs.
 #[derive(Debug)]
 pub struct RaftChecker {
-    source: DurabilitySource,
+    source: DurabilityEvidence,
     members: MembershipChecker,
     nodes: BTreeMap<u32, NodeChecker>,
     /// The committed entry at each index, and the first node that reported it.
@@ -99,7 +99,7 @@ impl NodeViolations {
 impl RaftChecker {
     /// Creates the checker. It learns the members from the configuration entries in the log.
     #[must_use]
-    pub fn new(source: DurabilitySource) -> Self {
+    pub fn new(source: DurabilityEvidence) -> Self {
         Self {
             source,
             members: MembershipChecker::default(),
@@ -174,12 +174,12 @@ impl RaftChecker {
     }
 
     /// Processes an event of a node.
-    pub fn record_event(&mut self, at_us: u64, number: u32, event: NodeEvent) {
+    pub fn record_event(&mut self, at_us: u64, number: u32, event: RaftNodeEvent) {
         let mut findings = NodeViolations::new(at_us, number);
         let source = self.source;
         let node = self.nodes.entry(number).or_default();
         match event {
-            NodeEvent::Started { identity, vote, snapshot, purged, entries } => {
+            RaftNodeEvent::Started { identity, vote, snapshot, purged, entries } => {
                 if self.members.is_lost(identity) {
                     let what = format!("node id {identity:016x} is back after its disk was lost");
                     findings.add(Rule::IdentityReused, what);
@@ -194,31 +194,31 @@ impl RaftChecker {
                     term_before = Some(entry.term);
                 }
             }
-            NodeEvent::Stopped => node.state = None,
-            NodeEvent::DiskLost => {
+            RaftNodeEvent::Stopped => node.state = None,
+            RaftNodeEvent::DiskLost => {
                 if let Some((id, held)) = node.lose_disk() {
                     self.members.lose(id, held);
                 }
             }
-            NodeEvent::BitFlipped => node.flip_bit(),
-            NodeEvent::Configured { index, term, configuration } => {
+            RaftNodeEvent::BitFlipped => node.flip_bit(),
+            RaftNodeEvent::Configured { index, term, configuration } => {
                 self.members.add_configuration((index, term), configuration);
             }
-            NodeEvent::Appended(entries) => {
+            RaftNodeEvent::Appended(entries) => {
                 for entry in entries {
                     self.append(number, entry, &mut findings);
                 }
             }
-            NodeEvent::Truncated { from } => self.truncate(number, from, &mut findings),
-            NodeEvent::Flushed { through } => node.flush(through, source, &mut findings),
-            NodeEvent::Durable { through } => node.durable(through),
-            NodeEvent::VoteSaved(vote) => {
+            RaftNodeEvent::Truncated { from } => self.truncate(number, from, &mut findings),
+            RaftNodeEvent::Flushed { through } => node.flush(through, source, &mut findings),
+            RaftNodeEvent::Durable { through } => node.durable(through),
+            RaftNodeEvent::VoteSaved(vote) => {
                 node.vote(vote, &mut findings);
                 self.votes(number, Some(vote));
             }
-            NodeEvent::Purged { through } => node.log.purge(through),
-            NodeEvent::SnapshotSaved { index } => node.snapshot_saved(index),
-            NodeEvent::SnapshotInstalled { index, sequence, state_hash } => {
+            RaftNodeEvent::Purged { through } => node.log.purge(through),
+            RaftNodeEvent::SnapshotSaved { index } => node.snapshot_saved(index),
+            RaftNodeEvent::SnapshotInstalled { index, sequence, state_hash } => {
                 if node.log.next() <= index {
                     node.log.purge(index);
                 }
@@ -227,7 +227,7 @@ impl RaftChecker {
                     StoreDigest { revision: None, state_hash: Some(state_hash), node: number };
                 self.compare_store(sequence, store, &mut findings);
             }
-            NodeEvent::Applied { entry, sequence, revision, state_hash } => {
+            RaftNodeEvent::Applied { entry, sequence, revision, state_hash } => {
                 self.apply(number, entry, sequence, &mut findings);
                 let store = StoreDigest { revision: Some(revision), state_hash, node: number };
                 self.compare_store(sequence, store, &mut findings);

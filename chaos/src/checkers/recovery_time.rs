@@ -11,7 +11,7 @@ use serde::Serialize;
 
 use crate::{
     checkers::{CheckerTolerances, Rule, Violation},
-    timeline::{EventKind, FaultKind, FaultWindow, Role, Seconds, Timeline},
+    timeline::{EventKind, FaultKind, FaultWindow, Role, SecondsDisplay, Timeline},
 };
 
 /// The category of a fault for statistics: its kind, and whether it affected the leader.
@@ -106,8 +106,8 @@ pub fn check(
                 what: format!(
                     "after {} at {} no write was acknowledged for {}; the bound is {bound_ms} ms",
                     recovery.class,
-                    Seconds(recovery.from_us),
-                    Seconds(took_us),
+                    SecondsDisplay(recovery.from_us),
+                    SecondsDisplay(took_us),
                 ),
             })
         })
@@ -116,9 +116,9 @@ pub fn check(
 
 /// Recovery times in ascending order.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Distribution(Vec<u64>);
+pub struct RecoveryTimeDistribution(Vec<u64>);
 
-impl Distribution {
+impl RecoveryTimeDistribution {
     /// Creates the distribution of these times.
     #[must_use]
     pub fn new(mut times_us: Vec<u64>) -> Self {
@@ -151,19 +151,22 @@ impl Distribution {
 #[must_use]
 pub fn distributions<'a>(
     recoveries: impl IntoIterator<Item = &'a FaultRecovery>,
-) -> BTreeMap<FaultClass, Distribution> {
+) -> BTreeMap<FaultClass, RecoveryTimeDistribution> {
     let mut times: BTreeMap<FaultClass, Vec<u64>> = BTreeMap::new();
     for recovery in recoveries {
         if let Some(took_us) = recovery.took_us().filter(|_took_us| recovery.is_single) {
             times.entry(recovery.class).or_default().push(took_us);
         }
     }
-    times.into_iter().map(|(class, times_us)| (class, Distribution::new(times_us))).collect()
+    times
+        .into_iter()
+        .map(|(class, times_us)| (class, RecoveryTimeDistribution::new(times_us)))
+        .collect()
 }
 
 /// The percentiles as a Markdown table, in milliseconds.
 #[must_use]
-pub fn table(distributions: &BTreeMap<FaultClass, Distribution>) -> String {
+pub fn table(distributions: &BTreeMap<FaultClass, RecoveryTimeDistribution>) -> String {
     use fmt::Write as _;
     let mut table = String::from(
         "| fault | struck | faults | p50 ms | p90 ms | p99 ms | max ms |\n\
@@ -316,18 +319,19 @@ mod tests {
 
     #[test]
     fn percentiles_are_those_of_the_nearest_rank() {
-        let times = Distribution::new((1..=100).rev().collect());
+        let times = RecoveryTimeDistribution::new((1..=100).rev().collect());
         assert_eq!(times.percentile_us(50), Some(50));
         assert_eq!(times.percentile_us(99), Some(99));
         assert_eq!((times.percentile_us(0), times.max_us()), (Some(1), Some(100)));
-        assert_eq!(Distribution::new(vec![7]).percentile_us(99), Some(7));
-        assert_eq!(Distribution::default().percentile_us(50), None);
+        assert_eq!(RecoveryTimeDistribution::new(vec![7]).percentile_us(99), Some(7));
+        assert_eq!(RecoveryTimeDistribution::default().percentile_us(50), None);
     }
 
     #[test]
     fn the_table_has_a_row_for_each_kind_of_fault() {
         let class = FaultClass { kind: FaultKind::PowerLoss, leader: true };
-        let distributions = BTreeMap::from([(class, Distribution::new(vec![400 * MS, 500 * MS]))]);
+        let distributions =
+            BTreeMap::from([(class, RecoveryTimeDistribution::new(vec![400 * MS, 500 * MS]))]);
         assert!(
             table(&distributions)
                 .ends_with("| power-loss | leader | 2 | 400 | 500 | 500 | 500 |\n")

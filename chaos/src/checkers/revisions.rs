@@ -12,7 +12,7 @@ use bytes::Bytes;
 
 use super::{Rule, Violation};
 use crate::{
-    checkers::known_writes::{KnownWrite, KnownWrites, WriteSource},
+    checkers::known_writes::{KnownWrite, KnownWriteEvidence, KnownWrites},
     history::{
         Call, Consistency, EscapedBytes, History, Operation, Outcome, Response, WriteIdentity,
     },
@@ -264,7 +264,7 @@ fn has_deleter<'a>(
     revision: u64,
     write: &KnownWrite<'_>,
 ) -> Option<(Rule, String)> {
-    let by_call = matches!(write.source, WriteSource::Operation(_));
+    let by_call = matches!(write.source, KnownWriteEvidence::Operation(_));
     (!by_call && !writes.can_vanish(key, before)).then(|| {
         let what = format!(
             "revision {revision} deleted {}, by {}, which nobody asked for",

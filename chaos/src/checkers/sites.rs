@@ -7,7 +7,7 @@ use mainstay_consensus::{ARCHIVE_LAG_MAX, ArchiveAck};
 
 use crate::{
     checkers::{CheckResults, Rule, durability::WriteLoss, recovery_time::FaultRecovery},
-    timeline::{EventKind, Role, Seconds, Timeline},
+    timeline::{EventKind, Role, SecondsDisplay, Timeline},
 };
 
 /// The maximum delay until the scenario detects a promotion, in microseconds.
@@ -15,7 +15,7 @@ pub(crate) const NOTICE_US: u64 = 5_000;
 
 /// The record of a run with two sites.
 #[derive(Debug, Default)]
-pub(crate) struct SitesRecord {
+pub(crate) struct TwoSiteRunRecord {
     /// The successful calls, in the order of their responses.
     pub(crate) responses: Vec<CompletedCall>,
     /// The changes of the primary, in order.
@@ -71,7 +71,7 @@ pub(crate) struct HeldLock {
     pub(crate) until_us: u64,
 }
 
-impl SitesRecord {
+impl TwoSiteRunRecord {
     /// Notes a successful call that took the time `during_us`.
     pub(crate) fn note(
         &mut self,
@@ -111,7 +111,7 @@ impl SitesRecord {
     pub(crate) fn check_responses(&self) -> Vec<(Rule, String)> {
         let overlap = self.responses.iter().find(|response| self.tenure(response).is_none()).map(
             |response| {
-                let (site, sent) = (response.site, Seconds(response.sent_us));
+                let (site, sent) = (response.site, SecondsDisplay(response.sent_us));
                 (
                     Rule::OneSiteAnswers,
                     format!(
@@ -202,7 +202,7 @@ impl SitesRecord {
         is_beyond.then(|| {
             (
                 Rule::LossBounded,
-                format!("a failover lost the writes of {}", Seconds(loss.lost_span_us)),
+                format!("a failover lost the writes of {}", SecondsDisplay(loss.lost_span_us)),
             )
         })
     }

@@ -14,7 +14,7 @@ const ROUNDING_US: u64 = 1_000;
 /// Checks all stale reads that report their staleness.
 #[must_use]
 pub fn check(history: &History, bounds: &CheckerTolerances) -> Vec<Violation> {
-    let newest = NewestRevision::of(history);
+    let newest = HighestRevisionSeen::of(history);
     let mut violations = Vec::new();
     for operation in &history.operations {
         let Some((revision, Response::Got { staleness: Some(Staleness::Ms(staleness_ms)), .. })) =
@@ -39,9 +39,9 @@ pub fn check(history: &History, bounds: &CheckerTolerances) -> Vec<Violation> {
 }
 
 /// The highest revision in any response up to a given time.
-struct NewestRevision<'a>(Vec<(u64, u64, &'a Operation)>);
+struct HighestRevisionSeen<'a>(Vec<(u64, u64, &'a Operation)>);
 
-impl<'a> NewestRevision<'a> {
+impl<'a> HighestRevisionSeen<'a> {
     fn of(history: &'a History) -> Self {
         let mut reported: Vec<_> = history
             .operations

@@ -3,8 +3,8 @@
 use bytes::Bytes;
 
 use crate::history::{
-    Call, CasExpectation, Consistency, FoundValue, History, Operation, Outcome,
-    ReceivedWatchMessage, Response, Staleness, WatchEvent, WatchMessage, WriteIdentity,
+    Call, CasExpectation, Consistency, History, Operation, Outcome, ReceivedWatchMessage, Response,
+    Staleness, ValueRead, WatchEvent, WatchMessage, WriteIdentity,
 };
 
 /// The times of the invocation and of the response, the call, and its outcome.
@@ -121,7 +121,7 @@ pub(super) const fn nothing(revision: u64) -> Outcome {
 }
 
 pub(super) fn found(revision: u64, value: &str, mod_revision: u64) -> Outcome {
-    let found = Some(FoundValue { value: bytes(value), mod_revision });
+    let found = Some(ValueRead { value: bytes(value), mod_revision });
     ok(revision, Response::Got { found, staleness: None })
 }
 

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
-    checkers::NodeEvent,
+    checkers::RaftNodeEvent,
     cluster::{CLIENTS, Cluster, at},
     simulated::{addresses::host_name, disk::DiskFaults},
     timeline::{EventKind, Fault, FaultKind},
@@ -206,7 +206,7 @@ impl Cluster {
         let Some(flipped) = self.hosts[at(node)].disk.flip_bit() else { return false };
         self.lost_ids.extend(self.identity(node));
         let now_us = self.now_us();
-        self.record.lock().node_event(now_us, node, NodeEvent::BitFlipped);
+        self.record.lock().node_event(now_us, node, RaftNodeEvent::BitFlipped);
         let detail = format!("{} at {}", flipped.file, flipped.offset);
         let fault = self.begin(FaultKind::BitRot, &[node], &detail, FaultRepair::Nothing);
         self.end(fault);

@@ -36,10 +36,10 @@ pub(crate) struct Host {
     pub(crate) disk: SimulatedDisk,
     pub(crate) hook: BuggifyHook,
     cpu: Arc<SimulatedCpu>,
-    state: Arc<HostState>,
+    state: Arc<SimulatedHostState>,
 }
 
-struct HostState {
+struct SimulatedHostState {
     seed: u64,
     trace: Trace,
     config: Mutex<Config>,
@@ -88,7 +88,7 @@ impl Host {
             disk,
             hook: BuggifyHook::new(seed, number, planted, order, Arc::clone(&cpu)),
             cpu,
-            state: Arc::new(HostState {
+            state: Arc::new(SimulatedHostState {
                 seed,
                 trace,
                 config: Mutex::new(config(spec, number)),

@@ -11,7 +11,7 @@ use mainstay_consensus::{Consensus, Role as NodeRole};
 use mainstay_storage::Storage;
 
 use crate::{
-    checkers::{EntryDigest, MembershipConfig, NodeEvent, ObservedRaftState, Vote},
+    checkers::{EntryDigest, MembershipConfig, ObservedRaftState, RaftNodeEvent, Vote},
     simulated::buggify_hook::NodeReportedEvent,
     timeline::{EventKind, Role},
 };
@@ -33,19 +33,19 @@ pub(crate) struct NodeObserver {
 #[derive(Debug, Default)]
 pub(crate) struct StepObservation {
     /// The events, each with its order among the events of all nodes.
-    pub(crate) events: Vec<(u64, NodeEvent)>,
+    pub(crate) events: Vec<(u64, RaftNodeEvent)>,
     pub(crate) state: Option<ObservedRaftState>,
     pub(crate) kinds: Vec<EventKind>,
 }
 
 impl NodeObserver {
     /// Resets the state after the process has ended.
-    pub(crate) fn stopped(&mut self) -> Vec<NodeEvent> {
+    pub(crate) fn stopped(&mut self) -> Vec<RaftNodeEvent> {
         let was_started = self.started.take().is_some();
         self.waiting.clear();
         self.state = None;
         self.storage_failed = false;
-        if was_started { vec![NodeEvent::Stopped] } else { Vec::new() }
+        if was_started { vec![RaftNodeEvent::Stopped] } else { Vec::new() }
     }
 
     /// Forgets the node id after the data directory was lost.
@@ -116,10 +116,10 @@ impl NodeObserver {
         // Recovered entries are synced before the node reports them.
         for note in &self.waiting {
             if let ("storage.durable", &[through]) = (note.step, note.numbers.as_slice()) {
-                seen.events.push((order, NodeEvent::Durable { through }));
+                seen.events.push((order, RaftNodeEvent::Durable { through }));
             }
         }
-        let event = NodeEvent::Started {
+        let event = RaftNodeEvent::Started {
             identity: self.identity,
             vote: vote
                 .map(|vote| self.to_vote(vote.term, vote.node_id, vote.committed, node_by_id)),
@@ -129,7 +129,7 @@ impl NodeObserver {
         };
         seen.events.push((order, event));
         if !fresh.is_empty() {
-            seen.events.push((order, NodeEvent::Appended(fresh)));
+            seen.events.push((order, RaftNodeEvent::Appended(fresh)));
         }
         self.waiting.retain(|note| {
             !matches!(
@@ -169,29 +169,31 @@ impl NodeObserver {
             ("log.appended", &[index, term, hash]) => {
                 let mark = EntryDigest { index, term, hash };
                 match events.last_mut() {
-                    Some((_order, NodeEvent::Appended(marks)))
+                    Some((_order, RaftNodeEvent::Appended(marks)))
                         if marks.last().is_some_and(|last| last.index + 1 == index) =>
                     {
                         marks.push(mark);
                     }
-                    _ => events.push((order, NodeEvent::Appended(vec![mark]))),
+                    _ => events.push((order, RaftNodeEvent::Appended(vec![mark]))),
                 }
             }
             ("log.membership", [index, term, sets, rest @ ..]) => {
                 let (index, term) = (*index, *term);
                 let configuration = configuration(*sets, rest);
-                events.push((order, NodeEvent::Configured { index, term, configuration }));
+                events.push((order, RaftNodeEvent::Configured { index, term, configuration }));
             }
-            ("log.truncated", &[from]) => events.push((order, NodeEvent::Truncated { from })),
-            ("log.purged", &[through]) => events.push((order, NodeEvent::Purged { through })),
-            ("log.flushed", &[through]) => events.push((order, NodeEvent::Flushed { through })),
-            ("storage.durable", &[through]) => events.push((order, NodeEvent::Durable { through })),
+            ("log.truncated", &[from]) => events.push((order, RaftNodeEvent::Truncated { from })),
+            ("log.purged", &[through]) => events.push((order, RaftNodeEvent::Purged { through })),
+            ("log.flushed", &[through]) => events.push((order, RaftNodeEvent::Flushed { through })),
+            ("storage.durable", &[through]) => {
+                events.push((order, RaftNodeEvent::Durable { through }))
+            }
             ("log.vote-saved", &[term, candidate, committed]) => {
                 let vote = self.to_vote(term, candidate, committed == 1, node_by_id);
-                events.push((order, NodeEvent::VoteSaved(vote)));
+                events.push((order, RaftNodeEvent::VoteSaved(vote)));
             }
             ("store.applied", &[index, term, hash, sequence, revision, low, high]) => {
-                let event = NodeEvent::Applied {
+                let event = RaftNodeEvent::Applied {
                     entry: EntryDigest { index, term, hash },
                     sequence,
                     revision,
@@ -200,13 +202,13 @@ impl NodeObserver {
                 events.push((order, event));
             }
             ("snapshot.saved", &[index]) => {
-                events.push((order, NodeEvent::SnapshotSaved { index }));
+                events.push((order, RaftNodeEvent::SnapshotSaved { index }));
                 seen.kinds.push(EventKind::SnapshotTaken { index });
             }
             ("snapshot.installed", &[index, sequence, _revision, low, high]) => {
-                events.push((order, NodeEvent::SnapshotSaved { index }));
+                events.push((order, RaftNodeEvent::SnapshotSaved { index }));
                 let state_hash = joined(low, high);
-                let event = NodeEvent::SnapshotInstalled { index, sequence, state_hash };
+                let event = RaftNodeEvent::SnapshotInstalled { index, sequence, state_hash };
                 events.push((order, event));
                 seen.kinds.push(EventKind::SnapshotInstalled { index });
             }

@@ -1,7 +1,7 @@
 //! Starts and ends the process of a simulated node: kills, power loss, lost disks.
 
 use super::{CLIENTS, Cluster, at};
-use crate::{checkers::NodeEvent, simulated::addresses::host_name, timeline::EventKind};
+use crate::{checkers::RaftNodeEvent, simulated::addresses::host_name, timeline::EventKind};
 
 impl Cluster {
     /// Starts the process of a node that is down.
@@ -48,7 +48,7 @@ impl Cluster {
         self.lost_ids.extend(self.identity(node));
         self.observers[at(node)].forget_directory();
         let now_us = self.now_us();
-        self.record.lock().node_event(now_us, node, NodeEvent::DiskLost);
+        self.record.lock().node_event(now_us, node, RaftNodeEvent::DiskLost);
     }
 
     fn end_process(&mut self, node: u32) {

@@ -88,7 +88,7 @@ fn one_by_one(
     run_list: &RunList,
     progress: &ProgressBar,
     page: &mut Report,
-) -> Vec<junit::TestCase> {
+) -> Vec<junit::JunitTestCase> {
     panics::keep();
     let mut cases = Vec::new();
     while let Some(plan) = run_list.get(cases.len()) {
@@ -110,11 +110,11 @@ fn in_processes(
     run_list: &RunList,
     jobs: u16,
     progress: &ProgressBar,
-) -> anyhow::Result<Vec<junit::TestCase>> {
+) -> anyhow::Result<Vec<junit::JunitTestCase>> {
     let program = std::env::current_exe().context("find this program")?;
     let processes = WorkerPool::new(program, usize::from(jobs));
     let next = AtomicUsize::new(0);
-    let cases: Mutex<BTreeMap<usize, junit::TestCase>> = Mutex::default();
+    let cases: Mutex<BTreeMap<usize, junit::JunitTestCase>> = Mutex::default();
     let work = || -> anyhow::Result<()> {
         loop {
             let at = next.fetch_add(1, Ordering::Relaxed);
@@ -142,17 +142,17 @@ fn report_run(
     run: RunJson,
     took: Duration,
     progress: &ProgressBar,
-) -> junit::TestCase {
+) -> junit::JunitTestCase {
     progress.inc(1);
     let replay = plan.replay_command();
     if let Some(first) = run.violations.first() {
         let line = format_args!("FAILED {first}\n       {replay}").to_string();
         progress.suspend(|| output::print_line(line));
     }
-    junit::TestCase { run, replay, took }
+    junit::JunitTestCase { run, replay, took }
 }
 
-fn summarise(cases: &[junit::TestCase], failed: usize, took: Duration) {
+fn summarise(cases: &[junit::JunitTestCase], failed: usize, took: Duration) {
     let mut coverage: BTreeMap<&str, u64> = BTreeMap::new();
     for (name, count) in cases.iter().flat_map(|case| &case.run.coverage) {
         *coverage.entry(name).or_insert(0) += count;

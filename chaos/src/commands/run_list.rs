@@ -8,7 +8,7 @@ use std::{
 
 use mainstay_chaos::{run::RunPlan, scenarios::Scenario};
 
-use crate::arguments::{RunArguments, SEEDS_MAX, Seeds};
+use crate::arguments::{RunArguments, SEEDS_MAX, SeedRange};
 
 /// The scenarios and seeds that one `chaos run` executes.
 pub(super) struct RunList {
@@ -23,7 +23,7 @@ impl RunList {
     #[expect(clippy::disallowed_methods, reason = "how long to run is a matter of real time")]
     pub(super) fn new(arguments: &RunArguments) -> Self {
         let seeds = match (arguments.seeds, arguments.seed, arguments.duration) {
-            (Some(Seeds { first, last }), ..) => first..=last,
+            (Some(SeedRange { first, last }), ..) => first..=last,
             (None, None, Some(_)) => fresh_seeds(),
             (None, seed, _) => seed.unwrap_or(1)..=seed.unwrap_or(1),
         };

@@ -5,14 +5,18 @@ use std::fmt;
 use super::{
     Call, CasExpectation, Consistency, Operation, Outcome, Response, Staleness, WriteIdentity,
 };
-use crate::timeline::Seconds;
+use crate::timeline::SecondsDisplay;
 
 impl fmt::Display for Operation {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { client, node, invoked_us, returned_us, call, outcome } = self;
-        write!(formatter, "client {client}'s {call} on node {node} [{}, ", Seconds(*invoked_us))?;
+        write!(
+            formatter,
+            "client {client}'s {call} on node {node} [{}, ",
+            SecondsDisplay(*invoked_us)
+        )?;
         match returned_us {
-            Some(returned_us) => write!(formatter, "{}], {outcome}", Seconds(*returned_us)),
+            Some(returned_us) => write!(formatter, "{}], {outcome}", SecondsDisplay(*returned_us)),
             None => write!(formatter, "...], {outcome}"),
         }
     }

@@ -64,19 +64,19 @@ pub struct ReceivedStreamMessage {
     /// The revision in the header.
     pub header_revision: u64,
     /// The content.
-    pub message: StreamMessage,
+    pub message: EtcdWatchMessage,
 }
 
 /// The content of a message on a watch stream.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum StreamMessage {
+pub enum EtcdWatchMessage {
     /// The watcher was created.
     Created {
         /// The requested start revision; 0 for the next one.
         from_revision: u64,
     },
     /// Changes of keys.
-    Events(Vec<StreamEvent>),
+    Events(Vec<EtcdWatchEvent>),
     /// A progress notification.
     Progress,
     /// The watcher was cancelled because its next revision is compacted.
@@ -90,7 +90,7 @@ pub enum StreamMessage {
 
 /// A watch event of the etcd API.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct StreamEvent {
+pub struct EtcdWatchEvent {
     /// The new key-value pair; without a value for a deletion.
     pub pair: WatchedKeyValue,
     /// Whether the key was deleted.

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use maud::{Markup, html};
 
 use super::{
-    Run,
+    RunSummary,
     html::{grouped, table},
 };
 use crate::checkers::Coverage;
 
-pub(super) fn section(runs: &[Run]) -> Markup {
+pub(super) fn section(runs: &[RunSummary]) -> Markup {
     if runs.is_empty() {
         return Markup::default();
     }

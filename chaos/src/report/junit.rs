@@ -14,7 +14,7 @@ use crate::run::RunJson;
 
 /// A run, with its duration in real time.
 #[derive(Debug, Clone)]
-pub struct TestCase {
+pub struct JunitTestCase {
     /// The run.
     pub run: RunJson,
     /// The command that replays it.
@@ -27,7 +27,7 @@ pub struct TestCase {
 ///
 /// # Errors
 /// If writing fails.
-pub fn write(mut out: impl Write, cases: &[TestCase]) -> io::Result<()> {
+pub fn write(mut out: impl Write, cases: &[JunitTestCase]) -> io::Result<()> {
     let failures = cases.iter().filter(|case| !case.run.violations.is_empty()).count();
     let seconds: f64 = cases.iter().map(|case| case.took.as_secs_f64()).sum();
     let counts = format!("tests=\"{}\" failures=\"{failures}\" time=\"{seconds:.3}\"", cases.len());
@@ -67,7 +67,7 @@ mod tests {
 
     use super::*;
 
-    fn case(seed: u64, violations: &[&str]) -> TestCase {
+    fn case(seed: u64, violations: &[&str]) -> JunitTestCase {
         let run = RunJson {
             longest_recovery_ms: None,
             scenario: "steady".to_owned(),
@@ -77,7 +77,7 @@ mod tests {
             coverage: BTreeMap::new(),
         };
         let replay = format!("chaos replay --scenario steady --seed {seed}");
-        TestCase { run, replay, took: Duration::from_millis(1_500) }
+        JunitTestCase { run, replay, took: Duration::from_millis(1_500) }
     }
 
     #[test]

@@ -3,12 +3,12 @@
 use maud::{Markup, html};
 
 use super::{
-    BuildInfo, Run,
+    BuildInfo, RunSummary,
     html::{duration, grouped},
 };
-use crate::checkers::recovery_time::Distribution;
+use crate::checkers::recovery_time::RecoveryTimeDistribution;
 
-pub(super) fn head(build_info: &BuildInfo, runs: &[Run]) -> Markup {
+pub(super) fn head(build_info: &BuildInfo, runs: &[RunSummary]) -> Markup {
     let failing = runs.iter().filter(|run| !run.violations.is_empty()).count();
     let violations: usize = runs.iter().map(|run| run.violations.len()).sum();
     let (class, verdict) = match (runs.len(), failing) {
@@ -44,7 +44,7 @@ pub(super) fn head(build_info: &BuildInfo, runs: &[Run]) -> Markup {
 }
 
 /// The key figures: name, value and explanation.
-fn tiles(runs: &[Run]) -> Vec<(&'static str, String, String)> {
+fn tiles(runs: &[RunSummary]) -> Vec<(&'static str, String, String)> {
     let total = |name: &str| -> u64 { runs.iter().map(|run| run.coverage.get(name)).sum() };
     let simulated_us = runs.iter().map(|run| run.simulated_ms * 1_000).sum();
     let lost: u64 = runs.iter().map(|run| run.loss.lost).sum();
@@ -54,7 +54,7 @@ fn tiles(runs: &[Run]) -> Vec<(&'static str, String, String)> {
         .flat_map(|run| &run.recoveries)
         .filter(|recovery| recovery.is_single && recovery.class.leader)
         .filter_map(crate::checkers::recovery_time::FaultRecovery::took_us);
-    let leader_times = Distribution::new(leader_times.collect());
+    let leader_times = RecoveryTimeDistribution::new(leader_times.collect());
     let percentile = |percent| leader_times.percentile_us(percent).map_or("–".to_owned(), duration);
     vec![
         ("simulated time", duration(simulated_us), counted(total("faults"), "fault")),

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use maud::{Markup, html};
 
 use super::{
-    Run,
+    RunSummary,
     html::{details, duration, grid_line, grouped, px, table},
     overview::counted,
 };
-use crate::checkers::recovery_time::{Distribution, FaultClass, distributions};
+use crate::checkers::recovery_time::{FaultClass, RecoveryTimeDistribution, distributions};
 
 /// The maximum number of points drawn in a row; more would overlap.
 const POINTS_MAX: usize = 400;
@@ -20,7 +20,7 @@ const RIGHT: f64 = 90.0;
 const ROW: f64 = 30.0;
 const TOP: f64 = 26.0;
 
-pub(super) fn section(runs: &[Run]) -> Markup {
+pub(super) fn section(runs: &[RunSummary]) -> Markup {
     let recoveries = || runs.iter().flat_map(|run| &run.recoveries);
     let times = distributions(recoveries());
     let overlapping = recoveries().filter(|recovery| !recovery.is_single).count();
@@ -46,7 +46,7 @@ pub(super) fn section(runs: &[Run]) -> Markup {
     }
 }
 
-fn percentiles(times: &BTreeMap<FaultClass, Distribution>) -> Markup {
+fn percentiles(times: &BTreeMap<FaultClass, RecoveryTimeDistribution>) -> Markup {
     let rows = times.iter().map(|(fault_class, times)| {
         let ms = |us: Option<u64>| grouped(us.unwrap_or(0) / 1_000);
         let [p50, p90, p99] = [50, 90, 99].map(|percent| ms(times.percentile_us(percent)));
@@ -62,9 +62,10 @@ const fn target(fault_class: FaultClass) -> &'static str {
 }
 
 /// Draws one row for each category of faults, on a logarithmic time scale.
-fn picture(times: &BTreeMap<FaultClass, Distribution>) -> Markup {
-    let longest = times.values().filter_map(Distribution::max_us).max().unwrap_or(1_000);
-    let scale = LogScale::up_to(longest);
+fn picture(times: &BTreeMap<FaultClass, RecoveryTimeDistribution>) -> Markup {
+    let longest =
+        times.values().filter_map(RecoveryTimeDistribution::max_us).max().unwrap_or(1_000);
+    let scale = LogarithmicScale::up_to(longest);
     let height = TOP + ROW * times.len() as f64 + 12.0;
     html! {
         svg.chart viewBox={ "0 0 " (WIDTH) " " (height) } role="img"
@@ -79,7 +80,12 @@ fn picture(times: &BTreeMap<FaultClass, Distribution>) -> Markup {
     }
 }
 
-fn picture_row(fault_class: FaultClass, times: &Distribution, y: f64, scale: &LogScale) -> Markup {
+fn picture_row(
+    fault_class: FaultClass,
+    times: &RecoveryTimeDistribution,
+    y: f64,
+    scale: &LogarithmicScale,
+) -> Markup {
     let at = |us: Option<u64>| px(scale.x(us.unwrap_or(0)));
     let [first, median, p90] = [0, 50, 90].map(|percent| at(times.percentile_us(percent)));
     let longest = at(times.max_us());
@@ -103,7 +109,7 @@ fn picture_row(fault_class: FaultClass, times: &Distribution, y: f64, scale: &Lo
     }
 }
 
-fn in_words(fault_class: FaultClass, times: &Distribution) -> String {
+fn in_words(fault_class: FaultClass, times: &RecoveryTimeDistribution) -> String {
     let at = |percent| times.percentile_us(percent).map_or_else(String::new, duration);
     format!(
         "{fault_class}: {}, median {}, p90 {}, p99 {}, longest {}",
@@ -120,11 +126,11 @@ fn axis_label(us: u64) -> String {
 }
 
 /// A logarithmic scale that starts at one millisecond.
-struct LogScale {
+struct LogarithmicScale {
     decades: u32,
 }
 
-impl LogScale {
+impl LogarithmicScale {
     const FIRST_US: u64 = 1_000;
 
     fn up_to(longest_us: u64) -> Self {
@@ -144,7 +150,7 @@ impl LogScale {
 }
 
 /// The number of runs by the number of lost writes.
-fn losses(runs: &[Run]) -> Markup {
+fn losses(runs: &[RunSummary]) -> Markup {
     const BUCKETS: [(&str, u64, u64); 5] = [
         ("none", 0, 0),
         ("1", 1, 1),
@@ -173,7 +179,7 @@ fn losses(runs: &[Run]) -> Markup {
                 }
             }
         }
-        @if let Some(Run { scenario, seed, loss, .. }) = worst {
+        @if let Some(RunSummary { scenario, seed, loss, .. }) = worst {
             p {
                 "Worst: " (scenario) ", seed " (seed) ": " (counted(loss.lost, "acknowledged write"))
                 " lost, over " (duration(loss.lost_span_us)) "."

@@ -6,15 +6,15 @@ use std::collections::BTreeMap;
 use maud::{Markup, html};
 
 use super::{
-    Run,
+    RunSummary,
     html::{details, duration, grouped, table},
 };
 
 /// The maximum number of runs in the list.
 const LISTED_MAX: usize = 2_000;
 
-pub(super) fn section(runs: &[Run]) -> Markup {
-    let mut by_scenario: BTreeMap<&str, Vec<&Run>> = BTreeMap::new();
+pub(super) fn section(runs: &[RunSummary]) -> Markup {
+    let mut by_scenario: BTreeMap<&str, Vec<&RunSummary>> = BTreeMap::new();
     for run in runs {
         by_scenario.entry(&run.scenario).or_default().push(run);
     }
@@ -54,12 +54,12 @@ pub(super) fn section(runs: &[Run]) -> Markup {
 }
 
 /// The longest recovery from a single fault.
-fn longest_recovery_us(run: &Run) -> Option<u64> {
+fn longest_recovery_us(run: &RunSummary) -> Option<u64> {
     let is_single = run.recoveries.iter().filter(|recovery| recovery.is_single);
     is_single.filter_map(crate::checkers::recovery_time::FaultRecovery::took_us).max()
 }
 
-fn every_run(runs: &[Run]) -> Markup {
+fn every_run(runs: &[RunSummary]) -> Markup {
     let mut ordered: Vec<_> = runs.iter().collect();
     ordered.sort_by_key(|run| (run.violations.is_empty(), &run.scenario, run.seed));
     let columns =

@@ -40,10 +40,10 @@ fn timeline() -> Timeline {
     timeline
 }
 
-fn run(seed: u64, violations: Vec<Violation>) -> Run {
+fn run(seed: u64, violations: Vec<Violation>) -> RunSummary {
     let timeline = timeline();
     let elections = elections::elections(&timeline);
-    Run {
+    RunSummary {
         scenario: "split-brain".to_owned(),
         seed,
         planted: None,
@@ -66,7 +66,7 @@ fn violation() -> Violation {
     }
 }
 
-fn page(runs: Vec<Run>) -> String {
+fn page(runs: Vec<RunSummary>) -> String {
     let mut report =
         Report::new(BuildInfo { commit: "0123abc".to_owned(), toolchain: "rustc 1.95".to_owned() });
     for run in runs {

@@ -8,7 +8,7 @@ use maud::{Markup, html};
 
 use super::html::{grid_line, px};
 use crate::timeline::{
-    EventKind, FaultWindow, Role, Seconds, Timeline, TimelineNodeState, TimelineSpan,
+    EventKind, FaultWindow, Role, SecondsDisplay, Timeline, TimelineNodeState, TimelineSpan,
 };
 
 const WIDTH: f64 = 1_120.0;
@@ -136,7 +136,7 @@ impl TimelinePicture<'_> {
         let width = (self.x(span.until_us) - from).max(0.6);
         html! {
             rect class=(class) x=(px(from)) y=(top) width=(px(width)) height=(ROLE_BAR) {
-                title { (what) ", " (Seconds(span.from_us)) " to " (Seconds(span.until_us)) }
+                title { (what) ", " (SecondsDisplay(span.from_us)) " to " (SecondsDisplay(span.until_us)) }
             }
             @if !label.is_empty() && width > LETTER * label.len() as f64 + 6.0 {
                 text.term x=(px(from + 5.0)) y=(top + 14.0) { (label) }
@@ -182,8 +182,8 @@ impl TimelinePicture<'_> {
         html! {
             g.fault {
                 title {
-                    (text) ", " (Seconds(window.began_us)) " to "
-                    @if let Some(us) = window.ended_us { (Seconds(us)) } @else { "the end" }
+                    (text) ", " (SecondsDisplay(window.began_us)) " to "
+                    @if let Some(us) = window.ended_us { (SecondsDisplay(us)) } @else { "the end" }
                 }
                 @for node in &window.fault.nodes {
                     @let y = self.lane_top(*node as usize) + 2.0;
@@ -209,7 +209,7 @@ impl TimelinePicture<'_> {
             @for (class, what, at_us) in marks {
                 @let x = px(self.x(at_us));
                 line class=(class) x1=(x) y1=(self.lanes_top) x2=(x) y2=(self.lanes_bottom()) {
-                    title { (what) ", " (Seconds(at_us)) }
+                    title { (what) ", " (SecondsDisplay(at_us)) }
                 }
             }
         }

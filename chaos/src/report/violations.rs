@@ -2,8 +2,8 @@
 
 use maud::{Markup, html};
 
-use super::Run;
-use crate::timeline::Seconds;
+use super::RunSummary;
+use crate::timeline::SecondsDisplay;
 
 /// The maximum number of runs in this section.
 const RUNS_MAX: usize = 50;
@@ -11,7 +11,7 @@ const RUNS_MAX: usize = 50;
 /// The maximum number of violations shown for each run.
 const VIOLATIONS_MAX: usize = 6;
 
-pub(super) fn section(runs: &[Run]) -> Markup {
+pub(super) fn section(runs: &[RunSummary]) -> Markup {
     let failing: Vec<_> = runs.iter().filter(|run| !run.violations.is_empty()).collect();
     html! {
         @if !failing.is_empty() {
@@ -26,7 +26,7 @@ pub(super) fn section(runs: &[Run]) -> Markup {
     }
 }
 
-fn card(run: &Run) -> Markup {
+fn card(run: &RunSummary) -> Markup {
     html! {
         article.violation {
             h3 {
@@ -42,7 +42,7 @@ fn card(run: &Run) -> Markup {
                             @if let Some(node) = violation.node { "node " (node) ", " }
                             // Violations found after the end of a run have no time.
                             @if violation.at_us == u64::MAX { "at the end" }
-                            @else { (Seconds(violation.at_us)) }
+                            @else { (SecondsDisplay(violation.at_us)) }
                         }
                     }
                     dd { (violation.what) br; span.sentence { (violation.rule.sentence()) } }

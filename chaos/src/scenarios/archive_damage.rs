@@ -17,7 +17,7 @@ use crate::{
     },
     simulated::{
         addresses::EPOCH_MS,
-        bucket::{BucketFaults, BucketQuirks, RequestCounts},
+        bucket::{BilledRequestCounts, BucketFaults, BucketQuirks},
     },
     workload::Workload,
 };
@@ -171,7 +171,7 @@ pub(super) fn require_price(driver: &mut ScenarioDriver, dollars: f64) {
     const MS: u64 = 180_000;
     driver.bucket().take_requests();
     driver.run_ms(MS);
-    let RequestCounts { puts, lists, gets } = driver.bucket().take_requests();
+    let BilledRequestCounts { puts, lists, gets } = driver.bucket().take_requests();
     let price = ((puts + lists) * 50 + gets * 4) * MONTH_MS / MS / 100_000;
     let price = f64::from(u32::try_from(price).unwrap_or(u32::MAX)) / 100.0;
     let text =

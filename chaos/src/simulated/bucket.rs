@@ -65,7 +65,7 @@ impl BucketQuirks {
 
 /// The number of requests of each kind that are charged for.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct RequestCounts {
+pub(crate) struct BilledRequestCounts {
     pub(crate) puts: u64,
     pub(crate) lists: u64,
     pub(crate) gets: u64,
@@ -85,7 +85,7 @@ struct BucketState {
     faults: BucketFaults,
     quirks: BucketQuirks,
     stores: ObjectStoresByHost,
-    requests: RequestCounts,
+    requests: BilledRequestCounts,
     /// The hosts that cannot reach it.
     cut_off: Vec<u32>,
     /// The hosts whose next call never returns.
@@ -93,7 +93,7 @@ struct BucketState {
 }
 
 /// The outcome of a put.
-enum PutOutcome {
+enum ObjectPutOutcome {
     Succeeded,
     ResponseLost,
     Late { after_ms: u64 },
@@ -107,7 +107,7 @@ impl SimulatedBucket {
             faults: BucketFaults::default(),
             quirks: BucketQuirks::default(),
             stores: ObjectStoresByHost::default(),
-            requests: RequestCounts::default(),
+            requests: BilledRequestCounts::default(),
             cut_off: Vec::new(),
             hanging: Vec::new(),
         };
@@ -140,7 +140,7 @@ impl SimulatedBucket {
     }
 
     /// The requests since the last call.
-    pub(crate) fn take_requests(&self) -> RequestCounts {
+    pub(crate) fn take_requests(&self) -> BilledRequestCounts {
         std::mem::take(&mut self.state().requests)
     }
 
@@ -162,7 +162,10 @@ impl SimulatedBucket {
 
     /// Simulates the latency of a call, then applies the late puts that are due. Returns the store
     /// that the call reaches.
-    async fn simulate_call(&self, count: fn(&mut RequestCounts)) -> Result<StoreId, ObjectError> {
+    async fn simulate_call(
+        &self,
+        count: fn(&mut BilledRequestCounts),
+    ) -> Result<StoreId, ObjectError> {
         let Some(host) = self.host else { return Ok(self.state().stores.of(None)) };
         let (ms, hangs) = {
             let mut state = self.state();
@@ -183,17 +186,17 @@ impl SimulatedBucket {
         Ok(state.stores.of(self.host))
     }
 
-    fn put_outcome(&self) -> PutOutcome {
+    fn put_outcome(&self) -> ObjectPutOutcome {
         let mut state = self.state();
         let BucketFaults { lost_responses, late_puts, conflicts, .. } = state.faults;
         if state.rng.percent(lost_responses) {
-            PutOutcome::ResponseLost
+            ObjectPutOutcome::ResponseLost
         } else if state.rng.percent(late_puts) {
-            PutOutcome::Late { after_ms: state.rng.between(1..=LATE_MS_MAX) }
+            ObjectPutOutcome::Late { after_ms: state.rng.between(1..=LATE_MS_MAX) }
         } else if state.rng.percent(conflicts) {
-            PutOutcome::Conflict
+            ObjectPutOutcome::Conflict
         } else {
-            PutOutcome::Succeeded
+            ObjectPutOutcome::Succeeded
         }
     }
 
@@ -222,16 +225,16 @@ impl ObjectStore for SimulatedBucket {
             let put_outcome = self.put_outcome();
             let stores = &mut self.state().stores;
             match put_outcome {
-                PutOutcome::Succeeded => stores.create(store, name, bytes, now_ms()),
-                PutOutcome::ResponseLost => {
+                ObjectPutOutcome::Succeeded => stores.create(store, name, bytes, now_ms()),
+                ObjectPutOutcome::ResponseLost => {
                     let _taken = stores.create(store, name, bytes, now_ms());
                     Err(lost())
                 }
-                PutOutcome::Late { after_ms } => {
+                ObjectPutOutcome::Late { after_ms } => {
                     stores.create_late(store, name, bytes, now_ms() + after_ms);
                     Err(lost())
                 }
-                PutOutcome::Conflict => {
+                ObjectPutOutcome::Conflict => {
                     Err(ObjectError::new(ObjectErrorKind::AlreadyExists, "409"))
                 }
             }

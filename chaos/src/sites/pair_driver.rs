@@ -14,7 +14,7 @@ use crate::{
     checkers::{
         Rule,
         recovery_time::{FaultClass, FaultRecovery},
-        sites::{NOTICE_US, SitePromotion, SitesRecord},
+        sites::{NOTICE_US, SitePromotion, TwoSiteRunRecord},
     },
     cluster::SitesSpec,
     driver::{
@@ -39,7 +39,7 @@ impl<'a> TwoSiteDriver<'a> {
         Self { sites: driver.spec().sites.expect("the scenario has two sites"), driver }
     }
 
-    pub(crate) fn sites_record<T>(&self, read: impl FnOnce(&mut SitesRecord) -> T) -> T {
+    pub(crate) fn sites_record<T>(&self, read: impl FnOnce(&mut TwoSiteRunRecord) -> T) -> T {
         read(&mut self.record().lock().sites)
     }
 

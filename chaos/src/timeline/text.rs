@@ -6,7 +6,7 @@
 
 use std::fmt::{self, Write as _};
 
-use super::{Event, EventKind, Role, Seconds, Timeline, Voter, lanes::TimelineLanes};
+use super::{Event, EventKind, Role, SecondsDisplay, Timeline, Voter, lanes::TimelineLanes};
 
 /// The maximum width of a line.
 const WIDTH: usize = 100;
@@ -15,7 +15,7 @@ impl fmt::Display for Timeline {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut page = TextWriter {
             lanes: TimelineLanes::new(self.node_count()),
-            writes: WriteSummary::default(),
+            writes: CollapsedEvents::default(),
             out: formatter,
         };
         page.out
@@ -29,13 +29,13 @@ impl fmt::Display for Timeline {
 
 struct TextWriter<'a, 'b> {
     lanes: TimelineLanes,
-    writes: WriteSummary,
+    writes: CollapsedEvents,
     out: &'a mut fmt::Formatter<'b>,
 }
 
 /// The frequent events since the last line, which are combined into one.
 #[derive(Default)]
-struct WriteSummary {
+struct CollapsedEvents {
     last_us: u64,
     acknowledged: u64,
     /// The lowest and the highest acknowledged revision.
@@ -67,7 +67,7 @@ impl TextWriter<'_, '_> {
 
     /// Writes a line, wrapped to the maximum width.
     fn line(&mut self, at_us: u64, mark: char, what: &str) -> fmt::Result {
-        let mut head = format!("{:>11}  ", Seconds(at_us).to_string());
+        let mut head = format!("{:>11}  ", SecondsDisplay(at_us).to_string());
         for state in &self.lanes.0 {
             head.push(state.letter());
             head.push(' ');
@@ -84,7 +84,7 @@ impl TextWriter<'_, '_> {
     }
 }
 
-impl WriteSummary {
+impl CollapsedEvents {
     fn take(&mut self, event: &Event) -> bool {
         match event.kind {
             EventKind::Acknowledged { revision, .. } => {

@@ -102,7 +102,7 @@ impl OpenLoopClient {
 
     /// Makes all calls.
     pub(crate) async fn run(self, net: impl Net + 'static, buggify: Buggify, stats: OpenLoopStats) {
-        let net: Arc<dyn Net> = Arc::new(CountingNet { net, stats: stats.clone() });
+        let net: Arc<dyn Net> = Arc::new(ConnectCountingNet { net, stats: stats.clone() });
         let program = || Client::simulated(Arc::clone(&net), self.options(), buggify.clone());
         let shared = program();
         let lease = if self.keeps_lease { Some(shared.keep_lease(LEASE_TTL).await) } else { None };
@@ -166,12 +166,12 @@ impl OpenLoopOp {
 }
 
 /// A network that counts the attempts to connect.
-struct CountingNet<N> {
+struct ConnectCountingNet<N> {
     net: N,
     stats: OpenLoopStats,
 }
 
-impl<N: Net> Net for CountingNet<N> {
+impl<N: Net> Net for ConnectCountingNet<N> {
     fn connect<'a>(&'a self, address: &'a str) -> NetFuture<'a, Stream> {
         self.stats.lock().dialled.push(address.to_owned());
         self.net.connect(address)

@@ -13,7 +13,7 @@ use mainstay_world::{Net, Rng};
 
 use crate::{
     history::{
-        Call, CasExpectation, Consistency, FoundValue, OperationId, Outcome, Response, Staleness,
+        Call, CasExpectation, Consistency, OperationId, Outcome, Response, Staleness, ValueRead,
         WriteIdentity,
     },
     record::SharedRunRecord,
@@ -188,7 +188,7 @@ impl RecordingClient {
                 };
                 let request = GetRequest { consistency, ..GetRequest::new(key.clone()) };
                 let response = client.get(request).await.map(|response| {
-                    let found = response.value.map(|pair| FoundValue {
+                    let found = response.value.map(|pair| ValueRead {
                         value: pair.value,
                         mod_revision: pair.mod_revision,
                     });

@@ -36,7 +36,7 @@ mod reader;
 mod writer;
 
 pub use page::PAGE_BYTES;
-pub use reader::cursor::{Entries, Entry};
+pub use reader::cursor::{BucketIter, Entry};
 pub use reader::{FileBytes, FileReader, ReadError};
 pub use writer::tree_builder::KEY_LEN_MAX;
-pub use writer::{FilePlan, FilePlanner, FileWriter, PlanMismatch};
+pub use writer::{FileLayout, FileLayoutPlanner, FileWriter, PlanMismatch};

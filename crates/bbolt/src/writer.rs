@@ -14,14 +14,14 @@ use crate::page::{PAGE_BYTES, head};
 /// The length of the header of a bucket's value: its root page and its sequence.
 const BUCKET_HEADER_LEN: usize = 16;
 
-/// The length of a file and the position of its root; made by a [`FilePlanner`].
+/// The length of a file and the position of its root; made by a [`FileLayoutPlanner`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct FilePlan {
+pub struct FileLayout {
     pages: u64,
     root: u64,
 }
 
-impl FilePlan {
+impl FileLayout {
     /// The length of the file in bytes.
     #[must_use]
     pub const fn file_len(&self) -> u64 {
@@ -31,9 +31,9 @@ impl FilePlan {
 
 /// The first pass: computes the layout from keys and value lengths.
 #[derive(Debug)]
-pub struct FilePlanner(BucketsBuilder);
+pub struct FileLayoutPlanner(BucketsBuilder);
 
-impl FilePlanner {
+impl FileLayoutPlanner {
     /// A plan without buckets.
     #[must_use]
     pub const fn new() -> Self {
@@ -52,20 +52,20 @@ impl FilePlanner {
     /// Adds an entry to the bucket.
     ///
     /// # Panics
-    /// As [`FilePlanner::bucket`], for the key; and if no bucket was started.
+    /// As [`FileLayoutPlanner::bucket`], for the key; and if no bucket was started.
     pub fn entry(&mut self, key: &[u8], value_len: usize) {
         self.0.entry(key, EntryValue::Length(value_len));
     }
 
     /// The plan of the file.
     #[must_use]
-    pub fn finish(self) -> FilePlan {
+    pub fn finish(self) -> FileLayout {
         let (root, pages) = self.0.finish();
-        FilePlan { pages: pages.count(), root }
+        FileLayout { pages: pages.count(), root }
     }
 }
 
-impl Default for FilePlanner {
+impl Default for FileLayoutPlanner {
     fn default() -> Self {
         Self::new()
     }
@@ -74,7 +74,7 @@ impl Default for FilePlanner {
 /// The second pass: produces the bytes of a planned file.
 #[derive(Debug)]
 pub struct FileWriter {
-    plan: FilePlan,
+    plan: FileLayout,
     buckets: BucketsBuilder,
 }
 
@@ -85,14 +85,14 @@ pub struct PlanMismatch;
 impl FileWriter {
     /// Starts writing a planned file.
     #[must_use]
-    pub fn new(plan: FilePlan) -> Self {
+    pub fn new(plan: FileLayout) -> Self {
         Self { plan, buckets: BucketsBuilder::new(PageSink::kept(head(plan.root, plan.pages))) }
     }
 
     /// Starts the next bucket.
     ///
     /// # Panics
-    /// As [`FilePlanner::bucket`].
+    /// As [`FileLayoutPlanner::bucket`].
     pub fn bucket(&mut self, name: &str) {
         self.buckets.begin(name);
     }
@@ -100,7 +100,7 @@ impl FileWriter {
     /// Adds an entry to the bucket.
     ///
     /// # Panics
-    /// As [`FilePlanner::entry`].
+    /// As [`FileLayoutPlanner::entry`].
     pub fn entry(&mut self, key: &[u8], value: &[u8]) {
         self.buckets.entry(key, EntryValue::Bytes(value));
     }
@@ -118,7 +118,7 @@ impl FileWriter {
     /// [`PlanMismatch`] if the entries differed from the planned ones.
     pub fn finish(self) -> Result<Vec<u8>, PlanMismatch> {
         let (root, mut pages) = self.buckets.finish();
-        let written = FilePlan { pages: pages.count(), root };
+        let written = FileLayout { pages: pages.count(), root };
         if written == self.plan { Ok(pages.take()) } else { Err(PlanMismatch) }
     }
 }

@@ -41,8 +41,8 @@ impl Connection {
         Ok(Self { channel, origin })
     }
 
-    pub(crate) fn kv(&self) -> Kv {
-        Kv(KvClient::with_origin(self.channel.clone(), self.origin.clone()))
+    pub(crate) fn kv(&self) -> EtcdKvClient {
+        EtcdKvClient(KvClient::with_origin(self.channel.clone(), self.origin.clone()))
     }
 
     /// Opens a stream with a watch for each of `keys`, where `None` means all keys of the benchmark.
@@ -77,7 +77,10 @@ impl Connection {
 
 /// Opens the connections with these indexes, for clients to share; none for the native API. A client
 /// whose connection is missing opens its own, and counts the failure.
-pub(crate) async fn shared_connections(plan: &LoadPlan, indexes: Range<usize>) -> Vec<Kv> {
+pub(crate) async fn shared_connections(
+    plan: &LoadPlan,
+    indexes: Range<usize>,
+) -> Vec<EtcdKvClient> {
     let mut connections = Vec::new();
     for index in indexes.filter(|_index| plan.api == TargetApi::Etcd) {
         connections.extend(Connection::open(plan, index).await.as_ref().map(Connection::kv));
@@ -87,9 +90,9 @@ pub(crate) async fn shared_connections(plan: &LoadPlan, indexes: Range<usize>) -
 
 /// The calls for keys. An error is a short text, by which failures are counted.
 #[derive(Clone)]
-pub(crate) struct Kv(KvClient<Channel>);
+pub(crate) struct EtcdKvClient(KvClient<Channel>);
 
-impl Kv {
+impl EtcdKvClient {
     pub(crate) async fn get(&mut self, number: u64, serializable: bool) -> Result<(), String> {
         let key = key(number).into();
         outcome(self.0.range(RangeRequest { key, serializable, ..RangeRequest::default() }).await)

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use crate::{
     plan::LoadPlan,
-    sender::{Operation, RETRY_DELAY, Sender},
+    sender::{Operation, OperationSender, RETRY_DELAY},
 };
 
 const ATTEMPT: Duration = Duration::from_millis(100);
@@ -43,13 +43,13 @@ pub async fn first_write(plan: &LoadPlan) -> anyhow::Result<Value> {
 
 /// A client that writes, and changes to the next endpoint when a write fails.
 pub(crate) struct FailoverWriter {
-    sender: Sender,
+    sender: OperationSender,
     random: Rng,
 }
 
 impl FailoverWriter {
     pub(crate) fn new(plan: &LoadPlan) -> Self {
-        Self { sender: Sender::new(plan, 0, None), random: Rng::new(random_u64()) }
+        Self { sender: OperationSender::new(plan, 0, None), random: Rng::new(random_u64()) }
     }
 
     /// Retries until a write is acknowledged. Returns the number of attempts.

@@ -17,11 +17,11 @@ use tokio::{
 };
 
 use crate::{
-    etcd::{self, Kv},
+    etcd::{self, EtcdKvClient},
     plan::{LoadMode, LoadPlan},
     progress::progress_bar,
     report::{LoadCounters, Report},
-    sender::{Operation, OperationResult, RETRY_DELAY, Sender},
+    sender::{Operation, OperationResult, OperationSender, RETRY_DELAY},
 };
 
 /// How often the progress bar is updated.
@@ -165,9 +165,10 @@ fn on_a_thread(thread: usize, shared: Arc<LoadState>) -> JoinHandle<anyhow::Resu
 }
 
 /// Sends operations until the load ends.
-async fn client(shared: Arc<LoadState>, index: usize, connection: Option<Kv>) {
+async fn client(shared: Arc<LoadState>, index: usize, connection: Option<EtcdKvClient>) {
     let plan = &shared.plan;
-    let (mut sender, mut random) = (Sender::new(plan, index, connection), Rng::new(random_u64()));
+    let (mut sender, mut random) =
+        (OperationSender::new(plan, index, connection), Rng::new(random_u64()));
     let mut pace = Pacer::new(plan.rate, index, plan.clients, shared.start);
     while !shared.is_over() {
         let due = pace.next().await;

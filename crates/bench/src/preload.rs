@@ -77,7 +77,7 @@ pub(crate) async fn run(plan: &LoadPlan, client: &Client) -> anyhow::Result<()> 
 async fn write(
     plan: &LoadPlan,
     client: &Client,
-    kv: Option<&mut etcd::Kv>,
+    kv: Option<&mut etcd::EtcdKvClient>,
     keys: Range<u64>,
     value: &Bytes,
 ) -> anyhow::Result<()> {

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use mainstay_world::timeout;
 
 use crate::{
-    etcd::{self, Kv},
+    etcd::{self, EtcdKvClient},
     http_connection::{HttpConnection, HttpResponse},
     plan::{LoadMode, LoadPlan, TargetApi},
     request::{Request, value},
@@ -31,7 +31,7 @@ pub(crate) enum OperationResult {
 }
 
 /// The connection of one client, opened on demand.
-pub(crate) struct Sender {
+pub(crate) struct OperationSender {
     /// Its index in the list of endpoints.
     index: usize,
     link: Option<ApiConnection>,
@@ -40,7 +40,7 @@ pub(crate) struct Sender {
 
 enum ApiConnection {
     Native(NativeConnection),
-    Etcd(Kv),
+    Etcd(EtcdKvClient),
 }
 
 /// A connection of the native API, with its prebuilt requests.
@@ -51,9 +51,9 @@ struct NativeConnection {
     put: Request,
 }
 
-impl Sender {
+impl OperationSender {
     /// A sender that uses the `shared` gRPC connection, if there is one, until its first failure.
-    pub(crate) fn new(plan: &LoadPlan, index: usize, shared: Option<Kv>) -> Self {
+    pub(crate) fn new(plan: &LoadPlan, index: usize, shared: Option<EtcdKvClient>) -> Self {
         Self { index, link: shared.map(ApiConnection::Etcd), value: value(plan.value_size).into() }
     }
 

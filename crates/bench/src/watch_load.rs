@@ -21,12 +21,12 @@ use mainstay_client::{Client, WatchMessage, WatchRequest};
 use mainstay_world::{Instant, Rng, random_u64, sleep, spawn, timeout};
 
 use crate::{
-    etcd::{self, Kv},
+    etcd::{self, EtcdKvClient},
     load::{LoadState, Pacer},
     plan::{LoadPlan, TargetApi},
     report::Report,
     request::{PREFIX, value},
-    sender::{Operation, RETRY_DELAY, Sender},
+    sender::{Operation, OperationSender, RETRY_DELAY},
 };
 
 /// The number of digits of the timestamp at the beginning of a value: microseconds since the start.
@@ -154,9 +154,10 @@ fn stamp(value: &[u8]) -> Option<u64> {
 }
 
 /// Writes until the load ends. Returns the number of acknowledged writes.
-async fn write(shared: Arc<LoadState>, index: usize, connection: Option<Kv>) -> u64 {
+async fn write(shared: Arc<LoadState>, index: usize, connection: Option<EtcdKvClient>) -> u64 {
     let plan = &shared.plan;
-    let (mut sender, mut random) = (Sender::new(plan, index, connection), Rng::new(random_u64()));
+    let (mut sender, mut random) =
+        (OperationSender::new(plan, index, connection), Rng::new(random_u64()));
     let mut pace = Pacer::new(plan.rate, index, plan.watches.writers, shared.start);
     let mut content = value(plan.value_size.max(STAMP_DIGITS));
     let mut written = 0;

@@ -134,13 +134,13 @@ pub(crate) struct ExternalServerUnavailable(pub(crate) String);
 /// a write.
 #[derive(Debug, thiserror::Error)]
 #[error("it is unknown who leads now")]
-pub(crate) struct LeaderUnknown;
+pub(crate) struct LeaderTransferOutcomeUnknown;
 
 /// It is unknown whether the membership was changed. The advice for this differs from that for a
 /// write.
 #[derive(Debug, thiserror::Error)]
 #[error("it is unknown who is a member now")]
-pub(crate) struct MembersUnknown;
+pub(crate) struct MemberChangeOutcomeUnknown;
 
 #[cfg(test)]
 mod tests {

@@ -32,7 +32,7 @@ use tracing::{error, info};
 
 use self::{
     applier::{Applier, BatchLimits, CommittedEntry, Responder, split},
-    sabotage::ApplySabotage,
+    sabotage::ApplyPlantedBugs,
 };
 use crate::{
     raft::{
@@ -73,7 +73,7 @@ pub(crate) struct StateMachine {
     last_applied: Option<LogId>,
     membership: StoredMembership,
     applier: Applier,
-    sabotage: ApplySabotage,
+    sabotage: ApplyPlantedBugs,
     /// Whether the stored snapshot and log have been applied.
     is_replayed: bool,
 }
@@ -107,7 +107,7 @@ impl StateMachine {
         versions: Versions,
         failure: watch::Sender<Option<String>>,
     ) -> Self {
-        let sabotage = ApplySabotage::new(buggify.clone());
+        let sabotage = ApplyPlantedBugs::new(buggify.clone());
         let applier = Applier {
             store: store.clone(),
             buggify: buggify.clone(),

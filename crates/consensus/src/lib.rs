@@ -71,9 +71,9 @@ pub use offline::{
 pub use peer::fuzzing;
 pub use peer::{
     message::{
-        AutopilotAction, AutopilotDecision, AutopilotState, BootstrapPeer, Election, ElectionCause,
-        ElectionPhases, HandOver, HandOverError, MemberChange, MemberChangeKind, MemberOperation,
-        MemberRequest, MembershipError, Recommendation,
+        AutopilotAction, AutopilotDecision, AutopilotState, BootstrapPeer, CompletedLeaderTransfer,
+        Election, ElectionCause, ElectionPhases, HandOverError, MemberChange, MemberChangeKind,
+        MemberOperation, MemberRequest, MembershipError, Recommendation,
     },
     probe::{PeerProbe, probe_peer},
 };
@@ -83,8 +83,8 @@ pub use propose::{
     write_gate::{ARCHIVE_LAG_MAX, ArchiveAck, WriteGate, WriteGateConfig, WriteGateState},
 };
 pub use status::{
-    AppliedPosition, Counters, MemberRecord, MemberStatus, PeerBytes, RaftPosition, ReadOnlyReason,
-    Role, Status,
+    AppliedPosition, Counters, MemberRecord, MemberStatus, PeerByteCounts, RaftPosition,
+    ReadOnlyReason, Role, Status,
 };
 pub use versions::{PeerVersions, UnsupportedFormat, Versions};
 pub use write_trace::{

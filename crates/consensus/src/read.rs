@@ -32,7 +32,7 @@ use crate::{
     error::{ReadIndexError, RequestRejection},
     leader::KnownLeader,
     peer::{
-        leader_call::LeaderCall,
+        leader_call::CalledLeader,
         link::PeerLinks,
         message::{FollowedLeader, PeerRequest, PeerResponse},
     },
@@ -234,7 +234,7 @@ impl ReadTask {
         let link = self.links.find(leader)?;
         let call = FollowedLeader::of(&self.storage)
             .map_or(PeerRequest::ReadIndex, PeerRequest::ReadIndexFor);
-        let called = LeaderCall { node: leader, seen, leadership: self.leadership.clone() };
+        let called = CalledLeader { node: leader, seen, leadership: self.leadership.clone() };
         // A read index can be requested again, so the response of a deposed leader is not waited
         // for.
         let response =

@@ -214,7 +214,7 @@ pub struct AppliedPosition {
 
 /// Bytes exchanged with one member.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct PeerBytes {
+pub struct PeerByteCounts {
     /// Received from it.
     pub received: u64,
     /// Sent to it.
@@ -245,7 +245,7 @@ pub struct Counters {
     /// Round trips of all completed pings, by peer.
     pub peer_round_trip_times: BTreeMap<u64, DurationCounts>,
     /// Bytes exchanged with the members, by member.
-    pub peer_bytes: BTreeMap<u64, PeerBytes>,
+    pub peer_bytes: BTreeMap<u64, PeerByteCounts>,
     /// The versions that each member announced in its last handshake.
     pub peer_versions: BTreeMap<u64, PeerVersions>,
     /// Calls to a peer that failed, by peer.

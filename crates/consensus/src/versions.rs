@@ -146,9 +146,9 @@ impl<T: fmt::Display + PartialEq> fmt::Display for VersionRange<T> {
 
 /// The format that this node's store follows; 0 while the store is empty.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct ActiveFormat(Arc<AtomicU64>);
+pub(crate) struct ActiveFormatVersion(Arc<AtomicU64>);
 
-impl ActiveFormat {
+impl ActiveFormatVersion {
     pub(crate) fn now(&self) -> u64 {
         self.0.load(Ordering::Acquire)
     }
@@ -226,7 +226,7 @@ impl PeerVersionTable {
 
 #[cfg(test)]
 mod tests {
-    use mainstay_kv::{Envelope, Proposal, Settings, Stamp};
+    use mainstay_kv::{ClockStamp, Envelope, Proposal, Settings};
 
     use super::*;
 
@@ -251,7 +251,7 @@ mod tests {
     fn a_standby_refuses_the_entry_with_which_its_primary_gets_a_newer_format() {
         let check = |format| {
             let proposal = Proposal::unattributed(Command::RaiseFormat { format });
-            let stamp = Stamp { term: 1, time_ms: 0 };
+            let stamp = ClockStamp { term: 1, time_ms: 0 };
             let source = Envelope { format: 3, epoch: 1, stamp, wall_ms: 0, proposal };
             let envelope = source.to_bytes().expect("is encoded");
             let entry = Command::Replicated {
@@ -281,7 +281,7 @@ mod tests {
         let envelope = Envelope {
             format: 1,
             epoch: 1,
-            stamp: Stamp { term: 1, time_ms: 0 },
+            stamp: ClockStamp { term: 1, time_ms: 0 },
             wall_ms: 0,
             proposal: Proposal::unattributed(newer),
         };
@@ -290,7 +290,7 @@ mod tests {
             present.check_store(&store),
             Err(UnsupportedFormat { format: 3, known: (1, 2) })
         );
-        let format = ActiveFormat::default();
+        let format = ActiveFormatVersion::default();
         assert_eq!(format.now(), 0);
         format.note(&store);
         assert_eq!(format.now(), 3);

@@ -104,11 +104,11 @@ pub struct WriteRecorder {
     /// Running stopwatches, and entries of `replicating`.
     interested: AtomicUsize,
     traces: AtomicBool,
-    recorded: Mutex<RecorderState>,
+    recorded: Mutex<WriteRecorderState>,
 }
 
 #[derive(Debug, Default)]
-struct RecorderState {
+struct WriteRecorderState {
     milestones: VecDeque<(LogTraceEvent, u64, Instant)>,
     replicating: VecDeque<TracedWrite>,
     spans: Vec<TraceSpan>,
@@ -228,7 +228,7 @@ impl WriteRecorder {
     }
 }
 
-impl RecorderState {
+impl WriteRecorderState {
     fn keep(&mut self, spans: impl IntoIterator<Item = TraceSpan>) {
         for span in spans {
             if self.spans.len() < SPANS_MAX {

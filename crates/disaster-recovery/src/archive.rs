@@ -47,9 +47,9 @@ use mainstay_world::{
 use self::{
     base::{BASE_BYTES_MAX, BaseSnapshot, PART_BYTES_MAX},
     digest::Digest,
-    hedging::{HEDGE_AFTER, Hedger},
+    hedging::{HEDGE_AFTER, RequestHedger},
     object_frame::InvalidObject,
-    object_names::{BaseName, ObjectNames},
+    object_names::{BaseSnapshotName, ObjectNames},
     segment::{SEGMENT_BYTES_MAX, Segment},
     tail::ChainTail,
 };
@@ -77,7 +77,7 @@ pub struct Archive {
     cluster_id: u64,
     names: ObjectNames,
     retry_for: Duration,
-    hedging: Hedger,
+    hedging: RequestHedger,
     buggify: Buggify,
 }
 
@@ -114,7 +114,7 @@ impl Archive {
     /// The chain of the cluster `cluster_id` in `store`.
     #[must_use]
     pub fn new(store: Arc<dyn ObjectStore>, cluster_id: u64) -> Self {
-        let (names, hedging) = (ObjectNames::new(cluster_id), Hedger::default());
+        let (names, hedging) = (ObjectNames::new(cluster_id), RequestHedger::default());
         Self { store, cluster_id, names, retry_for: RETRY_FOR, hedging, buggify: Buggify::none() }
     }
 
@@ -217,7 +217,7 @@ impl Archive {
     /// [`ArchiveError`].
     pub fn base<'a>(
         &'a self,
-        name: &'a BaseName,
+        name: &'a BaseSnapshotName,
     ) -> BoxFuture<'a, Result<BaseSnapshot, ArchiveError>> {
         Box::pin(async move {
             let object = self.names.base(name);
@@ -283,8 +283,8 @@ impl Archive {
         Ok(self.get(name, FRAME_BYTES_MAX).await?.is_some())
     }
 
-    /// Some of the next names below `prefix` after `after`, ascending and distinct whatever the store
-    /// returns.
+    /// Some of the next names below `prefix` after `after`, ascending and distinct whatever the
+    /// store returns.
     pub(crate) async fn list(
         &self,
         prefix: &str,

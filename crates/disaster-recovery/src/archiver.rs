@@ -30,7 +30,7 @@ use tokio::sync::watch;
 use tracing::warn;
 
 use self::{
-    base_writer::{BaseWriteError, BaseWriter},
+    base_writer::{BaseSnapshotWriter, BaseWriteError},
     main_loop::{ArchiverLoop, FINAL_FLUSH_TIMEOUT},
     shared_state::{ArchiverOptions, ArchiverShared, FORK_ALARM, PublishedArchiverState},
     status::ArchiveStatus,
@@ -62,7 +62,7 @@ impl Archiver {
     #[must_use]
     pub fn start(options: ArchiverOptions) -> Self {
         let shared = Arc::new(ArchiverShared {
-            bases: BaseWriter::new(options.consensus.clone()),
+            bases: BaseSnapshotWriter::new(options.consensus.clone()),
             options,
             state: watch::Sender::default(),
             inputs: watch::Sender::default(),

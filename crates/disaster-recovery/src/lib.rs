@@ -44,10 +44,10 @@ mod snapshot_file;
 
 pub use archive::{
     Archive, ArchiveError, BaseReader,
-    base::{BasePart, BaseSnapshot},
+    base::{BaseSnapshot, BaseSnapshotPart},
     digest::Digest,
     object_frame::InvalidObject,
-    object_names::BaseName,
+    object_names::BaseSnapshotName,
     point::{RestorePoint, StoreFingerprint},
     retention::RetentionRule,
     segment::{ChainEnd, ChainEndKind, Segment, SegmentContent},
@@ -70,9 +70,9 @@ pub use offline_check::{OfflineCheck, OfflineCheckError};
 pub use restore::{
     NearestRestorePoints, ProgressCallback, RestoreFailure, RestoreFailureCause, RestoreProgress,
     RestoreTarget, RestoredState, restore,
-    restored_cluster::{RestoreSummary, RestoredCluster, SourceKind, verify_archive},
+    restored_cluster::{RestoreSourceKind, RestoreSummary, RestoredCluster, verify_archive},
     saved_file::{
-        ReadEtcdDatabase, SavedFileError, SavedFileKind, SavedState, SnapshotStatus,
+        ReadEtcdDatabase, SavedFileError, SavedFileKind, SnapshotFileContent, SnapshotStatus,
         snapshot_status,
     },
     source::{ClusterName, RestoreSource, SourceError},

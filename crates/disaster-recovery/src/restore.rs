@@ -44,7 +44,7 @@ use crate::archive::{Archive, ArchiveError, base::BaseSnapshot, point::RestorePo
 pub use failure::{NearestRestorePoints, RestoreFailure, RestoreFailureCause};
 pub use target::RestoreTarget;
 
-use self::base_selection::BaseCandidates;
+use self::base_selection::BaseSnapshotCandidates;
 pub(crate) use replay::SegmentReplay;
 
 /// How far a restore has come.
@@ -102,7 +102,7 @@ pub fn restore<'a>(
     Box::pin(async move {
         let target = time_search::locate(archive, target).await?;
         let (archive, last) = &archive.follow_ends(|end| target.lies_after(end)).await?;
-        let mut bases = BaseCandidates::before(archive, target).await?;
+        let mut bases = BaseSnapshotCandidates::before(archive, target).await?;
         let mut base_failure = None;
         while let Some(base) = bases.next().await {
             let attempt = match base {

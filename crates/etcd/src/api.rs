@@ -17,7 +17,7 @@ use crate::{
     error,
     gateway::{Gateway, refusal},
     grpc::{
-        body_budget::CountedBody,
+        body_budget::BudgetedRequestBody,
         fast_path::{
             self, EtcdResponseBody, GRPC_ENCODING, has_fast_path, read_message, replay_request,
         },
@@ -158,8 +158,9 @@ impl EtcdApi {
         if request.headers().get(GRPC_ENCODING).is_none_or(|encoding| encoding != "gzip") {
             request.headers_mut().remove(GRPC_ACCEPT_ENCODING);
         }
-        let request =
-            request.map(|body| Body::new(CountedBody::new(body, self.state.service.body_budget())));
+        let request = request.map(|body| {
+            Body::new(BudgetedRequestBody::new(body, self.state.service.body_budget()))
+        });
         self.router.call(client, request).await.map(EtcdResponseBody::general)
     }
 

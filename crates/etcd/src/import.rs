@@ -31,7 +31,7 @@ pub use self::{
     error::ImportError,
     etcd_client::{EtcdError, EtcdStatus},
 };
-use crate::db_file::reader::users::SavedUsers;
+use crate::db_file::reader::users::SnapshotUsersAndRoles;
 
 /// How often the source is read before giving up. A read fails if etcd compacts its revision in the
 /// meantime.
@@ -62,7 +62,7 @@ pub struct Importer<'a> {
     /// What the source says of itself.
     pub source_status: EtcdStatus,
     /// The users and roles to import; none before [`Self::read_users`].
-    pub users: SavedUsers,
+    pub users: SnapshotUsersAndRoles,
     source: EtcdClient,
     destination: ImportDestination<'a>,
     spool_dir: PathBuf,
@@ -141,7 +141,7 @@ impl<'a> Importer<'a> {
         let source_status = source.status().await.map_err(ImportError::of_source)?;
         let destination = ImportDestination::connect(client, net, endpoints).await?;
         destination.check(&source_status)?;
-        let users = SavedUsers::default();
+        let users = SnapshotUsersAndRoles::default();
         Ok(Self { source_status, users, source, destination, spool_dir, progress })
     }
 

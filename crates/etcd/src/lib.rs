@@ -43,7 +43,7 @@ mod version;
 pub use api::EtcdApi;
 pub use db_file::reader::{
     SavedDatabase, SavedDatabaseError,
-    users::{SavedRole, SavedUser, SavedUsers},
+    users::{SnapshotRole, SnapshotUser, SnapshotUsersAndRoles},
 };
 pub use grpc::fast_path::EtcdResponseBody;
 pub use mainstay_bbolt::FileBytes as DatabaseSource;

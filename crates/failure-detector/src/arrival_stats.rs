@@ -9,8 +9,8 @@ use crate::{
     health::LevelThresholds,
     heartbeat::Heartbeat,
     interval_window::IntervalWindow,
-    model::{CachedCounts, SilenceModel},
     nanos::nanos,
+    silence_model::{CachedCounts, SilenceModel},
 };
 
 /// An interval shorter than the period divided by this belongs to a queued heartbeat.

@@ -10,9 +10,9 @@
 use std::time::Duration;
 
 use crate::{
-    model::Threshold,
     nanos::nanos,
     settings::{Settings, SettingsError},
+    silence_model::Threshold,
 };
 
 /// The highest score, for the worst health.

@@ -26,12 +26,12 @@ mod health;
 mod heartbeat;
 mod interval_window;
 mod level;
-mod model;
 mod nanos;
 mod normal_tail;
 mod peer;
 mod reading;
 mod settings;
+mod silence_model;
 
 pub use detector::{Deadlines, FailureDetector, PEERS_MAX, Poll, WatchError};
 pub use health::{Adaptation, OwnHealth, Reason, SCORE_MAX};

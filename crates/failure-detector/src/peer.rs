@@ -11,9 +11,9 @@ use crate::{
     health::{Adaptation, LevelThresholds},
     heartbeat::{AcceptedHeartbeat, Heartbeat, HeartbeatOrder, Ignored, IgnoredCounts},
     level::Level,
-    model::SilenceModel,
     nanos::whole_nanos,
     reading::{Change, Reading},
+    silence_model::SilenceModel,
 };
 
 /// How often a pause of this node may restart the timeouts during one silence: a node that pauses

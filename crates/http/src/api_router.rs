@@ -23,18 +23,18 @@ use crate::{problem::Problem, response, state::SharedState};
 pub(crate) struct ApiRouter {
     pub(crate) router: Router<SharedState>,
     /// The operations with their paths.
-    pub(crate) declarations: Vec<(String, Declaration)>,
+    pub(crate) declarations: Vec<(String, RouteDeclaration)>,
 }
 
 /// A handler for one method of a path.
-pub(crate) struct Operation {
+pub(crate) struct RouteOperation {
     router: MethodRouter<SharedState>,
-    declaration: Declaration,
+    declaration: RouteDeclaration,
 }
 
 /// What is declared about an operation.
 #[cfg_attr(not(test), expect(dead_code, reason = "a test generates the document"))]
-pub(crate) struct Declaration {
+pub(crate) struct RouteDeclaration {
     pub(crate) method: Method,
     /// The name for generated clients.
     pub(crate) id: &'static str,
@@ -57,10 +57,14 @@ impl<T, H: Handler<T, SharedState>> ApiHandler<T> for H {}
 
 impl ApiRouter {
     /// Adds a path with all its operations.
-    pub(crate) fn route<const N: usize>(mut self, path: &str, operations: [Operation; N]) -> Self {
+    pub(crate) fn route<const N: usize>(
+        mut self,
+        path: &str,
+        operations: [RouteOperation; N],
+    ) -> Self {
         let mut methods = MethodRouter::new();
         let mut allow = String::new();
-        for Operation { router, declaration } in operations {
+        for RouteOperation { router, declaration } in operations {
             methods = methods.merge(router);
             allow += declaration.method.as_str();
             allow += if declaration.method == Method::GET { ", HEAD, " } else { ", " };
@@ -102,7 +106,7 @@ pub(crate) fn allowing(
     })
 }
 
-impl Operation {
+impl RouteOperation {
     fn new<T: 'static, H: ApiHandler<T>>(
         method: Method,
         handler: H,
@@ -110,7 +114,7 @@ impl Operation {
         summary: &'static str,
     ) -> Self {
         let filter = MethodFilter::try_from(method.clone()).expect("is a standard method");
-        let declaration = Declaration {
+        let declaration = RouteDeclaration {
             method,
             id,
             summary,
@@ -147,8 +151,8 @@ macro_rules! operation_for {
             handler: impl ApiHandler<T>,
             id: &'static str,
             summary: &'static str,
-        ) -> Operation {
-            Operation::new(Method::$method, handler, id, summary)
+        ) -> RouteOperation {
+            RouteOperation::new(Method::$method, handler, id, summary)
         }
     )*};
 }

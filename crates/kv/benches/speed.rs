@@ -13,8 +13,8 @@ use std::{
 use bytes::Bytes;
 use criterion::{BenchmarkId, Criterion, criterion_group, criterion_main};
 use mainstay_kv::{
-    AUTH_FORMAT, AuthCommand, Command, ENVELOPE_FORMAT, Envelope, KeyRange, Origin, Outcome,
-    Proposal, Put, RangeQuery, SortOrder, SortTarget, Stamp, Store,
+    AUTH_FORMAT, AuthCommand, ClockStamp, Command, ENVELOPE_FORMAT, Envelope, KeyRange, Origin,
+    Outcome, Proposal, Put, RangeQuery, SortOrder, SortTarget, Store,
     auth::{KeyAccess, Permission},
 };
 
@@ -94,7 +94,7 @@ fn envelope(origin: Origin, command: Command) -> Envelope {
     Envelope {
         format: ENVELOPE_FORMAT,
         epoch: 1,
-        stamp: Stamp { term: TERM, time_ms: 1 },
+        stamp: ClockStamp { term: TERM, time_ms: 1 },
         wall_ms: 1,
         proposal: Proposal { origin, ..Proposal::unattributed(command) },
     }

@@ -9,7 +9,7 @@
 use std::time::Instant;
 
 use bytes::Bytes;
-use mainstay_kv::{Command, Envelope, Proposal, Put, Stamp, Store, StoreRestorer};
+use mainstay_kv::{ClockStamp, Command, Envelope, Proposal, Put, Store, StoreRestorer};
 
 const KEYS: u64 = 1_000_000;
 
@@ -78,7 +78,7 @@ fn apply(store: &mut Store, command: Command) {
     let envelope = Envelope {
         format: mainstay_kv::ENVELOPE_FORMAT,
         epoch: 1,
-        stamp: Stamp { term: 1, time_ms: 1 },
+        stamp: ClockStamp { term: 1, time_ms: 1 },
         wall_ms: 1,
         proposal: Proposal::unattributed(command),
     };

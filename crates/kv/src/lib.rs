@@ -60,14 +60,14 @@ mod version_log;
 
 pub use auth::{AUTH_FORMAT, Auth, AuthCommand, AuthRefusal, Grants};
 pub use command::envelope::{
-    ENVELOPE_BYTES_MAX, ENVELOPE_FORMAT, Envelope, EnvelopeError, Origin, Proposal, Stamp,
+    ClockStamp, ENVELOPE_BYTES_MAX, ENVELOPE_FORMAT, Envelope, EnvelopeError, Origin, Proposal,
     WALL_SKEW_MS_MAX,
 };
 pub use command::import::{IMPORT_FORMAT, Import, ImportedLease};
 pub use command::{Command, Compare, Delete, Operand, Operation, Put, Relation, Txn};
 pub use key_range::{KeyRange, RangeEnd};
 pub use lease::{LEASE_TTL_MS_MAX, LEASES_MAX, LeaseView};
-pub use mvcc::changes::{Changes, Event, EventKind, RevisionChanges, UnfinishedRevision};
+pub use mvcc::changes::{Changes, Event, EventKind, PartlyReadRevision, RevisionChanges};
 pub use outcome::{
     Applied, DeleteOutcome, ImportRefusal, KeepAlive, OperationOutcome, Outcome, PutOutcome,
     Refusal, TxnOutcome,
@@ -81,8 +81,8 @@ pub use session::{SESSION_BYTES_MAX, SESSION_OUTCOMES_MAX, SESSIONS_MAX};
 pub use settings::{SETTINGS_FORMAT, Settings};
 pub use site::high_water_marks::HighWaterMarks;
 pub use site::{
-    Chain, SITE_FORMAT, Site, SiteChange, SiteCommand, SiteEvent, SiteEventKind, SitePoint,
-    SiteRole, SourceBase, Successor, Takeover,
+    Chain, PrimaryBaseSnapshot, SITE_FORMAT, Site, SiteChange, SiteCommand, SiteEvent,
+    SiteEventKind, SiteLogPosition, SiteRole, Successor, Takeover,
 };
 pub use store::txn::OUTCOME_BYTES_MAX;
 pub use store::{
@@ -90,10 +90,10 @@ pub use store::{
     bulk_delete::PreparedDeletes,
     deferred_drop::DeferredDrop,
     epoch::EPOCH_JUMP,
-    history_walk::{HistoryVersion, HistoryWalk, HistoryWalkLost},
-    scrub::{Scrub, ScrubDamage, ScrubProgress},
+    history_walk::{HistoryIterator, HistoryIteratorInvalidated, HistoryVersion},
+    scrub::{CorruptionLocation, Scrub, ScrubProgress},
     snapshot::{
-        SnapshotWalk,
+        SnapshotIterator,
         format::SNAPSHOT_FORMAT,
         restore::{RestoreError, SnapshotPosition, StoreRestorer},
     },

@@ -75,7 +75,7 @@ struct SessionWriteOutcome {
 }
 
 /// How to handle a numbered write.
-pub(crate) enum SessionDecision {
+pub(crate) enum DeduplicationDecision {
     /// The write is new: run it and keep its outcome.
     Run,
     /// The write was run before; this is its outcome.
@@ -137,7 +137,7 @@ impl SessionTable {
         request: u128,
         clock_ms: u64,
         ttl_ms: u64,
-    ) -> Result<SessionDecision, Refusal> {
+    ) -> Result<DeduplicationDecision, Refusal> {
         let ended = Refusal::SessionEnded { session: id };
         let session = self.sessions.get_mut(&id).ok_or_else(|| ended.clone())?;
         if session.last_write_ms.saturating_add(ttl_ms) <= clock_ms {
@@ -161,14 +161,14 @@ impl SessionTable {
         self.hash += session.outcome_hash;
         self.bytes += session.outcome_bytes;
         if let Ok(at) = session.find(number) {
-            return session.outcomes[at].kept.repeat(request).map(SessionDecision::Repeated);
+            return session.outcomes[at].kept.repeat(request).map(DeduplicationDecision::Repeated);
         }
         let full = session.outcomes.len() as u64 >= SESSION_OUTCOMES_MAX
             || session.outcome_bytes >= SESSION_BYTES_MAX;
         if full {
             return Err(Refusal::SessionWindowExceeded { limit: SESSION_OUTCOMES_MAX });
         }
-        Ok(SessionDecision::Run)
+        Ok(DeduplicationDecision::Run)
     }
 
     /// Keeps the outcome of an admitted write; `None` if the session does not exist, or already has

@@ -15,7 +15,7 @@ pub(crate) mod high_water_marks;
 
 use serde::{Deserialize, Serialize};
 
-pub use command::{SiteChange, SiteCommand, SourceBase};
+pub use command::{PrimaryBaseSnapshot, SiteChange, SiteCommand};
 pub use event::{SiteEvent, SiteEventKind};
 
 /// The first format in which [`SiteCommand`]s may be proposed.
@@ -36,13 +36,13 @@ pub struct Site {
     /// Set while a standby is taking over.
     pub takeover: Option<Takeover>,
     /// The entry that made it the primary; its chain begins after it.
-    pub opened_at: Option<SitePoint>,
+    pub opened_at: Option<SiteLogPosition>,
     /// The entry that closed it; its chain ends there at the latest.
-    pub closed_at: Option<SitePoint>,
+    pub closed_at: Option<SiteLogPosition>,
     /// The first segment that a standby has not applied completely.
     pub next_segment: u64,
     /// The base of this chain from which a standby was filled, if any.
-    pub base: Option<SourceBase>,
+    pub base: Option<PrimaryBaseSnapshot>,
     /// The ids of the newest chains before this one, oldest first.
     pub earlier_chains: Vec<u64>,
     /// The newest events, oldest first.
@@ -97,7 +97,7 @@ pub enum Takeover {
 
 /// An entry of this cluster's log, and the state after it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SitePoint {
+pub struct SiteLogPosition {
     /// The log index.
     pub index: u64,
     /// The term.

@@ -284,12 +284,12 @@ impl fmt::Debug for Store {
 impl Store {
     /// Applies the next entry and asserts that it is not refused; for unit tests of this crate.
     pub(crate) fn apply_ok(&mut self, origin: crate::Origin, command: crate::Command) {
-        use crate::{Envelope, Proposal, Stamp};
+        use crate::{ClockStamp, Envelope, Proposal};
 
         let envelope = Envelope {
             format: crate::ENVELOPE_FORMAT,
             epoch: 1,
-            stamp: Stamp { term: 1, time_ms: 1 },
+            stamp: ClockStamp { term: 1, time_ms: 1 },
             wall_ms: 1,
             proposal: Proposal { origin, ..Proposal::unattributed(command) },
         };

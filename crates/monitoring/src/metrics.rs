@@ -25,12 +25,12 @@ use mainstay_world::Instant;
 use prometheus_client::{encoding::text::encode, registry::Registry};
 
 pub use self::collector::ConnectionCounts;
-use self::collector::NodeCollector;
+use self::collector::NodeMetricsCollector;
 use crate::{reliability_state::MonitoredNode, request_counters::RequestTotals};
 
 /// The metrics of a node.
 pub struct Metrics {
-    sources: Arc<NodeCollector>,
+    sources: Arc<NodeMetricsCollector>,
     registry: Registry,
 }
 
@@ -43,7 +43,7 @@ impl Metrics {
         connections: impl Fn() -> ConnectionCounts + Send + Sync + 'static,
         certificates: impl Fn() -> Vec<CertificateReport> + Send + Sync + 'static,
     ) -> Self {
-        let sources = Arc::new(NodeCollector {
+        let sources = Arc::new(NodeMetricsCollector {
             service: node.service.clone(),
             consensus: node.consensus.clone(),
             etcd: node.etcd.clone(),

@@ -16,7 +16,7 @@ use crate::{
     reliability_state::{MonitoredNode, wall_clock},
     slo::{
         availability::RequestOutcomes,
-        ledger::{LedgerEvent, RequestCounts},
+        ledger::{RequestCounts, SloEvent},
     },
 };
 
@@ -50,7 +50,7 @@ pub async fn run(node: MonitoredNode<'_>) {
 
 /// Records the requests since the last check, at the end of the node.
 pub fn finish(node: MonitoredNode<'_>) {
-    record(node, LedgerEvent::Stopped);
+    record(node, SloEvent::Stopped);
 }
 
 async fn check(node: MonitoredNode<'_>) -> Infallible {
@@ -61,7 +61,7 @@ async fn check(node: MonitoredNode<'_>) -> Infallible {
         sleep_until(started + interval).await;
         started = Instant::now();
         let failure = failure(node, started + CHECK_MAX.min(interval)).await;
-        record(node, LedgerEvent::Checked { took: started.elapsed(), failure });
+        record(node, SloEvent::Checked { took: started.elapsed(), failure });
     }
 }
 
@@ -77,7 +77,7 @@ async fn failure(node: MonitoredNode<'_>, deadline: Instant) -> Option<String> {
     (!is_intended).then(|| format!("writes are refused: {}", reason.why()))
 }
 
-fn record(node: MonitoredNode<'_>, event: LedgerEvent) {
+fn record(node: MonitoredNode<'_>, event: SloEvent) {
     let outcomes = RequestOutcomes::of(node.requests, node.etcd, node.service);
     let mut state = node.reliability.state();
     let mut availability = state.intervals.end(outcomes);

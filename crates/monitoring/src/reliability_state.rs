@@ -29,7 +29,7 @@ use crate::{
     drill_log::DrillLog,
     outbound::{Dependency, HttpReceiver, ReceiverError, guard, read_authorization},
     request_counters::RequestCounters,
-    slo::{availability::IntervalCounter, ledger::SloLedger, write_latency::WriteLatency},
+    slo::{availability::AvailabilityCounter, ledger::SloLedger, write_latency::WriteLatency},
     traces::TraceExporter,
 };
 
@@ -71,7 +71,7 @@ pub(crate) struct MonitorState {
     pub(crate) ledger: SloLedger,
     pub(crate) alerts: Alerts,
     pub(crate) latency: WriteLatency,
-    pub(crate) intervals: IntervalCounter,
+    pub(crate) intervals: AvailabilityCounter,
 }
 
 impl Reliability {
@@ -108,7 +108,7 @@ impl Reliability {
             ledger: SloLedger::load(Arc::clone(&world.history)),
             alerts: Alerts::load(Arc::clone(&world.history)),
             latency: WriteLatency::new(config.latency_budget),
-            intervals: IntervalCounter::default(),
+            intervals: AvailabilityCounter::default(),
         });
         let drills = Arc::new(DrillLog::new(Arc::clone(&world.history)));
         let (history, tasks) = (Arc::clone(&world.history), task_supervisor());

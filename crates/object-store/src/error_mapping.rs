@@ -40,14 +40,14 @@ const TEMPORARY_CODES: [&str; 8] = [
 
 /// The kinds of calls.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ObjectCall {
+pub(crate) enum ObjectOperationKind {
     Create,
     Read,
     List,
     Delete,
 }
 
-impl ObjectCall {
+impl ObjectOperationKind {
     const fn verb(self) -> &'static str {
         match self {
             Self::Create => "create",
@@ -107,7 +107,7 @@ impl fmt::Display for ErrorResponse {
 impl StdError for ErrorResponse {}
 
 /// Translates the error of a call. The sentence continues "the archive cannot be used: ...".
-pub(crate) fn translate(error: &Error, call: ObjectCall) -> ObjectError {
+pub(crate) fn translate(error: &Error, call: ObjectOperationKind) -> ObjectError {
     let refused = |why: String| ObjectError::new(ObjectErrorKind::Refused, why);
     if let Some(response) = ErrorResponse::of(error) {
         return of_response(error, &response, call);
@@ -142,7 +142,7 @@ fn not_found() -> ObjectError {
     ObjectError::new(ObjectErrorKind::NotFound, "there is no such object")
 }
 
-fn of_response(error: &Error, response: &ErrorResponse, call: ObjectCall) -> ObjectError {
+fn of_response(error: &Error, response: &ErrorResponse, call: ObjectOperationKind) -> ObjectError {
     let of_kind = |kind, what: &str| ObjectError::new(kind, format!("it {what} ({response})"));
     let refused = |what: &str| of_kind(ObjectErrorKind::Refused, what);
     let verb = call.verb();
@@ -155,11 +155,14 @@ fn of_response(error: &Error, response: &ErrorResponse, call: ObjectCall) -> Obj
         (_, code) if CREDENTIAL_CODES.contains(&code) => {
             refused("refuses the credentials: renew them where this node takes them from")
         }
-        (404, _) if is_missing && matches!(call, ObjectCall::Read | ObjectCall::Delete) => {
+        (404, _)
+            if is_missing
+                && matches!(call, ObjectOperationKind::Read | ObjectOperationKind::Delete) =>
+        {
             not_found()
         }
         (304 | 412, _) | (409, "BlobAlreadyExists")
-            if is_conflict && call == ObjectCall::Create =>
+            if is_conflict && call == ObjectOperationKind::Create =>
         {
             already_exists()
         }
@@ -219,7 +222,7 @@ fn tls_refusal(error: &rustls::Error) -> Option<String> {
 }
 
 /// A call without a usable response.
-fn interrupted(error: &Error, call: ObjectCall) -> ObjectError {
+fn interrupted(error: &Error, call: ObjectOperationKind) -> ObjectError {
     let what = match cause::<HttpError>(error).map(HttpError::kind) {
         Some(HttpErrorKind::Connect) => {
             let why = cause::<io::Error>(error).map(|why| format!(" ({why})")).unwrap_or_default();

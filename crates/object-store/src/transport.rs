@@ -90,16 +90,16 @@ impl HttpConnector for HttpTransport {
                        ca-certificates, or set SSL_CERT_FILE to a file of certificates";
             Err(object_store::Error::Generic { store: "TLS", source: why.into() })
         })?;
-        Ok(HttpClient::new(RedirectReporter(client)))
+        Ok(HttpClient::new(RedirectToErrorService(client)))
     }
 }
 
 /// Turns a redirect that was not followed into an error with its status, code and region, which
 /// `object_store` would discard. S3 responds so to a request in the wrong region.
 #[derive(Debug)]
-struct RedirectReporter(HttpClient);
+struct RedirectToErrorService(HttpClient);
 
-impl HttpService for RedirectReporter {
+impl HttpService for RedirectToErrorService {
     fn call<'life, 'call>(
         &'life self,
         request: HttpRequest,

@@ -29,17 +29,17 @@ pub type ReportDropped = fn(&BackgroundWriter, u64);
 /// Writes lines on a thread of its own, through a bounded queue. Clones write to the same target.
 #[derive(Clone)]
 pub struct BackgroundWriter {
-    shared: Arc<WriterState>,
+    shared: Arc<LogWriterState>,
 }
 
 #[derive(Default)]
-struct WriterState {
-    queue: Mutex<LineQueue>,
+struct LogWriterState {
+    queue: Mutex<LogLineQueue>,
     changed: Condvar,
 }
 
 #[derive(Default)]
-struct LineQueue {
+struct LogLineQueue {
     lines: VecDeque<Box<[u8]>>,
     bytes: usize,
     lost: u64,
@@ -76,7 +76,7 @@ impl BackgroundWriter {
         let mut queue = self.queue();
         queue.is_finishing = true;
         self.shared.changed.notify_all();
-        let is_busy = |queue: &mut LineQueue| !queue.is_idle;
+        let is_busy = |queue: &mut LogLineQueue| !queue.is_idle;
         let _in_time = self.shared.changed.wait_timeout_while(queue, FINISH_MAX, is_busy);
     }
 
@@ -130,7 +130,7 @@ impl BackgroundWriter {
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 Ok(_) | Err(_) => {
                     let queue = self.queue();
-                    let goes_on = |queue: &mut LineQueue| !queue.is_finishing;
+                    let goes_on = |queue: &mut LogLineQueue| !queue.is_finishing;
                     let waited =
                         self.shared.changed.wait_timeout_while(queue, RETRY_PAUSE, goes_on);
                     if waited.unwrap_or_else(PoisonError::into_inner).0.is_finishing {
@@ -141,7 +141,7 @@ impl BackgroundWriter {
         }
     }
 
-    fn queue(&self) -> MutexGuard<'_, LineQueue> {
+    fn queue(&self) -> MutexGuard<'_, LogLineQueue> {
         self.shared.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -67,9 +67,9 @@ pub use service::{
 };
 pub use watch::{
     CancelReason, Watch, WatchMessage, WatchPosition, WatchRequest, registry::Watcher,
-    revision::WatchedRevision,
+    revision::WatchEventBatch,
 };
-pub use write::read_only_mode::{WriteConditions, WriteMode};
+pub use write::read_only_mode::{ReadOnlyConditions, WriteMode};
 
 /// The smallest quota, from whatever source: it has room for one transaction of the largest size.
 pub const QUOTA_BYTES_MIN: u64 = 16 * 1024 * 1024;

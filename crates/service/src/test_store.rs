@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 use mainstay_consensus::{AppliedBatch, ApplyFeed, FeedSubscription};
 use mainstay_kv::{
-    Applied, Changes, Command, Delete, ENVELOPE_FORMAT, Envelope, KeyRange, Proposal, Put,
-    QueryError, Stamp, Store, UnfinishedRevision,
+    Applied, Changes, ClockStamp, Command, Delete, ENVELOPE_FORMAT, Envelope, KeyRange,
+    PartlyReadRevision, Proposal, Put, QueryError, Store,
 };
 
 use crate::{read::StoreReader, watch::change_reader::ChangeSource};
@@ -27,7 +27,7 @@ impl TestStore {
         let envelope = Envelope {
             format: ENVELOPE_FORMAT,
             epoch: 1,
-            stamp: Stamp { term: 1, time_ms: 0 },
+            stamp: ClockStamp { term: 1, time_ms: 0 },
             wall_ms: 0,
             proposal: Proposal::unattributed(command),
         };
@@ -101,7 +101,7 @@ impl ChangeSource for TestStore {
         range: &KeyRange,
         from_revision: u64,
         bytes_max: usize,
-        unfinished: &mut UnfinishedRevision,
+        unfinished: &mut PartlyReadRevision,
     ) -> Result<Changes, QueryError> {
         self.read(|store| store.changes_in_parts(range, from_revision, bytes_max, unfinished))
     }

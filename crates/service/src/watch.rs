@@ -23,13 +23,13 @@ use std::{
     time::Duration,
 };
 
-use mainstay_kv::{KeyRange, QueryError, RevisionChanges, UnfinishedRevision};
+use mainstay_kv::{KeyRange, PartlyReadRevision, QueryError, RevisionChanges};
 
 use crate::watch::{
     hub::{NeedsCatchUp, Subscription, WatchHub},
     permit::WatchPermit,
     queue::{WatchEnd, WatchQueue, WatchQueueItem, passes},
-    revision::WatchedRevision,
+    revision::WatchEventBatch,
 };
 
 /// Bytes of past changes that are read at a time.
@@ -60,7 +60,7 @@ pub struct WatchRequest {
 #[derive(Debug, Clone)]
 pub enum WatchMessage {
     /// A revision with its events, at least one.
-    Changes(WatchedRevision),
+    Changes(WatchEventBatch),
     /// All changes up to this revision were returned.
     Progress {
         /// The revision.
@@ -113,12 +113,12 @@ pub struct Watch {
     request: WatchRequest,
     /// Past changes that were read from the store and not returned yet; they precede everything
     /// that `state` leads to.
-    past: VecDeque<WatchedRevision>,
+    past: VecDeque<WatchEventBatch>,
     state: WatchState,
     position: WatchPosition,
     progress: Option<(Duration, Pin<Box<tokio::time::Sleep>>)>,
     /// The part already read of a large revision.
-    unfinished: UnfinishedRevision,
+    unfinished: PartlyReadRevision,
     /// `None` in tests.
     permit: Option<WatchPermit>,
 }
@@ -183,7 +183,7 @@ impl Watch {
             state: WatchState::CatchingUp { next_revision },
             position: WatchPosition::default(),
             progress,
-            unfinished: UnfinishedRevision::default(),
+            unfinished: PartlyReadRevision::default(),
             permit: None,
         };
         if let Ok(subscription) = subscription {
@@ -277,11 +277,11 @@ impl Watch {
     }
 
     /// The next revision if the next message is one and is there already.
-    pub fn ready_changes(&mut self) -> Option<WatchedRevision> {
+    pub fn ready_changes(&mut self) -> Option<WatchEventBatch> {
         if self.is_permitted() { self.take_changes() } else { None }
     }
 
-    fn take_changes(&mut self) -> Option<WatchedRevision> {
+    fn take_changes(&mut self) -> Option<WatchEventBatch> {
         self.take_past().or_else(|| match &self.state {
             WatchState::Subscribed(Subscription { queue, .. }) => queue.pop_revision(),
             WatchState::CatchingUp { .. } | WatchState::Ending(_) | WatchState::Ended => None,
@@ -350,11 +350,11 @@ impl Watch {
             .collect();
         if !wanted.is_empty() {
             let held = self.hub.hold(revision);
-            self.past.push_back(WatchedRevision::new(&held, wanted.into_iter()));
+            self.past.push_back(WatchEventBatch::new(&held, wanted.into_iter()));
         }
     }
 
-    fn take_past(&mut self) -> Option<WatchedRevision> {
+    fn take_past(&mut self) -> Option<WatchEventBatch> {
         let past = self.past.pop_front()?;
         self.update_position();
         Some(past)

@@ -15,11 +15,11 @@ pub(crate) const NEW_KEY: &str =
 /// The reason for a refusal, in words.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub(crate) struct RefusalReason(String);
+pub(crate) struct CertificateRefusalReason(String);
 
 /// The error of rustls that carries `cause`.
 pub(crate) fn refusal(cause: impl Into<String>) -> Error {
-    CertificateError::Other(OtherError(Arc::new(RefusalReason(cause.into())))).into()
+    CertificateError::Other(OtherError(Arc::new(CertificateRefusalReason(cause.into())))).into()
 }
 
 /// The error for a `chain`, leaf first, whose possible `issuers` are trusted.

@@ -59,7 +59,7 @@ impl Protocol {
 /// A network that can dial with TLS, too: see [`Net::secured`].
 pub struct TlsNet {
     plain: Arc<dyn Net>,
-    secured: Arc<SecuredNet>,
+    secured: Arc<AlwaysTlsNet>,
 }
 
 impl TlsNet {
@@ -68,7 +68,8 @@ impl TlsNet {
     /// # Errors
     /// [`TlsError`] names the file that cannot be used.
     pub fn new(plain: Arc<dyn Net>, files: Files, protocol: Protocol) -> Result<Self, TlsError> {
-        let secured = SecuredNet::new(Arc::clone(&plain), files, protocol, AllowedNames::default());
+        let secured =
+            AlwaysTlsNet::new(Arc::clone(&plain), files, protocol, AllowedNames::default());
         Ok(Self { plain, secured: Arc::new(secured?) })
     }
 }
@@ -92,7 +93,7 @@ impl Net for TlsNet {
 }
 
 /// A network on which every dialled connection speaks TLS.
-struct SecuredNet {
+struct AlwaysTlsNet {
     plain: Arc<dyn Net>,
     tls: Arc<Reloader<ClientTls>>,
     open: Arc<OpenConnections>,
@@ -104,7 +105,7 @@ struct ClientTls {
     expiring: Vec<Certificate>,
 }
 
-impl SecuredNet {
+impl AlwaysTlsNet {
     fn new(
         plain: Arc<dyn Net>,
         files: Files,
@@ -135,7 +136,7 @@ impl SecuredNet {
     }
 }
 
-impl Net for SecuredNet {
+impl Net for AlwaysTlsNet {
     fn connect<'a>(&'a self, address: &'a str) -> NetFuture<'a, Stream> {
         Box::pin(async move { self.dial(address).await.map_err(explained_handshake) })
     }
@@ -151,7 +152,7 @@ impl Net for SecuredNet {
 
 /// The network on which a node dials its peers.
 pub struct PeerNet {
-    secured: SecuredNet,
+    secured: AlwaysTlsNet,
     mode: Mode,
 }
 
@@ -166,7 +167,7 @@ impl PeerNet {
         mode: Mode,
         allowed: AllowedNames,
     ) -> Result<Self, TlsError> {
-        Ok(Self { secured: SecuredNet::new(plain, files, Protocol::Peer, allowed)?, mode })
+        Ok(Self { secured: AlwaysTlsNet::new(plain, files, Protocol::Peer, allowed)?, mode })
     }
 
     /// As [`Acceptor::expiring`](crate::Acceptor::expiring).

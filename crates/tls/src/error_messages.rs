@@ -13,7 +13,7 @@ use rustls::{
 
 use crate::{
     certificate::date,
-    certificate_errors::{NEW_KEY, RefusalReason, describe},
+    certificate_errors::{CertificateRefusalReason, NEW_KEY, describe},
 };
 
 /// The alerts that are only sent during a handshake, because of the certificate of this end.
@@ -130,7 +130,7 @@ pub(crate) fn of_certificate(error: &CertificateError) -> String {
         }
         CertificateError::BadEncoding => "its certificate cannot be read".to_owned(),
         CertificateError::Other(other) => {
-            let cause = other.0.downcast_ref::<RefusalReason>().map(ToString::to_string);
+            let cause = other.0.downcast_ref::<CertificateRefusalReason>().map(ToString::to_string);
             let cause = cause.or_else(|| Some(describe(other.0.downcast_ref()?).to_owned()));
             format!("its certificate {}", cause.as_deref().unwrap_or("is not valid"))
         }

@@ -40,13 +40,13 @@ pub trait History: Send + Sync + 'static {
 
 /// The records that a history keeps of one kind.
 #[derive(Debug, Default)]
-pub struct RecordBuffer {
+pub struct HistoryRecordBuffer {
     /// Oldest first.
     records: VecDeque<HistoryRecord>,
     bytes: usize,
 }
 
-impl RecordBuffer {
+impl HistoryRecordBuffer {
     /// Adds a record with the next sequence, and drops old ones as [`History::append`] does.
     pub fn append(&mut self, bytes: Bytes, keep: usize) {
         let sequence = self.records.back().map_or(0, |newest| newest.sequence.saturating_add(1));
@@ -78,7 +78,7 @@ impl RecordBuffer {
 /// A history in memory, for simulations and tests.
 #[derive(Debug, Default)]
 pub struct MemoryHistory {
-    kinds: Mutex<BTreeMap<&'static str, RecordBuffer>>,
+    kinds: Mutex<BTreeMap<&'static str, HistoryRecordBuffer>>,
 }
 
 impl History for MemoryHistory {

@@ -48,7 +48,7 @@ pub use disk::real::{RealDisk, capacity_bytes, free_bytes};
 pub use disk::{Disk, DiskFuture, FileId};
 pub use error_chain::with_causes;
 pub use error_class::ErrorClass;
-pub use history::{History, HistoryRecord, MemoryHistory, RecordBuffer};
+pub use history::{History, HistoryRecord, HistoryRecordBuffer, MemoryHistory};
 pub use net::real::RealNet;
 pub use net::{Listener, Net, NetFuture, Stream, Transport};
 pub use node_clock::{NodeClock, whole_ms};

@@ -38,7 +38,7 @@ impl NodeClock {
                 wall_at_origin_ms: wall_ms,
                 origin: now,
                 wall_offset_ms: AtomicI64::new(0),
-                gate: PauseGate {
+                gate: ProcessPauseGate {
                     is_paused: AtomicBool::new(false),
                     waiting: Mutex::default(),
                     polls_left: AtomicU64::new(u64::MAX),
@@ -158,7 +158,7 @@ struct SimulatedClock {
     wall_at_origin_ms: u64,
     origin: tokio::time::Instant,
     wall_offset_ms: AtomicI64,
-    gate: PauseGate,
+    gate: ProcessPauseGate,
 }
 
 impl SimulatedClock {
@@ -170,14 +170,14 @@ impl SimulatedClock {
 /// Stops the tasks of a simulated process while its clocks continue (`SIGSTOP`), and makes the
 /// tasks of a process panic that spins without letting time advance.
 #[derive(Debug)]
-struct PauseGate {
+struct ProcessPauseGate {
     is_paused: AtomicBool,
     waiting: Mutex<Vec<Waker>>,
     polls_left: AtomicU64,
     panic: Mutex<Option<String>>,
 }
 
-impl PauseGate {
+impl ProcessPauseGate {
     fn waiting(&self) -> MutexGuard<'_, Vec<Waker>> {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }

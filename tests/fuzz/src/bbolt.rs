@@ -2,7 +2,7 @@
 
 use std::io::{self, Read as _};
 
-use mainstay_bbolt::{FilePlanner, FileReader, FileWriter, FileBytes};
+use mainstay_bbolt::{FileLayoutPlanner, FileReader, FileWriter, FileBytes};
 use mainstay_etcd::SavedDatabase;
 
 struct Memory<'a>(&'a [u8]);
@@ -43,7 +43,7 @@ fn file(keys: u8, value_len: usize) -> Vec<u8> {
         ("lease", vec![(7_u64.to_be_bytes().to_vec(), vec![0x08, 7, 0x10, 60])]),
         ("meta", vec![(b"consistent_index".to_vec(), 9_u64.to_be_bytes().to_vec())]),
     ];
-    let mut planner = FilePlanner::new();
+    let mut planner = FileLayoutPlanner::new();
     for (name, entries) in &buckets {
         planner.bucket(name);
         entries.iter().for_each(|(key, value)| planner.entry(key, value.len()));

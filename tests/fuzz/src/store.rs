@@ -3,14 +3,14 @@
 use bytes::Bytes;
 use mainstay_kv::{
     AuthCommand, Command, Delete, ENVELOPE_FORMAT, Envelope, KeyRange, Origin, Proposal, Put,
-    RangeQuery, SETTINGS_FORMAT, Stamp, Store, StoreRestorer,
+    RangeQuery, SETTINGS_FORMAT, ClockStamp, Store, StoreRestorer,
 };
 use mainstay_storage::{Identity, LogEntry};
 
 pub(crate) const IDENTITY: Identity = Identity { cluster_id: 1, node_id: 1, epoch: 1 };
 
 pub(crate) fn envelope(command: Command) -> Envelope {
-    let (stamp, proposal) = (Stamp { term: 1, time_ms: 1 }, Proposal::by_system(command));
+    let (stamp, proposal) = (ClockStamp { term: 1, time_ms: 1 }, Proposal::by_system(command));
     Envelope { format: ENVELOPE_FORMAT, epoch: 1, stamp, wall_ms: 1, proposal }
 }
 

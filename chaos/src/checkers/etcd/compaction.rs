@@ -12,8 +12,8 @@ use std::collections::BTreeMap;
 use crate::{
     checkers::{Rule, Violation},
     history::{
-        Call, Consistency, History, Operation, Outcome, ReceivedStreamMessage, Response,
-        StreamMessage,
+        Call, Consistency, EtcdWatchMessage, History, Operation, Outcome, ReceivedStreamMessage,
+        Response,
     },
 };
 
@@ -143,17 +143,17 @@ impl<'a> PossibleCompactions<'a> {
             };
             let watcher = (stream, id);
             match &streamed.message {
-                StreamMessage::Created { from_revision: 0 } => {
+                EtcdWatchMessage::Created { from_revision: 0 } => {
                     next.insert(watcher, header_revision + 1);
                 }
-                StreamMessage::Created { from_revision } => {
+                EtcdWatchMessage::Created { from_revision } => {
                     next.insert(watcher, *from_revision);
                 }
-                StreamMessage::Events(events) => {
+                EtcdWatchMessage::Events(events) => {
                     let last = events.last().map_or(0, |event| event.pair.mod_revision);
                     next.entry(watcher).and_modify(|next| *next = (*next).max(last + 1));
                 }
-                StreamMessage::Compacted { compact_revision } => {
+                EtcdWatchMessage::Compacted { compact_revision } => {
                     let next = next.get(&watcher).copied().unwrap_or_default();
                     let possible = self.possible(streamed.at_us);
                     if (next + 1..=possible).contains(compact_revision) {
@@ -170,7 +170,7 @@ impl<'a> PossibleCompactions<'a> {
                         ),
                     });
                 }
-                StreamMessage::Progress | StreamMessage::Cancelled => {}
+                EtcdWatchMessage::Progress | EtcdWatchMessage::Cancelled => {}
             }
         }
         violations
@@ -221,7 +221,7 @@ mod tests {
         assert_eq!(read(30, 3, refused(FUTURE))[0].rule, Rule::Compaction);
     }
 
-    fn watched(from_revision: u64, message: StreamMessage) -> Vec<Violation> {
+    fn watched(from_revision: u64, message: EtcdWatchMessage) -> Vec<Violation> {
         let mut history =
             history(vec![(10, 20, Call::Compact { revision: 3 }, ok(3, Response::Compacted))]);
         let mut note = |at_us, message| {
@@ -231,14 +231,14 @@ mod tests {
                 ReceivedStreamMessage { stream, watch_id, node, at_us, header_revision, message };
             history.streamed.push(streamed);
         };
-        note(31, StreamMessage::Created { from_revision });
+        note(31, EtcdWatchMessage::Created { from_revision });
         note(32, message);
         check(&history)
     }
 
     #[test]
     fn only_a_watcher_below_the_compaction_revision_may_be_cancelled_as_compacted() {
-        let compacted = |compact_revision| StreamMessage::Compacted { compact_revision };
+        let compacted = |compact_revision| EtcdWatchMessage::Compacted { compact_revision };
         assert_eq!(watched(2, compacted(3)), []);
         assert_eq!(watched(3, compacted(3))[0].rule, Rule::Compaction);
         assert_eq!(watched(2, compacted(4))[0].rule, Rule::Compaction);

@@ -9,13 +9,13 @@ use crate::{
         Rule, Violation,
         known_writes::{KnownWrites, shown},
     },
-    history::{EscapedBytes, History, StreamEvent, StreamMessage},
+    history::{EscapedBytes, EtcdWatchEvent, EtcdWatchMessage, History},
 };
 
 pub(super) fn check(history: &History, writes: &KnownWrites<'_>) -> Vec<Violation> {
     let mut violations = Vec::new();
     for streamed in &history.streamed {
-        let StreamMessage::Events(events) = &streamed.message else { continue };
+        let EtcdWatchMessage::Events(events) = &streamed.message else { continue };
         violations.extend(events.iter().filter_map(|event| {
             let what = wrong(event, writes)?;
             let (key, revision) = (EscapedBytes(&event.pair.key), event.pair.mod_revision);
@@ -30,8 +30,8 @@ pub(super) fn check(history: &History, writes: &KnownWrites<'_>) -> Vec<Violatio
     violations
 }
 
-fn wrong(event: &StreamEvent, writes: &KnownWrites<'_>) -> Option<String> {
-    let StreamEvent { pair, deleted, previous } = event;
+fn wrong(event: &EtcdWatchEvent, writes: &KnownWrites<'_>) -> Option<String> {
+    let EtcdWatchEvent { pair, deleted, previous } = event;
     if !deleted && (pair.version == 1) != (pair.create_revision == pair.mod_revision) {
         let (version, created) = (pair.version, pair.create_revision);
         return Some(format!("is version {version}, created at {created}"));
@@ -86,7 +86,8 @@ mod tests {
             (2, 3, put("a", "2"), overwritten(3)),
             (4, 5, put("a", "3"), overwritten(4)),
         ]);
-        let message = StreamMessage::Events(vec![StreamEvent { pair, deleted: false, previous }]);
+        let message =
+            EtcdWatchMessage::Events(vec![EtcdWatchEvent { pair, deleted: false, previous }]);
         let (stream, watch_id, node, at_us, header_revision) = (0, Some(0), 0, 9, 4);
         history.streamed.push(ReceivedStreamMessage {
             stream,

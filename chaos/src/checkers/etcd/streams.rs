@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use crate::{
     checkers::{Rule, Violation},
-    history::{History, ReceivedStreamMessage, StreamEvent, StreamMessage},
+    history::{EtcdWatchEvent, EtcdWatchMessage, History, ReceivedStreamMessage},
 };
 
 pub(super) fn check(history: &History) -> Vec<Violation> {
@@ -39,13 +39,13 @@ impl Stream {
         let ReceivedStreamMessage { header_revision, watch_id, .. } = *streamed;
         let wrong = match (&streamed.message, watch_id) {
             // etcd sets the header revision to 0 in this message.
-            (StreamMessage::Compacted { .. }, Some(id)) => return self.ends(id),
-            (StreamMessage::Cancelled, Some(id)) => {
+            (EtcdWatchMessage::Compacted { .. }, Some(id)) => return self.ends(id),
+            (EtcdWatchMessage::Cancelled, Some(id)) => {
                 // A watcher whose creation was refused is cancelled without having been created.
                 self.watchers.remove(&id);
                 None
             }
-            (StreamMessage::Created { from_revision }, Some(id)) => {
+            (EtcdWatchMessage::Created { from_revision }, Some(id)) => {
                 let from = match from_revision {
                     0 => header_revision + 1,
                     from => *from,
@@ -53,8 +53,10 @@ impl Stream {
                 let before = self.watchers.insert(id, from);
                 (id >= 0 && before.is_some()).then(|| format!("created watcher {id} again"))
             }
-            (StreamMessage::Events(events), Some(id)) => self.events(id, events, header_revision),
-            (StreamMessage::Progress, id) => {
+            (EtcdWatchMessage::Events(events), Some(id)) => {
+                self.events(id, events, header_revision)
+            }
+            (EtcdWatchMessage::Progress, id) => {
                 for (of, next) in &mut self.watchers {
                     if id.is_none_or(|id| id == *of) {
                         *next = (*next).max(header_revision + 1);
@@ -75,7 +77,7 @@ impl Stream {
         (!known).then(|| format!("ended watcher {id}, which was not there"))
     }
 
-    fn events(&mut self, id: i64, events: &[StreamEvent], header: u64) -> Option<String> {
+    fn events(&mut self, id: i64, events: &[EtcdWatchEvent], header: u64) -> Option<String> {
         let Some(next) = self.watchers.get_mut(&id) else {
             return Some(format!("told of events of watcher {id}, which was not there"));
         };
@@ -101,8 +103,8 @@ mod tests {
     use super::*;
     use crate::{checkers::test_histories::bytes, history::WatchedKeyValue};
 
-    fn events(revisions: &[u64]) -> StreamMessage {
-        let event = |revision: &u64| StreamEvent {
+    fn events(revisions: &[u64]) -> EtcdWatchMessage {
+        let event = |revision: &u64| EtcdWatchEvent {
             pair: WatchedKeyValue {
                 key: bytes("k"),
                 value: bytes("v"),
@@ -113,15 +115,15 @@ mod tests {
             deleted: false,
             previous: None,
         };
-        StreamMessage::Events(revisions.iter().map(event).collect())
+        EtcdWatchMessage::Events(revisions.iter().map(event).collect())
     }
 
-    const fn created(from_revision: u64) -> StreamMessage {
-        StreamMessage::Created { from_revision }
+    const fn created(from_revision: u64) -> EtcdWatchMessage {
+        EtcdWatchMessage::Created { from_revision }
     }
 
     /// Messages of watcher 1, or of the whole stream (`None`), with their header revisions.
-    fn violations_of(messages: Vec<(Option<i64>, u64, StreamMessage)>) -> Vec<String> {
+    fn violations_of(messages: Vec<(Option<i64>, u64, EtcdWatchMessage)>) -> Vec<String> {
         let streamed = messages.into_iter().map(|(watch_id, header_revision, message)| {
             ReceivedStreamMessage {
                 stream: 4,
@@ -142,9 +144,9 @@ mod tests {
             (Some(1), 5, created(3)),
             (Some(1), 5, events(&[3, 4])),
             (Some(1), 5, events(&[5, 5])),
-            (None, 5, StreamMessage::Progress),
+            (None, 5, EtcdWatchMessage::Progress),
             (Some(1), 6, events(&[6])),
-            (Some(1), 0, StreamMessage::Compacted { compact_revision: 9 }),
+            (Some(1), 0, EtcdWatchMessage::Compacted { compact_revision: 9 }),
         ]);
         assert_eq!(reported, [] as [&str; 0]);
     }
@@ -153,7 +155,7 @@ mod tests {
     fn progress_ahead_of_events_is_found() {
         let reported = violations_of(vec![
             (Some(1), 5, created(0)),
-            (None, 8, StreamMessage::Progress),
+            (None, 8, EtcdWatchMessage::Progress),
             (Some(1), 8, events(&[7])),
         ]);
         assert_eq!(reported, ["stream 4 told watcher 1 of revision 7 when 9 was to come"]);
@@ -162,7 +164,7 @@ mod tests {
     #[test]
     fn a_header_that_goes_back_is_found() {
         let reported =
-            violations_of(vec![(Some(1), 5, created(0)), (None, 4, StreamMessage::Progress)]);
+            violations_of(vec![(Some(1), 5, created(0)), (None, 4, EtcdWatchMessage::Progress)]);
         assert_eq!(reported, ["stream 4 went back from revision 5 to 4"]);
     }
 
@@ -178,7 +180,7 @@ mod tests {
         assert_eq!(unknown, ["stream 4 told of events of watcher 1, which was not there"]);
         let ended = violations_of(vec![
             (Some(1), 5, created(0)),
-            (Some(1), 5, StreamMessage::Cancelled),
+            (Some(1), 5, EtcdWatchMessage::Cancelled),
             (Some(1), 6, events(&[6])),
         ]);
         assert_eq!(ended.len(), 1);

@@ -10,7 +10,7 @@ use proptest::prelude::*;
 
 use super::{
     key_model::{CompareExpectation, KeyCall, KeyModel, KeyOp, KeyResponse},
-    search::{CallInterval, SearchResult, search},
+    search::{CallInterval, LinearizationResult, search},
 };
 
 /// The maximum number of calls in a history.
@@ -259,8 +259,8 @@ fn rank(calls: &mut [CallInterval<KeyCall>]) {
 fn found_by_search(calls: &[CallInterval<KeyCall>]) -> bool {
     let model = KeyModel { lease_ends_us: &BTreeMap::from([(LEASE, LEASE_END_US)]) };
     let verdict = search(&model, calls, 1_000_000);
-    assert_ne!(verdict, SearchResult::GaveUp, "a few calls are few steps");
-    verdict == SearchResult::Linearizable
+    assert_ne!(verdict, LinearizationResult::GaveUp, "a few calls are few steps");
+    verdict == LinearizationResult::Linearizable
 }
 
 proptest! {

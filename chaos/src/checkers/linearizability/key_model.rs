@@ -22,18 +22,18 @@ pub(super) struct KeyModel<'a> {
 
 /// A possible state of the key.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct KeyState {
+pub(super) struct ModelKeyState {
     /// The value, if the key exists.
-    pub(super) present: Option<PresentKey>,
+    pub(super) present: Option<ModelKeyValue>,
     /// The minimum revision of the store.
     pub(super) revision: u64,
     /// The outcomes of writes that are repeated, by origin.
-    pub(super) kept: BTreeMap<u32, StoredOutcome>,
+    pub(super) kept: BTreeMap<u32, ModelWriteOutcome>,
 }
 
 /// An existing key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct PresentKey {
+pub(super) struct ModelKeyValue {
     /// The number of its value.
     pub(super) value: u32,
     /// The lowest possible mod revision.
@@ -46,7 +46,7 @@ pub(super) struct PresentKey {
 
 /// The outcome of a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct StoredOutcome {
+pub(super) struct ModelWriteOutcome {
     /// The revision in its response; `None` if unknown.
     revision: Option<u64>,
     did: bool,
@@ -119,28 +119,37 @@ pub(super) enum KeyResponse {
 }
 
 impl SequentialModel for KeyModel<'_> {
-    type State = KeyState;
+    type State = ModelKeyState;
     type Call = KeyCall;
 
-    fn initial(&self) -> KeyState {
-        KeyState { present: None, revision: 0, kept: BTreeMap::new() }
+    fn initial(&self) -> ModelKeyState {
+        ModelKeyState { present: None, revision: 0, kept: BTreeMap::new() }
     }
 
-    fn step(&self, state: &KeyState, call: &KeyCall, latest_us: u64, after: &mut Vec<KeyState>) {
+    fn step(
+        &self,
+        state: &ModelKeyState,
+        call: &KeyCall,
+        latest_us: u64,
+        after: &mut Vec<ModelKeyState>,
+    ) {
         apply(state, call, after);
-        if let Some(PresentKey { lease, .. }) = state.present
+        if let Some(ModelKeyValue { lease, .. }) = state.present
             && lease != 0
             && self.lease_ends_us.get(&lease).is_none_or(|end_us| *end_us <= latest_us)
         {
-            let gone =
-                KeyState { present: None, revision: state.revision + 1, kept: state.kept.clone() };
+            let gone = ModelKeyState {
+                present: None,
+                revision: state.revision + 1,
+                kept: state.kept.clone(),
+            };
             apply(&gone, call, after);
         }
     }
 }
 
 /// Adds the possible states after the call. The end of a lease is not considered here.
-fn apply(state: &KeyState, call: &KeyCall, after: &mut Vec<KeyState>) {
+fn apply(state: &ModelKeyState, call: &KeyCall, after: &mut Vec<ModelKeyState>) {
     if let Some((origin, kept)) =
         call.origin.and_then(|origin| Some((origin, *state.kept.get(&origin)?)))
     {
@@ -171,11 +180,11 @@ fn apply(state: &KeyState, call: &KeyCall, after: &mut Vec<KeyState>) {
 
 /// A repeated write must have the response of the first one.
 fn repeat(
-    state: &KeyState,
+    state: &ModelKeyState,
     origin: u32,
-    kept: StoredOutcome,
+    kept: ModelWriteOutcome,
     reply: Option<KeyResponse>,
-) -> Option<KeyState> {
+) -> Option<ModelKeyState> {
     let Some(KeyResponse::Wrote { revision, did }) = reply else {
         return reply.is_none().then(|| state.clone());
     };
@@ -183,17 +192,17 @@ fn repeat(
         return None;
     }
     let mut state = state.clone();
-    state.kept.insert(origin, StoredOutcome { revision: Some(revision), did });
+    state.kept.insert(origin, ModelWriteOutcome { revision: Some(revision), did });
     Some(state)
 }
 
 /// A call that changes the key: writes `value`, or deletes the key if it is `None`.
 fn write(
-    state: &KeyState,
+    state: &ModelKeyState,
     call: &KeyCall,
     did: bool,
     value: Option<(u32, u64)>,
-) -> Option<KeyState> {
+) -> Option<ModelKeyState> {
     let mut next = state.clone();
     let (earliest, latest) = match call.reply {
         Some(KeyResponse::Wrote { revision, did: reported }) => {
@@ -206,13 +215,13 @@ fn write(
         None => (state.revision + 1, u64::MAX),
     };
     next.revision = earliest;
-    next.present = value.map(|(value, lease)| PresentKey { value, earliest, latest, lease });
+    next.present = value.map(|(value, lease)| ModelKeyValue { value, earliest, latest, lease });
     keep(&mut next, call, did);
     Some(next)
 }
 
 /// A write that changes nothing.
-fn apply_without_change(state: &KeyState, call: &KeyCall) -> Option<KeyState> {
+fn apply_without_change(state: &ModelKeyState, call: &KeyCall) -> Option<ModelKeyState> {
     let mut next = match call.reply {
         Some(KeyResponse::Wrote { did: true, .. } | KeyResponse::Read { .. }) => return None,
         Some(KeyResponse::Wrote { revision, did: false }) => seen_at(state, revision)?,
@@ -222,7 +231,7 @@ fn apply_without_change(state: &KeyState, call: &KeyCall) -> Option<KeyState> {
     Some(next)
 }
 
-fn read(state: &KeyState, reply: Option<KeyResponse>) -> Option<KeyState> {
+fn read(state: &ModelKeyState, reply: Option<KeyResponse>) -> Option<ModelKeyState> {
     let Some(KeyResponse::Read { revision, found }) = reply else { return None };
     let next = seen_at(state, revision)?;
     match (next.present, found) {
@@ -235,7 +244,7 @@ fn read(state: &KeyState, reply: Option<KeyResponse>) -> Option<KeyState> {
 }
 
 /// The state, with the constraint that the store is at `revision`.
-fn seen_at(state: &KeyState, revision: u64) -> Option<KeyState> {
+fn seen_at(state: &ModelKeyState, revision: u64) -> Option<ModelKeyState> {
     if revision < state.revision {
         return None;
     }
@@ -246,7 +255,7 @@ fn seen_at(state: &KeyState, revision: u64) -> Option<KeyState> {
 
 /// Whether the compare holds. If this depends on an unknown revision, returns each possibility with
 /// the state that it implies.
-fn compare(state: &KeyState, expected: CompareExpectation) -> Vec<(KeyState, bool)> {
+fn compare(state: &ModelKeyState, expected: CompareExpectation) -> Vec<(ModelKeyState, bool)> {
     let holds = match (expected, state.present) {
         (CompareExpectation::Absent, present) => present.is_none(),
         (CompareExpectation::Value(value), present) => {
@@ -264,7 +273,7 @@ fn compare(state: &KeyState, expected: CompareExpectation) -> Vec<(KeyState, boo
 }
 
 /// Restricts the mod revision of the key to this range. `None` if that is impossible.
-fn narrow(state: &KeyState, earliest: u64, latest: u64) -> Option<KeyState> {
+fn narrow(state: &ModelKeyState, earliest: u64, latest: u64) -> Option<ModelKeyState> {
     let mut next = state.clone();
     if let Some(present) = &mut next.present {
         present.earliest = present.earliest.max(earliest);
@@ -277,12 +286,12 @@ fn narrow(state: &KeyState, earliest: u64, latest: u64) -> Option<KeyState> {
     Some(next)
 }
 
-fn keep(state: &mut KeyState, call: &KeyCall, did: bool) {
+fn keep(state: &mut ModelKeyState, call: &KeyCall, did: bool) {
     if let Some(origin) = call.origin {
         let revision = match call.reply {
             Some(KeyResponse::Wrote { revision, .. }) => Some(revision),
             _ => None,
         };
-        state.kept.insert(origin, StoredOutcome { revision, did });
+        state.kept.insert(origin, ModelWriteOutcome { revision, did });
     }
 }

@@ -52,7 +52,7 @@ pub(super) struct CallInterval<C> {
 
 /// The result of a search.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum SearchResult<S> {
+pub(super) enum LinearizationResult<S> {
     /// A valid order exists.
     Linearizable,
     /// No valid order exists.
@@ -71,14 +71,14 @@ pub(super) fn search<M: SequentialModel>(
     model: &M,
     calls: &[CallInterval<M::Call>],
     steps_max: u64,
-) -> SearchResult<M::State> {
+) -> LinearizationResult<M::State> {
     LinearizationSearch::new(model, calls).run(steps_max)
 }
 
 struct LinearizationSearch<'a, M: SequentialModel> {
     model: &'a M,
     calls: &'a [CallInterval<M::Call>],
-    waiting: RemainingCalls,
+    waiting: UnlinearizedCalls,
     /// All ranks in ascending order. The placed calls are a prefix of it.
     ranks: Vec<u64>,
     ranked_placed: usize,
@@ -97,7 +97,7 @@ struct LongestLinearization<S> {
 }
 
 /// A placed call, and the alternatives to it.
-struct Frame<S> {
+struct BacktrackingFrame<S> {
     placed: usize,
     states_before: Vec<S>,
     siblings: CandidateCalls,
@@ -116,7 +116,7 @@ impl<'a, M: SequentialModel> LinearizationSearch<'a, M> {
         Self {
             model,
             calls,
-            waiting: RemainingCalls::new(calls.len()),
+            waiting: UnlinearizedCalls::new(calls.len()),
             ranks,
             ranked_placed: 0,
             unplaced: calls.iter().filter(|call| call.settled_us.is_some()).count(),
@@ -126,8 +126,8 @@ impl<'a, M: SequentialModel> LinearizationSearch<'a, M> {
         }
     }
 
-    fn run(mut self, steps_max: u64) -> SearchResult<M::State> {
-        let mut path: Vec<Frame<M::State>> = Vec::new();
+    fn run(mut self, steps_max: u64) -> LinearizationResult<M::State> {
+        let mut path: Vec<BacktrackingFrame<M::State>> = Vec::new();
         let mut choices = self.choices();
         let mut steps = 0;
         while self.unplaced > 0 {
@@ -138,20 +138,20 @@ impl<'a, M: SequentialModel> LinearizationSearch<'a, M> {
                 continue;
             };
             if steps == steps_max {
-                return SearchResult::GaveUp;
+                return LinearizationResult::GaveUp;
             }
             steps += 1;
             if let Some(states_before) = self.place(call, choices.latest_us) {
                 let next = self.choices();
                 let siblings = std::mem::replace(&mut choices, next);
-                path.push(Frame { placed: call, states_before, siblings });
+                path.push(BacktrackingFrame { placed: call, states_before, siblings });
             }
         }
         match self.deepest {
             Some(LongestLinearization { stuck, states, .. }) if self.unplaced > 0 => {
-                SearchResult::NotLinearizable { stuck, states }
+                LinearizationResult::NotLinearizable { stuck, states }
             }
-            _ => SearchResult::Linearizable,
+            _ => LinearizationResult::Linearizable,
         }
     }
 
@@ -228,14 +228,14 @@ impl<'a, M: SequentialModel> LinearizationSearch<'a, M> {
 }
 
 /// The remaining calls as a linked list in order, and the placed ones as a bitset.
-struct RemainingCalls {
+struct UnlinearizedCalls {
     /// Indexed by call + 1; 0 is the end of the list.
     next: Vec<usize>,
     previous: Vec<usize>,
     placed: Vec<u64>,
 }
 
-impl RemainingCalls {
+impl UnlinearizedCalls {
     fn new(len: usize) -> Self {
         Self {
             next: (0..=len).map(|at| if at == len { 0 } else { at + 1 }).collect(),

@@ -1,8 +1,8 @@
 //! The events and states that the simulation reports for each node.
 //!
 //! [`ObservedRaftState`] is cheap and may be reported after every simulated step; an unchanged
-//! state costs one comparison. [`NodeEvent`]s are reported in the order in which they happened on
-//! the node, before the acknowledgements that depend on them.
+//! state costs one comparison. [`RaftNodeEvent`]s are reported in the order in which they happened
+//! on the node, before the acknowledgements that depend on them.
 //!
 //! Nodes are numbered from 0 by the simulation. A number identifies a host, and stays the same if
 //! the data directory and thus the node id changes.
@@ -84,7 +84,7 @@ impl MembershipConfig {
 
 /// An event on a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum NodeEvent {
+pub enum RaftNodeEvent {
     /// The process started and read its disk.
     Started {
         /// The node id in its data directory; a new directory gets a new one.
@@ -129,7 +129,7 @@ pub enum NodeEvent {
         through: u64,
     },
     /// The simulated disk reports that all entries up to this index would survive a power loss. See
-    /// [`DurabilitySource`].
+    /// [`DurabilityEvidence`].
     Durable {
         /// The last index.
         through: u64,
@@ -170,10 +170,10 @@ pub enum NodeEvent {
 
 /// The source of information about persisted data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum DurabilitySource {
-    /// The simulated disks: [`NodeEvent::Durable`] counts.
+pub enum DurabilityEvidence {
+    /// The simulated disks: [`RaftNodeEvent::Durable`] counts.
     Disks,
-    /// The nodes: [`NodeEvent::Flushed`] counts. A wrong report is detected only if a power loss
+    /// The nodes: [`RaftNodeEvent::Flushed`] counts. A wrong report is detected only if a power loss
     /// reveals it.
     NodeReports,
 }

@@ -6,7 +6,7 @@
 
 use crate::{
     checkers::{
-        DurabilitySource, EntryDigest, ObservedRaftState, Rule, Vote,
+        DurabilityEvidence, EntryDigest, ObservedRaftState, Rule, Vote,
         raft::{NodeViolations, log::LogDigest},
     },
     timeline::Role,
@@ -64,7 +64,7 @@ impl NodeChecker {
     pub(super) fn start(
         &mut self,
         start: RecoveredState,
-        source: DurabilitySource,
+        source: DurabilityEvidence,
         findings: &mut NodeViolations,
     ) {
         let log = LogDigest::new(start.purged, start.entries);
@@ -89,7 +89,7 @@ impl NodeChecker {
             );
         }
         let last = log.last().map(|last| last.index);
-        if source == DurabilitySource::Disks && last > self.durable && last > covered {
+        if source == DurabilityEvidence::Disks && last > self.durable && last > covered {
             findings.add(
                 Rule::PromiseKept,
                 format!(
@@ -109,8 +109,8 @@ impl NodeChecker {
             reported_term: vote.map_or(0, |vote| vote.term),
             flushed: last,
             durable: match source {
-                DurabilitySource::Disks => self.durable.min(last),
-                DurabilitySource::NodeReports => last,
+                DurabilityEvidence::Disks => self.durable.min(last),
+                DurabilityEvidence::NodeReports => last,
             },
             snapshot: covered,
             vote,
@@ -163,11 +163,11 @@ impl NodeChecker {
     pub(super) fn flush(
         &mut self,
         through: u64,
-        source: DurabilitySource,
+        source: DurabilityEvidence,
         findings: &mut NodeViolations,
     ) {
         let on_disk = self.durable.max(self.snapshot);
-        if source == DurabilitySource::Disks && on_disk < Some(through) {
+        if source == DurabilityEvidence::Disks && on_disk < Some(through) {
             findings.add(
                 Rule::PromiseKept,
                 format!(
@@ -178,7 +178,7 @@ impl NodeChecker {
             );
         }
         self.flushed = self.flushed.max(Some(through));
-        if source == DurabilitySource::NodeReports {
+        if source == DurabilityEvidence::NodeReports {
             self.durable = self.durable.max(Some(through));
         }
     }

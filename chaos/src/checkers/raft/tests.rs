@@ -26,12 +26,12 @@ fn state(role: Role, term: u64, committed: u64) -> ObservedRaftState {
     }
 }
 
-fn start(identity: u64, entries: Vec<EntryDigest>) -> NodeEvent {
-    NodeEvent::Started { identity, vote: None, snapshot: None, purged: None, entries }
+fn start(identity: u64, entries: Vec<EntryDigest>) -> RaftNodeEvent {
+    RaftNodeEvent::Started { identity, vote: None, snapshot: None, purged: None, entries }
 }
 
-fn applied(index: u64, term: u64) -> NodeEvent {
-    NodeEvent::Applied {
+fn applied(index: u64, term: u64) -> RaftNodeEvent {
+    RaftNodeEvent::Applied {
         entry: mark(index, term),
         sequence: index,
         revision: 10 + index,
@@ -40,7 +40,7 @@ fn applied(index: u64, term: u64) -> NodeEvent {
 }
 
 impl Fixture {
-    fn new(source: DurabilitySource) -> Self {
+    fn new(source: DurabilityEvidence) -> Self {
         let mut fixture = Self { cluster: RaftChecker::new(source), at_us: 0 };
         fixture.configured(0, 0, 1, &[&[0, 1, 2]], &[]);
         for node in 0..3 {
@@ -49,7 +49,7 @@ impl Fixture {
         fixture
     }
 
-    fn record_event(&mut self, node: u32, event: NodeEvent) {
+    fn record_event(&mut self, node: u32, event: RaftNodeEvent) {
         self.at_us += 1;
         self.cluster.record_event(self.at_us, node, event);
     }
@@ -67,7 +67,7 @@ impl Fixture {
             voters: voters.iter().map(|set| set.iter().copied().collect()).collect(),
             learners: learners.iter().copied().collect(),
         };
-        self.record_event(node, NodeEvent::Configured { index, term, configuration });
+        self.record_event(node, RaftNodeEvent::Configured { index, term, configuration });
     }
 
     /// Reports the state of a node. A leader gets the votes of all three nodes.
@@ -84,18 +84,18 @@ impl Fixture {
     /// The nodes append the entries and persist them.
     fn replicated(&mut self, nodes: &[u32], entries: &[EntryDigest]) {
         for node in nodes {
-            self.record_event(*node, NodeEvent::Appended(entries.to_vec()));
+            self.record_event(*node, RaftNodeEvent::Appended(entries.to_vec()));
             let through = entries.last().expect("some entries").index;
-            self.record_event(*node, NodeEvent::Durable { through });
-            self.record_event(*node, NodeEvent::Flushed { through });
+            self.record_event(*node, RaftNodeEvent::Durable { through });
+            self.record_event(*node, RaftNodeEvent::Flushed { through });
         }
     }
 
     /// Entries 0 to 3 of term 1, proposed by node 0, persisted on nodes 0 and 1, and committed.
     fn settled() -> Self {
-        let mut fixture = Self::new(DurabilitySource::Disks);
+        let mut fixture = Self::new(DurabilityEvidence::Disks);
         let entries: Vec<_> = (0..4).map(|index| mark(index, 1)).collect();
-        fixture.record_event(0, NodeEvent::VoteSaved(Vote { term: 1, voted_for: Some(0) }));
+        fixture.record_event(0, RaftNodeEvent::VoteSaved(Vote { term: 1, voted_for: Some(0) }));
         fixture.replicated(&[0, 1], &entries);
         fixture.observe_state(0, state(Role::Leader, 1, 3));
         for index in 0..4 {
@@ -121,10 +121,11 @@ fn a_cluster_that_keeps_the_rules_has_no_violations() {
     fixture.observe_state(1, state(Role::Leader, 2, 3));
     fixture.replicated(&[1, 2], &[mark(4, 2)]);
     fixture.observe_state(1, state(Role::Leader, 2, 4));
-    fixture.record_event(0, NodeEvent::Stopped);
+    fixture.record_event(0, RaftNodeEvent::Stopped);
     let entries = (0..4).map(|index| mark(index, 1)).collect();
     let vote = Some(Vote { term: 1, voted_for: Some(0) });
-    let started = NodeEvent::Started { identity: 0, vote, snapshot: None, purged: None, entries };
+    let started =
+        RaftNodeEvent::Started { identity: 0, vote, snapshot: None, purged: None, entries };
     fixture.record_event(0, started);
     fixture.replicated(&[0], &[mark(4, 2)]);
     assert_eq!(fixture.cluster.violations(), []);
@@ -158,14 +159,14 @@ fn a_log_being_replaced_by_a_snapshot_is_not_compared_with_committed_entries() {
 #[test]
 fn a_truncated_committed_entry_is_found() {
     let mut fixture = Fixture::settled();
-    fixture.record_event(1, NodeEvent::Truncated { from: 3 });
+    fixture.record_event(1, RaftNodeEvent::Truncated { from: 3 });
     assert_eq!(fixture.rules(), [Rule::OneEntryPerIndex]);
 }
 
 #[test]
 fn two_leaders_of_a_term_are_found() {
     let mut fixture = Fixture::settled();
-    fixture.record_event(1, NodeEvent::Appended(vec![mark(4, 1)]));
+    fixture.record_event(1, RaftNodeEvent::Appended(vec![mark(4, 1)]));
     assert_eq!(fixture.rules(), [Rule::OneLeaderPerTerm]);
     let mut fixture = Fixture::settled();
     fixture.observe_state(1, state(Role::Leader, 1, 3));
@@ -176,7 +177,7 @@ fn two_leaders_of_a_term_are_found() {
 fn an_entry_committed_without_a_majority_of_disks_is_found() {
     let mut fixture = Fixture::settled();
     fixture.replicated(&[0], &[mark(4, 1)]);
-    fixture.record_event(1, NodeEvent::Appended(vec![mark(4, 1)]));
+    fixture.record_event(1, RaftNodeEvent::Appended(vec![mark(4, 1)]));
     fixture.observe_state(0, state(Role::Leader, 1, 4));
     assert_eq!(fixture.rules(), [Rule::DurableOnMajority]);
     fixture.record_event(0, applied(4, 1));
@@ -195,8 +196,8 @@ fn an_acknowledged_revision_without_an_entry_is_found() {
 #[test]
 fn a_lost_disk_does_not_make_an_acknowledgement_wrong() {
     let mut fixture = Fixture::settled();
-    fixture.record_event(1, NodeEvent::Stopped);
-    fixture.record_event(1, NodeEvent::DiskLost);
+    fixture.record_event(1, RaftNodeEvent::Stopped);
+    fixture.record_event(1, RaftNodeEvent::DiskLost);
     fixture.cluster.acknowledged(fixture.at_us, 0, 13);
     assert_eq!(fixture.rules(), []);
 }
@@ -204,12 +205,12 @@ fn a_lost_disk_does_not_make_an_acknowledgement_wrong() {
 #[test]
 fn bit_rot_excuses_the_loss_of_flushed_entries_only_once() {
     let mut fixture = Fixture::settled();
-    fixture.record_event(1, NodeEvent::BitFlipped);
-    fixture.record_event(1, NodeEvent::Stopped);
+    fixture.record_event(1, RaftNodeEvent::BitFlipped);
+    fixture.record_event(1, RaftNodeEvent::Stopped);
     fixture.record_event(1, start(1, vec![mark(0, 1), mark(1, 1), mark(2, 1)]));
     fixture.cluster.acknowledged(fixture.at_us, 0, 13);
     assert_eq!(fixture.rules(), []);
-    fixture.record_event(1, NodeEvent::Stopped);
+    fixture.record_event(1, RaftNodeEvent::Stopped);
     fixture.record_event(1, start(1, vec![mark(0, 1)]));
     assert_eq!(fixture.rules(), [Rule::PromiseKept]);
 }
@@ -217,17 +218,17 @@ fn bit_rot_excuses_the_loss_of_flushed_entries_only_once() {
 #[test]
 fn a_flush_reported_before_the_entry_is_durable_is_found() {
     let mut fixture = Fixture::settled();
-    fixture.record_event(0, NodeEvent::Appended(vec![mark(4, 1)]));
-    fixture.record_event(0, NodeEvent::Flushed { through: 4 });
+    fixture.record_event(0, RaftNodeEvent::Appended(vec![mark(4, 1)]));
+    fixture.record_event(0, RaftNodeEvent::Flushed { through: 4 });
     assert_eq!(fixture.rules(), [Rule::PromiseKept]);
 }
 
 #[test]
 fn a_flushed_entry_that_is_missing_after_a_restart_is_found() {
-    for source in [DurabilitySource::Disks, DurabilitySource::NodeReports] {
+    for source in [DurabilityEvidence::Disks, DurabilityEvidence::NodeReports] {
         let mut fixture = Fixture::new(source);
         fixture.replicated(&[0], &[mark(0, 1), mark(1, 1)]);
-        fixture.record_event(0, NodeEvent::Stopped);
+        fixture.record_event(0, RaftNodeEvent::Stopped);
         fixture.record_event(0, start(0, vec![mark(0, 1)]));
         assert_eq!(fixture.rules(), [Rule::PromiseKept], "{source:?}");
     }
@@ -235,19 +236,19 @@ fn a_flushed_entry_that_is_missing_after_a_restart_is_found() {
 
 #[test]
 fn an_unflushed_entry_may_be_missing_after_a_restart() {
-    let mut fixture = Fixture::new(DurabilitySource::NodeReports);
+    let mut fixture = Fixture::new(DurabilityEvidence::NodeReports);
     fixture.replicated(&[0], &[mark(0, 1)]);
-    fixture.record_event(0, NodeEvent::Appended(vec![mark(1, 1)]));
-    fixture.record_event(0, NodeEvent::Stopped);
+    fixture.record_event(0, RaftNodeEvent::Appended(vec![mark(1, 1)]));
+    fixture.record_event(0, RaftNodeEvent::Stopped);
     fixture.record_event(0, start(0, vec![mark(0, 1)]));
     assert_eq!(fixture.rules(), []);
 }
 
 #[test]
 fn a_recovered_tail_that_is_trusted_before_it_is_synced_is_found() {
-    let mut fixture = Fixture::new(DurabilitySource::Disks);
-    fixture.record_event(0, NodeEvent::Appended(vec![mark(0, 1)]));
-    fixture.record_event(0, NodeEvent::Stopped);
+    let mut fixture = Fixture::new(DurabilityEvidence::Disks);
+    fixture.record_event(0, RaftNodeEvent::Appended(vec![mark(0, 1)]));
+    fixture.record_event(0, RaftNodeEvent::Stopped);
     fixture.record_event(0, start(0, vec![mark(0, 1)]));
     assert_eq!(fixture.rules(), [Rule::PromiseKept]);
 }
@@ -263,12 +264,12 @@ fn a_forgotten_vote_is_found() {
         (Some(vote(2, None)), &[]),
         (Some(vote(3, None)), &[]),
     ] {
-        let mut fixture = Fixture::new(DurabilitySource::Disks);
-        fixture.record_event(0, NodeEvent::VoteSaved(vote(2, Some(1))));
-        fixture.record_event(0, NodeEvent::Stopped);
+        let mut fixture = Fixture::new(DurabilityEvidence::Disks);
+        fixture.record_event(0, RaftNodeEvent::VoteSaved(vote(2, Some(1))));
+        fixture.record_event(0, RaftNodeEvent::Stopped);
         fixture.record_event(
             0,
-            NodeEvent::Started {
+            RaftNodeEvent::Started {
                 identity: 0,
                 vote: found,
                 snapshot: None,
@@ -283,17 +284,17 @@ fn a_forgotten_vote_is_found() {
 #[test]
 fn two_votes_in_a_term_are_found() {
     let mut fixture = Fixture::settled();
-    fixture.record_event(0, NodeEvent::VoteSaved(Vote { term: 1, voted_for: Some(1) }));
+    fixture.record_event(0, RaftNodeEvent::VoteSaved(Vote { term: 1, voted_for: Some(1) }));
     assert_eq!(fixture.rules(), [Rule::OneVotePerTerm]);
 }
 
 #[test]
 fn following_the_leader_of_a_term_does_not_free_a_vote() {
-    let mut fixture = Fixture::new(DurabilitySource::Disks);
+    let mut fixture = Fixture::new(DurabilityEvidence::Disks);
     for (voted_for, rules) in
         [(Some(1), &[][..]), (None, &[]), (Some(1), &[]), (Some(2), &[Rule::OneVotePerTerm])]
     {
-        fixture.record_event(0, NodeEvent::VoteSaved(Vote { term: 2, voted_for }));
+        fixture.record_event(0, RaftNodeEvent::VoteSaved(Vote { term: 2, voted_for }));
         assert_eq!(fixture.rules(), rules, "{voted_for:?}");
     }
 }
@@ -310,8 +311,8 @@ fn a_leader_without_a_committed_entry_is_found() {
 #[test]
 fn a_leader_with_a_snapshot_instead_of_the_entries_is_complete() {
     let mut fixture = Fixture::settled();
-    let installed = NodeEvent::SnapshotInstalled { index: 3, sequence: 3, state_hash: 3 };
-    fixture.record_event(2, NodeEvent::SnapshotSaved { index: 3 });
+    let installed = RaftNodeEvent::SnapshotInstalled { index: 3, sequence: 3, state_hash: 3 };
+    fixture.record_event(2, RaftNodeEvent::SnapshotSaved { index: 3 });
     fixture.record_event(2, installed);
     fixture.observe_state(2, state(Role::Leader, 2, 3));
     assert_eq!(fixture.rules(), []);
@@ -321,25 +322,25 @@ fn a_leader_with_a_snapshot_instead_of_the_entries_is_complete() {
 fn a_proposal_below_a_seen_term_is_found() {
     let mut fixture = Fixture::settled();
     fixture.observe_state(0, state(Role::Follower, 2, 3));
-    fixture.record_event(0, NodeEvent::Appended(vec![mark(4, 1)]));
+    fixture.record_event(0, RaftNodeEvent::Appended(vec![mark(4, 1)]));
     assert_eq!(fixture.rules(), [Rule::NoProposalBelowTerm]);
 }
 
 #[test]
 fn logs_that_do_not_match_are_found() {
     let mut fixture = Fixture::settled();
-    fixture.record_event(2, NodeEvent::Appended(vec![mark(0, 1)]));
-    fixture.record_event(2, NodeEvent::Appended(vec![EntryDigest { hash: 7, ..mark(1, 1) }]));
+    fixture.record_event(2, RaftNodeEvent::Appended(vec![mark(0, 1)]));
+    fixture.record_event(2, RaftNodeEvent::Appended(vec![EntryDigest { hash: 7, ..mark(1, 1) }]));
     assert_eq!(fixture.rules(), [Rule::LogMatching]);
     let mut fixture = Fixture::settled();
-    fixture.record_event(2, NodeEvent::Appended(vec![mark(0, 1), mark(2, 1)]));
+    fixture.record_event(2, RaftNodeEvent::Appended(vec![mark(0, 1), mark(2, 1)]));
     assert_eq!(fixture.rules(), [Rule::LogMatching]);
     let mut fixture = Fixture::settled();
     fixture.replicated(&[0], &[mark(4, 2)]);
-    fixture.record_event(2, NodeEvent::Appended(vec![mark(0, 1), mark(1, 1), mark(2, 1)]));
+    fixture.record_event(2, RaftNodeEvent::Appended(vec![mark(0, 1), mark(1, 1), mark(2, 1)]));
     fixture.record_event(
         2,
-        NodeEvent::Appended(vec![EntryDigest { term: 9, ..mark(3, 1) }, mark(4, 2)]),
+        RaftNodeEvent::Appended(vec![EntryDigest { term: 9, ..mark(3, 1) }, mark(4, 2)]),
     );
     assert_eq!(fixture.rules(), [Rule::LogMatching]);
 }
@@ -358,10 +359,11 @@ fn positions_that_go_back_are_found() {
 #[test]
 fn applied_positions_may_go_back_with_a_restart_and_terms_may_not() {
     let mut fixture = Fixture::settled();
-    fixture.record_event(0, NodeEvent::Stopped);
+    fixture.record_event(0, RaftNodeEvent::Stopped);
     let vote = Some(Vote { term: 1, voted_for: Some(0) });
     let entries = (0..4).map(|index| mark(index, 1)).collect();
-    let started = NodeEvent::Started { identity: 0, vote, snapshot: None, purged: None, entries };
+    let started =
+        RaftNodeEvent::Started { identity: 0, vote, snapshot: None, purged: None, entries };
     fixture.record_event(0, started);
     fixture.observe_state(0, state(Role::Follower, 1, 0));
     assert_eq!(fixture.rules(), []);
@@ -395,7 +397,7 @@ fn a_snapshot_may_be_ahead_of_the_store_only_on_a_non_leader_and_if_committed() 
 #[test]
 fn a_saved_vote_may_be_ahead_of_the_reported_term() {
     let mut fixture = Fixture::settled();
-    fixture.record_event(0, NodeEvent::VoteSaved(Vote { term: 2, voted_for: None }));
+    fixture.record_event(0, RaftNodeEvent::VoteSaved(Vote { term: 2, voted_for: None }));
     fixture.observe_state(0, state(Role::Follower, 1, 3));
     assert_eq!(fixture.rules(), []);
 }
@@ -403,12 +405,19 @@ fn a_saved_vote_may_be_ahead_of_the_reported_term() {
 #[test]
 fn different_states_at_a_sequence_are_found() {
     let mut fixture = Fixture::settled();
-    let other_hash =
-        NodeEvent::Applied { entry: mark(0, 1), sequence: 0, revision: 10, state_hash: Some(77) };
+    let other_hash = RaftNodeEvent::Applied {
+        entry: mark(0, 1),
+        sequence: 0,
+        revision: 10,
+        state_hash: Some(77),
+    };
     fixture.record_event(1, other_hash);
     assert_eq!(fixture.rules(), [Rule::SameState]);
     let mut fixture = Fixture::settled();
-    fixture.record_event(2, NodeEvent::SnapshotInstalled { index: 3, sequence: 3, state_hash: 77 });
+    fixture.record_event(
+        2,
+        RaftNodeEvent::SnapshotInstalled { index: 3, sequence: 3, state_hash: 77 },
+    );
     assert_eq!(fixture.rules(), [Rule::SameState]);
 }
 
@@ -421,7 +430,7 @@ fn entries_applied_out_of_order_are_found() {
     let mut fixture = Fixture::settled();
     fixture.record_event(1, applied(0, 1));
     let elsewhere =
-        NodeEvent::Applied { entry: mark(1, 1), sequence: 5, revision: 11, state_hash: None };
+        RaftNodeEvent::Applied { entry: mark(1, 1), sequence: 5, revision: 11, state_hash: None };
     fixture.record_event(1, elsewhere);
     assert_eq!(fixture.rules(), [Rule::ApplyOrder]);
 }
@@ -429,8 +438,8 @@ fn entries_applied_out_of_order_are_found() {
 #[test]
 fn a_node_id_that_comes_back_without_its_disk_is_found() {
     let mut fixture = Fixture::settled();
-    fixture.record_event(1, NodeEvent::Stopped);
-    fixture.record_event(1, NodeEvent::DiskLost);
+    fixture.record_event(1, RaftNodeEvent::Stopped);
+    fixture.record_event(1, RaftNodeEvent::DiskLost);
     fixture.record_event(1, start(77, Vec::new()));
     assert_eq!(fixture.rules(), []);
     fixture.record_event(1, start(1, Vec::new()));

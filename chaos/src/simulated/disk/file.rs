@@ -33,7 +33,7 @@ enum DiskWriteContent {
 
 /// The unsynced writes of a file that a power loss dropped or tore.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct UnsyncedLosses {
+pub(super) struct LostUnsyncedWrites {
     pub(super) dropped: u64,
     pub(super) torn: u64,
 }
@@ -90,8 +90,8 @@ impl File {
 
     /// Simulates a power loss: each unsynced write independently reaches the disk completely, in
     /// part or not at all. The order of writes is not preserved.
-    pub(super) fn lose_power(&mut self, rng: &mut Rng) -> UnsyncedLosses {
-        let mut losses = UnsyncedLosses::default();
+    pub(super) fn lose_power(&mut self, rng: &mut Rng) -> LostUnsyncedWrites {
+        let mut losses = LostUnsyncedWrites::default();
         for pending in std::mem::take(&mut self.pending) {
             if pending.given_up {
                 losses.dropped += 1;

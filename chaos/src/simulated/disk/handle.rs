@@ -21,7 +21,7 @@ use crate::simulated::disk::{SharedDisk, directory::Inode, state::DiskState};
 
 /// The connection of one process.
 pub(super) struct DiskHandle {
-    jobs: mpsc::UnboundedSender<QueuedCall>,
+    jobs: mpsc::UnboundedSender<QueuedDiskCall>,
     state: Arc<DiskHandleState>,
 }
 
@@ -34,14 +34,14 @@ struct DiskHandleState {
 }
 
 /// A queued call.
-struct QueuedCall {
+struct QueuedDiskCall {
     /// The file or directory to sync before `work` is executed.
-    sync: Option<SyncTarget>,
+    sync: Option<FsyncTarget>,
     work: Work,
 }
 
 #[derive(Debug, Clone, Copy)]
-enum SyncTarget {
+enum FsyncTarget {
     File(FileId),
     Directory,
 }
@@ -76,13 +76,13 @@ impl DiskHandle {
         self.queue(None, move |state, _synced| work(state))
     }
 
-    fn sync(&self, what: SyncTarget) -> DiskFuture<()> {
+    fn sync(&self, what: FsyncTarget) -> DiskFuture<()> {
         self.queue(Some(what), |_state, synced| synced)
     }
 
     fn queue<T: Send + 'static>(
         &self,
-        sync: Option<SyncTarget>,
+        sync: Option<FsyncTarget>,
         work: impl FnOnce(&DiskHandleState, io::Result<()>) -> io::Result<T> + Send + 'static,
     ) -> DiskFuture<T> {
         let (reply, outcome) = oneshot::channel();
@@ -91,7 +91,7 @@ impl DiskHandle {
             let _ = reply.send(work(state, synced));
         });
         self.state.waiting.fetch_add(1, Ordering::Relaxed);
-        let sent = self.jobs.send(QueuedCall { sync, work });
+        let sent = self.jobs.send(QueuedDiskCall { sync, work });
         Box::pin(async move {
             sent.map_err(|_closed| gone())?;
             outcome.await.map_err(|_closed| gone())?
@@ -100,7 +100,7 @@ impl DiskHandle {
 }
 
 /// Executes the queued calls.
-async fn serve(state: Arc<DiskHandleState>, mut queue: mpsc::UnboundedReceiver<QueuedCall>) {
+async fn serve(state: Arc<DiskHandleState>, mut queue: mpsc::UnboundedReceiver<QueuedDiskCall>) {
     while let Some(job) = queue.recv().await {
         let synced = match job.sync {
             Some(what) => state.sync(what).await,
@@ -118,11 +118,11 @@ impl DiskHandleState {
         if self.shared.disk_state().process() == self.process { Ok(()) } else { Err(gone()) }
     }
 
-    async fn sync(&self, what: SyncTarget) -> io::Result<()> {
+    async fn sync(&self, what: FsyncTarget) -> io::Result<()> {
         self.alive()?;
         let inode = match what {
-            SyncTarget::File(file) => Some(self.inode(file)?),
-            SyncTarget::Directory => None,
+            FsyncTarget::File(file) => Some(self.inode(file)?),
+            FsyncTarget::Directory => None,
         };
         let (number, duration) = {
             let mut disk_state = self.shared.disk_state();
@@ -229,11 +229,11 @@ impl Disk for DiskHandle {
     }
 
     fn sync_data(&self, file: FileId) -> DiskFuture<()> {
-        self.sync(SyncTarget::File(file))
+        self.sync(FsyncTarget::File(file))
     }
 
     fn sync_directory(&self) -> DiskFuture<()> {
-        self.sync(SyncTarget::Directory)
+        self.sync(FsyncTarget::Directory)
     }
 
     fn rename(&self, from: &str, to: &str) -> DiskFuture<()> {

@@ -15,7 +15,7 @@ use tonic::{Code, Request, Status};
 
 use super::channel::{Channel, NoResponse};
 use crate::{
-    history::{self, Call, CasExpectation, Consistency, FoundValue, Outcome, Response, Staleness},
+    history::{self, Call, CasExpectation, Consistency, Outcome, Response, Staleness, ValueRead},
     record::SharedRunRecord,
     workload::recording_client::now_us,
 };
@@ -143,7 +143,7 @@ async fn key_value(channel: &Channel, call: &Call) -> CallResult {
                 ..RangeRequest::default()
             };
             let result = client.range(request(range)).await?.into_inner();
-            let found = result.kvs.into_iter().next().map(|pair| FoundValue {
+            let found = result.kvs.into_iter().next().map(|pair| ValueRead {
                 value: pair.value,
                 mod_revision: unsigned(pair.mod_revision),
             });

@@ -69,7 +69,7 @@ impl Channel {
         let dialled = world::timeout(CONNECT_TIMEOUT, self.net.connect(&address)).await;
         let stream = dialled.map_err(|_elapsed| unsent())?.map_err(|_error| unsent())?;
         // With small windows, unread data accumulates on the node.
-        let handshake = Builder::new(Executor)
+        let handshake = Builder::new(HyperExecutor)
             .initial_stream_window_size(WINDOW_BYTES)
             .initial_connection_window_size(WINDOW_BYTES)
             .handshake(TokioIo::new(stream))
@@ -118,9 +118,9 @@ impl tower::Service<http::Request<Body>> for Channel {
 
 /// Spawns the tasks of a connection on the clients' host.
 #[derive(Debug, Clone, Copy)]
-struct Executor;
+struct HyperExecutor;
 
-impl<F> hyper::rt::Executor<F> for Executor
+impl<F> hyper::rt::Executor<F> for HyperExecutor
 where
     F: Future + Send + 'static,
     F::Output: Send + 'static,

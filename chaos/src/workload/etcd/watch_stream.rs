@@ -17,7 +17,7 @@ use tonic::{Request, Status, Streaming, metadata::MetadataValue};
 
 use crate::{
     history::{
-        History, ReceivedStreamMessage, ReceivedWatchMessage, StreamEvent, StreamMessage,
+        EtcdWatchEvent, EtcdWatchMessage, History, ReceivedStreamMessage, ReceivedWatchMessage,
         WatchEvent, WatchMessage, WatchedKeyValue,
     },
     record::SharedRunRecord,
@@ -48,7 +48,7 @@ struct StreamWatcher {
     /// The requested start revision, to be recorded with the next message.
     resumed_from: Option<u64>,
     /// The events received so far of a fragmented message.
-    partial: Vec<StreamEvent>,
+    partial: Vec<EtcdWatchEvent>,
     is_main: bool,
 }
 
@@ -196,13 +196,13 @@ impl WatchStream {
         let id = response.watch_id;
         if response.created {
             let Some(mut followed) = self.awaiting.pop_front() else {
-                note(Some(id), StreamMessage::Cancelled);
+                note(Some(id), EtcdWatchMessage::Cancelled);
                 return MainWatchUpdate::Nothing;
             };
             let from_revision = followed.from_revision;
-            note(Some(id), StreamMessage::Created { from_revision });
+            note(Some(id), EtcdWatchMessage::Created { from_revision });
             if response.canceled {
-                note(Some(id), StreamMessage::Cancelled);
+                note(Some(id), EtcdWatchMessage::Cancelled);
                 return if followed.is_main {
                     MainWatchUpdate::Gone
                 } else {
@@ -221,10 +221,10 @@ impl WatchStream {
             let followed = self.by_id.remove(&id);
             let is_main = followed.as_ref().is_some_and(|followed| followed.is_main);
             if compact_revision == 0 {
-                note(Some(id), StreamMessage::Cancelled);
+                note(Some(id), EtcdWatchMessage::Cancelled);
                 return if is_main { MainWatchUpdate::Gone } else { MainWatchUpdate::Nothing };
             }
-            note(Some(id), StreamMessage::Compacted { compact_revision });
+            note(Some(id), EtcdWatchMessage::Compacted { compact_revision });
             if let Some(mut followed) = followed {
                 let message = WatchMessage::Compacted { compact_revision };
                 followed.note(history, node, at_us, message);
@@ -236,7 +236,7 @@ impl WatchStream {
             };
         }
         if response.events.is_empty() {
-            note((id >= 0).then_some(id), StreamMessage::Progress);
+            note((id >= 0).then_some(id), EtcdWatchMessage::Progress);
             let mut update = MainWatchUpdate::Nothing;
             for (of, followed) in &mut self.by_id {
                 if id < 0 || id == *of {
@@ -249,8 +249,8 @@ impl WatchStream {
             }
             return update;
         }
-        let events: Vec<StreamEvent> = response.events.into_iter().map(event).collect();
-        note(Some(id), StreamMessage::Events(events.clone()));
+        let events: Vec<EtcdWatchEvent> = response.events.into_iter().map(event).collect();
+        note(Some(id), EtcdWatchMessage::Events(events.clone()));
         let Some(followed) = self.by_id.get_mut(&id) else { return MainWatchUpdate::Nothing };
         followed.partial.extend(events);
         if response.fragment {
@@ -281,8 +281,8 @@ impl StreamWatcher {
     }
 }
 
-fn event(event: Event) -> StreamEvent {
-    StreamEvent {
+fn event(event: Event) -> EtcdWatchEvent {
+    EtcdWatchEvent {
         deleted: event.r#type() == EventType::Delete,
         pair: pair(event.kv.unwrap_or_default()),
         previous: event.prev_kv.map(pair),

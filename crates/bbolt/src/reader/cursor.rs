@@ -17,7 +17,7 @@ const BUCKET_HEADER_LEN: usize = 16;
 
 /// A walk over the entries of a bucket.
 #[derive(Debug)]
-pub struct Entries<'r, S> {
+pub struct BucketIter<'r, S> {
     reader: &'r mut FileReader<S>,
     /// The present page of each level, from the root on.
     levels: Vec<CursorLevel>,
@@ -51,9 +51,9 @@ impl<S: FileBytes> FileReader<S> {
     ///
     /// # Errors
     /// [`ReadError`].
-    pub fn bucket(&mut self, name: &str) -> Result<Option<Entries<'_, S>>, ReadError<S::Error>> {
+    pub fn bucket(&mut self, name: &str) -> Result<Option<BucketIter<'_, S>>, ReadError<S::Error>> {
         let root = self.root();
-        let mut buckets = Entries::below(self, root)?;
+        let mut buckets = BucketIter::below(self, root)?;
         let found = loop {
             match buckets.next()? {
                 None => return Ok(None),
@@ -66,15 +66,15 @@ impl<S: FileBytes> FileReader<S> {
         let damaged = |what| ReadError::Damaged { page: root, what };
         let page = read_u64(&found, 0).ok_or(damaged("a bucket has no root"))?;
         if page != 0 {
-            return Entries::below(self, page).map(Some);
+            return BucketIter::below(self, page).map(Some);
         }
         let inline = found.get(BUCKET_HEADER_LEN..).unwrap_or_default().to_vec();
         let inline = TreePage::new(inline).map_err(damaged)?;
-        Ok(Some(Entries::of(self, root, inline)))
+        Ok(Some(BucketIter::of(self, root, inline)))
     }
 }
 
-impl<'r, S: FileBytes> Entries<'r, S> {
+impl<'r, S: FileBytes> BucketIter<'r, S> {
     /// The entries below a root page.
     pub(crate) fn below(
         reader: &'r mut FileReader<S>,

@@ -1,14 +1,16 @@
 //! Files are read back as written, at all critical sizes, and match their plan exactly.
 
-use mainstay_bbolt::{FilePlan, FilePlanner, FileWriter, KEY_LEN_MAX, PAGE_BYTES, PlanMismatch};
+use mainstay_bbolt::{
+    FileLayout, FileLayoutPlanner, FileWriter, KEY_LEN_MAX, PAGE_BYTES, PlanMismatch,
+};
 use proptest::{collection::btree_map, prelude::*};
 
 use crate::reader::{Entries, read};
 
 pub(crate) type Buckets = Vec<(String, Entries)>;
 
-fn plan(buckets: &Buckets) -> FilePlan {
-    let mut planner = FilePlanner::new();
+fn plan(buckets: &Buckets) -> FileLayout {
+    let mut planner = FileLayoutPlanner::new();
     for (name, entries) in buckets {
         planner.bucket(name);
         entries.iter().for_each(|(key, value)| planner.entry(key, value.len()));
@@ -17,7 +19,7 @@ fn plan(buckets: &Buckets) -> FilePlan {
 }
 
 /// The file, and the most bytes held between two entries.
-fn write(buckets: &Buckets, plan: FilePlan) -> Result<(Vec<u8>, usize), PlanMismatch> {
+fn write(buckets: &Buckets, plan: FileLayout) -> Result<(Vec<u8>, usize), PlanMismatch> {
     let mut writer = FileWriter::new(plan);
     let (mut file, mut most) = (writer.take(), 0);
     for (name, entries) in buckets {
@@ -130,7 +132,7 @@ fn entries_that_differ_from_the_plan_are_reported_as_an_error() {
 #[test]
 #[should_panic(expected = "does not come after")]
 fn keys_out_of_order_are_a_bug_of_the_caller() {
-    let mut planner = FilePlanner::new();
+    let mut planner = FileLayoutPlanner::new();
     planner.bucket("bucket");
     planner.entry(b"b", 0);
     planner.entry(b"b", 0);

@@ -9,7 +9,9 @@ use mainstay_client::{
 use serde::Serialize;
 
 use crate::{
-    exit::{LeaderUnknown, MembersUnknown, ResultNotPrinted, UsageError},
+    exit::{
+        LeaderTransferOutcomeUnknown, MemberChangeOutcomeUnknown, ResultNotPrinted, UsageError,
+    },
     output::{Output, format::legible_json, stdio},
 };
 
@@ -65,10 +67,10 @@ impl ErrorReport {
             (_, Some(WatchError::Ended { next_revision, .. })) => {
                 Some(format!("go on with --from-revision {next_revision}"))
             }
-            (Some(_), None) if error.is::<LeaderUnknown>() => Some(
+            (Some(_), None) if error.is::<LeaderTransferOutcomeUnknown>() => Some(
                 "`mainstay status` shows who leads; ask again if that is not who should".to_owned(),
             ),
-            (Some(_), None) if error.is::<MembersUnknown>() => Some(
+            (Some(_), None) if error.is::<MemberChangeOutcomeUnknown>() => Some(
                 "`mainstay member list` shows who is a member; ask again if that is not as it should be"
                     .to_owned(),
             ),
@@ -215,7 +217,7 @@ mod tests {
     #[test]
     fn a_lost_transfer_is_not_advised_to_be_repeated_with_a_key() {
         let lost = Err::<(), _>(refused("outcome_unknown", TookEffect::Unknown));
-        let error = lost.context(LeaderUnknown).expect_err("an error");
+        let error = lost.context(LeaderTransferOutcomeUnknown).expect_err("an error");
         let text = ErrorReport::of(&error).text();
         assert!(
             text.starts_with("error: it is unknown who leads now: the request failed"),

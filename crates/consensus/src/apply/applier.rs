@@ -247,7 +247,8 @@ mod tests {
 
     use bytes::Bytes;
     use mainstay_kv::{
-        Delete, ENVELOPE_FORMAT, KeyRange, Operation, Proposal, Put, Stamp, Txn, command::RangeEnd,
+        ClockStamp, Delete, ENVELOPE_FORMAT, KeyRange, Operation, Proposal, Put, Txn,
+        command::RangeEnd,
     };
     use mainstay_storage::LogPosition;
 
@@ -263,7 +264,7 @@ mod tests {
             envelope: Some(Envelope {
                 format: ENVELOPE_FORMAT,
                 epoch: 1,
-                stamp: Stamp { term: 1, time_ms: 1 },
+                stamp: ClockStamp { term: 1, time_ms: 1 },
                 wall_ms: 1,
                 proposal: Proposal::unattributed(command),
             }),

@@ -14,7 +14,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
 };
 
-use mainstay_kv::{Event, KeyRange, RevisionChanges, Store, UnfinishedRevision};
+use mainstay_kv::{Event, KeyRange, PartlyReadRevision, RevisionChanges, Store};
 use mainstay_world::BoxFuture;
 use tokio::sync::Notify;
 
@@ -91,7 +91,7 @@ struct FeedState {
     collected_from: u64,
     next_revision: u64,
     /// The part already read of a large revision.
-    unfinished: UnfinishedRevision,
+    unfinished: PartlyReadRevision,
 }
 
 struct FeedSubscriber {
@@ -111,7 +111,7 @@ impl FeedState {
         self.collected.clear();
         self.collected_from = revision + 1;
         self.next_revision = revision + 1;
-        self.unfinished = UnfinishedRevision::default();
+        self.unfinished = PartlyReadRevision::default();
     }
 
     fn subscribe(&mut self, wants_changes: bool) -> FeedSubscription {
@@ -247,12 +247,12 @@ impl FeedSubscription {
 
 #[derive(Debug, Default)]
 struct SubscriberQueue {
-    waiting: Mutex<QueuedBatches>,
+    waiting: Mutex<QueuedAppliedBatches>,
     filled: Notify,
 }
 
 #[derive(Debug, Default)]
-struct QueuedBatches {
+struct QueuedAppliedBatches {
     batches: VecDeque<AppliedBatch>,
     changes_bytes: u64,
     closed: bool,
@@ -277,12 +277,12 @@ impl SubscriberQueue {
         self.waiting().take()
     }
 
-    fn waiting(&self) -> MutexGuard<'_, QueuedBatches> {
+    fn waiting(&self) -> MutexGuard<'_, QueuedAppliedBatches> {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl QueuedBatches {
+impl QueuedAppliedBatches {
     fn take(&mut self) -> Option<AppliedBatch> {
         let batch = self.batches.pop_front()?;
         self.changes_bytes -= batch.changes_bytes();
@@ -293,7 +293,7 @@ impl QueuedBatches {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use mainstay_kv::{Command, ENVELOPE_FORMAT, Envelope, Proposal, Put, Stamp};
+    use mainstay_kv::{ClockStamp, Command, ENVELOPE_FORMAT, Envelope, Proposal, Put};
 
     use super::*;
 
@@ -304,7 +304,7 @@ mod tests {
         let envelope = Envelope {
             format: ENVELOPE_FORMAT,
             epoch: 1,
-            stamp: Stamp { term: 3, time_ms: 5 },
+            stamp: ClockStamp { term: 3, time_ms: 5 },
             wall_ms: 1_700,
             proposal: Proposal::unattributed(Command::Put(put)),
         };

@@ -4,7 +4,7 @@
 //! Versions that compaction removes meanwhile are kept for it, up to a limit; a reader that exceeds
 //! the limit has to start again.
 
-use mainstay_kv::{HistoryVersion, HistoryWalk, HistoryWalkLost};
+use mainstay_kv::{HistoryIterator, HistoryIteratorInvalidated, HistoryVersion};
 
 use crate::apply::{scan_throttle::ScanThrottle, shared_store::SharedStore};
 
@@ -19,7 +19,7 @@ const RETAINED_PART: u64 = 2;
 pub struct PinnedHistory {
     store: SharedStore,
     /// `Some` until this value is dropped.
-    walk: Option<HistoryWalk>,
+    walk: Option<HistoryIterator>,
     applied_index: u64,
     applied_term: u64,
     throttle: ScanThrottle,
@@ -30,7 +30,7 @@ pub struct PinnedHistory {
 pub enum HistoryError {
     /// The store was replaced.
     #[error(transparent)]
-    Lost(#[from] HistoryWalkLost),
+    Lost(#[from] HistoryIteratorInvalidated),
     /// Compaction freed too much meanwhile.
     #[error(
         "{bytes} bytes were compacted while the history was read, too many to keep for a reader; \
@@ -56,7 +56,7 @@ impl PinnedHistory {
     /// # Panics
     /// Never: the walk exists until this value is dropped.
     #[must_use]
-    pub fn moment(&self) -> &HistoryWalk {
+    pub fn moment(&self) -> &HistoryIterator {
         self.walk.as_ref().expect("taken only by drop")
     }
 

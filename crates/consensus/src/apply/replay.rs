@@ -61,7 +61,7 @@ mod tests {
         atomic::{AtomicUsize, Ordering},
     };
 
-    use mainstay_kv::{ENVELOPE_FORMAT, Envelope, Proposal, Stamp, Store, command::Command};
+    use mainstay_kv::{ClockStamp, ENVELOPE_FORMAT, Envelope, Proposal, Store, command::Command};
     use mainstay_storage::{Identity, LogPosition, Storage, StorageOptions};
     use mainstay_world::{
         Buggify, Disk, DiskCall, DiskInterposer, DiskIntervention, InterposedDisk, RealDisk, Scope,
@@ -99,7 +99,7 @@ mod tests {
         let envelope = Envelope {
             format: ENVELOPE_FORMAT,
             epoch: 1,
-            stamp: Stamp { term: 1, time_ms: 1 },
+            stamp: ClockStamp { term: 1, time_ms: 1 },
             wall_ms: 1,
             proposal: Proposal::unattributed(Command::Tick),
         };

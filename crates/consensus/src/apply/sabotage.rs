@@ -9,14 +9,14 @@ use mainstay_world::Buggify;
 use crate::apply::applier::{BatchLimits, CommittedEntry};
 
 /// Corrupts what is applied.
-pub(super) struct ApplySabotage {
+pub(super) struct ApplyPlantedBugs {
     buggify: Buggify,
     /// The store came from this node's own snapshot, and nothing was applied since.
     is_just_restored: bool,
     received_snapshots: u64,
 }
 
-impl ApplySabotage {
+impl ApplyPlantedBugs {
     pub(super) const fn new(buggify: Buggify) -> Self {
         Self { buggify, is_just_restored: false, received_snapshots: 0 }
     }

@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use mainstay_kv::{HistoryWalk, Settings, Site, Store};
+use mainstay_kv::{HistoryIterator, Settings, Site, Store};
 use tokio::sync::watch;
 
 use crate::{
@@ -25,7 +25,7 @@ use crate::{
     histogram::{DurationCounts, DurationHistogram},
     raft::type_config::LogId,
     status::AppliedPosition,
-    versions::ActiveFormat,
+    versions::ActiveFormatVersion,
 };
 
 /// A batch that holds the lock for longer than this counts as slow.
@@ -47,7 +47,7 @@ struct SharedStoreState {
     applied_term: AtomicU64,
     slow_applies: AtomicU64,
     apply_times: DurationHistogram,
-    format: ActiveFormat,
+    format: ActiveFormatVersion,
     auth: AuthRevision,
     /// A copy of the store's settings, which every request reads.
     settings: watch::Sender<Arc<Settings>>,
@@ -80,12 +80,12 @@ impl SharedStore {
     }
 
     /// Pins the store for a walk over its whole history as of now.
-    pub(crate) fn begin_history(&self) -> HistoryWalk {
+    pub(crate) fn begin_history(&self) -> HistoryIterator {
         self.lock_mut().history_begin()
     }
 
     /// Ends such a walk.
-    pub(crate) fn end_history(&self, walk: HistoryWalk) {
+    pub(crate) fn end_history(&self, walk: HistoryIterator) {
         let released = self.lock_mut().history_end(walk);
         // Freed outside the lock, because it may be large.
         drop(released);
@@ -156,7 +156,7 @@ impl SharedStore {
     }
 
     /// The format that the store follows.
-    pub(crate) fn format(&self) -> ActiveFormat {
+    pub(crate) fn format(&self) -> ActiveFormatVersion {
         self.inner.format.clone()
     }
 

@@ -114,7 +114,7 @@ pub(crate) struct PendingSnapshot {
     store: SharedStore,
     storage: Storage,
     buggify: Buggify,
-    walk: Option<mainstay_kv::SnapshotWalk>,
+    walk: Option<mainstay_kv::SnapshotIterator>,
     header: SnapshotHeader,
 }
 
@@ -150,7 +150,7 @@ impl PendingSnapshot {
             self.buggify.pause("consensus.snapshot-chunk").await;
             throttle.pause().await;
         }
-        if !self.walk.as_ref().is_some_and(mainstay_kv::SnapshotWalk::is_finished) {
+        if !self.walk.as_ref().is_some_and(mainstay_kv::SnapshotIterator::is_finished) {
             return Err(io::Error::other("the store was replaced while its snapshot was taken"));
         }
         writer.finish().await?;

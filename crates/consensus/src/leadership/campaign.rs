@@ -31,7 +31,7 @@ use crate::{
     apply::{RaftHandle, SharedStore},
     leader::KnownLeader,
     leadership::{
-        election_history::ElectionHistory, election_timing::PhaseTimes,
+        election_history::ElectionHistory, election_timing::CampaignPhaseTimes,
         failure_detection::PeerMonitor, local_health::LocalHealth, transfer::LeaderTransfer,
     },
     peer::{
@@ -116,13 +116,13 @@ struct CampaignLoop {
 struct Campaign {
     cause: ElectionCause,
     previous: Option<u64>,
-    times: PhaseTimes,
+    times: CampaignPhaseTimes,
 }
 
 /// Switches openraft's timer on when the task ends.
-struct ElectionTimerGuard(RaftHandle);
+struct EnableElectionTimerOnDrop(RaftHandle);
 
-impl Drop for ElectionTimerGuard {
+impl Drop for EnableElectionTimerOnDrop {
     fn drop(&mut self) {
         self.0.runtime_config().elect(true);
     }
@@ -131,7 +131,7 @@ impl Drop for ElectionTimerGuard {
 impl CampaignTask {
     /// Runs the periodic checks until the node stops.
     pub(crate) async fn run(self) {
-        let _timer_guard = ElectionTimerGuard(self.raft.clone());
+        let _timer_guard = EnableElectionTimerOnDrop(self.raft.clone());
         let now = Instant::now();
         let seen = *self.leadership.borrow();
         let campaigns = CampaignLoop {
@@ -326,7 +326,7 @@ impl CampaignLoop {
         let campaign = self.campaign.get_or_insert_with(|| {
             info!(term = self.seen.term, %cause, silence_ms = silence.as_millis(), rank,
                 "asking for an election");
-            Campaign { cause, previous, times: PhaseTimes::new(Some(silence), now) }
+            Campaign { cause, previous, times: CampaignPhaseTimes::new(Some(silence), now) }
         });
         campaign.times.requested(now);
         self.requested = self.requested.saturating_add(1);
@@ -438,6 +438,6 @@ impl Campaign {
             Some(_) => ElectionCause::LeaseExpired,
             None => ElectionCause::NoLeader,
         };
-        Self { cause, previous: before.leader, times: PhaseTimes::new(None, now) }
+        Self { cause, previous: before.leader, times: CampaignPhaseTimes::new(None, now) }
     }
 }

@@ -10,7 +10,7 @@ use crate::peer::message::ElectionPhases;
 
 /// When a campaign reached each of its phases.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct PhaseTimes {
+pub(crate) struct CampaignPhaseTimes {
     /// For how long the leader had been silent; unknown if openraft began the campaign by itself.
     silence: Option<Duration>,
     began: Instant,
@@ -22,7 +22,7 @@ pub(crate) struct PhaseTimes {
     elected: Option<(u64, Instant)>,
 }
 
-impl PhaseTimes {
+impl CampaignPhaseTimes {
     pub(crate) const fn new(silence: Option<Duration>, now: Instant) -> Self {
         Self { silence, began: now, requested: None, candidate: None, elected: None }
     }
@@ -74,9 +74,9 @@ mod tests {
     use super::*;
 
     /// A campaign after 300 ms of silence, and the instants some milliseconds after its start.
-    fn campaign() -> (PhaseTimes, impl Fn(u64) -> Instant) {
+    fn campaign() -> (CampaignPhaseTimes, impl Fn(u64) -> Instant) {
         let began = Instant::now();
-        let mut times = PhaseTimes::new(Some(Duration::from_millis(300)), began);
+        let mut times = CampaignPhaseTimes::new(Some(Duration::from_millis(300)), began);
         times.requested(began);
         (times, move |ms| began + Duration::from_millis(ms))
     }
@@ -117,7 +117,7 @@ mod tests {
     #[test]
     fn a_campaign_of_which_only_the_victory_was_observed_reports_only_what_followed() {
         let began = Instant::now();
-        let mut times = PhaseTimes::new(None, began);
+        let mut times = CampaignPhaseTimes::new(None, began);
         times.elected(2, began);
         let ready = began + Duration::from_millis(4);
         assert_eq!(in_order(times.phases(Some(ready))), [None, None, None, Some(4)]);

@@ -28,7 +28,9 @@ use crate::{
     leadership::failure_detection::{PeerHealth, PeerMonitor, stall_budget},
     log::disk_space::DiskSpace,
     peer::{
-        message::{ElectionCause, HandOver, HandOverError, PeerRequest, PeerResponse},
+        message::{
+            CompletedLeaderTransfer, ElectionCause, HandOverError, PeerRequest, PeerResponse,
+        },
         peers::Peers,
         raft_network::TransferCause,
     },
@@ -47,7 +49,7 @@ const LAG_ENTRIES_MAX: u64 = 10_000;
 pub(crate) struct LeaderTransfer(Arc<LeaderTransferState>);
 
 /// The dependencies of a hand-over.
-pub(crate) struct TransferContext {
+pub(crate) struct LeaderTransferContext {
     pub(crate) peers: Peers,
     pub(crate) raft: RaftHandle,
     pub(crate) storage: Storage,
@@ -60,13 +62,13 @@ pub(crate) struct TransferContext {
 }
 
 struct LeaderTransferState {
-    context: TransferContext,
+    context: LeaderTransferContext,
     lock: AsyncMutex<()>,
     refused: AtomicU64,
 }
 
 impl LeaderTransfer {
-    pub(crate) fn new(context: TransferContext) -> Self {
+    pub(crate) fn new(context: LeaderTransferContext) -> Self {
         let (lock, refused) = (AsyncMutex::default(), AtomicU64::new(0));
         Self(Arc::new(LeaderTransferState { context, lock, refused }))
     }
@@ -77,7 +79,7 @@ impl LeaderTransfer {
         to: Option<u64>,
         cause: ElectionCause,
         deadline: Instant,
-    ) -> Result<HandOver, HandOverError> {
+    ) -> Result<CompletedLeaderTransfer, HandOverError> {
         let outcome = self.try_run(to, cause, deadline).await;
         match &outcome {
             Ok(done) => {
@@ -138,7 +140,7 @@ impl LeaderTransfer {
         to: Option<u64>,
         cause: ElectionCause,
         deadline: Instant,
-    ) -> Result<HandOver, HandOverError> {
+    ) -> Result<CompletedLeaderTransfer, HandOverError> {
         let context = &self.0.context;
         let _guard = self.0.lock.try_lock().map_err(|_taken| HandOverError::Busy)?;
         let start = Instant::now();
@@ -171,7 +173,7 @@ impl LeaderTransfer {
         let next = world::timeout(left, next).await;
         drop(held);
         match next {
-            Ok(Ok(next)) => Ok(HandOver {
+            Ok(Ok(next)) => Ok(CompletedLeaderTransfer {
                 from: context.peers.node_id,
                 wanted,
                 leader: next.leader.unwrap_or(wanted),

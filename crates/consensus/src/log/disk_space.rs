@@ -26,7 +26,7 @@ const RESERVE_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
 /// Which proposals a leader accepts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum WritePolicy {
+pub(crate) enum LowDiskWritePolicy {
     /// Everything.
     All,
     /// Those that free space, and those that keep leases and sessions alive.
@@ -48,7 +48,7 @@ enum DiskReserveState {
     Exhausted,
 }
 
-impl WritePolicy {
+impl LowDiskWritePolicy {
     /// What a leader accepts with this `reserve`, depending on whether a quorum has space.
     const fn of(reserve: DiskReserveState, has_quorum_with_space: bool) -> Self {
         match (reserve, has_quorum_with_space) {
@@ -67,7 +67,7 @@ pub(crate) struct DiskSpace(Arc<DiskSpaceState>);
 struct DiskSpaceState {
     storage: Storage,
     space: watch::Receiver<FreeSpaceState>,
-    write_policy: watch::Sender<WritePolicy>,
+    write_policy: watch::Sender<LowDiskWritePolicy>,
     /// The first log index that was written from the reserve; `None` while the reserve is unused.
     used_since: Mutex<Option<u64>>,
 }
@@ -75,7 +75,8 @@ struct DiskSpaceState {
 impl DiskSpace {
     pub(crate) fn new(storage: Storage) -> Self {
         let space = storage.space();
-        let (write_policy, used_since) = (watch::Sender::new(WritePolicy::All), Mutex::default());
+        let (write_policy, used_since) =
+            (watch::Sender::new(LowDiskWritePolicy::All), Mutex::default());
         Self(Arc::new(DiskSpaceState { storage, space, write_policy, used_since }))
     }
 
@@ -85,7 +86,7 @@ impl DiskSpace {
     }
 
     /// What is accepted if this node leads, as of the last check.
-    pub(crate) fn write_policy(&self) -> watch::Receiver<WritePolicy> {
+    pub(crate) fn write_policy(&self) -> watch::Receiver<LowDiskWritePolicy> {
         self.0.write_policy.subscribe()
     }
 
@@ -94,12 +95,15 @@ impl DiskSpace {
     pub(crate) fn check(&self, leads: bool, has_quorum_with_space: bool) -> DiskPressure {
         let is_nearly_full = self.is_nearly_full();
         let reserve = self.reserve(is_nearly_full);
-        let write_policy =
-            if leads { WritePolicy::of(reserve, has_quorum_with_space) } else { WritePolicy::All };
+        let write_policy = if leads {
+            LowDiskWritePolicy::of(reserve, has_quorum_with_space)
+        } else {
+            LowDiskWritePolicy::All
+        };
         self.0
             .write_policy
             .send_if_modified(|before| std::mem::replace(before, write_policy) != write_policy);
-        DiskPressure { is_nearly_full, rejects_writes: write_policy != WritePolicy::All }
+        DiskPressure { is_nearly_full, rejects_writes: write_policy != LowDiskWritePolicy::All }
     }
 
     fn reserve(&self, is_nearly_full: bool) -> DiskReserveState {
@@ -166,16 +170,28 @@ mod tests {
 
     #[test]
     fn if_only_the_leader_is_short_of_space_it_accepts_writes_until_its_reserve_is_spent() {
-        assert_eq!(WritePolicy::of(DiskReserveState::Unused, true), WritePolicy::All);
-        assert_eq!(WritePolicy::of(DiskReserveState::InUse, true), WritePolicy::All);
-        assert_eq!(WritePolicy::of(DiskReserveState::Exhausted, true), WritePolicy::AwaitTransfer);
+        assert_eq!(LowDiskWritePolicy::of(DiskReserveState::Unused, true), LowDiskWritePolicy::All);
+        assert_eq!(LowDiskWritePolicy::of(DiskReserveState::InUse, true), LowDiskWritePolicy::All);
+        assert_eq!(
+            LowDiskWritePolicy::of(DiskReserveState::Exhausted, true),
+            LowDiskWritePolicy::AwaitTransfer
+        );
     }
 
     #[test]
     fn without_space_on_a_quorum_only_freeing_writes_are_accepted_until_the_reserve_is_spent() {
-        assert_eq!(WritePolicy::of(DiskReserveState::Unused, false), WritePolicy::FreeingOnly);
-        assert_eq!(WritePolicy::of(DiskReserveState::InUse, false), WritePolicy::FreeingOnly);
-        assert_eq!(WritePolicy::of(DiskReserveState::Exhausted, false), WritePolicy::Nothing);
+        assert_eq!(
+            LowDiskWritePolicy::of(DiskReserveState::Unused, false),
+            LowDiskWritePolicy::FreeingOnly
+        );
+        assert_eq!(
+            LowDiskWritePolicy::of(DiskReserveState::InUse, false),
+            LowDiskWritePolicy::FreeingOnly
+        );
+        assert_eq!(
+            LowDiskWritePolicy::of(DiskReserveState::Exhausted, false),
+            LowDiskWritePolicy::Nothing
+        );
     }
 
     #[test]

@@ -31,11 +31,11 @@ pub(crate) struct LearnerSample {
 pub(crate) struct LearnerReadiness {
     /// The ends of the leader's log at past times, oldest first.
     ends: VecDeque<(Duration, u64)>,
-    learners: BTreeMap<u64, Learner>,
+    learners: BTreeMap<u64, LearnerProgress>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Learner {
+struct LearnerProgress {
     keeps_up_since: Option<Duration>,
     behind: u64,
     problem: Option<String>,
@@ -55,7 +55,7 @@ impl LearnerReadiness {
             let keeps_up =
                 check.problem.is_none() && target.is_some_and(|end| check.matched >= end);
             let since = before.get(&check.id).and_then(|learner| learner.keeps_up_since);
-            let learner = Learner {
+            let learner = LearnerProgress {
                 keeps_up_since: keeps_up.then(|| since.unwrap_or(now)),
                 behind: end.saturating_sub(check.matched),
                 problem: check.problem,

@@ -15,7 +15,7 @@ use tracing::{info, warn};
 use crate::{
     leader::KnownLeader,
     peer::{
-        message::{PeerRequest, PeerResponse, SecretRequest, SecretResponse},
+        message::{ClusterSecretRequest, ClusterSecretResponse, PeerRequest, PeerResponse},
         peers::Peers,
         secret::{ClusterSecret, SecretBytes},
     },
@@ -82,8 +82,8 @@ impl SecretDistributor {
     /// Lets this node and `others`, which are all members, choose a secret; whether it is in force.
     async fn agree(&self, term: u64, others: &BTreeSet<u64>) -> bool {
         let mut accepted = BTreeSet::new();
-        for response in self.query_all(others, &SecretRequest::Prepare { term }).await {
-            let Some(SecretResponse::Promised(known)) = response else { return false };
+        for response in self.query_all(others, &ClusterSecretRequest::Prepare { term }).await {
+            let Some(ClusterSecretResponse::Promised(known)) = response else { return false };
             accepted.extend(known.map(|(term, secret)| (term, secret.0)));
         }
         let newest = accepted.last().map(|(_term, secret)| SecretBytes(*secret));
@@ -92,14 +92,15 @@ impl SecretDistributor {
             world::secret_bytes(&mut secret);
             SecretBytes(secret)
         });
-        let responses = self.query_all(others, &SecretRequest::Accept { term, secret }).await;
+        let responses =
+            self.query_all(others, &ClusterSecretRequest::Accept { term, secret }).await;
         // A member that was added meanwhile does not have the secret yet.
         if responses.iter().any(|response| !is_accepted(response)) || self.others() != *others {
             return false;
         }
         let Some(fingerprint) = self.secret.fingerprint() else { return false };
-        self.secret.handle(SecretRequest::Enforce { fingerprint }).await
-            == SecretResponse::Accepted(true)
+        self.secret.handle(ClusterSecretRequest::Enforce { fingerprint }).await
+            == ClusterSecretResponse::Accepted(true)
     }
 
     /// Tells the members that the secret is in force, and supplies those that do not know it.
@@ -113,9 +114,9 @@ impl SecretDistributor {
             if !self.peers.links.is_healthy(id) {
                 continue;
             }
-            let mut response = self.call(id, SecretRequest::Enforce { fingerprint }).await;
-            if response == Some(SecretResponse::Accepted(false)) {
-                response = self.call(id, SecretRequest::Supply { term, secret }).await;
+            let mut response = self.call(id, ClusterSecretRequest::Enforce { fingerprint }).await;
+            if response == Some(ClusterSecretResponse::Accepted(false)) {
+                response = self.call(id, ClusterSecretRequest::Supply { term, secret }).await;
             }
             if is_accepted(&response) {
                 informed.insert(id);
@@ -129,14 +130,14 @@ impl SecretDistributor {
     async fn query_all(
         &self,
         others: &BTreeSet<u64>,
-        call: &SecretRequest,
-    ) -> Vec<Option<SecretResponse>> {
+        call: &ClusterSecretRequest,
+    ) -> Vec<Option<ClusterSecretResponse>> {
         let mut responses = join_all(others.iter().map(|id| self.call(*id, call.clone()))).await;
         responses.push(Some(self.secret.handle(call.clone()).await));
         responses
     }
 
-    async fn call(&self, id: u64, call: SecretRequest) -> Option<SecretResponse> {
+    async fn call(&self, id: u64, call: ClusterSecretRequest) -> Option<ClusterSecretResponse> {
         let link = self.peers.links.find(id)?;
         match link.control.call(&PeerRequest::Secret(call), CALL_DEADLINE).await {
             Ok(PeerResponse::Secret(response)) => Some(response),
@@ -145,6 +146,6 @@ impl SecretDistributor {
     }
 }
 
-fn is_accepted(response: &Option<SecretResponse>) -> bool {
-    *response == Some(SecretResponse::Accepted(true))
+fn is_accepted(response: &Option<ClusterSecretResponse>) -> bool {
+    *response == Some(ClusterSecretResponse::Accepted(true))
 }

@@ -10,11 +10,11 @@ use crate::{
     node::{Consensus, raft_node::RaftNode, wait_for_change},
     peer::{
         channel::RpcFailure,
-        leader_call::LeaderCall,
+        leader_call::CalledLeader,
         link::PeerLink,
         message::{
-            AutopilotState, ElectionCause, HandOver, HandOverError, MemberChange, MemberRequest,
-            MembershipError, PeerRequest, PeerResponse,
+            AutopilotState, CompletedLeaderTransfer, ElectionCause, HandOverError, MemberChange,
+            MemberRequest, MembershipError, PeerRequest, PeerResponse,
         },
     },
 };
@@ -32,7 +32,7 @@ impl Consensus {
         &self,
         to: Option<u64>,
         deadline: Instant,
-    ) -> BoxFuture<'_, Result<HandOver, HandOverError>> {
+    ) -> BoxFuture<'_, Result<CompletedLeaderTransfer, HandOverError>> {
         Box::pin(async move {
             let running = self.core.running().ok_or(HandOverError::NotReady)?;
             if *self.core.signals.stopping.borrow() {
@@ -65,7 +65,7 @@ impl Consensus {
     pub fn dry_run_hand_over(
         &self,
         to: Option<u64>,
-    ) -> BoxFuture<'_, Result<HandOver, HandOverError>> {
+    ) -> BoxFuture<'_, Result<CompletedLeaderTransfer, HandOverError>> {
         Box::pin(async move {
             let running = self.core.running().ok_or(HandOverError::NotReady)?;
             let KnownLeader { leader, term, .. } = *self.core.signals.leadership.borrow();
@@ -74,7 +74,7 @@ impl Consensus {
                 return Err(HandOverError::AlreadyLeads { id: from });
             }
             let wanted = running.transfer.dry_run(to, from).await?;
-            Ok(HandOver { from, wanted, leader: wanted, term, took: Duration::ZERO })
+            Ok(CompletedLeaderTransfer { from, wanted, leader: wanted, term, took: Duration::ZERO })
         })
     }
 
@@ -160,7 +160,7 @@ impl Consensus {
         deadline: Instant,
     ) -> Result<PeerResponse, RpcFailure> {
         let leadership = self.core.signals.leadership.subscribe();
-        let called = LeaderCall { node: link.node_id, seen, leadership };
+        let called = CalledLeader { node: link.node_id, seen, leadership };
         let call = link.forward.call(&call, deadline.since(Instant::now()));
         called.response(call, DEPOSED_GRACE, || ()).await
     }

@@ -27,7 +27,7 @@ use crate::{
         heartbeats::HeartbeatTask,
         local_health::LocalHealth,
         raft_observer,
-        transfer::{LeaderTransfer, TransferContext},
+        transfer::{LeaderTransfer, LeaderTransferContext},
     },
     log::{
         disk_space::DiskSpace,
@@ -39,7 +39,7 @@ use crate::{
         changes::{MembershipChangeContext, MembershipChanger},
         secret_distribution::SecretDistributor,
     },
-    node::{options::Options, signals::NodeSignals},
+    node::{options::Options, signals::NodeWatchSenders},
     peer::{
         handshake::LocalIdentity,
         link::PeerLinks,
@@ -52,7 +52,7 @@ use crate::{
         auto_compaction::AutoCompaction,
         batcher::{BatchCounters, BatchingTask, ProposalQueue},
         format_upgrade::{FormatUpgradeStatus, FormatUpgradeTask},
-        forwarding::{Forwarding, ForwardingTask},
+        forwarding::{ForwardingTask, ProposalForwarder},
     },
     raft::log_store::LogStore,
     read::{ReadQueue, ReadTask},
@@ -70,7 +70,7 @@ pub(crate) struct RaftNode {
     pub(crate) store: SharedStore,
     pub(crate) leadership: watch::Receiver<KnownLeader>,
     pub(crate) proposals: ProposalQueue,
-    pub(crate) forwarding: Forwarding,
+    pub(crate) forwarding: ProposalForwarder,
     pub(crate) recorder: Arc<WriteRecorder>,
     pub(crate) reads: ReadQueue,
     pub(crate) retention: Arc<LogRetention>,
@@ -91,7 +91,7 @@ pub(crate) struct RaftNode {
 struct TaskSpawner<'a> {
     options: &'a Options,
     world: &'a World,
-    signals: &'a NodeSignals,
+    signals: &'a NodeWatchSenders,
     local_identity: Arc<LocalIdentity>,
     cause: TransferCause,
     lease: Duration,
@@ -110,7 +110,7 @@ impl RaftNode {
     pub(crate) async fn start(
         options: &Options,
         world: &World,
-        signals: &NodeSignals,
+        signals: &NodeWatchSenders,
         store: SharedStore,
         storage: Storage,
         local_identity: Arc<LocalIdentity>,
@@ -172,7 +172,7 @@ impl<'a> TaskSpawner<'a> {
     async fn begin(
         options: &'a Options,
         world: &'a World,
-        signals: &'a NodeSignals,
+        signals: &'a NodeWatchSenders,
         store: SharedStore,
         storage: Storage,
         local_identity: Arc<LocalIdentity>,
@@ -292,7 +292,7 @@ impl<'a> TaskSpawner<'a> {
     }
 
     fn transfer(&self, proposals: &ProposalQueue) -> LeaderTransfer {
-        LeaderTransfer::new(TransferContext {
+        LeaderTransfer::new(LeaderTransferContext {
             peers: self.peers.clone(),
             raft: self.raft.clone(),
             storage: self.storage.clone(),
@@ -406,8 +406,8 @@ impl<'a> TaskSpawner<'a> {
         secret
     }
 
-    fn forwarding(&self) -> Forwarding {
-        Forwarding::start(ForwardingTask {
+    fn forwarding(&self) -> ProposalForwarder {
+        ProposalForwarder::start(ForwardingTask {
             links: Arc::clone(&self.peers.links),
             leadership: self.leadership.clone(),
             deposed_grace: self.lease,

@@ -7,7 +7,7 @@ use tokio::sync::watch;
 use crate::{leader::KnownLeader, raft::type_config::StoredMembership, write_trace::WriteRecorder};
 
 /// The senders; readers subscribe.
-pub(crate) struct NodeSignals {
+pub(crate) struct NodeWatchSenders {
     pub(crate) leadership: watch::Sender<KnownLeader>,
     pub(crate) membership: watch::Sender<Arc<StoredMembership>>,
     /// What prevents the node from taking part, as a sentence.
@@ -26,7 +26,7 @@ pub(crate) struct NodeSignals {
     pub(crate) recorder: Arc<WriteRecorder>,
 }
 
-impl NodeSignals {
+impl NodeWatchSenders {
     pub(crate) fn new() -> Self {
         Self {
             leadership: watch::Sender::new(KnownLeader::UNKNOWN),

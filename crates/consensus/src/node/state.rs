@@ -17,7 +17,7 @@ use crate::{
     node::{
         options::{BootstrapMode, Options},
         raft_node::RaftNode,
-        signals::NodeSignals,
+        signals::NodeWatchSenders,
     },
     peer::{
         handshake::LocalIdentity,
@@ -27,7 +27,7 @@ use crate::{
     },
     sabotage,
     status::MemberRecord,
-    versions::ActiveFormat,
+    versions::ActiveFormatVersion,
 };
 
 /// What a node has from its start: its options, identity and store.
@@ -39,7 +39,7 @@ pub(crate) struct NodeState {
     running: OnceLock<Arc<RaftNode>>,
     entering: tokio::sync::Mutex<()>,
     pub(crate) store: SharedStore,
-    pub(crate) signals: NodeSignals,
+    pub(crate) signals: NodeWatchSenders,
     pub(crate) in_flight: Arc<InFlightRequests>,
     pub(crate) log_throttle: LogThrottle,
 }
@@ -71,7 +71,7 @@ impl NodeState {
             running: OnceLock::new(),
             entering: tokio::sync::Mutex::default(),
             store,
-            signals: NodeSignals::new(),
+            signals: NodeWatchSenders::new(),
             in_flight: Arc::default(),
             log_throttle: LogThrottle::default(),
         }))
@@ -319,7 +319,7 @@ async fn new_directory(options: &Options, world: &World) -> Result<NodeRecord, S
 fn local_identity(
     options: &Options,
     directory: &NodeRecord,
-    format: ActiveFormat,
+    format: ActiveFormatVersion,
 ) -> LocalIdentity {
     LocalIdentity {
         cluster_id: directory.cluster_id,

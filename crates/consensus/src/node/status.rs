@@ -11,7 +11,7 @@ use openraft::async_runtime::WatchReceiver as _;
 use crate::{
     leader::KnownLeader,
     leadership::failure_detection::{self, DetectorStatus},
-    log::disk_space::WritePolicy,
+    log::disk_space::LowDiskWritePolicy,
     node::{Consensus, raft_node::RaftNode},
     peer::message::Election,
     quorum::failures_tolerated,
@@ -230,7 +230,7 @@ impl Consensus {
     /// Whether the leader, which may be this node, refuses requests that need disk space.
     fn rejects_for_disk_space(&self, leadership: KnownLeader, running: &RaftNode) -> bool {
         if leadership.leads {
-            return *running.disk_space.write_policy().borrow() != WritePolicy::All;
+            return *running.disk_space.write_policy().borrow() != LowDiskWritePolicy::All;
         }
         let peer_health = leadership.leader.and_then(|leader| running.detector.peer_health(leader));
         peer_health.is_some_and(|peer_health| {

@@ -147,13 +147,13 @@ impl Dialer {
 /// A handle to the task that owns the connection.
 #[derive(Clone)]
 pub(crate) struct RpcChannel {
-    calls: mpsc::Sender<QueuedCall>,
+    calls: mpsc::Sender<QueuedRpc>,
     timeouts: Arc<AtomicU32>,
     timeouts_max: u32,
     failures: Arc<AtomicU64>,
 }
 
-struct QueuedCall {
+struct QueuedRpc {
     body: Vec<u8>,
     response: oneshot::Sender<Result<PeerResponse, RpcFailure>>,
 }
@@ -171,7 +171,7 @@ impl RpcChannel {
             timeouts_max,
             pending: BTreeMap::new(),
             next_number: 0,
-            silence: IdleTimer::begin(0),
+            silence: RpcIdleTimer::begin(0),
         };
         world::spawn_critical_job("peer-channel", task.run());
         Self { calls, timeouts, timeouts_max, failures: Arc::default() }
@@ -203,7 +203,7 @@ impl RpcChannel {
         let body = mainstay_codec::encode(call)
             .map_err(|error| RpcFailure::NotSent(error.to_string().into()))?;
         let (response, outcome) = oneshot::channel();
-        if self.calls.try_send(QueuedCall { body, response }).is_err() {
+        if self.calls.try_send(QueuedRpc { body, response }).is_err() {
             return Err(RpcFailure::NotSent("too many calls wait for it".into()));
         }
         match world::timeout(deadline, outcome).await {
@@ -231,16 +231,16 @@ impl RpcChannel {
 struct RpcChannelTask {
     route: Dialer,
     dial_deadline: Duration,
-    waiting: mpsc::Receiver<QueuedCall>,
+    waiting: mpsc::Receiver<QueuedRpc>,
     timeouts: Arc<AtomicU32>,
     timeouts_max: u32,
     pending: BTreeMap<u64, oneshot::Sender<Result<PeerResponse, RpcFailure>>>,
     next_number: u64,
-    silence: IdleTimer,
+    silence: RpcIdleTimer,
 }
 
 /// Since when nothing arrived although calls are open.
-struct IdleTimer {
+struct RpcIdleTimer {
     since: Instant,
     /// Bytes that had arrived by then.
     received: u64,
@@ -248,7 +248,7 @@ struct IdleTimer {
     pinged: bool,
 }
 
-impl IdleTimer {
+impl RpcIdleTimer {
     fn begin(received: u64) -> Self {
         Self { since: Instant::now(), received, pinged: false }
     }
@@ -276,11 +276,11 @@ impl RpcChannelTask {
     /// Serves one connection until it is lost; returns why.
     async fn serve(
         &mut self,
-        first: QueuedCall,
+        first: QueuedRpc,
         mut reader: FrameReader,
         mut writer: FrameWriter,
     ) -> FrameError {
-        self.silence = IdleTimer::begin(reader.received());
+        self.silence = RpcIdleTimer::begin(reader.received());
         if let Err(error) = self.write(first, &mut writer).await {
             return error;
         }
@@ -297,7 +297,7 @@ impl RpcChannelTask {
                 waiting = self.waiting.recv() => {
                     let Some(waiting) = waiting else { return FrameError::Closed };
                     if self.pending.is_empty() {
-                        self.silence = IdleTimer::begin(reader.received());
+                        self.silence = RpcIdleTimer::begin(reader.received());
                     }
                     if let Err(error) = self.write(waiting, &mut writer).await {
                         return error;
@@ -305,7 +305,7 @@ impl RpcChannelTask {
                 }
                 () = world::sleep_until(silence_end), if !self.pending.is_empty() => {
                     if self.silence.is_over(reader.received()) {
-                        self.silence = IdleTimer::begin(reader.received());
+                        self.silence = RpcIdleTimer::begin(reader.received());
                         self.pending.retain(|_number, response| !response.is_closed());
                     } else if self.silence.pinged {
                         return FrameError::Connection(std::io::ErrorKind::TimedOut.into());
@@ -319,7 +319,7 @@ impl RpcChannelTask {
 
     /// Sends a ping; any response counts.
     async fn ping(&mut self, writer: &mut FrameWriter) -> Result<(), FrameError> {
-        self.silence = IdleTimer { since: Instant::now(), pinged: true, ..self.silence };
+        self.silence = RpcIdleTimer { since: Instant::now(), pinged: true, ..self.silence };
         let body = mainstay_codec::encode(&PeerRequest::Ping).map_err(std::io::Error::other)?;
         let number = self.next_number;
         self.next_number += 1;
@@ -330,7 +330,7 @@ impl RpcChannelTask {
     /// Writes a call and all others that wait.
     async fn write(
         &mut self,
-        first: QueuedCall,
+        first: QueuedRpc,
         writer: &mut FrameWriter,
     ) -> Result<(), FrameError> {
         if self.timeouts.load(Ordering::Relaxed) >= self.timeouts_max {
@@ -345,7 +345,7 @@ impl RpcChannelTask {
         flush(writer).await
     }
 
-    fn push(&mut self, waiting: QueuedCall, writer: &mut FrameWriter) {
+    fn push(&mut self, waiting: QueuedRpc, writer: &mut FrameWriter) {
         if waiting.response.is_closed() {
             return;
         }
@@ -386,7 +386,7 @@ impl RpcChannelTask {
         }
     }
 
-    fn fail_waiting(&mut self, first: QueuedCall, why: &Arc<str>) {
+    fn fail_waiting(&mut self, first: QueuedRpc, why: &Arc<str>) {
         let _ = first.response.send(Err(RpcFailure::NotSent(Arc::clone(why))));
         while let Ok(next) = self.waiting.try_recv() {
             let _ = next.response.send(Err(RpcFailure::NotSent(Arc::clone(why))));

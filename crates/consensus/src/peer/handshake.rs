@@ -26,7 +26,7 @@ use crate::{
         frame::{FrameReader, FrameWriter},
         secret::ClusterSecret,
     },
-    versions::{ActiveFormat, PeerVersions, Versions, holds},
+    versions::{ActiveFormatVersion, PeerVersions, Versions, holds},
 };
 
 pub(crate) use self::error::{HandshakeError, HandshakeRefusal};
@@ -95,7 +95,7 @@ pub(crate) struct LocalIdentity {
     pub(crate) epoch: u64,
     pub(crate) node_id: u64,
     pub(crate) versions: Versions,
-    pub(crate) format: ActiveFormat,
+    pub(crate) format: ActiveFormatVersion,
     pub(crate) name: String,
     pub(crate) heartbeat_ms: u64,
     pub(crate) election_timeout_ms_min: u64,
@@ -373,7 +373,7 @@ mod tests {
                 let envelope = mainstay_kv::Envelope {
                     format: 1,
                     epoch: 1,
-                    stamp: mainstay_kv::Stamp { term: 1, time_ms: 0 },
+                    stamp: mainstay_kv::ClockStamp { term: 1, time_ms: 0 },
                     wall_ms: 0,
                     proposal: mainstay_kv::Proposal::unattributed(command),
                 };

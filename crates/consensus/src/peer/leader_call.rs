@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// A leader that was called.
-pub(crate) struct LeaderCall {
+pub(crate) struct CalledLeader {
     /// The node.
     pub(crate) node: u64,
     /// The known leadership when the node was chosen.
@@ -24,7 +24,7 @@ pub(crate) struct LeaderCall {
     pub(crate) leadership: watch::Receiver<KnownLeader>,
 }
 
-impl LeaderCall {
+impl CalledLeader {
     /// Awaits the response to `call`. Once the node is deposed, `when_deposed` runs, and the
     /// response is awaited for at most `deposed_grace`; without one the outcome is unknown, as
     /// after a lost connection.
@@ -56,9 +56,9 @@ mod tests {
         KnownLeader { term, leader: Some(leader), ..KnownLeader::UNKNOWN }
     }
 
-    fn called(leadership: &watch::Sender<KnownLeader>) -> LeaderCall {
+    fn called(leadership: &watch::Sender<KnownLeader>) -> CalledLeader {
         let seen = *leadership.borrow();
-        LeaderCall { node: 1, seen, leadership: leadership.subscribe() }
+        CalledLeader { node: 1, seen, leadership: leadership.subscribe() }
     }
 
     #[tokio::test(start_paused = true)]

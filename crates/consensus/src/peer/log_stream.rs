@@ -32,7 +32,7 @@ const WINDOW_KIB: u32 = 8 * 1024;
 const REQUESTS_MAX: usize = 256;
 
 /// A connection that is not in use by a stream.
-pub(crate) struct LogConnection {
+pub(crate) struct IdleReplicationConnection {
     reader: FrameReader,
     writer: FrameWriter,
 }
@@ -62,7 +62,7 @@ pub(crate) struct LogStreamOptions {
 
 /// A running stream. Its writing task returns the frame writer when the requests end.
 struct LogStreamState<'a> {
-    idle: &'a mut Option<LogConnection>,
+    idle: &'a mut Option<IdleReplicationConnection>,
     reader: FrameReader,
     sent: mpsc::Receiver<OwnedSemaphorePermit>,
     writing: AbortOnDrop<io::Result<FrameWriter>>,
@@ -76,7 +76,7 @@ struct LogStreamState<'a> {
 /// Sends `requests` over the connection in `idle`, dialling one if there is none, and streams the
 /// responses.
 pub(crate) async fn run<'a, S>(
-    idle: &'a mut Option<LogConnection>,
+    idle: &'a mut Option<IdleReplicationConnection>,
     route: &Dialer,
     options: LogStreamOptions,
     mut requests: S,
@@ -91,12 +91,12 @@ where
     let matched = first.prev_log_id.as_ref().map_or(0, |last| last.index);
     let requests = stream::iter([first]).chain(requests);
     let LogStreamOptions { dial_deadline, response_deadline, force_purge } = options;
-    let LogConnection { reader, writer } = match idle.take() {
+    let IdleReplicationConnection { reader, writer } = match idle.take() {
         Some(connection) => connection,
         None => {
             let (reader, writer) =
                 route.dial(dial_deadline).await.map_err(LogStreamError::Unreachable)?;
-            LogConnection { reader, writer }
+            IdleReplicationConnection { reader, writer }
         }
     };
     let (sent_tx, sent) = mpsc::channel(REQUESTS_MAX);
@@ -153,7 +153,7 @@ impl LogStreamState<'_> {
     async fn finish(mut self) -> Option<(Result<AppendOutcome, LogStreamError>, Self)> {
         match (&mut self.writing.0).await {
             Ok(Ok(writer)) => {
-                *self.idle = Some(LogConnection { reader: self.reader, writer });
+                *self.idle = Some(IdleReplicationConnection { reader: self.reader, writer });
                 None
             }
             Ok(Err(error)) => {

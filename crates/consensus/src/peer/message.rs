@@ -31,13 +31,13 @@ pub(crate) use self::{
     raft::{
         AppendRequest, AppendResponse, TransferError, TransferRequest, VoteRequest, VoteResponse,
     },
-    secret::{SecretRequest, SecretResponse},
+    secret::{ClusterSecretRequest, ClusterSecretResponse},
 };
 pub use self::{
     autopilot::{AutopilotAction, AutopilotDecision, AutopilotState, Recommendation},
     bootstrap::BootstrapPeer,
     election::{Election, ElectionCause, ElectionPhases},
-    leader_transfer::{HandOver, HandOverError},
+    leader_transfer::{CompletedLeaderTransfer, HandOverError},
     members::{MemberChange, MemberChangeKind, MemberOperation, MemberRequest},
     membership_error::MembershipError,
 };
@@ -106,7 +106,7 @@ pub(crate) enum PeerRequest {
     /// voter.
     HeartbeatWithFaults(HeartbeatRequest, FaultReport),
     /// A step of the agreement on the secret of the cluster.
-    Secret(SecretRequest),
+    Secret(ClusterSecretRequest),
     /// As [`Self::Forward`], for proposals that are urgent or traced.
     ForwardWithOptions(Vec<Bytes>, ForwardOptions),
 }
@@ -146,7 +146,7 @@ pub(crate) enum PeerResponse {
     /// and [`PeerRequest::Downtimes`].
     Heartbeat(HeartbeatResponse),
     /// To [`PeerRequest::HandOver`].
-    HandedOver(Result<HandOver, HandOverError>),
+    HandedOver(Result<CompletedLeaderTransfer, HandOverError>),
     /// To [`PeerRequest::BootstrapQuery`] and [`PeerRequest::ClusterAssignment`].
     Bootstrap(BootstrapState),
     /// To [`PeerRequest::Forward`] and [`PeerRequest::ForwardWithOptions`], one for each proposal,
@@ -165,7 +165,7 @@ pub(crate) enum PeerResponse {
     /// To [`PeerRequest::Confirm`].
     Confirmed(bool),
     /// To [`PeerRequest::Secret`].
-    Secret(SecretResponse),
+    Secret(ClusterSecretResponse),
 }
 
 /// A node's state, as the response to a ping or a heartbeat.

@@ -14,7 +14,7 @@ use crate::{
         handshake::{self, ConnectionKind, LocalIdentity},
         secret::ClusterSecret,
     },
-    versions::{ActiveFormat, Versions},
+    versions::{ActiveFormatVersion, Versions},
 };
 
 /// What was found at a peer address.
@@ -53,7 +53,7 @@ pub fn probe_peer<'a>(
             epoch: 0,
             node_id: world::random_u64().max(1),
             versions: Versions::default(),
-            format: ActiveFormat::default(),
+            format: ActiveFormatVersion::default(),
             name: "inquiry".to_owned(),
             heartbeat_ms: 0,
             election_timeout_ms_min: 0,

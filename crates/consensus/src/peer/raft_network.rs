@@ -29,7 +29,7 @@ use crate::{
         channel::RpcFailure,
         handshake::ConnectionKind,
         link::{PeerLink, PeerLinks},
-        log_stream::{self, LogConnection, LogStreamError, LogStreamOptions},
+        log_stream::{self, IdleReplicationConnection, LogStreamError, LogStreamOptions},
         message::{self, AppendResponse, ElectionCause, PeerRequest, PeerResponse},
         snapshot_stream::{self, SnapshotSendError},
     },
@@ -107,7 +107,7 @@ pub(crate) struct PeerNetwork {
     response_deadline: Duration,
     cause: TransferCause,
     purpose: RaftConnectionPurpose,
-    connection: Option<LogConnection>,
+    connection: Option<IdleReplicationConnection>,
 }
 
 impl PeerNetwork {

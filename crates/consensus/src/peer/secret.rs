@@ -17,9 +17,9 @@ use sha2::Sha256;
 use tokio::sync::Mutex as AsyncMutex;
 use tracing::warn;
 
-use crate::peer::message::{SecretRequest, SecretResponse};
+use crate::peer::message::{ClusterSecretRequest, ClusterSecretResponse};
 
-/// The message whose MAC identifies a secret in [`SecretRequest::Enforce`].
+/// The message whose MAC identifies a secret in [`ClusterSecretRequest::Enforce`].
 const FINGERPRINT: &[u8] = b"mainstay: this secret is in force";
 
 /// The bytes of a secret; its `Debug` form does not show them.
@@ -90,11 +90,11 @@ impl ClusterSecret {
     }
 
     /// Carries out a step of choosing the secret. It is stored before it is served.
-    pub(crate) async fn handle(&self, call: SecretRequest) -> SecretResponse {
+    pub(crate) async fn handle(&self, call: ClusterSecretRequest) -> ClusterSecretResponse {
         let responded = self.change(|record| step(record, call)).await;
         responded.unwrap_or_else(|error| {
             warn!(%error, "the secret of the cluster could not be stored");
-            SecretResponse::Accepted(false)
+            ClusterSecretResponse::Accepted(false)
         })
     }
 
@@ -121,31 +121,31 @@ impl ClusterSecret {
 /// One step of the agreement, which is Paxos with all members as the only quorum: a leader whose
 /// term is the highest that every member has promised to follow finds each secret that could have
 /// been chosen before.
-fn step(record: &mut PeerSecret, call: SecretRequest) -> SecretResponse {
+fn step(record: &mut PeerSecret, call: ClusterSecretRequest) -> ClusterSecretResponse {
     match call {
-        SecretRequest::Prepare { term } if record.in_force || term >= record.promised => {
+        ClusterSecretRequest::Prepare { term } if record.in_force || term >= record.promised => {
             record.promised = record.promised.max(term);
             let accepted = record.accepted.map(|(term, secret)| (term, SecretBytes(secret)));
-            SecretResponse::Promised(accepted)
+            ClusterSecretResponse::Promised(accepted)
         }
-        SecretRequest::Prepare { .. } => SecretResponse::Accepted(false),
-        SecretRequest::Accept { term, secret } => {
+        ClusterSecretRequest::Prepare { .. } => ClusterSecretResponse::Accepted(false),
+        ClusterSecretRequest::Accept { term, secret } => {
             if !record.in_force && term >= record.promised {
                 (record.promised, record.accepted) = (term, Some((term, secret.0)));
             }
-            SecretResponse::Accepted(
+            ClusterSecretResponse::Accepted(
                 record.accepted.is_some_and(|(_term, known)| known == secret.0),
             )
         }
-        SecretRequest::Enforce { fingerprint } => {
+        ClusterSecretRequest::Enforce { fingerprint } => {
             let secret = record.accepted.map(|(_term, secret)| SecretBytes(secret));
             let is_known = secret.is_some_and(|secret| {
                 hmac_of(&secret, FINGERPRINT).verify_slice(&fingerprint).is_ok()
             });
             record.in_force |= is_known;
-            SecretResponse::Accepted(is_known)
+            ClusterSecretResponse::Accepted(is_known)
         }
-        SecretRequest::Supply { term, secret } => {
+        ClusterSecretRequest::Supply { term, secret } => {
             if !record.in_force {
                 *record = PeerSecret {
                     promised: record.promised.max(term),
@@ -153,7 +153,7 @@ fn step(record: &mut PeerSecret, call: SecretRequest) -> SecretResponse {
                     in_force: true,
                 };
             }
-            SecretResponse::Accepted(
+            ClusterSecretResponse::Accepted(
                 record.accepted.is_some_and(|(_term, known)| known == secret.0),
             )
         }
@@ -195,16 +195,16 @@ mod tests {
     #[test]
     fn a_later_leader_finds_an_earlier_proposal_and_fences_off_the_earlier_leader() {
         let mut member = PeerSecret::default();
-        let promised = step(&mut member, SecretRequest::Prepare { term: 3 });
-        assert_eq!(promised, SecretResponse::Promised(None));
-        let accept = |term, byte| SecretRequest::Accept { term, secret: secret(byte) };
-        assert_eq!(step(&mut member, accept(3, 1)), SecretResponse::Accepted(true));
-        let promised = step(&mut member, SecretRequest::Prepare { term: 4 });
-        assert_eq!(promised, SecretResponse::Promised(Some((3, secret(1)))));
-        assert_eq!(step(&mut member, accept(3, 2)), SecretResponse::Accepted(false));
+        let promised = step(&mut member, ClusterSecretRequest::Prepare { term: 3 });
+        assert_eq!(promised, ClusterSecretResponse::Promised(None));
+        let accept = |term, byte| ClusterSecretRequest::Accept { term, secret: secret(byte) };
+        assert_eq!(step(&mut member, accept(3, 1)), ClusterSecretResponse::Accepted(true));
+        let promised = step(&mut member, ClusterSecretRequest::Prepare { term: 4 });
+        assert_eq!(promised, ClusterSecretResponse::Promised(Some((3, secret(1)))));
+        assert_eq!(step(&mut member, accept(3, 2)), ClusterSecretResponse::Accepted(false));
         assert_eq!(
-            step(&mut member, SecretRequest::Prepare { term: 3 }),
-            SecretResponse::Accepted(false)
+            step(&mut member, ClusterSecretRequest::Prepare { term: 3 }),
+            ClusterSecretResponse::Accepted(false)
         );
         assert_eq!(member.accepted, Some((3, secret(1).0)));
     }
@@ -212,16 +212,17 @@ mod tests {
     #[test]
     fn a_secret_in_force_is_never_replaced() {
         let mut member = PeerSecret::default();
-        let enforce = |byte| SecretRequest::Enforce {
+        let enforce = |byte| ClusterSecretRequest::Enforce {
             fingerprint: knowing(byte).fingerprint().expect("is known"),
         };
-        assert_eq!(step(&mut member, enforce(1)), SecretResponse::Accepted(false));
-        let supply = |term, byte| SecretRequest::Supply { term, secret: secret(byte) };
-        assert_eq!(step(&mut member, supply(2, 1)), SecretResponse::Accepted(true));
-        assert_eq!(step(&mut member, enforce(1)), SecretResponse::Accepted(true));
-        for call in [supply(9, 2), SecretRequest::Accept { term: 9, secret: secret(2) }, enforce(2)]
+        assert_eq!(step(&mut member, enforce(1)), ClusterSecretResponse::Accepted(false));
+        let supply = |term, byte| ClusterSecretRequest::Supply { term, secret: secret(byte) };
+        assert_eq!(step(&mut member, supply(2, 1)), ClusterSecretResponse::Accepted(true));
+        assert_eq!(step(&mut member, enforce(1)), ClusterSecretResponse::Accepted(true));
+        for call in
+            [supply(9, 2), ClusterSecretRequest::Accept { term: 9, secret: secret(2) }, enforce(2)]
         {
-            assert_eq!(step(&mut member, call), SecretResponse::Accepted(false));
+            assert_eq!(step(&mut member, call), ClusterSecretResponse::Accepted(false));
         }
         assert_eq!((member.accepted, member.in_force), (Some((2, secret(1).0)), true));
     }

@@ -8,7 +8,7 @@ use std::{
     },
 };
 
-use crate::status::PeerBytes;
+use crate::status::PeerByteCounts;
 
 /// The number of members that are counted; a cluster has far fewer.
 const MEMBERS_MAX: usize = 64;
@@ -41,9 +41,9 @@ impl PeerTrafficCounters {
     }
 
     /// The bytes so far, by member.
-    pub(crate) fn totals(&self) -> BTreeMap<u64, PeerBytes> {
+    pub(crate) fn totals(&self) -> BTreeMap<u64, PeerByteCounts> {
         let bytes = |(node_id, traffic): (&u64, &Arc<PeerTraffic>)| {
-            let bytes = PeerBytes {
+            let bytes = PeerByteCounts {
                 received: traffic.received.load(Relaxed),
                 sent: traffic.sent.load(Relaxed),
             };
@@ -81,6 +81,9 @@ mod tests {
         }
         assert_eq!(traffic.totals().len(), MEMBERS_MAX);
         traffic.retain(|id| id == 1);
-        assert_eq!(traffic.totals(), BTreeMap::from([(1, PeerBytes { received: 5, sent: 7 })]));
+        assert_eq!(
+            traffic.totals(),
+            BTreeMap::from([(1, PeerByteCounts { received: 5, sent: 7 })])
+        );
     }
 }

@@ -11,7 +11,7 @@ use crate::{
     propose::{
         batcher::OutcomeSender,
         sabotage,
-        write_gate::{Acknowledgement, WriteGate},
+        write_gate::{PendingWriteAck, WriteGate},
     },
 };
 
@@ -75,7 +75,7 @@ impl PendingBatchAcks {
     fn allows(&self, applied: &Applied) -> bool {
         let Some((gate, epoch)) = &self.gate else { return true };
         let is_barrier = matches!(applied.result, Ok(Outcome::Barrier));
-        let mut entry = Acknowledgement { term: self.term, sequence: applied.sequence, is_barrier };
+        let mut entry = PendingWriteAck { term: self.term, sequence: applied.sequence, is_barrier };
         let (mut rules, mut facts) = (gate.rules(), gate.facts(*epoch));
         sabotage::acknowledgement(&self.buggify, &mut rules, &mut facts, &mut entry);
         rules.may_acknowledge(&facts, entry, Instant::now())

@@ -36,7 +36,7 @@ pub(crate) struct AutoCompaction {
 impl AutoCompaction {
     /// Runs the periodic checks until the node stops.
     pub(crate) async fn run(self) {
-        let mut ages = RevisionAges::default();
+        let mut ages = RevisionsByTime::default();
         loop {
             world::sleep(INTERVAL).await;
             let (settings, revision, compacted, importing) = self.store.read(|store| {
@@ -83,12 +83,12 @@ fn target(settings: &Settings, revision: u64, compacted: u64, aged: Option<u64>)
 
 /// The newest revision at several points in time.
 #[derive(Debug, Default)]
-struct RevisionAges {
+struct RevisionsByTime {
     /// Oldest first; both ascend.
     notes: VecDeque<(Instant, u64)>,
 }
 
-impl RevisionAges {
+impl RevisionsByTime {
     /// Records the newest revision, about ten times per `age`; an age of 0 needs no records.
     fn note(&mut self, now: Instant, revision: u64, age: Duration) {
         if age.is_zero() {
@@ -152,7 +152,7 @@ mod tests {
     fn a_revision_is_kept_for_the_configured_age_and_at_most_a_tenth_longer() {
         let age = Duration::from_secs(100);
         let start = Instant::now();
-        let mut ages = RevisionAges::default();
+        let mut ages = RevisionsByTime::default();
         for second in 0..1_000_u64 {
             let now = start + Duration::from_secs(second);
             // One revision a second: revision r is `second - r` old.
@@ -168,7 +168,7 @@ mod tests {
 
     #[test]
     fn setting_the_age_to_zero_clears_the_revision_records() {
-        let mut ages = RevisionAges::default();
+        let mut ages = RevisionsByTime::default();
         let now = Instant::now();
         ages.note(now, 1, Duration::from_secs(1));
         ages.note(now, 1, Duration::ZERO);

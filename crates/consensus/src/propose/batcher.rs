@@ -20,7 +20,7 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::TryStreamExt;
-use mainstay_kv::{Envelope, Proposal, Settings, Stamp, command::Command, outcome::Applied};
+use mainstay_kv::{ClockStamp, Envelope, Proposal, Settings, command::Command, outcome::Applied};
 use mainstay_world::{self as world, Buggify, Instant};
 use openraft::{async_runtime::WatchReceiver as _, errors::ClientWriteError};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
@@ -30,7 +30,7 @@ use crate::{
     apply::{RaftHandle, SharedStore},
     batch_linger::{BatchLinger, acquire_permit},
     leader::KnownLeader,
-    log::disk_space::{WritePolicy, is_allowed_on_full_disk},
+    log::disk_space::{LowDiskWritePolicy, is_allowed_on_full_disk},
     peer::message::ProposalFailure,
     propose::{
         acknowledger::PendingBatchAcks,
@@ -39,7 +39,7 @@ use crate::{
         replicated_clock::ReplicatedClock,
         write_gate::{WriteGate, passes_closed_gate},
     },
-    raft::type_config::EncodedEnvelope,
+    raft::type_config::EncodedCommand,
     sabotage,
     write_trace::WriteStage,
 };
@@ -102,7 +102,7 @@ pub(crate) struct ProposalQueue {
     bytes: PriorityLanes<Arc<Semaphore>>,
     pub(crate) delay: QueueDelay,
     permits: Arc<Semaphore>,
-    write_policy: watch::Receiver<WritePolicy>,
+    write_policy: watch::Receiver<LowDiskWritePolicy>,
 }
 
 impl ProposalQueue {
@@ -119,12 +119,12 @@ impl ProposalQueue {
     ) -> Result<QueuedProposal, ProposalFailure> {
         let write_policy = *self.write_policy.borrow();
         match write_policy {
-            WritePolicy::All => {}
-            WritePolicy::FreeingOnly if is_allowed_on_full_disk(&body) => {}
-            WritePolicy::FreeingOnly | WritePolicy::Nothing => {
+            LowDiskWritePolicy::All => {}
+            LowDiskWritePolicy::FreeingOnly if is_allowed_on_full_disk(&body) => {}
+            LowDiskWritePolicy::FreeingOnly | LowDiskWritePolicy::Nothing => {
                 return Err(ProposalFailure::DiskReserve);
             }
-            WritePolicy::AwaitTransfer => return Err(ProposalFailure::NotLeader),
+            LowDiskWritePolicy::AwaitTransfer => return Err(ProposalFailure::NotLeader),
         }
         let kib = u32::try_from(body.len() / 1024 + 1).unwrap_or(u32::MAX);
         let permit = Arc::clone(self.bytes.of(&handling))
@@ -189,7 +189,7 @@ pub(crate) struct BatchingTask {
 impl BatchingTask {
     /// Starts the task; it ends with the last handle. `write_policy` says which proposals are
     /// accepted.
-    pub(crate) fn start(self, write_policy: watch::Receiver<WritePolicy>) -> ProposalQueue {
+    pub(crate) fn start(self, write_policy: watch::Receiver<LowDiskWritePolicy>) -> ProposalQueue {
         let (urgent, urgent_waiting) = mpsc::channel(WAITING_MAX);
         let (ordinary, waiting) = mpsc::channel(WAITING_MAX);
         let delay = QueueDelay::new();
@@ -227,7 +227,7 @@ struct Batcher {
     waiting: PriorityLanes<mpsc::Receiver<PendingProposal>>,
     delay: QueueDelay,
     permits: Arc<Semaphore>,
-    write_policy: watch::Receiver<WritePolicy>,
+    write_policy: watch::Receiver<LowDiskWritePolicy>,
     linger: BatchLinger,
     clock: Option<ReplicatedClock>,
     tick_in_flight: Option<Outcome>,
@@ -354,7 +354,7 @@ impl Batcher {
             .map(|waiting| {
                 let bytes = Envelope::stamp_bytes(epoch, stamp, wall_ms, &waiting.body);
                 waiting.handling.lap(WriteStage::Queue);
-                (EncodedEnvelope(bytes), (waiting.reply, waiting.handling, waiting._bytes))
+                (EncodedCommand(bytes), (waiting.reply, waiting.handling, waiting._bytes))
             })
             .unzip();
         self.task.counters.record(envelopes.len());
@@ -438,16 +438,19 @@ impl Batcher {
         let acked = if leadership.alone { Some(now) } else { acked.map(|at| at.0) };
         // The clock stands still while keep-alives are refused, so that no lease expires meanwhile.
         let takes_renewals = is_open
-            && matches!(*self.write_policy.borrow(), WritePolicy::All | WritePolicy::FreeingOnly);
+            && matches!(
+                *self.write_policy.borrow(),
+                LowDiskWritePolicy::All | LowDiskWritePolicy::FreeingOnly
+            );
         if let Some(acked) = acked.filter(|_acked| takes_renewals) {
             clock.observe(now, acked, self.task.lease);
         }
         true
     }
 
-    fn stamp(&self) -> Option<Stamp> {
+    fn stamp(&self) -> Option<ClockStamp> {
         let clock = self.clock.as_ref()?;
-        Some(Stamp { term: clock.term(), time_ms: clock.time_ms() })
+        Some(ClockStamp { term: clock.term(), time_ms: clock.time_ms() })
     }
 }
 
@@ -474,7 +477,7 @@ async fn internal_proposal(command: Command) -> Option<(PendingProposal, Outcome
 /// Writes one batch and hands out its outcomes.
 async fn write(
     raft: RaftHandle,
-    envelopes: Vec<EncodedEnvelope>,
+    envelopes: Vec<EncodedCommand>,
     replies: Vec<(OutcomeSender, ProposeOptions, OwnedSemaphorePermit)>,
     permit: OwnedSemaphorePermit,
     mut acknowledger: PendingBatchAcks,

@@ -22,7 +22,7 @@ use crate::{
     leader::KnownLeader,
     peer::{
         channel::RpcFailure,
-        leader_call::LeaderCall,
+        leader_call::CalledLeader,
         link::PeerLinks,
         message::{ForwardOptions, PeerRequest, PeerResponse, ProposalFailure},
     },
@@ -61,7 +61,7 @@ struct PendingForward {
 
 /// A handle to the task.
 #[derive(Clone)]
-pub(crate) struct Forwarding {
+pub(crate) struct ProposalForwarder {
     queues: PriorityLanes<mpsc::Sender<PendingForward>>,
     pub(crate) delay: QueueDelay,
 }
@@ -74,7 +74,7 @@ pub(crate) struct ForwardingTask {
     pub(crate) buggify: Buggify,
 }
 
-impl Forwarding {
+impl ProposalForwarder {
     /// Starts the task; it ends with the last handle.
     pub(crate) fn start(task: ForwardingTask) -> Self {
         let (task, delay) = (Arc::new(task), QueueDelay::new());
@@ -167,7 +167,7 @@ impl ForwardingTask {
             PeerRequest::Forward(bodies)
         };
         let response = link.forward.call(&call, BATCH_DEADLINE);
-        let called = LeaderCall { node: link.node_id, seen, leadership: self.leadership.clone() };
+        let called = CalledLeader { node: link.node_id, seen, leadership: self.leadership.clone() };
         let release = || sabotage::release(&self.buggify, permit, BATCH_DEADLINE);
         called.response(response, self.deposed_grace, release).await
     }

@@ -3,7 +3,7 @@
 use mainstay_kv::Site;
 use mainstay_world::{Buggify, Instant};
 
-use crate::propose::write_gate::{Acknowledgement, ArchiveAck, WriteGateConfig, WriteGateState};
+use crate::propose::write_gate::{ArchiveAck, PendingWriteAck, WriteGateConfig, WriteGateState};
 
 /// `ack-before-archive`: `archive_ack = after` is ignored. `lag-unbounded`: the archive counts as
 /// up to date. `lock-before-archive`: a barrier is acknowledged like any write.
@@ -11,7 +11,7 @@ pub(crate) fn acknowledgement(
     buggify: &Buggify,
     rules: &mut WriteGateConfig,
     facts: &mut WriteGateState,
-    entry: &mut Acknowledgement,
+    entry: &mut PendingWriteAck,
 ) {
     if buggify.is_planted("ack-before-archive") {
         rules.ack = ArchiveAck::Before;

@@ -84,7 +84,7 @@ pub struct WriteGateState {
 
 /// An applied entry that is to be acknowledged.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Acknowledgement {
+pub(crate) struct PendingWriteAck {
     pub(crate) term: u64,
     pub(crate) sequence: u64,
     /// Whether it must survive any automatic failover.
@@ -217,7 +217,7 @@ impl WriteGateConfig {
     pub(crate) fn may_acknowledge(
         self,
         facts: &WriteGateState,
-        entry: Acknowledgement,
+        entry: PendingWriteAck,
         now: Instant,
     ) -> bool {
         let is_within_bound = !entry.is_barrier
@@ -264,7 +264,7 @@ mod tests {
     use super::*;
 
     const SECOND: Duration = Duration::from_secs(1);
-    const WRITE: Acknowledgement = Acknowledgement { term: 2, sequence: 10, is_barrier: false };
+    const WRITE: PendingWriteAck = PendingWriteAck { term: 2, sequence: 10, is_barrier: false };
 
     fn rules(ack: ArchiveAck) -> WriteGateConfig {
         WriteGateConfig { ack, has_witness: true, ..WriteGateConfig::default() }
@@ -285,8 +285,8 @@ mod tests {
         let facts = healthy(now);
         assert!(rules.may_acknowledge(&facts, WRITE, now));
         assert!(!rules.may_acknowledge(&facts, WRITE, now + ARCHIVE_LAG_MAX));
-        assert!(!rules.may_acknowledge(&facts, Acknowledgement { term: 3, ..WRITE }, now));
-        assert!(!rules.may_acknowledge(&facts, Acknowledgement { is_barrier: true, ..WRITE }, now));
+        assert!(!rules.may_acknowledge(&facts, PendingWriteAck { term: 3, ..WRITE }, now));
+        assert!(!rules.may_acknowledge(&facts, PendingWriteAck { is_barrier: true, ..WRITE }, now));
     }
 
     #[tokio::test]

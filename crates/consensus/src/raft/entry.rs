@@ -18,7 +18,7 @@ use openraft::entry::RaftEntry;
 
 use crate::raft::{
     encoding::Membership,
-    type_config::{EncodedEnvelope, Entry, EntryPayload, log_id},
+    type_config::{EncodedCommand, Entry, EntryPayload, log_id},
 };
 
 /// The largest membership in bytes.
@@ -57,7 +57,7 @@ pub(crate) fn entry_of(stored: LogEntry) -> io::Result<Entry> {
             mainstay_codec::decode(membership, MEMBERSHIP_BYTES_MAX).map_err(io::Error::other)?;
         EntryPayload::Membership(membership)
     } else {
-        EntryPayload::Normal(EncodedEnvelope(stored.payload))
+        EntryPayload::Normal(EncodedCommand(stored.payload))
     };
     let position = LogPosition { index: stored.index, term: stored.term };
     Ok(Entry::new(log_id(position), payload))

@@ -17,16 +17,16 @@ use openraft_rt_tokio::{TokioMpsc, TokioMutex, TokioOneshot, TokioWatch};
 
 /// The runtime of one node.
 #[derive(Debug)]
-pub(crate) struct NodeRuntime(tokio::runtime::Runtime);
+pub(crate) struct RaftAsyncRuntime(tokio::runtime::Runtime);
 
-impl AsyncRuntime for NodeRuntime {
+impl AsyncRuntime for RaftAsyncRuntime {
     type JoinError = tokio::task::JoinError;
     type JoinHandle<T: OptionalSend + 'static> = world::JoinHandle<T>;
     type Sleep = tokio::time::Sleep;
     type Instant = RaftInstant;
     type TimeoutError = tokio::time::error::Elapsed;
     type Timeout<R, T: Future<Output = R> + OptionalSend> = tokio::time::Timeout<T>;
-    type ThreadLocalRng = ScopeRng;
+    type ThreadLocalRng = RaftRng;
     type Mpsc = TokioMpsc;
     type Watch = TokioWatch;
     type Oneshot = TokioOneshot;
@@ -69,7 +69,7 @@ impl AsyncRuntime for NodeRuntime {
     }
 
     fn thread_rng() -> Self::ThreadLocalRng {
-        ScopeRng
+        RaftRng
     }
 
     fn new(_threads: usize) -> Self {
@@ -133,9 +133,9 @@ impl Sub for RaftInstant {
 
 /// Random numbers of the calling task's scope.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct ScopeRng;
+pub(crate) struct RaftRng;
 
-impl rand::TryRng for ScopeRng {
+impl rand::TryRng for RaftRng {
     type Error = Infallible;
 
     fn try_next_u32(&mut self) -> Result<u32, Infallible> {

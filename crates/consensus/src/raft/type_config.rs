@@ -11,14 +11,14 @@ use bytes::Bytes;
 use mainstay_kv::outcome::Applied;
 use openraft::{RaftTypeConfig, impls::leader_id_std};
 
-use crate::{raft::runtime::NodeRuntime, status::MemberRecord};
+use crate::{raft::runtime::RaftAsyncRuntime, status::MemberRecord};
 
 /// openraft's types for Mainstay.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct TypeConfig;
 
 impl RaftTypeConfig for TypeConfig {
-    type D = EncodedEnvelope;
+    type D = EncodedCommand;
     type R = Applied;
     type NodeId = u64;
     type Node = MemberRecord;
@@ -27,7 +27,7 @@ impl RaftTypeConfig for TypeConfig {
     type Vote = openraft::impls::Vote<Self::LeaderId>;
     type Payload = EntryPayload;
     type Entry = Entry;
-    type AsyncRuntime = NodeRuntime;
+    type AsyncRuntime = RaftAsyncRuntime;
     type Responder<T>
         = openraft::impls::ProgressResponder<Self, T>
     where
@@ -41,7 +41,7 @@ impl RaftTypeConfig for TypeConfig {
 
 pub(crate) type LogId = openraft::alias::LogIdOf<TypeConfig>;
 pub(crate) type Vote = openraft::alias::VoteOf<TypeConfig>;
-pub(crate) type EntryPayload = openraft::impls::EntryPayload<EncodedEnvelope, u64, MemberRecord>;
+pub(crate) type EntryPayload = openraft::impls::EntryPayload<EncodedCommand, u64, MemberRecord>;
 pub(crate) type Entry =
     openraft::impls::Entry<openraft::alias::CommittedLeaderIdOf<TypeConfig>, EntryPayload>;
 pub(crate) type Membership = openraft::Membership<u64, MemberRecord>;
@@ -51,15 +51,15 @@ pub(crate) type RpcError = openraft::errors::RPCError<TypeConfig>;
 
 /// The encoded envelope, as it is stored in the log.
 #[derive(Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-pub(crate) struct EncodedEnvelope(pub(crate) Bytes);
+pub(crate) struct EncodedCommand(pub(crate) Bytes);
 
-impl fmt::Debug for EncodedEnvelope {
+impl fmt::Debug for EncodedCommand {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "envelope of {} bytes", self.0.len())
     }
 }
 
-impl fmt::Display for EncodedEnvelope {
+impl fmt::Display for EncodedCommand {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Debug::fmt(self, formatter)
     }

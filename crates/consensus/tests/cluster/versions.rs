@@ -7,7 +7,7 @@ use mainstay_consensus::{
     MemberOperation, MemberRequest, MembershipError, OfflineState, OfflineStateError, StartError,
     Versions,
 };
-use mainstay_kv::{Envelope, Proposal, Stamp, command::Command};
+use mainstay_kv::{ClockStamp, Envelope, Proposal, command::Command};
 use mainstay_storage::{
     Identity, LogEntry, LogPosition, NodeRecord, OfflineReader, Storage, StorageOptions,
 };
@@ -262,7 +262,7 @@ fn an_entry_of_a_newer_program_stops_the_node_with_an_explanation() {
     let newer = Versions::default().formats.1 + 1;
     let proposal = Proposal::unattributed(Command::RaiseFormat { format: newer });
     let body = proposal.to_bytes().expect("encodes");
-    let stamp = Stamp { term: 1, time_ms: 0 };
+    let stamp = ClockStamp { term: 1, time_ms: 0 };
     let rules = Envelope::stamp_bytes(1, stamp, 0, &body);
     let mut layout = rules.to_vec();
     layout[0] = 2;
@@ -307,7 +307,7 @@ fn a_node_that_cannot_apply_an_entry_serves_stale_reads_and_serves_no_peer() {
     cluster.kill(0);
     let proposal = Proposal::unattributed(Command::RaiseFormat { format: 2 });
     let body = proposal.to_bytes().expect("encodes");
-    let payload = Envelope::stamp_bytes(1, Stamp { term: 1, time_ms: 0 }, 0, &body);
+    let payload = Envelope::stamp_bytes(1, ClockStamp { term: 1, time_ms: 0 }, 0, &body);
     block_on(Scope::production().run(append(cluster.directories[0].path(), payload, false)));
     cluster.start(0);
     let node = cluster.node(0);

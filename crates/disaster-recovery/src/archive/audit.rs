@@ -8,7 +8,9 @@ use std::collections::BTreeSet;
 
 use crate::{
     Archive, ArchiveError,
-    archive::{base::BaseSnapshot, object_names::BaseName, point::RestorePoint, tail::ChainTail},
+    archive::{
+        base::BaseSnapshot, object_names::BaseSnapshotName, point::RestorePoint, tail::ChainTail,
+    },
 };
 
 /// The most objects that are fetched because a listing lacks them; more count as missing.
@@ -105,7 +107,7 @@ impl ChainAudit {
 /// The base `name`, if it has all its parts and needs no segment before `first`.
 async fn usable(
     archive: &Archive,
-    name: &BaseName,
+    name: &BaseSnapshotName,
     first: u64,
 ) -> Result<BaseSnapshot, ArchiveError> {
     let base = archive.base(name).await?;

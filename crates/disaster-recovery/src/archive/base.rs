@@ -15,7 +15,7 @@ use crate::archive::{
     compression::{pack, unpack},
     digest::Digest,
     object_frame::{InvalidObject, open, seal},
-    object_names::BaseName,
+    object_names::BaseSnapshotName,
     point::RestorePoint,
 };
 
@@ -38,18 +38,18 @@ pub struct BaseSnapshot {
     /// The node that wrote it, its cluster and its epoch.
     pub written_by: Identity,
     /// Its name.
-    pub name: BaseName,
+    pub name: BaseSnapshotName,
     /// The point whose state it holds; its revision and hash are known.
     pub at: RestorePoint,
     /// The first segment that can have entries after the base.
     pub next_segment: u64,
     /// Its content.
-    pub parts: Vec<BasePart>,
+    pub parts: Vec<BaseSnapshotPart>,
 }
 
 /// A part of a base.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct BasePart {
+pub struct BaseSnapshotPart {
     /// The length of the object.
     pub bytes: u32,
     /// The digest of the object.
@@ -61,7 +61,7 @@ struct BaseHeader {
     upload: u32,
     at: RestorePoint,
     next_segment: u64,
-    parts: Vec<BasePart>,
+    parts: Vec<BaseSnapshotPart>,
 }
 
 impl BaseSnapshot {
@@ -83,7 +83,7 @@ impl BaseSnapshot {
         if at.state.is_none() || !opened.body.is_empty() || next_segment == 0 || parts.is_empty() {
             return Err(InvalidObject::Content("is not a base"));
         }
-        let name = BaseName { index: at.position.index, wall_ms: at.wall_ms, upload };
+        let name = BaseSnapshotName { index: at.position.index, wall_ms: at.wall_ms, upload };
         Ok(Self { written_by: opened.written_by, name, at, next_segment, parts })
     }
 
@@ -118,7 +118,7 @@ impl SnapshotPartBuffer {
     }
 }
 
-impl BasePart {
+impl BaseSnapshotPart {
     /// A part with this content, and the bytes of its object.
     pub(crate) fn pack(content: &[u8]) -> (Self, Bytes) {
         let bytes = pack(content);
@@ -158,10 +158,13 @@ mod tests {
         let state = Some(StoreFingerprint { revision: 5, hash: 6 });
         BaseSnapshot {
             written_by: Identity { cluster_id: 1, node_id: 2, epoch: 3 },
-            name: BaseName { index: 9, wall_ms: 100, upload: 7 },
+            name: BaseSnapshotName { index: 9, wall_ms: 100, upload: 7 },
             at: RestorePoint { position, sequence: 8, wall_ms: 100, state },
             next_segment: 4,
-            parts: vec![BasePart { bytes: 3, digest: Digest::from_bytes([1; Digest::LEN]) }],
+            parts: vec![BaseSnapshotPart {
+                bytes: 3,
+                digest: Digest::from_bytes([1; Digest::LEN]),
+            }],
         }
     }
 
@@ -194,7 +197,7 @@ mod tests {
         assert_eq!(buffer.finish(), None);
         let mut read = Vec::new();
         for content in &parts {
-            let (part, bytes) = BasePart::pack(content);
+            let (part, bytes) = BaseSnapshotPart::pack(content);
             read.extend(part.chunks(&bytes).expect("it is sound"));
             let mut damaged = bytes.to_vec();
             damaged[bytes.len() / 2] ^= 1;

@@ -8,7 +8,7 @@ use tracing::info;
 use crate::{
     Archive, ArchiveError,
     archive::{
-        object_names::BaseName,
+        object_names::BaseSnapshotName,
         retention::{ExpiredObjects, RetentionRule, age_ms},
     },
 };
@@ -58,7 +58,7 @@ pub(crate) async fn clean_up_ended(
     archive: &Archive,
     rule: RetentionRule,
     now_ms: u64,
-    later: &mut Vec<BaseName>,
+    later: &mut Vec<BaseSnapshotName>,
 ) -> Result<(), ArchiveError> {
     let (age_days, bases) = (age_ms(later, now_ms) / DAY_MS, archive.bases().await?);
     later.splice(..0, bases.iter().copied());
@@ -79,7 +79,7 @@ pub(crate) async fn clean_up_ended(
     Ok(())
 }
 
-async fn delete_base(archive: &Archive, base: &BaseName) -> Result<(), ArchiveError> {
+async fn delete_base(archive: &Archive, base: &BaseSnapshotName) -> Result<(), ArchiveError> {
     info!(%base, "a base of the archive has reached its age and is deleted");
     archive.delete(&archive.names().base(base)).await?;
     delete_parts(archive, base).await
@@ -101,7 +101,7 @@ async fn delete_segments(archive: &Archive, end: u64) -> Result<u64, ArchiveErro
     }
 }
 
-async fn delete_parts(archive: &Archive, base: &BaseName) -> Result<(), ArchiveError> {
+async fn delete_parts(archive: &Archive, base: &BaseSnapshotName) -> Result<(), ArchiveError> {
     for part in archive.list_all(&archive.names().parts(base)).await? {
         archive.delete(&part).await?;
     }
@@ -111,7 +111,7 @@ async fn delete_parts(archive: &Archive, base: &BaseName) -> Result<(), ArchiveE
 /// Deletes the parts of bases whose upload was given up long ago.
 async fn delete_unfinished(
     archive: &Archive,
-    complete: &[BaseName],
+    complete: &[BaseSnapshotName],
     now_ms: u64,
 ) -> Result<(), ArchiveError> {
     for base in archive.bases_with_parts().await? {
@@ -137,7 +137,7 @@ mod tests {
 
     use super::*;
     use crate::archive::{
-        base::{BasePart, BaseSnapshot},
+        base::{BaseSnapshot, BaseSnapshotPart},
         point::{RestorePoint, StoreFingerprint},
         segment::{ChainEnd, Segment, SegmentContent},
         tail::ChainTail,
@@ -153,8 +153,8 @@ mod tests {
 
     async fn add_base(archive: &Archive, day: u64, next_segment: u64) {
         let at = point(next_segment, day);
-        let name = BaseName { index: at.position.index, wall_ms: at.wall_ms, upload: 7 };
-        let (part, bytes) = BasePart::pack(b"content");
+        let name = BaseSnapshotName { index: at.position.index, wall_ms: at.wall_ms, upload: 7 };
+        let (part, bytes) = BaseSnapshotPart::pack(b"content");
         let base =
             BaseSnapshot { written_by: WRITTEN_BY, name, at, next_segment, parts: vec![part] };
         let deadline = Duration::from_secs(1);
@@ -221,7 +221,7 @@ mod tests {
         let (store, archive) = chain(3).await;
         // Three segments, and three bases of two objects each.
         for (day, objects) in [(7, 9), (10, 7), (33, 1)] {
-            let base = |day| BaseName { index: day, wall_ms: day * DAY_MS, upload: 7 };
+            let base = |day| BaseSnapshotName { index: day, wall_ms: day * DAY_MS, upload: 7 };
             let mut later = (3..=day).map(base).collect();
             clean_up_ended(&archive, RetentionRule::default(), day * DAY_MS, &mut later)
                 .await
@@ -241,7 +241,7 @@ mod tests {
     #[tokio::test]
     async fn parts_of_an_unfinished_base_are_deleted_once_nobody_can_be_writing_it() {
         let (store, archive) = chain(3).await;
-        let unfinished = BaseName { index: 9, wall_ms: 3 * DAY_MS, upload: 8 };
+        let unfinished = BaseSnapshotName { index: 9, wall_ms: 3 * DAY_MS, upload: 8 };
         let part = archive.names().part(&unfinished, 0);
         store.overwrite(&part, Bytes::from_static(b"content"));
         let rule = RetentionRule::default();

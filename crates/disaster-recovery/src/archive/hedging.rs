@@ -17,15 +17,15 @@ const HEDGED_MAX: usize = 4;
 
 /// Makes hedged calls; clones share the limit.
 #[derive(Debug, Clone)]
-pub(crate) struct Hedger(Arc<Semaphore>);
+pub(crate) struct RequestHedger(Arc<Semaphore>);
 
-impl Default for Hedger {
+impl Default for RequestHedger {
     fn default() -> Self {
         Self(Arc::new(Semaphore::new(HEDGED_MAX)))
     }
 }
 
-impl Hedger {
+impl RequestHedger {
     /// The result of the first attempt, or an earlier definite one of a later attempt; `None` if
     /// there is neither within `deadline`.
     pub(crate) async fn call<'a, T>(
@@ -72,7 +72,8 @@ mod tests {
                 Ok(number)
             })
         };
-        let result = Hedger::default().call(HEDGE_AFTER, Duration::from_secs(30), attempt).await;
+        let result =
+            RequestHedger::default().call(HEDGE_AFTER, Duration::from_secs(30), attempt).await;
         Some((result?.ok()?, started.elapsed().as_millis()))
     }
 

@@ -11,7 +11,7 @@ use mainstay_world::{BoxFuture, ObjectStore};
 
 use crate::{
     Archive, ArchiveError,
-    archive::{object_names::BaseName, point::RestorePoint, segment::ChainEnd},
+    archive::{object_names::BaseSnapshotName, point::RestorePoint, segment::ChainEnd},
 };
 
 /// More commands than a cluster applies in a millisecond.
@@ -133,7 +133,7 @@ impl Archive {
     ///
     /// # Errors
     /// [`ArchiveError`].
-    pub fn usable_bases(&self) -> BoxFuture<'_, Result<Vec<BaseName>, ArchiveError>> {
+    pub fn usable_bases(&self) -> BoxFuture<'_, Result<Vec<BaseSnapshotName>, ArchiveError>> {
         Box::pin(async move {
             let mut bases = self.bases().await?;
             if let Some((_end, at)) = self.end().await? {

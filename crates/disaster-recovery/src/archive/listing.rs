@@ -9,7 +9,7 @@ use mainstay_world::{BoxFuture, OBJECT_PAGE_MAX, ObjectStore};
 
 use crate::{
     Archive, ArchiveError,
-    archive::object_names::{BaseName, SEGMENT_NUMBER_MAX, belongs_to_pair, cluster_of},
+    archive::object_names::{BaseSnapshotName, SEGMENT_NUMBER_MAX, belongs_to_pair, cluster_of},
     sabotage,
 };
 
@@ -101,7 +101,7 @@ impl Archive {
     ///
     /// # Errors
     /// [`ArchiveError`].
-    pub fn bases(&self) -> BoxFuture<'_, Result<Vec<BaseName>, ArchiveError>> {
+    pub fn bases(&self) -> BoxFuture<'_, Result<Vec<BaseSnapshotName>, ArchiveError>> {
         Box::pin(async move {
             let names = self.list_all(&self.names().bases()).await?;
             Ok(names.iter().filter_map(|name| self.names().base_name(name)).collect())
@@ -109,7 +109,7 @@ impl Archive {
     }
 
     /// The bases that have parts, complete or not.
-    pub(crate) async fn bases_with_parts(&self) -> Result<Vec<BaseName>, ArchiveError> {
+    pub(crate) async fn bases_with_parts(&self) -> Result<Vec<BaseSnapshotName>, ArchiveError> {
         let names = self.first_of_each_directory(&self.names().all_parts()).await?;
         Ok(names.iter().filter_map(|name| self.names().base_of_part(name)).collect())
     }

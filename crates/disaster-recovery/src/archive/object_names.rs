@@ -25,7 +25,7 @@ pub(crate) const SEGMENT_NUMBER_MAX: u64 = 999_999_999_999;
 ///
 /// The names of bases sort by log index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct BaseName {
+pub struct BaseSnapshotName {
     /// The log index of the last entry in it.
     pub index: u64,
     /// The leader's wall clock at the newest command in it, in milliseconds since 1970.
@@ -34,13 +34,13 @@ pub struct BaseName {
     pub upload: u32,
 }
 
-impl fmt::Display for BaseName {
+impl fmt::Display for BaseSnapshotName {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "{:020}-{:020}-{:08x}", self.index, self.wall_ms, self.upload)
     }
 }
 
-impl BaseName {
+impl BaseSnapshotName {
     /// Reads a name as [`Display`](fmt::Display) writes it.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
@@ -88,23 +88,23 @@ impl ObjectNames {
         format!("{}/bases/", self.cluster)
     }
 
-    pub(crate) fn base(&self, base: &BaseName) -> String {
+    pub(crate) fn base(&self, base: &BaseSnapshotName) -> String {
         format!("{}/bases/{base}", self.cluster)
     }
 
-    pub(crate) fn base_name(&self, name: &str) -> Option<BaseName> {
-        BaseName::parse(name.strip_prefix(&self.bases())?)
+    pub(crate) fn base_name(&self, name: &str) -> Option<BaseSnapshotName> {
+        BaseSnapshotName::parse(name.strip_prefix(&self.bases())?)
     }
 
     pub(crate) fn all_parts(&self) -> String {
         format!("{}/parts/", self.cluster)
     }
 
-    pub(crate) fn parts(&self, base: &BaseName) -> String {
+    pub(crate) fn parts(&self, base: &BaseSnapshotName) -> String {
         format!("{}/parts/{base}/", self.cluster)
     }
 
-    pub(crate) fn part(&self, base: &BaseName, number: usize) -> String {
+    pub(crate) fn part(&self, base: &BaseSnapshotName, number: usize) -> String {
         format!("{}/parts/{base}/{number:06}", self.cluster)
     }
 
@@ -127,8 +127,8 @@ impl ObjectNames {
     }
 
     /// The base that the part with this name belongs to.
-    pub(crate) fn base_of_part(&self, name: &str) -> Option<BaseName> {
-        BaseName::parse(name.strip_prefix(&self.all_parts())?.split_once('/')?.0)
+    pub(crate) fn base_of_part(&self, name: &str) -> Option<BaseSnapshotName> {
+        BaseSnapshotName::parse(name.strip_prefix(&self.all_parts())?.split_once('/')?.0)
     }
 }
 
@@ -148,7 +148,8 @@ pub(crate) fn belongs_to_pair(name: &str) -> bool {
 mod tests {
     use super::*;
 
-    const BASE: BaseName = BaseName { index: 77, wall_ms: 1_700_000_000_000, upload: 0xab };
+    const BASE: BaseSnapshotName =
+        BaseSnapshotName { index: 77, wall_ms: 1_700_000_000_000, upload: 0xab };
 
     #[test]
     fn names_are_read_as_they_are_written() {
@@ -181,7 +182,7 @@ mod tests {
             assert_eq!(names.segment_number(name), None, "{name}");
         }
         for name in ["", "1-2-3", "00000000000000000077-00000001700000000000"] {
-            assert_eq!(BaseName::parse(name), None, "{name}");
+            assert_eq!(BaseSnapshotName::parse(name), None, "{name}");
         }
         assert_eq!(cluster_of("c0ffee/segments/00000000/0001"), None);
     }

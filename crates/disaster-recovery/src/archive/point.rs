@@ -1,6 +1,6 @@
 //! A point of a cluster's history: the store after one entry of the log.
 
-use mainstay_kv::{SitePoint, WALL_SKEW_MS_MAX};
+use mainstay_kv::{SiteLogPosition, WALL_SKEW_MS_MAX};
 use mainstay_storage::LogPosition;
 use serde::{Deserialize, Serialize};
 
@@ -31,9 +31,9 @@ pub struct StoreFingerprint {
     pub hash: u128,
 }
 
-impl From<SitePoint> for RestorePoint {
-    fn from(point: SitePoint) -> Self {
-        let SitePoint { index, term, sequence, revision, wall_ms, hash } = point;
+impl From<SiteLogPosition> for RestorePoint {
+    fn from(point: SiteLogPosition) -> Self {
+        let SiteLogPosition { index, term, sequence, revision, wall_ms, hash } = point;
         let state = Some(StoreFingerprint { revision, hash });
         Self { position: LogPosition { index, term }, sequence, wall_ms, state }
     }

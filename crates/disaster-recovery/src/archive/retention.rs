@@ -9,7 +9,7 @@
 //! difference of two times but the sum of the steps from base to base, in which a jump does not
 //! count; see [`age_ms`].
 
-use crate::archive::object_names::BaseName;
+use crate::archive::object_names::BaseSnapshotName;
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
@@ -39,16 +39,16 @@ impl Default for RetentionRule {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct ExpiredObjects {
     /// Bases, the oldest first.
-    pub(crate) bases: Vec<BaseName>,
+    pub(crate) bases: Vec<BaseSnapshotName>,
     /// The base from which the oldest retained point is restored. The segments before its
     /// [`next_segment`](crate::Base::next_segment) are expired, except the newest of all, which
     /// shows which number comes next, and is the mark END if there is one.
-    pub(crate) oldest_needed: Option<BaseName>,
+    pub(crate) oldest_needed: Option<BaseSnapshotName>,
 }
 
 impl RetentionRule {
     /// The objects that are not needed at the time `now_ms`; `bases` must be sorted.
-    pub(crate) fn expired(&self, bases: &[BaseName], now_ms: u64) -> ExpiredObjects {
+    pub(crate) fn expired(&self, bases: &[BaseSnapshotName], now_ms: u64) -> ExpiredObjects {
         let ages = ages_ms(bases, now_ms);
         let days = |days: u64| Some(days.saturating_mul(DAY_MS));
         // The newest base from before the window: its oldest points are restored from there.
@@ -73,12 +73,12 @@ impl RetentionRule {
 /// nothing, so a clock that is wrong by more than that makes nothing older, and one that is wrong by
 /// less adds at most its error. For a cluster that is seldom written to, every jump from the third
 /// on counts as a day, unless the clock also jumped back.
-pub(crate) fn age_ms(bases: &[BaseName], now_ms: u64) -> u64 {
+pub(crate) fn age_ms(bases: &[BaseSnapshotName], now_ms: u64) -> u64 {
     ages_ms(bases, now_ms).first().copied().flatten().unwrap_or(0)
 }
 
 /// The [`age_ms`] of each base; `None` while it and all later ones lie in the future.
-fn ages_ms(bases: &[BaseName], now_ms: u64) -> Vec<Option<u64>> {
+fn ages_ms(bases: &[BaseSnapshotName], now_ms: u64) -> Vec<Option<u64>> {
     let (mut later_ms, mut forward_ms, mut back_ms) = (now_ms, 0_u64, 0_u64);
     let (mut jumps, mut has_jumped_back) = (0_u64, false);
     let mut ages = vec![None; bases.len()];
@@ -105,11 +105,11 @@ mod tests {
 
     use super::*;
 
-    fn base(hours: u64) -> BaseName {
-        BaseName { index: hours * 100, wall_ms: hours * DAY_MS / 24, upload: 1 }
+    fn base(hours: u64) -> BaseSnapshotName {
+        BaseSnapshotName { index: hours * 100, wall_ms: hours * DAY_MS / 24, upload: 1 }
     }
 
-    fn hours(bases: &[BaseName]) -> Vec<u64> {
+    fn hours(bases: &[BaseSnapshotName]) -> Vec<u64> {
         bases.iter().map(|base| base.index / 100).collect()
     }
 
@@ -125,8 +125,8 @@ mod tests {
     }
 
     /// A base a day from day 100 on, named by a clock that is off by these numbers of days.
-    fn named_with(errors: &[i64]) -> Vec<BaseName> {
-        let named = |(day, error): (u64, &i64)| BaseName {
+    fn named_with(errors: &[i64]) -> Vec<BaseSnapshotName> {
+        let named = |(day, error): (u64, &i64)| BaseSnapshotName {
             wall_ms: day.saturating_add_signed(*error) * DAY_MS,
             ..base(day * 24)
         };
@@ -159,7 +159,7 @@ mod tests {
             // The last one is the present.
             let mut bases = named_with(&errors);
             let now_ms = bases.pop().expect("there are two").wall_ms;
-            let true_age = |base: &BaseName| 100 + bases.len() as u64 - base.index / 2_400;
+            let true_age = |base: &BaseSnapshotName| 100 + bases.len() as u64 - base.index / 2_400;
             let expired = rule.expired(&bases, now_ms);
             prop_assert!(expired.oldest_needed.iter().all(|base| true_age(base) >= 3));
             prop_assert!(expired.bases.iter().all(|base| true_age(base) > 10));
@@ -179,7 +179,7 @@ mod tests {
             // Two nodes delete, one of them with an older listing and an older clock.
             let first = rule.expired(&bases, at(earlier));
             let second = rule.expired(&bases, at(now));
-            let gone = |base: &BaseName| first.bases.contains(base) || second.bases.contains(base);
+            let gone = |base: &BaseSnapshotName| first.bases.contains(base) || second.bases.contains(base);
             let window = at(now).saturating_sub(3 * DAY_MS);
             let for_oldest = bases.iter().rfind(|base| base.wall_ms <= window);
             for base in bases.iter().filter(|base| base.wall_ms > window).chain(for_oldest) {

@@ -16,8 +16,8 @@ use tracing::info;
 use crate::{
     Archive, ArchiveError,
     archive::{
-        base::{BasePart, BaseSnapshot, SnapshotPartBuffer},
-        object_names::BaseName,
+        base::{BaseSnapshot, BaseSnapshotPart, SnapshotPartBuffer},
+        object_names::BaseSnapshotName,
         point::{RestorePoint, StoreFingerprint},
     },
     archiver::writer_identity::chain_writer,
@@ -57,12 +57,12 @@ pub enum BaseWriteError {
 
 /// Writes one base at a time.
 #[derive(Clone)]
-pub(crate) struct BaseWriter {
+pub(crate) struct BaseSnapshotWriter {
     consensus: Consensus,
     lock: Arc<Mutex<()>>,
 }
 
-impl BaseWriter {
+impl BaseSnapshotWriter {
     pub(crate) fn new(consensus: Consensus) -> Self {
         Self { consensus, lock: Arc::default() }
     }
@@ -88,7 +88,7 @@ impl BaseWriter {
             own.check_chain(written_by)?;
             let last = reader.info().last.ok_or(BaseWriteError::Behind)?;
             let wall_ms = own.consensus.read(mainstay_kv::Store::wall_ms);
-            let upload = BaseUpload { archive, reader, last, wall_ms };
+            let upload = BaseSnapshotUpload { archive, reader, last, wall_ms };
             let base = upload.run(written_by, next_segment).await?;
             info!(
                 base = %base.name,
@@ -132,7 +132,7 @@ impl BaseWriter {
 }
 
 /// The upload of one base.
-struct BaseUpload {
+struct BaseSnapshotUpload {
     archive: Archive,
     reader: SnapshotReader,
     last: LogPosition,
@@ -140,7 +140,7 @@ struct BaseUpload {
     wall_ms: u64,
 }
 
-impl BaseUpload {
+impl BaseSnapshotUpload {
     async fn run(
         mut self,
         written_by: Identity,
@@ -155,7 +155,7 @@ impl BaseUpload {
             state: Some(StoreFingerprint { revision: stated.revision, hash: stated.hash }),
         };
         let upload = u32::try_from(world::random_u64() >> 32).unwrap_or_default();
-        let name = BaseName { index: at.position.index, wall_ms: at.wall_ms, upload };
+        let name = BaseSnapshotName { index: at.position.index, wall_ms: at.wall_ms, upload };
         let mut parts = Vec::new();
         let mut buffer = SnapshotPartBuffer::default();
         let mut chunk = Some(first);
@@ -175,11 +175,11 @@ impl BaseUpload {
 
     async fn write_part(
         &self,
-        name: &BaseName,
+        name: &BaseSnapshotName,
         number: usize,
         content: Bytes,
-    ) -> Result<BasePart, BaseWriteError> {
-        let (part, bytes) = world::offload(move || BasePart::pack(&content)).await;
+    ) -> Result<BaseSnapshotPart, BaseWriteError> {
+        let (part, bytes) = world::offload(move || BaseSnapshotPart::pack(&content)).await;
         self.write(&self.archive.names().part(name, number), &bytes).await?;
         Ok(part)
     }

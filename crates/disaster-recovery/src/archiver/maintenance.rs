@@ -16,7 +16,7 @@ use crate::{
         audit::ChainAudit,
         base::BaseSnapshot,
         cleanup::{clean_up, clean_up_ended},
-        object_names::BaseName,
+        object_names::BaseSnapshotName,
         point::RestorePoint,
         tail::ChainTail,
     },
@@ -251,7 +251,7 @@ impl ChainMaintenance {
         self.auditing = Some((began, world::spawn(auditing)));
     }
 
-    fn start_cleaning(&mut self, context: &MaintenanceContext<'_>, oldest: BaseName) {
+    fn start_cleaning(&mut self, context: &MaintenanceContext<'_>, oldest: BaseSnapshotName) {
         assert!(
             context.may_write && context.tail.end.is_none(),
             "only the leader of an open chain deletes"

@@ -51,14 +51,14 @@ pub(crate) fn are_only_ticks(entries: &[LogEntry]) -> bool {
 mod tests {
     use bytes::Bytes;
     use mainstay_consensus::{AppliedBatch, ApplyFeed};
-    use mainstay_kv::{Proposal, Stamp};
+    use mainstay_kv::{ClockStamp, Proposal};
     use mainstay_storage::LogPosition;
 
     use super::*;
 
     fn envelope(command: Command, wall_ms: u64) -> Bytes {
         let proposal = Proposal::unattributed(command).to_bytes().expect("encodes");
-        Envelope::stamp_bytes(1, Stamp { term: 1, time_ms: 1 }, wall_ms, &proposal)
+        Envelope::stamp_bytes(1, ClockStamp { term: 1, time_ms: 1 }, wall_ms, &proposal)
     }
 
     fn entries(payloads: Vec<Bytes>) -> Vec<LogEntry> {

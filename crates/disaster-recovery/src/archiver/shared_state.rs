@@ -19,7 +19,7 @@ use crate::{
         tail::ChainTail,
     },
     archiver::{
-        base_writer::{BaseWriteError, BaseWriter},
+        base_writer::{BaseSnapshotWriter, BaseWriteError},
         status::ArchiveStatus,
     },
 };
@@ -112,7 +112,7 @@ pub(crate) struct ArchiverInputs {
 /// What the task and its handles share.
 pub(crate) struct ArchiverShared {
     pub(crate) options: ArchiverOptions,
-    pub(crate) bases: BaseWriter,
+    pub(crate) bases: BaseSnapshotWriter,
     pub(crate) state: watch::Sender<PublishedArchiverState>,
     pub(crate) inputs: watch::Sender<ArchiverInputs>,
     /// A chain, and the number of its newest segment as the witness has it.

@@ -7,7 +7,8 @@ use mainstay_storage::LogPosition;
 
 use crate::{
     archive::{
-        Archive, ArchiveError, base::BaseSnapshot, object_names::BaseName, point::RestorePoint,
+        Archive, ArchiveError, base::BaseSnapshot, object_names::BaseSnapshotName,
+        point::RestorePoint,
     },
     restore::{
         RestoreTarget,
@@ -17,17 +18,17 @@ use crate::{
     },
 };
 
-pub(super) struct BaseCandidates<'a> {
+pub(super) struct BaseSnapshotCandidates<'a> {
     archive: &'a Archive,
     /// All bases, the oldest first.
-    names: Vec<BaseName>,
+    names: Vec<BaseSnapshotName>,
     /// How many of them were not tried yet; they are tried from the last one on.
     left: usize,
     /// How many of them are at or before the target.
     before_target: usize,
 }
 
-impl<'a> BaseCandidates<'a> {
+impl<'a> BaseSnapshotCandidates<'a> {
     /// The bases at or before `target`.
     pub(super) async fn before(
         archive: &'a Archive,
@@ -92,7 +93,7 @@ impl<'a> BaseCandidates<'a> {
         let between = self.names.get(before..end).unwrap_or_default();
         // A base that claims to be much older than the time may have been named by a wrong clock.
         let age_ms_max = if before == 0 { u64::MAX } else { GAP_MS_MAX };
-        let is_before = |base: &BaseName| {
+        let is_before = |base: &BaseSnapshotName| {
             time.wall_ms.checked_sub(base.wall_ms).is_some_and(|age_ms| age_ms <= age_ms_max)
         };
         let exact = between.iter().rposition(|base| base.wall_ms == time.wall_ms);
@@ -122,7 +123,7 @@ impl<'a> BaseCandidates<'a> {
         Ok(low)
     }
 
-    async fn point_of(&self, name: &BaseName) -> RestorePoint {
+    async fn point_of(&self, name: &BaseSnapshotName) -> RestorePoint {
         match self.archive.base(name).await {
             Ok(base) => base.at,
             // Fall back to the index and time in its name.

@@ -6,7 +6,7 @@ use mainstay_kv::{EnvelopeError, RestoreError};
 use mainstay_storage::LogPosition;
 
 use crate::{
-    archive::{ArchiveError, object_names::BaseName, point::RestorePoint},
+    archive::{ArchiveError, object_names::BaseSnapshotName, point::RestorePoint},
     restore::RestoreTarget,
 };
 
@@ -79,7 +79,7 @@ pub enum RestoreFailureCause {
     #[error("the base {base} of the archive cannot be used: {source}")]
     BaseContent {
         /// The base.
-        base: BaseName,
+        base: BaseSnapshotName,
         /// What is wrong with it.
         #[source]
         source: RestoreError,
@@ -88,7 +88,7 @@ pub enum RestoreFailureCause {
     #[error("the base {base} of the archive has another state hash than it says")]
     OtherBase {
         /// The base.
-        base: BaseName,
+        base: BaseSnapshotName,
     },
     /// Entries are missing.
     #[error("the archive lacks the entries between {last} and segment {segment}")]

@@ -40,12 +40,12 @@ pub(crate) struct SegmentReplay {
 }
 
 /// The newest point of an archive, and the epoch in which it was written.
-pub(super) struct NewestPoint {
+pub(super) struct NewestRestorePoint {
     point: RestorePoint,
     epoch: u64,
 }
 
-impl NewestPoint {
+impl NewestRestorePoint {
     /// Finds the newest point in the segments from `first` to `last`. Damaged ones are skipped,
     /// because damage after the target does not matter.
     async fn find(
@@ -98,11 +98,11 @@ impl SegmentReplay {
         archive: &Archive,
         first: u64,
         on_progress: ProgressCallback<'_>,
-    ) -> Result<Option<NewestPoint>, RestoreFailureCause> {
+    ) -> Result<Option<NewestRestorePoint>, RestoreFailureCause> {
         let Some((first, last)) = self.segments_after_base(archive, first).await? else {
             return self.end().map(|()| None);
         };
-        let newest = NewestPoint::find(archive, (first, last)).await?;
+        let newest = NewestRestorePoint::find(archive, (first, last)).await?;
         if self.target.is_met_by(&self.store) {
             return Ok(Some(newest));
         }
@@ -191,11 +191,15 @@ impl SegmentReplay {
     }
 
     /// The restored state; `newest` is what [`Self::run`] returned.
-    pub(super) fn finish(self, base: RestorePoint, newest: Option<NewestPoint>) -> RestoredState {
-        let newest = newest.unwrap_or(NewestPoint { point: base, epoch: self.epoch });
+    pub(super) fn finish(
+        self,
+        base: RestorePoint,
+        newest: Option<NewestRestorePoint>,
+    ) -> RestoredState {
+        let newest = newest.unwrap_or(NewestRestorePoint { point: base, epoch: self.epoch });
         let reached = self.reached(&newest.point);
         let Self { store, last, entries, comparisons, .. } = self;
-        let NewestPoint { point: newest, epoch } = newest;
+        let NewestRestorePoint { point: newest, epoch } = newest;
         RestoredState { store, last, epoch, reached, newest, base, entries, comparisons }
     }
 

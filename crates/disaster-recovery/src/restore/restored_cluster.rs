@@ -51,7 +51,7 @@ pub struct RestoreSummary {
     /// Where it comes from.
     pub from: String,
     /// What that is.
-    pub kind: SourceKind,
+    pub kind: RestoreSourceKind,
     /// The old cluster; 0 if it is unknown.
     pub cluster_id: u64,
     /// Its epoch; 0 if it is unknown.
@@ -74,7 +74,7 @@ pub struct RestoreSummary {
 
 /// What a state was restored from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum SourceKind {
+pub enum RestoreSourceKind {
     /// An archive.
     Archive {
         /// The newest revision in it; 0 if the archive does not know it.
@@ -121,7 +121,7 @@ impl RestoredCluster {
         progress.end();
         let RestoredState { store, last, epoch, reached, newest, entries, comparisons, .. } =
             restored?;
-        let kind = SourceKind::Archive {
+        let kind = RestoreSourceKind::Archive {
             newest_revision: newest.state.map_or(0, |state| state.revision),
             newest_wall_ms: newest.wall_ms,
             entries,
@@ -146,7 +146,7 @@ impl RestoredCluster {
         let saved = saved_file::read(path, keys, read_etcd_database, progress)?;
         let reached = reached_since(saved.store.high_water_marks(), saved.store.wall_ms());
         let from = path.display().to_string();
-        let kind = SourceKind::File(saved.kind);
+        let kind = RestoreSourceKind::File(saved.kind);
         let origin = RestoreOrigin { from, kind, cluster_id: saved.cluster_id, epoch: saved.epoch };
         let mut restoration = Self::new(saved.store, saved.last, saved.last.term, reached, origin);
         restoration.summary.omitted = saved.omitted;
@@ -212,7 +212,7 @@ impl RestoredCluster {
 /// The origin of a restored store.
 struct RestoreOrigin {
     from: String,
-    kind: SourceKind,
+    kind: RestoreSourceKind,
     cluster_id: u64,
     epoch: u64,
 }

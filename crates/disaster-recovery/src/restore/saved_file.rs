@@ -136,7 +136,7 @@ pub struct SnapshotStatus {
 }
 
 /// The content of a saved file.
-pub struct SavedState {
+pub struct SnapshotFileContent {
     /// The store.
     pub store: Store,
     /// The last entry in it.
@@ -154,7 +154,7 @@ pub struct SavedState {
 /// Reads an open file of the given length as a database of etcd, whose format this crate does not
 /// know.
 pub type ReadEtcdDatabase =
-    fn(&Path, File, u64, &Arc<dyn ProgressReporter>) -> Result<SavedState, SavedFileError>;
+    fn(&Path, File, u64, &Arc<dyn ProgressReporter>) -> Result<SnapshotFileContent, SavedFileError>;
 
 /// An open file, and what its first bytes say.
 struct OpenSnapshotFile {
@@ -191,7 +191,7 @@ pub(super) fn read(
     keys: &EncryptionKeys,
     read_etcd_database: ReadEtcdDatabase,
     progress: &Arc<dyn ProgressReporter>,
-) -> Result<SavedState, SavedFileError> {
+) -> Result<SnapshotFileContent, SavedFileError> {
     let opened = OpenSnapshotFile::at(path, keys)?;
     progress.begin(format!("reading {}", path.display()), opened.len);
     let read = if opened.is_ours {
@@ -274,7 +274,7 @@ fn read_snapshot(
     path: &Path,
     opened: OpenSnapshotFile,
     progress: &Arc<dyn ProgressReporter>,
-) -> Result<SavedState, SavedFileError> {
+) -> Result<SnapshotFileContent, SavedFileError> {
     let mut restore = StoreRestorer::new();
     let on_read = |len| progress.advance(len);
     let (head, _digest) = read_parts(path, opened, |chunk| restore.push(chunk), on_read)?;
@@ -284,7 +284,7 @@ fn read_snapshot(
     Versions::default()
         .check_store(&store)
         .map_err(|rules| SavedFileError::Rules { path: path.to_path_buf(), rules })?;
-    Ok(SavedState {
+    Ok(SnapshotFileContent {
         store,
         last: head.last,
         kind: SavedFileKind::Mainstay,

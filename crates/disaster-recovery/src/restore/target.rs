@@ -176,7 +176,7 @@ impl fmt::Display for RestoreTarget {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use mainstay_kv::{Command, ENVELOPE_FORMAT, Proposal, Put, Stamp};
+    use mainstay_kv::{ClockStamp, Command, ENVELOPE_FORMAT, Proposal, Put};
 
     use super::*;
 
@@ -184,7 +184,7 @@ mod tests {
         Envelope {
             format: ENVELOPE_FORMAT,
             epoch: 1,
-            stamp: Stamp { term: 1, time_ms },
+            stamp: ClockStamp { term: 1, time_ms },
             wall_ms: 1_000 + time_ms,
             proposal: Proposal::unattributed(command),
         }

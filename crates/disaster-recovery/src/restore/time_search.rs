@@ -35,16 +35,16 @@ const READS_AT_ONCE: usize = 8;
 type SegmentKey = (usize, u64);
 
 /// What is kept of a segment.
-struct SegmentSample {
+struct SegmentTimeSummary {
     from: RestorePoint,
     to: RestorePoint,
     readings: Vec<ClockReading>,
 }
 
-struct TimeSearch {
+struct PointInTimeSearch {
     chains: Vec<Archive>,
     /// `None` for a segment that is missing or damaged.
-    samples: BTreeMap<SegmentKey, Option<SegmentSample>>,
+    samples: BTreeMap<SegmentKey, Option<SegmentTimeSummary>>,
 }
 
 /// Finds a time among the entries of `archive` and the chains that continue it. Other targets are
@@ -54,7 +54,8 @@ pub(super) async fn locate(
     target: RestoreTarget,
 ) -> Result<RestoreTarget, RestoreFailure> {
     let RestoreTarget::Time(wall_ms) = target else { return Ok(target) };
-    let mut search = TimeSearch { chains: archive.history().await?, samples: BTreeMap::new() };
+    let mut search =
+        PointInTimeSearch { chains: archive.history().await?, samples: BTreeMap::new() };
     let mut keys = search.spread().await?;
     // Every round halves the distances between the segments that matter.
     loop {
@@ -111,7 +112,7 @@ fn readable<T>(read: Result<T, ArchiveError>) -> Result<Option<T>, ArchiveError>
     }
 }
 
-impl TimeSearch {
+impl PointInTimeSearch {
     /// The first and the last segment of each chain, and evenly spaced ones between.
     async fn spread(&self) -> Result<Vec<SegmentKey>, ArchiveError> {
         let mut ranges = Vec::new();
@@ -132,7 +133,7 @@ impl TimeSearch {
         for keys in keys.chunks(READS_AT_ONCE) {
             let reads: Vec<_> = keys
                 .iter()
-                .map(|(at, number)| SegmentSample::read(&self.chains[*at], *number))
+                .map(|(at, number)| SegmentTimeSummary::read(&self.chains[*at], *number))
                 .collect();
             let samples = try_join_all(reads).await?;
             self.samples.extend(keys.iter().copied().zip(samples));
@@ -140,7 +141,7 @@ impl TimeSearch {
         Ok(())
     }
 
-    fn read_samples(&self) -> impl Iterator<Item = &SegmentSample> {
+    fn read_samples(&self) -> impl Iterator<Item = &SegmentTimeSummary> {
         self.samples.values().flatten()
     }
 
@@ -175,7 +176,7 @@ impl TimeSearch {
     }
 }
 
-impl SegmentSample {
+impl SegmentTimeSummary {
     async fn read(chain: &Archive, number: u64) -> Result<Option<Self>, ArchiveError> {
         let found = readable(chain.segment(number).await)?.flatten();
         Ok(found.map(|(segment, _digest)| Self::of(&segment)))

@@ -26,7 +26,7 @@ use crate::{
     sabotage,
     sites::{
         FailoverMode, PrimaryPermitChange, RoleChangeError, SiteReport, SiteStepError, SiteView,
-        Sites, replication::ChainFollower,
+        Sites, replication::StandbyReplicator,
     },
 };
 
@@ -37,7 +37,7 @@ pub(super) const END_TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) async fn step(
     sites: &Sites,
     view: &SiteView,
-    follower: &mut ChainFollower,
+    follower: &mut StandbyReplicator,
 ) -> Result<(), SiteStepError> {
     assert!(
         view.is_leader && view.site.role == SiteRole::Standby,
@@ -88,7 +88,7 @@ pub(super) async fn resume(
     sites: &Sites,
     view: &SiteView,
     end: &ChainEnd,
-    follower: &mut ChainFollower,
+    follower: &mut StandbyReplicator,
 ) -> Result<(), SiteStepError> {
     if end.kind == ChainEndKind::Failover && sabotage::forgets_own_end(&sites.options.buggify) {
         return Err(SiteStepError::Blocked("the chain has ended".to_owned()));
@@ -125,7 +125,7 @@ async fn begin(sites: &Sites, view: &SiteView) -> Result<(), SiteStepError> {
 async fn decide(
     sites: &Sites,
     view: &SiteView,
-    follower: &mut ChainFollower,
+    follower: &mut StandbyReplicator,
 ) -> Result<(), SiteStepError> {
     let findings = sites.observations();
     if findings.witness_error.is_some() || sites.check_failover(&findings.witness, view).is_err() {
@@ -161,7 +161,7 @@ async fn take_permit(
     sites: &Sites,
     view: &SiteView,
     end: &ChainEnd,
-    follower: &mut ChainFollower,
+    follower: &mut StandbyReplicator,
 ) -> Result<Result<bool, RoleChangeError>, SiteStepError> {
     let Some(witness) = &sites.options.witness else {
         return Err(SiteStepError::Blocked(

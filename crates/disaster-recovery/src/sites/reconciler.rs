@@ -28,7 +28,7 @@ use crate::{
     sabotage,
     sites::{
         PROPOSAL_TIMEOUT, RoleChange, SiteStepError, SiteView, Sites, fencing, lost_writes,
-        primary_replacement, replication::ChainFollower, seeding::fill,
+        primary_replacement, replication::StandbyReplicator, seeding::fill,
     },
 };
 
@@ -43,7 +43,7 @@ const FENCED_PAUSE: Duration = Duration::from_secs(10);
 
 /// Runs for as long as the node does.
 pub(super) async fn run(sites: Sites) {
-    let mut follower = ChainFollower::default();
+    let mut follower = StandbyReplicator::default();
     loop {
         let view = sites.view();
         let stepped = match &view {
@@ -81,7 +81,7 @@ pub(super) async fn run(sites: Sites) {
 async fn step(
     sites: &Sites,
     view: &SiteView,
-    follower: &mut ChainFollower,
+    follower: &mut StandbyReplicator,
 ) -> Result<Duration, SiteStepError> {
     let consensus = sites.consensus();
     match view.site.role {

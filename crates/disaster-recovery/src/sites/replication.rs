@@ -22,7 +22,7 @@ use crate::{
     sabotage,
     sites::{
         SiteStepError, SiteView, Sites, WitnessState, failover, shared_store_proof,
-        shared_store_proof::StoreProofs, witness::ReportedSegment,
+        shared_store_proof::SharedBucketProofs, witness::SegmentAtWitness,
     },
 };
 
@@ -51,7 +51,7 @@ const PAUSE_AFTER_DIVERGENCE: Duration = Duration::from_secs(30);
 
 /// What the leader of a standby remembers between two steps.
 #[derive(Default)]
-pub(super) struct ChainFollower {
+pub(super) struct StandbyReplicator {
     /// How many segments the last step found, and when one was last found.
     found: u64,
     found_at: Option<Instant>,
@@ -60,12 +60,12 @@ pub(super) struct ChainFollower {
     taking_over: Option<((u64, u64), Instant)>,
     /// The chain whose END names this site; a failover is not given up then.
     ended: Option<u64>,
-    pub(super) proofs: StoreProofs,
+    pub(super) proofs: SharedBucketProofs,
     /// The version of the primary's report for which an expired permit was recorded.
     pub(super) observed: u64,
 }
 
-impl ChainFollower {
+impl StandbyReplicator {
     /// Returns the time until the next step.
     pub(super) async fn step(
         &mut self,
@@ -119,7 +119,7 @@ impl ChainFollower {
                 Some(end) => return self.pass_end(sites, view, end).await,
                 None => apply(sites, view, &segment).await?,
             }
-            self.proofs.record_reached(ReportedSegment { number: segment.number, digest });
+            self.proofs.record_reached(SegmentAtWitness { number: segment.number, digest });
         }
         sites.observations.send_modify(|findings| findings.followed_at = Some(Instant::now()));
         if self.found > 0 {

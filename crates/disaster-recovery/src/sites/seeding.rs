@@ -3,10 +3,10 @@
 
 use bytes::{BufMut as _, BytesMut};
 use mainstay_consensus::UnsupportedFormat;
-use mainstay_kv::{SiteChange, SiteCommand, SourceBase, Store, StoreRestorer};
+use mainstay_kv::{PrimaryBaseSnapshot, SiteChange, SiteCommand, Store, StoreRestorer};
 
 use crate::{
-    archive::{lineage::chain_after, object_names::BaseName},
+    archive::{lineage::chain_after, object_names::BaseSnapshotName},
     sites::{SiteStepError, SiteView, Sites},
 };
 
@@ -23,7 +23,7 @@ pub(super) async fn fill(sites: &Sites, view: &SiteView) -> Result<(), SiteStepE
         return sites.change(SiteChange { chain, takeover: None, ..view.site.change() }).await;
     }
     let progress = sites.consensus().read(Store::fill_progress);
-    let is_begun = |name: &&BaseName| {
+    let is_begun = |name: &&BaseSnapshotName| {
         progress
             .is_some_and(|(base, _bytes)| (base.index, base.upload) == (name.index, name.upload))
     };
@@ -34,7 +34,7 @@ pub(super) async fn fill(sites: &Sites, view: &SiteView) -> Result<(), SiteStepE
     let archived = archive.base(name).await?;
     let mut reader = archive.read_base(&archived);
     let mut next = reader.next_chunk().await?;
-    let base = SourceBase {
+    let base = PrimaryBaseSnapshot {
         index: name.index,
         term: archived.at.position.term,
         upload: name.upload,

@@ -15,7 +15,7 @@ use crate::{
     archive::{object_names::ObjectNames, point::RestorePoint},
     sites::{
         SiteView, Sites,
-        witness::{ReportedSegment, WitnessState},
+        witness::{SegmentAtWitness, WitnessState},
     },
 };
 
@@ -33,16 +33,16 @@ const REACHED_MAX: usize = 512;
 
 /// The proofs of a standby's leader.
 #[derive(Default)]
-pub(super) struct StoreProofs {
+pub(super) struct SharedBucketProofs {
     is_recorded: bool,
     /// The newest object, and when it was written.
     written: Option<(u64, Instant)>,
     /// The object that the primary has last looked for.
     checked: Option<u64>,
-    reached: VecDeque<ReportedSegment>,
+    reached: VecDeque<SegmentAtWitness>,
 }
 
-impl StoreProofs {
+impl SharedBucketProofs {
     /// Writes the site's record and a new object when they are due.
     pub(super) async fn renew(
         &mut self,
@@ -114,7 +114,7 @@ impl StoreProofs {
     }
 
     /// Notes a segment that this standby has applied.
-    pub(super) fn record_reached(&mut self, segment: ReportedSegment) {
+    pub(super) fn record_reached(&mut self, segment: SegmentAtWitness) {
         if self.reached.len() == REACHED_MAX {
             self.reached.pop_front();
         }
@@ -142,7 +142,7 @@ impl StoreProofs {
 }
 
 /// The newest segment of the site's chain, as the primary has reported it.
-pub(super) fn reported(state: &WitnessState, view: &SiteView) -> Option<ReportedSegment> {
+pub(super) fn reported(state: &WitnessState, view: &SiteView) -> Option<SegmentAtWitness> {
     state.primary.as_ref().filter(|last| last.epoch == view.chain.epoch)?.newest
 }
 
@@ -150,7 +150,7 @@ pub(super) fn reported(state: &WitnessState, view: &SiteView) -> Option<Reported
 pub(super) async fn find(
     sites: &Sites,
     view: &SiteView,
-    reported: ReportedSegment,
+    reported: SegmentAtWitness,
 ) -> Result<Option<RestorePoint>, ArchiveError> {
     match sites.archive(view.chain.id).segment(reported.number).await {
         Ok(Some((segment, digest))) if digest == reported.digest => Ok(Some(segment.to)),

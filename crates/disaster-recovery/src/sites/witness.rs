@@ -115,7 +115,7 @@ pub struct SiteReport {
     /// The id of the chain of `epoch`.
     pub chain: Option<u64>,
     /// Of the primary: the newest segment of that chain, which the standby must reach.
-    pub newest: Option<ReportedSegment>,
+    pub newest: Option<SegmentAtWitness>,
     /// The object that the standby has written; in the primary's report, with what it found.
     pub proof: Option<SharedBucketProof>,
     /// Of the primary: the time to live that its leader wants for the permit, in milliseconds.
@@ -130,7 +130,7 @@ pub struct SiteReport {
 
 /// Identifies a segment and its content.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ReportedSegment {
+pub struct SegmentAtWitness {
     /// Its number.
     pub number: u64,
     /// Its digest.

@@ -6,13 +6,13 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use mainstay_disaster_recovery::{
-    Archive, BaseName, BasePart, BaseSnapshot, Digest, RestoreFailure, RestoreFailureCause,
-    RestorePoint, RestoreTarget, RestoredState, Segment, SegmentContent, StoreFingerprint, restore,
-    verify,
+    Archive, BaseSnapshot, BaseSnapshotName, BaseSnapshotPart, Digest, RestoreFailure,
+    RestoreFailureCause, RestorePoint, RestoreTarget, RestoredState, Segment, SegmentContent,
+    StoreFingerprint, restore, verify,
 };
 use mainstay_kv::{
-    Command, Delete, ENVELOPE_FORMAT, Envelope, HighWaterMarks, KeyRange, KeyValue, Proposal, Put,
-    RangeQuery, Stamp, Store,
+    ClockStamp, Command, Delete, ENVELOPE_FORMAT, Envelope, HighWaterMarks, KeyRange, KeyValue,
+    Proposal, Put, RangeQuery, Store,
 };
 use mainstay_storage::{Identity, LogEntry, LogPosition};
 use mainstay_world::{MemoryObjectStore, ObjectStore};
@@ -71,7 +71,7 @@ impl Recorded {
         let envelope = Envelope {
             format: ENVELOPE_FORMAT,
             epoch: WRITTEN_BY.epoch,
-            stamp: Stamp { term: TERM, time_ms: self.time_ms },
+            stamp: ClockStamp { term: TERM, time_ms: self.time_ms },
             wall_ms: 1_000_000 + self.time_ms,
             proposal: Proposal::unattributed(command),
         };
@@ -111,7 +111,7 @@ impl Recorded {
     /// Uploads a base.
     async fn base(&mut self) {
         let at = point(&self.store, self.last);
-        let name = BaseName { index: at.position.index, wall_ms: at.wall_ms, upload: 0 };
+        let name = BaseSnapshotName { index: at.position.index, wall_ms: at.wall_ms, upload: 0 };
         let mut walk = self.store.snapshot_begin();
         let mut parts = Vec::new();
         // Two chunks in a part.
@@ -121,7 +121,7 @@ impl Recorded {
             let location = format!("{CLUSTER:016x}/parts/{name}/{:06}", parts.len());
             self.objects.create(&location, object.clone()).await.expect("is new");
             let bytes = u32::try_from(object.len()).expect("is small");
-            parts.push(BasePart { bytes, digest: Digest::of(&object) });
+            parts.push(BaseSnapshotPart { bytes, digest: Digest::of(&object) });
         }
         self.store.snapshot_end(walk);
         let next_segment = self.segments + 1;
@@ -406,7 +406,7 @@ async fn clients_of_the_old_cluster_are_told_that_their_revision_is_compacted() 
             let envelope = Envelope {
                 format: ENVELOPE_FORMAT,
                 epoch: 4,
-                stamp: Stamp { term: TERM, time_ms: 0 },
+                stamp: ClockStamp { term: TERM, time_ms: 0 },
                 wall_ms: 0,
                 proposal: Proposal::unattributed(compact),
             };

@@ -128,7 +128,7 @@ fn all_read(request: &TxnRequest, wanted: impl Fn(&proto::RangeRequest) -> bool)
 /// Converts the outcome of a transaction with the store at `revision`; the header is missing.
 pub(crate) fn write(outcome: TxnOutcome, revision: u64) -> TxnResponse {
     let mut revisions =
-        NestedRevisions { after: revision, written: false, writes: writes(&outcome) };
+        NestedTxnRevisions { after: revision, written: false, writes: writes(&outcome) };
     revisions.response(outcome)
 }
 
@@ -143,7 +143,7 @@ fn writes(outcome: &TxnOutcome) -> bool {
 }
 
 /// The revisions in the headers of nested responses.
-struct NestedRevisions {
+struct NestedTxnRevisions {
     /// The store's revision after the transaction.
     after: u64,
     /// Whether the transaction changed the store.
@@ -152,7 +152,7 @@ struct NestedRevisions {
     written: bool,
 }
 
-impl NestedRevisions {
+impl NestedTxnRevisions {
     fn header(&self) -> Option<ResponseHeader> {
         let before = self.writes && !self.written;
         let revision = signed(self.after - u64::from(before));

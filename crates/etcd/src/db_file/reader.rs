@@ -24,13 +24,13 @@ use bytes::Bytes;
 use mainstay_bbolt::{FileBytes, FileReader, ReadError};
 use mainstay_etcd_protocol::mvccpb;
 use mainstay_kv::{
-    Command, ENVELOPE_FORMAT, Envelope, Import, ImportedLease, KeyValue, LEASE_TTL_MS_MAX,
-    Proposal, Refusal, SETTINGS_FORMAT, Settings, Stamp, Store,
+    ClockStamp, Command, ENVELOPE_FORMAT, Envelope, Import, ImportedLease, KeyValue,
+    LEASE_TTL_MS_MAX, Proposal, Refusal, SETTINGS_FORMAT, Settings, Store,
 };
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 
-use self::users::SavedUsers;
+use self::users::SnapshotUsersAndRoles;
 use crate::db_file::rows::LeaseRow;
 
 /// A step takes no further revisions once it has reached this size.
@@ -142,7 +142,7 @@ impl SavedDatabase {
         Self::read_with_omissions(source, len).map(|(database, _omitted)| database)
     }
 
-    /// As [`Self::read`]; also returns what was left out, as [`SavedUsers::omitted`].
+    /// As [`Self::read`]; also returns what was left out, as [`SnapshotUsersAndRoles::omitted`].
     ///
     /// # Errors
     /// [`SavedDatabaseError`].
@@ -162,7 +162,7 @@ impl SavedDatabase {
         let index = number(value(&mut file, "meta", b"consistent_index")?);
         let term = number(value(&mut file, "meta", b"term")?);
         builder.finish(compacted)?;
-        let users = SavedUsers::add(&mut file, &mut builder)?;
+        let users = SnapshotUsersAndRoles::add(&mut file, &mut builder)?;
         let (store, had_authentication) = (builder.store, users.is_enabled);
         Ok((Self { store, index, term, had_authentication, had_hash }, users.omitted))
     }
@@ -367,7 +367,7 @@ impl StoreBuilder {
         let envelope = Envelope {
             format: ENVELOPE_FORMAT,
             epoch: 1,
-            stamp: Stamp { term: TERM, time_ms: 0 },
+            stamp: ClockStamp { term: TERM, time_ms: 0 },
             wall_ms: 0,
             proposal: Proposal::unattributed(command),
         };

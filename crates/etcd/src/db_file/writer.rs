@@ -21,10 +21,10 @@
 //! etcd that starts from the file completes it, as after a crash.
 
 use bytes::Bytes;
-use mainstay_bbolt::{FilePlan, FilePlanner, FileWriter, PlanMismatch};
+use mainstay_bbolt::{FileLayout, FileLayoutPlanner, FileWriter, PlanMismatch};
 use mainstay_etcd_protocol::authpb::UserAddOptions;
 use mainstay_kv::{
-    Auth, HistoryVersion, HistoryWalk,
+    Auth, HistoryIterator, HistoryVersion,
     auth::{Permission, Secret, User},
 };
 use prost::{
@@ -67,8 +67,8 @@ trait BboltSink {
 }
 
 /// The first pass over the versions, which plans the file.
-pub(crate) struct DatabasePlanner {
-    file: FilePlanner,
+pub(crate) struct DatabaseLayoutPlanner {
+    file: FileLayoutPlanner,
     metadata: DatabaseMetadata,
 }
 
@@ -82,7 +82,7 @@ pub(crate) struct DatabaseWriter {
 }
 
 impl DatabaseMetadata {
-    pub(crate) fn new(moment: &HistoryWalk, applied_index: u64, applied_term: u64) -> Self {
+    pub(crate) fn new(moment: &HistoryIterator, applied_index: u64, applied_term: u64) -> Self {
         Self {
             // As in etcd, a restored cluster has no alarms.
             leases: moment.leases().iter().copied().filter(|(id, _)| !is_alarm(*id)).collect(),
@@ -144,7 +144,7 @@ impl DatabaseMetadata {
     }
 }
 
-impl BboltSink for FilePlanner {
+impl BboltSink for FileLayoutPlanner {
     fn bucket(&mut self, name: &str) {
         Self::bucket(self, name);
     }
@@ -164,9 +164,9 @@ impl BboltSink for FileWriter {
     }
 }
 
-impl DatabasePlanner {
+impl DatabaseLayoutPlanner {
     pub(crate) fn new(metadata: DatabaseMetadata) -> Self {
-        let mut file = FilePlanner::new();
+        let mut file = FileLayoutPlanner::new();
         metadata.before_keys(&mut file);
         Self { file, metadata }
     }
@@ -177,7 +177,7 @@ impl DatabasePlanner {
     }
 
     /// Returns the plan, and the content for the writer.
-    pub(crate) fn finish(mut self) -> (FilePlan, DatabaseMetadata) {
+    pub(crate) fn finish(mut self) -> (FileLayout, DatabaseMetadata) {
         let mut leases = 0;
         loop {
             match self.metadata.leases(leases, &mut self.file) {
@@ -191,7 +191,7 @@ impl DatabasePlanner {
 }
 
 impl DatabaseWriter {
-    pub(crate) fn new(plan: FilePlan, metadata: DatabaseMetadata) -> Self {
+    pub(crate) fn new(plan: FileLayout, metadata: DatabaseMetadata) -> Self {
         let mut file = FileWriter::new(plan);
         metadata.before_keys(&mut file);
         Self { file, metadata, leases: 0, scratch: Vec::new() }
@@ -368,7 +368,7 @@ mod tests {
                 applied_term,
                 auth,
             };
-            let mut planner = DatabasePlanner::new(metadata);
+            let mut planner = DatabaseLayoutPlanner::new(metadata);
             planner.version(PUT);
             let (plan, metadata) = planner.finish();
             let mut writer = DatabaseWriter::new(plan, metadata);

@@ -47,11 +47,11 @@ struct JsonTranscoder {
     /// The kind of the outermost message, until the head of the frame has arrived.
     output: Option<MessageDescriptor>,
     /// The messages that have begun, the outermost first.
-    open: Vec<OpenMessage>,
+    open: Vec<PartlyTranscodedMessage>,
     unread: BytesMut,
 }
 
-struct OpenMessage {
+struct PartlyTranscodedMessage {
     kind: MessageDescriptor,
     /// Its bytes after the field that is being converted.
     left: usize,
@@ -76,7 +76,7 @@ impl JsonTranscoder {
         {
             self.unread.advance(1);
             let left = usize::try_from(self.unread.get_u32()).ok()?;
-            self.open.push(OpenMessage { kind, left, last: None });
+            self.open.push(PartlyTranscodedMessage { kind, left, last: None });
             json.push(b'{');
         }
         while self.step(&mut json)?.is_continue() {}
@@ -114,7 +114,7 @@ impl JsonTranscoder {
         }
         if let Kind::Message(kind) = field.kind() {
             json.push(b'{');
-            self.open.push(OpenMessage { kind, left: length, last: None });
+            self.open.push(PartlyTranscodedMessage { kind, left: length, last: None });
             self.unread.advance(head);
         } else {
             // Written as a message with only this field, of which the value is kept.

@@ -23,7 +23,7 @@ use crate::{
 pub(crate) const MESSAGE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A body of gRPC frames that counts the bytes of incomplete messages.
-pub(crate) struct CountedBody {
+pub(crate) struct BudgetedRequestBody {
     body: Body,
     reservation: BodyReservation,
     progress: FrameProgress,
@@ -80,14 +80,14 @@ impl FrameProgress {
     }
 }
 
-impl CountedBody {
+impl BudgetedRequestBody {
     pub(crate) fn new(body: Body, budget: &BodyBudget) -> Self {
         let (reservation, progress) = (budget.reservation(), FrameProgress::default());
         Self { body, reservation, progress, late: None }
     }
 }
 
-impl HttpBody for CountedBody {
+impl HttpBody for BudgetedRequestBody {
     type Data = Bytes;
     type Error = Status;
 
@@ -161,7 +161,7 @@ mod tests {
         let body =
             crate::grpc::frames::streamed(stream::iter([begun]).chain(stream::pending()).boxed());
         let budget = BodyBudget::default();
-        let mut body = CountedBody::new(body, &budget);
+        let mut body = BudgetedRequestBody::new(body, &budget);
         assert!(body.frame().await.expect("comes").is_ok());
         assert_eq!(budget.used(), HEAD_BYTES + 9);
         let refused = body.frame().await.expect("comes").expect_err("is given up");

@@ -90,11 +90,11 @@ pub(crate) struct MessageLimits {
     /// Also applies after decompression.
     pub(crate) message_bytes: usize,
     pub(crate) lists: ListLimits,
-    subject: MessageKind,
+    subject: LimitedRequestKind,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum MessageKind {
+enum LimitedRequestKind {
     Txn,
     Login,
     Other,
@@ -107,9 +107,9 @@ impl MessageLimits {
             None => SMALL_MESSAGE_BYTES_MAX,
         };
         let (subject, lists) = match method.path {
-            "/etcdserverpb.KV/Txn" => (MessageKind::Txn, ListLimits::of_txn(settings)),
-            "/etcdserverpb.Auth/Authenticate" => (MessageKind::Login, SHORT_LISTS),
-            _ => (MessageKind::Other, SHORT_LISTS),
+            "/etcdserverpb.KV/Txn" => (LimitedRequestKind::Txn, ListLimits::of_txn(settings)),
+            "/etcdserverpb.Auth/Authenticate" => (LimitedRequestKind::Login, SHORT_LISTS),
+            _ => (LimitedRequestKind::Other, SHORT_LISTS),
         };
         Self { input: &method.input, message_bytes, lists, subject }
     }
@@ -128,7 +128,7 @@ impl MessageLimits {
     pub(crate) fn refusal(&self, excess: ListLimitError) -> Status {
         match excess {
             ListLimitError::Text(_) => error::request_too_large(),
-            _ if self.subject == MessageKind::Txn => error::too_many_operations(),
+            _ if self.subject == LimitedRequestKind::Txn => error::too_many_operations(),
             _ => Status::invalid_argument(format!("etcdserver: {excess}")),
         }
     }
@@ -173,7 +173,7 @@ impl RepeatedFieldScan<'_> {
                 }
                 // No user has such a name, so it is not copied into any record.
                 (Kind::String, Some(name))
-                    if subject == MessageKind::Login
+                    if subject == LimitedRequestKind::Login
                         && field.name() == "name"
                         && name.len() > NAME_LEN_MAX =>
                 {

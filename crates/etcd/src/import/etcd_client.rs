@@ -120,13 +120,13 @@ pub(super) struct EtcdClient {
     endpoints: Vec<Endpoint>,
     /// The index of the endpoint in use.
     at: usize,
-    clients: ServiceClients,
+    clients: GrpcServiceClients,
     login: Option<AuthenticateRequest>,
     token: Option<HeaderValue>,
 }
 
 #[derive(Debug, Clone)]
-pub(super) struct ServiceClients {
+pub(super) struct GrpcServiceClients {
     kv: KvClient<Channel>,
     lease: LeaseClient<Channel>,
     cluster: ClusterClient<Channel>,
@@ -142,7 +142,7 @@ impl EtcdClient {
     ) -> Result<Self, EtcdError> {
         let mut failures = Vec::new();
         for (at, endpoint) in endpoints.iter().enumerate() {
-            match ServiceClients::connect(net.as_ref(), endpoint, None).await {
+            match GrpcServiceClients::connect(net.as_ref(), endpoint, None).await {
                 Ok(clients) => {
                     return Ok(Self { net, at, clients, endpoints, login: None, token: None });
                 }
@@ -168,7 +168,7 @@ impl EtcdClient {
             self.switch_endpoint().await;
         }
         let login = &self.login.clone().unwrap_or_default();
-        let call = |mut clients: ServiceClients| async move {
+        let call = |mut clients: GrpcServiceClients| async move {
             clients.auth.authenticate(login.clone()).await
         };
         self.token = HeaderValue::try_from(self.retry("log the user in", call).await?.token).ok();
@@ -180,7 +180,7 @@ impl EtcdClient {
     /// Writes a snapshot to `file` that has every change before the call.
     pub(super) async fn snapshot(&mut self, file: &mut File) -> Result<(), ImportError> {
         let mut chunks = self
-            .call("send a snapshot", |mut clients: ServiceClients| async move {
+            .call("send a snapshot", |mut clients: GrpcServiceClients| async move {
                 clients.kv.range(linearizable_probe()).await?;
                 clients.maintenance.snapshot(SnapshotRequest {}).await
             })
@@ -200,22 +200,22 @@ impl EtcdClient {
     /// Queries the status of the server.
     pub(super) async fn status(&mut self) -> Result<EtcdStatus, EtcdError> {
         let status = self
-            .call("show its status", |mut clients: ServiceClients| async move {
+            .call("show its status", |mut clients: GrpcServiceClients| async move {
                 clients.maintenance.status(StatusRequest {}).await
             })
             .await?;
         let members = self
-            .call("list its members", |mut clients: ServiceClients| async move {
+            .call("list its members", |mut clients: GrpcServiceClients| async move {
                 clients.cluster.member_list(MemberListRequest::default()).await
             })
             .await?;
         let users = self
-            .call("list its users", |mut clients: ServiceClients| async move {
+            .call("list its users", |mut clients: GrpcServiceClients| async move {
                 clients.auth.user_list(AuthUserListRequest {}).await
             })
             .await?;
         let roles = self
-            .call("list its roles", |mut clients: ServiceClients| async move {
+            .call("list its roles", |mut clients: GrpcServiceClients| async move {
                 clients.auth.role_list(AuthRoleListRequest {}).await
             })
             .await?;
@@ -304,7 +304,7 @@ impl EtcdClient {
         attached: &BTreeSet<u64>,
     ) -> Result<Vec<EtcdLease>, EtcdError> {
         let listed = self
-            .call("list its leases", |mut clients: ServiceClients| async move {
+            .call("list its leases", |mut clients: GrpcServiceClients| async move {
                 clients.kv.range(linearizable_probe()).await?;
                 clients.lease.lease_leases(LeaseLeasesRequest {}).await
             })
@@ -315,7 +315,7 @@ impl EtcdClient {
         for id in ids {
             let request = LeaseTimeToLiveRequest { id: id.cast_signed(), keys: false };
             let shown = self
-                .call("show a lease", |mut clients: ServiceClients| async move {
+                .call("show a lease", |mut clients: GrpcServiceClients| async move {
                     clients.lease.lease_time_to_live(request).await
                 })
                 .await?;
@@ -335,7 +335,7 @@ impl EtcdClient {
     }
 
     async fn range(&mut self, request: RangeRequest) -> Result<RangeResponse, EtcdError> {
-        self.call("be read", |mut clients: ServiceClients| {
+        self.call("be read", |mut clients: GrpcServiceClients| {
             let request = request.clone();
             async move { clients.kv.range(request).await }
         })
@@ -346,7 +346,7 @@ impl EtcdClient {
     pub(super) async fn call<R, F>(
         &mut self,
         what: &'static str,
-        call: impl Fn(ServiceClients) -> F,
+        call: impl Fn(GrpcServiceClients) -> F,
     ) -> Result<R, EtcdError>
     where
         F: Future<Output = Result<Response<R>, Status>>,
@@ -363,7 +363,7 @@ impl EtcdClient {
     async fn retry<R, F>(
         &mut self,
         what: &'static str,
-        call: impl Fn(ServiceClients) -> F,
+        call: impl Fn(GrpcServiceClients) -> F,
     ) -> Result<R, EtcdError>
     where
         F: Future<Output = Result<Response<R>, Status>>,
@@ -396,9 +396,12 @@ impl EtcdClient {
     async fn switch_endpoint(&mut self) {
         for step in 1..=self.endpoints.len() {
             let at = (self.at + step) % self.endpoints.len();
-            if let Ok(clients) =
-                ServiceClients::connect(self.net.as_ref(), &self.endpoints[at], self.token.clone())
-                    .await
+            if let Ok(clients) = GrpcServiceClients::connect(
+                self.net.as_ref(),
+                &self.endpoints[at],
+                self.token.clone(),
+            )
+            .await
             {
                 (self.at, self.clients) = (at, clients);
                 return;
@@ -407,7 +410,7 @@ impl EtcdClient {
     }
 }
 
-impl ServiceClients {
+impl GrpcServiceClients {
     async fn connect(
         net: &dyn Net,
         endpoint: &Endpoint,

@@ -20,7 +20,7 @@ use super::{
     ImportError,
     etcd_client::{EtcdClient, EtcdError},
 };
-use crate::db_file::reader::users::{SavedRole, SavedUser, SavedUsers};
+use crate::db_file::reader::users::{SnapshotRole, SnapshotUser, SnapshotUsersAndRoles};
 
 struct SnapshotFile(File);
 
@@ -36,14 +36,14 @@ impl FileBytes for SnapshotFile {
 pub(super) async fn read(
     source: &mut EtcdClient,
     spool_dir: &Path,
-) -> Result<SavedUsers, ImportError> {
+) -> Result<SnapshotUsersAndRoles, ImportError> {
     let mut file = tempfile::tempfile_in(spool_dir).map_err(ImportError::during(format!(
         "create a file in {}; see --spool-dir",
         spool_dir.display()
     )))?;
     source.snapshot(&mut file).await?;
     let len = file.metadata().map_err(ImportError::during("read a snapshot of etcd"))?.len();
-    SavedUsers::read(SnapshotFile(file), len).map_err(|error| {
+    SnapshotUsersAndRoles::read(SnapshotFile(file), len).map_err(|error| {
         ImportError::Refused(format!(
             "the users in etcd's snapshot cannot be imported: {error}; nothing was done, and \
              --without-users leaves them out"
@@ -54,9 +54,9 @@ pub(super) async fn read(
 /// Adds the roles and users. Returns the users that existed, which keep their passwords.
 pub(super) async fn write(
     cluster: &mut EtcdClient,
-    saved: &SavedUsers,
+    saved: &SnapshotUsersAndRoles,
 ) -> Result<Vec<String>, EtcdError> {
-    for SavedRole { name, permissions } in &saved.roles {
+    for SnapshotRole { name, permissions } in &saved.roles {
         let added = cluster.call("add a role", |mut clients| async move {
             clients.auth.role_add(AuthRoleAddRequest { name: name.clone() }).await
         });
@@ -73,7 +73,7 @@ pub(super) async fn write(
         }
     }
     let mut existing = Vec::new();
-    for SavedUser { name, password, roles } in &saved.users {
+    for SnapshotUser { name, password, roles } in &saved.users {
         let request = &AuthUserAddRequest {
             name: name.clone(),
             password: String::new(),

@@ -25,7 +25,7 @@ use mainstay_etcd_protocol::etcdserverpb::{
     watch_request::RequestUnion,
 };
 use mainstay_kv::{Event, KeyRange, RangeEnd};
-use mainstay_service::{CancelReason, RequestContext, ServiceError, WatchMessage, WatchedRevision};
+use mainstay_service::{CancelReason, RequestContext, ServiceError, WatchEventBatch, WatchMessage};
 use prost::Message as _;
 use tokio::time::Sleep;
 use tonic::Status;
@@ -244,7 +244,7 @@ impl WatchStream {
         }
     }
 
-    fn send_changes(&mut self, id: i64, changes: &[WatchedRevision]) {
+    fn send_changes(&mut self, id: i64, changes: &[WatchEventBatch]) {
         let Some(last) = changes.last() else { return };
         let Some(WatcherOptions { previous, fragment }) = self.watchers.options(id) else { return };
         let encode = |event: &Event| encoded_event(event, previous);

@@ -46,7 +46,7 @@ pub(crate) trait DescribeInOpenApi {
 }
 
 /// The same for results, where `Json` has another meaning.
-pub(crate) trait DescribeResponse {
+pub(crate) trait DescribeResponseInOpenApi {
     fn describe(_operation: &mut OpenApiOperation<'_>) {}
 }
 
@@ -55,7 +55,7 @@ macro_rules! api_handler {
         impl<F, R, M, $($argument: DescribeInOpenApi),*> ApiHandler<(M, $($argument,)*)> for F
         where
             F: Handler<(M, $($argument,)*), SharedState> + FnOnce($($argument),*) -> R,
-            R: Future<Output: DescribeResponse>,
+            R: Future<Output: DescribeResponseInOpenApi>,
         {
             fn describe(operation: &mut OpenApiOperation<'_>) {
                 $($argument::describe(operation);)*
@@ -217,32 +217,32 @@ impl<T: JsonSchema + DeserializeOwned> DescribeInOpenApi for LargeJson<T> {
     }
 }
 
-impl<T: JsonSchema> DescribeResponse for Json<T> {
+impl<T: JsonSchema> DescribeResponseInOpenApi for Json<T> {
     fn describe(operation: &mut OpenApiOperation<'_>) {
         let schema = operation.schemas.responses.subschema_for::<T>();
         operation.content = content("application/json", schema);
     }
 }
 
-impl DescribeResponse for TextResponse {
+impl DescribeResponseInOpenApi for TextResponse {
     fn describe(operation: &mut OpenApiOperation<'_>) {
         operation.content = content("text/plain", json!({"type": "string"}));
     }
 }
 
-impl DescribeResponse for axum::body::Body {
+impl DescribeResponseInOpenApi for axum::body::Body {
     fn describe(operation: &mut OpenApiOperation<'_>) {
         operation.content = binary();
     }
 }
 
-impl<S> DescribeResponse for Sse<S> {
+impl<S> DescribeResponseInOpenApi for Sse<S> {
     fn describe(operation: &mut OpenApiOperation<'_>) {
         operation.content = content("text/event-stream", json!({"type": "string"}));
     }
 }
 
-impl DescribeResponse for ResponseRevision {
+impl DescribeResponseInOpenApi for ResponseRevision {
     fn describe(operation: &mut OpenApiOperation<'_>) {
         operation.statuses.insert(429);
         if operation.is_read {
@@ -258,27 +258,31 @@ impl DescribeResponse for ResponseRevision {
 }
 
 /// Only probes choose their status.
-impl DescribeResponse for StatusCode {
+impl DescribeResponseInOpenApi for StatusCode {
     fn describe(operation: &mut OpenApiOperation<'_>) {
         operation.is_probe = true;
         operation.statuses.insert(503);
     }
 }
 
-impl<T: DescribeResponse> DescribeResponse for Result<T, Problem> {
+impl<T: DescribeResponseInOpenApi> DescribeResponseInOpenApi for Result<T, Problem> {
     fn describe(operation: &mut OpenApiOperation<'_>) {
         T::describe(operation);
     }
 }
 
-impl<P: DescribeResponse, T: DescribeResponse> DescribeResponse for (P, T) {
+impl<P: DescribeResponseInOpenApi, T: DescribeResponseInOpenApi> DescribeResponseInOpenApi
+    for (P, T)
+{
     fn describe(operation: &mut OpenApiOperation<'_>) {
         P::describe(operation);
         T::describe(operation);
     }
 }
 
-impl<P: DescribeResponse, H, T: DescribeResponse> DescribeResponse for (P, H, T) {
+impl<P: DescribeResponseInOpenApi, H, T: DescribeResponseInOpenApi> DescribeResponseInOpenApi
+    for (P, H, T)
+{
     fn describe(operation: &mut OpenApiOperation<'_>) {
         <(P, T)>::describe(operation);
     }

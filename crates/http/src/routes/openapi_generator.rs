@@ -8,10 +8,10 @@ use serde_json::{Map, Value, json};
 
 use crate::{
     api_router::{
-        Declaration,
+        RouteDeclaration,
         describe::{
-            DescribeInOpenApi, DescribeResponse, OpenApiOperation, SchemaGenerators, binary,
-            content,
+            DescribeInOpenApi, DescribeResponseInOpenApi, OpenApiOperation, SchemaGenerators,
+            binary, content,
         },
     },
     extract::{Context, Json, Query},
@@ -59,7 +59,7 @@ struct KeyPath {
 
 #[derive(JsonSchema)]
 #[expect(dead_code, reason = "only its schema is used")]
-struct ReadCondition {
+struct IfNoneMatchHeader {
     /// The known mod revisions, each in quotes, or *; answers 304 if one of them is current.
     #[schemars(rename = "If-None-Match")]
     if_none_match: String,
@@ -67,7 +67,7 @@ struct ReadCondition {
 
 #[derive(JsonSchema)]
 #[expect(dead_code, reason = "only its schema is used")]
-struct WriteCondition {
+struct IfMatchHeaders {
     /// Only if the key has this mod revision (in quotes), or exists (*).
     #[schemars(rename = "If-Match")]
     if_match: String,
@@ -78,7 +78,7 @@ struct WriteCondition {
 
 #[derive(JsonSchema)]
 #[expect(dead_code, reason = "only its schema is used")]
-struct Resumption {
+struct LastEventIdHeader {
     /// Resumes after this revision.
     #[schemars(rename = "Last-Event-ID")]
     last_event_id: u64,
@@ -86,7 +86,7 @@ struct Resumption {
 
 impl DescribeInOpenApi for LastEventId {
     fn describe(operation: &mut OpenApiOperation<'_>) {
-        operation.fields::<Resumption>("header");
+        operation.fields::<LastEventIdHeader>("header");
     }
 }
 
@@ -96,21 +96,21 @@ impl DescribeInOpenApi for ProbeQuery {
     }
 }
 
-impl DescribeResponse for MetricsPage {
+impl DescribeResponseInOpenApi for MetricsPage {
     fn describe(operation: &mut OpenApiOperation<'_>) {
         let text = json!({"schema": {"type": "string"}});
         operation.content = json!({"text/plain": text, "application/openmetrics-text": text});
     }
 }
 
-impl DescribeResponse for OpenApiDocument {
+impl DescribeResponseInOpenApi for OpenApiDocument {
     fn describe(operation: &mut OpenApiOperation<'_>) {
         operation.content = content("application/json", reference("schemas", "Document"));
     }
 }
 
 /// The operations of the fast path, which has no handlers of axum to derive them from.
-fn key_declarations() -> [Declaration; 3] {
+fn key_declarations() -> [RouteDeclaration; 3] {
     fn key<Q: JsonSchema, Conditions: JsonSchema>(operation: &mut OpenApiOperation<'_>) {
         operation.fields::<KeyPath>("path");
         Query::<Q>::describe(operation);
@@ -120,7 +120,7 @@ fn key_declarations() -> [Declaration; 3] {
     }
     let declare =
         |method: Method, id, summary, statuses, describe: fn(&mut OpenApiOperation<'_>)| {
-            Declaration {
+            RouteDeclaration {
                 priority: if method == Method::GET { Priority::Read } else { Priority::Write },
                 method,
                 id,
@@ -133,20 +133,20 @@ fn key_declarations() -> [Declaration; 3] {
     let delete = "Deletes a key; a missing one is no error";
     [
         declare(Method::GET, "getKey", get, &[304, 404, 410], |operation| {
-            key::<GetQuery, ReadCondition>(operation);
+            key::<GetQuery, IfNoneMatchHeader>(operation);
             operation.content = binary();
             for (name, meaning) in PAIR_HEADERS {
                 operation.header(name, meaning);
             }
         }),
         declare(Method::PUT, "putKey", "Writes a key", &[404, 412, 413], |operation| {
-            key::<PutQuery, WriteCondition>(operation);
+            key::<PutQuery, IfMatchHeaders>(operation);
             operation.request = Some(json!({"required": true, "content": binary()}));
-            <Json<Written> as DescribeResponse>::describe(operation);
+            <Json<Written> as DescribeResponseInOpenApi>::describe(operation);
         }),
         declare(Method::DELETE, "deleteKey", delete, &[412], |operation| {
-            key::<DeleteQuery, WriteCondition>(operation);
-            <Json<Deleted> as DescribeResponse>::describe(operation);
+            key::<DeleteQuery, IfMatchHeaders>(operation);
+            <Json<Deleted> as DescribeResponseInOpenApi>::describe(operation);
         }),
     ]
 }
@@ -210,7 +210,7 @@ fn tag(path: &str) -> &str {
     }
 }
 
-fn operation(declared: &Declaration, tag: &str, schemas: &mut SchemaGenerators) -> Value {
+fn operation(declared: &RouteDeclaration, tag: &str, schemas: &mut SchemaGenerators) -> Value {
     let mut described = OpenApiOperation::new(&declared.method, schemas);
     (declared.describe)(&mut described);
     let OpenApiOperation {

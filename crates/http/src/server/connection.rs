@@ -294,18 +294,18 @@ impl Drop for RequestGuard {
 }
 
 /// The body of a response, which keeps its request recorded until it is sent or dropped.
-pub(crate) struct GuardedBody<B> {
+pub(crate) struct InFlightResponseBody<B> {
     body: B,
     _guard: RequestGuard,
 }
 
-impl<B> GuardedBody<B> {
+impl<B> InFlightResponseBody<B> {
     pub(crate) const fn new(body: B, guard: RequestGuard) -> Self {
         Self { body, _guard: guard }
     }
 }
 
-impl<B: Body + Unpin> Body for GuardedBody<B> {
+impl<B: Body + Unpin> Body for InFlightResponseBody<B> {
     type Data = B::Data;
     type Error = B::Error;
 
@@ -374,7 +374,10 @@ mod tests {
             state.read();
             let guard = Arc::clone(state).begin_request();
             // Like a watch without changes.
-            std::mem::forget(GuardedBody::new(http_body_util::Empty::<&[u8]>::new(), guard));
+            std::mem::forget(InFlightResponseBody::new(
+                http_body_util::Empty::<&[u8]>::new(),
+                guard,
+            ));
         }));
     }
 

@@ -8,7 +8,7 @@ use hyper_util::rt::TokioIo;
 use mainstay_world::PollWhenWoken;
 
 use super::{
-    connection::GuardedBody,
+    connection::InFlightResponseBody,
     responder::{ClientConnection, HEAD_BYTES_MAX},
 };
 use crate::{
@@ -25,9 +25,9 @@ pub(super) async fn serve(
 ) -> hyper::Result<()> {
     let service = service_fn(|request| {
         let guard = Arc::clone(&client.open.state).begin_request();
-        client
-            .respond(RequestBody::of_http1(request))
-            .map(|response| Ok::<_, Infallible>(response.map(|body| GuardedBody::new(body, guard))))
+        client.respond(RequestBody::of_http1(request)).map(|response| {
+            Ok::<_, Infallible>(response.map(|body| InFlightResponseBody::new(body, guard)))
+        })
     });
     let stream = CoalescingStream::new(stream);
     // `response_headers` writes the date, since hyper would read the clock of the OS instead of the

@@ -43,7 +43,7 @@ pub struct Envelope {
     /// The epoch of the cluster; a restore starts a new one.
     pub epoch: u64,
     /// The leader's reading of the replicated clock.
-    pub stamp: Stamp,
+    pub stamp: ClockStamp,
     /// The leader's wall clock in milliseconds since 1970.
     pub wall_ms: u64,
     /// The command and its sender.
@@ -52,7 +52,7 @@ pub struct Envelope {
 
 /// A reading of the replicated clock, valid only in an entry of the same term.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Stamp {
+pub struct ClockStamp {
     /// The term of the leader that read the clock.
     pub term: u64,
     /// Milliseconds of the replicated clock.
@@ -148,7 +148,7 @@ impl Proposal {
 impl Envelope {
     /// Prepends the header to an encoded proposal.
     #[must_use]
-    pub fn stamp_bytes(epoch: u64, stamp: Stamp, wall_ms: u64, proposal: &[u8]) -> Bytes {
+    pub fn stamp_bytes(epoch: u64, stamp: ClockStamp, wall_ms: u64, proposal: &[u8]) -> Bytes {
         let mut bytes = BytesMut::with_capacity(HEADER_LEN + proposal.len());
         bytes.put_u16_le(ENVELOPE_FORMAT);
         bytes.put_u64_le(epoch);
@@ -171,9 +171,9 @@ impl Envelope {
     /// The stamp and the wall time in an envelope's bytes, without decoding the rest; `None` if
     /// they are too few.
     #[must_use]
-    pub fn times_in(bytes: &[u8]) -> Option<(Stamp, u64)> {
+    pub fn times_in(bytes: &[u8]) -> Option<(ClockStamp, u64)> {
         let (header, _proposal) = bytes.split_first_chunk::<HEADER_LEN>()?;
-        Some((Stamp { term: word(header, 10), time_ms: word(header, 18) }, word(header, 26)))
+        Some((ClockStamp { term: word(header, 10), time_ms: word(header, 18) }, word(header, 26)))
     }
 
     /// Decodes an envelope. Keys and values are copied out of `bytes`.
@@ -191,7 +191,7 @@ impl Envelope {
         Ok(Self {
             format,
             epoch: word(header, 2),
-            stamp: Stamp { term: word(header, 10), time_ms: word(header, 18) },
+            stamp: ClockStamp { term: word(header, 10), time_ms: word(header, 18) },
             wall_ms: word(header, 26),
             proposal: mainstay_codec::decode(body, ENVELOPE_BYTES_MAX)
                 .map_err(EnvelopeError::Proposal)?,
@@ -213,7 +213,7 @@ mod tests {
         Envelope {
             format: ENVELOPE_FORMAT,
             epoch: 1,
-            stamp: Stamp { term: 2, time_ms: 3 },
+            stamp: ClockStamp { term: 2, time_ms: 3 },
             wall_ms: 4,
             proposal: Proposal {
                 principal: "ann".to_owned(),

@@ -30,7 +30,7 @@ use crate::{
 
 /// The keys that a deletion covers.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum DeleteTarget {
+pub(crate) enum KeysToDelete {
     Range(KeyRange),
     Lease(u64),
 }
@@ -38,7 +38,7 @@ pub(crate) enum DeleteTarget {
 /// A deletion with its prepared tombstones.
 #[derive(Debug)]
 pub(crate) struct BulkDelete {
-    pub(crate) target: DeleteTarget,
+    pub(crate) target: KeysToDelete,
     /// The position of the first tombstone.
     pub(crate) position: VersionPosition,
     pub(crate) tombstones: StagedVersions,
@@ -60,7 +60,7 @@ impl BulkDeletes {
     /// The prepared deletion of these keys, if it was made for this position.
     pub(crate) fn take(
         &mut self,
-        matches: impl FnOnce(&DeleteTarget) -> bool,
+        matches: impl FnOnce(&KeysToDelete) -> bool,
         write_txn: &WriteTxn,
         keyspace: &Keyspace,
     ) -> Option<BulkDelete> {

@@ -66,7 +66,7 @@ impl Event {
 /// The part already read of a revision that changed more keys than one step reads; see
 /// [`Store::changes_in_parts`](crate::Store::changes_in_parts).
 #[derive(Debug, Default)]
-pub struct UnfinishedRevision {
+pub struct PartlyReadRevision {
     /// The next version to read.
     next: VersionPosition,
     events: Vec<Event>,
@@ -136,9 +136,9 @@ impl Keyspace {
         range: &KeyRange,
         from_revision: u64,
         bytes_max: usize,
-        unfinished: &mut UnfinishedRevision,
+        unfinished: &mut PartlyReadRevision,
     ) -> Result<Changes, QueryError> {
-        let UnfinishedRevision { next, events } = std::mem::take(unfinished);
+        let PartlyReadRevision { next, events } = std::mem::take(unfinished);
         if range.end == RangeEnd::Single || from_revision > self.revision {
             return self.changes_of(range, from_revision, bytes_max);
         }
@@ -153,7 +153,7 @@ impl Keyspace {
         if next.1 > 0 {
             let begun = found.revisions.pop_if(|last| last.revision == next.0);
             *unfinished =
-                UnfinishedRevision { next, events: begun.map_or_else(Vec::new, |it| it.events) };
+                PartlyReadRevision { next, events: begun.map_or_else(Vec::new, |it| it.events) };
         }
         Ok(Changes { revisions: found.revisions, next_revision: next.0 })
     }

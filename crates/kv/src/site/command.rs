@@ -35,7 +35,7 @@ pub enum SiteCommand {
         /// The epoch of the chain.
         epoch: u64,
         /// The base.
-        base: SourceBase,
+        base: PrimaryBaseSnapshot,
         /// The offset of these bytes in the base; 0 restarts the fill.
         offset: u64,
         /// A part of the chunks of its snapshot, each preceded by its length (u32, little endian).
@@ -62,7 +62,7 @@ pub struct SiteChange {
 
 /// A base of the primary's chain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SourceBase {
+pub struct PrimaryBaseSnapshot {
     /// The index of its last entry in the primary's log.
     pub index: u64,
     /// The term of that entry.

@@ -14,7 +14,7 @@ use crate::{
     mvcc::compaction::sweep_budget,
     outcome::{Applied, KeepAlive, Outcome, Refusal},
     session::{
-        SessionDecision,
+        DeduplicationDecision,
         cached_outcome::{CachedOutcome, request_digest},
         idempotency::{IDEMPOTENCY_KEY_LEN_MAX, scoped_key},
     },
@@ -121,8 +121,8 @@ impl Store {
         }
         match self.sessions.admit(origin, request, self.clock_ms, ttl_ms) {
             Err(refusal) => self.applied(Err(refusal)),
-            Ok(SessionDecision::Repeated(applied)) => applied,
-            Ok(SessionDecision::Run) => {
+            Ok(DeduplicationDecision::Repeated(applied)) => applied,
+            Ok(DeduplicationDecision::Run) => {
                 let applied = self.run(principal, command);
                 if is_cached(&applied) {
                     let kept = CachedOutcome { request, applied: applied.clone() };

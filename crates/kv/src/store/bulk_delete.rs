@@ -6,7 +6,7 @@ use crate::{
     command::{Command, Delete, Operation, Txn, envelope::Envelope},
     key::Key,
     key_range::{KeyRange, RangeEnd},
-    mvcc::bulk_delete::{BulkDelete, DeleteTarget},
+    mvcc::bulk_delete::{BulkDelete, KeysToDelete},
     outcome::Applied,
     store::{ENDED_LEASES_MAX, Store, txn::collect_path},
     version_log::version::{Version, VersionPosition, VersionRef},
@@ -34,7 +34,7 @@ pub struct PreparedDeletes {
 enum WriteStep {
     /// A number of writes that need no preparation.
     Small(u32),
-    Large(DeleteTarget),
+    Large(KeysToDelete),
     /// The next write gets a new revision.
     NextRevision,
 }
@@ -81,7 +81,7 @@ impl Store {
             let keys = self.leases.key_count(id);
             let is_large = keys > small_max;
             steps.push_back(if is_large {
-                WriteStep::Large(DeleteTarget::Lease(id))
+                WriteStep::Large(KeysToDelete::Lease(id))
             } else {
                 small_writes(keys)
             });
@@ -91,12 +91,12 @@ impl Store {
         }
         match &envelope.proposal.command {
             Command::Delete(Delete { range, .. }) if self.is_large(range, small_max) => {
-                steps.push_back(WriteStep::Large(DeleteTarget::Range(range.clone())));
+                steps.push_back(WriteStep::Large(KeysToDelete::Range(range.clone())));
             }
             Command::LeaseRevoke { id }
                 if !ending.contains(id) && self.leases.key_count(*id) > small_max =>
             {
-                steps.push_back(WriteStep::Large(DeleteTarget::Lease(*id)));
+                steps.push_back(WriteStep::Large(KeysToDelete::Lease(*id)));
             }
             // Expiring leases may change which branch the transaction takes.
             Command::Txn(txn) if writes == 0 && self.deletes_many(txn, small_max) => {
@@ -205,7 +205,7 @@ impl Store {
             Operation::Delete(Delete { range, .. }) => {
                 ranges.push(range);
                 Some(if self.is_large(range, small_max) {
-                    WriteStep::Large(DeleteTarget::Range(range.clone()))
+                    WriteStep::Large(KeysToDelete::Range(range.clone()))
                 } else {
                     small_writes(self.keyspace.references(range, None).count())
                 })
@@ -228,14 +228,14 @@ impl Store {
         let BulkDelete { target, position, tombstones, leased } = deletion;
         let mut found: Vec<VersionRef> = Vec::new();
         match target {
-            DeleteTarget::Range(range) => {
+            KeysToDelete::Range(range) => {
                 let mut rest = range.clone();
                 if let Some(last) = last_key {
                     rest.start_after(last.as_slice());
                 }
                 found.extend(self.keyspace.present_references(&rest).take(keys_max));
             }
-            DeleteTarget::Lease(id) => {
+            KeysToDelete::Lease(id) => {
                 let keys = self.leases.keys_after(*id, last_key.as_ref()).take(keys_max);
                 found = self.keyspace.newest_of_each(&keys.map(Key::as_slice).collect::<Vec<_>>());
             }
@@ -244,7 +244,7 @@ impl Store {
         for reference in &found {
             let Some(version) = self.keyspace.log.get(reference.ordinal()) else { continue };
             // The key is deleted with its lease, before this deletion.
-            if matches!(target, DeleteTarget::Range(_)) && ending.contains(&version.lease) {
+            if matches!(target, KeysToDelete::Range(_)) && ending.contains(&version.lease) {
                 continue;
             }
             let sub_revision =
@@ -252,7 +252,7 @@ impl Store {
             let links = self.keyspace.log.links_after(Some((*reference, version)));
             let tombstone_position = (position.0, position.1 + sub_revision);
             tombstones.push(Version::tombstone(version.key.clone(), tombstone_position, links));
-            if version.lease != 0 && matches!(target, DeleteTarget::Range(_)) {
+            if version.lease != 0 && matches!(target, KeysToDelete::Range(_)) {
                 leased.push((version.key.clone(), version.lease));
             }
         }

@@ -8,7 +8,7 @@
 //! [`Store::retained_bytes`] returns how much that is.
 //!
 //! A walk yields what is in memory: below the compaction revision the newest version of each key,
-//! plus compacted versions not freed yet, unless [`HistoryWalk::is_swept`]. Sessions and
+//! plus compacted versions not freed yet, unless [`HistoryIterator::is_swept`]. Sessions and
 //! idempotency keys are not included.
 
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use crate::{
 
 /// An iteration over the history; made by [`Store::history_begin`].
 #[derive(Debug)]
-pub struct HistoryWalk {
+pub struct HistoryIterator {
     /// Shared with the store's pin, which detects by it that the walk was dropped.
     token: Arc<()>,
     log: VersionLogPin,
@@ -58,9 +58,9 @@ pub struct HistoryVersion<'a> {
 /// The store was replaced since the walk began, so the walk cannot continue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the store was replaced since its history began to be read; begin again")]
-pub struct HistoryWalkLost;
+pub struct HistoryIteratorInvalidated;
 
-impl HistoryWalk {
+impl HistoryIterator {
     /// The revision at which the walk began.
     #[must_use]
     pub const fn revision(&self) -> u64 {
@@ -120,12 +120,12 @@ impl HistoryVersion<'_> {
 impl Store {
     /// Begins a walk at the present state. Versions that compaction frees are retained until the
     /// walk is ended or dropped.
-    pub fn history_begin(&mut self) -> HistoryWalk {
+    pub fn history_begin(&mut self) -> HistoryIterator {
         self.release_abandoned_histories();
         let log = self.keyspace.log.pin();
         let (pin, token) = SnapshotPin::new(log);
         self.history_pins.push(pin);
-        HistoryWalk {
+        HistoryIterator {
             token,
             log,
             revision: self.revision(),
@@ -143,15 +143,15 @@ impl Store {
     /// version. Returns whether there was any.
     ///
     /// # Errors
-    /// [`HistoryWalkLost`] if the walk does not belong to this store.
+    /// [`HistoryIteratorInvalidated`] if the walk does not belong to this store.
     pub fn history_next(
         &self,
-        walk: &mut HistoryWalk,
+        walk: &mut HistoryIterator,
         bytes_budget: u64,
         mut visit: impl FnMut(HistoryVersion<'_>),
-    ) -> Result<bool, HistoryWalkLost> {
+    ) -> Result<bool, HistoryIteratorInvalidated> {
         if !self.history_pins.iter().any(|pin| pin.belongs_to(&walk.token)) {
-            return Err(HistoryWalkLost);
+            return Err(HistoryIteratorInvalidated);
         }
         let first = walk.next;
         let mut bytes = 0;
@@ -169,7 +169,7 @@ impl Store {
     /// Ends a walk, finished or not, and returns the versions retained for it, for the caller to
     /// drop.
     #[expect(clippy::needless_pass_by_value, reason = "an ended walk must not go on")]
-    pub fn history_end(&mut self, walk: HistoryWalk) -> Option<ReleasedVersions> {
+    pub fn history_end(&mut self, walk: HistoryIterator) -> Option<ReleasedVersions> {
         let at = self.history_pins.iter().position(|pin| pin.belongs_to(&walk.token))?;
         let pin = self.history_pins.swap_remove(at);
         Some(self.keyspace.log.unpin(pin.log()))

@@ -7,7 +7,7 @@ use crate::{
     key::Key,
     key_range::KeyRange,
     lease::LeaseView,
-    mvcc::changes::{Changes, UnfinishedRevision},
+    mvcc::changes::{Changes, PartlyReadRevision},
     outcome::{Refusal, TxnOutcome},
     query::{PartialCount, QueryError, RangeOutcome, RangeQuery},
     store::{Store, txn::preview_txn},
@@ -128,7 +128,7 @@ impl Store {
         range: &KeyRange,
         from_revision: u64,
         bytes_max: usize,
-        unfinished: &mut UnfinishedRevision,
+        unfinished: &mut PartlyReadRevision,
     ) -> Result<Changes, QueryError> {
         self.keyspace.changes_in_parts(range, from_revision, bytes_max, unfinished)
     }

@@ -37,12 +37,12 @@ pub enum ScrubProgress {
         bytes: u64,
     },
     /// The state in memory is corrupt. The store must not serve requests any more.
-    Damaged(ScrubDamage),
+    Damaged(CorruptionLocation),
 }
 
 /// The location of the corruption.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ScrubDamage {
+pub enum CorruptionLocation {
     /// In versions of keys.
     Versions {
         /// The revision of the first version in the corrupt chunk.
@@ -99,7 +99,7 @@ impl Scrub {
                     return if sums_agree(store) {
                         ScrubProgress::Sound { bytes }
                     } else {
-                        ScrubProgress::Damaged(ScrubDamage::Sums)
+                        ScrubProgress::Damaged(CorruptionLocation::Sums)
                     };
                 }
             };
@@ -110,7 +110,7 @@ impl Scrub {
         ScrubProgress::Running { bytes: self.bytes }
     }
 
-    fn versions(&mut self, store: &Store, ordinal: u64) -> Result<(), ScrubDamage> {
+    fn versions(&mut self, store: &Store, ordinal: u64) -> Result<(), CorruptionLocation> {
         let keyspace = &store.keyspace;
         let Some(chunk) = keyspace.log.chunk_from(ordinal) else {
             self.stage = ScrubStage::Sessions(0);
@@ -128,32 +128,32 @@ impl Scrub {
             let newest = keyspace.newest(version.key.as_slice());
             let found = newest.and_then(|newest| keyspace.log.newest_before(newest, ordinal + 1));
             if found != Some(reference) {
-                return Err(ScrubDamage::Index { revision });
+                return Err(CorruptionLocation::Index { revision });
             }
             next = ordinal + 1;
         }
         if sum != chunk.hash() {
-            return Err(ScrubDamage::Versions { from_revision: from_revision.unwrap_or(0) });
+            return Err(CorruptionLocation::Versions { from_revision: from_revision.unwrap_or(0) });
         }
         self.stage = ScrubStage::Versions(next);
         Ok(())
     }
 
-    fn session(&mut self, store: &Store, id: u64) -> Result<(), ScrubDamage> {
+    fn session(&mut self, store: &Store, id: u64) -> Result<(), CorruptionLocation> {
         let Some(session) = store.sessions.session_from(id) else {
             self.stage = ScrubStage::IdempotencyKeys(0);
             return Ok(());
         };
         let (id, ..) = session.row();
         if !session.is_intact(&mut self.scratch) {
-            return Err(ScrubDamage::Session { id });
+            return Err(CorruptionLocation::Session { id });
         }
         self.bytes += session.logical_bytes();
         self.stage = ScrubStage::Sessions(id.saturating_add(1));
         Ok(())
     }
 
-    fn idempotency_key(&mut self, store: &Store, sequence: u64) -> Result<(), ScrubDamage> {
+    fn idempotency_key(&mut self, store: &Store, sequence: u64) -> Result<(), CorruptionLocation> {
         let Some((sequence, row)) = store.idempotency.rows_from(sequence).next() else {
             self.stage = ScrubStage::Sums;
             return Ok(());
@@ -161,7 +161,7 @@ impl Scrub {
         if !row.is_intact(&mut self.scratch)
             || store.idempotency.sequence_of(&row.key) != Some(sequence)
         {
-            return Err(ScrubDamage::IdempotencyKey { sequence });
+            return Err(CorruptionLocation::IdempotencyKey { sequence });
         }
         self.bytes += self.scratch.len() as u64 + ROW_OVERHEAD_BYTES;
         self.stage = ScrubStage::IdempotencyKeys(sequence + 1);
@@ -244,31 +244,37 @@ mod tests {
     #[test]
     fn every_kind_of_damage_is_found_and_named() {
         type Damage = fn(&mut Store);
-        let cases: [(Damage, ScrubDamage); 10] = [
+        let cases: [(Damage, CorruptionLocation); 10] = [
             (
                 |store| store.keyspace.log.damage(7, |it| it.value = Value::EMPTY),
-                ScrubDamage::Versions { from_revision: 2 },
+                CorruptionLocation::Versions { from_revision: 2 },
             ),
             (
                 |store| store.keyspace.log.damage(37, |it| it.version ^= 4),
-                ScrubDamage::Versions { from_revision: 2 },
+                CorruptionLocation::Versions { from_revision: 2 },
             ),
             (
                 // The newest version of a key that has two: the index finds neither of them any
                 // more.
                 |store| store.keyspace.log.damage(5, |it| it.key = Key::new(b"nobody")),
-                ScrubDamage::Index { revision: 6 },
+                CorruptionLocation::Index { revision: 6 },
             ),
             (
                 |store| store.keyspace.log.damage(5, |it| it.previous = VersionRef::NONE),
-                ScrubDamage::Index { revision: 6 },
+                CorruptionLocation::Index { revision: 6 },
             ),
-            (|store| store.keyspace.index.remove(b"key3"), ScrubDamage::Index { revision: 6 }),
-            (|store| store.sessions.damage(1), ScrubDamage::Session { id: 1 }),
-            (|store| store.idempotency.damage(4), ScrubDamage::IdempotencyKey { sequence: 4 }),
-            (|store| store.leases.damage(5), ScrubDamage::Sums),
-            (|store| store.auth.damage(), ScrubDamage::Sums),
-            (|store| store.sessions.damage_sum(), ScrubDamage::Sums),
+            (
+                |store| store.keyspace.index.remove(b"key3"),
+                CorruptionLocation::Index { revision: 6 },
+            ),
+            (|store| store.sessions.damage(1), CorruptionLocation::Session { id: 1 }),
+            (
+                |store| store.idempotency.damage(4),
+                CorruptionLocation::IdempotencyKey { sequence: 4 },
+            ),
+            (|store| store.leases.damage(5), CorruptionLocation::Sums),
+            (|store| store.auth.damage(), CorruptionLocation::Sums),
+            (|store| store.sessions.damage_sum(), CorruptionLocation::Sums),
         ];
         for (damage, expected) in cases {
             let mut store = store();

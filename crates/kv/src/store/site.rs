@@ -10,7 +10,7 @@ use std::sync::Arc;
 use crate::{
     command::{Command, envelope::Envelope},
     outcome::{Applied, Outcome, Refusal},
-    site::{Site, SiteChange, SiteCommand, SiteEvent, SitePoint, SiteRole},
+    site::{Site, SiteChange, SiteCommand, SiteEvent, SiteLogPosition, SiteRole},
     store::Store,
 };
 
@@ -35,7 +35,8 @@ impl Store {
         let closes = matches!(role, SiteRole::Closed(_)) && closed_at.is_none();
         if opens || closes {
             let (sequence, revision, wall_ms) = (self.sequence, self.revision(), self.wall_max_ms);
-            let point = SitePoint { index, term, sequence, revision, wall_ms, hash: self.hash() };
+            let point =
+                SiteLogPosition { index, term, sequence, revision, wall_ms, hash: self.hash() };
             let site = Arc::make_mut(&mut self.site);
             *(if opens { &mut site.opened_at } else { &mut site.closed_at }) = Some(point);
         }

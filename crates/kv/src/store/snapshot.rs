@@ -35,7 +35,7 @@ const IMPORT_FORMAT: u16 = 2;
 
 /// A snapshot being taken; made by [`Store::snapshot_begin`].
 #[derive(Debug)]
-pub struct SnapshotWalk {
+pub struct SnapshotIterator {
     /// Shared with the store's [`SnapshotPin`], which identifies its walk by it and detects that the
     /// walk was dropped.
     token: Arc<()>,
@@ -98,7 +98,7 @@ enum SnapshotStage {
     Finished,
 }
 
-impl SnapshotWalk {
+impl SnapshotIterator {
     /// The sequence of the snapshot.
     #[must_use]
     pub const fn sequence(&self) -> u64 {
@@ -130,7 +130,7 @@ impl Store {
     ///
     /// # Panics
     /// If another snapshot walk of this store is running.
-    pub fn snapshot_begin(&mut self) -> SnapshotWalk {
+    pub fn snapshot_begin(&mut self) -> SnapshotIterator {
         self.release_abandoned_walk();
         assert!(self.pin.is_none(), "a store has one snapshot walk at a time");
         let log = self.keyspace.log.pin();
@@ -138,7 +138,7 @@ impl Store {
         self.pin = Some(pin);
         self.idempotency.pin(self.sequence);
         let lease = |(id, ttl_ms, deadline_ms)| LeaseRow { id, ttl_ms, deadline_ms };
-        SnapshotWalk {
+        SnapshotIterator {
             token,
             log,
             header: SnapshotHeader {
@@ -164,8 +164,8 @@ impl Store {
     }
 
     /// The next chunk, of about `bytes_budget` bytes and at least one row; `None` at the end, or if
-    /// the walk does not belong to this store (see [`SnapshotWalk::is_finished`]).
-    pub fn snapshot_next(&self, walk: &mut SnapshotWalk, bytes_budget: usize) -> Option<Bytes> {
+    /// the walk does not belong to this store (see [`SnapshotIterator::is_finished`]).
+    pub fn snapshot_next(&self, walk: &mut SnapshotIterator, bytes_budget: usize) -> Option<Bytes> {
         if !self.is_walked_by(walk) {
             return None;
         }
@@ -215,7 +215,7 @@ impl Store {
     /// Ends a walk, finished or not, and returns what was retained for it. Dropping a large value
     /// takes long, so drop it after releasing the store's lock.
     #[expect(clippy::needless_pass_by_value, reason = "an ended walk must not go on")]
-    pub fn snapshot_end(&mut self, walk: SnapshotWalk) -> impl Send + use<> {
+    pub fn snapshot_end(&mut self, walk: SnapshotIterator) -> impl Send + use<> {
         self.is_walked_by(&walk).then(|| self.release_walk())
     }
 
@@ -230,12 +230,12 @@ impl Store {
         Some((self.keyspace.log.unpin(pin.log), self.idempotency.unpin()))
     }
 
-    fn is_walked_by(&self, walk: &SnapshotWalk) -> bool {
+    fn is_walked_by(&self, walk: &SnapshotIterator) -> bool {
         self.pin.as_ref().is_some_and(|pin| pin.belongs_to(&walk.token))
     }
 
     /// The next chunk of the present stage; `None` if it has no more rows.
-    fn chunk(&self, walk: &mut SnapshotWalk, budget: usize) -> Option<Bytes> {
+    fn chunk(&self, walk: &mut SnapshotIterator, budget: usize) -> Option<Bytes> {
         let number = walk.chunk_number;
         let chunk = |kind| ChunkWriter::new(number, kind, budget);
         let (ordinal, index) = walk.position;

@@ -14,7 +14,7 @@ use crate::{
     lease::LeaseTable,
     mvcc::{
         Keyspace, WriteTxn,
-        bulk_delete::{BulkDeletes, DeleteTarget},
+        bulk_delete::{BulkDeletes, KeysToDelete},
         range::CountMode,
     },
     outcome::{DeleteOutcome, OperationOutcome, PutOutcome, Refusal, TxnOutcome},
@@ -188,7 +188,7 @@ impl TxnExecutor<'_> {
         } else {
             Vec::new()
         };
-        let matches = |target: &DeleteTarget| *target == DeleteTarget::Range(delete.range.clone());
+        let matches = |target: &KeysToDelete| *target == KeysToDelete::Range(delete.range.clone());
         if let Some(prepared) = self.deletions.take(matches, write_txn, self.keyspace) {
             let deleted = prepared.tombstones.len();
             self.keyspace.delete_prepared(write_txn, prepared.tombstones);
@@ -208,7 +208,7 @@ impl TxnExecutor<'_> {
         let keys = self.leases.remove(id)?;
         let deleted = keys.len() as u64;
         let mut write_txn = self.keyspace.begin();
-        let matches = |target: &DeleteTarget| *target == DeleteTarget::Lease(id);
+        let matches = |target: &KeysToDelete| *target == KeysToDelete::Lease(id);
         if let Some(prepared) = self.deletions.take(matches, &write_txn, self.keyspace) {
             self.keyspace.delete_prepared(&mut write_txn, prepared.tombstones);
             self.deletions.free_later(keys);

@@ -1,7 +1,7 @@
 //! Changes, the source of watches.
 
 use mainstay_kv::{
-    Changes, Command, Event, EventKind, KeyRange, KeyValue, QueryError, UnfinishedRevision,
+    Changes, Command, Event, EventKind, KeyRange, KeyValue, PartlyReadRevision, QueryError,
 };
 
 use crate::harness::{TestStore, bytes, delete, op_delete, op_put, single, txn};
@@ -141,7 +141,7 @@ fn a_revision_that_changed_very_many_keys_is_read_in_parts_and_returned_whole() 
     harness.put("after", "x");
     for (range, from) in [(KeyRange::all(), deleted), (KeyRange::prefix(bytes("k1")), deleted - 9)]
     {
-        let (mut unfinished, mut parts) = (UnfinishedRevision::default(), 0);
+        let (mut unfinished, mut parts) = (PartlyReadRevision::default(), 0);
         let (mut found, mut next) = (vec![], from);
         while next <= harness.store.revision() {
             let read = harness.store.changes_in_parts(&range, next, usize::MAX, &mut unfinished);
@@ -169,7 +169,7 @@ fn a_reader_can_abandon_a_partly_read_revision_and_read_another() {
     }
     let deleted = harness.done(delete(KeyRange::all()));
     let last = harness.put("after", "x");
-    let mut unfinished = UnfinishedRevision::default();
+    let mut unfinished = PartlyReadRevision::default();
     let mut read = |from| {
         let read = harness.store.changes_in_parts(&KeyRange::all(), from, 1, &mut unfinished);
         read.expect("nothing is compacted")

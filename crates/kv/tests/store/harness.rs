@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use mainstay_kv::{
-    Applied, Command, Compare, Delete, ENVELOPE_FORMAT, Envelope, KeyRange, KeyValue, Operand,
-    Operation, Origin, Outcome, Proposal, Put, RangeEnd, RangeQuery, Refusal, Relation, Settings,
-    Stamp, Store, Txn,
+    Applied, ClockStamp, Command, Compare, Delete, ENVELOPE_FORMAT, Envelope, KeyRange, KeyValue,
+    Operand, Operation, Origin, Outcome, Proposal, Put, RangeEnd, RangeQuery, Refusal, Relation,
+    Settings, Store, Txn,
 };
 
 pub(crate) const TERM: u64 = 7;
@@ -99,7 +99,7 @@ pub(crate) fn envelope(time_ms: u64, proposal: Proposal) -> Envelope {
     Envelope {
         format: ENVELOPE_FORMAT,
         epoch: 1,
-        stamp: Stamp { term: TERM, time_ms },
+        stamp: ClockStamp { term: TERM, time_ms },
         wall_ms: time_ms,
         proposal,
     }

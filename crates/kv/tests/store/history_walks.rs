@@ -1,7 +1,7 @@
 //! History walks: each yields the versions of its point in time, whatever is applied meanwhile.
 
 use mainstay_kv::{
-    Command, HistoryVersion, HistoryWalk, HistoryWalkLost, KeyRange, KeyValue, Store,
+    Command, HistoryIterator, HistoryIteratorInvalidated, HistoryVersion, KeyRange, KeyValue, Store,
 };
 use proptest::prelude::*;
 
@@ -30,14 +30,14 @@ fn row(version: HistoryVersion<'_>) -> Row {
 }
 
 /// The next slice; `None` at the end.
-fn next(store: &Store, walk: &mut HistoryWalk, budget: u64) -> Option<Vec<Row>> {
+fn next(store: &Store, walk: &mut HistoryIterator, budget: u64) -> Option<Vec<Row>> {
     let mut rows = Vec::new();
     let any = store.history_next(walk, budget, |version| rows.push(row(version)));
     assert_eq!(any, Ok(!rows.is_empty()));
     any.is_ok_and(|any| any).then_some(rows)
 }
 
-fn rest(store: &Store, walk: &mut HistoryWalk, budget: u64) -> Vec<Row> {
+fn rest(store: &Store, walk: &mut HistoryIterator, budget: u64) -> Vec<Row> {
     std::iter::from_fn(|| next(store, walk, budget)).flatten().collect()
 }
 
@@ -87,13 +87,16 @@ fn a_walk_of_another_store_fails_with_history_lost() {
     let mut harness = full_harness();
     let mut walk = harness.store.history_begin();
     harness.store = TestStore::new().store;
-    assert_eq!(harness.store.history_next(&mut walk, 100, |_version| ()), Err(HistoryWalkLost));
+    assert_eq!(
+        harness.store.history_next(&mut walk, 100, |_version| ()),
+        Err(HistoryIteratorInvalidated)
+    );
     harness.store.history_end(walk);
 }
 
 /// A walk, and the versions it has to yield.
 struct ExpectedWalk {
-    walk: HistoryWalk,
+    walk: HistoryIterator,
     wanted: Vec<Row>,
     got: Vec<Row>,
 }

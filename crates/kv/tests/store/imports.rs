@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use mainstay_kv::{
     Command, Import, ImportRefusal, ImportedLease, KeyRange, KeyValue, Outcome, QueryError,
-    RangeQuery, Refusal, Settings, SnapshotWalk, Store, StoreRestorer,
+    RangeQuery, Refusal, Settings, SnapshotIterator, Store, StoreRestorer,
 };
 
 use crate::harness::{TestStore, bytes, compare, delete, op_put, put, put_leased, single, txn};
@@ -232,7 +232,7 @@ fn an_interrupted_import_resumes_with_the_current_data_of_the_source() {
 fn an_import_can_resume_from_a_snapshot_taken_halfway() {
     let mut harness = imported();
     let chunks = {
-        let mut walk: SnapshotWalk = harness.store.snapshot_begin();
+        let mut walk: SnapshotIterator = harness.store.snapshot_begin();
         let next = || harness.store.snapshot_next(&mut walk, 1_000);
         let chunks: Vec<Bytes> = std::iter::from_fn(next).collect();
         harness.store.snapshot_end(walk);

@@ -1,8 +1,8 @@
 //! Leases: granting, renewing, expiry in order, and the replicated clock.
 
 use mainstay_kv::{
-    Command, KeepAlive, KeyRange, LEASE_TTL_MS_MAX, LeaseView, Origin, Outcome, Proposal, Refusal,
-    Stamp,
+    ClockStamp, Command, KeepAlive, KeyRange, LEASE_TTL_MS_MAX, LeaseView, Origin, Outcome,
+    Proposal, Refusal,
 };
 
 use crate::harness::{TERM, TestStore, bytes, delete, envelope, put, put_leased};
@@ -190,7 +190,7 @@ fn only_a_stamp_of_the_entrys_own_term_moves_the_clock_and_never_back() {
     assert_eq!(harness.store.clock_ms(), 100);
     let tick = |term, time_ms| {
         let mut tick = envelope(time_ms, Proposal::unattributed(Command::Tick));
-        tick.stamp = Stamp { term, time_ms };
+        tick.stamp = ClockStamp { term, time_ms };
         tick
     };
     for (stamp_term, entry_term, time_ms, expected) in [

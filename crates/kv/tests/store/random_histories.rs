@@ -3,8 +3,8 @@
 
 use bytes::Bytes;
 use mainstay_kv::{
-    Applied, Command, ENVELOPE_FORMAT, EPOCH_JUMP, Envelope, HighWaterMarks, KeyRange, Operation,
-    PreparedDeletes, Proposal, Put, RangeQuery, RevisionChanges, Scrub, ScrubProgress, Stamp,
+    Applied, ClockStamp, Command, ENVELOPE_FORMAT, EPOCH_JUMP, Envelope, HighWaterMarks, KeyRange,
+    Operation, PreparedDeletes, Proposal, Put, RangeQuery, RevisionChanges, Scrub, ScrubProgress,
     Store, StoreRestorer, Txn,
 };
 use proptest::{collection::vec, prelude::*};
@@ -119,7 +119,7 @@ fn the_changes_of_one_key_are_found_among_thousands_of_others() {
         let envelope = Envelope {
             format: ENVELOPE_FORMAT,
             epoch: 1,
-            stamp: Stamp { term: 1, time_ms: 0 },
+            stamp: ClockStamp { term: 1, time_ms: 0 },
             wall_ms: 0,
             proposal: Proposal::unattributed(command),
         };
@@ -196,7 +196,7 @@ fn plain(command: Command) -> (Envelope, u64) {
 /// Takes up to `count` chunks.
 fn take(
     store: &Store,
-    walk: &mut mainstay_kv::SnapshotWalk,
+    walk: &mut mainstay_kv::SnapshotIterator,
     count: usize,
     budget: usize,
 ) -> Vec<Bytes> {

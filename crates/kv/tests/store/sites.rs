@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use mainstay_kv::{
-    Chain, Command, EPOCH_JUMP, HighWaterMarks, Origin, Outcome, Refusal, SiteChange, SiteCommand,
-    SiteRole, SourceBase,
+    Chain, Command, EPOCH_JUMP, HighWaterMarks, Origin, Outcome, PrimaryBaseSnapshot, Refusal,
+    SiteChange, SiteCommand, SiteRole,
 };
 use proptest::{collection::vec, prelude::*};
 
@@ -13,7 +13,8 @@ use crate::{
 };
 
 const CHAIN: Chain = Chain { id: 9, epoch: 1, home: 9 };
-const BASE: SourceBase = SourceBase { index: 5, term: 1, upload: 2, next_segment: 4, format: 3 };
+const BASE: PrimaryBaseSnapshot =
+    PrimaryBaseSnapshot { index: 5, term: 1, upload: 2, next_segment: 4, format: 3 };
 
 fn site(command: SiteCommand) -> Command {
     Command::Site(Box::new(command))

@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use mainstay_kv::{
-    Command, Compare, Delete, ENVELOPE_FORMAT, Envelope, Import, ImportedLease, KeyRange, KeyValue,
-    Operand, Operation, Origin, Proposal, Put, RangeEnd, RangeQuery, Relation, Settings, SortOrder,
-    SortTarget, Stamp, Txn,
+    ClockStamp, Command, Compare, Delete, ENVELOPE_FORMAT, Envelope, Import, ImportedLease,
+    KeyRange, KeyValue, Operand, Operation, Origin, Proposal, Put, RangeEnd, RangeQuery, Relation,
+    Settings, SortOrder, SortTarget, Txn,
 };
 use proptest::{collection::vec, option, prelude::*, sample::select};
 
@@ -72,7 +72,7 @@ impl EnvelopeFactory {
         }
         self.proposals.push(proposals[0].clone());
         let term = if step.stale { TERM - 1 } else { TERM };
-        let stamp = Stamp { term, time_ms: self.time_ms };
+        let stamp = ClockStamp { term, time_ms: self.time_ms };
         let envelope = |proposal| Envelope {
             format: ENVELOPE_FORMAT,
             epoch: 1,

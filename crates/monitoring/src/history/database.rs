@@ -9,7 +9,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use mainstay_world::{HistoryRecord, RecordBuffer};
+use mainstay_world::{HistoryRecord, HistoryRecordBuffer};
 
 /// The bytes of pages that sled keeps in memory. Writes touch only the two ends of each tree.
 const CACHE_BYTES: u64 = 256 * 1024;
@@ -21,36 +21,36 @@ const FLUSH_RECORDS: usize = 100;
 pub(super) const LOADED_MAX: usize = 20_000;
 
 /// The records that are kept, by kind.
-pub(super) type RecordsByKind = BTreeMap<String, RecordBuffer>;
+pub(super) type RecordsByKind = BTreeMap<String, HistoryRecordBuffer>;
 
 /// An open database.
 pub(super) struct HistoryDatabase {
     sled: sled::Db,
     path: PathBuf,
-    pub(super) stored: StoredSequences,
+    pub(super) stored: NewestStoredRecords,
 }
 
 /// The sequence of the newest record of each kind in a database.
 #[derive(Default)]
-pub(super) struct StoredSequences(BTreeMap<String, u64>);
+pub(super) struct NewestStoredRecords(BTreeMap<String, u64>);
 
 /// The records of one kind that a database lacks.
-pub(super) struct MissingRecords {
+pub(super) struct UnwrittenRecords {
     kind: String,
     records: Vec<HistoryRecord>,
     /// The sequence of the oldest record that is kept.
     oldest: u64,
 }
 
-impl StoredSequences {
+impl NewestStoredRecords {
     /// What the database lacks of `kinds`.
-    pub(super) fn missing(&self, kinds: &RecordsByKind) -> Vec<MissingRecords> {
+    pub(super) fn missing(&self, kinds: &RecordsByKind) -> Vec<UnwrittenRecords> {
         let missing = kinds.iter().filter_map(|(kind, kept)| {
             let newest = self.0.get(kind).copied();
             let records: Vec<_> =
                 kept.iter().filter(|record| Some(record.sequence) > newest).cloned().collect();
             let oldest = kept.iter().next()?.sequence;
-            (!records.is_empty()).then(|| MissingRecords { kind: kind.clone(), records, oldest })
+            (!records.is_empty()).then(|| UnwrittenRecords { kind: kind.clone(), records, oldest })
         });
         missing.collect()
     }
@@ -74,7 +74,7 @@ impl HistoryDatabase {
         caught(|| {
             let config = sled::Config::new().path(path).cache_capacity(CACHE_BYTES);
             let sled = config.segment_size(segment_bytes).flush_every_ms(None).open()?;
-            let (mut stored, mut outcome) = (StoredSequences::default(), Ok(()));
+            let (mut stored, mut outcome) = (NewestStoredRecords::default(), Ok(()));
             for name in sled.tree_names().into_iter().filter(|name| *name != sled.name()) {
                 let kind = String::from_utf8_lossy(&name).into_owned();
                 let records = kinds.entry(kind.clone()).or_default();
@@ -87,9 +87,9 @@ impl HistoryDatabase {
 
     /// Adds records, removes those that are no longer kept, and syncs. Returns the size on disk.
     /// After an error sled refuses all writes until it is opened again.
-    pub(super) fn write(&mut self, missing: Vec<MissingRecords>) -> io::Result<u64> {
+    pub(super) fn write(&mut self, missing: Vec<UnwrittenRecords>) -> io::Result<u64> {
         let size = caught(|| {
-            for MissingRecords { kind, records, oldest } in missing {
+            for UnwrittenRecords { kind, records, oldest } in missing {
                 let tree = self.sled.open_tree(&kind)?;
                 for batch in records.chunks(FLUSH_RECORDS) {
                     for record in batch {
@@ -127,7 +127,7 @@ impl HistoryDatabase {
     }
 }
 
-fn read(tree: &sled::Tree, records: &mut RecordBuffer) -> sled::Result<()> {
+fn read(tree: &sled::Tree, records: &mut HistoryRecordBuffer) -> sled::Result<()> {
     for entry in tree {
         let (key, value) = entry?;
         let key = key[..].try_into().or(Err(io::Error::from(ErrorKind::InvalidData)))?;

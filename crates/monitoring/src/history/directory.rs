@@ -14,13 +14,13 @@ use std::{
 };
 
 use bytes::Bytes;
-use mainstay_world::RecordBuffer;
+use mainstay_world::HistoryRecordBuffer;
 use tracing::warn;
 
 use super::{
     database::{
-        HistoryDatabase, LOADED_MAX, MissingRecords, RecordsByKind, StoredSequences, is_damage,
-        sync,
+        HistoryDatabase, LOADED_MAX, NewestStoredRecords, RecordsByKind, UnwrittenRecords,
+        is_damage, sync,
     },
     records_file,
 };
@@ -134,7 +134,7 @@ impl HistoryDirectory {
     /// Brings the database up to date. `missing` names the records that a database lacks.
     pub(super) fn write(
         &mut self,
-        missing: impl Fn(&StoredSequences) -> Vec<MissingRecords>,
+        missing: impl Fn(&NewestStoredRecords) -> Vec<UnwrittenRecords>,
     ) -> io::Result<()> {
         if self.can_reopen {
             match self.update(&missing) {
@@ -152,13 +152,13 @@ impl HistoryDirectory {
                 }
             }
         }
-        self.replace(missing(&StoredSequences::default()))?;
+        self.replace(missing(&NewestStoredRecords::default()))?;
         self.remove_imported()
     }
 
     fn update(
         &mut self,
-        missing: impl Fn(&StoredSequences) -> Vec<MissingRecords>,
+        missing: impl Fn(&NewestStoredRecords) -> Vec<UnwrittenRecords>,
     ) -> io::Result<u64> {
         let database = match self.database.take() {
             Some(database) => database,
@@ -173,7 +173,7 @@ impl HistoryDirectory {
     }
 
     /// Writes the next generation and makes it the current one.
-    fn replace(&mut self, records: Vec<MissingRecords>) -> io::Result<()> {
+    fn replace(&mut self, records: Vec<UnwrittenRecords>) -> io::Result<()> {
         let next = self.path_of(self.generation + 1);
         if let Err(error) = self.switch_to(&next, records) {
             self.close();
@@ -183,7 +183,7 @@ impl HistoryDirectory {
         remove(&self.path.join(REPLACED))
     }
 
-    fn switch_to(&mut self, next: &Path, records: Vec<MissingRecords>) -> io::Result<()> {
+    fn switch_to(&mut self, next: &Path, records: Vec<UnwrittenRecords>) -> io::Result<()> {
         let replaced = self.path.join(REPLACED);
         remove(&replaced)?;
         remove(next)?;
@@ -244,7 +244,7 @@ fn read(
 }
 
 /// Appends the records after the last one that `kept` has: an interrupted import stored the others.
-fn append_unknown(kept: &mut RecordBuffer, mut records: Vec<Bytes>) {
+fn append_unknown(kept: &mut HistoryRecordBuffer, mut records: Vec<Bytes>) {
     let known: BTreeSet<&[u8]> = kept.iter().map(|record| &record.bytes[..]).collect();
     let last_known = records.iter().rposition(|record| known.contains(&record[..]));
     for record in records.split_off(last_known.map_or(0, |at| at + 1)) {

@@ -4,9 +4,9 @@ use std::fmt;
 
 use mainstay_service::{LimitCounts, QueueLoad};
 
-use super::{collector::NodeCollector, page::MetricsEncoder};
+use super::{collector::NodeMetricsCollector, page::MetricsEncoder};
 
-impl NodeCollector {
+impl NodeMetricsCollector {
     pub(super) fn admission(&self, page: &mut MetricsEncoder<'_>) -> fmt::Result {
         let load = self.service.load();
         page.counters(&[

@@ -4,9 +4,9 @@ use std::{fmt, time::Duration};
 
 use mainstay_disaster_recovery::RestorePoint;
 
-use super::{collector::NodeCollector, page::MetricsEncoder};
+use super::{collector::NodeMetricsCollector, page::MetricsEncoder};
 
-impl NodeCollector {
+impl NodeMetricsCollector {
     pub(super) fn archive(&self, page: &mut MetricsEncoder<'_>) -> fmt::Result {
         let Some(sites) = &self.sites else { return Ok(()) };
         let status = sites.archiver().status();

@@ -2,9 +2,9 @@
 
 use std::{fmt, time::Duration};
 
-use super::{collector::NodeCollector, page::MetricsEncoder};
+use super::{collector::NodeMetricsCollector, page::MetricsEncoder};
 
-impl NodeCollector {
+impl NodeMetricsCollector {
     pub(super) fn certificates(&self, page: &mut MetricsEncoder<'_>) -> fmt::Result {
         let certificates = (self.certificates)();
         let expiry = ["client", "peer"].into_iter().filter_map(|listener| {

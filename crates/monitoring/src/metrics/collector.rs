@@ -35,7 +35,7 @@ pub struct ConnectionCounts {
 }
 
 /// The sources of all metrics.
-pub(super) struct NodeCollector {
+pub(super) struct NodeMetricsCollector {
     pub(super) service: Service,
     pub(super) consensus: Consensus,
     pub(super) etcd: EtcdApi,
@@ -48,13 +48,13 @@ pub(super) struct NodeCollector {
     pub(super) certificates: Box<dyn Fn() -> Vec<CertificateReport> + Send + Sync>,
 }
 
-impl fmt::Debug for NodeCollector {
+impl fmt::Debug for NodeMetricsCollector {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.debug_struct("Sources").finish_non_exhaustive()
     }
 }
 
-impl Collector for NodeCollector {
+impl Collector for NodeMetricsCollector {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let mut page = MetricsEncoder(encoder);
         self.consensus(&mut page)?;
@@ -80,7 +80,7 @@ impl Collector for NodeCollector {
     }
 }
 
-impl NodeCollector {
+impl NodeMetricsCollector {
     fn consensus(&self, page: &mut MetricsEncoder<'_>) -> fmt::Result {
         let status = self.consensus.status();
         // As in etcd: a leader without a quorum counts as no leader, which is what alerts are based

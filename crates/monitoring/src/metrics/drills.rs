@@ -4,9 +4,9 @@ use std::fmt;
 
 use mainstay_api::Drill;
 
-use super::{collector::NodeCollector, page::MetricsEncoder};
+use super::{collector::NodeMetricsCollector, page::MetricsEncoder};
 
-impl NodeCollector {
+impl NodeMetricsCollector {
     pub(super) fn drills(&self, page: &mut MetricsEncoder<'_>) -> fmt::Result {
         let drills = self.reliability.drills.newest(usize::MAX);
         let Some(latest) = drills.first() else { return Ok(()) };

@@ -7,7 +7,7 @@ use mainstay_consensus::{Level, Reading};
 
 use crate::{
     member_names::MemberNames,
-    metrics::{collector::NodeCollector, page::MetricsEncoder},
+    metrics::{collector::NodeMetricsCollector, page::MetricsEncoder},
 };
 
 /// The labels of a peer: its id, as in etcd's metrics of peers, and its name.
@@ -51,7 +51,7 @@ const PEER_COUNTERS: [PeerCounter; 3] = [
     ),
 ];
 
-impl NodeCollector {
+impl NodeMetricsCollector {
     /// The state of the failure detector. Without output until the node is in a cluster.
     pub(super) fn detector(&self, page: &mut MetricsEncoder<'_>) -> fmt::Result {
         let consensus = &self.consensus;

@@ -4,9 +4,9 @@ use std::fmt;
 
 use mainstay_etcd::CallCounts;
 
-use super::{collector::NodeCollector, page::MetricsEncoder};
+use super::{collector::NodeMetricsCollector, page::MetricsEncoder};
 
-impl NodeCollector {
+impl NodeMetricsCollector {
     pub(super) fn calls(&self, page: &mut MetricsEncoder<'_>) -> fmt::Result {
         let requests = self.etcd.client_request_counts().into_iter().map(|of| {
             ([("client_api_version", of.api_version), ("type", of.kind.to_owned())], of.count)

@@ -2,9 +2,9 @@
 
 use std::fmt;
 
-use super::{collector::NodeCollector, page::MetricsEncoder};
+use super::{collector::NodeMetricsCollector, page::MetricsEncoder};
 
-impl NodeCollector {
+impl NodeMetricsCollector {
     pub(super) fn clients(&self, page: &mut MetricsEncoder<'_>) -> fmt::Result {
         let (received, sent) = self.requests.traffic.totals();
         page.counters(&[

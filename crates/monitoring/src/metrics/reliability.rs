@@ -1,12 +1,13 @@
-//! Metrics of alerts, health checks, budgets and circuit breakers: the numbers of `GET /reliability`.
+//! Metrics of alerts, health checks, budgets and circuit breakers: the numbers of `GET
+//! /reliability`.
 
 use std::fmt;
 
 use mainstay_api::{CircuitBreaker, ErrorBudget, HealthMonitor, LatencyBudget};
 
-use super::{collector::NodeCollector, page::MetricsEncoder};
+use super::{collector::NodeMetricsCollector, page::MetricsEncoder};
 
-impl NodeCollector {
+impl NodeMetricsCollector {
     pub(super) fn reliability(&self, page: &mut MetricsEncoder<'_>) -> fmt::Result {
         let report = self.reliability.report();
         let firing = report.alerts.len() as u64;

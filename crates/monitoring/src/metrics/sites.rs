@@ -3,9 +3,9 @@
 use std::{fmt, time::Duration};
 
 use super::page::MetricsEncoder;
-use crate::{health::site_status, metrics::collector::NodeCollector};
+use crate::{health::site_status, metrics::collector::NodeMetricsCollector};
 
-impl NodeCollector {
+impl NodeMetricsCollector {
     pub(super) fn site(&self, page: &mut MetricsEncoder<'_>) -> fmt::Result {
         let Some(status) = self.sites.as_ref().map(site_status::of) else { return Ok(()) };
         let seconds = |ms: Option<u64>| Duration::from_millis(ms.unwrap_or(0)).as_secs_f64();

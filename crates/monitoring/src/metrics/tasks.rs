@@ -4,9 +4,9 @@ use std::fmt;
 
 use mainstay_world::TaskReport;
 
-use super::{collector::NodeCollector, page::MetricsEncoder};
+use super::{collector::NodeMetricsCollector, page::MetricsEncoder};
 
-impl NodeCollector {
+impl NodeMetricsCollector {
     pub(super) fn tasks(&self, page: &mut MetricsEncoder<'_>) -> fmt::Result {
         let reports = self.reliability.tasks.reports();
         let label = |report: &TaskReport| [("task", report.name.to_owned())];

@@ -30,10 +30,10 @@ pub struct Dependency {
     breaker: Breaker,
     bulkhead: Bulkhead,
     /// Locked while the breaker opens or closes, so that both agree.
-    record: Mutex<CallStats>,
+    record: Mutex<OutboundCallStats>,
 }
 
-struct CallStats {
+struct OutboundCallStats {
     /// The fields that are not computed for each report.
     report: CircuitBreaker,
     open_since: Option<Instant>,
@@ -41,7 +41,7 @@ struct CallStats {
 
 /// Why a call was not made.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum CallRejection {
+pub(crate) enum OutboundCallRejection {
     #[error("the circuit breaker is open, so the call was not made; the last error was: {0}")]
     Open(String),
     #[error("an operator holds the circuit breaker open; mainstay reliability reset {0} ends that")]
@@ -95,7 +95,7 @@ impl Dependency {
             origin: Instant::now(),
             breaker: Breaker::new(breaker),
             bulkhead: Bulkhead::new(permits),
-            record: Mutex::new(CallStats { report, open_since: None }),
+            record: Mutex::new(OutboundCallStats { report, open_since: None }),
         }
     }
 
@@ -105,7 +105,7 @@ impl Dependency {
     }
 
     /// Requests permission for a call now.
-    pub(crate) fn enter(&self) -> Result<CallPermit<'_>, CallRejection> {
+    pub(crate) fn enter(&self) -> Result<CallPermit<'_>, OutboundCallRejection> {
         self.try_enter().inspect_err(|_why| self.record().report.rejected += 1)
     }
 
@@ -119,11 +119,11 @@ impl Dependency {
         }
     }
 
-    fn try_enter(&self) -> Result<CallPermit<'_>, CallRejection> {
+    fn try_enter(&self) -> Result<CallPermit<'_>, OutboundCallRejection> {
         let record = self.record();
         // The bulkhead is checked first, or a call that it rejects could use up the breaker's
         // probe.
-        let full = |_full| CallRejection::Full(record.report.running_max);
+        let full = |_full| OutboundCallRejection::Full(record.report.running_max);
         let place = self.bulkhead.enter().map_err(full)?;
         match (self.breaker.enter(self.origin.elapsed()), self.breaker.state()) {
             (Ok(permit), state) => Ok(CallPermit {
@@ -134,11 +134,11 @@ impl Dependency {
                 _bulkhead_permit: place,
             }),
             (Err(_rejected), State::ForcedOpen) => {
-                Err(CallRejection::ForcedOpen(self.name.clone()))
+                Err(OutboundCallRejection::ForcedOpen(self.name.clone()))
             }
-            (Err(_rejected), _) => {
-                Err(CallRejection::Open(record.report.last_error.clone().unwrap_or_default()))
-            }
+            (Err(_rejected), _) => Err(OutboundCallRejection::Open(
+                record.report.last_error.clone().unwrap_or_default(),
+            )),
         }
     }
 
@@ -179,7 +179,7 @@ impl Dependency {
     }
 
     /// Records and logs the beginning and the end of an outage. Failed probes are part of it.
-    fn follow_breaker(&self, record: &mut CallStats) {
+    fn follow_breaker(&self, record: &mut OutboundCallStats) {
         let is_closed = matches!(self.breaker.state(), State::Closed | State::ForcedClosed);
         if is_closed && record.open_since.take().is_some() {
             info!(breaker = self.name, "the circuit breaker is closed again");
@@ -191,7 +191,7 @@ impl Dependency {
         }
     }
 
-    fn record(&self) -> MutexGuard<'_, CallStats> {
+    fn record(&self) -> MutexGuard<'_, OutboundCallStats> {
         self.record.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -262,7 +262,10 @@ mod tests {
     async fn failed_probes_belong_to_one_outage() {
         let dependency = dependency();
         fail(&dependency);
-        assert_eq!(dependency.enter().err(), Some(CallRejection::Open("it broke".to_owned())));
+        assert_eq!(
+            dependency.enter().err(),
+            Some(OutboundCallRejection::Open("it broke".to_owned()))
+        );
         advance(OPEN_FOR).await;
         fail(&dependency);
         let report = dependency.report();
@@ -288,7 +291,7 @@ mod tests {
         drop(dependency.enter());
         assert_eq!(dependency.report().failed, 0, "an early cancellation says nothing");
         let hanging = [dependency.enter(), dependency.enter()];
-        assert_eq!(dependency.enter().err(), Some(CallRejection::Full(2)));
+        assert_eq!(dependency.enter().err(), Some(OutboundCallRejection::Full(2)));
         advance(ABANDONED_AFTER).await;
         drop(hanging);
         let report = dependency.report();
@@ -300,7 +303,10 @@ mod tests {
         let dependency = dependency();
         dependency.switch(BreakerCommand::ForceOpen);
         advance(10 * OPEN_FOR).await;
-        assert_eq!(dependency.enter().err(), Some(CallRejection::ForcedOpen("store".to_owned())));
+        assert_eq!(
+            dependency.enter().err(),
+            Some(OutboundCallRejection::ForcedOpen("store".to_owned()))
+        );
         dependency.switch(BreakerCommand::ForceClosed);
         fail(&dependency);
         assert_eq!(dependency.report().state, "forced_closed");

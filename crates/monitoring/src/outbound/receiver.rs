@@ -57,7 +57,7 @@ pub(crate) struct HttpReceiver {
 
 /// An attempt that failed.
 #[derive(Debug)]
-struct AttemptFailure {
+struct DeliveryFailure {
     why: String,
     /// The least pause before the next attempt; `None` if it would fail again.
     retry_after: Option<Duration>,
@@ -111,13 +111,13 @@ impl HttpReceiver {
         !left.is_zero() && timeout(left, attempts).await.unwrap_or(false)
     }
 
-    async fn attempt(&self, (headers, body): (HeaderMap, Bytes)) -> Result<(), AttemptFailure> {
+    async fn attempt(&self, (headers, body): (HeaderMap, Bytes)) -> Result<(), DeliveryFailure> {
         let why = match timeout(ATTEMPT_MAX, self.transport.post(headers, body)).await {
             Ok(Ok((status, headers))) => return judge(status, &headers, self.is_temporary),
             Ok(Err(why)) => why,
             Err(_elapsed) => format!("there was no answer within {} s", ATTEMPT_MAX.as_secs()),
         };
-        Err(AttemptFailure { why, retry_after: Some(Duration::ZERO) })
+        Err(DeliveryFailure { why, retry_after: Some(Duration::ZERO) })
     }
 }
 
@@ -125,14 +125,14 @@ fn judge(
     status: StatusCode,
     headers: &HeaderMap,
     is_temporary: fn(StatusCode) -> bool,
-) -> Result<(), AttemptFailure> {
+) -> Result<(), DeliveryFailure> {
     if status.is_success() {
         return Ok(());
     }
     let value = headers.get(RETRY_AFTER).and_then(|it| it.to_str().ok());
     let pause = value.and_then(|value| requested_pause(value, wall_clock_ms())).unwrap_or_default();
     let retry_after = is_temporary(status).then_some(pause.min(RETRY_AFTER_MAX));
-    Err(AttemptFailure { why: format!("it answered {status}"), retry_after })
+    Err(DeliveryFailure { why: format!("it answered {status}"), retry_after })
 }
 
 /// The value of `Retry-After`: a number of seconds, or a date.

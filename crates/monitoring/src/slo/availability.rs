@@ -61,7 +61,7 @@ impl RequestOutcomes {
 
 /// Turns the totals into the good and bad requests of each interval.
 #[derive(Debug, Default)]
-pub(crate) struct IntervalCounter {
+pub(crate) struct AvailabilityCounter {
     last: RequestOutcomes,
     /// Throttled requests whose responses are not counted yet. A rate limit counts a refusal before
     /// it is served, so the response may fall into the next interval. Carried over for one interval
@@ -69,7 +69,7 @@ pub(crate) struct IntervalCounter {
     uncounted: u64,
 }
 
-impl IntervalCounter {
+impl AvailabilityCounter {
     /// Ends an interval at these totals.
     pub(crate) fn end(&mut self, now: RequestOutcomes) -> Counts {
         let last = std::mem::replace(&mut self.last, now);
@@ -89,7 +89,7 @@ mod tests {
 
     #[test]
     fn shed_requests_are_bad_and_throttled_ones_are_not() {
-        let mut intervals = IntervalCounter::default();
+        let mut intervals = AvailabilityCounter::default();
         for (failed, limited, throttled, bad, case) in [
             (2, 30, 20, 12, "ten were shed"),
             (3, 30, 90, 1, "throttling hides no failure"),

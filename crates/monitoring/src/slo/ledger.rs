@@ -51,11 +51,11 @@ const BURN_WINDOWS: [(&str, u64); 5] =
 /// The checks and request counts from which the budgets follow. Times are since 1970.
 pub(crate) struct SloLedger {
     history: Arc<dyn History>,
-    sums: LedgerTotals,
+    sums: SloTotals,
 }
 
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
-struct LedgerTotals {
+struct SloTotals {
     /// The number and the time of the last entry that the sums include.
     number: u64,
     at: Duration,
@@ -76,7 +76,7 @@ pub(crate) struct RequestCounts {
 /// The event that an entry records.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum LedgerEvent {
+pub(crate) enum SloEvent {
     /// A health check ended.
     Checked { took: Duration, failure: Option<String> },
     /// The node started. Since the previous entry, so many checks passed without being stored, and
@@ -91,10 +91,10 @@ pub(crate) enum LedgerEvent {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-struct LedgerEntry {
+struct SloLedgerEntry {
     number: u64,
     at: Duration,
-    event: LedgerEvent,
+    event: SloEvent,
     requests: RequestCounts,
 }
 
@@ -105,8 +105,8 @@ pub fn record_last_run(history: &dyn History, at: Duration) {
 
 impl SloLedger {
     pub(crate) fn load(history: Arc<dyn History>) -> Self {
-        let mut sums: LedgerTotals = newest(history.as_ref(), SUMS, 1).next().unwrap_or_default();
-        for entry in newest::<LedgerEntry>(history.as_ref(), ENTRIES, ENTRIES_KEPT).rev() {
+        let mut sums: SloTotals = newest(history.as_ref(), SUMS, 1).next().unwrap_or_default();
+        for entry in newest::<SloLedgerEntry>(history.as_ref(), ENTRIES, ENTRIES_KEPT).rev() {
             if entry.number > sums.number {
                 sums.add(&entry);
             }
@@ -118,8 +118,8 @@ impl SloLedger {
     /// failure would have been stored, and as failed while it was down.
     pub(crate) fn note_start(&mut self, interval: Duration, now: Duration) {
         let history = self.history.as_ref();
-        let last = newest::<LedgerEntry>(history, ENTRIES, 1).next();
-        let has_crashed = last.is_some_and(|entry| !matches!(entry.event, LedgerEvent::Stopped));
+        let last = newest::<SloLedgerEntry>(history, ENTRIES, 1).next();
+        let has_crashed = last.is_some_and(|entry| !matches!(entry.event, SloEvent::Stopped));
         let last_run = newest::<Duration>(history, LAST_RUN, 1).next().filter(|_at| has_crashed);
         let since = self.sums.at.max(now.saturating_sub(PERIOD));
         let down_since = last_run.unwrap_or_default().min(now).max(since);
@@ -129,14 +129,14 @@ impl SloLedger {
         let (passed, missed) = (checks(down_since - since), checks(now.saturating_sub(down_since)));
         let (passed, missed) = if self.sums.number > 0 { (passed, missed) } else { (0, 0) };
         // Also without any, because the entry tells the next start that this run has not stopped.
-        self.record(LedgerEvent::Started { passed, missed }, RequestCounts::default(), now);
+        self.record(SloEvent::Started { passed, missed }, RequestCounts::default(), now);
     }
 
-    pub(crate) fn record(&mut self, event: LedgerEvent, requests: RequestCounts, now: Duration) {
-        let is_idle = matches!(event, LedgerEvent::Checked { failure: None, .. })
+    pub(crate) fn record(&mut self, event: SloEvent, requests: RequestCounts, now: Duration) {
+        let is_idle = matches!(event, SloEvent::Checked { failure: None, .. })
             && [requests.availability, requests.latency] == [Counts::default(); 2];
         let entry =
-            LedgerEntry { number: self.sums.number.saturating_add(1), at: now, event, requests };
+            SloLedgerEntry { number: self.sums.number.saturating_add(1), at: now, event, requests };
         self.sums.add(&entry);
         if entry.number.is_multiple_of(CHECKPOINT_ENTRIES) {
             self.history.append_deferred(SUMS, json(&self.sums), 1);
@@ -151,11 +151,11 @@ impl SloLedger {
     /// The last checks, newest first. A downtime appears as one.
     pub(crate) fn checks(&self) -> Vec<MonitorCheck> {
         let checks = newest(self.history.as_ref(), ENTRIES, ENTRIES_KEPT).filter_map(
-            |entry: LedgerEntry| {
+            |entry: SloLedgerEntry| {
                 let (took, failure) = match entry.event {
-                    LedgerEvent::Checked { took, failure } => (took, failure),
-                    LedgerEvent::Started { missed: 0, .. } | LedgerEvent::Stopped => return None,
-                    LedgerEvent::Started { missed, .. } => (
+                    SloEvent::Checked { took, failure } => (took, failure),
+                    SloEvent::Started { missed: 0, .. } | SloEvent::Stopped => return None,
+                    SloEvent::Started { missed, .. } => (
                         Duration::ZERO,
                         Some(format!("the node was down; missed checks: {missed}")),
                     ),
@@ -188,14 +188,14 @@ impl SloLedger {
     }
 }
 
-impl LedgerTotals {
-    fn add(&mut self, entry: &LedgerEntry) {
+impl SloTotals {
+    fn add(&mut self, entry: &SloLedgerEntry) {
         let at = entry.at;
         match entry.event {
-            LedgerEvent::Checked { took, ref failure } => {
+            SloEvent::Checked { took, ref failure } => {
                 self.checks.record(Check { at, took, healthy: failure.is_none() });
             }
-            LedgerEvent::Started { passed, missed } => {
+            SloEvent::Started { passed, missed } => {
                 // Spread over the time since the last entry, so that each window gets its part.
                 let gap = at.saturating_sub(self.at).min(PERIOD);
                 let all = passed.saturating_add(missed);
@@ -207,7 +207,7 @@ impl LedgerTotals {
                     self.checks.record(Check { at, took: Duration::ZERO, healthy });
                 }
             }
-            LedgerEvent::Stopped => {}
+            SloEvent::Stopped => {}
         }
         self.availability.record(entry.requests.availability, at);
         self.latency.record(entry.requests.latency, at);
@@ -268,7 +268,7 @@ mod tests {
         ledger.note_start(INTERVAL, START);
         let availability = Counts { good: 1_000 - bad, bad };
         for check in 1..=checks {
-            let event = LedgerEvent::Checked { took: Duration::from_millis(1), failure: None };
+            let event = SloEvent::Checked { took: Duration::from_millis(1), failure: None };
             let requests = RequestCounts { availability, latency: Counts::GOOD };
             ledger.record(event, requests, START + INTERVAL * check);
         }
@@ -304,7 +304,7 @@ mod tests {
         for (has_stopped, uptime) in [(false, 75.0), (true, 0.0)] {
             let mut ledger = after(0, 0);
             if has_stopped {
-                ledger.record(LedgerEvent::Stopped, RequestCounts::default(), START);
+                ledger.record(SloEvent::Stopped, RequestCounts::default(), START);
             }
             record_last_run(ledger.history.as_ref(), ran_until);
             restarted(&ledger).note_start(INTERVAL, now);

@@ -28,7 +28,7 @@ use crate::{
     auth::{
         passwords::{PasswordAttempt, PasswordChecker},
         rules::{Access, LeaseKeys, UserRights},
-        tokens::{Claims, TokenId, TokenPolicy, TokenRenewals},
+        tokens::{TokenClaims, TokenId, TokenPolicy, TokenRenewals},
     },
     context::{Identity, RequestContext},
     error::{Denied, ServiceError},
@@ -215,7 +215,7 @@ impl Authorizer {
         self.passwords.check(attempt, context.wait_max(Instant::now())).await?;
         let login_revision = user.ok_or(Denied::WrongPassword)?.login_revision();
         let TokenPolicy { ttl, jwt } = self.policy().clone();
-        let claims = Claims { user: name.to_owned(), login_revision, ends_ms: end_after(ttl) };
+        let claims = TokenClaims { user: name.to_owned(), login_revision, ends_ms: end_after(ttl) };
         let Some(key) = jwt else { return Ok(claims.renewable(true).sign(&auth)) };
         let signed = self.signer.run(move || claims.sign_jwt(&auth, &*key)).await;
         Ok(signed.ok().flatten().ok_or(Denied::Busy)?)
@@ -227,7 +227,7 @@ impl Authorizer {
         let Caller::User(rights) = caller else { return None };
         let (user, login_revision) = (rights.user.clone(), rights.stored.login_revision());
         Some(
-            Claims { user, login_revision, ends_ms: end_after(ttl) }
+            TokenClaims { user, login_revision, ends_ms: end_after(ttl) }
                 .renewable(false)
                 .sign(&self.auth()),
         )

@@ -49,17 +49,17 @@ impl TokenPolicy {
     pub const DEFAULT: Self = Self { ttl: Duration::from_secs(24 * 60 * 60), jwt: None };
 
     /// Reads a token of either form; `None` if this cluster did not issue it with its present key.
-    pub(crate) fn verify(&self, auth: &Auth, token: &[u8]) -> Option<Claims> {
+    pub(crate) fn verify(&self, auth: &Auth, token: &[u8]) -> Option<TokenClaims> {
         match &self.jwt {
-            Some(key) if !token.starts_with(PREFIX) => Claims::verify_jwt(auth, &**key, token),
-            _ => Claims::verify(auth, token),
+            Some(key) if !token.starts_with(PREFIX) => TokenClaims::verify_jwt(auth, &**key, token),
+            _ => TokenClaims::verify(auth, token),
         }
     }
 }
 
 /// What a token states.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Claims {
+pub(crate) struct TokenClaims {
     pub(crate) user: String,
     /// Identifies the credentials, see [`mainstay_kv::auth::User::login_revision`].
     pub(crate) login_revision: u64,
@@ -67,7 +67,7 @@ pub(crate) struct Claims {
     pub(crate) ends_ms: u64,
 }
 
-impl Claims {
+impl TokenClaims {
     /// Marks the token as one that its use renews, or as one whose expiry is fixed.
     ///
     /// A fixed expiry is a whole second, as in a JWT. A field of its own would make the token
@@ -133,7 +133,7 @@ mod tests {
     fn a_token_is_renewable_only_if_it_was_issued_so() {
         for ends_ms in 5_000..7_000 {
             for is_renewable in [false, true] {
-                let claims = Claims { user: String::new(), login_revision: 7, ends_ms };
+                let claims = TokenClaims { user: String::new(), login_revision: 7, ends_ms };
                 assert_eq!(claims.renewable(is_renewable).is_renewable(), is_renewable);
             }
         }
@@ -142,14 +142,14 @@ mod tests {
     #[test]
     fn a_signed_token_verifies_and_a_modified_one_does_not() {
         let auth = Auth::default();
-        let claims = Claims { user: "ann".to_owned(), login_revision: 7, ends_ms: 8 };
+        let claims = TokenClaims { user: "ann".to_owned(), login_revision: 7, ends_ms: 8 };
         let token = claims.sign(&auth);
-        assert_eq!(Claims::verify(&auth, &token), Some(claims));
+        assert_eq!(TokenClaims::verify(&auth, &token), Some(claims));
         for at in 0..token.len() {
             let mut changed = token.to_vec();
             changed[at] ^= 1;
-            assert_eq!(Claims::verify(&auth, &changed), None, "byte {at}");
-            assert_eq!(Claims::verify(&auth, &token[..at]), None, "{at} bytes");
+            assert_eq!(TokenClaims::verify(&auth, &changed), None, "byte {at}");
+            assert_eq!(TokenClaims::verify(&auth, &token[..at]), None, "{at} bytes");
         }
     }
 }

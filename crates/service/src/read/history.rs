@@ -13,12 +13,12 @@ use crate::{admission::limits::InFlightCounters, error::ServiceError};
 /// The history as of one moment, together with its share of the limit on readers.
 pub struct HistoryReader {
     pinned: PinnedHistory,
-    _permit: ReaderPermit,
+    _permit: HistoryReaderPermit,
 }
 
 /// A share of the limit, released when dropped.
 #[derive(Debug)]
-struct ReaderPermit(Arc<InFlightCounters>);
+struct HistoryReaderPermit(Arc<InFlightCounters>);
 
 impl HistoryReader {
     pub(crate) fn begin(
@@ -26,7 +26,7 @@ impl HistoryReader {
         in_flight: Arc<InFlightCounters>,
     ) -> Result<Self, ServiceError> {
         in_flight.history_started()?;
-        let permit = ReaderPermit(in_flight);
+        let permit = HistoryReaderPermit(in_flight);
         let pinned = consensus.pin_history();
         if pinned.moment().is_importing() {
             return Err(Refusal::Importing.into());
@@ -49,7 +49,7 @@ impl DerefMut for HistoryReader {
     }
 }
 
-impl Drop for ReaderPermit {
+impl Drop for HistoryReaderPermit {
     fn drop(&mut self) {
         self.0.history_ended();
     }

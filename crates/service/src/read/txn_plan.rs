@@ -4,7 +4,7 @@
 use mainstay_kv::{Operation, OperationOutcome, RangeQuery, Txn, TxnOutcome};
 
 /// Where the pairs of each operation of a transaction come from.
-pub(crate) struct ReadPlan {
+pub(crate) struct TxnReadPlan {
     success: Vec<KeyValueSource>,
     failure: Vec<KeyValueSource>,
 }
@@ -15,10 +15,10 @@ enum KeyValueSource {
     Before(RangeQuery),
     /// This query, at the revision of the transaction.
     After(RangeQuery),
-    Nested(ReadPlan),
+    Nested(TxnReadPlan),
 }
 
-impl ReadPlan {
+impl TxnReadPlan {
     /// Changes `txn` so that it returns no pairs that can be read from the history. The flags say
     /// whether an enclosing transaction may write before and after it.
     pub(crate) fn take_from(txn: &mut Txn, follows_write: bool, precedes_write: bool) -> Self {
@@ -86,7 +86,7 @@ impl KeyValueSource {
                 Self::Before(RangeQuery::new(delete.range.clone()))
             }
             Operation::Txn(nested) => {
-                Self::Nested(ReadPlan::take_from(nested, follows_write, precedes_write))
+                Self::Nested(TxnReadPlan::take_from(nested, follows_write, precedes_write))
             }
             Operation::Range(_) | Operation::Put(_) | Operation::Delete(_) => Self::Outcome,
         }
@@ -181,7 +181,7 @@ mod tests {
         #[test]
         fn pairs_from_the_history_complete_the_outcome(mut txn in txn(operation())) {
             let (_store, whole) = applied(txn.clone());
-            let plan = ReadPlan::take_from(&mut txn, false, false);
+            let plan = TxnReadPlan::take_from(&mut txn, false, false);
             let (store, mut completed) = applied(txn);
             if let Some((outcome, revision)) = &mut completed {
                 let queries = plan.queries(outcome, *revision);

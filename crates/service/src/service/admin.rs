@@ -5,7 +5,8 @@
 use std::{fmt, io, sync::Arc};
 
 use mainstay_consensus::{
-    HandOver, HandOverError, MemberChange, MemberOperation, MemberRequest, MembershipError,
+    CompletedLeaderTransfer, HandOverError, MemberChange, MemberOperation, MemberRequest,
+    MembershipError,
 };
 use mainstay_kv::{Import, Settings, Store};
 
@@ -195,7 +196,7 @@ impl Service {
         &self,
         context: &RequestContext,
         to: Option<u64>,
-    ) -> Result<HandOver, ServiceError> {
+    ) -> Result<CompletedLeaderTransfer, ServiceError> {
         let target = to.map_or_else(|| "any voter".to_owned(), |id| self.member_text(id));
         let subject = format!("to {target}");
         let mut entry = self.administer(context, "transfer_leadership", subject).await?;
@@ -205,7 +206,7 @@ impl Service {
             self.consensus().hand_over(to, context.deadline).await
         };
         match &changed {
-            Ok(HandOver { from, leader, .. }) => {
+            Ok(CompletedLeaderTransfer { from, leader, .. }) => {
                 let (from, leader) = (self.member_text(*from), self.member_text(*leader));
                 entry.subject = format!("from {from} to {leader}");
                 entry.done();

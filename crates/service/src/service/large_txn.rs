@@ -15,7 +15,7 @@ use crate::{
     read::{
         RESTARTS_MAX,
         range_parts::{ChunkedRange, ChunkedRangeReader, PairSize},
-        txn_plan::ReadPlan,
+        txn_plan::TxnReadPlan,
     },
     response::{Consistency, ReadResult, TxnResult},
     service::Service,
@@ -82,7 +82,7 @@ impl Service {
         mut txn: Txn,
         size: PairSize,
     ) -> Result<ChunkedTxnResult, ServiceError> {
-        let plan = ReadPlan::take_from(&mut txn, false, false);
+        let plan = TxnReadPlan::take_from(&mut txn, false, false);
         if txn.is_read_only() {
             return self.read_only_in_parts(context, consistency, &txn, &plan, size).await;
         }
@@ -106,7 +106,7 @@ impl Service {
         context: &RequestContext,
         consistency: Consistency,
         txn: &Txn,
-        plan: &ReadPlan,
+        plan: &TxnReadPlan,
         size: PairSize,
     ) -> Result<ChunkedTxnResult, ServiceError> {
         let read = |consensus| async move {
@@ -136,7 +136,7 @@ impl Service {
     async fn read_planned(
         &self,
         context: &RequestContext,
-        plan: &ReadPlan,
+        plan: &TxnReadPlan,
         outcome: &TxnOutcome,
         revision: u64,
         size: PairSize,

@@ -16,7 +16,7 @@ use crate::{
     context::RequestContext,
     error::ServiceError,
     service::Service,
-    write::read_only_mode::{WriteConditions, WriteMode},
+    write::read_only_mode::{ReadOnlyConditions, WriteMode},
 };
 
 impl Service {
@@ -72,13 +72,13 @@ impl Service {
 
     /// All conditions from which [`Self::write_mode`] follows.
     #[must_use]
-    pub fn write_conditions(&self) -> WriteConditions {
+    pub fn write_conditions(&self) -> ReadOnlyConditions {
         let (is_read_only, is_importing, is_full) = self.consensus().read(|store| {
             (store.settings().read_only, store.import_source().is_some(), store.space().full)
         });
         let (consensus, is_site_open) =
             (self.consensus().read_only_reason(), self.consensus().is_site_open());
-        WriteConditions { consensus, is_site_open, is_read_only, is_importing, is_full }
+        ReadOnlyConditions { consensus, is_site_open, is_read_only, is_importing, is_full }
     }
 
     /// Replaces the protection settings of this node, at once.

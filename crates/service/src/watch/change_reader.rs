@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use mainstay_consensus::{AppliedBatch, Consensus, FeedSubscription};
-use mainstay_kv::{Changes, KeyRange, QueryError, RevisionChanges, UnfinishedRevision};
+use mainstay_kv::{Changes, KeyRange, PartlyReadRevision, QueryError, RevisionChanges};
 
 use crate::sabotage::Sabotage;
 
@@ -23,7 +23,7 @@ pub(crate) trait ChangeSource: Send + Sync + 'static {
         range: &KeyRange,
         from_revision: u64,
         bytes_max: usize,
-        unfinished: &mut UnfinishedRevision,
+        unfinished: &mut PartlyReadRevision,
     ) -> Result<Changes, QueryError>;
 
     /// The store's revision and its compaction revision.
@@ -39,7 +39,7 @@ impl ChangeSource for Consensus {
         range: &KeyRange,
         from_revision: u64,
         bytes_max: usize,
-        unfinished: &mut UnfinishedRevision,
+        unfinished: &mut PartlyReadRevision,
     ) -> Result<Changes, QueryError> {
         self.read(|store| store.changes_in_parts(range, from_revision, bytes_max, unfinished))
     }
@@ -60,7 +60,7 @@ pub(crate) struct ChangeReader {
     next_revision: u64,
     /// The next turn of the feed, while revisions before it are read from the store.
     after_gap: Option<AppliedBatch>,
-    unfinished: UnfinishedRevision,
+    unfinished: PartlyReadRevision,
 }
 
 impl ChangeReader {
@@ -71,7 +71,7 @@ impl ChangeReader {
             next_revision: feed.changes_from(),
             feed: Arc::new(feed),
             after_gap: None,
-            unfinished: UnfinishedRevision::default(),
+            unfinished: PartlyReadRevision::default(),
         }
     }
 

@@ -21,7 +21,7 @@ use std::{
     time::Duration,
 };
 
-use mainstay_kv::{Changes, KeyRange, QueryError, RevisionChanges, UnfinishedRevision};
+use mainstay_kv::{Changes, KeyRange, PartlyReadRevision, QueryError, RevisionChanges};
 use mainstay_world::Buggify;
 use tokio::sync::Notify;
 use tracing::warn;
@@ -34,7 +34,7 @@ use crate::{
         change_reader::{ChangeReader, ChangeSource},
         index::WatchIndex,
         queue::{WatchEnd, WatchQueue, passes},
-        revision::{QueuedBytes, SharedRevisionChanges, WatchedRevision},
+        revision::{QueuedWatchBytes, SharedRevisionChanges, WatchEventBatch},
     },
 };
 
@@ -58,7 +58,7 @@ pub(crate) struct WatchHub {
     subscribers: Mutex<Subscribers>,
     /// All changes up to this revision are in the queues.
     dispatched_revision: AtomicU64,
-    held: QueuedBytes,
+    held: QueuedWatchBytes,
     /// Wakes the task when the first watch subscribes and when the hub is closed.
     changed: Notify,
     slow_total: AtomicU64,
@@ -75,7 +75,7 @@ struct Subscribers {
     reader: Option<ChangeReader>,
     /// Revisions that were read and not dispatched.
     pending: VecDeque<Arc<RevisionChanges>>,
-    current: Option<RevisionDispatch>,
+    current: Option<RevisionFanOut>,
     /// An empty list whose capacity is reused.
     deliveries: Vec<(u64, usize)>,
     /// Whether a revision has gone to many watches since the last pause.
@@ -84,7 +84,7 @@ struct Subscribers {
 }
 
 /// A revision whose watches are being looked up.
-struct RevisionDispatch {
+struct RevisionFanOut {
     revision: Arc<RevisionChanges>,
     /// The next event to look up.
     next_event: usize,
@@ -138,7 +138,7 @@ impl WatchHub {
             in_flight,
             subscribers: Mutex::default(),
             dispatched_revision: AtomicU64::new(0),
-            held: QueuedBytes::default(),
+            held: QueuedWatchBytes::default(),
             changed: Notify::new(),
             slow_total: AtomicU64::new(0),
             sabotage: Sabotage(buggify),
@@ -211,8 +211,8 @@ impl WatchHub {
     }
 
     /// Puts a revision into the queues of its watches; returns their number.
-    fn deliver(&self, subscribers: &mut Subscribers, dispatching: RevisionDispatch) -> usize {
-        let RevisionDispatch { revision, mut deliveries, .. } = dispatching;
+    fn deliver(&self, subscribers: &mut Subscribers, dispatching: RevisionFanOut) -> usize {
+        let RevisionFanOut { revision, mut deliveries, .. } = dispatching;
         let number = revision.revision;
         if revision.events.len() > 1 {
             deliveries.sort_unstable();
@@ -222,7 +222,7 @@ impl WatchHub {
         for events in deliveries.chunk_by(|(one, _), (other, _)| one == other) {
             let [(id, _), ..] = events else { continue };
             let Some(subscriber) = subscribers.by_id.get(id) else { continue };
-            let watched = WatchedRevision::new(&revision, events.iter().map(|(_, at)| *at));
+            let watched = WatchEventBatch::new(&revision, events.iter().map(|(_, at)| *at));
             if subscriber.queue.push(watched, self.has_room()).is_err() {
                 self.slow_total.fetch_add(1, Ordering::Relaxed);
                 subscriber.end_slow(number);
@@ -329,7 +329,7 @@ impl WatchHub {
         range: &KeyRange,
         from_revision: u64,
         bytes_max: usize,
-        unfinished: &mut UnfinishedRevision,
+        unfinished: &mut PartlyReadRevision,
     ) -> Result<Changes, QueryError> {
         let mut changes = self.source.changes_of(range, from_revision, bytes_max, unfinished)?;
         self.sabotage.past(&mut changes, || self.source.bounds().1);
@@ -399,8 +399,8 @@ impl std::fmt::Debug for WatchHub {
 }
 
 /// Looks up the watches of the next events of a revision; returns whether that was the last part.
-fn look_up(subscribers: &Subscribers, dispatching: &mut RevisionDispatch) -> bool {
-    let RevisionDispatch { revision, next_event, deliveries } = dispatching;
+fn look_up(subscribers: &Subscribers, dispatching: &mut RevisionFanOut) -> bool {
+    let RevisionFanOut { revision, next_event, deliveries } = dispatching;
     let number = revision.revision;
     let events = revision.events.iter().enumerate().skip(*next_event).take(EVENTS_MAX);
     for (at, event) in events {
@@ -419,11 +419,11 @@ fn look_up(subscribers: &Subscribers, dispatching: &mut RevisionDispatch) -> boo
 
 impl Subscribers {
     /// The revision that is being dispatched, or the next one.
-    fn next_to_dispatch(&mut self) -> Option<RevisionDispatch> {
+    fn next_to_dispatch(&mut self) -> Option<RevisionFanOut> {
         self.current.take().or_else(|| {
             let revision = self.pending.pop_front()?;
             let deliveries = std::mem::take(&mut self.deliveries);
-            Some(RevisionDispatch { revision, next_event: 0, deliveries })
+            Some(RevisionFanOut { revision, next_event: 0, deliveries })
         })
     }
 

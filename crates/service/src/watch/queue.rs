@@ -12,7 +12,7 @@ use std::{
 use mainstay_kv::{Event, EventKind};
 use tokio::sync::Notify;
 
-use crate::watch::{CancelReason, WatchRequest, revision::WatchedRevision};
+use crate::watch::{CancelReason, WatchRequest, revision::WatchEventBatch};
 
 /// The capacity that an empty queue keeps.
 const KEPT_REVISIONS_MAX: usize = 16;
@@ -36,7 +36,7 @@ pub(crate) enum WatchEnd {
 
 /// The next element of a queue.
 pub(crate) enum WatchQueueItem {
-    Revision(WatchedRevision),
+    Revision(WatchEventBatch),
     End(WatchEnd),
     Nothing,
 }
@@ -53,7 +53,7 @@ pub(crate) struct WatchQueue {
 #[derive(Debug, Default)]
 struct WatchQueueState {
     /// With their bytes; strictly ascending, so that a watch gets no change twice or out of order.
-    revisions: VecDeque<(WatchedRevision, usize)>,
+    revisions: VecDeque<(WatchEventBatch, usize)>,
     /// The sum of the bytes in `revisions`.
     bytes: usize,
     end: Option<WatchEnd>,
@@ -82,7 +82,7 @@ impl WatchQueue {
     /// Adds a revision if this queue has room, and all queues together do, which is `has_room`. An
     /// empty queue takes one revision of any size, so that a watch which keeps up receives
     /// everything.
-    pub(crate) fn push(&self, revision: WatchedRevision, has_room: bool) -> Result<(), QueueFull> {
+    pub(crate) fn push(&self, revision: WatchEventBatch, has_room: bool) -> Result<(), QueueFull> {
         let bytes = revision.bytes();
         let mut state = self.state();
         let fits = has_room
@@ -134,7 +134,7 @@ impl WatchQueue {
     }
 
     /// Removes the next revision, if there is one.
-    pub(crate) fn pop_revision(&self) -> Option<WatchedRevision> {
+    pub(crate) fn pop_revision(&self) -> Option<WatchEventBatch> {
         let mut state = self.state();
         let (revision, bytes) = state.revisions.pop_front()?;
         state.release(bytes);

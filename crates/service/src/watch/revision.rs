@@ -16,9 +16,9 @@ const EVENT_OVERHEAD_BYTES: usize = 128;
 
 /// Bytes of all changes that any watcher still holds, each counted once; cheap to clone.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct QueuedBytes(Arc<AtomicUsize>);
+pub(crate) struct QueuedWatchBytes(Arc<AtomicUsize>);
 
-impl QueuedBytes {
+impl QueuedWatchBytes {
     pub(crate) fn get(&self) -> usize {
         self.0.load(Ordering::Relaxed)
     }
@@ -32,14 +32,14 @@ pub(crate) struct SharedRevisionChanges {
     /// The encoded events without and with the previous pair.
     encoded: [OnceLock<EncodedEvents>; 2],
     encoded_bytes: AtomicUsize,
-    held: QueuedBytes,
+    held: QueuedWatchBytes,
 }
 
 /// A cell for each event of a revision, filled when the first watcher needs it.
 type EncodedEvents = Box<[OnceLock<Bytes>]>;
 
 impl SharedRevisionChanges {
-    pub(crate) fn new(changes: Arc<RevisionChanges>, held: &QueuedBytes) -> Arc<Self> {
+    pub(crate) fn new(changes: Arc<RevisionChanges>, held: &QueuedWatchBytes) -> Arc<Self> {
         let bytes = changes.events.iter().map(event_bytes).sum();
         held.0.fetch_add(bytes, Ordering::Relaxed);
         Arc::new(Self {
@@ -73,13 +73,13 @@ impl Drop for SharedRevisionChanges {
 
 /// The events of one revision that one watcher wants; shared with all that want the same.
 #[derive(Debug, Clone)]
-pub struct WatchedRevision {
+pub struct WatchEventBatch {
     held: Arc<SharedRevisionChanges>,
     /// The indexes of these events, ascending; `None` is all.
     wanted: Option<Box<[usize]>>,
 }
 
-impl WatchedRevision {
+impl WatchEventBatch {
     /// The events of `held` that `wanted` lists, in ascending order; one at least.
     pub(crate) fn new(
         held: &Arc<SharedRevisionChanges>,
@@ -153,22 +153,26 @@ pub(crate) mod tests {
         Event { kind: EventKind::Put, pair, previous: None }
     }
 
-    fn held(revision: u64, events: Vec<Event>, held: &QueuedBytes) -> Arc<SharedRevisionChanges> {
+    fn held(
+        revision: u64,
+        events: Vec<Event>,
+        held: &QueuedWatchBytes,
+    ) -> Arc<SharedRevisionChanges> {
         SharedRevisionChanges::new(Arc::new(RevisionChanges { revision, events }), held)
     }
 
     /// A revision with one event.
-    pub(crate) fn revision(number: u64, value_bytes: usize) -> WatchedRevision {
-        let held = held(number, vec![put(number, value_bytes)], &QueuedBytes::default());
-        WatchedRevision::new(&held, [0].into_iter())
+    pub(crate) fn revision(number: u64, value_bytes: usize) -> WatchEventBatch {
+        let held = held(number, vec![put(number, value_bytes)], &QueuedWatchBytes::default());
+        WatchEventBatch::new(&held, [0].into_iter())
     }
 
     #[test]
     fn shared_changes_are_counted_once_until_the_last_holder_drops_them() {
-        let bytes = QueuedBytes::default();
+        let bytes = QueuedWatchBytes::default();
         let revision = held(2, vec![put(2, 5)], &bytes);
         let watched: Vec<_> =
-            (0..100).map(|_| WatchedRevision::new(&revision, [0].into_iter())).collect();
+            (0..100).map(|_| WatchEventBatch::new(&revision, [0].into_iter())).collect();
         drop(revision);
         assert_eq!(bytes.get(), EVENT_OVERHEAD_BYTES + 6);
         for watched in &watched {
@@ -182,19 +186,19 @@ pub(crate) mod tests {
     #[test]
     fn an_event_is_encoded_once_in_each_form_and_only_on_demand() {
         let events = (0..3).map(|size| put(2, size)).collect();
-        let revision = held(2, events, &QueuedBytes::default());
+        let revision = held(2, events, &QueuedWatchBytes::default());
         let encoded = Cell::new(0);
         let encode = |event: &Event| {
             encoded.set(encoded.get() + 1);
             vec![u8::try_from(event.pair.value.len()).expect("it is small")]
         };
         for _ in 0..10 {
-            let watched = WatchedRevision::new(&revision, [0, 2].into_iter());
+            let watched = WatchEventBatch::new(&revision, [0, 2].into_iter());
             let all: Vec<Bytes> = watched.encoded_events(false, encode).collect();
             assert_eq!(all, [&[0][..], &[2]]);
         }
         assert_eq!(encoded.get(), 2);
-        let all = WatchedRevision::new(&revision, 0..3);
+        let all = WatchEventBatch::new(&revision, 0..3);
         let each: Vec<Bytes> = all.encoded_events(false, encode).collect();
         assert_eq!(each, [&[0][..], &[1], &[2]]);
         assert_eq!(encoded.get(), 3);

@@ -22,7 +22,7 @@ pub enum WriteMode {
 
 /// The conditions under which a node refuses writes; several may hold at once.
 #[derive(Debug, Clone, Copy)]
-pub struct WriteConditions {
+pub struct ReadOnlyConditions {
     /// The reason that consensus has, if any.
     pub consensus: Option<ReadOnlyReason>,
     /// Whether this site may act as the primary.
@@ -45,8 +45,8 @@ impl WriteMode {
         }
     }
 
-    pub(crate) fn of(conditions: WriteConditions) -> Self {
-        let WriteConditions { consensus, is_site_open, is_read_only, is_importing, is_full } =
+    pub(crate) fn of(conditions: ReadOnlyConditions) -> Self {
+        let ReadOnlyConditions { consensus, is_site_open, is_read_only, is_importing, is_full } =
             conditions;
         let reason = match consensus {
             Some(reason @ ReadOnlyReason::StorageFailed) => Some(reason),
@@ -69,7 +69,7 @@ mod tests {
     use super::*;
     use crate::error::ServiceError;
 
-    const WRITABLE: WriteConditions = WriteConditions {
+    const WRITABLE: ReadOnlyConditions = ReadOnlyConditions {
         consensus: None,
         is_site_open: true,
         is_read_only: false,
@@ -80,7 +80,7 @@ mod tests {
     #[test]
     fn of_several_reasons_the_one_that_is_hardest_to_clear_is_reported() {
         use ReadOnlyReason::{DisasterRecovery, DiskReserve, Import, NoQuorum, Operator, Quota};
-        let all = WriteConditions {
+        let all = ReadOnlyConditions {
             consensus: Some(ReadOnlyReason::StorageFailed),
             is_site_open: false,
             is_read_only: true,
@@ -89,18 +89,18 @@ mod tests {
         };
         for (conditions, reason) in [
             (WRITABLE, None),
-            (WriteConditions { is_full: true, ..WRITABLE }, Some(Quota)),
-            (WriteConditions { is_read_only: true, is_full: true, ..WRITABLE }, Some(Operator)),
-            (WriteConditions { is_importing: true, is_full: true, ..WRITABLE }, Some(Import)),
+            (ReadOnlyConditions { is_full: true, ..WRITABLE }, Some(Quota)),
+            (ReadOnlyConditions { is_read_only: true, is_full: true, ..WRITABLE }, Some(Operator)),
+            (ReadOnlyConditions { is_importing: true, is_full: true, ..WRITABLE }, Some(Import)),
             (
-                WriteConditions { consensus: Some(DiskReserve), is_read_only: true, ..WRITABLE },
+                ReadOnlyConditions { consensus: Some(DiskReserve), is_read_only: true, ..WRITABLE },
                 Some(DiskReserve),
             ),
             (
-                WriteConditions { consensus: Some(NoQuorum), is_full: true, ..WRITABLE },
+                ReadOnlyConditions { consensus: Some(NoQuorum), is_full: true, ..WRITABLE },
                 Some(NoQuorum),
             ),
-            (WriteConditions { consensus: Some(NoQuorum), ..all }, Some(DisasterRecovery)),
+            (ReadOnlyConditions { consensus: Some(NoQuorum), ..all }, Some(DisasterRecovery)),
             (all, Some(ReadOnlyReason::StorageFailed)),
         ] {
             assert_eq!(WriteMode::of(conditions).reason(), reason, "{conditions:?}");

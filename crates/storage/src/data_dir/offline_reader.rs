@@ -8,7 +8,7 @@ use crate::{
     data_dir::{
         inventory::FileInventory,
         node_record::{NodeRecord, NodeRecordError},
-        scan::{DiskQueues, ScannedFiles, read_files},
+        scan::{DiskIoQueues, ScannedFiles, read_files},
     },
     entry::{LogEntry, LogPosition},
     error::open::OpenError,
@@ -67,7 +67,7 @@ impl OfflineReader {
         let identity = Self::identity_of(&directory);
         let listed = disk.list().await;
         let names = listed.map_err(|source| OpenError::file("list", "the directory", source))?;
-        let disks = DiskQueues { log: &disk, side: &disk };
+        let disks = DiskIoQueues { log: &disk, side: &disk };
         // Keep no entries in memory, only the frame index.
         let limits = ReadLimits { cache_bytes: 0, copy_bytes_max: 0 };
         let files = read_files(disks, &identity, &FileInventory::of(names), limits).await?;

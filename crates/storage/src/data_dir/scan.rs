@@ -21,7 +21,7 @@ const VOTE_FILE_LEN_MAX: usize = 64 * 1024;
 
 /// The two I/O queues to the directory.
 #[derive(Clone, Copy)]
-pub(crate) struct DiskQueues<'a> {
+pub(crate) struct DiskIoQueues<'a> {
     pub(crate) log: &'a Arc<dyn Disk>,
     pub(crate) side: &'a Arc<dyn Disk>,
 }
@@ -45,7 +45,7 @@ impl ScannedFiles {
 /// Reads vote, snapshots and log; writes nothing. Of each snapshot only the first and last records
 /// are read.
 pub(crate) async fn read_files(
-    disks: DiskQueues<'_>,
+    disks: DiskIoQueues<'_>,
     identity: &Identity,
     inventory: &FileInventory,
     limits: ReadLimits,
@@ -82,7 +82,7 @@ pub(crate) async fn read_files(
 
 /// The vote in the newest vote file; an empty directory has none.
 async fn read_vote(
-    disks: DiskQueues<'_>,
+    disks: DiskIoQueues<'_>,
     identity: &Identity,
     inventory: &FileInventory,
 ) -> Result<VoteRecord, OpenError> {

@@ -25,7 +25,7 @@ use crate::{
 /// Reads one snapshot sequentially. Its file is not removed while a reader exists.
 pub struct SnapshotReader {
     // Declared before `snapshot`, so that the file is closed before it may be removed.
-    file: OpenFile,
+    file: OpenSnapshotFile,
     snapshot: Arc<SnapshotFile>,
     offset: u64,
     /// The next record's header, which was read together with the previous body.
@@ -74,12 +74,12 @@ pub enum SnapshotReadError {
     },
 }
 
-struct OpenFile {
+struct OpenSnapshotFile {
     disk: Arc<dyn Disk>,
     id: FileId,
 }
 
-impl Drop for OpenFile {
+impl Drop for OpenSnapshotFile {
     fn drop(&mut self) {
         drop(self.disk.close(self.id));
     }
@@ -94,7 +94,7 @@ impl SnapshotReader {
         let name = &snapshot.info.file_name;
         let failed = |source| SnapshotReadError::Read { file: name.clone(), offset: 0, source };
         let id = disk.open(name).await.map_err(failed)?;
-        let file = OpenFile { disk, id };
+        let file = OpenSnapshotFile { disk, id };
         let front_len = FILE_HEADER_LEN + SNAPSHOT_RECORD_LEN;
         let front = file.disk.read_at(id, 0, front_len).await.map_err(failed)?;
         identity

@@ -19,7 +19,7 @@ use tokio::sync::{Notify, watch};
 use crate::{
     data_dir::{
         inventory::FileInventory,
-        scan::{DiskQueues, ScannedFiles, read_files},
+        scan::{DiskIoQueues, ScannedFiles, read_files},
     },
     disk::{
         probe::{DiskProbe, PROBE},
@@ -43,7 +43,7 @@ use crate::{
         recovery::{
             ReadLimits, ScannedLog, TornTail,
             replay::LogReplay,
-            rewrite_tail::{RewriteTarget, rewrite_tail},
+            rewrite_tail::{TailRewriteTarget, rewrite_tail},
         },
         segment::{ActiveSegment, SegmentInfo, segment_name},
         sync_stats::SyncRecorder,
@@ -113,7 +113,7 @@ impl StorageOpener {
         let names = names.map_err(|source| OpenError::file("list", "the directory", source))?;
         let inventory = FileInventory::of(names);
 
-        let disks = DiskQueues { log: &self.log_disk, side: &self.background_disk };
+        let disks = DiskIoQueues { log: &self.log_disk, side: &self.background_disk };
         let limits = ReadLimits {
             cache_bytes: self.options.cache_bytes,
             copy_bytes_max: self.options.copy_bytes_max,
@@ -271,7 +271,7 @@ impl StorageOpener {
             }
             None => {
                 let restart_after = covered.filter(|covered| terms.ends_before(*covered));
-                let target = RewriteTarget {
+                let target = TailRewriteTarget {
                     disk,
                     identity: &self.identity,
                     options: &self.options,

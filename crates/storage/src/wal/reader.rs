@@ -64,7 +64,7 @@ pub(crate) const READ_BYTES_MAX: usize = 4 * 1024 * 1024;
 const ATTEMPTS_MAX: usize = 4;
 
 /// Where the requested entries are.
-enum EntrySource {
+enum EntryLocation {
     Memory(Vec<LogEntry>),
     Disk { frames: Vec<FrameSpan>, seed: u32, range: Range<u64> },
 }
@@ -78,8 +78,8 @@ pub(crate) async fn read(
     for _ in 0..ATTEMPTS_MAX {
         let source = locate(&shared.state(), range.clone(), bytes_max)?;
         let (frames, seed, wanted) = match source {
-            EntrySource::Memory(entries) => return Ok(entries),
-            EntrySource::Disk { frames, seed, range } => (frames, seed, range),
+            EntryLocation::Memory(entries) => return Ok(entries),
+            EntryLocation::Disk { frames, seed, range } => (frames, seed, range),
         };
         let wanted = FrameRange { frames: &frames, seed, range: wanted };
         let read = read_frames(&shared.background_disk, &wanted, bytes_max).await;
@@ -107,24 +107,28 @@ fn is_purged(state: &WalState, index: u64) -> Option<LogPosition> {
     state.log.purged().filter(|purged| index <= purged.index)
 }
 
-fn locate(state: &WalState, range: Range<u64>, bytes_max: usize) -> Result<EntrySource, ReadError> {
+fn locate(
+    state: &WalState,
+    range: Range<u64>,
+    bytes_max: usize,
+) -> Result<EntryLocation, ReadError> {
     let last = state.log.last().map_or(0, |last| last.index.saturating_add(1));
     let range = range.start..range.end.min(last);
     if range.is_empty() {
-        return Ok(EntrySource::Memory(Vec::new()));
+        return Ok(EntryLocation::Memory(Vec::new()));
     }
     if let Some(purged) = is_purged(state, range.start) {
         return Err(ReadError::Purged { wanted: range.start, purged });
     }
     if let Some(entries) = state.cache.read(range.clone(), bytes_max) {
-        return Ok(EntrySource::Memory(entries));
+        return Ok(EntryLocation::Memory(entries));
     }
     // Contiguous frames are read with one call.
     let frames = state.frames.contiguous(range.clone(), bytes_max.min(READ_BYTES_MAX));
     let segment = frames.first().map(|span| span.segment);
     let record = state.segments.iter().find(|record| Some(record.id) == segment);
     // No frame or segment is found if the log was just reset; the reader tries again.
-    Ok(record.map_or(EntrySource::Memory(Vec::new()), |record| EntrySource::Disk {
+    Ok(record.map_or(EntryLocation::Memory(Vec::new()), |record| EntryLocation::Disk {
         seed: record.seed,
         frames,
         range,

@@ -144,7 +144,7 @@ impl LogScanner {
         }
         self.begin(&mut replay, last)?;
         let replay = replay.expect("it was begun");
-        let open_end = TailEvidence { base: last.base, later_used, proven };
+        let open_end = LogTailEvidence { base: last.base, later_used, proven };
         let mut found = self.read_open(last.segment, open_end, replay).await?;
         let newest = found.keeps(last.segment).then_some(last);
         let kept = older.iter().chain(newest).map(|link| link.segment);
@@ -176,7 +176,7 @@ impl LogScanner {
     }
 
     /// The segments of the log, oldest first.
-    async fn chain(&mut self, newest: u64) -> Result<Vec<SegmentLink>, SegmentError> {
+    async fn chain(&mut self, newest: u64) -> Result<Vec<SegmentWithStartState>, SegmentError> {
         let mut links = Vec::new();
         let mut segment = newest;
         loop {
@@ -189,7 +189,7 @@ impl LogScanner {
             if frame.position.previous != previous {
                 return Err(SegmentError::damage(segment, FRAMES_AT, FrameError::Chain));
             }
-            links.push(SegmentLink { segment, base });
+            links.push(SegmentWithStartState { segment, base });
             let Some(before) = base.predecessor else { break };
             if before.segment >= segment || before.sequence >= frame.position.sequence {
                 return Err(SegmentError::damage(segment, FRAMES_AT, FrameError::Chain));
@@ -207,7 +207,7 @@ impl LogScanner {
     fn begin<'a>(
         &self,
         replay: &'a mut Option<LogReplay>,
-        link: &SegmentLink,
+        link: &SegmentWithStartState,
     ) -> Result<&'a mut LogReplay, SegmentError> {
         let replay = replay
             .get_or_insert_with(|| LogReplay::starting_at(&link.base, self.limits.cache_bytes));
@@ -252,7 +252,7 @@ impl LogScanner {
     async fn read_open(
         &mut self,
         segment: u64,
-        open: TailEvidence,
+        open: LogTailEvidence,
         mut replay: LogReplay,
     ) -> Result<ScannedLog, SegmentError> {
         let mut held: Vec<ScannedFrame> = Vec::new();
@@ -317,7 +317,7 @@ impl LogScanner {
         segment: u64,
         last: LogEnd,
         fault: FrameError,
-        open: TailEvidence,
+        open: LogTailEvidence,
     ) -> Result<Option<TornTail>, SegmentError> {
         let rest = self.files.rest(segment, last.end).await?;
         let damage = if let Some(frame_at) = rest.frame_at {
@@ -339,14 +339,14 @@ impl LogScanner {
 }
 
 /// A segment of the log with its base record.
-struct SegmentLink {
+struct SegmentWithStartState {
     segment: u64,
     base: SegmentStartState,
 }
 
 /// What is known about the end of the log before the newest segment is read.
 #[derive(Clone, Copy)]
-struct TailEvidence {
+struct LogTailEvidence {
     base: SegmentStartState,
     /// Whether a later segment contains data.
     later_used: bool,

@@ -154,8 +154,12 @@ impl SegmentReader {
     }
 
     /// Examines the rest of the file from `from`, where there is no valid frame.
-    pub(crate) async fn rest(&mut self, segment: u64, from: u64) -> io::Result<SegmentRemainder> {
-        let mut rest = SegmentRemainder { used: false, frame_at: None };
+    pub(crate) async fn rest(
+        &mut self,
+        segment: u64,
+        from: u64,
+    ) -> io::Result<BytesAfterLastFrame> {
+        let mut rest = BytesAfterLastFrame { used: false, frame_at: None };
         let mut offset = from;
         while offset < self.len {
             let sector = self.bytes(offset, SECTOR_LEN).await?;
@@ -174,7 +178,7 @@ impl SegmentReader {
 
 /// The content of a segment after its last frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct SegmentRemainder {
+pub(crate) struct BytesAfterLastFrame {
     /// Whether there is anything but zeros.
     pub(crate) used: bool,
     /// The offset of a valid frame, if there is one.

@@ -121,8 +121,10 @@ fn a_leader_without_the_votes_of_a_majority_is_found() {
         let mut fixture = Fixture::settled();
         fixture.replicated(&[2], &(0..4).map(|index| mark(index, 1)).collect::<Vec<_>>());
         for voter in votes {
-            fixture
-                .record_event(*voter, NodeEvent::VoteSaved(Vote { term: 2, voted_for: Some(1) }));
+            fixture.record_event(
+                *voter,
+                RaftNodeEvent::VoteSaved(Vote { term: 2, voted_for: Some(1) }),
+            );
         }
         let at_us = fixture.at_us;
         fixture.cluster.observe_state(at_us, 1, state(Role::Leader, 2, 3));
@@ -141,11 +143,11 @@ fn a_leader_that_is_not_a_voter_is_found() {
 #[test]
 fn the_vote_of_a_wiped_node_does_not_count_for_its_old_id() {
     let mut fixture = Fixture::settled();
-    fixture.record_event(1, NodeEvent::Stopped);
-    fixture.record_event(1, NodeEvent::DiskLost);
+    fixture.record_event(1, RaftNodeEvent::Stopped);
+    fixture.record_event(1, RaftNodeEvent::DiskLost);
     fixture.record_event(1, start(77, Vec::new()));
     for voter in [1, 2] {
-        fixture.record_event(voter, NodeEvent::VoteSaved(Vote { term: 2, voted_for: Some(2) }));
+        fixture.record_event(voter, RaftNodeEvent::VoteSaved(Vote { term: 2, voted_for: Some(2) }));
     }
     fixture.replicated(&[2], &(0..4).map(|index| mark(index, 1)).collect::<Vec<_>>());
     let at_us = fixture.at_us;

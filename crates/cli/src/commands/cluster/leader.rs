@@ -5,7 +5,7 @@ use clap::{Args, Subcommand};
 use mainstay_client::{Client, LeaderChange, TookEffect};
 
 use crate::{
-    exit::{Exit, LeaderUnknown},
+    exit::{Exit, LeaderTransferOutcomeUnknown},
     output::{Output, stdio, table::Table},
 };
 
@@ -33,7 +33,7 @@ pub(crate) async fn run(
     let change = match client.transfer_leadership(node.as_deref()).await {
         Ok(response) => response.value,
         Err(error) if error.took_effect == TookEffect::Unknown => {
-            return Err(error).context(LeaderUnknown);
+            return Err(error).context(LeaderTransferOutcomeUnknown);
         }
         Err(error) => return Err(error.into()),
     };

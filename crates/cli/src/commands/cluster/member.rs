@@ -7,7 +7,7 @@ use clap::{Args, Subcommand};
 use mainstay_client::{Client, Cluster, Endpoint, Member, MemberChange, NewMember, TookEffect};
 
 use crate::{
-    exit::{Exit, MembersUnknown},
+    exit::{Exit, MemberChangeOutcomeUnknown},
     output::{Output, stdio, stdio::BufferedStdout, table::Table},
 };
 
@@ -102,7 +102,7 @@ pub(crate) async fn run(
     let change = match changed {
         Ok(response) => response.value,
         Err(error) if error.took_effect == TookEffect::Unknown => {
-            return Err(error).context(MembersUnknown);
+            return Err(error).context(MemberChangeOutcomeUnknown);
         }
         Err(error) => return Err(error.into()),
     };

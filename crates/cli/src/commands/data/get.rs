@@ -186,7 +186,7 @@ async fn count(arguments: GetArguments, client: &Client, output: Output) -> anyh
 
 /// Prints the pages as they arrive, so that memory does not grow with the number of keys.
 async fn many(arguments: GetArguments, client: &Client, output: Output) -> anyhow::Result<Exit> {
-    let mut pages = LimitedPages::new(client, &arguments, output);
+    let mut pages = LimitedRangePages::new(client, &arguments, output);
     let mut screen = BufferedStdout::new();
     let encoding = arguments.encoding.encoding();
     let mut is_first = true;
@@ -231,7 +231,7 @@ async fn many(arguments: GetArguments, client: &Client, output: Output) -> anyho
 }
 
 /// The pages of a request, up to the limit of the command line.
-struct LimitedPages<'a> {
+struct LimitedRangePages<'a> {
     client: &'a Client,
     request: PageRequest,
     /// Pairs that may still be read.
@@ -240,7 +240,7 @@ struct LimitedPages<'a> {
     output: Output,
 }
 
-impl<'a> LimitedPages<'a> {
+impl<'a> LimitedRangePages<'a> {
     fn new(client: &'a Client, arguments: &GetArguments, output: Output) -> Self {
         Self {
             client,

@@ -25,7 +25,7 @@ use mainstay_world::{Instant, sleep, timeout};
 use tokio::signal::unix::{Signal as SignalStream, SignalKind, signal};
 
 use self::{
-    layout::{Certificates, ClusterLayout, StartedNode},
+    layout::{Certificates, DevClusterLayout, StartedNode},
     leader_monitor::{Leader, LeaderMonitor},
     node_process::{NodeExit, NodeProcess},
 };
@@ -81,7 +81,7 @@ pub(crate) async fn run(
     }
     let mut signals = Signals::new()?;
     let start = Instant::now();
-    let mut layout = ClusterLayout::open(
+    let mut layout = DevClusterLayout::open(
         &arguments.data_dir,
         arguments.nodes,
         arguments.base_port,
@@ -130,7 +130,7 @@ fn certificates(directory: &Path) -> anyhow::Result<Certificates> {
 /// Waits until every node responds and there is a leader, writes `dev.json`, and prints the result.
 /// Returns a narrator for each cluster.
 async fn start_all(
-    layout: &ClusterLayout,
+    layout: &DevClusterLayout,
     nodes: &mut [NodeProcess],
     start: Instant,
 ) -> anyhow::Result<Vec<LeaderMonitor>> {
@@ -204,7 +204,7 @@ async fn first_leader(nodes: &[NodeProcess]) -> Leader {
 
 /// Reports what happens to the nodes, until a signal arrives.
 async fn supervise(
-    layout: &ClusterLayout,
+    layout: &DevClusterLayout,
     nodes: &mut [NodeProcess],
     signals: &mut Signals,
     mut monitors: Vec<LeaderMonitor>,
@@ -264,7 +264,7 @@ fn death_at_start(node: &NodeProcess, death: &NodeExit) -> String {
     text
 }
 
-fn death_later(node: &NodeProcess, death: &NodeExit, layout: &ClusterLayout) -> String {
+fn death_later(node: &NodeProcess, death: &NodeExit, layout: &DevClusterLayout) -> String {
     let mut text = format!("{} died: it {}", node.name(), death.what);
     if !death.was_killed {
         push_log(&mut text, node, death);

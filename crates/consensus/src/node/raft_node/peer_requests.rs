@@ -10,9 +10,9 @@ use openraft::{async_runtime::WatchReceiver as _, metrics::RaftDataMetrics};
 use crate::{
     node::raft_node::RaftNode,
     peer::message::{
-        AutopilotState, DowntimeReport, ElectionCause, FaultReport, FollowedLeader, ForwardOptions,
-        HandOver, HandOverError, HeartbeatRequest, HeartbeatResponse, MemberChange, MemberRequest,
-        MembershipError, PeerRequest, PeerResponse, ProposalFailure,
+        AutopilotState, CompletedLeaderTransfer, DowntimeReport, ElectionCause, FaultReport,
+        FollowedLeader, ForwardOptions, HandOverError, HeartbeatRequest, HeartbeatResponse,
+        MemberChange, MemberRequest, MembershipError, PeerRequest, PeerResponse, ProposalFailure,
     },
     propose::priority_lanes::ProposeOptions,
     raft::type_config::{LogId, TypeConfig, Vote},
@@ -113,7 +113,10 @@ impl RaftNode {
     }
 
     /// Hands leadership over from this node, at an operator's request.
-    async fn hand_over_here(&self, to: Option<u64>) -> Result<HandOver, HandOverError> {
+    async fn hand_over_here(
+        &self,
+        to: Option<u64>,
+    ) -> Result<CompletedLeaderTransfer, HandOverError> {
         let deadline = Instant::now() + HAND_OVER_DEADLINE;
         self.transfer.run(to, ElectionCause::Operator, deadline).await
     }

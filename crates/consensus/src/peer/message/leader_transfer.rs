@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 /// A completed hand-over.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct HandOver {
+pub struct CompletedLeaderTransfer {
     /// The previous leader.
     pub from: u64,
     /// The intended new leader.

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::raft::{
     encoding::{LogId, Membership, Vote},
-    type_config::{self, EncodedEnvelope, EntryPayload, TypeConfig},
+    type_config::{self, EncodedCommand, EntryPayload, TypeConfig},
 };
 
 /// An append on a control connection; those of a log stream are in [`append`](super::append).
@@ -56,9 +56,7 @@ impl From<AppendRequest> for raft::AppendEntriesRequest<TypeConfig> {
         let entry = |(log_id, payload): (LogId, EntryPayloadMessage)| {
             let payload = match payload {
                 EntryPayloadMessage::Blank => EntryPayload::Blank,
-                EntryPayloadMessage::Envelope(bytes) => {
-                    EntryPayload::Normal(EncodedEnvelope(bytes))
-                }
+                EntryPayloadMessage::Envelope(bytes) => EntryPayload::Normal(EncodedCommand(bytes)),
                 EntryPayloadMessage::Membership(members) => EntryPayload::Membership(members.0),
             };
             type_config::Entry::new(log_id.into(), payload)

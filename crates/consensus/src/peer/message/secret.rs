@@ -6,7 +6,7 @@ use crate::peer::secret::SecretBytes;
 
 /// From a leader to a member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum SecretRequest {
+pub(crate) enum ClusterSecretRequest {
     /// Promise to ignore proposals of earlier terms, and report the accepted secret.
     Prepare { term: u64 },
     /// Accept this secret.
@@ -21,12 +21,13 @@ pub(crate) enum SecretRequest {
     },
 }
 
-/// The response to a [`SecretRequest`].
+/// The response to a [`ClusterSecretRequest`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum SecretResponse {
-    /// To [`SecretRequest::Prepare`]: the accepted secret, and the term in which it was proposed.
+pub(crate) enum ClusterSecretResponse {
+    /// To [`ClusterSecretRequest::Prepare`]: the accepted secret, and the term in which it was
+    /// proposed.
     Promised(Option<(u64, SecretBytes)>),
     /// To the others: whether the member has this secret now. `false` to
-    /// [`SecretRequest::Prepare`]: it follows a later leader.
+    /// [`ClusterSecretRequest::Prepare`]: it follows a later leader.
     Accepted(bool),
 }

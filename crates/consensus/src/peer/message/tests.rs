@@ -14,10 +14,10 @@ use super::*;
 use crate::{
     peer::{handshake::LocalIdentity, secret::ClusterSecret},
     raft::type_config::{
-        EncodedEnvelope, Entry, EntryPayload, LogId, Membership, TypeConfig, Vote, log_id,
+        EncodedCommand, Entry, EntryPayload, LogId, Membership, TypeConfig, Vote, log_id,
     },
     status::MemberRecord,
-    versions::{ActiveFormat, Versions},
+    versions::{ActiveFormatVersion, Versions},
 };
 
 /// The bytes of [`record`]: name, id, peer address, and four empty fields.
@@ -34,7 +34,7 @@ pub(crate) fn local_identity(cluster_id: u64, node_id: u64) -> LocalIdentity {
         epoch: u64::from(cluster_id != 0),
         node_id,
         versions: Versions::default(),
-        format: ActiveFormat::default(),
+        format: ActiveFormatVersion::default(),
         name: "n".to_owned(),
         heartbeat_ms: 50,
         election_timeout_ms_min: 150,
@@ -50,7 +50,7 @@ fn id(term: u64, index: u64) -> LogId {
 /// An append with an entry of each kind.
 fn append() -> raft::AppendEntriesRequest<TypeConfig> {
     let members = Membership::new(vec![BTreeSet::from([7])], BTreeMap::from([(7, record())]));
-    let envelope = EncodedEnvelope(Bytes::from_static(b"ab"));
+    let envelope = EncodedCommand(Bytes::from_static(b"ab"));
     raft::AppendEntriesRequest {
         vote: Vote::new_committed(3, 7),
         prev_log_id: Some(id(2, 8)),
@@ -239,7 +239,7 @@ fn the_other_calls_have_golden_bytes() {
         (PeerRequest::Downtimes(downtimes), &[13, 3, 0, 1, 2, 90]),
         (PeerRequest::ReadIndexFor(following), &[14, 7, 2]),
         (PeerRequest::Confirm(following), &[15, 7, 2]),
-        (PeerRequest::Secret(SecretRequest::Prepare { term: 7 }), &[17, 0, 7]),
+        (PeerRequest::Secret(ClusterSecretRequest::Prepare { term: 7 }), &[17, 0, 7]),
         (
             PeerRequest::HeartbeatWithFaults(beat, FaultReport { disk_pressure, unheard: 1 }),
             &[16, 9, 1, 50, 0, 0, 3, 1, 3, 8, 0, 1, 0, 1],
@@ -259,7 +259,13 @@ fn the_other_responses_have_golden_bytes() {
         oldest_sync_ms: Some(4),
     };
     let failure = vec![Err(ProposalFailure::OVERLOADED), Err(ProposalFailure::Unknown)];
-    let hand_over = HandOver { from: 7, wanted: 5, leader: 6, term: 4, took: Duration::new(1, 2) };
+    let hand_over = CompletedLeaderTransfer {
+        from: 7,
+        wanted: 5,
+        leader: 6,
+        term: 4,
+        took: Duration::new(1, 2),
+    };
     for (response, golden) in [
         (PeerResponse::Heartbeat(pong), &[3, 3, 0, 8, 0, 1, 4][..]),
         (PeerResponse::HandedOver(Ok(hand_over)), &[4, 0, 7, 5, 6, 4, 1, 2]),
@@ -272,7 +278,7 @@ fn the_other_responses_have_golden_bytes() {
         (PeerResponse::Refused("no".to_owned()), &[8, 2, b'n', b'o']),
         (PeerResponse::Removed, &[11]),
         (PeerResponse::Confirmed(true), &[12, 1]),
-        (PeerResponse::Secret(SecretResponse::Accepted(true)), &[13, 1, 1]),
+        (PeerResponse::Secret(ClusterSecretResponse::Accepted(true)), &[13, 1, 1]),
     ] {
         assert_golden(&response, golden);
     }

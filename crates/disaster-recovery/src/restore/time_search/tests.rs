@@ -3,15 +3,15 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use mainstay_kv::{Chain, Command, ENVELOPE_FORMAT, Proposal, Put, Stamp, Store};
+use mainstay_kv::{Chain, ClockStamp, Command, ENVELOPE_FORMAT, Proposal, Put, Store};
 use mainstay_storage::{Identity, LogEntry, LogPosition};
 use mainstay_world::MemoryObjectStore;
 
 use crate::{
     archive::{
-        base::{BasePart, BaseSnapshot, SnapshotPartBuffer},
+        base::{BaseSnapshot, BaseSnapshotPart, SnapshotPartBuffer},
         lineage::chain_after,
-        object_names::BaseName,
+        object_names::BaseSnapshotName,
         point::StoreFingerprint,
         segment::{ChainEnd, ChainEndKind},
         tail::ChainTail,
@@ -63,7 +63,7 @@ impl ArchivingCluster {
             let envelope = Envelope {
                 format: ENVELOPE_FORMAT,
                 epoch: 1,
-                stamp: Stamp { term: 1, time_ms: self.writes * 10_000 },
+                stamp: ClockStamp { term: 1, time_ms: self.writes * 10_000 },
                 wall_ms: clock(self.start_ms + self.writes * 10_000),
                 proposal: Proposal::unattributed(Command::Put(put)),
             };
@@ -86,15 +86,15 @@ impl ArchivingCluster {
         self.tail = Some(ChainTail::of(&segment, written.expect("is written").expect("is free")));
     }
 
-    async fn base(&mut self) -> BaseName {
+    async fn base(&mut self) -> BaseSnapshotName {
         let (at, names) = (self.point(), self.archive.names());
-        let name = BaseName { index: at.position.index, wall_ms: at.wall_ms, upload: 0 };
+        let name = BaseSnapshotName { index: at.position.index, wall_ms: at.wall_ms, upload: 0 };
         let (mut walk, mut buffer) = (self.store.snapshot_begin(), SnapshotPartBuffer::default());
         while let Some(chunk) = self.store.snapshot_next(&mut walk, 1 << 16) {
             assert_eq!(buffer.push(&chunk), None, "one part is enough");
         }
         self.store.snapshot_end(walk);
-        let (part, bytes) = BasePart::pack(&buffer.finish().expect("it has chunks"));
+        let (part, bytes) = BaseSnapshotPart::pack(&buffer.finish().expect("it has chunks"));
         let next_segment = self.tail.as_ref().map_or(1, |tail| tail.number + 1);
         let base =
             BaseSnapshot { written_by: self.identity(), name, at, next_segment, parts: vec![part] };

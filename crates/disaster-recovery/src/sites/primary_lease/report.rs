@@ -17,7 +17,7 @@ use crate::{
     sites::{
         SiteView, Sites,
         witness::{
-            PrimaryPermit, PrimaryPermitChange, ReportedSegment, SharedBucketProof, SiteReport,
+            PrimaryPermit, PrimaryPermitChange, SegmentAtWitness, SharedBucketProof, SiteReport,
             Witness, WitnessError, WitnessState,
         },
     },
@@ -101,7 +101,7 @@ impl PrimaryReporter {
             let tail =
                 archiver.tail.as_ref().filter(|_tail| archiver.status.chain == view.chain.id);
             let tail =
-                tail.map(|tail| ReportedSegment { number: tail.number, digest: tail.digest });
+                tail.map(|tail| SegmentAtWitness { number: tail.number, digest: tail.digest });
             (archiver.store_change, tail)
         };
         let hides_change = sabotage::hides_store_change(&self.sites.options.buggify);

@@ -8,7 +8,7 @@ use mainstay_kv::{
 
 use crate::db_file::{
     reader::*,
-    writer::{DatabaseMetadata, DatabasePlanner, DatabaseWriter},
+    writer::{DatabaseLayoutPlanner, DatabaseMetadata, DatabaseWriter},
 };
 
 struct Memory(Vec<u8>);
@@ -27,7 +27,7 @@ impl FileBytes for Memory {
 /// The file of a store, as an etcd client gets it.
 fn file(store: &mut Store) -> Vec<u8> {
     let mut walk = store.history_begin();
-    let mut planner = DatabasePlanner::new(DatabaseMetadata::new(&walk, 77, 5));
+    let mut planner = DatabaseLayoutPlanner::new(DatabaseMetadata::new(&walk, 77, 5));
     while store
         .history_next(&mut walk, 1_000, |version| planner.version(version))
         .expect("is whole")
@@ -53,7 +53,7 @@ fn apply(store: &mut Store, command: Command) {
     let envelope = Envelope {
         format: ENVELOPE_FORMAT,
         epoch: 1,
-        stamp: Stamp { term: 1, time_ms: 0 },
+        stamp: ClockStamp { term: 1, time_ms: 0 },
         wall_ms: 0,
         proposal: Proposal::unattributed(command),
     };
@@ -163,7 +163,7 @@ fn file_of_sizes(versions: &[(usize, Option<usize>)]) -> Vec<u8> {
         ([&revision.to_be_bytes()[..], b"_", &[0; 8], deletion].concat(), pair.encode_to_vec())
     };
     let rows: Vec<_> = (2..).zip(versions).map(row).collect();
-    let mut planner = mainstay_bbolt::FilePlanner::new();
+    let mut planner = mainstay_bbolt::FileLayoutPlanner::new();
     planner.bucket("key");
     for (key, value) in &rows {
         planner.entry(key, value.len());
@@ -223,7 +223,7 @@ fn a_compaction_beyond_the_newest_version_sets_the_revision() {
 #[test]
 fn another_file_is_refused_with_what_is_wrong() {
     assert!(matches!(read(&[0; 9_000]), Err(SavedDatabaseError::File(ReadError::Foreign))));
-    let mut planner = mainstay_bbolt::FilePlanner::new();
+    let mut planner = mainstay_bbolt::FileLayoutPlanner::new();
     planner.bucket("other");
     let mut writer = mainstay_bbolt::FileWriter::new(planner.finish());
     writer.bucket("other");

@@ -27,7 +27,7 @@ const TOKEN_KEY_LEN: usize = 32;
 
 /// A role of a database file.
 #[derive(Debug, Clone, PartialEq)]
-pub struct SavedRole {
+pub struct SnapshotRole {
     /// Its name.
     pub name: String,
     /// What it allows.
@@ -36,7 +36,7 @@ pub struct SavedRole {
 
 /// A user of a database file. Its `Debug` form lacks the hash.
 #[derive(Clone, PartialEq, Eq)]
-pub struct SavedUser {
+pub struct SnapshotUser {
     /// Its name.
     pub name: String,
     /// The hash of its password; empty if it has none.
@@ -45,7 +45,7 @@ pub struct SavedUser {
     pub roles: Vec<String>,
 }
 
-impl std::fmt::Debug for SavedUser {
+impl std::fmt::Debug for SnapshotUser {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         formatter.debug_struct("SavedUser").field("name", &self.name).finish_non_exhaustive()
     }
@@ -53,18 +53,18 @@ impl std::fmt::Debug for SavedUser {
 
 /// All users and roles of a database file.
 #[derive(Debug, Clone, Default)]
-pub struct SavedUsers {
+pub struct SnapshotUsersAndRoles {
     /// The roles.
-    pub roles: Vec<SavedRole>,
+    pub roles: Vec<SnapshotRole>,
     /// The users.
-    pub users: Vec<SavedUser>,
+    pub users: Vec<SnapshotUser>,
     /// Whether authentication was enabled.
     pub is_enabled: bool,
     /// What the file has besides, and why it was left out: a phrase for each.
     pub omitted: Vec<String>,
 }
 
-impl SavedUsers {
+impl SnapshotUsersAndRoles {
     /// Reads the users and roles from a file of `len` bytes, skipping its keys. A store accepts
     /// all that are returned.
     ///
@@ -115,7 +115,7 @@ impl SavedUsers {
             let (from, to) = (quoted(&permission.key), quoted(&permission.range_end));
             self.kept(granted, || format!("the permission of {what} from {from} to {to}")).is_some()
         });
-        self.roles.push(SavedRole { name, permissions });
+        self.roles.push(SnapshotRole { name, permissions });
     }
 
     fn add_user(&mut self, row: UserRow, store: &mut StoreBuilder) {
@@ -133,7 +133,7 @@ impl SavedUsers {
             self.kept(named(role, store, grant), || format!("the role {} of {what}", quoted(role)))
         });
         let roles = roles.collect();
-        self.users.push(SavedUser { name, password, roles });
+        self.users.push(SnapshotUser { name, password, roles });
     }
 
     /// Notes `what` as omitted if it was refused.
@@ -220,7 +220,7 @@ mod tests {
     #[test]
     fn odd_permissions_keep_their_effect_or_are_reported_with_their_role() {
         let (mut saved, mut store) =
-            (SavedUsers::default(), StoreBuilder::begin(0).expect("begins"));
+            (SnapshotUsersAndRoles::default(), StoreBuilder::begin(0).expect("begins"));
         let (read, write) = (Type::Read.into(), Type::Write.into());
         let permissions = vec![
             permission(read, "", "b"),
@@ -245,7 +245,7 @@ mod tests {
     #[test]
     fn names_that_a_store_refuses_are_reported_and_the_other_users_are_kept() {
         let (mut saved, mut store) =
-            (SavedUsers::default(), StoreBuilder::begin(0).expect("begins"));
+            (SnapshotUsersAndRoles::default(), StoreBuilder::begin(0).expect("begins"));
         saved.add_role(RoleRow::default(), &mut store);
         let user = |name: &[u8], no_password| UserRow {
             name: Bytes::copy_from_slice(name),
@@ -257,7 +257,7 @@ mod tests {
             saved.add_user(user(name, false), &mut store);
         }
         saved.add_user(user(b"bob", true), &mut store);
-        let kept = |name: &str, password: &'static str| SavedUser {
+        let kept = |name: &str, password: &'static str| SnapshotUser {
             name: name.to_owned(),
             password: password.into(),
             roles: vec!["root".to_owned()],

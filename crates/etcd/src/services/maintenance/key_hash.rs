@@ -4,7 +4,7 @@
 //! compaction revision have the same hash, even if one has not freed all compacted versions yet.
 //! The value differs from that of an etcd, which hashes the bytes of its database file.
 
-use mainstay_kv::{EventKind, KeyRange, KeyValue, RangeQuery, SortOrder, UnfinishedRevision};
+use mainstay_kv::{EventKind, KeyRange, KeyValue, PartlyReadRevision, RangeQuery, SortOrder};
 use mainstay_service::Authorized;
 use mainstay_world::Instant;
 use tonic::Status;
@@ -61,7 +61,7 @@ pub(crate) async fn key_hash(
         }
     }
     let mut next_revision = compact_revision + 1;
-    let (all, mut unfinished) = (KeyRange::all(), UnfinishedRevision::default());
+    let (all, mut unfinished) = (KeyRange::all(), PartlyReadRevision::default());
     while next_revision <= revision {
         let changes = authorized.store(|store| {
             store.changes_in_parts(&all, next_revision, SLICE_BYTES, &mut unfinished)

@@ -17,7 +17,7 @@ use tonic::Status;
 use tracing::debug;
 
 use crate::{
-    db_file::writer::{DatabaseMetadata, DatabasePlanner, DatabaseWriter},
+    db_file::writer::{DatabaseLayoutPlanner, DatabaseMetadata, DatabaseWriter},
     error,
     grpc::shutdown::{ResponseStream, until_stopped},
     state::ApiState,
@@ -77,7 +77,7 @@ async fn send(
 ) -> Result<(), Status> {
     let metadata =
         DatabaseMetadata::new(history.moment(), history.applied_index(), history.applied_term());
-    let mut planner = DatabasePlanner::new(metadata);
+    let mut planner = DatabaseLayoutPlanner::new(metadata);
     while history
         .next(SLICE_BYTES, |version| planner.version(version))
         .await

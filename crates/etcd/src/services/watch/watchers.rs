@@ -15,7 +15,7 @@ use futures_util::{
     stream::{self, AbortHandle, BoxStream, SelectAll},
 };
 use mainstay_etcd_protocol::etcdserverpb::WatchRequest;
-use mainstay_service::{Watch, WatchMessage, WatchPosition, WatchedRevision};
+use mainstay_service::{Watch, WatchEventBatch, WatchMessage, WatchPosition};
 use tonic::Status;
 
 /// A message is sent at this size even if more changes are queued.
@@ -38,7 +38,7 @@ pub(crate) enum WatchStreamInput {
     /// A request of the client, or why there can be no more.
     Request(Result<WatchRequest, Status>),
     /// Revisions with their events for a watcher, in order.
-    Changes(i64, Vec<WatchedRevision>),
+    Changes(i64, Vec<WatchEventBatch>),
     /// Another message for a watcher.
     Message(i64, WatchMessage),
 }

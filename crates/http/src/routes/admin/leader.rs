@@ -8,7 +8,7 @@ use std::time::Duration;
 use axum::extract::State;
 use http::StatusCode;
 use mainstay_api::{LeaderChange, LeaderRequest};
-use mainstay_consensus::{HandOver, HandOverError};
+use mainstay_consensus::{CompletedLeaderTransfer, HandOverError};
 use mainstay_kv::Origin;
 use mainstay_monitoring::MemberNames;
 use mainstay_service::{Access, ServiceError};
@@ -51,7 +51,7 @@ pub(super) async fn transfer(
         Err(ServiceError::HandOver(HandOverError::AlreadyLeads { id })) => {
             let term = state.service.term();
             let took = Duration::ZERO;
-            let leads = HandOver { from: id, leader: id, term, took, wanted: id };
+            let leads = CompletedLeaderTransfer { from: id, leader: id, term, took, wanted: id };
             response(&leads, false, &names)
         }
         Err(ServiceError::HandOver(error)) => return Err(transfer_problem(&error, &names)),
@@ -60,7 +60,7 @@ pub(super) async fn transfer(
     Ok(Json(change))
 }
 
-fn response(done: &HandOver, changed: bool, names: &MemberNames) -> LeaderChange {
+fn response(done: &CompletedLeaderTransfer, changed: bool, names: &MemberNames) -> LeaderChange {
     LeaderChange {
         changed,
         from: done.from,
@@ -134,7 +134,7 @@ mod tests {
     fn the_response_names_the_actual_and_the_requested_leader() {
         let names = MemberNames::from_iter([(11, "n1"), (12, "n2"), (13, "n3")]);
         let took = Duration::from_micros(12_700);
-        let done = HandOver { from: 11, leader: 13, term: 5, took, wanted: 12 };
+        let done = CompletedLeaderTransfer { from: 11, leader: 13, term: 5, took, wanted: 12 };
         assert_eq!(
             json_writer::to_bytes(&response(&done, true, &names)),
             r#"{"changed":true,"from":"11","from_name":"n1","leader":"13","leader_name":"n3","term":"5","took_ms":12,"wanted":"12","wanted_name":"n2"}"#

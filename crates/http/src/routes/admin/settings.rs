@@ -71,14 +71,14 @@ pub(super) async fn put(
 pub(super) struct SettingsBody {
     /// Ignored beside other settings, unless it is above the format in force.
     #[cfg_attr(test, schemars(with = "Option<Decimal>"))]
-    format: Option<Format>,
+    format: Option<FormatVersionField>,
     #[cfg_attr(test, schemars(flatten))]
     change: SettingsChange,
 }
 
 #[derive(Deserialize)]
 #[serde(transparent)]
-struct Format(#[serde(with = "As::<Decimal>")] u64);
+struct FormatVersionField(#[serde(with = "As::<Decimal>")] u64);
 
 /// Not derived: with `flatten`, errors would lose their field and position.
 impl<'de> Deserialize<'de> for SettingsBody {
@@ -104,7 +104,7 @@ impl<'de> Deserialize<'de> for SettingsBody {
 /// The fields of an object, from which `format` is set aside.
 struct SettingsFieldsWithoutFormat<A> {
     fields: A,
-    format: Option<Format>,
+    format: Option<FormatVersionField>,
 }
 
 impl<'de, A: MapAccess<'de>> MapAccess<'de> for SettingsFieldsWithoutFormat<A> {

@@ -71,7 +71,7 @@ struct HeaderBlock {
 }
 
 /// The frames do not form a valid header block, or there are too many of them.
-struct InvalidBlock;
+struct InvalidHeaderBlock;
 
 impl FrameRewriter {
     /// Starts with the first bytes of a connection.
@@ -133,7 +133,7 @@ impl FrameRewriter {
         match HeaderBlock::read(&self.arrived) {
             Ok(None) => return false,
             Ok(Some(headers)) => self.inspect(&headers),
-            Err(InvalidBlock) => self.mode = AuthorityRewriteMode::Passing,
+            Err(InvalidHeaderBlock) => self.mode = AuthorityRewriteMode::Passing,
         }
         true
     }
@@ -167,7 +167,7 @@ impl FrameHeader {
 
 impl HeaderBlock {
     /// Parses the header block at the start of `bytes`; `None` if it is incomplete.
-    fn read(bytes: &[u8]) -> Result<Option<Self>, InvalidBlock> {
+    fn read(bytes: &[u8]) -> Result<Option<Self>, InvalidHeaderBlock> {
         let Some(first) = FrameHeader::read(bytes) else { return Ok(None) };
         let (mut fragments, mut frames_bytes) = (Vec::new(), 0);
         for nth in 0..BLOCK_FRAMES_MAX {
@@ -176,17 +176,17 @@ impl HeaderBlock {
             let payload_begin = frames_bytes + HEAD_BYTES;
             frames_bytes = payload_begin + head.len;
             if !is_next || head.len > PAYLOAD_BYTES_MAX {
-                return Err(InvalidBlock);
+                return Err(InvalidHeaderBlock);
             }
             let Some(payload) = bytes.get(payload_begin..frames_bytes) else { return Ok(None) };
             let fragment = if nth == 0 { fragment(first.flags, payload) } else { Some(payload) };
-            fragments.push(fragment.ok_or(InvalidBlock)?);
+            fragments.push(fragment.ok_or(InvalidHeaderBlock)?);
             if head.flags & END_HEADERS != 0 {
                 let (flags, stream, block) = (first.flags, first.stream, fragments.concat());
                 return Ok(Some(Self { frames_bytes, flags, stream, block }));
             }
         }
-        Err(InvalidBlock)
+        Err(InvalidHeaderBlock)
     }
 
     /// Writes the same frames with another block, without padding and priorities, which h2 ignores.

@@ -34,7 +34,7 @@ pub(super) struct HpackRewriter {
 }
 
 /// A header block that does not use the dynamic table.
-pub(super) struct RewrittenBlock {
+pub(super) struct RewrittenHeaderBlock {
     pub(super) block: Vec<u8>,
     /// Whether the original had an authority that h2 refuses.
     pub(super) left_out: bool,
@@ -64,7 +64,7 @@ enum HpackFieldName {
 impl HpackRewriter {
     /// Converts the next block; `None` if it is malformed. One that is too large is still decoded to
     /// its end, because later blocks refer to the fields that it adds to the table.
-    pub(super) fn rewrite(&mut self, mut rest: &[u8]) -> Option<RewrittenBlock> {
+    pub(super) fn rewrite(&mut self, mut rest: &[u8]) -> Option<RewrittenHeaderBlock> {
         let mut block = Vec::with_capacity(rest.len() * 2);
         let mut left_out = false;
         while let Some(first) = rest.first() {
@@ -100,7 +100,7 @@ impl HpackRewriter {
         if block.len() > BLOCK_BYTES_MAX {
             block = too_large();
         }
-        Some(RewrittenBlock { block, left_out })
+        Some(RewrittenHeaderBlock { block, left_out })
     }
 
     /// Decodes a literal field, whose name may be an index.

@@ -28,7 +28,7 @@ pub(crate) struct ConnectionTask<'a, S> {
     requests: RunningRequests<'a>,
     /// The children that are being polled; a field, so that its allocation is reused.
     batch: Vec<usize>,
-    connection: Arc<ChildWaker>,
+    connection: Arc<SubtaskWaker>,
     connection_waker: Waker,
 }
 
@@ -43,7 +43,7 @@ pub(crate) struct RunningRequests<'a> {
 
 struct RequestSlot<'a> {
     request: Option<BoxFuture<'a, ()>>,
-    child: Arc<ChildWaker>,
+    child: Arc<SubtaskWaker>,
     waker: Waker,
 }
 
@@ -54,7 +54,7 @@ const UNSENT_MAX: u32 = 16;
 const CONNECTION: usize = 0;
 
 /// The waker state of a connection or a request.
-struct ChildWaker {
+struct SubtaskWaker {
     number: usize,
     is_woken: AtomicBool,
     woken: Arc<ReadyQueue>,
@@ -62,16 +62,16 @@ struct ChildWaker {
 
 /// The children to poll next.
 #[derive(Default)]
-struct ReadyQueue(Mutex<ReadyChildren>);
+struct ReadyQueue(Mutex<ReadySubtasks>);
 
 #[derive(Default)]
-struct ReadyChildren {
+struct ReadySubtasks {
     numbers: Vec<usize>,
     /// Wakes the task. `None` while the task runs, or once it has been woken.
     task: Option<Waker>,
 }
 
-impl Wake for ChildWaker {
+impl Wake for SubtaskWaker {
     fn wake(self: Arc<Self>) {
         self.wake_by_ref();
     }
@@ -91,7 +91,7 @@ impl Wake for ChildWaker {
     }
 }
 
-impl ChildWaker {
+impl SubtaskWaker {
     fn new(number: usize, woken: &Arc<ReadyQueue>) -> Arc<Self> {
         Arc::new(Self { number, is_woken: AtomicBool::new(false), woken: Arc::clone(woken) })
     }
@@ -101,7 +101,7 @@ impl<'a, S: AsyncWrite + Unpin> ConnectionTask<'a, S> {
     /// A task that sends what is written to `stream`.
     pub(crate) fn new(stream: CoalescingStream<S>) -> Self {
         let requests = RunningRequests::default();
-        let connection = ChildWaker::new(CONNECTION, &requests.woken);
+        let connection = SubtaskWaker::new(CONNECTION, &requests.woken);
         let connection_waker = Waker::from(Arc::clone(&connection));
         Self { stream, requests, batch: Vec::new(), connection, connection_waker }
     }
@@ -170,7 +170,7 @@ impl<'a> RunningRequests<'a> {
     /// Adds a request and polls it for the first time.
     pub(crate) fn start(&mut self, request: BoxFuture<'a, ()>) {
         let number = self.free.pop().unwrap_or_else(|| {
-            let child = ChildWaker::new(self.slots.len() + 1, &self.woken);
+            let child = SubtaskWaker::new(self.slots.len() + 1, &self.woken);
             let waker = Waker::from(Arc::clone(&child));
             self.slots.push(RequestSlot { request: None, child, waker });
             self.slots.len() - 1

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use crate::{
     outcome::Refusal,
-    site::{SiteRole, SourceBase},
+    site::{PrimaryBaseSnapshot, SiteRole},
     store::{
         Store,
         snapshot::restore::{RestoreError, StoreRestorer},
@@ -18,7 +18,7 @@ use crate::{
 /// A partially received base.
 #[derive(Debug)]
 pub(crate) struct IncomingBaseSnapshot {
-    base: SourceBase,
+    base: PrimaryBaseSnapshot,
     offset: u64,
     /// The beginning of the next chunk.
     pending: Vec<u8>,
@@ -46,7 +46,7 @@ impl IncomingBaseSnapshot {
 impl Store {
     /// The base that is being received, and the number of bytes received so far.
     #[must_use]
-    pub fn fill_progress(&self) -> Option<(SourceBase, u64)> {
+    pub fn fill_progress(&self) -> Option<(PrimaryBaseSnapshot, u64)> {
         self.fill.as_ref().map(|fill| (fill.base, fill.offset))
     }
 
@@ -57,7 +57,7 @@ impl Store {
 
     pub(super) fn fill_with(
         &mut self,
-        base: SourceBase,
+        base: PrimaryBaseSnapshot,
         offset: u64,
         bytes: &[u8],
     ) -> Result<(), Refusal> {

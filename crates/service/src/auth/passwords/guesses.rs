@@ -58,11 +58,11 @@ struct PasswordAttemptHistory {
     count: u32,
     /// When the last new password arrived.
     last: Instant,
-    recent: VecDeque<Guess>,
+    recent: VecDeque<CountedLoginAttempt>,
 }
 
 /// A password that was counted.
-pub(super) struct Guess {
+pub(super) struct CountedLoginAttempt {
     digest: Digest,
     /// How often it was refused; 0 until it is known to be wrong.
     pub(super) refusals: u32,
@@ -70,7 +70,11 @@ pub(super) struct Guess {
 
 impl PasswordAttemptLimiter {
     /// The password, if the client has tried it recently.
-    pub(super) fn find(&mut self, client: &LoginSource, digest: &Digest) -> Option<&mut Guess> {
+    pub(super) fn find(
+        &mut self,
+        client: &LoginSource,
+        digest: &Digest,
+    ) -> Option<&mut CountedLoginAttempt> {
         self.0.get_mut(client)?.recent.iter_mut().find(|guess| guess.digest == *digest)
     }
 
@@ -98,7 +102,7 @@ impl PasswordAttemptLimiter {
         if record.recent.len() == PASSWORDS_MAX {
             record.recent.pop_front();
         }
-        record.recent.push_back(Guess { digest, refusals: 0 });
+        record.recent.push_back(CountedLoginAttempt { digest, refusals: 0 });
     }
 
     /// Takes back the count of a password that has proved right. The others stay counted: the

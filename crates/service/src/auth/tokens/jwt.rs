@@ -11,7 +11,7 @@ use hmac::Mac as _;
 use mainstay_kv::Auth;
 use serde::{Deserialize, Serialize};
 
-use crate::auth::tokens::{Claims, signing};
+use crate::auth::tokens::{TokenClaims, signing};
 
 /// Room for the longest name, escaped, and the signature of the largest RSA key.
 const TOKEN_LEN_MAX: usize = 4_096;
@@ -37,7 +37,7 @@ struct JwtPayload {
     jti: String,
 }
 
-impl Claims {
+impl TokenClaims {
     /// The signed JWT. Its expiry is rounded up to a whole second.
     pub(crate) fn sign_jwt(self, auth: &Auth, key: &dyn JwtKey) -> Option<Bytes> {
         let exp = self.ends_ms.div_ceil(1_000);
@@ -96,23 +96,23 @@ mod tests {
 
     const KEY: LeakedKey = LeakedKey("ES256");
 
-    fn claims() -> Claims {
-        Claims { user: "ann \"ä\"".to_owned(), login_revision: 7, ends_ms: 8_000 }
+    fn claims() -> TokenClaims {
+        TokenClaims { user: "ann \"ä\"".to_owned(), login_revision: 7, ends_ms: 8_000 }
     }
 
     #[test]
     fn a_signed_jwt_verifies_and_a_modified_one_does_not() {
         let auth = Auth::default();
         let token = claims().sign_jwt(&auth, &KEY).expect("is signed");
-        assert_eq!(Claims::verify_jwt(&auth, &KEY, &token), Some(claims()));
+        assert_eq!(TokenClaims::verify_jwt(&auth, &KEY, &token), Some(claims()));
         for bit in 0..token.len() * 8 {
             let mut changed = token.to_vec();
             changed[bit / 8] ^= 1 << (bit % 8);
-            assert_eq!(Claims::verify_jwt(&auth, &KEY, &changed), None, "bit {bit}");
-            assert_eq!(Claims::verify_jwt(&auth, &KEY, &token[..bit / 8]), None);
+            assert_eq!(TokenClaims::verify_jwt(&auth, &KEY, &changed), None, "bit {bit}");
+            assert_eq!(TokenClaims::verify_jwt(&auth, &KEY, &token[..bit / 8]), None);
         }
         let other = claims().sign_jwt(&auth, &LeakedKey("none")).expect("is signed");
-        assert_eq!(Claims::verify_jwt(&auth, &KEY, &other), None, "another algorithm");
+        assert_eq!(TokenClaims::verify_jwt(&auth, &KEY, &other), None, "another algorithm");
     }
 
     #[test]
@@ -125,7 +125,7 @@ mod tests {
         for (name, is_valid) in [("ann ", true), ("root ", false)] {
             let signed = header(&KEY) + &BASE64.encode(payload.replace("ann ", name));
             let made = format!("{signed}.{}", BASE64.encode(Sha256::digest(&signed)));
-            assert_eq!(Claims::verify_jwt(&auth, &KEY, made.as_bytes()).is_some(), is_valid);
+            assert_eq!(TokenClaims::verify_jwt(&auth, &KEY, made.as_bytes()).is_some(), is_valid);
         }
     }
 }

@@ -30,7 +30,7 @@ use crate::{
 ///
 /// `restart_after` purges a log that does not match an installed snapshot.
 pub(crate) async fn rewrite_tail(
-    target: &RewriteTarget<'_>,
+    target: &TailRewriteTarget<'_>,
     unsynced_tail: &UnsyncedTail,
     restart_after: Option<LogPosition>,
     replay: &mut LogReplay,
@@ -55,7 +55,7 @@ pub(crate) async fn rewrite_tail(
 }
 
 /// Where and how the new segment is created.
-pub(crate) struct RewriteTarget<'a> {
+pub(crate) struct TailRewriteTarget<'a> {
     pub(crate) disk: &'a Arc<dyn Disk>,
     pub(crate) identity: &'a Identity,
     pub(crate) options: &'a StorageOptions,
@@ -72,7 +72,7 @@ struct SegmentImage {
 }
 
 impl SegmentImage {
-    fn new(target: &RewriteTarget<'_>, unsynced_tail: &UnsyncedTail) -> Self {
+    fn new(target: &TailRewriteTarget<'_>, unsynced_tail: &UnsyncedTail) -> Self {
         let (sector, seed) = segment_header(target.identity, target.id, random_u64());
         let before = unsynced_tail.base.predecessor.map_or(0, |end| end.checksum);
         let end = LogEnd {
@@ -104,7 +104,10 @@ impl SegmentImage {
         OpenError::damaged(&segment_name(self.id), self.end.end, damage)
     }
 
-    async fn store(self, target: &RewriteTarget<'_>) -> Result<(ActiveSegment, LogEnd), OpenError> {
+    async fn store(
+        self,
+        target: &TailRewriteTarget<'_>,
+    ) -> Result<(ActiveSegment, LogEnd), OpenError> {
         let (disk, options) = (target.disk, target.options);
         let name = segment_name(self.id);
         let temporary = format!("{name}{TEMPORARY}");

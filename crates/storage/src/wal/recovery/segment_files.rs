@@ -16,7 +16,7 @@ use crate::{
         frame::FramePosition,
         record::{LogEnd, SegmentStartState, WalRecord},
         segment::{
-            FRAMES_AT, Frame, SegmentReader, SegmentRemainder, read_segment_header, segment_name,
+            BytesAfterLastFrame, FRAMES_AT, Frame, SegmentReader, read_segment_header, segment_name,
         },
     },
 };
@@ -93,7 +93,7 @@ impl SegmentFiles {
         &mut self,
         segment: u64,
         offset: u64,
-    ) -> Result<SegmentRemainder, SegmentError> {
+    ) -> Result<BytesAfterLastFrame, SegmentError> {
         let file = self.0.get_mut(&segment).expect("only segments that exist are read");
         let rest = file.reader.rest(segment, offset).await;
         rest.map_err(|error| SegmentError { segment, offset, cause: SegmentErrorCause::Io(error) })

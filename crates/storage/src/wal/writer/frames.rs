@@ -27,11 +27,11 @@ pub(crate) struct EncodedBatch {
     base: SegmentStartState,
     /// The first and the last index of the entries.
     run: Option<(u64, u64)>,
-    index_changes: Vec<IndexChange>,
+    index_changes: Vec<FrameIndexChange>,
 }
 
 /// The effect of a record on the frame index.
-enum IndexChange {
+enum FrameIndexChange {
     After(Option<u64>),
     UpTo(u64),
     Everything,
@@ -64,14 +64,16 @@ impl WalWriter {
                 }
                 WalRecord::Truncate(last) => {
                     self.written.truncate_to(*last);
-                    prepared.index_changes.push(IndexChange::After(last.map(|last| last.index)));
+                    prepared
+                        .index_changes
+                        .push(FrameIndexChange::After(last.map(|last| last.index)));
                 }
                 WalRecord::Purge(upto) => {
                     let rest_stays = self.written.purge(*upto);
                     let change = if rest_stays {
-                        IndexChange::UpTo(upto.index)
+                        FrameIndexChange::UpTo(upto.index)
                     } else {
-                        IndexChange::Everything
+                        FrameIndexChange::Everything
                     };
                     prepared.index_changes.push(change);
                 }
@@ -171,7 +173,7 @@ impl WalWriter {
         offset: u64,
         len: usize,
         run: Option<(u64, u64)>,
-        index_changes: &[IndexChange],
+        index_changes: &[FrameIndexChange],
         took: Duration,
     ) {
         let mut state = self.shared.state();
@@ -179,9 +181,9 @@ impl WalWriter {
         assert!(self.end.sequence > state.synced_frame, "the sequence of frames only grows");
         for change in index_changes {
             match *change {
-                IndexChange::After(index) => state.frames.truncate_after(index),
-                IndexChange::UpTo(index) => state.frames.purge(index),
-                IndexChange::Everything => state.frames.truncate_after(None),
+                FrameIndexChange::After(index) => state.frames.truncate_after(index),
+                FrameIndexChange::UpTo(index) => state.frames.purge(index),
+                FrameIndexChange::Everything => state.frames.truncate_after(None),
             }
         }
         match run {

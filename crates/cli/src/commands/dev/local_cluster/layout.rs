@@ -28,7 +28,7 @@ const LAYOUT_JSON: &str = "layout.json";
 
 /// The nodes of a cluster and the directory with their data.
 #[derive(Debug)]
-pub(super) struct ClusterLayout {
+pub(super) struct DevClusterLayout {
     pub(super) directory: PathBuf,
     pub(super) nodes: Vec<NodeConfig>,
     /// Where the nodes archive, if they do.
@@ -88,11 +88,11 @@ pub(super) struct StartedNode {
 }
 
 #[derive(Serialize, Deserialize)]
-struct LayoutJson {
+struct DevLayoutJson {
     nodes: Vec<NodeConfig>,
 }
 
-impl ClusterLayout {
+impl DevClusterLayout {
     /// Reads the layout of `directory`. If there is none, plans a new one without writing it.
     pub(super) fn open(
         directory: &Path,
@@ -109,7 +109,7 @@ impl ClusterLayout {
         let file = directory.join(LAYOUT_JSON);
         let (nodes, is_new) = match fs::read(&file) {
             Ok(text) => {
-                let json: LayoutJson = serde_json::from_slice(&text)
+                let json: DevLayoutJson = serde_json::from_slice(&text)
                     .with_context(|| format!("read {}", file.display()))?;
                 let clusters: Vec<_> = json.nodes.chunk_by(NodeConfig::is_peer_of).collect();
                 if sites.is_some_and(|sites| (sites > 1) != (clusters.len() > 1)) {
@@ -160,7 +160,7 @@ impl ClusterLayout {
             .mode(0o700)
             .create(&self.directory)
             .with_context(|| format!("create the directory {}", self.directory.display()))?;
-        write_whole(&self.directory.join(LAYOUT_JSON), &LayoutJson { nodes: self.nodes.clone() })
+        write_whole(&self.directory.join(LAYOUT_JSON), &DevLayoutJson { nodes: self.nodes.clone() })
     }
 
     /// Returns an error if another process uses one of the ports.
@@ -382,14 +382,14 @@ mod tests {
         tempfile::tempdir().expect("a temporary directory")
     }
 
-    fn error_of(result: anyhow::Result<ClusterLayout>) -> String {
+    fn error_of(result: anyhow::Result<DevClusterLayout>) -> String {
         result.expect_err("an error").to_string()
     }
 
     #[test]
     fn the_documented_ports_are_ten_apart_with_peers_one_above() {
         let directory = directory();
-        let layout = ClusterLayout::open(directory.path(), None, None, None).expect("a layout");
+        let layout = DevClusterLayout::open(directory.path(), None, None, None).expect("a layout");
         let ports: Vec<_> = layout
             .nodes
             .iter()
@@ -406,18 +406,18 @@ mod tests {
     fn a_directory_keeps_its_nodes_and_ports() {
         let directory = directory();
         let first =
-            ClusterLayout::open(directory.path(), Some(2), Some(0), None).expect("a layout");
+            DevClusterLayout::open(directory.path(), Some(2), Some(0), None).expect("a layout");
         first.keep().expect("written");
         let first = first.nodes;
         for (nodes, base_port) in [(None, None), (Some(2), Some(0))] {
-            let again = ClusterLayout::open(directory.path(), nodes, base_port, None)
+            let again = DevClusterLayout::open(directory.path(), nodes, base_port, None)
                 .expect("the same")
                 .nodes;
             assert_eq!(again, first);
         }
-        let error = error_of(ClusterLayout::open(directory.path(), Some(3), None, None));
+        let error = error_of(DevClusterLayout::open(directory.path(), Some(3), None, None));
         assert!(error.contains("cluster of 2 nodes, not 3"), "{error}");
-        let error = error_of(ClusterLayout::open(directory.path(), None, Some(1), None));
+        let error = error_of(DevClusterLayout::open(directory.path(), None, Some(1), None));
         assert!(error.contains("leave --base-port out"), "{error}");
     }
 
@@ -432,7 +432,7 @@ mod tests {
             client_addr: "127.0.0.1:0".to_owned(),
             peer_addr: address.clone(),
         };
-        let layout = ClusterLayout {
+        let layout = DevClusterLayout {
             directory: PathBuf::new(),
             nodes: vec![plan],
             archive: None,
@@ -447,12 +447,13 @@ mod tests {
     fn a_cluster_that_did_not_start_leaves_the_directory_free_for_other_ports() {
         let outer = directory();
         let directory = outer.path().join("dev");
-        ClusterLayout::open(&directory, None, Some(4_000), None).expect("a layout");
+        DevClusterLayout::open(&directory, None, Some(4_000), None).expect("a layout");
         assert!(!directory.exists(), "nothing is written before the ports are known to be free");
-        let other = ClusterLayout::open(&directory, None, Some(5_000), None).expect("other ports");
+        let other =
+            DevClusterLayout::open(&directory, None, Some(5_000), None).expect("other ports");
         other.keep().expect("written");
         assert!(
-            error_of(ClusterLayout::open(&directory, None, Some(4_000), None))
+            error_of(DevClusterLayout::open(&directory, None, Some(4_000), None))
                 .contains("from port 5000")
         );
     }
@@ -463,14 +464,15 @@ mod tests {
         let file = outer.path().join("file");
         fs::write(&file, "").expect("written");
         assert!(
-            error_of(ClusterLayout::open(&file, None, None, None)).contains("is not a directory")
+            error_of(DevClusterLayout::open(&file, None, None, None))
+                .contains("is not a directory")
         );
     }
 
     #[test]
     fn ports_above_65535_are_a_usage_error() {
         let directory = directory();
-        let error = ClusterLayout::open(directory.path(), Some(3), Some(65_530), None)
+        let error = DevClusterLayout::open(directory.path(), Some(3), Some(65_530), None)
             .expect_err("too high");
         assert!(error.is::<UsageError>());
         assert!(!directory.path().join("layout.json").exists());
@@ -480,7 +482,7 @@ mod tests {
     fn dev_json_holds_what_scripts_need() {
         let directory = directory();
         let layout =
-            ClusterLayout::open(directory.path(), Some(1), Some(0), None).expect("a layout");
+            DevClusterLayout::open(directory.path(), Some(1), Some(0), None).expect("a layout");
         let plan = layout.nodes[0].clone();
         let started = StartedNode { id: u64::MAX, pid: 7, plan: plan.clone() };
         layout.write_dev_json(&[started]).expect("written");

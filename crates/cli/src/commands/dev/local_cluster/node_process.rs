@@ -17,7 +17,7 @@ use tokio::process::{Child, Command};
 
 use crate::{
     commands::dev::local_cluster::{
-        layout::{ClusterLayout, NodeConfig, program},
+        layout::{DevClusterLayout, NodeConfig, program},
         sites,
     },
     flags::tls::CertificateArguments,
@@ -74,7 +74,7 @@ pub(super) fn needs_user(error: &CallError) -> bool {
 impl NodeProcess {
     pub(super) fn start(
         plan: &NodeConfig,
-        layout: &ClusterLayout,
+        layout: &DevClusterLayout,
         credentials: Option<Credentials>,
     ) -> anyhow::Result<Self> {
         let log = layout.log(plan);
@@ -169,7 +169,7 @@ impl NodeProcess {
 }
 
 /// The command-line arguments of a node.
-fn arguments(plan: &NodeConfig, layout: &ClusterLayout) -> Vec<String> {
+fn arguments(plan: &NodeConfig, layout: &DevClusterLayout) -> Vec<String> {
     let data_dir = layout.data_dir(plan).display().to_string();
     let [name, client, peer] = [&plan.name, &plan.client_addr, &plan.peer_addr].map(String::clone);
     let flags = ["--name", "--data-dir", "--client-addr", "--peer-addr", "--bootstrap"];
@@ -204,7 +204,7 @@ fn arguments(plan: &NodeConfig, layout: &ClusterLayout) -> Vec<String> {
 }
 
 /// The command with which the user can restart the node.
-pub(super) fn command_line(plan: &NodeConfig, layout: &ClusterLayout) -> String {
+pub(super) fn command_line(plan: &NodeConfig, layout: &DevClusterLayout) -> String {
     let mut text = program();
     for word in arguments(plan, layout) {
         text.push(' ');

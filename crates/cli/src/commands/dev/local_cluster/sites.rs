@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use mainstay_client::SiteStatus;
 
 use crate::commands::dev::local_cluster::{
-    layout::{ClusterLayout, NodeConfig, program},
+    layout::{DevClusterLayout, NodeConfig, program},
     node_process::NodeProcess,
 };
 
@@ -26,7 +26,7 @@ pub(super) fn distribute(plans: &mut [NodeConfig], nodes: usize) {
 }
 
 /// The arguments of `serve` that make a node a part of its site.
-pub(super) fn arguments(plan: &NodeConfig, layout: &ClusterLayout) -> Vec<String> {
+pub(super) fn arguments(plan: &NodeConfig, layout: &DevClusterLayout) -> Vec<String> {
     let mut words = vec!["--site".to_owned(), plan.site.clone()];
     if !plan.is_witness {
         let directory = layout.directory.join("archive");

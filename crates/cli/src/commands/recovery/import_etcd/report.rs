@@ -4,7 +4,7 @@
 use std::fmt::Write as _;
 
 use mainstay_etcd::{
-    SavedUsers,
+    SnapshotUsersAndRoles,
     import::{EtcdStatus, ImportSourceData, KeyspaceTotals},
 };
 use serde_json::{Value, json};
@@ -35,7 +35,11 @@ const fn rows(totals: &KeyspaceTotals) -> [(&'static str, u64); 4] {
 }
 
 impl ImportReport {
-    pub(super) fn new(status: &EtcdStatus, data: &ImportSourceData, saved: &SavedUsers) -> Self {
+    pub(super) fn new(
+        status: &EtcdStatus,
+        data: &ImportSourceData,
+        saved: &SnapshotUsersAndRoles,
+    ) -> Self {
         let source = data.totals();
         let mut not_kept = not_kept(status, &source, data.ended_leases());
         let (users, roles, authentication) =

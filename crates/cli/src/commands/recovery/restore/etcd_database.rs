@@ -2,7 +2,9 @@
 
 use std::{fs::File, io, os::unix::fs::FileExt as _, path::Path, sync::Arc};
 
-use mainstay_disaster_recovery::{ProgressReporter, SavedFileError, SavedFileKind, SavedState};
+use mainstay_disaster_recovery::{
+    ProgressReporter, SavedFileError, SavedFileKind, SnapshotFileContent,
+};
 use mainstay_etcd::{DatabaseSource, SavedDatabase};
 use mainstay_node::LogPosition;
 
@@ -11,8 +13,8 @@ pub(super) fn read(
     file: File,
     len: u64,
     progress: &Arc<dyn ProgressReporter>,
-) -> Result<SavedState, SavedFileError> {
-    let source = DatabaseFile { file, progress: Arc::clone(progress) };
+) -> Result<SnapshotFileContent, SavedFileError> {
+    let source = EtcdDatabaseFile { file, progress: Arc::clone(progress) };
     let (database, omitted) = SavedDatabase::read_with_omissions(source, len).map_err(|fault| {
         let path = path.to_path_buf();
         if fault.is_of_another_file() {
@@ -22,7 +24,7 @@ pub(super) fn read(
         }
     })?;
     let SavedDatabase { store, index, term, had_authentication, had_hash } = database;
-    Ok(SavedState {
+    Ok(SnapshotFileContent {
         store,
         last: LogPosition { index, term },
         kind: SavedFileKind::Etcd { had_hash, had_authentication },
@@ -33,12 +35,12 @@ pub(super) fn read(
 }
 
 /// A database file that reports the progress of reading it.
-struct DatabaseFile {
+struct EtcdDatabaseFile {
     file: File,
     progress: Arc<dyn ProgressReporter>,
 }
 
-impl DatabaseSource for DatabaseFile {
+impl DatabaseSource for EtcdDatabaseFile {
     type Error = io::Error;
 
     fn read_at(&mut self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {

@@ -3,7 +3,7 @@
 
 use std::{fmt::Write as _, path::Path};
 
-use mainstay_disaster_recovery::{NewCluster, RestoreSummary, SavedFileKind, SourceKind};
+use mainstay_disaster_recovery::{NewCluster, RestoreSourceKind, RestoreSummary, SavedFileKind};
 use serde_json::{Value, json};
 
 use crate::{
@@ -28,7 +28,7 @@ pub(super) fn text(restored: &RestoreSummary, into: Option<&Path>) -> String {
         count(restored.leases, "lease", "leases")
     ));
     match restored.kind {
-        SourceKind::Archive { newest_revision, newest_wall_ms, entries, comparisons } => {
+        RestoreSourceKind::Archive { newest_revision, newest_wall_ms, entries, comparisons } => {
             say(format!(
                 "  {} applied on top of a base; the state hash was the cluster's at {}",
                 count(entries, "entry", "entries"),
@@ -42,8 +42,8 @@ pub(super) fn text(restored: &RestoreSummary, into: Option<&Path>) -> String {
                 ));
             }
         }
-        SourceKind::File(SavedFileKind::Mainstay) => {}
-        SourceKind::File(SavedFileKind::Etcd { had_hash, had_authentication }) => {
+        RestoreSourceKind::File(SavedFileKind::Mainstay) => {}
+        RestoreSourceKind::File(SavedFileKind::Etcd { had_hash, had_authentication }) => {
             if !had_hash {
                 say("  the file has no hash, so damaged values go unnoticed".to_owned());
             }
@@ -93,15 +93,15 @@ pub(super) fn json(
     new: Option<&NewCluster>,
 ) -> Value {
     let newest = match restored.kind {
-        SourceKind::Archive { newest_revision, newest_wall_ms, .. } => json!({
+        RestoreSourceKind::Archive { newest_revision, newest_wall_ms, .. } => json!({
             "revision": newest_revision.to_string(),
             "wall_ms": newest_wall_ms.to_string(),
         }),
-        SourceKind::File(_) => Value::Null,
+        RestoreSourceKind::File(_) => Value::Null,
     };
     let (entries, comparisons) = match restored.kind {
-        SourceKind::Archive { entries, comparisons, .. } => (entries, comparisons),
-        SourceKind::File(_) => (0, 0),
+        RestoreSourceKind::Archive { entries, comparisons, .. } => (entries, comparisons),
+        RestoreSourceKind::File(_) => (0, 0),
     };
     json!({
         "from": restored.from,
@@ -128,7 +128,7 @@ mod tests {
     fn summary() -> RestoreSummary {
         RestoreSummary {
             from: "file:///backup".to_owned(),
-            kind: SourceKind::Archive {
+            kind: RestoreSourceKind::Archive {
                 newest_revision: 900,
                 newest_wall_ms: 1_797_701_500_000,
                 entries: 12,
@@ -165,8 +165,12 @@ mod tests {
     fn the_limitations_of_an_etcd_snapshot_are_stated() {
         let kind = SavedFileKind::Etcd { had_hash: false, had_authentication: true };
         let omitted = vec!["a permission of the role r".to_owned()];
-        let summary =
-            RestoreSummary { kind: SourceKind::File(kind), cluster_id: 0, omitted, ..summary() };
+        let summary = RestoreSummary {
+            kind: RestoreSourceKind::File(kind),
+            cluster_id: 0,
+            omitted,
+            ..summary()
+        };
         let text = text(&summary, None);
         assert!(text.contains("left out: a permission of the role r"), "{text}");
         assert!(text.contains("has no hash") && text.contains("users and roles"), "{text}");
