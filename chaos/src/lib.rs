@@ -1,7 +1,7 @@
 //! Deterministic simulation: runs clusters of the real node with injected faults.
 //!
 //! The code of the node is unchanged. Only the implementations of the interfaces in
-//! `mainstay_world` differ: network and time come from turmoil, the [`disk`] is simulated in memory
+//! `mainstay_world` differ: network and time come from turmoil, the disk is simulated in memory
 //! with its faults, each node has its own clock, and all random numbers derive from one seed. A run
 //! is defined by a scenario and a seed. It returns the violations and a hash of all events, which
 //! are the same for every run with this seed.

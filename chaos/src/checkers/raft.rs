@@ -20,7 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use self::{
     members::MembershipChecker,
-    node::{AppliedPosition, NodeChecker, RecoveredState, show_entry},
+    node::{AppliedPosition, RaftNodeChecker, RecoveredState, show_entry},
 };
 use crate::{
     checkers::{
@@ -38,7 +38,7 @@ const VIOLATIONS_MAX: usize = 50;
 pub struct RaftChecker {
     source: DurabilityEvidence,
     members: MembershipChecker,
-    nodes: BTreeMap<u32, NodeChecker>,
+    nodes: BTreeMap<u32, RaftNodeChecker>,
     /// The committed entry at each index, and the first node that reported it.
     committed: BTreeMap<u64, (EntryDigest, u32)>,
     /// By index and term: the hash of the entry, the term of the previous entry, and the node that
@@ -331,7 +331,7 @@ impl RaftChecker {
         self.members.propose(number, before, next, findings);
         for (id, wanted) in self.members.promoted(findings.at_us, before, next) {
             let node = self.nodes.values().find(|node| node.identity == Some(id));
-            let held = node.and_then(NodeChecker::held);
+            let held = node.and_then(RaftNodeChecker::held);
             if held < Some(wanted) {
                 let what = format!(
                     "it gives node {id:016x} a vote, whose disk holds entries up to {}; what was \
@@ -557,7 +557,7 @@ impl RaftChecker {
         let mut configurations = in_front.into_iter().chain(later);
         configurations.any(|(_, configuration)| {
             configuration.has_majority(|id| {
-                let holds = |node: &NodeChecker| node.identity == Some(id) && node.holds(entry);
+                let holds = |node: &RaftNodeChecker| node.identity == Some(id) && node.holds(entry);
                 self.nodes.values().any(holds) || self.members.held(id, entry.index)
             })
         })

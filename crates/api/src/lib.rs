@@ -22,12 +22,12 @@ pub fn openapi() -> serde_json::Value {
     serde_json::from_str(OPENAPI).expect("the document is JSON")
 }
 
-pub mod advice;
 mod auth;
 mod cluster;
 mod disaster_recovery;
 mod doctor;
 mod encoding;
+pub mod error_advice;
 mod node;
 mod problem;
 mod released_routes;
@@ -62,7 +62,7 @@ pub use node::{
     capacity::Capacity,
     health::{AllVersions, Health, HealthCheck, Version},
     key_use::{KeyAuthor, KeyUse, KeyWatcher},
-    protection::{LimitReport, Protection, ProtectionChange},
+    overload_protection::{LimitReport, Protection, ProtectionChange},
     refusals::{Refusals, RefusedRequest},
     reliability::{
         Alert, BurnRate, CircuitBreaker, ErrorBudget, HealthMonitor, LatencyBudget, LatencyStage,

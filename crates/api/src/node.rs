@@ -3,7 +3,7 @@
 pub(crate) mod capacity;
 pub(crate) mod health;
 pub(crate) mod key_use;
-pub(crate) mod protection;
+pub(crate) mod overload_protection;
 pub(crate) mod refusals;
 pub(crate) mod reliability;
 

@@ -98,7 +98,7 @@ pub use mainstay_api::{
     NewMember, NodeReport, OtherSite, OwnReading, Page, Password, PeerReading, PeerReport, Problem,
     Protection, ProtectionChange, ReadOnly, Refusals, RefusedRequest, Reliability, Role,
     SiteHistoryEvent, SitePlan, SiteRequest, SiteStatus, Span, StoreReport, TookEffect,
-    TxnResponse, Uptime, User, Version, Written, advice,
+    TxnResponse, Uptime, User, Version, Written, error_advice,
 };
 pub use mainstay_kv::{
     Event, EventKind, IMPORT_FORMAT, Import, ImportedLease, Origin, RevisionChanges,

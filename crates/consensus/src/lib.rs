@@ -48,7 +48,7 @@ mod write_trace;
 
 pub use apply::{
     feed::{AppliedBatch, ApplyFeed, FeedSubscription},
-    pinned_history::{HistoryError, PinnedHistory},
+    pinned_history::{HistoryError, PinnedKeyHistory},
     revision_authors::RevisionAuthor,
 };
 pub use error::{ProposeError, ReadIndexError, RequestRejection, StartError};

@@ -37,7 +37,7 @@ use tracing::warn;
 use self::{options::Options, state::NodeState};
 use crate::{
     apply::{
-        feed::FeedSubscription, pinned_history::PinnedHistory, revision_authors::RevisionAuthor,
+        feed::FeedSubscription, pinned_history::PinnedKeyHistory, revision_authors::RevisionAuthor,
     },
     error::{ReadIndexError, RequestRejection, StartError},
     leader::KnownLeader,
@@ -74,7 +74,7 @@ impl Consensus {
     ///
     /// The bootstrap of a new cluster goes on in the background: see
     /// [`Status::cluster_id`](crate::Status::cluster_id) and
-    /// [`Status::trouble`](crate::Status::trouble). Call inside the node's [`world::Scope`].
+    /// [`Status::unavailable_reason`](crate::Status::trouble). Call inside the node's [`world::Scope`].
     ///
     /// # Errors
     /// [`StartError`]: the directory is another node's, damaged, or its disk fails.
@@ -190,8 +190,8 @@ impl Consensus {
     /// Pins the current state of this node's store, to read its whole history. Versions that
     /// compaction frees are kept until the returned value is dropped, so hold few at a time.
     #[must_use]
-    pub fn pin_history(&self) -> PinnedHistory {
-        PinnedHistory::begin(self.core.store.clone())
+    pub fn pin_history(&self) -> PinnedKeyHistory {
+        PinnedKeyHistory::begin(self.core.store.clone())
     }
 
     /// Subscribes to what is applied: the log position, the store's position and its hash after
@@ -257,7 +257,7 @@ impl Consensus {
     }
 
     /// Sets the reason why this node cannot take part, which
-    /// [`Status::trouble`](crate::Status::trouble) then shows.
+    /// [`Status::unavailable_reason`](crate::Status::trouble) then shows.
     pub fn set_unavailable_reason(&self, text: &str) {
         if self.core.running().is_none() {
             self.core.set_unavailable_reason(text);

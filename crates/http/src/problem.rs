@@ -10,7 +10,7 @@ use http::{
     HeaderMap, HeaderValue, Method, Response, StatusCode,
     header::{ALLOW, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE},
 };
-use mainstay_api::{TookEffect, advice};
+use mainstay_api::{TookEffect, error_advice};
 use mainstay_consensus::{ReadOnlyReason, RequestRejection};
 use mainstay_kv::{AuthRefusal, ImportRefusal, QueryError, Refusal};
 use mainstay_service::{Denied, Limit, ServiceError};
@@ -41,7 +41,7 @@ impl Problem {
         let mut detail = detail.into();
         // Spares frequent errors, such as that for a missing key, the search for each term.
         if detail.contains("mainstay ") || detail.contains("--") {
-            detail = advice::for_http(detail);
+            detail = error_advice::for_http(detail);
         }
         let document = mainstay_api::Problem {
             title: title.to_owned(),

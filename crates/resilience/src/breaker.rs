@@ -26,7 +26,7 @@ use std::{
     time::Duration,
 };
 
-use crate::clock::millis;
+use crate::time_units::millis;
 
 /// A circuit breaker for one dependency, shared by all its callers without a lock.
 #[derive(Debug)]

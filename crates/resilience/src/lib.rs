@@ -53,7 +53,6 @@ pub mod backoff;
 pub mod breaker;
 pub mod bulkhead;
 pub mod check_history;
-mod clock;
 pub mod error_budget;
 pub mod fair_queue;
 pub mod latency_budget;
@@ -61,6 +60,7 @@ pub mod priority;
 pub mod retry_budget;
 pub mod rollout;
 mod series;
+mod time_units;
 pub mod token_bucket;
 
 pub use adaptive_limit::AdaptiveLimit;

@@ -16,7 +16,7 @@ use std::{
     time::Duration,
 };
 
-use crate::{clock::nanos, priority::Priority};
+use crate::{priority::Priority, time_units::nanos};
 
 /// A token bucket, shared by all callers without a lock.
 #[derive(Debug)]

@@ -21,8 +21,8 @@ use mainstay_codec::{FILE_HEADER_LEN, FileKind, checksum};
 use mainstay_world::Disk;
 
 use self::format::{
-    RecordHeader, SNAPSHOT_END_LEN, SNAPSHOT_FORMAT, SNAPSHOT_RECORD_LEN, SnapshotEnd,
-    SnapshotHead, SnapshotRecordKind, read_end,
+    RecordHeader, SNAPSHOT_END_LEN, SNAPSHOT_FORMAT, SNAPSHOT_RECORD_LEN, SnapshotHead,
+    SnapshotRecordKind, SnapshotTrailer, read_end,
 };
 use crate::{
     entry::LogPosition,
@@ -112,7 +112,7 @@ pub(crate) async fn read_snapshot(
     identity: &Identity,
     name: &str,
     number: u64,
-) -> Result<(SnapshotFile, SnapshotEnd), OpenError> {
+) -> Result<(SnapshotFile, SnapshotTrailer), OpenError> {
     let failed = |action| {
         let file = name.to_owned();
         move |source| OpenError::File { action, file, source }

@@ -156,7 +156,7 @@ pub(crate) const DIFFERENCES: &[Difference] = &[
     always(
         "bodies-that-are-no-json",
         "json: cannot unmarshal number into Go value of type []uint8",
-        "key: expected a string",
+        "key: expected a base64-encoded string",
         "the text is our own",
     ),
     always(

@@ -14,7 +14,7 @@ use crate::{
 
 /// The known state of one node.
 #[derive(Debug, Default)]
-pub(super) struct NodeChecker {
+pub(super) struct RaftNodeChecker {
     /// The node id in its data directory.
     pub(super) identity: Option<u64>,
     /// The last reported state of the running process.
@@ -58,7 +58,7 @@ pub(super) struct RecoveredState {
     pub(super) entries: Vec<EntryDigest>,
 }
 
-impl NodeChecker {
+impl RaftNodeChecker {
     /// Compares the state that the process read from disk with what was persisted before, and
     /// adopts it.
     pub(super) fn start(

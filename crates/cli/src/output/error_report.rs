@@ -4,7 +4,7 @@
 use std::{fmt::Write as _, io::ErrorKind};
 
 use mainstay_client::{
-    CallError, Failure, ReadOnly, TookEffect, WatchError, advice::for_command_line,
+    CallError, Failure, ReadOnly, TookEffect, WatchError, error_advice::for_command_line,
 };
 use serde::Serialize;
 

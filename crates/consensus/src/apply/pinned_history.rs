@@ -16,7 +16,7 @@ const RETAINED_BYTES_MIN: u64 = 256 * 1024 * 1024;
 const RETAINED_PART: u64 = 2;
 
 /// The store's history as of one moment; pinned until this value is dropped.
-pub struct PinnedHistory {
+pub struct PinnedKeyHistory {
     store: SharedStore,
     /// `Some` until this value is dropped.
     walk: Option<HistoryIterator>,
@@ -42,7 +42,7 @@ pub enum HistoryError {
     },
 }
 
-impl PinnedHistory {
+impl PinnedKeyHistory {
     pub(crate) fn begin(store: SharedStore) -> Self {
         // The store may be some entries ahead of this index, never behind.
         let applied_index = *store.applied_index().borrow();
@@ -105,7 +105,7 @@ impl PinnedHistory {
     }
 }
 
-impl Drop for PinnedHistory {
+impl Drop for PinnedKeyHistory {
     fn drop(&mut self) {
         if let Some(walk) = self.walk.take() {
             self.store.end_history(walk);

@@ -8,8 +8,8 @@
 mod append;
 mod autopilot;
 mod bootstrap;
-mod election;
 mod heartbeat;
+mod leader_change;
 mod leader_transfer;
 mod members;
 mod membership_error;
@@ -36,7 +36,7 @@ pub(crate) use self::{
 pub use self::{
     autopilot::{AutopilotAction, AutopilotDecision, AutopilotState, Recommendation},
     bootstrap::BootstrapPeer,
-    election::{Election, ElectionCause, ElectionPhases},
+    leader_change::{Election, ElectionCause, ElectionPhases},
     leader_transfer::{CompletedLeaderTransfer, HandOverError},
     members::{MemberChange, MemberChangeKind, MemberOperation, MemberRequest},
     membership_error::MembershipError,

@@ -5,14 +5,14 @@ use std::{
     sync::Arc,
 };
 
-use mainstay_consensus::{Consensus, PinnedHistory};
+use mainstay_consensus::{Consensus, PinnedKeyHistory};
 use mainstay_kv::Refusal;
 
 use crate::{admission::limits::InFlightCounters, error::ServiceError};
 
 /// The history as of one moment, together with its share of the limit on readers.
 pub struct HistoryReader {
-    pinned: PinnedHistory,
+    pinned: PinnedKeyHistory,
     _permit: HistoryReaderPermit,
 }
 
@@ -36,15 +36,15 @@ impl HistoryReader {
 }
 
 impl Deref for HistoryReader {
-    type Target = PinnedHistory;
+    type Target = PinnedKeyHistory;
 
-    fn deref(&self) -> &PinnedHistory {
+    fn deref(&self) -> &PinnedKeyHistory {
         &self.pinned
     }
 }
 
 impl DerefMut for HistoryReader {
-    fn deref_mut(&mut self) -> &mut PinnedHistory {
+    fn deref_mut(&mut self) -> &mut PinnedKeyHistory {
         &mut self.pinned
     }
 }

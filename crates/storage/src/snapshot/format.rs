@@ -57,7 +57,7 @@ pub(crate) struct SnapshotHead {
 
 /// The body of the last record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) struct SnapshotEnd {
+pub(crate) struct SnapshotTrailer {
     pub(crate) chunks: u64,
     pub(crate) bytes: u64,
     pub(crate) synced_frame: u64,
@@ -144,7 +144,7 @@ pub(crate) fn record_header(
 }
 
 /// The whole end record.
-pub(crate) fn end_record(end: &SnapshotEnd, chain: u32) -> Bytes {
+pub(crate) fn end_record(end: &SnapshotTrailer, chain: u32) -> Bytes {
     let mut record = BytesMut::zeroed(SNAPSHOT_END_LEN);
     record[..8].copy_from_slice(&record_front(SnapshotRecordKind::End, END_BODY_LEN));
     record[12..20].copy_from_slice(&end.chunks.to_le_bytes());
@@ -159,7 +159,7 @@ pub(crate) fn end_record(end: &SnapshotEnd, chain: u32) -> Bytes {
 }
 
 /// Decodes and verifies the end record by itself.
-pub(crate) fn read_end(record: &[u8]) -> Result<SnapshotEnd, SnapshotFormatError> {
+pub(crate) fn read_end(record: &[u8]) -> Result<SnapshotTrailer, SnapshotFormatError> {
     let Some(record) = record.first_chunk::<SNAPSHOT_END_LEN>() else {
         return Err(SnapshotFormatError::End);
     };
@@ -176,7 +176,7 @@ pub(crate) fn read_end(record: &[u8]) -> Result<SnapshotEnd, SnapshotFormatError
         word.copy_from_slice(&record[at..at + 8]);
         u64::from_le_bytes(word)
     };
-    Ok(SnapshotEnd { chunks: word(12), bytes: word(20), synced_frame: word(28) })
+    Ok(SnapshotTrailer { chunks: word(12), bytes: word(20), synced_frame: word(28) })
 }
 
 fn end_checksum(record: &[u8]) -> u32 {
@@ -220,7 +220,7 @@ mod tests {
 
     #[test]
     fn golden_bytes_of_an_end() {
-        let end = SnapshotEnd { chunks: 2, bytes: 300, synced_frame: 9 };
+        let end = SnapshotTrailer { chunks: 2, bytes: 300, synced_frame: 9 };
         let record = end_record(&end, 7);
         assert_eq!(record.len(), 44);
         assert_eq!(record[..8], [3, 0, 0, 0, 32, 0, 0, 0]);
@@ -234,7 +234,7 @@ mod tests {
 
     #[test]
     fn every_flipped_bit_of_an_end_is_noticed() {
-        let record = end_record(&SnapshotEnd { chunks: 2, bytes: 300, synced_frame: 9 }, 7);
+        let record = end_record(&SnapshotTrailer { chunks: 2, bytes: 300, synced_frame: 9 }, 7);
         for bit in 0..record.len() * 8 {
             let mut damaged = record.to_vec();
             damaged[bit / 8] ^= 1 << (bit % 8);

@@ -16,8 +16,8 @@ use crate::{
     snapshot::{
         SnapshotFile, SnapshotInfo, chain_seed,
         format::{
-            RecordHeader, SNAPSHOT_FORMAT, SNAPSHOT_RECORD_LEN, SnapshotEnd, SnapshotRecordKind,
-            read_end,
+            RecordHeader, SNAPSHOT_FORMAT, SNAPSHOT_RECORD_LEN, SnapshotRecordKind,
+            SnapshotTrailer, read_end,
         },
     },
 };
@@ -31,7 +31,7 @@ pub struct SnapshotReader {
     /// The next record's header, which was read together with the previous body.
     head: Bytes,
     chain: u32,
-    seen: SnapshotEnd,
+    seen: SnapshotTrailer,
     is_done: bool,
 }
 
@@ -107,7 +107,7 @@ impl SnapshotReader {
             offset: FILE_HEADER_LEN as u64,
             head: front.slice(FILE_HEADER_LEN..),
             chain,
-            seen: SnapshotEnd::default(),
+            seen: SnapshotTrailer::default(),
             is_done: false,
         };
         let (kind, _head) = reader.record().await?;
@@ -176,7 +176,7 @@ impl SnapshotReader {
 
     fn check_end(&self, record: &[u8]) -> Result<(), SnapshotReadError> {
         let end = read_end(record).map_err(|fault| self.damaged(fault))?;
-        let counted = SnapshotEnd { synced_frame: end.synced_frame, ..self.seen };
+        let counted = SnapshotTrailer { synced_frame: end.synced_frame, ..self.seen };
         if end != counted || self.offset != self.info().bytes {
             return Err(self.damaged(SnapshotFormatError::Count));
         }

@@ -18,8 +18,8 @@ use crate::{
     snapshot::{
         SnapshotFile, SnapshotInfo, chain_seed,
         format::{
-            SNAPSHOT_CHUNK_BYTES_MAX, SNAPSHOT_FORMAT, SNAPSHOT_META_BYTES_MAX, SnapshotEnd,
-            SnapshotHead, SnapshotRecordKind, end_record, record_header,
+            SNAPSHOT_CHUNK_BYTES_MAX, SNAPSHOT_FORMAT, SNAPSHOT_META_BYTES_MAX, SnapshotHead,
+            SnapshotRecordKind, SnapshotTrailer, end_record, record_header,
         },
         snapshot_name,
         store::SnapshotStore,
@@ -32,7 +32,7 @@ pub struct SnapshotWriter {
     info: SnapshotInfo,
     number: u64,
     chain: u32,
-    end: SnapshotEnd,
+    end: SnapshotTrailer,
     /// Bytes written since the last sync; 0 when the file gets its name.
     unsynced: u64,
     /// Whether a call has failed: the content of the file is then unknown, and it is not written
@@ -79,7 +79,7 @@ impl SnapshotWriter {
             info: SnapshotInfo { last, meta, bytes: 0, file_name },
             number,
             chain: chain_seed(&header),
-            end: SnapshotEnd { chunks: 0, bytes: 0, synced_frame },
+            end: SnapshotTrailer { chunks: 0, bytes: 0, synced_frame },
             unsynced: 0,
             is_broken: false,
         };

@@ -62,7 +62,7 @@ async fn a_wiped_node_and_a_removed_node_rejoin_with_unchanged_options() {
     cluster.start(fourth);
     let anew = sees_voters(&cluster, 0, &["n1", "n2", "n3", "n4"]).await;
     assert_ne!(anew, removed);
-    assert!(cluster[fourth].plan.data_dir.join(format!("removed-{removed}/directory")).exists());
+    assert!(cluster[fourth].plan.data_dir.join(format!("removed-{removed}/folder")).exists());
     cluster[fourth].client().get("harness/serves").response().await.expect_status(200);
 }
 

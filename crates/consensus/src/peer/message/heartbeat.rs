@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::peer::message::election::Election;
+use crate::peer::message::leader_change::Election;
 
 /// The state that a node reports with each heartbeat.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

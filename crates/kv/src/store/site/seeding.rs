@@ -50,7 +50,7 @@ impl Store {
         self.fill.as_ref().map(|fill| (fill.base, fill.offset))
     }
 
-    /// The state that the last entry replaced by a base, if it did, to be [freed](Self::dismantle).
+    /// The state that the last entry replaced by a base, if it did, to be [freed](Self::into_deferred_drop).
     pub fn take_replaced(&mut self) -> Option<Box<Self>> {
         self.replaced.take()
     }

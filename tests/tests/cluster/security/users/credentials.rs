@@ -38,6 +38,7 @@ const COMMANDS: &[(&str, i32)] = &[
     ("health", 0),
     ("reliability reset none", 1),
     ("protection", 0),
+    ("refusals", 0),
     ("doctor --capacity", 0),
     ("backup now", 0),
     ("backup drills", 0),
