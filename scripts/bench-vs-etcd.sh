@@ -21,7 +21,7 @@ operands=etcd read_options "$@"
 [[ -n "$etcd" ]] || usage
 [[ -x "$etcd" ]] || { echo "There is no etcd at $etcd; scripts/install-test-tools.sh installs one." >&2; exit 2; }
 use_ports 24790
-# One system runs at a time: `side`, with its data in `folder`. All use the same ports.
+# One system runs at a time: `side`, with its data in `directory`. All use the same ports.
 sides=(etcd mainstay ${earlier:+earlier})
 
 start_node() { # N

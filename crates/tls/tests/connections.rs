@@ -51,7 +51,7 @@ impl TestAuthority {
     }
 }
 
-/// A server that responses a line with the name of its client, and reports how each connection
+/// A server that responds to a line with the name of its client, and reports how each connection
 /// began.
 struct Server {
     address: String,

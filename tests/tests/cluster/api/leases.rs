@@ -19,7 +19,7 @@ async fn put_leased(client: &Client, key: &str, lease: &str) -> u64 {
     request.response().await.expect_status(200).revision()
 }
 
-/// The lease as reported by the first node that responses.
+/// The lease as reported by the first node that responds.
 async fn lease(clients: &[Client], id: &str) -> Value {
     until("a look at the lease", async || {
         let mut last = String::new();

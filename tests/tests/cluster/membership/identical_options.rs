@@ -5,7 +5,7 @@ use mainstay_tests::{Cluster, CommandLine, until};
 
 use crate::PROGRAM;
 
-/// Waits until node `at` sees these voters and responses. Returns the id of the last one.
+/// Waits until node `at` sees these voters and responds. Returns the id of the last one.
 async fn sees_voters(cluster: &Cluster, at: usize, wanted: &[&str]) -> String {
     until(&format!("the voters {wanted:?}"), async || {
         let view = cluster[at].client().cluster().await.map_err(|error| error.to_string())?.json();
