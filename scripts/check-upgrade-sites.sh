@@ -30,20 +30,30 @@ start() { # SITE PROGRAM
 }
 
 written=0
-write_and_drill() { # STAGE
-  for _ in $(seq 20); do succeeds put "key/$((++written))" "$1"; done
+write() { # VALUE: also waits for the chain's first base, without which it could not be restored
+  for _ in $(seq 10); do succeeds put "key/$((++written))" "$1"; done
+  succeeds backup verify
+}
+switch_over() {
   succeeds dr switchover --dry-run
-  "$new" dr drill >/dev/null
+  "$new" dr switchover >/dev/null
+}
+write_and_switch() { # STAGE
+  write "$1"
+  switch_over
+  write "$1"
+  switch_over
+  write "$1"
   echo "$1: $written writes, and a switchover and back"
 }
 
 for site in c a b; do start "$site" "$old"; done
-write_and_drill "both old"
+write_and_switch "both old"
 start b "$new"
-write_and_drill "new standby"
+write_and_switch "new standby"
 start a "$new"
 start c "$new"
-write_and_drill "both new"
+write_and_switch "both new"
 
 succeeds dr switchover --dry-run
 end_process "${pids[a]}" KILL 2>/dev/null
