@@ -22,6 +22,19 @@ async fn survivor_of(directory: &Path) -> (OfflineReader, OfflineState) {
     (reading, survivor)
 }
 
+/// Waits until the node's disk holds its log, and returns the sequence and hash of its store. A
+/// majority may commit an entry before the leader itself has it on disk.
+fn state_on_own_disk(cluster: &Cluster, at: usize) -> (u64, u128) {
+    wait_for("the node's own disk to hold its log", || {
+        let node = cluster.node(at);
+        let storage = node.storage()?;
+        let last = storage.last();
+        let is_applied = node.raft_position().applied == last.map(|last| last.index);
+        (is_applied && storage.progress().synced == last)
+            .then(|| node.read(|store| (store.sequence(), store.hash())))
+    })
+}
+
 fn options(name: &str) -> Options {
     Options {
         name: name.to_owned(),
@@ -51,15 +64,7 @@ fn a_survivor_holds_what_its_node_held_with_and_without_a_snapshot() {
             block_on(cluster.node(leader).take_snapshot()).expect("a snapshot is taken");
             cluster.put(leader, "after the snapshot", "v").expect("is written");
         }
-        // A majority may commit an entry before the leader itself has it on disk.
-        let before = wait_for("the leader's own disk to hold its log", || {
-            let node = cluster.node(leader);
-            let storage = node.storage()?;
-            let last = storage.last();
-            let is_applied = node.raft_position().applied == last.map(|last| last.index);
-            (is_applied && storage.progress().synced == last)
-                .then(|| node.read(|store| (store.sequence(), store.hash())))
-        });
+        let before = state_on_own_disk(&cluster, leader);
         let id = cluster.node(leader).status().node_id;
         cluster.kill(leader);
         let (reading, survivor) = block_on(survivor_of(cluster.directories[leader].path()));
@@ -80,6 +85,7 @@ fn a_new_cluster_serves_the_store_in_a_higher_epoch_and_term() {
     let leader = cluster.leader();
     let revision = cluster.put(leader, "k", "v").expect("is written").revision;
     let term = cluster.node(leader).status().term;
+    state_on_own_disk(&cluster, leader);
     for at in 0..3 {
         cluster.kill(at);
     }
