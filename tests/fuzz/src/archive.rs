@@ -12,8 +12,8 @@ use std::{
 use bytes::Bytes;
 use mainstay_codec::FILE_HEADER_LEN;
 use mainstay_disaster_recovery::{
-    Base, Decryptor, Digest, ENCRYPTED_HEAD_LEN, EncryptedStore, Encryptor, Keys, Segment,
-    SnapshotFileHead, SnapshotFilePart, SnapshotFileReader, SnapshotFileWriter,
+    BaseSnapshot, Decryptor, Digest, ENCRYPTED_HEAD_LEN, EncryptedStore, EncryptionKeys, Encryptor,
+    Segment, SnapshotFileHead, SnapshotFilePart, SnapshotFileReader, SnapshotFileWriter,
 };
 use mainstay_storage::LogPosition;
 use mainstay_world::{MemoryObjectStore, ObjectStore};
@@ -26,7 +26,8 @@ use crate::{
 
 const OBJECT: &str = "0000000000000001/segments/00000000/0001";
 
-static KEYS: LazyLock<Keys> = LazyLock::new(|| Keys::parse(&"5a".repeat(32)).expect("is a key"));
+static KEYS: LazyLock<EncryptionKeys> =
+    LazyLock::new(|| EncryptionKeys::parse(&"5a".repeat(32)).expect("is a key"));
 
 fn with_digest(input: &[u8]) -> Vec<u8> {
     [input, Digest::of(input).as_bytes()].concat()
@@ -35,7 +36,7 @@ fn with_digest(input: &[u8]) -> Vec<u8> {
 pub(crate) fn run_object(input: &[u8]) -> bool {
     let object = with_digest(input);
     let Ok((segment, _digest)) = Segment::from_bytes(&object) else {
-        return Base::from_bytes(&object).is_ok();
+        return BaseSnapshot::from_bytes(&object).is_ok();
     };
     let again = Segment::from_bytes(&segment.to_bytes().0).expect("what is written can be read");
     assert_eq!(again.0, segment);

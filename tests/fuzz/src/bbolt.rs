@@ -2,7 +2,7 @@
 
 use std::io::{self, Read as _};
 
-use mainstay_bbolt::{FileLayoutPlanner, FileReader, FileWriter, FileBytes};
+use mainstay_bbolt::{FileBytes, FileLayoutPlanner, FileReader, FileWriter};
 use mainstay_etcd::SavedDatabase;
 
 struct Memory<'a>(&'a [u8]);

@@ -4,7 +4,7 @@
 use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
-use mainstay_storage::{NodeRecord, OfflineReader, LogPosition, Storage, StorageOptions, Vote};
+use mainstay_storage::{LogPosition, NodeRecord, OfflineReader, Storage, StorageOptions, Vote};
 use mainstay_world::{Buggify, Disk};
 use tokio::sync::oneshot;
 
@@ -23,7 +23,8 @@ static VALID: LazyLock<Files> = LazyLock::new(|| block_on(write()));
 async fn write() -> Files {
     let memory = MemoryDisk::with(Files::new());
     let disk: Arc<dyn Disk> = memory.clone();
-    let directory = NodeRecord { node_id: 1, cluster_id: 1, epoch: 1, name: "n1".into(), removed: false };
+    let directory =
+        NodeRecord { node_id: 1, cluster_id: 1, epoch: 1, name: "n1".into(), removed: false };
     directory.save(&disk).await.expect("is written");
     let (segment_bytes, first_segment_bytes) = (4_096, 4_096);
     let options = StorageOptions { segment_bytes, first_segment_bytes, ..Default::default() };

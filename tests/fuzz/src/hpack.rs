@@ -6,7 +6,7 @@ use tokio::io::AsyncReadExt as _;
 
 use crate::{
     block_on,
-    server::{authority::AuthorityStream, watched_stream::HTTP2_PREFACE},
+    server::{authority::AuthorityStream, metered_stream::HTTP2_PREFACE},
     tagged,
 };
 

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use mainstay_kv::{
-    AuthCommand, Command, Delete, ENVELOPE_FORMAT, Envelope, KeyRange, Origin, Proposal, Put,
-    RangeQuery, SETTINGS_FORMAT, ClockStamp, Store, StoreRestorer,
+    AuthCommand, ClockStamp, Command, Delete, ENVELOPE_FORMAT, Envelope, KeyRange, Origin,
+    Proposal, Put, RangeQuery, SETTINGS_FORMAT, Store, StoreRestorer,
 };
 use mainstay_storage::{Identity, LogEntry};
 

@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use mainstay_api::TxnForm;
 use mainstay_etcd::fuzzing::{txn_of_json, txn_of_protobuf};
 use mainstay_kv::{Command, Refusal, Settings, Txn};
-use mainstay_service::request_limits::{ListLimitError, JsonLimitScanner, ListLimits};
+use mainstay_service::request_limits::{JsonLimitScanner, ListLimitError, ListLimits};
 use mainstay_storage::LogEntry;
 
 use crate::{store, tagged};
