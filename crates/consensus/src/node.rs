@@ -74,7 +74,8 @@ impl Consensus {
     ///
     /// The bootstrap of a new cluster goes on in the background: see
     /// [`Status::cluster_id`](crate::Status::cluster_id) and
-    /// [`Status::unavailable_reason`](crate::Status::trouble). Call inside the node's [`world::Scope`].
+    /// [`Status::unavailable_reason`](crate::Status::unavailable_reason).
+    /// Call inside the node's [`world::Scope`].
     ///
     /// # Errors
     /// [`StartError`]: the directory is another node's, damaged, or its disk fails.
@@ -257,7 +258,7 @@ impl Consensus {
     }
 
     /// Sets the reason why this node cannot take part, which
-    /// [`Status::unavailable_reason`](crate::Status::trouble) then shows.
+    /// [`Status::unavailable_reason`](crate::Status::unavailable_reason) then shows.
     pub fn set_unavailable_reason(&self, text: &str) {
         if self.core.running().is_none() {
             self.core.set_unavailable_reason(text);
