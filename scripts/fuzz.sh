@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Coverage-guided fuzzing of the parsers with libFuzzer; see docs/testing.md.
+# Coverage-guided fuzzing of the parsers with libFuzzer; see docs/internals/testing.md.
 #
 #   scripts/fuzz.sh [SECONDS [TARGET...]]   runs each target for SECONDS (default: all, 60 each)
 #   scripts/fuzz.sh 0                       only builds

@@ -53,6 +53,6 @@ install_etcd || missing+=(etcd)
 install_moto || missing+=(moto)
 install_chromedriver || missing+=(chromedriver)
 if ((${#missing[@]})); then
-  echo "could not install ${missing[*]}; see docs/testing.md for the tests that need them"
+  echo "could not install ${missing[*]}; see docs/internals/testing.md for the tests that need them"
   exit 1
 fi

@@ -44,7 +44,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }} refuses writes: {{ $labels.reason }}"
-          runbook: docs/read-only.md
+          runbook: docs/guides/read-only.md
 
       - alert: MainstayRequestsFail
         expr: >
@@ -62,7 +62,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: the {{ $labels.budget }} budget of 30 days lasts 5 days or less"
-          runbook: docs/reliability.md
+          runbook: docs/guides/reliability.md
 
       - alert: MainstayErrorBudgetBurnsSlowly
         expr: mainstay_error_budget_burning{urgency="ticket"} == 1
@@ -70,7 +70,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: the {{ $labels.budget }} objective has been missed over 3 days"
-          runbook: docs/reliability.md
+          runbook: docs/guides/reliability.md
 
       - alert: MainstayHealthChecksFail
         expr: mainstay_uptime_ratio{window="1h"} < 0.95
@@ -78,7 +78,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: only {{ $value | humanizePercentage }} of the recent health checks passed"
-          runbook: docs/reliability.md
+          runbook: docs/guides/reliability.md
 
       - alert: MainstayBreakerOpen
         expr: mainstay_circuit_breaker_open == 1
@@ -86,14 +86,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: calls to {{ $labels.dependency }} are suspended"
-          runbook: docs/reliability.md
+          runbook: docs/guides/reliability.md
 
       - alert: MainstayTaskFails
         expr: mainstay_task_failing == 1
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: the task {{ $labels.task }} has failed and is restarted"
-          runbook: docs/operations.md
+          runbook: docs/guides/operations.md
 
       - alert: MainstayShedsLoad
         expr: sum by (job, instance) (rate(mainstay_admission_refused_total{limit!~".*_rate"}[2m])) > 1
@@ -101,7 +101,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: {{ $value | humanize }} requests a second are refused because of overload"
-          runbook: docs/protection.md
+          runbook: docs/guides/protection.md
 
       - alert: MainstayNearMemoryLimit
         expr: mainstay_memory_accounted_bytes / mainstay_memory_limit_bytes > 0.8
@@ -109,7 +109,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: {{ $value | humanizePercentage }} of the memory are in use"
-          runbook: docs/protection.md
+          runbook: docs/guides/protection.md
 
       - alert: MainstayNearQuota
         expr: etcd_mvcc_db_total_size_in_bytes / etcd_server_quota_backend_bytes > 0.8
@@ -150,7 +150,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }}: what was written in the last {{ $value | humanizeDuration }} is not archived"
-          runbook: docs/backup.md
+          runbook: docs/guides/backup.md
 
       - alert: MainstaySiteAlarm
         expr: max by (job) (mainstay_site_alarms) > 0
@@ -158,7 +158,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }}: a failover is needed or would not work; see mainstay dr status"
-          runbook: docs/sites.md
+          runbook: docs/guides/sites.md
 
       - alert: MainstayArchiveGapAhead
         # Half of the default of archive_log_bytes, at which the log is purged although it is needed.
@@ -166,7 +166,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }}: {{ $value | humanize1024 }}B of the log wait for the archive, which will get a gap"
-          runbook: docs/backup.md
+          runbook: docs/guides/backup.md
 
       - alert: MainstayCertificateExpires
         expr: mainstay_certificate_expiry_timestamp_seconds - time() < 14 * 86400

@@ -2,7 +2,7 @@
 //!
 //! etcd publishes a list of the bugs that its robustness tests found or reproduced. For each of
 //! them that could also occur here, there is a planted bug, a scenario that triggers it, and the
-//! rules that detect it. `docs/etcd-record.md` describes all of them, including those that cannot
+//! rules that detect it. `docs/internals/etcd-record.md` describes all of them, including those that cannot
 //! occur here.
 
 use crate::{checkers::Rule, planted_bugs};
@@ -148,7 +148,7 @@ mod tests {
 
     #[test]
     fn the_page_has_a_row_for_every_entry_with_its_scenario_and_its_bug() {
-        let page = include_str!("../../../docs/etcd-record.md");
+        let page = include_str!("../../../docs/internals/etcd-record.md");
         for KnownEtcdBug { name, plant, scenario, .. } in ENTRIES {
             let row = page.lines().find(|line| line.starts_with(&format!("| {name} ")));
             let row = row.unwrap_or_else(|| panic!("{name} has no row"));

@@ -29,7 +29,7 @@ pub struct Problem {
     /// The details of this occurrence, for display.
     #[serde(default)]
     pub detail: String,
-    /// The machine-readable error code; see `docs/http-api.md`.
+    /// The machine-readable error code; see `docs/reference/http-api.md`.
     pub code: String,
     /// Whether the request took effect; unknown if the node did not say.
     #[serde(default = "unknown", deserialize_with = "known_or_unknown")]

@@ -9,7 +9,7 @@
 //!
 //! axum is called as a tower service, so it owns no socket, task or clock. Handlers take the
 //! extractors of `extract`, and fail with a `Problem`. The OpenAPI document follows from the
-//! declarations in `routes` and the types of the handlers. `docs/http-api.md` specifies the API;
+//! declarations in `routes` and the types of the handlers. `docs/reference/http-api.md` specifies the API;
 //! its JSON is defined in `mainstay_api`.
 //!
 //! `server` has the listener and the connections, `probe_listener` the separate port for probes.

@@ -4,7 +4,7 @@
 //! most, are in memory as well: reads are served from there, and records wait there while the disk
 //! fails. The thread sleeps until there is a record to write.
 //!
-//! ADR 2 has the reasons, and `docs/storage-format.md` the files.
+//! ADR 2 has the reasons, and `docs/internals/storage-format.md` the files.
 
 mod database;
 mod directory;

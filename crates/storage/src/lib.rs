@@ -16,7 +16,7 @@
 //! - a full disk is not a failure: storage waits for room, and likewise for descriptors and memory
 //!
 //! This crate knows index, term and bytes; it knows no Raft library, commands or network.
-//! `docs/storage-format.md` specifies all file formats.
+//! `docs/internals/storage-format.md` specifies all file formats.
 //!
 //! | module | what it holds |
 //! |---|---|

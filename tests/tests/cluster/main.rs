@@ -1,7 +1,7 @@
 //! Black-box tests: they check the guarantees of the shipped program with real processes, some of
 //! which are killed.
 //!
-//! Each module covers one topic. The harness is the library of this package. `docs/testing.md`
+//! Each module covers one topic. The harness is the library of this package. `docs/internals/testing.md`
 //! describes how to keep the logs of the nodes.
 
 mod api;

@@ -17,7 +17,7 @@ pub(crate) struct Difference {
     pub(crate) since: Option<Version>,
     /// The first version of etcd without this behaviour.
     pub(crate) before: Option<Version>,
-    /// The text in `docs/etcd-compatibility.md`.
+    /// The text in `docs/reference/etcd-compatibility.md`.
     pub(crate) documented: &'static str,
 }
 
@@ -229,7 +229,8 @@ const fn always(
 }
 
 /// The documentation for users.
-const DOCUMENT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/etcd-compatibility.md");
+const DOCUMENT: &str =
+    concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/etcd-compatibility.md");
 
 /// Rows of the documentation with a difference that no case can show, and the reason.
 const NOT_COMPARED: &[(&str, &str)] = &[
@@ -288,7 +289,7 @@ pub(crate) fn assert_documented() {
     for known in DIFFERENCES {
         assert!(
             rows.iter().any(|row| row.contains(known.documented)),
-            "docs/etcd-compatibility.md does not say {:?}, as case {} shows",
+            "docs/reference/etcd-compatibility.md does not say {:?}, as case {} shows",
             known.documented,
             known.case
         );
@@ -297,13 +298,13 @@ pub(crate) fn assert_documented() {
         assert!(
             DIFFERENCES.iter().any(|known| row.contains(known.documented))
                 || NOT_COMPARED.iter().any(|(start, _why)| row.starts_with(start)),
-            "no case shows what docs/etcd-compatibility.md says: {row}"
+            "no case shows what docs/reference/etcd-compatibility.md says: {row}"
         );
     }
     for (start, why) in NOT_COMPARED {
         assert!(
             rows.iter().any(|row| row.starts_with(start) && names_a_difference(row)),
-            "docs/etcd-compatibility.md names no difference in {start:?}, not compared because {why}"
+            "docs/reference/etcd-compatibility.md names no difference in {start:?}, not compared because {why}"
         );
     }
 }

@@ -169,7 +169,7 @@ pub struct Election {
     pub previous_name: Option<String>,
     /// The time, in milliseconds since 1970 on the answering node's clock.
     pub at_ms: u64,
-    /// The cause as a word: `silence`, `operator` and so on, see `docs/http-api.md`.
+    /// The cause as a word: `silence`, `operator` and so on, see `docs/reference/http-api.md`.
     #[cfg_attr(
         feature = "schema",
         schemars(extend("enum" = [

@@ -1,6 +1,6 @@
 //! The checks of a cluster and their thresholds. Pure functions from responses to findings.
 //!
-//! The thresholds are documented in `docs/operations.md`; change them together.
+//! The thresholds are documented in `docs/guides/operations.md`; change them together.
 
 mod archive;
 mod certificates;
@@ -315,7 +315,7 @@ fn serving(status: &NodeObservation) -> Vec<Finding> {
                 "serving",
                 &name(status),
                 "refuses writes: an operator made the cluster read-only".to_owned(),
-                "mainstay read-only off, when whoever did it agrees; docs/read-only.md",
+                "mainstay read-only off, when whoever did it agrees; docs/guides/read-only.md",
             ));
             return findings;
         }
@@ -334,7 +334,7 @@ fn serving(status: &NodeObservation) -> Vec<Finding> {
             "no_quorum" => "see quorum above",
             "import" => "repeat mainstay import-etcd to go on with it, or --abandon it",
             "disaster_recovery" => "write at the site that has the title",
-            _ => "docs/read-only.md says when this passes",
+            _ => "docs/guides/read-only.md says when this passes",
         };
         let found = format!("refuses writes: {reason}");
         findings.push(Finding::fail("serving", &name(status), found, remedy));
@@ -429,7 +429,7 @@ fn round_trips(status: &NodeObservation) -> Vec<Finding> {
         }
         let found = format!("{:.1} ms to {to} and back", peer.round_trip_ms);
         let remedy = "nodes this far apart need the timings of the profile wan; \
-                      docs/configuration.md";
+                      docs/reference/configuration.md";
         findings.push(if peer.round_trip_ms >= heartbeat_ms * ROUND_TRIP_PART_FAIL {
             Finding::fail("link", &name(status), found, remedy)
         } else if peer.round_trip_ms >= heartbeat_ms * ROUND_TRIP_PART_WARN {

@@ -149,7 +149,7 @@ impl Recorded {
     }
 }
 
-/// A part of a base, not compressed: see `docs/storage-format.md`.
+/// A part of a base, not compressed: see `docs/internals/storage-format.md`.
 fn part(chunks: [Option<Bytes>; 2]) -> Bytes {
     let prefixed = |bytes: &[u8]| {
         let len = u32::try_from(bytes.len()).expect("is small");

@@ -22,7 +22,7 @@ use comparison::Comparison;
 /// A day of heartbeats at intervals of 50 ms.
 const HEARTBEATS: usize = 1_728_000;
 
-/// The seed of the table in `docs/failure-detector.md`.
+/// The seed of the table in `docs/internals/failure-detector.md`.
 const SEED: u64 = 1;
 
 fn main() -> Result<(), Box<dyn Error>> {

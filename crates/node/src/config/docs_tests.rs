@@ -1,4 +1,4 @@
-//! Generates the tables in `docs/configuration.md`, and checks the defaults that they state.
+//! Generates the tables in `docs/reference/configuration.md`, and checks the defaults that they state.
 
 use std::{env, fmt::Write as _, fs, path::Path};
 
@@ -7,7 +7,7 @@ use mainstay_disaster_recovery::PERMIT_TTL_DEFAULT;
 
 use super::{Config, Options};
 
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/configuration.md");
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/configuration.md");
 const UPDATE: &str = "UPDATE_DOCS=1 cargo test -p mainstay-node --lib";
 
 /// The default that the help of `flag` states, and the rest of the help in one line.
@@ -24,8 +24,11 @@ fn default_and_meaning(flag: &Arg) -> (String, String) {
 fn linked(word: &str) -> String {
     match word.strip_prefix("docs/").and_then(|word| word.strip_suffix('.')) {
         Some(target) => match target.split_once('#').unwrap_or((target, "")) {
-            ("configuration.md", section) => format!("[below](#{section})."),
-            (page, _section) => format!("[{page}]({target})."),
+            ("reference/configuration.md", section) => format!("[below](#{section})."),
+            (page, _section) => {
+                let name = page.rsplit('/').next().unwrap_or(page);
+                format!("[{name}](../{target}).")
+            }
         },
         None => word.to_owned(),
     }
@@ -62,7 +65,7 @@ fn the_page_of_options_is_generated_from_their_declarations() {
     if env::var_os("UPDATE_DOCS").is_some() {
         fs::write(PAGE, generated).expect("writes");
     } else {
-        assert!(page == generated, "docs/configuration.md is out of date; run {UPDATE}");
+        assert!(page == generated, "docs/reference/configuration.md is out of date; run {UPDATE}");
     }
 }
 

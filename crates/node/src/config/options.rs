@@ -1,7 +1,7 @@
 //! The options of a node, each declared once.
 //!
 //! A field declares a flag, an environment variable and a key of the file, all with its name. Its
-//! doc comment is the help and the row in `docs/configuration.md`: a summary that ends with the
+//! doc comment is the help and the row in `docs/reference/configuration.md`: a summary that ends with the
 //! default, then details in a second paragraph. To add an option, add the field, use it in
 //! `Config::resolve`, and run the tests of this crate with `UPDATE_DOCS=1`.
 
@@ -44,18 +44,18 @@ option_group! {
         /// Create a cluster of these nodes; every node gets the same list, in any order
         ///
         /// Ignored if the data directory already belongs to a cluster; with `join`, also if those
-        /// of the founders do. See docs/membership.md#nodes-that-all-have-the-same-options.
+        /// of the founders do. See docs/guides/membership.md#nodes-that-all-have-the-same-options.
         #[arg(long, value_name = "NAME=PEER,...", value_delimiter = ',')]
         pub bootstrap: Option<Vec<String>>,
         /// Join the cluster of the node that serves clients here
         ///
         /// Ignored if the data directory already belongs to a cluster; with `bootstrap`, also if
-        /// the cluster does not exist yet. See docs/membership.md#adding-a-node.
+        /// the cluster does not exist yet. See docs/guides/membership.md#adding-a-node.
         #[arg(long, value_name = "URL")]
         pub join: Option<String>,
         /// How long to retry joining, at most a day [default: 60000]
         ///
-        /// See docs/membership.md#when-it-cannot-join.
+        /// See docs/guides/membership.md#when-it-cannot-join.
         #[arg(long, value_name = "MS")]
         pub join_timeout_ms: Option<u64>,
         /// A file with `NAME:PASSWORD` of a user with role `root`, to join with authentication
@@ -76,7 +76,7 @@ option_group! {
         /// disk, at most 8 GiB]
         ///
         /// It counts logical bytes, and is at least 16777216. See
-        /// docs/configuration.md#the-default-quota.
+        /// docs/reference/configuration.md#the-default-quota.
         #[arg(long, value_name = "BYTES")]
         pub quota_bytes: Option<u64>,
         /// The interval of progress notifications to watches of the etcd API [default: 600000]
@@ -87,7 +87,7 @@ option_group! {
         pub watch_progress_interval_ms: Option<u64>,
         /// Where to archive every change: a directory, `s3://BUCKET/PATH`, `gs://...` or `az://...`
         ///
-        /// The same on every node. See docs/backup.md.
+        /// The same on every node. See docs/guides/backup.md.
         #[arg(long, value_name = "URL")]
         pub archive: Option<String>,
         /// For how many days every point can be restored from the archive [default: 7]
@@ -102,29 +102,29 @@ option_group! {
         pub archive_log_bytes: Option<u64>,
         /// When to test restores from the archive, in cron's syntax and UTC [default: 0 3 * * *]
         ///
-        /// With `off`, only on request. See docs/backup.md#drills.
+        /// With `off`, only on request. See docs/guides/backup.md#drills.
         #[arg(long, value_name = "CRON")]
         pub archive_drills: Option<String>,
         /// Encrypt the archive with the keys in this file, which `mainstay backup key new` makes
         ///
-        /// The same on every node of every site. See docs/security.md#encrypted-backups.
+        /// The same on every node of every site. See docs/guides/security.md#encrypted-backups.
         #[arg(long, value_name = "FILE")]
         pub archive_key_file: Option<PathBuf>,
         /// The time between two segments of the archive, each of which is a request [default: 1000]
         ///
         /// 100 to 300000, and at most 2000 with `witness` or `archive_ack = bounded`. See
-        /// docs/backup.md#costs.
+        /// docs/guides/backup.md#costs.
         #[arg(long, value_name = "MS")]
         pub archive_interval_ms: Option<u64>,
         /// When a write is acknowledged: `before`, `bounded` or `after` it is archived
         /// [default: before]
         ///
-        /// See docs/sites.md#how-much-can-be-lost.
+        /// See docs/guides/sites.md#how-much-can-be-lost.
         #[arg(long, value_name = "WHEN")]
         pub archive_ack: Option<String>,
         /// The archive of the primary whose standby a new cluster becomes
         ///
-        /// See docs/sites.md#a-standby.
+        /// See docs/guides/sites.md#a-standby.
         #[arg(long, value_name = "URL")]
         pub standby_of: Option<String>,
         /// The id of the primary's cluster, if several use that archive [default: the only one]
@@ -141,7 +141,7 @@ option_group! {
         pub failover: Option<String>,
         /// How long the standby waits for a silent primary, 3000 to 20000 [default: 10000]
         ///
-        /// See docs/sites.md#a-shorter-failover.
+        /// See docs/guides/sites.md#a-shorter-failover.
         #[arg(long, value_name = "MS")]
         pub permit_ttl_ms: Option<u64>,
         /// When to switch over and back, in cron's syntax and UTC [default: off]
@@ -157,7 +157,7 @@ option_group! {
         pub log_format: Option<LogFormat>,
         /// Where to write who did what: `stdout` or a file
         ///
-        /// See docs/security.md#audit-log.
+        /// See docs/guides/security.md#audit-log.
         #[arg(long, value_name = "FILE")]
         pub audit_log: Option<String>,
         /// What the audit log contains: `administration`, or all `writes`, too
@@ -168,13 +168,13 @@ option_group! {
         ///
         /// The first runs everything but disk I/O on one thread, which is best on small machines;
         /// the second has one worker thread per core. See
-        /// docs/configuration.md#builds-with-tokio_unstable.
+        /// docs/reference/configuration.md#builds-with-tokio_unstable.
         #[arg(long, value_name = "KIND")]
         pub runtime: Option<RuntimeKind>,
         /// Limits against overload, as in `client_rate=1000` [default: each key has its own]
         ///
         /// In the file also a table `[protection]` at its end. Sources are merged key by key. See
-        /// docs/protection.md.
+        /// docs/guides/protection.md.
         #[arg(long, value_name = "KEY=VALUE,...", value_delimiter = ',')]
         pub protection: Option<Vec<String>>,
         /// Health checks, objectives, circuit breakers, webhooks and traces.

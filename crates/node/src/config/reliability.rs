@@ -17,7 +17,7 @@ option_group! {
     pub struct ReliabilityOptions {
         /// The time between two health checks, 500 to 240000 [default: 30000]
         ///
-        /// See docs/reliability.md#health-checks-and-uptime.
+        /// See docs/guides/reliability.md#health-checks-and-uptime.
         #[arg(long, value_name = "MS")]
         pub health_check_interval_ms: Option<u64>,
         /// The share of requests that should not fail, at least 95 and below 100 [default: 99.9]
@@ -39,12 +39,12 @@ option_group! {
         pub breaker_open_ms: Option<u64>,
         /// Where to post alerts: up to 8 `http` or `https` URLs
         ///
-        /// See docs/reliability.md#webhooks.
+        /// See docs/guides/reliability.md#webhooks.
         #[arg(long, value_name = "URL,...", value_delimiter = ',')]
         pub webhook_urls: Option<Vec<String>>,
         /// What webhooks get: `standard`, or `alertmanager` [default: standard]
         ///
-        /// See docs/reliability.md#alertmanager.
+        /// See docs/guides/reliability.md#alertmanager.
         #[arg(long, value_name = "FORMAT", value_parser = webhook_format)]
         pub webhook_format: Option<WebhookFormat>,
         /// A file with the secret that signs alerts, 24 to 64 bytes in base64
@@ -59,7 +59,7 @@ option_group! {
         pub webhook_authorization_file: Option<PathBuf>,
         /// The OpenTelemetry collector for traces (OTLP/HTTP)
         ///
-        /// See docs/tracing.md.
+        /// See docs/guides/tracing.md.
         #[arg(long, value_name = "URL")]
         pub trace_url: Option<String>,
         /// A file with the `Authorization` header for that collector

@@ -39,7 +39,7 @@ pub(crate) enum ProtectionMechanism {
 /// The names of the patterns, in the order of [`ProtectionMechanism`].
 const MECHANISMS: [&str; 5] = ["rates", "fairness", "memory", "lanes", "fallback"];
 
-/// The limits that an operator sets for one node; `docs/protection.md` lists the keys.
+/// The limits that an operator sets for one node; `docs/guides/protection.md` lists the keys.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Protection {
     pub(crate) rates: RateSettings,
@@ -363,7 +363,7 @@ pub(crate) mod tests {
 
     #[test]
     fn every_key_is_documented() {
-        let page = include_str!("../../../../docs/protection.md");
+        let page = include_str!("../../../../docs/guides/protection.md");
         for key in Protection::default().entries().keys() {
             assert!(page.contains(&format!("| `{key}` |")), "{key}");
         }

@@ -84,7 +84,7 @@ async fn subcommands(shell: &CommandLine, command: &[&str]) -> Vec<String> {
 
 #[tokio::test]
 async fn the_reference_names_the_route_of_every_command() {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/http-api.md");
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/http-api.md");
     let page = std::fs::read_to_string(page).expect("the page is there");
     let section = page.split("\n## ").find(|it| it.starts_with("Commands and their routes"));
     let section = section.expect("the page has that section");

@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use crate::PROGRAM;
 
 /// The page with the table.
-const PAGE: &str = "../docs/security.md";
+const PAGE: &str = "../docs/guides/security.md";
 
 /// Lease ids whose keys belong to the limited user, and to somebody else.
 const LEASES: [(&str, u64); 2] = [("own", 11), ("foreign", 12)];

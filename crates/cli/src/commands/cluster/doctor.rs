@@ -24,8 +24,10 @@ use crate::{
 };
 
 #[derive(Debug, Args)]
-#[command(after_help = "Exit code 1 says that something failed. docs/operations.md has the \
-    thresholds, and docs/runbook/\nwhat to do, step by step.")]
+#[command(
+    after_help = "Exit code 1 says that something failed. docs/guides/operations.md has the \
+    thresholds, and docs/runbook/\nwhat to do, step by step."
+)]
 pub(crate) struct DoctorArguments {
     /// Check the data directory of a stopped node instead; it is only read
     #[arg(long, value_name = "DIR")]

@@ -32,7 +32,7 @@ pub(crate) use self::key::KeyFileArgument;
 #[derive(Debug, Args)]
 #[command(
     after_help = "`mainstay restore` brings a whole cluster back, `mainstay restore-keys` some \
-    keys.\ndocs/backup.md describes the archive."
+    keys.\ndocs/guides/backup.md describes the archive."
 )]
 pub(crate) struct BackupArguments {
     #[command(subcommand)]

@@ -25,7 +25,9 @@ use crate::{
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Args)]
-#[command(after_help = "Name nodes of both sites as endpoints. docs/sites.md describes the setup.")]
+#[command(
+    after_help = "Name nodes of both sites as endpoints. docs/guides/sites.md describes the setup."
+)]
 pub(crate) struct DrArguments {
     #[command(subcommand)]
     command: DrCommand,

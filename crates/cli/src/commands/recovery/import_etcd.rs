@@ -34,7 +34,7 @@ use crate::{
     after_help = "The cluster of --endpoints must be empty. While the import lasts it refuses \
     writes; when it was\ninterrupted, the same command goes on with it. Nothing is written to \
     etcd, and programs may use it\nuntil they are told the new address: what they write after it \
-    was read does not come along.\ndocs/migration.md has the whole procedure."
+    was read does not come along.\ndocs/guides/migration.md has the whole procedure."
 )]
 pub(crate) struct ImportEtcdArguments {
     /// The etcd to read: endpoints of one cluster, separated by commas

@@ -37,7 +37,7 @@ const NAME_DEFAULT: &str = "n1";
 #[derive(Debug, Args)]
 #[command(
     after_help = "The old cluster and the archive stay as they are. Then start the new node and let \
-    others join it.\ndocs/restore.md explains what happens to revisions, leases and sessions."
+    others join it.\ndocs/guides/restore.md explains what happens to revisions, leases and sessions."
 )]
 pub(crate) struct RestoreArguments {
     #[command(flatten)]

@@ -21,7 +21,7 @@ pub(super) fn archive(node: &str, backup: &Backup) -> Option<Finding> {
         }
     } else if backup.gaps > 0 {
         let found = format!("{place} has gaps from outages or lost objects: {}", backup.gaps);
-        Finding::warn("archive", node, found, "see the log of the node; docs/backup.md")
+        Finding::warn("archive", node, found, "see the log of the node; docs/guides/backup.md")
     } else if backup.newest.is_none() {
         let found = format!("nothing can be restored from {place} yet");
         Finding::warn("archive", node, found, UNREACHABLE)

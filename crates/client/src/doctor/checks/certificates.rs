@@ -22,7 +22,7 @@ pub(super) fn certificates(status: &NodeObservation) -> Vec<Finding> {
             0 if left.is_zero() => format!("the certificate for {listener}s has expired ({which})"),
             days => format!("the certificate for {listener}s expires in {days} days ({which})"),
         };
-        let remedy = "replace it in its file, which needs no restart; docs/security.md";
+        let remedy = "replace it in its file, which needs no restart; docs/guides/security.md";
         if left < LEFT_FAIL {
             Finding::fail("certificate", &name(status), found, remedy)
         } else if left < LEFT_WARN {

@@ -11,7 +11,7 @@ option_group! {
     pub struct SecurityOptions {
         /// Further names under which browsers may use this node, and whose pages may write to it
         ///
-        /// Each with a port or without; `*` for all. See docs/security.md#web-pages.
+        /// Each with a port or without; `*` for all. See docs/guides/security.md#web-pages.
         #[arg(long, value_name = "HOST,...", value_delimiter = ',')]
         pub allowed_hosts: Option<Vec<String>>,
         /// Who may read `/metrics` once authentication is enabled: `all` or `users` [default: all]
@@ -19,24 +19,24 @@ option_group! {
         pub metrics_access: Option<MetricsAccess>,
         /// Also serve probes and metrics here, in plain text; a port alone is one of 127.0.0.1
         ///
-        /// See docs/operations.md#a-port-for-probes-and-metrics.
+        /// See docs/guides/operations.md#a-port-for-probes-and-metrics.
         #[arg(long, value_name = "[HOST:]PORT")]
         pub metrics_addr: Option<String>,
         /// Who may call etcd's `MemberList` once authentication is enabled: `users` or `all`
         /// [default: users]
         ///
-        /// Some clients call it before they log in. See docs/security.md#who-may-call-what.
+        /// Some clients call it before they log in. See docs/guides/security.md#who-may-call-what.
         #[arg(long, value_name = "WHO")]
         pub member_list_access: Option<String>,
         /// What the web console may do: `read` or `administer` [default: read]
         ///
-        /// With `read`, it shows only the dry run of a command. See docs/console.md#administration.
+        /// With `read`, it shows only the dry run of a command. See docs/guides/console.md#administration.
         #[arg(long, value_name = "WHAT")]
         pub console_access: Option<String>,
         /// The tokens for logins: `simple` or `jwt,priv-key=FILE`, and their time to live
         /// [default: simple,ttl=24h]
         ///
-        /// See docs/security.md#tokens.
+        /// See docs/guides/security.md#tokens.
         #[arg(long, value_name = "KIND,...")]
         pub auth_token: Option<String>,
         /// The certificate with which peers are dialled [default: that of peer_cert_file]
@@ -47,7 +47,7 @@ option_group! {
         pub peer_client_key_file: Option<PathBuf>,
         /// Accept only peers whose certificate has one of these common names
         ///
-        /// See docs/security.md#restricting-peers-by-name.
+        /// See docs/guides/security.md#restricting-peers-by-name.
         #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
         pub peer_cert_allowed_cn: Option<Vec<String>>,
         /// Accept only peers whose certificate is for one of these hosts
@@ -70,7 +70,7 @@ option_group! {
         /// Whether to speak TLS with clients: `off`, `allow` (plain text, too) or `require`
         /// [default: require if there is a certificate]
         ///
-        /// See docs/security.md#options-of-a-node.
+        /// See docs/guides/security.md#options-of-a-node.
         #[arg(id = "tls_mode", long = "tls-mode", value_name = "MODE")]
         pub mode: Option<TlsMode>,
         /// The certificate for clients, with its chain
