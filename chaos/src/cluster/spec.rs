@@ -102,6 +102,7 @@ pub(super) fn config(spec: &ClusterSpec, node: u32) -> Config {
         peer_addr: peer_address(node),
         advertise_client_urls: vec![client_url(node)],
         advertise_peer_addr: peer_address(node),
+        advertise_peer_urls: Vec::new(),
         birth: BootstrapMode::Bootstrap(peers),
         zone: String::new(),
         site: sites.map(|sites| format!("site-{}", node / sites.nodes_each)).unwrap_or_default(),

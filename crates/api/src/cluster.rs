@@ -49,10 +49,10 @@ pub struct Member {
     pub id: u64,
     /// The name of the node.
     pub name: String,
-    /// `leader`, `follower`, `candidate` or `learner`.
+    /// `leader`, `follower`, `candidate`, `learner`, or `reserved` until its node has started.
     #[cfg_attr(
         feature = "schema",
-        schemars(extend("enum" = ["leader", "follower", "candidate", "learner"]))
+        schemars(extend("enum" = ["leader", "follower", "candidate", "learner", "reserved"]))
     )]
     pub role: String,
     /// Whether it has a vote.

@@ -52,7 +52,7 @@ pub struct Member {
     pub id: u64,
     /// The name of the node.
     pub name: String,
-    /// `leader`, `follower`, `candidate` or `learner`.
+    /// `leader`, `follower`, `candidate`, `learner`, or `reserved` until its node has started.
     pub role: String,
     /// Whether it has a vote.
     pub voter: bool,

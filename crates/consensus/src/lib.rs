@@ -61,6 +61,7 @@ pub use mainstay_failure_detector::{
 pub use node::{
     Consensus, StatusChanges,
     applied_log::AppliedLogError,
+    claim::ClaimError,
     options::{BootstrapMode, Options},
 };
 pub use offline::{
@@ -84,7 +85,7 @@ pub use propose::{
 };
 pub use status::{
     AppliedPosition, Counters, MemberRecord, MemberStatus, PeerByteCounts, RaftPosition,
-    ReadOnlyReason, Role, Status,
+    ReadOnlyReason, Reservation, Role, Status, peer_address_of,
 };
 pub use versions::{PeerVersions, UnsupportedFormat, Versions};
 pub use write_trace::{

@@ -7,6 +7,7 @@
 mod admin;
 pub(crate) mod applied_log;
 mod bootstrap;
+pub(crate) mod claim;
 mod member_record;
 pub(crate) mod options;
 mod peer_server;

@@ -168,6 +168,19 @@ pub(crate) fn not_ready_reason(
     if buggify.is_planted("promote-unready") { None } else { not_ready_reason }
 }
 
+/// `claim-twice`: the leader overlooks that a reserved id was claimed, so a node whose directory was
+/// wiped gets it again.
+pub(crate) fn forget_claims<'a>(
+    buggify: &Buggify,
+    records: impl Iterator<Item = &'a mut MemberRecord>,
+) {
+    if buggify.is_planted("claim-twice") {
+        for reservation in records.filter_map(|record| record.reservation.as_mut()) {
+            reservation.claimed_by = None;
+        }
+    }
+}
+
 /// `always-force`: members are changed even if the cluster then tolerates fewer failures.
 pub(crate) fn force(buggify: &Buggify, force: bool) -> bool {
     force || buggify.is_planted("always-force")

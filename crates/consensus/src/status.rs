@@ -1,30 +1,13 @@
 //! The status of a node and its cluster, as one cheap value.
 
+mod member_record;
+
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use mainstay_failure_detector::IgnoredCounts;
-use serde::{Deserialize, Serialize};
 
+pub use self::member_record::{MemberRecord, Reservation, peer_address_of};
 use crate::{histogram::DurationCounts, versions::PeerVersions};
-
-/// The record of a member, as stored in the log and in snapshots.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MemberRecord {
-    /// The name, unique among living members.
-    pub name: String,
-    /// The data directory's id, which is the node id: a member id with another directory is refused.
-    pub directory_id: u64,
-    /// The address for peers, `host:port`.
-    pub peer_address: String,
-    /// The URL for clients.
-    pub client_urls: Vec<String>,
-    /// The failure zone, or empty.
-    pub zone: String,
-    /// The site, or empty.
-    pub site: String,
-    /// The program's version when it joined.
-    pub version: String,
-}
 
 /// The role of a node in the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -22,9 +22,8 @@ use std::{
 use mainstay_kv::{Command, Envelope, SETTINGS_FORMAT, SiteCommand, Store};
 use serde::{Deserialize, Serialize};
 
-/// The peer protocols that this version supports: that of the release before it, and the one that
-/// adds [`FAULT_REPORTS_SINCE`], [`PROOFS_SINCE`] and [`FORWARD_OPTIONS_SINCE`].
-const PROTOCOLS: (u16, u16) = (2, 3);
+/// The peer protocols that this version supports.
+const PROTOCOLS: (u16, u16) = (2, 4);
 
 /// The first protocol in which nodes report that their disks are nearly full and how many voters
 /// they do not hear, and leaders hand over for that.
@@ -35,6 +34,13 @@ pub(crate) const PROOFS_SINCE: u16 = 3;
 
 /// The first protocol in which forwarded proposals can be urgent or traced.
 pub(crate) const FORWARD_OPTIONS_SINCE: u16 = 3;
+
+/// The first protocol in which a node can claim a reserved member id.
+pub(crate) const CLAIMS_SINCE: u16 = 4;
+
+/// The first replicated format under which every member reads reservations and peer URLs in member
+/// records, and knows the requests that write them.
+pub(crate) const RESERVATIONS_FORMAT: u64 = 4;
 
 /// The oldest replicated format that this version applies.
 const FORMAT_MIN: u64 = 1;

@@ -254,15 +254,15 @@ fn from_not_taken(rejection: &RequestRejection) -> Status {
 fn from_membership(error: MembershipError) -> Status {
     match error {
         MembershipError::NoLeader => no_leader(),
-        MembershipError::NotReady | MembershipError::NoQuorum => unhealthy(),
+        MembershipError::NotReady
+        | MembershipError::NoQuorum
+        | MembershipError::BreaksQuorum { .. } => unhealthy(),
         MembershipError::ShuttingDown => server_stopped(),
         MembershipError::Busy => too_many_requests(),
         MembershipError::UnknownMember { .. } | MembershipError::Removed { .. } => {
             member_not_found()
         }
-        MembershipError::LastVoter { .. } | MembershipError::BreaksQuorum { .. } => {
-            not_enough_started()
-        }
+        MembershipError::LastVoter { .. } => not_enough_started(),
         MembershipError::LearnerLags { .. } | MembershipError::Silent { .. } => learner_not_ready(),
         MembershipError::IdTaken { .. } => member_exists(),
         MembershipError::AddressTaken { .. } => peer_urls_exist(),

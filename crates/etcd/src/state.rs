@@ -71,9 +71,11 @@ impl ApiState {
             return (cluster_id, self.member_id.load(Ordering::Acquire));
         }
         let status = self.service.public_status();
-        // The id is assigned when the cluster is created, and never changes after that.
-        self.member_id.store(status.node_id, Ordering::Release);
-        self.cluster_id.store(status.cluster_id, Ordering::Release);
+        // Both ids are final once the node is in a cluster.
+        if status.cluster_id != 0 {
+            self.member_id.store(status.node_id, Ordering::Release);
+            self.cluster_id.store(status.cluster_id, Ordering::Release);
+        }
         (status.cluster_id, status.node_id)
     }
 

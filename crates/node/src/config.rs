@@ -22,6 +22,7 @@ mod option_group;
 mod options;
 mod protection;
 mod reliability;
+mod reservation;
 mod security;
 mod sites;
 mod sources;
@@ -89,6 +90,8 @@ pub struct Config {
     /// The address at which peers reach this node, `host:port`. If empty, the bound address is
     /// used.
     pub advertise_peer_addr: String,
+    /// The peer URLs that etcd's API reports. If empty, one is derived from the peer address.
+    pub advertise_peer_urls: Vec<String>,
     /// How this node finds its cluster.
     pub birth: BootstrapMode,
     /// How long to retry joining a cluster while the error is temporary.
@@ -178,8 +181,11 @@ impl Config {
 
         let bootstrap = options.bootstrap.unwrap_or_default();
         let birth = birth(&name, &bootstrap, options.join)?;
-        let advertise_peer_addr =
-            advertised_peer(&name, &birth, options.advertise_peer_addr, peer_host, peer_port)?;
+        let advertise_peer_urls = options.advertise_peer_urls.unwrap_or_default();
+        let given = reservation::peer_address(&advertise_peer_urls, options.advertise_peer_addr)?;
+        let advertise_peer_addr = advertised_peer(&name, &birth, given, peer_host, peer_port)?;
+        let own = if advertise_peer_addr.is_empty() { &peer_addr } else { &advertise_peer_addr };
+        let birth = reservation::birth(birth, options.join_peers.unwrap_or_default(), own)?;
         let advertise_client_urls = options.advertise_client_urls.unwrap_or_default();
         let advertise_client_urls = advertise_client_urls
             .iter()
@@ -212,6 +218,7 @@ impl Config {
             peer_addr,
             advertise_client_urls,
             advertise_peer_addr,
+            advertise_peer_urls,
             birth,
             join_timeout: join_timeout(options.join_timeout_ms)?,
             join_user_file: options.join_user_file,

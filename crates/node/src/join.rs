@@ -7,6 +7,7 @@
 //! its cluster id is only compared with the member's, provided that the member responds.
 
 mod attempt_error;
+pub(crate) mod claim;
 pub(crate) mod scale_down;
 
 use std::{
@@ -73,15 +74,13 @@ pub enum JoinError {
     },
     /// No attempt succeeded within the time limit.
     #[error(
-        "nothing came of it within {} s, at last: {why}; start this node again with --join and the \
-         client URL of a member that runs (mainstay member list shows them), its data directory may \
-         stay as it is",
+        "nothing came of it within {} s, at last: {why}; its data directory may stay as it is",
         waited.as_secs_f64()
     )]
     TimedOut {
         /// The time limit.
         waited: Duration,
-        /// The reason why the last attempt failed, as a clause that contains the URL.
+        /// Where and why the last attempt failed, and how to start the node again.
         why: String,
     },
     /// The data directory belongs to another cluster.
@@ -152,6 +151,10 @@ pub(crate) async fn join(
         let now = Instant::now();
         let left = give_up.since(now);
         if left.is_zero() {
+            let why = format!(
+                "{why}; start this node again with --join and the client URL of a member that runs \
+                 (mainstay member list shows them)"
+            );
             return Err(JoinError::TimedOut { waited: timeout, why });
         }
         let should_log = last_logged

@@ -38,7 +38,7 @@ use tracing::{error, info, warn};
 use crate::{
     config::{ArchiveConfig, Config, MetricsAccess, RuntimeKind},
     default_quota::default_quota_bytes,
-    join::{JoinError, join, scale_down},
+    join::{JoinError, claim::claim, join, scale_down},
     listeners::{Listeners, bind_probes},
     removed_node::reset_if_removed,
     run_error::RunError,
@@ -372,6 +372,9 @@ async fn join_if_needed(
     world: &World,
     config: &Config,
 ) -> Result<(), JoinError> {
+    if let BootstrapMode::Claim(peers) = &config.birth {
+        return claim(consensus, peers, config.join_timeout).await;
+    }
     let Some(url) = config.birth.join_url() else { return Ok(()) };
     // A founder joins only if the others are in a cluster without it.
     let mut left_out = consensus.excluded_from_bootstrap();
@@ -468,6 +471,7 @@ fn consensus_options(
     mainstay_consensus::Options {
         name: config.name.clone(),
         peer_address: or_bound(&config.advertise_peer_addr, peer_addr),
+        peer_urls: config.advertise_peer_urls.clone(),
         client_urls,
         zone: config.zone.clone(),
         site: config.site.clone(),

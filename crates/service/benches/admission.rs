@@ -115,6 +115,7 @@ async fn open(directory: &Path) -> Outcome<Service> {
         client_urls: Vec::new(),
         zone: String::new(),
         site: String::new(),
+        peer_urls: Vec::new(),
         version: String::new(),
         bootstrap: BootstrapMode::Bootstrap(vec![own]),
         settings: Settings::default(),

@@ -117,7 +117,14 @@ impl Autopilot {
         });
         let advice = advise(&check.view, &silence, Duration::from_millis(dead_after_ms));
         self.record.set_advice(advice.clone());
-        let Some(first) = advice.into_iter().next().filter(|_first| enabled) else { return };
+        // The promotion of a member that was added as a voter completes an operator's request.
+        let is_requested = |advice: &Recommendation| {
+            let member = check.view.members.get(&advice.id);
+            advice.action == AutopilotAction::Promote
+                && member.is_some_and(|member| member.record.is_added_as_voter())
+        };
+        let first = advice.into_iter().find(|advice| enabled || is_requested(advice));
+        let Some(first) = first else { return };
         let id = first.id;
         let wish = match first.action {
             AutopilotAction::Replace | AutopilotAction::Promote => MemberOperation::Promote { id },

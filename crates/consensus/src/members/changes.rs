@@ -34,6 +34,7 @@ use crate::{
         rules::{
             ChangeRequest, ClusterView, JoiningNode, MemberView, MembershipDecision,
             MembershipPlan, decide,
+            reservations::{claimable, reserved},
         },
     },
     peer::{
@@ -47,7 +48,7 @@ use crate::{
     },
     raft::type_config::{StoredMembership, TypeConfig},
     sabotage,
-    status::MemberRecord,
+    status::{MemberRecord, Reservation},
 };
 
 /// The time limit for a member's response to a ping.
@@ -121,9 +122,10 @@ impl MembershipChanger {
         work(&mut readiness, self.0.origin.elapsed())
     }
 
-    /// Why a learner cannot be promoted yet, as a clause.
-    pub(crate) fn not_ready_reason(&self, id: u64) -> Option<String> {
-        let stable_ms = self.0.context.store.read(|store| store.settings().learner_stable_ms);
+    /// Why a learner cannot be promoted yet, as a clause. With `at_once` it need not have kept up
+    /// for any time.
+    fn not_ready_reason(&self, id: u64, at_once: bool) -> Option<String> {
+        let stable_ms = if at_once { 0 } else { self.0.context.store.settings().learner_stable_ms };
         let stable = Duration::from_millis(stable_ms);
         let not_ready_reason =
             self.readiness(|readiness, now| readiness.not_ready_reason(id, now, stable));
@@ -139,10 +141,16 @@ impl MembershipChanger {
         request: &MemberRequest,
         deadline: Instant,
     ) -> Result<MemberChange, MembershipError> {
-        let guard = self.try_lock().ok_or(MembershipError::Busy)?;
         let started = Instant::now();
+        // Anybody who reaches the peer port can send a claim, so a false one must not hold the lock.
         let requested = self.resolve(&request.operation).await?;
-        let check = self.check().await?;
+        let guard = self.try_lock().ok_or(MembershipError::Busy)?;
+        let at_once = matches!(request.operation, MemberOperation::PromoteCaughtUp { .. });
+        let mut check = self.check_promoting(at_once).await?;
+        if let ChangeRequest::Claim(_) = requested {
+            let records = check.view.members.values_mut().map(|member| &mut member.record);
+            sabotage::forget_claims(&self.0.context.buggify, records);
+        }
         let force = sabotage::force(&self.0.context.buggify, request.force);
         let decision = decide(&check.view, &requested, force)?;
         assert!(decision.after >= 0, "{decision:?} leaves no quorum");
@@ -168,10 +176,52 @@ impl MembershipChanger {
             MemberOperation::Add { peer_address, id } => {
                 ChangeRequest::Add(self.identify(peer_address, *id).await?)
             }
-            MemberOperation::Promote { id } => ChangeRequest::Promote(*id),
+            MemberOperation::Promote { id } | MemberOperation::PromoteCaughtUp { id } => {
+                ChangeRequest::Promote(*id)
+            }
             MemberOperation::Remove { id } => ChangeRequest::Remove(*id),
             MemberOperation::Describe(record) => ChangeRequest::Describe(record.clone()),
+            MemberOperation::Reserve { peer_address, peer_urls, is_learner } => {
+                self.resolve_reservation(peer_address, peer_urls, *is_learner).await
+            }
+            MemberOperation::Claim { peer_address, directory } => {
+                self.check_claim(peer_address, *directory)?;
+                ChangeRequest::Claim(self.identify(peer_address, Some(*directory)).await?)
+            }
+            MemberOperation::SetPeerUrls { id, peer_address, peer_urls } => {
+                let (peer_address, peer_urls) = (peer_address.clone(), peer_urls.clone());
+                ChangeRequest::SetPeerUrls { id: *id, peer_address, peer_urls }
+            }
         })
+    }
+
+    /// A reservation, or the addition of the node that waits at `address` without a cluster.
+    async fn resolve_reservation(
+        &self,
+        address: &str,
+        urls: &[String],
+        is_learner: bool,
+    ) -> ChangeRequest {
+        let found = self.identify(address, None).await.ok();
+        let Some(mut node) = found.filter(|node| node.cluster_id == 0) else {
+            let id = world::random_u64().max(1);
+            return ChangeRequest::Reserve(reserved(id, address, urls, is_learner));
+        };
+        let claimed_by = Some(node.record.directory_id);
+        node.record.reservation = Some(Reservation { is_learner, claimed_by });
+        if node.record.peer_address == address {
+            node.record.peer_urls = urls.to_vec();
+        }
+        ChangeRequest::Add(node)
+    }
+
+    /// Refuses a claim before its address is dialled: only recorded addresses are.
+    fn check_claim(&self, address: &str, directory: u64) -> Result<(), MembershipError> {
+        let membership = Arc::clone(&self.0.context.peers.membership.borrow());
+        let mut records: Vec<_> = membership.nodes().map(|(_id, record)| record.clone()).collect();
+        sabotage::forget_claims(&self.0.context.buggify, records.iter_mut());
+        let is_voter = |id| membership.voter_ids().any(|voter| voter == id);
+        claimable(records.iter(), is_voter, address, directory).map(drop)
     }
 
     /// The identity of the node at `address`, which must have the id `wanted` if that is given.
@@ -229,6 +279,11 @@ impl MembershipChanger {
 
     /// The present members, and which of them respond now.
     pub(crate) async fn check(&self) -> Result<MembershipPrecheck, MembershipError> {
+        self.check_promoting(false).await
+    }
+
+    /// The same; with `at_once`, every learner that has caught up counts as ready.
+    async fn check_promoting(&self, at_once: bool) -> Result<MembershipPrecheck, MembershipError> {
         let context = &self.0.context;
         let leadership = *context.leadership.borrow();
         // The ids of removed nodes are complete once an entry of this term is applied.
@@ -241,7 +296,9 @@ impl MembershipChanger {
         let voters = membership.get_joint_config().clone();
         let is_voter = |id: u64| voters.iter().any(|set| set.contains(&id));
         let member = |(id, record): (&u64, &MemberRecord)| {
-            let not_ready_reason = if is_voter(*id) { None } else { self.not_ready_reason(*id) };
+            let at_once = at_once || record.is_added_as_voter();
+            let not_ready_reason =
+                if is_voter(*id) { None } else { self.not_ready_reason(*id, at_once) };
             let responds = responds.get(id).copied().unwrap_or(false);
             (*id, MemberView { record: record.clone(), responds, not_ready_reason })
         };
@@ -274,11 +331,21 @@ impl MembershipChanger {
         requested: &ChangeRequest,
         decision: &MembershipDecision,
     ) -> MemberChange {
-        let (id, name) = match requested {
-            ChangeRequest::Add(JoiningNode { record, .. }) | ChangeRequest::Describe(record) => {
-                (record.directory_id, record.name.clone())
-            }
-            ChangeRequest::Promote(id) | ChangeRequest::Remove(id) => (*id, view.name(*id)),
+        let (id, name) = match (&decision.plan, requested) {
+            (MembershipPlan::Describe(record), _)
+            | (
+                _,
+                ChangeRequest::Add(JoiningNode { record, .. })
+                | ChangeRequest::Claim(JoiningNode { record, .. })
+                | ChangeRequest::Describe(record)
+                | ChangeRequest::Reserve(record),
+            ) => (record.directory_id, record.name.clone()),
+            (
+                _,
+                ChangeRequest::Promote(id)
+                | ChangeRequest::Remove(id)
+                | ChangeRequest::SetPeerUrls { id, .. },
+            ) => (*id, view.name(*id)),
         };
         let (kind, replaces) = match &decision.plan {
             MembershipPlan::Nothing => (MemberChangeKind::Unchanged, None),
@@ -333,7 +400,9 @@ impl MembershipChanger {
         };
         let proposed = self.propose(guard, &check.membership, change);
         sabotage::acknowledge(&self.0.context.buggify, proposed).await?;
-        if let MembershipPlan::Add { record, .. } = plan {
+        if let MembershipPlan::Add { record, .. } = plan
+            && !record.is_unclaimed()
+        {
             self.send_assignment(record.clone());
         }
         Ok(())

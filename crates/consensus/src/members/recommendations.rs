@@ -10,6 +10,7 @@ use std::{collections::BTreeMap, time::Duration};
 use crate::{
     members::rules::{ChangeRequest, ClusterView, MembershipPlan, decide},
     peer::message::{AutopilotAction, Recommendation},
+    status::MemberRecord,
 };
 
 /// The recommended changes, most urgent first. `silent` says for how long members have not
@@ -22,7 +23,7 @@ pub(crate) fn advise(
     let mut advice = Vec::new();
     for (id, member) in &view.members {
         if !view.is_voter(*id) {
-            advice.push(on_learner(view, *id));
+            advice.push(on_reservation(&member.record).unwrap_or_else(|| on_learner(view, *id)));
         } else if !member.responds {
             let silence = silent.get(id).copied().unwrap_or_default();
             advice.push(on_silent_voter(view, *id, silence, dead_after));
@@ -30,6 +31,25 @@ pub(crate) fn advise(
     }
     advice.sort_by_key(|advice| (advice.action, advice.id));
     advice
+}
+
+/// What a learner that was added through etcd's API waits for, unless autopilot promotes it.
+fn on_reservation(record: &MemberRecord) -> Option<Recommendation> {
+    let MemberRecord { name, peer_address, .. } = record;
+    let why = if record.is_unclaimed() {
+        format!(
+            "its id is reserved, and no node has started at {peer_address} yet; start one, or \
+             remove the reservation: mainstay member remove {name}"
+        )
+    } else if record.reservation?.is_learner {
+        format!(
+            "it was added as a learner, and is promoted on request: mainstay member promote {name}"
+        )
+    } else {
+        return None;
+    };
+    let (id, name) = (record.directory_id, name.clone());
+    Some(Recommendation { action: AutopilotAction::Wait, id, name, replaces: None, why })
 }
 
 fn on_learner(view: &ClusterView, id: u64) -> Recommendation {
@@ -104,7 +124,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::{members::rules::MemberView, status::MemberRecord};
+    use crate::{members::rules::MemberView, status::Reservation};
 
     const DEAD_AFTER: Duration = Duration::from_secs(600);
 
@@ -154,6 +174,19 @@ mod tests {
         let three = [(1, true), (2, true), (3, true)];
         let view = cluster(&three, &[(4, "n4", None), (5, "n5", Some("it lags"))]);
         assert_eq!(actions(&view, Duration::ZERO), [(4, Promote), (5, Wait)]);
+    }
+
+    #[test]
+    fn a_reservation_is_promoted_only_if_it_is_claimed_and_was_added_as_a_voter() {
+        use AutopilotAction::{Promote, Wait};
+        for (is_learner, claimed_by, action) in
+            [(false, None, Wait), (true, Some(9), Wait), (false, Some(9), Promote)]
+        {
+            let mut view = cluster(&[(1, true)], &[(4, "n4", None)]);
+            let learner = view.members.get_mut(&4).expect("is a member");
+            learner.record.reservation = Some(Reservation { is_learner, claimed_by });
+            assert_eq!(actions(&view, Duration::ZERO), [(4, action)]);
+        }
     }
 
     #[test]

@@ -6,6 +6,8 @@
 //! configuration, in which the old and the new voters must both agree; meanwhile the smaller of the
 //! two numbers is tolerated, so it is enough to compare before and after.
 
+pub(crate) mod reservations;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
@@ -67,6 +69,12 @@ pub(crate) enum ChangeRequest {
     Remove(u64),
     /// Update a member's record.
     Describe(MemberRecord),
+    /// Add a learner that no node has claimed yet.
+    Reserve(MemberRecord),
+    /// Give a node the id that is reserved for its address.
+    Claim(JoiningNode),
+    /// Record other peer URLs for a member.
+    SetPeerUrls { id: u64, peer_address: String, peer_urls: Vec<String> },
 }
 
 /// The change to make.
@@ -129,6 +137,11 @@ pub(crate) fn decide(
         ChangeRequest::Promote(id) => view.promote(*id)?,
         ChangeRequest::Remove(id) => view.remove(*id)?,
         ChangeRequest::Describe(record) => view.describe(record)?,
+        ChangeRequest::Reserve(record) => view.reserve(record)?,
+        ChangeRequest::Claim(node) => view.claim(node)?,
+        ChangeRequest::SetPeerUrls { id, peer_address, peer_urls } => {
+            view.set_peer_urls(*id, peer_address, peer_urls)?
+        }
     };
     let after = view.tolerated_after(&plan)?;
     if after < before && !force {
@@ -169,13 +182,9 @@ impl ClusterView {
         self.members.get(&id).ok_or_else(unknown)
     }
 
-    fn add(&self, candidate: &JoiningNode) -> Result<MembershipPlan, MembershipError> {
-        let record = &candidate.record;
-        let id = record.directory_id;
-        let name = || record.name.clone();
-        if self.removed.contains(&id) {
-            return Err(MembershipError::Removed { id });
-        }
+    /// Refuses a node of another cluster, or one that does not support the format in force.
+    fn check_compatible(&self, candidate: &JoiningNode) -> Result<(), MembershipError> {
+        let name = || candidate.record.name.clone();
         if candidate.cluster_id != 0 && candidate.cluster_id != self.cluster_id {
             let (ours, theirs) = (self.cluster_id, candidate.cluster_id);
             return Err(MembershipError::OtherCluster { name: name(), ours, theirs });
@@ -185,8 +194,24 @@ impl ClusterView {
             let ours = self.format;
             return Err(MembershipError::Format { name: name(), ours, oldest, newest });
         }
+        Ok(())
+    }
+
+    fn add(&self, candidate: &JoiningNode) -> Result<MembershipPlan, MembershipError> {
+        let record = &candidate.record;
+        let id = record.directory_id;
+        let name = || record.name.clone();
+        if self.removed.contains(&id) {
+            return Err(MembershipError::Removed { id });
+        }
+        self.check_compatible(candidate)?;
         if self.members.contains_key(&id) {
             return self.describe(record);
+        }
+        // The node is about to store the id that it has claimed.
+        if self.members.values().any(|member| reservations::is_claimed_by(&member.record, id)) {
+            let address = record.peer_address.clone();
+            return Err(MembershipError::AddressTaken { address, name: name() });
         }
         let of_name: Vec<u64> = self.of_name(&record.name).collect();
         if let Some(id) = of_name.iter().copied().find(|id| self.responds(*id)) {
@@ -208,7 +233,7 @@ impl ClusterView {
             return Ok(MembershipPlan::Nothing);
         }
         let name = || member.record.name.clone();
-        if !member.responds {
+        if !member.responds || member.record.is_unclaimed() {
             return Err(MembershipError::Silent { name: name() });
         }
         let others = self.of_name(&member.record.name).filter(|other| *other != id);
@@ -237,12 +262,13 @@ impl ClusterView {
         if known.name != record.name {
             return Err(MembershipError::IdTaken { id, name: known.name.clone() });
         }
-        if known == record {
+        let record = known.updated_by(record);
+        if *known == record {
             return Ok(MembershipPlan::Nothing);
         }
         let same_name: Vec<u64> = self.of_name(&record.name).collect();
-        self.check_address(record, &same_name)?;
-        Ok(MembershipPlan::Describe(record.clone()))
+        self.check_address(&record, &same_name)?;
+        Ok(MembershipPlan::Describe(record))
     }
 
     /// Two members cannot have the same address, unless one replaces the other.
@@ -252,7 +278,7 @@ impl ClusterView {
         same_name: &[u64],
     ) -> Result<(), MembershipError> {
         let owner = self.members.iter().find(|(id, member)| {
-            member.record.peer_address == record.peer_address && !same_name.contains(id)
+            !same_name.contains(id) && record.addresses().any(|own| member.record.has_address(own))
         });
         match owner {
             Some((_id, owner)) => Err(MembershipError::AddressTaken {
@@ -268,13 +294,23 @@ impl ClusterView {
         let (MembershipPlan::Promote { id, .. } | MembershipPlan::Remove { id, .. }) = plan else {
             return Ok(self.failures_tolerated());
         };
-        let voters = self.voters_after(plan);
-        let after = failures_tolerated(std::slice::from_ref(&voters), |id| self.responds(id));
+        self.tolerated_by(&self.voters_after(plan), *id, |id| self.responds(id))
+    }
+
+    /// Failures that `voters` tolerate after a change of the member `changed`; refused if those
+    /// that respond are no quorum.
+    fn tolerated_by(
+        &self,
+        voters: &BTreeSet<u64>,
+        changed: u64,
+        responds: impl Fn(u64) -> bool,
+    ) -> Result<i64, MembershipError> {
+        let after = failures_tolerated(std::slice::from_ref(voters), responds);
         if after < 0 {
             let quorum = quorum(voters.len());
             let healthy = signed(quorum) + after;
             return Err(MembershipError::BreaksQuorum {
-                name: self.name(*id),
+                name: self.name(changed),
                 healthy: u64::try_from(healthy).unwrap_or(0),
                 quorum: quorum as u64,
             });

@@ -63,11 +63,11 @@ impl SecretDistributor {
         }
     }
 
-    /// The other members, voters and learners.
+    /// The other members, voters and learners, without reservations that no node has claimed.
     fn others(&self) -> BTreeSet<u64> {
         let membership = self.peers.membership.borrow();
-        let ids = membership.nodes().map(|(id, _record)| *id);
-        ids.filter(|id| *id != self.peers.node_id).collect()
+        let started = membership.nodes().filter(|(_id, record)| !record.is_unclaimed());
+        started.map(|(id, _record)| *id).filter(|id| *id != self.peers.node_id).collect()
     }
 
     /// The other members, if all of them respond and can prove that they know a secret.

@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
-use mainstay_world::{BoxFuture, Instant};
+use mainstay_world::{self as world, BoxFuture, Instant};
 
 use crate::{
     leader::KnownLeader,
-    node::{Consensus, raft_node::RaftNode, wait_for_change},
+    node::{Consensus, PAUSE, raft_node::RaftNode, wait_for_change},
     peer::{
         channel::RpcFailure,
         leader_call::CalledLeader,
@@ -17,10 +17,15 @@ use crate::{
             MemberRequest, MembershipError, PeerRequest, PeerResponse,
         },
     },
+    versions::RESERVATIONS_FORMAT,
 };
 
 /// After the leader was deposed, its response is awaited for this long.
 const DEPOSED_GRACE: Duration = Duration::from_secs(1);
+
+/// How long a request waits for the replicated format that it needs. A new cluster raises its format
+/// within about a second.
+const FORMAT_WAIT_MAX: Duration = Duration::from_secs(3);
 
 impl Consensus {
     /// Transfers leadership to `to`, or to the most suitable voter. A follower forwards the
@@ -88,6 +93,9 @@ impl Consensus {
         deadline: Instant,
     ) -> BoxFuture<'a, Result<MemberChange, MembershipError>> {
         Box::pin(async move {
+            if request.operation.needs_upgraded_members() {
+                self.wait_for_reservations_format(deadline).await?;
+            }
             let mut leadership = self.core.signals.leadership.subscribe();
             loop {
                 if *self.core.signals.stopping.borrow() {
@@ -101,6 +109,29 @@ impl Consensus {
                 }
             }
         })
+    }
+
+    /// Waits briefly for the format, unless a member is known not to support it.
+    async fn wait_for_reservations_format(&self, deadline: Instant) -> Result<(), MembershipError> {
+        let running = self.core.running().ok_or(MembershipError::NotReady)?;
+        let give_up = deadline.min(Instant::now() + FORMAT_WAIT_MAX);
+        while self.core.store.format().now() < RESERVATIONS_FORMAT {
+            let peers = running.peers.links.peer_versions().all();
+            let formats = peers.values().map(|peer| peer.formats).chain([self.versions().formats]);
+            if formats.map(|formats| formats.1).any(|newest| newest < RESERVATIONS_FORMAT) {
+                return Err(MembershipError::NotUpgraded);
+            }
+            if Instant::now() >= give_up {
+                let has_leader = self.status().has_quorum;
+                return Err(if has_leader {
+                    MembershipError::NotUpgraded
+                } else {
+                    MembershipError::NoLeader
+                });
+            }
+            world::sleep(PAUSE).await;
+        }
+        Ok(())
     }
 
     async fn try_change_members(

@@ -2,9 +2,9 @@
 //!
 //! If a node was started with another address, zone or version than its record contains, it asks
 //! the leader to update the record until that has happened. Peers identify the node by its id,
-//! which stays the same.
+//! which stays the same. Peer URLs are added once the replicated format allows them.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use mainstay_world::{self as world, Instant};
 use tracing::{info, warn};
@@ -12,6 +12,7 @@ use tracing::{info, warn};
 use crate::{
     node::Consensus,
     peer::message::{MemberOperation, MemberRequest},
+    versions::RESERVATIONS_FORMAT,
 };
 
 /// The time limit of one attempt.
@@ -23,13 +24,20 @@ const PAUSE_MAX: Duration = Duration::from_secs(10);
 
 /// Sends requests for as long as the node runs.
 pub(crate) async fn keep_current(consensus: Consensus) {
-    let record = consensus.own_record();
+    let peer_urls = &consensus.core.options().peer_urls;
     let mut membership = consensus.core.signals.membership.subscribe();
     let mut stopping = consensus.core.signals.stopping.subscribe();
     let mut pause = PAUSE;
     loop {
-        let recorded = membership.borrow_and_update().get_node(&record.directory_id).cloned();
-        let is_current = recorded.is_none_or(|recorded| recorded == record);
+        let members = Arc::clone(&membership.borrow_and_update());
+        // Read anew, since the id changes when the node claims a reservation.
+        let mut record = consensus.own_record();
+        if consensus.core.store.format().now() >= RESERVATIONS_FORMAT {
+            record.peer_urls.clone_from(peer_urls);
+        }
+        let awaits_format = record.peer_urls != *peer_urls;
+        let recorded = members.get_node(&record.directory_id);
+        let is_current = recorded.is_none_or(|recorded| *recorded == recorded.updated_by(&record));
         if is_current {
             pause = PAUSE;
         } else {
@@ -51,7 +59,7 @@ pub(crate) async fn keep_current(consensus: Consensus) {
                 return;
             }
             changed = membership.changed() => if changed.is_err() { return },
-            () = world::sleep(pause), if !is_current => pause = (pause * 2).min(PAUSE_MAX),
+            () = world::sleep(pause), if !is_current || awaits_format => pause = (pause * 2).min(PAUSE_MAX),
         }
     }
 }

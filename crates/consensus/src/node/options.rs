@@ -15,6 +15,8 @@ pub struct Options {
     pub name: String,
     /// The address for peers, `host:port`.
     pub peer_address: String,
+    /// The peer URLs that etcd's API reports; if empty, one is derived from the address.
+    pub peer_urls: Vec<String>,
     /// The URL for clients.
     pub client_urls: Vec<String>,
     /// The failure zone, or empty.
@@ -48,6 +50,9 @@ pub enum BootstrapMode {
     /// Either of both: the founders create the cluster if all of them are new. A node whose
     /// directory is new while they are in a cluster, or that is no founder, joins through the URL.
     BootstrapOrJoin(Vec<BootstrapPeer>, String),
+    /// Take the member id that is reserved for this node in the cluster with these peer addresses.
+    /// The caller calls [`Consensus::claim_reservation`](crate::Consensus::claim_reservation).
+    Claim(Vec<String>),
     /// Continue with the cluster in the data directory.
     Resume,
 }
@@ -58,7 +63,7 @@ impl BootstrapMode {
     pub fn founders(&self) -> &[BootstrapPeer] {
         match self {
             Self::Bootstrap(list) | Self::BootstrapOrJoin(list, _) => list,
-            Self::Join(_) | Self::Resume => &[],
+            Self::Join(_) | Self::Claim(_) | Self::Resume => &[],
         }
     }
 
@@ -67,7 +72,7 @@ impl BootstrapMode {
     pub fn join_url(&self) -> Option<&str> {
         match self {
             Self::Join(url) | Self::BootstrapOrJoin(_, url) => Some(url),
-            Self::Bootstrap(_) | Self::Resume => None,
+            Self::Bootstrap(_) | Self::Claim(_) | Self::Resume => None,
         }
     }
 

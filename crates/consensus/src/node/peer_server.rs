@@ -15,7 +15,7 @@ use tracing::{debug, warn};
 
 use crate::{
     apply::SnapshotData,
-    node::state::NodeState,
+    node::{claim, state::NodeState},
     peer::{
         authentication,
         frame::{FRAME_BYTES_MAX, Frame, FrameError, FrameReader, FrameWriter, split},
@@ -145,7 +145,7 @@ async fn serve_calls(
     mut reader: FrameReader,
     mut writer: FrameWriter,
 ) -> Result<(), FrameError> {
-    // A node without a cluster cannot prove anything, and may only ask about the creation of one.
+    // A node without a cluster cannot prove anything, and may only ask to found or join one.
     let peer = (theirs.cluster_id != 0).then_some(theirs.node_id);
     let (responses, mut ready) = mpsc::channel::<(u64, PeerResponse, InFlightGuard)>(CALLS_MAX);
     let permits = Arc::new(Semaphore::new(CALLS_MAX));
@@ -221,6 +221,9 @@ async fn handle(core: &Arc<NodeState>, peer: Option<u64>, call: PeerRequest) -> 
     match call {
         PeerRequest::BootstrapQuery => return PeerResponse::Bootstrap(core.bootstrap_state()),
         PeerRequest::ClusterAssignment(notice) => return core.accept_assignment(notice).await,
+        PeerRequest::Claim { peer_address, directory } => {
+            return claim::serve(core, peer_address, directory).await;
+        }
         // A leader pings before it hands over; a node that is stopping must not be chosen.
         PeerRequest::Ping if *core.signals.leaving.borrow() => {
             return PeerResponse::Refused("this node is shutting down".to_owned());

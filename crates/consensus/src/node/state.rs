@@ -136,7 +136,7 @@ impl NodeState {
         }
     }
 
-    /// The member record of this node.
+    /// The member record of this node, in the layout that every version reads.
     pub(crate) fn record(&self) -> MemberRecord {
         let options = &self.options;
         MemberRecord {
@@ -147,6 +147,7 @@ impl NodeState {
             zone: options.zone.clone(),
             site: options.site.clone(),
             version: options.version.clone(),
+            ..MemberRecord::default()
         }
     }
 
@@ -198,14 +199,24 @@ impl NodeState {
     /// Stores the cluster in the directory and starts consensus. Does nothing if that was done
     /// already.
     pub(crate) async fn enter(self: &Arc<Self>, notice: &ClusterAssignment) -> Result<(), String> {
+        self.enter_as(None, notice).await
+    }
+
+    /// The same; a directory without a cluster takes the `claimed` id in the place of its own.
+    pub(crate) async fn enter_as(
+        self: &Arc<Self>,
+        claimed: Option<u64>,
+        notice: &ClusterAssignment,
+    ) -> Result<(), String> {
         let _guard = self.entering.lock().await;
         let directory = self.directory().clone();
         if directory.cluster_id != 0 && directory.cluster_id != notice.cluster_id {
             return Err(format!("the directory is in cluster {}", directory.cluster_id));
         }
         if directory.cluster_id == 0 {
-            let directory =
-                NodeRecord { cluster_id: notice.cluster_id, epoch: notice.epoch, ..directory };
+            let ClusterAssignment { cluster_id, epoch, .. } = *notice;
+            let node_id = claimed.unwrap_or(directory.node_id);
+            let directory = NodeRecord { node_id, cluster_id, epoch, ..directory };
             directory.save(&self.world.log_disk).await.map_err(|error| with_causes(&error))?;
             *self.local_identity.write().unwrap_or_else(PoisonError::into_inner) =
                 Arc::new(local_identity(&self.options, &directory, self.store.format()));

@@ -45,7 +45,7 @@ use crate::{
     error::{ProposeError, RequestRejection},
     quorum::has_quorum,
     status::ReadOnlyReason,
-    versions::{FAULT_REPORTS_SINCE, FORWARD_OPTIONS_SINCE, PROOFS_SINCE},
+    versions::{CLAIMS_SINCE, FAULT_REPORTS_SINCE, FORWARD_OPTIONS_SINCE, PROOFS_SINCE},
     write_trace::SpanContext,
 };
 
@@ -109,6 +109,9 @@ pub(crate) enum PeerRequest {
     Secret(ClusterSecretRequest),
     /// As [`Self::Forward`], for proposals that are urgent or traced.
     ForwardWithOptions(Vec<Bytes>, ForwardOptions),
+    /// A node without a cluster asks for the member id that is reserved for its peer address.
+    /// `directory` is the random id of its new data directory.
+    Claim { peer_address: String, directory: u64 },
 }
 
 /// What the leader is told about a batch of forwarded proposals.
@@ -128,6 +131,7 @@ impl PeerRequest {
             Self::HeartbeatWithFaults(..) => FAULT_REPORTS_SINCE,
             Self::Secret(_) => PROOFS_SINCE,
             Self::ForwardWithOptions(..) => FORWARD_OPTIONS_SINCE,
+            Self::Claim { .. } => CLAIMS_SINCE,
             _ => 0,
         }
     }
@@ -135,6 +139,7 @@ impl PeerRequest {
 
 /// The response to a [`PeerRequest`].
 #[derive(Debug, Serialize, Deserialize)]
+#[expect(clippy::large_enum_variant, reason = "responses are not kept in large numbers")]
 pub(crate) enum PeerResponse {
     /// To [`PeerRequest::Append`].
     Append(AppendResponse),
@@ -156,7 +161,7 @@ pub(crate) enum PeerResponse {
     ReadIndex(Option<u64>),
     /// The call cannot be served now, for the reason given.
     Refused(String),
-    /// To [`PeerRequest::ChangeMembers`].
+    /// To [`PeerRequest::ChangeMembers`] and [`PeerRequest::Claim`].
     MembersChanged(Box<Result<MemberChange, MembershipError>>),
     /// To [`PeerRequest::Autopilot`].
     Autopilot(Box<Result<AutopilotState, MembershipError>>),

@@ -79,6 +79,7 @@ impl Node {
             client_urls: vec![format!("http://{name}")],
             zone: String::new(),
             site: String::new(),
+            peer_urls: Vec::new(),
             version: "0.0.0".to_owned(),
             bootstrap: birth,
             settings: Settings::default(),

@@ -42,6 +42,7 @@ fn options(name: &str) -> Options {
         client_urls: Vec::new(),
         zone: String::new(),
         site: String::new(),
+        peer_urls: Vec::new(),
         version: "0.0.0".to_owned(),
         bootstrap: BootstrapMode::Resume,
         settings: Settings::default(),

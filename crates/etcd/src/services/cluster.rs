@@ -1,22 +1,28 @@
 //! The Cluster service: the members in etcd's form, and changes of the membership.
 //!
-//! Changes follow the rules of this cluster, which are stricter than etcd's: a node is asked for
-//! its identity when it is added, it becomes a voter once it has caught up, and no change may lower
-//! the number of failures that the cluster tolerates.
+//! Changes follow etcd's rules, not the stricter ones of the native API: a member is added before it
+//! runs, promoted as soon as it has caught up, and removed whenever a quorum remains. Until all
+//! members know reservations, the calls do what the native API does.
 
-use mainstay_consensus::{MemberChange, MemberOperation, MemberRequest, MemberStatus};
+use std::time::Duration;
+
+use mainstay_consensus::{
+    MemberChange, MemberChangeKind, MemberOperation, MemberRecord, MemberRequest, MemberStatus,
+    MembershipError, peer_address_of,
+};
 use mainstay_etcd_protocol::etcdserverpb::{
     Member, MemberAddRequest, MemberAddResponse, MemberListRequest, MemberListResponse,
     MemberPromoteRequest, MemberPromoteResponse, MemberRemoveRequest, MemberRemoveResponse,
     MemberUpdateRequest, MemberUpdateResponse, ResponseHeader,
 };
-use mainstay_service::{Access, Authorized, RequestContext};
+use mainstay_service::{Access, Authorized, RequestContext, ServiceError};
+use mainstay_world::{Instant, sleep};
 use tonic::Status;
 
 use crate::{error, state::ApiState};
 
-/// The URL schemes of peer addresses.
-const SCHEMES: [&str; 2] = ["http://", "https://"];
+/// The pause before a change is tried again while another one is in progress.
+const BUSY_PAUSE: Duration = Duration::from_millis(100);
 
 pub(crate) async fn member_list(
     api: &ApiState,
@@ -37,20 +43,28 @@ pub(crate) async fn member_add(
     context: &RequestContext,
     request: MemberAddRequest,
 ) -> Result<MemberAddResponse, Status> {
-    let MemberAddRequest { peer_ur_ls, .. } = request;
+    let MemberAddRequest { peer_ur_ls, is_learner } = request;
     let authorized = api.authorize(context, "change_members", Access::Administer).await?;
     let peer_address = address(&peer_ur_ls)?;
-    let change = change(api, context, MemberOperation::Add { peer_address, id: None }).await?;
-    let members = members(api, &authorized);
-    let added = |member: &&Member| member.id == change.id;
-    let member = members.iter().find(added).cloned().unwrap_or_else(|| Member {
-        id: change.id,
-        name: change.name.clone(),
-        is_learner: true,
-        ..Member::default()
+    let add = MemberOperation::Add { peer_address: peer_address.clone(), id: None };
+    let reserve =
+        MemberOperation::Reserve { peer_address, peer_urls: peer_ur_ls.clone(), is_learner };
+    let added = match change_or(api, context, reserve, add).await {
+        // Only the addition of a running node fails so.
+        Err(ServiceError::Membership(MembershipError::Unreachable { .. })) => {
+            Err(MembershipError::NotUpgraded.into())
+        }
+        changed => changed,
+    };
+    let id = added.map_err(error::from_service)?.id;
+    let mut members = members_after_change(api, context, &authorized).await;
+    let listed = members.iter().find(|member| member.id == id).cloned();
+    let member = listed.unwrap_or_else(|| {
+        let added = Member { id, peer_ur_ls, is_learner, ..Member::default() };
+        members.push(added.clone());
+        added
     });
-    let (header, member) = (header(api), Some(member));
-    Ok(MemberAddResponse { header, member, members })
+    Ok(MemberAddResponse { header: header(api), member: Some(member), members })
 }
 
 pub(crate) async fn member_remove(
@@ -60,8 +74,14 @@ pub(crate) async fn member_remove(
 ) -> Result<MemberRemoveResponse, Status> {
     let MemberRemoveRequest { id } = request;
     let authorized = api.authorize(context, "change_members", Access::Status).await?;
-    change(api, context, MemberOperation::Remove { id }).await?;
-    let members = members(api, &authorized).into_iter().filter(|member| member.id != id).collect();
+    change(api, context, MemberOperation::Remove { id }).await.map_err(error::from_service)?;
+    // The leader does not respond to a removed node, which therefore cannot catch up.
+    let mut members = if id == authorized.consensus().status().node_id {
+        members(api, &authorized)
+    } else {
+        members_after_change(api, context, &authorized).await
+    };
+    members.retain(|member| member.id != id);
     Ok(MemberRemoveResponse { header: header(api), members })
 }
 
@@ -70,12 +90,15 @@ pub(crate) async fn member_update(
     context: &RequestContext,
     request: MemberUpdateRequest,
 ) -> Result<MemberUpdateResponse, Status> {
-    let MemberUpdateRequest { id, peer_ur_ls } = request;
+    let MemberUpdateRequest { id, peer_ur_ls: peer_urls } = request;
     let authorized = api.authorize(context, "change_members", Access::Administer).await?;
-    let mut record = member(&authorized, id)?.record;
-    record.peer_address = address(&peer_ur_ls)?;
-    change(api, context, MemberOperation::Describe(record)).await?;
-    let members = members(api, &authorized);
+    let peer_address = address(&peer_urls)?;
+    let known = record(&authorized, id).ok_or_else(error::member_not_found)?;
+    let describe =
+        MemberOperation::Describe(MemberRecord { peer_address: peer_address.clone(), ..known });
+    let set = MemberOperation::SetPeerUrls { id, peer_address, peer_urls };
+    change_or(api, context, set, describe).await.map_err(error::from_service)?;
+    let members = members_after_change(api, context, &authorized).await;
     Ok(MemberUpdateResponse { header: header(api), members })
 }
 
@@ -86,25 +109,51 @@ pub(crate) async fn member_promote(
 ) -> Result<MemberPromoteResponse, Status> {
     let MemberPromoteRequest { id } = request;
     let authorized = api.authorize(context, "change_members", Access::Administer).await?;
-    if member(&authorized, id)?.voter {
+    if authorized.consensus().status().members.get(&id).is_some_and(|known| !is_learner(known)) {
         return Err(error::not_a_learner());
     }
-    change(api, context, MemberOperation::Promote { id }).await?;
-    let members = members(api, &authorized);
+    let (at_once, later) =
+        (MemberOperation::PromoteCaughtUp { id }, MemberOperation::Promote { id });
+    let changed = change_or(api, context, at_once, later).await.map_err(error::from_service)?;
+    if changed.kind == MemberChangeKind::Unchanged {
+        return Err(error::not_a_learner());
+    }
+    let members = members_after_change(api, context, &authorized).await;
     Ok(MemberPromoteResponse { header: header(api), members })
 }
 
+/// Makes the change `operation`, or `before_upgrade` while not all members know the first.
+async fn change_or(
+    api: &ApiState,
+    context: &RequestContext,
+    operation: MemberOperation,
+    before_upgrade: MemberOperation,
+) -> Result<MemberChange, ServiceError> {
+    match change(api, context, operation).await {
+        Err(ServiceError::Membership(MembershipError::NotUpgraded)) => {
+            change(api, context, before_upgrade).await
+        }
+        changed => changed,
+    }
+}
+
+/// Makes a change after the one that is in progress: etcd's clients do not repeat these calls.
 async fn change(
     api: &ApiState,
     context: &RequestContext,
-    wish: MemberOperation,
-) -> Result<MemberChange, Status> {
-    let request = MemberRequest { operation: wish, force: false, dry_run: false };
-    let changed =
-        api.service.change_members(context, &request).await.map_err(error::from_service)?;
-    // The response lists the members as known to this node, which may lag behind the leader.
-    let _in_time = api.service.catch_up(context).await;
-    Ok(changed)
+    operation: MemberOperation,
+) -> Result<MemberChange, ServiceError> {
+    // Even with force, a quorum must remain.
+    let force = matches!(operation, MemberOperation::Remove { .. });
+    let request = MemberRequest { operation, force, dry_run: false };
+    loop {
+        let changed = api.service.change_members(context, &request).await;
+        let is_busy = matches!(changed, Err(ServiceError::Membership(MembershipError::Busy)));
+        if !is_busy || Instant::now() + BUSY_PAUSE >= context.deadline {
+            return changed;
+        }
+        sleep(BUSY_PAUSE).await;
+    }
 }
 
 /// The header of a response about members; etcd sets no revision there.
@@ -112,55 +161,45 @@ fn header(api: &ApiState) -> Option<ResponseHeader> {
     Some(api.header_at(0))
 }
 
-/// The address in the URL of a peer, of which there must be one.
-fn address(urls: &[String]) -> Result<String, Status> {
-    let [url] = urls else { return Err(error::member_urls_invalid()) };
-    let address = SCHEMES.iter().find_map(|scheme| url.strip_prefix(scheme));
-    let is_address = |address: &&str| {
-        address.rsplit_once(':').is_some_and(|(host, port)| {
-            !host.is_empty() && !host.contains('/') && port.parse::<u16>().is_ok()
-        })
-    };
-    address.filter(is_address).map(str::to_owned).ok_or_else(error::member_urls_invalid)
+fn address(peer_urls: &[String]) -> Result<String, Status> {
+    peer_address_of(peer_urls).map(str::to_owned).ok_or_else(error::member_urls_invalid)
 }
 
-fn member(authorized: &Authorized<'_>, id: u64) -> Result<MemberStatus, Status> {
-    authorized.consensus().status().members.get(&id).cloned().ok_or_else(error::member_not_found)
+fn record(authorized: &Authorized<'_>, id: u64) -> Option<MemberRecord> {
+    authorized.consensus().status().members.get(&id).map(|member| member.record.clone())
+}
+
+/// A reservation is listed as it was added; a running member by whether it votes.
+fn is_learner(member: &MemberStatus) -> bool {
+    if member.record.is_unclaimed() { !member.record.is_added_as_voter() } else { !member.voter }
+}
+
+/// The members once this node, which may lag behind the leader, has the change.
+async fn members_after_change(
+    api: &ApiState,
+    context: &RequestContext,
+    authorized: &Authorized<'_>,
+) -> Vec<Member> {
+    let _in_time = api.service.catch_up(context).await;
+    members(api, authorized)
 }
 
 fn members(api: &ApiState, authorized: &Authorized<'_>) -> Vec<Member> {
     let status = authorized.consensus().status();
-    let member = |member: &MemberStatus| Member {
-        id: member.id,
-        name: member.record.name.clone(),
-        peer_ur_ls: vec![format!("{}://{}", api.peer_scheme, member.record.peer_address)],
-        client_ur_ls: member.record.client_urls.clone(),
-        is_learner: !member.voter,
+    let member = |member: &MemberStatus| {
+        let record = &member.record;
+        let mut peer_ur_ls = record.peer_urls.clone();
+        if peer_ur_ls.is_empty() {
+            peer_ur_ls.push(format!("{}://{}", api.peer_scheme, record.peer_address));
+        }
+        Member {
+            id: member.id,
+            // Clients recognise a member that has not started by its empty name.
+            name: if record.is_unclaimed() { String::new() } else { record.name.clone() },
+            peer_ur_ls,
+            client_ur_ls: record.client_urls.clone(),
+            is_learner: is_learner(member),
+        }
     };
     status.members.values().map(member).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_peer_is_named_by_one_url_without_a_path() {
-        let read = |urls: &[&str]| {
-            address(&urls.iter().map(|url| (*url).to_owned()).collect::<Vec<_>>()).ok()
-        };
-        assert_eq!(read(&["http://127.0.0.1:2380"]).as_deref(), Some("127.0.0.1:2380"));
-        assert_eq!(read(&["https://node:2380"]).as_deref(), Some("node:2380"));
-        for bad in [
-            &[][..],
-            &["http://a:1", "http://b:2"],
-            &["a:1"],
-            &["http://a"],
-            &["http://:1"],
-            &["http://a/b:1"],
-            &["http://a:99999"],
-        ] {
-            assert_eq!(read(bad), None, "{bad:?}");
-        }
-    }
 }

@@ -41,6 +41,12 @@ option_group! {
         /// Required if the node listens on every address and is not in `bootstrap`.
         #[arg(long, value_name = "HOST:PORT")]
         pub advertise_peer_addr: Option<String>,
+        /// The peer URLs that etcd's API reports for this node [default: from the peer address]
+        ///
+        /// Each is `http://host:port` or `https://host:port`. The first is the default of
+        /// `advertise_peer_addr`.
+        #[arg(long, value_name = "URL,...", value_delimiter = ',')]
+        pub advertise_peer_urls: Option<Vec<String>>,
         /// Create a cluster of these nodes; every node gets the same list, in any order
         ///
         /// Ignored if the data directory already belongs to a cluster; with `join`, also if those
@@ -53,6 +59,12 @@ option_group! {
         /// the cluster does not exist yet. See docs/guides/membership.md#adding-a-node.
         #[arg(long, value_name = "URL")]
         pub join: Option<String>,
+        /// Join through these peer addresses, with the id that `etcdctl member add` reserved
+        ///
+        /// In the place of `bootstrap` and `join`; ignored if the data directory already belongs to
+        /// a cluster. See docs/guides/membership.md#adding-a-member-before-it-runs.
+        #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',')]
+        pub join_peers: Option<Vec<String>>,
         /// How long to retry joining, at most a day [default: 60000]
         ///
         /// See docs/guides/membership.md#when-it-cannot-join.
@@ -190,11 +202,13 @@ impl Options {
     /// Merges two sources: options that `self` does not set are taken from `lower`.
     #[must_use]
     pub fn over(self, mut lower: Self) -> Self {
-        // `join` and `bootstrap` belong together: setting one of them overrides both in a lower
-        // source.
+        // `join`, `bootstrap` and `join_peers` belong together: setting one of them overrides all in
+        // a lower source.
         let joins = self.join.as_ref().is_some_and(|url| !url.trim().is_empty());
         let founds = self.bootstrap.as_ref().is_some_and(|list| !list.is_empty());
         if joins || founds {
+            (lower.join, lower.bootstrap, lower.join_peers) = (None, None, None);
+        } else if self.join_peers.as_ref().is_some_and(|list| !list.is_empty()) {
             (lower.join, lower.bootstrap) = (None, None);
         }
         // Merged by key: the last value of a key counts.

@@ -285,7 +285,16 @@ impl Service {
     fn change_text(&self, request: &MemberRequest) -> String {
         let change = match &request.operation {
             MemberOperation::Add { peer_address, .. } => format!("add {peer_address}"),
-            MemberOperation::Promote { id } => format!("promote {}", self.member_text(*id)),
+            MemberOperation::Reserve { peer_address, is_learner, .. } => {
+                format!("add {peer_address} as a {}", if *is_learner { "learner" } else { "voter" })
+            }
+            MemberOperation::Claim { peer_address, .. } => format!("claim {peer_address}"),
+            MemberOperation::Promote { id } | MemberOperation::PromoteCaughtUp { id } => {
+                format!("promote {}", self.member_text(*id))
+            }
+            MemberOperation::SetPeerUrls { id, peer_address, .. } => {
+                format!("update {} to {peer_address}", self.member_text(*id))
+            }
             MemberOperation::Remove { id } => format!("remove {}", self.member_text(*id)),
             MemberOperation::Describe(record) => {
                 format!(

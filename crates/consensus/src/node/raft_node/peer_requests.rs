@@ -85,7 +85,9 @@ impl RaftNode {
                 PeerResponse::MembersChanged(Box::new(self.change_members_here(&request).await))
             }
             PeerRequest::Secret(call) => PeerResponse::Secret(self.secret.handle(call).await),
-            PeerRequest::BootstrapQuery | PeerRequest::ClusterAssignment(_) => {
+            PeerRequest::BootstrapQuery
+            | PeerRequest::ClusterAssignment(_)
+            | PeerRequest::Claim { .. } => {
                 PeerResponse::Refused("this node is in a cluster already".to_owned())
             }
         }

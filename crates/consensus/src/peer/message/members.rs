@@ -40,6 +40,50 @@ pub enum MemberOperation {
     },
     /// Updates a member's record: its address and other attributes.
     Describe(MemberRecord),
+    /// Reserves a member id for the node that will run at a peer address. A node that waits there
+    /// with a new data directory is added at once, with its own id.
+    Reserve {
+        /// Where it is dialled, `host:port`.
+        peer_address: String,
+        /// Its peer URLs, as they were given.
+        peer_urls: Vec<String>,
+        /// Whether it stays a learner until it is promoted on request.
+        is_learner: bool,
+    },
+    /// Gives a reserved id to the node that responds at the reserved address.
+    Claim {
+        /// The address.
+        peer_address: String,
+        /// The random id of the new data directory that must respond there.
+        directory: u64,
+    },
+    /// As [`Self::Promote`], as soon as the learner has caught up.
+    PromoteCaughtUp {
+        /// The learner.
+        id: u64,
+    },
+    /// Records other peer URLs for a member.
+    SetPeerUrls {
+        /// The member.
+        id: u64,
+        /// Where it is dialled from now on, `host:port`.
+        peer_address: String,
+        /// Its peer URLs, as they were given.
+        peer_urls: Vec<String>,
+    },
+}
+
+impl MemberOperation {
+    /// Whether members with a replicated format below 4 may not know it.
+    pub(crate) const fn needs_upgraded_members(&self) -> bool {
+        matches!(
+            self,
+            Self::Reserve { .. }
+                | Self::Claim { .. }
+                | Self::PromoteCaughtUp { .. }
+                | Self::SetPeerUrls { .. }
+        )
+    }
 }
 
 /// What a change of members did, or would do.

@@ -78,8 +78,8 @@ pub enum MembershipError {
     },
     /// It has no vote yet, because it has to catch up.
     #[error(
-        "{name} cannot be given a vote yet: {why}; it is promoted by itself as soon as it keeps up \
-         (mainstay status shows how far it is)"
+        "{name} cannot be given a vote yet: {why}; try again when it keeps up (mainstay status \
+         shows how far it is, and whether it is then promoted automatically)"
     )]
     LearnerLags {
         /// The learner.
@@ -88,7 +88,7 @@ pub enum MembershipError {
         why: String,
     },
     /// It does not respond.
-    #[error("{name} does not answer; start it, and it is promoted by itself when it keeps up")]
+    #[error("{name} does not answer; start it, and it can be promoted when it keeps up")]
     Silent {
         /// The member.
         name: String,
@@ -204,6 +204,34 @@ pub enum MembershipError {
          mainstay member list tells"
     )]
     OutcomeUnknown,
+    /// The request needs replicated format 4.
+    #[error(
+        "members can be added before they run only when all members run this version of mainstay \
+         and format 4 is in force; nothing was done. Finish the upgrade, or start the new node \
+         with mainstay serve --join URL"
+    )]
+    NotUpgraded,
+    /// No member has the address of a node that claims an id.
+    #[error(
+        "no member was added with the peer address {address}; add it with exactly that host and \
+         port: etcdctl member add NAME --peer-urls URL"
+    )]
+    NoReservation {
+        /// The address.
+        address: String,
+    },
+    /// Another data directory has the id that a node claims.
+    #[error(
+        "member {id:x} ({name}) has already been bootstrapped with another data directory, and a \
+         new one must not vote under its id; start this node with that directory, or remove the \
+         member and add it again: etcdctl member remove {id:x}, then etcdctl member add"
+    )]
+    AlreadyClaimed {
+        /// The member.
+        id: u64,
+        /// Its name.
+        name: String,
+    },
 }
 
 impl MembershipError {
@@ -234,6 +262,9 @@ impl MembershipError {
             Self::TooMany { .. } => "too_many_members",
             Self::NotHandedOver { .. } => "not_handed_over",
             Self::OutcomeUnknown => "outcome_unknown",
+            Self::NotUpgraded => "not_upgraded",
+            Self::NoReservation { .. } => "no_reservation",
+            Self::AlreadyClaimed { .. } => "already_claimed",
         }
     }
 

@@ -1,4 +1,4 @@
-//! The golden bytes of every call, response and append, as protocols 2 and 3 have them.
+//! The golden bytes of every call, response and append, as protocols 2 to 4 have them.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -206,6 +206,33 @@ fn the_messages_that_change_members_have_golden_bytes() {
         AutopilotState { enabled: true, leader: 2, advice: vec![advice], decisions: vec![] };
     let golden = [10, 0, 1, 2, 1, 4, 7, 1, b'a', 0, 1, b'w', 0];
     assert_golden(&PeerResponse::Autopilot(Box::new(Ok(state))), &golden);
+}
+
+#[test]
+fn the_calls_about_reservations_have_golden_bytes() {
+    let (address, urls) = (|| "h".to_owned(), || vec!["u".to_owned()]);
+    assert_golden(&PeerRequest::Claim { peer_address: address(), directory: 9 }, &[19, 1, b'h', 9]);
+    for (operation, golden) in [
+        (
+            MemberOperation::Reserve {
+                peer_address: address(),
+                peer_urls: urls(),
+                is_learner: true,
+            },
+            &[4, 1, b'h', 1, 1, b'u', 1][..],
+        ),
+        (MemberOperation::Claim { peer_address: address(), directory: 9 }, &[5, 1, b'h', 9]),
+        (MemberOperation::PromoteCaughtUp { id: 7 }, &[6, 7]),
+        (
+            MemberOperation::SetPeerUrls { id: 7, peer_address: address(), peer_urls: urls() },
+            &[7, 7, 1, b'h', 1, 1, b'u'],
+        ),
+    ] {
+        assert_golden(&operation, golden);
+    }
+    assert_golden(&MembershipError::NotUpgraded, &[23]);
+    assert_golden(&MembershipError::NoReservation { address: address() }, &[24, 1, b'h']);
+    assert_golden(&MembershipError::AlreadyClaimed { id: 7, name: address() }, &[25, 7, 1, b'h']);
 }
 
 #[test]

@@ -72,6 +72,7 @@ fn role(member: &MemberStatus, status: &Status) -> &'static str {
     match status.role {
         Role::Candidate if member.id == status.node_id => "candidate",
         _ if member.voter => "follower",
+        _ if member.record.is_unclaimed() => "reserved",
         _ => "learner",
     }
 }

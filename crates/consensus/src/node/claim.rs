@@ -1,0 +1,110 @@
+//! Claims the member id that was reserved for this node's peer address.
+//!
+//! A node with a new data directory has no user and no peer secret, so its request proves nothing.
+//! The leader dials the reserved address, and gives the id to the directory that responds there.
+//! The node stores the id together with the cluster, after the claim is committed.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use mainstay_world::{BoxFuture, Instant};
+
+use crate::{
+    node::{Consensus, state::NodeState},
+    peer::{
+        channel::{Dialer, RpcChannel, RpcFailure},
+        message::{
+            ClusterAssignment, MemberChange, MemberOperation, MemberRequest, MembershipError,
+            PeerRequest, PeerResponse,
+        },
+    },
+    versions::CLAIMS_SINCE,
+};
+
+/// The time limit for connecting to a member, and for its description of itself.
+const DIAL_DEADLINE: Duration = Duration::from_secs(2);
+
+/// How long a member looks for a leader that takes the claim.
+const LEADER_DEADLINE: Duration = Duration::from_secs(3);
+
+/// The longest wait for the outcome of a claim.
+const CALL_DEADLINE: Duration = Duration::from_secs(5);
+
+/// Why a claim failed.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum ClaimError {
+    /// A later attempt, or one through another member, may succeed.
+    #[error("{0}")]
+    Temporary(String),
+    /// The cluster will never take this node as it is.
+    #[error(transparent)]
+    Refused(MembershipError),
+    /// The claim is committed, and the data directory could not store it.
+    #[error("{0}")]
+    Enter(String),
+}
+
+impl Consensus {
+    /// Claims the id that is reserved for this node's peer address, through the member at the peer
+    /// address `through`, and enters its cluster. Does nothing if the node is in a cluster.
+    ///
+    /// # Errors
+    /// [`ClaimError`]. The claim may be repeated with the same data directory.
+    pub fn claim_reservation<'a>(
+        &'a self,
+        through: &'a str,
+    ) -> BoxFuture<'a, Result<(), ClaimError>> {
+        Box::pin(async move {
+            if self.core.is_in_cluster() {
+                return Ok(());
+            }
+            let MemberChange { id, cluster_id, epoch, .. } = request(&self.core, through).await?;
+            let notice = ClusterAssignment { cluster_id, epoch, founders: BTreeMap::new() };
+            self.core.enter_as(Some(id), &notice).await.map_err(ClaimError::Enter)
+        })
+    }
+}
+
+async fn request(core: &NodeState, through: &str) -> Result<MemberChange, ClaimError> {
+    let temporary = |why: &str| ClaimError::Temporary(format!("{through}: {why}"));
+    let failed = |failure: RpcFailure| temporary(&failure.to_string());
+    let own = core.local_identity();
+    let dialer = Dialer::for_bootstrap(&core.world().net, through, &own);
+    let versions = dialer.peer_versions.clone();
+    let channel = RpcChannel::start(dialer, DIAL_DEADLINE, 1);
+    let query = channel.call(&PeerRequest::BootstrapQuery, DIAL_DEADLINE).await;
+    let PeerResponse::Bootstrap(member) = query.map_err(failed)? else {
+        return Err(temporary("it gave a response of another kind"));
+    };
+    if !versions.speaks(member.node_id, CLAIMS_SINCE) {
+        return Err(temporary(&MembershipError::NotUpgraded.to_string()));
+    }
+    if member.cluster_id == 0 {
+        return Err(temporary("that node is in no cluster"));
+    }
+    let peer_address = core.options().peer_address.clone();
+    let claim = PeerRequest::Claim { peer_address, directory: own.node_id };
+    let response = channel.call(&claim, CALL_DEADLINE).await;
+    let PeerResponse::MembersChanged(outcome) = response.map_err(failed)? else {
+        return Err(temporary("it gave a response of another kind"));
+    };
+    outcome.map_err(|error| match error {
+        MembershipError::AlreadyClaimed { .. }
+        | MembershipError::NameTaken { .. }
+        | MembershipError::Format { .. }
+        | MembershipError::Protocol { .. } => ClaimError::Refused(error),
+        other => temporary(&other.to_string()),
+    })
+}
+
+/// Passes the claim of a node without a cluster on to the leader.
+pub(super) async fn serve(
+    core: &Arc<NodeState>,
+    peer_address: String,
+    directory: u64,
+) -> PeerResponse {
+    let consensus = Consensus { core: Arc::clone(core), counters: Arc::default() };
+    let operation = MemberOperation::Claim { peer_address, directory };
+    let request = MemberRequest { operation, force: false, dry_run: false };
+    let outcome = consensus.change_members(&request, Instant::now() + LEADER_DEADLINE).await;
+    PeerResponse::MembersChanged(Box::new(outcome))
+}

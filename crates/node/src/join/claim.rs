@@ -1,0 +1,56 @@
+//! Joins a node with an empty data directory to the cluster that has reserved a member id for it.
+//!
+//! The node knows only peer addresses, and asks each in turn. It also retries while there is no
+//! reservation, so it may be started before it is added.
+
+use std::time::Duration;
+
+use mainstay_consensus::{ClaimError, Consensus};
+use mainstay_world::{Instant, sleep};
+use tracing::info;
+
+use super::{JoinError, PAUSE, PAUSE_MAX};
+
+/// Returns when the data directory is in a cluster. Temporary errors are retried for `timeout`.
+pub(crate) async fn claim(
+    consensus: &Consensus,
+    peers: &[String],
+    timeout: Duration,
+) -> Result<(), JoinError> {
+    if consensus.status().cluster_id != 0 {
+        return Ok(());
+    }
+    let give_up = Instant::now() + timeout;
+    let mut pause = PAUSE;
+    loop {
+        let mut reasons = Vec::new();
+        for peer in peers {
+            match consensus.claim_reservation(peer).await {
+                Ok(()) => {
+                    let status = consensus.status();
+                    info!(cluster = %format_args!("{:016x}", status.cluster_id),
+                        member = %format_args!("{:x}", status.node_id),
+                        "this node has claimed its member id, and is a learner of the cluster");
+                    return Ok(());
+                }
+                Err(ClaimError::Temporary(why)) => reasons.push(why),
+                Err(ClaimError::Refused(why)) => {
+                    return Err(JoinError::Refused { url: peer.clone(), why: why.to_string() });
+                }
+                Err(ClaimError::Enter(why)) => return Err(JoinError::Enter { why }),
+            }
+        }
+        let why = reasons.join("; ");
+        let left = give_up.since(Instant::now());
+        if left.is_zero() {
+            let why = format!(
+                "{why}; start this node again when it is added and one of these peers runs \
+                 mainstay (it cannot join members that are etcd)"
+            );
+            return Err(JoinError::TimedOut { waited: timeout, why });
+        }
+        consensus.set_unavailable_reason(&format!("this node could not join yet: {why}"));
+        sleep(pause.min(left)).await;
+        pause = (pause * 2).min(PAUSE_MAX);
+    }
+}
