@@ -2,7 +2,7 @@
 
 use std::{fmt, io, str::FromStr};
 
-use mainstay_world::{Net, Stream};
+use mainstay_world::{Net, Stream, UNIX_PREFIX};
 
 /// The default port for clients.
 const PORT: u16 = 2379;
@@ -10,7 +10,8 @@ const PORT: u16 = 2379;
 /// The default host, if only a port is given.
 const HOST: &str = "127.0.0.1";
 
-/// The address at which a node serves clients: `http://host:port` or `https://host:port`.
+/// The address at which a node serves clients: `http://host:port` or `https://host:port`, or a Unix
+/// socket as `unix://path` or `unixs://path`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Endpoint {
     /// `host:port`, as used for [`mainstay_world::Net`].
@@ -20,10 +21,21 @@ pub struct Endpoint {
 }
 
 impl Endpoint {
-    /// The address to connect to, `host:port`.
+    /// The address to connect to: `host:port`, or `unix://path`.
     #[must_use]
     pub fn address(&self) -> &str {
         &self.address
+    }
+
+    /// Whether it is a Unix socket, which can be reached from its own machine only.
+    #[must_use]
+    pub fn is_unix_socket(&self) -> bool {
+        self.address.starts_with(UNIX_PREFIX)
+    }
+
+    /// The value of the header `Host`.
+    pub(crate) fn authority(&self) -> &str {
+        if self.is_unix_socket() { "localhost" } else { &self.address }
     }
 
     /// Whether connections to it speak TLS: `https`.
@@ -57,8 +69,11 @@ impl Endpoint {
 
 impl fmt::Display for Endpoint {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let scheme = if self.secured { "https" } else { "http" };
-        write!(formatter, "{scheme}://{}", self.address)
+        let tls = if self.secured { "s" } else { "" };
+        match self.address.strip_prefix(UNIX_PREFIX) {
+            Some(path) => write!(formatter, "unix{tls}://{path}"),
+            None => write!(formatter, "http{tls}://{}", self.address),
+        }
     }
 }
 
@@ -66,13 +81,22 @@ impl FromStr for Endpoint {
     type Err = EndpointError;
 
     /// Parses `http://host:port` or `https://host:port`. The scheme is optional (`http`), and so is
-    /// either host or port: a number alone is a port on this machine.
+    /// either host or port: a number alone is a port on this machine. A Unix socket needs its scheme.
     fn from_str(text: &str) -> Result<Self, EndpointError> {
         let malformed = || EndpointError::Malformed { text: text.to_owned() };
         let trimmed = text.trim();
         let (secured, host_and_port) = match trimmed.split_once("://") {
             Some((scheme, rest)) if scheme.eq_ignore_ascii_case("http") => (false, rest),
             Some((scheme, rest)) if scheme.eq_ignore_ascii_case("https") => (true, rest),
+            Some((scheme @ ("unix" | "unixs"), path)) => {
+                if path.is_empty() || path.contains(char::is_control) {
+                    return Err(malformed());
+                }
+                return Ok(Self {
+                    address: format!("{UNIX_PREFIX}{path}"),
+                    secured: scheme == "unixs",
+                });
+            }
             Some((scheme, _rest)) => {
                 return Err(EndpointError::Scheme { scheme: scheme.to_owned() });
             }

@@ -1,4 +1,4 @@
-//! A listener in plain text for probes and metrics, whose clients cannot present a certificate.
+//! A listener for probes and metrics, usually in plain text: the kubelet presents no certificate.
 //!
 //! It passes reads of a fixed list of routes to the handlers of the client port, without their
 //! headers: it accepts no credentials and reaches no data. Each connection gets one response.
@@ -45,7 +45,7 @@ const LIVENESS: [&str; 2] = ["/livez", "/health/live"];
 /// All routes but `/metrics`, with those below them.
 const STATUS: [&str; 4] = ["/livez", "/readyz", "/health", "/version"];
 
-/// The plain-text listener for probes and metrics.
+/// The listener for probes and metrics.
 pub struct ProbeListener {
     listener: Option<Mutex<Box<dyn Listener>>>,
     serves_metrics: bool,

@@ -8,8 +8,8 @@
 //! depend on the source of a value.
 //!
 //! The cluster's replicated settings are not part of it: `quota_bytes` and `profile` only determine
-//! their initial values when this node creates a cluster. Nothing in this module reads the
-//! environment by itself.
+//! their initial values when this node creates a cluster, and [`StoreOptions`] are proposed while it
+//! leads. Nothing in this module reads the environment by itself.
 
 mod addresses;
 mod archive;
@@ -17,6 +17,7 @@ mod choices;
 mod duration;
 mod error;
 mod file;
+mod listen;
 mod log_filter;
 mod option_group;
 mod options;
@@ -26,12 +27,14 @@ mod reservation;
 mod security;
 mod sites;
 mod sources;
+mod store;
 
 use std::{
     path::{Path, PathBuf},
     time::Duration,
 };
 
+use mainstay_api::SettingsChange;
 use mainstay_consensus::{BootstrapMode, Versions};
 use mainstay_kv::Settings;
 pub use mainstay_monitoring::{Percent, ReliabilityConfig};
@@ -46,11 +49,13 @@ pub use choices::{
 };
 pub use duration::parse_duration;
 pub use error::ConfigError;
+pub use listen::{ListenConfig, ListenOptions, ListenUrl};
 pub use options::Options;
 pub use reliability::ReliabilityOptions;
 pub use security::{Security, SecurityOptions, TlsOptions};
 pub use sites::SitesConfig;
 pub use sources::OptionFlags;
+pub use store::StoreOptions;
 
 /// The default address for clients.
 pub const CLIENT_ADDR_DEFAULT: &str = "127.0.0.1:2379";
@@ -81,10 +86,12 @@ pub struct Config {
     pub name: String,
     /// The data directory.
     pub data_dir: PathBuf,
-    /// The address to listen on for clients, `host:port`.
+    /// The address to listen on for clients, `host:port`; with a list in `listen`, its first.
     pub client_addr: String,
-    /// The address to listen on for peers, `host:port`.
+    /// The address to listen on for peers, `host:port`; with a list in `listen`, its first.
     pub peer_addr: String,
+    /// The lists of URLs to listen on.
+    pub listen: ListenConfig,
     /// The URLs at which clients reach this node. If empty, the bound address is used.
     pub advertise_client_urls: Vec<String>,
     /// The address at which peers reach this node, `host:port`. If empty, the bound address is
@@ -106,6 +113,10 @@ pub struct Config {
     pub profile: Profile,
     /// The initial quota of a new cluster in bytes, if configured.
     pub quota_bytes: Option<u64>,
+    /// The replicated settings that this node puts in force whenever it leads.
+    pub enforced_settings: SettingsChange,
+    /// What takes effect only in part, or is unsafe; logged at start.
+    pub warnings: Vec<String>,
     /// The interval of progress notifications to watchers of the etcd API that request them.
     pub watch_progress_interval: Duration,
     /// The cluster's archive, if it has one.
@@ -156,7 +167,10 @@ impl Config {
         environment: Options,
         file: Options,
     ) -> Result<Self, ConfigError> {
-        let options = flags.over(environment).over(file).trimmed();
+        let mut options = flags.over(environment).over(file).trimmed();
+        let mut warnings = Vec::new();
+        let listen = ListenConfig::resolve(&mut options, &mut warnings)?;
+        let enforced_settings = store::resolve(&options.store, &mut warnings)?;
         let (archive, sites) = (ArchiveConfig::of(&options)?, SitesConfig::of(&options)?);
         let name = options.name.unwrap_or_else(|| "node".to_owned());
         check_name("name", &name)?;
@@ -167,36 +181,28 @@ impl Config {
                 check_name(option, value)?;
             }
         }
-        let client_addr = options.client_addr.unwrap_or_else(|| CLIENT_ADDR_DEFAULT.to_owned());
-        let peer_addr = options.peer_addr.unwrap_or_else(|| PEER_ADDR_DEFAULT.to_owned());
-        let (client_host, client_port) = host_and_port("client_addr", &client_addr)?;
-        let (peer_host, peer_port) = host_and_port("peer_addr", &peer_addr)?;
-        if client_addr == peer_addr && client_port != 0 {
-            return Err(ConfigError::invalid(
-                "peer_addr",
-                &peer_addr,
-                "clients and peers need a port each, and client_addr is the same",
-            ));
-        }
+        let (client, peer) = listen.first_sockets(options.client_addr, options.peer_addr)?;
 
         let bootstrap = options.bootstrap.unwrap_or_default();
         let birth = birth(&name, &bootstrap, options.join)?;
         let advertise_peer_urls = options.advertise_peer_urls.unwrap_or_default();
         let given = reservation::peer_address(&advertise_peer_urls, options.advertise_peer_addr)?;
-        let advertise_peer_addr = advertised_peer(&name, &birth, given, peer_host, peer_port)?;
-        let own = if advertise_peer_addr.is_empty() { &peer_addr } else { &advertise_peer_addr };
+        let advertise_peer_addr = advertised_peer(&name, &birth, given, &peer)?;
+        let own = if advertise_peer_addr.is_empty() { &peer.address } else { &advertise_peer_addr };
         let birth = reservation::birth(birth, options.join_peers.unwrap_or_default(), own)?;
         let advertise_client_urls = options.advertise_client_urls.unwrap_or_default();
         let advertise_client_urls = advertise_client_urls
             .iter()
-            .map(|url| client_url("advertise_client_urls", url))
+            .map(|url| advertised_url(url))
             .collect::<Result<Vec<_>, _>>()?;
-        let security = Security::resolve(options.security)?;
-        security.check_advertised(&advertise_client_urls, &client_addr)?;
-        if advertise_client_urls.is_empty() && is_unspecified(client_host) {
+        let security = Security::resolve(options.security, &mut warnings)?;
+        if listen.client.is_empty() {
+            security.check_advertised(&advertise_client_urls, &client.address)?;
+        }
+        if advertise_client_urls.is_empty() && client.is_on_every_address() {
             return Err(ConfigError::invalid(
-                "client_addr",
-                &client_addr,
+                client.option,
+                &client.address,
                 "it listens on every address, so advertise_client_urls must say where clients find this node",
             ));
         }
@@ -212,10 +218,13 @@ impl Config {
             options.data_dir.unwrap_or_else(|| PathBuf::from(format!("{name}.mainstay")));
         Options::check_path(&data_dir)
             .map_err(|why| ConfigError::invalid("data_dir", &data_dir.to_string_lossy(), why))?;
-        Ok(Self {
+        let config = Self {
             data_dir,
-            client_addr,
-            peer_addr,
+            client_addr: client.address,
+            peer_addr: peer.address,
+            listen,
+            enforced_settings,
+            warnings,
             advertise_client_urls,
             advertise_peer_addr,
             advertise_peer_urls,
@@ -243,7 +252,9 @@ impl Config {
             )?,
             versions: Versions::default(),
             name,
-        })
+        };
+        config.listen.check(&config)?;
+        Ok(config)
     }
 
     /// The initial replicated settings of a cluster that this node creates.
@@ -251,6 +262,7 @@ impl Config {
     pub fn settings(&self) -> Settings {
         let mut settings = Settings::default();
         settings.quota_bytes = self.quota_bytes.unwrap_or(settings.quota_bytes);
+        self.enforced_settings.apply(&mut settings);
         match self.profile {
             Profile::Lan => settings,
             Profile::Wan => Settings {
@@ -285,6 +297,15 @@ fn watch_progress_interval(given: Option<u64>) -> Result<Duration, ConfigError> 
             "more than ten messages a second for each idle watcher help nobody",
         )),
     }
+}
+
+/// Validates a URL at which clients reach this node, and normalizes it.
+fn advertised_url(url: &str) -> Result<String, ConfigError> {
+    const OPTION: &str = "advertise_client_urls";
+    if url.starts_with("unix://") || url.starts_with("unixs://") {
+        return Ok(ListenUrl::parse(OPTION, url)?.to_string());
+    }
+    client_url(OPTION, url)
 }
 
 /// The target of the audit log; empty for none.
@@ -348,8 +369,7 @@ fn advertised_peer(
     name: &str,
     birth: &BootstrapMode,
     given: Option<String>,
-    peer_host: &str,
-    peer_port: u16,
+    socket: &ListenUrl,
 ) -> Result<String, ConfigError> {
     let given = given.filter(|address| !address.is_empty());
     if let Some(address) = &given {
@@ -371,9 +391,9 @@ fn advertised_peer(
             "the bootstrap list has another address for this node",
         )),
         (Some(address), _) | (None, Some(address)) => Ok(address),
-        (None, None) if is_unspecified(peer_host) => Err(ConfigError::invalid(
-            "peer_addr",
-            &format!("{peer_host}:{peer_port}"),
+        (None, None) if socket.is_on_every_address() => Err(ConfigError::invalid(
+            socket.option,
+            &socket.address,
             "it listens on every address, so advertise_peer_addr must say where peers dial this node",
         )),
         (None, None) => Ok(String::new()),

@@ -1,6 +1,6 @@
 //! The Mainstay process: configuration, life cycle, and the wiring of the crates.
 //!
-//! [`run`] runs a node from start to end: it locks the data directory, binds two sockets, starts
+//! [`run`] runs a node from start to end: it locks the data directory, binds its sockets, starts
 //! consensus, opens the service (`mainstay_service`) and serves it over HTTP until the node is told
 //! to stop. Everything runs inside one scope of `world`, and all I/O goes through a
 //! [`World`](mainstay_world::World), so [`run_in`] runs the same node in a simulation.
@@ -16,6 +16,7 @@
 //! wiring         starts archiver, site and drills
 //! ticker         what the node does once a second
 //! default_quota  the quota of a new cluster
+//! enforced_settings  proposes the settings that options ask for
 //! removed_node   sets the files of a removed node aside
 //! systemd        notifies it of start and stop
 //! ```
@@ -24,6 +25,7 @@
 
 mod config;
 mod default_quota;
+mod enforced_settings;
 mod join;
 mod lifecycle;
 mod listeners;
@@ -38,10 +40,10 @@ mod wiring;
 pub use config::check_name;
 pub use config::{
     ArchiveConfig, AuditDetail, AuditLog, CLIENT_ADDR_DEFAULT, CertAuth, Config, ConfigError,
-    JOIN_TIMEOUT_DEFAULT, LogFormat, MetricsAccess, OptionFlags, Options, PEER_ADDR_DEFAULT,
-    Percent, Profile, ReliabilityConfig, ReliabilityOptions, RuntimeKind, Security,
-    SecurityOptions, SitesConfig, TlsMode, TlsOptions, UnknownChoice,
-    WATCH_PROGRESS_INTERVAL_DEFAULT, parse_duration,
+    JOIN_TIMEOUT_DEFAULT, ListenConfig, ListenOptions, ListenUrl, LogFormat, MetricsAccess,
+    OptionFlags, Options, PEER_ADDR_DEFAULT, Percent, Profile, ReliabilityConfig,
+    ReliabilityOptions, RuntimeKind, Security, SecurityOptions, SitesConfig, StoreOptions, TlsMode,
+    TlsOptions, UnknownChoice, WATCH_PROGRESS_INTERVAL_DEFAULT, parse_duration,
 };
 pub use join::JoinError;
 #[expect(deprecated, reason = "programs may still use it")]

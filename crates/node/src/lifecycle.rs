@@ -29,8 +29,8 @@ use mainstay_monitoring::{
 use mainstay_service::{InFlightLimits, Service};
 use mainstay_storage::StorageOptions;
 use mainstay_world::{
-    Buggify, DataDirLock, Disk, Instant, Listener, Net, RealDisk, RealNet, Scope, TaskSupervisor,
-    World, restarted, task_supervisor,
+    Buggify, DataDirLock, Disk, Instant, Net, RealDisk, RealNet, Scope, TaskSupervisor, World,
+    restarted, task_supervisor,
 };
 use tokio::runtime::{Builder, Runtime};
 use tracing::{error, info, warn};
@@ -38,8 +38,9 @@ use tracing::{error, info, warn};
 use crate::{
     config::{ArchiveConfig, Config, MetricsAccess, RuntimeKind},
     default_quota::default_quota_bytes,
+    enforced_settings,
     join::{JoinError, claim::claim, join, scale_down},
-    listeners::{Listeners, bind_probes},
+    listeners::{Listeners, bind_probes, bound_address},
     removed_node::reset_if_removed,
     run_error::RunError,
     systemd, ticker,
@@ -132,6 +133,9 @@ async fn open_and_run(
     mut config: Config,
     shutdown: ShutdownSignal<'_>,
 ) -> Result<ExitReason, RunError> {
+    for warning in &config.warnings {
+        warn!("{warning}");
+    }
     let _lock = DataDirLock::take(&config.data_dir)?;
     let last_run = last_write(&config.data_dir);
     if config.quota_bytes.is_none() {
@@ -159,7 +163,7 @@ async fn open_and_run(
         archive: archive::open_store(&config)?,
         buggify: Buggify::none(),
     };
-    let listeners = tls.wrap(Listeners::bind(world.net.as_ref(), &config).await?);
+    let listeners = Listeners::bind_with_tls(world.net.as_ref(), &config, &tls).await?;
     let shutdown = Box::pin(async {
         shutdown.await;
         systemd::notify(systemd::SystemdState::Stopping);
@@ -271,7 +275,7 @@ async fn start_and_serve(
     let reliability =
         Reliability::open(config.name.clone(), config.reliability.clone(), &mut world)?;
     let witness_user = sites::witness_user(&config)?;
-    let probes = bind_probes(world.net.as_ref(), &config).await?;
+    let probes = bind_probes(world.net.as_ref(), &config, &tls).await?;
     let mut probing = probes.serve();
     let Listeners { mut client, peer } = listeners;
     let client_addr = bound_address(client.as_ref(), &config.client_addr);
@@ -398,6 +402,7 @@ async fn run_loops(
         biased;
         restarted("scaling-down", || scale_down::run(consensus, &config.birth)),
         restarted("switchover-drills", || drills::run_switchovers(config, node.sites.as_ref(), &node.reliability)),
+        restarted("enforced-settings", || enforced_settings::run(consensus, &config.enforced_settings)),
         restarted("sampling", || ticker::run(node, consensus, console)),
         monitor::run(node.observed(consensus)),
     );
@@ -464,7 +469,7 @@ fn consensus_options(
         if configured.is_empty() { bound.to_owned() } else { configured.to_owned() }
     };
     let client_urls = if config.advertise_client_urls.is_empty() {
-        vec![format!("{}://{client_addr}", config.security.client_scheme())]
+        vec![config.default_client_url(client_addr)]
     } else {
         config.advertise_client_urls.clone()
     };
@@ -482,16 +487,6 @@ fn consensus_options(
         archive_floor: mainstay_consensus::ArchiveFloor::default(),
         gate: mainstay_consensus::WriteGate::new(config.sites.gate_rules()),
         versions: config.versions,
-    }
-}
-
-/// The bound address: the host as configured, because users know it in that form, with the actual
-/// port.
-fn bound_address(listener: &dyn Listener, configured: &str) -> String {
-    match (listener.local_addr(), configured.rsplit_once(':')) {
-        (Ok(address), Some((host, _port))) => format!("{host}:{}", address.port()),
-        (Ok(address), None) => address.to_string(),
-        (Err(_unknown), _) => configured.to_owned(),
     }
 }
 

@@ -11,7 +11,7 @@ use mainstay_tls::{
 };
 use mainstay_world::{Net, World, whole_ms};
 
-use crate::{config::Config, listeners::Listeners};
+use crate::config::Config;
 
 /// The response to plain HTTP where TLS is required. The connection ends after it.
 const TLS_REQUIRED: &[u8] = b"HTTP/1.1 400 Bad Request\r\n\
@@ -27,8 +27,10 @@ const FOR_CLIENTS: &[Protocol] = &[Protocol::Http2, Protocol::Http1];
 /// TLS of a node; the default is plain text.
 #[derive(Clone, Default)]
 pub(crate) struct NodeTls {
-    client: Option<Acceptor>,
-    peer: Option<Acceptor>,
+    pub(crate) client: Option<Acceptor>,
+    pub(crate) peer: Option<Acceptor>,
+    /// The certificates of `client` without HTTP/2, which the listener for probes does not speak.
+    pub(crate) probes: Option<Acceptor>,
     /// The network for dialling peers, if it is another one than for everything else.
     peer_net: Option<Arc<PeerNet>>,
 }
@@ -43,25 +45,17 @@ impl NodeTls {
         let security = &config.security;
         let dial_peers = |options: &ServerOptions| {
             let (files, allowed) = (security.files_to_dial_peers(options), options.allowed.clone());
-            PeerNet::new(Arc::clone(net), files, options.mode, allowed).map(Arc::new)
+            PeerNet::new(Arc::clone(net), files, options.mode, allowed, options.policy.clone())
+                .map(Arc::new)
         };
+        let secures_probes = config.listen.metrics.iter().any(|url| url.serves_tls);
+        let of_probes = security.client.clone().filter(|_options| secures_probes);
         Ok(Self {
             client: open(&security.client, FOR_CLIENTS, TLS_REQUIRED)?,
             peer: open(&security.peer, &[Protocol::Peer], b"")?,
+            probes: open(&of_probes, &[Protocol::Http1], TLS_REQUIRED)?,
             peer_net: security.peer.as_ref().map(dial_peers).transpose()?,
         })
-    }
-
-    /// The same sockets, with TLS where it is configured.
-    pub(crate) fn wrap(&self, listeners: Listeners) -> Listeners {
-        let wrap = |acceptor: &Option<Acceptor>, listener| match acceptor {
-            Some(acceptor) => acceptor.wrap(listener),
-            None => listener,
-        };
-        Listeners {
-            client: wrap(&self.client, listeners.client),
-            peer: wrap(&self.peer, listeners.peer),
-        }
     }
 
     /// The world of consensus, which dials peers only.
@@ -118,7 +112,8 @@ pub(crate) fn client_net(config: &Config, net: Arc<dyn Net>) -> Result<Arc<dyn N
     let first = first.unwrap_or_default();
     let authorities = first.authorities.clone().or_else(|| files.next()?.authorities);
     let files = Files { authorities, ..first };
-    match TlsNet::new(Arc::clone(&net), files, Protocol::Http1) {
+    match TlsNet::with_policy(Arc::clone(&net), files, Protocol::Http1, security.tls_policy.clone())
+    {
         Ok(net) => Ok(Arc::new(net)),
         // Only a node that joins or has a witness needs to trust another one.
         Err(TlsError::NoAuthorities) if !dials => Ok(net),

@@ -10,7 +10,10 @@ use mainstay_world::{Listener, NetFuture, Stream};
 
 use self::{state::AcceptorState, stream::AcceptedStream};
 use crate::{
-    certificate::Certificate, connector::Protocol, error::TlsError, server_options::ServerOptions,
+    certificate::Certificate,
+    connector::Protocol,
+    error::TlsError,
+    server_options::{Mode, ServerOptions},
 };
 
 /// Serves TLS with certificates that are reloaded when their files change. Cheap to clone.
@@ -34,7 +37,13 @@ impl Acceptor {
     /// A listener whose connections speak TLS.
     #[must_use]
     pub fn wrap(&self, listener: Box<dyn Listener>) -> Box<dyn Listener> {
-        Box::new(TlsListener { listener, state: Arc::clone(&self.0) })
+        Box::new(TlsListener { listener, state: Arc::clone(&self.0), mode: self.0.mode })
+    }
+
+    /// A listener whose connections speak TLS or plain text, whatever the mode of the options.
+    #[must_use]
+    pub fn wrap_with_plain_text(&self, listener: Box<dyn Listener>) -> Box<dyn Listener> {
+        Box::new(TlsListener { listener, state: Arc::clone(&self.0), mode: Mode::Allow })
     }
 
     /// The certificate that is presented to new connections, then the first of its chain and of the
@@ -53,13 +62,14 @@ impl Acceptor {
 struct TlsListener {
     listener: Box<dyn Listener>,
     state: Arc<AcceptorState>,
+    mode: Mode,
 }
 
 impl Listener for TlsListener {
     fn accept(&mut self) -> NetFuture<'_, (Stream, SocketAddr)> {
         Box::pin(async move {
             let (stream, from) = self.listener.accept().await?;
-            let stream = AcceptedStream::new(stream, from, Arc::clone(&self.state));
+            let stream = AcceptedStream::new(stream, from, Arc::clone(&self.state), self.mode);
             Ok((Box::new(stream) as Stream, from))
         })
     }

@@ -8,17 +8,17 @@ use std::{
     time::Duration,
 };
 
-use mainstay_world::{Listener, Net, NetFuture, Stream, timeout};
+use mainstay_world::{Listener, Net, NetFuture, Stream, UNIX_PREFIX, timeout};
 use rustls::{ClientConfig, client::Resumption, pki_types::ServerName};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_rustls::{TlsConnector, client::TlsStream};
 
 use crate::{
     certificate::Certificate,
-    cryptography,
     error::TlsError,
     error_messages::{explained, explained_handshake, is_plain_text_peer},
     pem_files::{Files, PemContents},
+    policy::TlsPolicy,
     reloader::Reloader,
     revocation::{OpenConnections, RevocationGuard},
     server_options::{AllowedNames, Mode},
@@ -68,8 +68,21 @@ impl TlsNet {
     /// # Errors
     /// [`TlsError`] names the file that cannot be used.
     pub fn new(plain: Arc<dyn Net>, files: Files, protocol: Protocol) -> Result<Self, TlsError> {
+        Self::with_policy(plain, files, protocol, TlsPolicy::default())
+    }
+
+    /// As [`Self::new`], with only the versions and cipher suites of `policy`.
+    ///
+    /// # Errors
+    /// As [`Self::new`].
+    pub fn with_policy(
+        plain: Arc<dyn Net>,
+        files: Files,
+        protocol: Protocol,
+        policy: TlsPolicy,
+    ) -> Result<Self, TlsError> {
         let secured =
-            AlwaysTlsNet::new(Arc::clone(&plain), files, protocol, AllowedNames::default());
+            AlwaysTlsNet::new(Arc::clone(&plain), files, protocol, AllowedNames::default(), policy);
         Ok(Self { plain, secured: Arc::new(secured?) })
     }
 }
@@ -111,11 +124,12 @@ impl AlwaysTlsNet {
         files: Files,
         protocol: Protocol,
         allowed: AllowedNames,
+        policy: TlsPolicy,
     ) -> Result<Self, TlsError> {
         let open = Arc::new(OpenConnections::default());
         let connections = Arc::clone(&open);
         let make = move |files: &Files, contents: &PemContents| {
-            client_tls(files, contents, protocol, &allowed, &connections)
+            client_tls(files, contents, protocol, &allowed, &policy, &connections)
         };
         Ok(Self { plain, tls: Reloader::open(files, make)?, open })
     }
@@ -166,8 +180,12 @@ impl PeerNet {
         files: Files,
         mode: Mode,
         allowed: AllowedNames,
+        policy: TlsPolicy,
     ) -> Result<Self, TlsError> {
-        Ok(Self { secured: AlwaysTlsNet::new(plain, files, Protocol::Peer, allowed)?, mode })
+        Ok(Self {
+            secured: AlwaysTlsNet::new(plain, files, Protocol::Peer, allowed, policy)?,
+            mode,
+        })
     }
 
     /// As [`Acceptor::expiring`](crate::Acceptor::expiring).
@@ -201,8 +219,11 @@ impl Net for PeerNet {
     }
 }
 
-/// The host of `host:port`, an IPv6 address without its brackets.
+/// The host of `host:port`, an IPv6 address without its brackets; `localhost` for a Unix socket.
 fn host(address: &str) -> &str {
+    if address.starts_with(UNIX_PREFIX) {
+        return "localhost";
+    }
     let host = address.rsplit_once(':').map_or(address, |(host, _port)| host);
     host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host)
 }
@@ -212,6 +233,7 @@ fn client_tls(
     contents: &PemContents,
     protocol: Protocol,
     allowed: &AllowedNames,
+    policy: &TlsPolicy,
     open: &OpenConnections,
 ) -> Result<ClientTls, TlsError> {
     let (trusted, if_none) = if files.authorities.is_some() {
@@ -222,8 +244,9 @@ fn client_tls(
     let lists = files.revoked(contents)?;
     let verifier =
         CertificateVerifier::new(trusted, lists.clone().unwrap_or_default(), allowed.clone());
-    let builder = ClientConfig::builder_with_provider(cryptography())
-        .with_safe_default_protocol_versions()
+    let (cryptography, versions) = policy.cryptography();
+    let builder = ClientConfig::builder_with_provider(cryptography)
+        .with_protocol_versions(&versions)
         .map_err(|error| files.refusal(&error))?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier.ok_or(if_none)?));

@@ -160,6 +160,12 @@ fn of_incompatibility(why: &PeerIncompatible) -> String {
         | PeerIncompatible::NoCertificateRequestSignatureSchemesInCommon => {
             format!("it does not support the type of this end's key; {NEW_KEY}")
         }
+        PeerIncompatible::Tls12NotOfferedOrEnabled
+        | PeerIncompatible::SupportedVersionsExtensionRequired
+        | PeerIncompatible::ServerTlsVersionIsDisabledByOurConfig => {
+            "it offers no version of TLS that tls_min_version and tls_max_version allow here"
+                .to_owned()
+        }
         _ => "it speaks neither TLS 1.2 nor TLS 1.3, or lacks an extension of them".to_owned(),
     }
 }
@@ -187,7 +193,9 @@ fn of_alert(alert: AlertDescription) -> String {
              again with `openssl x509 -req -sha256`"
         }
         AlertDescription::ProtocolVersion => {
-            return "it speaks neither TLS 1.2 nor TLS 1.3".to_owned();
+            return "it has no version of TLS in common with this end, which speaks 1.2 and 1.3 \
+                    unless tls_min_version or tls_max_version is set"
+                .to_owned();
         }
         AlertDescription::HandshakeFailure | AlertDescription::InsufficientSecurity => {
             return "it demands a certificate, or has no cipher suite, curve or type of key in \

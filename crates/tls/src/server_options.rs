@@ -2,7 +2,7 @@
 
 use rustls::pki_types::ServerName;
 
-use crate::pem_files::Files;
+use crate::{pem_files::Files, policy::TlsPolicy};
 
 /// How a listener serves TLS.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -15,6 +15,8 @@ pub struct ServerOptions {
     pub certificates: Certificates,
     /// The names of which that certificate must have one.
     pub allowed: AllowedNames,
+    /// The versions and cipher suites.
+    pub policy: TlsPolicy,
 }
 
 /// The names of which a certificate must have at least one. Without any, all are allowed.

@@ -4,6 +4,7 @@ use std::{fs, io, sync::Arc, time::Duration};
 
 use mainstay_tls::{
     Acceptor, AllowedNames, Certificates, Files, Mode, PeerNet, Protocol, ServerOptions, TlsNet,
+    TlsPolicy,
     authority::{Authority, IssuedCertificate, ValidityDays},
     certified_client, reload_now,
 };
@@ -61,7 +62,8 @@ struct Server {
 
 impl Server {
     async fn start(mode: Mode, files: Files, certificates: Certificates) -> Self {
-        let options = ServerOptions { mode, files, certificates, allowed: AllowedNames::default() };
+        let (allowed, policy) = (AllowedNames::default(), TlsPolicy::default());
+        let options = ServerOptions { mode, files, certificates, allowed, policy };
         let acceptor = Acceptor::open(options, &[Protocol::Http1, Protocol::Peer], SPEAK_TLS);
         let acceptor = acceptor.expect("usable files");
         let mut listener = acceptor.wrap(RealNet.bind("127.0.0.1:0").await.expect("binds"));
@@ -281,9 +283,14 @@ fn while_peers_migrate_one_without_tls_is_dialled_in_plain_text() {
     run(async {
         let authority = TestAuthority::open();
         let files = authority.files(Some(&authority.node()));
-        let net =
-            PeerNet::new(Arc::new(RealNet), files.clone(), Mode::Allow, AllowedNames::default())
-                .expect("usable files");
+        let net = PeerNet::new(
+            Arc::new(RealNet),
+            files.clone(),
+            Mode::Allow,
+            AllowedNames::default(),
+            TlsPolicy::default(),
+        )
+        .expect("usable files");
         let mut listener = RealNet.bind("127.0.0.1:0").await.expect("binds");
         let address = listener.local_addr().expect("is bound").to_string();
         spawn(async move {
@@ -424,6 +431,7 @@ fn files_that_cannot_be_used_are_named() {
         (Files { key: None, ..good }, "given together"),
     ] {
         let options = ServerOptions {
+            policy: TlsPolicy::default(),
             mode: Mode::Require,
             files,
             certificates: Certificates::Required,
@@ -452,6 +460,7 @@ impl Listener for OneStream {
 async fn a_stalled_handshake_times_out_after_ten_seconds() {
     let authority = TestAuthority::open();
     let options = ServerOptions {
+        policy: TlsPolicy::default(),
         mode: Mode::Require,
         files: authority.files(Some(&authority.node())),
         certificates: Certificates::NotAsked,

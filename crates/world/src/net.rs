@@ -3,11 +3,22 @@
 //! Addresses are `host:port` strings and are resolved when connecting. There are no built-in
 //! timeouts: connecting through a partitioned network may hang for ever.
 
+pub(crate) mod merged;
 pub(crate) mod real;
+pub(crate) mod unix;
 
 use std::{any::Any, future::Future, io, net::SocketAddr, pin::Pin, sync::Arc};
 
 use tokio::io::{AsyncRead, AsyncWrite};
+
+/// The beginning of an address that is the path of a Unix socket, which the real network can dial.
+pub const UNIX_PREFIX: &str = "unix://";
+
+/// The host with which the real network listens on every address of IPv4 and IPv6.
+pub const EVERY_HOST: &str = "*";
+
+/// The most connections that wait to be accepted.
+const BACKLOG: u32 = 1_024;
 
 /// The future of a network call.
 pub type NetFuture<'a, T> = Pin<Box<dyn Future<Output = io::Result<T>> + Send + 'a>>;

@@ -142,7 +142,7 @@ impl Call {
         let mut builder = Request::builder()
             .method(self.method.clone())
             .uri(self.path.as_str())
-            .header(HOST, endpoint.address())
+            .header(HOST, endpoint.authority())
             .header(TIMEOUT_MS, node_timeout_ms(wait));
         for (name, value) in &self.headers {
             builder = builder.header(name, value);

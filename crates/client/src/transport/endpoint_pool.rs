@@ -255,6 +255,10 @@ impl EndpointPool {
     /// The endpoint for a URL that a member published; `None` if this client cannot use it.
     pub(crate) fn published(&self, url: &str) -> Option<Endpoint> {
         let endpoint: Endpoint = url.parse().ok()?;
+        // On this machine, another member's path may be the socket of any process.
+        if endpoint.is_unix_socket() {
+            return self.configured.contains(&endpoint).then_some(endpoint);
+        }
         // A member may serve both TLS and plain text, and publish the plain-text URL.
         if self.configured.iter().all(Endpoint::is_secured) {
             return Some(endpoint.with_tls());

@@ -7,7 +7,10 @@
 
 use std::path::{Path, PathBuf};
 
-use super::{AuditDetail, LogFormat, Profile, ReliabilityOptions, RuntimeKind, SecurityOptions};
+use super::{
+    AuditDetail, ListenOptions, LogFormat, Profile, ReliabilityOptions, RuntimeKind,
+    SecurityOptions, StoreOptions,
+};
 use crate::config::option_group::{MergeOptions as _, option_group};
 
 option_group! {
@@ -32,8 +35,8 @@ option_group! {
         pub peer_addr: Option<String>,
         /// The URLs at which clients reach this node [default: the client address]
         ///
-        /// Each is `http://host:port` or `https://host:port`; the default has `https` where TLS is
-        /// required. Required if the node listens on every address (`0.0.0.0`).
+        /// Each is `http://` or `https://host:port`, or a Unix socket; the default has `https`
+        /// where TLS is required. Required if the node listens on every address (`0.0.0.0`).
         #[arg(long, value_name = "URL,...", value_delimiter = ',')]
         pub advertise_client_urls: Option<Vec<String>>,
         /// Where peers dial this node [default: its entry in bootstrap, else the peer address]
@@ -189,6 +192,12 @@ option_group! {
         /// docs/guides/protection.md.
         #[arg(long, value_name = "KEY=VALUE,...", value_delimiter = ',')]
         pub protection: Option<Vec<String>>,
+        /// Several listeners, and Unix sockets.
+        #[command(flatten)]
+        pub listen: ListenOptions,
+        /// Automatic compaction and the size of requests.
+        #[command(flatten)]
+        pub store: StoreOptions,
         /// Health checks, objectives, circuit breakers, webhooks and traces.
         #[command(flatten)]
         pub reliability: ReliabilityOptions,
@@ -211,6 +220,7 @@ impl Options {
         } else if self.join_peers.as_ref().is_some_and(|list| !list.is_empty()) {
             (lower.join, lower.bootstrap) = (None, None);
         }
+        ListenOptions::override_in(&self, &mut lower);
         // Merged by key: the last value of a key counts.
         let protection = lower.protection.iter().chain(&self.protection).cloned();
         let protection = protection.reduce(|lower, own| [lower, own].concat());

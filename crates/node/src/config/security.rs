@@ -2,10 +2,11 @@
 
 mod auth_token;
 mod options;
+mod tls_policy;
 
 use std::path::PathBuf;
 
-use mainstay_tls::{AllowedNames, Certificates, Files, Mode, ServerOptions};
+use mainstay_tls::{AllowedNames, Certificates, Files, Mode, ServerOptions, TlsPolicy};
 
 use self::auth_token::AuthToken;
 pub(super) use self::options::PeerTlsFlags;
@@ -35,10 +36,16 @@ pub struct Security {
     pub peer: Option<ServerOptions>,
     /// The certificate and key with which peers are dialled, if they are not those of `peer`.
     peer_client: Option<(PathBuf, PathBuf)>,
+    /// The versions and cipher suites, also for dialling a cluster to join and the witness.
+    pub(crate) tls_policy: TlsPolicy,
 }
 
 impl Security {
-    pub(super) fn resolve(options: SecurityOptions) -> Result<Self, ConfigError> {
+    pub(super) fn resolve(
+        options: SecurityOptions,
+        warnings: &mut Vec<String>,
+    ) -> Result<Self, ConfigError> {
+        let tls_policy = tls_policy::resolve(&options, warnings)?;
         let is_member_list_public =
             match options.member_list_access.as_deref().map(normalize).as_deref() {
                 None | Some("users") => false,
@@ -63,7 +70,7 @@ impl Security {
                 ));
             }
         };
-        let mut peer = server(options.peer, &PEER)?;
+        let mut peer = server(options.peer, &PEER, &tls_policy)?;
         restrict(peer.as_mut(), options.peer_cert_allowed_cn, options.peer_cert_allowed_hostname)?;
         Ok(Self {
             allowed_hosts: options.allowed_hosts.unwrap_or_default(),
@@ -72,9 +79,10 @@ impl Security {
             is_member_list_public,
             console_administers,
             auth_token: AuthToken::resolve(&options.auth_token.unwrap_or_default())?,
-            client: server(options.client, &CLIENT)?,
+            client: server(options.client, &CLIENT, &tls_policy)?,
             peer,
             peer_client: peer_client(options.peer_client_cert_file, options.peer_client_key_file)?,
+            tls_policy,
         })
     }
 
@@ -147,6 +155,7 @@ const PEER: TlsOptionNames = TlsOptionNames {
 fn server(
     options: TlsOptions,
     names: &TlsOptionNames,
+    policy: &TlsPolicy,
 ) -> Result<Option<ServerOptions>, ConfigError> {
     let TlsOptions { mode, cert_file, key_file, trusted_ca_file, cert_auth, crl_file } = options;
     let files = [
@@ -199,7 +208,8 @@ fn server(
         authorities: trusted_ca_file,
         revoked: crl_file,
     };
-    Ok(Some(ServerOptions { mode, files, certificates, allowed: AllowedNames::default() }))
+    let (allowed, policy) = (AllowedNames::default(), policy.clone());
+    Ok(Some(ServerOptions { mode, files, certificates, allowed, policy }))
 }
 
 /// Restricts peers to these names. A restriction that could have no effect is refused.
@@ -266,7 +276,7 @@ mod tests {
         let variables =
             options.iter().map(|(name, text)| (format!("MAINSTAY_{name}"), (*text).to_owned()));
         let all = Options::from_environment(variables).expect("parses").security;
-        Security::resolve(all).map_err(|error| error.to_string())
+        Security::resolve(all, &mut Vec::new()).map_err(|error| error.to_string())
     }
 
     const PEER_TLS: [(&str, &str); 3] =
@@ -308,7 +318,10 @@ mod tests {
         ] {
             let (cert_file, key_file) = (Some("n1.crt".into()), Some("n1.key".into()));
             let client = TlsOptions { mode: Some(mode), cert_file, key_file, ..Default::default() };
-            let security = Security::resolve(SecurityOptions { client, ..Default::default() });
+            let security = Security::resolve(
+                SecurityOptions { client, ..Default::default() },
+                &mut Vec::new(),
+            );
             let checked =
                 security.expect("is valid").check_advertised(&[url.to_owned()], "n1:2379");
             assert_eq!(checked.is_ok(), is_valid, "{mode:?} {url}");

@@ -17,7 +17,6 @@ use crate::{
     acceptor::handshake_limiter::HandshakeLimiter,
     certificate::Certificate,
     connector::Protocol,
-    cryptography,
     error::TlsError,
     pem_files::{Files, PemContents},
     reloader::Reloader,
@@ -33,7 +32,7 @@ const REPEAT_LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// What all connections of an [`Acceptor`](crate::Acceptor) share.
 pub(crate) struct AcceptorState {
-    mode: Mode,
+    pub(crate) mode: Mode,
     tls: Arc<Reloader<ServerTls>>,
     pub(crate) limiter: HandshakeLimiter,
     pub(crate) open: Arc<OpenConnections>,
@@ -67,10 +66,6 @@ impl AcceptorState {
         self.tls.refresh();
     }
 
-    pub(crate) fn serves_plain_text(&self) -> bool {
-        self.mode == Mode::Allow
-    }
-
     pub(crate) fn acceptor(&self) -> TlsAcceptor {
         self.tls.get().acceptor.clone()
     }
@@ -99,13 +94,14 @@ struct ServerTls {
 }
 
 fn server_tls(
-    ServerOptions { files, certificates, allowed, .. }: &ServerOptions,
+    ServerOptions { files, certificates, allowed, policy, .. }: &ServerOptions,
     contents: &PemContents,
     protocols: &[Protocol],
     open: &OpenConnections,
 ) -> Result<ServerTls, TlsError> {
-    let builder = ServerConfig::builder_with_provider(cryptography())
-        .with_safe_default_protocol_versions()
+    let (cryptography, versions) = policy.cryptography();
+    let builder = ServerConfig::builder_with_provider(cryptography)
+        .with_protocol_versions(&versions)
         .map_err(|error| files.refusal(&error))?;
     let (builder, lists) = if *certificates == Certificates::NotAsked {
         (builder.with_no_client_auth(), None)

@@ -27,6 +27,7 @@ use crate::{
     certificate::Certificate,
     error_messages::explained_handshake,
     revocation::RevocationGuard,
+    server_options::Mode,
 };
 
 /// The first byte of a TLS handshake record.
@@ -61,6 +62,7 @@ pub fn certified_client(stream: &Stream) -> Option<CertifiedClient> {
 /// An accepted connection, which does its TLS handshake when it is first read.
 pub(crate) struct AcceptedStream {
     state: Arc<AcceptorState>,
+    mode: Mode,
     from: SocketAddr,
     client: CertifiedClient,
     registration: RevocationGuard,
@@ -96,10 +98,15 @@ struct PendingRefusal {
 }
 
 impl AcceptedStream {
-    pub(crate) fn new(stream: Stream, from: SocketAddr, state: Arc<AcceptorState>) -> Self {
+    pub(crate) fn new(
+        stream: Stream,
+        from: SocketAddr,
+        state: Arc<AcceptorState>,
+        mode: Mode,
+    ) -> Self {
         let (client, stage) =
             (CertifiedClient::default(), ConnectionStage::AwaitingFirstByte(stream));
-        Self { state, from, client, registration: RevocationGuard::default(), stage }
+        Self { state, mode, from, client, registration: RevocationGuard::default(), stage }
     }
 
     /// Completes when requests can pass.
@@ -159,7 +166,7 @@ impl AcceptedStream {
                 waiting: PermitRequest::default(),
                 deadline: Box::pin(mainstay_world::sleep(HANDSHAKE_MAX)),
             }));
-        } else if first.is_none() || self.state.serves_plain_text() {
+        } else if first.is_none() || self.mode == Mode::Allow {
             self.stage = ConnectionStage::Plain(stream);
         } else {
             let error = io::Error::new(io::ErrorKind::InvalidData, "it speaks plain text, not TLS");

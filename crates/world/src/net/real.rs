@@ -1,12 +1,16 @@
 //! TCP sockets of the operating system, with Nagle's algorithm disabled.
 
-use std::{io, net::SocketAddr, time::Duration};
+use std::{
+    io,
+    net::{Ipv4Addr, Ipv6Addr, SocketAddr},
+    time::Duration,
+};
 
 use rustix::net::sockopt;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream, UnixStream};
 
 use crate::{
-    net::{Listener, Net, NetFuture, Stream},
+    net::{BACKLOG, EVERY_HOST, Listener, Net, NetFuture, Stream, UNIX_PREFIX},
     process_limits,
 };
 
@@ -24,6 +28,9 @@ pub struct RealNet;
 impl Net for RealNet {
     fn connect<'a>(&'a self, address: &'a str) -> NetFuture<'a, Stream> {
         Box::pin(async move {
+            if let Some(path) = address.strip_prefix(UNIX_PREFIX) {
+                return Ok(Box::new(UnixStream::connect(path).await?) as Stream);
+            }
             let stream = TcpStream::connect(address).await?;
             stream.set_nodelay(true)?;
             Ok(Box::new(stream) as Stream)
@@ -32,12 +39,32 @@ impl Net for RealNet {
 
     fn bind<'a>(&'a self, address: &'a str) -> NetFuture<'a, Box<dyn Listener>> {
         Box::pin(async move {
-            Ok(Box::new(RealListener(TcpListener::bind(address).await?)) as Box<dyn Listener>)
+            let listener = match address.split_once(':').map(|(host, port)| (host, port.parse())) {
+                Some((EVERY_HOST, Ok(port))) => bind_every_address(port).await?,
+                _ => TcpListener::bind(address).await?,
+            };
+            Ok(Box::new(RealListener(listener)) as Box<dyn Listener>)
         })
     }
 
     fn connections_max(&self) -> usize {
         process_limits::connections_max()
+    }
+}
+
+/// Listens on IPv6 and IPv4 with one socket, or on IPv4 alone on a machine without IPv6.
+async fn bind_every_address(port: u16) -> io::Result<TcpListener> {
+    let both = TcpSocket::new_v6().and_then(|socket| {
+        sockopt::set_ipv6_v6only(&socket, false)?;
+        socket.set_reuseaddr(true)?;
+        socket.bind((Ipv6Addr::UNSPECIFIED, port).into())?;
+        socket.listen(BACKLOG)
+    });
+    match both {
+        Err(error) if error.kind() != io::ErrorKind::AddrInUse => {
+            TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).await
+        }
+        both => both,
     }
 }
 
@@ -54,7 +81,9 @@ struct RealListener(TcpListener);
 impl Listener for RealListener {
     fn accept(&mut self) -> NetFuture<'_, (Stream, SocketAddr)> {
         Box::pin(async move {
-            let (stream, peer) = self.0.accept().await?;
+            let (stream, mut peer) = self.0.accept().await?;
+            // A socket for both families reports clients of IPv4 as `::ffff:a.b.c.d`.
+            peer.set_ip(peer.ip().to_canonical());
             stream.set_nodelay(true)?;
             keep_alive(&stream)?;
             Ok((Box::new(stream) as Stream, peer))

@@ -53,6 +53,17 @@ option_group! {
         /// Accept only peers whose certificate is for one of these hosts
         #[arg(long, value_name = "HOST,...", value_delimiter = ',')]
         pub peer_cert_allowed_hostname: Option<Vec<String>>,
+        /// The lowest version of TLS with clients and peers: `TLS1.2` or `TLS1.3` [default: TLS1.2]
+        #[arg(long, value_name = "VERSION")]
+        pub tls_min_version: Option<String>,
+        /// The highest version of TLS [default: TLS1.3]
+        #[arg(long, value_name = "VERSION")]
+        pub tls_max_version: Option<String>,
+        /// The cipher suites, by the names of IANA and Go [default: all that are supported]
+        ///
+        /// See docs/guides/security.md#versions-and-cipher-suites.
+        #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
+        pub cipher_suites: Option<Vec<String>>,
         /// For clients.
         #[command(flatten)]
         pub client: TlsOptions,

@@ -1,0 +1,300 @@
+//! The options with etcd's lists of URLs to listen on: several sockets, each with TLS or without.
+//!
+//! A list takes the place of `client_addr`, `peer_addr` or `metrics_addr`. Nothing is bound here.
+
+mod url;
+
+use mainstay_tls::Mode;
+
+pub use self::url::ListenUrl;
+use super::{
+    CLIENT_ADDR_DEFAULT, Config, ConfigError, Options, PEER_ADDR_DEFAULT, TlsMode, TlsOptions,
+    addresses::host_and_port, option_group::option_group,
+};
+
+/// The most URLs in one option.
+const URLS_MAX: usize = 32;
+
+/// Only the owner may connect to a Unix socket, unless configured otherwise.
+const UNIX_SOCKET_MODE_DEFAULT: u32 = 0o600;
+
+const CLIENT: &str = "listen_client_urls";
+const PEER: &str = "listen_peer_urls";
+const METRICS: &str = "listen_metrics_urls";
+
+option_group! {
+    /// The options from one source. `None` means that the source does not set the option.
+    #[command(next_help_heading = "Several listeners")]
+    pub struct ListenOptions {
+        /// In place of `client_addr`: `http://` and `https://HOST:PORT`, `unix://` and `unixs://PATH`
+        ///
+        /// Each serves every API, so etcd's `--listen-client-http-urls` belong here, too. See
+        /// docs/reference/configuration.md#listeners.
+        #[arg(long, value_name = "URL,...", value_delimiter = ',')]
+        pub listen_client_urls: Option<Vec<String>>,
+        /// In place of `peer_addr`: `http://` and `https://HOST:PORT`
+        #[arg(long, value_name = "URL,...", value_delimiter = ',')]
+        pub listen_peer_urls: Option<Vec<String>>,
+        /// In place of `metrics_addr`: URLs as for clients, with the same certificates
+        #[arg(long, value_name = "URL,...", value_delimiter = ',')]
+        pub listen_metrics_urls: Option<Vec<String>>,
+        /// The permissions of Unix sockets, in octal; `660` admits the group [default: 600]
+        #[arg(long, value_name = "MODE")]
+        pub unix_socket_mode: Option<String>,
+    }
+}
+
+/// The validated lists. Where one is empty, the option with a single address counts.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ListenConfig {
+    /// For clients. The first is advertised by default.
+    pub client: Vec<ListenUrl>,
+    /// For peers. The first is advertised by default.
+    pub peer: Vec<ListenUrl>,
+    /// For probes and metrics.
+    pub metrics: Vec<ListenUrl>,
+    /// The permissions of Unix sockets.
+    pub unix_socket_mode: u32,
+}
+
+impl ListenConfig {
+    /// Validates the lists. Switches TLS for peers off in `options` if no URL for peers has it,
+    /// because the node would otherwise dial with TLS what it serves in plain text.
+    pub(super) fn resolve(
+        options: &mut Options,
+        warnings: &mut Vec<String>,
+    ) -> Result<Self, ConfigError> {
+        let Options { listen, security, client_addr, peer_addr, .. } = options;
+        let this = Self {
+            client: list(CLIENT, &listen.listen_client_urls, client_addr)?,
+            peer: list(PEER, &listen.listen_peer_urls, peer_addr)?,
+            metrics: list(METRICS, &listen.listen_metrics_urls, &security.metrics_addr)?,
+            unix_socket_mode: unix_socket_mode(listen.unix_socket_mode.as_deref())?,
+        };
+        if let Some(url) = this.peer.iter().find(|url| url.unix_path().is_some()) {
+            return Err(url.refusal("peers are reached over TCP; write http:// or https://"));
+        }
+        check_plain_text(&this.client, &security.client, warnings)?;
+        check_plain_text(&this.peer, &security.peer, warnings)?;
+        if !this.peer.is_empty() && !this.peer.iter().any(|url| url.serves_tls) {
+            security.peer.mode.get_or_insert(TlsMode::Off);
+        }
+        Ok(this)
+    }
+
+    /// The sockets for clients and for peers whose addresses are advertised by default.
+    pub(super) fn first_sockets(
+        &self,
+        client_addr: Option<String>,
+        peer_addr: Option<String>,
+    ) -> Result<(ListenUrl, ListenUrl), ConfigError> {
+        let first = |urls: &[ListenUrl], option, address: &str| match urls.first() {
+            Some(url) => Ok(url.clone()),
+            None => host_and_port(option, address)
+                .map(|_valid| ListenUrl::single(option, address, false)),
+        };
+        let client_addr = client_addr.as_deref().unwrap_or(CLIENT_ADDR_DEFAULT);
+        let client = first(&self.client, "client_addr", client_addr)?;
+        let peer =
+            first(&self.peer, "peer_addr", peer_addr.as_deref().unwrap_or(PEER_ADDR_DEFAULT))?;
+        if self.client.is_empty() && self.peer.is_empty() && client.is_same_socket(&peer) {
+            let why = "clients and peers need a port each, and client_addr is the same";
+            return Err(ConfigError::invalid("peer_addr", &peer.address, why));
+        }
+        Ok((client, peer))
+    }
+
+    /// Checks the lists against the rest of `config`.
+    pub(super) fn check(&self, config: &Config) -> Result<(), ConfigError> {
+        let security = &config.security;
+        let secured = |url: &&ListenUrl| url.serves_tls;
+        let for_clients = self.client.iter().chain(&self.metrics).find(secured);
+        if let (Some(url), None) = (for_clients, &security.client) {
+            return Err(url.refusal("TLS needs cert_file and key_file, and tls_mode not off"));
+        }
+        if let (Some(url), None) = (self.peer.iter().find(secured), &security.peer) {
+            return Err(url.refusal(
+                "TLS needs peer_cert_file, peer_key_file and peer_trusted_ca_file, and \
+                 peer_tls_mode not off",
+            ));
+        }
+        let advertised = &config.advertise_peer_addr;
+        let exact = self.peer.iter().find(|url| url.address == *advertised);
+        let dialled = exact.or_else(|| self.peer.iter().find(|url| url.has_port_of(advertised)));
+        let dials_with_tls = security.peer.as_ref().is_some_and(|tls| tls.mode == Mode::Require);
+        if let Some(url) = dialled.or(self.peer.first()).filter(|url| !url.serves_tls)
+            && dials_with_tls
+        {
+            return Err(url.refusal(
+                "peers dial this address with TLS; write https://, or advertise the address that \
+                 has it",
+            ));
+        }
+        let allows_plain = security.client.as_ref().is_some_and(|tls| tls.mode == Mode::Allow);
+        for advertised in &config.advertise_client_urls {
+            // Any other address may be that of a proxy.
+            let is_unserved = |url: &ListenUrl| {
+                let is = |has_tls| *advertised == ListenUrl::written(&url.address, has_tls);
+                (is(true) && !url.serves_tls)
+                    || (is(false) && !url.serves_plain_text && !allows_plain)
+            };
+            if self.client.iter().any(is_unserved) {
+                let why = "listen_client_urls has this address with another scheme";
+                return Err(ConfigError::invalid("advertise_client_urls", advertised, why));
+            }
+        }
+        self.check_overlap(config)
+    }
+
+    /// Refuses two sockets on one address: binding them would blame another process.
+    fn check_overlap(&self, config: &Config) -> Result<(), ConfigError> {
+        let all = [config.client_sockets(), config.peer_sockets(), config.metrics_sockets()];
+        let all = all.concat();
+        for url in self.client.iter().chain(&self.peer).chain(&self.metrics) {
+            // One of them is its own socket.
+            if all.iter().filter(|other| other.overlaps(url)).count() > 1 {
+                return Err(url.refusal(
+                    "this node has another listener on that address; 0.0.0.0 and [::] take their \
+                     port on every address",
+                ));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Config {
+    /// The sockets for clients; at least one.
+    pub(crate) fn client_sockets(&self) -> Vec<ListenUrl> {
+        let has_tls = self.security.client.is_some();
+        or_single(&self.listen.client, ListenUrl::single("client_addr", &self.client_addr, has_tls))
+    }
+
+    /// The sockets for peers; at least one.
+    pub(crate) fn peer_sockets(&self) -> Vec<ListenUrl> {
+        let has_tls = self.security.peer.is_some();
+        or_single(&self.listen.peer, ListenUrl::single("peer_addr", &self.peer_addr, has_tls))
+    }
+
+    /// The sockets for probes and metrics.
+    pub(crate) fn metrics_sockets(&self) -> Vec<ListenUrl> {
+        match &self.security.metrics_addr {
+            Some(address) => vec![ListenUrl::single("metrics_addr", address, false)],
+            None => self.listen.metrics.clone(),
+        }
+    }
+
+    /// The URL that is advertised by default, given the address of the first socket for clients.
+    pub(crate) fn default_client_url(&self, bound: &str) -> String {
+        match self.listen.client.first() {
+            Some(url) if url.serves_plain_text || self.security.client_scheme() == "http" => {
+                ListenUrl::written(bound, false)
+            }
+            Some(_secured) => ListenUrl::written(bound, true),
+            None => format!("{}://{bound}", self.security.client_scheme()),
+        }
+    }
+}
+
+impl ListenOptions {
+    /// A list and the option that it replaces belong together: setting one of them in `own`
+    /// overrides both in `lower`.
+    pub(super) fn override_in(own: &Options, lower: &mut Options) {
+        fn pair(
+            (urls, address): (&Option<Vec<String>>, &Option<String>),
+            lower: (&mut Option<Vec<String>>, &mut Option<String>),
+        ) {
+            if urls.iter().flatten().chain(address).any(|text| !text.trim().is_empty()) {
+                (*lower.0, *lower.1) = (None, None);
+            }
+        }
+        pair(
+            (&own.listen.listen_client_urls, &own.client_addr),
+            (&mut lower.listen.listen_client_urls, &mut lower.client_addr),
+        );
+        pair(
+            (&own.listen.listen_peer_urls, &own.peer_addr),
+            (&mut lower.listen.listen_peer_urls, &mut lower.peer_addr),
+        );
+        pair(
+            (&own.listen.listen_metrics_urls, &own.security.metrics_addr),
+            (&mut lower.listen.listen_metrics_urls, &mut lower.security.metrics_addr),
+        );
+    }
+}
+
+fn or_single(urls: &[ListenUrl], single: ListenUrl) -> Vec<ListenUrl> {
+    if urls.is_empty() { vec![single] } else { urls.to_vec() }
+}
+
+/// The sockets of one option, first the one that other machines are most likely to reach. URLs with
+/// the same address share a socket.
+fn list(
+    option: &'static str,
+    given: &Option<Vec<String>>,
+    single: &Option<String>,
+) -> Result<Vec<ListenUrl>, ConfigError> {
+    let given = given.as_deref().unwrap_or_default();
+    let refuse = |why| Err(ConfigError::invalid(option, &given.join(","), why));
+    if given.len() > URLS_MAX {
+        return refuse("it has at most 32 URLs");
+    }
+    if !given.is_empty() && single.as_ref().is_some_and(|address| !address.is_empty()) {
+        return refuse(match option {
+            CLIENT => "it takes the place of client_addr; set only one of them",
+            PEER => "it takes the place of peer_addr; set only one of them",
+            _ => "it takes the place of metrics_addr; set only one of them",
+        });
+    }
+    let mut urls: Vec<ListenUrl> = Vec::new();
+    for text in given {
+        let url = ListenUrl::parse(option, text)?;
+        match urls.iter_mut().find(|other| other.is_same_socket(&url)) {
+            Some(same) => {
+                same.serves_tls |= url.serves_tls;
+                same.serves_plain_text |= url.serves_plain_text;
+            }
+            None => urls.push(url),
+        }
+    }
+    urls.sort_by_key(|url| (url.unix_path().is_some(), url.is_loopback()));
+    Ok(urls)
+}
+
+/// A URL without TLS is served in plain text although there are certificates, as in etcd. That is
+/// refused if TLS was demanded by name, and otherwise worth a warning.
+fn check_plain_text(
+    urls: &[ListenUrl],
+    tls: &TlsOptions,
+    warnings: &mut Vec<String>,
+) -> Result<(), ConfigError> {
+    for url in urls.iter().filter(|url| url.serves_plain_text) {
+        let (option, plain) = (url.option, ListenUrl::written(&url.address, false));
+        match tls.mode {
+            Some(TlsMode::Require) => {
+                let why = "it has no TLS, and the TLS mode is require; change the scheme, or leave \
+                           the mode out";
+                return Err(ConfigError::invalid(option, &plain, why));
+            }
+            None if tls.cert_file.is_some() => warnings.push(format!(
+                "{plain} (option {option}) is served in plain text, and no certificate is checked \
+                 there"
+            )),
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+fn unix_socket_mode(given: Option<&str>) -> Result<u32, ConfigError> {
+    let Some(text) = given.filter(|text| !text.is_empty()) else {
+        return Ok(UNIX_SOCKET_MODE_DEFAULT);
+    };
+    let why = "it has three octal digits and lets the owner read and write, as 600, 660 or 666";
+    let mode = u32::from_str_radix(text, 8).ok().filter(|mode| (0o600..=0o777).contains(mode));
+    mode.ok_or_else(|| ConfigError::invalid("unix_socket_mode", text, why))
+}
+
+#[cfg(test)]
+mod tests;
