@@ -98,6 +98,7 @@ pub(super) fn config(spec: &ClusterSpec, node: u32) -> Config {
     Config {
         name: host_name(node),
         data_dir: "simulated".into(),
+        etcd_data: mainstay_node::EtcdData::Refuse,
         client_addr: client_address(node),
         peer_addr: peer_address(node),
         advertise_client_urls: vec![client_url(node)],

@@ -45,7 +45,8 @@ use log_filter::log_filter;
 
 pub use archive::ArchiveConfig;
 pub use choices::{
-    AuditDetail, CertAuth, LogFormat, MetricsAccess, Profile, RuntimeKind, TlsMode, UnknownChoice,
+    AuditDetail, CertAuth, EtcdData, LogFormat, MetricsAccess, Profile, RuntimeKind, TlsMode,
+    UnknownChoice,
 };
 pub use duration::parse_duration;
 pub use error::ConfigError;
@@ -86,6 +87,8 @@ pub struct Config {
     pub name: String,
     /// The data directory.
     pub data_dir: PathBuf,
+    /// What to do if it is a data directory of etcd.
+    pub etcd_data: EtcdData,
     /// The address to listen on for clients, `host:port`; with a list in `listen`, its first.
     pub client_addr: String,
     /// The address to listen on for peers, `host:port`; with a list in `listen`, its first.
@@ -220,6 +223,7 @@ impl Config {
             .map_err(|why| ConfigError::invalid("data_dir", &data_dir.to_string_lossy(), why))?;
         let config = Self {
             data_dir,
+            etcd_data: options.etcd_data.unwrap_or_default(),
             client_addr: client.address,
             peer_addr: peer.address,
             listen,

@@ -40,8 +40,8 @@ mod wiring;
 pub use config::check_name;
 pub use config::{
     ArchiveConfig, AuditDetail, AuditLog, CLIENT_ADDR_DEFAULT, CertAuth, Config, ConfigError,
-    JOIN_TIMEOUT_DEFAULT, ListenConfig, ListenOptions, ListenUrl, LogFormat, MetricsAccess,
-    OptionFlags, Options, PEER_ADDR_DEFAULT, Percent, Profile, ReliabilityConfig,
+    EtcdData, JOIN_TIMEOUT_DEFAULT, ListenConfig, ListenOptions, ListenUrl, LogFormat,
+    MetricsAccess, OptionFlags, Options, PEER_ADDR_DEFAULT, Percent, Profile, ReliabilityConfig,
     ReliabilityOptions, RuntimeKind, Security, SecurityOptions, SitesConfig, StoreOptions, TlsMode,
     TlsOptions, UnknownChoice, WATCH_PROGRESS_INTERVAL_DEFAULT, parse_duration,
 };

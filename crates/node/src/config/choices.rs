@@ -48,6 +48,19 @@ pub enum Profile {
 
 choices!(Profile: Lan = "lan", Wan = "wan");
 
+/// What a node does with a data directory of etcd.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum EtcdData {
+    /// It does not start.
+    #[default]
+    Refuse,
+    /// It converts the data, and takes the place of that member.
+    Convert,
+}
+
+choices!(EtcdData: Refuse = "refuse", Convert = "convert");
+
 /// The format of log lines.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum LogFormat {

@@ -8,7 +8,7 @@
 use std::path::{Path, PathBuf};
 
 use super::{
-    AuditDetail, ListenOptions, LogFormat, Profile, ReliabilityOptions, RuntimeKind,
+    AuditDetail, EtcdData, ListenOptions, LogFormat, Profile, ReliabilityOptions, RuntimeKind,
     SecurityOptions, StoreOptions,
 };
 use crate::config::option_group::{MergeOptions as _, option_group};
@@ -27,6 +27,12 @@ option_group! {
         /// only a shell expands it.
         #[arg(long, value_name = "DIR")]
         pub data_dir: Option<PathBuf>,
+        /// What to do if the data directory is etcd's: `refuse` or `convert` [default: refuse]
+        ///
+        /// With `convert`, the node takes the place of that member; the other members come from
+        /// etcd's data, and `bootstrap` and `join` are ignored.
+        #[arg(long, value_name = "ACTION")]
+        pub etcd_data: Option<EtcdData>,
         /// Where to listen for clients; port 0 picks a free one [default: 127.0.0.1:2379]
         #[arg(long, value_name = "HOST:PORT")]
         pub client_addr: Option<String>,

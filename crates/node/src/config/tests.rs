@@ -56,6 +56,7 @@ fn flags_override_the_environment_which_overrides_the_file() {
 const EVERY_OPTION: &str = r#"
         name = "n1"
         data_dir = "/data"
+        etcd_data = "convert"
         client_addr = "10.0.0.1:2379"
         peer_addr = "10.0.0.1:2380"
         advertise_client_urls = ["http://a:1", "http://b:2"]
