@@ -208,7 +208,19 @@ impl PeerState {
     /// Phi of the present silence; `None` before the first heartbeat.
     pub(crate) fn phi(&self, now: u64) -> Option<f64> {
         let stats = self.stats.as_ref()?;
-        Some(stats.model().phi(now.saturating_sub(self.silent_since)))
+        Some(stats.model().phi(self.silence(now)))
+    }
+
+    /// The length of the present silence. A pause of this node restarts the timeouts, but a peer
+    /// that has failed stays failed, and must not look as if it had just been heard.
+    fn silence(&self, now: u64) -> u64 {
+        let since = match &self.stats {
+            Some(stats) if self.reported == Level::Failed && self.restarts > 0 => {
+                stats.heartbeat_at().min(self.silent_since)
+            }
+            _ => self.silent_since,
+        };
+        now.saturating_sub(since)
     }
 
     /// All details of the peer.
@@ -239,7 +251,7 @@ impl PeerState {
             period: last.map_or(Duration::ZERO, |last| last.period),
             heartbeat_age: stats
                 .map(|stats| Duration::from_nanos(now.saturating_sub(stats.heartbeat_at()))),
-            silence: Duration::from_nanos(now.saturating_sub(self.silent_since)),
+            silence: Duration::from_nanos(self.silence(now)),
             incarnation: last.map_or(0, |last| last.incarnation),
             oldest_sync_age: last.map_or(Duration::ZERO, |last| last.oldest_sync_age),
             scheduling_lag: last.map_or(Duration::ZERO, |last| last.scheduling_lag),
