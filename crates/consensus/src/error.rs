@@ -51,7 +51,7 @@ pub enum RequestRejection {
     #[error(
         "writes are refused: {} ({}); the data is safe, {}reads go on; {}",
         reason.why(), reason.as_str(),
-        if *reason == ReadOnlyReason::DisasterRecovery { "only stale " } else { "" },
+        if reason.allows_linearizable_reads() { "" } else { "only stale " },
         reason.remedy()
     )]
     ReadOnly {

@@ -84,11 +84,16 @@ impl ReadOnlyReason {
         Self::DisasterRecovery,
     ];
 
+    /// Whether the node still serves linearizable reads.
+    pub(crate) const fn allows_linearizable_reads(self) -> bool {
+        !matches!(self, Self::NoQuorum | Self::StorageFailed | Self::DisasterRecovery)
+    }
+
     /// What happened, as a clause.
     #[must_use]
     pub const fn why(self) -> &'static str {
         match self {
-            Self::NoQuorum => "this node has heard of no quorum for a leader lease",
+            Self::NoQuorum => "this node has no contact with a quorum",
             Self::Quota => "the store is at its quota",
             Self::DiskReserve => "the disks of too many nodes are nearly full",
             Self::StorageFailed => "the storage of this node failed",

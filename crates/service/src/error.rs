@@ -67,7 +67,10 @@ pub enum ServiceError {
         limit: usize,
     },
     /// The deadline of a read passed.
-    #[error("the read was not served within its deadline")]
+    #[error(
+        "the read was not served within its deadline: the node is overloaded or has no contact with \
+         a quorum; a stale read needs no quorum"
+    )]
     ReadTimeout,
     /// A transaction was applied, but the pairs of its response could not be read afterwards.
     #[error(

@@ -160,8 +160,10 @@ fn advice(error: &CallError) -> Option<String> {
                     "name both sites as endpoints, or read with --consistency stale"
                 }
                 Some(ReadOnly::Import) => return None,
-                _ => "`mainstay health` shows what holds writes back; reads go on",
+                Some(ReadOnly::NoQuorum) => NO_QUORUM,
+                _ => "`mainstay status` shows the cause and what to do",
             },
+            "timeout" => NO_QUORUM,
             "unknown_member" => "`mainstay status` shows the members",
             "not_healthy" | "lagging" | "no_candidate" => {
                 "`mainstay detector` shows who is well; try again, or name another node"
@@ -180,6 +182,9 @@ fn advice(error: &CallError) -> Option<String> {
     };
     Some(text.to_owned())
 }
+
+const NO_QUORUM: &str = "`mainstay status` shows which nodes are missing; without a quorum, read \
+    with --consistency stale";
 
 #[cfg(test)]
 mod tests {

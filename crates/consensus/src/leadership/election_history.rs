@@ -285,7 +285,10 @@ mod tests {
             ElectionCause::Unheard { voters: 1 },
         ];
         assert_eq!(causes.map(|cause| cause.as_str()), ElectionCause::WORDS);
-        assert_eq!(causes[1].to_string(), "the leader was silent (phi 8.2 of 8.0)");
+        assert_eq!(
+            causes[1].to_string(),
+            "the leader was silent (suspicion level phi 8.2, threshold 8.0)"
+        );
         // A peer of an older version could not decode the newest cause.
         assert_eq!(ElectionCause::DiskFull.for_peer(false), ElectionCause::Untold);
         assert_eq!(ElectionCause::DiskFull.for_peer(true), ElectionCause::DiskFull);

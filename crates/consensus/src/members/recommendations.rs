@@ -85,7 +85,11 @@ fn on_silent_voter(
     dead_after: Duration,
 ) -> Recommendation {
     let name = view.name(id);
-    let silent_s = silence.as_secs();
+    // Silence is not counted while there is no quorum.
+    let silent = match silence.as_secs() {
+        0 => "it does not answer".to_owned(),
+        seconds => format!("it has not answered for {seconds} s"),
+    };
     let wait = |why: String| (AutopilotAction::Wait, why);
     let namesake = view
         .members
@@ -99,7 +103,7 @@ fn on_silent_voter(
         (None, Ok(decision)) if decision.after > decision.before => {
             let (before, after) = (decision.before, decision.after);
             let why = format!(
-                "it has not answered for {silent_s} s, and a replacement has a vote; failures \
+                "{silent}, and a replacement has a vote; failures \
                  tolerated: {before} before, {after} after"
             );
             if silence >= dead_after {
@@ -110,11 +114,11 @@ fn on_silent_voter(
             }
         }
         (None, Ok(_)) => wait(format!(
-            "it has not answered for {silent_s} s and stays, since without it no more failures \
+            "{silent} and stays, since without it no more failures \
              would be tolerated; start it again, or a new one in its place: mainstay serve --name \
              {name} --join URL"
         )),
-        (None, Err(refusal)) => wait(format!("it has not answered for {silent_s} s; {refusal}")),
+        (None, Err(refusal)) => wait(format!("{silent}; {refusal}")),
     };
     Recommendation { action, id, name, replaces: None, why }
 }

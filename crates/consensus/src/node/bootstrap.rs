@@ -37,6 +37,12 @@ const CALL_DEADLINE: Duration = Duration::from_millis(500);
 /// member.
 const CHECKS_BEFORE_REPORT: u32 = 20;
 
+/// How the reason of a founder begins while others are missing.
+const WAITS_FOR_FOUNDERS: &str = "this node waits for founders that do not respond: ";
+
+/// Founders that start within this time of each other are not reported as missing.
+const WAIT_BEFORE_REPORT: Duration = Duration::from_secs(1);
+
 /// Refuses a directory of another cluster than the one that the listed nodes are in.
 ///
 /// The membership changes while the list stays the same, so the list is wrong only if one of its
@@ -65,7 +71,7 @@ pub(crate) async fn check_cluster(
 pub(crate) async fn run(core: Arc<NodeState>, list: Vec<BootstrapPeer>) {
     let founder = list.first().is_some_and(|first| first.name == core.options().name);
     let others = channels(&core, &list);
-    let mut checks = 0;
+    let (mut checks, started) = (0, world::Instant::now());
     while !core.is_initialised().await {
         let responses = query_all(&others).await;
         if let Some(member) = responses.iter().find(|state| belongs_elsewhere(&core, state)) {
@@ -93,6 +99,8 @@ pub(crate) async fn run(core: Arc<NodeState>, list: Vec<BootstrapPeer>) {
             && same_oldest_format(&core, &responses)
         {
             found(&core, &others, &responses).await;
+        } else if started.elapsed() >= WAIT_BEFORE_REPORT {
+            report_missing(&core, &list, &responses);
         }
         world::sleep(INTERVAL).await;
     }
@@ -115,6 +123,26 @@ fn report_new_directory(core: &NodeState, peer: &BootstrapState) {
          if its directory was lost, have it replace its former self with: mainstay member add {}",
         core.options().name, peer.record.name, peer.cluster_id, core.options().peer_address,
     ));
+}
+
+/// Names the founders that do not respond. The diagnosis reads them from this sentence.
+fn report_missing(core: &NodeState, list: &[BootstrapPeer], responses: &[BootstrapState]) {
+    let responds = |name: &String| {
+        *name == core.options().name || responses.iter().any(|state| state.record.name == *name)
+    };
+    let missing = list.iter().filter(|peer| !responds(&peer.name));
+    let missing: Vec<_> = missing.map(|it| format!("{}={}", it.name, it.peer_address)).collect();
+    // Entering the cluster has cleared the reason, and nothing would clear it again.
+    if core.running().is_some() {
+        return;
+    }
+    if !missing.is_empty() {
+        let missing = missing.join(", ");
+        core.set_unavailable_reason(&format!("{WAITS_FOR_FOUNDERS}{missing}"));
+    } else {
+        let is_outdated = |reason: &mut Arc<str>| reason.starts_with(WAITS_FOR_FOUNDERS);
+        core.signals.trouble.send_if_modified(|reason| reason.take_if(is_outdated).is_some());
+    }
 }
 
 fn same_list(core: &NodeState, list: &[BootstrapPeer], responses: &[BootstrapState]) -> bool {

@@ -151,7 +151,10 @@ impl fmt::Display for ElectionCause {
         match self {
             Self::NoLeader => formatter.write_str("no leader was known"),
             Self::Silence { phi, threshold } => {
-                write!(formatter, "the leader was silent (phi {phi:.1} of {threshold:.1})")
+                write!(
+                    formatter,
+                    "the leader was silent (suspicion level phi {phi:.1}, threshold {threshold:.1})"
+                )
             }
             Self::LeaseExpired => formatter.write_str("the leader's lease expired"),
             Self::Stall { oldest_sync_ms, budget_ms } => write!(

@@ -163,7 +163,7 @@ mod tests {
             serde_json::json!({
                 "term": "5", "leader": "12", "leader_name": "n2",
                 "previous": "11", "previous_name": "n1", "at_ms": 1_700,
-                "cause": "silence", "why": "the leader was silent (phi 8.3 of 8.0)",
+                "cause": "silence", "why": "the leader was silent (suspicion level phi 8.3, threshold 8.0)",
                 "numbers": {"phi": 8.254, "threshold": 8},
                 "phases": {"silence_ms": 312, "pre_vote_ms": null, "vote_ms": 6, "ready_ms": null},
             })
