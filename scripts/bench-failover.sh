@@ -29,7 +29,7 @@ note_elections() { # SECTION: the causes with their counts, and the time from ca
   "$mainstay" detector --limit "$rounds" >"$work/elections"
   sed -n 's/^election\t.*\tcause=\([a-z_]*\)\t.*/\1/p' "$work/elections" | sort | uniq -c | sort -rn |
     awk '{ printf "%s%s %s", (NR > 1 ? ", " : ""), $1, $2 } END { print "" }' >"$work/$1.causes"
-  sed -n 's/^election\t.*\tphases_ms=[^+]*+\([0-9]*\)+\([0-9]*\)+.*/\1 \2/p' "$work/elections" |
+  sed -n 's/^election\t.*\tpre_vote_ms=\([0-9]*\)\tvote_ms=\([0-9]*\)\t.*/\1 \2/p' "$work/elections" |
     awk '{ print $1 + $2 }' >"$work/$1.campaign"
 }
 

@@ -27,6 +27,7 @@ const MAY_DEPEND_ON: &[(&str, &[&str])] = &[
     ("object-store", &["world"]),
     ("kv", &["codec"]),
     ("api", &["kv"]),
+    ("diagnosis", &["api"]),
     ("storage", &["codec", "world"]),
     ("consensus", &["codec", "world", "kv", "storage", "failure-detector"]),
     ("service", &["codec", "world", "kv", "consensus", "resilience"]),
@@ -45,13 +46,14 @@ const MAY_DEPEND_ON: &[(&str, &[&str])] = &[
         ],
     ),
     ("tls", &["world"]),
-    ("client", &["api", "codec", "world", "kv", "resilience"]),
+    ("client", &["api", "codec", "diagnosis", "world", "kv", "resilience"]),
     ("etcd-protocol", &["world"]),
     ("etcd", &["bbolt", "world", "kv", "consensus", "service", "etcd-protocol", "client"]),
     (
         "monitoring",
         &[
             "api",
+            "diagnosis",
             "world",
             "kv",
             "consensus",
@@ -122,7 +124,8 @@ const MAY_DEPEND_ON: &[(&str, &[&str])] = &[
 ];
 
 /// Crates without I/O, clock, threads, async code or logging.
-const PURE: &[&str] = &["api", "bbolt", "codec", "kv", "failure-detector", "resilience"];
+const PURE: &[&str] =
+    &["api", "bbolt", "codec", "diagnosis", "kv", "failure-detector", "resilience"];
 
 /// Names that may occur in the source of only one crate.
 const KEPT_BEHIND: &[(&str, &str)] = &[("openraft::", "consensus"), ("bincode::", "codec")];

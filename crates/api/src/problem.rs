@@ -81,7 +81,8 @@ pub enum ReadOnly {
 
 impl ReadOnly {
     /// Parses [`Problem::reason`].
-    fn of(word: &str) -> Self {
+    #[must_use]
+    pub fn of(word: &str) -> Self {
         match word {
             "no_quorum" => Self::NoQuorum,
             "quota" => Self::Quota,

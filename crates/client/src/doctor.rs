@@ -2,14 +2,17 @@
 //! thresholds, and says what to do about each problem.
 //!
 //! Every member is asked directly, because only a node knows the state of its own disk, clock and
-//! links. `mainstay doctor` and the console show the findings. Nothing is changed.
+//! links. Start at [`examine`], whose result the commands and the console show. Nothing is changed.
 
 mod checks;
+mod examination;
+mod findings;
 
 use std::{collections::BTreeMap, time::Duration};
 
 use mainstay_world::{BoxFuture, Instant, spawn, wall_clock_ms, whole_ms};
 
+pub use self::examination::{Examination, examine};
 use crate::{
     Backup, CallError, Client, Cluster, Endpoint, Failure, FailureDetector, Member, NodeReport,
 };
@@ -149,10 +152,10 @@ impl EndpointProbe {
 }
 
 impl ClusterProbe {
-    /// Judges the responses.
+    /// Judges the responses. [`examine`] also asks for the state of sites, and so judges them better.
     #[must_use]
     pub fn findings(&self) -> Vec<Finding> {
-        checks::judge(self)
+        examination::judge(self, &BTreeMap::new()).2
     }
 }
 
@@ -216,7 +219,7 @@ async fn probe_node(client: &Client) -> Result<NodeObservation, String> {
     let detector = client.failure_detector(ELECTIONS_MAX).await.ok().map(|response| response.value);
     let backup = client.backup().await.ok().map(|response| response.value);
     let (Some(node), Some(clock)) = (node, clock) else {
-        return Err("it does not say how it is".to_owned());
+        return Err("it sent no measurements".to_owned());
     };
     Ok(NodeObservation { cluster, node, clock, detector, backup })
 }

@@ -46,7 +46,8 @@
 //!
 //! Start reading at [`Client`], then at `retry`. From the top down:
 //!
-//! - [`doctor`] diagnoses a cluster; `recipes` has locks, elections and self-renewing leases.
+//! - [`doctor`] examines a cluster for its [`diagnosis`]; `recipes` has locks, elections and
+//!   self-renewing leases.
 //! - `kv` and `admin` have the methods of [`Client`]. Each builds a `Call` and decodes its response.
 //! - `retry` executes a call, and decides whether, when and where to send it again.
 //! - `transport` selects an endpoint and exchanges one request with it.
@@ -100,6 +101,7 @@ pub use mainstay_api::{
     SiteHistoryEvent, SitePlan, SiteRequest, SiteStatus, Span, StoreReport, TookEffect,
     TxnResponse, Uptime, User, Version, Written, error_advice,
 };
+pub use mainstay_diagnosis as diagnosis;
 pub use mainstay_kv::{
     Event, EventKind, IMPORT_FORMAT, Import, ImportedLease, Origin, RevisionChanges,
     auth::{KeyAccess, Permission},

@@ -104,7 +104,7 @@ impl Dispatcher {
                 result.unwrap_or_else(|problem| problem.respond(state.port.headers.now()));
             if is_etcd || is_key {
                 let counts = if is_etcd { &self.etcd_counts } else { &self.key_counts };
-                counts.count(&method, response.status(), started.elapsed());
+                counts.count(&method, &response, started.elapsed());
             }
             drop(running);
             if method == Method::HEAD {
@@ -150,9 +150,9 @@ impl Dispatcher {
             request.extensions_mut().insert(problem);
         }
         Box::pin(self.router.clone().oneshot(request).map(move |Ok(response)| {
+            let counts = self.state.requests.route(label(response.extensions().get(), had_slash));
+            counts.count(&method, &response, started.elapsed());
             let (mut head, body) = response.into_parts();
-            let counts = self.state.requests.route(label(head.extensions.get(), had_slash));
-            counts.count(&method, head.status, started.elapsed());
             let (headers, at) =
                 (&self.state.port.headers, head.extensions.remove::<ResponseRevision>());
             let common =

@@ -10,9 +10,10 @@ use http::{
     HeaderMap, HeaderValue, Method, Response, StatusCode,
     header::{ALLOW, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE},
 };
-use mainstay_api::{TookEffect, error_advice};
+use mainstay_api::{ReadOnly, TookEffect, error_advice};
 use mainstay_consensus::{ReadOnlyReason, RequestRejection};
 use mainstay_kv::{AuthRefusal, ImportRefusal, QueryError, Refusal};
+use mainstay_monitoring::PlannedRefusal;
 use mainstay_service::{Denied, Limit, ServiceError};
 use mainstay_world::whole_ms;
 
@@ -208,6 +209,9 @@ impl Problem {
         *response.status_mut() =
             StatusCode::from_u16(document.status).expect("it was made from a status code");
         *response.headers_mut() = headers;
+        if matches!(document.read_only(), Some(ReadOnly::Operator | ReadOnly::Import)) {
+            response.extensions_mut().insert(PlannedRefusal);
+        }
         response::repeated(response, repeated)
     }
 }

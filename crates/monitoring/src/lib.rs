@@ -42,7 +42,9 @@ pub use member_names::MemberNames;
 pub use metrics::{ConnectionCounts, Metrics};
 pub use outbound::{BreakerCommand, Dependency, HttpUrl, ReceiverError};
 pub use reliability_state::{MonitoredNode, Reliability};
-pub use request_counters::{RequestCounters, RequestTotals, RouteCounts, traffic::ClientTraffic};
+pub use request_counters::{
+    PlannedRefusal, RequestCounters, RequestTotals, RouteCounts, traffic::ClientTraffic,
+};
 pub use slo::{ledger::record_last_run, percent::Percent};
 
 /// The program's version, as reported to peers and clients.

@@ -1,22 +1,38 @@
 //! Maps member ids to names, which users know better than ids.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use mainstay_consensus::Status;
 
 /// The names of the current members.
 #[derive(Debug, Clone)]
-pub struct MemberNames(BTreeMap<u64, String>);
+pub struct MemberNames {
+    names: BTreeMap<u64, String>,
+    learners: BTreeSet<u64>,
+}
 
 impl MemberNames {
     /// The names of the members in `status`.
     pub fn of(status: &Status) -> Self {
-        status.members.values().map(|member| (member.id, member.record.name.as_str())).collect()
+        let members = || status.members.values();
+        let names: Self = members().map(|it| (it.id, it.record.name.as_str())).collect();
+        names.with_learners(members().filter(|member| !member.voter).map(|member| member.id))
+    }
+
+    /// Sets the members that have no vote.
+    #[must_use]
+    pub fn with_learners(self, learners: impl IntoIterator<Item = u64>) -> Self {
+        Self { learners: learners.into_iter().collect(), ..self }
+    }
+
+    /// Whether this member has no vote.
+    pub fn is_learner(&self, id: u64) -> bool {
+        self.learners.contains(&id)
     }
 
     /// The name of a member; `None` if the node is not a member.
     pub fn name(&self, id: u64) -> Option<&str> {
-        self.0.get(&id).map(String::as_str)
+        self.names.get(&id).map(String::as_str)
     }
 
     /// The same for a response of the API.
@@ -31,23 +47,23 @@ impl MemberNames {
 
     /// Finds a member by its name, or else by its id.
     pub fn find(&self, word: &str) -> Option<u64> {
-        let by_id = || word.parse().ok().filter(|id| self.0.contains_key(id));
+        let by_id = || word.parse().ok().filter(|id| self.names.contains_key(id));
         self.all_of(word).first().copied().or_else(by_id)
     }
 
     /// All members with this name: there are two while one replaces the other.
     pub fn all_of(&self, name: &str) -> Vec<u64> {
-        self.0.iter().filter(|(_id, known)| *known == name).map(|(id, _name)| *id).collect()
+        self.names.iter().filter(|(_id, known)| *known == name).map(|(id, _name)| *id).collect()
     }
 
     /// Whether there are no members, because the node is not in a cluster yet.
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.names.is_empty()
     }
 
     /// All names, for error messages that list the choices.
     pub fn all(&self) -> String {
-        let mut names: Vec<_> = self.0.values().map(String::as_str).collect();
+        let mut names: Vec<_> = self.names.values().map(String::as_str).collect();
         names.sort_unstable();
         names.join(", ")
     }
@@ -55,7 +71,8 @@ impl MemberNames {
 
 impl<'a> FromIterator<(u64, &'a str)> for MemberNames {
     fn from_iter<T: IntoIterator<Item = (u64, &'a str)>>(members: T) -> Self {
-        Self(members.into_iter().map(|(id, name)| (id, name.to_owned())).collect())
+        let names = members.into_iter().map(|(id, name)| (id, name.to_owned())).collect();
+        Self { names, learners: BTreeSet::new() }
     }
 }
 

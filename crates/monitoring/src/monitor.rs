@@ -2,6 +2,7 @@
 //! each is restarted by itself.
 
 mod alert_rules;
+mod local_view;
 
 use std::{convert::Infallible, time::Duration};
 

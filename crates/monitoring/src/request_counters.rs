@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use http::{Method, StatusCode};
+use http::{Method, Response};
 
 use self::traffic::ClientTraffic;
 
@@ -73,11 +73,21 @@ pub struct RouteCounts {
     responses: [[AtomicU64; STATUSES.len()]; METHODS.len()],
     buckets: [AtomicU64; BOUNDS_MS.len() + 1],
     sum_us: AtomicU64,
+    /// The responses with a status of 500 or above, without planned refusals.
+    failures: AtomicU64,
 }
 
+/// Marks a response that refuses a write as an operator intended. It spends no error budget.
+#[derive(Debug, Clone, Copy)]
+pub struct PlannedRefusal;
+
 impl RouteCounts {
-    /// Counts a served request.
-    pub fn count(&self, method: &Method, status: StatusCode, took: Duration) {
+    /// Counts a served request by its response.
+    pub fn count<B>(&self, method: &Method, response: &Response<B>, took: Duration) {
+        let status = response.status();
+        if status.is_server_error() && response.extensions().get::<PlannedRefusal>().is_none() {
+            self.failures.fetch_add(1, Ordering::Relaxed);
+        }
         let method = METHODS.iter().position(|name| *name == method.as_str());
         let status = STATUSES.iter().position(|number| *number == status.as_u16());
         let method = method.unwrap_or(METHODS.len() - 1);
@@ -133,6 +143,12 @@ impl RequestCounters {
         responses.map(|(_method, status, count)| (status, count))
     }
 
+    /// The failed requests on some routes.
+    pub(crate) fn failures(&self, is_wanted: impl Fn(&str) -> bool) -> u64 {
+        let routes = self.routes().into_iter().filter(|(route, _counts)| is_wanted(route));
+        routes.map(|(_route, counts)| counts.failures.load(Ordering::Relaxed)).sum()
+    }
+
     /// All requests by duration.
     pub fn totals(&self) -> RequestTotals {
         let routes = self.routes();
@@ -156,6 +172,8 @@ impl RequestCounters {
 
 #[cfg(test)]
 mod tests {
+    use http::StatusCode;
+
     use super::*;
 
     #[test]
@@ -165,7 +183,8 @@ mod tests {
         let count = |method: &[u8], status: u16, took_ms| {
             let method = Method::from_bytes(method).expect("is a method");
             let status = StatusCode::from_u16(status).expect("is a status");
-            route.count(&method, status, Duration::from_millis(took_ms));
+            let response = Response::builder().status(status).body(()).expect("is valid");
+            route.count(&method, &response, Duration::from_millis(took_ms));
         };
         count(b"PUT", 200, 1);
         count(b"PUT", 200, 2);

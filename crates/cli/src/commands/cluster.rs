@@ -1,6 +1,7 @@
 //! Commands that inspect or change the cluster and its members.
 
 pub(crate) mod detector;
+mod diagnosis;
 pub(crate) mod doctor;
 pub(crate) mod each_member;
 pub(crate) mod health;

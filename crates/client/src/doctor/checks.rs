@@ -1,4 +1,4 @@
-//! The checks of a cluster and their thresholds. Pure functions from responses to findings.
+//! The measurements of a cluster and their thresholds. Pure functions from responses to findings.
 //!
 //! The thresholds are documented in `docs/guides/operations.md`; change them together.
 
@@ -6,18 +6,16 @@ mod archive;
 mod certificates;
 mod encryption;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::{collections::BTreeSet, time::Duration};
 
 use archive::archive;
 use certificates::certificates;
 use encryption::encryption;
+use mainstay_diagnosis::{Deployment, MemberState, Site, text::count};
 use mainstay_world::whole_ms;
 
 use super::{ClusterProbe, Finding, NodeObservation};
-use crate::{Cluster, FormatReport, Member};
+use crate::{Cluster, Election, FormatReport};
 
 /// Syncs above this make writes slow.
 const SYNC_MS_WARN: f64 = 10.0;
@@ -50,136 +48,43 @@ const ELECTIONS_WARN: usize = 4;
 const ELECTIONS_SPAN: Duration = Duration::from_secs(15 * 60);
 
 /// The name of a node in the findings.
-fn name(status: &NodeObservation) -> String {
+pub(super) fn name(status: &NodeObservation) -> String {
     status.node.name.clone().unwrap_or_else(|| status.node.id.to_string())
 }
 
-/// Runs all checks.
-pub(super) fn judge(examined: &ClusterProbe) -> Vec<Finding> {
+/// The subject of a finding about a whole cluster: its label if there are several.
+pub(super) fn subject(deployment: &Deployment, site: &Site) -> String {
+    let clusters = deployment.sites.iter().filter(|site| site.responded()).count();
+    if clusters > 1 { site.label() } else { "-".to_owned() }
+}
+
+/// Compares all measurements with their thresholds.
+pub(super) fn measure(examined: &ClusterProbe, deployment: &Deployment) -> Vec<Finding> {
     let status: Vec<&NodeObservation> =
         examined.probes.iter().filter_map(|asked| asked.observation.as_ref().ok()).collect();
-    let mut findings = reach(examined, &status);
     if status.is_empty() {
-        return findings;
+        return Vec::new();
     }
-    findings.push(one_cluster(&status));
-    findings.push(quorum(&status));
-    findings.push(versions(&status));
-    findings.extend(formats(&status));
-    findings.push(clocks(&status));
-    findings.push(elections(&status, examined.now_ms));
+    let mut findings = vec![versions(&status), clocks(&status)];
+    for site in deployment.sites.iter().filter(|site| site.responded()) {
+        let mut nodes = status.clone();
+        nodes.retain(|status| status.cluster.cluster_id == site.cluster_id);
+        let of_cluster = [formats(&nodes), Some(elections(&nodes, examined.now_ms)), lag(&nodes)];
+        let of_cluster = of_cluster.into_iter().flatten();
+        findings.extend(of_cluster.map(|it| Finding { subject: subject(deployment, site), ..it }));
+        findings.extend(nodes.iter().flat_map(|status| round_trips(status, site)));
+    }
     for status in &status {
-        findings.extend(serving(status));
-        findings.push(sync(status));
-        findings.push(space(status));
-        findings.push(quota(status));
-        findings.push(scheduling(status));
-        findings.extend(round_trips(status));
+        findings.extend([sync(status), space(status), quota(status), scheduling(status)]);
         findings.extend(certificates(status));
-        findings.extend(status.backup.as_ref().and_then(|backup| archive(&name(status), backup)));
     }
-    let backups = status.iter().filter_map(|status| Some((name(status), status.backup.as_ref()?)));
-    findings.extend(encryption(backups));
-    findings.push(lag(&status));
+    let backups = || status.iter().filter_map(|it| Some((name(it), it.backup.as_ref()?)));
+    // All nodes share the archive, so its worst finding stands for the others.
+    let archives = backups().filter_map(|(node, it)| Some((archive(&node, it)?, it.archives)));
+    let worst = archives.max_by_key(|(finding, writes)| (finding.verdict, *writes));
+    findings.extend(worst.map(|(finding, _writes)| finding));
+    findings.extend(encryption(backups()));
     findings
-}
-
-/// Which nodes respond.
-fn reach(examined: &ClusterProbe, status: &[&NodeObservation]) -> Vec<Finding> {
-    let mut findings = Vec::new();
-    for asked in &examined.probes {
-        match &asked.observation {
-            Ok(status) => {
-                findings.push(Finding::ok(
-                    "reach",
-                    &name(status),
-                    format!("answers at {}", asked.endpoint),
-                ));
-            }
-            Err(why) => findings.push(Finding::fail(
-                "reach",
-                &asked.endpoint,
-                format!("does not answer: {why}"),
-                "start the node, or correct the address; docs/runbook/lost-node.md",
-            )),
-        }
-    }
-    let responded: BTreeSet<u64> = status.iter().map(|status| status.node.id).collect();
-    let addresses: BTreeSet<String> =
-        examined.probes.iter().map(|asked| asked.endpoint.clone()).collect();
-    let mut silent: Vec<&Member> = status
-        .iter()
-        .flat_map(|status| &status.cluster.members)
-        .filter(|member| !responded.contains(&member.id))
-        .filter(|member| !member.client_urls.iter().any(|url| addresses.contains(url)))
-        .collect();
-    silent.sort_by_key(|member| member.id);
-    silent.dedup_by_key(|member| member.id);
-    findings.extend(silent.into_iter().map(|member| {
-        Finding::warn(
-            "reach",
-            &member.name,
-            "is a member, and its client address cannot be used".to_owned(),
-            "start the node with --advertise-client-urls that others can reach",
-        )
-    }));
-    findings
-}
-
-fn one_cluster(status: &[&NodeObservation]) -> Finding {
-    // Members differ in their epoch while the sites change roles.
-    let mut clusters = BTreeMap::new();
-    for status in status {
-        let epoch = clusters.entry(status.cluster.cluster_id).or_default();
-        *epoch = status.cluster.epoch.max(*epoch);
-    }
-    let clusters: BTreeSet<(u64, u64)> = clusters.into_iter().collect();
-    match clusters.iter().collect::<Vec<_>>()[..] {
-        [(0, _)] => Finding::fail(
-            "cluster",
-            "-",
-            "the nodes are in no cluster yet".to_owned(),
-            "start all nodes of the bootstrap list; the log of the first says what it waits for",
-        ),
-        [(id, epoch)] => Finding::ok("cluster", "-", format!("{id} in epoch {epoch}")),
-        _ => Finding::fail(
-            "cluster",
-            "-",
-            format!("{} clusters or epochs answer", clusters.len()),
-            "name the nodes of one cluster with --endpoints; a node that was left behind by a \
-             recovery must be stopped",
-        ),
-    }
-}
-
-fn quorum(status: &[&NodeObservation]) -> Finding {
-    let best =
-        status.iter().max_by_key(|status| (status.cluster.leader.is_some(), status.cluster.term));
-    let Some(cluster) = best.map(|status| &status.cluster) else {
-        return Finding::fail("quorum", "-", "nobody answers".to_owned(), "start the nodes");
-    };
-    let voters = cluster.members.iter().filter(|member| member.voter);
-    let (all, healthy) = voters
-        .fold((0, 0), |(all, healthy), member| (all + 1, healthy + i32::from(member.healthy)));
-    let found = format!(
-        "{healthy} of {all} voters answer each other; failures tolerated now: {}",
-        cluster.failures_tolerated.max(0)
-    );
-    match (cluster.leader, cluster.failures_tolerated) {
-        (None, _) | (_, ..0) => Finding::fail(
-            "quorum",
-            "-",
-            format!("{found}; there is no leader with a quorum"),
-            "start the missing nodes; if their directories are lost, docs/runbook/lost-quorum.md",
-        ),
-        (Some(_), 0) => Finding::warn(
-            "quorum",
-            "-",
-            found,
-            "bring back or replace the missing node, or add nodes; docs/runbook/lost-node.md",
-        ),
-        (Some(_), _) => Finding::ok("quorum", "-", found),
-    }
 }
 
 fn versions(status: &[&NodeObservation]) -> Finding {
@@ -235,7 +140,7 @@ fn formats(status: &[&NodeObservation]) -> Option<Finding> {
         let found = format!("format {in_force} is in force, and not all nodes know {newest}");
         Finding::warn("format", "-", found, "finish the upgrade; docs/runbook/rolling-upgrade.md")
     } else {
-        Finding::ok("format", "-", format!("format {in_force} is in force, the newest of all"))
+        Finding::ok("format", "-", format!("format {in_force} is in force, which is the newest"))
     })
 }
 
@@ -270,79 +175,27 @@ fn clocks(status: &[&NodeObservation]) -> Finding {
     }
 }
 
-/// Elections in the last 15 minutes that neither an operator nor a shutdown caused.
+/// Whether a failure caused this change of leader. The first election of a cluster changes none.
+fn is_unplanned(election: &Election) -> bool {
+    let is_first = election.previous.is_none() && election.cause == "no_leader";
+    !is_first && !["operator", "shutdown"].contains(&election.cause.as_str())
+}
+
+/// The unplanned changes of leader in the last 15 minutes.
 fn elections(status: &[&NodeObservation], now_ms: u64) -> Finding {
     let span_ms = whole_ms(ELECTIONS_SPAN);
     let recent = status.iter().filter_map(|status| status.detector.as_ref()).map(|detector| {
-        let counts = |election: &&crate::Election| {
-            now_ms.saturating_sub(election.at_ms) < span_ms
-                && !["operator", "shutdown"].contains(&election.cause.as_str())
-        };
-        detector.elections.iter().filter(counts).count()
+        let is_recent = |election: &&Election| now_ms.saturating_sub(election.at_ms) < span_ms;
+        detector.elections.iter().filter(is_recent).filter(|it| is_unplanned(it)).count()
     });
-    let count = recent.max().unwrap_or(0);
-    let found = format!("{count} unasked changes of leader in 15 min");
-    if count < ELECTIONS_WARN {
+    let changes = recent.max().unwrap_or(0);
+    let found = format!("{} of leader in 15 min", count(changes, "unplanned change"));
+    if changes < ELECTIONS_WARN {
         return Finding::ok("elections", "-", found);
     }
     let remedy = "`mainstay detector` says why each was held: a disk, a link or a busy machine; \
                   docs/runbook/slow-disk.md";
     Finding::warn("elections", "-", found, remedy)
-}
-
-/// Whether the node serves writes, and if not, why.
-fn serving(status: &NodeObservation) -> Vec<Finding> {
-    let node = &status.cluster.node;
-    let mut findings = Vec::new();
-    if let Some(trouble) = &node.trouble {
-        let remedy = "for a new directory, let it join again as a new member, \
-            docs/runbook/wiped-node.md; for another version, docs/runbook/rolling-upgrade.md";
-        findings.push(Finding::fail("serving", &name(status), trouble.clone(), remedy));
-    }
-    if let Some(reason) = &node.read_only {
-        if reason == "disaster_recovery" {
-            let what = "refuses writes: its site is a standby, or is closed".to_owned();
-            findings.push(Finding::warn(
-                "serving",
-                &name(status),
-                what,
-                "mainstay dr status tells which",
-            ));
-            return findings;
-        }
-        if reason == "operator" {
-            findings.push(Finding::warn(
-                "serving",
-                &name(status),
-                "refuses writes: an operator made the cluster read-only".to_owned(),
-                "mainstay read-only off, when whoever did it agrees; docs/guides/read-only.md",
-            ));
-            return findings;
-        }
-        let remedy = match reason.as_str() {
-            "disk_reserve" => {
-                "delete what is not needed, then compact, or make room on its disk; \
-                 docs/runbook/full-disk.md"
-            }
-            "quota" => {
-                "delete what is not needed, then compact, or raise quota_bytes; \
-                 docs/runbook/full-disk.md"
-            }
-            "storage_failed" => {
-                "restart the node; if it fails again, replace its disk and directory"
-            }
-            "no_quorum" => "see quorum above",
-            "import" => "repeat mainstay import-etcd to go on with it, or --abandon it",
-            "disaster_recovery" => "write at the site that has the title",
-            _ => "docs/guides/read-only.md says when this passes",
-        };
-        let found = format!("refuses writes: {reason}");
-        findings.push(Finding::fail("serving", &name(status), found, remedy));
-    }
-    if findings.is_empty() {
-        findings.push(Finding::ok("serving", &name(status), "takes writes".to_owned()));
-    }
-    findings
 }
 
 fn sync(status: &NodeObservation) -> Finding {
@@ -369,7 +222,7 @@ fn space(status: &NodeObservation) -> Finding {
     let disk = &status.node.disk;
     let remedy = "make room, or move the directory to a larger disk; docs/runbook/full-disk.md";
     let Some(free_bytes) = disk.free_bytes else {
-        let found = "the disk does not say how much is free".to_owned();
+        let found = "the free space is unknown".to_owned();
         return Finding::warn("disk", &name(status), found, remedy);
     };
     let found = format!("{} MiB are free", free_bytes / (1024 * 1024));
@@ -387,7 +240,8 @@ fn space(status: &NodeObservation) -> Finding {
 fn quota(status: &NodeObservation) -> Finding {
     let store = &status.node.store;
     let percent = store.bytes.saturating_mul(100) / store.quota_bytes.max(1);
-    let found = format!("{percent} % of {} MiB, {} keys", store.quota_bytes >> 20, store.keys);
+    let found =
+        format!("{percent} % of {} MiB, {}", store.quota_bytes >> 20, count(store.keys, "key"));
     let remedy = "delete what is not needed, then compact, or raise quota_bytes; \
                   docs/runbook/full-disk.md";
     if store.full {
@@ -412,18 +266,23 @@ fn scheduling(status: &NodeObservation) -> Finding {
     }
 }
 
-/// The round-trip times to the other nodes, and the nodes that it does not hear.
-fn round_trips(status: &NodeObservation) -> Vec<Finding> {
+/// The round-trip times to the other nodes, and those that it does not hear although they are up.
+fn round_trips(status: &NodeObservation, site: &Site) -> Vec<Finding> {
     let heartbeat_ms = heartbeat_ms(&status.cluster);
     let mut findings = Vec::new();
     for peer in &status.node.peers {
         let to = peer.name.clone().unwrap_or_else(|| peer.id.to_string());
         if !peer.healthy {
+            let is_up = |id| site.member(id).is_some_and(|it| it.state == MemberState::Up);
+            if !is_up(peer.id) || !is_up(status.node.id) {
+                // The diagnosis has a condition for that member.
+                continue;
+            }
             findings.push(Finding::fail(
                 "link",
                 &name(status),
                 format!("does not hear {to}"),
-                "start that node, or repair the way to its peer address; docs/runbook/lost-node.md",
+                "repair the network between their peer addresses; docs/runbook/lost-node.md",
             ));
             continue;
         }
@@ -447,20 +306,22 @@ fn heartbeat_ms(cluster: &Cluster) -> f64 {
 }
 
 /// Which node lags behind the most.
-fn lag(status: &[&NodeObservation]) -> Finding {
+fn lag(status: &[&NodeObservation]) -> Option<Finding> {
     let committed =
         status.iter().map(|status| status.cluster.node.committed_index).max().unwrap_or(0);
     let behind =
         |status: &&&NodeObservation| committed.saturating_sub(status.cluster.node.applied_index);
-    let Some(last) = status.iter().max_by_key(behind) else {
-        return Finding::ok("lag", "-", "nobody answers".to_owned());
+    let last = status.iter().max_by_key(behind)?;
+    let found = match behind(&last) {
+        0 => "no node is behind".to_owned(),
+        1 => format!("{} is 1 entry behind", name(last)),
+        entries => format!("{} is {entries} entries behind", name(last)),
     };
-    let found = format!("{} is {} entries behind", name(last), behind(&last));
     if behind(&last) < LAG_WARN {
-        return Finding::ok("lag", "-", found);
+        return Some(Finding::ok("lag", "-", found));
     }
-    let remedy = "it catches up if its disk and link are well; `mainstay status` shows how fast";
-    Finding::warn("lag", "-", found, remedy)
+    let remedy = "it catches up if its disk and link work; `mainstay status` shows how fast";
+    Some(Finding::warn("lag", "-", found, remedy))
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use mainstay_api::{OtherSite, SiteHistoryEvent, SiteStatus};
 use mainstay_consensus::ARCHIVE_LAG_MAX;
+use mainstay_diagnosis::alarms;
 use mainstay_disaster_recovery::{FailoverMode, SiteObservations, Sites};
 use mainstay_kv::{SiteEvent, SiteEventKind, SiteRole, Store};
 use mainstay_world::{Instant, wall_clock_ms, whole_ms};
@@ -86,36 +87,17 @@ fn alarms(status: &SiteStatus, findings: SiteObservations, is_primary: bool) -> 
     let primary = witness.primary.clone().unwrap_or_default();
     let is_silent = status.other.as_ref().is_none_or(|other| other.age_ms > SILENCE_MS_MAX);
     let alarms = [
-        (
-            is_primary && !status.open,
-            "this site cannot prove that it is still the primary, and refuses writes",
-        ),
-        (
-            status.open && status.permit_ms == Some(0),
-            "this site has no permit, so writes and linearizable reads wait for the archive",
-        ),
-        (
-            is_known && primary.yields,
-            "only the standby can use the archive, so the primary lets its permit expire",
-        ),
+        (is_primary && !status.open, alarms::ROLE_UNPROVEN),
+        (status.open && status.permit_ms == Some(0), alarms::NO_PERMIT),
+        (is_known && primary.yields, alarms::PRIMARY_YIELDS),
         (
             is_known && (witness.shares_store() == Some(false) || doubts_store && !is_primary),
-            "the primary cannot read what the standby writes to the archive, so the standby will \
-             not take over; give both sites the same archive, and check its mount or bucket",
+            alarms::SEPARATE_ARCHIVES,
         ),
-        (
-            is_known && primary.loss_ms_max.is_none(),
-            "the primary has writes that it could not archive, so the standby will not take over",
-        ),
-        (is_known && is_primary && is_silent, "no standby follows this site"),
-        (
-            is_known && !is_primary && witness.permit.is_none(),
-            "the primary's permit has expired; see mainstay dr failover --dry-run",
-        ),
-        (
-            is_known && !is_silent && status.lag_ms > Some(SILENCE_MS_MAX),
-            "this standby falls behind",
-        ),
+        (is_known && primary.loss_ms_max.is_none(), alarms::UNARCHIVED_WRITES),
+        (is_known && is_primary && is_silent, alarms::NO_STANDBY),
+        (is_known && !is_primary && witness.permit.is_none(), alarms::PERMIT_EXPIRED),
+        (is_known && !is_silent && status.lag_ms > Some(SILENCE_MS_MAX), alarms::STANDBY_BEHIND),
     ];
     let raised = alarms.into_iter().filter(|(is_raised, _text)| *is_raised);
     trouble

@@ -1,19 +1,16 @@
 //! The conditions that raise alerts. Each node evaluates them locally, so that alerts need no
-//! quorum.
+//! quorum. An alert about the deployment has the diagnosis of this node's view as its summary.
 
-use std::time::Duration;
+use std::{slice, time::Duration};
 
 use mainstay_api::{CircuitBreaker, Drill, ErrorBudget, SiteHistoryEvent, SiteStatus};
-use mainstay_consensus::{ReadOnlyReason, Role, Status};
+use mainstay_consensus::ReadOnlyReason;
+use mainstay_diagnosis::{Deployment, Diagnosis, Member, MemberState, Site, State, diagnose};
 use mainstay_disaster_recovery::Sites;
 use mainstay_world::{TaskReport, wall_clock_ms};
 
-use crate::{
-    alerts::AlertCondition,
-    health::{archive_status, site_status},
-    member_names::MemberNames,
-    reliability_state::MonitoredNode,
-};
+use super::local_view;
+use crate::{alerts::AlertCondition, health::archive_status, reliability_state::MonitoredNode};
 
 /// Longer than the restart of a member.
 const MEMBER_HOLD: Duration = Duration::from_secs(120);
@@ -26,11 +23,20 @@ const FAILOVER_SHOWN_MS: u64 = 10 * 60 * 1_000;
 
 /// All conditions that hold now.
 pub(super) fn evaluate(node: MonitoredNode<'_>) -> Vec<AlertCondition> {
-    let mut conditions = of_members(&node.consensus.status());
-    conditions.extend(node.service.write_mode().reason().and_then(of_read_only));
+    let view = local_view::of(node);
+    let deployment = Deployment::of(slice::from_ref(&view), &[], wall_clock_ms());
+    let diagnosis = diagnose(&deployment);
+    let own = deployment.sites.iter().filter(|site| site.responded());
+    let mut conditions: Vec<_> = own.flat_map(|site| of_members(site, &diagnosis)).collect();
+    let read_only = node.service.write_mode().reason();
+    conditions.extend(read_only.and_then(|reason| of_read_only(reason, &diagnosis)));
     let archive = node.sites.map(Sites::archiver).and_then(archive_status::problem);
-    conditions.extend(archive.map(|why| AlertCondition::new("archive_behind", "", why)));
-    conditions.extend(node.sites.iter().flat_map(|sites| of_site(&site_status::of(sites))));
+    conditions.extend(archive.map(|why| {
+        let cause =
+            summary(&diagnosis, |state| matches!(state, State::ArchiveAway | State::Forked));
+        AlertCondition::new("archive_behind", "", cause.unwrap_or(why))
+    }));
+    conditions.extend(view.site.iter().flat_map(|site| of_site(site, &diagnosis)));
     conditions.extend(of_drills(&node.reliability.drills.newest(2)));
     conditions.extend(node.reliability.error_budgets().iter().filter_map(of_budget));
     conditions.extend(node.reliability.breakers().iter().filter_map(of_breaker));
@@ -43,42 +49,52 @@ fn of_task(report: &TaskReport) -> Option<AlertCondition> {
     Some(AlertCondition::new("task_failed", report.name, summary))
 }
 
-fn of_members(status: &Status) -> Vec<AlertCondition> {
-    if status.role == Role::Outsider {
-        return Vec::new();
-    }
-    let names = MemberNames::of(status);
-    let silent = status.members.values().filter(|it| !it.healthy && it.id != status.node_id);
-    let lost = silent.map(|member| {
-        let name = names.display_name(member.id);
-        let summary = format!("{name} is not heard; see docs/runbook/lost-node.md");
-        AlertCondition::new("member_lost", &name, summary).after(MEMBER_HOLD)
-    });
-    let leaderless = (status.leader.is_none() || !status.has_quorum).then(|| {
-        let summary = "this node knows no leader with a quorum; run mainstay doctor";
-        AlertCondition::new("leader_lost", "", summary.to_owned())
-    });
-    lost.chain(leaderless).collect()
+/// The first condition in one of these states, as one line.
+fn summary(diagnosis: &Diagnosis, is_wanted: impl Fn(State) -> bool) -> Option<String> {
+    diagnosis.conditions().find(|condition| is_wanted(condition.state)).map(ToString::to_string)
 }
 
-fn of_site(site: &SiteStatus) -> impl Iterator<Item = AlertCondition> + use<> {
-    let alarm = site
-        .alarms
-        .first()
-        .map(|alarm| AlertCondition::new("site_alarm", "", alarm.clone()).after(SITE_HOLD));
+fn of_members(site: &Site, diagnosis: &Diagnosis) -> Vec<AlertCondition> {
+    let no_quorum = summary(diagnosis, |state| state == State::NoQuorum);
+    // Without a quorum they have no conditions, and their alerts must not count as resolved.
+    let down = site.members.iter().filter(|member| member.state == MemberState::Down);
+    let lost = down.map(|Member { name, .. }| {
+        let own = diagnosis.conditions().find(|condition| condition.subject == *name);
+        let summary = own.unwrap_or(&diagnosis.main).to_string();
+        AlertCondition::new("member_lost", name, summary).after(MEMBER_HOLD)
+    });
+    lost.chain(no_quorum.map(|summary| AlertCondition::new("leader_lost", "", summary))).collect()
+}
+
+fn of_site(site: &SiteStatus, diagnosis: &Diagnosis) -> Vec<AlertCondition> {
+    use State::{ArchiveAway, FailedOver, Fenced, Forked, PrimaryLost};
+    use State::{SiteAlarm, StandbyLost, WitnessAway};
+    let causes =
+        [PrimaryLost, Fenced, Forked, FailedOver, WitnessAway, ArchiveAway, StandbyLost, SiteAlarm];
+    let alarm = site.alarms.first().map(|alarm| {
+        let summary = summary(diagnosis, |state| causes.contains(&state));
+        AlertCondition::new("site_alarm", "", summary.unwrap_or_else(|| alarm.clone()))
+            .after(SITE_HOLD)
+    });
     let is_recent = |event: &&SiteHistoryEvent| wall_clock_ms() < event.time_ms + FAILOVER_SHOWN_MS;
     let failover = site.history.iter().filter(is_recent).rfind(|event| event.event == "failover");
-    alarm
-        .into_iter()
-        .chain(failover.map(|event| AlertCondition::new("failover", "", event.detail.clone())))
+    let failover = failover.map(|event| {
+        let summary = summary(diagnosis, |state| state == FailedOver);
+        AlertCondition::new("failover", "", summary.unwrap_or_else(|| event.detail.clone()))
+    });
+    alarm.into_iter().chain(failover).collect()
 }
 
-fn of_read_only(reason: ReadOnlyReason) -> Option<AlertCondition> {
-    // `NoQuorum` has its own alert, and `DisasterRecovery` is the normal state of a standby.
-    if matches!(reason, ReadOnlyReason::NoQuorum | ReadOnlyReason::DisasterRecovery) {
-        return None;
-    }
-    let summary = format!("writes are refused: {}; {}", reason.why(), reason.remedy());
+fn of_read_only(reason: ReadOnlyReason, diagnosis: &Diagnosis) -> Option<AlertCondition> {
+    let cause = match reason {
+        // `NoQuorum` has its own alert, and `DisasterRecovery` is the normal state of a standby.
+        ReadOnlyReason::NoQuorum | ReadOnlyReason::DisasterRecovery => return None,
+        ReadOnlyReason::Quota | ReadOnlyReason::DiskReserve => State::Full,
+        ReadOnlyReason::StorageFailed => State::StorageFailed,
+        ReadOnlyReason::Operator | ReadOnlyReason::Import => State::ReadOnly,
+    };
+    let summary = summary(diagnosis, |state| state == cause)
+        .unwrap_or_else(|| format!("writes are refused: {}; {}", reason.why(), reason.remedy()));
     Some(AlertCondition::new("read_only", reason.as_str(), summary))
 }
 

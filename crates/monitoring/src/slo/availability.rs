@@ -3,7 +3,7 @@
 //! Only requests for keys, leases and sessions count: probes fail by design, and streams and locks
 //! end whenever their client likes. A request that is shed counts as failed, or shedding would hide
 //! its cost. One that exceeds a configured rate does not count, so one client cannot spend the
-//! budget.
+//! budget. Nor does a write that is refused because of an operator or an import.
 
 use mainstay_etcd::EtcdApi;
 use mainstay_resilience::Counts;
@@ -31,12 +31,12 @@ pub(crate) struct RequestOutcomes {
 
 impl RequestOutcomes {
     pub(crate) fn of(requests: &RequestCounters, etcd: &EtcdApi, service: &Service) -> Self {
-        let mut outcomes = Self::default();
         let counts = |route: &str| ROUTES.iter().any(|prefix| route.starts_with(prefix));
+        let mut outcomes = Self { failed: requests.failures(counts), ..Self::default() };
         for (status, count) in requests.statuses(counts) {
             match status {
                 429 => outcomes.limited += count,
-                500.. => outcomes.failed += count,
+                500.. => {}
                 _ => outcomes.served += count,
             }
         }

@@ -59,6 +59,9 @@ struct SloTotals {
     /// The number and the time of the last entry that the sums include.
     number: u64,
     at: Duration,
+    /// The time of the first entry; zero in the sums of earlier releases.
+    #[serde(default)]
+    since: Duration,
     checks: CheckHistory,
     availability: ErrorBudget,
     latency: ErrorBudget,
@@ -182,8 +185,10 @@ impl SloLedger {
         latency: Percent,
         now: Duration,
     ) -> Vec<mainstay_api::ErrorBudget> {
-        let availability = report("availability", &self.sums.availability, availability, now);
-        let latency = report("latency", &self.sums.latency, latency, now);
+        let SloTotals { since, .. } = self.sums;
+        let availability =
+            report("availability", &self.sums.availability, availability, since, now);
+        let latency = report("latency", &self.sums.latency, latency, since, now);
         availability.into_iter().chain(latency).collect()
     }
 }
@@ -191,6 +196,9 @@ impl SloLedger {
 impl SloTotals {
     fn add(&mut self, entry: &SloLedgerEntry) {
         let at = entry.at;
+        if self.number == 0 {
+            self.since = at;
+        }
         match entry.event {
             SloEvent::Checked { took, ref failure } => {
                 self.checks.record(Check { at, took, healthy: failure.is_none() });
@@ -233,6 +241,7 @@ fn report(
     name: &str,
     budget: &ErrorBudget,
     percent: Percent,
+    since: Duration,
     now: Duration,
 ) -> Option<mainstay_api::ErrorBudget> {
     let objective = Objective::new(percent.share()).ok()?;
@@ -244,10 +253,14 @@ fn report(
         Severity::Page => "page".to_owned(),
         Severity::Ticket => "ticket".to_owned(),
     });
+    // The budget is that of a whole period. Until one has passed, the requests so far stand for
+    // only a part of it; otherwise one failure among the first thousand would spend all of it.
+    let observed = now.saturating_sub(since).clamp(Duration::from_secs(1), PERIOD);
+    let spent = (1.0 - budget.remaining(objective, now)) * observed.div_duration_f64(PERIOD);
     Some(mainstay_api::ErrorBudget {
         name: name.to_owned(),
         objective_percent: percent.as_f64(),
-        remaining_percent: 100.0 * budget.remaining(objective, now),
+        remaining_percent: 100.0 * (1.0 - spent),
         burn_rates: BURN_WINDOWS.map(burn_rate).into(),
         alert,
     })
@@ -320,6 +333,15 @@ mod tests {
             assert_eq!((budgets[0].alert.as_deref(), &budgets[1].alert), (alert, &None));
             assert!((budgets[0].burn_rates[0].rate - bad as f64).abs() < 1e-6, "{budgets:?}");
         }
+    }
+
+    #[test]
+    fn the_first_minutes_spend_only_their_share_of_the_budget() {
+        let objective = "99.9".parse().expect("is a percentage");
+        // Ten minutes at a burn rate of 432 are a tenth of 30 days.
+        let budgets =
+            restarted(&after(20, 432)).error_budgets(objective, objective, START + INTERVAL * 20);
+        assert!((budgets[0].remaining_percent - 90.0).abs() < 1e-6, "{budgets:?}");
     }
 
     #[test]

@@ -60,7 +60,7 @@ async fn a_healthy_cluster_passes_and_a_lost_node_is_reported_with_a_remedy() {
     let reach = of_check(&report, "reach");
     let silent: Vec<_> = reach.iter().filter(|finding| finding["status"] == "fail").collect();
     let [silent] = silent[..] else { panic!("one node is gone: {report}") };
-    assert_eq!(silent["node"], cluster[2].plan.url(), "{report}");
+    assert_eq!(silent["node"], cluster[2].plan.name, "{report}");
     assert!(silent["remedy"].as_str().is_some_and(|remedy| remedy.contains("start the node")));
     let table = commands.run(&["doctor", "--endpoints", &url, "-o", "table"]).await;
     table.expect_exit(FAILED);

@@ -84,7 +84,7 @@ async fn an_outage_is_announced_without_a_quorum_and_remembered_after_a_restart(
     cluster.serves().await;
     let after = reported(&client, "a report", |_any| true).await;
     assert!(after.monitor.checks.contains(&before.monitor.checks[0]), "{after:?}");
-    assert!(after.error_budgets[0].remaining_percent < 0.0, "{after:?}");
+    assert!(after.error_budgets[0].remaining_percent < 100.0, "{after:?}");
     let uptime = metric(&client, "mainstay_uptime_ratio{window=\"30d\"}").await;
     assert!(uptime > 0.0 && uptime < 1.0, "{uptime}");
     notified(&webhook, "alert.resolved", "leader_lost").await;

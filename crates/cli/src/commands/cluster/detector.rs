@@ -11,6 +11,12 @@ use crate::{
     output::{Output, format::show_time, stdio::BufferedStdout, table::Table},
 };
 
+/// What the columns of the tables mean.
+const LEGEND: &str = "
+PHI grows while a peer is silent; at its LIMITS the peer is suspected, then counts as failed.
+Times are in ms. SILENCE, PRE-VOTE, VOTE and READY are the phases of an election; - is not measured.
+";
+
 #[derive(Debug, Args)]
 pub(crate) struct DetectorArguments {
     /// The number of elections to show
@@ -38,6 +44,7 @@ pub(crate) async fn run(
             screen.write_all(peers_table(&detector).as_bytes())?;
             screen.write_all(b"\n")?;
             screen.write_all(elections_table(&detector.elections).as_bytes())?;
+            screen.write_all(LEGEND.as_bytes())?;
         }
     }
     screen.finish()?;
@@ -86,6 +93,7 @@ fn lines(detector: &FailureDetector) -> String {
         ]);
     }
     for election in &detector.elections {
+        let [silence, pre_vote, vote, ready] = phases(&election.phases);
         line(&[
             "election".to_owned(),
             format!("term={}", election.term),
@@ -93,7 +101,10 @@ fn lines(detector: &FailureDetector) -> String {
             format!("previous={}", previous(election)),
             format!("at={}", show_time(election.at_ms)),
             format!("cause={}", election.cause),
-            format!("phases_ms={}", phases(&election.phases).join("+")),
+            format!("silence_ms={silence}"),
+            format!("pre_vote_ms={pre_vote}"),
+            format!("vote_ms={vote}"),
+            format!("ready_ms={ready}"),
             election.why.clone(),
         ]);
     }
@@ -109,13 +120,13 @@ fn headline(node: &OwnReading) -> String {
     }
     .expect("a string takes all that is written");
     let health = match (node.score, node.reason.as_str()) {
-        (0, _) => "it is well itself".to_owned(),
+        (0, _) => "its own timers and disk are on time".to_owned(),
         (score, "scheduling_lag") => format!("its own timers are late (score {score} of 8)"),
         (score, "sync_age") => format!("its own disk is slow (score {score} of 8)"),
         (score, "alone") => {
             format!("it hears less than half of the others (score {score} of 8)")
         }
-        (score, reason) => format!("it is not well itself: {reason} (score {score} of 8)"),
+        (score, reason) => format!("it has a problem itself: {reason} (score {score} of 8)"),
     };
     writeln!(
         text,
@@ -185,8 +196,8 @@ fn elections_table(elections: &[Election]) -> String {
 fn reason(election: &Election) -> String {
     let number = |of: &str| election.numbers.get(of).copied().map_or_else(dash, tenths);
     match election.cause.as_str() {
-        "silence" => format!("silence: phi {} of {}", number("phi"), number("threshold")),
-        "stall" => format!("stall: {} of {} ms", number("oldest_sync_ms"), number("budget_ms")),
+        "silence" => format!("silence: phi {} > {}", number("phi"), number("threshold")),
+        "stall" => format!("stall: {} > {} ms", number("oldest_sync_ms"), number("budget_ms")),
         "lag" => format!("lag: {} ms", number("lag_ms")),
         word => word.replace('_', " "),
     }
@@ -316,7 +327,7 @@ mod tests {
             + &elections_table(&detector.elections);
         assert!(text.lines().all(|line| line.chars().count() <= 100), "{text}");
         assert!(!text.contains('…'), "{text}");
-        for part in ["node-3", "suspect", "287.2", "silence: phi 8.2 of 8", "11-14 22:13:20", "312"]
+        for part in ["node-3", "suspect", "287.2", "silence: phi 8.2 > 8", "11-14 22:13:20", "312"]
         {
             assert!(text.contains(part), "{part} is missing in\n{text}");
         }
@@ -327,8 +338,8 @@ mod tests {
         let mut node = detector().node;
         assert_eq!(
             headline(&node),
-            "as n1 sees it; n2 leads\nit is well itself\ntimers late by 0.2 ms, oldest sync 3 ms, \
-             stall budget 300 ms\n"
+            "as n1 sees it; n2 leads\nits own timers and disk are on time\ntimers late by 0.2 ms, \
+             oldest sync 3 ms, stall budget 300 ms\n"
         );
         (node.leader, node.score, node.reason) = (None, 4, "alone".to_owned());
         let text = headline(&node);
@@ -348,7 +359,8 @@ mod tests {
         assert_eq!(
             lines[2],
             "election\tterm=12345\tleader=node-2\tprevious=-\tat=2023-11-14 22:13:20\t\
-             cause=operator\tphases_ms=312+-+6+-\tbecause of operator"
+             cause=operator\tsilence_ms=312\tpre_vote_ms=-\tvote_ms=6\tready_ms=-\t\
+             because of operator"
         );
     }
 

@@ -9,18 +9,19 @@ mod capacity;
 mod directory;
 mod report;
 
-use std::path::PathBuf;
+use std::{io::Write as _, path::PathBuf};
 
 use clap::Args;
 use mainstay_client::{
-    Client, ClientOptions,
-    doctor::{Finding, Verdict, probe_cluster},
+    Client,
+    diagnosis::Diagnosis,
+    doctor::{Finding, Verdict},
 };
 
 use crate::{
-    commands::cluster::each_member::MEMBER_TIMEOUT,
+    commands::cluster::{diagnosis, each_member::MEMBER_TIMEOUT},
     exit::Exit,
-    output::{Output, format::legible, stdio::BufferedStdout},
+    output::{Output, stdio::BufferedStdout},
 };
 
 #[derive(Debug, Args)]
@@ -42,33 +43,32 @@ pub(crate) async fn run(
     client: &Client,
     output: Output,
 ) -> anyhow::Result<Exit> {
-    let findings = match arguments.data_dir {
-        Some(data_dir) => directory::check(&data_dir).await,
-        None if arguments.capacity => capacity::check(client).await?,
+    let (findings, diagnosis) = match arguments.data_dir {
+        Some(data_dir) => (directory::check(&data_dir).await, None),
+        None if arguments.capacity => (capacity::check(client).await?, None),
         None => {
-            let options = client.options().clone();
-            let timeout = options.timeout.min(MEMBER_TIMEOUT);
-            let endpoints = options.endpoints.clone();
-            let client = client.with_options(ClientOptions { timeout, ..options });
-            probe_cluster(&client, endpoints).await.findings()
+            let endpoints = client.options().endpoints.clone();
+            let examination = diagnosis::examine(client, endpoints, MEMBER_TIMEOUT).await;
+            (examination.findings, Some(examination.diagnosis))
         }
     };
-    show(&findings, output)?;
+    show(&findings, diagnosis.as_ref(), output)?;
     let failed = findings.iter().any(|finding| finding.verdict == Verdict::Fail);
     Ok(if failed { Exit::Failed } else { Exit::Done })
 }
 
-fn show(findings: &[Finding], output: Output) -> anyhow::Result<()> {
-    use std::io::Write as _;
+fn show(findings: &[Finding], diagnosis: Option<&Diagnosis>, output: Output) -> anyhow::Result<()> {
     let mut screen = BufferedStdout::new();
     match output {
-        Output::Simple => {
-            screen.write_all(legible(report::lines(findings).as_bytes()).as_bytes())?
+        Output::Simple => screen.write_all(report::lines(findings).as_bytes())?,
+        Output::Table => screen.write_all(report::table(findings, diagnosis).as_bytes())?,
+        Output::Json => {
+            let mut document = report::json(findings);
+            if let Some(diagnosis) = diagnosis {
+                document["diagnosis"] = diagnosis::json(diagnosis);
+            }
+            screen.json(&document)?;
         }
-        Output::Table => {
-            screen.write_all(legible(report::table(findings).as_bytes()).as_bytes())?
-        }
-        Output::Json => screen.json(&report::json(findings))?,
     }
     screen.finish()
 }

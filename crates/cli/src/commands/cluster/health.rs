@@ -1,17 +1,24 @@
-//! `mainstay health`: queries the health of every endpoint.
+//! `mainstay health`: asks every endpoint whether it takes writes, and if one does not, says why.
 
 use std::{io::Write, time::Duration};
 
 use clap::Args;
-use mainstay_client::{Client, Endpoint, Failure, Health};
+use mainstay_client::{
+    Client, Endpoint, Failure, Health,
+    diagnosis::{State, text::count},
+};
 use mainstay_world::{Instant, spawn, whole_ms};
 
 use crate::{
+    commands::cluster::diagnosis,
     exit::Exit,
     output::{
         Output, error_report::note, format::legible_line, stdio::BufferedStdout, table::Table,
     },
 };
+
+/// The timeout for one call that looks for the cause of a failure.
+const DIAGNOSIS_TIMEOUT: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Args)]
 pub(crate) struct HealthArguments {
@@ -29,11 +36,8 @@ struct EndpointHealth {
 }
 
 impl EndpointHealth {
-    fn is_healthy(&self) -> bool {
-        // A standby takes no writes, however healthy it is.
-        self.result
-            .as_ref()
-            .is_ok_and(|health| health.health == "true" || health.status == "healthy")
+    fn takes_writes(&self) -> bool {
+        self.result.as_ref().is_ok_and(|health| health.health == "true")
     }
 
     fn status(&self) -> &str {
@@ -43,7 +47,9 @@ impl EndpointHealth {
     fn reason(&self) -> String {
         match &self.result {
             Err(reason) => reason.clone(),
-            Ok(health) if health.reason.is_empty() => "-".to_owned(),
+            Ok(health) if health.reason.is_empty() && self.takes_writes() => "-".to_owned(),
+            // No check fails at a standby.
+            Ok(health) if health.reason.is_empty() => "its site is not the primary".to_owned(),
             Ok(health) => health.reason.clone(),
         }
     }
@@ -75,13 +81,8 @@ pub(crate) async fn run(
     match output {
         Output::Simple => {
             for finding in &findings {
-                let (endpoint, status) = (&finding.endpoint, finding.status());
-                write!(screen, "{endpoint} {status} in {} ms", finding.took.as_millis())?;
-                match finding.reason().as_str() {
-                    "-" => writeln!(screen)?,
-                    // The text comes from an unknown server and may contain control characters.
-                    reason => writeln!(screen, ": {}", legible_line(reason))?,
-                }
+                // The text comes from an unknown server and may contain control characters.
+                writeln!(screen, "{}", row(finding).map(|cell| legible_line(&cell)).join("\t"))?;
             }
         }
         Output::Table => screen.write_all(table(&findings).as_bytes())?,
@@ -91,7 +92,7 @@ pub(crate) async fn run(
                     "endpoint": finding.endpoint.to_string(),
                     "took_ms": whole_ms(finding.took),
                     "status": finding.status(),
-                    "health": if finding.is_healthy() { "true" } else { "false" },
+                    "health": if finding.takes_writes() { "true" } else { "false" },
                     "reason": finding.reason(),
                     "checks": finding.result.as_ref().map(|health| &health.checks).ok(),
                 })
@@ -100,15 +101,27 @@ pub(crate) async fn run(
         }
     }
     screen.finish()?;
-    let sick = findings.iter().filter(|finding| !finding.is_healthy()).count();
-    if sick > 0 {
-        // The response in JSON already says this.
-        if output != Output::Json {
-            note(&format!("{sick} of {} endpoints cannot serve writes", findings.len()), output);
-        }
-        return Ok(Exit::Unavailable);
+    let refusing = findings.iter().filter(|finding| !finding.takes_writes()).count();
+    if refusing == 0 {
+        return Ok(Exit::Done);
     }
-    Ok(Exit::Done)
+    // The response in JSON already says this.
+    if output != Output::Json {
+        let mut text =
+            format!("writes fail at {refusing} of {}", count(findings.len(), "endpoint"));
+        if findings.iter().any(|finding| finding.result.is_ok()) {
+            text.extend(cause(client).await.map(|cause| format!("\n{}", cause.trim_end())));
+        }
+        note(&text, output);
+    }
+    Ok(Exit::Unavailable)
+}
+
+/// The diagnosis; `None` if the nodes do not tell this user their state.
+async fn cause(client: &Client) -> Option<String> {
+    let endpoints = client.options().endpoints.clone();
+    let found = diagnosis::examine(client, endpoints, DIAGNOSIS_TIMEOUT).await.diagnosis;
+    (found.main.state != State::NoResponse).then(|| diagnosis::text(&found))
 }
 
 async fn query(client: Client, endpoint: Endpoint) -> EndpointHealth {
@@ -122,16 +135,20 @@ async fn query(client: Client, endpoint: Endpoint) -> EndpointHealth {
     EndpointHealth { endpoint, took, result }
 }
 
+fn row(finding: &EndpointHealth) -> [String; 5] {
+    [
+        finding.endpoint.to_string(),
+        finding.status().to_owned(),
+        if finding.takes_writes() { "yes" } else { "no" }.to_owned(),
+        finding.took.as_millis().to_string(),
+        finding.reason(),
+    ]
+}
+
 fn table(findings: &[EndpointHealth]) -> String {
     let mut table = Table::new(&["ENDPOINT", "STATUS", "WRITES", "TOOK MS", "REASON"]);
     for finding in findings {
-        table.row([
-            finding.endpoint.to_string(),
-            finding.status().to_owned(),
-            if finding.is_healthy() { "yes" } else { "no" }.to_owned(),
-            finding.took.as_millis().to_string(),
-            finding.reason(),
-        ]);
+        table.row(row(finding));
     }
     table.render()
 }

@@ -1,4 +1,5 @@
-//! `mainstay status`: shows the members as the queried node sees them, and the progress of each.
+//! `mainstay status`: shows the diagnosis, the members as the queried node sees them, and the
+//! progress of each.
 //!
 //! The first endpoint that responds provides the list of members. Each member is then queried for
 //! its own revision and applied index, because only the node itself knows them. Its lag is the
@@ -8,13 +9,21 @@
 use std::{collections::BTreeMap, fmt::Write as _, io::Write as _, time::Duration};
 
 use mainstay_client::{
-    Autopilot, AutopilotAdvice, Client, ClientOptions, Cluster, Member, NodeState,
+    Autopilot, AutopilotAdvice, Client, Cluster, Member, NodeState,
+    diagnosis::text::count,
+    doctor::{EndpointProbe, Examination},
 };
-use mainstay_world::{Instant, spawn, timeout, wall_clock_ms};
+use mainstay_world::{Instant, timeout, wall_clock_ms};
 
 use crate::{
+    commands::cluster::diagnosis,
     exit::Exit,
-    output::{Output, format::legible, stdio::BufferedStdout, table::Table},
+    output::{
+        Output,
+        format::{legible, legible_line},
+        stdio::BufferedStdout,
+        table::Table,
+    },
 };
 
 /// A certificate with fewer days left is mentioned.
@@ -24,103 +33,109 @@ const CERTIFICATE_DAYS_WARN: u64 = 30;
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(crate) async fn run(client: &Client, output: Output) -> anyhow::Result<Exit> {
-    // All requests share one deadline. Members that do not respond in time are shown without their
-    // state.
+    // Members that do not respond in time are shown without their state.
     let deadline = Instant::now() + client.options().timeout;
     let left = || deadline.since(Instant::now()).min(MEMBER_TIMEOUT);
     let mut cluster = client.cluster().await?.value;
     cluster.members.sort_by(|one, other| one.name.cmp(&other.name));
-    let states = states(client, &cluster.members, left()).await;
+    // All at once, so that the timeouts of silent ones do not add up.
+    let mut endpoints = client.options().endpoints.clone();
+    let urls = cluster.members.iter().filter_map(|member| member.client_urls.first());
+    endpoints.extend(urls.filter_map(|url| client.endpoint_of(url)));
+    endpoints.sort_by_key(ToString::to_string);
+    endpoints.dedup();
+    let examination = diagnosis::examine(client, endpoints, left()).await;
+    let (states, diagnosis) = (states(&examination, &cluster), &examination.diagnosis);
     let mut screen = BufferedStdout::new();
-    match output {
-        Output::Simple | Output::Table => {
-            screen.write_all(headline(&cluster).as_bytes())?;
-            screen.write_all(b"\n")?;
-            screen.write_all(members_table(&cluster.members, &states).as_bytes())?;
-            let problems = problems(&cluster.members, &states);
-            screen.write_all(legible(problems.as_bytes()).as_bytes())?;
-            // Without a leader there is no autopilot, and this part is omitted.
-            if let Ok(Ok(autopilot)) = timeout(left(), client.autopilot(0)).await {
-                screen.write_all(advice(&autopilot.value).as_bytes())?;
-            }
-        }
-        Output::Json => screen.json(&json(&cluster, &states))?,
+    if output == Output::Json {
+        let mut document = json(&cluster, &states);
+        document["diagnosis"] = diagnosis::json(diagnosis);
+        screen.json(&document)?;
+        screen.finish()?;
+        return Ok(Exit::Done);
     }
+    let (summary, members) = (summary(&cluster), &cluster.members);
+    let mut text = match output {
+        Output::Table if members.is_empty() => diagnosis::text(diagnosis),
+        Output::Table => {
+            let (diagnosis, table) = (diagnosis::text(diagnosis), members_table(members, &states));
+            format!("{diagnosis}\n{summary}\n{table}")
+        }
+        _ => summary + &member_lines(members, &states) + &diagnosis::lines(diagnosis),
+    };
+    let mut notes = certificates(members, &states);
+    // Without a quorum, autopilot neither acts nor counts for how long a member is silent.
+    if cluster.failures_tolerated >= 0
+        && let Ok(Ok(autopilot)) = timeout(left(), client.autopilot(0)).await
+    {
+        notes.push_str(&advice(&autopilot.value));
+    }
+    text.push_str(&legible(notes.as_bytes()));
+    screen.write_all(text.as_bytes())?;
     screen.finish()?;
     Ok(Exit::Done)
 }
 
-/// The states that the members report about themselves; members that do not respond in time are
-/// missing.
-async fn states(
-    client: &Client,
-    members: &[Member],
-    timeout: Duration,
-) -> BTreeMap<u64, NodeState> {
-    let tasks: Vec<_> = members
-        .iter()
-        .filter_map(|member| {
-            let endpoint = client.endpoint_of(member.client_urls.first()?)?;
-            let options = ClientOptions { timeout, ..ClientOptions::new(vec![endpoint]) };
-            let client = client.with_options(options);
-            let id = member.id;
-            Some(spawn(async move {
-                let node = client.cluster().await.ok()?.value.node;
-                // Another node may use that address now.
-                (node.id == id).then_some((id, node))
-            }))
-        })
-        .collect();
-    let mut states = BTreeMap::new();
-    for response in tasks {
-        states.extend(response.await.ok().flatten());
-    }
-    states
+/// The states that the members of `cluster` report about themselves.
+fn states(examination: &Examination, cluster: &Cluster) -> BTreeMap<u64, NodeState> {
+    let views = examination.probe.probes.iter().filter_map(EndpointProbe::cluster);
+    let views = views.filter(|view| view.cluster_id == cluster.cluster_id);
+    views.map(|view| (view.node.id, view.node.clone())).collect()
 }
 
-fn headline(cluster: &Cluster) -> String {
-    let leader = cluster.leader.map_or_else(
+/// The numbers of the cluster; nothing for a node that is in none.
+fn summary(cluster: &Cluster) -> String {
+    if cluster.members.is_empty() {
+        return String::new();
+    }
+    let leader = cluster.leader.filter(|_leader| cluster.failures_tolerated >= 0).map_or_else(
         || "none".to_owned(),
         |id| {
             let named = cluster.members.iter().find(|member| member.id == id);
-            named.map_or_else(|| id.to_string(), |member| member.name.clone())
+            named.map_or_else(|| id.to_string(), |member| legible_line(&member.name))
         },
     );
-    let mut text = format!(
-        "cluster {}  epoch {}  term {}  revision {}  leader {leader}\n",
-        cluster.cluster_id, cluster.epoch, cluster.term, cluster.revision
-    );
-    let tolerated = cluster.failures_tolerated;
-    let verdict = match tolerated {
-        ..0 => ": writes cannot succeed until more members are back",
-        0 => ": the next one stops writes",
-        _ => "",
+    let Cluster { cluster_id, epoch, term, revision, .. } = cluster;
+    let tolerated = match cluster.failures_tolerated {
+        ..0 => "0 (no quorum)".to_owned(),
+        tolerated => tolerated.to_string(),
     };
-    writeln!(text, "failures tolerated now: {}{verdict}", tolerated.max(0))
-        .expect("a string takes all that is written");
-    text
+    format!(
+        "cluster {cluster_id}  epoch {epoch}  term {term}  revision {revision}  leader {leader}\n\
+         failures tolerated now: {tolerated}\n"
+    )
+}
+
+fn row(member: &Member, states: &BTreeMap<u64, NodeState>) -> [String; 8] {
+    let state = states.get(&member.id);
+    let column = |number: fn(&NodeState) -> u64| {
+        state.map_or_else(|| "-".to_owned(), |state| number(state).to_string())
+    };
+    [
+        member.name.clone(),
+        member.id.to_string(),
+        member.role.clone(),
+        if member.healthy { "yes" } else { "no" }.to_owned(),
+        column(|state| state.revision),
+        column(|state| state.applied_index),
+        state.map_or_else(|| "-".to_owned(), |state| lag(state, states).to_string()),
+        member.client_urls.iter().map(|url| bare(url)).collect::<Vec<_>>().join(","),
+    ]
 }
 
 fn members_table(members: &[Member], states: &BTreeMap<u64, NodeState>) -> String {
     let head = ["NAME", "ID", "ROLE", "HEALTHY", "REVISION", "APPLIED", "LAG", "CLIENTS"];
     let mut table = Table::new(&head);
     for member in members {
-        let state = states.get(&member.id);
-        let column = |number: fn(&NodeState) -> u64| {
-            state.map_or_else(|| "-".to_owned(), |state| number(state).to_string())
-        };
-        table.row([
-            member.name.clone(),
-            member.id.to_string(),
-            member.role.clone(),
-            if member.healthy { "yes" } else { "no" }.to_owned(),
-            column(|state| state.revision),
-            column(|state| state.applied_index),
-            state.map_or_else(|| "-".to_owned(), |state| lag(state, states).to_string()),
-            member.client_urls.iter().map(|url| bare(url)).collect::<Vec<_>>().join(","),
-        ]);
+        table.row(row(member, states));
     }
     table.render()
+}
+
+/// The rows of the table, with tabs between the columns.
+fn member_lines(members: &[Member], states: &BTreeMap<u64, NodeState>) -> String {
+    let line = |member| row(member, states).map(|cell| legible_line(&cell)).join("\t") + "\n";
+    members.iter().map(line).collect()
 }
 
 /// The number of committed entries that the node has not applied yet.
@@ -129,25 +144,13 @@ fn lag(state: &NodeState, states: &BTreeMap<u64, NodeState>) -> u64 {
     committed.saturating_sub(state.applied_index)
 }
 
-/// One line for each member that does not respond, and for each reason why a member does not serve
-/// or refuses writes.
-fn problems(members: &[Member], states: &BTreeMap<u64, NodeState>) -> String {
-    let mut text = String::new();
-    for member in members {
-        let Some(state) = states.get(&member.id) else {
-            // The leader may not have noticed yet, and may still show it as healthy.
-            writeln!(text, "{}: does not answer this command", member.name)
-                .expect("a string takes all that is written");
-            continue;
-        };
-        let read_only = state.read_only.as_ref().map(|reason| format!("refuses writes ({reason})"));
-        let expiry = state.certificate_expires_at_ms.and_then(expiry);
-        for trouble in state.trouble.iter().chain(&read_only).chain(&expiry) {
-            writeln!(text, "{}: {trouble}", member.name)
-                .expect("a string takes all that is written");
-        }
-    }
-    text
+/// One line for each member whose certificate should be renewed.
+fn certificates(members: &[Member], states: &BTreeMap<u64, NodeState>) -> String {
+    let line = |member: &Member| {
+        let expiry = expiry(states.get(&member.id)?.certificate_expires_at_ms?)?;
+        Some(format!("{}: {expiry}\n", member.name))
+    };
+    members.iter().filter_map(line).collect()
 }
 
 /// What to say about a certificate that expires at this time; nothing if that is far away.
@@ -157,7 +160,7 @@ fn expiry(expires_at_ms: u64) -> Option<String> {
     match left_ms / DAY_MS {
         _ if left_ms == 0 => Some("its certificate has expired".to_owned()),
         days if days < CERTIFICATE_DAYS_WARN => {
-            Some(format!("its certificate expires in {days} days"))
+            Some(format!("its certificate expires in {}", count(days, "day")))
         }
         _ => None,
     }
@@ -274,12 +277,13 @@ mod tests {
     }
 
     #[test]
-    fn reported_problems_and_silent_members_are_listed_below_the_table() {
-        let (id, mut node) = state(2, 7);
-        node.read_only = Some("quota".to_owned());
-        let states = BTreeMap::from([state(u64::MAX - 1, 7), (id, node)]);
-        let text = problems(&cluster().members, &states);
-        assert_eq!(text, "n2: refuses writes (quota)\nn3: does not answer this command\n");
+    fn plain_lines_have_the_columns_of_the_table() {
+        let text = member_lines(&cluster().members[1..], &BTreeMap::from([state(2, 7)]));
+        assert_eq!(
+            text,
+            "n2\t2\tfollower\tyes\t1000000\t7\t0\t127.0.0.1:2379\n\
+             n3\t3\tfollower\tno\t-\t-\t-\t127.0.0.1:2379\n"
+        );
     }
 
     #[test]
@@ -305,15 +309,13 @@ mod tests {
     }
 
     #[test]
-    fn the_headline_says_how_many_failures_are_tolerated() {
+    fn the_summary_names_no_leader_without_a_quorum_and_nothing_without_a_cluster() {
         let mut cluster = cluster();
-        let text = headline(&cluster);
-        assert!(text.contains("leader n1") && text.contains("0: the next one stops writes"));
-        (cluster.failures_tolerated, cluster.leader) = (-1, None);
-        let text = headline(&cluster);
-        assert!(text.contains("leader none") && text.contains("0: writes cannot succeed"));
-        assert!(headline(&cluster).lines().all(|line| line.chars().count() <= 100));
-        cluster.failures_tolerated = 1;
-        assert!(headline(&cluster).contains("failures tolerated now: 1\n"));
+        assert!(summary(&cluster).ends_with("leader n1\nfailures tolerated now: 0\n"));
+        cluster.failures_tolerated = -1;
+        let text = summary(&cluster);
+        assert!(text.ends_with("leader none\nfailures tolerated now: 0 (no quorum)\n"), "{text}");
+        cluster.members.clear();
+        assert_eq!(summary(&cluster), "");
     }
 }

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use super::*;
 use crate::{
-    DiskReport, HeldUpFormat, NodeReport, NodeState, PeerReport, Span, StoreReport,
+    DiskReport, ElectionPhases, HeldUpFormat, Member, NodeReport, NodeState, PeerReport, Span,
+    StoreReport,
     doctor::{ClockOffset, EndpointProbe, Verdict},
 };
 
@@ -78,6 +79,10 @@ fn examined(change: impl FnOnce(&mut [NodeObservation])) -> ClusterProbe {
         observation: Ok(status),
     });
     ClusterProbe { probes: asked.collect(), now_ms: 1_000_000_000 }
+}
+
+fn judge(examined: &ClusterProbe) -> Vec<Finding> {
+    examined.findings()
 }
 
 /// The worst verdict of a check.
@@ -214,6 +219,40 @@ fn a_silent_endpoint_fails_and_a_member_that_was_not_asked_warns() {
         now_ms: 0,
     };
     assert_eq!(judge(&nobody).len(), 1);
+}
+
+#[test]
+fn a_dead_node_makes_one_finding_under_its_name() {
+    let mut probe = examined(|status| {
+        for status in &mut status[..2] {
+            status.cluster.failures_tolerated = 0;
+            (status.cluster.members[2].healthy, status.node.peers[1].healthy) = (false, false);
+        }
+    });
+    probe.probes[2].observation = Err("connection refused".to_owned());
+    let mut findings = judge(&probe);
+    findings.retain(|finding| finding.verdict != Verdict::Ok);
+    let [finding] = &findings[..] else { panic!("{findings:#?}") };
+    assert_eq!((finding.verdict, finding.check, &*finding.subject), (Verdict::Fail, "reach", "n3"));
+}
+
+#[test]
+fn the_first_election_of_a_cluster_is_no_change_of_leader() {
+    let election = |previous, cause: &str| Election {
+        term: 1,
+        leader: 1,
+        leader_name: None,
+        previous,
+        previous_name: None,
+        at_ms: 0,
+        cause: cause.to_owned(),
+        why: String::new(),
+        numbers: BTreeMap::new(),
+        phases: ElectionPhases::default(),
+    };
+    assert!(!is_unplanned(&election(None, "no_leader")));
+    assert!(!is_unplanned(&election(Some(2), "operator")));
+    assert!(is_unplanned(&election(Some(2), "silence")));
 }
 
 #[test]

@@ -139,10 +139,14 @@ fn member(word: &str, names: &MemberNames) -> Result<u64, Problem> {
         [id] => Ok(id),
         [] => word.parse().map_err(|_no_id| unknown()),
         [one, other, ..] => {
-            let detail = format!(
-                "{word} is the name of node {one} and of node {other}, which replaces the first \
-                 one; say which you mean by its id"
-            );
+            // Ids are random; only the vote tells the old member from its replacement.
+            let (old, new) = if names.is_learner(one) { (other, one) } else { (one, other) };
+            let both = if names.is_learner(new) && !names.is_learner(old) {
+                format!("the old node {old} and of the new node {new}, which replaces it")
+            } else {
+                format!("the nodes {one} and {other}")
+            };
+            let detail = format!("{word} is the name of {both}; say which you mean by its id");
             Err(Problem::bad_request("ambiguous_member", detail))
         }
     }
@@ -203,6 +207,11 @@ mod tests {
             assert_eq!(member(word, &names), Ok(id), "{word}");
         }
         assert_eq!(member("n2", &names).expect_err("two").code(), "ambiguous_member");
+        for (old, new) in [(12, 13), (13, 12)] {
+            let refused = member("n2", &names.clone().with_learners([new])).expect_err("two");
+            let both = format!("the old node {old} and of the new node {new}");
+            assert!(refused.detail().contains(&both), "{}", refused.detail());
+        }
         for word in ["n3", "", "-1"] {
             assert_eq!(member(word, &names).expect_err(word).code(), "unknown_member");
         }

@@ -1,21 +1,29 @@
 //! Formats findings: a table for people, lines for scripts, JSON for programs.
 
-use mainstay_client::doctor::{Finding, Verdict};
+use std::cmp::Reverse;
+
+use mainstay_client::{
+    diagnosis::Diagnosis,
+    doctor::{Finding, Verdict},
+};
 use serde_json::{Value, json};
 
-use crate::output::table::Table;
+use crate::{
+    commands::cluster::diagnosis::{self, wrapped},
+    output::{format::legible_line, table::Table},
+};
 
 /// One finding a line, columns separated by tabs.
 pub(super) fn lines(findings: &[Finding]) -> String {
-    let line = |finding: &Finding| {
-        let Finding { verdict, check, subject, found, remedy } = finding;
-        format!("{}\t{check}\t{subject}\t{found}\t{remedy}\n", verdict.as_str())
+    let line = |Finding { verdict, check, subject, found, remedy }: &Finding| {
+        [verdict.as_str(), *check, subject, found, remedy].map(legible_line).join("\t") + "\n"
     };
     findings.iter().map(line).collect()
 }
 
-/// A table, followed by what to do about each problem, the worst first.
-pub(super) fn table(findings: &[Finding]) -> String {
+/// A table, then what to do about each problem that the diagnosis leaves out, the worst first. The
+/// diagnosis comes last, because a terminal shows the end.
+pub(super) fn table(findings: &[Finding], diagnosis: Option<&Diagnosis>) -> String {
     let mut table = Table::new(&["STATUS", "CHECK", "NODE", "FOUND"]);
     for finding in findings {
         table.row([
@@ -26,17 +34,27 @@ pub(super) fn table(findings: &[Finding]) -> String {
         ]);
     }
     let mut text = table.render();
+    let is_diagnosed = |finding: &Finding| {
+        let mut conditions = diagnosis.into_iter().flat_map(Diagnosis::conditions);
+        diagnosis.is_some() && finding.verdict == Verdict::Fail
+            || conditions.any(|condition| condition.description() == finding.found)
+    };
     let mut wrong: Vec<_> =
-        findings.iter().filter(|finding| finding.verdict != Verdict::Ok).collect();
-    wrong.sort_by_key(|finding| std::cmp::Reverse(finding.verdict));
-    if wrong.is_empty() {
-        text.push_str("\nAll is well.\n");
-        return text;
-    }
-    text.push_str("\nWhat to do:\n");
+        findings.iter().filter(|it| it.verdict != Verdict::Ok && !is_diagnosed(it)).collect();
+    wrong.sort_by_key(|finding| Reverse(finding.verdict));
+    text.push_str(match (diagnosis, wrong.is_empty()) {
+        (None, true) => "\nAll checks pass.\n",
+        (None, false) => "\nWhat to do:\n",
+        (Some(_), true) => "",
+        (Some(_), false) => "\nRecommendations:\n",
+    });
     for Finding { verdict, check, subject, found, remedy } in wrong {
-        text.push_str(&format!("{} {check} {subject}: {found}\n     {remedy}\n", verdict.as_str()));
+        let subject = if subject == "-" { String::new() } else { format!(" {subject}") };
+        let label = format!("{} ", verdict.as_str());
+        text.push_str(&wrapped(&label, &format!("{check}{subject}: {found}")));
+        text.push_str(&wrapped("     ", remedy));
     }
+    text.extend(diagnosis.map(|diagnosis| format!("\n{}", diagnosis::text(diagnosis))));
     text
 }
 
@@ -69,11 +87,11 @@ mod tests {
 
     #[test]
     fn remedies_below_the_table_are_listed_worst_first() {
-        let text = table(&findings());
+        let text = table(&findings(), None);
         let (above, below) = text.split_once("What to do:\n").expect("something is wrong");
         assert!(above.lines().nth(1).is_some_and(|line| line.starts_with("ok")), "{text}");
         assert!(below.starts_with("fail sync n1: 2,000 ms\n     look at its disk\n"), "{text}");
-        assert!(table(&findings()[..1]).ends_with("All is well.\n"));
+        assert!(table(&findings()[..1], None).ends_with("All checks pass.\n"));
     }
 
     #[test]

@@ -1,0 +1,115 @@
+//! Examines the deployment and prints its diagnosis, for `status`, `doctor` and `health`.
+
+use std::time::Duration;
+
+use mainstay_client::{
+    Client, ClientOptions, Endpoint,
+    diagnosis::{Condition, Diagnosis, Severity},
+    doctor::{self, Examination},
+};
+use serde_json::{Value, json};
+
+use crate::output::format::legible_line;
+
+/// The width at which sentences are wrapped.
+const WIDTH: usize = 100;
+
+/// Asks `endpoints` and all members that they know; each call may take `timeout`.
+pub(super) async fn examine(
+    client: &Client,
+    endpoints: Vec<Endpoint>,
+    timeout: Duration,
+) -> Examination {
+    let options = client.options().clone();
+    let options = ClientOptions { timeout: timeout.min(options.timeout), ..options };
+    doctor::examine(&client.with_options(options), endpoints).await
+}
+
+/// For a terminal: each headline, with its consequences and the advice below it.
+pub(super) fn text(diagnosis: &Diagnosis) -> String {
+    diagnosis.conditions().map(condition_text).collect::<Vec<_>>().join("\n")
+}
+
+fn condition_text(condition: &Condition) -> String {
+    let label = match condition.severity {
+        Severity::Ok | Severity::Notice => "",
+        Severity::Warning => "WARNING: ",
+        Severity::Critical => "CRITICAL: ",
+    };
+    let mut text = wrapped(label, &condition.headline);
+    text.extend(condition.consequences.iter().map(|sentence| wrapped("  ", sentence)));
+    if let Some(advice) = &condition.advice {
+        text.push_str(&wrapped("  What to do: ", &advice.text));
+        text.extend(advice.command.iter().map(|command| wrapped("     Command: ", command)));
+        text.extend(advice.page.iter().map(|page| wrapped("         See: ", page)));
+    }
+    text
+}
+
+/// `sentence` after `label`, in lines that are indented by the length of the label.
+pub(super) fn wrapped(label: &str, sentence: &str) -> String {
+    let (mut text, mut width) = (label.to_owned(), label.len());
+    // Names and errors come from the nodes, and may contain control characters.
+    for (at, word) in legible_line(sentence).split(' ').enumerate() {
+        let length = word.chars().count();
+        if at > 0 && width + 1 + length > WIDTH {
+            text.push_str(&format!("\n{:1$}", "", label.len()));
+            width = label.len();
+        } else if at > 0 {
+            text.push(' ');
+            width += 1;
+        }
+        text.push_str(word);
+        width += length;
+    }
+    text + "\n"
+}
+
+/// For a pipe: severity, state, description and advice of each condition, separated by tabs.
+pub(super) fn lines(diagnosis: &Diagnosis) -> String {
+    let line = |condition: &Condition| {
+        let (severity, state) = (condition.severity.as_str(), condition.state.as_str());
+        let advice = condition.advice.as_ref().map(ToString::to_string).unwrap_or_default();
+        let (found, advice) = (legible_line(&condition.description()), legible_line(&advice));
+        format!("{severity}\t{state}\t{found}\t{advice}\n")
+    };
+    diagnosis.conditions().map(line).collect()
+}
+
+/// The conditions, the main one first.
+pub(super) fn json(diagnosis: &Diagnosis) -> Value {
+    let one = |condition: &Condition| {
+        let advice = condition.advice.as_ref();
+        json!({
+            "severity": condition.severity.as_str(),
+            "state": condition.state.as_str(),
+            "subject": condition.subject,
+            "headline": condition.headline,
+            "consequences": condition.consequences,
+            "advice": advice.map(|advice| &advice.text),
+            "command": advice.and_then(|advice| advice.command.as_ref()),
+            "page": advice.and_then(|advice| advice.page.as_ref()),
+        })
+    };
+    diagnosis.conditions().map(one).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use mainstay_client::diagnosis::{Deployment, Unanswered, diagnose};
+
+    use super::*;
+
+    #[test]
+    fn what_a_node_says_breaks_neither_the_width_of_a_terminal_nor_the_columns_of_a_pipe() {
+        let error = format!("a\tb\n\u{1b}[2J{}", " long".repeat(40));
+        let unanswered = [Unanswered { endpoint: "http://a:1".to_owned(), error }];
+        let diagnosis = diagnose(&Deployment::of(&[], &unanswered, 0));
+        let text = text(&diagnosis);
+        assert!(text.starts_with("CRITICAL: No node responds\n  http://a:1 "), "{text}");
+        assert!(text.ends_with("See: docs/runbook/lost-node.md\n"), "{text}");
+        assert!(text.lines().all(|line| line.len() <= WIDTH && !line.contains('\u{1b}')), "{text}");
+        let lines = lines(&diagnosis);
+        assert_eq!((lines.lines().count(), lines.split('\t').count()), (1, 4), "{lines}");
+    }
+}

@@ -1,0 +1,121 @@
+//! The diagnosis as a list of findings: one for each condition, and one for each part of the state
+//! that is as it should be.
+
+use mainstay_diagnosis::{
+    Condition, Deployment, Diagnosis, MemberState, Severity, Site, SiteRole, State, text::count,
+};
+
+use super::{ClusterProbe, Finding, Verdict, checks};
+
+const START_IT: &str = "start the node, or correct the address; docs/runbook/lost-node.md";
+
+/// The findings of the checks `reach`, `cluster`, `quorum`, `serving` and `site`.
+pub(super) fn of_state(
+    probe: &ClusterProbe,
+    deployment: &Deployment,
+    diagnosis: &Diagnosis,
+) -> Vec<Finding> {
+    let mut findings: Vec<Finding> = diagnosis.conditions().filter_map(of_condition).collect();
+    findings.extend(reach(probe, deployment, diagnosis));
+    for site in deployment.sites.iter().filter(|site| site.responded()) {
+        findings.extend(of_site(deployment, site, diagnosis));
+    }
+    findings
+}
+
+fn of_condition(condition: &Condition) -> Option<Finding> {
+    let by_severity = match condition.severity {
+        Severity::Critical => Verdict::Fail,
+        Severity::Ok | Severity::Notice | Severity::Warning => Verdict::Warn,
+    };
+    let (check, verdict) = match condition.state {
+        // Other findings have these: those of the endpoints, and the measurements.
+        State::NoResponse | State::CheckFailed | State::ArchiveAway => return None,
+        State::Healthy | State::Standby => return None,
+        State::SeveralClusters | State::Founding | State::Outsider => ("cluster", Verdict::Fail),
+        State::NoQuorum => ("quorum", Verdict::Fail),
+        State::MemberDown | State::Unreachable => ("reach", Verdict::Fail),
+        State::Replacing | State::Joining => ("quorum", Verdict::Warn),
+        State::Full | State::StorageFailed | State::MemberCutOff => ("serving", Verdict::Fail),
+        State::ReadOnly => ("serving", by_severity),
+        _ => ("site", by_severity),
+    };
+    Some(Finding {
+        verdict,
+        check,
+        subject: if condition.subject.is_empty() { "-" } else { &condition.subject }.to_owned(),
+        found: condition.description(),
+        remedy: condition.advice.as_ref().map(ToString::to_string).unwrap_or_default(),
+    })
+}
+
+/// The nodes that respond, and those that do not and have no condition of their own.
+fn reach(probe: &ClusterProbe, deployment: &Deployment, diagnosis: &Diagnosis) -> Vec<Finding> {
+    let members = || deployment.sites.iter().flat_map(|site| &site.members);
+    let mut findings = Vec::new();
+    for asked in &probe.probes {
+        match &asked.observation {
+            Ok(observed) => {
+                let found = format!("answers at {}", asked.endpoint);
+                findings.push(Finding::ok("reach", &checks::name(observed), found));
+            }
+            Err(why) => {
+                let member = members().find(|member| member.has_url(&asked.endpoint));
+                let subject = member.map_or(&asked.endpoint, |member| &member.name);
+                if diagnosis.conditions().all(|condition| condition.subject != *subject) {
+                    let found = format!("does not answer: {why}");
+                    findings.push(Finding::fail("reach", subject, found, START_IT));
+                }
+            }
+        }
+    }
+    let unasked = members().filter(|member| !member.responded && member.state == MemberState::Up);
+    findings.extend(unasked.map(|member| {
+        let found = "is a member, and its client address cannot be used".to_owned();
+        let remedy = "start the node with --advertise-client-urls that others can reach";
+        Finding::warn("reach", &member.name, found, remedy)
+    }));
+    findings
+}
+
+/// What is as it should be in one cluster. A part that a condition is about is left out.
+fn of_site(deployment: &Deployment, site: &Site, diagnosis: &Diagnosis) -> Vec<Finding> {
+    let subject = checks::subject(deployment, site);
+    let conditions = || diagnosis.conditions().filter(|it| it.cluster_id == Some(site.cluster_id));
+    let mut findings = Vec::new();
+    if diagnosis.conditions().all(|condition| condition.state != State::SeveralClusters) {
+        let found = format!("{} in epoch {}", site.cluster_id, site.epoch);
+        findings.push(Finding::ok("cluster", &subject, found));
+    }
+    if site.leader.is_none() {
+        return findings;
+    }
+    let has_condition = |name: &str| conditions().any(|condition| condition.subject == name);
+    if !site.voters().any(|voter| has_condition(&voter.name)) {
+        let (voters, tolerated) = (site.voters().count(), site.failures_tolerated.max(0));
+        let found = format!("{}; failures tolerated now: {tolerated}", count(voters, "voter"));
+        findings.push(if tolerated > 0 {
+            Finding::ok("quorum", &subject, found)
+        } else {
+            let remedy = "run three voters to tolerate a failure; docs/guides/membership.md";
+            Finding::warn("quorum", &subject, found, remedy)
+        });
+    }
+    let found = match site.role {
+        SiteRole::Standby => "serves stale reads, as a standby does",
+        _ if site.read_only.is_none() => "takes writes",
+        _ => return findings,
+    };
+    let serving = site.members.iter().filter(|it| it.responded && !has_condition(&it.name));
+    for member in serving {
+        findings.push(match &member.read_only {
+            Some(_reason) if site.read_only.is_none() => {
+                let found = "refuses writes that the leader takes".to_owned();
+                let remedy = "`mainstay health` has its reason; docs/guides/read-only.md";
+                Finding::warn("serving", &member.name, found, remedy)
+            }
+            _ => Finding::ok("serving", &member.name, found.to_owned()),
+        });
+    }
+    findings
+}

@@ -1,0 +1,44 @@
+//! The sentences that a node reports and the diagnosis recognises.
+//!
+//! The API has them as text, and nodes of earlier releases send the same words. A sentence that is
+//! not recognised is shown as it is, without specific advice.
+
+/// The primary has neither a permit nor its archive.
+pub const ROLE_UNPROVEN: &str =
+    "this site cannot prove that it is still the primary, and refuses writes";
+
+/// The primary works without a permit.
+pub const NO_PERMIT: &str =
+    "this site has no permit, so writes and linearizable reads wait for the archive";
+
+/// The primary gives its role up.
+pub const PRIMARY_YIELDS: &str =
+    "only the standby can use the archive, so the primary lets its permit expire";
+
+/// The sites use different stores.
+pub const SEPARATE_ARCHIVES: &str = "the primary cannot read what the standby writes to the \
+    archive, so the standby will not take over; give both sites the same archive, and check its \
+    mount or bucket";
+
+/// The loss of a failover has no bound.
+pub const UNARCHIVED_WRITES: &str =
+    "the primary has writes that it could not archive, so the standby will not take over";
+
+/// The witness has no recent report of a standby.
+pub const NO_STANDBY: &str = "no standby follows this site";
+
+/// The standby may take over.
+pub const PERMIT_EXPIRED: &str =
+    "the primary's permit has expired; see mainstay dr failover --dry-run";
+
+/// The state of the standby is old although the primary reports.
+pub const STANDBY_BEHIND: &str = "this standby falls behind";
+
+/// The beginning of the alarm of a site that cannot use its witness.
+pub const WITNESS_AWAY: &str = "the witness cannot be used: ";
+
+/// The beginning of the alarm of a forked cluster.
+pub const FORKED: &str = "this cluster has lost entries that it had committed";
+
+/// The beginning of a founder's trouble; `NAME=ADDRESS` of the missing ones follow, with commas.
+pub const WAITS_FOR_FOUNDERS: &str = "this node waits for founders that do not respond: ";

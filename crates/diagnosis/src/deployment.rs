@@ -1,0 +1,296 @@
+//! The model of a deployment: what runs where, and in which state. It judges nothing.
+
+use mainstay_api::{Backup, ReadOnly, SiteStatus};
+
+use crate::view::Unanswered;
+
+/// Everything that is known about a cluster, or a pair of sites, at one moment.
+#[derive(Debug, Clone, Default, PartialEq)]
+#[non_exhaustive]
+pub struct Deployment {
+    /// The time of the observation, in milliseconds since 1970.
+    pub now_ms: u64,
+    /// The clusters, by name: one, two sites, or none if no member responded.
+    pub sites: Vec<Site>,
+    /// The witness, if a site uses one.
+    pub witness: Option<Witness>,
+    /// The archive, if there is one.
+    pub archive: Option<Archive>,
+    /// The nodes that responded and are in no cluster.
+    pub outsiders: Vec<Outsider>,
+    /// The endpoints that did not respond and belong to no known member.
+    pub unanswered: Vec<Unanswered>,
+    /// The measurements that are beyond their thresholds.
+    pub failed_checks: Vec<FailedCheck>,
+}
+
+/// One cluster.
+#[derive(Debug, Clone, Default, PartialEq)]
+#[non_exhaustive]
+pub struct Site {
+    /// Its name; may be empty.
+    pub name: String,
+    /// Its cluster.
+    pub cluster_id: u64,
+    /// The cluster whose id names its archive, which both sites of a pair share.
+    pub pair_id: Option<u64>,
+    /// Its epoch; 0 if none of its nodes responded.
+    pub epoch: u64,
+    /// Its part in a pair of sites.
+    pub role: SiteRole,
+    /// Its leader, if that has a quorum.
+    pub leader: Option<u64>,
+    /// Its term; 0 if none of its nodes responded.
+    pub term: u64,
+    /// Its newest known revision.
+    pub revision: u64,
+    /// The number of working voters minus the quorum.
+    pub failures_tolerated: i64,
+    /// Its members, by name; empty if the site is known only from its report at the witness.
+    pub members: Vec<Member>,
+    /// The connections from each member that responded to every other member.
+    pub links: Vec<Link>,
+    /// Why the cluster as a whole refuses writes, if it does.
+    pub read_only: Option<ReadOnly>,
+    /// Permit, lag, alarms and history, preferably from its leader; `None` without an archive.
+    pub status: Option<SiteStatus>,
+    /// The age of its last report at the witness, as the other site read it.
+    pub report_age_ms: Option<u64>,
+    /// The URL of its leader in that report.
+    pub reported_endpoint: Option<String>,
+    /// Whether none of its nodes responded, and its reports have stopped.
+    pub is_lost: bool,
+}
+
+/// The part of a cluster in a pair of sites.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum SiteRole {
+    /// Nothing indicates a second site.
+    #[default]
+    Single,
+    /// It takes the writes.
+    Primary,
+    /// It follows the primary through the archive.
+    Standby,
+    /// A new standby that is loading the primary's data.
+    Filling,
+    /// A standby that is becoming the primary.
+    TakingOver,
+    /// A primary that is becoming the standby.
+    Closed,
+    /// Another cluster holds the name of this site.
+    Fenced,
+}
+
+/// One member of a cluster.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Member {
+    /// Its node id.
+    pub id: u64,
+    /// Its name; two members share one during a replacement.
+    pub name: String,
+    /// Its failure zone, or empty.
+    pub zone: String,
+    /// Its address for peers.
+    pub peer_address: String,
+    /// Its URLs for clients.
+    pub client_urls: Vec<String>,
+    /// Its role.
+    pub role: MemberRole,
+    /// Whether it works.
+    pub state: MemberState,
+    /// Whether its own view is part of the model.
+    pub responded: bool,
+    /// Why its client address did not respond, if it was asked.
+    pub error: Option<String>,
+    /// For how long no member has heard it, if it is down and that is known.
+    pub silent_ms: Option<u64>,
+    /// The committed entries that it has not applied, if it responded.
+    pub lag: Option<u64>,
+    /// Why it refuses writes, if it does.
+    pub read_only: Option<ReadOnly>,
+    /// Why it cannot serve requests, as a sentence.
+    pub trouble: Option<String>,
+    /// The member of the same name that it replaces.
+    pub replaces: Option<u64>,
+}
+
+/// The role of a member.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum MemberRole {
+    /// It leads a quorum.
+    Leader,
+    /// Any other voter.
+    #[default]
+    Follower,
+    /// It has no vote.
+    Learner,
+}
+
+/// Whether a member works.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum MemberState {
+    /// It takes part in its cluster.
+    #[default]
+    Up,
+    /// Its peers hear it, but its client address did not respond.
+    Unreachable,
+    /// It responded, but has no contact with the leader that the others follow.
+    CutOff,
+    /// It did not respond, and no member that did hears it.
+    Down,
+    /// Its place is reserved, and no node has claimed it yet.
+    Reserved,
+}
+
+/// The connection from one member to another.
+#[derive(Debug, Clone, Copy, PartialEq)]
+#[non_exhaustive]
+pub struct Link {
+    /// The member that reported it.
+    pub from: u64,
+    /// Its peer.
+    pub to: u64,
+    /// Whether heartbeats arrive from the peer.
+    pub is_up: bool,
+    /// The newest round trip, if the link is up and it was measured.
+    pub round_trip_ms: Option<f64>,
+}
+
+/// The witness of two sites, as they report it.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Witness {
+    /// Why a site cannot use it; `None` if it works.
+    pub error: Option<String>,
+}
+
+/// The archive, as the node that writes it reports it, or else another.
+#[derive(Debug, Clone, Default, PartialEq)]
+#[non_exhaustive]
+pub struct Archive {
+    /// Where it is, without credentials.
+    pub location: String,
+    /// What is wrong with it; `None` if it works.
+    pub error: Option<String>,
+    /// The restorable window, the lag and the counters.
+    pub status: Backup,
+}
+
+/// A node that is in no cluster.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Outsider {
+    /// Where it responded.
+    pub endpoint: String,
+    /// Why it is in no cluster, as a sentence.
+    pub trouble: Option<String>,
+    /// The founders that it waits for.
+    pub missing_founders: Vec<MissingFounder>,
+}
+
+/// A node of the bootstrap list that does not respond.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub struct MissingFounder {
+    /// Its name.
+    pub name: String,
+    /// Its address for peers.
+    pub peer_address: String,
+}
+
+/// A measurement beyond its threshold, such as slow syncs or a certificate that expires.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FailedCheck {
+    /// The name of the check.
+    pub check: &'static str,
+    /// The node; empty for the whole cluster.
+    pub node: String,
+    /// Whether something does not work or is in danger, rather than worth a look.
+    pub is_serious: bool,
+    /// What was measured.
+    pub found: String,
+    /// What to do, followed by `; docs/PAGE` if there is a page.
+    pub remedy: String,
+}
+
+impl Site {
+    /// The member with this id.
+    #[must_use]
+    pub fn member(&self, id: u64) -> Option<&Member> {
+        self.members.iter().find(|member| member.id == id)
+    }
+
+    /// The members with a vote.
+    pub fn voters(&self) -> impl Iterator<Item = &Member> {
+        self.members.iter().filter(|member| member.role != MemberRole::Learner)
+    }
+
+    /// Whether any of its nodes responded.
+    #[must_use]
+    pub fn responded(&self) -> bool {
+        !self.members.is_empty()
+    }
+
+    /// Its alarms, as sentences.
+    #[must_use]
+    pub fn alarms(&self) -> &[String] {
+        self.status.as_ref().map_or(&[], |status| &status.alarms)
+    }
+
+    /// What to call it in a sentence: `site a`, or `cluster 7` if it has no name.
+    #[must_use]
+    pub fn label(&self) -> String {
+        if self.name.is_empty() {
+            format!("cluster {}", self.cluster_id)
+        } else {
+            format!("site {}", self.name)
+        }
+    }
+}
+
+impl SiteRole {
+    /// The role in the words of the API; `single` without a second site.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Single => "single",
+            Self::Primary => "primary",
+            Self::Standby => "standby",
+            Self::Filling => "filling",
+            Self::TakingOver => "taking_over",
+            Self::Closed => "closed",
+            Self::Fenced => "fenced",
+        }
+    }
+}
+
+impl MemberRole {
+    /// The role in one word.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Leader => "leader",
+            Self::Follower => "follower",
+            Self::Learner => "learner",
+        }
+    }
+}
+
+impl MemberState {
+    /// The state in words.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Up => "up",
+            Self::Unreachable => "unreachable",
+            Self::CutOff => "cut off",
+            Self::Down => "down",
+            Self::Reserved => "reserved",
+        }
+    }
+}

@@ -1,0 +1,275 @@
+//! Merges the views of nodes into the model. Where they differ, the leader's counts.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use mainstay_api::{ReadOnly, SiteStatus};
+
+use crate::{
+    alarms,
+    deployment::{
+        Archive, Deployment, Link, Member, MemberRole, MemberState, MissingFounder, Outsider, Site,
+        SiteRole, Witness,
+    },
+    view::{NodeView, Unanswered},
+};
+
+/// A site reports to the witness every second. One whose last report is older than this is lost.
+const REPORT_AGE_MAX_MS: u64 = 5_000;
+
+/// The same for a site whose leader was asked and did not respond.
+const UNANSWERED_REPORT_AGE_MAX_MS: u64 = 2_000;
+
+impl Deployment {
+    /// The model that follows from these views, and from the endpoints that gave none.
+    #[must_use]
+    pub fn of(views: &[NodeView], unanswered: &[Unanswered], now_ms: u64) -> Self {
+        let mut clusters: BTreeMap<u64, Vec<&NodeView>> = BTreeMap::new();
+        for view in views.iter().filter(|view| is_member(view)) {
+            clusters.entry(view.cluster.cluster_id).or_default().push(view);
+        }
+        let sites = clusters.values().filter_map(|views| site(views, unanswered));
+        let mut sites: Vec<Site> = sites.collect();
+        let witness = witness(&sites);
+        let is_witness_away = witness.as_ref().is_some_and(|witness| witness.error.is_some());
+        pair_up(&mut sites, unanswered, is_witness_away);
+        sites.sort_by(|one, other| one.name.cmp(&other.name));
+        let members = || sites.iter().flat_map(|site| &site.members);
+        let outsiders =
+            views.iter().filter(|view| members().all(|member| member.id != view.cluster.node.id));
+        let unknown =
+            unanswered.iter().filter(|asked| !members().any(|it| it.has_url(&asked.endpoint)));
+        Self {
+            now_ms,
+            witness,
+            archive: archive(views),
+            outsiders: outsiders.map(outsider).collect(),
+            unanswered: unknown.cloned().collect(),
+            failed_checks: Vec::new(),
+            sites,
+        }
+    }
+}
+
+impl Member {
+    /// Whether this is one of its client URLs, with any scheme.
+    #[must_use]
+    pub fn has_url(&self, url: &str) -> bool {
+        self.client_urls.iter().any(|own| address(own) == address(url))
+    }
+}
+
+fn address(url: &str) -> &str {
+    url.split_once("://").map_or(url, |(_scheme, rest)| rest).trim_end_matches('/')
+}
+
+fn is_member(view: &NodeView) -> bool {
+    let cluster = &view.cluster;
+    cluster.cluster_id != 0 && cluster.members.iter().any(|member| member.id == cluster.node.id)
+}
+
+fn read_only(view: &NodeView) -> Option<ReadOnly> {
+    view.cluster.node.read_only.as_deref().map(ReadOnly::of)
+}
+
+/// Whether the node knows a leader with a quorum.
+fn is_led(view: &NodeView) -> bool {
+    view.cluster.leader.is_some()
+        && match read_only(view) {
+            Some(ReadOnly::NoQuorum) => false,
+            // A standby gives this reason with a quorum and without one.
+            Some(ReadOnly::DisasterRecovery) => view.cluster.node.trouble.is_none(),
+            _ => true,
+        }
+}
+
+fn site(views: &[&NodeView], unanswered: &[Unanswered]) -> Option<Site> {
+    let leads = |view: &NodeView| view.cluster.leader == Some(view.cluster.node.id);
+    let best = *views.iter().max_by_key(|view| (is_led(view), view.cluster.term, leads(view)))?;
+    let cluster = &best.cluster;
+    let members = cluster.members.iter().map(|known| member(known, best, views, unanswered));
+    let mut members: Vec<Member> = members.collect();
+    members.sort_by(|one, other| (&one.name, one.id).cmp(&(&other.name, other.id)));
+    note_replacements(&mut members);
+    let status = best.site.clone().or_else(|| views.iter().find_map(|view| view.site.clone()));
+    let own = cluster.members.iter().find(|member| member.id == cluster.node.id)?;
+    let backup = best.backup.as_ref().filter(|backup| backup.archive.is_some());
+    let read_only =
+        read_only(best).filter(|why| !matches!(why, ReadOnly::NoQuorum | ReadOnly::StorageFailed));
+    Some(Site {
+        name: status.as_ref().map_or(&own.site, |status| &status.site).clone(),
+        cluster_id: cluster.cluster_id,
+        pair_id: backup.map(|backup| backup.cluster_id),
+        epoch: views.iter().map(|view| view.cluster.epoch).max()?,
+        role: role(status.as_ref(), read_only.as_ref()),
+        leader: cluster.leader.filter(|_leader| is_led(best)),
+        term: cluster.term,
+        revision: views.iter().map(|view| view.cluster.revision).max()?,
+        failures_tolerated: cluster.failures_tolerated,
+        links: members.iter().flat_map(|from| links(from.id, views)).collect(),
+        members,
+        read_only,
+        status,
+        ..Site::default()
+    })
+}
+
+fn role(status: Option<&SiteStatus>, read_only: Option<&ReadOnly>) -> SiteRole {
+    let Some(status) = status else {
+        let is_closed = read_only == Some(&ReadOnly::DisasterRecovery);
+        return if is_closed { SiteRole::Standby } else { SiteRole::Single };
+    };
+    let has_taken_over = status.history.iter().any(|event| event.event == "failover");
+    match status.role.as_str() {
+        "primary" if status.permit_ms.is_some() || has_taken_over => SiteRole::Primary,
+        "primary" => SiteRole::Single,
+        "standby" => SiteRole::Standby,
+        "filling" => SiteRole::Filling,
+        "taking_over" => SiteRole::TakingOver,
+        "fenced" => SiteRole::Fenced,
+        _ => SiteRole::Closed,
+    }
+}
+
+fn member(
+    known: &mainstay_api::Member,
+    best: &NodeView,
+    views: &[&NodeView],
+    unanswered: &[Unanswered],
+) -> Member {
+    let own = views.iter().copied().find(|view| view.cluster.node.id == known.id);
+    let committed = views.iter().map(|view| view.cluster.node.committed_index).max().unwrap_or(0);
+    let mut member = Member {
+        id: known.id,
+        name: known.name.clone(),
+        zone: known.zone.clone(),
+        peer_address: known.peer_address.clone(),
+        client_urls: known.client_urls.clone(),
+        role: match (is_led(best) && best.cluster.leader == Some(known.id), known.voter) {
+            (true, _) => MemberRole::Leader,
+            (false, true) => MemberRole::Follower,
+            (false, false) => MemberRole::Learner,
+        },
+        responded: own.is_some(),
+        lag: own.map(|own| committed.saturating_sub(own.cluster.node.applied_index)),
+        read_only: own.and_then(read_only),
+        trouble: own.and_then(|own| own.cluster.node.trouble.clone()),
+        ..Member::default()
+    };
+    if let Some(own) = own {
+        let has_failed = member.read_only == Some(ReadOnly::StorageFailed);
+        if is_led(best) && !has_failed && !(is_led(own) && known.healthy) {
+            member.state = MemberState::CutOff;
+        }
+        return member;
+    }
+    let asked = unanswered.iter().find(|asked| member.has_url(&asked.endpoint));
+    member.error = asked.map(|asked| asked.error.clone());
+    let mut seen = views.iter().flat_map(|view| &view.cluster.members);
+    if seen.any(|seen| seen.id == known.id && seen.healthy) {
+        member.state = if asked.is_some() { MemberState::Unreachable } else { MemberState::Up };
+    } else if known.role == "reserved" {
+        member.state = MemberState::Reserved;
+    } else {
+        (member.state, member.silent_ms) = (MemberState::Down, silent_ms(known.id, views));
+    }
+    member
+}
+
+/// The time since any node last heard this one; `None` if none has heard it since its own start.
+fn silent_ms(id: u64, views: &[&NodeView]) -> Option<u64> {
+    let readings = views.iter().flat_map(|view| &view.detector).flat_map(|it| &it.peers);
+    let heard = readings.filter(|peer| peer.id == id && peer.heartbeats > 0);
+    let silence = heard.filter_map(|it| Duration::try_from_secs_f64(it.silence_ms / 1_000.0).ok());
+    u64::try_from(silence.min()?.as_millis()).ok()
+}
+
+/// Of two members with one name, the learner replaces the voter; of two in the same role, the one
+/// that runs replaces the one that is down. Ids are random and say nothing about the order.
+fn note_replacements(members: &mut [Member]) {
+    let newness = |it: &Member| (it.role == MemberRole::Learner, it.state != MemberState::Down);
+    for at in 0..members.len() {
+        let new = &members[at];
+        let old = members.iter().find(|old| old.name == new.name && newness(old) < newness(new));
+        members[at].replaces = old.filter(|old| !old.name.is_empty()).map(|old| old.id);
+    }
+}
+
+fn links(from: u64, views: &[&NodeView]) -> Vec<Link> {
+    let Some(view) = views.iter().find(|view| view.cluster.node.id == from) else {
+        return Vec::new();
+    };
+    let link = |to: &mainstay_api::Member| {
+        let measured = view.peers.iter().find(|peer| peer.id == to.id && to.healthy);
+        let round_trip_ms = measured.map(|peer| peer.round_trip_ms);
+        Link { from, to: to.id, is_up: to.healthy, round_trip_ms }
+    };
+    view.cluster.members.iter().filter(|to| to.id != from).map(link).collect()
+}
+
+fn witness(sites: &[Site]) -> Option<Witness> {
+    let mut alarms = sites.iter().flat_map(Site::alarms);
+    let error = alarms.find_map(|alarm| alarm.strip_prefix(alarms::WITNESS_AWAY));
+    let mut statuses = sites.iter().flat_map(|site| &site.status);
+    let is_used = statuses.any(|status| status.permit_ms.is_some() || status.other.is_some());
+    (is_used || error.is_some()).then(|| Witness { error: error.map(str::to_owned) })
+}
+
+/// Relates the sites to each other, and adds one that is known only from its report.
+fn pair_up(sites: &mut Vec<Site>, unanswered: &[Unanswered], is_witness_away: bool) {
+    let followed = sites.iter().filter(|site| site.role == SiteRole::Standby);
+    let followed: Vec<u64> = followed.filter_map(|site| site.pair_id).collect();
+    for site in sites.iter_mut().filter(|site| site.role == SiteRole::Single) {
+        if site.pair_id.is_some_and(|id| followed.contains(&id)) {
+            site.role = SiteRole::Primary;
+        }
+    }
+    let reports = sites.iter().filter_map(|reader| {
+        let other = reader.status.as_ref()?.other.as_ref()?;
+        let is_asked =
+            unanswered.iter().any(|it| address(&it.endpoint) == address(&other.endpoint));
+        let age_max_ms = if is_asked { UNANSWERED_REPORT_AGE_MAX_MS } else { REPORT_AGE_MAX_MS };
+        let is_standby = reader.role == SiteRole::Primary;
+        Some(Site {
+            name: other.site.clone(),
+            cluster_id: other.cluster_id,
+            pair_id: reader.pair_id,
+            role: if is_standby { SiteRole::Standby } else { SiteRole::Primary },
+            revision: other.revision,
+            report_age_ms: Some(other.age_ms),
+            reported_endpoint: Some(other.endpoint.clone()),
+            // Without the witness, the age of a report says nothing about its site.
+            is_lost: other.age_ms > age_max_ms && !is_witness_away,
+            ..Site::default()
+        })
+    });
+    for reported in reports.collect::<Vec<_>>() {
+        match sites.iter_mut().find(|site| site.cluster_id == reported.cluster_id) {
+            Some(site) => {
+                site.report_age_ms = reported.report_age_ms;
+                site.reported_endpoint = reported.reported_endpoint;
+            }
+            None => sites.push(reported),
+        }
+    }
+}
+
+fn archive(views: &[NodeView]) -> Option<Archive> {
+    let backups = views.iter().flat_map(|view| &view.backup);
+    let backups = backups.filter(|backup| backup.archive.is_some());
+    let backup = backups.max_by_key(|backup| (backup.archives, backup.trouble.is_some()))?;
+    Some(Archive {
+        location: backup.archive.clone()?,
+        error: backup.trouble.clone().filter(|_error| backup.successor.is_none()),
+        status: backup.clone(),
+    })
+}
+
+fn outsider(view: &NodeView) -> Outsider {
+    let trouble = view.cluster.node.trouble.clone();
+    let list = trouble.as_deref().and_then(|text| text.strip_prefix(alarms::WAITS_FOR_FOUNDERS));
+    let founders = list.into_iter().flat_map(|list| list.split(", ")).filter_map(|entry| {
+        let (name, peer_address) = entry.split_once('=')?;
+        Some(MissingFounder { name: name.to_owned(), peer_address: peer_address.to_owned() })
+    });
+    Outsider { endpoint: view.endpoint.clone(), missing_founders: founders.collect(), trouble }
+}

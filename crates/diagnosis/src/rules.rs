@@ -1,0 +1,247 @@
+//! The rules from the model to the diagnosis. Each cause yields one condition, and what follows from
+//! a cause is listed below it instead of being reported again.
+//!
+//! This file has the rules about the whole deployment, `cluster` those about one cluster and its
+//! members, and `sites` those about two sites, the witness and the archive.
+
+mod cluster;
+mod sites;
+#[cfg(test)]
+mod tests;
+
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
+
+use crate::{
+    condition::{Advice, Condition, Diagnosis, Severity, State},
+    deployment::{Deployment, FailedCheck, MemberState, Site, SiteRole},
+    text::{agree, capitalised, count, duration, list},
+};
+
+/// Says what is the case, why, and what to do.
+#[must_use]
+pub fn diagnose(deployment: &Deployment) -> Diagnosis {
+    let mut conditions = Vec::new();
+    if deployment.sites.is_empty() {
+        conditions.push(without_cluster(deployment));
+    } else {
+        conditions.extend(several_clusters(deployment));
+        for site in deployment.sites.iter().filter(|site| site.responded()) {
+            conditions.extend(cluster::conditions(deployment, site));
+        }
+        conditions.extend(sites::conditions(deployment));
+        conditions.extend(outsiders(deployment));
+        note_unanswered(deployment, &mut conditions);
+    }
+    conditions.extend(failed_checks(deployment, &conditions));
+    conditions.sort_by_key(|condition| (Reverse(condition.severity), condition.state));
+    let mut conditions = conditions.into_iter();
+    let main = conditions.next().unwrap_or_else(|| sound(deployment));
+    Diagnosis { main, others: conditions.collect() }
+}
+
+fn unanswered(deployment: &Deployment) -> impl Iterator<Item = String> {
+    let endpoints = deployment.unanswered.iter();
+    endpoints.map(|asked| format!("{} does not respond: {}.", asked.endpoint, asked.error))
+}
+
+fn without_cluster(deployment: &Deployment) -> Condition {
+    let outsiders = &deployment.outsiders;
+    if outsiders.is_empty() {
+        return Condition::new(State::NoResponse, Severity::Critical, "No node responds")
+            .with_all(unanswered(deployment))
+            .advise(
+                "Start the nodes, or check the endpoints, certificates and credentials.",
+                "",
+                "runbook/lost-node.md",
+            );
+    }
+    let missing: BTreeSet<_> = outsiders.iter().flat_map(|it| &it.missing_founders).collect();
+    if missing.is_empty() {
+        let troubles = outsiders.iter().filter_map(|outsider| {
+            Some(format!("{} reports: {}.", outsider.endpoint, outsider.trouble.as_ref()?))
+        });
+        return Condition::new(State::Founding, Severity::Critical, "No node is in a cluster yet")
+            .with_all(troubles.chain(unanswered(deployment)))
+            .with("Reads and writes are refused.")
+            .advise(
+                "Start all founders with the same bootstrap list, or join a running cluster.",
+                "",
+                "guides/operations.md",
+            );
+    }
+    let names = list(missing.iter().map(|founder| founder.name.as_str()));
+    let addresses =
+        missing.iter().map(|it| format!("{} does not respond at {}.", it.name, it.peer_address));
+    let headline = format!("The cluster is not founded yet: waiting for {names}");
+    Condition::new(State::Founding, Severity::Warning, headline)
+        .with_all(addresses)
+        .with("Reads and writes are refused until every founder has started.")
+        .advise(
+            format!("Start {names} with the same bootstrap list, or correct the addresses in it."),
+            "",
+            "guides/operations.md",
+        )
+}
+
+fn several_clusters(deployment: &Deployment) -> Option<Condition> {
+    let sites: Vec<&Site> = deployment.sites.iter().filter(|site| site.responded()).collect();
+    // A new or fenced cluster has not adopted the archive of its pair.
+    let is_new = |site: &Site| matches!(site.role, SiteRole::Filling | SiteRole::Fenced);
+    let is_closed = |site: &Site| site.read_only == Some(mainstay_api::ReadOnly::DisasterRecovery);
+    match sites[..] {
+        [] | [_] => return None,
+        [one, other] if is_new(one) || is_new(other) => return None,
+        [one, other]
+            if one.pair_id.is_some()
+                && one.pair_id == other.pair_id
+                && (is_closed(one) || is_closed(other)) =>
+        {
+            return None;
+        }
+        _ => {}
+    }
+    let members = sites.iter().map(|site| {
+        let names = site.members.iter().filter(|it| it.responded).map(|it| it.name.as_str());
+        format!("Cluster {} responds through {}.", site.cluster_id, list(names))
+    });
+    let headline = format!("The endpoints belong to {} different clusters", sites.len());
+    let condition = Condition::new(State::SeveralClusters, Severity::Critical, headline);
+    Some(condition.with_all(members).with("Clients with these endpoints see different data.").advise(
+        "Name only the nodes of one cluster or pair of sites, without the witness. Stop any node \
+         that a recovery has left behind.",
+        "",
+        "runbook/lost-quorum.md",
+    ))
+}
+
+/// The outsiders that do not run at the address of a member that is down.
+fn outsiders(deployment: &Deployment) -> impl Iterator<Item = Condition> {
+    let members = || deployment.sites.iter().flat_map(|site| &site.members);
+    let is_known =
+        move |url: &str| members().any(|it| it.state == MemberState::Down && it.has_url(url));
+    deployment.outsiders.iter().filter(move |it| !is_known(&it.endpoint)).map(|outsider| {
+        let headline = format!("The node at {} is no member", outsider.endpoint);
+        Condition::new(State::Outsider, Severity::Warning, headline)
+            .about(&outsider.endpoint)
+            .with_all(outsider.trouble.iter().map(|trouble| format!("It reports: {trouble}.")))
+            .advise("Let it join, or remove it from the endpoints.", "", "guides/membership.md")
+    })
+}
+
+/// Endpoints of no known member are evidence of a lost site if there is one, or else a condition.
+fn note_unanswered(deployment: &Deployment, conditions: &mut Vec<Condition>) {
+    let lost = conditions.iter_mut().find(|condition| match condition.state {
+        State::PrimaryLost | State::StandbyLost => true,
+        State::FailedOver | State::ChangingRoles => condition.severity >= Severity::Warning,
+        _ => false,
+    });
+    if let Some(lost) = lost {
+        let (endpoints, number) = (&deployment.unanswered, deployment.unanswered.len());
+        let names = list(endpoints.iter().map(|asked| asked.endpoint.as_str()));
+        let evidence = format!("{names} {} not respond.", agree(number, "does", "do"));
+        return lost.consequences.extend((number > 0).then_some(evidence));
+    }
+    conditions.extend(deployment.unanswered.iter().map(|asked| {
+        let headline = format!("{} does not respond", asked.endpoint);
+        Condition::new(State::Unreachable, Severity::Warning, headline)
+            .about(&asked.endpoint)
+            .with(format!("The error is: {}.", asked.error))
+            .with("No member has published this address.")
+            .advise("Correct the endpoint, or start the node.", "", "runbook/lost-node.md")
+    }));
+}
+
+/// One condition for each check with a serious result that no other condition explains.
+fn failed_checks(deployment: &Deployment, known: &[Condition]) -> Vec<Condition> {
+    let is_explained = |check: &str| {
+        known.iter().any(|condition| match condition.state {
+            State::Full => matches!(check, "quota" | "disk"),
+            State::ArchiveAway | State::Forked => check == "archive",
+            State::NoQuorum | State::MemberCutOff => check == "link",
+            _ => false,
+        })
+    };
+    let mut by_check: BTreeMap<&str, Vec<&FailedCheck>> = BTreeMap::new();
+    for failed in deployment.failed_checks.iter().filter(|it| it.is_serious) {
+        by_check.entry(failed.check).or_default().push(failed);
+    }
+    by_check.retain(|check, _failed| !is_explained(check));
+    by_check.into_iter().filter_map(|(check, failed)| failed_check(check, &failed)).collect()
+}
+
+fn failed_check(check: &str, failed: &[&FailedCheck]) -> Option<Condition> {
+    let what = match check {
+        "sync" => "The disk is too slow".to_owned(),
+        "disk" => "The disk is nearly full".to_owned(),
+        "processor" => "The processors are overloaded".to_owned(),
+        "link" => "Links between members are slow or down".to_owned(),
+        "clock" => "The clocks are far apart".to_owned(),
+        "certificate" => "A certificate has to be renewed now".to_owned(),
+        _ => format!("The check of the {check} fails"),
+    };
+    let nodes = failed.iter().map(|failed| failed.node.as_str()).filter(|node| !node.is_empty());
+    let nodes = list(nodes.collect::<BTreeSet<_>>());
+    let headline = if nodes.is_empty() { what } else { format!("{what} on {nodes}") };
+    let found = failed.iter().map(|FailedCheck { node, found, .. }| {
+        if node.is_empty() { format!("Found: {found}.") } else { format!("{node}: {found}.") }
+    });
+    let remedy = &failed.first()?.remedy;
+    let (text, page) = match remedy.rsplit_once("; docs/") {
+        Some((text, page)) => (text, Some(format!("docs/{page}"))),
+        None => (remedy.as_str(), None),
+    };
+    let advice = Some(Advice { text: format!("{}.", capitalised(text)), command: None, page });
+    let condition = Condition::new(State::CheckFailed, Severity::Warning, headline).with_all(found);
+    Some(Condition { advice, ..condition })
+}
+
+/// The diagnosis if no rule applies. It claims only what the model shows.
+fn sound(deployment: &Deployment) -> Condition {
+    let with_role = |role| deployment.sites.iter().find(|site| site.role == role);
+    let standby = with_role(SiteRole::Standby);
+    let serving = deployment.sites.iter().find(|it| it.responded() && it.role != SiteRole::Standby);
+    let primary = with_role(SiteRole::Primary);
+    let mut condition = match (serving, standby) {
+        (Some(primary), Some(standby)) => {
+            let (primary, standby) = (primary.label(), standby.label());
+            let headline = format!("Healthy: {primary} takes writes and {standby} stands by");
+            Condition::new(State::Healthy, Severity::Ok, headline)
+        }
+        (None, Some(standby)) => {
+            let followed = primary.map_or_else(|| "the archive".to_owned(), Site::label);
+            let headline = format!("Healthy standby: {} follows {followed}", standby.label());
+            let unchecked = "Without a witness, it cannot tell whether the primary runs.";
+            Condition::new(State::Standby, Severity::Ok, headline)
+                .with("A standby serves stale reads and watches; writes go to the primary.")
+                .with_all(deployment.witness.is_none().then(|| unchecked.to_owned()))
+        }
+        (serving, None) => {
+            let headline = match serving.map_or(0, |site| site.members.len()) {
+                1 => "Healthy: the only member is up".to_owned(),
+                members => format!("Healthy: all {members} members are up"),
+            };
+            Condition::new(State::Healthy, Severity::Ok, headline)
+        }
+    };
+    for site in deployment.sites.iter().filter(|site| site.responded()) {
+        let leader = site.leader.and_then(|id| site.member(id)).map_or("", |it| it.name.as_str());
+        let tolerance = match site.failures_tolerated {
+            ..=0 => "; tolerating a failure takes three voters".to_owned(),
+            nodes => format!(", which tolerates the loss of {}", count(nodes, "node")),
+        };
+        let cluster = if standby.is_some() { site.label() } else { "the cluster".to_owned() };
+        condition = condition.with(format!("{leader} leads {cluster}{tolerance}."));
+    }
+    let loss = deployment.sites.iter().find_map(|site| site.status.as_ref()?.loss_ms_max);
+    let loss = loss.filter(|_loss| standby.is_some()).map(|loss_ms| match loss_ms {
+        0 => "A failover would lose no acknowledged write.".to_owned(),
+        _ => format!("A failover would lose at most the last {} of writes.", duration(loss_ms)),
+    });
+    let checks: BTreeSet<&str> = deployment.failed_checks.iter().map(|it| it.check).collect();
+    let checks = (!checks.is_empty())
+        .then(|| format!("`mainstay doctor` has recommendations on: {}.", list(checks)));
+    condition.with_all(loss).with_all(checks)
+}

@@ -1,0 +1,289 @@
+//! The rules about one cluster: its quorum, its members, and why it refuses writes.
+
+use mainstay_api::ReadOnly;
+
+use crate::{
+    condition::{Condition, Severity, State},
+    deployment::{Deployment, Member, MemberRole, MemberState, Site, SiteRole},
+    text::{agree, count, duration, list},
+};
+
+const LOST_NODE: &str = "runbook/lost-node.md";
+const WIPED_NODE: &str = "runbook/wiped-node.md";
+
+pub(super) fn conditions(deployment: &Deployment, site: &Site) -> Vec<Condition> {
+    let mut conditions = Vec::new();
+    if site.leader.is_none() {
+        conditions.push(no_quorum(deployment, site));
+        conditions.extend(site.members.iter().filter_map(storage_failed));
+    } else {
+        conditions.extend(site.members.iter().filter_map(|it| of_member(deployment, site, it)));
+        conditions.extend(read_only(site));
+    }
+    let has_neighbour = deployment.sites.len() > 1 || site.role != SiteRole::Single;
+    let at_site = |mut condition: Condition| {
+        if has_neighbour {
+            condition.headline = format!("{} ({})", condition.headline, site.label());
+        }
+        condition.at(site)
+    };
+    conditions.into_iter().map(at_site).collect()
+}
+
+fn names<'a>(members: impl IntoIterator<Item = &'a Member>) -> String {
+    list(members.into_iter().map(|member| member.name.as_str()))
+}
+
+fn no_quorum(deployment: &Deployment, site: &Site) -> Condition {
+    let is_missing = |it: &&Member| matches!(it.state, MemberState::Down | MemberState::Reserved);
+    let missing: Vec<&Member> = site.voters().filter(is_missing).collect();
+    let voters = site.voters().count();
+    let (running, needed) = (voters - missing.len(), voters / 2 + 1);
+    let refused = "Writes and linearizable reads are refused. Stale reads (--consistency stale) \
+                   and watches still work.";
+    if running >= needed {
+        let troubles = site.members.iter().filter_map(|member| {
+            Some(format!("{} reports: {}.", member.name, member.trouble.as_ref()?))
+        });
+        let headline = format!("No leader, although {running} of {voters} voters are up");
+        return Condition::new(State::NoQuorum, Severity::Critical, headline)
+            .with(refused)
+            .with_all(troubles)
+            .advise(
+                "An election takes about a second. If this lasts, repair the network between the \
+                 peer addresses.",
+                "mainstay detector",
+                "runbook/tuning.md",
+            );
+    }
+    let (who, number) = (names(missing.iter().copied()), missing.len());
+    // Unless they were asked, too, the nodes that miss them may be the ones that are cut off.
+    let were_asked = missing.iter().any(|member| member.error.is_some());
+    let headline = if were_asked {
+        format!("No quorum: {who} {} down", agree(number, "is", "are"))
+    } else {
+        let witnesses = names(site.members.iter().filter(|member| member.responded));
+        format!("No quorum: {witnesses} cannot reach {who}")
+    };
+    let has_standby = site.role == SiteRole::Primary
+        && deployment.sites.iter().any(|other| other.role == SiteRole::Standby && !other.is_lost);
+    let (otherwise, command, page) = if has_standby {
+        ("let the standby take over", "mainstay dr failover --dry-run", "runbook/lost-site.md")
+    } else {
+        ("recover the cluster from a surviving directory", "", "runbook/lost-quorum.md")
+    };
+    let (them, their) = (agree(number, "it", "them"), agree(number, "its", "their"));
+    Condition::new(State::NoQuorum, Severity::Critical, headline)
+        .with(format!(
+            "{running} of {voters} voters {} up, and a quorum takes {needed}.",
+            agree(running, "is", "are")
+        ))
+        .with(refused)
+        .with_all(missing.iter().filter_map(|member| new_directory(deployment, member)))
+        .advise(
+            format!(
+                "Start {who} again, or repair the network to {them}: that loses nothing. Only if \
+                 {their} data is lost, {otherwise}."
+            ),
+            command,
+            page,
+        )
+}
+
+fn of_member(deployment: &Deployment, site: &Site, member: &Member) -> Option<Condition> {
+    let name = &member.name;
+    let is_running = |it: &Member| !matches!(it.state, MemberState::Down | MemberState::Reserved);
+    let successor = site.members.iter().find(|new| new.replaces == Some(member.id));
+    if let Some(new) = successor.filter(|new| is_running(new)) {
+        return Some(replacing(site, member, new));
+    }
+    let condition = match member.state {
+        _ if member.replaces.is_some() && is_running(member) => return None,
+        _ if member.read_only == Some(ReadOnly::StorageFailed) => return storage_failed(member),
+        MemberState::Down => down(deployment, site, member),
+        MemberState::Reserved => {
+            let severity = if is_voter(member) { Severity::Warning } else { Severity::Notice };
+            let address = &member.peer_address;
+            Condition::new(State::Joining, severity, "A new member has not started yet")
+                .with(format!("Member {} is reserved for a node at {address}.", member.id))
+                .with(tolerance(site))
+                .advise(
+                    "Start the node at that address, or remove the reservation by its id.",
+                    "",
+                    "guides/membership.md",
+                )
+        }
+        MemberState::Unreachable => {
+            let headline = format!("{name} does not respond to clients");
+            Condition::new(State::Unreachable, Severity::Warning, headline)
+                .with_all(client_error(member))
+                .with("Its peers still hear it, so it has just stopped or only this address fails.")
+                .advise("Check its client address, or start the node again.", "", LOST_NODE)
+        }
+        MemberState::CutOff => {
+            let headline = format!("{name} is cut off from the leader");
+            Condition::new(State::MemberCutOff, Severity::Warning, headline)
+                .with_all(member.trouble.iter().map(|trouble| format!("It reports: {trouble}.")))
+                .with(tolerance(site))
+                .advise(
+                    format!("Repair the network to and from {}.", member.peer_address),
+                    "mainstay detector",
+                    LOST_NODE,
+                )
+        }
+        MemberState::Up => match &member.trouble {
+            Some(trouble) => {
+                let headline = format!("{name} cannot serve requests");
+                Condition::new(State::MemberCutOff, Severity::Warning, headline)
+                    .with(format!("It reports: {trouble}."))
+                    .advise("Read its log.", "", "runbook/escalation.md")
+            }
+            None if is_voter(member) => return None,
+            None => Condition::new(State::Joining, Severity::Notice, format!("{name} is joining"))
+                .with(format!("It has no vote yet{}.", behind(member)))
+                .advise(
+                    "Autopilot gives it a vote once it keeps up. Without autopilot, promote it.",
+                    &format!("mainstay member promote {}", member.id),
+                    "guides/membership.md",
+                ),
+        },
+    };
+    Some(condition.about(name))
+}
+
+fn is_voter(member: &Member) -> bool {
+    member.role != MemberRole::Learner
+}
+
+fn behind(member: &Member) -> String {
+    match member.lag {
+        None => String::new(),
+        Some(0) => " and has caught up".to_owned(),
+        Some(1) => " and is 1 entry behind".to_owned(),
+        Some(entries) => format!(" and is {entries} entries behind"),
+    }
+}
+
+fn client_error(member: &Member) -> Option<String> {
+    let (url, error) = member.client_urls.first().zip(member.error.as_ref())?;
+    Some(format!("{url} does not respond: {error}."))
+}
+
+/// What is left of the fault tolerance.
+fn tolerance(site: &Site) -> String {
+    match site.failures_tolerated {
+        ..=0 => "The cluster has a quorum, but the next failure would stop it.".to_owned(),
+        more => format!("The cluster has a quorum, and tolerates {}.", count(more, "more failure")),
+    }
+}
+
+/// The evidence that a node without this member's data runs at its address.
+fn new_directory(deployment: &Deployment, member: &Member) -> Option<String> {
+    deployment.outsiders.iter().find(|outsider| member.has_url(&outsider.endpoint))?;
+    Some(format!("A node with a new data directory runs at the address of {}.", member.name))
+}
+
+fn down(deployment: &Deployment, site: &Site, member: &Member) -> Condition {
+    let name = &member.name;
+    let condition = |headline| Condition::new(State::MemberDown, Severity::Warning, headline);
+    if let Some(evidence) = new_directory(deployment, member) {
+        return condition(format!("{name} has lost its data"))
+            .with(evidence)
+            .with(tolerance(site))
+            .advise(
+                "Let the new node replace the old member.",
+                &format!("mainstay member add {}", member.peer_address),
+                WIPED_NODE,
+            );
+    }
+    let witnesses: Vec<&Member> = site.members.iter().filter(|it| it.responded).collect();
+    let headline = match witnesses[..] {
+        [only] if member.error.is_none() => format!("{} cannot reach {name}", only.name),
+        _ => format!("{name} is down"),
+    };
+    let silence = member.silent_ms.map(|ms| format!("It was last heard {} ago.", duration(ms)));
+    condition(headline)
+        .with(tolerance(site))
+        .with_all(silence)
+        .with_all(client_error(member))
+        .advise(
+            format!(
+                "Go to the machine of {name} and start the node, or replace it if its data is lost."
+            ),
+            "",
+            LOST_NODE,
+        )
+}
+
+fn replacing(site: &Site, old: &Member, new: &Member) -> Condition {
+    let severity = if site.failures_tolerated > 0 { Severity::Notice } else { Severity::Warning };
+    Condition::new(State::Replacing, severity, format!("{} is being replaced", old.name))
+        .about(&old.name)
+        .with(format!("The new node {} has joined{}.", new.id, behind(new)))
+        .with(format!("The old node {} leaves when the new one gets its vote.", old.id))
+        .with(tolerance(site))
+        .advise(
+            "Autopilot finishes the replacement once the new node keeps up. Without autopilot, \
+             promote the new node.",
+            &format!("mainstay member promote {}", new.id),
+            WIPED_NODE,
+        )
+}
+
+fn storage_failed(member: &Member) -> Option<Condition> {
+    (member.read_only == Some(ReadOnly::StorageFailed)).then(|| {
+        let headline = format!("The storage of {} has failed", member.name);
+        Condition::new(State::StorageFailed, Severity::Warning, headline)
+            .about(&member.name)
+            .with("It serves only stale reads and watches, and ends by itself.")
+            .advise(
+                "Read the cause in its log and restart it. If it fails again, replace its disk.",
+                "",
+                WIPED_NODE,
+            )
+    })
+}
+
+fn read_only(site: &Site) -> Option<Condition> {
+    let planned = |headline| Condition::new(State::ReadOnly, Severity::Notice, headline);
+    let full = |headline: &str, otherwise: &str| {
+        Condition::new(State::Full, Severity::Critical, headline)
+            .with("Writes that add data are refused. Reads, deletes and compaction still work.")
+            .advise(
+                format!("Delete what is not needed and compact, or {otherwise}."),
+                "",
+                "runbook/full-disk.md",
+            )
+    };
+    Some(match site.read_only.as_ref()? {
+        ReadOnly::Operator => {
+            planned("Read-only as planned: an operator made the cluster read-only")
+                .with("Writes are refused. Reads, watches and the renewal of leases work.")
+                .advise(
+                    "When the maintenance is over, allow writes again.",
+                    "mainstay read-only off",
+                    "guides/read-only.md",
+                )
+        }
+        ReadOnly::Import => planned("Read-only as planned: an import is filling the cluster")
+            .with("Writes are refused until the import ends.")
+            .advise(
+                "If the import was interrupted, repeat mainstay import-etcd, or end it with \
+                 --abandon.",
+                "",
+                "guides/migration.md",
+            ),
+        ReadOnly::Quota => full("The store is at its quota", "raise quota_bytes"),
+        ReadOnly::DiskReserve => full("Too many disks are nearly full", "make room on the disks"),
+        ReadOnly::Other(reason) => {
+            let headline = format!("Writes are refused for the reason {reason:?}");
+            Condition::new(State::ReadOnly, Severity::Critical, headline).advise(
+                "Repeat the command with the version of mainstay that the nodes run.",
+                "",
+                "guides/read-only.md",
+            )
+        }
+        // The role of a site is judged with the other site.
+        _ => return None,
+    })
+}

@@ -1,0 +1,326 @@
+//! The rules about two sites, their witness and the archive.
+//!
+//! One cause raises several alarms, at both sites. Each rule takes the alarms that its cause
+//! explains, and only what is left over is reported by itself.
+
+use mainstay_api::{ReadOnly, SiteHistoryEvent};
+
+use crate::{
+    alarms,
+    condition::{Condition, Severity, State},
+    deployment::{Deployment, Site, SiteRole},
+    text::{capitalised, duration},
+};
+
+/// For how long a failover is reported although a standby follows again.
+const FAILOVER_SHOWN_MS: u64 = 10 * 60 * 1_000;
+
+/// Writes that have waited this long for the archive are in danger.
+const ARCHIVE_LAG_MS_CRITICAL: f64 = 60_000.0;
+
+const SITE_STATUS: &str = "mainstay dr status";
+
+struct SiteRules<'a> {
+    deployment: &'a Deployment,
+    /// The alarms that no rule has explained yet.
+    alarms: Vec<(&'a Site, &'a str)>,
+}
+
+pub(super) fn conditions(deployment: &Deployment) -> Vec<Condition> {
+    // A site without a quorum raises alarms only because of that.
+    let led = || deployment.sites.iter().filter(|site| site.leader.is_some());
+    let alarms = led().flat_map(|site| site.alarms().iter().map(move |it| (site, it.as_str())));
+    let mut rules = SiteRules { deployment, alarms: alarms.collect() };
+    let mut conditions: Vec<_> = led().filter_map(|site| rules.of_role(site)).collect();
+    let fork = rules.forked();
+    conditions.extend(rules.witness_away());
+    conditions.extend(rules.primary_lost());
+    conditions.extend(rules.failed_over());
+    conditions.extend(fork.or_else(|| rules.archive_away()));
+    let explains_standby = |condition: &Condition| {
+        matches!(condition.state, State::FailedOver | State::ArchiveAway | State::ChangingRoles)
+    };
+    if !conditions.iter().any(explains_standby) {
+        conditions.extend(rules.standby_lost());
+    }
+    conditions.extend(rules.unexplained());
+    conditions
+}
+
+fn reported((site, alarm): (&Site, &str)) -> String {
+    format!("{} reports: {alarm}.", capitalised(&site.label()))
+}
+
+/// Whether a site that should take writes refuses them.
+fn is_closed_primary(site: &Site) -> bool {
+    matches!(site.role, SiteRole::Primary | SiteRole::Single)
+        && site.read_only == Some(ReadOnly::DisasterRecovery)
+}
+
+impl<'a> SiteRules<'a> {
+    /// Removes the alarms that a rule explains, and returns each text once.
+    fn take(&mut self, is_explained: impl Fn(&Site, &str) -> bool) -> Vec<(&'a Site, &'a str)> {
+        let mut taken: Vec<(&Site, &str)> = Vec::new();
+        for (site, alarm) in self.alarms.extract_if(.., |(site, alarm)| is_explained(site, alarm)) {
+            if taken.iter().all(|(_site, known)| *known != alarm) {
+                taken.push((site, alarm));
+            }
+        }
+        taken
+    }
+
+    fn with_role(&self, role: SiteRole) -> Option<&'a Site> {
+        self.deployment.sites.iter().find(|site| site.role == role)
+    }
+
+    fn of_role(&mut self, site: &'a Site) -> Option<Condition> {
+        let label = capitalised(&site.label());
+        let changing = |severity, what: &str| {
+            Condition::new(State::ChangingRoles, severity, format!("{label} {what}"))
+        };
+        let wait = "The sites finish this by themselves; follow their progress.";
+        let condition = match site.role {
+            SiteRole::Fenced => {
+                let alarms = self.take(|of, _alarm| of.cluster_id == site.cluster_id);
+                let headline = format!("{label} is fenced: another cluster holds its name");
+                Condition::new(State::Fenced, Severity::Critical, headline)
+                    .with("It takes no writes, so that the two clusters cannot diverge.")
+                    .with_all(alarms.into_iter().map(reported))
+                    .advise(
+                        "Make it the standby, or let it replace the primary by force.",
+                        SITE_STATUS,
+                        "runbook/fenced-site.md",
+                    )
+            }
+            SiteRole::TakingOver => {
+                self.take(|_site, alarm| alarm == alarms::PERMIT_EXPIRED);
+                changing(Severity::Warning, "is taking over as the primary")
+                    .with("Writes are refused until it has applied the rest of the archive.")
+                    .advise(wait, SITE_STATUS, "runbook/lost-site.md")
+            }
+            SiteRole::Closed => changing(Severity::Notice, "is handing over to the standby")
+                .with("Writes pause until the other site has taken over.")
+                .advise(wait, SITE_STATUS, "guides/sites.md"),
+            SiteRole::Filling => {
+                self.take(|_site, alarm| alarm == alarms::NO_STANDBY);
+                changing(Severity::Notice, "is loading the primary's data to become the standby")
+                    .with("It cannot take over until it is done.")
+                    .advise(wait, SITE_STATUS, "guides/sites.md")
+            }
+            SiteRole::Standby if site.status.is_none() => {
+                let headline = format!("{label} takes no writes: it is a standby, or closed");
+                Condition::new(State::SiteAlarm, Severity::Warning, headline).advise(
+                    "Ask it for its role.",
+                    SITE_STATUS,
+                    "guides/sites.md",
+                )
+            }
+            SiteRole::Single | SiteRole::Primary | SiteRole::Standby => return None,
+        };
+        Some(condition.at(site))
+    }
+
+    fn forked(&mut self) -> Option<Condition> {
+        let (site, _alarm) = self.take(|_site, alarm| alarm.starts_with(alarms::FORKED)).pop()?;
+        let headline =
+            format!("{} has lost entries that it had committed", capitalised(&site.label()));
+        let condition = Condition::new(State::Forked, Severity::Critical, headline)
+            .at(site)
+            .with("Its disks were put back to an earlier state, or a copy of it is running.")
+            .with("Nothing more is archived.");
+        Some(condition.advise(
+            "Stop any copy. Then let the standby take over, restore from the archive, or keep this \
+             state as a new cluster.",
+            "",
+            "runbook/forked-cluster.md",
+        ))
+    }
+
+    fn witness_away(&mut self) -> Option<Condition> {
+        let error = self.deployment.witness.as_ref()?.error.as_ref()?;
+        self.take(|_site, alarm| {
+            alarm.starts_with(alarms::WITNESS_AWAY)
+                || [alarms::NO_PERMIT, alarms::ROLE_UNPROVEN].contains(&alarm)
+        });
+        let (severity, writes) = if self.deployment.sites.iter().any(is_closed_primary) {
+            (Severity::Critical, "The primary cannot prove its role, and refuses writes.")
+        } else {
+            (Severity::Warning, "The primary goes on, but its writes wait for the archive.")
+        };
+        let condition = Condition::new(State::WitnessAway, severity, "The witness cannot be used")
+            .with(format!("The error is: {error}."))
+            .with(writes)
+            .with("There is no automatic failover and no switchover.");
+        Some(condition.advise(
+            "Start the nodes of the witness, or repair the network to them.",
+            "",
+            "runbook/lost-witness.md",
+        ))
+    }
+
+    fn primary_lost(&mut self) -> Option<Condition> {
+        let standby = self.with_role(SiteRole::Standby).filter(|site| site.leader.is_some())?;
+        let status = standby.status.as_ref()?;
+        let is_standby = |site: &&Site| site.role == SiteRole::Standby;
+        let primary = self.deployment.sites.iter().find(|site| !is_standby(site));
+        if let Some(primary) = primary.filter(|site| site.responded()) {
+            // Its own conditions say why its permit has expired.
+            if primary.leader.is_none() || primary.role != SiteRole::Primary {
+                self.take(|_site, alarm| alarm == alarms::PERMIT_EXPIRED);
+            }
+            return None;
+        }
+        let has_expired = !self.take(|_site, alarm| alarm == alarms::PERMIT_EXPIRED).is_empty();
+        let is_unanswered = primary.is_none() && !self.deployment.unanswered.is_empty();
+        if !(has_expired || is_unanswered || primary.is_some_and(|site| site.is_lost)) {
+            return None;
+        }
+        let headline = match primary {
+            Some(primary) => format!("The primary, {}, is lost", primary.label()),
+            None => "No primary responds".to_owned(),
+        };
+        let age = primary.and_then(|site| site.report_age_ms);
+        let age = age.map(|ms| format!("It last reported to the witness {} ago.", duration(ms)));
+        let label = standby.label();
+        let loss = match status.loss_ms_max {
+            Some(0) => "A failover loses no acknowledged write.".to_owned(),
+            Some(ms) => format!("A failover loses at most the last {} of writes.", duration(ms)),
+            None => "What a failover would lose is not known.".to_owned(),
+        };
+        let advice = if status.failover == "on" && status.loss_ms_max.is_some() {
+            format!("Wait: {label} takes over by itself when the primary's permit has expired.")
+        } else {
+            format!("Bring the primary back, or check what a failover to {label} would lose.")
+        };
+        let condition = Condition::new(State::PrimaryLost, Severity::Critical, headline)
+            .with_all(age)
+            .with(format!("The standby, {label}, refuses writes until it has taken over."))
+            .with(loss);
+        Some(condition.advise(advice, "mainstay dr failover --dry-run", "runbook/lost-site.md"))
+    }
+
+    fn failed_over(&mut self) -> Option<Condition> {
+        let mut primaries = self.deployment.sites.iter().filter(|it| it.role == SiteRole::Primary);
+        let (primary, event) = primaries.find_map(|site| Some((site, last_failover(site)?)))?;
+        let age_ms = self.deployment.now_ms.saturating_sub(event.time_ms);
+        let has_standby = self.with_role(SiteRole::Standby).is_some_and(|site| !site.is_lost);
+        let is_recent = age_ms < FAILOVER_SHOWN_MS;
+        // A standby that has followed since, and is lost now, is another incident.
+        let is_alone = self.deployment.sites.len() == 1
+            && primary.alarms().iter().any(|alarm| alarm == alarms::NO_STANDBY);
+        if !is_recent && !is_alone {
+            return None;
+        }
+        self.take(|_site, alarm| alarm == alarms::NO_STANDBY);
+        let headline =
+            format!("Failover: {} took over {} ago", primary.label(), duration(age_ms.max(1)));
+        let pause = event.rto_ms.map(|ms| format!("Writes paused for {}.", duration(ms)));
+        let loss = event.rpo_ms.map(|rpo_ms| match rpo_ms {
+            0 => "No acknowledged write was lost.".to_owned(),
+            _ => format!("Up to {} of acknowledged writes may be lost.", duration(rpo_ms)),
+        });
+        let (severity, headline, standby, advice) = if has_standby {
+            let advice =
+                "Repeat the lost writes that still matter. The roles can stay as they are.";
+            (Severity::Notice, headline, "The other site stands by again.", advice)
+        } else {
+            (
+                Severity::Warning,
+                format!("{headline}, and has no standby"),
+                "Until a standby follows, the loss of this site needs a restore.",
+                "Start the nodes of the lost site: it becomes the standby by itself.",
+            )
+        };
+        let condition = Condition::new(State::FailedOver, severity, headline).at(primary);
+        Some(condition.with_all(pause).with_all(loss).with(standby).advise(
+            advice,
+            "mainstay dr history",
+            "runbook/failback.md",
+        ))
+    }
+
+    fn archive_away(&mut self) -> Option<Condition> {
+        let archive = self.deployment.archive.as_ref()?;
+        let error = archive.error.as_ref()?;
+        // Everything else that two sites exchange passes through the archive.
+        self.take(|_site, _alarm| true);
+        let sites = &self.deployment.sites;
+        let is_closed = sites.iter().any(is_closed_primary);
+        let is_urgent = is_closed || archive.status.lag_ms > ARCHIVE_LAG_MS_CRITICAL;
+        let severity = if is_urgent { Severity::Critical } else { Severity::Warning };
+        let mut condition = Condition::new(State::ArchiveAway, severity, "The archive is failing")
+            .with(format!("The error is: {error}."))
+            .with(if is_closed {
+                "The primary refuses writes."
+            } else {
+                "New writes cannot be restored from it; the nodes keep their log for it meanwhile."
+            });
+        let mut page = "runbook/archive-unreachable.md";
+        if sites.iter().any(|site| site.role != SiteRole::Single) {
+            condition = condition.with("The standby falls behind; do not force a failover.");
+            page = "runbook/sites-without-archive.md";
+        }
+        let advice = format!("Bring {} back: the nodes catch up by themselves.", archive.location);
+        Some(condition.advise(advice, "mainstay backup status", page))
+    }
+
+    fn standby_lost(&mut self) -> Option<Condition> {
+        let primary = self.with_role(SiteRole::Primary).filter(|site| site.responded())?;
+        let standby = self.with_role(SiteRole::Standby);
+        let has_alarm = !self.take(|_site, alarm| alarm == alarms::NO_STANDBY).is_empty();
+        let is_separate = self.alarms.iter().any(|(_site, it)| *it == alarms::SEPARATE_ARCHIVES);
+        let lacks_quorum = standby.is_some_and(|site| site.responded() && site.leader.is_none());
+        if is_separate || lacks_quorum || !(has_alarm || standby.is_some_and(|it| it.is_lost)) {
+            return None;
+        }
+        let age = standby.and_then(|site| Some((site.label(), site.report_age_ms?)));
+        let age = age.map(|(label, ms)| {
+            format!("{} last reported to the witness {} ago.", capitalised(&label), duration(ms))
+        });
+        let headline = format!("No standby follows {}", primary.label());
+        let condition = Condition::new(State::StandbyLost, Severity::Warning, headline)
+            .at(primary)
+            .with_all(age)
+            .with("Clients are served, but the loss of this site would need a restore.");
+        Some(condition.advise(
+            "Start the nodes of the standby: it catches up by itself.",
+            SITE_STATUS,
+            "guides/sites.md",
+        ))
+    }
+
+    fn unexplained(&mut self) -> Option<Condition> {
+        let alarms = self.take(|_site, _alarm| true);
+        let has = |wanted| alarms.iter().any(|(_site, alarm)| *alarm == wanted);
+        let closed = self.deployment.sites.iter().find(|site| is_closed_primary(site));
+        let closed = closed.filter(|site| site.leader.is_some());
+        let site = closed.or(alarms.first().map(|(site, _alarm)| *site))?;
+        let label = capitalised(&site.label());
+        let (headline, page) = if has(alarms::SEPARATE_ARCHIVES) {
+            ("The sites use different archives".to_owned(), "runbook/separate-archives.md")
+        } else if closed.is_some() {
+            (format!("{label} cannot prove that it is the primary"), "guides/sites.md")
+        } else if has(alarms::UNARCHIVED_WRITES) || has(alarms::PRIMARY_YIELDS) {
+            ("The primary cannot use the archive".to_owned(), "runbook/sites-without-archive.md")
+        } else if has(alarms::STANDBY_BEHIND) {
+            ("The standby falls behind".to_owned(), "guides/sites.md")
+        } else {
+            (format!("{label} raises an alarm"), "guides/sites.md")
+        };
+        let severity = if closed.is_some() { Severity::Critical } else { Severity::Warning };
+        let condition = Condition::new(State::SiteAlarm, severity, headline).at(site);
+        Some(condition.with_all(alarms.iter().copied().map(reported)).advise(
+            "Compare the state of both sites.",
+            SITE_STATUS,
+            page,
+        ))
+    }
+}
+
+/// The failover that made this site the primary, unless the roles have changed since.
+fn last_failover(site: &Site) -> Option<&SiteHistoryEvent> {
+    let changes = ["failover", "switchover", "switchover_drill", "handed_over", "deposed"];
+    let history = &site.status.as_ref()?.history;
+    let last = history.iter().rfind(|event| changes.contains(&event.event.as_str()))?;
+    (last.event == "failover").then_some(last)
+}

@@ -1,0 +1,351 @@
+//! The headline and the advice for each state of the runbook, from the views of nodes.
+
+use std::path::Path;
+
+use mainstay_api::{Backup, Cluster, NodeState, OtherSite, SiteHistoryEvent, SiteStatus};
+
+use super::*;
+use crate::{NodeView, Unanswered, alarms};
+
+const NOW_MS: u64 = 1_800_000_000_000;
+
+fn url(id: u64) -> String {
+    format!("http://n{id}:2379")
+}
+
+fn member(id: u64) -> mainstay_api::Member {
+    mainstay_api::Member {
+        id,
+        name: format!("n{id}"),
+        role: "follower".to_owned(),
+        voter: true,
+        peer_address: format!("n{id}:2380"),
+        client_urls: vec![url(id)],
+        zone: String::new(),
+        site: String::new(),
+        version: "1".to_owned(),
+        healthy: true,
+    }
+}
+
+/// The views of a healthy cluster of three, which begins with this id and is led by it.
+fn cluster(first: u64) -> Vec<NodeView> {
+    let view = |id| {
+        let cluster = Cluster {
+            cluster_id: 100 + first,
+            epoch: 1,
+            term: 2,
+            leader: Some(first),
+            revision: 9,
+            failures_tolerated: 1,
+            settings: (),
+            members: (first..first + 3).map(member).collect(),
+            node: NodeState { id, committed_index: 50, applied_index: 50, ..NodeState::default() },
+        };
+        NodeView::new(url(id), cluster)
+    };
+    (first..first + 3).map(view).collect()
+}
+
+fn changed(mut views: Vec<NodeView>, change: impl Fn(&mut NodeView)) -> Vec<NodeView> {
+    views.iter_mut().for_each(change);
+    views
+}
+
+fn refusing(views: Vec<NodeView>, reason: &str) -> Vec<NodeView> {
+    changed(views, |view| view.cluster.node.read_only = Some(reason.to_owned()))
+}
+
+/// The views that are left when these nodes have died.
+fn without(mut views: Vec<NodeView>, dead: &[u64]) -> Vec<NodeView> {
+    views.retain(|view| !dead.contains(&view.cluster.node.id));
+    changed(views, |view| {
+        for member in view.cluster.members.iter_mut().filter(|it| dead.contains(&it.id)) {
+            member.healthy = false;
+            view.cluster.failures_tolerated -= 1;
+        }
+    })
+}
+
+fn outsider(id: u64, trouble: &str) -> NodeView {
+    let mut view = cluster(id).remove(0);
+    (view.cluster.cluster_id, view.cluster.leader, view.cluster.members) = (0, None, Vec::new());
+    (view.cluster.node.id, view.cluster.node.trouble) = (999, Some(trouble.to_owned()));
+    view
+}
+
+fn archive() -> Backup {
+    Backup { archive: Some("/backup".to_owned()), cluster_id: 101, ..Backup::default() }
+}
+
+/// Site `a` has the nodes 1 to 3, and site `b` 4 to 6.
+fn site(name: &str, role: &str, change: impl Fn(&mut SiteStatus)) -> Vec<NodeView> {
+    let (first, other, its_first) = if name == "a" { (1, "b", 4) } else { (4, "a", 1) };
+    let mut status = SiteStatus {
+        site: name.to_owned(),
+        role: role.to_owned(),
+        failover: "observe".to_owned(),
+        permit_ms: (role == "primary").then_some(9_000),
+        loss_ms_max: Some(5_000),
+        other: Some(OtherSite {
+            site: other.to_owned(),
+            cluster_id: 100 + its_first,
+            endpoint: url(its_first),
+            revision: 9,
+            age_ms: 500,
+        }),
+        ..SiteStatus::default()
+    };
+    change(&mut status);
+    let views = changed(cluster(first), |view| {
+        view.cluster.members.iter_mut().for_each(|member| name.clone_into(&mut member.site));
+        (view.site, view.backup) = (Some(status.clone()), Some(archive()));
+    });
+    if role == "primary" { views } else { refusing(views, "disaster_recovery") }
+}
+
+fn raising(alarms: &[&str]) -> impl Fn(&mut SiteStatus) {
+    |status| status.alarms = alarms.iter().map(|alarm| (*alarm).to_owned()).collect()
+}
+
+fn last_report(age_ms: u64) -> impl Fn(&mut SiteStatus) {
+    move |status| status.other.as_mut().expect("has reported").age_ms = age_ms
+}
+
+fn model(views: &[NodeView], silent: &[u64]) -> Deployment {
+    let refused = |id: &u64| Unanswered { endpoint: url(*id), error: "refused".to_owned() };
+    Deployment::of(views, &silent.iter().map(refused).collect::<Vec<_>>(), NOW_MS)
+}
+
+/// Requires exactly one condition, with this severity and headline.
+#[track_caller]
+fn only(deployment: &Deployment, severity: Severity, headline: &str) -> Condition {
+    let Diagnosis { main, others } = diagnose(deployment);
+    assert_eq!((main.severity, main.headline.as_str()), (severity, headline), "{main}");
+    assert_eq!(others, [], "one cause is one condition");
+    assert_eq!(main.advice.is_none(), severity == Severity::Ok, "{main}");
+    if let Some(page) = main.advice.as_ref().and_then(|advice| advice.page.as_ref()) {
+        assert!(Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(page).is_file(), "{page}");
+    }
+    main
+}
+
+#[track_caller]
+fn assert_says(condition: &Condition, parts: &[&str]) {
+    for part in parts {
+        assert!(condition.to_string().contains(part), "{part:?} is missing in: {condition}");
+    }
+}
+
+#[test]
+fn a_healthy_cluster_reads_as_healthy() {
+    let found = only(&model(&cluster(1), &[]), Severity::Ok, "Healthy: all 3 members are up");
+    assert_eq!(found.consequences, ["n1 leads the cluster, which tolerates the loss of 1 node."]);
+}
+
+#[test]
+fn without_any_response_the_errors_are_listed() {
+    let found = only(&model(&[], &[1]), Severity::Critical, "No node responds");
+    assert_says(&found, &["http://n1:2379 does not respond: refused", "lost-node.md"]);
+}
+
+#[test]
+fn a_waiting_founder_names_the_missing_ones() {
+    let trouble = format!("{}n2=n2:2380, n3=n3:2380", alarms::WAITS_FOR_FOUNDERS);
+    let headline = "The cluster is not founded yet: waiting for n2 and n3";
+    let found = only(&model(&[outsider(1, &trouble)], &[2]), Severity::Warning, headline);
+    assert_says(&found, &["n3 does not respond at n3:2380", "Start n2 and n3"]);
+}
+
+#[test]
+fn a_dead_node_is_one_condition_under_its_name() {
+    let views = without(cluster(1), &[3]);
+    let found = only(&model(&views, &[3]), Severity::Warning, "n3 is down");
+    assert_eq!(found.subject, "n3");
+    assert_says(&found, &["the next failure would stop it", "start the node", "lost-node.md"]);
+    only(&model(&views[..1], &[]), Severity::Warning, "n1 cannot reach n3");
+    only(&model(&cluster(1)[..2], &[3]), Severity::Warning, "n3 does not respond to clients");
+}
+
+#[test]
+fn only_a_node_with_a_new_directory_is_sent_to_the_page_for_wiped_nodes() {
+    let mut views = without(cluster(1), &[3]);
+    views.push(outsider(3, "its directory is new"));
+    let found = only(&model(&views, &[]), Severity::Warning, "n3 has lost its data");
+    assert_says(&found, &["mainstay member add n3:2380", "wiped-node.md"]);
+}
+
+#[test]
+fn without_a_quorum_the_advice_is_to_start_the_others() {
+    // The survivor still regards itself as the leader.
+    let views = refusing(without(cluster(1), &[2, 3]), "no_quorum");
+    let deployment = model(&views, &[2, 3]);
+    assert_eq!(deployment.sites[0].leader, None);
+    let found = only(&deployment, Severity::Critical, "No quorum: n2 and n3 are down");
+    assert_says(&found, &["Start n2 and n3", "--consistency stale", "lost-quorum.md"]);
+    only(&model(&views, &[]), Severity::Critical, "No quorum: n1 cannot reach n2 and n3");
+    let electing = changed(cluster(1), |view| view.cluster.leader = None);
+    only(&model(&electing, &[]), Severity::Critical, "No leader, although 3 of 3 voters are up");
+}
+
+#[test]
+fn a_former_leader_that_is_cut_off_does_not_hide_the_quorum_of_the_others() {
+    let mut views = changed(without(cluster(1), &[1]), |view| {
+        (view.cluster.leader, view.cluster.term) = (Some(2), 3);
+    });
+    views.extend(refusing(without(cluster(1), &[2, 3]), "no_quorum"));
+    only(&model(&views, &[]), Severity::Warning, "n1 is cut off from the leader");
+}
+
+#[test]
+fn planned_read_only_mode_is_a_notice_and_a_full_store_is_critical() {
+    let headline = "Read-only as planned: an operator made the cluster read-only";
+    let found = only(&model(&refusing(cluster(1), "operator"), &[]), Severity::Notice, headline);
+    assert_says(&found, &["mainstay read-only off", "read-only.md"]);
+    let mut full = model(&refusing(cluster(1), "quota"), &[]);
+    full.failed_checks.push(failed("quota", "n1", true));
+    assert_says(&only(&full, Severity::Critical, "The store is at its quota"), &["full-disk.md"]);
+}
+
+#[test]
+fn the_replacement_is_the_learner_whichever_id_is_lower() {
+    for new in [0, 9] {
+        let learner = mainstay_api::Member { id: new, voter: false, ..member(3) };
+        let views =
+            changed(without(cluster(1), &[3]), |view| view.cluster.members.push(learner.clone()));
+        let found = only(&model(&views, &[]), Severity::Warning, "n3 is being replaced");
+        let (joined, promote) = (format!("The new node {new} "), format!("member promote {new}`"));
+        assert_says(&found, &[&joined, "The old node 3 ", &promote, "wiped-node.md"]);
+    }
+}
+
+#[test]
+fn a_reserved_member_is_awaited_and_not_reported_as_down() {
+    let reserved = mainstay_api::Member {
+        client_urls: Vec::new(),
+        role: "reserved".to_owned(),
+        voter: false,
+        healthy: false,
+        ..member(4)
+    };
+    let views = changed(cluster(1), |view| view.cluster.members.push(reserved.clone()));
+    let found = only(&model(&views, &[]), Severity::Notice, "A new member has not started yet");
+    assert_says(&found, &["n4:2380"]);
+}
+
+#[test]
+fn a_sound_pair_is_healthy_from_either_site_and_from_both() {
+    let (primary, standby) = (site("a", "primary", |_| {}), site("b", "standby", |_| {}));
+    let headline = "Healthy: site a takes writes and site b stands by";
+    only(&model(&primary, &[]), Severity::Ok, headline);
+    let found = only(&model(&standby, &[]), Severity::Ok, "Healthy standby: site b follows site a");
+    assert_says(&found, &["writes go to the primary", "at most the last 5 s"]);
+    only(&model(&[primary, standby].concat(), &[]), Severity::Ok, headline);
+}
+
+#[test]
+fn two_clusters_that_take_writes_are_no_pair() {
+    let views = [site("a", "primary", |_| {}), site("b", "primary", |_| {})].concat();
+    only(&model(&views, &[]), Severity::Critical, "The endpoints belong to 2 different clusters");
+}
+
+#[test]
+fn a_lost_primary_is_critical_before_its_permit_has_expired() {
+    let headline = "The primary, site a, is lost";
+    let silent = site("b", "standby", last_report(6_000));
+    let found = only(&model(&silent, &[]), Severity::Critical, headline);
+    assert_says(&found, &["6 s ago", "mainstay dr failover --dry-run", "lost-site.md"]);
+    let automatic = site("b", "standby", |status| {
+        last_report(2_500)(status);
+        "on".clone_into(&mut status.failover);
+    });
+    let found = only(&model(&automatic, &[1, 2, 3]), Severity::Critical, headline);
+    assert_says(&found, &["site b takes over by itself", "http://n3:2379 do not respond"]);
+    let expired = site("b", "standby", raising(&[alarms::PERMIT_EXPIRED]));
+    only(&model(&expired, &[]), Severity::Critical, headline);
+}
+
+#[test]
+fn a_failover_is_a_warning_until_a_standby_follows() {
+    let took_over = |age_ms: u64, is_alone: bool| {
+        site("b", "primary", |status| {
+            status.history.push(SiteHistoryEvent {
+                time_ms: NOW_MS - age_ms,
+                event: "failover".to_owned(),
+                rto_ms: Some(11_000),
+                ..SiteHistoryEvent::default()
+            });
+            if is_alone {
+                status.other = None;
+                raising(&[alarms::NO_STANDBY])(status);
+            }
+        })
+    };
+    let headline = "Failover: site b took over 3 s ago, and has no standby";
+    let found = only(&model(&took_over(3_000, true), &[1, 2, 3]), Severity::Warning, headline);
+    assert_says(&found, &["paused for 11 s", "Start the nodes of the lost site", "failback.md"]);
+    let headline = "Failover: site b took over 5 h ago, and has no standby";
+    only(&model(&took_over(18_000_000, true), &[]), Severity::Warning, headline);
+    let headline = "Failover: site b took over 60 s ago";
+    only(&model(&took_over(60_000, false), &[]), Severity::Notice, headline);
+    let headline = "Healthy: site b takes writes and site a stands by";
+    only(&model(&took_over(18_000_000, false), &[]), Severity::Ok, headline);
+}
+
+#[test]
+fn a_lost_standby_is_a_warning() {
+    let views = site("a", "primary", last_report(8_000));
+    only(&model(&views, &[4]), Severity::Warning, "No standby follows site a");
+}
+
+#[test]
+fn an_archive_that_is_away_explains_the_alarms_of_both_sites() {
+    let away = |view: &mut NodeView| {
+        view.backup = Some(Backup { trouble: Some("timed out".to_owned()), ..archive() });
+    };
+    let headline = "The archive is failing";
+    let found = only(&model(&changed(cluster(1), away), &[]), Severity::Warning, headline);
+    assert_says(&found, &["timed out", "mainstay backup status", "archive-unreachable.md"]);
+    let primary = site("a", "primary", raising(&[alarms::UNARCHIVED_WRITES, alarms::NO_STANDBY]));
+    let standby = site("b", "standby", raising(&["cannot list", alarms::UNARCHIVED_WRITES]));
+    let views = changed([primary, standby].concat(), away);
+    let found = only(&model(&views, &[]), Severity::Warning, headline);
+    assert_says(&found, &["do not force a failover", "sites-without-archive.md"]);
+}
+
+#[test]
+fn without_the_witness_an_old_report_is_no_lost_site() {
+    let away = format!("{}refused", alarms::WITNESS_AWAY);
+    let views = site("b", "standby", |status| {
+        last_report(60_000)(status);
+        raising(&[&away])(status);
+    });
+    let found = only(&model(&views, &[]), Severity::Warning, "The witness cannot be used");
+    assert_says(&found, &["refused", "lost-witness.md"]);
+}
+
+#[test]
+fn an_unknown_alarm_is_shown_as_it_is() {
+    let views = site("b", "standby", raising(&["something new"]));
+    let found = only(&model(&views, &[]), Severity::Warning, "Site b raises an alarm");
+    assert_says(&found, &["Site b reports: something new."]);
+}
+
+fn failed(check: &'static str, node: &str, is_serious: bool) -> FailedCheck {
+    let remedy = "use a faster disk; docs/runbook/slow-disk.md".to_owned();
+    FailedCheck { check, node: node.to_owned(), is_serious, found: "slow".to_owned(), remedy }
+}
+
+#[test]
+fn a_serious_measurement_takes_the_headline_from_a_healthy_cluster_but_not_from_a_dead_node() {
+    let mut deployment = model(&cluster(1), &[]);
+    deployment.failed_checks = vec![failed("sync", "n1", false)];
+    let found = only(&deployment, Severity::Ok, "Healthy: all 3 members are up");
+    assert_says(&found, &["recommendations on: sync"]);
+    deployment.failed_checks = vec![failed("sync", "n1", true), failed("sync", "n2", true)];
+    let found = only(&deployment, Severity::Warning, "The disk is too slow on n1 and n2");
+    assert_says(&found, &["Use a faster disk. See docs/runbook/slow-disk.md"]);
+    deployment.sites = model(&without(cluster(1), &[3]), &[3]).sites;
+    let states: Vec<_> = diagnose(&deployment).conditions().map(|it| it.state).collect();
+    assert_eq!(states, [State::MemberDown, State::CheckFailed]);
+}

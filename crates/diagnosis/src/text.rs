@@ -1,0 +1,57 @@
+//! Numbers, lists and durations as they stand in a sentence.
+
+/// A number with its noun, which takes an `s` in the plural: `1 key`, `2 keys`.
+#[must_use]
+pub fn count(number: impl TryInto<u64>, noun: &str) -> String {
+    match number.try_into().unwrap_or(0) {
+        1 => format!("1 {noun}"),
+        number => format!("{number} {noun}s"),
+    }
+}
+
+/// A duration in its largest unit of which it has at least two.
+#[must_use]
+pub fn duration(ms: u64) -> String {
+    match ms / 1_000 {
+        0..2 => format!("{ms} ms"),
+        seconds @ 2..120 => format!("{seconds} s"),
+        seconds @ 120..7_200 => format!("{} min", seconds / 60),
+        seconds @ 7_200..172_800 => format!("{} h", seconds / 3_600),
+        seconds => format!("{} days", seconds / 86_400),
+    }
+}
+
+/// `a`, `a and b`, or `a, b and c`.
+#[must_use]
+pub fn list<'a>(words: impl IntoIterator<Item = &'a str>) -> String {
+    let words: Vec<&str> = words.into_iter().collect();
+    match words.split_last() {
+        Some((last, others @ [_, ..])) => format!("{} and {last}", others.join(", ")),
+        _ => words.concat(),
+    }
+}
+
+/// `text` with a capital first letter. Not for text that begins with a name.
+pub(crate) fn capitalised(text: &str) -> String {
+    let mut letters = text.chars();
+    letters.next().into_iter().flat_map(char::to_uppercase).chain(letters).collect()
+}
+
+/// The form of a verb or pronoun that fits this many subjects.
+pub(crate) const fn agree(subjects: usize, one: &'static str, more: &'static str) -> &'static str {
+    if subjects == 1 { one } else { more }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn numbers_lists_and_durations_read_as_english() {
+        assert_eq!([0, 1, 2].map(|keys| count(keys, "key")), ["0 keys", "1 key", "2 keys"]);
+        let lists = [0, 1, 2, 3].map(|length| list(["a", "b", "c"].into_iter().take(length)));
+        assert_eq!(lists, ["", "a", "a and b", "a, b and c"]);
+        let durations = [400, 2_000, 119_999, 120_000, 7_200_000, 172_800_000].map(duration);
+        assert_eq!(durations, ["400 ms", "2 s", "119 s", "2 min", "2 h", "2 days"]);
+    }
+}
