@@ -3,11 +3,14 @@
 use std::io::Write as _;
 
 use clap::{Args, Subcommand};
-use mainstay_client::{AuthChange, Client};
+use mainstay_client::{AuthChange, AuthChanged, Client};
 
 use crate::{
     exit::Exit,
-    output::{Output, stdio::BufferedStdout},
+    output::{
+        Output,
+        stdio::{BufferedStdout, note},
+    },
 };
 
 #[derive(Debug, Args)]
@@ -67,7 +70,26 @@ pub(super) async fn change_auth(
     client: &Client,
     output: Output,
 ) -> anyhow::Result<Exit> {
-    let changed = client.change_auth(change).await?.value;
+    show_change(client.change_auth(change).await?.value, output)
+}
+
+/// Adds a user or a role. With `if_missing`, one that exists is no error.
+pub(super) async fn add_name(
+    add: &AuthChange,
+    if_missing: bool,
+    client: &Client,
+    output: Output,
+) -> anyhow::Result<Exit> {
+    match client.change_auth(add).await {
+        Err(error) if if_missing && matches!(error.code(), Some("user_exists" | "role_exists")) => {
+            note("it exists already; nothing was changed");
+            Ok(Exit::Done)
+        }
+        result => show_change(result?.value, output),
+    }
+}
+
+fn show_change(changed: AuthChanged, output: Output) -> anyhow::Result<Exit> {
     let mut screen = BufferedStdout::new();
     match output {
         Output::Json => screen.json(&changed)?,

@@ -10,7 +10,7 @@ use mainstay_client::{
 };
 
 use crate::{
-    commands::auth::enable::change_auth,
+    commands::auth::enable::{add_name, change_auth},
     exit::Exit,
     output::{Output, format::legible_line, stdio::BufferedStdout, table::Table},
 };
@@ -27,6 +27,9 @@ enum RoleCommand {
     Add {
         /// The new role
         name: String,
+        /// Succeed if the role exists, and leave it as it is
+        #[arg(long, env = "MAINSTAY_IF_MISSING")]
+        if_missing: bool,
     },
     /// Delete a role, also from the users that have it
     Delete {
@@ -114,7 +117,9 @@ pub(crate) async fn run(
     output: Output,
 ) -> anyhow::Result<Exit> {
     let change = match arguments.command {
-        RoleCommand::Add { name } => AuthChange::AddRole { name },
+        RoleCommand::Add { name, if_missing } => {
+            return add_name(&AuthChange::AddRole { name }, if_missing, client, output).await;
+        }
         RoleCommand::Delete { name } => AuthChange::DeleteRole { name },
         RoleCommand::GrantPermission { role, access, keys } => {
             let access = match access {

@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 use mainstay_client::{AuthChange, Client, Password, User};
 
 use crate::{
-    commands::auth::enable::change_auth,
+    commands::auth::enable::{add_name, change_auth},
     exit::Exit,
     flags::credentials::UserArgument,
     output::{Output, format::legible_line, stdio::BufferedStdout, table::Table},
@@ -23,11 +23,14 @@ enum UserCommand {
     /// Add a user; asks for its password unless it is given
     Add {
         /// The new user
-        #[arg(value_name = "NAME[:PASSWORD]")]
+        #[arg(value_name = "NAME[:PASSWORD]", env = "MAINSTAY_NEW_USER", hide_env_values = true)]
         account: UserArgument,
         /// Add a user that can only log in by certificate
         #[arg(long)]
         no_password: bool,
+        /// Succeed if the user exists, and leave its password as it is
+        #[arg(long, env = "MAINSTAY_IF_MISSING")]
+        if_missing: bool,
     },
     /// Change a password, which ends all logins of the user
     Passwd {
@@ -79,9 +82,10 @@ pub(crate) async fn run(
 ) -> anyhow::Result<Exit> {
     let new_password = |user: &UserArgument| user.password("New password of").map(Password::new);
     let change = match arguments.command {
-        UserCommand::Add { account, no_password } => {
+        UserCommand::Add { account, no_password, if_missing } => {
             let password = if no_password { None } else { Some(new_password(&account)?) };
-            AuthChange::AddUser { name: account.name, password }
+            let add = AuthChange::AddUser { name: account.name, password };
+            return add_name(&add, if_missing, client, output).await;
         }
         UserCommand::Passwd { account } => {
             let password = new_password(&account)?;

@@ -122,3 +122,25 @@ async fn a_name_cannot_control_the_terminal_or_add_a_line() {
         assert_eq!(listed.trim_end(), "a\\nb\\x1b[31m");
     }
 }
+
+#[tokio::test]
+async fn with_if_missing_an_existing_user_or_role_is_no_error_and_stays_as_it_is() {
+    let cluster = Cluster::one(PROGRAM).await;
+    enable_for_root_and_ann(cluster[0].client()).await;
+    let (commands, endpoints) = (CommandLine::new(PROGRAM), cluster.endpoints());
+    for (line, exit) in [
+        ("--user root:top user add bob:first --if-missing", 0),
+        ("--user root:top user add bob:second --if-missing", 0),
+        ("--user root:top user add bob:second", 1),
+        ("--user root:top role add jobs --if-missing", 0),
+        ("--user root:top role add jobs --if-missing", 0),
+        ("--user root:top role add jobs", 1),
+        ("--user bob:first user get bob", 0),
+        // Other refusals remain errors.
+        ("--user bob:first role add jobs --if-missing", 1),
+    ] {
+        let words: Vec<_> =
+            ["--endpoints", &endpoints].into_iter().chain(line.split(' ')).collect();
+        commands.run(&words).await.expect_exit(exit);
+    }
+}
