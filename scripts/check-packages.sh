@@ -4,7 +4,7 @@
 #
 #   scripts/check-packages.sh DIR [PORT]
 #
-# It uses two ports from PORT on (default: 26950). The image is run with chroot, which needs root. It
+# It uses two ports from PORT on (default: 26950). The images are run with chroot, which needs root. It
 # ends every process that it starts, by process id.
 
 set -euo pipefail
@@ -67,6 +67,13 @@ if ((EUID == 0)); then
   serves image env -u SSL_CERT_FILE -u SSL_CERT_DIR MAINSTAY_DATA_DIR=/data/node \
     MAINSTAY_TRACE_URL="https://127.0.0.1:$port" \
     chroot --userspec=65532:65532 "$work/root" /usr/bin/mainstay serve
+  # kubeadm's manifest names the program without a path.
+  config="$(jq -r '.[] | select(.RepoTags[0] | startswith("mainstay-etcd:")).Config' "$work/image/manifest.json")"
+  client="http://127.0.0.1:$port" peer="http://127.0.0.1:$((port + 1))"
+  serves image-as-etcd env -i "$(jq -r '.config.Env[0]' "$work/image/$config")" \
+    "$(command -v chroot)" --userspec="$(jq -r .config.User "$work/image/$config"):0" "$work/root" \
+    etcd --listen-client-urls "$client" --advertise-client-urls "$client" \
+    --listen-peer-urls "$peer" --initial-advertise-peer-urls "$peer"
 else
-  echo "skipped: running the image (chroot needs root)"
+  echo "skipped: running the images (chroot needs root)"
 fi

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Packs a built program: a tarball, a Debian package, a container image, an SBOM and checksums.
+# Packs a built program: a tarball, a Debian package, two container images, an SBOM and checksums.
 #
 #   scripts/package.sh --binary PROGRAM --into DIR
 #
-# scripts/build-dist.sh calls it with the shipped program. It needs no container engine: the image is
+# scripts/build-dist.sh calls it with the shipped program. It needs no container engine: the images are
 # written as an OCI layout that `docker load` and `podman load` read. The same commit, program and
 # system give the same files. It needs Debian or Ubuntu with ca-certificates, jq and objdump, and cargo
 # for the SBOM. scripts/check-packages.sh starts a node from each package.
@@ -111,7 +111,7 @@ SCRIPT
 chmod 755 "$deb/DEBIAN/postinst" "$deb/DEBIAN/prerm"
 dpkg-deb --root-owner-group -Zgzip --build "$deb" "$into/mainstay_${version}_$arch.deb" >/dev/null
 
-# ---- the container image ------------------------------------------------------------------------
+# ---- the container images -----------------------------------------------------------------------
 
 # The program, the libraries that it needs, the public certificate authorities, a temporary directory,
 # and a directory for data that its user owns.
@@ -120,7 +120,8 @@ install -D -m 755 "$program" "$root/usr/bin/mainstay"
 ldd "$program" | grep -o '/[^ ]*' | sort -u | while read -r library; do
   install -D -m 755 "$(realpath "$library")" "$root$library"
 done
-mkdir -p "$root/etc/ssl/certs" "$root/data"
+mkdir -p "$root/etc/ssl/certs" "$root/data" "$root/usr/local/bin"
+ln -s ../../bin/mainstay "$root/usr/local/bin/etcd"
 install -d -m 1777 "$root/tmp"
 # Not the bundle in /etc/ssl, which also has the authorities that were added on this machine.
 LC_ALL=C awk 1 /usr/share/ca-certificates/mozilla/*.crt >"$root/etc/ssl/certs/ca-certificates.crt"
@@ -144,37 +145,45 @@ tar --create --directory "$work/data" --format=gnu --mtime="@$SOURCE_DATE_EPOCH"
 tar --concatenate --file "$work/layer.tar" "$work/data.tar"
 diff_id="$(sha256sum "$work/layer.tar" | cut -d ' ' -f 1)"
 read -r layer layer_size < <(gzip -n <"$work/layer.tar" | blob)
-read -r config config_size < <(
-  jq -n --arg arch "$arch" --arg diff "sha256:$diff_id" --arg version "$version" \
-    --arg created "$(date -u -d "@$SOURCE_DATE_EPOCH" +%Y-%m-%dT%H:%M:%SZ)" '{
-      created: $created, architecture: $arch, os: "linux",
-      config: {
-        User: "65532:65532", WorkingDir: "/data", Entrypoint: ["/usr/bin/mainstay"], Cmd: ["serve"],
-        Env: ["PATH=/usr/bin"], Volumes: {"/data": {}},
-        ExposedPorts: {"2379/tcp": {}, "2380/tcp": {}}, StopSignal: "SIGTERM",
-        Labels: {"org.opencontainers.image.title": "mainstay",
-          "org.opencontainers.image.version": $version,
-          "org.opencontainers.image.licenses": "Apache-2.0"}},
-      rootfs: {type: "layers", diff_ids: [$diff]}}' | blob)
-read -r manifest manifest_size < <(
-  jq -n --arg config "sha256:$config" --argjson config_size "$config_size" \
-    --arg layer "sha256:$layer" --argjson layer_size "$layer_size" '{
-      schemaVersion: 2, mediaType: "application/vnd.oci.image.manifest.v1+json",
-      config: {mediaType: "application/vnd.oci.image.config.v1+json", digest: $config,
-        size: $config_size},
-      layers: [{mediaType: "application/vnd.oci.image.layer.v1.tar+gzip", digest: $layer,
-        size: $layer_size}]}' | blob)
+# Adds an image of that layer to the layout, and to the list for versions of `docker load` that do not
+# read OCI layouts.
+add_image() { # NAME CONFIGURATION
+  local config config_size manifest manifest_size
+  read -r config config_size < <(
+    jq -n --arg arch "$arch" --arg diff "sha256:$diff_id" --arg version "$version" --arg name "$1" \
+      --argjson own "$2" --arg created "$(date -u -d "@$SOURCE_DATE_EPOCH" +%Y-%m-%dT%H:%M:%SZ)" '{
+        created: $created, architecture: $arch, os: "linux",
+        config: ($own + {
+          Env: ["PATH=/usr/local/bin:/usr/bin"],
+          ExposedPorts: {"2379/tcp": {}, "2380/tcp": {}}, StopSignal: "SIGTERM",
+          Labels: {"org.opencontainers.image.title": $name,
+            "org.opencontainers.image.version": $version,
+            "org.opencontainers.image.licenses": "Apache-2.0"}}),
+        rootfs: {type: "layers", diff_ids: [$diff]}}' | blob)
+  read -r manifest manifest_size < <(
+    jq -n --arg config "sha256:$config" --argjson config_size "$config_size" \
+      --arg layer "sha256:$layer" --argjson layer_size "$layer_size" '{
+        schemaVersion: 2, mediaType: "application/vnd.oci.image.manifest.v1+json",
+        config: {mediaType: "application/vnd.oci.image.config.v1+json", digest: $config,
+          size: $config_size},
+        layers: [{mediaType: "application/vnd.oci.image.layer.v1.tar+gzip", digest: $layer,
+          size: $layer_size}]}' | blob)
+  jq -n --arg digest "sha256:$manifest" --argjson size "$manifest_size" --arg arch "$arch" \
+    --arg name "$1:$version" --arg reference "$version${1#mainstay}" '{
+      mediaType: "application/vnd.oci.image.manifest.v1+json", digest: $digest, size: $size,
+      platform: {architecture: $arch, os: "linux"},
+      annotations: {"org.opencontainers.image.ref.name": $reference,
+        "io.containerd.image.name": "docker.io/library/\($name)"}}' >>"$work/index"
+  jq -n --arg config "blobs/sha256/$config" --arg layer "blobs/sha256/$layer" --arg tag "$1:$version" \
+    '{Config: $config, RepoTags: [$tag], Layers: [$layer]}' >>"$work/list"
+}
+add_image mainstay '{"User": "65532:65532", "WorkingDir": "/data", "Volumes": {"/data": {}},
+  "Entrypoint": ["/usr/bin/mainstay"], "Cmd": ["serve"]}'
+# As etcd's image: no entry point, and root, who owns the files that kubeadm mounts.
+add_image mainstay-etcd '{"User": "0", "WorkingDir": "/", "Cmd": ["/usr/local/bin/etcd"]}'
 echo '{"imageLayoutVersion": "1.0.0"}' >"$image/oci-layout"
-jq -n --arg digest "sha256:$manifest" --argjson size "$manifest_size" --arg version "$version" \
-  --arg arch "$arch" '{schemaVersion: 2, manifests: [{
-    mediaType: "application/vnd.oci.image.manifest.v1+json", digest: $digest, size: $size,
-    platform: {architecture: $arch, os: "linux"},
-    annotations: {"org.opencontainers.image.ref.name": $version,
-      "io.containerd.image.name": "docker.io/library/mainstay:\($version)"}}]}' >"$image/index.json"
-# For versions of `docker load` that do not read OCI layouts.
-jq -n --arg config "blobs/sha256/$config" --arg layer "blobs/sha256/$layer" \
-  --arg tag "mainstay:$version" '[{Config: $config, RepoTags: [$tag], Layers: [$layer]}]' \
-  >"$image/manifest.json"
+jq --slurp '{schemaVersion: 2, manifests: .}' "$work/index" >"$image/index.json"
+jq --slurp . "$work/list" >"$image/manifest.json"
 pack "$image" >"$into/mainstay-$version-$arch.oci.tar"
 
 # ---- what it consists of ------------------------------------------------------------------------

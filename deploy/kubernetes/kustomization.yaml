@@ -1,6 +1,6 @@
 # kubectl apply --kustomize deploy/kubernetes
 #
-# Settings that differ between clusters are patches of an overlay; see deploy/README.md.
+# Settings that differ between clusters are patches of an overlay.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 labels:
