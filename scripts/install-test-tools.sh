@@ -3,12 +3,17 @@
 #
 #   PATH="$(scripts/install-test-tools.sh):$PATH" cargo test --workspace
 #
-#   etcd, etcdctl   Debian's packages, extracted below the target directory, so no service is started
-#   moto_server     an S3 server, in a Python environment below the target directory
-#   chromedriver    Debian's package, installed with Chromium on the system; this needs root
+# Its arguments name what to install, by default the first three:
 #
-# An etcd or a chromedriver in PATH is used as it is. If a program cannot be installed, the script
-# still installs the others, and then fails.
+#   etcd           with etcdctl: Debian's packages, extracted below the target directory, so no
+#                  service is started
+#   moto           an S3 server, in a Python environment below the target directory
+#   chromedriver   Debian's package, installed with Chromium on the system; this needs root
+#   kubernetes     its servers, kubeadm, kubectl and Helm: the packages of conda-forge, below the
+#                  target directory; this needs micromamba
+#
+# Except for moto, a program in PATH is used as it is. If one cannot be installed, the script still
+# installs the others, and then fails.
 
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -48,10 +53,23 @@ install_chromedriver() {
     apt_get install --yes --no-install-recommends chromium chromium-driver >/dev/null
 }
 
+install_kubernetes() {
+  local program programs=(kube-apiserver kube-controller-manager kube-scheduler kubeadm kubectl helm)
+  hash "${programs[@]}" 2>/dev/null && return
+  command -v micromamba >/dev/null || {
+    echo "put micromamba into PATH, or else ${programs[*]}"
+    return 1
+  }
+  rm -rf "$tools/kubernetes" &&
+    timeout 900 micromamba create --quiet --yes --prefix "$tools/kubernetes" \
+      --override-channels --channel conda-forge \
+      kubernetes-server=1.34.3 kubernetes-client=1.34.3 kubernetes-helm=4.2.0 &&
+    for program in "${programs[@]}"; do ln -sf "$tools/kubernetes/bin/$program" "$tools/bin"; done
+}
+
+(($#)) || set -- etcd moto chromedriver
 missing=()
-install_etcd || missing+=(etcd)
-install_moto || missing+=(moto)
-install_chromedriver || missing+=(chromedriver)
+for name; do "install_$name" || missing+=("$name"); done
 if ((${#missing[@]})); then
   echo "could not install ${missing[*]}; see docs/internals/testing.md for the tests that need them"
   exit 1

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs that take too long for CI. Each writes its results as JSON into the directory long-run/.
+# Runs that take too long for CI. They write results and logs into the directory long-run/.
 #
 #   scripts/long-run.sh swarm       1,000 swarm seeds
 #   scripts/long-run.sh scenarios   every named scenario with 50 seeds
@@ -11,13 +11,19 @@
 #                                   changes of members
 #   scripts/long-run.sh sites       1,000 lost sites with their recovery times, and twice 10,000 failovers
 #   scripts/long-run.sh load        an hour of real processes under full load without an election
+#   scripts/long-run.sh kubernetes  every scenario of scripts/check-kubernetes.sh at its full size,
+#                                   with two API servers
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 jobs=$(nproc)
 out=long-run
 mkdir -p "$out"
-if [ "${1:-}" != load ]; then cargo build --release --locked -p mainstay-chaos; fi
+case "${1:-}" in
+    load) ;;
+    kubernetes) cargo build --release --locked -p mainstay-cli ;;
+    *) cargo build --release --locked -p mainstay-chaos ;;
+esac
 target=${CARGO_TARGET_DIR:-target}
 chaos=$target/release/chaos
 
@@ -57,8 +63,12 @@ case "${1:-}" in
     load)
         scripts/full-load.sh --seconds 3600 --keep-logs "$out/load"
         ;;
+    kubernetes)
+        scripts/check-kubernetes.sh "$target/release/mainstay" all --api-servers 2 \
+            --keep-logs "$out/kubernetes" | tee "$out/kubernetes.txt"
+        ;;
     *)
-        echo "which long run? there are swarm, scenarios, fresh, plants, recovery, jitter, maintenance, sites, load" >&2
+        echo "which long run? there are swarm, scenarios, fresh, plants, recovery, jitter, maintenance, sites, load, kubernetes" >&2
         exit 2
         ;;
 esac

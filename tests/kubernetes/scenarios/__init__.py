@@ -1,0 +1,1 @@
+"""The scenarios. The first line of each one's description is shown by --help."""

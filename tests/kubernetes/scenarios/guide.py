@@ -1,0 +1,126 @@
+"""Follows docs/guides/replacing-etcd.md on members of a real etcd.
+
+Commands run unchanged in a shell, except for paths and addresses. As in the runbook, each command
+of a block marked `sh until` is repeated until it succeeds.
+"""
+
+import os
+import re
+from collections.abc import Callable, Mapping
+
+from debian import DebianMachine
+from kubeadm import Kubeadm, Store
+from sandbox import REPOSITORY, Sandbox, expect, passed, real_etcd, until
+from server import Server, encoded
+from sizes import Sizes
+
+PAGE = REPOSITORY / "docs/guides/replacing-etcd.md"
+
+
+def guide(sandbox: Sandbox, _sizes: Sizes) -> None:
+    """The steps of replacing-etcd.md for kubeadm, Debian's package and Patroni."""
+    _kubeadm(sandbox)
+    _debian_with_patroni(sandbox)
+
+
+def _blocks(section: str, *kinds: str) -> list[str]:
+    """The fenced blocks of a section, which must be of these kinds."""
+    text = PAGE.read_text().partition(f"\n## {section}\n")[2].partition("\n## ")[0]
+    found = re.findall(r"^```(.+?)\n(.*?)^```$", text, re.MULTILINE | re.DOTALL)
+    expect(tuple(kind for kind, _ in found) == kinds, f"{section} has other blocks than {kinds}")
+    return [block for _, block in found]
+
+
+def _shell(sandbox: Sandbox, replacements: Mapping[str, object]) -> Callable[[str], str]:
+    def run(command: str) -> str:
+        for there, here in replacements.items():
+            command = command.replace(there, str(here))
+        path = f"{sandbox.mainstay.parent}:{os.environ['PATH']}"
+        return sandbox.run("sh", "-euc", command, variables={"PATH": path})
+
+    return run
+
+
+def _repeat(shell: Callable[[str], str], block: str) -> list[str]:
+    return [until(command, lambda: shell(command)) for command in block.splitlines()]
+
+
+def _kubeadm(sandbox: Sandbox) -> None:
+    change, verify, configuration = _blocks("kubeadm", "sh", "sh until", "yaml")
+    etcd = real_etcd()
+    kubeadm = Kubeadm(sandbox, etcd)
+    (member,) = Store(kubeadm, 1).start(etcd).members
+    key = {"key": encoded("/registry/key")}
+    member.client.call("/v3/kv/put", key | {"value": encoded("kept")})
+    before = member.client.call("/v3/kv/range", key)
+
+    shell = _shell(sandbox, {"/etc/kubernetes": member.directory, "http://127.0.0.1:2381": member.probes.url})
+    shell(change)
+    image = member.image()
+    expect(image.endswith("/mainstay/etcd:0.1.0"), f"the manifest has the image {image}")
+    member.process.stop()
+    member.start()
+    _repeat(shell, verify)
+    expect(member.client.call("/v3/kv/range", key)["kvs"] == before["kvs"], "the key has changed")
+
+    # What `kubeadm upgrade` does with the recorded image, whose tag selects the flags.
+    kubeadm.image = dict(re.findall(r"(image\w+): (\S+)", configuration))
+    member.write_manifest({})
+    expect(member.image() == image, f"kubeadm would use the image {member.image()}")
+    member.process.stop()
+    member.start()
+    member.wait_until_ready()
+    expect(member.client.call("/v3/kv/range", key)["kvs"] == before["kvs"], "the key has changed")
+    passed("kubeadm: the image is changed and recorded, and the data stays")
+
+
+def _debian_with_patroni(sandbox: Sandbox) -> None:
+    change, verify = _blocks("Debian's package", "sh", "sh until")
+    uses_v3, shows_leader = _blocks("Patroni", "sh", "sh until")
+    machines = [DebianMachine(sandbox, f"db{number}", real_etcd()) for number in (1, 2, 3)]
+    for machine in machines:
+        machine.variables["ETCD_INITIAL_CLUSTER"] = ",".join(f"{one.name}={one.peer_url}" for one in machines)
+        machine.start()
+    for machine in machines:
+        machine.wait_until_started()
+    shells = [
+        _shell(sandbox, {
+            "/etc/systemd/system": machine.units,
+            "/usr/bin/mainstay": sandbox.mainstay,
+            "http://127.0.0.1:2379": machine.client.url,
+        })
+        for machine in machines
+    ]
+    lease = machines[0].client.call("/v3/lease/grant", {"TTL": 600})["ID"]
+    expect(_claim_leader(machines[0].client, "CREATE", "db1", lease), "the leader key is taken")
+    expect(shells[0](uses_v3) == "db1\n", "the leader is not printed")
+
+    for machine, shell in zip(machines, shells):
+        for command in change.splitlines():
+            if command.startswith("systemctl "):
+                machine.systemctl(command.removeprefix("systemctl "))
+            else:
+                shell(command)
+    for machine, shell in zip(machines, shells):
+        machine.wait_until_started()
+        _repeat(shell, verify)
+        expect("mainstay" in machine.client.call("/version"), f"{machine.name} is still an etcd")
+    passed("Debian's package: three members are replaced by a drop-in of the unit")
+
+    (shown,) = _repeat(shells[0], shows_leader)
+    expect("db1" in shown and "lease" in shown, f"the leader is not shown: {shown}")
+    client = machines[1].client
+    renewed = until("the renewal", lambda: client.call("/v3/lease/keepalive", {"ID": lease})["result"])
+    expect(renewed.get("TTL") == "600", f"the lease is not renewed: {renewed}")
+    until("the leader to keep its key", lambda: _claim_leader(client, "VALUE", "db1", lease))
+    expect(not _claim_leader(client, "CREATE", "db2", lease), "a second leader took the key")
+    passed("Patroni: the leader keeps its key and its lease")
+
+
+def _claim_leader(member: Server, target: str, name: str, lease: str) -> bool:
+    """Patroni's transaction that takes the key if it is free (CREATE), or keeps its own (VALUE)."""
+    key = {"key": encoded("/service/demo/leader")}
+    condition = {"create_revision": "0"} if target == "CREATE" else {"value": encoded(name)}
+    put = {"request_put": key | {"value": encoded(name), "lease": lease}}
+    request = {"compare": [key | {"target": target} | condition], "success": [put]}
+    return bool(member.call("/v3/kv/txn", request).get("succeeded"))
