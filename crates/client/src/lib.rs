@@ -103,7 +103,7 @@ pub use mainstay_api::{
 };
 pub use mainstay_diagnosis as diagnosis;
 pub use mainstay_kv::{
-    Event, EventKind, IMPORT_FORMAT, Import, ImportedLease, Origin, RevisionChanges,
+    Event, EventKind, FOLLOW_FORMAT, IMPORT_FORMAT, Import, ImportedLease, Origin, RevisionChanges,
     auth::{KeyAccess, Permission},
     command, outcome,
     query::{KeyValue, RangeQuery},

@@ -11,7 +11,7 @@ pub(crate) mod validation;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use self::import::Import;
+use self::import::{Import, split_compaction};
 use crate::{auth::AuthCommand, query::RangeQuery, settings::Settings, site::SiteCommand};
 
 pub use crate::key_range::{KeyRange, RangeEnd};
@@ -201,6 +201,16 @@ impl Command {
             Self::Import(_) => false,
             Self::LeaseRevoke { .. } | Self::LeaseKeepAlive { .. } => true,
             other => other.is_held_back(),
+        }
+    }
+
+    /// Whether the command is a compaction, or a step of an import that contains one.
+    #[must_use]
+    pub fn compacts(&self) -> bool {
+        match self {
+            Self::Compact { .. } => true,
+            Self::Import(Import::Pairs { pairs, .. }) => split_compaction(pairs).1.is_some(),
+            _ => false,
         }
     }
 

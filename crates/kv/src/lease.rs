@@ -105,6 +105,16 @@ impl LeaseTable {
         Some(lease.ttl_ms)
     }
 
+    /// Changes the granted time to live of a lease, but not its deadline; `None` if it does not
+    /// exist.
+    pub(crate) fn set_ttl(&mut self, id: u64, ttl_ms: u64) -> Option<()> {
+        let lease = self.leases.get_mut(&id)?;
+        self.hash -= row_hash(id, lease.ttl_ms, lease.deadline_ms);
+        self.hash += row_hash(id, ttl_ms, lease.deadline_ms);
+        lease.ttl_ms = ttl_ms;
+        Some(())
+    }
+
     /// Renews every lease, including expired ones.
     pub(crate) fn renew_all(&mut self, clock_ms: u64) {
         self.deadlines.clear();

@@ -63,7 +63,7 @@ pub use command::envelope::{
     ClockStamp, ENVELOPE_BYTES_MAX, ENVELOPE_FORMAT, Envelope, EnvelopeError, Origin, Proposal,
     WALL_SKEW_MS_MAX,
 };
-pub use command::import::{IMPORT_FORMAT, Import, ImportedLease};
+pub use command::import::{FOLLOW_FORMAT, IMPORT_FORMAT, Import, ImportedLease};
 pub use command::{Command, Compare, Delete, Operand, Operation, Put, Relation, Txn};
 pub use key_range::{KeyRange, RangeEnd};
 pub use lease::{LEASE_TTL_MS_MAX, LEASES_MAX, LeaseView};

@@ -94,7 +94,11 @@ pub(crate) fn refused(
 
 /// Whether a command belongs to the ordinary work of clients.
 const fn is_write(command: &Command) -> bool {
-    !matches!(command, Command::Auth(_) | Command::Configure(_) | Command::Import(_))
+    match command {
+        // An import that follows its source sends these all the time.
+        Command::Import(step) => matches!(step, Import::Pairs { .. } | Import::Leases { .. }),
+        other => !matches!(other, Command::Auth(_) | Command::Configure(_)),
+    }
 }
 
 /// Describes the subject of a command, such as its keys.

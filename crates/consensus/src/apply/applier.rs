@@ -9,7 +9,7 @@
 use std::collections::VecDeque;
 
 use mainstay_kv::{
-    Command, Envelope, PreparedDeletes, Store,
+    Envelope, PreparedDeletes, Store,
     outcome::{Applied, Outcome},
 };
 use mainstay_world::{Buggify, Instant};
@@ -139,7 +139,7 @@ impl Applier {
                     batch.preparation = store.prepare(envelope, command.term(), few_keys);
                     // A compaction may free changes of this batch, so these are collected first.
                     let frees_changes = batch.last.is_some()
-                        && matches!(source.proposal.command, Command::Compact { .. })
+                        && source.proposal.command.compacts()
                         && self.store.feed().wants_changes();
                     if batch.preparation.is_some() || frees_changes {
                         commands.push_front(command);
@@ -247,7 +247,7 @@ mod tests {
 
     use bytes::Bytes;
     use mainstay_kv::{
-        ClockStamp, Delete, ENVELOPE_FORMAT, KeyRange, Operation, Proposal, Put, Txn,
+        ClockStamp, Command, Delete, ENVELOPE_FORMAT, KeyRange, Operation, Proposal, Put, Txn,
         command::RangeEnd,
     };
     use mainstay_storage::LogPosition;

@@ -19,6 +19,17 @@
 //! can be recognised and continued from the store's content. Keys that the source has changed since
 //! are removed without an event: nobody knows the revision of the deletion.
 //!
+//! From format [`FOLLOW_FORMAT`] on, an import can go on to follow its source. Further steps of
+//! pairs then are the source's events, and become events of this store:
+//!
+//! | pair | meaning |
+//! |---|---|
+//! | of a key that exists | its next version |
+//! | [`Import::deletion`] | the key is deleted |
+//! | [`Import::compaction`], the last of its step | the history before that revision is incomplete or no longer needed |
+//!
+//! These are pairs and not steps of their own, because programs match on [`Import`] exhaustively.
+//!
 //! Reading the source, and whether the import is complete, is the caller's concern. Imports need at
 //! least format [`IMPORT_FORMAT`].
 
@@ -29,6 +40,9 @@ use crate::query::KeyValue;
 
 /// The lowest replicated format that has imports.
 pub const IMPORT_FORMAT: u64 = 2;
+
+/// The lowest replicated format in which an import can follow the changes of its source.
+pub const FOLLOW_FORMAT: u64 = 4;
 
 /// One step of an import.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,23 +62,52 @@ pub enum Import {
     Leases {
         /// Imported leases that have ended at the source since; they must have no keys here.
         ended: Vec<u64>,
-        /// The leases; one that was imported already must have the same time to live.
+        /// The leases. One that was imported already gets this time to live; before format 4 it
+        /// must have it.
         granted: Vec<ImportedLease>,
     },
     /// Imports pairs.
     Pairs {
         /// The store's revision before this step.
         after_revision: u64,
-        /// Whole revisions, ascending by `mod_revision`; none of the keys may exist.
+        /// Whole revisions, ascending by `mod_revision`, each with a key at most once. Before
+        /// format 4, none of the keys may exist.
         pairs: Vec<KeyValue>,
     },
     /// Ends the import.
     End {
         /// The store's revision before this step.
         after_revision: u64,
-        /// The revision at which the source was read, no lower than the store's.
+        /// The revision at which the source was read: the store is compacted to it, and moves to
+        /// it if it is behind. Before format 4 it is no lower than the store's.
         revision: u64,
     },
+}
+
+impl Import {
+    /// The pair that deletes `key` at `revision`. As in an event of etcd, its version is 0.
+    #[must_use]
+    pub const fn deletion(key: Bytes, revision: u64) -> KeyValue {
+        let value = Bytes::new();
+        KeyValue { key, value, create_revision: 0, mod_revision: revision, version: 0, lease: 0 }
+    }
+
+    /// The pair that compacts the store to `revision`, and moves it there if it is behind: a
+    /// deletion without a key.
+    #[must_use]
+    pub const fn compaction(revision: u64) -> KeyValue {
+        Self::deletion(Bytes::new(), revision)
+    }
+}
+
+/// Splits the pairs of a step into those of keys and the revision of an [`Import::compaction`].
+pub(crate) fn split_compaction(pairs: &[KeyValue]) -> (&[KeyValue], Option<u64>) {
+    match pairs.split_last() {
+        Some((last, rest)) if *last == Import::compaction(last.mod_revision) => {
+            (rest, Some(last.mod_revision))
+        }
+        _ => (pairs, None),
+    }
 }
 
 /// An imported lease.

@@ -12,7 +12,7 @@ use crate::{
     command::{
         Command, Delete, Operation, Put, Txn,
         duplicate_keys::changed_twice,
-        import::{IMPORT_FORMAT, Import},
+        import::{FOLLOW_FORMAT, IMPORT_FORMAT, Import, split_compaction},
     },
     key_range::{KeyRange, RangeEnd},
     lease::LEASE_TTL_MS_MAX,
@@ -153,6 +153,11 @@ impl Import {
 }
 
 fn check_pairs(after: u64, pairs: &[KeyValue], settings: &Settings) -> Result<(), Refusal> {
+    let may_follow = settings.format >= FOLLOW_FORMAT;
+    let (pairs, compaction) = if may_follow { split_compaction(pairs) } else { (pairs, None) };
+    if compaction > Some(REVISION_MAX) {
+        return Err(impossible(pairs.len(), "nobody has counted that far"));
+    }
     let mut last = after;
     for (at, pair) in pairs.iter().enumerate() {
         check_sizes(&pair.key, &pair.value, settings)?;
@@ -160,7 +165,9 @@ fn check_pairs(after: u64, pairs: &[KeyValue], settings: &Settings) -> Result<()
         if changed < last || (at == 0 && changed == after) || changed > REVISION_MAX {
             return Err(impossible(at, "its revision does not come after those before it"));
         }
-        if created == 0 || created > changed || pair.version == 0 || pair.version > changed {
+        let is_put = (1..=changed).contains(&created) && (1..=changed).contains(&pair.version);
+        let is_deletion = (created, pair.version, pair.lease, pair.value.len()) == (0, 0, 0, 0);
+        if !(is_put || (is_deletion && may_follow)) {
             return Err(impossible(at, "its revisions and its count of writes do not fit"));
         }
         last = changed;

@@ -2,7 +2,7 @@
 
 use crate::{
     key::Key,
-    mvcc::Keyspace,
+    mvcc::{Keyspace, WriteTxn},
     query::KeyValue,
     version_log::{
         value::Value,
@@ -11,13 +11,28 @@ use crate::{
 };
 
 impl Keyspace {
-    /// Appends a pair unchanged. The key must not exist, and no revision in the store may be
-    /// higher.
+    /// Appends a pair unchanged; no revision in the store may be higher. If its key exists, it is
+    /// the next version or the deletion. Returns the key and the lease that it had before.
     pub(crate) fn import(&mut self, pair: KeyValue) -> (Key, u64) {
         let sub_revision = match self.log.last_position() {
             Some((revision, sub)) if revision == pair.mod_revision => sub + 1,
             _ => 0,
         };
+        self.revision = pair.mod_revision;
+        let Some(present) = self.get(&pair.key) else {
+            return (self.import_new_key(pair, sub_revision), 0);
+        };
+        let (key, lease_before) = (present.key.clone(), present.lease);
+        let mut write_txn = WriteTxn { revision: pair.mod_revision, count: sub_revision };
+        if pair.version == 0 {
+            self.delete_key(&mut write_txn, &key);
+        } else {
+            self.put(&mut write_txn, &pair.key, Some(pair.value), Some(pair.lease));
+        }
+        (key, lease_before)
+    }
+
+    fn import_new_key(&mut self, pair: KeyValue, sub_revision: u32) -> Key {
         let reference = VersionRef::new(self.log.next_ordinal(), false);
         let links = self.log.links_after(self.index.insert(&pair.key, reference, &self.log));
         let version = Version {
@@ -33,11 +48,10 @@ impl Keyspace {
             chain_number: links.chain_number,
         };
         let key = version.key.clone();
-        self.revision = pair.mod_revision;
         self.bytes += version.logical_bytes();
         self.live_count += 1;
         self.log.push(version);
-        (key, pair.lease)
+        key
     }
 
     /// Removes the present version of a key without a tombstone; returns the key and its lease.
@@ -45,14 +59,22 @@ impl Keyspace {
         let newest = self.newest(key)?.live()?;
         let version = self.log.get(newest).expect("the index refers to versions in the log");
         let (key, lease, previous) = (version.key.clone(), version.lease, version.previous);
-        // A version from before the import, if there was one.
-        if self.log.get(previous.ordinal()).is_some() {
+        // A tombstone keeps the key absent. Any other older version would become the present one,
+        // so the whole history of the key is removed.
+        let keeps_history = self.log.get(previous.ordinal()).is_some_and(Version::is_tombstone);
+        if keeps_history {
             self.index.insert(key.as_slice(), previous, &self.log);
         } else {
             self.index.remove(key.as_slice());
         }
-        let freed = self.log.free(newest).expect("it was there a moment ago");
-        self.bytes -= freed.bytes;
+        let mut next = newest;
+        while let Some(freed) = self.log.free(next) {
+            self.bytes -= freed.bytes;
+            if keeps_history {
+                break;
+            }
+            next = freed.previous.ordinal();
+        }
         self.live_count -= 1;
         Some((key, lease))
     }

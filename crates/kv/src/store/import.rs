@@ -1,10 +1,10 @@
 //! Runs the steps of an import that have passed validation.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use crate::{
     command::{
-        import::{Import, ImportedLease},
+        import::{FOLLOW_FORMAT, Import, ImportedLease, split_compaction},
         validation::impossible,
     },
     lease::{LEASE_TTL_MS_MAX, LEASES_MAX},
@@ -34,12 +34,7 @@ impl Store {
                 }
             }
             Import::Leases { ended, granted } => self.import_leases(&ended, &granted),
-            Import::Pairs { pairs, .. } => {
-                for pair in pairs {
-                    let (key, lease) = self.keyspace.import(pair);
-                    self.leases.move_key(key, 0, lease);
-                }
-            }
+            Import::Pairs { pairs, .. } => self.import_pairs(pairs),
             Import::End { revision, .. } => self.import_end(revision),
         }
         Ok(Outcome::Imported { keys: self.key_count(), leases: self.lease_count() })
@@ -55,7 +50,7 @@ impl Store {
             Import::Pairs { after_revision, ref pairs } => self.check_pairs(after_revision, pairs),
             Import::End { after_revision, revision } => {
                 self.follows(after_revision)?;
-                if revision < after_revision {
+                if revision < after_revision && !self.may_follow() {
                     let (wanted, revision) = (revision, after_revision);
                     return Err(ImportRefusal::OutOfPlace { wanted, revision }.into());
                 }
@@ -85,7 +80,7 @@ impl Store {
         }
         for (at, lease) in granted.iter().enumerate() {
             let present = self.leases.ttl_and_keys(lease.id).filter(|_| !ended.contains(&lease.id));
-            if present.is_some_and(|(ttl_ms, _keys)| ttl_ms != lease.ttl_ms) {
+            if present.is_some_and(|(ttl_ms, _keys)| ttl_ms != lease.ttl_ms) && !self.may_follow() {
                 return Err(impossible(at, "the lease is there with another time to live"));
             }
         }
@@ -104,37 +99,77 @@ impl Store {
         for lease in granted {
             if !self.leases.contains(lease.id) {
                 self.leases.insert(lease.id, lease.ttl_ms, deadline_ms);
+            } else if self.may_follow() {
+                self.leases.set_ttl(lease.id, lease.ttl_ms);
             }
         }
     }
 
     fn check_pairs(&self, after_revision: u64, pairs: &[KeyValue]) -> Result<(), Refusal> {
         self.follows(after_revision)?;
-        let mut keys = BTreeSet::new();
+        let (pairs, _compaction) = split_compaction(pairs);
+        let mut written: BTreeMap<&[u8], &KeyValue> = BTreeMap::new();
         for (at, pair) in pairs.iter().enumerate() {
             if pair.lease != 0 && !self.leases.contains(pair.lease) {
                 return Err(impossible(at, "its lease is not there"));
             }
-            if !keys.insert(&pair.key) || self.keyspace.get(&pair.key).is_some() {
-                return Err(impossible(at, "its key exists already"));
-            }
+            let before = match written.insert(&pair.key, pair) {
+                // Watches rely on one event for each key and revision.
+                Some(earlier) if earlier.mod_revision == pair.mod_revision => {
+                    return Err(impossible(at, "its key exists already"));
+                }
+                Some(earlier) => Some((earlier.create_revision, earlier.version)),
+                None => self.keyspace.get(&pair.key).map(|it| (it.create_revision, it.version)),
+            };
+            let why = match before.filter(|(_created, version)| *version > 0) {
+                None if pair.version == 0 => "the key that it deletes is not there",
+                None => continue,
+                Some(_) if !self.may_follow() => "its key exists already",
+                Some(_) if pair.version == 0 => continue,
+                Some(before) if before == (pair.create_revision, pair.version - 1) => continue,
+                Some(_) => "it is not the next version of its key",
+            };
+            return Err(impossible(at, why));
         }
+        // Deletions and compactions are the way out of a full store.
+        let needs_space = !self.may_follow() || pairs.iter().any(|pair| pair.version > 0);
         let space = self.space();
-        if space.full {
+        if space.full && needs_space {
             let (bytes, quota_bytes) = (space.bytes, space.quota_bytes);
             return Err(Refusal::SpaceExceeded { bytes, quota_bytes });
         }
         Ok(())
     }
 
-    fn import_end(&mut self, revision: u64) {
-        self.keyspace.revision = revision;
-        // A compaction revision that is already higher stays.
-        if revision > self.keyspace.compact_revision {
-            self.keyspace.compact(revision).expect("the store has just come to that revision");
+    fn import_pairs(&mut self, mut pairs: Vec<KeyValue>) {
+        let (of_keys, compaction) = split_compaction(&pairs);
+        pairs.truncate(of_keys.len());
+        for pair in pairs {
+            let lease = pair.lease;
+            let (key, lease_before) = self.keyspace.import(pair);
+            self.leases.move_key(key, lease_before, lease);
         }
+        if let Some(revision) = compaction {
+            self.advance_and_compact(revision);
+        }
+    }
+
+    fn import_end(&mut self, revision: u64) {
+        self.advance_and_compact(revision);
         self.leases.renew_all(self.clock_ms);
         self.import_source = None;
+    }
+
+    /// Raises the revision and the compaction revision to `revision`; a higher one stays.
+    fn advance_and_compact(&mut self, revision: u64) {
+        self.keyspace.revision = self.keyspace.revision.max(revision);
+        if revision > self.keyspace.compact_revision {
+            self.keyspace.compact(revision).expect("the store has come to that revision");
+        }
+    }
+
+    const fn may_follow(&self) -> bool {
+        self.settings.format >= FOLLOW_FORMAT
     }
 
     const fn follows(&self, after_revision: u64) -> Result<(), Refusal> {

@@ -101,6 +101,13 @@ fn commands() -> Vec<(Command, &'static str)> {
             }),
             "0c030201016b017603040201",
         ),
+        (
+            Command::Import(Import::Pairs {
+                after_revision: 4,
+                pairs: vec![Import::deletion(bytes("k"), 5), Import::compaction(9)],
+            }),
+            "0c030402016b0000050000000000090000",
+        ),
         (Command::Import(Import::End { after_revision: 4, revision: 9 }), "0c040409"),
     ]
 }

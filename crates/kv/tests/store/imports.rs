@@ -269,3 +269,31 @@ fn read_only_mode_and_a_full_quota_block_imports() {
     harness.done(Command::Configure(Settings::default()));
     harness.done(next());
 }
+
+#[test]
+fn from_format_four_on_an_import_follows_the_events_of_its_source() {
+    let mut harness = imported();
+    let copied = || pairs(12, vec![Import::compaction(40)]);
+    assert_eq!(refusal(&mut harness, copied()), Refusal::KeyEmpty);
+    harness.done(Command::RaiseFormat { format: 4 });
+    assert_eq!(harness.done(copied()), 40);
+
+    for wrong in [pair("b", 3, 41, 5, 0), pair("b", 4, 41, 4, 0), Import::deletion(bytes("x"), 41)]
+    {
+        let refused = refusal(&mut harness, pairs(40, vec![pair("e", 41, 41, 1, 0), wrong]));
+        assert!(matches!(refused, Refusal::Import(ImportRefusal::Impossible { at: 1, .. })));
+    }
+    let events =
+        vec![pair("b", 3, 41, 4, 6), Import::deletion(bytes("a"), 41), pair("b", 3, 42, 5, 6)];
+    harness.done(pairs(40, events.clone()));
+    let granted = vec![ImportedLease { id: 6, ttl_ms: 30_000 }];
+    harness.done(step(Import::Leases { ended: vec![], granted }));
+    assert_eq!(harness.done(step(Import::End { after_revision: 42, revision: 0 })), 42);
+
+    assert_eq!(harness.store.compact_revision(), 40);
+    let changes = harness.store.changes(41, usize::MAX).expect("they are kept").revisions;
+    assert!(changes.iter().flat_map(|it| &it.events).map(|event| &event.pair).eq(&events));
+    assert_eq!(harness.store.lease(5).expect("is here").keys, [bytes("d")]);
+    let lease = harness.store.lease(6).expect("is here");
+    assert_eq!((lease.remaining_ms, lease.keys), (30_000, vec![bytes("b")]));
+}

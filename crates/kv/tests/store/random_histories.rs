@@ -11,7 +11,7 @@ use proptest::{collection::vec, prelude::*};
 
 use crate::{
     model::Model,
-    strategies::{EnvelopeFactory, Step, import, query, revision, steps},
+    strategies::{EnvelopeFactory, Step, following_import, import, query, revision, steps},
 };
 
 /// Compares everything except ranges and changes.
@@ -334,7 +334,7 @@ proptest! {
 
     #[test]
     fn an_import_agrees_with_the_model_and_with_its_own_snapshot(
-        commands in import(),
+        commands in prop_oneof![import(), following_import()],
         after in steps(40),
         queries in vec(query(), 12),
         cut in any::<prop::sample::Index>(),

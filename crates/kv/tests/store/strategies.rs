@@ -1,10 +1,12 @@
 //! Random histories: what proptest generates, and how it becomes envelopes.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use mainstay_kv::{
     ClockStamp, Command, Compare, Delete, ENVELOPE_FORMAT, Envelope, Import, ImportedLease,
     KeyRange, KeyValue, Operand, Operation, Origin, Proposal, Put, RangeEnd, RangeQuery, Relation,
-    Settings, SortOrder, SortTarget, Txn,
+    SETTINGS_FORMAT, Settings, SortOrder, SortTarget, Txn,
 };
 use proptest::{collection::vec, option, prelude::*, sample::select};
 
@@ -152,7 +154,7 @@ fn command() -> impl Strategy<Value = Command> {
         2 => Just(Command::SessionOpen),
         2 => Just(Command::Tick),
         1 => settings().prop_map(Command::Configure),
-        1 => (1..4_u64).prop_map(|format| Command::RaiseFormat { format }),
+        1 => (1..=SETTINGS_FORMAT).prop_map(|format| Command::RaiseFormat { format }),
         1 => import_step().prop_map(Command::Import),
     ]
 }
@@ -211,6 +213,53 @@ pub(crate) fn import() -> impl Strategy<Value = Vec<Command>> {
             commands
         },
     )
+}
+
+/// An import that follows a source: new versions, deletions and compactions, which mostly fit the
+/// keys that the steps before have left.
+pub(crate) fn following_import() -> impl Strategy<Value = Vec<Command>> {
+    let lease = prop_oneof![3 => Just(0), 2 => 1..5_u64];
+    let rarely = |probability| proptest::bool::weighted(probability);
+    let event = (key(), value(), lease, 0..2_u64, (rarely(0.3), rarely(0.01)));
+    let extras = (option::weighted(0.3, 0..9_u64), option::weighted(0.1, key()));
+    let steps = vec((vec(event, 0..5), extras, option::weighted(0.2, import_step())), 0..12);
+    (steps, 0..9_u64).prop_map(|(steps, end)| {
+        let granted = imported_leases((1..5).map(|id| (id, 100)).collect());
+        let mut all =
+            vec![Import::Begin { source: 7 }, Import::Leases { ended: Vec::new(), granted }];
+        let (mut revision, mut present) = (1, BTreeMap::new());
+        for (events, (compaction, forgotten), between) in steps {
+            let (after_revision, mut pairs) = (revision, Vec::new());
+            for (key, value, lease, gap, (deletes, is_wrong)) in events {
+                let repeats = pairs.iter().any(|pair: &KeyValue| pair.key == key) && !is_wrong;
+                revision += if pairs.is_empty() || repeats { 1 } else { gap };
+                let before = present.remove(&key);
+                if deletes && (before.is_some() || is_wrong) {
+                    pairs.push(Import::deletion(key, revision));
+                    continue;
+                }
+                let (create_revision, version) = before.unwrap_or((revision, 0));
+                let (mod_revision, version) = (revision, version + 1 + u64::from(is_wrong));
+                present.insert(key.clone(), (create_revision, version));
+                pairs.push(KeyValue { key, value, create_revision, mod_revision, version, lease });
+            }
+            if let Some(offset) = compaction {
+                let target = (revision + offset).saturating_sub(6);
+                revision = revision.max(target);
+                pairs.push(Import::compaction(target));
+            }
+            all.push(Import::Pairs { after_revision, pairs });
+            all.extend(between);
+            if let Some(key) = forgotten {
+                present.remove(&key);
+                all.push(Import::Forget { keys: vec![key] });
+            }
+        }
+        let end = (revision + end).saturating_sub(7);
+        all.push(Import::End { after_revision: revision, revision: end });
+        let raise = Command::RaiseFormat { format: 4 };
+        std::iter::once(raise).chain(all.into_iter().map(Command::Import)).collect()
+    })
 }
 
 fn settings() -> impl Strategy<Value = Settings> {

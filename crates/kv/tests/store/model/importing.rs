@@ -31,7 +31,7 @@ impl Model {
                 for (at, lease) in granted.iter().enumerate() {
                     let present = self.leases.get(&lease.id);
                     let differs = present.is_some_and(|(ttl_ms, _)| *ttl_ms != lease.ttl_ms);
-                    if differs && !ended.contains(&lease.id) {
+                    if differs && !ended.contains(&lease.id) && self.settings.format < 4 {
                         let why = "the lease is there with another time to live";
                         return Err(impossible(at, why));
                     }
@@ -41,24 +41,20 @@ impl Model {
                 }
                 for lease in granted {
                     let row = (lease.ttl_ms, self.clock_ms + 9_000_000_000_000);
-                    self.leases.entry(lease.id).or_insert(row);
+                    let row = self.leases.entry(lease.id).or_insert(row);
+                    if self.settings.format >= 4 {
+                        row.0 = lease.ttl_ms;
+                    }
                 }
             }
             Import::Pairs { after_revision, pairs } => self.import_pairs(*after_revision, pairs)?,
             Import::End { after_revision, revision } => {
                 self.follows(*after_revision)?;
-                if revision < after_revision {
+                if revision < after_revision && self.settings.format < 4 {
                     let (wanted, revision) = (*revision, *after_revision);
                     return Err(ImportRefusal::OutOfPlace { wanted, revision }.into());
                 }
-                let pairs = self.states[&self.revision].clone();
-                self.states.insert(*revision, pairs);
-                self.revision = *revision;
-                if *revision > self.compact_revision {
-                    let from = (self.compact_revision, 0);
-                    self.sweep = Some(self.sweep.map_or(from, |pending| pending.min(from)));
-                    self.compact_revision = *revision;
-                }
+                self.import_compaction(*revision);
                 for (ttl_ms, deadline_ms) in self.leases.values_mut() {
                     *deadline_ms = self.clock_ms + *ttl_ms;
                 }
@@ -85,6 +81,10 @@ impl Model {
                 Ok(())
             }
             Import::Pairs { after_revision, pairs } => {
+                let (pairs, compaction) = self.without_compaction(pairs);
+                if compaction.is_some_and(|revision| revision > (1 << 62) - 1) {
+                    return Err(impossible(pairs.len(), "nobody has counted that far"));
+                }
                 let mut before = *after_revision;
                 for (at, pair) in pairs.iter().enumerate() {
                     self.check_import_sizes(pair)?;
@@ -96,7 +96,8 @@ impl Model {
                     let KeyValue { create_revision, mod_revision, version, .. } = pair;
                     let fits = (1..=*mod_revision).contains(create_revision)
                         && (1..=*mod_revision).contains(version);
-                    if !fits {
+                    let deletes = *pair == Import::deletion(pair.key.clone(), *mod_revision);
+                    if !(fits || (deletes && self.settings.format >= 4)) {
                         let why = "its revisions and its count of writes do not fit";
                         return Err(impossible(at, why));
                     }
@@ -139,34 +140,81 @@ impl Model {
         Ok(())
     }
 
+    fn without_compaction<'a>(&self, pairs: &'a [KeyValue]) -> (&'a [KeyValue], Option<u64>) {
+        match pairs {
+            [rest @ .., last]
+                if self.settings.format >= 4 && *last == Import::compaction(last.mod_revision) =>
+            {
+                (rest, Some(last.mod_revision))
+            }
+            _ => (pairs, None),
+        }
+    }
+
+    fn import_compaction(&mut self, revision: u64) {
+        if revision > self.revision {
+            self.states.insert(revision, self.states[&self.revision].clone());
+            self.revision = revision;
+        }
+        if revision > self.compact_revision {
+            let from = (self.compact_revision, 0);
+            self.sweep = Some(self.sweep.map_or(from, |pending| pending.min(from)));
+            self.compact_revision = revision;
+        }
+    }
+
     fn import_pairs(&mut self, after: u64, pairs: &[KeyValue]) -> Result<(), Refusal> {
         self.follows(after)?;
+        let (pairs, compaction) = self.without_compaction(pairs);
+        let mut next = self.clone();
         for (at, pair) in pairs.iter().enumerate() {
-            if pair.lease != 0 && !self.leases.contains_key(&pair.lease) {
-                return Err(impossible(at, "its lease is not there"));
-            }
-            let twice = pairs[..at].iter().any(|other| other.key == pair.key);
-            if twice || self.states[&self.revision].contains_key(&pair.key) {
-                return Err(impossible(at, "its key exists already"));
-            }
+            next.import_pair(pair).map_err(|why| impossible(at, why))?;
         }
-        if self.bytes() >= self.settings.quota_bytes {
+        let needs_space = self.settings.format < 4 || pairs.iter().any(|pair| pair.version > 0);
+        if needs_space && self.bytes() >= self.settings.quota_bytes {
             let (bytes, quota_bytes) = (self.bytes(), self.settings.quota_bytes);
             return Err(Refusal::SpaceExceeded { bytes, quota_bytes });
         }
-        for pair in pairs {
-            let revision = pair.mod_revision;
-            let mut state = self.states[&self.revision].clone();
-            state.insert(pair.key.clone(), pair.clone());
-            self.states.insert(revision, state);
-            let events = self.events.entry(revision).or_default();
-            let place = events.len() as u64;
-            let event = Event { kind: EventKind::Put, pair: pair.clone(), previous: None };
-            events.push(event);
-            let bytes = (pair.key.len() + pair.value.len()) as u64 + 64;
-            self.versions.insert((revision, place), (pair.key.clone(), bytes, false));
-            self.revision = revision;
+        *self = next;
+        if let Some(revision) = compaction {
+            self.import_compaction(revision);
         }
+        Ok(())
+    }
+
+    fn import_pair(&mut self, pair: &KeyValue) -> Result<(), &'static str> {
+        if pair.lease != 0 && !self.leases.contains_key(&pair.lease) {
+            return Err("its lease is not there");
+        }
+        let (revision, deletes) = (pair.mod_revision, pair.version == 0);
+        if self.events.get(&revision).into_iter().flatten().any(|it| it.pair.key == pair.key) {
+            return Err("its key exists already");
+        }
+        let mut state = self.states[&self.revision].clone();
+        let previous = state.remove(&pair.key);
+        match &previous {
+            Some(_) if self.settings.format < 4 => return Err("its key exists already"),
+            None if deletes => return Err("the key that it deletes is not there"),
+            Some(old)
+                if !deletes
+                    && (old.version + 1, old.create_revision)
+                        != (pair.version, pair.create_revision) =>
+            {
+                return Err("it is not the next version of its key");
+            }
+            _ => {}
+        }
+        if !deletes {
+            state.insert(pair.key.clone(), pair.clone());
+        }
+        self.states.insert(revision, state);
+        let events = self.events.entry(revision).or_default();
+        let place = events.len() as u64;
+        let kind = if deletes { EventKind::Delete } else { EventKind::Put };
+        events.push(Event { kind, pair: pair.clone(), previous });
+        let bytes = (pair.key.len() + pair.value.len()) as u64 + 64;
+        self.versions.insert((revision, place), (pair.key.clone(), bytes, deletes));
+        self.revision = revision;
         Ok(())
     }
 
@@ -179,19 +227,22 @@ impl Model {
     }
 
     fn forget(&mut self, pair: &KeyValue) {
+        let of_key = self.versions.iter().filter(|(_, (key, ..))| *key == pair.key);
+        let has_older = of_key.clone().nth_back(1).is_some_and(|(_, (.., deletes))| !deletes);
+        let gone: Vec<(u64, u64)> =
+            of_key.rev().map(|(at, _)| *at).take(if has_older { usize::MAX } else { 1 }).collect();
         for state in self.states.values_mut() {
-            if state.get(&pair.key) == Some(pair) {
+            if has_older || state.get(&pair.key) == Some(pair) {
                 state.remove(&pair.key);
             }
         }
-        let revision = pair.mod_revision;
-        let mut there = self.versions.range((revision, 0)..=(revision, u64::MAX));
-        let found = there.find(|(_, (key, ..))| *key == pair.key).map(|(at, _)| *at);
-        self.versions.remove(&found.expect("what is there has a version"));
-        if let Some(events) = self.events.get_mut(&revision) {
-            events.retain(|event| event.pair.key != pair.key);
+        for at in gone {
+            self.versions.remove(&at);
+            let events = self.events.get_mut(&at.0).expect("a version is an event");
+            let place = events.iter().rposition(|event| event.pair.key == pair.key);
+            events.remove(place.expect("a version is an event"));
             if events.is_empty() {
-                self.events.remove(&revision);
+                self.events.remove(&at.0);
             }
         }
     }
