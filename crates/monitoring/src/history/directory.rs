@@ -25,8 +25,9 @@ use super::{
     records_file,
 };
 
-/// The size at which a database is replaced, because sled frees space late.
-const BYTES_MAX: u64 = 8 * 1024 * 1024;
+/// The size at which a database is replaced, because sled frees space late. It leaves room below
+/// 8 MiB for the files that sled does not count, and for what it writes in the background.
+const BYTES_MAX: u64 = 7 * 1024 * 1024;
 
 /// The unit in which sled reuses space; fixed for each database. With its default, which the first
 /// release used, the same records take half as much space again.
