@@ -116,10 +116,12 @@ pub enum Denied {
         retry_after: Duration,
     },
     /// The user lacks a permission.
-    #[error("{user:?} may not do that; nothing was done")]
+    #[error("the user {user:?} lacks {missing}; nothing was done")]
     NotPermitted {
         /// The user.
         user: String,
+        /// What the request needs, as a noun phrase.
+        missing: String,
     },
     /// Too many passwords wait to be checked.
     #[error("too many logins are running; retry")]

@@ -271,9 +271,12 @@ impl Authorizer {
         let rights = match &context.identity {
             Identity::Anonymous => return Err(Denied::NoUser),
             Identity::Token(token) => cache.of_token(self.policy(), &self.renewals, token)?,
-            Identity::Certificate(user) => cache
-                .rights(user)
-                .ok_or_else(|| Denied::NotPermitted { user: (**user).to_owned() })?,
+            Identity::Certificate(user) => {
+                cache.rights(user).ok_or_else(|| Denied::NotPermitted {
+                    user: (**user).to_owned(),
+                    missing: "an account, although the certificate has that name".to_owned(),
+                })?
+            }
             Identity::Password { user, password } => cache
                 .rights(user)
                 .filter(|rights| {
@@ -287,10 +290,12 @@ impl Authorizer {
                 })
                 .ok_or(Denied::WrongPassword)?,
         };
-        if rights.allow(access, &self.consensus) {
-            Ok(Caller::User(rights))
-        } else {
-            Err(Denied::NotPermitted { user: rights.user.clone() })
+        match rights.check(access, &self.consensus) {
+            Ok(()) => Ok(Caller::User(rights)),
+            Err(missing) => Err(Denied::NotPermitted {
+                user: rights.user.clone(),
+                missing: missing.to_string(),
+            }),
         }
     }
 

@@ -8,8 +8,10 @@
 //! Who the client is, and when a check has to be repeated, is decided in
 //! [`authorizer`](super::authorizer).
 
+use std::fmt;
+
 use mainstay_kv::{
-    Command, Delete, Grants, KeyRange, Operation, Put, Txn, auth::User as StoredUser,
+    Command, Delete, Grants, KeyRange, Operation, Put, RangeEnd, Txn, auth::User as StoredUser,
 };
 
 /// Lease ids from here on belong to the cluster, such as those of etcd's alarms. etcd's clients
@@ -56,76 +58,150 @@ pub(crate) struct UserRights {
     pub(crate) auth_revision: u64,
 }
 
+/// The first permission that a request needs and its user lacks.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum MissingPermission<'a> {
+    ReadKey(&'a [u8]),
+    WriteKey(&'a [u8]),
+    ReadRange(&'a KeyRange),
+    WriteRange(&'a KeyRange),
+    ReadAll,
+    WriteAll,
+    ReadLease(u64),
+    WriteLease(u64),
+    RootRole,
+}
+
+/// The most bytes of a key in a message.
+const KEY_TEXT_BYTES_MAX: usize = 100;
+
+impl fmt::Display for MissingPermission<'_> {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let key = |key: &[u8]| {
+            let shown = key[..key.len().min(KEY_TEXT_BYTES_MAX)].escape_ascii();
+            format!("\"{shown}{}\"", if key.len() > KEY_TEXT_BYTES_MAX { "..." } else { "" })
+        };
+        let range = |range: &KeyRange| match &range.end {
+            RangeEnd::Single => key(&range.start),
+            RangeEnd::Before(end) => format!("the keys from {} to {}", key(&range.start), key(end)),
+            RangeEnd::Unbounded => format!("the keys from {} on", key(&range.start)),
+        };
+        let (verb, keys) = match *self {
+            Self::ReadKey(read) => ("read", key(read)),
+            Self::WriteKey(written) => ("write", key(written)),
+            Self::ReadRange(read) => ("read", range(read)),
+            Self::WriteRange(written) => ("write", range(written)),
+            Self::ReadAll => ("read", "all keys".to_owned()),
+            Self::WriteAll => ("write", "all keys".to_owned()),
+            Self::ReadLease(id) => ("read", format!("all keys of lease {id}")),
+            Self::WriteLease(id) => ("write", format!("all keys of lease {id}")),
+            Self::RootRole => return formatter.write_str("the role root"),
+        };
+        write!(formatter, "the permission to {verb} {keys}")
+    }
+}
+
+type Checked<'a> = Result<(), MissingPermission<'a>>;
+
+fn require(is_granted: bool, permission: MissingPermission<'_>) -> Checked<'_> {
+    if is_granted { Ok(()) } else { Err(permission) }
+}
+
 impl UserRights {
-    /// Whether the user may have `access`. The keys of leases are read from `leases`.
+    /// Whether the user may have `access`.
     pub(crate) fn allow(&self, access: Access<'_>, leases: &impl LeaseKeys) -> bool {
+        self.check(access, leases).is_ok()
+    }
+
+    /// Checks the permissions for `access`. The keys of leases are read from `leases`.
+    pub(crate) fn check<'a>(&self, access: Access<'a>, leases: &impl LeaseKeys) -> Checked<'a> {
         let Self { user, stored, grants, .. } = self;
         if grants.is_root() {
-            return true;
+            return Ok(());
         }
         match access {
-            Access::Run(command) => self.may_run(command, leases),
-            Access::Txn(txn) => self.may_txn(txn, leases),
-            Access::Read(range) => grants.may_read(range),
-            Access::Lease { id, with_keys } => {
-                !with_keys || leases.every_key(id, &|key| grants.may_read_key(key))
+            Access::Run(command) => self.check_command(command, leases),
+            Access::Txn(txn) => self.check_txn(txn, leases),
+            Access::Read(range) => self.check_read(range),
+            Access::Lease { id, with_keys } => require(
+                !with_keys || leases.every_key(id, &|key| grants.may_read_key(key)),
+                MissingPermission::ReadLease(id),
+            ),
+            Access::KeepAlive(id) => self.check_lease(id, leases),
+            Access::Leases => {
+                require(grants.may_read(&KeyRange::all()), MissingPermission::ReadAll)
             }
-            Access::KeepAlive(id) => self.may_use_lease(id, leases),
-            Access::Leases => grants.may_read(&KeyRange::all()),
-            Access::Status => true,
-            Access::User(name) => name == user,
-            Access::Role(role) => stored.has_role(role),
-            Access::Administer => false,
+            Access::Status => Ok(()),
+            Access::User(name) => require(name == user, MissingPermission::RootRole),
+            Access::Role(role) => require(stored.has_role(role), MissingPermission::RootRole),
+            Access::Administer => Err(MissingPermission::RootRole),
         }
     }
 
-    fn may_run(&self, command: &Command, leases: &impl LeaseKeys) -> bool {
+    fn check_command<'a>(&self, command: &'a Command, leases: &impl LeaseKeys) -> Checked<'a> {
         match command {
-            Command::Put(put) => self.may_put(put, leases),
-            Command::Delete(delete) => self.may_delete(delete),
-            Command::Txn(txn) => self.may_txn(txn, leases),
+            Command::Put(put) => self.check_put(put, leases),
+            Command::Delete(delete) => self.check_delete(delete),
+            Command::Txn(txn) => self.check_txn(txn, leases),
             // A compaction removes old versions of all keys, for all users.
-            Command::Compact { .. } => self.grants.may_write(&KeyRange::all()),
-            Command::LeaseGrant { id, .. } => *id < RESERVED_LEASES,
-            Command::LeaseRevoke { id } => self.may_use_lease(*id, leases),
-            Command::LeaseKeepAlive { ids } => ids.iter().all(|id| self.may_use_lease(*id, leases)),
-            Command::SessionOpen => true,
+            Command::Compact { .. } => {
+                require(self.grants.may_write(&KeyRange::all()), MissingPermission::WriteAll)
+            }
+            Command::LeaseGrant { id, .. } => {
+                require(*id < RESERVED_LEASES, MissingPermission::RootRole)
+            }
+            Command::LeaseRevoke { id } => self.check_lease(*id, leases),
+            Command::LeaseKeepAlive { ids } => {
+                ids.iter().try_for_each(|id| self.check_lease(*id, leases))
+            }
+            Command::SessionOpen => Ok(()),
             Command::Tick
             | Command::Configure(_)
             | Command::Replicated { .. }
             | Command::Site(_)
             | Command::RaiseFormat { .. }
             | Command::Import(_)
-            | Command::Auth(_) => false,
+            | Command::Auth(_) => Err(MissingPermission::RootRole),
         }
     }
 
-    fn may_put(&self, put: &Put, leases: &impl LeaseKeys) -> bool {
-        self.grants.may_write_key(&put.key)
-            && (!put.want_previous || self.grants.may_read_key(&put.key))
-            && put.lease.is_none_or(|lease| lease == 0 || self.may_use_lease(lease, leases))
+    fn check_read<'a>(&self, range: &'a KeyRange) -> Checked<'a> {
+        require(self.grants.may_read(range), MissingPermission::ReadRange(range))
     }
 
-    fn may_delete(&self, delete: &Delete) -> bool {
-        self.grants.may_write(&delete.range)
-            && (!delete.want_previous || self.grants.may_read(&delete.range))
+    fn check_put<'a>(&self, put: &'a Put, leases: &impl LeaseKeys) -> Checked<'a> {
+        let key = &put.key;
+        require(self.grants.may_write_key(key), MissingPermission::WriteKey(key))?;
+        require(
+            !put.want_previous || self.grants.may_read_key(key),
+            MissingPermission::ReadKey(key),
+        )?;
+        put.lease.filter(|lease| *lease != 0).map_or(Ok(()), |id| self.check_lease(id, leases))
+    }
+
+    fn check_delete<'a>(&self, delete: &'a Delete) -> Checked<'a> {
+        let range = &delete.range;
+        require(self.grants.may_write(range), MissingPermission::WriteRange(range))?;
+        if delete.want_previous { self.check_read(range) } else { Ok(()) }
     }
 
     /// Both branches count, because only `apply` knows which one runs.
-    fn may_txn(&self, txn: &Txn, leases: &impl LeaseKeys) -> bool {
-        txn.compares.iter().all(|compare| self.grants.may_read(&compare.range))
-            && txn.success.iter().chain(&txn.failure).all(|operation| match operation {
-                Operation::Range(query) => self.grants.may_read(&query.range),
-                Operation::Put(put) => self.may_put(put, leases),
-                Operation::Delete(delete) => self.may_delete(delete),
-                Operation::Txn(nested) => self.may_txn(nested, leases),
-            })
+    fn check_txn<'a>(&self, txn: &'a Txn, leases: &impl LeaseKeys) -> Checked<'a> {
+        txn.compares.iter().try_for_each(|compare| self.check_read(&compare.range))?;
+        txn.success.iter().chain(&txn.failure).try_for_each(|operation| match operation {
+            Operation::Range(query) => self.check_read(&query.range),
+            Operation::Put(put) => self.check_put(put, leases),
+            Operation::Delete(delete) => self.check_delete(delete),
+            Operation::Txn(nested) => self.check_txn(nested, leases),
+        })
     }
 
     /// Attaching a key to a lease, renewing it or revoking it affects all of its keys, so all of
     /// them must be writable.
-    fn may_use_lease(&self, id: u64, leases: &impl LeaseKeys) -> bool {
-        id < RESERVED_LEASES && leases.every_key(id, &|key| self.grants.may_write_key(key))
+    fn check_lease(&self, id: u64, leases: &impl LeaseKeys) -> Checked<'static> {
+        require(id < RESERVED_LEASES, MissingPermission::RootRole)?;
+        let may_write = |key: &[u8]| self.grants.may_write_key(key);
+        require(leases.every_key(id, &may_write), MissingPermission::WriteLease(id))
     }
 }
 

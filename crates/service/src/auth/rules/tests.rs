@@ -66,6 +66,24 @@ fn txn(compares: Vec<Compare>, operation: Operation) -> Txn {
 }
 
 #[test]
+fn a_refusal_names_the_first_permission_that_is_missing() {
+    let store = store();
+    let ann = ann(&store);
+    let missing = |access| ann.check(access, &store).expect_err("is refused").to_string();
+    let nested = txn(vec![], Operation::Put(put("other\n")));
+    assert_eq!(missing(Access::Txn(&nested)), r#"the permission to write "other\n""#);
+    let prefix = KeyRange::prefix(key("a/"));
+    assert_eq!(
+        missing(Access::Read(&prefix)),
+        r#"the permission to read the keys from "a/" to "a0""#
+    );
+    assert_eq!(missing(Access::KeepAlive(2)), "the permission to write all keys of lease 2");
+    assert_eq!(missing(Access::Administer), "the role root");
+    let long = KeyRange::key(Bytes::from(vec![b'k'; 8_000]));
+    assert!(missing(Access::Read(&long)).len() < 200);
+}
+
+#[test]
 fn a_command_needs_permissions_for_all_keys_that_it_reads_and_writes() {
     let store = store();
     let ann = ann(&store);
