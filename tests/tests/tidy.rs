@@ -6,6 +6,8 @@
 
 #[path = "tidy/imports.rs"]
 mod imports;
+#[path = "tidy/logs.rs"]
+mod logs;
 #[path = "tidy/packages.rs"]
 mod packages;
 #[path = "tidy/tasks.rs"]

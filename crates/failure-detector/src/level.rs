@@ -12,3 +12,16 @@ pub enum Level {
     /// Its silence passed the failed threshold, or it never joined in time.
     Failed,
 }
+
+impl Level {
+    /// The level in one word.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Unheard => "unheard",
+            Self::Alive => "alive",
+            Self::Suspect => "suspect",
+            Self::Failed => "failed",
+        }
+    }
+}

@@ -93,11 +93,7 @@ impl SiteDrain {
             self.is_active.store(!schedule.was_primary, Ordering::Relaxed);
             if is_due && self.drain_all.send(()).is_ok() {
                 let connections = self.drain_all.receiver_count();
-                info!(
-                    connections,
-                    ?state,
-                    "this site takes no writes; clients are told to reconnect"
-                );
+                info!(connections, "this site takes no writes; clients are told to reconnect");
             }
             // `consensus` keeps the channel open.
             let _either = timeout(CHECK_INTERVAL, changes.changed()).await;

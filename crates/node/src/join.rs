@@ -139,7 +139,7 @@ pub(crate) async fn join(
                 let entered = consensus.enter_cluster(change.cluster_id, change.epoch).await;
                 entered.map_err(|why| JoinError::Enter { why })?;
                 info!(cluster = %format_args!("{:016x}", change.cluster_id),
-                    replaces = ?change.replaces, "this node is a learner of the cluster");
+                    replaces = change.replaces, "this node is a learner of the cluster");
                 return Ok(());
             }
             Err(JoinAttemptError::NoMember(why)) => return Err(JoinError::NoMember { why }),

@@ -8,6 +8,7 @@
 
 use std::{
     convert::Infallible,
+    fmt,
     future::Future,
     io,
     path::Path,
@@ -30,7 +31,7 @@ use mainstay_service::{InFlightLimits, Service};
 use mainstay_storage::StorageOptions;
 use mainstay_world::{
     Buggify, DataDirLock, Disk, Instant, Net, RealDisk, RealNet, Scope, TaskSupervisor, World,
-    restarted, task_supervisor,
+    restarted, task_supervisor, with_causes,
 };
 use tokio::runtime::{Builder, Runtime};
 use tracing::{error, info, warn};
@@ -80,6 +81,16 @@ impl ExitReason {
         match self {
             Self::Requested | Self::Removed => 0,
             Self::StorageFailed { .. } => 74,
+        }
+    }
+}
+
+impl fmt::Display for ExitReason {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Requested => formatter.write_str("it was told to stop"),
+            Self::StorageFailed { why } => write!(formatter, "its storage failed: {why}"),
+            Self::Removed => formatter.write_str("the cluster removed it"),
         }
     }
 }
@@ -361,13 +372,18 @@ async fn start_and_serve(
         never = run_loops(&node, &consensus, &console, &config) => match never {},
         never = &mut probing => match never {},
     };
-    info!(?reason, "the node is stopping");
+    log_stop(&reason);
     tokio::select! {
         biased;
         () = stop(&node, &consensus, &server, archiver) => {}
         never = probing => match never {},
     }
     reason
+}
+
+fn log_stop(reason: &Result<ExitReason, RunError>) {
+    let reason = reason.as_ref().map_or_else(|error| with_causes(error), ToString::to_string);
+    info!(reason, "the node is stopping");
 }
 
 /// Joins the cluster that the configuration names, if this node has to.

@@ -122,7 +122,7 @@ impl TaskSupervisor {
         if failure.is_critical {
             error!(task = failure.task, "{failure}; the node cannot go on without it and ends");
         } else {
-            error!(task = failure.task, ?pause, "{failure}; it is restarted");
+            error!(task = failure.task, pause_ms = pause.as_millis(), "{failure}; it is restarted");
         }
         pause
     }

@@ -243,7 +243,16 @@ impl CampaignLoop {
         }
         self.campaign = None;
         let election = self.election(&campaign, term, Some(Instant::now()));
-        info!(term, cause = %election.cause, phases = ?election.phases, "this node leads now");
+        let phases = &election.phases;
+        info!(
+            term,
+            cause = %election.cause,
+            silence_ms = phases.silence_ms,
+            pre_vote_ms = phases.pre_vote_ms,
+            vote_ms = phases.vote_ms,
+            ready_ms = phases.ready_ms,
+            "this node leads now"
+        );
         self.task.elections.won(election);
     }
 

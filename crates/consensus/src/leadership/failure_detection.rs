@@ -218,9 +218,14 @@ impl PeerMonitor {
                 return poll.ask_again_at.saturating_sub(now);
             };
             let silence_ms = change.silence.as_millis();
-            info!(peer = change.peer, from = ?change.from,
-                to = ?change.to, phi = change.phi, silence_ms,
-                "the failure detector changed its judgement of a peer");
+            info!(
+                peer = change.peer,
+                from = change.from.as_str(),
+                to = change.to.as_str(),
+                phi = change.phi,
+                silence_ms,
+                "the failure detector changed its judgement of a peer"
+            );
         }
     }
 

@@ -162,7 +162,7 @@ impl MembershipChanger {
         change.took = started.elapsed();
         if !request.dry_run && change.kind != MemberChangeKind::Unchanged {
             info!(what = change.kind.as_str(), name = %change.name,
-                node = change.id, replaces = ?change.replaces,
+                node = change.id, replaces = change.replaces,
                 tolerated_before = change.failures_tolerated_before,
                 tolerated_after = change.failures_tolerated_after,
                 "the members were changed");

@@ -45,7 +45,10 @@ pub(crate) async fn keep_current(consensus: Consensus) {
             let request = MemberRequest { operation: wish, force: false, dry_run: false };
             match consensus.change_members(&request, Instant::now() + DEADLINE).await {
                 Ok(_changed) => {
-                    info!(?record, "the cluster has updated the member record of this node")
+                    info!(
+                        peer_address = record.peer_address,
+                        "the cluster has updated the member record of this node"
+                    )
                 }
                 Err(error) => {
                     warn!(%error, "the member record of this node could not be updated yet")

@@ -250,12 +250,20 @@ impl NodeState {
         info!(
             cluster = identity.cluster_id,
             node = identity.node_id,
-            last = ?recovered.last, committed = ?recovered.committed, vote = ?recovered.vote,
-            snapshot = ?recovered.snapshot.as_ref().and_then(|snapshot| snapshot.last),
+            last_index = recovered.last.map(|last| last.index),
+            last_term = recovered.last.map(|last| last.term),
+            committed_index = recovered.committed.map(|committed| committed.index),
+            vote_term = recovered.vote.map(|vote| vote.term),
+            voted_for = recovered.vote.map(|vote| vote.node_id),
+            snapshot_index = recovered.snapshot.as_ref().and_then(|it| Some(it.last?.index)),
             "the data directory was recovered"
         );
         if let Some(tail) = &recovered.torn_tail {
-            warn!(?tail, "the log ended in a torn write, which was cut");
+            warn!(
+                file = tail.file,
+                offset = tail.offset,
+                "the log ended in a torn write, which was cut"
+            );
             world.buggify.note("storage.torn-tail", || []);
         }
         let running = RaftNode::start(

@@ -49,7 +49,9 @@ pub(crate) fn log_timing_mismatch(throttle: &LogThrottle, ours: &LocalIdentity, 
         && theirs.kind == ConnectionKind::Log
         && throttle.should_log(theirs.node_id, format!("{other:?}"))
     {
-        warn!(peer = %theirs.name, ?timings, ?other,
+        let text =
+            |(heartbeat, min, max)| format!("heartbeat {heartbeat} ms, election {min} to {max} ms");
+        warn!(peer = %theirs.name, ours = text(timings), theirs = text(other),
             "a peer runs with other timings; elections may take longer than either promises");
     }
 }

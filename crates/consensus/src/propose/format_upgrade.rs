@@ -144,7 +144,9 @@ impl FormatUpgradeTask {
         let name = |id: &u64| membership.get_node(id).map_or_else(String::new, |r| r.name.clone());
         let names: Vec<String> = held_up_by.iter().map(name).collect();
         warn!(
-            newest = self.own.formats.1, in_force = self.present(), held_up_by = ?names,
+            newest = self.own.formats.1,
+            in_force = self.present(),
+            held_up_by = names.join(", "),
             "a newer format cannot come into force: start these members with the version that \
              this node runs, or remove them"
         );

@@ -5,8 +5,7 @@
 use axum::extract::State;
 use mainstay_api::{FailureDetector, IgnoredHeartbeats, OwnReading, PeerReading};
 use mainstay_consensus::{
-    DetectorStatus, Election, ElectionCause, ElectionPhases, IgnoredCounts, Level, Reading, Reason,
-    Status,
+    DetectorStatus, Election, ElectionCause, ElectionPhases, IgnoredCounts, Reading, Reason, Status,
 };
 use mainstay_monitoring::{MemberNames, milliseconds};
 use mainstay_service::Access;
@@ -66,7 +65,7 @@ fn peer_reading(peer: &Reading, names: &MemberNames) -> PeerReading {
     PeerReading {
         id: peer.peer,
         name: names.owned(peer.peer),
-        level: level_word(peer.level).to_owned(),
+        level: peer.level.as_str().to_owned(),
         phi: peer.phi,
         suspect_threshold: peer.suspect_threshold,
         failed_threshold: peer.failed_threshold,
@@ -119,15 +118,6 @@ fn numbers(cause: &ElectionCause) -> Vec<(&'static str, f64)> {
         ElectionCause::Lag { lag_ms } => vec![("lag_ms", lag_ms as f64)],
         ElectionCause::Unheard { voters } => vec![("voters", voters as f64)],
         _without_numbers => vec![],
-    }
-}
-
-const fn level_word(level: Level) -> &'static str {
-    match level {
-        Level::Unheard => "unheard",
-        Level::Alive => "alive",
-        Level::Suspect => "suspect",
-        Level::Failed => "failed",
     }
 }
 

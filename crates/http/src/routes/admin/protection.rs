@@ -78,7 +78,11 @@ fn apply(
     let settings = protection.entries();
     if !dry_run {
         state.service.set_protection(protection)?;
-        info!(settings = ?change, "the limits of this node are changed until its restart");
+        let changed: Vec<_> = change.iter().map(|(key, value)| format!("{key}={value}")).collect();
+        info!(
+            settings = changed.join(","),
+            "the limits of this node are changed until its restart"
+        );
     }
     Ok(settings)
 }

@@ -55,7 +55,7 @@ pub(super) async fn post(
         }
         let why = problem.detail();
         let detail =
-            format!("{written} keys were put back; repeat the request for the rest: {why}");
+            format!("keys put back so far: {written}; repeat the request for the rest: {why}");
         return Err(Problem::outcome_unknown(detail));
     }
     Ok(Json(KeysRestored {
