@@ -257,6 +257,30 @@ async fn a_node_that_dies_is_reported_and_not_started_again_and_the_rest_goes_on
 }
 
 #[tokio::test]
+async fn a_node_that_is_killed_and_restarted_by_command_belongs_to_dev_again() {
+    let mut dev = Dev::start().await;
+    let (first, data) = (dev.nodes.clone(), dev.commands.directory().join("data"));
+    let data = data.to_str().expect("is text");
+    let commands = CommandLine::new(PROGRAM);
+    let run = async |words: &[&str]| commands.run(&[words, &["--data-dir", data]].concat()).await;
+    let refused = run(&["dev", "kill", "n1", "n9"]).await;
+    assert!(refused.expect_exit(2).stderr.contains("n1, n2, n3"), "{refused:?}");
+    assert_eq!(run(&["dev", "kill", "n2"]).await.expect_exit(0).stdout, "killed n2\n");
+    first[1].is_gone().await;
+    assert_eq!(run(&["dev", "restart"]).await.expect_exit(0).stdout, "started n2\n");
+    dev.has_started(&first[1..2]).await;
+    assert_eq!((&dev.nodes[0], &dev.nodes[1].id), (&first[0], &first[1].id));
+    writes(&dev.nodes[1].client(), "k", "v").await;
+
+    dev.process.signal(Signal::Terminate);
+    assert_eq!(dev.process.exit_code().await, 0);
+    first[1].is_gone().await;
+    // The process ids in `dev.json` may belong to others by now.
+    let refused = run(&["dev", "kill", "n1"]).await;
+    assert!(refused.expect_exit(1).stderr.contains("no development cluster"), "{refused:?}");
+}
+
+#[tokio::test]
 async fn dev_keeps_running_after_its_output_pipe_is_closed() {
     let directory = tempfile::tempdir().expect("the system has a temporary directory");
     let screen = LogPipe::make(&directory.path().join("screen"));

@@ -1,13 +1,14 @@
 //! `mainstay dev`: a real cluster of child processes on this machine, for trying things out.
 //!
 //! The nodes are child processes that run this same program with `serve`. This process starts them,
-//! reports what happens to them and stops them. It never restarts a dead node, because people use
-//! this command to see how a cluster behaves without one. The nodes die with this process, even if
-//! it is killed. If nobody reads its output, the nodes keep running.
+//! reports what happens to them and stops them. It restarts a dead node only on request, because
+//! people use this command to see how a cluster behaves without one. The nodes die with this
+//! process, even if it is killed. If nobody reads its output, the nodes keep running.
 
 mod layout;
 mod leader_monitor;
 mod node_process;
+mod remote_control;
 mod sites;
 
 use std::{
@@ -17,11 +18,11 @@ use std::{
 };
 
 use anyhow::{Context, bail};
-use clap::Args;
+use clap::{Args, Subcommand};
 use mainstay_client::Credentials;
 use mainstay_process::Signal;
 use mainstay_tls::authority::{Authority, ValidityDays};
-use mainstay_world::{Instant, sleep, timeout};
+use mainstay_world::{DataDirLock, Instant, sleep, timeout};
 use tokio::signal::unix::{Signal as SignalStream, SignalKind, signal};
 
 use self::{
@@ -43,6 +44,8 @@ const START_POLL: Duration = Duration::from_millis(5);
 
 #[derive(Debug, Args)]
 pub(crate) struct DevArguments {
+    #[command(subcommand)]
+    command: Option<DevCommand>,
     /// How many nodes in a site, 1 to 9 [default: 3, or as many as the directory has]
     #[arg(long, env = "MAINSTAY_NODES", value_name = "COUNT")]
     #[arg(value_parser = clap::value_parser!(u16).range(1..=9))]
@@ -57,8 +60,8 @@ pub(crate) struct DevArguments {
     #[arg(long, env = "MAINSTAY_BASE_PORT", value_name = "PORT")]
     base_port: Option<u16>,
     /// Where the nodes keep their data; a directory that has a cluster continues it
-    #[arg(long, env = "MAINSTAY_DATA_DIR", default_value = "./mainstay-dev")]
-    #[arg(hide_env_values = true, value_name = "DIR")]
+    #[arg(long, env = "MAINSTAY_DATA_DIR", default_value = layout::DIRECTORY)]
+    #[arg(global = true, hide_env_values = true, value_name = "DIR")]
     data_dir: PathBuf,
     /// Where to archive every change: a directory, or s3://BUCKET/PATH, gs://... or az://...
     #[arg(long, env = "MAINSTAY_ARCHIVE", value_name = "URL")]
@@ -69,8 +72,32 @@ pub(crate) struct DevArguments {
     tls: bool,
 }
 
+#[derive(Debug, Subcommand)]
+enum DevCommand {
+    /// Kill nodes of the running cluster, as `kill -9` does
+    Kill {
+        /// Nodes or whole sites, by name
+        #[arg(required = true, value_name = "NAME")]
+        targets: Vec<String>,
+    },
+    /// Start the dead nodes of the running cluster again
+    Restart,
+}
+
 /// `credentials` are those of a user of the cluster, if it has any.
 pub(crate) async fn run(
+    arguments: DevArguments,
+    credentials: Option<Credentials>,
+) -> anyhow::Result<Exit> {
+    let directory = &arguments.data_dir;
+    match &arguments.command {
+        Some(DevCommand::Kill { targets }) => remote_control::kill(directory, targets).await,
+        Some(DevCommand::Restart) => remote_control::restart(directory).await,
+        None => Box::pin(run_cluster(arguments, credentials)).await,
+    }
+}
+
+async fn run_cluster(
     arguments: DevArguments,
     credentials: Option<Credentials>,
 ) -> anyhow::Result<Exit> {
@@ -90,6 +117,8 @@ pub(crate) async fn run(
     layout.archive = arguments.archive;
     layout.check_ports()?;
     layout.keep()?;
+    let _lock = DataDirLock::take(&layout.directory)?;
+    layout.remove_dev_json()?;
     if arguments.tls {
         layout.certificates = Some(certificates(&layout.directory.join("tls"))?);
     }
@@ -106,7 +135,7 @@ pub(crate) async fn run(
                 return Err(error);
             }
         },
-        () = signals.next() => {
+        () = signals.stop.next() => {
             end_all(&mut nodes, &mut signals).await;
             return Ok(Exit::Done);
         }
@@ -128,15 +157,14 @@ fn certificates(directory: &Path) -> anyhow::Result<Certificates> {
 }
 
 /// Waits until every node responds and there is a leader, writes `dev.json`, and prints the result.
-/// Returns a narrator for each cluster.
+/// Returns a monitor for each cluster.
 async fn start_all(
     layout: &DevClusterLayout,
     nodes: &mut [NodeProcess],
     start: Instant,
 ) -> anyhow::Result<Vec<LeaderMonitor>> {
-    let mut started = Vec::new();
     for node in nodes.iter_mut() {
-        let id = loop {
+        node.id = loop {
             if let Some(death) = node.death() {
                 bail!("{}", death_at_start(node, &death));
             }
@@ -148,11 +176,10 @@ async fn start_all(
                 Err(_starting) => {}
             }
             if start.elapsed() > START_MAX {
-                bail!("{} does not answer; its log is {}", node.name(), node.log().display());
+                bail!("{} does not respond; its log is {}", node.name(), node.log().display());
             }
             sleep(START_POLL).await;
         };
-        started.push(StartedNode { id, pid: node.pid().unwrap_or(0), plan: node.plan().clone() });
     }
     let mut leaders = Vec::new();
     for cluster in clusters(nodes) {
@@ -163,11 +190,11 @@ async fn start_all(
     let mut invitation = None;
     while leaders.len() > 1 && invitation.is_none() && start.elapsed() < 2 * START_MAX {
         sleep(leader_monitor::POLL).await;
-        invitation = sites::invitation(nodes).await;
+        invitation = sites::invitation(nodes, layout).await;
     }
     // Written only now, so that scripts that wait for this file find a cluster that survives the
     // loss of any node.
-    layout.write_dev_json(&started)?;
+    write_dev_json(layout, nodes)?;
     let whole =
         format!("{} node{} up", nodes.len(), if nodes.len() == 1 { " is" } else { "s are" });
     let took = start.elapsed().as_millis();
@@ -179,6 +206,12 @@ async fn start_all(
     line(&layout.welcome())?;
     invitation.as_deref().map_or(Ok(()), line)?;
     Ok(leaders.into_iter().map(LeaderMonitor::new).collect())
+}
+
+fn write_dev_json(layout: &DevClusterLayout, nodes: &[NodeProcess]) -> anyhow::Result<()> {
+    let started =
+        |node: &NodeProcess| StartedNode { id: node.id, pid: node.pid, plan: node.plan().clone() };
+    layout.write_dev_json(&nodes.iter().map(started).collect::<Vec<_>>())
 }
 
 fn clusters(nodes: &[NodeProcess]) -> impl Iterator<Item = &[NodeProcess]> {
@@ -212,15 +245,22 @@ async fn supervise(
 ) -> anyhow::Result<()> {
     let mut told_ms = BTreeMap::new();
     loop {
-        tokio::select! {
-            () = signals.next() => return Ok(()),
-            () = sleep(leader_monitor::POLL) => {}
-        }
+        let restarts = tokio::select! {
+            () = signals.stop.next() => return Ok(()),
+            _ = signals.restart.recv() => true,
+            () = sleep(leader_monitor::POLL) => false,
+        };
         for node in nodes.iter_mut() {
             if let Some(death) = node.new_death() {
                 let text = death_later(node, &death, layout);
                 line(&format!("[{}] {text}", since(start)))?;
             }
+            if restarts && node.restart_if_dead(layout)? {
+                line(&format!("[{}] {} was started again", since(start), node.name()))?;
+            }
+        }
+        if restarts {
+            write_dev_json(layout, nodes)?;
         }
         let mut news = sites::news(nodes, &mut told_ms).await;
         for (monitor, cluster) in monitors.iter_mut().zip(clusters(nodes)) {
@@ -247,7 +287,7 @@ async fn end_all(nodes: &mut [NodeProcess], signals: &mut Signals) {
     let patient = timeout(END_MAX, all_ended);
     let in_order = tokio::select! {
         ended = patient => ended.is_ok(),
-        () = signals.next() => false,
+        () = signals.stop.next() => false,
     };
     if !in_order {
         for node in nodes.iter_mut() {
@@ -270,7 +310,7 @@ fn death_later(node: &NodeProcess, death: &NodeExit, layout: &DevClusterLayout) 
         push_log(&mut text, node, death);
     }
     text.push_str("\n  start it again: ");
-    text.push_str(&node_process::command_line(node.plan(), layout));
+    text.push_str(&layout.command("restart"));
     text
 }
 
@@ -287,20 +327,32 @@ fn since(start: Instant) -> String {
     format!("+{:.1}s", start.elapsed().as_secs_f64())
 }
 
-/// SIGINT and SIGTERM.
 struct Signals {
+    stop: StopSignals,
+    /// SIGUSR1, which `dev restart` sends.
+    restart: SignalStream,
+}
+
+/// SIGINT and SIGTERM.
+struct StopSignals {
     interrupt: SignalStream,
     terminate: SignalStream,
 }
 
 impl Signals {
     fn new() -> anyhow::Result<Self> {
-        Ok(Self {
+        let stop = StopSignals {
             interrupt: signal(SignalKind::interrupt()).context("listen for SIGINT")?,
             terminate: signal(SignalKind::terminate()).context("listen for SIGTERM")?,
+        };
+        Ok(Self {
+            stop,
+            restart: signal(SignalKind::user_defined1()).context("listen for SIGUSR1")?,
         })
     }
+}
 
+impl StopSignals {
     /// Waits for the next signal.
     async fn next(&mut self) {
         tokio::select! {

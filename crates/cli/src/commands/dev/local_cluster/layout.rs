@@ -16,7 +16,7 @@ use anyhow::{Context, bail};
 use mainstay_tls::authority::IssuedCertificate;
 use serde::{Deserialize, Serialize};
 
-use crate::{commands::dev::local_cluster::sites, exit::UsageError};
+use crate::{commands::dev::local_cluster::sites, exit::UsageError, output::format::count};
 
 /// The default port for clients of the first node.
 const BASE_PORT: u16 = 2379;
@@ -25,6 +25,10 @@ const PORT_STEP: u16 = 10;
 const NODES: u16 = 3;
 /// The file with the names and addresses of the nodes.
 const LAYOUT_JSON: &str = "layout.json";
+/// The file that describes the running nodes.
+pub(super) const DEV_JSON: &str = "dev.json";
+/// The directory without `--data-dir`.
+pub(super) const DIRECTORY: &str = "./mainstay-dev";
 
 /// The nodes of a cluster and the directory with their data.
 #[derive(Debug)]
@@ -225,7 +229,26 @@ impl DevClusterLayout {
             json
         };
         let nodes: Vec<_> = started.iter().map(node).collect();
-        write_whole(&self.directory.join("dev.json"), &serde_json::json!({ "nodes": nodes }))
+        let json = serde_json::json!({ "pid": std::process::id(), "nodes": nodes });
+        write_whole(&self.directory.join(DEV_JSON), &json)
+    }
+
+    /// Removes the `dev.json` of an earlier run, whose process ids are outdated.
+    pub(super) fn remove_dev_json(&self) -> anyhow::Result<()> {
+        let file = self.directory.join(DEV_JSON);
+        match fs::remove_file(&file) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            removed => removed.with_context(|| format!("remove {}", file.display())),
+        }
+    }
+
+    /// The command line of `dev` with `words` for this cluster.
+    pub(super) fn command(&self, words: &str) -> String {
+        let mut text = format!("{} dev {words}", program());
+        if self.directory != Path::new(DIRECTORY) {
+            text.push_str(&format!(" --data-dir {}", self.directory.display()));
+        }
+        text
     }
 
     /// The URL at which clients reach a node.
@@ -266,8 +289,10 @@ impl DevClusterLayout {
              export MAINSTAY_ENDPOINTS={urls}\n  {trust}\
              {program} put greeting hello\n  \
              {program} get greeting\n  \
-             {curl} {curl_at}/v1/kv/greeting\n\n\
-             Ctrl-C ends the cluster; the same command continues it."
+             {curl} {curl_at}/v1/kv/greeting\n  \
+             {}\n\n\
+             Ctrl-C ends the cluster; the same command continues it.",
+            self.command(&format!("kill {}", self.nodes[0].name)),
         ));
         text
     }
@@ -322,9 +347,9 @@ fn check_unchanged(
     let directory = directory.display();
     if let Some(nodes) = nodes.filter(|nodes| usize::from(*nodes) != plans.len()) {
         bail!(UsageError(format!(
-            "{directory} has a cluster of {} nodes, not {nodes}; leave --nodes out to continue it, or \
+            "{directory} has a cluster of {}, not {nodes}; leave --nodes out to continue it, or \
              choose another --data-dir",
-            plans.len()
+            count(plans.len() as u64, "node", "nodes")
         )));
     }
     let first = plans.first().map_or("", |plan| port(&plan.client_addr));

@@ -17,7 +17,7 @@ use tokio::process::{Child, Command};
 
 use crate::{
     commands::dev::local_cluster::{
-        layout::{DevClusterLayout, NodeConfig, program},
+        layout::{DevClusterLayout, NodeConfig},
         sites,
     },
     flags::tls::CertificateArguments,
@@ -48,6 +48,10 @@ const NOT_FOR_THE_WITNESS: [&str; 4] =
 
 /// A node: its child process, which may have ended.
 pub(super) struct NodeProcess {
+    /// The member id, once the node has responded.
+    pub(super) id: u64,
+    /// The id of its last process.
+    pub(super) pid: u32,
     plan: NodeConfig,
     log: PathBuf,
     child: Child,
@@ -77,30 +81,7 @@ impl NodeProcess {
         layout: &DevClusterLayout,
         credentials: Option<Credentials>,
     ) -> anyhow::Result<Self> {
-        let log = layout.log(plan);
-        let output = open_log(&log).with_context(|| format!("open {}", log.display()))?;
-        let errors = output.try_clone().with_context(|| format!("open {}", log.display()))?;
-        let program = std::env::current_exe().context("find this program")?;
-        let mut command = Command::new(program);
-        command
-            .args(arguments(plan, layout))
-            .stdin(Stdio::null())
-            .stdout(output)
-            .stderr(errors)
-            // Ctrl-C signals the whole process group of the terminal. The nodes are in groups of
-            // their own, so that only this process decides when they stop.
-            .process_group(0)
-            .kill_on_drop(true);
-        for name in NOT_FOR_ALL {
-            command.env_remove(name);
-        }
-        if plan.is_witness {
-            for name in NOT_FOR_THE_WITNESS {
-                command.env_remove(name);
-            }
-        }
-        mainstay_process::die_with_parent(&mut command);
-        let child = command.spawn().with_context(|| format!("start {}", plan.name))?;
+        let child = spawn(plan, layout)?;
         let endpoint: Endpoint = layout.url(plan).parse().context("read the address of a node")?;
         let cacert = layout.certificates.as_ref().map(|files| files.authority.clone());
         let certificates = CertificateArguments { cacert, ..CertificateArguments::default() };
@@ -112,7 +93,18 @@ impl NodeProcess {
             ..ClientOptions::new(vec![endpoint])
         };
         let client = Client::new(net, options).with_credentials(credentials);
-        Ok(Self { plan: plan.clone(), log, child, client, death_was_told: false })
+        let (pid, log) = (child.id().unwrap_or(0), layout.log(plan));
+        Ok(Self { id: 0, pid, plan: plan.clone(), log, child, client, death_was_told: false })
+    }
+
+    /// Starts a new process if the death of the last one was reported, and says whether it did.
+    pub(super) fn restart_if_dead(&mut self, layout: &DevClusterLayout) -> anyhow::Result<bool> {
+        if !self.death_was_told {
+            return Ok(false);
+        }
+        self.child = spawn(&self.plan, layout)?;
+        (self.pid, self.death_was_told) = (self.child.id().unwrap_or(0), false);
+        Ok(true)
     }
 
     pub(super) fn name(&self) -> &str {
@@ -132,13 +124,13 @@ impl NodeProcess {
         &self.client
     }
 
-    /// The process id; `None` once the process has ended.
-    pub(super) fn pid(&self) -> Option<u32> {
-        self.child.id()
+    /// Whether the end of the process has not been noticed.
+    pub(super) fn is_running(&self) -> bool {
+        self.child.id().is_some()
     }
 
     pub(super) fn signal(&self, signal: Signal) {
-        if let Some(pid) = self.pid() {
+        if let Some(pid) = self.child.id() {
             // If the process has ended in the meantime, there is nothing to signal.
             let _ended = mainstay_process::send_signal(pid, signal);
         }
@@ -166,6 +158,33 @@ impl NodeProcess {
         self.death_was_told = death.is_some();
         death
     }
+}
+
+fn spawn(plan: &NodeConfig, layout: &DevClusterLayout) -> anyhow::Result<Child> {
+    let log = layout.log(plan);
+    let output = open_log(&log).with_context(|| format!("open {}", log.display()))?;
+    let errors = output.try_clone().with_context(|| format!("open {}", log.display()))?;
+    let program = std::env::current_exe().context("find this program")?;
+    let mut command = Command::new(program);
+    command
+        .args(arguments(plan, layout))
+        .stdin(Stdio::null())
+        .stdout(output)
+        .stderr(errors)
+        // Ctrl-C signals the whole process group of the terminal. The nodes are in groups of
+        // their own, so that only this process decides when they stop.
+        .process_group(0)
+        .kill_on_drop(true);
+    for name in NOT_FOR_ALL {
+        command.env_remove(name);
+    }
+    if plan.is_witness {
+        for name in NOT_FOR_THE_WITNESS {
+            command.env_remove(name);
+        }
+    }
+    mainstay_process::die_with_parent(&mut command);
+    command.spawn().with_context(|| format!("start {}", plan.name))
 }
 
 /// The command-line arguments of a node.
@@ -201,16 +220,6 @@ fn arguments(plan: &NodeConfig, layout: &DevClusterLayout) -> Vec<String> {
     // user.
     words.push("--client-cert-auth=optional".to_owned());
     words
-}
-
-/// The command with which the user can restart the node.
-pub(super) fn command_line(plan: &NodeConfig, layout: &DevClusterLayout) -> String {
-    let mut text = program();
-    for word in arguments(plan, layout) {
-        text.push(' ');
-        text.push_str(&word);
-    }
-    text
 }
 
 fn describe(status: ExitStatus) -> String {

@@ -47,18 +47,15 @@ pub(super) fn arguments(plan: &NodeConfig, layout: &DevClusterLayout) -> Vec<Str
 
 /// Instructions for killing the primary, once it accepts writes and has a standby; `None` until
 /// then.
-pub(super) async fn invitation(nodes: &[NodeProcess]) -> Option<String> {
+pub(super) async fn invitation(nodes: &[NodeProcess], layout: &DevClusterLayout) -> Option<String> {
     let sites = statuses(nodes).await;
     let is_ready = sites.len() == 2
         && sites.values().all(|site| site.alarms.is_empty() && site.other.is_some());
     let primary = &sites.values().find(|site| site.open && is_ready)?.site;
-    let pids =
-        nodes.iter().filter(|node| node.plan().site == *primary).filter_map(NodeProcess::pid);
-    let (pids, program) =
-        (pids.map(|pid| pid.to_string()).collect::<Vec<_>>().join(" "), program());
+    let (kill, program) = (layout.command(&format!("kill {primary}")), program());
     Some(format!(
         "\nSite {primary} is the primary. To lose it, and see the other one take over:\n  \
-         {program} dr status\n  kill -9 {pids}\n  {program} dr history"
+         {program} dr status\n  {kill}\n  {program} dr history"
     ))
 }
 
