@@ -20,7 +20,7 @@ use_ports 26890
 
 applied() { curl -s -m 1 "$(mainstay_url "$1" /v1/cluster)" | field applied_index; } # N
 has_applied() { (($(applied 3) >= $1)); }                                            # INDEX
-is_voter() { [[ "$("$mainstay" member list | grep "^m3 ")" == *" follower "* ]]; }
+is_voter() { [[ "$("$mainstay" member list | grep -w ^m3)" == *follower* ]]; }
 puts=(--mode put --clients 16 --rate "$rate" --keys 10000 --value-size 256)
 
 start_cluster

@@ -57,6 +57,17 @@ impl CommandLine {
         Process::start(&self.program, args, &stdout, &stderr)
     }
 
+    /// The commands that the help of `command` lists.
+    pub async fn subcommands(&self, command: &[&str]) -> Vec<String> {
+        let help = self.run(&[command, &["--help"]].concat()).await.stdout;
+        let sections = help.split("\n\n").filter_map(|section| section.split_once(":\n"));
+        let lists =
+            sections.filter(|(heading, _list)| heading.to_lowercase().ends_with("commands"));
+        let lines = lists.flat_map(|(_heading, list)| list.lines());
+        let names = lines.filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
+        names.filter(|name| !["", "help"].contains(name)).map(str::to_owned).collect()
+    }
+
     /// A directory for files of the test.
     #[must_use]
     pub fn directory(&self) -> &Path {

@@ -3,7 +3,9 @@
 //! Every flag can also be set by an environment variable, `MAINSTAY_` and the flag's name in
 //! capitals. The flag takes precedence, see `arguments/environment.rs`.
 
+mod default_output;
 mod environment;
+mod help;
 
 use std::{any::TypeId, path::PathBuf};
 
@@ -15,6 +17,7 @@ use clap::{
 };
 use mainstay_node::Options;
 
+pub(crate) use self::default_output::output_on_a_terminal;
 use crate::{
     commands::{
         auth::{
@@ -61,8 +64,8 @@ const VERSION: &str = if env!("MAINSTAY_COMMIT").is_empty() {
 /// A Raft-replicated coordination node: keys, leases, watches, transactions.
 #[derive(Debug, Parser)]
 #[command(name = "mainstay", version = VERSION, max_term_width = 100)]
-#[command(after_help = "Every flag is also an environment variable: --data-dir is \
-    MAINSTAY_DATA_DIR.\nExit codes: 0 done, 1 failed with no effect, 2 usage, 3 no such key or \
+#[command(after_help = "Begin with `mainstay dev`. `mainstay COMMAND --help` has flags and \
+    examples.\nEvery flag is also an environment variable: --data-dir is MAINSTAY_DATA_DIR.\nExit codes: 0 done, 1 failed with no effect, 2 usage, 3 no such key or \
     failed compare,\n4 unavailable, 5 outcome unknown, 74 storage failed.")]
 pub(crate) struct Arguments {
     #[command(flatten)]
@@ -99,7 +102,7 @@ pub(crate) enum Command {
     Compact(CompactArguments),
     /// Make the cluster read-only, or accept writes again
     ReadOnly(ReadOnlyArguments),
-    /// Show the members and how many failures the cluster tolerates now
+    /// Show the state of the cluster and its members
     Status,
     /// List, add, promote and remove members
     Member(MemberArguments),
@@ -111,7 +114,7 @@ pub(crate) enum Command {
     Role(RoleArguments),
     /// Transfer leadership to another node
     Leader(LeaderArguments),
-    /// Show which nodes a node considers alive, and the latest elections with their causes
+    /// Show which nodes a node considers alive, and the causes of elections
     Detector(DetectorArguments),
     /// List the requests that the members have refused, by time and user
     Refusals(RefusalsArguments),
@@ -121,7 +124,7 @@ pub(crate) enum Command {
     Reliability(ReliabilityArguments),
     /// Show or change the limits against overload
     Protection(ProtectionArguments),
-    /// Diagnose a cluster, or the data directory of a stopped node, and recommend actions
+    /// Diagnose a cluster or a data directory, and recommend actions
     Doctor(DoctorArguments),
     /// Create a new cluster from the surviving data after the loss of a majority
     Recover(RecoverArguments),
@@ -176,7 +179,7 @@ pub(crate) fn command_line() -> clap::Command {
 
 /// The parser with all commands. Help and completion omit the flags that a command refuses.
 fn all_arguments() -> clap::Command {
-    let mut all = with_checked_paths(Arguments::command());
+    let mut all = help::with_groups_and_examples(with_checked_paths(Arguments::command()));
     for (name, flags) in FOREIGN_FLAGS {
         let hidden: Vec<_> = all
             .get_arguments()
@@ -188,10 +191,19 @@ fn all_arguments() -> clap::Command {
     all
 }
 
-/// Refuses paths that only a shell expands, such as `~/data`: the program would create a directory
-/// of that literal name.
+/// The commands for which the file `-` is standard input or output.
+const WITH_STANDARD_STREAM: [&str; 2] = ["txn", "save"];
+
+/// Refuses paths such as `~/data`, which only a shell expands, and `-` where it is no stream: the
+/// program would create a file of that literal name.
 fn with_checked_paths(command: clap::Command) -> clap::Command {
-    let check = |path: PathBuf| Options::check_path(&path).map(|()| path);
+    let takes_stream = WITH_STANDARD_STREAM.contains(&command.get_name());
+    let check = move |path: PathBuf| {
+        if path.as_os_str() == "-" && !takes_stream {
+            return Err("this command needs a real file; write ./- for one of that name");
+        }
+        Options::check_path(&path).map(|()| path)
+    };
     command
         .mut_args(|argument| {
             if argument.get_value_parser().type_id() == TypeId::of::<PathBuf>() {

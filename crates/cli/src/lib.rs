@@ -21,12 +21,12 @@ mod log;
 mod output;
 mod process_tree;
 
-use std::process::ExitCode;
+use std::{io::IsTerminal as _, process::ExitCode};
 
 use clap::{
     FromArgMatches,
     builder::StyledStr,
-    error::{ContextKind, ContextValue},
+    error::{ContextKind, ContextValue, ErrorKind},
 };
 
 use crate::{
@@ -44,9 +44,14 @@ pub fn main() -> ExitCode {
     }
     let matches = arguments::command_line().try_get_matches().unwrap_or_else(|error| refuse(error));
     let parsed = Arguments::from_arg_matches(&matches);
-    let arguments = parsed.unwrap_or_else(|error| refuse(error));
+    let mut arguments = parsed.unwrap_or_else(|error| refuse(error));
     if let Some(misplaced) = arguments.misplaced(&matches) {
         misplaced.exit();
+    }
+    if std::io::stdout().is_terminal()
+        && let Some(output) = arguments::output_on_a_terminal(&matches)
+    {
+        arguments.cluster.output = output;
     }
     let output = arguments.cluster.output;
     let changes = arguments.command.changes_something();
@@ -70,6 +75,10 @@ pub fn main() -> ExitCode {
 fn refuse(mut error: clap::Error) -> ! {
     let words: Vec<_> =
         std::env::args_os().map(|word| word.to_string_lossy().into_owned()).collect();
+    if words.len() <= 1 && error.kind() == ErrorKind::MissingSubcommand {
+        let _closed = arguments::command_line().print_help();
+        std::process::exit(error.exit_code());
+    }
     let is_set = |name: &str| std::env::var_os(name).is_some();
     if let Some(variable) = arguments::variable_behind(&error, &words, is_set) {
         let tip = StyledStr::from(format!("it comes from the environment variable {variable}"));

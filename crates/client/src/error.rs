@@ -109,7 +109,7 @@ pub enum Failure {
         reason: String,
     },
     /// The response does not belong to this API, or to this version of it.
-    #[error("{endpoint} gave an answer that is not of this API: {what}")]
+    #[error("the response of {endpoint} is not one of Mainstay's API: {what}")]
     Malformed {
         /// The node.
         endpoint: Endpoint,

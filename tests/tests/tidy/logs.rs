@@ -27,7 +27,7 @@ fn no_field_of_a_log_line_is_in_debug_form() {
     let sample = "info!(last = ?log.last, \"a (b)\"); warn!(n = f(x)?, \"is it ?x\");";
     assert_eq!(log_calls(sample).map(has_debug_field).collect::<Vec<_>>(), [true, false]);
     let mut found = Vec::new();
-    for path in sources().into_iter().filter(|path| relative(path).starts_with("crates/")) {
+    for path in sources().filter(|path| relative(path).starts_with("crates/")) {
         let text = read(&path);
         let calls = log_calls(&text).filter(|call| has_debug_field(call));
         found.extend(calls.map(|call| format!("{}: {call}", relative(&path))));

@@ -22,6 +22,74 @@ fn the_command_line_is_sound() {
     command_line().debug_assert();
 }
 
+/// The words of an example as a shell passes them, without its redirections.
+fn shell_words(example: &str) -> Vec<String> {
+    let mut words = vec!["mainstay".to_owned()];
+    for (at, part) in example.split('\'').enumerate() {
+        match at % 2 {
+            0 => words.extend(part.split_whitespace().map(str::to_owned)),
+            _quoted => words.push(part.to_owned()),
+        }
+    }
+    words.into_iter().take_while(|word| !["<", ">", "|"].contains(&word.as_str())).collect()
+}
+
+#[test]
+fn every_example_in_the_help_is_accepted() {
+    for example in help::EXAMPLES {
+        let parsed = command_line().try_get_matches_from(shell_words(example));
+        parsed.unwrap_or_else(|error| panic!("{example}: {error}"));
+    }
+}
+
+#[test]
+fn every_command_is_in_one_group_and_has_an_example() {
+    fn check_examples(command: &clap::Command, parent: &str) {
+        let path = format!("{parent}{} ", command.get_name());
+        let example = help::examples_of(&path).next();
+        let example = example.unwrap_or_else(|| panic!("{path}has no example"));
+        assert!(command.get_after_help().expect("a help").to_string().contains(example));
+        command.get_subcommands().for_each(|inner| check_examples(inner, &path));
+    }
+    let all = command_line();
+    let mut shown = Vec::new();
+    for command in all.get_subcommands().filter(|command| !command.is_hide_set()) {
+        check_examples(command, "");
+        shown.push(command.get_name());
+    }
+    let mut grouped = help::GROUPS.map(|(_heading, names)| names).concat();
+    shown.sort_unstable();
+    grouped.sort_unstable();
+    assert_eq!(grouped, shown);
+}
+
+#[test]
+fn on_a_terminal_reports_are_tables_unless_a_format_is_chosen() {
+    for (line, wanted) in [
+        ("status", Some(Output::Table)),
+        ("member list", Some(Output::Table)),
+        ("backup key list k", Some(Output::Table)),
+        ("member list -o simple", None),
+        ("-o json status", None),
+        ("member remove n1", None),
+        ("get k", None),
+    ] {
+        let matches = command_line().try_get_matches_from(shell_words(line)).expect(line);
+        assert_eq!(output_on_a_terminal(&matches), wanted, "{line}");
+    }
+}
+
+#[test]
+fn a_dash_is_a_standard_stream_or_is_refused() {
+    for line in ["snapshot save -", "txn -"] {
+        parse(line).expect(line);
+    }
+    for line in ["backup key new -", "snapshot status -", "tls init --dir -", "config check -"] {
+        let error = parse(line).expect_err(line).to_string();
+        assert!(error.contains("needs a real file"), "{line}: {error}");
+    }
+}
+
 #[test]
 fn the_version_names_the_commit_where_it_is_known() {
     let wanted = match env!("MAINSTAY_COMMIT") {

@@ -19,7 +19,7 @@ pub(crate) struct ClusterArguments {
     #[arg(long, env = "MAINSTAY_ENDPOINTS", global = true, default_value = "127.0.0.1:2379")]
     #[arg(hide_env_values = true, value_name = "URL,...", help_heading = "Cluster")]
     endpoints: Vec<EndpointList>,
-    /// Output format
+    /// Output format; on a terminal, lists and reports are tables by default
     #[arg(long, short, env = "MAINSTAY_OUTPUT", global = true, value_enum)]
     #[arg(default_value_t, hide_env_values = true, value_name = "FORM", help_heading = "Cluster")]
     pub(crate) output: Output,

@@ -143,9 +143,7 @@ fn advice(error: &CallError) -> Option<String> {
         Failure::TimedOut { .. } | Failure::Lost { .. } | Failure::NotSent { .. } => {
             "try again, name more nodes with --endpoints, or allow more time with --timeout"
         }
-        Failure::Malformed { .. } => {
-            "check --endpoints: something else than a Mainstay node answers there"
-        }
+        Failure::Malformed { .. } => "check --endpoints: the server there is not a Mainstay node",
         Failure::Refused(problem) => match problem.code.as_str() {
             "no_leader" | "not_ready" | "shutting_down" => {
                 "try again shortly; `mainstay status` shows which nodes are missing"
@@ -168,8 +166,10 @@ fn advice(error: &CallError) -> Option<String> {
             "not_healthy" | "lagging" | "no_candidate" => {
                 "`mainstay detector` shows who is well; try again, or name another node"
             }
-            "exists" | "compare_failed" => "read the key again and decide anew",
-            "compacted" => "name a newer revision; a read without one is of the present",
+            "exists" | "compare_failed" => {
+                "read the key again, and repeat the command with its current revision"
+            }
+            "compacted" => "name a newer revision; without --revision, the current value is read",
             "too_large" | "key_too_large" | "too_many_operations" => {
                 "send less at a time, or raise the limit with PUT /v1/cluster/settings"
             }

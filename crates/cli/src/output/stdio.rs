@@ -34,7 +34,7 @@ static AUDIT: OnceLock<BackgroundWriter> = OnceLock::new();
 /// The result could not be written to standard output. This error is wrapped in an `io::Error` of
 /// the same kind.
 #[derive(Debug, thiserror::Error)]
-#[error("the answer cannot be written to standard output: {0}")]
+#[error("the response cannot be written to standard output: {0}")]
 pub(crate) struct StdoutError(io::Error);
 
 /// Buffered standard output; flushed by [`BufferedStdout::finish`].
@@ -149,6 +149,17 @@ pub(crate) fn show(
         Output::Simple => writeln!(screen, "{}", sentence())?,
         Output::Table => screen.write_all(table().as_bytes())?,
         Output::Json => screen.json(value)?,
+    }
+    screen.finish()
+}
+
+/// Prints the result of a command: `text`, which is in the format `output`, or the value as JSON.
+pub(crate) fn show_text(output: Output, value: &impl Serialize, text: &str) -> anyhow::Result<()> {
+    let mut screen = BufferedStdout::new();
+    match (output, text.trim_end_matches('\n')) {
+        (Output::Json, _) => screen.json(value)?,
+        (Output::Simple | Output::Table, "") => {}
+        (Output::Simple | Output::Table, text) => writeln!(screen, "{text}")?,
     }
     screen.finish()
 }

@@ -3,7 +3,7 @@
 
 use comfy_table::{ColumnConstraint, Row, Width, presets::NOTHING};
 
-use crate::output::format::legible_line;
+use crate::output::{Output, format::legible_line};
 
 /// The maximum width of a line, in columns of a terminal.
 const WIDTH_MAX: usize = 100;
@@ -16,38 +16,74 @@ const CELL_CHARS_MAX: usize = 4 * WIDTH_MAX;
 
 /// A head and the rows below it.
 #[derive(Debug)]
-pub(crate) struct Table(comfy_table::Table);
+pub(crate) struct Table {
+    head: Vec<String>,
+    rows: Vec<Vec<String>>,
+    /// Whether the last column is never cut.
+    has_whole_last_column: bool,
+}
 
 impl Table {
     pub(crate) fn new(head: &[&str]) -> Self {
-        let mut table = comfy_table::Table::new();
-        // No cell has a line break, so long ones are cut between characters and not between words.
-        table.load_style(NOTHING).set_delimiter('\n').set_truncation_indicator("…");
-        table.set_header(one_line(head));
-        Self(table)
+        let head = head.iter().map(|&name| name.to_owned()).collect();
+        Self { head, rows: Vec::new(), has_whole_last_column: false }
+    }
+
+    /// Lets lines grow as long as their last cell needs, for reasons and advice.
+    pub(crate) fn with_whole_last_column(self) -> Self {
+        Self { has_whole_last_column: true, ..self }
     }
 
     /// Adds a row, which must have as many cells as the head. Line breaks and control characters in
     /// a cell are escaped.
     pub(crate) fn row<const N: usize>(&mut self, cells: [String; N]) {
-        debug_assert_eq!(Some(N), self.0.header().map(Row::cell_count), "as long as the head");
-        self.0.add_row(one_line(cells.map(|cell| cut(&legible_line(&cell), CELL_CHARS_MAX))));
+        debug_assert_eq!(N, self.head.len(), "as long as the head");
+        self.rows.push(cells.iter().map(|cell| legible_line(cell)).collect());
+    }
+
+    /// The table for `--output table`; otherwise its rows, whole and with tabs between the cells.
+    pub(crate) fn show(self, output: Output) -> String {
+        match output {
+            Output::Table => self.render(),
+            Output::Simple | Output::Json => {
+                self.rows.iter().map(|row| row.join("\t") + "\n").collect()
+            }
+        }
+    }
+
+    /// The same for one of several tables of a command: with tabs, each row begins with `kind`.
+    pub(crate) fn show_as(self, kind: &str, output: Output) -> String {
+        match output {
+            Output::Table => self.render() + "\n",
+            Output::Simple | Output::Json => {
+                self.show(output).lines().map(|row| format!("{kind}\t{row}\n")).collect()
+            }
+        }
     }
 
     /// The table as text. As long as it is too wide, its widest column is shortened.
-    pub(crate) fn render(mut self) -> String {
-        let mut widths = self.0.column_max_content_widths();
+    pub(crate) fn render(self) -> String {
+        let mut table = comfy_table::Table::new();
+        // No cell has a line break, so long ones are cut between characters and not between words.
+        table.load_style(NOTHING).set_delimiter('\n').set_truncation_indicator("…");
+        table.set_header(one_line(&self.head));
+        for row in &self.rows {
+            table.add_row(one_line(row.iter().map(|cell| cut(cell, CELL_CHARS_MAX))));
+        }
+        let mut widths = table.column_max_content_widths();
+        let shrinkable = widths.len() - usize::from(self.has_whole_last_column);
+        let shrinkable = &mut widths[..shrinkable];
         let padded = |widths: &[u16]| widths.iter().map(|it| usize::from(it + GAP)).sum::<usize>();
-        while padded(&widths) > WIDTH_MAX + usize::from(GAP)
-            && let Some(widest) = widths.iter_mut().max().filter(|widest| **widest > COLUMN_MIN)
+        while padded(shrinkable) > WIDTH_MAX + usize::from(GAP)
+            && let Some(widest) = shrinkable.iter_mut().max().filter(|widest| **widest > COLUMN_MIN)
         {
             *widest -= 1;
         }
-        for (column, width) in self.0.column_iter_mut().zip(widths) {
+        for (column, width) in table.column_iter_mut().zip(widths) {
             column.set_padding((0, GAP));
             column.set_constraint(ColumnConstraint::Absolute(Width::Fixed(width + GAP)));
         }
-        self.0.trim_fmt() + "\n"
+        table.trim_fmt() + "\n"
     }
 }
 
@@ -77,6 +113,25 @@ mod tests {
         table.row(["n1".to_owned(), "leader".to_owned()]);
         table.row(["longer".to_owned(), String::new()]);
         assert_eq!(table.render(), "NAME    ROLE\nn1      leader\nlonger\n");
+    }
+
+    #[test]
+    fn simple_output_has_whole_cells_between_tabs_and_no_head() {
+        let table = || {
+            let mut table = Table::new(&["NAME", "WHY"]);
+            table.row(["a\tb".to_owned(), "w".repeat(500)]);
+            table
+        };
+        let row = format!("a\\tb\t{}\n", "w".repeat(500));
+        assert_eq!(table().show(Output::Simple), row);
+        assert_eq!(table().show_as("refusal", Output::Simple), format!("refusal\t{row}"));
+    }
+
+    #[test]
+    fn a_reason_in_the_last_column_is_not_cut() {
+        let mut table = Table::new(&["NAME", "WHY"]).with_whole_last_column();
+        table.row(["n1".to_owned(), "w".repeat(200)]);
+        assert_eq!(table.render(), format!("NAME  WHY\nn1    {}\n", "w".repeat(200)));
     }
 
     #[test]

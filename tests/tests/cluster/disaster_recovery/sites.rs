@@ -196,7 +196,11 @@ async fn drills_lose_nothing_and_watches_go_on_through_them() {
         (first == second && first[2].is_object()).then_some(()).ok_or(format!("{first} {second}"))
     })
     .await;
-    succeeds(&runner, "mainstay dr history | grep 'switchover_drill.*RTO.*RPO 0 ms'").await;
+    succeeds(
+        &runner,
+        "mainstay dr history | cut -f 3,5,6 | grep 'switchover_drill.[0-9]* ms.0 ms$'",
+    )
+    .await;
     succeeds(&runner, "mainstay backup drills --start --endpoints 10.0.0.1:2379; mainstay dr history | grep promotion_drill").await;
 }
 

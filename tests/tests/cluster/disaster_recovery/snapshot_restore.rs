@@ -120,6 +120,19 @@ async fn a_saved_snapshot_becomes_a_cluster_whose_revisions_do_not_go_back() {
 }
 
 #[tokio::test]
+async fn a_snapshot_on_standard_output_is_whole_or_the_command_fails() {
+    let (cluster, _history) = written().await;
+    let (shell, endpoints) = (CommandLine::new("/bin/sh"), cluster.endpoints());
+    let (save, directory) =
+        (format!("{PROGRAM} snapshot save - --endpoints {endpoints}"), text(shell.directory()));
+    let whole = format!("cd {directory} && {save} > saved && {PROGRAM} snapshot status saved");
+    shell.run(&["-c", &whole]).await.expect_exit(0);
+    assert!(!shell.directory().join("-").exists());
+    let refused = shell.run(&["-c", &format!("{save} > /dev/full")]).await;
+    assert!(refused.expect_exit(FAILED).stderr.contains("not a whole snapshot"), "{refused:?}");
+}
+
+#[tokio::test]
 async fn a_database_file_of_etcd_becomes_a_cluster() {
     let commands = CommandLine::new(PROGRAM);
     let (mut cluster, history) = written().await;

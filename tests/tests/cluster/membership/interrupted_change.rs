@@ -77,7 +77,7 @@ async fn listed(cluster: &Cluster, at: usize) -> Vec<(String, String)> {
     let url = cluster[at].plan.url();
     let list = commands.run(&["member", "list", "-o", "simple", "--endpoints", &url]).await;
     let line = |line: &str| {
-        let words: Vec<_> = line.split(' ').collect();
+        let words: Vec<_> = line.split('\t').collect();
         (words[0].to_owned(), words[2].to_owned())
     };
     list.expect_exit(0).stdout.lines().map(line).collect()

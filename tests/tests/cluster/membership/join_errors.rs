@@ -157,7 +157,11 @@ async fn a_server_that_can_never_add_a_node_is_refused_at_once_and_identified() 
     })
     .await;
     let finished = join(&commands, &newer.url, &[]).await;
-    assert_refused(&finished, FAILED, &[&newer.url, "not of this API", "of version 99.0.0"]);
+    assert_refused(
+        &finished,
+        FAILED,
+        &[&newer.url, "not one of Mainstay's API", "of version 99.0.0"],
+    );
 
     // The URL of a peer port, and that of the node itself.
     let cluster = Cluster::one(PROGRAM).await;

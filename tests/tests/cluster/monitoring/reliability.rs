@@ -101,7 +101,8 @@ async fn a_failing_webhook_is_notified_later_and_does_not_delay_the_others() {
     notified(&working, "alert.firing", "read_only").await;
     reported(client, "an open breaker", |it| it.breakers[0].state == "open").await;
     let shown = run(&cluster, "reliability").await;
-    assert!(shown.expect_exit(1).stdout.contains("read_only on"), "{}", shown.stdout);
+    let is_alert = |line: &str| line.starts_with("alert\t") && line.contains("\tread_only\t");
+    assert!(shown.expect_exit(1).stdout.lines().any(is_alert), "{}", shown.stdout);
     assert!(run(&cluster, "reliability reset other").await.stderr.contains("webhook-1, webhook-2"));
     assert_eq!(failing.requests().len(), 2, "an open breaker lets nothing through");
 

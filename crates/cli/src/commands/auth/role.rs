@@ -151,7 +151,7 @@ fn show(roles: &[Role], output: Output) -> anyhow::Result<Exit> {
             }
         }
         Output::Table => {
-            let mut table = Table::new(&["ROLE", "PERMISSIONS"]);
+            let mut table = Table::new(&["ROLE", "PERMISSIONS"]).with_whole_last_column();
             for role in roles {
                 let permissions: Vec<String> = role.permissions.iter().map(described).collect();
                 table.row([role.name.clone(), permissions.join("; ")]);

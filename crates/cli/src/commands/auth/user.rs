@@ -105,8 +105,8 @@ fn show(users: &[User], output: Output) -> anyhow::Result<Exit> {
     match output {
         Output::Simple => {
             for user in users {
-                let line = format!("{} {}", user.name, user.roles.join(","));
-                writeln!(screen, "{}", legible_line(&line))?;
+                let (name, roles) = (legible_line(&user.name), legible_line(&user.roles.join(",")));
+                writeln!(screen, "{name}\t{roles}")?;
             }
         }
         Output::Table => {

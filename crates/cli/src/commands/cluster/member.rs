@@ -8,7 +8,7 @@ use mainstay_client::{Client, Cluster, Endpoint, Member, MemberChange, NewMember
 
 use crate::{
     exit::{Exit, MemberChangeOutcomeUnknown},
-    output::{Output, stdio, stdio::BufferedStdout, table::Table},
+    output::{Output, format::legible_line, stdio, stdio::BufferedStdout, table::Table},
 };
 
 #[derive(Debug, Args)]
@@ -133,7 +133,7 @@ fn sentence(change: &MemberChange) -> String {
     let (before, after) = (change.failures_tolerated_before, change.failures_tolerated_after);
     let mut text = if change.dry_run { "dry run: ".to_owned() } else { String::new() };
     let told = match (change.change.as_str(), replaces) {
-        ("unchanged", _) => format!("nothing to do: {name} (node {id}) is so already"),
+        ("unchanged", _) => format!("nothing to do: {name} (node {id}) already has that role"),
         ("added", Some(old)) => format!(
             "{name} (node {id}) is a learner; when it has kept up for ten seconds it takes the \
              place of node {old}"
@@ -172,7 +172,8 @@ fn table(change: &MemberChange) -> String {
 fn line(member: &Member) -> String {
     let Member { name, id, role, peer_address, .. } = member;
     let clients = member.client_urls.join(",");
-    format!("{name} {id} {role} {peer_address} {clients}")
+    let cells = [name, &id.to_string(), role, peer_address, &clients];
+    cells.map(|cell| legible_line(cell)).join("\t")
 }
 
 fn members_table(cluster: &Cluster) -> String {

@@ -50,8 +50,9 @@ pub(crate) async fn run(
         }
     })
     .await?;
-    let text = format!("{}\n{}", settings(&each.responses), limits(&each.responses));
-    stdio::show(output, &each.json(), || text.trim_end().to_owned(), || text.clone())?;
+    let text =
+        settings(&each.responses).show_as("setting", output) + &limits(&each.responses, output);
+    stdio::show_text(output, &each.json(), &text)?;
     if arguments.changes_something() {
         note("a node keeps the change until it restarts; its option protection makes it permanent");
     }
@@ -59,7 +60,7 @@ pub(crate) async fn run(
 }
 
 /// One row for each value of a setting, so that a member that differs stands out.
-fn settings(responses: &[(String, Protection)]) -> String {
+fn settings(responses: &[(String, Protection)]) -> Table {
     let mut nodes: BTreeMap<_, Vec<&str>> = BTreeMap::new();
     for (node, protection) in responses {
         for setting in &protection.settings {
@@ -70,10 +71,10 @@ fn settings(responses: &[(String, Protection)]) -> String {
     for ((key, value), nodes) in nodes {
         table.row([key.clone(), value.clone(), nodes.join(" ")]);
     }
-    table.render()
+    table
 }
 
-fn limits(responses: &[(String, Protection)]) -> String {
+fn limits(responses: &[(String, Protection)], output: Output) -> String {
     let mut table = Table::new(&["NODE", "LIMIT", "REFUSED", "DELAYED", "OBSERVED"]);
     let mut is_empty = true;
     for (node, protection) in responses {
@@ -86,5 +87,8 @@ fn limits(responses: &[(String, Protection)]) -> String {
             }
         }
     }
-    if is_empty { "No request has met a limit.\n".to_owned() } else { table.render() }
+    if is_empty && output == Output::Table {
+        return "No request has met a limit.\n".to_owned();
+    }
+    table.show_as("limit", output)
 }

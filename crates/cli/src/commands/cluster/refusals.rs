@@ -66,7 +66,8 @@ pub(crate) async fn run(
             }
         }
         Output::Table => {
-            let mut table = Table::new(&["TIME", "NODE", "USER", "OPERATION", "WHY"]);
+            let mut table =
+                Table::new(&["TIME", "NODE", "USER", "OPERATION", "WHY"]).with_whole_last_column();
             rows.for_each(|row| table.row(row));
             screen.write_all(table.render().as_bytes())?;
         }

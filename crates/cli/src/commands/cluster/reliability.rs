@@ -6,12 +6,7 @@ use mainstay_client::{CircuitBreaker, Client, ForcedBreakerState, Reliability};
 use crate::{
     commands::cluster::each_member::PerMemberResults,
     exit::Exit,
-    output::{
-        Output,
-        format::{legible_line, show_time},
-        stdio,
-        table::Table,
-    },
+    output::{Output, format::show_time, stdio, table::Table},
 };
 
 #[derive(Debug, Args)]
@@ -64,35 +59,40 @@ pub(crate) async fn run(
         });
         let reset = async |member: &Client| Ok(member.reset_breaker(breaker, force).await?.value);
         let each = PerMemberResults::call(client, node, reset).await?;
-        let text = breakers(each.responses.iter().map(|(node, breaker)| (node, breaker)));
-        stdio::show(output, &each.json(), || text.trim_end().to_owned(), || text.clone())?;
+        let all = each.responses.iter().map(|(node, breaker)| (node, breaker));
+        let text = breakers(all).show_as("breaker", output);
+        stdio::show_text(output, &each.json(), &text)?;
         return Ok(each.finish());
     }
     let ask = async |member: &Client| Ok(member.reliability().await?.value);
     let each = PerMemberResults::call(client, node, ask).await?;
     let reports: Vec<_> = each.responses.iter().map(|(_node, report)| report).collect();
-    let text = overview(&reports);
-    stdio::show(output, &each.json(), || text.trim_end().to_owned(), || text.clone())?;
+    let text = overview(&reports, output);
+    stdio::show_text(output, &each.json(), &text)?;
     let exit = each.finish();
     Ok(if reports.iter().all(|report| report.alerts.is_empty()) { exit } else { Exit::Failed })
 }
 
-fn overview(reports: &[&Reliability]) -> String {
-    let mut parts = vec![uptime(reports), error_budgets(reports), latency(reports)];
+fn overview(reports: &[&Reliability], output: Output) -> String {
+    let mut text = uptime(reports).show_as("uptime", output);
+    text += &error_budgets(reports).show_as("error_budget", output);
+    text += &latency(reports).show_as("latency", output);
     if reports.iter().any(|report| !report.breakers.is_empty()) {
         let all =
             reports.iter().flat_map(|it| it.breakers.iter().map(|breaker| (&it.node, breaker)));
-        parts.push(breakers(all));
+        text += &breakers(all).show_as("breaker", output);
     }
-    parts.push(alerts(reports));
-    parts.join("\n")
+    if output == Output::Table && reports.iter().all(|report| report.alerts.is_empty()) {
+        return text + "No alert fires.\n";
+    }
+    text + &alerts(reports).show_as("alert", output)
 }
 
 fn or_dash(text: Option<String>) -> String {
     text.unwrap_or_else(|| "-".to_owned())
 }
 
-fn uptime(reports: &[&Reliability]) -> String {
+fn uptime(reports: &[&Reliability]) -> Table {
     let mut table = Table::new(&["NODE", "UPTIME 1H", "24H", "30D", "LAST FAILED CHECK (UTC)"]);
     for Reliability { node, monitor, .. } in reports {
         let over = |window| {
@@ -104,10 +104,10 @@ fn uptime(reports: &[&Reliability]) -> String {
         });
         table.row([node.clone(), over("1h"), over("24h"), over("30d"), or_dash(failed)]);
     }
-    table.render()
+    table
 }
 
-fn error_budgets(reports: &[&Reliability]) -> String {
+fn error_budgets(reports: &[&Reliability]) -> Table {
     let head = ["NODE", "BUDGET", "OBJECTIVE", "LEFT", "BURN 5M", "1H", "6H", "3D", "CALLS FOR"];
     let mut table = Table::new(&head);
     for report in reports {
@@ -129,10 +129,10 @@ fn error_budgets(reports: &[&Reliability]) -> String {
             ]);
         }
     }
-    table.render()
+    table
 }
 
-fn latency(reports: &[&Reliability]) -> String {
+fn latency(reports: &[&Reliability]) -> Table {
     let head = ["NODE", "LATENCY", "BUDGET", "P50", "P99", "SAMPLES", "OVER BUDGET", "MOSTLY IN"];
     let mut table = Table::new(&head);
     for report in reports {
@@ -155,12 +155,12 @@ fn latency(reports: &[&Reliability]) -> String {
             ]);
         }
     }
-    table.render()
+    table
 }
 
-fn breakers<'a>(all: impl Iterator<Item = (&'a String, &'a CircuitBreaker)>) -> String {
+fn breakers<'a>(all: impl Iterator<Item = (&'a String, &'a CircuitBreaker)>) -> Table {
     let head = ["NODE", "BREAKER", "STATE", "SUCCEEDED", "FAILED", "DROPPED", "LAST ERROR"];
-    let mut table = Table::new(&head);
+    let mut table = Table::new(&head).with_whole_last_column();
     for (node, breaker) in all {
         table.row([
             node.clone(),
@@ -172,18 +172,17 @@ fn breakers<'a>(all: impl Iterator<Item = (&'a String, &'a CircuitBreaker)>) -> 
             or_dash(breaker.last_error.clone()),
         ]);
     }
-    table.render()
+    table
 }
 
-/// Lines instead of a table, which would cut off what to do.
-fn alerts(reports: &[&Reliability]) -> String {
-    let mut text = String::new();
+fn alerts(reports: &[&Reliability]) -> Table {
+    let mut table =
+        Table::new(&["NODE", "ALERT", "SINCE (UTC)", "SUMMARY"]).with_whole_last_column();
     for Reliability { node, alerts, .. } in reports {
         for alert in alerts {
             let since = show_time(alert.since_ms);
-            let line = format!("{} on {node} since {since} UTC: {}", alert.name, alert.summary);
-            text += &(legible_line(&line) + "\n");
+            table.row([node.clone(), alert.name.clone(), since, alert.summary.clone()]);
         }
     }
-    if text.is_empty() { "No alert fires.\n".to_owned() } else { text }
+    table
 }

@@ -14,7 +14,7 @@ use crate::{
     exit::Exit,
     output::{
         Output,
-        format::{Encoding, show_ms},
+        format::{Encoding, count, show_ms},
         stdio::BufferedStdout,
         table::cut,
     },
@@ -127,10 +127,10 @@ fn text(explanation: &KeyExplanation, encoding: Encoding) -> String {
         (_, 0) => "none: the key stays until it is deleted".to_owned(),
         (None, id) => format!("{id}, which has ended"),
         (Some(lease), id) => format!(
-            "{id}: it ends in {} of {} unless it is renewed, with {} keys",
+            "{id}: it ends in {} of {} unless it is renewed, with {}",
             show_ms(lease.remaining_ms),
             show_ms(lease.ttl_ms),
-            lease.keys.len()
+            count(lease.keys.len() as u64, "key", "keys")
         ),
     };
     let mut text = format!(

@@ -31,13 +31,11 @@ use crate::{
 };
 
 #[derive(Debug, Args)]
-#[command(after_help = "Examples:\n  \
-    mainstay txn --if 'version(lock) = 0' --then 'put lock me' --else 'get lock'\n  \
-    mainstay txn --if 'mod_revision(a) = 7' --if 'value(b) != \"x y\"' --then 'del a'\n  \
-    mainstay txn transaction.json\n\n\
-    Conditions: version, create_revision, mod_revision, lease or value (KEY), =, !=, < or >.\n\
+#[command(
+    after_help = "Conditions: version, create_revision, mod_revision, lease or value (KEY), =, !=, < or >.\n\
     Operations: put KEY VALUE [LEASE], get KEY, get-prefix PREFIX, del KEY, del-prefix PREFIX.\n\
-    Words with blanks stand in double quotes.")]
+    Words with blanks stand in double quotes."
+)]
 pub(crate) struct TxnArguments {
     /// A file with the transaction as JSON, '-' for standard input
     #[arg(required_unless_present_any = ["conditions", "success", "failure"])]

@@ -25,7 +25,7 @@ pub(crate) struct WatchArguments {
     /// Watch all keys that start with KEY
     #[arg(long, env = "MAINSTAY_PREFIX")]
     prefix: bool,
-    /// Start at this revision instead of the present one
+    /// Start at this revision instead of the current one
     #[arg(long, env = "MAINSTAY_FROM_REVISION", value_name = "REVISION")]
     from_revision: Option<u64>,
     /// Also print the previous values

@@ -133,7 +133,7 @@ pub(crate) async fn run(
             match output {
                 Output::Json => json_line(&serde_json::to_value(&drills)?)?,
                 Output::Simple | Output::Table => {
-                    line(drills_table(&drills.drills).trim_end())?;
+                    line(drills_table(&drills.drills, output).trim_end())?;
                 }
             }
             Ok(Exit::Done)
@@ -191,13 +191,13 @@ async fn status(client: &Client, output: Output) -> anyhow::Result<Exit> {
     let backup = client.backup().await?.value;
     match output {
         Output::Json => json_line(&serde_json::to_value(&backup)?)?,
-        Output::Simple | Output::Table => line(status_text(&backup).trim_end())?,
+        Output::Simple | Output::Table => line(status_text(&backup, output).trim_end())?,
     }
     let is_well = backup.archive.is_some() && backup.trouble.is_none();
     Ok(if is_well { Exit::Done } else { Exit::Failed })
 }
 
-fn status_text(backup: &Backup) -> String {
+fn status_text(backup: &Backup, output: Output) -> String {
     let Some(archive) = &backup.archive else {
         return "this cluster has no archive; start its nodes with --archive URL".to_owned();
     };
@@ -226,7 +226,9 @@ fn status_text(backup: &Backup) -> String {
     if let Some(successor) = backup.successor {
         rows.push(("ended_for_cluster", successor.to_string()));
     }
-    rows.iter().map(|(name, value)| format!("{name}\t{value}\n")).collect()
+    let mut table = Table::new(&["PROPERTY", "VALUE"]).with_whole_last_column();
+    rows.into_iter().for_each(|(name, value)| table.row([name.to_owned(), value]));
+    table.show(output)
 }
 
 fn point(point: &BackupPoint) -> String {
@@ -273,12 +275,13 @@ async fn verify(
     Ok(if found.problems.is_empty() { Exit::Done } else { Exit::Failed })
 }
 
-fn drills_table(drills: &[Drill]) -> String {
+fn drills_table(drills: &[Drill], output: Output) -> String {
     if drills.is_empty() {
         return "this node has done no drill yet; another node may have, or start one with --start"
             .to_owned();
     }
-    let mut table = Table::new(&["BEGAN (UTC)", "POINT", "REVISION", "TOOK", "LOST", "RESULT"]);
+    let mut table = Table::new(&["BEGAN (UTC)", "POINT", "REVISION", "TOOK", "LOST", "RESULT"])
+        .with_whole_last_column();
     for drill in drills {
         table.row([
             show_time(drill.started_ms),
@@ -289,7 +292,7 @@ fn drills_table(drills: &[Drill]) -> String {
             drill.error.clone().unwrap_or_else(|| count(drill.hashes_compared, "hash", "hashes")),
         ]);
     }
-    table.render()
+    table.show(output)
 }
 
 fn json_line(document: &serde_json::Value) -> anyhow::Result<()> {
@@ -326,10 +329,10 @@ mod tests {
             error: None,
         };
         let bad = Drill { error: Some("the archive is away".to_owned()), ..good.clone() };
-        let table = drills_table(&[bad, good]);
+        let table = drills_table(&[bad, good], Output::Table);
         for wanted in ["2026-12-19 17:30:00", "812", "4200ms", "900ms", "3 hashes", "is away"] {
             assert!(table.contains(wanted), "{wanted} is missing in\n{table}");
         }
-        assert!(drills_table(&[]).contains("no drill yet"));
+        assert!(drills_table(&[], Output::Table).contains("no drill yet"));
     }
 }

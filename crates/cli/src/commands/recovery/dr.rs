@@ -112,9 +112,7 @@ pub(crate) async fn run(
         let plan = client.order_site(order, SiteRequest { dry_run: true, force }).await?.value;
         note(&describe(&plan));
         if !is_confirmed("Fail over")? {
-            return Err(
-                CommandRefused("the answer was not yes: nothing was done".to_owned()).into()
-            );
+            return Err(CommandRefused("not confirmed: nothing was done".to_owned()).into());
         }
     }
     let plan = client.order_site(order, SiteRequest { dry_run, force }).await?.value;
@@ -182,7 +180,7 @@ fn status(sites: &[SiteProbe], output: Output) -> anyhow::Result<Exit> {
         }
         remarks.extend(site.alarms.iter().map(|alarm| format!("alarm at {name}: {alarm}")));
     }
-    line(table.render().trim_end())?;
+    line(table.show(output).trim_end())?;
     remarks.iter().try_for_each(|remark| line(&legible_line(remark)))?;
     Ok(Exit::Done)
 }
@@ -205,17 +203,24 @@ fn history(sites: &[SiteProbe], output: Output) -> anyhow::Result<Exit> {
             .map(|()| Exit::Done);
     }
     if events.is_empty() {
-        line("nothing has happened yet")?;
+        note("nothing has happened yet");
+        return Ok(Exit::Done);
     }
+    let head = ["TIME (UTC)", "SITE", "EVENT", "EPOCH", "RTO", "RPO", "DETAIL"];
+    let mut table = Table::new(&head).with_whole_last_column();
     for (site, event) in events {
-        let mut text =
-            format!("{}  {site}  {}, epoch {}", show_time(event.time_ms), event.event, event.epoch);
-        for (what, ms) in [("RTO", event.rto_ms), ("RPO", event.rpo_ms)] {
-            text.extend(ms.map(|ms| format!(", {what} {ms} ms")));
-        }
-        text.extend((event.within_targets == Some(false)).then_some(", beyond the target"));
-        line(&legible_line(&format!("{text}: {}", event.detail)))?;
+        let beyond = if event.within_targets == Some(false) { "beyond the target: " } else { "" };
+        table.row([
+            show_time(event.time_ms),
+            site,
+            event.event.clone(),
+            event.epoch.to_string(),
+            duration(event.rto_ms),
+            duration(event.rpo_ms),
+            format!("{beyond}{}", event.detail),
+        ]);
     }
+    line(table.show(output).trim_end())?;
     Ok(Exit::Done)
 }
 

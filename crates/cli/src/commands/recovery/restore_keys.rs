@@ -134,7 +134,10 @@ async fn put_back(
     let run = |txn| async { Ok(client.txn(TxnRequest::new(txn)).await?.value.outcome.succeeded) };
     if let Err(error) = difference.write(&mut outcome, run).await {
         let written = outcome.written;
-        let text = format!("{written} keys were put back before this error; repeat the command");
+        let text = format!(
+            "{} put back before this error; repeat the command",
+            count(written as u64, "key was", "keys were")
+        );
         note(&text, output);
         return Err(error);
     }
@@ -269,8 +272,8 @@ fn text(difference: &Difference, arguments: &RestoreKeysArguments, revision: u64
     }
     if difference.leased > 0 {
         text.push_str(&format!(
-            "{} keys with a lease are left alone: their programs write them\n",
-            difference.leased
+            "left alone, because their programs write them: {} with a lease\n",
+            count(difference.leased as u64, "key", "keys")
         ));
     }
     text

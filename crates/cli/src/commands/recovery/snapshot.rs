@@ -6,21 +6,24 @@
 
 use std::{
     fs::{self, File, OpenOptions},
-    io::{self, ErrorKind, Write as _},
+    io::{self, ErrorKind, IsTerminal as _, Write},
     os::unix::fs::OpenOptionsExt as _,
     path::{Path, PathBuf},
 };
 
-use anyhow::Context as _;
+use anyhow::{Context as _, anyhow, bail, ensure};
 use clap::{Args, Subcommand};
 use indicatif::{ProgressBar, ProgressStyle};
 use mainstay_client::{Client, Consistency};
-use mainstay_disaster_recovery::{EncryptionKeys, Encryptor, SnapshotStatus, snapshot_status};
+use mainstay_disaster_recovery::{
+    EncryptionKeys, Encryptor, SnapshotFilePart, SnapshotFileReader, SnapshotStatus,
+    snapshot_status,
+};
 use serde_json::json;
 
 use crate::{
     commands::{data::get::ConsistencyArgument, recovery::backup::KeyFileArgument},
-    exit::{CommandRefused, Exit},
+    exit::{CommandRefused, Exit, UsageError},
     output::{
         Output,
         format::show_time,
@@ -41,7 +44,7 @@ pub(crate) struct SnapshotArguments {
 enum SnapshotCommand {
     /// Save the whole state of the cluster in a new file
     Save {
-        /// The file, which must not exist
+        /// The file, which must not exist; '-' for standard output
         file: PathBuf,
         /// How fresh the state must be; a node without a leader can save a stale one
         #[arg(long, env = "MAINSTAY_CONSISTENCY", value_enum, default_value_t)]
@@ -65,6 +68,9 @@ pub(crate) async fn run(
     output: Output,
 ) -> anyhow::Result<Exit> {
     match arguments.command {
+        SnapshotCommand::Save { file, consistency, key_file } if file.as_os_str() == "-" => {
+            save_to_standard_output(client, consistency.into(), &key_file.read()?).await?;
+        }
         SnapshotCommand::Save { file, consistency, key_file } => {
             let status = save(client, &file, consistency.into(), &key_file.read()?).await?;
             show(&status, &file, output)?;
@@ -89,31 +95,11 @@ async fn save(
     let unfinished = TemporarySnapshotFile::new(path);
     let write = || format!("write {}", unfinished.path.display());
     let mut file = unfinished.create().with_context(write)?;
-    let mut stream = client.snapshot(consistency).await?;
-    let style = ProgressStyle::with_template("{spinner} saving: {bytes}, {bytes_per_sec}")
-        .expect("the template is a constant");
-    let bar = ProgressBar::no_length().with_style(style);
-    let mut encrypted = Vec::new();
-    let mut encryptor = Encryptor::of_snapshot(keys, &mut encrypted);
-    while let Some(bytes) = stream.next().await? {
-        if let Some(encryptor) = &mut encryptor {
-            encryptor.push(&bytes, &mut encrypted);
-            file.write_all(&encrypted).with_context(write)?;
-            encrypted.clear();
-        } else {
-            file.write_all(&bytes).with_context(write)?;
-        }
-        bar.inc(bytes.len() as u64);
-    }
-    if let Some(encryptor) = encryptor {
-        encryptor.finish(&mut encrypted);
-        file.write_all(&encrypted).with_context(write)?;
-    }
-    bar.finish_and_clear();
+    download(client, consistency, keys, |bytes| file.write_all(bytes).with_context(write)).await?;
     file.sync_all().with_context(write)?;
     drop(file);
     let status = snapshot_status(&unfinished.path, keys)
-        .context("the snapshot did not arrive completely; nothing was saved, try again")?;
+        .context("the snapshot cannot be read back; nothing was saved, try again")?;
     // Unlike a rename, a link does not replace a file that was created in the meantime.
     match fs::hard_link(&unfinished.path, path) {
         Err(error) if error.kind() == ErrorKind::AlreadyExists => return Err(taken(path).into()),
@@ -125,6 +111,60 @@ async fn save(
     let directory = File::open(directory.unwrap_or_else(|| Path::new(".")));
     directory.and_then(|directory| directory.sync_all()).with_context(write)?;
     Ok(status)
+}
+
+async fn save_to_standard_output(
+    client: &Client,
+    consistency: Consistency,
+    keys: &EncryptionKeys,
+) -> anyhow::Result<()> {
+    if io::stdout().is_terminal() {
+        bail!(UsageError("a snapshot is not text; redirect standard output to a file".to_owned()));
+    }
+    // Not an I/O error any more, because a closed pipe would end the program with code 0.
+    let unwritten = |error| anyhow!("write to standard output: {error}");
+    let write = |bytes: &[u8]| io::stdout().write_all(bytes).map_err(unwritten);
+    let saved = download(client, consistency, keys, write).await;
+    let saved = saved.and_then(|()| io::stdout().flush().map_err(unwritten));
+    saved.context("the output is not a whole snapshot; discard it")
+}
+
+/// Passes the bytes of the file to `write` as they arrive, and verifies its digest.
+async fn download(
+    client: &Client,
+    consistency: Consistency,
+    keys: &EncryptionKeys,
+    mut write: impl FnMut(&[u8]) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
+    const INCOMPLETE: &str = "the snapshot did not arrive completely; try again";
+    let mut stream = client.snapshot(consistency).await?;
+    let style = ProgressStyle::with_template("{spinner} saving: {bytes}, {bytes_per_sec}")
+        .expect("the template is a constant");
+    let bar = ProgressBar::no_length().with_style(style);
+    let (mut reader, mut has_ended) = (SnapshotFileReader::new(), false);
+    let mut encrypted = Vec::new();
+    let mut encryptor = Encryptor::of_snapshot(keys, &mut encrypted);
+    while let Some(bytes) = stream.next().await? {
+        reader.push(&bytes);
+        while let Some(part) = reader.next().context(INCOMPLETE)? {
+            has_ended = matches!(part, SnapshotFilePart::End(_));
+        }
+        if let Some(encryptor) = &mut encryptor {
+            encryptor.push(&bytes, &mut encrypted);
+            write(&encrypted)?;
+            encrypted.clear();
+        } else {
+            write(&bytes)?;
+        }
+        bar.inc(bytes.len() as u64);
+    }
+    ensure!(has_ended, INCOMPLETE);
+    if let Some(encryptor) = encryptor {
+        encryptor.finish(&mut encrypted);
+        write(&encrypted)?;
+    }
+    bar.finish_and_clear();
+    Ok(())
 }
 
 fn taken(path: &Path) -> CommandRefused {

@@ -61,9 +61,9 @@ async fn every_command_logs_in_and_reads_the_password_once() {
     cluster.serves().await;
     enable_for_root_and_ann(cluster[0].client()).await;
 
-    let help = CommandLine::new(PROGRAM).run(&["--help"]).await.stdout;
-    let listed = help.lines().skip_while(|line| *line != "Commands:").skip(1);
-    for name in listed.map_while(|line| line.split_whitespace().next()) {
+    let listed = CommandLine::new(PROGRAM).subcommands(&[]).await;
+    assert!(listed.len() > 30, "{listed:?}");
+    for name in listed.iter().map(String::as_str) {
         let is_run = COMMANDS.iter().any(|(line, _exit)| line.split(' ').next() == Some(name));
         assert!(is_run || WITHOUT_CLUSTER.contains(&name), "no test runs {name} with a user");
     }

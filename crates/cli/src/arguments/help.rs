@@ -1,0 +1,164 @@
+//! The help: the commands in groups, and examples for each of them.
+
+use std::fmt::Write as _;
+
+use clap::Command;
+
+/// The headings of the main help, with their commands in order.
+pub(super) const GROUPS: [(&str, &[&str]); 7] = [
+    ("Node commands", &["dev", "serve", "config"]),
+    ("Key commands", &["get", "put", "del", "txn", "watch", "explain", "compact"]),
+    ("Coordination commands", &["lease", "lock", "elect"]),
+    (
+        "Cluster commands",
+        &[
+            "status",
+            "doctor",
+            "health",
+            "member",
+            "leader",
+            "read-only",
+            "detector",
+            "reliability",
+            "protection",
+        ],
+    ),
+    (
+        "Backup and recovery commands",
+        &["backup", "snapshot", "restore", "restore-keys", "recover", "dr", "import-etcd"],
+    ),
+    ("Security commands", &["auth", "user", "role", "tls", "refusals"]),
+    ("Other commands", &["bench", "completion"]),
+];
+
+/// What follows `mainstay` in each example. A command shows those that begin with its name.
+pub(super) const EXAMPLES: &[&str] = &[
+    "dev",
+    "dev --sites 2",
+    "dev kill n1",
+    "dev restart",
+    "serve --config /etc/mainstay/n1.toml",
+    "serve --name n4 --client-addr 10.0.0.4:2379 --peer-addr 10.0.0.4:2380 --join 10.0.0.1",
+    "config init > n1.toml",
+    "config check n1.toml",
+    "get colour",
+    "get app/ --prefix --keys-only",
+    "get colour --consistency stale",
+    "put colour green",
+    "put app/config - < config.json",
+    "put colour blue --if-match 7",
+    "del colour",
+    "del app/ --prefix",
+    "txn --if 'version(lock) = 0' --then 'put lock me' --else 'get lock'",
+    "txn --if 'mod_revision(a) = 7' --if 'value(b) != \"x y\"' --then 'del a'",
+    "txn transaction.json",
+    "watch app/ --prefix",
+    "watch colour --from-revision 7",
+    "explain colour",
+    "compact 1000",
+    "lease grant 30s",
+    "lease keep-alive 7",
+    "lease show 7",
+    "lease list",
+    "lease revoke 7",
+    "lock nightly-backup ./backup.sh --full",
+    "elect scheduler --value host-1 ./scheduler",
+    "elect scheduler --listen",
+    "status --endpoints 10.0.0.1,10.0.0.2,10.0.0.3",
+    "doctor",
+    "doctor --data-dir /var/lib/mainstay/n1",
+    "health --endpoints 10.0.0.1,10.0.0.2,10.0.0.3",
+    "member list",
+    "member add 10.0.0.4:2380",
+    "member promote n4",
+    "member remove n2 --dry-run",
+    "leader transfer n2",
+    "read-only on",
+    "detector --endpoints 10.0.0.1",
+    "reliability",
+    "reliability reset archive",
+    "protection",
+    "protection client_rate=1000 --node n1",
+    "backup status",
+    "backup list",
+    "backup now",
+    "backup verify",
+    "backup drills --start",
+    "backup lost-writes",
+    "backup key new archive.key",
+    "backup key add archive.key",
+    "backup key list archive.key",
+    "snapshot save today.snapshot",
+    "snapshot save - | gzip > today.snapshot.gz",
+    "snapshot status today.snapshot",
+    "restore --from s3://backups/mainstay --time 2026-05-04T10:15:00Z --into /var/lib/mainstay/n1",
+    "restore --from today.snapshot --dry-run",
+    "restore-keys --prefix app/ --revision 1000 --dry-run",
+    "recover --data-dir /var/lib/mainstay/n1 --dry-run",
+    "dr status",
+    "dr history",
+    "dr switchover --dry-run",
+    "dr failover",
+    "dr failback",
+    "dr drill",
+    "import-etcd --from 10.0.1.1:2379 --endpoints 10.0.0.1",
+    "auth enable",
+    "auth status",
+    "auth disable --user root",
+    "user add app",
+    "user passwd app",
+    "user grant-role app writers",
+    "user revoke-role app writers",
+    "user get app",
+    "user list",
+    "user delete app",
+    "role add writers",
+    "role grant-permission writers readwrite app/ --prefix",
+    "role revoke-permission writers app/ --prefix",
+    "role get writers",
+    "role list",
+    "role delete writers",
+    "tls init n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3 --client root",
+    "tls revoke tls/root.crt",
+    "refusals --of-user app",
+    "bench --mode put --clients 64 --seconds 10",
+    "completion bash > /etc/bash_completion.d/mainstay",
+];
+
+/// The width of the column with the names of commands.
+const NAME_WIDTH: usize = 14;
+
+/// Lists the commands of `all` in groups, and gives each its examples.
+pub(super) fn with_groups_and_examples(all: Command) -> Command {
+    let styles = all.get_styles();
+    let (header, literal) = (*styles.get_header(), *styles.get_literal());
+    let mut template = "{about}\n\n{usage-heading} {usage}\n".to_owned();
+    for (heading, names) in GROUPS {
+        write!(template, "\n{header}{heading}:{header:#}\n").expect("a string takes any text");
+        for command in names.iter().filter_map(|name| all.find_subcommand(name)) {
+            let (name, about) = (command.get_name(), command.get_about().unwrap_or_default());
+            writeln!(template, "  {literal}{name:NAME_WIDTH$}{literal:#}{about}")
+                .expect("a string takes any text");
+        }
+    }
+    write!(template, "\n{header}Options:{header:#}\n{{options}}{{after-help}}")
+        .expect("a string takes any text");
+    all.help_template(template).mut_subcommands(|command| with_examples(command, ""))
+}
+
+/// `parent` is the names of the commands above `command`, each followed by a blank.
+fn with_examples(command: Command, parent: &str) -> Command {
+    let path = format!("{parent}{} ", command.get_name());
+    let mut text = command.get_after_help().map(|text| format!("{text}\n\n")).unwrap_or_default();
+    let header = *command.get_styles().get_header();
+    write!(text, "{header}Examples:{header:#}").expect("a string takes any text");
+    for example in examples_of(&path) {
+        write!(text, "\n  mainstay {example}").expect("a string takes any text");
+    }
+    command.after_help(text).mut_subcommands(|inner| with_examples(inner, &path))
+}
+
+/// The examples of the command `path`, which ends in a blank.
+pub(super) fn examples_of(path: &str) -> impl Iterator<Item = &'static str> {
+    EXAMPLES.iter().copied().filter(move |line| line.starts_with(path) || *line == path.trim_end())
+}
