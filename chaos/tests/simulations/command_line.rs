@@ -34,3 +34,16 @@ fn runs_for_a_duration_use_random_seeds_and_write_junit_xml() {
         assert_eq!(junit.matches(&case).count(), 1, "{junit}");
     }
 }
+
+#[test]
+fn the_simulations_of_the_tutorial_fail_exactly_where_a_bug_is_planted() {
+    let tutorial = include_str!("../../../docs/tutorial.md");
+    let commands: Vec<_> =
+        tutorial.lines().filter_map(|line| line.strip_prefix("chaos ")).collect();
+    assert_eq!(commands.len(), 3);
+    for command in commands {
+        let output = Command::new(CHAOS).args(command.split(' ')).output().expect("it starts");
+        let wanted = i32::from(command.contains("--plant"));
+        assert_eq!(output.status.code(), Some(wanted), "{command}: {output:?}");
+    }
+}

@@ -12,7 +12,7 @@ use crate::{
     client::Client,
     cluster::{ClusterPermit, cluster_permit, print_end_of},
     command_line::{CommandLine, CommandOutput},
-    free_ports::free_port,
+    free_ports::{free_port, free_port_range},
     process::{Process, Signal},
     runbook::page::{CommandBlock, RunbookPage},
     wait::until,
@@ -20,6 +20,23 @@ use crate::{
 
 /// The node names in the runbook.
 const NODES: [&str; 3] = ["n1", "n2", "n3"];
+
+/// The nodes of `mainstay dev --sites 2`.
+const DEV_NODES: u16 = 9;
+
+/// A directory with `etc`, `data`, and the program as `bin/mainstay`. curl fails there at an error
+/// status, so that the pages need no flags for that.
+fn working_directory(program: &str) -> TempDir {
+    let directory = tempfile::tempdir().expect("the system has a temporary directory");
+    let path = directory.path();
+    for made in ["etc", "data", "bin"] {
+        fs::create_dir(path.join(made)).expect("the directory is ours");
+    }
+    std::os::unix::fs::symlink(program, path.join("bin/mainstay")).expect("the directory is ours");
+    let options = "fail-with-body\nsilent\nshow-error\nnoproxy = \"*\"\n";
+    fs::write(path.join(".curlrc"), options).expect("the directory is ours");
+    directory
+}
 
 /// Three machines with one node each.
 pub struct RunbookRunner {
@@ -67,15 +84,30 @@ impl RunbookRunner {
         Self::set_up(program, options, true).await
     }
 
+    /// A machine without nodes, for pages that begin with `mainstay dev`. Its ports are replaced by
+    /// free ones.
+    pub async fn for_dev(program: &str) -> Self {
+        let permit = cluster_permit().await;
+        let base_port = free_port_range(DEV_NODES, 10);
+        let offsets = (0..DEV_NODES).flat_map(|node| [10 * node, 10 * node + 1]);
+        let address = |port: u16| format!("127.0.0.1:{port}");
+        Self {
+            program: PathBuf::from(program),
+            directory: working_directory(program),
+            shell: CommandLine::new("/bin/sh"),
+            processes: BTreeMap::new(),
+            replacements: offsets.map(|it| (address(2379 + it), address(base_port + it))).collect(),
+            ports: BTreeMap::from([("dev".to_owned(), base_port)]),
+            exports: String::new(),
+            endpoints: 1,
+            _permit: permit,
+        }
+    }
+
     async fn set_up(program: &str, options: [&str; 3], are_sites: bool) -> Self {
         let permit = cluster_permit().await;
-        let directory = tempfile::tempdir().expect("the system has a temporary directory");
+        let directory = working_directory(program);
         let (etc, data) = (directory.path().join("etc"), directory.path().join("data"));
-        let bin = directory.path().join("bin");
-        for made in [&etc, &data, &bin] {
-            fs::create_dir(made).expect("the directory is ours");
-        }
-        std::os::unix::fs::symlink(program, bin.join("mainstay")).expect("the directory is ours");
         let mut replacements = vec![
             ("/etc/mainstay".to_owned(), etc.display().to_string()),
             ("/var/lib/mainstay".to_owned(), data.display().to_string()),
@@ -176,6 +208,8 @@ impl RunbookRunner {
             let what = format!("{}, line {}: {command}", page.name, step.line);
             if let Some(args) = command.strip_prefix("systemctl ") {
                 self.systemctl(&what, args).await;
+            } else if let Some(flags) = command.strip_prefix("mainstay dev --sites") {
+                self.start_dev(flags.trim()).await;
             } else if command.starts_with("export ") {
                 self.exports += &format!("{command}\n");
             } else if step.until {
@@ -212,12 +246,26 @@ impl RunbookRunner {
             .map(|port| format!("127.0.0.1:{port}"))
             .collect();
         let script = format!(
-            "cd '{}'\nexport PATH='{}':\"$PATH\" MAINSTAY_ENDPOINTS={}\n{command}",
+            "cd '{}'\nexport CURL_HOME=. PATH='{}':\"$PATH\" MAINSTAY_ENDPOINTS={}\n{command}",
             self.directory.path().display(),
             self.directory.path().join("bin").display(),
             endpoints.join(",")
         );
         self.shell.run(&["-euc", &script]).await
+    }
+
+    /// Starts `mainstay dev` in the background, and waits until it invites the user to go on.
+    async fn start_dev(&mut self, sites: &str) {
+        let (log, data) = (self.log("dev"), self.file("mainstay-dev").display().to_string());
+        let port = self.ports["dev"].to_string();
+        let args = ["dev", "--sites", sites, "--base-port", &port, "--data-dir", &data];
+        let process = Process::start(&self.program, args, &log, &log);
+        until("the start of dev", async || {
+            let output = process.stdout();
+            if output.contains("Ctrl-C ends the cluster") { Ok(()) } else { Err(output) }
+        })
+        .await;
+        self.processes.insert("dev".to_owned(), process);
     }
 
     async fn systemctl(&mut self, what: &str, args: &str) {
@@ -263,7 +311,7 @@ impl RunbookRunner {
 impl Drop for RunbookRunner {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            for name in NODES {
+            for name in self.ports.keys() {
                 print_end_of(&self.log(name));
             }
         }

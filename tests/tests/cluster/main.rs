@@ -10,6 +10,7 @@ mod client_load;
 mod disaster_recovery;
 mod failover;
 mod http_receiver;
+mod manual;
 mod membership;
 mod monitoring;
 mod released;

@@ -1,8 +1,6 @@
-//! Administration with HTTP alone, where it takes several nodes, an archive or the command line.
+//! Administration with HTTP alone, where it takes several nodes or an archive.
 
-use std::path::Path;
-
-use mainstay_tests::{Client, Cluster, CommandLine, until};
+use mainstay_tests::{Client, Cluster, until};
 use serde_json::{Value, json};
 
 use crate::{
@@ -70,37 +68,4 @@ async fn dry_runs_leave_the_archive_its_breaker_and_the_drills_alone() {
     assert_ne!(ask(client, "GET", "/v1/backup").await["newest_base"]["revision"], revision);
     assert_eq!(ask(client, "GET", "/v1/backup/drills").await["drills"], json!([]));
     assert_eq!(ask(client, "POST", "/v1/backup/drills").await["started"], true);
-}
-
-/// The subcommands in the help of a command.
-async fn subcommands(shell: &CommandLine, command: &[&str]) -> Vec<String> {
-    let help = shell.run(&[command, &["--help"]].concat()).await.stdout;
-    let listed = help.lines().skip_while(|line| *line != "Commands:").skip(1);
-    let names = listed.take_while(|line| !line.is_empty()).filter_map(|line| {
-        line.strip_prefix("  ")?.split(' ').next().filter(|name| !["", "help"].contains(name))
-    });
-    names.map(str::to_owned).collect()
-}
-
-#[tokio::test]
-async fn the_reference_names_the_route_of_every_command() {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/http-api.md");
-    let page = std::fs::read_to_string(page).expect("the page is there");
-    let section = page.split("\n## ").find(|it| it.starts_with("Commands and their routes"));
-    let section = section.expect("the page has that section");
-    let shell = CommandLine::new(PROGRAM);
-    let commands = subcommands(&shell, &[]).await;
-    assert!(commands.len() > 30, "{commands:?}");
-    for command in commands {
-        let below = subcommands(&shell, &[&command]).await;
-        let mut wanted: Vec<_> = below.iter().map(|name| format!("`{command} {name}`")).collect();
-        wanted.extend(below.is_empty().then(|| format!("`{command}`")));
-        assert!(wanted.iter().all(|name| section.contains(name)), "one of {wanted:?} is missing");
-    }
-    let document = mainstay_api::openapi();
-    for request in section.split('`').filter_map(|code| code.split_once(" /")) {
-        let (method, path) = (request.0.to_lowercase(), request.1.split('?').next().unwrap_or(""));
-        let is_known = document["paths"][format!("/{path}")][method].is_object();
-        assert!(is_known || path.starts_with("v3/"), "{request:?} is no route");
-    }
 }
