@@ -49,7 +49,7 @@ jq -e 'any(.components[]; .name == "libc6")' "$packages"/*.cdx.json >/dev/null
 mkdir "$work/tarball"
 tar --extract --directory "$work/tarball" --strip-components 2 --file "$packages"/*.tar.gz
 serves tarball env MAINSTAY_DATA_DIR="$work/tarball-data" "$work/tarball/mainstay" serve
-"$work/tarball/mainstay" config check "$work/tarball/deploy/mainstay.toml" >/dev/null
+"$work/tarball/mainstay" config check --options-only "$work/tarball/deploy/mainstay.toml" >/dev/null
 
 dpkg-deb --extract "$packages"/*.deb "$work/deb"
 test -s "$work/deb/usr/share/man/man1/mainstay.1.gz"

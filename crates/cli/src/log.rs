@@ -6,6 +6,8 @@
 //! The lines go through the background writer of `output/stdio.rs`, including those for panics of the
 //! node's tasks.
 
+use std::{fs, path::Path};
+
 use anyhow::{Context, bail};
 use mainstay_node::{AUDIT_TARGET, AuditDetail, AuditLog, Config, LogFormat};
 use mainstay_process::{BackgroundWriter, Log, ReportDropped, RotatedFile};
@@ -45,6 +47,21 @@ pub(crate) fn start(config: &Config) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Checks that the audit log could be opened, and leaves no file behind.
+pub(crate) fn check_audit_log(config: &Config) -> anyhow::Result<()> {
+    let Some(AuditLog::File(path)) = &config.audit_log else { return Ok(()) };
+    let is_new = fs::symlink_metadata(path).is_err();
+    open_audit_file(path)?;
+    if is_new {
+        fs::remove_file(path).with_context(|| format!("remove {} again", path.display()))?;
+    }
+    Ok(())
+}
+
+fn open_audit_file(path: &Path) -> anyhow::Result<RotatedFile> {
+    RotatedFile::open(path).with_context(|| format!("open the audit log {}", path.display()))
+}
+
 fn audit_writer(target: &AuditLog) -> anyhow::Result<BackgroundWriter> {
     let report_dropped: ReportDropped = |_writer, lost| {
         tracing::error!(
@@ -55,9 +72,7 @@ fn audit_writer(target: &AuditLog) -> anyhow::Result<BackgroundWriter> {
     match target {
         AuditLog::Stdout => Ok(stdio::write_in_background(StdStream::Output, report_dropped)?),
         AuditLog::File(path) => {
-            let file = RotatedFile::open(path)
-                .with_context(|| format!("open the audit log {}", path.display()))?;
-            Ok(stdio::write_audit_in_background(file, report_dropped)?)
+            Ok(stdio::write_audit_in_background(open_audit_file(path)?, report_dropped)?)
         }
     }
 }

@@ -266,10 +266,10 @@ impl Consensus {
         }
     }
 
-    /// Becomes true when the founders batch out to be in a cluster that this node is not in,
-    /// although it is one of them: its data directory was lost.
+    /// Gets the client URLs of the other founders when they turn out to be in a cluster that this
+    /// node is not in, although it is one of them: its data directory was lost.
     #[must_use]
-    pub fn excluded_from_bootstrap(&self) -> watch::Receiver<bool> {
+    pub fn excluded_from_bootstrap(&self) -> watch::Receiver<Option<Vec<String>>> {
         self.core.signals.excluded_from_bootstrap.subscribe()
     }
 

@@ -28,6 +28,7 @@ mod security;
 mod sites;
 mod sources;
 mod store;
+mod user_file;
 
 use std::{
     path::{Path, PathBuf},
@@ -57,6 +58,7 @@ pub use security::{Security, SecurityOptions, TlsOptions};
 pub use sites::SitesConfig;
 pub use sources::OptionFlags;
 pub use store::StoreOptions;
+pub(crate) use user_file::read_user;
 
 /// The default address for clients.
 pub const CLIENT_ADDR_DEFAULT: &str = "127.0.0.1:2379";
@@ -187,7 +189,7 @@ impl Config {
         let (client, peer) = listen.first_sockets(options.client_addr, options.peer_addr)?;
 
         let bootstrap = options.bootstrap.unwrap_or_default();
-        let birth = birth(&name, &bootstrap, options.join)?;
+        let birth = birth(&name, &bootstrap, join_urls(options.join, &options.security.client)?)?;
         let advertise_peer_urls = options.advertise_peer_urls.unwrap_or_default();
         let given = reservation::peer_address(&advertise_peer_urls, options.advertise_peer_addr)?;
         let advertise_peer_addr = advertised_peer(&name, &birth, given, &peer)?;
@@ -325,6 +327,19 @@ fn audit_log(text: Option<String>) -> Result<Option<AuditLog>, ConfigError> {
     }
 }
 
+/// The URLs of `join`, normalized. One without a scheme has that of this node's own clients.
+fn join_urls(join: Option<String>, tls: &TlsOptions) -> Result<Option<String>, ConfigError> {
+    let has_certificate = tls.cert_file.as_ref().is_some_and(|file| !file.as_os_str().is_empty());
+    let scheme = if has_certificate && tls.mode != Some(TlsMode::Off) { "https" } else { "http" };
+    let normalized = |url: &String| match client_url("join", &format!("{scheme}://{url}")) {
+        Ok(with_scheme) if !url.contains("://") => Ok(with_scheme),
+        _ => client_url("join", url),
+    };
+    let urls = option_group::list(&join.unwrap_or_default());
+    let urls = urls.iter().map(normalized).collect::<Result<Vec<_>, _>>()?;
+    Ok(Some(urls.join(",")).filter(|urls| !urls.is_empty()))
+}
+
 /// How the node finds its cluster: by the bootstrap list, by the URL of a member, by either, or from
 /// its data directory.
 fn birth(
@@ -332,8 +347,6 @@ fn birth(
     bootstrap: &[String],
     join: Option<String>,
 ) -> Result<BootstrapMode, ConfigError> {
-    let join = join.filter(|url| !url.is_empty());
-    let join = join.map(|url| client_url("join", &url)).transpose()?;
     if bootstrap.is_empty() {
         return Ok(join.map_or(BootstrapMode::Resume, BootstrapMode::Join));
     }

@@ -1,7 +1,7 @@
 //! Joins a node with an empty data directory to a running cluster.
 //!
-//! The node asks the server at the configured URL to identify itself, and then requests from that
-//! member to be added as a learner. The response contains the cluster id, which is stored in the
+//! The node asks the server at each configured URL in turn to identify itself, and then requests from
+//! that member to be added as a learner. The response contains the cluster id, which is stored in the
 //! directory before anything else. Temporary errors are logged and retried up to a time limit; a
 //! permanent error ends the node with the reason. If the directory already belongs to a cluster,
 //! its cluster id is only compared with the member's, provided that the member responds.
@@ -24,6 +24,7 @@ use mainstay_world::{self as world, Instant, Net};
 use tracing::info;
 
 use self::attempt_error::JoinAttemptError;
+use crate::config::read_user;
 
 /// The pause between two attempts: the initial value, which doubles up to the maximum.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -105,36 +106,43 @@ pub enum JoinError {
     },
 }
 
-/// Joins the cluster of the member at `url`. Returns when the cluster id is stored in the data
+/// Joins the cluster of the members at `urls`. Returns when the cluster id is stored in the data
 /// directory. Temporary errors are retried for `timeout`. `user_file` names the user that may add
 /// this node.
 pub(crate) async fn join(
     consensus: &Consensus,
     net: Arc<dyn Net>,
-    url: &str,
+    urls: &[String],
     timeout: Duration,
     user_file: Option<&Path>,
 ) -> Result<(), JoinError> {
-    let endpoint: Endpoint = url.parse()?;
-    let read =
-        |path: &Path| read_user(path).map_err(|why| JoinError::User { path: path.into(), why });
-    let credentials = user_file.map(read).transpose()?;
-    let options =
-        ClientOptions { timeout: ATTEMPT_TIMEOUT, ..ClientOptions::new(vec![endpoint.clone()]) };
-    let client = Client::new(Arc::clone(&net), options).with_credentials(credentials);
+    let endpoints = urls.iter().map(|url| url.parse()).collect::<Result<Vec<Endpoint>, _>>()?;
+    let credentials = join_user(user_file)?;
+    let client_of = |endpoints| {
+        let options = ClientOptions { timeout: ATTEMPT_TIMEOUT, ..ClientOptions::new(endpoints) };
+        Client::new(Arc::clone(&net), options).with_credentials(credentials.clone())
+    };
+    let url = urls.join(",");
     let directory = consensus.status().cluster_id;
     if directory != 0 {
-        return check_same_cluster(directory, &client, url).await;
+        return check_same_cluster(directory, &client_of(endpoints), &url).await;
     }
     consensus.set_unavailable_reason(&format!("this node is joining the cluster of {url}"));
     let record = consensus.own_record();
     let member = NewMember { peer_address: record.peer_address, id: Some(record.directory_id) };
-    let mut joining = Joiner { net, client, endpoint, member, version: None };
+    let joiner = |endpoint: Endpoint| Joiner {
+        net: Arc::clone(&net),
+        client: client_of(vec![endpoint.clone()]),
+        endpoint,
+        member: member.clone(),
+        version: None,
+    };
+    let mut joiners: Vec<_> = endpoints.into_iter().map(joiner).collect();
     let give_up = Instant::now() + timeout;
     let mut pause = PAUSE;
     let mut last_logged: Option<(String, Instant)> = None;
     loop {
-        let why = match joining.attempt().await {
+        let why = match attempt_each(&mut joiners).await {
             Ok(change) => {
                 let entered = consensus.enter_cluster(change.cluster_id, change.epoch).await;
                 entered.map_err(|why| JoinError::Enter { why })?;
@@ -144,7 +152,7 @@ pub(crate) async fn join(
             }
             Err(JoinAttemptError::NoMember(why)) => return Err(JoinError::NoMember { why }),
             Err(JoinAttemptError::Refused(why)) => {
-                return Err(JoinError::Refused { url: url.to_owned(), why });
+                return Err(JoinError::Refused { url, why });
             }
             Err(JoinAttemptError::Temporary(why)) => why,
         };
@@ -173,15 +181,37 @@ pub(crate) async fn join(
     }
 }
 
-/// Reads a file with `NAME:PASSWORD`.
-pub(crate) fn read_user(path: &Path) -> Result<Credentials, String> {
-    let text = std::fs::read_to_string(path).map_err(|error| error.to_string())?;
-    let user = text.trim_end_matches(['\r', '\n']).split_once(':');
-    let (name, password) = user.ok_or("it is not NAME:PASSWORD")?;
-    Ok(Credentials::new(name, password))
+/// Tries one URL after the other, until a member adds or refuses this node. The error is permanent
+/// only if no URL may become that of a member.
+async fn attempt_each(joiners: &mut [Joiner]) -> Result<MemberChange, JoinAttemptError> {
+    let (mut reasons, mut is_temporary) = (Vec::new(), false);
+    for joiner in joiners {
+        match joiner.attempt().await {
+            Err(JoinAttemptError::NoMember(why)) => reasons.push(why),
+            Err(JoinAttemptError::Temporary(why)) => {
+                reasons.push(why);
+                is_temporary = true;
+            }
+            decided => return decided,
+        }
+    }
+    reasons.dedup();
+    let why = reasons.join("; ");
+    Err(if is_temporary {
+        JoinAttemptError::Temporary(why)
+    } else {
+        JoinAttemptError::NoMember(why)
+    })
 }
 
-/// The state that all attempts to join share.
+/// The user in `join_user_file`, if there is one.
+pub(crate) fn join_user(file: Option<&Path>) -> Result<Option<Credentials>, JoinError> {
+    let read =
+        |path: &Path| read_user(path).map_err(|why| JoinError::User { path: path.into(), why });
+    file.map(read).transpose()
+}
+
+/// The state that the attempts at one URL share.
 struct Joiner {
     net: Arc<dyn Net>,
     client: Client,

@@ -23,6 +23,7 @@
 //!
 //! Start reading at [`run`] and [`Config`].
 
+mod check;
 mod config;
 mod default_quota;
 mod enforced_settings;
@@ -37,6 +38,7 @@ mod ticker;
 mod tls;
 mod wiring;
 
+pub use check::check;
 pub use config::check_name;
 pub use config::{
     ArchiveConfig, AuditDetail, AuditLog, CLIENT_ADDR_DEFAULT, CertAuth, Config, ConfigError,

@@ -395,16 +395,21 @@ async fn join_if_needed(
     if let BootstrapMode::Claim(peers) = &config.birth {
         return claim(consensus, peers, config.join_timeout).await;
     }
-    let Some(url) = config.birth.join_url() else { return Ok(()) };
-    // A founder joins only if the others are in a cluster without it.
-    let mut left_out = consensus.excluded_from_bootstrap();
-    if config.birth.is_founder(&config.name)
-        && left_out.wait_for(|left_out| *left_out).await.is_err()
-    {
-        return Ok(());
+    let Some(urls) = config.birth.join_url() else { return Ok(()) };
+    let mut urls: Vec<String> = urls.split(',').map(str::to_owned).collect();
+    // A founder joins only if the others are in a cluster without it. It asks them, too, because
+    // the option that all nodes share may name only itself.
+    if config.birth.is_founder(&config.name) {
+        let mut excluded = consensus.excluded_from_bootstrap();
+        let Ok(founders) = excluded.wait_for(Option::is_some).await.map(|urls| urls.clone()) else {
+            return Ok(());
+        };
+        let scheme =
+            if urls.iter().any(|url| url.starts_with("https")) { "https:" } else { "http:" };
+        urls.extend(founders.into_iter().flatten().filter(|url| url.starts_with(scheme)));
     }
     let user = config.join_user_file.as_deref();
-    join(consensus, Arc::clone(&world.net), url, config.join_timeout, user).await
+    join(consensus, Arc::clone(&world.net), &urls, config.join_timeout, user).await
 }
 
 /// The background loops that run in the task of the node, until it stops.

@@ -99,7 +99,7 @@ impl NodeTls {
 /// The network on which the node calls other nodes as a client, for example to join a cluster. It
 /// dials `https` with the files for clients, or those for peers.
 pub(crate) fn client_net(config: &Config, net: Arc<dyn Net>) -> Result<Arc<dyn Net>, TlsError> {
-    let dials = config.birth.join_url().is_some_and(|url| url.starts_with("https://"))
+    let dials = config.birth.join_url().is_some_and(|urls| urls.contains("https://"))
         || config.sites.witness.iter().any(mainstay_client::Endpoint::is_secured);
     let security = &config.security;
     let of_clients = security.client.as_ref().map(|options| options.files.clone());

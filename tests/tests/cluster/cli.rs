@@ -1,6 +1,7 @@
 //! Tests of the commands of the program.
 
 pub(crate) mod commands;
+mod config_check;
 pub(crate) mod dev;
 pub(crate) mod doctor;
 pub(crate) mod lock_and_elect;

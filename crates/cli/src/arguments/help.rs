@@ -38,7 +38,7 @@ pub(super) const EXAMPLES: &[&str] = &[
     "dev kill n1",
     "dev restart",
     "serve --config /etc/mainstay/n1.toml",
-    "serve --name n4 --client-addr 10.0.0.4:2379 --peer-addr 10.0.0.4:2380 --join 10.0.0.1",
+    "serve --name n1 --bootstrap n1=127.0.0.1:2380",
     "config init > n1.toml",
     "config check n1.toml",
     "get colour",

@@ -1,13 +1,18 @@
 //! `mainstay config`: writes a configuration file to begin with, and checks one.
 
-use std::{io::Write, path::PathBuf};
+use std::{
+    io::Write,
+    path::{Path, PathBuf},
+};
 
-use anyhow::bail;
+use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use mainstay_node::{Config, Options};
 
 use crate::{
+    commands::serve::configuration,
     exit::{Exit, UsageError},
+    log::check_audit_log,
     output::{stdio, stdio::BufferedStdout},
 };
 
@@ -21,10 +26,13 @@ pub(crate) struct ConfigArguments {
 enum ConfigCommand {
     /// Print a file with all options of a node, to be completed
     Init,
-    /// Say whether a node could start with this file, and if not, which line is wrong
+    /// Say whether a node could start on this machine with this file, and if not, why
     Check {
         /// The file
         file: PathBuf,
+        /// Do not look at the files, addresses and directories that it names
+        #[arg(long, env = "MAINSTAY_OPTIONS_ONLY")]
+        options_only: bool,
     },
 }
 
@@ -35,23 +43,28 @@ pub(crate) fn run(arguments: &ConfigArguments) -> anyhow::Result<Exit> {
             screen.write_all(template().as_bytes())?;
             screen.finish()?;
         }
-        ConfigCommand::Check { file } => {
-            let config = Options::from_file(file).and_then(|options| {
-                Config::resolve(Options::default(), Options::default(), options)
-            });
-            match config {
-                Ok(config) => stdio::line(&format!(
-                    "{} is valid: the node {} keeps its data in {}",
-                    file.display(),
-                    config.name,
-                    config.data_dir.display()
-                ))?,
-                // With the causes, which name the line and the key.
-                Err(error) => bail!(UsageError(format!("{:#}", anyhow::Error::from(error)))),
-            }
+        ConfigCommand::Check { file, options_only } => {
+            // With the causes, which name the line and the key, or the file.
+            let config =
+                check(file, *options_only).map_err(|error| UsageError(format!("{error:#}")))?;
+            config.warnings.iter().for_each(|warning| stdio::note(&format!("warning: {warning}")));
+            let (file, name, directory) = (file.display(), config.name, config.data_dir.display());
+            let verdict =
+                if *options_only { "has valid options" } else { "is valid on this machine" };
+            stdio::line(&format!("{file} {verdict}: node {name:?} keeps its data in {directory}"))?;
         }
     }
     Ok(Exit::Done)
+}
+
+fn check(file: &Path, options_only: bool) -> anyhow::Result<Config> {
+    let config = configuration(Options::default(), Some(file), std::env::vars_os())?;
+    if !options_only {
+        check_audit_log(&config)?;
+        let checked = mainstay_process::on_one_thread(mainstay_node::check(&config));
+        checked.context("start the event loop")??;
+    }
+    Ok(config)
 }
 
 /// The options with the values that most people change first. All others have their defaults.
@@ -61,14 +74,14 @@ const EXAMPLES: [(&str, &str); 6] = [
     ("client_addr", "\"10.0.0.1:2379\""),
     ("peer_addr", "\"10.0.0.1:2380\""),
     ("bootstrap", "[\"n1=10.0.0.1:2380\", \"n2=10.0.0.2:2380\", \"n3=10.0.0.3:2380\"]"),
-    ("join", "\"http://10.0.0.2:2379\""),
+    ("join", "[\"10.0.0.1:2379\", \"10.0.0.2:2379\", \"10.0.0.3:2379\"]"),
 ];
 
 /// All options with the help of their flags. Those without an example are commented out.
 fn template() -> String {
     let mut text = String::from(
         "# A node of Mainstay: mainstay serve --config FILE\n# The other nodes have another name, \
-         data_dir and addresses, and the same bootstrap.\n",
+         data_dir and addresses, and the same bootstrap and join.\n",
     );
     for flag in Options::declared() {
         let (name, help) = (flag.get_id().as_str(), flag.get_help().map(ToString::to_string));

@@ -4,7 +4,11 @@
 //! signals: SIGINT and SIGTERM shut the node down in good order, and a second signal ends the
 //! process immediately. SIGHUP reloads files.
 
-use std::{ffi::OsString, path::PathBuf, process};
+use std::{
+    ffi::OsString,
+    path::{Path, PathBuf},
+    process,
+};
 
 use anyhow::{Context, bail};
 use clap::Args;
@@ -71,16 +75,22 @@ fn resolve(
     arguments: ServeArguments,
     variables: impl Iterator<Item = (OsString, OsString)>,
 ) -> Result<Config, ConfigError> {
-    let file = match arguments.config {
-        Some(path) => Options::from_file(&path)?,
-        None => Options::default(),
-    };
+    configuration(arguments.options.into(), arguments.config.as_deref(), variables)
+}
+
+/// Merges the three sources of options.
+pub(crate) fn configuration(
+    flags: Options,
+    file: Option<&Path>,
+    variables: impl Iterator<Item = (OsString, OsString)>,
+) -> Result<Config, ConfigError> {
+    let file = file.map(Options::from_file).transpose()?.unwrap_or_default();
     // Variables that are not valid UTF-8 belong to other programs and are ignored.
     let text = |(name, value): (OsString, OsString)| {
         Some((name.into_string().ok()?, value.into_string().ok()?))
     };
     let environment = Options::from_environment(variables.filter_map(text))?;
-    Config::resolve(arguments.options.into(), environment, file)
+    Config::resolve(flags, environment, file)
 }
 
 /// A lower limit for open files than this may be too few for the clients of a small cluster.

@@ -81,11 +81,14 @@ pub(crate) async fn run(core: Arc<NodeState>, list: Vec<BootstrapPeer>) {
             if joins {
                 // A cluster is initialised only after all founders have stored its id. So this
                 // node's directory was lost, or the list is that of another cluster.
-                if responses
-                    .iter()
-                    .any(|state| belongs_elsewhere(&core, state) && state.initialised)
-                {
-                    core.signals.excluded_from_bootstrap.send_replace(true);
+                let runs =
+                    |state: &&BootstrapState| belongs_elsewhere(&core, state) && state.initialised;
+                let members: Vec<_> = responses.iter().filter(runs).collect();
+                if !members.is_empty() {
+                    let urls = members.iter().flat_map(|it| it.record.client_urls.first());
+                    core.signals
+                        .excluded_from_bootstrap
+                        .send_replace(Some(urls.cloned().collect()));
                 }
             } else if checks >= CHECKS_BEFORE_REPORT || founder {
                 report_new_directory(&core, member);

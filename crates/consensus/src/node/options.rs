@@ -44,11 +44,12 @@ pub struct Options {
 pub enum BootstrapMode {
     /// The same list on every founding node; the first node of it creates the cluster.
     Bootstrap(Vec<BootstrapPeer>),
-    /// Join the cluster of the node that serves clients at this URL. The caller sends the request
-    /// to join, and then calls [`Consensus::enter_cluster`](crate::Consensus::enter_cluster).
+    /// Join the cluster of the nodes that serve clients at these URLs, which commas separate. The
+    /// caller sends the request to join, and then calls
+    /// [`Consensus::enter_cluster`](crate::Consensus::enter_cluster).
     Join(String),
     /// Either of both: the founders create the cluster if all of them are new. A node whose
-    /// directory is new while they are in a cluster, or that is no founder, joins through the URL.
+    /// directory is new while they are in a cluster, or that is no founder, joins through the URLs.
     BootstrapOrJoin(Vec<BootstrapPeer>, String),
     /// Take the member id that is reserved for this node in the cluster with these peer addresses.
     /// The caller calls [`Consensus::claim_reservation`](crate::Consensus::claim_reservation).
@@ -67,7 +68,7 @@ impl BootstrapMode {
         }
     }
 
-    /// The URL through which the node may join.
+    /// The URLs through which the node may join, separated by commas.
     #[must_use]
     pub fn join_url(&self) -> Option<&str> {
         match self {

@@ -12,8 +12,8 @@ pub(crate) struct NodeWatchSenders {
     pub(crate) membership: watch::Sender<Arc<StoredMembership>>,
     /// What prevents the node from taking part, as a sentence.
     pub(crate) trouble: watch::Sender<Option<Arc<str>>>,
-    /// Whether the other founders are in a running cluster without this node.
-    pub(crate) excluded_from_bootstrap: watch::Sender<bool>,
+    /// The client URLs of the other founders, if they are in a running cluster without this node.
+    pub(crate) excluded_from_bootstrap: watch::Sender<Option<Vec<String>>>,
     /// Set when the storage has failed for good, to the reason.
     pub(crate) storage_failure: watch::Sender<Option<String>>,
     /// Set when the node neither leads nor accepts leadership any more.
@@ -32,7 +32,7 @@ impl NodeWatchSenders {
             leadership: watch::Sender::new(KnownLeader::UNKNOWN),
             membership: watch::Sender::new(Arc::default()),
             trouble: watch::Sender::new(None),
-            excluded_from_bootstrap: watch::Sender::new(false),
+            excluded_from_bootstrap: watch::Sender::new(None),
             storage_failure: watch::Sender::new(None),
             leaving: watch::Sender::new(false),
             removal: watch::Sender::new(false),

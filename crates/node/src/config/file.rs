@@ -33,6 +33,7 @@ impl TomlValueType {
         match flag.get_action() {
             _ if flag.get_id() == "protection" => Self::Settings,
             ArgAction::Append => Self::List,
+            _ if flag.get_id() == "join" => Self::List,
             _ if value == TypeId::of::<u64>() || value == TypeId::of::<u32>() => Self::Number,
             _ if value == TypeId::of::<CertAuth>() => Self::Switch,
             _ if value == TypeId::of::<Percent>() => Self::Percent,

@@ -62,11 +62,11 @@ option_group! {
         /// of the founders do. See docs/guides/membership.md#nodes-that-all-have-the-same-options.
         #[arg(long, value_name = "NAME=PEER,...", value_delimiter = ',')]
         pub bootstrap: Option<Vec<String>>,
-        /// Join the cluster of the node that serves clients here
+        /// Join the cluster of the nodes that serve clients here
         ///
         /// Ignored if the data directory already belongs to a cluster; with `bootstrap`, also if
         /// the cluster does not exist yet. See docs/guides/membership.md#adding-a-node.
-        #[arg(long, value_name = "URL")]
+        #[arg(long, value_name = "URL,...")]
         pub join: Option<String>,
         /// Join through these peer addresses, with the id that `etcdctl member add` reserved
         ///

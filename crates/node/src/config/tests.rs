@@ -371,6 +371,17 @@ fn join_or_bootstrap_overrides_the_other_from_a_lower_source() {
 }
 
 #[test]
+fn join_takes_a_list_with_or_without_schemes() {
+    let wanted = BootstrapMode::Join("http://a:1,https://b:2".to_owned());
+    assert_eq!(resolve(&[("JOIN", "a:1, https://b:2/,")]).expect("resolves").birth, wanted);
+    let listed = file("join = ['a:1', 'https://b:2']").expect("parses");
+    let config = Config::resolve(Options::default(), Options::default(), listed);
+    assert_eq!(config.expect("resolves").birth, wanted);
+    let with_tls = resolve(&[("JOIN", "a:1"), ("CERT_FILE", "c"), ("KEY_FILE", "k")]);
+    assert_eq!(with_tls.expect("resolves").birth.join_url(), Some("https://a:1"));
+}
+
+#[test]
 fn a_node_that_may_found_or_join_need_not_be_among_the_founders() {
     let both = |name| resolve(&[("NAME", name), ("BOOTSTRAP", "n1=a:1"), ("JOIN", "http://b:1")]);
     for (name, is_founder) in [("n1", true), ("n2", false)] {

@@ -9,7 +9,10 @@ use mainstay_disaster_recovery::{
 };
 use mainstay_world::World;
 
-use crate::{config::Config, join::read_user, run_error::RunError};
+use crate::{
+    config::{Config, read_user},
+    run_error::RunError,
+};
 
 /// The user for the witness, if one is configured.
 pub(crate) fn witness_user(config: &Config) -> Result<Option<Credentials>, RunError> {

@@ -1,7 +1,7 @@
 //! Nodes that all start with the same `--bootstrap` and `--join`, as under Kubernetes: they found a
 //! cluster, replace each other, are added and removed, and no operator has to change an option.
 
-use mainstay_tests::{Cluster, CommandLine, until};
+use mainstay_tests::{Cluster, CommandLine, free_port, until};
 
 use crate::PROGRAM;
 
@@ -27,9 +27,11 @@ async fn sees_voters(cluster: &Cluster, at: usize, wanted: &[&str]) -> String {
 #[tokio::test]
 async fn a_wiped_node_and_a_removed_node_rejoin_with_unchanged_options() {
     let mut cluster = Cluster::planned(PROGRAM, 3).await;
-    let (first, second) = (cluster[0].plan.url(), cluster[1].plan.url());
-    for (at, url) in [(0, &second), (1, &first), (2, &first)] {
-        cluster[at].plan.extra.extend(["--join".to_owned(), url.clone()]);
+    // The list is of no use to n3 itself: nothing listens at its first address.
+    let join = format!("--join=127.0.0.1:{},{}", free_port(), cluster[2].plan.url());
+    let first = cluster[0].plan.url();
+    for at in 0..3 {
+        cluster[at].plan.extra.push(join.clone());
     }
     // The first node of the list creates the cluster, and waits for all others.
     for at in [2, 1, 0] {

@@ -1,0 +1,91 @@
+//! Finds what would stop a node at its start, without starting it.
+//!
+//! It opens what `lifecycle` opens, with the same functions, and changes no file. It does not read
+//! the log or ask other nodes.
+
+use std::{io, path::Path, sync::Arc};
+
+use mainstay_consensus::{BootstrapMode, StartError};
+use mainstay_monitoring::Reliability;
+use mainstay_storage::NodeRecord;
+use mainstay_world::{
+    Buggify, DataDirError, DataDirLock, Disk, MemoryHistory, Net, ReadOnlyDisk, RealNet, Scope,
+    World,
+};
+use rustix::fs::{Access, access};
+
+use crate::{
+    config::Config,
+    join::join_user,
+    listeners::{Listeners, bind_probes},
+    run_error::RunError,
+    tls::{NodeTls, client_net},
+    wiring::{archive, sites},
+};
+
+/// Checks the data directory, files and addresses that `config` names. The addresses are not
+/// checked while a node runs on that directory, because it uses them.
+///
+/// # Errors
+/// The first error with which [`run`](crate::run) would refuse to start.
+pub async fn check(config: &Config) -> Result<(), RunError> {
+    Scope::production().run(Box::pin(open_all(config))).await
+}
+
+async fn open_all(config: &Config) -> Result<(), RunError> {
+    let directory = &config.data_dir;
+    let existing = nearest_writable(directory)?;
+    let is_running =
+        matches!(DataDirLock::take_existing(directory), Err(DataDirError::InUse { .. }));
+    let disk = ReadOnlyDisk::start(existing, "check", Arc::new(|_bytes| {}))
+        .map_err(|source| RunError::Disk { folder: directory.display().to_string(), source })?;
+    let disk: Arc<dyn Disk> = Arc::new(disk);
+    let record = if existing == directory { NodeRecord::load(&disk).await } else { Ok(None) };
+    check_identity(config, record.map_err(StartError::from)?)?;
+
+    let net: Arc<dyn Net> = Arc::new(RealNet);
+    let tls = NodeTls::open(config, &net)?;
+    let mut world = World {
+        log_disk: Arc::clone(&disk),
+        snapshot_disk: disk,
+        net: client_net(config, net)?,
+        history: Arc::new(MemoryHistory::default()),
+        archive: archive::open_store(config)?,
+        buggify: Buggify::none(),
+    };
+    Reliability::open(config.name.clone(), config.reliability.clone(), &mut world)?;
+    sites::witness_user(config)?;
+    if config.birth.join_url().is_some() {
+        join_user(config.join_user_file.as_deref())?;
+    }
+    if !is_running {
+        let _bound = Listeners::bind_with_tls(&RealNet, config, &tls).await?;
+        bind_probes(&RealNet, config, &tls).await?;
+    }
+    Ok(())
+}
+
+/// `directory`, or the nearest one above it that exists; an error if this user cannot write there.
+fn nearest_writable(directory: &Path) -> Result<&Path, DataDirError> {
+    let existing = directory.ancestors().find(|path| path.exists()).unwrap_or(Path::new("."));
+    if !existing.is_dir() {
+        return Err(DataDirError::NotADirectory { path: existing.to_owned() });
+    }
+    access(existing, Access::WRITE_OK | Access::EXEC_OK).map_err(|errno| {
+        DataDirError::NotWritable { path: directory.to_owned(), source: io::Error::from(errno) }
+    })?;
+    Ok(existing)
+}
+
+fn check_identity(config: &Config, record: Option<NodeRecord>) -> Result<(), StartError> {
+    let may_begin_anew = matches!(config.birth, BootstrapMode::BootstrapOrJoin(..));
+    match record {
+        Some(record) if record.removed && may_begin_anew => Ok(()),
+        Some(record) if record.name != config.name => {
+            Err(StartError::OtherNode { directory: record.name, wanted: config.name.clone() })
+        }
+        Some(record) if record.removed => Err(StartError::Removed),
+        None if config.birth == BootstrapMode::Resume => Err(StartError::NoCluster),
+        Some(_) | None => Ok(()),
+    }
+}

@@ -1,0 +1,47 @@
+//! Files with one line `NAME:PASSWORD`, by which a node logs in to a cluster.
+
+use std::path::Path;
+
+use mainstay_client::{Credentials, decode_text};
+
+/// Reads the file. The error does not contain the password.
+pub(crate) fn read_user(path: &Path) -> Result<Credentials, String> {
+    let bytes = std::fs::read(path).map_err(|error| error.to_string())?;
+    let text = decode_text(&bytes).map_err(|error| error.to_string())?;
+    let (name, password) = parse(&text).ok_or("it is not one line NAME:PASSWORD")?;
+    Ok(Credentials::new(name, password))
+}
+
+/// Blank lines, and blanks around the line, are not part of name and password.
+fn parse(text: &str) -> Option<(&str, &str)> {
+    let line = text.trim();
+    if line.contains(['\n', '\r']) { None } else { line.split_once(':') }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::{prelude::*, test_runner::RngSeed};
+
+    use super::*;
+
+    #[test]
+    fn a_file_without_a_colon_or_with_two_users_is_refused() {
+        for text in ["", "root", "root:a\nann:b"] {
+            assert_eq!(parse(text), None, "{text:?}");
+        }
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..Default::default() })]
+
+        #[test]
+        fn blanks_and_line_ends_around_the_line_do_not_change_the_user(
+            name in "[a-z]{1,8}",
+            password in "[!-~]([ -~]{0,8}[!-~])?",
+            (before, after) in ("[ \t\r\n]{0,4}", "[ \t\r\n]{0,6}"),
+        ) {
+            let text = format!("{before}{name}:{password}{after}");
+            prop_assert_eq!(parse(&text), Some((name.as_str(), password.as_str())));
+        }
+    }
+}
