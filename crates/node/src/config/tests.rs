@@ -276,7 +276,7 @@ fn values_that_cannot_be_used_are_refused_by_name() {
         (&[("PEER_ADDR", "[::]:2380")], "advertise_peer_addr must say"),
         (&[("ADVERTISE_CLIENT_URLS", "127.0.0.1:2379")], "http://host:port"),
         (&[("ADVERTISE_PEER_ADDR", "0.0.0.0:2380")], "peers must be able to dial it"),
-        (&[("JOIN", "n1:2379")], "http://host:port"),
+        (&[("JOIN", "n1")], "http://host:port"),
         (&[("JOIN", "http://n1:0")], "http://host:port"),
         (&[("JOIN", "http://n1:2379/v1")], "http://host:port"),
         (&[("JOIN_TIMEOUT_MS", "86400001")], "at most a day"),
