@@ -104,6 +104,7 @@ pub(super) fn config(spec: &ClusterSpec, node: u32) -> Config {
         advertise_client_urls: vec![client_url(node)],
         advertise_peer_addr: peer_address(node),
         advertise_peer_urls: Vec::new(),
+        force_new_cluster: false,
         birth: BootstrapMode::Bootstrap(peers),
         zone: String::new(),
         site: sites.map(|sites| format!("site-{}", node / sites.nodes_each)).unwrap_or_default(),

@@ -94,6 +94,9 @@ pub enum ReadIndexError {
 /// Why a node cannot start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
+    /// A step that prepares the directory before consensus starts was refused or has failed.
+    #[error(transparent)]
+    Preparation(Box<dyn std::error::Error + Send + Sync>),
     /// The identity in the directory cannot be read.
     #[error("the data directory cannot be read")]
     Directory(#[from] mainstay_storage::NodeRecordError),

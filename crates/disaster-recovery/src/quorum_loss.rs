@@ -7,8 +7,11 @@
 //!
 //! [`QuorumRecovery::running_members`] checks whether members of the old cluster are still running.
 //! The caller decides what to do about them, and asks the operator.
+//!
+//! [`in_place`] is the same recovery for a node that starts, in its own directory.
 
 mod error;
+pub mod in_place;
 mod report;
 
 use std::{
@@ -48,7 +51,8 @@ pub struct QuorumRecovery {
 struct OpenDirectory {
     path: PathBuf,
     reading: OfflineReader,
-    /// Held until the survey is dropped; `None` if the directory has no lock file.
+    /// Held until the survey is dropped; `None` if the directory has no lock file, or the caller
+    /// holds the lock.
     _lock: Option<DataDirLock>,
 }
 
@@ -73,6 +77,13 @@ impl QuorumRecovery {
             }
             surveyed.push(directory);
         }
+        Self::of_open(surveyed, progress).await
+    }
+
+    async fn of_open(
+        surveyed: Vec<OpenDirectory>,
+        progress: &Arc<dyn ProgressReporter>,
+    ) -> Result<Self, RecoveryError> {
         let best = (0..surveyed.len())
             .max_by_key(|at| log_order_key(surveyed[*at].reading.last()))
             .expect("a survey is of at least one directory");

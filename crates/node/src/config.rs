@@ -36,7 +36,7 @@ use std::{
 };
 
 use mainstay_api::SettingsChange;
-use mainstay_consensus::{BootstrapMode, Versions};
+use mainstay_consensus::{BootstrapMode, BootstrapPeer, Versions};
 use mainstay_kv::Settings;
 pub use mainstay_monitoring::{Percent, ReliabilityConfig};
 use mainstay_service::{Protection, QUOTA_BYTES_MIN};
@@ -106,6 +106,8 @@ pub struct Config {
     pub advertise_peer_urls: Vec<String>,
     /// How this node finds its cluster.
     pub birth: BootstrapMode,
+    /// Whether the node becomes the only member of a new cluster with its data.
+    pub force_new_cluster: bool,
     /// How long to retry joining a cluster while the error is temporary.
     pub join_timeout: Duration,
     /// A file with the user that may add this node, `NAME:PASSWORD`, if the cluster has users.
@@ -192,7 +194,9 @@ impl Config {
         let birth = birth(&name, &bootstrap, join_urls(options.join, &options.security.client)?)?;
         let advertise_peer_urls = options.advertise_peer_urls.unwrap_or_default();
         let given = reservation::peer_address(&advertise_peer_urls, options.advertise_peer_addr)?;
-        let advertise_peer_addr = advertised_peer(&name, &birth, given, &peer)?;
+        // As in etcd, the URLs may differ from the list, which counts only for a new cluster.
+        let founders = if advertise_peer_urls.is_empty() { birth.founders() } else { &[] };
+        let advertise_peer_addr = advertised_peer(&name, founders, given, &peer)?;
         let own = if advertise_peer_addr.is_empty() { &peer.address } else { &advertise_peer_addr };
         let birth = reservation::birth(birth, options.join_peers.unwrap_or_default(), own)?;
         let advertise_client_urls = options.advertise_client_urls.unwrap_or_default();
@@ -235,6 +239,7 @@ impl Config {
             advertise_peer_addr,
             advertise_peer_urls,
             birth,
+            force_new_cluster: options.force_new_cluster.unwrap_or_default(),
             join_timeout: join_timeout(options.join_timeout_ms)?,
             join_user_file: options.join_user_file,
             zone,
@@ -384,7 +389,7 @@ fn birth(
 /// list, else empty, which stands for the bound address.
 fn advertised_peer(
     name: &str,
-    birth: &BootstrapMode,
+    founders: &[BootstrapPeer],
     given: Option<String>,
     socket: &ListenUrl,
 ) -> Result<String, ConfigError> {
@@ -399,7 +404,7 @@ fn advertised_peer(
             ));
         }
     }
-    let listed = birth.founders().iter().find(|peer| peer.name == name);
+    let listed = founders.iter().find(|peer| peer.name == name);
     let listed = listed.map(|peer| peer.peer_address.clone());
     match (given, listed) {
         (Some(given), Some(listed)) if given != listed => Err(ConfigError::invalid(

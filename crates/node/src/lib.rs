@@ -18,6 +18,7 @@
 //! default_quota  the quota of a new cluster
 //! enforced_settings  proposes the settings that options ask for
 //! removed_node   sets the files of a removed node aside
+//! sole_member    a cluster of one, by default or by force
 //! systemd        notifies it of start and stop
 //! ```
 //!
@@ -33,6 +34,7 @@ mod listeners;
 
 mod removed_node;
 mod run_error;
+mod sole_member;
 mod systemd;
 mod ticker;
 mod tls;

@@ -44,7 +44,7 @@ use crate::{
     listeners::{Listeners, bind_probes, bound_address},
     removed_node::reset_if_removed,
     run_error::RunError,
-    systemd, ticker,
+    sole_member, systemd, ticker,
     tls::{NodeTls, client_net},
     wiring::{archive, drills, sites},
 };
@@ -147,20 +147,22 @@ async fn open_and_run(
     for warning in &config.warnings {
         warn!("{warning}");
     }
-    let _lock = DataDirLock::take(&config.data_dir)?;
+    let lock = DataDirLock::take(&config.data_dir)?;
     let last_run = last_write(&config.data_dir);
+    sole_member::resume_force(&config, &lock)?;
     if config.quota_bytes.is_none() {
         config.quota_bytes = Some(default_quota_bytes(&config.data_dir));
     }
+    let data_dir = config.data_dir.clone();
     let disk = |name| {
-        RealDisk::start(&config.data_dir, name).map_err(|source| RunError::Disk {
-            folder: config.data_dir.display().to_string(),
-            source,
-        })
+        RealDisk::start(&data_dir, name)
+            .map_err(|source| RunError::Disk { folder: data_dir.display().to_string(), source })
     };
     let net: Arc<dyn Net> = Arc::new(RealNet);
     let tls = NodeTls::open(&config, &net)?;
+    sole_member::force_if_asked(&config, &lock, &tls.net_of_peers(&net)).await?;
     let log_disk: Arc<dyn Disk> = Arc::new(disk("log-disk")?);
+    sole_member::found_by_default(&mut config, &log_disk).await;
     if let BootstrapMode::BootstrapOrJoin(..) = &config.birth {
         reset_if_removed(&config.data_dir, &log_disk).await?;
     }

@@ -15,6 +15,8 @@ pub struct ServerOptions {
     pub certificates: Certificates,
     /// The names of which that certificate must have one.
     pub allowed: AllowedNames,
+    /// Whether [`certified_client`](crate::certified_client) reports the name in that certificate.
+    pub reports_name: bool,
     /// The versions and cipher suites.
     pub policy: TlsPolicy,
 }

@@ -63,7 +63,8 @@ struct Server {
 impl Server {
     async fn start(mode: Mode, files: Files, certificates: Certificates) -> Self {
         let (allowed, policy) = (AllowedNames::default(), TlsPolicy::default());
-        let options = ServerOptions { mode, files, certificates, allowed, policy };
+        let options =
+            ServerOptions { mode, files, certificates, allowed, policy, reports_name: true };
         let acceptor = Acceptor::open(options, &[Protocol::Http1, Protocol::Peer], SPEAK_TLS);
         let acceptor = acceptor.expect("usable files");
         let mut listener = acceptor.wrap(RealNet.bind("127.0.0.1:0").await.expect("binds"));
@@ -432,6 +433,7 @@ fn files_that_cannot_be_used_are_named() {
     ] {
         let options = ServerOptions {
             policy: TlsPolicy::default(),
+            reports_name: true,
             mode: Mode::Require,
             files,
             certificates: Certificates::Required,
@@ -461,6 +463,7 @@ async fn a_stalled_handshake_times_out_after_ten_seconds() {
     let authority = TestAuthority::open();
     let options = ServerOptions {
         policy: TlsPolicy::default(),
+        reports_name: true,
         mode: Mode::Require,
         files: authority.files(Some(&authority.node())),
         certificates: Certificates::NotAsked,

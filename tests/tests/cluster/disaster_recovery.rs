@@ -2,6 +2,7 @@
 
 pub(crate) mod archive;
 pub(crate) mod encryption;
+pub(crate) mod force_new_cluster;
 pub(crate) mod point_in_time;
 pub(crate) mod quorum_loss;
 pub(crate) mod site_clients;

@@ -21,6 +21,7 @@ enum TomlValueType {
     Text,
     Number,
     List,
+    Bool,
     Switch,
     Percent,
     Settings,
@@ -35,6 +36,7 @@ impl TomlValueType {
             ArgAction::Append => Self::List,
             _ if flag.get_id() == "join" => Self::List,
             _ if value == TypeId::of::<u64>() || value == TypeId::of::<u32>() => Self::Number,
+            _ if value == TypeId::of::<bool>() => Self::Bool,
             _ if value == TypeId::of::<CertAuth>() => Self::Switch,
             _ if value == TypeId::of::<Percent>() => Self::Percent,
             _ => Self::Text,
@@ -48,6 +50,7 @@ impl TomlValueType {
             Self::List => "a list of strings",
             Self::Percent => "a percentage from 0 to 100 with at most four decimals",
             Self::Settings => "a table of strings and whole numbers",
+            Self::Bool => "true or false",
             Self::Switch => "true, false or \"optional\"",
         }
     }
@@ -60,7 +63,7 @@ impl TomlValueType {
                 parsed.map(|number| number.to_string()).map_err(|_error| number.to_string())
             }
             (Self::Percent, DeValue::Float(number)) => Ok(number.as_str().to_owned()),
-            (Self::Switch, DeValue::Boolean(switch)) => Ok(switch.to_string()),
+            (Self::Bool | Self::Switch, DeValue::Boolean(switch)) => Ok(switch.to_string()),
             (Self::List | Self::Settings, DeValue::Array(parts)) => {
                 let parts = parts.iter().map(|part| Self::Text.text_of(part.get_ref()));
                 Ok(parts.collect::<Result<Vec<_>, _>>()?.join(","))

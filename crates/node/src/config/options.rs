@@ -56,7 +56,8 @@ option_group! {
         /// `advertise_peer_addr`.
         #[arg(long, value_name = "URL,...", value_delimiter = ',')]
         pub advertise_peer_urls: Option<Vec<String>>,
-        /// Create a cluster of these nodes; every node gets the same list, in any order
+        /// Create a cluster of these nodes; every node gets the same list, in any order [default:
+        /// this node alone, if its peer address is on loopback]
         ///
         /// Ignored if the data directory already belongs to a cluster; with `join`, also if those
         /// of the founders do. See docs/guides/membership.md#nodes-that-all-have-the-same-options.
@@ -74,6 +75,11 @@ option_group! {
         /// a cluster. See docs/guides/membership.md#adding-a-member-before-it-runs.
         #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',')]
         pub join_peers: Option<Vec<String>>,
+        /// Keep this node's data and become the only member of a new cluster [default: false]
+        ///
+        /// For the survivor of a lost majority. See docs/runbook/lost-quorum.md#at-the-start-of-a-node.
+        #[arg(long, value_name = "WHETHER", num_args = 0..=1, default_missing_value = "true")]
+        pub force_new_cluster: Option<bool>,
         /// How long to retry joining, at most a day [default: 60000]
         ///
         /// See docs/guides/membership.md#when-it-cannot-join.

@@ -72,6 +72,8 @@ impl Security {
         };
         let mut peer = server(options.peer, &PEER, &tls_policy)?;
         restrict(peer.as_mut(), options.peer_cert_allowed_cn, options.peer_cert_allowed_hostname)?;
+        let reports_name = options.client_cert_login.unwrap_or(true);
+        let client = server(options.client, &CLIENT, &tls_policy)?;
         Ok(Self {
             allowed_hosts: options.allowed_hosts.unwrap_or_default(),
             metrics_access: options.metrics_access.unwrap_or_default(),
@@ -79,7 +81,7 @@ impl Security {
             is_member_list_public,
             console_administers,
             auth_token: AuthToken::resolve(&options.auth_token.unwrap_or_default())?,
-            client: server(options.client, &CLIENT, &tls_policy)?,
+            client: client.map(|client| ServerOptions { reports_name, ..client }),
             peer,
             peer_client: peer_client(options.peer_client_cert_file, options.peer_client_key_file)?,
             tls_policy,
@@ -209,7 +211,7 @@ fn server(
         revoked: crl_file,
     };
     let (allowed, policy) = (AllowedNames::default(), policy.clone());
-    Ok(Some(ServerOptions { mode, files, certificates, allowed, policy }))
+    Ok(Some(ServerOptions { mode, files, certificates, allowed, policy, reports_name: true }))
 }
 
 /// Restricts peers to these names. A restriction that could have no effect is refused.

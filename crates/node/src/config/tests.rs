@@ -63,6 +63,7 @@ const EVERY_OPTION: &str = r#"
         advertise_peer_addr = "10.0.0.1:2380"
         bootstrap = ["n1=10.0.0.1:2380", "n2=10.0.0.2:2380"]
         join = "http://c:3"
+        force_new_cluster = true
         join_timeout_ms = 90_000
         join_user_file = "/secret/user"
         zone = "z"
@@ -130,12 +131,14 @@ fn every_released_option_means_the_same_as_flag_variable_and_key() {
     let pairs = [
         ("NAME", "n1"),
         ("DATA_DIR", "/data"),
+        ("ETCD_DATA", "convert"),
         ("CLIENT_ADDR", "10.0.0.1:2379"),
         ("PEER_ADDR", "10.0.0.1:2380"),
         ("ADVERTISE_CLIENT_URLS", "http://a:1,http://b:2"),
         ("ADVERTISE_PEER_ADDR", "10.0.0.1:2380"),
         ("BOOTSTRAP", "n1=10.0.0.1:2380, n2=10.0.0.2:2380"),
         ("JOIN", "http://c:3"),
+        ("FORCE_NEW_CLUSTER", "true"),
         ("JOIN_TIMEOUT_MS", "90000"),
         ("JOIN_USER_FILE", "/secret/user"),
         ("ZONE", "z"),

@@ -53,12 +53,13 @@ async fn a_data_directory_in_use_or_not_writable_is_named() {
 }
 
 #[tokio::test]
-async fn an_empty_directory_without_bootstrap_or_join_is_refused_with_a_remedy() {
+async fn an_empty_directory_of_a_node_that_may_have_peers_needs_bootstrap_or_join() {
     let directory = tempfile::tempdir().expect("a directory");
     let options = Options {
         data_dir: Some(directory.path().join("data")),
         client_addr: Some("127.0.0.1:0".to_owned()),
         peer_addr: Some("127.0.0.1:0".to_owned()),
+        advertise_peer_addr: Some("n1.invalid:2380".to_owned()),
         ..Options::default()
     };
     let running = mainstay_node::run(config(options), std::future::pending());

@@ -33,6 +33,7 @@ const REPEAT_LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// What all connections of an [`Acceptor`](crate::Acceptor) share.
 pub(crate) struct AcceptorState {
     pub(crate) mode: Mode,
+    pub(crate) reports_name: bool,
     tls: Arc<Reloader<ServerTls>>,
     pub(crate) limiter: HandshakeLimiter,
     pub(crate) open: Arc<OpenConnections>,
@@ -48,14 +49,23 @@ impl AcceptorState {
         protocols: &'static [Protocol],
         plain_text_response: &'static [u8],
     ) -> Result<Self, TlsError> {
-        let (mode, files) = (options.mode, options.files.clone());
+        let (mode, reports_name, files) =
+            (options.mode, options.reports_name, options.files.clone());
         let open = Arc::new(OpenConnections::default());
         let connections = Arc::clone(&open);
         let make = move |_files: &Files, contents: &PemContents| {
             server_tls(&options, contents, protocols, &connections)
         };
         let (tls, limiter) = (Reloader::open(files, make)?, HandshakeLimiter::new());
-        Ok(Self { mode, tls, limiter, open, plain_text_response, last_logged: Mutex::new(None) })
+        Ok(Self {
+            mode,
+            reports_name,
+            tls,
+            limiter,
+            open,
+            plain_text_response,
+            last_logged: Mutex::new(None),
+        })
     }
 
     pub(crate) fn expiring(&self) -> Vec<Certificate> {

@@ -178,7 +178,8 @@ impl AcceptedStream {
         let presented = stream.get_ref().1.peer_certificates();
         self.registration = self.state.open.register(presented);
         let presented = presented.and_then(|chain| Certificate::read(chain.first()?));
-        if let Some(name) = presented.and_then(|certificate| certificate.name) {
+        let name = presented.and_then(|certificate| certificate.name);
+        if let Some(name) = name.filter(|_name| self.state.reports_name) {
             // Set only once, as there is one handshake.
             let _name = self.client.0.set(name);
         }

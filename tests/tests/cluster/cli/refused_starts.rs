@@ -125,10 +125,11 @@ async fn invalid_options_are_refused_by_name() {
 }
 
 #[tokio::test]
-async fn an_empty_directory_without_bootstrap_or_join_is_refused() {
+async fn an_empty_directory_of_a_node_that_may_have_peers_needs_bootstrap_or_join() {
     let commands = CommandLine::new(PROGRAM);
     let data_dir = commands.directory().join("data");
-    let finished = serve(&commands, "n1", &data_dir, &[]).await;
+    let advertised = ["--advertise-peer-addr", "n1.invalid:2380"];
+    let finished = serve(&commands, "n1", &data_dir, &advertised).await;
     assert_refused(&finished, FAILED, &["empty", "--bootstrap"]);
 }
 

@@ -39,6 +39,9 @@ option_group! {
         /// See docs/guides/security.md#tokens.
         #[arg(long, value_name = "KIND,...")]
         pub auth_token: Option<String>,
+        /// Whether a client's certificate logs in the user that it names [default: true]
+        #[arg(long, value_name = "WHETHER", num_args = 0..=1, default_missing_value = "true")]
+        pub client_cert_login: Option<bool>,
         /// The certificate with which peers are dialled [default: that of peer_cert_file]
         #[arg(long, value_name = "FILE")]
         pub peer_client_cert_file: Option<PathBuf>,

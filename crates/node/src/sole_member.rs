@@ -1,0 +1,53 @@
+//! The two ways in which a starting node becomes the only member of a cluster without a bootstrap
+//! list: by default, and by force. ADR 25 has the reasons.
+
+use std::{net::SocketAddr, sync::Arc};
+
+use mainstay_consensus::{BootstrapMode, BootstrapPeer, StartError};
+use mainstay_disaster_recovery::quorum_loss::in_place::{self, ForceError};
+use mainstay_storage::NodeRecord;
+use mainstay_world::{DataDirLock, Disk, Net};
+use tracing::info;
+
+use crate::{config::Config, run_error::RunError};
+
+/// Completes a forced change that was interrupted. Until then, the directory may look empty.
+pub(crate) fn resume_force(config: &Config, lock: &DataDirLock) -> Result<(), RunError> {
+    in_place::resume(&config.data_dir, lock).map_err(refusal)
+}
+
+/// Applies the option `force_new_cluster`. `net` is the network on which peers are dialled.
+pub(crate) async fn force_if_asked(
+    config: &Config,
+    lock: &DataDirLock,
+    net: &Arc<dyn Net>,
+) -> Result<(), RunError> {
+    if !config.force_new_cluster {
+        return in_place::rearm(&config.data_dir, lock).map_err(refusal);
+    }
+    Box::pin(in_place::force(&config.data_dir, lock, &config.name, net)).await.map_err(refusal)
+}
+
+fn refusal(error: ForceError) -> RunError {
+    RunError::Start(StartError::Preparation(Box::new(error)))
+}
+
+/// Makes a node with a new directory found a cluster alone, if it has no other way to one and no
+/// other machine can be its peer.
+pub(crate) async fn found_by_default(config: &mut Config, disk: &Arc<dyn Disk>) {
+    let is_local = config.advertise_peer_addr.is_empty() && is_loopback(&config.peer_addr);
+    if config.birth == BootstrapMode::Resume
+        && is_local
+        // An unreadable record is reported by the start of the node.
+        && matches!(NodeRecord::load(disk).await, Ok(None))
+    {
+        info!("there is neither bootstrap nor join, so this node creates a cluster of one member");
+        let (name, peer_address) = (config.name.clone(), config.peer_addr.clone());
+        config.birth = BootstrapMode::Bootstrap(vec![BootstrapPeer { name, peer_address }]);
+    }
+}
+
+fn is_loopback(address: &str) -> bool {
+    address.starts_with("localhost:")
+        || address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback())
+}
