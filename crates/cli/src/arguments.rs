@@ -43,6 +43,7 @@ use crate::{
             watch::WatchArguments,
         },
         dev::{bench::BenchArguments, local_cluster::DevArguments},
+        etcd::EtcdArguments,
         man::ManArguments,
         recovery::{
             backup::BackupArguments, dr::DrArguments, import_etcd::ImportEtcdArguments,
@@ -55,7 +56,7 @@ use crate::{
 };
 
 /// The version, followed by the commit of the build if it is known.
-const VERSION: &str = if env!("MAINSTAY_COMMIT").is_empty() {
+pub(crate) const VERSION: &str = if env!("MAINSTAY_COMMIT").is_empty() {
     env!("CARGO_PKG_VERSION")
 } else {
     concat!(env!("CARGO_PKG_VERSION"), " (", env!("MAINSTAY_COMMIT"), ")")
@@ -80,6 +81,8 @@ pub(crate) enum Command {
     Dev(DevArguments),
     /// Run one node
     Serve(Box<ServeArguments>),
+    /// Run one node with the flags, variables or file of etcd
+    Etcd(EtcdArguments),
     /// Read a key, or all keys with a prefix
     Get(GetArguments),
     /// Write a key
@@ -158,9 +161,10 @@ const OF_A_CLUSTER: &[&str] =
     &["endpoints", "output", "timeout", "user", "cacert", "cert", "private_key"];
 
 /// The flags for client commands that some commands do not support, by command name.
-const FOREIGN_FLAGS: [(&str, &[&str]); 8] = [
+const FOREIGN_FLAGS: [(&str, &[&str]); 9] = [
     ("dev", &["endpoints", "output", "timeout", "cacert", "cert", "private_key"]),
     ("serve", OF_A_CLUSTER),
+    ("etcd", OF_A_CLUSTER),
     ("completion", OF_A_CLUSTER),
     ("config", OF_A_CLUSTER),
     ("man", OF_A_CLUSTER),
@@ -255,6 +259,7 @@ impl Command {
             Self::Protection(protection) => protection.changes_something(),
             Self::Dev(_)
             | Self::Serve(_)
+            | Self::Etcd(_)
             | Self::Get(_)
             | Self::Watch(_)
             | Self::Explain(_)

@@ -7,6 +7,7 @@ pub(crate) mod completion;
 pub(crate) mod config;
 pub(crate) mod data;
 pub(crate) mod dev;
+pub(crate) mod etcd;
 pub(crate) mod man;
 pub(crate) mod recovery;
 pub(crate) mod serve;

@@ -6,7 +6,7 @@ use anyhow::Context as _;
 use tokio::runtime::Builder;
 
 use crate::{
-    arguments::{Arguments, Command, command_line},
+    arguments::{Arguments, Command, VERSION, command_line},
     commands::{
         auth::{enable, role, tls, user},
         cluster::{
@@ -16,7 +16,7 @@ use crate::{
         completion, config,
         data::{compact, del, explain, get, lease, lock, put, txn, watch},
         dev::{bench, local_cluster},
-        man,
+        etcd, man,
         recovery::{backup, dr, import_etcd, recover, restore, restore_keys, snapshot},
         serve,
     },
@@ -30,6 +30,7 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<Exit> {
     match arguments.command {
         Command::Dev(dev) => on_one_thread(local_cluster::run(dev, cluster.credentials()?)),
         Command::Serve(serve) => serve::run(*serve),
+        Command::Etcd(arguments) => etcd::run(&arguments.words, VERSION),
         Command::Completion(completion) => completion::run(&completion, command_line()),
         Command::Config(config) => config::run(&config),
         Command::Man(man) => man::run(&man, command_line()),
@@ -79,6 +80,7 @@ async fn run_client(command: Command, cluster: ClusterArguments) -> anyhow::Resu
         Command::Bench(bench) => Box::pin(bench::run(bench, &client, &cluster)).await,
         Command::Dev(_)
         | Command::Serve(_)
+        | Command::Etcd(_)
         | Command::Completion(_)
         | Command::Config(_)
         | Command::Man(_)

@@ -11,10 +11,12 @@
 //!
 //! Start reading at `arguments.rs`, then at any command. `dispatch` runs the chosen one of
 //! `commands`; `flags` has the arguments that they share, and `output` prints for them.
+//! `etcd_flags` translates the command line of etcd.
 
 mod arguments;
 mod commands;
 mod dispatch;
+mod etcd_flags;
 mod exit;
 mod flags;
 mod log;
@@ -32,7 +34,7 @@ use clap::{
 use crate::{
     arguments::Arguments,
     exit::{Exit, ResultNotPrinted},
-    output::{error_report, stdio},
+    output::{Output, error_report, stdio},
 };
 
 /// Runs the program: parses the arguments of the process, runs the command and prints its result.
@@ -41,6 +43,9 @@ use crate::{
 pub fn main() -> ExitCode {
     if let Some(exit) = process_tree::run_supervisor() {
         return exit;
+    }
+    if let Some(words) = commands::etcd::words_of_process() {
+        return finish(commands::etcd::run(&words, arguments::VERSION), Output::Simple, false);
     }
     let matches = arguments::command_line().try_get_matches().unwrap_or_else(|error| refuse(error));
     let parsed = Arguments::from_arg_matches(&matches);
@@ -55,7 +60,12 @@ pub fn main() -> ExitCode {
     }
     let output = arguments.cluster.output;
     let changes = arguments.command.changes_something();
-    let exit = match dispatch::run(arguments) {
+    finish(dispatch::run(arguments), output, changes)
+}
+
+/// Prints the error of a command, if any. `changes` says whether it may have changed the cluster.
+fn finish(result: anyhow::Result<Exit>, output: Output, changes: bool) -> ExitCode {
+    let exit = match result {
         Ok(exit) => exit,
         Err(error) if stdio::is_closed_pipe(&error) => Exit::Done,
         Err(error) if changes && stdio::is_stdout_error(&error) => {

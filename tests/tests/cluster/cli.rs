@@ -4,5 +4,6 @@ pub(crate) mod commands;
 mod config_check;
 pub(crate) mod dev;
 pub(crate) mod doctor;
+pub(crate) mod etcd_flags;
 pub(crate) mod lock_and_elect;
 pub(crate) mod refused_starts;

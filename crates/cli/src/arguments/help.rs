@@ -6,7 +6,7 @@ use clap::Command;
 
 /// The headings of the main help, with their commands in order.
 pub(super) const GROUPS: [(&str, &[&str]); 7] = [
-    ("Node commands", &["dev", "serve", "config"]),
+    ("Node commands", &["dev", "serve", "etcd", "config"]),
     ("Key commands", &["get", "put", "del", "txn", "watch", "explain", "compact"]),
     ("Coordination commands", &["lease", "lock", "elect"]),
     (
@@ -39,6 +39,7 @@ pub(super) const EXAMPLES: &[&str] = &[
     "dev restart",
     "serve --config /etc/mainstay/n1.toml",
     "serve --name n1 --bootstrap n1=127.0.0.1:2380",
+    "etcd --name n1 --data-dir /var/lib/etcd",
     "config init > n1.toml",
     "config check n1.toml",
     "get colour",

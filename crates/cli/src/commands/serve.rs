@@ -18,6 +18,7 @@ use mainstay_world::{raise_open_files_limit, spawn};
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::{
+    etcd_flags,
     exit::{Exit, UsageError},
     log,
     output::{stdio, stdio::note},
@@ -36,12 +37,20 @@ pub(crate) struct ServeArguments {
 }
 
 pub(crate) fn run(arguments: ServeArguments) -> anyhow::Result<Exit> {
-    let config = match resolve(arguments, std::env::vars_os()) {
-        Ok(config) => Config { program: own_program().ok(), ..config },
+    let environment: Vec<_> = std::env::vars_os().collect();
+    let mut config = match resolve(arguments, environment.iter().cloned()) {
+        Ok(config) => config,
         // The whole chain of causes is printed, because the cause names the line and the key in the
         // file.
         Err(error) => bail!(UsageError(format!("{:#}", anyhow::Error::from(error)))),
     };
+    config.warnings.extend(etcd_flags::unread_variables(&environment));
+    run_node(config)
+}
+
+/// Starts the log, and runs the node until it ends.
+pub(crate) fn run_node(config: Config) -> anyhow::Result<Exit> {
+    let config = Config { program: own_program().ok(), ..config };
     log::start(&config)?;
     use_small_pages();
     survive_file_size_limits();

@@ -11,8 +11,8 @@ use crate::{
 };
 
 /// The commands that need no running cluster.
-const WITHOUT_CLUSTER: [&str; 8] =
-    ["dev", "serve", "recover", "restore", "tls", "config", "completion", "help"];
+const WITHOUT_CLUSTER: [&str; 9] =
+    ["dev", "serve", "etcd", "recover", "restore", "tls", "config", "completion", "help"];
 
 /// Command lines with the exit code that they have for `root`. `FILE` is a new file.
 const COMMANDS: &[(&str, i32)] = &[

@@ -1,0 +1,194 @@
+//! Translates the flags, `ETCD_*` variables and configuration file of etcd 3.4 to 3.7 into the
+//! configuration of a node.
+//!
+//! ```text
+//! table         what becomes of each flag: mapped, ignored or refused
+//! command_line  flags and variables  ─┬─> settings ─> translation ─> options
+//! file, yaml    YAML or JSON         ─┘               members
+//! value         Go's syntax of booleans, numbers and durations
+//! help          the texts of --help and --version
+//! ```
+//!
+//! Nothing here reads the environment of the process or writes to the log: the log starts only once
+//! its options are known, so warnings are returned.
+
+mod command_line;
+mod file;
+pub(crate) mod help;
+mod members;
+mod settings;
+mod table;
+mod translation;
+mod value;
+mod yaml;
+
+use std::{ffi::OsString, path::Path};
+
+use mainstay_node::{Config, ConfigError, Options};
+
+use self::{
+    settings::Settings,
+    table::{Decision, TABLE},
+    translation::Translation,
+};
+use crate::exit::UsageError;
+
+/// The variable that names a file with Mainstay's own options.
+const OWN_FILE: &str = "MAINSTAY_CONFIG";
+
+/// What a command line of etcd asks for.
+#[derive(Debug)]
+pub(crate) enum Request {
+    Help,
+    Version,
+    /// To run a node. What was ignored is among the warnings of the configuration.
+    Serve(Box<Config>),
+}
+
+/// Interprets the words after the program's name, and the variables.
+pub(crate) fn interpret(
+    words: &[OsString],
+    environment: &[(OsString, OsString)],
+) -> Result<Request, UsageError> {
+    let Some(mut flags) = command_line::parse(words)? else { return Ok(Request::Help) };
+    if flags.take_bool("version") {
+        return Ok(Request::Version);
+    }
+    let mut warnings = Vec::new();
+    let (settings, is_from_file) = choose_source(flags, environment, &mut warnings)?;
+    let mut mapped = decide(&settings, &mut warnings)?;
+    let translation = translation::translate(&mut mapped, is_from_file, &mut warnings)?;
+    assert!(mapped.iter().next().is_none(), "every mapped flag is translated");
+    let mut config = resolve(translation, environment, &mut warnings)
+        .map_err(|error| explain(error, &settings))?;
+    config.warnings.splice(..0, warnings);
+    Ok(Request::Serve(Box::new(config)))
+}
+
+/// A warning about the variables of etcd's server, for a command that does not read them.
+pub(crate) fn unread_variables(environment: &[(OsString, OsString)]) -> Option<String> {
+    let known = command_line::variables(environment).filter(|(_name, flag, _value)| flag.is_some());
+    let names: Vec<_> = known.map(|(name, _flag, _value)| name).collect();
+    (!names.is_empty()).then(|| {
+        format!(
+            "ignored {}: `mainstay serve` does not read etcd's variables, not even those for TLS; \
+             `mainstay etcd` does",
+            names.join(", ")
+        )
+    })
+}
+
+/// The settings of the file if there is one, which in etcd replaces all flags and variables;
+/// otherwise those of the flags and variables. Also returns whether they are the file's.
+fn choose_source(
+    mut flags: Settings,
+    environment: &[(OsString, OsString)],
+    warnings: &mut Vec<String>,
+) -> Result<(Settings, bool), UsageError> {
+    let (mut path, mut others) = (flags.take_text("config-file"), Vec::new());
+    for (name, flag, value) in command_line::variables(environment) {
+        match flag {
+            Some(flag) if flag.name == "config-file" && path.is_none() => {
+                path = Some(command_line::of_variable(name, flag, value)?.value.to_string());
+            }
+            Some(_flag) => others.push(name),
+            None => {}
+        }
+    }
+    let Some(path) = path else {
+        command_line::add_variables(&mut flags, environment, warnings)?;
+        flags.take("version");
+        return Ok((flags, false));
+    };
+    others.extend(flags.iter().map(|setting| setting.source.as_str()));
+    if !others.is_empty() {
+        let others = others.join(", ");
+        warnings.push(format!("ignored {others}: as in etcd, only the file {path} counts"));
+    }
+    Ok((file::read(&path, warnings)?, true))
+}
+
+/// Applies the decisions of the table, and returns the settings that are mapped. No value is shown,
+/// because some are passwords.
+fn decide(settings: &Settings, warnings: &mut Vec<String>) -> Result<Settings, UsageError> {
+    let mut mapped = Settings::default();
+    for row in TABLE {
+        let of_row = row.flags.iter().filter_map(|(name, _kind)| settings.get(name));
+        let mut ignored = Vec::new();
+        for setting in of_row {
+            let (source, value) = (setting.source.as_str(), setting.value.to_string());
+            match row.decision {
+                Decision::Mapped => drop(mapped.insert(setting.clone())),
+                _ if value.is_empty() => {}
+                Decision::Ignored => ignored.push(source),
+                Decision::Refused(unless) if unless.contains(&value.as_str()) => {}
+                Decision::Refused(_) => {
+                    return Err(UsageError(format!("{source} is not supported: {}", row.text)));
+                }
+            }
+        }
+        if !ignored.is_empty() {
+            warnings.push(format!("ignored {}: {}", ignored.join(", "), row.text));
+        }
+    }
+    Ok(mapped)
+}
+
+/// Merges etcd's settings, Mainstay's own options and etcd's defaults, in this order: a stray
+/// `MAINSTAY_DATA_DIR` must not lead the node away from its data.
+fn resolve(
+    translation: Translation,
+    environment: &[(OsString, OsString)],
+    warnings: &mut Vec<String>,
+) -> Result<Config, ConfigError> {
+    let Translation { given, defaults } = translation;
+    let text = |(name, value): &(OsString, OsString)| {
+        Some((name.to_str()?.to_owned(), value.to_str()?.to_owned()))
+    };
+    let variables: Vec<_> = environment.iter().filter_map(text).collect();
+    let mut own_file = Options::default();
+    for (name, value) in &variables {
+        if name == OWN_FILE && !value.trim().is_empty() {
+            own_file = Options::from_file(Path::new(value))?;
+        }
+        let option = Options::from_environment([(name.clone(), value.clone())])?;
+        if option != Options::default() && given.clone().over(option) == given {
+            warnings.push(format!("ignored {name}: etcd's flags decide that option"));
+        }
+    }
+    let own = Options::from_environment(variables)?;
+    let quota_bytes = given.quota_bytes;
+    let mut config = Config::resolve(given, own.over(own_file), defaults)?;
+    // etcd's operators raise the quota by changing the flag and restarting.
+    config.enforced_settings.quota_bytes = quota_bytes;
+    Ok(config)
+}
+
+/// Adds to an error about an option the flags from which its value may come.
+fn explain(error: ConfigError, settings: &Settings) -> UsageError {
+    let option = match &error {
+        ConfigError::Invalid { option, .. } | ConfigError::Unusable { option, .. } => *option,
+        _ => "",
+    };
+    let sources: Vec<_> = match settings.get(&option.replace('_', "-")) {
+        Some(namesake) => vec![namesake.source.as_str()],
+        None => {
+            let quoted = format!("`{option}`");
+            let of_option = settings.iter().filter(|setting| {
+                let row = setting.flag.row;
+                row.decision == Decision::Mapped && row.text.contains(&quoted)
+            });
+            of_option.map(|setting| setting.source.as_str()).collect()
+        }
+    };
+    let error = anyhow::Error::from(error);
+    if sources.is_empty() {
+        return UsageError(format!("{error:#}"));
+    }
+    UsageError(format!("{}: {error:#}", sources.join(", ")))
+}
+
+#[cfg(test)]
+mod docs_tests;
+#[cfg(test)]
+mod tests;
