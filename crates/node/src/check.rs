@@ -19,6 +19,7 @@ use crate::{
     join::join_user,
     listeners::{Listeners, bind_probes},
     run_error::RunError,
+    sole_member::founds_by_default,
     tls::{NodeTls, client_net},
     wiring::{archive, sites},
 };
@@ -85,7 +86,9 @@ fn check_identity(config: &Config, record: Option<NodeRecord>) -> Result<(), Sta
             Err(StartError::OtherNode { directory: record.name, wanted: config.name.clone() })
         }
         Some(record) if record.removed => Err(StartError::Removed),
-        None if config.birth == BootstrapMode::Resume => Err(StartError::NoCluster),
+        None if config.birth == BootstrapMode::Resume && !founds_by_default(config) => {
+            Err(StartError::NoCluster)
+        }
         Some(_) | None => Ok(()),
     }
 }

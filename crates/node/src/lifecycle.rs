@@ -162,7 +162,7 @@ async fn open_and_run(
     let tls = NodeTls::open(&config, &net)?;
     sole_member::force_if_asked(&config, &lock, &tls.net_of_peers(&net)).await?;
     let log_disk: Arc<dyn Disk> = Arc::new(disk("log-disk")?);
-    sole_member::found_by_default(&mut config, &log_disk).await;
+    sole_member::bootstrap_by_default(&mut config, &log_disk).await;
     if let BootstrapMode::BootstrapOrJoin(..) = &config.birth {
         reset_if_removed(&config.data_dir, &log_disk).await?;
     }

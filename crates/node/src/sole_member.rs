@@ -32,15 +32,18 @@ fn refusal(error: ForceError) -> RunError {
     RunError::Start(StartError::Preparation(Box::new(error)))
 }
 
-/// Makes a node with a new directory found a cluster alone, if it has no other way to one and no
-/// other machine can be its peer.
-pub(crate) async fn found_by_default(config: &mut Config, disk: &Arc<dyn Disk>) {
-    let is_local = config.advertise_peer_addr.is_empty() && is_loopback(&config.peer_addr);
-    if config.birth == BootstrapMode::Resume
-        && is_local
-        // An unreadable record is reported by the start of the node.
-        && matches!(NodeRecord::load(disk).await, Ok(None))
-    {
+/// Whether the node founds a cluster alone if its directory is new: it has no other way to one, and
+/// no other machine can be its peer.
+pub(crate) fn founds_by_default(config: &Config) -> bool {
+    config.birth == BootstrapMode::Resume
+        && config.advertise_peer_addr.is_empty()
+        && is_loopback(&config.peer_addr)
+}
+
+/// Gives such a node a bootstrap list of itself.
+pub(crate) async fn bootstrap_by_default(config: &mut Config, disk: &Arc<dyn Disk>) {
+    // An unreadable record is reported by the start of the node.
+    if founds_by_default(config) && matches!(NodeRecord::load(disk).await, Ok(None)) {
         info!("there is neither bootstrap nor join, so this node creates a cluster of one member");
         let (name, peer_address) = (config.name.clone(), config.peer_addr.clone());
         config.birth = BootstrapMode::Bootstrap(vec![BootstrapPeer { name, peer_address }]);
