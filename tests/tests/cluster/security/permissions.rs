@@ -240,18 +240,18 @@ fn cells(refused: &[(Principal, bool, bool)]) -> String {
     refused.iter().map(cell).collect::<Vec<_>>().join(" | ")
 }
 
-/// The rows of the table in the documentation: calls with their cells.
+/// The calls of the table in the documentation, with the cells of their rows.
 fn documented() -> BTreeMap<String, String> {
     let page = Path::new(env!("CARGO_MANIFEST_DIR")).join(PAGE);
     let page = std::fs::read_to_string(page).expect("the page is there");
     let rows = page.lines().filter_map(|line| {
-        let (call, cells) = line.strip_prefix("| `")?.split_once("` | ")?;
+        let (calls, cells) = line.strip_prefix("| `")?.split_once("` | ")?;
         let cells = cells.strip_suffix(" |")?;
         let is_row = cells.split(" | ").count() == EVERYBODY.len()
             && cells.split(" | ").all(|cell| ["yes", "own", "no"].contains(&cell));
-        is_row.then(|| (call.to_owned(), cells.to_owned()))
+        is_row.then(|| calls.split("`, `").map(|call| (call.to_owned(), cells.to_owned())))
     });
-    rows.collect()
+    rows.flatten().collect()
 }
 
 #[tokio::test]
@@ -295,7 +295,7 @@ async fn every_call_requires_the_documented_permissions() {
         }
     }
     let documented = documented();
-    let rows: Vec<_> =
-        found.iter().map(|(call, cells)| format!("| `{call}` | {cells} |")).collect();
-    assert!(found == documented, "{PAGE} should have these rows:\n{}", rows.join("\n"));
+    let missing: Vec<_> = found.iter().filter(|row| documented.get(row.0) != Some(row.1)).collect();
+    let surplus: Vec<_> = documented.keys().filter(|call| !found.contains_key(*call)).collect();
+    assert!(found == documented, "{PAGE} lacks {missing:?}, and should not have {surplus:?}");
 }
