@@ -54,8 +54,14 @@ impl NodePlan {
         };
         option("--name", &self.name);
         option("--data-dir", &data_dir);
-        option("--client-addr", &client_addr);
-        option("--peer-addr", &peer_addr);
+        for (flag, address, list) in [
+            ("--client-addr", &client_addr, "--listen-client-urls"),
+            ("--peer-addr", &peer_addr, "--listen-peer-urls"),
+        ] {
+            if !self.extra.iter().any(|word| word == list) {
+                option(flag, address);
+            }
+        }
         if !self.bootstrap.is_empty() {
             option("--bootstrap", &self.bootstrap);
         }

@@ -186,10 +186,20 @@ mod tests {
     }
 
     #[test]
+    fn the_path_of_a_unix_socket_is_kept_as_it_is_written() {
+        for text in ["unix:///run/a b", "unixs://localhost:2379"] {
+            let endpoint: Endpoint = text.parse().expect(text);
+            assert_eq!((endpoint.to_string().as_str(), endpoint.authority()), (text, "localhost"));
+            assert_eq!(endpoint.is_secured(), text.starts_with("unixs"));
+        }
+    }
+
+    #[test]
     fn other_texts_are_refused() {
         for text in [
             "",
             "http://",
+            "unix://",
             ":",
             "0",
             ":0",

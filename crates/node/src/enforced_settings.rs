@@ -32,6 +32,7 @@ pub(crate) async fn run(consensus: &Consensus, wanted: &SettingsChange) -> Infal
             compaction_age_ms,
             value_bytes_max,
             txn_operations_max,
+            quota_bytes,
             ..
         } = settings;
         let proposal = Proposal::by_system(Command::Configure(settings));
@@ -41,6 +42,7 @@ pub(crate) async fn run(consensus: &Consensus, wanted: &SettingsChange) -> Infal
                 compaction_age_ms,
                 value_bytes_max,
                 txn_operations_max,
+                quota_bytes,
                 "the cluster's settings differed from the options of this node, which leads, and \
                  were changed"
             ),

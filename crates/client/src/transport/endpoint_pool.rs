@@ -374,6 +374,7 @@ mod tests {
         assert_eq!(known.all(), [endpoint(1), endpoint(2)]);
         let mut odd = cluster(3, None, &[(2, 2)]);
         odd.members[0].client_urls.push("https://elsewhere".to_owned());
+        odd.members[0].client_urls.push("unix:///of/its/machine".to_owned());
         known.refreshed(Some(&odd), now);
         assert_eq!(known.all(), [endpoint(1), endpoint(2)]);
     }

@@ -1,6 +1,6 @@
 //! Nodes are restarted one after the other while a gRPC client writes as etcd's Go client does: to
 //! every node that has completed the HTTP/2 handshake, and without repeating a write that a node
-//! has responded.
+//! has responded. Each node is written to over TCP and over a Unix socket.
 
 use std::{
     future::poll_fn,
@@ -15,7 +15,7 @@ use std::{
 use bytes::Bytes;
 use h2::client::SendRequest;
 use mainstay_tests::{Cluster, Signal, until};
-use tokio::net::TcpStream;
+use mainstay_world::{Net as _, RealNet};
 
 use crate::PROGRAM;
 
@@ -27,8 +27,7 @@ const REDIAL: Duration = Duration::from_millis(2);
 
 /// Connects, and waits for the settings of the node.
 async fn connect(address: &str) -> Option<SendRequest<Bytes>> {
-    let stream = TcpStream::connect(address).await.ok()?;
-    stream.set_nodelay(true).ok()?;
+    let stream = RealNet.connect(address).await.ok()?;
     // The settings raise the limit on streams.
     let mut builder = h2::client::Builder::new();
     let (client, connection) = builder.initial_max_send_streams(0).handshake(stream).await.ok()?;
@@ -77,18 +76,28 @@ async fn write(address: String, written: Arc<AtomicUsize>, stop: Arc<AtomicBool>
 
 #[tokio::test]
 async fn a_rolling_restart_fails_no_write_of_a_grpc_client() {
-    let mut cluster = Cluster::three(PROGRAM).await;
+    let mut cluster = Cluster::planned(PROGRAM, 3).await;
+    let mut addresses = Vec::new();
+    for at in 0..3 {
+        let port = format!("127.0.0.1:{}", cluster[at].plan.client_port);
+        let socket = format!("unix://{}/{at}.socket", cluster.directory().display());
+        let urls = format!("http://{port},{socket}");
+        cluster[at].plan.extra.extend(["--listen-client-urls".to_owned(), urls]);
+        addresses.extend([port, socket]);
+    }
+    cluster.start_all();
+    cluster.serves().await;
     // Reading these takes a starting node long enough for clients to connect.
     for key in 0..8 {
         let put = cluster[0].client().put(&format!("large/{key}"), "x".repeat(1_000_000));
         put.response().await.expect_status(200);
     }
     let stop = Arc::<AtomicBool>::default();
-    let writers = [0, 1, 2].map(|at| {
-        let address = format!("127.0.0.1:{}", cluster[at].plan.client_port);
+    let start_writer = |address| {
         let written = Arc::<AtomicUsize>::default();
         (tokio::spawn(write(address, Arc::clone(&written), Arc::clone(&stop))), written)
-    });
+    };
+    let writers: Vec<_> = addresses.into_iter().map(start_writer).collect();
     let all_nodes_write = async || {
         for (writer, written) in &writers {
             let wanted = written.load(Ordering::Relaxed) + 20;

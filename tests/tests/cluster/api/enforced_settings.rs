@@ -1,0 +1,90 @@
+//! Tests the options that the leader turns into cluster settings: automatic compaction and the size
+//! of requests.
+
+use mainstay_tests::{Client, Cluster, Signal, base64, until};
+use serde_json::json;
+
+use crate::PROGRAM;
+
+/// Restarts the only node with `flags` in place of the earlier ones.
+async fn restart(cluster: &mut Cluster, flags: &str) {
+    if cluster[0].runs() {
+        cluster[0].signal(Signal::Terminate);
+        assert_eq!(cluster[0].ended().await, 0);
+    }
+    cluster[0].plan.extra = flags.split_whitespace().map(str::to_owned).collect();
+    cluster.start(0);
+    cluster.serves().await;
+}
+
+async fn setting(client: &Client, name: &str) -> String {
+    let settings = client.request("GET", "/v1/cluster/settings").response().await.json();
+    settings[name].to_string().replace('"', "")
+}
+
+async fn until_setting(client: &Client, name: &str, wanted: &str) {
+    until(&format!("{name} = {wanted}"), async || match setting(client, name).await {
+        found if found == wanted => Ok(()),
+        found => Err(found),
+    })
+    .await;
+}
+
+async fn is_readable(client: &Client, revision: u64) -> bool {
+    let range = json!({"key": base64("k"), "revision": revision.to_string()});
+    let response = client.post("/v3/kv/range", &range).response().await;
+    assert!(response.status == 200 || response.text().contains("compacted"), "{}", response.text());
+    response.status == 200
+}
+
+async fn until_compacted(client: &Client, revision: u64) {
+    until("a compaction", async || match is_readable(client, revision).await {
+        true => Err("it is readable"),
+        false => Ok(()),
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn history_is_compacted_by_count_then_by_age_as_each_start_says() {
+    let mut cluster = Cluster::planned(PROGRAM, 1).await;
+    restart(&mut cluster, "--auto-compaction-mode revision --auto-compaction-retention 5").await;
+    let client = cluster[0].client().clone();
+    let mut newest = 0;
+    for value in 0..20 {
+        newest = client.put("k", value.to_string()).response().await.revision();
+    }
+    until_compacted(&client, newest - 6).await;
+    assert!(is_readable(&client, newest - 5).await);
+
+    restart(&mut cluster, "--auto-compaction-retention 1s").await;
+    until_compacted(&client, newest - 1).await;
+    assert_eq!(setting(&client, "compaction_revisions").await, "0");
+
+    restart(&mut cluster, "--auto-compaction-retention 0").await;
+    until_setting(&client, "compaction_age_ms", "0").await;
+}
+
+#[tokio::test]
+async fn raised_limits_reach_a_running_cluster_and_leave_its_other_settings() {
+    let mut cluster = Cluster::one(PROGRAM).await;
+    let client = cluster[0].client().clone();
+    client.configure(r#"{"compaction_revisions":"1000"}"#).await;
+    let large = json!({"key": base64("k"), "value": base64("x".repeat(2_000_000))});
+    let put = |key: u32| json!({"request_put": {"key": base64(key.to_string())}});
+    let long = json!({"success": (0..200).map(put).collect::<Vec<_>>()});
+    let accepted = async || {
+        let large = client.post("/v3/kv/put", &large).status().await;
+        [large, client.post("/v3/kv/txn", &long).status().await].map(|status| status == 200)
+    };
+    assert_eq!(accepted().await, [false, false]);
+
+    restart(&mut cluster, "--request-bytes-max 33554432 --txn-operations-max 200").await;
+    until_setting(&client, "txn_operations_max", "200").await;
+    assert_eq!(accepted().await, [true, true]);
+    assert!(cluster[0].log().contains("values above 2 MiB"), "{}", cluster[0].log());
+    assert_eq!(setting(&client, "compaction_revisions").await, "1000");
+
+    client.configure(r#"{"txn_operations_max":"100"}"#).await;
+    until_setting(&client, "txn_operations_max", "200").await;
+}
