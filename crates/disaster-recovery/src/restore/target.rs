@@ -1,12 +1,12 @@
 //! The target of a restore, and where exactly that is among the entries.
 //!
 //! An entry is atomic, and one entry can make several revisions: one for each lease that ends, and
-//! one for its command. A restore never goes beyond the target, because the next entry may be
-//! the mistake that is to be undone.
+//! one for its command, or many for a step of an import. A restore never goes beyond the target,
+//! because the next entry may be the mistake that is to be undone.
 
 use std::fmt;
 
-use mainstay_kv::{Envelope, Store};
+use mainstay_kv::{Command, Envelope, Import, Store};
 
 use crate::{
     archive::point::RestorePoint,
@@ -129,7 +129,12 @@ impl RestoreTarget {
         };
         let left = wanted.saturating_sub(store.revision());
         let before = store.revisions_before(envelope, term);
-        if left == 0 || before > left {
+        let imports_beyond = matches!(
+            &envelope.proposal.command,
+            Command::Import(Import::Pairs { pairs, .. })
+                if pairs.iter().any(|pair| pair.mod_revision > wanted)
+        );
+        if left == 0 || before > left || imports_beyond {
             ReplayAction::Stop
         } else if before == left {
             ReplayAction::EndLeases
@@ -176,7 +181,7 @@ impl fmt::Display for RestoreTarget {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use mainstay_kv::{ClockStamp, Command, ENVELOPE_FORMAT, Proposal, Put};
+    use mainstay_kv::{ClockStamp, ENVELOPE_FORMAT, Proposal, Put};
 
     use super::*;
 
@@ -218,6 +223,10 @@ mod tests {
         assert_eq!(step(5, &late), ReplayAction::Stop, "revision 5 is in the middle of an entry");
         assert_eq!(step(6, &late), ReplayAction::EndLeases);
         assert_eq!(step(7, &late), ReplayAction::Apply);
+        let pairs = vec![Import::deletion("a".into(), 5), Import::deletion("b".into(), 6)];
+        let imported = envelope(10, Command::Import(Import::Pairs { after_revision: 4, pairs }));
+        assert_eq!(step(5, &imported), ReplayAction::Stop);
+        assert_eq!(step(6, &imported), ReplayAction::Apply);
     }
 
     #[test]
