@@ -25,6 +25,10 @@ const OF_A247EC8: &[u8] = include_bytes!("released/a247ec8.tar.gz");
 /// An example of format 3: two sites of one node after a failover from a1 to b1, and their archive.
 pub(crate) const FORMAT_3: &[u8] = include_bytes!("released/format-3.tar.gz");
 
+/// An example of format 4: a node that follows an etcd, and its archive. The copy is at revision 3;
+/// then come a put, a deletion, two more puts and a compaction to revision 4.
+const FORMAT_4: &[u8] = include_bytes!("released/format-4.tar.gz");
+
 /// The peer ports of the released clusters. They are stored in the data, so they must be the same,
 /// and `free_port` does not hand them out.
 const PEER_PORTS: [u16; 3] = [25_380, 25_390, 25_400];
@@ -273,4 +277,27 @@ async fn the_stored_example_of_format_3_opens_with_its_users_sites_and_archive()
             .await;
         }
     }
+}
+
+#[tokio::test]
+async fn the_stored_example_of_format_4_opens_with_the_history_that_it_followed() {
+    let mut cluster = Cluster::planned(PROGRAM, 1).await;
+    unpack(FORMAT_4, cluster.directory());
+    let archive = cluster.directory().join("archive").display().to_string();
+    // A restore compares the state hashes that were recorded with the entries.
+    let restore = ["restore", "--from", &archive, "--dry-run", "--output", "json"];
+    let restored = CommandLine::new(PROGRAM).run(&restore).await.expect_exit(0).json();
+    assert_eq!([&restored["revision"], &restored["keys"], &restored["leases"]], ["7", "2", "1"]);
+
+    cluster[0].plan.bootstrap = String::new();
+    cluster.start_all();
+    cluster[0].wait_until_started().await;
+    cluster.leader().await;
+    let client = cluster[0].client();
+    for (revision, keys) in [("4", "2"), ("5", "1"), ("7", "2")] {
+        assert_eq!(all_keys(client, &json!(revision)).await["count"], keys, "at {revision}");
+    }
+    let compacted = json!({ "key": "AA==", "revision": "3" });
+    client.post("/v3/kv/range", &compacted).response().await.expect_status(400);
+    client.put("mine", "v").response().await.expect_problem(503, "read_only");
 }
