@@ -5,20 +5,22 @@
 //! against the limits of the cluster (`limit_check`). Then it is written step by step
 //! (`destination`, `users`), read back through the same API as the source, and compared. The effect
 //! of each step on the store, and the state after an interrupted import, are defined by
-//! [`mainstay_kv::Import`].
+//! [`mainstay_kv::Import`]. Instead of ending after the copy, an import can keep up with the source
+//! until a switch (`follow`).
 //!
 //! Unlike the rest of this crate, this is a client: it runs in `mainstay import-etcd`.
 
 mod destination;
 mod error;
 mod etcd_client;
+mod follow;
 mod limit_check;
 mod spool;
 mod users;
 
 use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
 
-use mainstay_client::{Client, Endpoint, ImportedLease};
+use mainstay_client::{Client, Endpoint, IMPORT_FORMAT, ImportedLease};
 use mainstay_world::Net;
 
 use self::{
@@ -30,12 +32,17 @@ use self::{
 pub use self::{
     error::ImportError,
     etcd_client::{EtcdError, EtcdStatus},
+    follow::{FollowLag, Follower, SwitchOutcome},
 };
 use crate::db_file::reader::users::SnapshotUsersAndRoles;
 
 /// How often the source is read before giving up. A read fails if etcd compacts its revision in the
 /// meantime.
 const READ_ATTEMPTS_MAX: u32 = 5;
+
+/// How far the revision jumps when an import ends although its source takes writes, so that the two
+/// never use the same revision: eleven days of 1,000 writes a second.
+pub const REVISION_JUMP: u64 = 1_000_000_000;
 
 /// The etcd that is read.
 pub struct ImportSource(EtcdClient);
@@ -51,6 +58,10 @@ pub enum ImportProgress<'a> {
     Keys(u64),
     /// The source is read again after this error.
     Restart(&'a EtcdError),
+    /// A follower has compared the two sides, or recovers from a failure.
+    Note(&'a str),
+    /// A follower is this far behind; reported every second.
+    Lag(FollowLag),
 }
 
 /// Receives the progress of an import.
@@ -76,6 +87,16 @@ pub struct ImportSourceData {
     /// Those that are alive, followed by the `ended_leases`.
     leases: Vec<ImportedLease>,
     ended_leases: usize,
+}
+
+/// How an import without following has ended.
+#[derive(Debug)]
+pub struct ImportEnd {
+    /// The users that the destination had already.
+    pub existing_users: Vec<String>,
+    /// The revision of the source just before the end; `None` if it could not be read. Unless it is
+    /// the one that was imported, the revision of the destination has jumped.
+    pub source_revision: Option<u64>,
 }
 
 /// The size of the source or of the destination.
@@ -185,7 +206,7 @@ impl<'a> Importer<'a> {
     /// # Errors
     /// It does not in time. Nothing was done.
     pub async fn wait_for_format(&mut self) -> Result<(), ImportError> {
-        self.destination.wait_for_format().await
+        self.destination.wait_for_format(IMPORT_FORMAT).await
     }
 
     /// Begins the import, or continues an interrupted one; the destination refuses writes from now
@@ -197,12 +218,24 @@ impl<'a> Importer<'a> {
         self.destination.begin(self.source_status.cluster_id).await
     }
 
-    /// Writes the data and ends the import; returns the users that the destination had already.
+    /// Writes the data and ends the import.
     ///
     /// # Errors
     /// A step failed; the import can be continued.
-    pub async fn write(&mut self, data: &ImportSourceData) -> Result<Vec<String>, ImportError> {
-        let Self { destination, progress, users, .. } = self;
+    pub async fn write(&mut self, data: &ImportSourceData) -> Result<ImportEnd, ImportError> {
+        self.write_keys(data).await?;
+        let existing_users = users::write(self.destination.etcd(), &self.users).await?;
+        let source_revision = self.source.revision().await.ok();
+        let revision = match source_revision {
+            Some(present) if present == data.revision => present,
+            other => data.revision.max(other.unwrap_or(0)).saturating_add(REVISION_JUMP),
+        };
+        self.destination.end(revision).await?;
+        Ok(ImportEnd { existing_users, source_revision })
+    }
+
+    async fn write_keys(&mut self, data: &ImportSourceData) -> Result<(), ImportError> {
+        let Self { destination, progress, .. } = self;
         let keys = data.spool.fingerprint().keys();
         if !destination.is_empty() {
             progress(ImportProgress::Phase("compare", keys));
@@ -210,10 +243,7 @@ impl<'a> Importer<'a> {
         }
         destination.write_leases(&data.leases).await?;
         progress(ImportProgress::Phase("write", keys));
-        destination.write_pairs(&data.spool, progress).await?;
-        let existing = users::write(destination.etcd(), users).await?;
-        destination.end(data.revision).await?;
-        Ok(existing)
+        destination.write_pairs(&data.spool, progress).await
     }
 
     /// Reads the destination back through the same API as the source, and compares.
@@ -221,17 +251,12 @@ impl<'a> Importer<'a> {
     /// # Errors
     /// It cannot be read, or differs.
     pub async fn verify(&mut self, data: &ImportSourceData) -> Result<KeyspaceTotals, ImportError> {
-        let (etcd, expected) = (self.destination.etcd(), data.spool.fingerprint());
-        (self.progress)(ImportProgress::Phase("verify", expected.keys()));
-        let mut found = KeyspaceChecksum::default();
-        let walked = etcd.walk(data.revision, |pair, _all| {
-            found.add(&pair);
-            (self.progress)(ImportProgress::Keys(1));
-            Ok(())
-        });
-        walked
+        let (revision, expected) = (self.destination.revision(), data.spool.fingerprint());
+        let found = self
+            .read_back(revision)
             .await
             .map_err(ImportError::during("the import is complete; reading it back failed"))?;
+        let etcd = self.destination.etcd();
         let ids = data.leases.iter().map(|lease| lease.id).collect();
         let leases =
             etcd.leases(&ids).await.map_err(ImportError::during("read the leases back"))?;
@@ -244,15 +269,31 @@ impl<'a> Importer<'a> {
             return Err(ImportError::Mismatch {
                 found: found.keys(),
                 expected: expected.keys(),
-                revision: data.revision,
+                revision,
             });
         }
-        Ok(KeyspaceTotals {
-            keys: found.keys(),
-            bytes: found.bytes(),
-            leases,
-            revision: data.revision,
-        })
+        Ok(KeyspaceTotals { keys: found.keys(), bytes: found.bytes(), leases, revision })
+    }
+
+    async fn read_back(&mut self, revision: u64) -> Result<KeyspaceChecksum, ImportError> {
+        (self.progress)(ImportProgress::Phase("verify", 0));
+        checksum(self.destination.etcd(), revision, self.progress).await
+    }
+
+    /// Whether the destination has the keys that the source had at the same revision, and claims no
+    /// history from before its copy.
+    async fn compare(&mut self) -> Result<bool, ImportError> {
+        let Self { source, destination, progress, .. } = self;
+        let revision = destination.revision();
+        if revision > 1 && !destination.etcd().is_compacted(1).await? {
+            return Ok(false);
+        }
+        progress(ImportProgress::Phase("compare", 0));
+        let (wanted, found) = tokio::try_join!(
+            checksum(source, revision, &|_progress| {}),
+            checksum(destination.etcd(), revision, *progress),
+        )?;
+        Ok(found.value() == wanted.value())
     }
 
     async fn read_once(&mut self) -> Result<ImportSourceData, ImportError> {
@@ -281,4 +322,21 @@ impl<'a> Importer<'a> {
         leases.extend(attached.difference(&ids).map(|&id| ImportedLease { id, ttl_ms }));
         Ok(ImportSourceData { revision, spool, ended_leases: leases.len() - alive.len(), leases })
     }
+}
+
+/// The checksum of all keys of a server at `revision`.
+async fn checksum(
+    server: &mut EtcdClient,
+    revision: u64,
+    progress: OnProgress<'_>,
+) -> Result<KeyspaceChecksum, ImportError> {
+    let mut sum = KeyspaceChecksum::default();
+    let walked = server.walk(revision, |pair, all| {
+        sum.add(&pair);
+        progress(ImportProgress::Total(all));
+        progress(ImportProgress::Keys(1));
+        Ok(())
+    });
+    walked.await?;
+    Ok(sum)
 }

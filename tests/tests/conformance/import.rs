@@ -16,6 +16,7 @@ use mainstay_etcd_protocol::{
         DeleteRangeRequest, LeaseGrantRequest, LeaseLeasesRequest, LeaseTimeToLiveRequest,
         PutRequest, RangeRequest, RequestOp, StatusRequest, TxnRequest, kv_client::KvClient,
         lease_client::LeaseClient, maintenance_client::MaintenanceClient, request_op::Request,
+        watch_client::WatchClient,
     },
     mvccpb::KeyValue,
 };
@@ -26,12 +27,12 @@ use tonic::body::Body;
 
 use crate::system_under_test::{Etcd, SystemUnderTest};
 
-const PROGRAM: &str = env!("CARGO_BIN_EXE_mainstay-under-test");
+pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_mainstay-under-test");
 
 /// The documented exit codes.
-const DONE: i32 = 0;
-const FAILED: i32 = 1;
-const UNAVAILABLE: i32 = 4;
+pub(crate) const DONE: i32 = 0;
+pub(crate) const FAILED: i32 = 1;
+pub(crate) const UNAVAILABLE: i32 = 4;
 
 /// Serializes the import and snapshot tests, each of which runs several clusters.
 pub(crate) static ONE_AT_A_TIME: Mutex<()> = Mutex::const_new(());
@@ -43,7 +44,8 @@ type Channel = Client<HttpConnector, Body>;
 pub(crate) struct EtcdClient {
     pub(crate) kv: KvClient<Channel>,
     pub(crate) lease: LeaseClient<Channel>,
-    maintenance: MaintenanceClient<Channel>,
+    pub(crate) maintenance: MaintenanceClient<Channel>,
+    pub(crate) watch: WatchClient<Channel>,
 }
 
 /// A source, an empty cluster, and the command line for the import.
@@ -65,6 +67,7 @@ impl EtcdClient {
             kv: KvClient::with_origin(channel.clone(), origin.clone())
                 .max_decoding_message_size(64 * 1024 * 1024),
             lease: LeaseClient::with_origin(channel.clone(), origin.clone()),
+            watch: WatchClient::with_origin(channel.clone(), origin.clone()),
             maintenance: MaintenanceClient::with_origin(channel, origin),
         }
     }
@@ -86,7 +89,7 @@ impl EtcdClient {
         self.kv.delete_range(request).await.expect("is deleted");
     }
 
-    async fn grant(&mut self, id: i64, ttl: i64) {
+    pub(crate) async fn grant(&mut self, id: i64, ttl: i64) {
         let request = LeaseGrantRequest { id, ttl };
         self.lease.lease_grant(request).await.expect("is granted");
     }
@@ -205,7 +208,7 @@ impl Migration {
     async fn compare(&self, report: &Value) {
         let revision: i64 = text(&report["source"]["revision"]).parse().expect("a number");
         let (source, _) = self.source().all(revision).await;
-        let (here, _) = self.here().all(revision).await;
+        let (here, _) = self.here().all(0).await;
         assert_eq!(here.len(), source.len());
         for (here, source) in here.iter().zip(&source) {
             assert_eq!(here, source);
@@ -215,7 +218,7 @@ impl Migration {
     }
 }
 
-fn put(key: impl AsRef<[u8]>, value: impl AsRef<[u8]>, lease: i64) -> PutRequest {
+pub(crate) fn put(key: impl AsRef<[u8]>, value: impl AsRef<[u8]>, lease: i64) -> PutRequest {
     let (key, value) =
         (Bytes::copy_from_slice(key.as_ref()), Bytes::copy_from_slice(value.as_ref()));
     PutRequest { key, value, lease, ..PutRequest::default() }
@@ -235,6 +238,7 @@ async fn assert_imports_everything(migration: &Migration) {
 
     let report = migration.import(&[]).await;
     migration.compare(&report).await;
+    assert_eq!(report["source_moved_on"], false);
     let mut here = migration.here();
     let (pairs, revision) = here.all(0).await;
     assert_eq!(revision.to_string(), text(&report["source"]["revision"]));
@@ -321,7 +325,7 @@ async fn users_are_imported_with_their_passwords_and_permissions() {
 }
 
 #[tokio::test]
-async fn an_import_during_writes_to_the_source_is_a_consistent_snapshot() {
+async fn an_import_during_writes_to_the_source_is_a_consistent_snapshot_with_unused_revisions() {
     let migration = Migration::from_mainstay().await;
     migration.source().fill().await;
     let mut api = migration.source();
@@ -333,6 +337,12 @@ async fn an_import_during_writes_to_the_source_is_a_consistent_snapshot() {
     let report = migration.import(&[]).await;
     writing.abort();
     migration.compare(&report).await;
+    assert_eq!(report["source_moved_on"], true);
+    // A watch that has seen the later writes is told to read again.
+    let (_, used) = migration.source().all(0).await;
+    let request = RangeRequest { key: "k".into(), revision: used, ..RangeRequest::default() };
+    let refused = migration.here().kv.range(request).await.expect_err("is not readable");
+    assert!(refused.message().contains("compacted"), "{refused}");
 }
 
 #[tokio::test]
@@ -443,6 +453,7 @@ async fn an_import_that_is_given_up_leaves_a_cluster_that_takes_writes() {
     let refused = migration.refused(&[], FAILED).await;
     assert!(refused.contains("being filled from another one, 4d"), "{refused}");
     migration.run(&["--abandon"]).await.expect_exit(DONE);
+    assert!(migration.here().all(0).await.1 > 1_000_000, "the source may use the next revisions");
     let nothing = migration.run(&["--abandon"]).await;
     assert!(nothing.expect_exit(FAILED).stderr.contains("no import is going on"));
     let client = migration.here[0].client();

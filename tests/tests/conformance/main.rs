@@ -17,6 +17,7 @@ mod etcdctl;
 mod grpc_client;
 mod http_calls;
 mod import;
+mod import_follow;
 mod message_text;
 mod patroni;
 mod random_histories;

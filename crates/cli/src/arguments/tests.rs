@@ -343,7 +343,7 @@ fn an_invalid_command_line_is_a_usage_error() {
 /// would delete too much; those that determine what a recovery does and on which directory; those
 /// that determine the kind of a membership change or of an import; those of a restore. The flags of
 /// `serve` are missing too, because the node reads their variables itself.
-const NOT_IN_ENVIRONMENT: [&str; 51] = [
+const NOT_IN_ENVIRONMENT: &[&str] = &[
     "del --prefix",
     "del --all",
     "doctor --data-dir",
@@ -376,6 +376,10 @@ const NOT_IN_ENVIRONMENT: [&str; 51] = [
     "import-etcd --without-users",
     "import-etcd --dry-run",
     "import-etcd --abandon",
+    "import-etcd --follow",
+    "import-etcd --switch",
+    "import-etcd --fence",
+    "import-etcd --quiet-for",
     "restore --from",
     "restore --cluster",
     "restore --revision",

@@ -11,7 +11,7 @@ use std::{
 
 use bytes::Bytes;
 use mainstay_client::{
-    Client, Cluster, Endpoint, IMPORT_FORMAT, Import, ImportState, ImportedLease, KeyValue,
+    Client, Cluster, Endpoint, FOLLOW_FORMAT, Import, ImportState, ImportedLease, KeyValue,
 };
 use mainstay_world::{self as world, Net};
 
@@ -26,10 +26,10 @@ use super::{
 pub(super) const STEP_BYTES_MAX: usize = 7 * 1024 * 1024;
 
 /// The target size of a step in bytes. A step with a single revision may be larger.
-const STEP_BYTES: usize = 1024 * 1024;
+pub(super) const STEP_BYTES: usize = 1024 * 1024;
 
 /// The maximum number of keys or leases in a step. A step with a single revision may have more.
-const STEP_ROWS: usize = 2_000;
+pub(super) const STEP_ROWS: usize = 2_000;
 
 /// How often to check whether the format that supports imports is in force; a new cluster starts
 /// with an older one.
@@ -97,6 +97,36 @@ impl<'a> ImportDestination<'a> {
         self.state.keys == 0 && self.state.leases == 0
     }
 
+    /// The revision of the cluster after the last step or query.
+    pub(super) const fn revision(&self) -> u64 {
+        self.state.revision
+    }
+
+    /// Whether the import was begun, by this command or an earlier one.
+    pub(super) const fn has_begun(&self) -> bool {
+        self.state.source.is_some()
+    }
+
+    /// Queries the state of an import that has begun.
+    pub(super) async fn refresh(&mut self) -> Result<ImportState, ImportError> {
+        match self.client.import_state().await {
+            Ok(state) if self.has_begun() && state.value.source == self.state.source => {
+                self.state = state.value;
+                Ok(self.state)
+            }
+            Ok(_) => Err(ImportError::Ended),
+            // The end of an import enables authentication.
+            Err(error) if error.problem().is_some_and(|problem| problem.status == 401) => {
+                Err(ImportError::Ended)
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    fn may_follow(&self) -> bool {
+        setting(&self.cluster, "format").is_ok_and(|format| format >= FOLLOW_FORMAT)
+    }
+
     /// Checks that the cluster is empty, or continues the import of the same source.
     pub(super) fn check(&self, source: &EtcdStatus) -> Result<(), ImportError> {
         let ImportState { keys, leases, .. } = self.state;
@@ -140,10 +170,10 @@ impl<'a> ImportDestination<'a> {
         )))
     }
 
-    /// Waits until the cluster follows a format that supports imports.
-    pub(super) async fn wait_for_format(&mut self) -> Result<(), ImportError> {
+    /// Waits until the cluster follows the format `wanted` or a newer one.
+    pub(super) async fn wait_for_format(&mut self, wanted: u64) -> Result<(), ImportError> {
         for _ in 0..FORMAT_CHECKS_MAX {
-            if setting(&self.cluster, "format")? >= IMPORT_FORMAT {
+            if setting(&self.cluster, "format")? >= wanted {
                 return Ok(());
             }
             world::sleep(FORMAT_INTERVAL).await;
@@ -151,8 +181,8 @@ impl<'a> ImportDestination<'a> {
         }
         let format = setting(&self.cluster, "format")?;
         Err(ImportError::Refused(format!(
-            "the cluster follows format {format}, and imports are known from format \
-             {IMPORT_FORMAT} on: `mainstay doctor` says which members hold it up; nothing was \
+            "the cluster follows format {format}, and this import needs format \
+             {wanted}: `mainstay doctor` says which members hold it up; nothing was \
              done"
         )))
     }
@@ -194,6 +224,10 @@ impl<'a> ImportDestination<'a> {
             )));
         }
         for keys in changed.chunks(STEP_ROWS) {
+            if self.may_follow() {
+                // The history loses these keys. This also fails if another import is writing.
+                self.compact(revision).await?;
+            }
             self.client.import(&Import::Forget { keys: keys.to_vec() }).await?;
         }
         self.end_leases(&data.leases).await
@@ -203,12 +237,20 @@ impl<'a> ImportDestination<'a> {
         let wanted: BTreeMap<u64, u64> =
             wanted.iter().map(|lease| (lease.id, lease.ttl_ms)).collect();
         let here = self.etcd.leases(&BTreeSet::new()).await?;
-        let is_other = |id: u64, ttl_ms: u64| wanted.get(&id) != Some(&ttl_ms);
+        let may_change_ttl = self.may_follow();
+        let is_other = |id: u64, ttl_ms: u64| {
+            wanted.get(&id).is_none_or(|wanted| *wanted != ttl_ms && !may_change_ttl)
+        };
         let ended: Vec<u64> = here
             .iter()
             .filter(|lease| is_other(lease.id, lease.ttl_ms))
             .map(|lease| lease.id)
             .collect();
+        self.remove_leases(&ended).await
+    }
+
+    /// Removes leases, which must have no keys.
+    pub(super) async fn remove_leases(&self, ended: &[u64]) -> Result<(), ImportError> {
         for ended in ended.chunks(STEP_ROWS) {
             let step = Import::Leases { ended: ended.to_vec(), granted: Vec::new() };
             self.client.import(&step).await?;
@@ -261,22 +303,37 @@ impl<'a> ImportDestination<'a> {
 
     async fn write_step(
         &mut self,
-        pairs: Vec<KeyValue>,
+        mut pairs: Vec<KeyValue>,
         progress: OnProgress<'_>,
     ) -> Result<(), ImportError> {
         let count = pairs.len() as u64;
-        let step = Import::Pairs { after_revision: self.state.revision, pairs };
-        let written = self.client.import(&step).await?.value;
-        self.state.revision = written.revision;
+        // A copy is not the history of its source, so watches must not take it for that.
+        let last = pairs.last().filter(|_| self.may_follow());
+        pairs.extend(last.map(|pair| Import::compaction(pair.mod_revision)));
+        self.write_changes(pairs).await?;
         progress(ImportProgress::Keys(count));
         Ok(())
     }
 
-    /// Ends the import and sets the revision of the cluster to that of the source.
-    pub(super) async fn end(&mut self, revision: u64) -> Result<(), ImportError> {
-        let step = Import::End { after_revision: self.state.revision, revision };
+    /// Writes whole revisions as one step.
+    pub(super) async fn write_changes(&mut self, pairs: Vec<KeyValue>) -> Result<(), ImportError> {
+        let step = Import::Pairs { after_revision: self.state.revision, pairs };
         self.state.revision = self.client.import(&step).await?.value.revision;
         Ok(())
+    }
+
+    /// Compacts the cluster to `revision`, and moves it there if it is behind.
+    pub(super) async fn compact(&mut self, revision: u64) -> Result<(), ImportError> {
+        self.write_changes(vec![Import::compaction(revision)]).await
+    }
+
+    /// Ends the import; the cluster is compacted to `revision`, and moves there if it is behind.
+    pub(super) async fn end(&mut self, revision: u64) -> Result<ImportState, ImportError> {
+        let step = Import::End { after_revision: self.state.revision, revision };
+        let ended = self.client.import(&step).await?.value;
+        let (revision, keys, leases) = (ended.revision, ended.keys, ended.leases);
+        self.state = ImportState { source: None, revision, keys, leases };
+        Ok(self.state)
     }
 }
 

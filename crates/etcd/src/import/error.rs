@@ -2,7 +2,8 @@
 
 use std::error::Error;
 
-use mainstay_client::CallError;
+use mainstay_client::{CallError, Failure};
+use tonic::Code;
 
 use crate::import::etcd_client::EtcdError;
 
@@ -35,6 +36,12 @@ pub enum ImportError {
         /// The revision of both.
         revision: u64,
     },
+    /// The next revision of the source cannot be followed, for this reason.
+    #[error("{0}")]
+    Gap(String),
+    /// Another command has ended the import.
+    #[error("the import was switched or abandoned by another command")]
+    Ended,
     /// Another step failed.
     #[error("{what}")]
     Failed {
@@ -51,6 +58,34 @@ impl ImportError {
         what: impl Into<String>,
     ) -> impl FnOnce(E) -> Self {
         move |source| Self::Failed { what: what.into(), source: source.into() }
+    }
+
+    /// The error code, if the destination refused a step.
+    pub(super) fn code(&self) -> Option<&str> {
+        if let Self::Call(error) = self { error.code() } else { None }
+    }
+
+    /// Whether the same work may succeed later.
+    pub(super) fn is_temporary(&self) -> bool {
+        match self {
+            Self::Unavailable(_) | Self::Etcd(EtcdError::Unavailable(_)) => true,
+            Self::Etcd(EtcdError::Refused { code, .. }) => {
+                matches!(code, Code::Internal | Code::ResourceExhausted)
+            }
+            Self::Call(error) => match &error.failure {
+                Failure::Refused(problem) => matches!(problem.status, 408 | 429 | 502..=504),
+                failure => {
+                    !matches!(failure, Failure::Malformed { .. } | Failure::Unsendable { .. })
+                }
+            },
+            _ => false,
+        }
+    }
+
+    /// The message with those of its causes.
+    pub(super) fn with_causes(&self) -> String {
+        let causes = std::iter::successors(Some(self as &dyn Error), |error| (*error).source());
+        causes.map(ToString::to_string).collect::<Vec<_>>().join(": ")
     }
 
     /// Explains an error of the source, by which time the destination is unchanged.

@@ -6,6 +6,8 @@
 //! written in the meantime. If that revision is compacted while it is read, the caller has to start
 //! again.
 
+mod following;
+
 use std::{
     collections::BTreeSet, fs::File, future::Future, io::Write as _, sync::Arc, time::Duration,
 };
@@ -20,7 +22,9 @@ use mainstay_etcd_protocol::{
         LeaseTimeToLiveRequest, MemberListRequest, RangeRequest, RangeResponse, ResponseHeader,
         SnapshotRequest, StatusRequest, auth_client::AuthClient, cluster_client::ClusterClient,
         kv_client::KvClient, lease_client::LeaseClient, maintenance_client::MaintenanceClient,
+        watch_client::WatchClient,
     },
+    mvccpb,
 };
 use mainstay_world::{self as world, Net};
 use tonic::{Code, Response, Status};
@@ -131,6 +135,7 @@ pub(super) struct GrpcServiceClients {
     lease: LeaseClient<Channel>,
     cluster: ClusterClient<Channel>,
     maintenance: MaintenanceClient<Channel>,
+    watch: WatchClient<Channel>,
     pub(super) auth: AuthClient<Channel>,
 }
 
@@ -274,17 +279,7 @@ impl EtcdClient {
             seen += page.kvs.len() as u64;
             let more = page.more;
             for pair in page.kvs {
-                take(
-                    KeyValue {
-                        key: pair.key,
-                        value: pair.value,
-                        create_revision: pair.create_revision.unsigned_abs(),
-                        mod_revision: pair.mod_revision.unsigned_abs(),
-                        version: pair.version.unsigned_abs(),
-                        lease: pair.lease.cast_unsigned(),
-                    },
-                    all,
-                )?;
+                take(pair_of(pair), all)?;
             }
             if !more {
                 return Ok(());
@@ -393,7 +388,7 @@ impl EtcdClient {
     }
 
     /// Changes to the next endpoint that can be reached; stays if there is none.
-    async fn switch_endpoint(&mut self) {
+    pub(super) async fn switch_endpoint(&mut self) {
         for step in 1..=self.endpoints.len() {
             let at = (self.at + step) % self.endpoints.len();
             if let Ok(clients) = GrpcServiceClients::connect(
@@ -425,8 +420,22 @@ impl GrpcServiceClients {
                 .max_decoding_message_size(RESPONSE_BYTES_MAX),
             cluster: ClusterClient::with_origin(channel.clone(), origin.clone()),
             maintenance: MaintenanceClient::with_origin(channel.clone(), origin.clone()),
+            watch: WatchClient::with_origin(channel.clone(), origin.clone())
+                .max_decoding_message_size(RESPONSE_BYTES_MAX),
             auth: AuthClient::with_origin(channel, origin),
         })
+    }
+}
+
+/// The pair of the store for one of etcd's API.
+pub(super) fn pair_of(pair: mvccpb::KeyValue) -> KeyValue {
+    KeyValue {
+        key: pair.key,
+        value: pair.value,
+        create_revision: pair.create_revision.unsigned_abs(),
+        mod_revision: pair.mod_revision.unsigned_abs(),
+        version: pair.version.unsigned_abs(),
+        lease: pair.lease.cast_unsigned(),
     }
 }
 

@@ -1,6 +1,7 @@
 //! `mainstay import-etcd`: runs the steps of [`mainstay_etcd::import`], and shows their progress and
 //! result.
 
+mod follow;
 mod interruption;
 mod report;
 
@@ -11,10 +12,13 @@ use clap::Args;
 use futures_util::TryFutureExt as _;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use mainstay_client::{AuthChange, Client, Import};
-use mainstay_etcd::import::{ImportError, ImportProgress, ImportSource, Importer};
+use mainstay_etcd::{
+    SnapshotUsersAndRoles,
+    import::{ImportError, ImportProgress, ImportSource, Importer, REVISION_JUMP},
+};
 use mainstay_tls::Protocol;
 
-use self::{interruption::InterruptListener, report::ImportReport};
+use self::{follow::FollowArguments, interruption::InterruptListener, report::ImportReport};
 use crate::{
     exit::{CommandRefused, Exit, ExternalServerUnavailable},
     flags::{
@@ -32,9 +36,11 @@ use crate::{
 #[derive(Debug, Args)]
 #[command(
     after_help = "The cluster of --endpoints must be empty. While the import lasts it refuses \
-    writes; when it was\ninterrupted, the same command goes on with it. Nothing is written to \
-    etcd, and programs may use it\nuntil they are told the new address: what they write after it \
-    was read does not come along.\ndocs/guides/migration.md has the whole procedure."
+    writes; when it was\ninterrupted, the same command goes on with it. Without --follow, what is \
+    written to etcd\nafter it was read does not come along. docs/guides/migration.md has the whole \
+    procedure.\n\nExample:\n  \
+    mainstay import-etcd --from etcd-1:2379 --endpoints m-1:2379 --follow\n  \
+    mainstay import-etcd --from etcd-1:2379 --endpoints m-1:2379 --switch --fence"
 )]
 pub(crate) struct ImportEtcdArguments {
     /// The etcd to read: endpoints of one cluster, separated by commas
@@ -63,6 +69,8 @@ pub(crate) struct ImportEtcdArguments {
     /// Leave users and roles out, and do not enable authentication
     #[arg(long)]
     without_users: bool,
+    #[command(flatten)]
+    live: FollowArguments,
     /// Read and check everything, say what would be done, and write nothing
     #[arg(long)]
     dry_run: bool,
@@ -83,6 +91,7 @@ pub(crate) async fn run(
     if arguments.abandon {
         return abandon(&client, cluster.output).await;
     }
+    arguments.live.check(&client).await?;
     let spool_dir = arguments.spool_dir.clone().unwrap_or_else(std::env::temp_dir);
     let certificates = CertificateArguments {
         cacert: arguments.from_cacert.clone(),
@@ -100,9 +109,15 @@ pub(crate) async fn run(
     let endpoints = cluster.endpoints();
     let net = cluster.certificates.net(&endpoints, Protocol::Http2)?;
     let bar = progress_bar();
-    let progress = |progress: ImportProgress<'_>| show(&bar, progress, cluster.output);
+    let shows_lag = !arguments.live.switch;
+    let progress = |progress: ImportProgress<'_>| show(&bar, progress, shows_lag, cluster.output);
     let importer = Importer::new(source, &client, (net, endpoints), spool_dir, &progress);
     let mut importer = importer.await.map_err(classified)?;
+    if arguments.live.follow || arguments.live.switch {
+        let with_users = !arguments.without_users;
+        let run = follow::run(&arguments.live, with_users, importer, &client, cluster.output);
+        return Box::pin(run).await;
+    }
     if !arguments.without_users {
         importer.read_users().await.map_err(classified)?;
     }
@@ -113,25 +128,34 @@ pub(crate) async fn run(
     if !arguments.dry_run {
         interruption.or(importer.wait_for_format().map_err(classified)).await?;
         importer.begin().await.map_err(classified)?;
-        let existing = interruption.or(importer.write(&data).map_err(classified)).await.context(
+        let end = interruption.or(importer.write(&data).map_err(classified)).await.context(
             "the import is not complete, and the cluster refuses writes until it is: repeat the \
              command to go on, or give it up with --abandon",
         )?;
-        report.note_existing(&existing);
+        report.note_end(&end);
         let verified = interruption.or(importer.verify(&data).map_err(classified)).await;
         // Authentication is enabled last, because it locks this command out, and even if the
         // verification failed.
-        if importer.users.is_enabled {
-            client.change_auth(&AuthChange::Enable {}).await.context(
-                "the import has ended, but the cluster may be open to everybody: run `mainstay auth \
-                 enable`",
-            )?;
-        }
+        enable_authentication(&client, &importer.users).await?;
         report.here = Some(verified?);
     }
     bar.finish_and_clear();
     print(&report, cluster.output)?;
     Ok(Exit::Done)
+}
+
+/// Enables authentication if the source has it.
+async fn enable_authentication(
+    client: &Client,
+    users: &SnapshotUsersAndRoles,
+) -> anyhow::Result<()> {
+    if users.is_enabled {
+        client.change_auth(&AuthChange::Enable {}).await.context(
+            "the import has ended, but the cluster may be open to everybody: run `mainstay auth \
+             enable`",
+        )?;
+    }
+    Ok(())
 }
 
 fn print(report: &ImportReport, output: Output) -> anyhow::Result<()> {
@@ -151,7 +175,9 @@ async fn abandon(client: &Client, output: Output) -> anyhow::Result<Exit> {
         let why = "no import is going on: there is nothing to abandon, and nothing was done";
         return Err(CommandRefused(why.to_owned()).into());
     }
-    let end = Import::End { after_revision: state.revision, revision: state.revision };
+    // The source may have used the revisions after this one.
+    let revision = state.revision.saturating_add(REVISION_JUMP);
+    let end = Import::End { after_revision: state.revision, revision };
     let left = client.import(&end).await?.value;
     match output {
         Output::Simple | Output::Table => line(&format!(
@@ -177,7 +203,7 @@ fn progress_bar() -> ProgressBar {
         .with_finish(ProgressFinish::AndClear)
 }
 
-fn show(bar: &ProgressBar, progress: ImportProgress<'_>, output: Output) {
+fn show(bar: &ProgressBar, progress: ImportProgress<'_>, shows_lag: bool, output: Output) {
     match progress {
         ImportProgress::Phase(name, keys) => {
             bar.reset();
@@ -189,6 +215,13 @@ fn show(bar: &ProgressBar, progress: ImportProgress<'_>, output: Output) {
         ImportProgress::Restart(error) => {
             bar.suspend(|| note(&format!("{error}; reading begins anew"), output));
         }
+        ImportProgress::Note(text) => {
+            bar.finish_and_clear();
+            note(text, output);
+        }
+        // A reader that has gone away is no reason to stop following.
+        ImportProgress::Lag(lag) if shows_lag => drop(follow::print_lag(lag, output)),
+        ImportProgress::Lag(_) => {}
     }
 }
 

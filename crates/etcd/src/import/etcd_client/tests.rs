@@ -6,7 +6,7 @@ use http::{HeaderMap, Request};
 use http_body_util::{BodyExt, Full};
 use hyper::{body::Incoming, server::conn::http2, service::service_fn};
 use hyper_util::rt::TokioIo;
-use mainstay_etcd_protocol::{channel::WorldExecutor, mvccpb};
+use mainstay_etcd_protocol::channel::WorldExecutor;
 use mainstay_world::{Net, RealNet};
 
 use super::*;

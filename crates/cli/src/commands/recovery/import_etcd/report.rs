@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 
 use mainstay_etcd::{
     SnapshotUsersAndRoles,
-    import::{EtcdStatus, ImportSourceData, KeyspaceTotals},
+    import::{EtcdStatus, ImportEnd, ImportSourceData, KeyspaceTotals},
 };
 use serde_json::{Value, json};
 
@@ -21,6 +21,8 @@ pub(super) struct ImportReport {
     authentication: bool,
     /// The content of the destination, as read back; `None` after a dry run.
     pub(super) here: Option<KeyspaceTotals>,
+    /// The warning that the source is not at the imported revision any more.
+    moved_on: Option<String>,
     /// What was not imported, one sentence each.
     not_kept: Vec<String>,
 }
@@ -48,14 +50,35 @@ impl ImportReport {
         if status.has_users && users + roles + saved.omitted.len() == 0 {
             not_kept.push("users and roles, as --without-users says".to_owned());
         }
-        Self { status: status.clone(), source, users, roles, authentication, here: None, not_kept }
+        Self {
+            status: status.clone(),
+            source,
+            users,
+            roles,
+            authentication,
+            here: None,
+            moved_on: None,
+            not_kept,
+        }
     }
 
-    /// Notes the users that the destination had already.
-    pub(super) fn note_existing(&mut self, users: &[String]) {
-        let sentence =
-            |user| format!("the password of {user:?}, who was here already and keeps its own");
-        self.not_kept.extend(users.iter().map(sentence));
+    /// Notes the users that the destination had already, and whether the source has moved on.
+    pub(super) fn note_end(&mut self, end: &ImportEnd) {
+        self.not_kept.extend(end.existing_users.iter().map(|user| password_not_kept(user)));
+        let imported = self.source.revision;
+        let what = match end.source_revision {
+            Some(present) if present == imported => return,
+            Some(present) => format!("etcd has moved on from revision {imported} to {present}"),
+            None => {
+                format!("etcd does not respond, and may have moved on from revision {imported}")
+            }
+        };
+        // The first sentence promises that watches resume.
+        self.not_kept[0] = format!("history, and what etcd wrote after revision {imported}");
+        self.moved_on = Some(format!(
+            "{what}; later writes are missing here. The revision of this cluster has jumped, so \
+             that none is used twice and watches are told to read again. --follow loses no write"
+        ));
     }
 
     /// The report as text.
@@ -66,6 +89,9 @@ impl ImportReport {
                 .to_owned(),
             None => "dry run: everything fits, and nothing was written\n\n".to_owned(),
         };
+        if let Some(warning) = &self.moved_on {
+            text = format!("warning: {warning}\n{text}");
+        }
         let mut table = Table::new(&["", "SOURCE", "HERE"]);
         let here = self.here.as_ref().map(rows);
         for (at, (name, source)) in rows(&self.source).into_iter().enumerate() {
@@ -105,12 +131,18 @@ impl ImportReport {
                 "leases": side.leases.to_string(),
                 "revision": side.revision.to_string(),
             })),
+            "source_moved_on": self.moved_on.is_some(),
             "users": self.users.to_string(),
             "roles": self.roles.to_string(),
             "authentication": self.authentication,
             "not_kept": self.not_kept,
         })
     }
+}
+
+/// The sentence about a user that the destination had already.
+pub(super) fn password_not_kept(user: &str) -> String {
+    format!("the password of {user:?}, who was here already and keeps its own")
 }
 
 fn not_kept(status: &EtcdStatus, source: &KeyspaceTotals, ended_leases: usize) -> Vec<String> {
