@@ -20,7 +20,7 @@ source_address="127.0.0.1:$(mainstay_port 3)"
 peer_url="http://127.0.0.1:$(($(mainstay_port 3) + 1))"
 load_options=(--api etcd --endpoints "$source_address" --keys "$keys" --value-size 1024)
 source_revision() { curl -s "http://$source_address/v3/kv/range" -d '{"key":"AA=="}' | field revision; }
-has_caught_up() { grep -q '"lag_ms":[0-9]\{1,3\}[,}]' "$work/follow.json"; }
+has_caught_up() { (($(grep -c '"lag_ms":[0-9]' "$work/follow.json") >= 2)); } # the first is of the backlog
 
 start_cluster
 daemon "$work/etcd.log" "$etcd" --name e --data-dir "$work/e" --initial-cluster "e=$peer_url" \
@@ -29,7 +29,7 @@ daemon "$work/etcd.log" "$etcd" --name e --data-dir "$work/e" --initial-cluster 
 wait_for curl -sf "http://$source_address/health"
 bench "${load_options[@]}" --preload --warm-up 0s --seconds 1 --rate "$rate" >/dev/null
 
-start_load "${load_options[@]}" --rate "$rate" --seconds $((seconds + 300))
+start_load "${load_options[@]}" --rate "$rate" --seconds $((seconds + 45))
 background "$mainstay" import-etcd --from "$source_address" --follow --output json \
   >"$work/follow.json" 2>"$work/follow.log"
 wait_for has_caught_up
