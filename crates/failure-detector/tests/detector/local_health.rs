@@ -123,6 +123,18 @@ fn a_dead_peer_is_still_found_after_a_pause() {
 }
 
 #[test]
+fn a_pause_does_not_lower_the_phi_of_a_peer_that_has_failed() {
+    let mut pair = Harness::running();
+    pair.pass(PERIOD * 20);
+    let before = pair.reading();
+    assert_eq!(before.level, Level::Failed);
+    pair.freeze(Duration::from_secs(30));
+    pair.pass(Duration::ZERO);
+    let after = pair.reading();
+    assert!(after.phi >= before.phi && after.silence > before.silence, "{after:?}");
+}
+
+#[test]
 fn a_node_that_pauses_constantly_still_detects_a_dead_peer() {
     let mut pair = Harness::running();
     let mut reported = Vec::new();

@@ -3,7 +3,7 @@
 use mainstay_tests::{Cluster, CommandLine, CommandOutput, Signal, base64, from_base64, until};
 use serde_json::Value;
 
-use crate::PROGRAM;
+use crate::{PROGRAM, cli::doctor::diagnosed};
 
 /// The documented exit codes.
 const DONE: i32 = 0;
@@ -333,6 +333,8 @@ async fn an_operator_makes_the_cluster_read_only_and_ends_it_again() {
     assert!(read.expect_exit(DONE).stdout.contains("before"), "{}", read.stdout);
     let doctor = shell.run(&["doctor"]).await;
     assert!(doctor.stdout.contains("an operator made the cluster read-only"), "{}", doctor.stdout);
+    let advice = ["Read-only as planned", "notice", "mainstay read-only off"];
+    diagnosed(&shell.cluster.endpoints(), "read_only", &advice).await;
     assert_eq!(shell.json(&["read-only"]).await["read_only"], true);
 
     assert_eq!(shell.json(&["read-only", "off"]).await["read_only"], false);

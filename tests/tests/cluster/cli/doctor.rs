@@ -3,7 +3,7 @@
 
 use std::fs;
 
-use mainstay_tests::{Cluster, CommandLine, Signal, free_port};
+use mainstay_tests::{Cluster, CommandLine, Signal, free_port, until};
 use serde_json::Value;
 
 use crate::{
@@ -30,11 +30,38 @@ fn assert_status(report: &Value, checks: &[&str], status: &str) {
     }
 }
 
+/// Waits until `mainstay doctor` finds exactly one condition, in this state and with these words.
+///
+/// A loaded machine may fail the checks of disk and processor. Those conditions are ignored, and one
+/// of them takes the place of a diagnosis that everything is well.
+pub(crate) async fn diagnosed(endpoints: &str, state: &str, words: &[&str]) {
+    let commands = CommandLine::new(PROGRAM);
+    until(&format!("the diagnosis {state}"), async || {
+        let report = commands.run(&["doctor", "--endpoints", endpoints, "-o", "json"]).await.json();
+        let all = report["diagnosis"].as_array().expect("a report has a diagnosis");
+        let found: Vec<_> = all.iter().filter(|it| it["state"] != "check_failed").collect();
+        let is_it = match found[..] {
+            [] => ["healthy", "standby"].contains(&state),
+            [one] => one["state"] == state && words.iter().all(|it| one.to_string().contains(it)),
+            _ => false,
+        };
+        is_it.then_some(()).ok_or_else(|| report["diagnosis"].to_string())
+    })
+    .await;
+}
+
 #[tokio::test]
 async fn a_healthy_cluster_passes_and_a_lost_node_is_reported_with_a_remedy() {
     let commands = CommandLine::new(PROGRAM);
-    let mut cluster = Cluster::three(PROGRAM).await;
+    let mut cluster = Cluster::planned(PROGRAM, 3).await;
     let endpoints = cluster.endpoints();
+    cluster.start(0);
+    let third = format!("n3 does not respond at {}", cluster[2].plan.peer_address());
+    diagnosed(&endpoints, "founding", &["waiting for n2 and n3", &third, "Start n2 and n3"]).await;
+    cluster.start(1);
+    cluster.start(2);
+    cluster.serves().await;
+    diagnosed(&endpoints, "healthy", &["Healthy: all 3 members are up"]).await;
     let words = ["doctor", "--endpoints", &endpoints, "-o", "json"];
     let well = commands.run(&words).await;
     let report = well.json();
@@ -55,6 +82,7 @@ async fn a_healthy_cluster_passes_and_a_lost_node_is_reported_with_a_remedy() {
     // The other nodes are found through a single endpoint, including those that are down.
     cluster[2].kill().await;
     let url = cluster[0].plan.url();
+    diagnosed(&url, "member_down", &["n3 is down", "start the node", "lost-node.md"]).await;
     let lost = commands.run(&["doctor", "--endpoints", &url, "-o", "json"]).await;
     let report = lost.expect_exit(FAILED).json();
     let reach = of_check(&report, "reach");
@@ -62,18 +90,38 @@ async fn a_healthy_cluster_passes_and_a_lost_node_is_reported_with_a_remedy() {
     let [silent] = silent[..] else { panic!("one node is gone: {report}") };
     assert_eq!(silent["node"], cluster[2].plan.name, "{report}");
     assert!(silent["remedy"].as_str().is_some_and(|remedy| remedy.contains("start the node")));
+    for check in ["quorum", "link", "serving"] {
+        let mentions = |finding: &&Value| finding["found"].to_string().contains("n3");
+        assert!(!of_check(&report, check).iter().any(mentions), "one finding is enough: {report}");
+    }
     let table = commands.run(&["doctor", "--endpoints", &url, "-o", "table"]).await;
     table.expect_exit(FAILED);
     assert!(table.stdout.contains("What to do:"), "{}", table.stdout);
 
     // Without a majority there is no quorum.
     cluster[1].kill().await;
-    mainstay_tests::until("no quorum", async || {
-        let report = commands.run(&words).await.expect_exit(FAILED).json();
-        let quorum = of_check(&report, "quorum");
-        if quorum[0]["status"] == "fail" { Ok(()) } else { Err(report.to_string()) }
-    })
-    .await;
+    let advice = ["No quorum: n2 and n3 are down", "Start n2 and n3", "lost-quorum.md"];
+    diagnosed(&endpoints, "no_quorum", &advice).await;
+    let report = commands.run(&words).await.expect_exit(FAILED).json();
+    assert_status(&report, &["quorum"], "fail");
+    assert!(!report.to_string().contains("wiped-node.md"), "{report}");
+    for command in ["status", "health"] {
+        until(&format!("the same headline from {command}"), async || {
+            let done = commands.run(&[command, "--endpoints", &url]).await;
+            let printed = done.stdout + &done.stderr;
+            printed.contains(advice[0]).then_some(()).ok_or(printed)
+        })
+        .await;
+    }
+    for command in [&["put", "k", "v"][..], &["get", "k"]] {
+        until("the advice to read stale data", async || {
+            let options = ["--endpoints", &url, "--timeout", "1s"];
+            let printed = commands.run(&[command, &options].concat()).await.stderr;
+            assert!(!printed.contains("safe, reads go on"), "{printed}");
+            printed.contains("--consistency stale").then_some(()).ok_or(printed)
+        })
+        .await;
+    }
 }
 
 #[tokio::test]

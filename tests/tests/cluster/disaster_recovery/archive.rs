@@ -114,6 +114,8 @@ async fn an_unavailable_archive_is_reported_and_catches_up_afterwards() {
         if found.contains("archive-unreachable.md") { Ok(()) } else { Err(found) }
     })
     .await;
+    let advice = ["The archive is failing", "mainstay backup status", "archive-unreachable.md"];
+    crate::cli::doctor::diagnosed(&cluster.endpoints(), "archive_away", &advice).await;
     fs::remove_file(&archive).expect("it is there");
     wait_until_archived(&cluster).await;
     let state = backup(&cluster, 0).await;

@@ -8,7 +8,7 @@ use mainstay_tests::{
 };
 use serde_json::Value;
 
-use crate::{PROGRAM, runbook::page};
+use crate::{PROGRAM, cli::doctor::diagnosed, runbook::page};
 
 const PRIMARY: &str = "archive = \"/var/lib/mainstay/archive\"\n";
 const STANDBY: &str = "standby_of = \"/var/lib/mainstay/archive\"\n";
@@ -32,6 +32,11 @@ async fn succeeds(runner: &RunbookRunner, command: &str) -> String {
     .await
 }
 
+/// The endpoints of both sites.
+async fn endpoints(runner: &RunbookRunner) -> String {
+    succeeds(runner, "echo $MAINSTAY_ENDPOINTS").await.trim().to_owned()
+}
+
 async fn is_refused(runner: &RunbookRunner, command: &str, words: &str) {
     let done = runner.run(command).await;
     assert!(done.exit != 0 && done.stderr.contains(words), "{command}: {done:?}");
@@ -47,12 +52,19 @@ async fn a_lost_site_is_replaced_and_comes_back_and_archived_writes_are_all_ther
         let at_standby = format!("mainstay {command} --endpoints 10.0.0.2:2379");
         is_refused(&runner, &at_standby, "disaster_recovery").await;
     }
+    let (both, standby) = (endpoints(&runner).await, runner.client("n2").url().to_owned());
+    diagnosed(&both, "healthy", &["takes writes and", "stands by"]).await;
+    diagnosed(&standby, "standby", &["Healthy standby", "writes go to the primary"]).await;
+    is_refused(&runner, "mainstay health --endpoints 10.0.0.2:2379", "writes fail at 1 of 1").await;
     let writer = BackgroundWriter::start(&[runner.client("n1")], "load", 8);
     writer.acknowledges(100).await;
     runner.kill("n1").await;
     let history = writer.stop().await;
+    diagnosed(&standby, "primary_lost", &["is lost", "dr failover --dry-run", "lost-site.md"])
+        .await;
     succeeds(&runner, "mainstay dr history | grep would_fail_over").await;
     runner.follow(&page("lost-site.md")).await;
+    diagnosed(&both, "failed_over", &["took over", "has no standby", "failback.md"]).await;
     history.assert_newest_kept_by(&runner.client("n2")).await;
     is_refused(&runner, "mainstay watch load --prefix --from-revision 2", "compacted").await;
     runner.follow(&page("failback.md")).await;
@@ -65,9 +77,12 @@ async fn a_lost_site_is_replaced_and_comes_back_and_archived_writes_are_all_ther
 #[tokio::test]
 async fn the_primary_takes_writes_without_its_witness_or_its_archive() {
     let mut runner = sites("").await;
+    let both = endpoints(&runner).await;
     runner.kill("n3").await;
+    diagnosed(&both, "witness_away", &["The witness cannot be used", "lost-witness.md"]).await;
     runner.follow(&page("lost-witness.md")).await;
     take_the_archive_away(&runner).await;
+    diagnosed(&both, "archive_away", &["do not force", "sites-without-archive.md"]).await;
     runner.follow(&page("sites-without-archive.md")).await;
     succeeds(&runner, "mainstay get late --consistency stale --endpoints 10.0.0.2:2379").await;
 }
@@ -118,6 +133,7 @@ async fn replace_the_primary(name: &str, options: &str) {
     if !options.is_empty() {
         succeeds(&runner, "mainstay put lost 1 --endpoints 10.0.0.2:2379").await;
     }
+    succeeds(&runner, "(mainstay doctor; true) | grep 'is fenced.*fenced-site.md'").await;
     runner.follow(&page("fenced-site.md")).await;
     succeeds(&runner, "mainstay dr switchover").await;
     let keys = succeeds(&runner, "mainstay get '' --prefix --endpoints 10.0.0.2:2379").await;
@@ -149,6 +165,7 @@ async fn a_primary_whose_disk_is_put_back_closes_and_the_standby_has_every_write
     runner.kill("n1").await;
     succeeds(&runner, "cd /var/lib/mainstay && rm -r n1 && mv snapshot n1").await;
     runner.start("n1");
+    succeeds(&runner, "(mainstay doctor; true) | grep 'has lost entries.*forked-cluster.md'").await;
     runner.follow(&page("forked-cluster.md")).await;
     history.assert_newest_kept_by(&runner.client("n2")).await;
 }
@@ -172,9 +189,8 @@ async fn a_standby_that_reads_another_archive_does_not_take_over() {
 async fn drills_lose_nothing_and_watches_go_on_through_them() {
     let runner = sites("").await;
     let commands = CommandLine::new(PROGRAM);
-    let endpoints = succeeds(&runner, "echo $MAINSTAY_ENDPOINTS").await;
-    let watch =
-        commands.start(&["watch", "k", "--from-revision", "1", "--endpoints", endpoints.trim()]);
+    let endpoints = endpoints(&runner).await;
+    let watch = commands.start(&["watch", "k", "--from-revision", "1", "--endpoints", &endpoints]);
     for command in ["put k first", "dr drill", "put k second", "dr switchover", "put k third"] {
         succeeds(&runner, &format!("mainstay {command}")).await;
     }

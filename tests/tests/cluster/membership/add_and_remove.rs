@@ -4,7 +4,7 @@
 use mainstay_tests::{BackgroundWriter, Cluster, CommandLine, CommandOutput, until};
 use serde_json::Value;
 
-use crate::PROGRAM;
+use crate::{PROGRAM, cli::doctor::diagnosed};
 
 const LOAD: usize = 12;
 const SOME: usize = 300;
@@ -145,8 +145,14 @@ async fn a_wiped_node_replaces_its_old_member_with_one_command_and_no_write_is_l
     cluster[lost].wipe();
     let url = cluster[leader].plan.url();
     cluster[lost].joins_through(&url);
+    cluster[leader].client().configure(r#"{"autopilot":false}"#).await;
     cluster.start(lost);
     cluster[lost].wait_until_started().await;
+    let (headline, old) = (format!("{name} is being replaced"), format!("The old node {before} "));
+    diagnosed(&url, "replacing", &[&headline, &old, "mainstay member promote"]).await;
+    let ambiguous = member(&cluster, leader, &["remove", &name, "--dry-run"]).await.stderr;
+    assert!(ambiguous.contains(&format!("the old node {before} ")), "{ambiguous}");
+    cluster[leader].client().configure(r#"{"autopilot":true}"#).await;
     wait_for_view(&cluster, lost, &["n1:voter", "n2:voter", "n3:voter"], 1).await;
     let after = id(&view(&cluster, leader).await.expect("the leader responds"), &name);
     assert_ne!(before, after, "a directory is a node");

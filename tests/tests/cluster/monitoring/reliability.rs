@@ -73,7 +73,8 @@ async fn an_outage_is_announced_without_a_quorum_and_remembered_after_a_restart(
         // The leader sheds writes that are queued after those that it cannot commit.
         assert!(matches!(status, 429 | 503 | 504), "{status}");
     }
-    notified(&webhook, "alert.firing", "leader_lost").await;
+    let alert = notified(&webhook, "alert.firing", "leader_lost").await.body["text"].to_string();
+    assert!(alert.contains("No quorum: n1 cannot reach n2"), "{alert}");
     notified(&webhook, "alert.firing", "budget_burning").await;
     let before =
         reported(&client, "a failed check", |it| it.monitor.checks[0].failure.is_some()).await;
@@ -88,6 +89,22 @@ async fn an_outage_is_announced_without_a_quorum_and_remembered_after_a_restart(
     let uptime = metric(&client, "mainstay_uptime_ratio{window=\"30d\"}").await;
     assert!(uptime > 0.0 && uptime < 1.0, "{uptime}");
     notified(&webhook, "alert.resolved", "leader_lost").await;
+}
+
+#[tokio::test]
+async fn writes_that_an_operator_refuses_spend_no_error_budget() {
+    let cluster = started(1, "--health-check-interval-ms 500").await;
+    let client = cluster[0].client();
+    client.configure(r#"{"read_only":true}"#).await;
+    for _write in 0..100 {
+        client.put("key", "refused").response().await.expect_problem(503, "read_only");
+    }
+    // Requests are counted at each check, and one may have begun before the last request.
+    let before = reported(client, "a report", |_any| true).await.monitor.checks;
+    let is_counted =
+        |it: &Reliability| it.monitor.checks.get(1).is_some_and(|it| !before.contains(it));
+    let budget = reported(client, "two more checks", is_counted).await.error_budgets.remove(0);
+    assert_eq!(budget.alert, None, "{budget:?}");
 }
 
 #[tokio::test]
