@@ -35,7 +35,10 @@ pub fn diagnose(deployment: &Deployment) -> Diagnosis {
         conditions.extend(outsiders(deployment));
         note_unanswered(deployment, &mut conditions);
     }
+    let role = conditions.is_empty().then(|| sound(deployment));
     conditions.extend(failed_checks(deployment, &conditions));
+    // A standby's role explains its refusals, whatever the measurements say.
+    conditions.extend(role.filter(|role| role.state == State::Standby));
     conditions.sort_by_key(|condition| (Reverse(condition.severity), condition.state));
     let mut conditions = conditions.into_iter();
     let main = conditions.next().unwrap_or_else(|| sound(deployment));

@@ -21,6 +21,11 @@ pub fn duration(ms: u64) -> String {
     }
 }
 
+/// The same in whole seconds at least, for the time since an event.
+pub(crate) fn age(ms: u64) -> String {
+    if ms < 2_000 { "1 s".to_owned() } else { duration(ms) }
+}
+
 /// `a`, `a and b`, or `a, b and c`.
 #[must_use]
 pub fn list<'a>(words: impl IntoIterator<Item = &'a str>) -> String {

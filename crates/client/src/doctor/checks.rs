@@ -72,7 +72,7 @@ pub(super) fn measure(examined: &ClusterProbe, deployment: &Deployment) -> Vec<F
         let of_cluster = [formats(&nodes), Some(elections(&nodes, examined.now_ms)), lag(&nodes)];
         let of_cluster = of_cluster.into_iter().flatten();
         findings.extend(of_cluster.map(|it| Finding { subject: subject(deployment, site), ..it }));
-        findings.extend(nodes.iter().flat_map(|status| round_trips(status, site)));
+        findings.extend(nodes.iter().flat_map(|status| round_trips(status, &nodes, site)));
     }
     for status in &status {
         findings.extend([sync(status), space(status), quota(status), scheduling(status)]);
@@ -267,7 +267,7 @@ fn scheduling(status: &NodeObservation) -> Finding {
 }
 
 /// The round-trip times to the other nodes, and those that it does not hear although they are up.
-fn round_trips(status: &NodeObservation, site: &Site) -> Vec<Finding> {
+fn round_trips(status: &NodeObservation, nodes: &[&NodeObservation], site: &Site) -> Vec<Finding> {
     let heartbeat_ms = heartbeat_ms(&status.cluster);
     let mut findings = Vec::new();
     for peer in &status.node.peers {
@@ -287,9 +287,13 @@ fn round_trips(status: &NodeObservation, site: &Site) -> Vec<Finding> {
             continue;
         }
         let found = format!("{:.1} ms to {to} and back", peer.round_trip_ms);
-        let remedy = "nodes this far apart need the timings of the profile wan; \
-                      docs/reference/configuration.md";
-        findings.push(if peer.round_trip_ms >= heartbeat_ms * ROUND_TRIP_PART_FAIL {
+        let remedy = "unless the machines are too busy, nodes this far apart need the timings of \
+                      the profile wan; docs/reference/configuration.md";
+        // Each node reports a single heartbeat, so only both directions together show a slow link.
+        let other = nodes.iter().find(|other| other.node.id == peer.id);
+        let back = other.and_then(|it| it.node.peers.iter().find(|it| it.id == status.node.id));
+        let fastest_ms = back.map_or(0.0, |back| back.round_trip_ms).min(peer.round_trip_ms);
+        findings.push(if fastest_ms >= heartbeat_ms * ROUND_TRIP_PART_FAIL {
             Finding::fail("link", &name(status), found, remedy)
         } else if peer.round_trip_ms >= heartbeat_ms * ROUND_TRIP_PART_WARN {
             Finding::warn("link", &name(status), found, remedy)

@@ -69,7 +69,8 @@ fn reach(probe: &ClusterProbe, deployment: &Deployment, diagnosis: &Diagnosis) -
             }
         }
     }
-    let unasked = members().filter(|member| !member.responded && member.state == MemberState::Up);
+    let responded = |id| probe.probes.iter().any(|asked| asked.id() == Some(id));
+    let unasked = members().filter(|it| it.state == MemberState::Up && !responded(it.id));
     findings.extend(unasked.map(|member| {
         let found = "is a member, and its client address cannot be used".to_owned();
         let remedy = "start the node with --advertise-client-urls that others can reach";

@@ -218,7 +218,8 @@ fn founders_with_different_oldest_formats_create_no_cluster_and_report_it() {
         cluster.start(at);
     }
     let trouble = wait_for("a founder that says what is wrong", || {
-        cluster.node(0).status().unavailable_reason.map(|text| text.to_string())
+        let reason = cluster.node(0).status().unavailable_reason.map(|text| text.to_string());
+        reason.filter(|reason| !reason.contains("waits for founders"))
     });
     assert!(trouble.contains("n2 applies format 2 to 3 of the log and this node 1 only"));
 }

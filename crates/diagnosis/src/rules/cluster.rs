@@ -5,7 +5,7 @@ use mainstay_api::ReadOnly;
 use crate::{
     condition::{Condition, Severity, State},
     deployment::{Deployment, Member, MemberRole, MemberState, Site, SiteRole},
-    text::{agree, count, duration, list},
+    text::{age, agree, count, list},
 };
 
 const LOST_NODE: &str = "runbook/lost-node.md";
@@ -201,7 +201,7 @@ fn down(deployment: &Deployment, site: &Site, member: &Member) -> Condition {
         [only] if member.error.is_none() => format!("{} cannot reach {name}", only.name),
         _ => format!("{name} is down"),
     };
-    let silence = member.silent_ms.map(|ms| format!("It was last heard {} ago.", duration(ms)));
+    let silence = member.silent_ms.map(|ms| format!("It was last heard {} ago.", age(ms)));
     condition(headline)
         .with(tolerance(site))
         .with_all(silence)

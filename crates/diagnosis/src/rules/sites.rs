@@ -9,7 +9,7 @@ use crate::{
     alarms,
     condition::{Condition, Severity, State},
     deployment::{Deployment, Site, SiteRole},
-    text::{capitalised, duration},
+    text::{self, capitalised, duration},
 };
 
 /// For how long a failover is reported although a standby follows again.
@@ -17,6 +17,9 @@ const FAILOVER_SHOWN_MS: u64 = 10 * 60 * 1_000;
 
 /// Writes that have waited this long for the archive are in danger.
 const ARCHIVE_LAG_MS_CRITICAL: f64 = 60_000.0;
+
+/// A primary reports every second, and a standby reads that twice as often.
+const REPORT_LATE_MS: u64 = 2_500;
 
 const SITE_STATUS: &str = "mainstay dr status";
 
@@ -173,7 +176,7 @@ impl<'a> SiteRules<'a> {
         let has_expired = !self.take(|_site, alarm| alarm == alarms::PERMIT_EXPIRED).is_empty();
         let is_unanswered = primary.is_none() && !self.deployment.unanswered.is_empty();
         if !(has_expired || is_unanswered || primary.is_some_and(|site| site.is_lost)) {
-            return None;
+            return self.primary_silent(primary?);
         }
         let headline = match primary {
             Some(primary) => format!("The primary, {}, is lost", primary.label()),
@@ -199,6 +202,17 @@ impl<'a> SiteRules<'a> {
         Some(condition.advise(advice, "mainstay dr failover --dry-run", "runbook/lost-site.md"))
     }
 
+    /// The first seconds of a lost primary, in which it may also be electing a leader.
+    fn primary_silent(&self, primary: &Site) -> Option<Condition> {
+        let age_ms = primary.report_age_ms.filter(|age_ms| *age_ms > REPORT_LATE_MS)?;
+        self.deployment.witness.as_ref().filter(|witness| witness.error.is_none())?;
+        let (label, age) = (primary.label(), duration(age_ms));
+        let headline = format!("The primary, {label}, has not reported for {age}");
+        let condition = Condition::new(State::PrimaryLost, Severity::Warning, headline)
+            .with("It is electing a leader, or it is lost.");
+        Some(condition.advise("Ask again in a few seconds.", SITE_STATUS, "runbook/lost-site.md"))
+    }
+
     fn failed_over(&mut self) -> Option<Condition> {
         let mut primaries = self.deployment.sites.iter().filter(|it| it.role == SiteRole::Primary);
         let (primary, event) = primaries.find_map(|site| Some((site, last_failover(site)?)))?;
@@ -212,8 +226,7 @@ impl<'a> SiteRules<'a> {
             return None;
         }
         self.take(|_site, alarm| alarm == alarms::NO_STANDBY);
-        let headline =
-            format!("Failover: {} took over {} ago", primary.label(), duration(age_ms.max(1)));
+        let headline = format!("Failover: {} took over {} ago", primary.label(), text::age(age_ms));
         let pause = event.rto_ms.map(|ms| format!("Writes paused for {}.", duration(ms)));
         let loss = event.rpo_ms.map(|rpo_ms| match rpo_ms {
             0 => "No acknowledged write was lost.".to_owned(),
@@ -227,7 +240,8 @@ impl<'a> SiteRules<'a> {
             (
                 Severity::Warning,
                 format!("{headline}, and has no standby"),
-                "Until a standby follows, the loss of this site needs a restore.",
+                "Writes that it lacks are listed when the lost site is back. Until then, the loss \
+                 of this site would need a restore.",
                 "Start the nodes of the lost site: it becomes the standby by itself.",
             )
         };

@@ -251,6 +251,8 @@ fn two_clusters_that_take_writes_are_no_pair() {
 
 #[test]
 fn a_lost_primary_is_critical_before_its_permit_has_expired() {
+    let late = site("b", "standby", last_report(3_000));
+    only(&model(&late, &[]), Severity::Warning, "The primary, site a, has not reported for 3 s");
     let headline = "The primary, site a, is lost";
     let silent = site("b", "standby", last_report(6_000));
     let found = only(&model(&silent, &[]), Severity::Critical, headline);

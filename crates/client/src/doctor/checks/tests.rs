@@ -129,9 +129,11 @@ fn numbers_are_judged_by_their_thresholds() {
     assert_verdict("clock", Ok, |status| status[2].clock.offset_ms = 501);
     for (round_trip_ms, expected) in [(12.4, Ok), (12.5, Warn), (37.4, Warn), (37.5, Fail)] {
         assert_verdict("link", expected, |status| {
-            status[0].node.peers[0].round_trip_ms = round_trip_ms
+            status[0].node.peers[0].round_trip_ms = round_trip_ms;
+            status[1].node.peers[0].round_trip_ms = round_trip_ms;
         });
     }
+    assert_verdict("link", Warn, |status| status[0].node.peers[0].round_trip_ms = 100.0);
     for (behind, expected) in [(9_999, Ok), (10_000, Warn)] {
         assert_verdict("lag", expected, |status| {
             status[0].cluster.node.committed_index = 100 + behind

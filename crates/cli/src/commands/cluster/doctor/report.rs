@@ -48,11 +48,16 @@ pub(super) fn table(findings: &[Finding], diagnosis: Option<&Diagnosis>) -> Stri
         (Some(_), true) => "",
         (Some(_), false) => "\nRecommendations:\n",
     });
-    for Finding { verdict, check, subject, found, remedy } in wrong {
-        let subject = if subject == "-" { String::new() } else { format!(" {subject}") };
-        let label = format!("{} ", verdict.as_str());
-        text.push_str(&wrapped(&label, &format!("{check}{subject}: {found}")));
-        text.push_str(&wrapped("     ", remedy));
+    // Findings with the same remedy stand together, above it.
+    while let Some(remedy) = wrong.first().map(|finding| finding.remedy.clone()) {
+        for Finding { verdict, check, subject, found, .. } in
+            wrong.extract_if(.., |finding| finding.remedy == remedy)
+        {
+            let subject = if subject == "-" { String::new() } else { format!(" {subject}") };
+            let label = format!("{} ", verdict.as_str());
+            text.push_str(&wrapped(&label, &format!("{check}{subject}: {found}")));
+        }
+        text.push_str(&wrapped("     ", &remedy));
     }
     text.extend(diagnosis.map(|diagnosis| format!("\n{}", diagnosis::text(diagnosis))));
     text
