@@ -13,7 +13,7 @@ use crate::{
     cluster::Cluster,
     record::SharedRunRecord,
     timeline::{EventKind, Role},
-    workload::{AdminOp, AdminOpId, AdminOutcome, ClientControl},
+    workload::{AdminOp, AdminOpId, AdminOutcome, ClientControl, EtcdMemberCall},
 };
 
 /// A leader and its term.
@@ -210,7 +210,9 @@ impl ScenarioDriver {
             let kind = EventKind::LeadershipTransferred { to };
             self.record.lock().record_event(self.now_us(), Some(through), kind);
         }
-        if let AdminOp::RemoveMember { through, id, force: true } = op {
+        if let AdminOp::RemoveMember { through, id, force: true }
+        | AdminOp::EtcdMembers { through, call: EtcdMemberCall::Remove(id) } = op
+        {
             let kind = EventKind::RemovalForced { id };
             self.record.lock().record_event(self.now_us(), Some(through), kind);
         }

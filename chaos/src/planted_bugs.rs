@@ -212,6 +212,12 @@ pub const PLANTED_BUGS: &[PlantedBug] = &[
         rules: &[Rule::JointChange],
     },
     PlantedBug {
+        name: "claim-twice",
+        summary: "a reserved id is given to a second data directory",
+        scenario: "reserved-members",
+        rules: &[Rule::IdentityReused],
+    },
+    PlantedBug {
         name: "always-force",
         summary: "members are changed even if fewer failures are tolerated then",
         scenario: "members-come-and-go",

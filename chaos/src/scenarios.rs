@@ -120,6 +120,7 @@ pub const SCENARIOS: &[Scenario] = &[
     membership::CHANGE_INTERRUPTED,
     membership::JOIN_UNDER_LOAD,
     membership::MEMBERS_BY_FORCE,
+    membership::RESERVED_MEMBERS,
     membership::DEAD_VOTER,
     membership::RESTLESS_LEADERS,
     etcd::STEADY,

@@ -38,7 +38,10 @@ use crate::{
     simulated::{addresses::EPOCH_MS, network::SimulatedNet, trace::Trace},
 };
 
-pub use self::admin_client::{AdminOp, AdminOpId, AdminOutcome};
+pub use self::{
+    admin_client::{AdminOp, AdminOpId, AdminOutcome},
+    etcd::members::EtcdMemberCall,
+};
 
 /// The number of the clients' host in the trace.
 pub(crate) const CLIENTS_IN_TRACE: u32 = 1000;

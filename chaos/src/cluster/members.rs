@@ -7,7 +7,10 @@
 use mainstay_consensus::{BootstrapMode, MemberStatus};
 
 use super::{Cluster, at};
-use crate::{checkers::MembershipConfig, simulated::addresses::client_url};
+use crate::{
+    checkers::MembershipConfig,
+    simulated::addresses::{client_url, peer_address},
+};
 
 impl Cluster {
     /// The node id in the data directory, as reported by the node's process.
@@ -32,6 +35,15 @@ impl Cluster {
     /// belongs to the cluster ignores it.
     pub fn start_to_join(&mut self, node: u32, through: u32) {
         self.hosts[at(node)].set_birth(BootstrapMode::Join(client_url(through)));
+        self.set_in_use(node, true);
+        self.restart(node);
+    }
+
+    /// Starts the node with the peer addresses of the other nodes, to claim the id that is reserved
+    /// for it.
+    pub fn start_to_claim(&mut self, node: u32) {
+        let peers = self.nodes().filter(|other| *other != node).map(peer_address).collect();
+        self.hosts[at(node)].set_birth(BootstrapMode::Claim(peers));
         self.set_in_use(node, true);
         self.restart(node);
     }

@@ -74,7 +74,10 @@ impl NodeObserver {
         let mut seen = StepObservation::default();
         self.waiting.extend(notes);
         if let Some(consensus) = consensus {
-            if self.named != Some(incarnation) {
+            // The id changes if the node claims a reservation, before its storage is opened.
+            let has_claimed =
+                || self.started != Some(incarnation) && consensus.status().node_id != self.identity;
+            if self.named != Some(incarnation) || has_claimed() {
                 self.identity = consensus.status().node_id;
                 self.named = Some(incarnation);
                 seen.kinds.push(EventKind::Named { id: self.identity });
@@ -268,7 +271,8 @@ fn configuration(sets: u64, mut numbers: &[u64]) -> MembershipConfig {
         Some(ids.iter().copied().collect())
     };
     let voters = (0..sets).filter_map(|_set| next()).collect();
-    MembershipConfig { voters, learners: next().unwrap_or_default() }
+    let (learners, reserved) = (next().unwrap_or_default(), next().unwrap_or_default());
+    MembershipConfig { voters, learners, reserved }
 }
 
 const fn role(role: NodeRole) -> Role {

@@ -11,6 +11,7 @@ mod dead_voter;
 mod interrupted;
 mod join_under_load;
 mod replace;
+mod reservations;
 mod restless_leaders;
 
 use std::collections::BTreeSet;
@@ -22,6 +23,7 @@ pub(super) use self::{
     interrupted::CHANGE_INTERRUPTED,
     join_under_load::JOIN_UNDER_LOAD,
     replace::REPLACE_A_LOST_DISK,
+    reservations::RESERVED_MEMBERS,
     restless_leaders::RESTLESS_LEADERS,
 };
 use crate::{

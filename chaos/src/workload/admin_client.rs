@@ -15,7 +15,11 @@ use mainstay_world::Net;
 use crate::{
     record::SharedRunRecord,
     simulated::addresses::peer_address,
-    workload::{ClientControl, bulk, recording_client},
+    workload::{
+        ClientControl, bulk,
+        etcd::members::{self, EtcdMemberCall},
+        recording_client,
+    },
 };
 
 /// The timeout of one attempt. It is longer than a leadership transfer may take, because its
@@ -80,6 +84,13 @@ pub enum AdminOp {
         id: u64,
         /// Whether to remove it even if that reduces the number of failures tolerated.
         force: bool,
+    },
+    /// Changes the members through the etcd API. Every failure counts as an unknown outcome.
+    EtcdMembers {
+        /// The node that receives the request.
+        through: u32,
+        /// The call.
+        call: EtcdMemberCall,
     },
     /// Requests the effect of a removal without executing it (dry run).
     DryRunRemoval {
@@ -172,6 +183,7 @@ impl ClientControl {
 pub(super) struct AdminClient {
     /// A client for each node.
     clients: Arc<[Client]>,
+    net: Arc<dyn Net>,
     record: SharedRunRecord,
     control: ClientControl,
 }
@@ -189,39 +201,46 @@ impl AdminClient {
             recording_client::client(Arc::clone(net), &[node], ATTEMPT_TIMEOUT, false, credentials)
         };
         let clients = (0..host_count).map(client);
-        Self { clients: clients.collect(), record, control }
+        Self { clients: clients.collect(), net: Arc::clone(net), record, control }
     }
 
     /// Executes a request.
     pub(super) async fn execute(self, (id, op): (AdminOpId, AdminOp)) {
-        let outcome = match op {
-            AdminOp::Transfer { through, to } => self.transfer(through, to).await,
-            AdminOp::Compact { through } => self.compact(through).await,
-            AdminOp::WriteMany { through, keys, ttl_ms } => {
-                let written = bulk::write(self.of(through), keys, ttl_ms).await;
-                written.map(|lease| AdminOutcome::Written { lease })
-            }
-            AdminOp::DeleteMany { through } => {
-                bulk::delete(self.of(through)).await.map(|()| AdminOutcome::Deleted)
-            }
-            AdminOp::RevokeLease { through, lease } => {
-                let revoked = self.of(through).lease_revoke(lease).await;
-                revoked.map(|_response| AdminOutcome::Deleted)
-            }
-            AdminOp::AddMember { through, node } => {
-                let member = NewMember { peer_address: peer_address(node), id: None };
-                changed(self.of(through).add_member(&member, false).await)
-            }
-            AdminOp::PromoteMember { through, id } => {
-                changed(self.of(through).promote_member(&id.to_string(), false).await)
-            }
-            AdminOp::RemoveMember { through, id, force } => {
-                changed(self.of(through).remove_member(&id.to_string(), force, false).await)
-            }
-            AdminOp::DryRunRemoval { through, id, force } => {
-                changed(self.of(through).remove_member(&id.to_string(), force, true).await)
-            }
-        };
+        let outcome =
+            match op {
+                AdminOp::Transfer { through, to } => self.transfer(through, to).await,
+                AdminOp::Compact { through } => self.compact(through).await,
+                AdminOp::WriteMany { through, keys, ttl_ms } => {
+                    let written = bulk::write(self.of(through), keys, ttl_ms).await;
+                    written.map(|lease| AdminOutcome::Written { lease })
+                }
+                AdminOp::DeleteMany { through } => {
+                    bulk::delete(self.of(through)).await.map(|()| AdminOutcome::Deleted)
+                }
+                AdminOp::RevokeLease { through, lease } => {
+                    let revoked = self.of(through).lease_revoke(lease).await;
+                    revoked.map(|_response| AdminOutcome::Deleted)
+                }
+                AdminOp::AddMember { through, node } => {
+                    let member = NewMember { peer_address: peer_address(node), id: None };
+                    changed(self.of(through).add_member(&member, false).await)
+                }
+                AdminOp::PromoteMember { through, id } => {
+                    changed(self.of(through).promote_member(&id.to_string(), false).await)
+                }
+                AdminOp::RemoveMember { through, id, force } => {
+                    changed(self.of(through).remove_member(&id.to_string(), force, false).await)
+                }
+                AdminOp::EtcdMembers { through, call } => {
+                    let changed = members::change(Arc::clone(&self.net), through, call).await;
+                    Ok(changed.map_or(AdminOutcome::Unknown, |(change, id)| {
+                        AdminOutcome::Members { change: change.to_owned(), id, replaces: None }
+                    }))
+                }
+                AdminOp::DryRunRemoval { through, id, force } => {
+                    changed(self.of(through).remove_member(&id.to_string(), force, true).await)
+                }
+            };
         self.control.inner.admin_ops.lock().outcomes.insert(
             id,
             outcome.unwrap_or_else(|error| {

@@ -6,6 +6,7 @@
 mod calls;
 mod channel;
 pub(super) mod compactor;
+pub(super) mod members;
 pub(super) mod past_reader;
 mod watch_stream;
 pub(super) mod watcher;

@@ -2,6 +2,7 @@
 
 pub(crate) mod add_and_remove;
 pub(crate) mod identical_options;
+pub(crate) mod installers;
 pub(crate) mod interrupted_change;
 pub(crate) mod join_errors;
 pub(crate) mod replace_all_nodes;

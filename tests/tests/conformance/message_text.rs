@@ -145,9 +145,10 @@ fn normalize(field: &FieldDescriptor, value: &mut Value, base: i64) {
         Value::List(keys) if place == "LeaseTimeToLiveResponse.keys" => {
             keys.sort_by_key(|key| key.as_bytes().cloned());
         }
-        // Equal entries are merged, because etcd has a single member.
+        // Equal entries are merged, because etcd has a single member; ids decide their order.
         Value::List(members) if field.name() == "members" => {
             let mut seen = BTreeSet::new();
+            members.sort_by_key(|member| format!("{member:?}"));
             members.retain(|member| seen.insert(format!("{member:?}")));
         }
         _ => {}

@@ -58,6 +58,8 @@ pub struct MembershipConfig {
     pub voters: Vec<BTreeSet<u64>>,
     /// The members without a vote.
     pub learners: BTreeSet<u64>,
+    /// The members that were added through the etcd API, which promotes without a waiting time.
+    pub reserved: BTreeSet<u64>,
 }
 
 impl MembershipConfig {

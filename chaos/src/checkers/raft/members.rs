@@ -164,7 +164,7 @@ impl MembershipChecker {
         for id in new.members() {
             let since_us = *self.since_us.entry(id).or_insert(at_us);
             let is_promoted = new.is_voter(id) && !old.is_voter(id);
-            if is_promoted && at_us < since_us + LEARNS_AT_LEAST_US {
+            if is_promoted && !new.reserved.contains(&id) && at_us < since_us + LEARNS_AT_LEAST_US {
                 let ms = (at_us - since_us) / 1_000;
                 let what = format!("it gives node {id:016x} a vote after {ms} ms as a member");
                 findings.add(Rule::VoterKeepsUp, what);

@@ -66,6 +66,7 @@ impl Fixture {
         let configuration = MembershipConfig {
             voters: voters.iter().map(|set| set.iter().copied().collect()).collect(),
             learners: learners.iter().copied().collect(),
+            reserved: BTreeSet::new(),
         };
         self.record_event(node, RaftNodeEvent::Configured { index, term, configuration });
     }

@@ -259,13 +259,15 @@ impl EntryStream {
     }
 }
 
-/// Index, term, the number of voter sets, then for each of them, and for the learners, the number
-/// of members and their ids.
+/// Index, term, the number of voter sets, then for each of them, for the learners and for the
+/// members with a reservation, the number of members and their ids.
 fn membership_note(position: LogPosition, membership: &Membership<u64, MemberRecord>) -> Vec<u64> {
     let sets = membership.get_joint_config();
     let mut numbers = vec![position.index, position.term, sets.len() as u64];
     let learners = membership.learner_ids().collect();
-    for set in sets.iter().chain([&learners]) {
+    let reserved = membership.nodes().filter(|(_id, record)| record.reservation.is_some());
+    let reserved = reserved.map(|(id, _record)| *id).collect();
+    for set in sets.iter().chain([&learners, &reserved]) {
         numbers.push(set.len() as u64);
         numbers.extend(set);
     }

@@ -176,6 +176,30 @@ fn nodes_without_a_common_protocol_refuse_each_other_and_the_others_continue() {
 }
 
 #[test]
+fn no_id_is_reserved_until_the_last_member_is_upgraded() {
+    let mut cluster = Cluster::of(3, program((2, 3), (1, 3)));
+    let reserve = |cluster: &Cluster| {
+        let peer_address = "127.0.0.1:1".to_owned();
+        let peer_urls = vec![format!("http://{peer_address}")];
+        let operation = MemberOperation::Reserve { peer_address, peer_urls, is_learner: true };
+        let request = MemberRequest { operation, force: false, dry_run: false };
+        block_on(cluster.node(0).change_members(&request, Instant::now() + DEADLINE))
+    };
+    for at in 0..2 {
+        upgrade(&mut cluster, at, Versions::default());
+    }
+    wait_for("a refusal", || {
+        (reserve(&cluster) == Err(MembershipError::NotUpgraded)).then_some(())
+    });
+    assert_eq!(cluster.node(0).status().members.len(), 3);
+    upgrade(&mut cluster, 2, Versions::default());
+    let reserved = wait_for("a reservation", || reserve(&cluster).ok());
+    wait_for("the reservation on the last member", || {
+        cluster.node(2).status().members.get(&reserved.id)?.record.is_unclaimed().then_some(())
+    });
+}
+
+#[test]
 fn a_node_can_join_only_if_it_supports_the_format_in_force() {
     let mut cluster = Cluster::of(3, NEXT);
     wait_for("the newest format", || (format_at(&cluster, 0) == 2).then_some(()));

@@ -212,6 +212,48 @@ fn joining_twice_changes_nothing_and_a_moved_member_is_updated() {
     assert_eq!(refusal(&view, &ChangeRequest::Describe(renamed), true), "id_taken");
 }
 
+/// Three voters, and the id 20 reserved for `h20:1`.
+fn with_reservation() -> ClusterView {
+    let view = cluster(3, &[], 0);
+    let reserve = ChangeRequest::Reserve(reservations::reserved(20, "h20:1", &[], true));
+    let decision = decide(&view, &reserve, false).expect("it is granted");
+    executed(view, &decision.plan)
+}
+
+#[test]
+fn a_reserved_id_is_claimed_by_one_directory_which_may_repeat_its_claim_until_it_votes() {
+    let claim =
+        |directory, name, address| ChangeRequest::Claim(candidate(directory, name, address));
+    let view = with_reservation();
+    assert_eq!(refusal(&view, &ChangeRequest::Promote(20), true), "silent");
+    assert_eq!(refusal(&view, &claim(50, "new", "h21:1"), true), "no_reservation");
+    assert_eq!(refusal(&view, &claim(50, "new", "h3:1"), true), "already_claimed");
+    assert_eq!(refusal(&view, &claim(50, "n2", "h20:1"), true), "name_taken");
+    let first = decide(&view, &claim(50, "new", "h20:1"), false).expect("it is granted").plan;
+    let mut view = executed(view, &first);
+    assert_eq!(view.name(20), "new");
+    assert_eq!(decide(&view, &claim(50, "new", "h20:1"), false).expect("is repeated").plan, first);
+    assert_eq!(refusal(&view, &claim(51, "new", "h20:1"), true), "already_claimed");
+    view.members.get_mut(&20).expect("it is a member").responds = false;
+    let add = ChangeRequest::Add(candidate(50, "new", "h20:1"));
+    assert_eq!(refusal(&view, &add, true), "address_taken");
+    view.voters[0].insert(20);
+    assert_eq!(refusal(&view, &claim(50, "new", "h20:1"), true), "already_claimed");
+}
+
+#[test]
+fn peer_urls_are_refused_if_another_member_has_one_or_the_quorum_needs_the_old_address() {
+    let set = |id, other: &str| ChangeRequest::SetPeerUrls {
+        id,
+        peer_address: "new:1".to_owned(),
+        peer_urls: vec!["http://new:1".to_owned(), format!("https://{other}")],
+    };
+    assert_eq!(refusal(&with_reservation(), &set(2, "h20:1"), true), "address_taken");
+    assert_eq!(after(&with_reservation(), &set(2, "h2:1")), (1, 1));
+    assert_eq!(refusal(&cluster(3, &[3], 0), &set(2, "h2:1"), true), "breaks_quorum");
+    assert_eq!(after(&cluster(3, &[3], 0), &set(3, "h3:1")), (0, 0));
+}
+
 #[test]
 fn no_change_begins_during_a_joint_configuration() {
     let mut view = cluster(3, &[], 1);
