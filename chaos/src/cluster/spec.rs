@@ -5,8 +5,8 @@ use std::time::Duration;
 use mainstay_consensus::{ArchiveAck, BootstrapMode, BootstrapPeer, Versions};
 use mainstay_disaster_recovery::{ARCHIVE_INTERVAL_DEFAULT, FailoverMode, RetentionRule};
 use mainstay_node::{
-    ArchiveConfig, AuditDetail, Config, JOIN_TIMEOUT_DEFAULT, LogFormat, Profile, Protection,
-    ReliabilityConfig, RuntimeKind, Security, SitesConfig, StorageOptions,
+    ArchiveConfig, AuditDetail, Config, JOIN_TIMEOUT_DEFAULT, LogFormat, Options, Profile,
+    Protection, ReliabilityConfig, RuntimeKind, Security, SitesConfig, StorageOptions,
     WATCH_PROGRESS_INTERVAL_DEFAULT,
 };
 
@@ -111,7 +111,6 @@ pub(super) fn config(spec: &ClusterSpec, node: u32) -> Config {
         profile: spec.profile,
         quota_bytes: Some(64 * 1024 * 1024),
         join_timeout: JOIN_TIMEOUT_DEFAULT,
-        join_user_file: None,
         watch_progress_interval: WATCH_PROGRESS_INTERVAL_DEFAULT,
         log: String::new(),
         sites: sites.map(|sites| sites_config(sites, node)).unwrap_or_default(),
@@ -132,6 +131,8 @@ pub(super) fn config(spec: &ClusterSpec, node: u32) -> Config {
         protection: Protection::default(),
         reliability: ReliabilityConfig::default(),
         versions: spec.versions,
+        ..Config::resolve(Options::default(), Options::default(), Options::default())
+            .expect("the defaults are valid")
     }
 }
 
