@@ -12,7 +12,9 @@ set -euo pipefail
 repository="$(dirname "$0")/.."
 
 if [[ "${1:---help}" != --help ]]; then
-  tools="$("$repository/scripts/install-test-tools.sh" kubernetes etcd)"
+  tools="$("$repository/scripts/install-test-tools.sh" kubernetes)"
+  # Only some scenarios need an etcd, and they fail without one.
+  "$repository/scripts/install-test-tools.sh" etcd >/dev/null || true
   PATH="$tools:$PATH"
 fi
 exec python3 -B "$repository/tests/kubernetes" "$@"

@@ -39,7 +39,10 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--keep-logs", type=Path, metavar="DIRECTORY")
     for size in dataclasses.fields(Sizes):
         parser.add_argument(
-            "--" + size.name.replace("_", "-"), type=int, default=size.default, metavar="N",
+            "--" + size.name.replace("_", "-"),
+            type=int,
+            default=size.default,
+            metavar="N",
             help=f"{size.metadata['help']} (default: {size.default})",
         )
     arguments = parser.parse_intermixed_args()
@@ -57,7 +60,9 @@ def parse_arguments() -> argparse.Namespace:
 
 def main() -> int:
     arguments = parse_arguments()
-    sizes = Sizes(**{size.name: getattr(arguments, size.name) for size in dataclasses.fields(Sizes)})
+    sizes = Sizes(
+        **{size.name: getattr(arguments, size.name) for size in dataclasses.fields(Sizes)}
+    )
     for ending in (signal.SIGTERM, signal.SIGHUP):  # The sandbox ends its processes on the way out.
         signal.signal(ending, lambda number, _frame: sys.exit(128 + number))
     failed = []

@@ -26,14 +26,18 @@ class ApiServer:
         self.kubeconfig = self.sandbox.root / f"{self._name}.kubeconfig"
         cluster = {"server": self.api.url, "certificate-authority": str(pki / "ca.crt")}
         self.kubeconfig.touch(mode=0o600)
-        self.kubeconfig.write_text(json.dumps({
-            "apiVersion": "v1",
-            "kind": "Config",
-            "current-context": "test",
-            "contexts": [{"name": "test", "context": {"cluster": "test", "user": "admin"}}],
-            "clusters": [{"name": "test", "cluster": cluster}],
-            "users": [{"name": "admin", "user": {"token": self.api.token}}],
-        }))
+        self.kubeconfig.write_text(
+            json.dumps(
+                {
+                    "apiVersion": "v1",
+                    "kind": "Config",
+                    "current-context": "test",
+                    "contexts": [{"name": "test", "context": {"cluster": "test", "user": "admin"}}],
+                    "clusters": [{"name": "test", "cluster": cluster}],
+                    "users": [{"name": "admin", "user": {"token": self.api.token}}],
+                }
+            )
+        )
         self._command = [
             "kube-apiserver",
             f"--etcd-servers={store_urls}",
@@ -56,13 +60,16 @@ class ApiServer:
             "--disable-admission-plugins=ServiceAccount,TaintNodesByCondition",
             *flags,
         ]
+        self.process: Process
         self.start()
 
     def start(self) -> None:
         def is_ready_or_restarted() -> str:
             # It gives up when its first writes take too long; the kubelet would start it again.
             if not self.process.is_running():
-                print(f"note  {self._name} ended during its start, and is started again", flush=True)
+                print(
+                    f"note  {self._name} ended during its start, and is started again", flush=True
+                )
                 self.process = self.sandbox.start(self._name, self._command)
             return self.api.text("/readyz") and self.api.text(NAMESPACE)
 
@@ -109,7 +116,10 @@ class Controllers:
         command = [program, f"--kubeconfig={self._server.kubeconfig}", "--secure-port=0"]
         if program == "kube-controller-manager":
             plugins = self._server.sandbox.directory("volume-plugins")
-            command += ["--controllers=deployment,replicaset", f"--flex-volume-plugin-dir={plugins}"]
+            command += [
+                "--controllers=deployment,replicaset",
+                f"--flex-volume-plugin-dir={plugins}",
+            ]
         self._processes[program] = self._server.sandbox.start(program, command)
 
     def stop(self) -> None:
@@ -120,7 +130,10 @@ class Controllers:
         """Creates a Deployment, and waits until its pods exist and have a node."""
         self._deployments += 1
         labels = {"app": f"web-{self._deployments}"}
-        pod = {"metadata": {"labels": labels}, "spec": {"containers": [{"name": "web", "image": "web"}]}}
+        pod = {
+            "metadata": {"labels": labels},
+            "spec": {"containers": [{"name": "web", "image": "web"}]},
+        }
         spec = {"replicas": replicas, "selector": {"matchLabels": labels}, "template": pod}
         api = self._server.api
         deployment = {"metadata": {"name": labels["app"]}, "spec": spec}

@@ -46,9 +46,14 @@ class DebianMachine:
         if arguments == "daemon-reload":
             for drop_in in self.units.glob("etcd.service.d/*.conf"):
                 section, reset, start = drop_in.read_text().splitlines()
-                expect((section, reset) == ("[Service]", "ExecStart="), f"{drop_in} keeps the old command")
+                expect(
+                    (section, reset) == ("[Service]", "ExecStart="),
+                    f"{drop_in} keeps the old command",
+                )
                 self._command = start.removeprefix("ExecStart=")
         else:
-            expect(arguments == "restart --no-block etcd", f"systemctl {arguments} is not simulated")
+            expect(
+                arguments == "restart --no-block etcd", f"systemctl {arguments} is not simulated"
+            )
             self.process.stop()
             self.start()

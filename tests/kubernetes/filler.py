@@ -19,7 +19,10 @@ def fill(member: Server, mib: int) -> None:
     def write(transaction: int) -> None:
         values = random.Random(transaction)
         puts = [
-            {"key": encoded(f"/filler/{transaction}/{at}"), "value": encoded(values.randbytes(VALUE_BYTES))}
+            {
+                "key": encoded(f"/filler/{transaction}/{at}"),
+                "value": encoded(values.randbytes(VALUE_BYTES)),
+            }
             for at in range(KEYS_PER_TRANSACTION)
         ]
         member.call("/v3/kv/txn", {"success": [{"request_put": put} for put in puts]})

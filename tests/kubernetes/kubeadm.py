@@ -25,10 +25,17 @@ class Kubeadm:
         self.image = {"imageTag": sandbox.run(etcd, "--version").split()[2] + "-0"} if etcd else {}
         self._machines = 0
         self.phase(["certs", "all"], "cp", "192.0.2.1", self.pki)
-        self.store_tls = tls_context(self.pki / "etcd/ca.crt", self.pki / "apiserver-etcd-client.crt")
+        self.store_tls = tls_context(
+            self.pki / "etcd/ca.crt", self.pki / "apiserver-etcd-client.crt"
+        )
 
     def phase(
-        self, phase: Sequence[str], name: str, address: str, pki: Path, flags: Mapping[str, str] = {}
+        self,
+        phase: Sequence[str],
+        name: str,
+        address: str,
+        pki: Path,
+        flags: Mapping[str, str] = {},
     ) -> None:
         """Runs `kubeadm init phase` for a machine whose files are in the directory of `pki`."""
         extra = [{"name": flag, "value": value} for flag, value in flags.items()]
@@ -51,7 +58,9 @@ class Kubeadm:
         config = pki.parent / "kubeadm.yaml"
         config.write_text("".join(f"---\n{json.dumps(version | one)}\n" for one in documents))
         variables = {"KUBEADM_INIT_DRYRUN_DIR": str(pki.parent / "manifests")}
-        self.sandbox.run("kubeadm", "init", "phase", *phase, "--config", config, variables=variables)
+        self.sandbox.run(
+            "kubeadm", "init", "phase", *phase, "--config", config, variables=variables
+        )
 
     def machine(self) -> "Member":
         self._machines += 1
@@ -100,7 +109,9 @@ class Member:
         url = re.compile(r"https?://[\d.]+:\d+")
         flags = [url.sub(lambda found: self._urls.get(found[0], found[0]), flag) for flag in flags]
         expect(flags and "192.0.2." not in " ".join(flags), f"unexpected flags of kubeadm: {flags}")
-        self.process = sandbox.start(self.name, [program or sandbox.as_etcd, *flags], self.variables)
+        self.process = sandbox.start(
+            self.name, [program or sandbox.as_etcd, *flags], self.variables
+        )
 
     def wait_until_ready(self, path: str = "/readyz") -> None:
         """Probes as the kubelet does. etcd before 3.5.11 has only /health."""

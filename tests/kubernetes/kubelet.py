@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from control_plane import NAMESPACE, ApiServer
-from sandbox import Process, expect
+from sandbox import Process, expect, until
 from server import Json, Server
 
 CLUSTER_NAME = re.compile(r"([a-z0-9-]+)(\.[a-z0-9-]+-nodes)?\.default\.svc:(\d+)")
@@ -37,17 +37,18 @@ class Kubelet:
         process.wait_for(f"{pod} to be ready", lambda: probes.text("/readyz"))
 
     def run_job(self, job: Json) -> None:
+        """Runs the containers in order, and repeats one that fails."""
         spec = job["spec"]["template"]["spec"]
         for container in spec["initContainers"] + spec["containers"]:
             command, variables = self._command(job["metadata"]["name"], spec, container)
-            self._sandbox.run(*command, variables=variables)
+            until(container["name"], lambda: [self._sandbox.run(*command, variables=variables)])
 
     def _secret(self, name: str) -> dict[str, str]:
         data = self._api.call(f"{NAMESPACE}/secrets/{name}")["data"]
         return {key: base64.b64decode(value).decode() for key, value in data.items()}
 
     def _mount(self, pod: str, spec: Json, name: str) -> Path:
-        volume = next((one for one in spec.get("volumes", []) if one["name"] == name), {})
+        volume: Json = next((one for one in spec.get("volumes", []) if one["name"] == name), {})
         if claim := volume.get("persistentVolumeClaim"):
             return self._sandbox.directory(f"claims/{claim['claimName']}")
         directory = self._sandbox.directory(f"pods/{pod}/{name}")
@@ -87,7 +88,9 @@ class Kubelet:
                 expect(inside, f"{value} is on no volume of {pod}")
                 return str(mounts[inside[0]] / Path(value).relative_to(inside[0]))
             value = CLUSTER_NAME.sub(address, value)
-            expect(not re.search(r":23(79|80)\b", value), f"no pod or Service has a name in {value}")
+            expect(
+                not re.search(r":23(79|80)\b", value), f"no pod or Service has a name in {value}"
+            )
             return value
 
         arguments = [_expand(argument, variables) for argument in container["args"]]
@@ -98,4 +101,6 @@ class Kubelet:
 def _expand(text: str, variables: Mapping[str, str]) -> str:
     """Kubernetes replaces $(NAME) by an earlier variable, and $$ by $."""
     pattern = r"\$\$|\$\((\w+)\)"
-    return re.sub(pattern, lambda found: variables.get(found[1], found[0]) if found[1] else "$", text)
+    return re.sub(
+        pattern, lambda found: variables.get(found[1], found[0]) if found[1] else "$", text
+    )

@@ -66,8 +66,12 @@ class Process:
         self.log = log
         with log.open("ab") as output:
             self._child = subprocess.Popen(
-                command, env=variables, cwd=log.parent, stdin=subprocess.DEVNULL,
-                stdout=output, stderr=output,
+                command,
+                env=variables,
+                cwd=log.parent,
+                stdin=subprocess.DEVNULL,
+                stdout=output,
+                stderr=output,
             )
 
     def is_running(self) -> bool:
@@ -121,7 +125,9 @@ class Sandbox:
         for log in sorted(self.root.glob("*.log")):
             if failure and issubclass(failure, Exception):
                 lines = log.read_text(errors="replace").splitlines()[-12:]
-                print(f"---- {log.name}", *(line[:400] for line in lines), sep="\n", file=sys.stderr)
+                print(
+                    f"---- {log.name}", *(line[:400] for line in lines), sep="\n", file=sys.stderr
+                )
             if self._keep_logs:
                 self._keep_logs.mkdir(parents=True, exist_ok=True)
                 shutil.copy(log, self._keep_logs)
@@ -153,8 +159,14 @@ class Sandbox:
     def run(self, *command: str | Path, variables: Mapping[str, str] = {}, stdin: str = "") -> str:
         """Runs a command that must succeed, and returns its standard output."""
         done = subprocess.run(
-            command, env={**self._variables, **variables}, cwd=self.root, input=stdin, text=True,
-            capture_output=True, timeout=10 * WAIT_SECONDS, check=False,
+            command,
+            env={**self._variables, **variables},
+            cwd=self.root,
+            input=stdin,
+            text=True,
+            capture_output=True,
+            timeout=10 * WAIT_SECONDS,
+            check=False,
         )
         line = " ".join(map(str, command))
         expect(done.returncode == 0, f"{line}: code {done.returncode}\n{done.stdout}{done.stderr}")

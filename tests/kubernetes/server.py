@@ -83,6 +83,10 @@ class Server:
 
     def stored_keys(self, prefix: str) -> set[str]:
         """The keys below a prefix that ends in a slash, without it, read from a member."""
-        request = {"key": encoded(prefix), "range_end": encoded(prefix[:-1] + "0"), "keys_only": True}
+        request = {
+            "key": encoded(prefix),
+            "range_end": encoded(prefix[:-1] + "0"),
+            "keys_only": True,
+        }
         pairs = self.call("/v3/kv/range", request).get("kvs", [])
         return {base64.b64decode(pair["key"]).decode().removeprefix(prefix) for pair in pairs}

@@ -30,7 +30,10 @@ class Watcher:
             try:
                 if not self._version:
                     listed = self._api.call(self._path)
-                    self.seen, self._version = list(names(listed)), listed["metadata"]["resourceVersion"]
+                    self.seen, self._version = (
+                        list(names(listed)),
+                        listed["metadata"]["resourceVersion"],
+                    )
                     self.lists += 1
                 self._watch()
             except CALL_ERRORS as error:
@@ -112,10 +115,12 @@ class Workload:
 
     def wait_for_writes(self, count: int = 20) -> None:
         wanted = len(self._acknowledged) + count
-        until(f"{count} more writes", lambda: len(self._acknowledged) >= wanted or self._raise_last())
 
-    def _raise_last(self) -> None:
-        expect(not self._errors, f"the last failed write: {self._errors[-1:]}")
+        def are_acknowledged() -> bool:
+            expect(len(self._acknowledged) >= wanted, f"the last error: {self._errors[-1:]}")
+            return True
+
+        until(f"{count} more writes", are_acknowledged)
 
     def finish(self, member: Server) -> Report:
         """Checks that `member` has every acknowledged write, and that all watchers saw the same."""
@@ -133,9 +138,13 @@ class Workload:
 
             def agree() -> bool:
                 wanted = stored()
-                expect(names(server.api.call(self._path)) == wanted, "a list differs from the store")
+                expect(
+                    names(server.api.call(self._path)) == wanted, "a list differs from the store"
+                )
                 differing = wanted ^ set(watcher.seen)
-                expect(not differing, f"a watcher differs from the store in {sorted(differing)[:5]}")
+                expect(
+                    not differing, f"a watcher differs from the store in {sorted(differing)[:5]}"
+                )
                 expect(len(watcher.seen) == len(wanted), "a watcher saw an event twice")
                 return True
 

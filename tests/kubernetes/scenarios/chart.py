@@ -7,7 +7,7 @@ from collections.abc import Callable
 from control_plane import NAMESPACE, ApiServer
 from kubeadm import Kubeadm, Store
 from kubelet import Kubelet
-from sandbox import REPOSITORY, Failure, Sandbox, expect, passed, until
+from sandbox import REPOSITORY, Failure, Process, Sandbox, expect, passed, until
 from server import Json, encoded
 from sizes import Sizes
 
@@ -15,7 +15,7 @@ DEPLOY = REPOSITORY / "deploy"
 CHART = DEPLOY / "helm"
 STATEFUL_SETS = "/apis/apps/v1/namespaces/default/statefulsets"
 # Characters that YAML, Helm or Kubernetes could take for their own.
-PASSWORD = "a:\"b $(HOME) {{c}}"
+PASSWORD = 'a:"b $(HOME) {{c}}'
 
 # Values, and what the chart says about them.
 MISTAKES = {
@@ -68,7 +68,10 @@ def _check_defaults(server: ApiServer) -> None:
     selector = "--selector=app.kubernetes.io/instance=mainstay"
     installed = json.loads(server.run("kubectl", "get", kinds, selector, "--output=json"))
     ours, theirs = (
-        {(one["kind"], one["metadata"]["name"]): _comparable(one["spec"]) for one in listed["items"]}
+        {
+            (one["kind"], one["metadata"]["name"]): _comparable(one["spec"])
+            for one in listed["items"]
+        }
         for listed in (installed, plain)
     )
     for key in ours.keys() | theirs.keys():
@@ -78,7 +81,7 @@ def _check_defaults(server: ApiServer) -> None:
 
 
 def _comparable(value: Json, field: str = "") -> Json:
-    """Leaves out what may differ: the release's label, the namespace in names, assigned addresses."""
+    """Leaves out what may differ: the release's label, namespaces in names, assigned addresses."""
     if isinstance(value, dict):
         ignored = ("app.kubernetes.io/instance", "clusterIP", "clusterIPs")
         return {key: _comparable(one, key) for key, one in value.items() if key not in ignored}
@@ -101,17 +104,35 @@ def _check_policy(server: ApiServer) -> None:
         spec = json.loads(original.replace("MAINSTAY_JOIN", "UNUSED").replace(right, wrong))
         body = {"metadata": metadata, "spec": spec}
         # A new policy takes a moment to come into force.
-        until(message, lambda: _expect_refusal(lambda: server.api.call(f"{STATEFUL_SETS}?dryRun=All", body), message))
+        until(
+            message,
+            lambda: _expect_refusal(
+                lambda: server.api.call(f"{STATEFUL_SETS}?dryRun=All", body), message
+            ),
+        )
     passed("the admission policy refuses StatefulSets that could not start or would lose data")
 
 
 def _define_monitoring_kinds(server: ApiServer) -> None:
     """Stands in for the Prometheus operator's definitions, without their schemas."""
-    group, schema = "monitoring.coreos.com", {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
+    group, schema = (
+        "monitoring.coreos.com",
+        {"type": "object", "x-kubernetes-preserve-unknown-fields": True},
+    )
     for kind in ("PodMonitor", "PrometheusRule"):
         plural = f"{kind.lower()}s"
-        version = {"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": schema}}
-        spec = {"group": group, "scope": "Namespaced", "names": {"kind": kind, "plural": plural}, "versions": [version]}
+        version = {
+            "name": "v1",
+            "served": True,
+            "storage": True,
+            "schema": {"openAPIV3Schema": schema},
+        }
+        spec = {
+            "group": group,
+            "scope": "Namespaced",
+            "names": {"kind": kind, "plural": plural},
+            "versions": [version],
+        }
         definition = {"metadata": {"name": f"{plural}.{group}"}, "spec": spec}
         server.create("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", definition)
         until(f"the kind {kind}", lambda: server.run("kubectl", "get", plural, "--output=json"))
@@ -130,7 +151,10 @@ def _create_secrets(server: ApiServer) -> None:
         "root": {"root-user": f"root:{PASSWORD}"},
         "app": {"password": PASSWORD},
     }.items():
-        secret = {"metadata": {"name": name}, "data": {key: encoded(one) for key, one in data.items()}}
+        secret = {
+            "metadata": {"name": name},
+            "data": {key: encoded(one) for key, one in data.items()},
+        }
         server.create(f"{NAMESPACE}/secrets", secret)
 
 
@@ -141,39 +165,60 @@ def _check_two_sites(server: ApiServer) -> None:
     _create_secrets(server)
     tls = {"secureTransport": True, "existingSecret": "tls"}
     users = [
-        {"name": "app", "existingSecret": "app", "permissions": [{"prefix": "app/", "access": "readwrite"}]},
+        {
+            "name": "app",
+            "existingSecret": "app",
+            "permissions": [{"prefix": "app/", "access": "readwrite"}],
+        },
         {"name": "reader", "permissions": [{"prefix": "", "access": "read"}]},
     ]
-    pair = {"witness": ["http://witness.default.svc:2379"], "witnessSecret": "", "failover": "off"}
+    pair = {"witness": ["http://witness.default.svc:2379"], "failover": "off"}
     shared = {
-        "archive": {"url": "/archive", "keySecret": "archive-keys", "credentialsSecret": "credentials"},
+        "archive": {
+            "url": "/archive",
+            "keySecret": "archive-keys",
+            "credentialsSecret": "credentials",
+        },
         "extraVolumes": [{"name": "shared", "persistentVolumeClaim": {"claimName": "archive"}}],
         "extraVolumeMounts": [{"name": "shared", "mountPath": "/archive"}],
         "config": {"quota_bytes": 1 << 30},
     }
     releases: dict[str, Json] = {
         "witness": {"replicaCount": 1, "site": {"name": "c"}, "podAntiAffinityPreset": "soft"},
-        "primary": shared | {
+        "primary": shared
+        | {
             "replicaCount": 3,
             "site": pair | {"name": "a"},
-            "auth": {"client": tls, "peer": tls, "rbac": {"create": True, "rootPassword": PASSWORD, "users": users}},
-            "metrics": {kind: {"enabled": True} for kind in ("podMonitor", "prometheusRule", "dashboard")},
+            "auth": {
+                "client": tls,
+                "peer": tls,
+                "rbac": {"create": True, "rootPassword": PASSWORD, "users": users},
+            },
+            "metrics": {
+                kind: {"enabled": True} for kind in ("podMonitor", "prometheusRule", "dashboard")
+            },
             "networkPolicy": {"extraFrom": [{"namespaceSelector": {}}]},
             "image": {"registry": "registry.example.org", "pullSecrets": ["registry"]},
             "tolerations": [{"operator": "Exists"}],
         },
-        "standby": shared | {
+        "standby": shared
+        | {
             "replicaCount": 1,
             "site": pair | {"name": "b", "standby": True},
-            "auth": {"client": tls | {"enableAuthentication": True}, "rbac": {"create": True, "existingSecret": "root"}},
+            "auth": {
+                "client": tls | {"enableAuthentication": True},
+                "rbac": {"create": True, "existingSecret": "root"},
+            },
         },
     }
-    pods = {}
+    pods: dict[str, Process] = {}
     for name, values in releases.items():
         # Helm would wait for the Job, which no kubelet runs.
         install = ("helm", "install", name, CHART, "--no-hooks", "--values=-")
         server.run(*install, stdin=json.dumps(values | {"fullnameOverride": name}))
-        started = {f"{name}-{at}": kubelet.start_pod(name, at) for at in range(values["replicaCount"])}
+        started = {
+            f"{name}-{at}": kubelet.start_pod(name, at) for at in range(values["replicaCount"])
+        }
         for pod, process in started.items():
             kubelet.wait_until_ready(pod, process)
         pods |= started
@@ -181,13 +226,16 @@ def _check_two_sites(server: ApiServer) -> None:
     def mainstay(pod: str, *arguments: str) -> str:
         tls = sandbox.root / "tls"
         return sandbox.run(
-            sandbox.mainstay, f"--endpoints=127.0.0.1:{kubelet.port(pod, 2379)}", "--timeout=60s",
-            f"--cacert={tls}/ca.crt", *arguments,
+            sandbox.mainstay,
+            f"--endpoints=127.0.0.1:{kubelet.port(pod, 2379)}",
+            "--timeout=60s",
+            f"--cacert={tls}/ca.crt",
+            *arguments,
         )
 
     hook = server.run("helm", "get", "hooks", "primary")
     job = json.loads(server.run("kubectl", "create", "--filename=-", "--output=json", stdin=hook))
-    until("the Job", lambda: kubelet.run_job(job) or True)
+    kubelet.run_job(job)
     kubelet.run_job(job)  # as after an upgrade
     as_app = f"--user=app:{PASSWORD}"
     as_reader = (f"--cert={sandbox.root}/tls/client.crt", f"--key={sandbox.root}/tls/client.key")
@@ -209,9 +257,16 @@ def _check_two_sites(server: ApiServer) -> None:
     until("the key at a pod with a new volume", rejoin)
     passed("a pod that has lost its volume joins again")
 
-    rules = server.api.call("/apis/monitoring.coreos.com/v1/namespaces/default/prometheusrules/primary")
+    rules = server.api.call(
+        "/apis/monitoring.coreos.com/v1/namespaces/default/prometheusrules/primary"
+    )
     alerts = sum("alert" in rule for group in rules["spec"]["groups"] for rule in group["rules"])
-    expect(alerts == (DEPLOY / "prometheus/rules.yml").read_text().count("- alert:"), "alerts are missing")
-    dashboard = server.api.call(f"{NAMESPACE}/configmaps/primary-dashboard")["data"]["mainstay.json"]
+    expect(
+        alerts == (DEPLOY / "prometheus/rules.yml").read_text().count("- alert:"),
+        "alerts are missing",
+    )
+    dashboard = server.api.call(f"{NAMESPACE}/configmaps/primary-dashboard")["data"][
+        "mainstay.json"
+    ]
     expect(dashboard == (DEPLOY / "grafana/mainstay.json").read_text(), "the dashboard differs")
     passed(f"the chart installs the {alerts} alerts and the dashboard")

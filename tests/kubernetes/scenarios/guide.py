@@ -54,7 +54,9 @@ def _kubeadm(sandbox: Sandbox) -> None:
     member.client.call("/v3/kv/put", key | {"value": encoded("kept")})
     before = member.client.call("/v3/kv/range", key)
 
-    shell = _shell(sandbox, {"/etc/kubernetes": member.directory, "http://127.0.0.1:2381": member.probes.url})
+    shell = _shell(
+        sandbox, {"/etc/kubernetes": member.directory, "http://127.0.0.1:2381": member.probes.url}
+    )
     shell(change)
     image = member.image()
     expect(image.endswith("/mainstay/etcd:0.1.0"), f"the manifest has the image {image}")
@@ -79,16 +81,21 @@ def _debian_with_patroni(sandbox: Sandbox) -> None:
     uses_v3, shows_leader = _blocks("Patroni", "sh", "sh until")
     machines = [DebianMachine(sandbox, f"db{number}", real_etcd()) for number in (1, 2, 3)]
     for machine in machines:
-        machine.variables["ETCD_INITIAL_CLUSTER"] = ",".join(f"{one.name}={one.peer_url}" for one in machines)
+        machine.variables["ETCD_INITIAL_CLUSTER"] = ",".join(
+            f"{one.name}={one.peer_url}" for one in machines
+        )
         machine.start()
     for machine in machines:
         machine.wait_until_started()
     shells = [
-        _shell(sandbox, {
-            "/etc/systemd/system": machine.units,
-            "/usr/bin/mainstay": sandbox.mainstay,
-            "http://127.0.0.1:2379": machine.client.url,
-        })
+        _shell(
+            sandbox,
+            {
+                "/etc/systemd/system": machine.units,
+                "/usr/bin/mainstay": sandbox.mainstay,
+                "http://127.0.0.1:2379": machine.client.url,
+            },
+        )
         for machine in machines
     ]
     lease = machines[0].client.call("/v3/lease/grant", {"TTL": 600})["ID"]
@@ -110,7 +117,9 @@ def _debian_with_patroni(sandbox: Sandbox) -> None:
     (shown,) = _repeat(shells[0], shows_leader)
     expect("db1" in shown and "lease" in shown, f"the leader is not shown: {shown}")
     client = machines[1].client
-    renewed = until("the renewal", lambda: client.call("/v3/lease/keepalive", {"ID": lease})["result"])
+    renewed = until(
+        "the renewal", lambda: client.call("/v3/lease/keepalive", {"ID": lease})["result"]
+    )
     expect(renewed.get("TTL") == "600", f"the lease is not renewed: {renewed}")
     until("the leader to keep its key", lambda: _claim_leader(client, "VALUE", "db1", lease))
     expect(not _claim_leader(client, "CREATE", "db2", lease), "a second leader took the key")

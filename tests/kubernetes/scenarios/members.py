@@ -74,10 +74,14 @@ def grow_and_shrink(sandbox: Sandbox, sizes: Sizes) -> None:
     for member in joining:
         started = time.monotonic()
         store.join(member)
-        passed(f"{member.name} is added, started and promoted in {time.monotonic() - started:.1f} s")
+        passed(
+            f"{member.name} is added, started and promoted in {time.monotonic() - started:.1f} s"
+        )
         workload.wait_for_writes()
     listed = store.members[0].members()
-    expect(len(listed) == 3 and not any(one.get("isLearner") for one in listed), f"voters: {listed}")
+    expect(
+        len(listed) == 3 and not any(one.get("isLearner") for one in listed), f"voters: {listed}"
+    )
     for member in store.members[:2]:
         role = "the leader" if member is store.leader() else "a follower"
         store.reset(member)

@@ -27,23 +27,39 @@ def restore(sandbox: Sandbox, sizes: Sizes) -> None:
     api.call(maps, method="DELETE")
     last = int(api.call(maps, {"metadata": {"name": "bad"}})["metadata"]["resourceVersion"])
     first, *others = store.members
-    until("the archive", lambda: int((first.client.call("/v1/backup")["newest"] or {}).get("revision", 0)) >= last)
+    until(
+        "the archive",
+        lambda: int((first.client.call("/v1/backup")["newest"] or {}).get("revision", 0)) >= last,
+    )
 
     started = time.monotonic()
     for member in store.members:
         member.process.kill()
         shutil.rmtree(member.data)
     store.command(
-        "restore", "--from", archive, "--revision", revision, "--into", first.data,
-        "--name", first.name, "--yes",
+        "restore",
+        "--from",
+        archive,
+        "--revision",
+        revision,
+        "--into",
+        first.data,
+        "--name",
+        first.name,
+        "--yes",
     )
     first.write_manifest({})
     store.members = [first]
     store.start()
     for server in servers:
         # With version 0 the list comes from the cache, which must notice that it is outdated.
-        until("the restored list", lambda: names(server.api.call(f"{maps}?resourceVersion=0")) == wanted)
-    passed(f"the caches have the restored objects {time.monotonic() - started:.1f} s after the stop")
+        until(
+            "the restored list",
+            lambda: names(server.api.call(f"{maps}?resourceVersion=0")) == wanted,
+        )
+    passed(
+        f"the caches have the restored objects {time.monotonic() - started:.1f} s after the stop"
+    )
     for member in others:
         store.join(member)
     expect_filled(others[-1].client, sizes.store_mib)
@@ -52,18 +68,30 @@ def restore(sandbox: Sandbox, sizes: Sizes) -> None:
 
 
 def switchover(sandbox: Sandbox, sizes: Sizes) -> None:
-    """Two sites behind a load balancer switch over and back; nothing is lost, and watches resume."""
+    """Two sites behind a load balancer switch over and back, and watches resume."""
     kubeadm = Kubeadm(sandbox)
     witness, archive = Server(sandbox.port()), str(sandbox.directory("archive"))
     peer = f"127.0.0.1:{sandbox.port()}"
-    sandbox.start("witness", [
-        sandbox.mainstay, "serve", "--name=witness", "--site=c", f"--bootstrap=witness={peer}",
-        f"--client-addr=127.0.0.1:{witness.port}", f"--peer-addr={peer}",
-    ]).wait_for("the witness", lambda: witness.text("/readyz"))
+    sandbox.start(
+        "witness",
+        [
+            sandbox.mainstay,
+            "serve",
+            "--name=witness",
+            "--site=c",
+            f"--bootstrap=witness={peer}",
+            f"--client-addr=127.0.0.1:{witness.port}",
+            f"--peer-addr={peer}",
+        ],
+    ).wait_for("the witness", lambda: witness.text("/readyz"))
     both = {"MAINSTAY_WITNESS": witness.url}
-    a = Store(kubeadm, 3).start(variables=both | {"MAINSTAY_SITE": "a", "MAINSTAY_ARCHIVE": archive})
+    a = Store(kubeadm, 3).start(
+        variables=both | {"MAINSTAY_SITE": "a", "MAINSTAY_ARCHIVE": archive}
+    )
     until("the primary", lambda: a.leader().probes.text("/readyz/primary"))
-    b = Store(kubeadm, 3).start(variables=both | {"MAINSTAY_SITE": "b", "MAINSTAY_STANDBY_OF": archive})
+    b = Store(kubeadm, 3).start(
+        variables=both | {"MAINSTAY_SITE": "b", "MAINSTAY_STANDBY_OF": archive}
+    )
     fill(a.leader().client, sizes.store_mib)
     balancer = Balancer(sandbox.port(), a.members + b.members)
     servers = [ApiServer(kubeadm, balancer.url) for _ in range(sizes.api_servers)]
@@ -72,10 +100,15 @@ def switchover(sandbox: Sandbox, sizes: Sizes) -> None:
 
     endpoints = f"--endpoints={a.urls()},{b.urls()}"
     for name, primary in (("b", b), ("a", a)):
-        until("a standby that keeps up", lambda: a.command("dr", "switchover", "--dry-run", endpoints))
+        until(
+            "a standby that keeps up", lambda: a.command("dr", "switchover", "--dry-run", endpoints)
+        )
         workload = Workload(servers)
         a.command("dr", "switchover", endpoints)
-        until(f"site {name} to be the primary", lambda: primary.leader().probes.text("/readyz/primary"))
+        until(
+            f"site {name} to be the primary",
+            lambda: primary.leader().probes.text("/readyz/primary"),
+        )
         report = workload.finish(primary.members[0].client)
         expect_filled(primary.members[0].client, sizes.store_mib)
         report.expect_no_list()

@@ -18,12 +18,18 @@ def check_lists(api: Server, pods: int) -> None:
     """The namespace must have that many pods, at least three."""
     page = api.call(f"{PODS}?limit=2")
     expect(page["metadata"].get("remainingItemCount") == pods - 2, "a page miscounts the rest")
-    query = "watch=true&sendInitialEvents=true&resourceVersionMatch=NotOlderThan&allowWatchBookmarks=true"
+    query = "watch=1&sendInitialEvents=1&resourceVersionMatch=NotOlderThan&allowWatchBookmarks=1"
     with api.open(f"{PODS}?{query}") as events:
-        streamed = next((at for at, line in enumerate(events) if b"initial-events-end" in line), None)
+        streamed = next(
+            (at for at, line in enumerate(events) if b"initial-events-end" in line), None
+        )
     expect(streamed == pods, f"a streamed list has {streamed} of {pods} pods")
     # The API server reads from its cache only if the store answers requests for progress.
-    from_cache = ("apiserver_watch_cache_consistent_read_total", 'fallback="false"', 'success="true"')
+    from_cache = (
+        "apiserver_watch_cache_consistent_read_total",
+        'fallback="false"',
+        'success="true"',
+    )
     until("a consistent read from the cache", lambda: api.call(PODS) and api.metric(*from_cache))
     until("the size of the store", lambda: api.metric("apiserver_storage_size_bytes"))
     passed("pages, streamed lists, consistent reads from the cache and the size of the store")
@@ -74,7 +80,10 @@ def many_pods(sandbox: Sandbox, sizes: Sizes) -> None:
 
     def create(number: int) -> None:
         metadata = {"name": f"pod-{number}", "annotations": {"padding": f"{number:08}" * 800}}
-        spec = {"nodeName": f"node-{number % NODES}", "containers": [{"name": "web", "image": "web"}]}
+        spec = {
+            "nodeName": f"node-{number % NODES}",
+            "containers": [{"name": "web", "image": "web"}],
+        }
         api.call(PODS, {"metadata": metadata, "spec": spec})
 
     started = time.monotonic()
@@ -86,7 +95,9 @@ def many_pods(sandbox: Sandbox, sizes: Sizes) -> None:
     started = time.monotonic()
     server.start()
     # A list by field is refused until the cache has all pods.
-    on_one_node = until("the cache of pods", lambda: api.call(f"{PODS}?fieldSelector=spec.nodeName=node-0"))
+    on_one_node = until(
+        "the cache of pods", lambda: api.call(f"{PODS}?fieldSelector=spec.nodeName=node-0")
+    )
     passed(f"the API server restarts and fills its cache in {time.monotonic() - started:.1f} s")
     expect(len(on_one_node["items"]) == len(range(0, sizes.pods, NODES)), "a list by node is wrong")
     wanted = {f"pod-{number}" for number in range(sizes.pods)}
