@@ -274,7 +274,12 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let (store, removed) = match received {
             // At start: storage has already brought log and snapshot into line.
             SnapshotData::Stored(reader) => {
-                let restored = snapshot::restore_with_removed(reader, self.versions).await;
+                let restored = snapshot::restore_with_removed(
+                    reader,
+                    self.versions,
+                    self.store.take_preloaded(),
+                )
+                .await;
                 let restored =
                     restored.map_err(|error| self.report_failure("the newest snapshot", error))?;
                 // The format may have been raised before this snapshot; the entries that it covers

@@ -65,6 +65,7 @@ pub use node::{
     options::{BootstrapMode, Options},
 };
 pub use offline::{
+    founder::{DirectoryOwner, Founding},
     new_cluster::{ClusterSeed, NewCluster, NewClusterError},
     stored_state::{OfflineState, OfflineStateError, log_order_key},
 };

@@ -85,16 +85,32 @@ impl Consensus {
         world: World,
         peer_listener: Box<dyn Listener>,
     ) -> BoxFuture<'static, Result<Self, StartError>> {
-        Box::pin(Self::begin(options, world, peer_listener))
+        Self::start_with_store(options, world, peer_listener, None)
+    }
+
+    /// As [`Self::start`]. A `store` that [`Founding::write`](crate::Founding::write) has just
+    /// written saves reading the snapshot.
+    ///
+    /// # Errors
+    /// As [`Self::start`].
+    pub fn start_with_store(
+        options: Options,
+        world: World,
+        peer_listener: Box<dyn Listener>,
+        store: Option<Store>,
+    ) -> BoxFuture<'static, Result<Self, StartError>> {
+        Box::pin(Self::begin(options, world, peer_listener, store.map(Box::new)))
     }
 
     async fn begin(
         options: Options,
         world: World,
         peer_listener: Box<dyn Listener>,
+        store: Option<Box<Store>>,
     ) -> Result<Self, StartError> {
         let birth = options.bootstrap.clone();
         let core = NodeState::open(options, world).await?;
+        core.store.preload(store);
         if core.is_in_cluster() {
             if !birth.founders().is_empty() {
                 bootstrap::check_cluster(&core, birth.founders()).await?;

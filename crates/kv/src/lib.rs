@@ -95,7 +95,7 @@ pub use store::{
     snapshot::{
         SnapshotIterator,
         format::SNAPSHOT_FORMAT,
-        restore::{RestoreError, SnapshotPosition, StoreRestorer},
+        restore::{RestoreError, SnapshotPosition, StoreRestorer, history::HistoryLoader},
     },
 };
 pub use txn_depth::TXN_DEPTH_MAX;

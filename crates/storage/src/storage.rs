@@ -284,6 +284,17 @@ impl Storage {
         let _ = ended.wait_for(|ended| *ended).await;
     }
 
+    /// As [`Self::shutdown`], and waits until the spare segment is left alone, too, so that the
+    /// directory can be opened again or moved. This must be the only handle.
+    pub async fn close(self) {
+        self.shutdown().await;
+        self.shared().wake_preallocator.notify_one();
+        let mut ended = self.shared().ended.subscribe();
+        drop(self);
+        // The channel closes when the last task has dropped the shared state.
+        while ended.changed().await.is_ok() {}
+    }
+
     /// Queues the items that `items` returns and waits until they are durable.
     async fn submit_and_wait(
         &self,

@@ -61,6 +61,8 @@ struct SharedStoreState {
     feed: ApplyFeed,
     /// Locked after `store`, if both are.
     authors: Mutex<RevisionAuthors>,
+    /// The content of the stored snapshot, if it was in memory before the start.
+    preloaded: Mutex<Option<Box<Store>>>,
 }
 
 impl SharedStore {
@@ -72,6 +74,15 @@ impl SharedStore {
         Self {
             inner: Arc::new(SharedStoreState { store, position, ..SharedStoreState::default() }),
         }
+    }
+
+    /// Provides the content of the stored snapshot, so that the start need not read it.
+    pub(crate) fn preload(&self, store: Option<Box<Store>>) {
+        *self.inner.preloaded.lock().unwrap_or_else(PoisonError::into_inner) = store;
+    }
+
+    pub(super) fn take_preloaded(&self) -> Option<Box<Store>> {
+        self.inner.preloaded.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 
     /// Runs `read` on the store. Applying waits meanwhile, so keep it short.

@@ -203,13 +203,18 @@ pub(super) fn stored_snapshot(
     Ok(openraft::Snapshot { meta: header.into_meta(), snapshot: SnapshotData::Stored(reader) })
 }
 
-/// Reads a snapshot file of this node into a store, with the nodes that were removed.
+/// Reads a snapshot file of this node into a store, unless that is `preloaded`; with the nodes that
+/// were removed.
 pub(super) async fn restore_with_removed(
     reader: SnapshotReader,
     versions: Versions,
+    preloaded: Option<Box<Store>>,
 ) -> io::Result<(Store, BTreeSet<u64>)> {
     let header = SnapshotHeader::from_bytes(&reader.info().meta)?;
-    Ok((restore(reader, versions).await?, header.removed))
+    match preloaded {
+        Some(store) => Ok((*store, header.removed)),
+        None => Ok((restore(reader, versions).await?, header.removed)),
+    }
 }
 
 /// Reads a whole snapshot file into a store.

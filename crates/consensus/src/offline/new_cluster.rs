@@ -129,7 +129,7 @@ impl NewCluster {
             let vote = Vote { term, node_id: identity.node_id, committed: false };
             storage.save_vote(vote).await?;
             storage.save_committed(last);
-            storage.shutdown().await;
+            storage.close().await;
             let directory = NodeRecord {
                 node_id: identity.node_id,
                 cluster_id: identity.cluster_id,
@@ -155,7 +155,7 @@ fn sole_member(last: LogPosition, node_id: u64, member: MemberRecord) -> Snapsho
     SnapshotHeader::new(Some(last), &membership, BTreeSet::new())
 }
 
-async fn write_snapshot(
+pub(super) async fn write_snapshot(
     storage: &Storage,
     store: &mut Store,
     last: LogPosition,
@@ -164,10 +164,15 @@ async fn write_snapshot(
 ) -> io::Result<()> {
     let mut writer = storage.snapshot_writer(Some(last), header.to_bytes()?).await?;
     let mut walk = store.snapshot_begin();
-    while let Some(chunk) = store.snapshot_next(&mut walk, SNAPSHOT_CHUNK_BYTES) {
+    let mut next = store.snapshot_next(&mut walk, SNAPSHOT_CHUNK_BYTES);
+    while let Some(chunk) = next {
         let len = chunk.len() as u64;
-        writer.write(chunk).await?;
+        // The next chunk is encoded while the disk's thread writes this one.
+        let encode = async { store.snapshot_next(&mut walk, SNAPSHOT_CHUNK_BYTES) };
+        let (written, encoded) = tokio::join!(biased; writer.write(chunk), encode);
+        written?;
         on_written(len);
+        next = encoded;
     }
     store.snapshot_end(walk);
     writer.finish().await.map(drop)

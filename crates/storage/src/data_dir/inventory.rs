@@ -1,10 +1,15 @@
-//! Classifies the files of a directory by their names.
+//! Classifies the files of a directory by their names, and removes those of an unfinished one.
+
+use std::{io, sync::Arc};
+
+use mainstay_world::Disk;
 
 use crate::{
+    data_dir::node_record::FILE_NAME as RECORD,
     disk::{probe::PROBE, record_file::TEMPORARY},
     snapshot::snapshot_number,
-    vote::vote_number,
-    wal::segment::segment_id,
+    vote::{vote_name, vote_number},
+    wal::segment::{segment_id, segment_name},
 };
 
 /// The files of a directory by kind. Unknown files are ignored.
@@ -51,6 +56,26 @@ impl FileInventory {
         inventory.votes.sort_unstable();
         inventory
     }
+}
+
+/// Removes log, votes and snapshots from a directory that never got its record, so that it can be
+/// written again. Other files stay.
+///
+/// # Errors
+/// The error of the disk; `AlreadyExists` if the directory has a record.
+pub async fn remove_unrecorded_files(disk: &Arc<dyn Disk>) -> io::Result<()> {
+    let names = disk.list().await?;
+    if names.iter().any(|name| name == RECORD) {
+        return Err(io::ErrorKind::AlreadyExists.into());
+    }
+    let FileInventory { votes, segments, snapshots, mut leftovers, .. } = FileInventory::of(names);
+    leftovers.extend(votes.into_iter().map(vote_name));
+    leftovers.extend(segments.into_iter().map(segment_name));
+    leftovers.extend(snapshots.into_iter().map(|(_number, name)| name));
+    for name in leftovers {
+        disk.remove(&name).await?;
+    }
+    disk.sync_directory().await
 }
 
 #[cfg(test)]

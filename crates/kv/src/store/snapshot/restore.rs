@@ -4,6 +4,8 @@
 //! at the end the hash of the restored state against the one in the snapshot's header. Invalid
 //! bytes return an error; they never cause a panic or an incorrect store.
 
+pub(crate) mod history;
+
 use std::sync::Arc;
 
 use mainstay_codec::DecodeError;
