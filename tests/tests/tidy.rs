@@ -50,7 +50,7 @@ const MAY_DEPEND_ON: &[(&str, &[&str])] = &[
     ("tls", &["world"]),
     ("client", &["api", "codec", "diagnosis", "world", "kv", "resilience"]),
     ("etcd-protocol", &["world"]),
-    ("etcd", &["bbolt", "world", "kv", "consensus", "service", "etcd-protocol", "client"]),
+    ("etcd", &["bbolt", "codec", "world", "kv", "consensus", "service", "etcd-protocol", "client"]),
     (
         "monitoring",
         &[

@@ -1,4 +1,5 @@
-//! etcd's database file: written for the call `Snapshot`, and read for a restore or an import.
+//! etcd's database file: written for the call `Snapshot`, and read for a restore, an import or a
+//! conversion.
 
 pub(crate) mod reader;
 mod rows;

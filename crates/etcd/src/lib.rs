@@ -15,6 +15,7 @@
 //! | `convert`, `error` | etcd's messages and errors to and from those of the store |
 //! | `alarms` | the alarms that clients raise |
 //! | `db_file` | etcd's database file: written for snapshots, read by [`SavedDatabase`] |
+//! | [`data_dir`] | recognises and converts etcd's data directory |
 //! | [`import`] | a client that copies a running etcd into a cluster |
 //!
 //! Invariants: the API writes to the store only through [`mainstay_service::Service`]. Its one rule
@@ -27,6 +28,7 @@
 mod alarms;
 mod api;
 mod convert;
+pub mod data_dir;
 mod db_file;
 mod error;
 #[cfg(any(test, feature = "fuzzing"))]

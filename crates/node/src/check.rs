@@ -6,6 +6,7 @@
 use std::{io, path::Path, sync::Arc};
 
 use mainstay_consensus::{BootstrapMode, StartError};
+use mainstay_etcd::data_dir::{ConversionError, DataDirKind, inspect};
 use mainstay_monitoring::Reliability;
 use mainstay_storage::NodeRecord;
 use mainstay_world::{
@@ -15,7 +16,7 @@ use mainstay_world::{
 use rustix::fs::{Access, access};
 
 use crate::{
-    config::Config,
+    config::{Config, EtcdData},
     join::join_user,
     listeners::{Listeners, bind_probes},
     run_error::RunError,
@@ -25,7 +26,7 @@ use crate::{
 };
 
 /// Checks the data directory, files and addresses that `config` names. The addresses are not
-/// checked while a node runs on that directory, because it uses them.
+/// checked while a node or an etcd runs on that directory, because it uses them.
 ///
 /// # Errors
 /// The first error with which [`run`](crate::run) would refuse to start.
@@ -36,13 +37,26 @@ pub async fn check(config: &Config) -> Result<(), RunError> {
 async fn open_all(config: &Config) -> Result<(), RunError> {
     let directory = &config.data_dir;
     let existing = nearest_writable(directory)?;
-    let is_running =
+    let mut is_running =
         matches!(DataDirLock::take_existing(directory), Err(DataDirError::InUse { .. }));
     let disk = ReadOnlyDisk::start(existing, "check", Arc::new(|_bytes| {}))
         .map_err(|source| RunError::Disk { folder: directory.display().to_string(), source })?;
     let disk: Arc<dyn Disk> = Arc::new(disk);
-    let record = if existing == directory { NodeRecord::load(&disk).await } else { Ok(None) };
-    check_identity(config, record.map_err(StartError::from)?)?;
+    let kind = if existing == directory {
+        inspect(directory, &disk, config.etcd_data == EtcdData::Convert).await
+    } else {
+        Ok(DataDirKind::Native)
+    };
+    match kind {
+        Ok(DataDirKind::Unconverted) => {}
+        Err(ConversionError::InUse { .. }) => is_running = true,
+        Err(refusal) => return Err(refusal.into()),
+        Ok(DataDirKind::Native | DataDirKind::Converted) => {
+            let record =
+                if existing == directory { NodeRecord::load(&disk).await } else { Ok(None) };
+            check_identity(config, record.map_err(StartError::from)?)?;
+        }
+    }
 
     let net: Arc<dyn Net> = Arc::new(RealNet);
     let tls = NodeTls::open(config, &net)?;

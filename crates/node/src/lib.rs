@@ -13,7 +13,7 @@
 //! lifecycle      the order of start and shutdown
 //! join           joins a running cluster, and removes members that were scaled away
 //! listeners      binds the sockets; `tls` secures them
-//! wiring         starts archiver, site and drills
+//! wiring         starts archiver, site, drills and the conversion of etcd's data
 //! ticker         what the node does once a second
 //! default_quota  the quota of a new cluster
 //! enforced_settings  proposes the settings that options ask for

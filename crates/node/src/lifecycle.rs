@@ -46,7 +46,7 @@ use crate::{
     run_error::RunError,
     sole_member, systemd, ticker,
     tls::{NodeTls, client_net},
-    wiring::{archive, drills, sites},
+    wiring::{archive, drills, etcd_data, sites},
 };
 
 /// The time limit for running requests to finish after the node was told to stop.
@@ -166,6 +166,7 @@ async fn open_and_run(
     if let BootstrapMode::BootstrapOrJoin(..) = &config.birth {
         reset_if_removed(&config.data_dir, &log_disk).await?;
     }
+    etcd_data::check(&mut config, &log_disk).await?;
     let history = Arc::new(SledHistory::open(&config.data_dir.join("history")).await);
     record_last_run(history.as_ref(), last_run);
     let world = World {
@@ -299,7 +300,7 @@ async fn start_and_serve(
     let consensus = tokio::select! {
         biased;
         () = shutdown.as_mut() => return Ok(ExitReason::Requested),
-        started = Consensus::start(options, tls.world_of_peers(&world), peer) => started?,
+        started = etcd_data::start_consensus(&config, options, tls.world_of_peers(&world), peer) => started?,
         never = reject_while_starting(client.as_mut()) => match never {},
         never = &mut probing => match never {},
     };

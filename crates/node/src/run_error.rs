@@ -16,6 +16,9 @@ pub enum RunError {
     /// The data directory cannot be locked or used.
     #[error("the data directory cannot be used")]
     Folder(#[from] DataDirError),
+    /// The data directory is etcd's, and is not converted.
+    #[error(transparent)]
+    EtcdData(#[from] mainstay_etcd::data_dir::ConversionError),
     /// The disk thread could not be started.
     #[error("the disk thread of {folder} could not be started")]
     Disk {

@@ -19,6 +19,8 @@ const SOCKET: &str = "NOTIFY_SOCKET";
 /// The state that is reported to the supervisor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SystemdState {
+    /// The node waits for the other members of etcd's cluster, which may be swapped much later.
+    Converting,
     /// The node serves requests.
     Ready,
     /// The node was told to stop, and finishes running requests.
@@ -28,6 +30,7 @@ pub(crate) enum SystemdState {
 impl SystemdState {
     const fn message(self) -> &'static str {
         match self {
+            Self::Converting => "READY=1\nSTATUS=waits until all members of etcd run Mainstay",
             Self::Ready => "READY=1\nSTATUS=serves requests",
             Self::Stopping => "STOPPING=1\nSTATUS=finishes running requests",
         }

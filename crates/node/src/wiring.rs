@@ -1,5 +1,7 @@
-//! Starts the tasks of `disaster-recovery` with the node's configuration.
+//! Starts the tasks of `disaster-recovery`, and the conversion of etcd's data, with
+//! the node's configuration.
 
 pub(crate) mod archive;
 pub(crate) mod drills;
+pub(crate) mod etcd_data;
 pub(crate) mod sites;

@@ -11,6 +11,7 @@
 //! Nothing in the file is trusted. `etcdctl` appends the SHA-256 hash of the database, which is
 //! verified first. A file that was copied from the directory of an etcd has none.
 
+pub(crate) mod contents;
 #[cfg(test)]
 mod tests;
 pub(crate) mod users;
@@ -30,7 +31,7 @@ use mainstay_kv::{
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 
-use self::users::SnapshotUsersAndRoles;
+use self::users::{AuthRows, SnapshotUsersAndRoles, new_token_key};
 use crate::db_file::rows::LeaseRow;
 
 /// A step takes no further revisions once it has reached this size.
@@ -92,6 +93,12 @@ pub enum SavedDatabaseError {
     Row {
         /// The bucket.
         bucket: &'static str,
+    },
+    /// Versions of keys that no store can have written.
+    #[error("it is damaged: {what}")]
+    Contradiction {
+        /// What is wrong.
+        what: &'static str,
     },
     /// A present key that is larger than any setting allows.
     #[error(
@@ -155,14 +162,14 @@ impl SavedDatabase {
         builder.leases(&mut file)?;
         builder.keys(&mut file)?;
         let compacted = revision(&value(&mut file, "meta", b"scheduledCompactRev")?);
-        let number = |bytes: Option<Vec<u8>>| {
-            let number = bytes.as_deref().and_then(<[u8]>::first_chunk::<8>);
-            number.map_or(0, |number| u64::from_be_bytes(*number))
-        };
         let index = number(value(&mut file, "meta", b"consistent_index")?);
         let term = number(value(&mut file, "meta", b"term")?);
         builder.finish(compacted)?;
-        let users = SnapshotUsersAndRoles::add(&mut file, &mut builder)?;
+        let users = SnapshotUsersAndRoles::add(
+            &AuthRows::read(&mut file)?,
+            &new_token_key(),
+            &mut builder,
+        )?;
         let (store, had_authentication) = (builder.store, users.is_enabled);
         Ok((Self { store, index, term, had_authentication, had_hash }, users.omitted))
     }
@@ -228,6 +235,13 @@ impl StoreBuilder {
             quota_bytes: settings.quota_bytes.max(file_len.saturating_mul(2)),
             ..settings
         };
+        let mut builder = Self::new(settings)?;
+        builder.apply(Command::Import(Import::Begin { source: SOURCE }))?;
+        Ok(builder)
+    }
+
+    /// An empty store with these settings.
+    fn new(settings: Settings) -> Result<Self, SavedDatabaseError> {
         let mut builder = Self {
             store: Store::new(),
             leases: BTreeSet::new(),
@@ -237,7 +251,6 @@ impl StoreBuilder {
             revision: 0,
         };
         builder.apply(Command::Configure(settings))?;
-        builder.apply(Command::Import(Import::Begin { source: SOURCE }))?;
         Ok(builder)
     }
 
@@ -245,20 +258,7 @@ impl StoreBuilder {
         &mut self,
         file: &mut FileReader<S>,
     ) -> Result<(), SavedDatabaseError> {
-        let mut leases = Vec::new();
-        let bucket = "lease";
-        let Some(mut entries) = file.bucket(bucket).map_err(SavedDatabaseError::File)? else {
-            return Ok(());
-        };
-        while let Some(entry) = entries.next().map_err(SavedDatabaseError::File)? {
-            let lease = LeaseRow::decode(entry.value).ok();
-            let lease = lease.filter(|lease| lease.id != 0);
-            let lease = lease.ok_or(SavedDatabaseError::Row { bucket })?;
-            let ttl_ms = lease.ttl.max(1).unsigned_abs().saturating_mul(1_000);
-            // A client may choose a negative id; the etcd API converts it in the same way.
-            let id = lease.id.cast_unsigned();
-            leases.push(ImportedLease { id, ttl_ms: ttl_ms.min(LEASE_TTL_MS_MAX) });
-        }
+        let leases = leases(file)?;
         self.leases = leases.iter().map(|lease| lease.id).collect();
         for granted in leases.chunks(STEP_LEASES) {
             let (ended, granted) = (Vec::new(), granted.to_vec());
@@ -281,6 +281,10 @@ impl StoreBuilder {
                 self.import()?;
             }
             self.revision = revision;
+            // `etcdutl snapshot restore --bump-revision` writes a row without content.
+            if entry.value.is_empty() {
+                continue;
+            }
             let Ok(pair) = mvccpb::KeyValue::decode(entry.value) else { return Err(damaged) };
             self.bytes += entry.value.len();
             let pair_key = pair.key.clone();
@@ -309,10 +313,6 @@ impl StoreBuilder {
         }
         let settings = self.store.settings();
         if key_bytes > settings.key_bytes_max || value_bytes > settings.value_bytes_max {
-            // Rounded up, so that the next write of the same kind fits, too.
-            let raised = |limit: u64, len: u64, limit_max: u64| {
-                if len > limit { len.next_power_of_two().min(limit_max) } else { limit }
-            };
             let Settings { key_bytes_max: keys, value_bytes_max: values, .. } = *settings;
             self.apply(Command::Configure(Settings {
                 key_bytes_max: raised(keys, key_bytes, Settings::KEY_BYTES_MAX),
@@ -375,6 +375,44 @@ impl StoreBuilder {
         let applied = self.store.apply(envelope, TERM).result;
         applied.map(drop).map_err(|refusal| SavedDatabaseError::Refused { revision, refusal })
     }
+}
+
+/// The limit at which `len` fits; rounded up, so that the next write of the same kind fits, too.
+fn raised(limit: u64, len: u64, limit_max: u64) -> u64 {
+    if len > limit { len.next_power_of_two().min(limit_max) } else { limit }
+}
+
+fn leases<S: FileBytes<Error = io::Error>>(
+    file: &mut FileReader<S>,
+) -> Result<Vec<ImportedLease>, SavedDatabaseError> {
+    entries(file, "lease", |_id, row| {
+        let lease = LeaseRow::decode(row).ok().filter(|lease| lease.id != 0)?;
+        let ttl_ms = lease.ttl.max(1).unsigned_abs().saturating_mul(1_000);
+        // A client may choose a negative id; the etcd API converts it in the same way.
+        Some(ImportedLease { id: lease.id.cast_unsigned(), ttl_ms: ttl_ms.min(LEASE_TTL_MS_MAX) })
+    })
+}
+
+/// What `decode` makes of key and value of each row of a bucket; none if the bucket is missing.
+pub(crate) fn entries<T, S: FileBytes<Error = io::Error>>(
+    file: &mut FileReader<S>,
+    bucket: &'static str,
+    decode: impl Fn(&[u8], &[u8]) -> Option<T>,
+) -> Result<Vec<T>, SavedDatabaseError> {
+    let mut rows = Vec::new();
+    let Some(mut entries) = file.bucket(bucket).map_err(SavedDatabaseError::File)? else {
+        return Ok(rows);
+    };
+    while let Some(entry) = entries.next().map_err(SavedDatabaseError::File)? {
+        rows.push(decode(entry.key, entry.value).ok_or(SavedDatabaseError::Row { bucket })?);
+    }
+    Ok(rows)
+}
+
+/// The number in a row; 0 if the row is missing.
+pub(crate) fn number(bytes: Option<Vec<u8>>) -> u64 {
+    let number = bytes.as_deref().and_then(<[u8]>::first_chunk::<8>);
+    number.map_or(0, |number| u64::from_be_bytes(*number))
 }
 
 /// The value of one row, if it is there.

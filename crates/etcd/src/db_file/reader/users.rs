@@ -13,17 +13,45 @@ use mainstay_etcd_protocol::authpb::{self, permission::Type};
 use mainstay_kv::{AuthCommand, Command, auth::Secret};
 use mainstay_world::secret_bytes;
 use prost::Message;
+use serde::{Deserialize, Serialize};
 
 use crate::{
     convert::permission::stored_permission,
     db_file::{
-        reader::{SavedDatabaseError, StoreBuilder, open, value},
+        reader::{SavedDatabaseError, StoreBuilder, entries, open, value},
         rows::{RoleRow, UserRow},
     },
 };
 
-/// The length of the key that signs tokens.
-const TOKEN_KEY_LEN: usize = 32;
+/// The key that signs tokens.
+pub(crate) type TokenKey = [u8; 32];
+
+pub(crate) fn new_token_key() -> TokenKey {
+    let mut key = TokenKey::default();
+    secret_bytes(&mut key);
+    key
+}
+
+/// The rows of users and roles, as they are stored.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct AuthRows {
+    pub(super) is_enabled: bool,
+    roles: Vec<Bytes>,
+    users: Vec<Bytes>,
+}
+
+impl AuthRows {
+    pub(super) fn read<S: FileBytes<Error = io::Error>>(
+        file: &mut FileReader<S>,
+    ) -> Result<Self, SavedDatabaseError> {
+        let row = |_name: &[u8], row: &[u8]| Some(Bytes::copy_from_slice(row));
+        Ok(Self {
+            is_enabled: value(file, "auth", b"authEnabled")?.is_some_and(|enabled| enabled == [1]),
+            roles: entries(file, "authRoles", row)?,
+            users: entries(file, "authUsers", row)?,
+        })
+    }
+}
 
 /// A role of a database file.
 #[derive(Debug, Clone, PartialEq)]
@@ -75,26 +103,24 @@ impl SnapshotUsersAndRoles {
         len: u64,
     ) -> Result<Self, SavedDatabaseError> {
         let (mut file, _had_hash) = open(source, len)?;
-        Self::add(&mut file, &mut StoreBuilder::begin(len)?)
+        Self::add(&AuthRows::read(&mut file)?, &new_token_key(), &mut StoreBuilder::begin(len)?)
     }
 
     /// Adds the roles and users of a file to a store, and enables authentication if it was.
-    pub(crate) fn add<S: FileBytes<Error = io::Error>>(
-        file: &mut FileReader<S>,
+    pub(super) fn add(
+        rows: &AuthRows,
+        token_key: &TokenKey,
         store: &mut StoreBuilder,
     ) -> Result<Self, SavedDatabaseError> {
-        let is_enabled = value(file, "auth", b"authEnabled")?.is_some_and(|enabled| enabled == [1]);
-        let mut saved = Self { is_enabled, ..Self::default() };
-        for role in rows(file, "authRoles")? {
-            saved.add_role(role, store);
+        let mut saved = Self { is_enabled: rows.is_enabled, ..Self::default() };
+        for role in &rows.roles {
+            saved.add_role(decoded(role, "authRoles")?, store);
         }
-        for user in rows(file, "authUsers")? {
-            saved.add_user(user, store);
+        for user in &rows.users {
+            saved.add_user(decoded(user, "authUsers")?, store);
         }
-        if is_enabled {
-            let mut token_key = [0; TOKEN_KEY_LEN];
-            secret_bytes(&mut token_key);
-            let token_key = Secret::new(Bytes::copy_from_slice(&token_key));
+        if rows.is_enabled {
+            let token_key = Secret::new(Bytes::copy_from_slice(token_key));
             store.apply(Command::Auth(AuthCommand::Enable { token_key }))?;
         }
         Ok(saved)
@@ -191,20 +217,11 @@ fn quoted(bytes: &[u8]) -> String {
     }
 }
 
-/// The messages in the rows of a bucket; none if it is missing.
-fn rows<M: Message + Default, S: FileBytes<Error = io::Error>>(
-    file: &mut FileReader<S>,
+fn decoded<M: Message + Default>(
+    row: &[u8],
     bucket: &'static str,
-) -> Result<Vec<M>, SavedDatabaseError> {
-    let mut rows = Vec::new();
-    let Some(mut entries) = file.bucket(bucket).map_err(SavedDatabaseError::File)? else {
-        return Ok(rows);
-    };
-    while let Some(entry) = entries.next().map_err(SavedDatabaseError::File)? {
-        let row = M::decode(entry.value).map_err(|_damaged| SavedDatabaseError::Row { bucket })?;
-        rows.push(row);
-    }
-    Ok(rows)
+) -> Result<M, SavedDatabaseError> {
+    M::decode(row).map_err(|_damaged| SavedDatabaseError::Row { bucket })
 }
 
 #[cfg(test)]

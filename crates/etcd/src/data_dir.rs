@@ -1,0 +1,113 @@
+//! etcd's data directory: recognised at every start, and converted once.
+//!
+//! etcd's files are in `member`, and are only read. The node's own files go beside them.
+//!
+//! | module | job |
+//! |---|---|
+//! | `files` | finds, locks and reads etcd's files |
+//! | `wal` | etcd's write-ahead log |
+//! | `members` | the members according to database, snapshot and log |
+//! | `progress` | how far a member has applied its log, and what it may have acknowledged |
+//! | `copy` | the replicated data of one member, in memory |
+//! | `exchange` | what converting members ask each other on their peer ports |
+//! | `conversion` | the steps of a member until all have written the same state |
+//! | `marker` | the file that records these steps |
+//!
+//! Start reading at [`inspect`], then at [`convert`].
+
+mod conversion;
+mod copy;
+mod error;
+mod exchange;
+mod files;
+#[cfg(test)]
+mod fixture;
+mod marker;
+mod members;
+mod progress;
+mod wal;
+
+use std::{path::Path, sync::Arc};
+
+use mainstay_consensus::DirectoryOwner;
+use mainstay_world::Disk;
+use tracing::warn;
+
+pub use self::{
+    conversion::{ConversionOptions, convert},
+    error::ConversionError,
+};
+use self::{
+    files::EtcdFiles,
+    marker::{Marker, Stage},
+};
+
+/// What a data directory has to do with etcd.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DataDirKind {
+    /// Nothing.
+    Native,
+    /// It is etcd's; a node starts there only after [`convert`].
+    Unconverted,
+    /// It was converted, and etcd has not run on it since.
+    Converted,
+}
+
+/// Finds out whether a node may start in `data_dir`, which is the directory of `disk`. Nothing is
+/// changed.
+///
+/// # Errors
+/// [`ConversionError`] if the node would serve an empty or outdated store there.
+pub async fn inspect(
+    data_dir: &Path,
+    disk: &Arc<dyn Disk>,
+    may_convert: bool,
+) -> Result<DataDirKind, ConversionError> {
+    let marker = Marker::load(data_dir, disk).await?;
+    let has_etcd_files = EtcdFiles::exist(data_dir)?;
+    if marker.is_none() && !has_etcd_files {
+        return Ok(DataDirKind::Native);
+    }
+    let directory = data_dir.to_path_buf();
+    let owner = DirectoryOwner::of(disk).await.map_err(ConversionError::reading(data_dir))?;
+    match (marker, owner) {
+        (Some(marker), DirectoryOwner::Node { .. }) => {
+            if EtcdFiles::has_database(data_dir)?
+                && EtcdFiles::open(data_dir)?.fingerprint()? != marker.etcd_files
+            {
+                return Err(ConversionError::EtcdRanAgain { directory });
+            }
+            Ok(DataDirKind::Converted)
+        }
+        (Some(Marker { stage: Stage::Finished, .. }), _) => {
+            Err(ConversionError::Lost { directory })
+        }
+        // Earlier releases founded a cluster beside etcd's files, and it may be in use.
+        (None, DirectoryOwner::Node { cluster_id: 1.. }) if !may_convert => {
+            warn!(
+                directory = %data_dir.join(files::MEMBER).display(),
+                "these files of etcd are not used: the node has data of its own"
+            );
+            Ok(DataDirKind::Native)
+        }
+        (None, DirectoryOwner::Node { .. } | DirectoryOwner::Unrecorded) => {
+            Err(ConversionError::Unrelated { directory })
+        }
+        _ if may_convert => EtcdFiles::open(data_dir).map(|_unused| DataDirKind::Unconverted),
+        _ => Err(ConversionError::NotAllowed { directory }),
+    }
+}
+
+/// Repeats the last step of the conversion of a [`DataDirKind::Converted`] directory, if a crash
+/// has prevented it.
+///
+/// # Errors
+/// [`ConversionError`] if the disk fails.
+pub async fn complete(data_dir: &Path, disk: &Arc<dyn Disk>) -> Result<(), ConversionError> {
+    match Marker::load(data_dir, disk).await? {
+        Some(marker) if marker.stage != Stage::Finished => {
+            Marker::new(marker.etcd_files, Stage::Finished).save(data_dir, disk).await
+        }
+        Some(_) | None => Ok(()),
+    }
+}

@@ -1,0 +1,256 @@
+//! Converts prepared directories over loopback, and starts consensus on the results.
+
+use std::{collections::BTreeMap, fs, io, path::Path, sync::atomic::AtomicUsize};
+
+use futures_util::future::join_all;
+use mainstay_consensus::{BootstrapMode, Consensus, Options};
+use mainstay_kv::{RangeQuery, command::KeyRange};
+use mainstay_world::{
+    Buggify, DiskCall, DiskInterposer, DiskIntervention, InterposedDisk, MemoryHistory, RealDisk,
+    RealNet, Scope, World,
+};
+use tempfile::TempDir;
+
+use super::*;
+use crate::data_dir::{
+    DataDirKind, complete,
+    fixture::{CLUSTER_ID, EtcdMember},
+    inspect, marker,
+};
+
+/// Far longer than any step takes.
+const DEADLINE: Duration = Duration::from_secs(60);
+
+/// Fails every call after some that change or open names, as if the process had ended.
+struct Crash(AtomicUsize);
+
+impl DiskInterposer for Crash {
+    fn intervene(&self, call: DiskCall) -> DiskIntervention {
+        let cost = usize::from(call == DiskCall::Name);
+        let pay = |left: usize| (left > 0).then(|| left - cost);
+        match self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, pay) {
+            Ok(_left) => DiskIntervention::Pass,
+            Err(_none) => DiskIntervention::Fail(io::Error::other("crash")),
+        }
+    }
+}
+
+/// A member with its directory and its peer port.
+struct Node {
+    etcd: EtcdMember,
+    directory: TempDir,
+    listener: Option<Box<dyn Listener>>,
+}
+
+/// Members with the ids from 1 on, which have applied these indexes.
+async fn cluster(applied: &[u64], change: impl Fn(&mut EtcdMember)) -> Vec<Node> {
+    let (mut listeners, mut members) = (Vec::new(), BTreeMap::new());
+    for id in 1..=applied.len() as u64 {
+        let listener = RealNet.bind("127.0.0.1:0").await.expect("binds");
+        members.insert(id, listener.local_addr().expect("is bound").to_string());
+        listeners.push(listener);
+    }
+    let node = |((id, &applied), listener)| {
+        let members = members.clone();
+        let mut etcd =
+            EtcdMember { id, members, applied, committed: applied, compacted: 0, value: "v" };
+        change(&mut etcd);
+        let directory = tempfile::tempdir().expect("a directory");
+        etcd.write(directory.path());
+        Node { etcd, directory, listener: Some(listener) }
+    };
+    (1..).zip(applied).zip(listeners).map(node).collect()
+}
+
+impl Node {
+    fn path(&self) -> &Path {
+        self.directory.path()
+    }
+
+    fn disk(&self) -> Arc<dyn Disk> {
+        Arc::new(RealDisk::start(self.path(), "disk").expect("a thread"))
+    }
+
+    fn record(&self) -> MemberRecord {
+        let (name, peer_address) = (format!("e{}", self.etcd.id), "outdated:2380".to_owned());
+        MemberRecord { name, peer_address, ..MemberRecord::default() }
+    }
+
+    async fn inspect(&self, may_convert: bool) -> Result<DataDirKind, ConversionError> {
+        inspect(self.path(), &self.disk(), may_convert).await
+    }
+
+    /// Converts the directory if that is due.
+    async fn convert(&mut self, disk: Arc<dyn Disk>) -> Result<(), ConversionError> {
+        if inspect(self.directory.path(), &disk, true).await? == DataDirKind::Converted {
+            return complete(self.directory.path(), &disk).await;
+        }
+        let options = ConversionOptions {
+            data_dir: self.path().to_path_buf(),
+            disk,
+            net: Arc::new(RealNet),
+            record: self.record(),
+            settings: Settings::default(),
+            is_forced_alone: false,
+            on_waiting: || (),
+        };
+        let converted = convert(options, self.listener.as_mut().expect("is stopped").as_mut());
+        let converted = Scope::production().run(Box::pin(world::timeout(DEADLINE, converted)));
+        converted.await.expect("ends").map(drop)
+    }
+
+    /// Converts the directory, and starts consensus from what is on the disk.
+    async fn start(&mut self) -> Consensus {
+        self.convert(self.disk()).await.expect("converts");
+        let MemberRecord { name, peer_address, client_urls, zone, site, version, .. } =
+            self.record();
+        let options = Options {
+            name,
+            peer_address,
+            peer_urls: Vec::new(),
+            client_urls,
+            zone,
+            site,
+            version,
+            bootstrap: BootstrapMode::Resume,
+            settings: Settings::default(),
+            storage: Default::default(),
+            archive_floor: Default::default(),
+            gate: Default::default(),
+            versions: Default::default(),
+        };
+        let world = World {
+            log_disk: self.disk(),
+            snapshot_disk: self.disk(),
+            net: Arc::new(RealNet),
+            history: Arc::new(MemoryHistory::default()),
+            archive: None,
+            buggify: Buggify::none(),
+        };
+        let listener = self.listener.take().expect("is stopped");
+        Scope::production().run(Consensus::start(options, world, listener)).await.expect("starts")
+    }
+}
+
+/// Checks that all have the same store, with the history of [`EtcdMember`] between the revisions.
+async fn assert_converted(nodes: Vec<Consensus>, compacted: u64, revision: u64) {
+    let hash = nodes[0].read(Store::hash);
+    for (id, node) in (1..).zip(&nodes) {
+        assert_eq!((node.status().cluster_id, node.status().node_id), (CLUSTER_ID, id));
+        node.read(|store| {
+            assert_eq!((store.compact_revision(), store.revision()), (compacted, revision));
+            assert_eq!(store.hash(), hash);
+            for at in compacted.max(2)..=revision {
+                let range = KeyRange::key(format!("k{}", at % 3).into());
+                let query = RangeQuery { revision: at, ..RangeQuery::new(range) };
+                let pairs = store.range(&query).expect("is readable").pairs;
+                let found = pairs.first().map(|pair| (pair.mod_revision, &pair.value[..]));
+                assert_eq!(found, (at % 5 != 0).then_some((at, &b"v"[..])));
+            }
+        });
+    }
+    join_all(nodes.iter().map(|node| Scope::production().run(node.shutdown()))).await;
+}
+
+#[tokio::test]
+async fn outdated_members_get_the_newest_data_also_across_a_compaction() {
+    // The first cannot build on its own data, the second has not compacted yet.
+    let compact = |etcd: &mut EtcdMember| etcd.compacted = if etcd.id == 3 { 20 } else { 4 };
+    let mut nodes = cluster(&[12, 27, 31], compact).await;
+    assert_converted(join_all(nodes.iter_mut().map(Node::start)).await, 20, 31).await;
+}
+
+#[tokio::test]
+async fn a_member_whose_database_has_diverged_takes_all_data_from_the_newest() {
+    let diverge = |etcd: &mut EtcdMember| etcd.value = if etcd.id == 2 { "other" } else { "v" };
+    let mut nodes = cluster(&[9, 8], diverge).await;
+    assert_converted(join_all(nodes.iter_mut().map(Node::start)).await, 0, 9).await;
+}
+
+#[tokio::test]
+async fn a_crash_at_any_step_is_resumed() {
+    for calls in 0.. {
+        // In turn, the member with the newest data crashes, and the other one.
+        let mut nodes = cluster(if calls % 2 == 0 { &[14, 9] } else { &[9, 14] }, |_| ()).await;
+        let [crashing, other] = &mut nodes[..] else { unreachable!("there are two") };
+        let crash_and_start = async {
+            let disk = InterposedDisk::new(crashing.disk(), Crash(AtomicUsize::new(calls)));
+            let has_crashed = crashing.convert(Arc::new(disk)).await.is_err();
+            (crashing.start().await, has_crashed)
+        };
+        let ((first, has_crashed), second) =
+            tokio::join!(Box::pin(crash_and_start), Box::pin(other.start()));
+        assert_converted(vec![first, second], 0, 14).await;
+        let marker = Marker::load(crashing.path(), &crashing.disk()).await.expect("is sound");
+        assert!(marker.is_some_and(|marker| marker.stage == Stage::Finished));
+        if !has_crashed {
+            return assert!(calls > 20, "a conversion has {calls} steps");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_log_may_be_ahead_of_its_own_database_but_not_of_all() {
+    let mut nodes = cluster(&[8, 9], |etcd| etcd.committed = 9).await;
+    assert_converted(join_all(nodes.iter_mut().map(Node::start)).await, 0, 9).await;
+
+    let node = &mut cluster(&[8], |etcd| etcd.committed = 9).await[0];
+    let refused = node.convert(node.disk()).await;
+    assert!(matches!(refused, Err(ConversionError::LogAhead { index: 9, applied: 8, .. })));
+    assert_eq!(fs::read_dir(node.path()).expect("lists").count(), 1, "only `member` is there");
+}
+
+fn remove_all_but(directory: &Path, kept: &[&str]) {
+    for entry in fs::read_dir(directory).expect("lists").map(|entry| entry.expect("is there")) {
+        if !kept.iter().any(|name| entry.file_name() == *name) {
+            fs::remove_file(entry.path()).expect("is removed");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_member_that_lost_its_files_does_not_convert_again_beside_running_ones() {
+    let mut nodes = cluster(&[9, 9], |_| ()).await;
+    let running = join_all(nodes.iter_mut().map(Node::start)).await;
+    Scope::production().run(running[0].shutdown()).await;
+    let node = &mut nodes[0];
+    node.listener = Some(RealNet.bind("127.0.0.1:0").await.expect("binds"));
+    remove_all_but(node.path(), &["member", marker::NAME]);
+    assert!(matches!(node.inspect(true).await, Err(ConversionError::Lost { .. })));
+    remove_all_but(node.path(), &["member"]);
+    let refused = node.convert(node.disk()).await;
+    assert!(matches!(refused, Err(ConversionError::AlreadyRunning { .. })), "{refused:?}");
+}
+
+#[tokio::test]
+async fn etcds_files_are_never_ignored() {
+    let node = &mut cluster(&[9], |_| ()).await[0];
+    assert!(matches!(node.inspect(false).await, Err(ConversionError::NotAllowed { .. })));
+    node.convert(node.disk()).await.expect("converts");
+    assert_eq!(node.inspect(false).await.expect("may start"), DataDirKind::Converted);
+
+    EtcdMember { applied: 11, committed: 11, ..node.etcd.clone() }.write(node.path());
+    for may_convert in [false, true] {
+        let refused = node.inspect(may_convert).await;
+        assert!(matches!(refused, Err(ConversionError::EtcdRanAgain { .. })));
+    }
+    fs::write(node.path().join(marker::NAME), "{").expect("is written");
+    assert!(matches!(node.inspect(true).await, Err(ConversionError::Marker { .. })));
+    fs::remove_file(node.path().join(marker::NAME)).expect("is removed");
+    assert!(matches!(node.inspect(true).await, Err(ConversionError::Unrelated { .. })));
+    fs::remove_dir_all(node.path().join(MEMBER)).expect("is removed");
+    assert_eq!(node.inspect(true).await.expect("may start"), DataDirKind::Native);
+}
+
+#[tokio::test]
+async fn a_directory_without_log_or_database_or_of_a_removed_member_is_refused() {
+    let node = &mut cluster(&[9], |etcd| etcd.id = 2).await[0];
+    let refused = node.convert(node.disk()).await;
+    assert!(matches!(refused, Err(ConversionError::NotAMember { member_id: 2, .. })));
+
+    fs::remove_file(node.path().join("member/snap/db")).expect("is removed");
+    assert!(matches!(node.convert(node.disk()).await, Err(ConversionError::Damaged { .. })));
+    node.etcd.write(node.path());
+    fs::remove_dir_all(node.path().join("member/wal")).expect("is removed");
+    assert!(matches!(node.convert(node.disk()).await, Err(ConversionError::NoLog { .. })));
+}
