@@ -132,7 +132,7 @@ pub enum StartError {
     Removed,
     /// The data directory is empty, and neither a cluster to create nor one to join was given.
     #[error(
-        "the data directory is empty; say with --bootstrap which nodes form the cluster, or with --join which one to join"
+        "the data directory is empty; say with --bootstrap which nodes form the cluster, or with --join which one to join; with etcd's flags, --initial-cluster-state=existing needs another member in --initial-cluster"
     )]
     NoCluster,
     /// The log, vote or snapshot cannot be used.

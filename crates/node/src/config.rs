@@ -76,8 +76,9 @@ const WATCH_PROGRESS_INTERVAL_MS_MIN: u64 = 100;
 pub const JOIN_TIMEOUT_DEFAULT: Duration = Duration::from_secs(60);
 const JOIN_TIMEOUT_MS_MAX: u64 = 24 * 60 * 60 * 1000;
 
-/// The maximum length of the name of a node, zone or site in bytes.
-const NAME_BYTES_MAX: usize = 64;
+/// The maximum length of the name of a node, zone or site in bytes: that of a host name, which
+/// installers use.
+const NAME_BYTES_MAX: usize = 253;
 
 /// The maximum number of nodes in a bootstrap list.
 const BOOTSTRAP_NODES_MAX: usize = 9;
@@ -432,7 +433,7 @@ pub fn check_name(option: &'static str, name: &str) -> Result<(), ConfigError> {
         return Err(ConfigError::invalid(
             option,
             name,
-            "a name has 1 to 64 letters, digits, dashes, dots and underscores",
+            "a name has 1 to 253 letters, digits, dashes, dots and underscores",
         ));
     }
     Ok(())

@@ -66,6 +66,8 @@ fn the_default_list_of_members_follows_the_name_and_the_advertised_url() {
     assert_eq!(founders(&config(advertised, &[])), ["a=127.0.0.1:7"]);
     let written_out = "--name a --initial-cluster default=http://localhost:2380";
     assert_eq!(founders(&config(written_out, &[])), ["a=localhost:2380"]);
+    let host = format!("{}example", "long-label.".repeat(22));
+    assert_eq!(config(&format!("--name {host}"), &[]).birth.founders()[0].name, host);
 }
 
 #[test]

@@ -18,7 +18,7 @@ option_group! {
     pub struct Options {
         /// The name of this node, unique among the members [default: node]
         ///
-        /// It has 1 to 64 letters, digits, dashes, dots and underscores.
+        /// It has 1 to 253 letters, digits, dashes, dots and underscores.
         #[arg(long)]
         pub name: Option<String>,
         /// The data directory [default: NAME.mainstay]

@@ -12,6 +12,7 @@ use mainstay_tests::{
     Client, ClusterPermit, CommandLine, CommandOutput, Process, Signal, cluster_permit, free_port,
     until,
 };
+use serde_json::json;
 
 use crate::{PROGRAM, cli::refused_starts::assert_refused};
 
@@ -144,7 +145,7 @@ async fn the_variables_of_kubespray_start_a_node_whose_state_later_becomes_exist
         ETCD_PEER_CLIENT_CERT_AUTH=True ETCDCTL_API=3 ./etcd";
     let existing = line.replace("STATE=new", "STATE=existing");
     // There is no cluster to join yet, and none may be created.
-    assert_refused(&machine.run(&existing).await, 1, &["empty"]);
+    assert_refused(&machine.run(&existing).await, 1, &["empty", "--initial-cluster-state"]);
 
     let mut node = machine.start(line);
     machine.command(&mut node, SECURED, "put k v").await;
@@ -278,6 +279,48 @@ async fn the_variables_of_bitnami_start_three_members_and_its_own_are_tolerated(
     assert!(members.contains("etcd-1") && members.contains("zone-1"), "{members}");
     let log = nodes[0].stderr();
     assert!(log.contains("ETCD_ON_K8S") && !log.contains("hunter2"), "{log}");
+}
+
+#[tokio::test]
+async fn an_added_member_joins_with_the_state_existing_and_a_restart_raises_the_quota() {
+    let machine = Machine::new().await;
+    let member = |name: &str, client: &str, peer: &str| {
+        let (client, peer) =
+            (format!("http://127.0.0.1:{client}"), format!("http://127.0.0.1:{peer}"));
+        format!(
+            "./etcd --name {name} --listen-client-urls {client} --advertise-client-urls {client}
+            --listen-peer-urls {peer} --initial-advertise-peer-urls {peer}"
+        )
+    };
+    let mut first = machine.start(&member("n1", "@client", "@peer"));
+    machine.command(&mut first, PLAIN, "put k v").await;
+    let client = Client::new(&machine.filled(PLAIN));
+    let added =
+        json!({"peerURLs": [machine.filled("http://127.0.0.1:@second")], "isLearner": true});
+    let id = until("the added member", async || {
+        let response = client.post("/v3/cluster/member/add", &added).response().await;
+        response.json()["member"]["ID"].as_str().map(str::to_owned).ok_or(response.text())
+    })
+    .await;
+    let mut second = machine.start(&format!(
+        "{} --initial-cluster-state existing
+        --initial-cluster n1=http://127.0.0.1:@peer,n2=http://127.0.0.1:@second",
+        member("n2", "@other", "@second")
+    ));
+    assert_eq!(machine.command(&mut second, "http://127.0.0.1:@other", "get k").await, "v\n");
+    let joined = Client::new(&machine.filled("http://127.0.0.1:@other"));
+    let status = joined.post("/v3/maintenance/status", &json!({})).response().await;
+    assert_eq!(status.json()["header"]["member_id"], id.as_str());
+
+    drop(first);
+    let raised = member("n1", "@client", "@peer") + " --quota-backend-bytes 3000000001";
+    let mut first = machine.start(&raised);
+    machine.command(&mut first, PLAIN, "put k w").await;
+    until("the raised quota", async || {
+        let settings = client.request("GET", "/v1/cluster/settings").response().await.text();
+        if settings.contains("3000000001") { Ok(()) } else { Err(settings) }
+    })
+    .await;
 }
 
 /// As in etcd, where a certificate for `root` is otherwise only a way in, and no login.
