@@ -11,13 +11,16 @@ const PORT: u16 = 2379;
 const HOST: &str = "127.0.0.1";
 
 /// The address at which a node serves clients: `http://host:port` or `https://host:port`, or a Unix
-/// socket as `unix://path` or `unixs://path`.
+/// socket as `unix://path` or `unixs://path`. A proxy may serve it below a path:
+/// `https://host/mainstay`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Endpoint {
     /// `host:port`, as used for [`mainstay_world::Net`].
     address: String,
     /// Whether it speaks TLS.
     secured: bool,
+    /// What precedes the path of every request: empty, or without a slash at its end.
+    path: String,
 }
 
 impl Endpoint {
@@ -31,6 +34,12 @@ impl Endpoint {
     #[must_use]
     pub fn is_unix_socket(&self) -> bool {
         self.address.starts_with(UNIX_PREFIX)
+    }
+
+    /// The path below which a proxy serves the node, such as `/mainstay`; otherwise empty.
+    #[must_use]
+    pub fn path(&self) -> &str {
+        &self.path
     }
 
     /// The value of the header `Host`.
@@ -72,7 +81,7 @@ impl fmt::Display for Endpoint {
         let tls = if self.secured { "s" } else { "" };
         match self.address.strip_prefix(UNIX_PREFIX) {
             Some(path) => write!(formatter, "unix{tls}://{path}"),
-            None => write!(formatter, "http{tls}://{}", self.address),
+            None => write!(formatter, "http{tls}://{}{}", self.address, self.path),
         }
     }
 }
@@ -82,6 +91,7 @@ impl FromStr for Endpoint {
 
     /// Parses `http://host:port` or `https://host:port`. The scheme is optional (`http`), and so is
     /// either host or port: a number alone is a port on this machine. A Unix socket needs its scheme.
+    /// With a path, the default port is that of the scheme, because a proxy listens there.
     fn from_str(text: &str) -> Result<Self, EndpointError> {
         let malformed = || EndpointError::Malformed { text: text.to_owned() };
         let trimmed = text.trim();
@@ -95,6 +105,7 @@ impl FromStr for Endpoint {
                 return Ok(Self {
                     address: format!("{UNIX_PREFIX}{path}"),
                     secured: scheme == "unixs",
+                    path: String::new(),
                 });
             }
             Some((scheme, _rest)) => {
@@ -103,6 +114,14 @@ impl FromStr for Endpoint {
             None => (false, trimmed),
         };
         let host_and_port = host_and_port.strip_suffix('/').unwrap_or(host_and_port);
+        let (host_and_port, path) =
+            host_and_port.split_at(host_and_port.find('/').unwrap_or(host_and_port.len()));
+        if !path.split('/').skip(1).all(is_segment)
+            || path.ends_with("/v1")
+            || path.ends_with("/v3")
+        {
+            return Err(malformed());
+        }
         let strange = |byte: u8| !byte.is_ascii_graphic() || b"/?#@\"<>\\".contains(&byte);
         if host_and_port.is_empty() || host_and_port.bytes().any(strange) {
             return Err(malformed());
@@ -122,7 +141,9 @@ impl FromStr for Endpoint {
         let port = match port {
             Some(port) if is_number(port) => port.parse().map_err(|_too_large| malformed())?,
             Some(_not_a_port) => return Err(malformed()),
-            None => PORT,
+            None if path.is_empty() => PORT,
+            None if secured => 443,
+            None => 80,
         };
         if port == 0 {
             return Err(malformed());
@@ -132,8 +153,14 @@ impl FromStr for Endpoint {
         if !is_ipv6 && host.contains(['[', ']']) {
             return Err(malformed());
         }
-        Ok(Self { address: format!("{host}:{port}"), secured })
+        Ok(Self { address: format!("{host}:{port}"), secured, path: path.to_owned() })
     }
+}
+
+/// Whether `text` can stand between two slashes of a path without being escaped or resolved.
+fn is_segment(text: &str) -> bool {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
+    !matches!(text, "" | "." | "..") && text.bytes().all(is_plain)
 }
 
 fn is_number(text: &str) -> bool {
@@ -195,6 +222,17 @@ mod tests {
     }
 
     #[test]
+    fn a_path_is_kept_and_brings_the_port_of_the_scheme() {
+        for (text, url) in [
+            ("https://proxy.example/mainstay/", "https://proxy.example:443/mainstay"),
+            ("proxy/a/b", "http://proxy:80/a/b"),
+            ("http://[::1]:8080/m", "http://[::1]:8080/m"),
+        ] {
+            assert_eq!(text.parse::<Endpoint>().expect(text).to_string(), url);
+        }
+    }
+
+    #[test]
     fn other_texts_are_refused() {
         for text in [
             "",
@@ -211,6 +249,10 @@ mod tests {
             "a:70000",
             "a b:1",
             "http://a:1/v1",
+            "http://a:1//",
+            "http://a:1/../b",
+            "http://a:1/b?c",
+            "/a",
             "::1",
             "[::1]2389",
             "[",
@@ -229,7 +271,7 @@ mod tests {
     proptest! {
         #[test]
         fn a_parsed_endpoint_round_trips_and_has_a_host_and_a_port(
-            text in "((http|HTTP|https)://)?[a-z0-9.:\\[\\]@ -]{0,12}(:[0-9]{0,6})?/?",
+            text in "((http|HTTP|https)://)?[a-z0-9.:\\[\\]@ -]{0,12}(:[0-9]{0,6})?(/[a-z.]{0,2}){0,3}",
         ) {
             if let Ok(endpoint) = text.parse::<Endpoint>() {
                 prop_assert_eq!(endpoint.to_string().parse(), Ok(endpoint.clone()));

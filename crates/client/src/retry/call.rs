@@ -141,7 +141,7 @@ impl Call {
     ) -> Result<Request<Full<Bytes>>, Failure> {
         let mut builder = Request::builder()
             .method(self.method.clone())
-            .uri(self.path.as_str())
+            .uri([endpoint.path(), self.path.as_str()].concat())
             .header(HOST, endpoint.authority())
             .header(TIMEOUT_MS, node_timeout_ms(wait));
         for (name, value) in &self.headers {

@@ -102,7 +102,8 @@ impl EndpointPool {
             configured: nodes.iter().map(|node| node.transport.endpoint().clone()).collect(),
             factory,
             refresh_interval: options.refresh_interval,
-            discovers: options.discover,
+            // The members' own addresses would bypass the proxy that a path stands for.
+            discovers: options.discover && options.endpoints.iter().all(|it| it.path().is_empty()),
             known: Mutex::new(PoolState {
                 nodes,
                 preferred: 0,
