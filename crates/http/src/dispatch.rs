@@ -55,7 +55,10 @@ impl Dispatcher {
     pub fn new(state: Arc<AppState>, console: Arc<Console>, web_pages: OriginPolicy) -> Arc<Self> {
         let router = routes::routes(console::routes())
             .router
-            .fallback(async |uri: Uri| Problem::unknown_route(uri.path()))
+            .fallback(async |request: axum::extract::Request| {
+                let problem = Problem::unknown_route(request.uri().path());
+                console::refuse(request, problem).await
+            })
             .layer(Extension(console))
             .layer(from_fn(report_matched_path))
             .with_state(Arc::clone(&state));
@@ -146,6 +149,9 @@ impl Dispatcher {
         let (method, started) = (request.method().clone(), arrival.started);
         let had_slash = remove_trailing_slash(request.uri_mut());
         request.extensions_mut().insert(arrival);
+        if had_slash {
+            request.extensions_mut().insert(console::TrailingSlash);
+        }
         if let Some(problem) = refusal {
             request.extensions_mut().insert(problem);
         }
@@ -175,7 +181,7 @@ async fn report_matched_path(
     next: Next,
 ) -> axum::response::Response {
     let response = match request.extensions_mut().remove::<Problem>() {
-        Some(refusal) => refusal.into_response(),
+        Some(refusal) => console::refuse(request, refusal).await,
         None => next.run(request).await,
     };
     (path.map(Extension), response).into_response()
@@ -184,7 +190,7 @@ async fn report_matched_path(
 /// The label of a route in the metrics.
 fn label(path: Option<&MatchedPath>, had_slash: bool) -> String {
     match path.map_or("none", MatchedPath::as_str) {
-        path if path.starts_with("/console/") => "/console/".to_owned(),
+        path if path.starts_with("/console") => "/console/".to_owned(),
         path if had_slash && LABELLED_WITH_SLASH.contains(&path) => format!("{path}/"),
         path => path.to_owned(),
     }

@@ -26,7 +26,7 @@ use prometheus_client::{encoding::text::encode, registry::Registry};
 
 pub use self::collector::ConnectionCounts;
 use self::collector::NodeMetricsCollector;
-use crate::{reliability_state::MonitoredNode, request_counters::RequestTotals};
+use crate::reliability_state::MonitoredNode;
 
 /// The metrics of a node.
 pub struct Metrics {
@@ -73,11 +73,6 @@ impl Metrics {
     /// The certificates that the node presents, and the authorities that expire before them.
     pub fn certificates(&self) -> Vec<CertificateReport> {
         (self.sources.certificates)()
-    }
-
-    /// The served requests by duration.
-    pub fn request_totals(&self) -> RequestTotals {
-        self.sources.requests.totals()
     }
 
     /// All metrics as OpenMetrics text.

@@ -149,9 +149,10 @@ impl RequestCounters {
         routes.map(|(_route, counts)| counts.failures.load(Ordering::Relaxed)).sum()
     }
 
-    /// All requests by duration.
-    pub fn totals(&self) -> RequestTotals {
-        let routes = self.routes();
+    /// The requests on some routes by duration.
+    pub fn totals(&self, is_wanted: impl Fn(&str) -> bool) -> RequestTotals {
+        let mut routes = self.routes();
+        routes.retain(|route, _counts| is_wanted(route));
         let of = |at: usize| routes.values().map(|it| it.buckets[at].load(Ordering::Relaxed)).sum();
         RequestTotals(array::from_fn(of))
     }
@@ -196,7 +197,8 @@ mod tests {
         let wanted = [("PUT", "200", 2), ("other", "0", 1)];
         let wanted = wanted.map(|(method, status, n)| (method.to_owned(), status.to_owned(), n));
         assert_eq!(responses, wanted);
-        let totals = requests.totals();
+        let totals = requests.totals(|route| route.starts_with("/v1/kv"));
+        assert_eq!(requests.totals(|route| route == "/").count(), 0);
         assert_eq!(totals.within_ms(0.6), Some(2.5));
         assert_eq!(totals.within_ms(0.99), Some(f64::INFINITY));
         assert_eq!(totals.since(&totals).within_ms(0.99), None);

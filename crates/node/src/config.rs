@@ -113,6 +113,8 @@ pub struct Config {
     pub join_timeout: Duration,
     /// A file with the user that may add this node, `NAME:PASSWORD`, if the cluster has users.
     pub join_user_file: Option<PathBuf>,
+    /// What the console calls the cluster, or empty.
+    pub cluster_name: String,
     /// The failure zone, or empty.
     pub zone: String,
     /// The site, or empty.
@@ -184,7 +186,8 @@ impl Config {
         check_name("name", &name)?;
         let zone = options.zone.unwrap_or_default();
         let site = options.site.unwrap_or_default();
-        for (option, value) in [("zone", &zone), ("site", &site)] {
+        let cluster_name = options.cluster_name.unwrap_or_default();
+        for (option, value) in [("zone", &zone), ("site", &site), ("cluster_name", &cluster_name)] {
             if !value.is_empty() {
                 check_name(option, value)?;
             }
@@ -243,6 +246,7 @@ impl Config {
             force_new_cluster: options.force_new_cluster.unwrap_or_default(),
             join_timeout: join_timeout(options.join_timeout_ms)?,
             join_user_file: options.join_user_file,
+            cluster_name,
             zone,
             site,
             profile: options.profile.unwrap_or_default(),

@@ -349,6 +349,7 @@ async fn start_and_serve(
         Arc::clone(&world.net),
         &urls,
         config.security.console_administers,
+        config.cluster_name.clone(),
     );
     let allowed = &config.security.allowed_hosts;
     let web_pages = OriginPolicy::new(&config.client_addr, &config.advertise_client_urls, allowed);

@@ -1,69 +1,100 @@
-//! Line charts as SVG. Each also shows its newest values as text.
+//! Line charts as SVG, with axes. The legend has the newest values as text, and all others for the
+//! script that shows those under the pointer.
 
 use std::fmt::Write as _;
 
+use mainstay_world::whole_ms;
 use maud::{Markup, Render, html};
 
-use super::samples::{SAMPLES, STEP};
+use super::{
+    format::short,
+    samples::{SAMPLES, STEP},
+};
 
-/// The size of a chart in its own units: two for each sample, and the height.
-const WIDTH: usize = SAMPLES * 2;
-const HEIGHT: f64 = 100.0;
+/// The periods that a chart can show, in steps. It takes the shortest that has all its values.
+const PERIODS: [usize; 4] = [12, 24, 48, 120];
 
-/// The room above the highest value, for its label.
-const HEAD: f64 = 14.0;
+/// The classes of lines, which differ in colour and dashes.
+const CLASSES: [&str; 4] = ["l0", "l1", "l2", "l3"];
 
-/// The classes of lines, which have different colours and dashes.
-const CLASSES: [&str; 6] = ["l0", "l1", "l2", "l3", "l4", "l5"];
-
-/// A chart over the last 15 minutes.
+/// A chart that ends now.
 pub(super) struct Chart {
     pub(super) title: &'static str,
-    /// The unit after each number, with a space before it if it needs one.
+    /// The unit of the axis and of each value.
     pub(super) unit: &'static str,
     /// A value that should not be reached, and what it means.
     pub(super) limit: Option<(f64, &'static str)>,
+    /// What an infinite value means; it is drawn at the top.
+    pub(super) infinite: &'static str,
     pub(super) lines: Vec<ChartLine>,
 }
 
-/// A line: its name, and a value for each sample, the newest last.
+/// A line: its name, and a value for each step, the newest last.
 pub(super) struct ChartLine {
     pub(super) name: String,
     pub(super) values: Vec<Option<f64>>,
 }
 
+impl Chart {
+    /// The end of the vertical axis: a round number whose half is round, too.
+    fn top(&self) -> f64 {
+        let values = self.lines.iter().flat_map(|line| line.values.iter().flatten()).copied();
+        let limit = self.limit.map(|(limit, _meaning)| limit * 1.25);
+        let highest = values.filter(|value| value.is_finite()).chain(limit).fold(1.0, f64::max);
+        let power = 10_f64.powf(highest.log10().floor());
+        let mut tops = [1.0, 2.0, 4.0, 6.0].into_iter().map(|factor| factor * power);
+        tops.find(|top| *top >= highest).unwrap_or(power * 10.0)
+    }
+
+    fn text(&self, value: Option<f64>) -> String {
+        match value {
+            Some(value) if value.is_finite() => short(value),
+            Some(_infinite) => self.infinite.to_owned(),
+            None => "–".to_owned(),
+        }
+    }
+}
+
 impl Render for Chart {
     fn render(&self) -> Markup {
-        let values = self.lines.iter().flat_map(|line| line.values.iter().flatten());
-        let highest = values.copied().filter(|value| value.is_finite()).fold(0.0, f64::max);
-        let top = highest.max(self.limit.map_or(0.0, |(limit, _meaning)| limit)).max(1e-3) * 1.05;
-        let to_y = |value: f64| HEIGHT - (HEIGHT - HEAD) * value.min(top) / top;
+        let longest = self.lines.iter().map(|line| line.values.len()).max().unwrap_or(0);
+        let steps = PERIODS.into_iter().find(|steps| longest <= steps + 1).unwrap_or(SAMPLES);
+        let seconds = STEP.as_secs_f64() * steps as f64;
+        let top = self.top();
+        let to_y = |value: f64| 100.0 - 100.0 * value.min(top) / top;
+        let percent = |share: f64| format!("{share:.1}%");
         let lines = || self.lines.iter().zip(CLASSES.iter().cycle());
         html! {
-            figure {
-                figcaption { (self.title) }
-                svg viewBox={ "0 0 " (WIDTH) " 115" } role="img"
-                    aria-label={ (self.title) " over the last 15 minutes" } {
-                    @if let Some((limit, meaning)) = self.limit {
-                        @let y = format!("{:.1}", to_y(limit));
-                        line.limit x1="0" x2=(WIDTH) y1=(y) y2=(y) {}
-                        text x="0" y=(format!("{:.1}", to_y(limit) - 2.0)) { (meaning) }
-                    }
-                    @for (line, class) in lines() {
-                        @for points in segments(&line.values, to_y) {
-                            polyline class=(class) points=(points) {}
+            figure.card.chart tabindex="0" data-steps=(steps) data-step-ms=(whole_ms(STEP))
+                data-unit=(self.unit) {
+                figcaption { (self.title) " " span.quiet { (self.unit) } }
+                svg.plot role="img" aria-label=(self.title) {
+                    @for value in [0.0, top / 2.0, top] {
+                        @let y = percent(to_y(value));
+                        line x2="100%" y1=(y) y2=(y) {}
+                        text.end x="-8" y=(y) dy="4" {
+                            @if value < 10.0 { (value) } @else { (short(value)) }
                         }
                     }
-                    text x="0" y="111" { (STEP.as_secs() * SAMPLES as u64 / 60) " min ago" }
-                    text.end y="111" x=(WIDTH) { "now" }
-                    text.end y="9" x=(WIDTH) { "up to " (short(highest)) (self.unit) }
+                    text y="100%" dy="18" { (before_now(seconds)) }
+                    text.middle x="50%" y="100%" dy="18" { (before_now(seconds / 2.0)) }
+                    text.end x="100%" y="100%" dy="18" { "now" }
+                    @if let Some((limit, meaning)) = self.limit {
+                        @let y = percent(to_y(limit));
+                        line.limit x2="100%" y1=(y) y2=(y) {}
+                        text x="4" y=(y) dy="13" { (meaning) }
+                    }
+                    svg viewBox={ "0 0 " (steps) " 100" } preserveAspectRatio="none" {
+                        @for (line, class) in lines() {
+                            path class=(class) d=(path(&line.values, steps, to_y)) {}
+                        }
+                    }
                 }
                 ul.legend {
                     @for (line, class) in lines() {
-                        @let newest = line.values.last().copied().flatten();
-                        li class=(class) {
-                            (line.name) " "
-                            b { @if let Some(value) = newest { (short(value)) (self.unit) } @else { "–" } }
+                        @let values: Vec<_> = line.values.iter().map(|it| self.text(*it)).collect();
+                        li class=(class) data-values=(values.join(",")) {
+                            span { (line.name) } " " b { (values.last().map_or("–", String::as_str)) }
                         }
                     }
                 }
@@ -72,63 +103,50 @@ impl Render for Chart {
     }
 }
 
-/// The points of each stretch without gaps.
-fn segments(values: &[Option<f64>], to_y: impl Fn(f64) -> f64) -> Vec<String> {
-    let first = SAMPLES.saturating_sub(values.len());
-    let mut segments = vec![String::new()];
-    for (at, value) in values.iter().enumerate() {
-        match (value, segments.last_mut()) {
-            (Some(value), Some(segment)) => {
-                write!(segment, "{},{:.1} ", (first + at) * 2 + 1, to_y(*value))
-                    .expect("a string takes all that is written");
-            }
-            _ => segments.push(String::new()),
-        }
-    }
-    segments.retain(|segment| !segment.is_empty());
-    segments
+fn before_now(seconds: f64) -> String {
+    if seconds < 60.0 { format!("−{seconds} s") } else { format!("−{} min", seconds / 60.0) }
 }
 
-/// A number with two or three digits, as far as they matter.
-pub(super) fn short(value: f64) -> String {
-    match value {
-        _ if value.is_infinite() => "over 5000".to_owned(),
-        _ if value >= 10_000.0 => format!("{:.0}k", value / 1_000.0),
-        _ if value >= 10.0 => format!("{value:.0}"),
-        _ if value >= 1.0 => format!("{value:.1}"),
-        _ => format!("{value:.2}"),
+/// The path of a line whose newest value is at `steps`; a value between two gaps is a dot.
+fn path(values: &[Option<f64>], steps: usize, to_y: impl Fn(f64) -> f64) -> String {
+    let (mut path, mut is_drawing) = (String::new(), false);
+    for (x, value) in (0..=steps).rev().zip(values.iter().rev()) {
+        if let Some(y) = value.map(&to_y) {
+            let (command, dot) = if is_drawing { ('L', "") } else { ('M', "h0") };
+            write!(path, "{command}{x} {y:.0}{dot}").expect("a string takes all that is written");
+        }
+        is_drawing = value.is_some();
     }
+    path
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn chart(values: Vec<Option<f64>>) -> Chart {
+        let lines = vec![ChartLine { name: "<n1>".to_owned(), values }];
+        Chart { title: "Phi", unit: "", limit: None, infinite: "down", lines }
+    }
+
     #[test]
     fn a_gap_breaks_the_line_and_the_newest_value_is_on_the_right() {
         let values = [Some(0.0), Some(1.0), None, Some(1.0)];
-        let segments = segments(&values, |value| value * 10.0);
-        assert_eq!(segments, ["353,0.0 355,10.0 ", "359,10.0 "]);
+        assert_eq!(path(&values, 12, |value| value * 10.0), "M12 10h0M10 10h0L9 0");
     }
 
     #[test]
-    fn a_chart_shows_its_newest_values_as_text_and_escapes_names() {
-        let line = |name: &str, values| ChartLine { name: name.to_owned(), values };
-        let chart = Chart {
-            title: "Phi",
-            unit: " ms",
-            limit: Some((8.0, "suspected")),
-            lines: vec![line("<n1>", vec![Some(0.25)]), line("n2", vec![Some(3.0), None])],
-        };
-        let text = chart.render().into_string();
-        assert!(text.contains("<li class=\"l0\">&lt;n1&gt; <b>0.25 ms</b></li>"), "{text}");
-        assert!(text.contains("<li class=\"l1\">n2 <b>–</b></li>"), "{text}");
-        assert!(text.contains("up to 3.0 ms"), "{text}");
+    fn the_axes_fit_the_values() {
+        let tops = [0.0, 1.1, 37.0, 700.0].map(|value| chart(vec![Some(value)]).top());
+        assert_eq!(tops, [1.0, 2.0, 40.0, 1_000.0]);
+        let text = |samples| chart(vec![Some(1.0); samples]).render().into_string();
+        assert!(text(3).contains("−30 s") && text(SAMPLES).contains("−15 min"));
     }
 
     #[test]
-    fn numbers_are_short() {
-        let labels = [0.004, 2.26, 37.4, 999.9, 52_300.0, f64::INFINITY].map(short);
-        assert_eq!(labels, ["0.00", "2.3", "37", "1000", "52k", "over 5000"]);
+    fn an_infinite_value_is_drawn_at_the_top_and_named() {
+        let text = chart(vec![Some(0.25), Some(f64::INFINITY)]).render().into_string();
+        assert!(text.contains("d=\"M12 0h0L11 75\""), "{text}");
+        assert!(text.contains("\"0.25,down\"><span>&lt;n1&gt;</span> <b>down</b>"), "{text}");
     }
 }

@@ -11,13 +11,16 @@ use std::{
     time::Duration,
 };
 
-use mainstay_consensus::Consensus;
-use mainstay_monitoring::{Metrics, RequestTotals};
+use mainstay_consensus::{Consensus, Level};
+use mainstay_monitoring::{RequestCounters, RequestTotals};
 use mainstay_world::{History, wall_clock_ms, whole_ms};
 use serde::{Deserialize, Serialize};
 
 /// The kind of records in the node's history: a time in milliseconds since 1970, and a sample.
 const KIND: &str = "samples";
+
+/// The beginnings of the routes that applications use. The console would otherwise chart itself.
+const ROUTES: [&str; 5] = ["etcd", "/v1/kv", "/v1/txn", "/v1/leases", "/v1/sessions"];
 
 /// More than any record has bytes.
 const RECORD_BYTES_MAX: usize = 4 * 1024;
@@ -42,7 +45,7 @@ pub(super) const SAMPLES: usize = 180;
 /// A node during one step.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct ChartSample {
-    /// The highest phi of each peer.
+    /// The highest phi of each peer; infinite for one that has failed.
     pub(super) phi: BTreeMap<u64, f64>,
     /// Served requests of clients in a second.
     pub(super) requests: f64,
@@ -78,10 +81,14 @@ impl ChartSamples {
     }
 
     /// Takes a reading of the node; called once a second.
-    pub(crate) fn poll(&self, consensus: &Consensus, metrics: &Metrics) {
+    pub(crate) fn poll(&self, consensus: &Consensus, requests: &RequestCounters) {
         let mut sampler = self.sampler.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(detection) = consensus.detection() {
-            let phi = detection.peers.iter().filter_map(|peer| Some((peer.peer, peer.phi?)));
+            // A peer that was never heard has no phi, even when it has failed.
+            let phi = detection.peers.iter().filter_map(|peer| match peer.level {
+                Level::Failed => Some((peer.peer, f64::INFINITY)),
+                _ => Some((peer.peer, peer.phi?)),
+            });
             sampler.observe_phi(phi);
         }
         if sampler.is_complete() {
@@ -89,7 +96,8 @@ impl ChartSamples {
             let sync_ms =
                 syncs.and_then(|syncs| syncs.recent_p99).map(mainstay_monitoring::milliseconds);
             let writes = consensus.counters().proposals_committed;
-            let sample = sampler.close(metrics.request_totals(), writes, sync_ms);
+            let is_counted = |route: &str| ROUTES.iter().any(|start| route.starts_with(start));
+            let sample = sampler.close(requests.totals(is_counted), writes, sync_ms);
             self.store(wall_clock_ms(), &sample, sampler.is_write_due(&sample));
         }
     }

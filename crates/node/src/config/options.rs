@@ -88,6 +88,9 @@ option_group! {
         /// A file with `NAME:PASSWORD` of a user with role `root`, to join with authentication
         #[arg(long, value_name = "FILE")]
         pub join_user_file: Option<PathBuf>,
+        /// What the console calls the cluster [default: its id]
+        #[arg(long, value_name = "NAME")]
+        pub cluster_name: Option<String>,
         /// The failure zone of this node, shown in `GET /v1/cluster`
         #[arg(long)]
         pub zone: Option<String>,

@@ -66,6 +66,7 @@ const EVERY_OPTION: &str = r#"
         force_new_cluster = true
         join_timeout_ms = 90_000
         join_user_file = "/secret/user"
+        cluster_name = "production"
         zone = "z"
         site = "s"
         profile = "wan"
@@ -141,6 +142,7 @@ fn every_released_option_means_the_same_as_flag_variable_and_key() {
         ("FORCE_NEW_CLUSTER", "true"),
         ("JOIN_TIMEOUT_MS", "90000"),
         ("JOIN_USER_FILE", "/secret/user"),
+        ("CLUSTER_NAME", "production"),
         ("ZONE", "z"),
         ("SITE", "s"),
         ("PROFILE", "wan"),

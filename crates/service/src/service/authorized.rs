@@ -6,15 +6,25 @@ use bytes::Bytes;
 use mainstay_consensus::Consensus;
 use mainstay_kv::Store;
 
-use crate::{auth::authorizer::Caller, service::Service, watch::registry::Watcher};
+use crate::{
+    auth::{authorizer::Caller, rules::Access},
+    context::RequestContext,
+    error::Denied,
+    response::Freshness,
+    service::Service,
+    watch::registry::Watcher,
+};
 
 /// How long a token of [`Authorized::delegation_token`] is valid; it allows for clocks that differ.
 const DELEGATION: Duration = Duration::from_secs(5 * 60);
 
+/// The longest that a token of [`Authorized::login_token`] is valid: a working day.
+const LOGIN_MAX: Duration = Duration::from_secs(12 * 60 * 60);
+
 /// Proof that a request was authorized, and its access to this node's store and consensus.
 ///
-/// The proof does not limit what is read: the handler keeps to the [`Access`](crate::Access) that
-/// it has named. Code that acts for the node itself needs none: it gets [`Consensus`] at wiring.
+/// The proof does not limit what is read: the handler keeps to the [`Access`] that it has named,
+/// or has checked with [`Authorized::may`]. Code that acts for the node itself needs none: it gets [`Consensus`] at wiring.
 ///
 /// ```
 /// # use mainstay_service::{Access, Service, RequestContext};
@@ -62,6 +72,41 @@ impl<'a> Authorized<'a> {
     #[must_use]
     pub fn watchers(&self, key: &[u8], limit: usize) -> (Vec<Watcher>, usize) {
         self.service.0.watchers.of(key, limit)
+    }
+
+    /// The verified user; `None` while authentication is disabled.
+    #[must_use]
+    pub fn user(&self) -> Option<&str> {
+        match &self.caller {
+            Caller::Anybody => None,
+            Caller::User(rights) => Some(&rights.user),
+        }
+    }
+
+    /// Whether the same caller may have `access`, too. A no is not recorded as a refusal.
+    #[must_use]
+    pub fn may(&self, access: Access<'_>) -> bool {
+        self.service.0.pipeline.authorizer.reauthorize(&self.caller, access).is_some()
+    }
+
+    /// How old this node's store may be.
+    ///
+    /// # Errors
+    /// [`Denied::CutOff`] if it is too old to trust its permissions.
+    pub fn freshness(&self) -> Result<Freshness, Denied> {
+        self.service.0.pipeline.authorizer.check_freshness()?;
+        Ok(Freshness::Stale(self.consensus().staleness_across_sites()))
+    }
+
+    /// Records a login and returns its token, which is never renewed; `None` while authentication
+    /// is disabled. Unlike [`Service::log_in`], this needs no quorum.
+    #[must_use]
+    pub fn login_token(&self, context: &RequestContext) -> Option<Bytes> {
+        let pipeline = &self.service.0.pipeline;
+        let ttl = pipeline.authorizer.policy.get().map_or(LOGIN_MAX, |it| it.ttl.min(LOGIN_MAX));
+        let token = pipeline.authorizer.token_of(&self.caller, ttl)?;
+        pipeline.record_allowed("log_in", context, None);
+        Some(token)
     }
 
     /// A short-lived token with which this node calls other members as the same user; `None` while

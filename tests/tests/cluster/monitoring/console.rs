@@ -1,10 +1,14 @@
 //! Tests the web console in a real browser.
 
-use std::path::PathBuf;
+use std::{io, path::PathBuf};
 
-use mainstay_tests::{Browser, Cluster, Signal, or_skip, until};
+use mainstay_tests::{Browser, Cluster, CommandLine, Signal, or_skip, until};
+use tokio::{
+    io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, copy_bidirectional},
+    net::{TcpListener, TcpStream},
+};
 
-use crate::PROGRAM;
+use crate::{PROGRAM, security::users::enable_for_root_and_ann};
 
 /// A key that would run a script if a page interpreted it as markup.
 const HOSTILE: &str = "<img src=x onerror=document.title='owned'>";
@@ -12,7 +16,7 @@ const HOSTILE: &str = "<img src=x onerror=document.title='owned'>";
 const ADMINISTER: &str = "--console-access=administer";
 
 #[tokio::test]
-async fn the_console_says_who_leads_and_why_and_keys_stay_text() {
+async fn the_open_console_follows_the_loss_of_the_leader_and_keys_stay_text() {
     let Some(browser) = or_skip(Browser::open().await) else { return };
     let mut cluster = Cluster::planned(PROGRAM, 3).await;
     for at in 0..3 {
@@ -26,42 +30,32 @@ async fn the_console_says_who_leads_and_why_and_keys_stay_text() {
     cluster[other].client().put(HOSTILE, "<script>alert(1)</script>").response().await;
 
     browser.go(&format!("{url}/")).await;
-    shows(&browser, "#verdict h1", "One more node may fail").await;
-    let before = format!("{} leads", cluster[leader].plan.name);
-    shows(&browser, "#leader h2", &before).await;
-    assert_eq!(browser.value("document.querySelectorAll('#members tbody tr').length").await, 3);
+    let before = cluster[leader].plan.name.clone();
+    shows(&browser, "#picture .leads", &before).await;
+    assert_eq!(browser.value("document.querySelectorAll('#picture .node').length").await, 3);
 
-    // The open page updates without a reload.
+    // The open page updates without a reload, and keeps the focus.
+    browser.activate_by_keyboard(".chart").await;
+    shows(&browser, "#tip", "writes").await;
     cluster[leader].kill().await;
-    until("the next leader on the page", async || {
-        let leads = browser.text("#leader h2").await;
-        let verdict = browser.text("#verdict h1").await;
-        let is_next = leads.ends_with(" leads") && leads != before;
-        let is_reported = verdict == "The next failure stops writes";
-        if is_next && is_reported { Ok(()) } else { Err(format!("{leads}; {verdict}")) }
-    })
-    .await;
-    shows(&browser, "#leader p", "in term").await;
-    shows(&browser, "#leader p", "leader").await;
-    shows(&browser, "#members tr.fail", "does not answer").await;
-    shows(&browser, "#reliability", "of the error budget is left").await;
+    shows(&browser, "#verdict[data-state=member_down] h1", &before).await;
+    shows(&browser, "#verdict .advice", "What to do").await;
+    shows(&browser, "#picture .critical", &before).await;
+    shows(&browser, "#picture .leads", "Leader").await;
+    shows(&browser, "#latest", &format!("{before} stopped answering")).await;
+    shows(&browser, ".chart:last-child .legend", "silent").await;
+    assert_eq!(browser.value("document.activeElement.matches('.chart')").await, true);
     save_screenshot(&browser, "overview.png").await;
+    browser.go(&format!("{url}/console/events?kind=elections")).await;
+    shows(&browser, "#events", "became the leader").await;
 
     browser.go(&format!("{url}/console/keys")).await;
-    until("the key", async || {
-        let keys = browser.text("#list").await;
-        if keys.contains(HOSTILE) { Ok(()) } else { Err(keys) }
-    })
-    .await;
-    browser.activate_by_keyboard("#list button").await;
-    until("the value", async || {
-        let value = browser.text("#detail pre").await;
-        if value == "<script>alert(1)</script>" { Ok(()) } else { Err(value) }
-    })
-    .await;
+    shows(&browser, "#list", HOSTILE).await;
+    browser.activate_by_keyboard("#list .leaf").await;
+    shows(&browser, "#value pre", "<script>alert(1)</script>").await;
     save_screenshot(&browser, "keys.png").await;
     assert_eq!(browser.value("document.images.length").await, 0);
-    assert_eq!(browser.value("document.title").await, "Keys – Mainstay");
+    assert_eq!(browser.value("document.title.startsWith('Keys')").await, true);
 
     browser.go(&format!("{url}/console/admin")).await;
     browser.activate_by_keyboard("#read_only + button").await;
@@ -74,6 +68,44 @@ async fn the_console_says_who_leads_and_why_and_keys_stay_text() {
     browser.go(&format!("{url}/")).await;
     cluster[other].signal(Signal::Stop);
     shows(&browser, "#connection", "This node has not answered").await;
+}
+
+#[tokio::test]
+async fn a_user_logs_in_below_a_path_and_reads_its_keys_without_a_quorum() {
+    let Some(browser) = or_skip(Browser::open().await) else { return };
+    let mut cluster = Cluster::planned(PROGRAM, 2).await;
+    cluster[0].plan.extra.push("--cluster-name=staging".to_owned());
+    cluster.start_all();
+    cluster.serves().await;
+    enable_for_root_and_ann(cluster[0].client()).await;
+    let url = proxy(&cluster[0].plan.url()).await;
+    let get = ["get", "app/a", "--user", "ann:secret", "--endpoints", &url];
+    CommandLine::new(PROGRAM).run(&get).await.expect_exit(0);
+    cluster[1].kill().await;
+
+    browser.go(&format!("{url}/")).await;
+    log_in(&browser, "ann", "wrong").await;
+    shows(&browser, "#login [role=alert]", "password").await;
+    log_in(&browser, "ann", "secret").await;
+    shows(&browser, "#verdict[data-state=no_quorum]", "What to do").await;
+    shows(&browser, "#cluster", "staging").await;
+    shows(&browser, "#user", "ann").await;
+    // The style has arrived, and scripts cannot read the cookie.
+    assert_eq!(browser.value("getComputedStyle(document.body).margin").await, "0px");
+    assert_eq!(browser.value("document.cookie").await, "");
+
+    browser.activate_by_keyboard("nav a[href=keys]").await;
+    shows(&browser, "#list", "the prefix app/").await;
+    browser.activate_by_keyboard("#list a").await;
+    shows(&browser, "#list .leaf", "a").await;
+    shows(&browser, "#stale", "out of date").await;
+    browser.go(&format!("{url}/console/admin")).await;
+    shows(&browser, "#error", "This page needs the role root").await;
+
+    browser.activate_by_keyboard("#user button").await;
+    shows(&browser, "#login", "Log in").await;
+    browser.go(&format!("{url}/console/members")).await;
+    shows(&browser, "#login", "Log in").await;
 }
 
 #[tokio::test]
@@ -110,6 +142,35 @@ async fn a_command_has_a_dry_run_and_is_carried_out_only_where_the_option_allows
     expect_output("POST", &format!("leader={id}"), " leads").await;
     expect_output("POST", "read_only=true", "Read-only mode is on").await;
     allowing.put("a", "2").response().await.expect_problem(503, "read_only");
+}
+
+async fn log_in(browser: &Browser, name: &str, password: &str) {
+    shows(browser, "#login", "Log in").await;
+    for (field, text) in [("name", name), ("password", password)] {
+        browser.value(&format!("document.getElementById('{field}').value = '{text}'")).await;
+    }
+    browser.activate_by_keyboard("#login button").await;
+}
+
+/// Serves the node at `url` below a path, one request for each connection; returns its own URL.
+async fn proxy(url: &str) -> String {
+    async fn pass(client: TcpStream, address: String) -> io::Result<()> {
+        let (mut client, mut line) = (BufReader::new(client), String::new());
+        client.read_line(&mut line).await?;
+        let Some((method, rest)) = line.split_once(" /below/") else { return Ok(()) };
+        let mut node = TcpStream::connect(address).await?;
+        node.write_all(format!("{method} /{rest}Connection: close\r\n").as_bytes()).await?;
+        copy_bidirectional(&mut client, &mut node).await.map(drop)
+    }
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("there is a free port");
+    let own = listener.local_addr().expect("is bound");
+    let address = url.trim_start_matches("http://").to_owned();
+    tokio::spawn(async move {
+        while let Ok((client, _from)) = listener.accept().await {
+            tokio::spawn(pass(client, address.clone()));
+        }
+    });
+    format!("http://{own}/below")
 }
 
 /// Waits until an element contains a text.

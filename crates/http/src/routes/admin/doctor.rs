@@ -16,7 +16,7 @@ pub(super) async fn get(
     Context(context): Context,
     _: NoQuery,
 ) -> JsonResult<Diagnosis> {
-    let findings = console.examined(&context).await?.findings();
+    let findings = console.examined(&context).await?.examination.findings.clone();
     let worst = findings.iter().map(|finding| finding.verdict).max().unwrap_or(Verdict::Ok);
     let findings = findings.into_iter().map(|finding| Finding {
         status: finding.verdict.as_str().to_owned(),

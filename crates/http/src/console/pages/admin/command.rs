@@ -29,7 +29,7 @@ pub(super) enum Command {
 /// The fields of the forms.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct CommandQuery {
+pub(in crate::console) struct CommandQuery {
     leader: Option<u64>,
     promote: Option<u64>,
     remove: Option<u64>,

@@ -1,0 +1,135 @@
+//! The elements that pages are made of. Colour means state, and always comes with a word or a sign.
+
+use std::time::Duration;
+
+use mainstay_client::diagnosis::Severity;
+use mainstay_consensus::Status;
+use mainstay_service::Freshness;
+use mainstay_world::whole_ms;
+use maud::{Markup, Render, html};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
+
+use super::format::{duration, legible, rfc3339};
+
+/// The age of this node's copy from which a page says so.
+const STALE: Duration = Duration::from_secs(5);
+
+/// The longest value in the query of a link, which proxies still pass.
+const QUERY_BYTES_MAX: usize = 1_500;
+
+/// What is escaped in the query of a link.
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'_').remove(b'.');
+
+/// A line drawing on a grid of 20 by 20.
+pub(super) fn icon(path: &str) -> Markup {
+    html! { svg.icon viewBox="0 0 20 20" aria-hidden="true" { path d=(path) {} } }
+}
+
+/// The sign of a severity, on a disc of its colour.
+pub(super) fn sign(severity: Severity) -> Markup {
+    let path = match severity {
+        Severity::Ok => "M5.5 10.5l3 3 6-7",
+        Severity::Notice => "M10 9.5v5M10 5.8v.1",
+        Severity::Warning => "M10 5.5v5M10 14.2v.1",
+        Severity::Critical => "M6.5 6.5l7 7M13.5 6.5l-7 7",
+    };
+    html! { span.sign.(severity.as_str()) role="img" aria-label=(severity.as_str()) { (icon(path)) } }
+}
+
+/// A word for a state; without a severity it is neutral.
+pub(super) fn badge(severity: impl Into<Option<Severity>>, text: impl Render) -> Markup {
+    html! { span.badge.(severity.into().map_or("neutral", Severity::as_str)) { (text) } }
+}
+
+/// The heading of a page, and what the page shows.
+pub(super) fn heading(title: &str, summary: impl Render) -> Markup {
+    html! { div.heading { h1 { (title) } p { (summary) } } }
+}
+
+/// A box with a title, and a remark beside that.
+pub(super) fn card(id: &str, title: impl Render, remark: impl Render, content: Markup) -> Markup {
+    html! { section.card id=(id) { header { h2 { (title) } span { (remark) } } (content) } }
+}
+
+/// One figure with its label and an explanation.
+pub(super) fn figure(label: &str, value: impl Render, detail: impl Render) -> Markup {
+    html! { div.card { dt { (label) } dd.value { (value) } dd { (detail) } } }
+}
+
+/// A message across the page.
+pub(super) fn note(severity: Severity, content: Markup) -> Markup {
+    html! { div.note.(severity.as_str()) { (sign(severity)) p { (content) } } }
+}
+
+/// What stands in place of a list without entries.
+pub(super) fn empty(text: impl Render) -> Markup {
+    html! { p.empty { (text) } }
+}
+
+/// A table whose first column names the row. On a narrow screen each row is a list.
+pub(super) fn table<const N: usize>(
+    columns: [&str; N],
+    rows: impl IntoIterator<Item = [Markup; N]>,
+) -> Markup {
+    html! {
+        table.rows {
+            thead { tr { @for column in columns { th scope="col" { (column) } } } }
+            tbody {
+                @for row in rows {
+                    tr {
+                        @for (at, (cell, column)) in row.into_iter().zip(columns).enumerate() {
+                            @if at == 0 { th scope="row" { (cell) } }
+                            @else { td data-label=(column) { div { (cell) } } }
+                        }
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// A value that may be unknown.
+pub(super) fn or_dash(value: Option<impl Render>) -> Markup {
+    html! { @if let Some(value) = value { (value) } @else { span.quiet { "–" } } }
+}
+
+/// A point in time, in UTC like the logs.
+pub(super) fn time(at_ms: u64) -> Markup {
+    let exact = rfc3339(at_ms);
+    html! { time datetime=(exact) { (exact.replace('T', " ").replace('Z', " UTC")) } }
+}
+
+/// Bytes as the value of a query parameter; `None` if they are too long for a link.
+pub(super) fn encoded(bytes: &[u8]) -> Option<String> {
+    let encoded = percent_encode(bytes.get(..QUERY_BYTES_MAX + 1).unwrap_or(bytes), ESCAPED);
+    Some(encoded.to_string()).filter(|encoded| encoded.len() <= QUERY_BYTES_MAX)
+}
+
+/// A key, as a link to its value at `revision`; 0 is the present one.
+pub(super) fn key_link(key: &[u8], revision: u64) -> Markup {
+    let at = if revision == 0 { String::new() } else { format!("&revision={revision}") };
+    let address = encoded(key).map(|key| format!("keys?key={key}{at}"));
+    html! { a.key href=[address] { (legible(key, 160)) } }
+}
+
+/// Says that a page shows old data, if it does.
+pub(super) fn staleness(status: &Status, freshness: Freshness) -> Markup {
+    let age = match freshness {
+        Freshness::Linearizable => Some(Duration::ZERO),
+        Freshness::Stale(age) => age,
+        Freshness::Degraded(age) => Some(age),
+    };
+    let text = match age {
+        _ if status.leader.is_none() || !status.has_quorum => {
+            "This node has no contact with a leader, so it shows its own copy.".to_owned()
+        }
+        Some(age) if age > STALE => {
+            format!("This node's copy is up to {} old.", duration(whole_ms(age)))
+        }
+        _ => return Markup::default(),
+    };
+    let content = html! {
+        strong { "This may be out of date. " } (text) " " a href="overview" { "See why" }
+    };
+    html! { div id="stale" { (note(Severity::Warning, content)) } }
+}
