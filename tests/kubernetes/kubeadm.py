@@ -166,7 +166,7 @@ class Store:
         )
         member.write_manifest({"initial-cluster": founders, "initial-cluster-state": "existing"})
         member.start()
-        member_id = self._id_of(member)
+        member_id = until(f"the id of {member.name}", lambda: self._id_of(member))
         expect(member_id == added["member"]["ID"], f"the id of {member.name} has changed")
         member.process.wait_for(
             f"the promotion of {member.name}",
@@ -178,9 +178,15 @@ class Store:
 
     def reset(self, member: Member) -> None:
         """The calls of `kubeadm reset`: remove the running member through itself, and stop it."""
-        member_id = self._id_of(member)
+        member_id = until(f"the id of {member.name}", lambda: self._id_of(member))
         self.members.remove(member)
-        member.client.call("/v3/cluster/member/remove", {"ID": member_id})
+
+        def is_removed() -> bool:  # kubeadm, too, repeats the call while the member is listed.
+            if all(one["ID"] != member_id for one in self.members[0].members()):
+                return True
+            return bool(member.client.call("/v3/cluster/member/remove", {"ID": member_id}))
+
+        until(f"the removal of {member.name}", is_removed)
         member.process.stop()
         shutil.rmtree(member.data)
 

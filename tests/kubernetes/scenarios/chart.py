@@ -240,7 +240,9 @@ def _check_two_sites(server: ApiServer) -> None:
     as_app = f"--user=app:{PASSWORD}"
     as_reader = (f"--cert={sandbox.root}/tls/client.crt", f"--key={sandbox.root}/tls/client.key")
     mainstay("primary-1", as_app, "put", "app/key", "kept")
-    _expect_refusal(lambda: mainstay("primary-1", as_app, "put", "other", "x"), "may not")
+    _expect_refusal(
+        lambda: mainstay("primary-1", as_app, "put", "other", "x"), "lacks the permission"
+    )
     _expect_refusal(lambda: mainstay("primary-1", "get", "app/key"), "needs a user")
     read = ("get", "app/key", "--consistency=stale")
     until("the key at the standby", lambda: "kept" in mainstay("standby-0", *as_reader, *read))

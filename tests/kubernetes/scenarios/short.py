@@ -11,7 +11,7 @@ from workload import Workload
 
 
 def short(sandbox: Sandbox, _sizes: Sizes) -> None:
-    """For CI: growth to three members, scheduling, lists, a killed leader, and `manifests`."""
+    """For CI: growth, scheduling, lists, a killed leader, shrinking, and `manifests`."""
     kubeadm = Kubeadm(sandbox)
     store = Store(kubeadm, 1).start()
     for _ in range(2):
@@ -32,4 +32,12 @@ def short(sandbox: Sandbox, _sizes: Sizes) -> None:
     controllers.stop()
     until("a compaction", lambda: first.probes.metric("etcd_debugging_mvcc_compact_revision") > 1)
     passed("pods are scheduled again, and the API server compacts")
+    for member in store.members[:2]:
+        store.reset(member)
+    passed("three members shrink to the last one")
+    # A single member has no elections, which would fail calls that Helm does not repeat.
+    until(
+        "a write",
+        lambda: server.api.call("/api/v1/namespaces", {"metadata": {"generateName": "a"}}),
+    )
     check_manifests(server)
