@@ -66,7 +66,7 @@ def _kubeadm(sandbox: Sandbox) -> None:
     expect(member.client.call("/v3/kv/range", key)["kvs"] == before["kvs"], "the key has changed")
 
     # What `kubeadm upgrade` does with the recorded image, whose tag selects the flags.
-    kubeadm.image = dict(re.findall(r"(image\w+): (\S+)", configuration))
+    kubeadm.image = dict(re.findall(r"(image\w+): ([^\s,}]+)", configuration))
     member.write_manifest({})
     expect(member.image() == image, f"kubeadm would use the image {member.image()}")
     member.process.stop()

@@ -32,6 +32,7 @@ def restore(sandbox: Sandbox, sizes: Sizes) -> None:
         lambda: int((first.client.call("/v1/backup")["newest"] or {}).get("revision", 0)) >= last,
     )
 
+    cache_fills = servers[0].cache_fills()
     started = time.monotonic()
     for member in store.members:
         member.process.kill()
@@ -60,6 +61,8 @@ def restore(sandbox: Sandbox, sizes: Sizes) -> None:
     passed(
         f"the caches have the restored objects {time.monotonic() - started:.1f} s after the stop"
     )
+    # The other scenarios rely on this count to notice a list.
+    expect(servers[0].cache_fills() > cache_fills, "the API server did not count its lists")
     for member in others:
         store.join(member)
     expect_filled(others[-1].client, sizes.store_mib)
