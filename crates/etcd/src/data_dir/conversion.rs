@@ -120,10 +120,17 @@ impl Conversion {
         let (log, snapshot_file) = log?;
         let Database { position, members, tables, versions } = database?;
         let progress = Progress::of(&log, position);
-        let members = Members::of(&members, &log, snapshot_file, progress.applied)
+        // After a kill the database may lack even the first members, and another member completes it.
+        let committed = progress.applied.max(log.state.commit);
+        let members = Members::of(&members, &log, snapshot_file, committed)
             .map_err(|why| ConversionError::damaged(&data_dir.join(MEMBER), why))?;
         let (member_id, cluster_id) = (log.owner.member_id, log.owner.cluster_id);
         let (applied, source, path) = (progress.applied, member_id, files.database_path());
+        if !members.present.contains_key(&member_id)
+            && let Some(index) = progress.first_missing(applied, &[])
+        {
+            return Err(ConversionError::LogAhead { directory: data_dir.clone(), index, applied });
+        }
         let summary = Summary { applied, source, members, tables, choices, hash: 0 };
         let built = world::offload(move || BuiltCopy::new(summary, versions, &path)).await?;
         for omitted in &built.omitted {

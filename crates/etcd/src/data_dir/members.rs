@@ -79,13 +79,13 @@ impl Member {
 }
 
 impl Members {
-    /// The members after the entry `applied`. `table` is from the database, and `snapshot_file` is
+    /// The members after the entry `committed`. `table` is from the database, and `snapshot_file` is
     /// that of the log's snapshot, if there is one. The error says what is damaged.
     pub(super) fn of(
         table: &Self,
         log: &Log,
         snapshot_file: Option<Bytes>,
-        applied: u64,
+        committed: u64,
     ) -> Result<Self, String> {
         let (ids, store) = match (snapshot_file.and_then(parse), &log.snapshot.members) {
             (Some(found), _) => found,
@@ -103,7 +103,7 @@ impl Members {
             member.peer_urls = stored_urls(&store, id).unwrap_or(member.peer_urls);
             members.present.insert(id, member);
         }
-        for entry in log.entries.iter().take_while(|entry| entry.index <= applied) {
+        for entry in log.entries.iter().take_while(|entry| entry.index <= committed) {
             if let EntryKind::Members(change) = &entry.kind {
                 members.apply(change, table);
             }
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn the_applied_changes_of_the_log_count() {
+    fn the_committed_changes_of_the_log_count() {
         let changes = [
             (ADD_VOTER, 2, 2),
             (ADD_LEARNER, 3, 3),
@@ -202,7 +202,7 @@ mod tests {
             (REMOVE, 2, 0),
         ];
         let expected = [(1, member(11, false)), (2, member(2, false))];
-        assert_eq!(after(&[1, 2], &changes), expected.into(), "the last is not applied");
+        assert_eq!(after(&[1, 2], &changes), expected.into(), "the last is not committed");
     }
 
     #[test]
