@@ -8,6 +8,7 @@ mod api;
 mod cli;
 mod client_load;
 mod disaster_recovery;
+mod etcd_conversion;
 mod failover;
 mod http_receiver;
 mod manual;
