@@ -171,24 +171,33 @@ async fn a_member_whose_database_has_diverged_takes_all_data_from_the_newest() {
     assert_converted(join_all(nodes.iter_mut().map(Node::start)).await, 0, 9).await;
 }
 
+/// Converts two members, of which one crashes after `calls` and starts again. Returns whether its
+/// conversion had that many.
+async fn crashes_after(calls: usize) -> bool {
+    // In turn, the member with the newest data crashes, and the other one.
+    let applied = if calls.is_multiple_of(2) { [14, 9] } else { [9, 14] };
+    let mut nodes = cluster(&applied, |_| ()).await;
+    let [crashing, other] = &mut nodes[..] else { unreachable!("there are two") };
+    let crash_and_start = async {
+        let disk = InterposedDisk::new(crashing.disk(), Crash(AtomicUsize::new(calls)));
+        let has_crashed = crashing.convert(Arc::new(disk)).await.is_err();
+        (crashing.start().await, has_crashed)
+    };
+    let ((first, has_crashed), second) =
+        tokio::join!(Box::pin(crash_and_start), Box::pin(other.start()));
+    assert_converted(vec![first, second], 0, 14).await;
+    let marker = Marker::load(crashing.path(), &crashing.disk()).await.expect("is sound");
+    assert!(marker.is_some_and(|marker| marker.stage == Stage::Finished));
+    has_crashed
+}
+
 #[tokio::test]
 async fn a_crash_at_any_step_is_resumed() {
-    for calls in 0.. {
-        // In turn, the member with the newest data crashes, and the other one.
-        let mut nodes = cluster(if calls % 2 == 0 { &[14, 9] } else { &[9, 14] }, |_| ()).await;
-        let [crashing, other] = &mut nodes[..] else { unreachable!("there are two") };
-        let crash_and_start = async {
-            let disk = InterposedDisk::new(crashing.disk(), Crash(AtomicUsize::new(calls)));
-            let has_crashed = crashing.convert(Arc::new(disk)).await.is_err();
-            (crashing.start().await, has_crashed)
-        };
-        let ((first, has_crashed), second) =
-            tokio::join!(Box::pin(crash_and_start), Box::pin(other.start()));
-        assert_converted(vec![first, second], 0, 14).await;
-        let marker = Marker::load(crashing.path(), &crashing.disk()).await.expect("is sound");
-        assert!(marker.is_some_and(|marker| marker.stage == Stage::Finished));
-        if !has_crashed {
-            return assert!(calls > 20, "a conversion has {calls} steps");
+    /// A run mostly waits for the disk and for the nodes to stop.
+    const AT_ONCE: usize = 6;
+    for first in (0..).step_by(AT_ONCE) {
+        if join_all((first..first + AT_ONCE).map(crashes_after)).await.contains(&false) {
+            return assert!(first + AT_ONCE > 20, "a conversion has about {first} steps");
         }
     }
 }
