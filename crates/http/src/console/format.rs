@@ -48,7 +48,7 @@ pub(super) fn counted(count: u64, noun: &str) -> String {
 /// A measurement with two or three digits, as far as they matter.
 pub(super) fn short(value: f64) -> String {
     match value {
-        0.0 => "0".to_owned(),
+        ..0.005 => "0".to_owned(),
         10_000.0.. => format!("{:.0}k", value / 1_000.0),
         10.0.. => format!("{value:.0}"),
         1.0.. => format!("{value:.1}"),

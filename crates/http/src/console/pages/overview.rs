@@ -152,13 +152,21 @@ fn charts(status: &Status, samples: &[ChartSample]) -> [Chart; 4] {
     };
     let mut peers: Vec<_> = status.members.values().filter(|it| it.id != status.node_id).collect();
     peers.sort_by_key(|peer| &peer.record.name);
-    let phi = peers.iter().map(|peer| line(&peer.record.name, &|it| it.phi.get(&peer.id).copied()));
+    let phi = peers.iter().map(|peer| {
+        let mut line = line(&peer.record.name, &|it| it.phi.get(&peer.id).copied());
+        // The newest sample may be from before the peer fell silent.
+        if let Some(newest) = line.values.last_mut().filter(|_newest| !peer.healthy) {
+            *newest = Some(f64::INFINITY);
+        }
+        line
+    });
     let chart =
         |title, unit, lines| Chart { title, unit, limit: None, infinite: "over 5000", lines };
-    let rates = vec![line("all", &|it| Some(it.requests)), line("writes", &|it| Some(it.writes))];
+    let rates =
+        vec![line("requests", &|it| Some(it.requests)), line("writes", &|it| Some(it.writes))];
     let syncs = vec![line("99th percentile", &|it| it.sync_ms)];
     [
-        chart("Requests", "per second", rates),
+        chart("Throughput", "per second", rates),
         chart("Response time", "ms", vec![line("99th percentile", &|it| it.answered_ms)]),
         Chart { limit: Some((10.0, "slow")), ..chart("Disk syncs", "ms", syncs) },
         Chart {
