@@ -110,7 +110,11 @@ class Browser:
             data = self.devtools("Page.captureScreenshot", format="png")["data"]
             return base64.b64decode(data) if self.shows(selector) else None
 
-        return bytes(until(selector, attempt))
+        try:
+            return bytes(until(selector, attempt))
+        except SystemExit as error:
+            text = self.command("execute/sync", script="return document.body.innerText", args=[])
+            raise SystemExit(f"{error}; the page says: {' '.join(text.split())[:1000]}") from None
 
     def overview(self, url: str, state: str) -> bytes:
         self.open(url, "#verdict")
@@ -174,6 +178,9 @@ def of_two_sites(browser: Browser, program: Path, work: Path, warm_up: int) -> P
         yield "keys", browser.picture("#versions")
         yield "standby", browser.overview(cluster.url("b1"), "healthy")
         cluster.kill("a1", "a2", "a3", "wa")
+        browser.picture("#verdict[data-state=failed_over]")
+        cluster.first = "b1"
+        cluster.fill(min(warm_up, 10))
         yield "failed-over", browser.picture("#verdict[data-state=failed_over]")
 
 
