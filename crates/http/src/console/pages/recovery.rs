@@ -142,7 +142,7 @@ fn changes(history: &[SiteHistoryEvent]) -> Markup {
 fn drills(drills: &[Drill]) -> Markup {
     if drills.is_empty() {
         return empty(html! {
-            "No restore was tried on this node. " code { "mainstay backup drill" } " tries one."
+            "None on this node. " code { "mainstay backup drills --start" } " starts one."
         });
     }
     let rows = drills.iter().map(|drill| {
