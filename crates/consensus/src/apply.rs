@@ -316,7 +316,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             let batch = self.store.publish(last, true);
             self.store.feed().publish(batch);
         }
-        info!(snapshot = %meta, "a snapshot was installed");
+        info!(last_index = meta.last_log_id.map(|last| last.index), "a snapshot was installed");
         Ok(())
     }
 

@@ -19,7 +19,7 @@ use std::{
 
 use mainstay_consensus::{BootstrapMode, Consensus};
 use mainstay_disaster_recovery::Archiver;
-use mainstay_etcd::EtcdApi;
+use mainstay_etcd::{EtcdApi, data_dir::DataDirKind};
 use mainstay_http::{
     AppState, ClientPortState, Connections, Console, Dispatcher, OriginPolicy, Server,
     reject_while_starting,
@@ -162,11 +162,12 @@ async fn open_and_run(
     let tls = NodeTls::open(&config, &net)?;
     sole_member::force_if_asked(&config, &lock, &tls.net_of_peers(&net)).await?;
     let log_disk: Arc<dyn Disk> = Arc::new(disk("log-disk")?);
-    sole_member::bootstrap_by_default(&mut config, &log_disk).await;
     if let BootstrapMode::BootstrapOrJoin(..) = &config.birth {
         reset_if_removed(&config.data_dir, &log_disk).await?;
     }
-    etcd_data::check(&mut config, &log_disk).await?;
+    if etcd_data::check(&mut config, &log_disk).await? == DataDirKind::Native {
+        sole_member::bootstrap_by_default(&mut config, &log_disk).await;
+    }
     let history = Arc::new(SledHistory::open(&config.data_dir.join("history")).await);
     record_last_run(history.as_ref(), last_run);
     let world = World {

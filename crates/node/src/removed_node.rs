@@ -27,8 +27,9 @@ const ASIDE: &str = "removed-";
 /// The record that identifies a data directory.
 const RECORD: &str = "folder";
 
-/// Files that are not moved at first: the lock of this process, the node's history, and the record.
-const STAY: [&str; 3] = ["LOCK", "history", RECORD];
+/// Files that are not moved at first: the lock of this process, the node's history, etcd's files
+/// with the marker of their conversion, and the record.
+const STAY: [&str; 5] = ["LOCK", "history", "member", "etcd-conversion", RECORD];
 
 /// Empties `data_dir` if it belongs to a node that its cluster has removed.
 pub(crate) async fn reset_if_removed(

@@ -378,7 +378,7 @@ async fn an_impossible_import_is_refused_before_anything_is_written() {
     // The cluster is not empty any more.
     client.put("mine", "v").response().await.expect_status(200);
     let refused = migration.refused(&[], FAILED).await;
-    assert!(refused.contains("1 keys and 0 leases"), "{refused}");
+    assert!(refused.contains("keys: 1, leases: 0"), "{refused}");
 }
 
 #[tokio::test]

@@ -147,8 +147,8 @@ impl<'a> ImportDestination<'a> {
             ))),
             None if keys == 0 && leases == 0 => Ok(()),
             None => Err(ImportError::Refused(format!(
-                "this cluster has {keys} keys and {leases} leases, and an import needs an empty \
-                 one: start a new cluster, or delete what is here (mainstay del --all, mainstay \
+                "this cluster is not empty (keys: {keys}, leases: {leases}), and an import needs an \
+                 empty one: start a new cluster, or delete what is here (mainstay del --all, mainstay \
                  lease revoke); nothing was done"
             ))),
         }

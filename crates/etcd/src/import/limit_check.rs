@@ -95,8 +95,8 @@ impl ImportLimitCheck {
         let DestinationLimits { key_bytes_max, value_bytes_max, quota_bytes, .. } = self.limits;
         if self.oversized.count > 0 {
             return Err(ImportError::Refused(format!(
-                "{} keys are larger than this cluster takes (key_bytes_max {key_bytes_max}, \
-                 value_bytes_max {value_bytes_max}), and nothing was written: {}; raise the \
+                "the source exceeds key_bytes_max {key_bytes_max} or value_bytes_max \
+                 {value_bytes_max} in {} of its keys, and nothing was written: {}; raise the \
                  settings with PUT /v1/cluster/settings, or make the keys smaller",
                 self.oversized.count,
                 self.oversized.list()

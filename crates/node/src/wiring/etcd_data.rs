@@ -14,7 +14,10 @@ use crate::{
 
 /// Refuses a directory in which the node would hide etcd's data. Where it takes the place of a
 /// member of etcd, the options that name other members are outdated, and are dropped.
-pub(crate) async fn check(config: &mut Config, disk: &Arc<dyn Disk>) -> Result<(), RunError> {
+pub(crate) async fn check(
+    config: &mut Config,
+    disk: &Arc<dyn Disk>,
+) -> Result<DataDirKind, RunError> {
     let may_convert = config.etcd_data == EtcdData::Convert;
     let kind = inspect(&config.data_dir, disk, may_convert).await?;
     if kind == DataDirKind::Converted {
@@ -23,7 +26,7 @@ pub(crate) async fn check(config: &mut Config, disk: &Arc<dyn Disk>) -> Result<(
     if kind != DataDirKind::Native && may_convert {
         config.birth = BootstrapMode::Resume;
     }
-    Ok(())
+    Ok(kind)
 }
 
 /// Starts consensus, after converting etcd's data if that is due.

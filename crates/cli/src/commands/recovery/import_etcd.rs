@@ -11,6 +11,7 @@ use anyhow::Context;
 use clap::Args;
 use futures_util::TryFutureExt as _;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
+use mainstay_client::diagnosis::text::count;
 use mainstay_client::{AuthChange, Client, Import};
 use mainstay_etcd::{
     SnapshotUsersAndRoles,
@@ -38,9 +39,7 @@ use crate::{
     after_help = "The cluster of --endpoints must be empty. While the import lasts it refuses \
     writes; when it was\ninterrupted, the same command goes on with it. Without --follow, what is \
     written to etcd\nafter it was read does not come along. docs/guides/migration.md has the whole \
-    procedure.\n\nExample:\n  \
-    mainstay import-etcd --from etcd-1:2379 --endpoints m-1:2379 --follow\n  \
-    mainstay import-etcd --from etcd-1:2379 --endpoints m-1:2379 --switch --fence"
+    procedure."
 )]
 pub(crate) struct ImportEtcdArguments {
     /// The etcd to read: endpoints of one cluster, separated by commas
@@ -181,9 +180,10 @@ async fn abandon(client: &Client, output: Output) -> anyhow::Result<Exit> {
     let left = client.import(&end).await?.value;
     match output {
         Output::Simple | Output::Table => line(&format!(
-            "the import was given up: {} keys and {} leases of it are here, and writes are taken \
+            "the import was given up: {} and {} of it are here, and writes are taken \
              again; `mainstay del --all` deletes them, and for another import take new data directories",
-            left.keys, left.leases
+            count(left.keys, "key"),
+            count(left.leases, "lease")
         ))?,
         Output::Json => {
             let mut screen = BufferedStdout::new();

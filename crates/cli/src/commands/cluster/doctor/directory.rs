@@ -2,6 +2,7 @@
 
 use std::{path::Path, sync::Arc};
 
+use mainstay_client::diagnosis::text::count;
 use mainstay_client::doctor::Finding;
 use mainstay_disaster_recovery::{OfflineCheck, ProgressReporter};
 
@@ -33,8 +34,12 @@ fn findings(subject: &str, examination: &OfflineCheck) -> Vec<Finding> {
         "folder",
         subject,
         format!(
-            "node {} ({}) of cluster {} in epoch {}, with {members} members",
-            directory.name, directory.node_id, examination.cluster_id, examination.epoch
+            "node {} ({}) of cluster {} in epoch {}, with {}",
+            directory.name,
+            directory.node_id,
+            examination.cluster_id,
+            examination.epoch,
+            count(*members, "member")
         ),
     )];
     if directory.removed {
@@ -79,8 +84,10 @@ fn findings(subject: &str, examination: &OfflineCheck) -> Vec<Finding> {
         "store",
         subject,
         format!(
-            "{} keys at revision {}, after {} entries on top of the snapshot",
-            examination.keys, examination.revision, examination.entries
+            "{} at revision {}; log entries on top of the snapshot: {}",
+            count(examination.keys, "key"),
+            examination.revision,
+            examination.entries
         ),
     ));
     findings

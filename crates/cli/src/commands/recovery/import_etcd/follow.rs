@@ -6,6 +6,7 @@ use anyhow::{Context as _, bail};
 use clap::Args;
 use futures_util::TryFutureExt as _;
 use mainstay_client::Client;
+use mainstay_client::diagnosis::text::count;
 use mainstay_etcd::import::{FollowLag, Follower, Importer, SwitchOutcome};
 use serde_json::{Value, json};
 
@@ -138,9 +139,11 @@ fn switch_text(outcome: &SwitchOutcome, is_fenced: bool, pause_ms: u64) -> Strin
     let mut lines = vec![
         format!("switched at revision {revision} after a pause of {pause_ms} ms: move the clients"),
         format!(
-            "{keys} keys, {leases} leases, {} users and {} roles{authentication}",
-            users.users.len(),
-            users.roles.len()
+            "{}, {}, {} and {}{authentication}",
+            count(keys.to_owned(), "key"),
+            count(leases.to_owned(), "lease"),
+            count(users.users.len(), "user"),
+            count(users.roles.len(), "role")
         ),
         format!("every key was compared at revision {compared_revision}, and each change since"),
         source.to_owned(),

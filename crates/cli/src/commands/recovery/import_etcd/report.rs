@@ -3,6 +3,7 @@
 
 use std::fmt::Write as _;
 
+use mainstay_client::diagnosis::text::count;
 use mainstay_etcd::{
     SnapshotUsersAndRoles,
     import::{EtcdStatus, ImportEnd, ImportSourceData, KeyspaceTotals},
@@ -102,7 +103,8 @@ impl ImportReport {
         let Self { users, roles, .. } = self;
         if users + roles > 0 {
             let state = if self.authentication { ", and authentication enabled" } else { "" };
-            writeln!(text, "\nwith {users} users and {roles} roles{state}")
+            let (users, roles) = (count(*users, "user"), count(*roles, "role"));
+            writeln!(text, "\nwith {users} and {roles}{state}")
                 .expect("a string takes all that is written");
         }
         text.push_str("\nnot kept:\n");
@@ -158,15 +160,16 @@ fn not_kept(status: &EtcdStatus, source: &KeyspaceTotals, ended_leases: usize) -
     }
     if ended_leases > 0 {
         lost.push(format!(
-            "{ended_leases} leases ended while the source was read: their keys end here shortly, too"
+            "{} that ended while the source was read: the keys end here shortly, too",
+            count(ended_leases, "lease")
         ));
     }
     for error in &status.errors {
         lost.push(format!("an alarm of the source: {error}"));
     }
     lost.push(format!(
-        "its {} members: clients need the addresses of this cluster",
-        status.members
+        "its {}: clients need the addresses of this cluster",
+        count(status.members, "member")
     ));
     lost
 }
