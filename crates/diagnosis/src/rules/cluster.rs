@@ -70,7 +70,7 @@ fn no_quorum(deployment: &Deployment, site: &Site) -> Condition {
     let (otherwise, command, page) = if has_standby {
         ("let the standby take over", "mainstay dr failover --dry-run", "runbook/lost-site.md")
     } else {
-        ("recover the cluster from a surviving directory", "", "runbook/lost-quorum.md")
+        ("recover the cluster from the data directory of a survivor", "", "runbook/lost-quorum.md")
     };
     let (them, their) = (agree(number, "it", "them"), agree(number, "its", "their"));
     Condition::new(State::NoQuorum, Severity::Critical, headline)
@@ -201,7 +201,7 @@ fn down(deployment: &Deployment, site: &Site, member: &Member) -> Condition {
         [only] if member.error.is_none() => format!("{} cannot reach {name}", only.name),
         _ => format!("{name} is down"),
     };
-    let silence = member.silent_ms.map(|ms| format!("It was last heard {} ago.", age(ms)));
+    let silence = member.silent_ms.map(|ms| format!("{name} was last heard {} ago.", age(ms)));
     condition(headline)
         .with(tolerance(site))
         .with_all(silence)

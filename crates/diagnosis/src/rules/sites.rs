@@ -227,7 +227,8 @@ impl<'a> SiteRules<'a> {
         }
         self.take(|_site, alarm| alarm == alarms::NO_STANDBY);
         let headline = format!("Failover: {} took over {} ago", primary.label(), text::age(age_ms));
-        let pause = event.rto_ms.map(|ms| format!("Writes paused for {}.", duration(ms)));
+        let pause =
+            event.rto_ms.map(|ms| format!("Writes work again, after a pause of {}.", duration(ms)));
         let loss = event.rpo_ms.map(|rpo_ms| match rpo_ms {
             0 => "No acknowledged write was lost.".to_owned(),
             _ => format!("Up to {} of acknowledged writes may be lost.", duration(rpo_ms)),
@@ -240,8 +241,8 @@ impl<'a> SiteRules<'a> {
             (
                 Severity::Warning,
                 format!("{headline}, and has no standby"),
-                "Writes that it lacks are listed when the lost site is back. Until then, the loss \
-                 of this site would need a restore.",
+                "The last writes of the lost site may be missing; they are listed when it is back. \
+                 Until then, the loss of this site would need a restore.",
                 "Start the nodes of the lost site: it becomes the standby by itself.",
             )
         };
@@ -267,7 +268,7 @@ impl<'a> SiteRules<'a> {
             .with(if is_closed {
                 "The primary refuses writes."
             } else {
-                "New writes cannot be restored from it; the nodes keep their log for it meanwhile."
+                "Writes work, but are not backed up; the nodes keep their log for that meanwhile."
             });
         let mut page = "runbook/archive-unreachable.md";
         if sites.iter().any(|site| site.role != SiteRole::Single) {

@@ -49,7 +49,7 @@ pub(super) struct ChartSample {
     pub(super) phi: BTreeMap<u64, f64>,
     /// Served requests of clients in a second.
     pub(super) requests: f64,
-    /// Applied writes of this node's clients in a second.
+    /// Committed proposals of this node in a second, renewals of leases included.
     pub(super) writes: f64,
     /// 99 % of the requests were served within this time, in milliseconds; `None` without any.
     pub(super) answered_ms: Option<f64>,

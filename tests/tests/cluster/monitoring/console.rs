@@ -36,7 +36,7 @@ async fn the_open_console_follows_the_loss_of_the_leader_and_keys_stay_text() {
 
     // The open page updates without a reload, and keeps the focus.
     browser.activate_by_keyboard(".chart").await;
-    shows(&browser, "#tip", "writes").await;
+    shows(&browser, "#tip", "commits").await;
     cluster[leader].kill().await;
     shows(&browser, "#verdict[data-state=member_down] h1", &before).await;
     shows(&browser, "#verdict .advice", "What to do").await;

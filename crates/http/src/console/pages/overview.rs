@@ -163,7 +163,7 @@ fn charts(status: &Status, samples: &[ChartSample]) -> [Chart; 4] {
     let chart =
         |title, unit, lines| Chart { title, unit, limit: None, infinite: "over 5000", lines };
     let rates =
-        vec![line("requests", &|it| Some(it.requests)), line("writes", &|it| Some(it.writes))];
+        vec![line("requests", &|it| Some(it.requests)), line("commits", &|it| Some(it.writes))];
     let syncs = vec![line("99th percentile", &|it| it.sync_ms)];
     [
         chart("Throughput", "per second", rates),

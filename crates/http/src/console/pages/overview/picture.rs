@@ -103,7 +103,7 @@ fn site(site: &Site, last: &[Member], own: u64) -> Markup {
 fn node(site: &Site, member: &Member, own: u64) -> Markup {
     if !site.responded() {
         let severity = if site.is_lost { Severity::Critical } else { Severity::Warning };
-        return tile(severity, DOWN, html! { (member.name) }, "No answer", "");
+        return tile(severity, DOWN, html! { (member.name) }, "No response", "");
     }
     let role = label(member.role.as_str());
     let (state, detail) = match (member.state, member.silent_ms, member.lag) {
@@ -229,7 +229,7 @@ fn services(deployment: &Deployment, sites: &[&Site], base: &Base) -> Markup {
                 (row(service, archive.error.is_none(), &archive_line))
             }
             @if let Some(witness) = &deployment.witness {
-                @let service = service("Witness", WITNESS, &witness.error, "Answers".to_owned());
+                @let service = service("Witness", WITNESS, &witness.error, "Reachable".to_owned());
                 (row(service, witness.error.is_none(), &witness_line))
             }
         }
