@@ -134,20 +134,22 @@ impl QuorumRecovery {
         }
     }
 
-    /// The members of the old cluster whose peer addresses still respond.
+    /// The members of the old cluster whose peer addresses still respond, also as its successor.
     pub async fn running_members(&self, net: &Arc<dyn Net>) -> Vec<RunningMember> {
-        let cluster_id = self.directories[self.best].reading.directory().cluster_id;
+        let old = self.directories[self.best].reading.directory();
         let mut running_members = Vec::new();
         for record in self.survivor.members.values() {
             let address = &record.peer_address;
             let is_certain = match probe_peer(net, address, PROBE_TIMEOUT).await {
                 PeerProbe::Nobody => continue,
-                // A node of another cluster, or of none, now uses the member's address.
-                PeerProbe::Node { cluster_id: create_cluster, .. }
-                    if create_cluster != cluster_id =>
+                // The member has been recovered already; a second recovery would split the cluster.
+                PeerProbe::Node { name, epoch, cluster_id, .. }
+                    if name == record.name && cluster_id != 0 && epoch > old.epoch =>
                 {
-                    continue;
+                    true
                 }
+                // A node of another cluster, or of none, now uses the member's address.
+                PeerProbe::Node { cluster_id, .. } if cluster_id != old.cluster_id => continue,
                 PeerProbe::Node { .. } => true,
                 PeerProbe::Silent => false,
             };

@@ -160,7 +160,7 @@ async fn open_and_run(
     };
     let net: Arc<dyn Net> = Arc::new(RealNet);
     let tls = NodeTls::open(&config, &net)?;
-    sole_member::force_if_asked(&config, &lock, &tls.net_of_peers(&net)).await?;
+    sole_member::force_if_asked(&config, &lock, &net).await?;
     let log_disk: Arc<dyn Disk> = Arc::new(disk("log-disk")?);
     if let BootstrapMode::BootstrapOrJoin(..) = &config.birth {
         reset_if_removed(&config.data_dir, &log_disk).await?;

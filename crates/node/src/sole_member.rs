@@ -16,7 +16,7 @@ pub(crate) fn resume_force(config: &Config, lock: &DataDirLock) -> Result<(), Ru
     in_place::resume(&config.data_dir, lock).map_err(refusal)
 }
 
-/// Applies the option `force_new_cluster`. `net` is the network on which peers are dialled.
+/// Applies the option `force_new_cluster`. `net` is the network without TLS.
 pub(crate) async fn force_if_asked(
     config: &Config,
     lock: &DataDirLock,

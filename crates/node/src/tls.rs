@@ -60,12 +60,8 @@ impl NodeTls {
 
     /// The world of consensus, which dials peers only.
     pub(crate) fn world_of_peers(&self, world: &World) -> World {
-        World { net: self.net_of_peers(&world.net), ..world.clone() }
-    }
-
-    /// The network on which peers are dialled; `plain` if they have no TLS.
-    pub(crate) fn net_of_peers(&self, plain: &Arc<dyn Net>) -> Arc<dyn Net> {
-        self.peer_net.clone().map_or_else(|| Arc::clone(plain), |net| net as _)
+        let net = self.peer_net.clone().map_or_else(|| Arc::clone(&world.net), |net| net as _);
+        World { net, ..world.clone() }
     }
 
     /// The scheme of the URLs of peers.

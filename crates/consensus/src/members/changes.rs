@@ -185,8 +185,7 @@ impl MembershipChanger {
                 self.resolve_reservation(peer_address, peer_urls, *is_learner).await
             }
             MemberOperation::Claim { peer_address, directory } => {
-                self.check_claim(peer_address, *directory)?;
-                ChangeRequest::Claim(self.identify(peer_address, Some(*directory)).await?)
+                ChangeRequest::Claim(self.identify_claimant(peer_address, *directory).await?)
             }
             MemberOperation::SetPeerUrls { id, peer_address, peer_urls } => {
                 let (peer_address, peer_urls) = (peer_address.clone(), peer_urls.clone());
@@ -213,6 +212,21 @@ impl MembershipChanger {
             node.record.peer_urls = urls.to_vec();
         }
         ChangeRequest::Add(node)
+    }
+
+    /// The node that claims the reservation for `address`. Nobody has proved anything, so it counts
+    /// only if it responds there, gives that address as its own, and is in no cluster.
+    async fn identify_claimant(
+        &self,
+        address: &str,
+        directory: u64,
+    ) -> Result<JoiningNode, MembershipError> {
+        self.check_claim(address, directory)?;
+        let node = self.identify(address, Some(directory)).await?;
+        if node.record.peer_address != address || node.cluster_id != 0 {
+            return Err(MembershipError::NoReservation { address: address.to_owned() });
+        }
+        Ok(node)
     }
 
     /// Refuses a claim before its address is dialled: only recorded addresses are.

@@ -14,7 +14,7 @@ use std::{
 };
 
 use mainstay_consensus::{ClusterSeed, MemberRecord, NewCluster, NewClusterError, OfflineState};
-use mainstay_storage::{OfflineReader, StorageOptions};
+use mainstay_storage::{OfflineReader, StorageOptions, is_node_file};
 use mainstay_world::{Buggify, DataDirError, DataDirLock, Disk, RealDisk, Scope, free_bytes};
 
 use crate::offline::{ProgressReporter, read_only, readable_bytes, sync_parent};
@@ -177,8 +177,7 @@ fn remove_unfinished(path: &Path) -> Result<(), NewDirectoryError> {
 fn is_of_a_new_directory(entry: &fs::DirEntry) -> bool {
     let name = entry.file_name();
     let name = name.to_string_lossy();
-    let known = ["LOCK", "folder", "probe"].contains(&name.as_ref())
-        || ["directory.", "log-", "vote-", "snapshot-"].iter().any(|kind| name.starts_with(kind));
+    let known = name == "LOCK" || is_node_file(&name);
     known && entry.file_type().is_ok_and(|kind| kind.is_file())
 }
 

@@ -20,6 +20,7 @@ use std::{
 };
 
 use mainstay_consensus::NewCluster;
+use mainstay_storage::is_node_file;
 use mainstay_world::{DataDirLock, Net};
 use tracing::{info, warn};
 
@@ -33,9 +34,6 @@ const MARKER: &str = "forced";
 
 /// The record that identifies a data directory.
 const RECORD: &str = "folder";
-
-/// How the names of the files begin that belong to one node of one cluster.
-const NODE_FILES: [&str; 6] = [RECORD, "secret", "probe", "log-", "vote-", "snapshot-"];
 
 /// The most directories with earlier files.
 const BEFORE_MAX: u32 = 1_000;
@@ -104,7 +102,8 @@ pub fn rearm(data_dir: &Path, _lock: &DataDirLock) -> Result<(), ForceError> {
 }
 
 /// Makes the node `name` the only member of a new cluster, unless the previous start had the option,
-/// too, or there are no other members. `net` is the network on which peers are dialled.
+/// too, or there are no other members. `net` must be without TLS: a member with which
+/// no handshake succeeds may still be running.
 ///
 /// # Errors
 /// [`ForceError`].
@@ -207,7 +206,7 @@ fn move_node_files(from: &Path, to: &Path) -> io::Result<()> {
     let mut names = Vec::new();
     for entry in fs::read_dir(from)? {
         let name = entry?.file_name().to_string_lossy().into_owned();
-        if NODE_FILES.iter().any(|beginning| name.starts_with(beginning)) {
+        if is_node_file(&name) {
             names.push(name);
         }
     }
@@ -253,7 +252,7 @@ mod tests {
 
     use super::*;
 
-    const FILES: [&str; 3] = ["log-1", "vote-1", RECORD];
+    const FILES: [&str; 3] = ["log-00000000000000000001", "vote-00000000000000000001", RECORD];
 
     /// The content of all files below `directory`, by their relative paths.
     fn contents(directory: &Path) -> BTreeMap<String, String> {
@@ -290,7 +289,13 @@ mod tests {
                 write(name, "old", &format!("{BEFORE}2/{name}"));
                 write(&format!("{WRITTEN}/{name}"), "new", name);
             }
-            for stays in ["LOCK", "config", "member/snap/db", "before-forced-1/folder"] {
+            for stays in [
+                "LOCK",
+                "secret.key",
+                "log-config.yaml",
+                "member/snap/db",
+                "before-forced-1/folder",
+            ] {
                 write(stays, "stays", stays);
             }
             fs::create_dir(data_dir.join(format!("{BEFORE}2"))).expect("is made");

@@ -5,7 +5,7 @@ use std::{io, sync::Arc};
 use mainstay_world::Disk;
 
 use crate::{
-    data_dir::node_record::FILE_NAME as RECORD,
+    data_dir::{node_record::FILE_NAME as RECORD, peer_secret::FILE_NAME as SECRET},
     disk::{probe::PROBE, record_file::TEMPORARY},
     snapshot::snapshot_number,
     vote::{vote_name, vote_number},
@@ -56,6 +56,14 @@ impl FileInventory {
         inventory.votes.sort_unstable();
         inventory
     }
+}
+
+/// Whether a node keeps its identity, log, vote or state in a file of this name, finished or not.
+#[must_use]
+pub fn is_node_file(name: &str) -> bool {
+    let name = name.strip_suffix(TEMPORARY).unwrap_or(name);
+    [RECORD, SECRET, PROBE].contains(&name)
+        || segment_id(name).or(vote_number(name)).or(snapshot_number(name)).is_some()
 }
 
 /// Removes log, votes and snapshots from a directory that never got its record, so that it can be

@@ -18,7 +18,7 @@ use crate::{
 
 /// The newest format of the file that this program can read; it writes this format.
 const FORMAT: u16 = 1;
-const FILE_NAME: &str = "secret";
+pub(crate) const FILE_NAME: &str = "secret";
 const BODY_LEN_MAX: usize = 64;
 
 /// The record in the file.

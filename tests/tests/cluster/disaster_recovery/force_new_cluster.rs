@@ -34,6 +34,13 @@ async fn a_survivor_becomes_the_only_member_once_however_long_the_option_stays()
     assert_ne!(new, old);
     assert!(cluster[0].plan.data_dir.join("before-forced-1/folder").exists());
 
+    // With the option in a file that all nodes share, the second survivor must not follow suit.
+    cluster[1].plan.extra.push(FORCE.to_owned());
+    cluster.start(1);
+    assert_eq!(cluster[1].ended().await, 1);
+    assert!(cluster[1].log().contains("n1 answers at"), "{}", cluster[1].log());
+    assert!(!cluster[1].plan.data_dir.join("before-forced-1").exists());
+
     let joined = cluster.plan_joining("n4", 0);
     cluster.start(joined);
     cluster[0].client().put("k", "new").response().await.expect_status(200);

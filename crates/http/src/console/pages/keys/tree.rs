@@ -196,8 +196,10 @@ pub(super) async fn search(
     text: &Bytes,
     from: Option<&Bytes>,
 ) -> Markup {
-    let matches =
-        |key: &[u8]| key.windows(text.len().max(1)).any(|it| it.eq_ignore_ascii_case(text));
+    // The search of `str` takes linear time, whatever key and text are.
+    let lowercase = |bytes: &[u8]| String::from_utf8_lossy(bytes).to_ascii_lowercase();
+    let wanted = lowercase(text);
+    let matches = |key: &[u8]| lowercase(key).contains(&wanted);
     let (mut range, mut found, mut bytes, mut is_complete) =
         (range(root, from), Vec::new(), 0, false);
     'search: for _slice in 0..SLICES_MAX {
