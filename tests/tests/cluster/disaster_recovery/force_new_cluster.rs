@@ -1,6 +1,6 @@
 //! Tests the option `force_new_cluster`: the recovery from a lost majority at the start of a node.
 
-use mainstay_tests::{Cluster, Node, until};
+use mainstay_tests::{Cluster, CommandLine, Node, until};
 
 use crate::PROGRAM;
 
@@ -62,4 +62,24 @@ async fn a_survivor_becomes_the_only_member_once_however_long_the_option_stays()
     cluster[0].plan.extra.push(FORCE.to_owned());
     cluster.start(0);
     assert_ne!(reads(&cluster[0], "new").await, new);
+}
+
+#[tokio::test]
+async fn a_member_with_which_no_tls_handshake_succeeds_counts_as_running() {
+    let mut cluster = Cluster::three(PROGRAM).await;
+    cluster[0].client().put("k", "old").response().await.expect_status(200);
+    reads(&cluster[0], "old").await;
+    cluster[0].kill().await;
+    let tls = cluster.directory().join("tls").display().to_string();
+    let init = ["tls", "init", "--dir", &tls, "n1=127.0.0.1"];
+    CommandLine::new(PROGRAM).run(&init).await.expect_exit(0);
+    cluster[0].plan.extra.extend([
+        FORCE.to_owned(),
+        format!("--peer-cert-file={tls}/n1.crt"),
+        format!("--peer-key-file={tls}/n1.key"),
+        format!("--peer-trusted-ca-file={tls}/ca.crt"),
+    ]);
+    cluster.start(0);
+    assert_eq!(cluster[0].ended().await, 1);
+    assert!(cluster[0].log().contains("n2 answers at"), "{}", cluster[0].log());
 }
