@@ -94,7 +94,10 @@ class ApiServer:
         return self.sandbox.run(*command, variables=variables, stdin=stdin)
 
     def cache_fills(self) -> float:
-        """How often a watch cache has listed a whole resource from the store."""
+        """How often a watch cache has listed a whole resource from the store.
+
+        This takes 20 s while the first member is down, which the API server asks for its size.
+        """
         return self.api.metric("apiserver_watch_cache_initializations_total")
 
 
