@@ -96,8 +96,9 @@ async fn stale_reads_say_how_stale_they_are_and_go_on_without_a_quorum() {
     .await;
     until("the reason in the log", async || {
         let log = cluster[alone].log();
-        let expect_output =
-            |line: &str| line.contains("refuses writes") && line.contains("no quorum");
+        let expect_output = |line: &str| {
+            line.contains("refuses writes") && line.contains("no contact with a quorum")
+        };
         if log.lines().any(expect_output) { Ok(()) } else { Err("not yet") }
     })
     .await;

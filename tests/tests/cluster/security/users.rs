@@ -135,7 +135,8 @@ async fn a_user_may_do_what_its_roles_permit_until_they_are_revoked() {
 
     shell.run_as("ann:secret", &["put", "app/a", "1"]).await.expect_exit(DONE);
     let denied = shell.run_as("ann:secret", &["get", "other"]).await;
-    assert!(denied.expect_exit(FAILED).stderr.contains("\"ann\" may not"), "{}", denied.stderr);
+    let missing = r#""ann" lacks the permission to read "other""#;
+    assert!(denied.expect_exit(FAILED).stderr.contains(missing), "{}", denied.stderr);
     let wrong = shell.run_as("ann:wrong", &["get", "app/a"]).await;
     assert!(wrong.expect_exit(FAILED).stderr.contains("that password"), "{}", wrong.stderr);
     let endpoints = ["get", "app/a", "--endpoints", &shell.endpoints];

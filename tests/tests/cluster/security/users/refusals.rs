@@ -33,6 +33,6 @@ async fn refusals_are_listed_by_time_and_user_after_a_restart_for_root_only() {
     assert_eq!(of_ann.iter().map(|it| &it["operation"]).collect::<Vec<_>>(), ["put"]);
     assert!(list(&[]).await.iter().any(|refusal| refusal["user"] == ""));
     assert!(list(&["--until", "1h ago"]).await.is_empty());
-    assert!(shell.run_as("root:top", &["refusals"]).await.stdout.contains("may not"));
+    assert!(shell.run_as("root:top", &["refusals"]).await.stdout.contains("\" lacks the "));
     assert_ne!(shell.run_as("ann:secret", &["refusals"]).await.exit, DONE);
 }

@@ -195,7 +195,7 @@ mod tests {
         }
         let status = EtcdStatus { errors: vec!["NOSPACE".to_owned()], ..status };
         let all = not_kept(&status, &KeyspaceTotals { leases: 1, ..side }, 3).join("\n");
-        for word in ["whole time to live", "3 leases ended", "NOSPACE"] {
+        for word in ["whole time to live", "3 leases that ended", "NOSPACE"] {
             assert!(all.contains(word), "{word}: {all}");
         }
     }
