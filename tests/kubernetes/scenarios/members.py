@@ -1,10 +1,11 @@
 """Members are replaced, added, removed, killed and restarted under running API servers."""
 
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 from control_plane import ApiServer, Controllers
 from filler import expect_filled, fill
-from kubeadm import Kubeadm, Store
+from kubeadm import Kubeadm, Member, Store
 from sandbox import Sandbox, expect, passed, real_etcd
 from sizes import Sizes
 from workload import Workload
@@ -30,8 +31,17 @@ def restart_each(store: Store, workload: Workload) -> None:
         workload.wait_for_writes()
 
 
+def swap_together(members: list[Member]) -> None:
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(lambda member: member.process.stop(), members))
+    for member in members:
+        member.start()
+    for member in members:
+        member.process.wait_for(f"/livez of {member.name}", lambda: member.probes.text("/livez"))
+
+
 def swap(sandbox: Sandbox, sizes: Sizes) -> None:
-    """Three members of etcd with --swap-mib get the other program, one after the other."""
+    """Three members of etcd with --swap-mib get the other program: one, then the other two."""
     etcd = real_etcd()
     store = Store(Kubeadm(sandbox, etcd), 3, {"quota-backend-bytes": str(8 << 30)}).start(etcd)
     fill(store.leader().client, sizes.swap_mib)
@@ -42,10 +52,11 @@ def swap(sandbox: Sandbox, sizes: Sizes) -> None:
     workload = Workload(servers)
 
     started = time.monotonic()
-    for member in store.members:
-        member.process.stop()
-        member.start()
-        member.process.wait_for(f"/livez of {member.name}", lambda: member.probes.text("/livez"))
+    first, *others = store.members
+    swap_together([first])
+    log = first.process.log
+    first.process.wait_for("its data", lambda: "directory was read" in log.read_text())
+    swap_together(others)
     for member in store.members:
         member.wait_until_ready()
     took = time.monotonic() - started
