@@ -12,9 +12,7 @@ use mainstay_world::{Instant, spawn, whole_ms};
 use crate::{
     commands::cluster::diagnosis,
     exit::Exit,
-    output::{
-        Output, error_report::note, format::legible_line, stdio::BufferedStdout, table::Table,
-    },
+    output::{Output, error_report::note, stdio::BufferedStdout, table::Table},
 };
 
 /// The timeout for one call that looks for the cause of a failure.
@@ -79,13 +77,9 @@ pub(crate) async fn run(
     }
     let mut screen = BufferedStdout::new();
     match output {
-        Output::Simple => {
-            for finding in &findings {
-                // The text comes from an unknown server and may contain control characters.
-                writeln!(screen, "{}", row(finding).map(|cell| legible_line(&cell)).join("\t"))?;
-            }
+        Output::Simple | Output::Table => {
+            screen.write_all(table(&findings).show(output).as_bytes())?;
         }
-        Output::Table => screen.write_all(table(&findings).as_bytes())?,
         Output::Json => {
             let json = |finding: &EndpointHealth| {
                 serde_json::json!({
@@ -145,10 +139,10 @@ fn row(finding: &EndpointHealth) -> [String; 5] {
     ]
 }
 
-fn table(findings: &[EndpointHealth]) -> String {
+fn table(findings: &[EndpointHealth]) -> Table {
     let mut table = Table::new(&["ENDPOINT", "STATUS", "WRITES", "TOOK MS", "REASON"]);
     for finding in findings {
         table.row(row(finding));
     }
-    table.render()
+    table
 }

@@ -55,13 +55,11 @@ pub(crate) async fn run(client: &Client, output: Output) -> anyhow::Result<Exit>
         return Ok(Exit::Done);
     }
     let (summary, members) = (summary(&cluster), &cluster.members);
+    let table = members_table(members, &states).show(output);
     let mut text = match output {
         Output::Table if members.is_empty() => diagnosis::text(diagnosis),
-        Output::Table => {
-            let (diagnosis, table) = (diagnosis::text(diagnosis), members_table(members, &states));
-            format!("{diagnosis}\n{summary}\n{table}")
-        }
-        _ => summary + &member_lines(members, &states) + &diagnosis::lines(diagnosis),
+        Output::Table => format!("{}\n{summary}\n{table}", diagnosis::text(diagnosis)),
+        _ => summary + &table + &diagnosis::lines(diagnosis),
     };
     let mut notes = certificates(members, &states);
     // Without a quorum, autopilot neither acts nor counts for how long a member is silent.
@@ -123,19 +121,13 @@ fn row(member: &Member, states: &BTreeMap<u64, NodeState>) -> [String; 8] {
     ]
 }
 
-fn members_table(members: &[Member], states: &BTreeMap<u64, NodeState>) -> String {
+fn members_table(members: &[Member], states: &BTreeMap<u64, NodeState>) -> Table {
     let head = ["NAME", "ID", "ROLE", "HEALTHY", "REVISION", "APPLIED", "LAG", "CLIENTS"];
     let mut table = Table::new(&head);
     for member in members {
         table.row(row(member, states));
     }
-    table.render()
-}
-
-/// The rows of the table, with tabs between the columns.
-fn member_lines(members: &[Member], states: &BTreeMap<u64, NodeState>) -> String {
-    let line = |member| row(member, states).map(|cell| legible_line(&cell)).join("\t") + "\n";
-    members.iter().map(line).collect()
+    table
 }
 
 /// The number of committed entries that the node has not applied yet.
@@ -260,7 +252,7 @@ mod tests {
     #[test]
     fn the_table_shows_lag_and_missing_members_and_fits_a_terminal() {
         let states = BTreeMap::from([state(u64::MAX - 1, 1_000_000), state(2, 999_990)]);
-        let text = members_table(&cluster().members, &states);
+        let text = members_table(&cluster().members, &states).render();
         assert!(text.lines().all(|line| line.chars().count() <= 100), "{text}");
         let lines: Vec<_> = text.lines().collect();
         assert!(lines[1].contains("n1") && lines[1].contains("leader") && lines[1].contains(" 0 "));
@@ -278,7 +270,8 @@ mod tests {
 
     #[test]
     fn plain_lines_have_the_columns_of_the_table() {
-        let text = member_lines(&cluster().members[1..], &BTreeMap::from([state(2, 7)]));
+        let text = members_table(&cluster().members[1..], &BTreeMap::from([state(2, 7)]))
+            .show(Output::Simple);
         assert_eq!(
             text,
             "n2\t2\tfollower\tyes\t1000000\t7\t0\t127.0.0.1:2379\n\
