@@ -27,6 +27,7 @@
 
 mod apply;
 mod batch_linger;
+mod damage;
 mod error;
 mod histogram;
 mod leader;
@@ -51,6 +52,7 @@ pub use apply::{
     pinned_history::{HistoryError, PinnedKeyHistory},
     revision_authors::RevisionAuthor,
 };
+pub use damage::{Damage, DamageReports, FileDamage};
 pub use error::{ProposeError, ReadIndexError, RequestRejection, StartError};
 pub use histogram::{DurationCounts, DurationHistogram};
 pub use leadership::failure_detection::DetectorStatus;

@@ -40,6 +40,7 @@ use crate::{
     apply::{
         feed::FeedSubscription, pinned_history::PinnedKeyHistory, revision_authors::RevisionAuthor,
     },
+    damage::DamageReports,
     error::{ReadIndexError, RequestRejection, StartError},
     leader::KnownLeader,
     peer::message::ClusterAssignment,
@@ -130,6 +131,12 @@ impl Consensus {
         let consensus = Self { core, counters: Arc::default() };
         world::spawn_critical_job("member-record", member_record::keep_current(consensus.clone()));
         Ok(consensus)
+    }
+
+    /// The damage that this node has found in its own state and not repaired yet.
+    #[must_use]
+    pub fn damage(&self) -> &DamageReports {
+        self.core.store.damage()
     }
 
     /// Returns when this node's store holds everything that was committed when this was called.

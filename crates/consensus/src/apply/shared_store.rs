@@ -22,6 +22,7 @@ use crate::{
         feed::{AppliedBatch, ApplyFeed},
         revision_authors::RevisionAuthors,
     },
+    damage::DamageReports,
     histogram::{DurationCounts, DurationHistogram},
     raft::type_config::LogId,
     status::AppliedPosition,
@@ -49,6 +50,7 @@ struct SharedStoreState {
     apply_times: DurationHistogram,
     format: ActiveFormatVersion,
     auth: AuthRevision,
+    damage: DamageReports,
     /// A copy of the store's settings, which every request reads.
     settings: watch::Sender<Arc<Settings>>,
     /// The same for the site.
@@ -174,6 +176,11 @@ impl SharedStore {
     /// Whether permissions are checked, and at which auth revision.
     pub(crate) fn auth(&self) -> &AuthRevision {
         &self.inner.auth
+    }
+
+    /// The unrepaired damage of this node.
+    pub(crate) fn damage(&self) -> &DamageReports {
+        &self.inner.damage
     }
 
     pub(crate) fn slow_applies(&self) -> u64 {
