@@ -40,6 +40,7 @@ mod storage;
 mod vote;
 mod wal;
 
+pub use data_dir::evidence::set_aside;
 pub use data_dir::inventory::{is_node_file, remove_unrecorded_files};
 pub use data_dir::node_record::{NODE_NAME_BYTES_MAX, NodeRecord, NodeRecordError};
 pub use data_dir::offline_reader::{OfflineReadError, OfflineReader};
