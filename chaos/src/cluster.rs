@@ -4,6 +4,7 @@
 //! of every node is recorded. Between the steps a scenario injects faults: it cuts links, stops
 //! processes, or cuts the power. Nothing here waits for real time.
 
+mod disk_damage;
 mod faults;
 mod host;
 mod members;

@@ -208,8 +208,7 @@ impl Cluster {
         let now_us = self.now_us();
         self.record.lock().node_event(now_us, node, RaftNodeEvent::BitFlipped);
         let detail = format!("{} at {}", flipped.file, flipped.offset);
-        let fault = self.begin(FaultKind::BitRot, &[node], &detail, FaultRepair::Nothing);
-        self.end(fault);
+        self.record_instant_fault(FaultKind::BitRot, node, &detail);
         true
     }
 
@@ -229,8 +228,7 @@ impl Cluster {
     pub fn jump_clock(&mut self, node: u32, by_ms: i64) {
         self.hosts[at(node)].jump_wall_ms(by_ms);
         let detail = format!("{by_ms} ms");
-        let fault = self.begin(FaultKind::ClockJump, &[node], &detail, FaultRepair::Nothing);
-        self.end(fault);
+        self.record_instant_fault(FaultKind::ClockJump, node, &detail);
     }
 
     /// Sets the rate of the node's clock to `per_mille` thousandths of real time.
@@ -379,6 +377,12 @@ impl Cluster {
         };
         self.record_event(None, EventKind::FaultBegan(fault));
         id
+    }
+
+    /// Records a fault that has no duration.
+    pub(super) fn record_instant_fault(&mut self, kind: FaultKind, node: u32, detail: &str) {
+        let fault = self.begin(kind, &[node], detail, FaultRepair::Nothing);
+        self.end(fault);
     }
 
     fn record_down(&mut self, kind: FaultKind, node: u32, detail: &str) {

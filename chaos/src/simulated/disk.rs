@@ -2,12 +2,13 @@
 //!
 //! The disk outlives the node's process: after a kill the page cache is intact, while a power loss
 //! may drop, tear or reorder unsynced writes and directory changes. Scenarios inject other faults
-//! through [`SimulatedDisk`]: flipped bits, failed calls, a full disk, failed, stalled or slow
+//! through [`SimulatedDisk`]: [`DiskDamage`], failed calls, a full disk, failed, stalled or slow
 //! syncs, and the loss of the whole disk.
 //!
 //! Reads and writes of the page cache take no simulated time. Syncs do, and later calls of the same
 //! [`Disk`] wait for them, as on the single thread of the real disk.
 
+mod damage;
 mod directory;
 mod faults;
 mod file;
@@ -18,12 +19,14 @@ mod tests;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use bytes::Bytes;
 use mainstay_world::{Disk, Rng};
 use tokio::sync::Notify;
 
 use crate::simulated::trace::Trace;
 
-pub use self::faults::{DiskFaults, FlippedBit};
+pub use self::damage::{DiskDamage, FilePlace};
+pub use self::faults::DiskFaults;
 pub use self::state::{DiskCounters, DiskImage};
 
 use self::{handle::DiskHandle, state::DiskState};
@@ -92,7 +95,7 @@ impl SimulatedDisk {
     }
 
     /// Flips a bit of synced data; `None` if there is none.
-    pub fn flip_bit(&self) -> Option<FlippedBit> {
+    pub fn flip_bit(&self) -> Option<FilePlace> {
         let flipped = self.shared.disk_state().flip_bit()?;
         self.shared.trace.record(
             "rot",
@@ -101,6 +104,25 @@ impl SimulatedDisk {
             flipped.file.as_bytes(),
         );
         Some(flipped)
+    }
+
+    /// A random synced byte that is not zero, in a file whose name begins with `prefix`.
+    #[must_use]
+    pub fn random_place(&self, prefix: &str) -> Option<FilePlace> {
+        self.shared.disk_state().random_place(prefix)
+    }
+
+    /// Damages the byte at `place`, or its sector.
+    pub fn damage(&self, damage: DiskDamage, place: &FilePlace) {
+        self.shared.disk_state().damage(damage, place);
+        let numbers = [damage as u64, place.offset];
+        self.shared.trace.record("damage", self.shared.node, &numbers, place.file.as_bytes());
+    }
+
+    /// The names and the synced content of the files whose names begin with `prefix`.
+    #[must_use]
+    pub fn synced_files(&self, prefix: &str) -> Vec<(String, Bytes)> {
+        self.shared.disk_state().synced_files(prefix)
     }
 
     /// Changes the behaviour of the disk.

@@ -117,7 +117,7 @@ fault_kinds! {
     PassingError => "passing-error",
     /// The disk is full.
     DiskFull => "disk-full",
-    /// A bit of the stored data flips.
+    /// Stored data is damaged: a flipped bit, a lost or misdirected write, an unreadable sector.
     BitRot => "bit-rot",
     /// A disk is lost with its content.
     LostDisk => "lost-disk",

@@ -65,12 +65,3 @@ pub(super) const fn take_failure(left: &mut u32) -> bool {
     *left = left.saturating_sub(1);
     fails
 }
-
-/// The location of a flipped bit.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct FlippedBit {
-    /// The file.
-    pub file: String,
-    /// The offset of the byte.
-    pub offset: u64,
-}

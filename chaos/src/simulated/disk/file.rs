@@ -1,10 +1,15 @@
 //! A simulated file: its durable content, its content in the page cache, and the unsynced writes.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use bytes::Bytes;
 use mainstay_world::Rng;
 
+use crate::simulated::disk::damage::DiskDamage;
+
 /// The size of an atomic disk write. Torn writes end at this granularity.
 const SECTOR_LEN: u64 = 512;
+const ZEROS: [u8; 512] = [0; 512];
 
 /// The content of a file.
 #[derive(Debug, Clone, Default)]
@@ -12,6 +17,10 @@ pub(super) struct File {
     durable: Vec<u8>,
     cache: Vec<u8>,
     pending: Vec<UnsyncedWrite>,
+    /// By offset: what sectors held before their last synced write, unless that was zeros.
+    overwritten: BTreeMap<u64, Vec<u8>>,
+    /// The offsets of the sectors that cannot be read.
+    unreadable: BTreeSet<u64>,
 }
 
 /// An unsynced write.
@@ -50,6 +59,7 @@ impl File {
 
     pub(super) fn write(&mut self, number: u64, offset: u64, data: Bytes) {
         put(&mut self.cache, offset, &data);
+        self.unreadable.retain(|at| *at < offset || at + SECTOR_LEN > offset + data.len() as u64);
         let content = DiskWriteContent::Bytes(data);
         self.pending.push(UnsyncedWrite { number, offset, content, given_up: false });
     }
@@ -74,6 +84,12 @@ impl File {
     pub(super) fn sync(&mut self, number: u64) {
         let covered = self.pending.partition_point(|pending| pending.number <= number);
         for pending in self.pending.drain(..covered).filter(|pending| !pending.given_up) {
+            let end = (pending.offset + pending.content.len()).min(self.durable.len() as u64);
+            for at in (sector_of(pending.offset)..end).step_by(ZEROS.len()) {
+                if let Some(before) = used_sector(&self.durable, at) {
+                    self.overwritten.insert(at, before.to_vec());
+                }
+            }
             pending.content.put_into(&mut self.durable, pending.offset);
         }
     }
@@ -108,6 +124,42 @@ impl File {
         }
         self.cache.clone_from(&self.durable);
         losses
+    }
+
+    pub(super) fn durable(&self) -> &[u8] {
+        &self.durable
+    }
+
+    /// Whether a read of `len` bytes at `offset` touches a sector that cannot be read.
+    pub(super) fn is_unreadable(&self, offset: u64, len: usize) -> bool {
+        let end = offset.saturating_add(len as u64);
+        self.unreadable.iter().any(|at| len > 0 && *at < end && offset < at + SECTOR_LEN)
+    }
+
+    /// Damages the byte at `offset`, or its sector, on the disk and in the cache.
+    pub(super) fn damage(&mut self, damage: DiskDamage, offset: u64, rng: &mut Rng) {
+        let at = sector_of(offset);
+        let mut content = match damage {
+            DiskDamage::FlippedBit => {
+                return self.flip_bit(offset, u8::try_from(rng.below(8)).unwrap_or(0));
+            }
+            DiskDamage::UnreadableSector => {
+                self.unreadable.insert(at);
+                return;
+            }
+            DiskDamage::LostWrite => self.overwritten.get(&at).cloned().unwrap_or_default(),
+            DiskDamage::MisdirectedWrite => {
+                let sectors = (0..self.durable_len()).step_by(ZEROS.len());
+                let mut others: Vec<_> =
+                    sectors.filter_map(|other| used_sector(&self.durable, other)).collect();
+                others.retain(|other| Some(*other) != used_sector(&self.durable, at));
+                if others.is_empty() { vec![0xa5; ZEROS.len()] } else { rng.pick(&others).to_vec() }
+            }
+        };
+        content.resize(ZEROS.len(), 0);
+        for copy in [&mut self.durable, &mut self.cache] {
+            copy.iter_mut().skip(index(at)).zip(&content).for_each(|(byte, new)| *byte = *new);
+        }
     }
 
     /// Flips a bit of the durable content and of the cache, so that reads see it.
@@ -163,6 +215,16 @@ fn tear(target: &mut Vec<u8>, pending: &UnsyncedWrite, rng: &mut Rng) {
         }
         at = sector_end;
     }
+}
+
+const fn sector_of(offset: u64) -> u64 {
+    offset - offset % SECTOR_LEN
+}
+
+/// The sector that begins `at` this offset, unless it holds only zeros.
+fn used_sector(content: &[u8], at: u64) -> Option<&[u8]> {
+    let sector = content.get(index(at)..index(at + SECTOR_LEN).min(content.len()))?;
+    (*sector != ZEROS[..sector.len()]).then_some(sector)
 }
 
 fn put(target: &mut Vec<u8>, offset: u64, data: &[u8]) {
@@ -256,6 +318,25 @@ mod tests {
             file.len() == 2000
         });
         assert!(lost);
+    }
+
+    #[test]
+    fn damage_changes_one_sector_and_outlasts_a_power_loss() {
+        let damaged = |damage, offset| {
+            let mut file = written();
+            file.sync(2);
+            file.damage(damage, offset, &mut Rng::new(1));
+            file.lose_power(&mut Rng::new(1));
+            file
+        };
+        assert_eq!(damaged(DiskDamage::LostWrite, 1100).read(1535, 2), &[1, 2][..]);
+        assert_eq!(damaged(DiskDamage::LostWrite, 2100).read(2047, 2), &[2, 0][..]);
+        assert_ne!(damaged(DiskDamage::MisdirectedWrite, 7).read(0, 512), vec![1; 512]);
+        let mut file = damaged(DiskDamage::UnreadableSector, 600);
+        assert!(file.is_unreadable(0, 513) && file.is_unreadable(1023, 1));
+        assert!(!file.is_unreadable(0, 512) && !file.is_unreadable(1024, 512));
+        file.write(3, 512, Bytes::from(vec![3; 512]));
+        assert!(!file.is_unreadable(0, 3000));
     }
 
     #[test]

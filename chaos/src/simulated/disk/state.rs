@@ -6,8 +6,9 @@ use bytes::Bytes;
 use mainstay_world::Rng;
 
 use crate::simulated::disk::{
+    damage::{DiskDamage, FilePlace},
     directory::{Directory, Inode},
-    faults::{DiskFaults, FlippedBit, take_failure},
+    faults::{DiskFaults, take_failure},
     file::File,
 };
 
@@ -146,7 +147,7 @@ impl DiskState {
         self.kill();
     }
 
-    pub(super) fn flip_bit(&mut self) -> Option<FlippedBit> {
+    pub(super) fn flip_bit(&mut self) -> Option<FilePlace> {
         let candidates: Vec<(Inode, u64)> = self
             .names
             .inodes()
@@ -161,7 +162,35 @@ impl DiskState {
         let offset = self.rng.below(len);
         let bit = u8::try_from(self.rng.below(8)).unwrap_or(0);
         self.files.get_mut(&inode)?.flip_bit(offset, bit);
-        Some(FlippedBit { file: self.names.name_of(inode)?.to_owned(), offset })
+        Some(FilePlace { file: self.names.name_of(inode)?.to_owned(), offset })
+    }
+
+    pub(super) fn synced_files(&self, prefix: &str) -> Vec<(String, Bytes)> {
+        let names = self.names.list().into_iter().filter(|name| name.starts_with(prefix));
+        let with_content = |name: String| {
+            let content = self.files.get(&self.names.find(&name)?)?.durable();
+            Some((name, Bytes::copy_from_slice(content)))
+        };
+        names.filter_map(with_content).collect()
+    }
+
+    pub(super) fn random_place(&mut self, prefix: &str) -> Option<FilePlace> {
+        let files = self.synced_files(prefix);
+        let mut places = Vec::new();
+        for (name, content) in &files {
+            let used = (0_u64..).zip(content.iter()).filter(|(_offset, byte)| **byte != 0);
+            places.extend(used.map(|(offset, _byte)| (name, offset)));
+        }
+        let (file, offset) = (!places.is_empty()).then(|| *self.rng.pick(&places))?;
+        Some(FilePlace { file: file.clone(), offset })
+    }
+
+    pub(super) fn damage(&mut self, damage: DiskDamage, place: &FilePlace) {
+        if let Some(inode) = self.names.find(&place.file)
+            && let Some(file) = self.files.get_mut(&inode)
+        {
+            file.damage(damage, place.offset, &mut self.rng);
+        }
     }
 
     pub(super) fn create(&mut self, name: &str) -> io::Result<Inode> {
@@ -231,7 +260,9 @@ impl DiskState {
     }
 
     pub(super) fn read(&mut self, inode: Inode, offset: u64, len: usize) -> io::Result<Bytes> {
-        if take_failure(&mut self.faults.failing_reads) {
+        if take_failure(&mut self.faults.failing_reads)
+            || self.file(inode)?.is_unreadable(offset, len)
+        {
             self.counters.failed_calls += 1;
             return Err(io::Error::from_raw_os_error(EIO));
         }
