@@ -42,6 +42,7 @@ mod propose;
 mod quorum;
 mod raft;
 mod read;
+mod repair;
 mod sabotage;
 mod status;
 mod versions;
@@ -85,6 +86,10 @@ pub use propose::{
     format_upgrade::BlockedFormatUpgrade,
     priority_lanes::ProposeOptions,
     write_gate::{ARCHIVE_LAG_MAX, ArchiveAck, WriteGate, WriteGateConfig, WriteGateState},
+};
+pub use repair::{
+    events::{RepairEvent, RepairStep, record_repair_event, repair_events},
+    mode::RepairMode,
 };
 pub use status::{
     AppliedPosition, Counters, MemberRecord, MemberStatus, PeerByteCounts, RaftPosition,

@@ -36,7 +36,7 @@ use std::{
 };
 
 use mainstay_api::SettingsChange;
-use mainstay_consensus::{BootstrapMode, BootstrapPeer, Versions};
+use mainstay_consensus::{BootstrapMode, BootstrapPeer, RepairMode, Versions};
 use mainstay_kv::Settings;
 pub use mainstay_monitoring::{Percent, ReliabilityConfig};
 use mainstay_service::{Protection, QUOTA_BYTES_MIN};
@@ -109,6 +109,8 @@ pub struct Config {
     pub birth: BootstrapMode,
     /// Whether the node becomes the only member of a new cluster with its data.
     pub force_new_cluster: bool,
+    /// What the node does about damage to its own state.
+    pub repair: RepairMode,
     /// How long to retry joining a cluster while the error is temporary.
     pub join_timeout: Duration,
     /// A file with the user that may add this node, `NAME:PASSWORD`, if the cluster has users.
@@ -244,6 +246,7 @@ impl Config {
             advertise_peer_urls,
             birth,
             force_new_cluster: options.force_new_cluster.unwrap_or_default(),
+            repair: repair_mode(options.repair.as_deref())?,
             join_timeout: join_timeout(options.join_timeout_ms)?,
             join_user_file: options.join_user_file,
             cluster_name,
@@ -288,6 +291,15 @@ impl Config {
                 ..settings
             },
         }
+    }
+}
+
+fn repair_mode(given: Option<&str>) -> Result<RepairMode, ConfigError> {
+    match given.map(choices::normalize).as_deref() {
+        None | Some("" | "on") => Ok(RepairMode::On),
+        Some("observe") => Ok(RepairMode::Observe),
+        Some("off") => Ok(RepairMode::Off),
+        Some(other) => Err(ConfigError::invalid("repair", other, "it is one of off, observe, on")),
     }
 }
 

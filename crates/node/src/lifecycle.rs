@@ -512,6 +512,7 @@ fn consensus_options(
         storage,
         archive_floor: mainstay_consensus::ArchiveFloor::default(),
         gate: mainstay_consensus::WriteGate::new(config.sites.gate_rules()),
+        repair: config.repair,
         versions: config.versions,
     }
 }

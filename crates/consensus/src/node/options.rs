@@ -5,7 +5,7 @@ use mainstay_storage::StorageOptions;
 
 use crate::{
     log::archive_floor::ArchiveFloor, peer::message::BootstrapPeer, propose::write_gate::WriteGate,
-    versions::Versions,
+    repair::mode::RepairMode, versions::Versions,
 };
 
 /// The options with which a node is started.
@@ -35,6 +35,8 @@ pub struct Options {
     pub archive_floor: ArchiveFloor,
     /// Decides whether the site may write.
     pub gate: WriteGate,
+    /// What the node does about damage to its own state.
+    pub repair: RepairMode,
     /// Supported protocols and formats; only tests change them.
     pub versions: Versions,
 }

@@ -48,6 +48,7 @@ fn options(name: &str) -> Options {
         settings: Settings::default(),
         storage: StorageOptions::default(),
         archive_floor: ArchiveFloor::default(),
+        repair: mainstay_consensus::RepairMode::On,
         gate: WriteGate::default(),
         versions: Versions::default(),
     }

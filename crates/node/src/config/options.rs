@@ -80,6 +80,11 @@ option_group! {
         /// For the survivor of a lost majority. See docs/runbook/lost-quorum.md#at-the-start-of-a-node.
         #[arg(long, value_name = "WHETHER", num_args = 0..=1, default_missing_value = "true")]
         pub force_new_cluster: Option<bool>,
+        /// Whether the node repairs damage to its data: `off`, `observe` or `on` [default: on]
+        ///
+        /// With `observe`, it records what it would do.
+        #[arg(long, value_name = "MODE")]
+        pub repair: Option<String>,
         /// How long to retry joining, at most a day [default: 60000]
         ///
         /// See docs/guides/membership.md#when-it-cannot-join.

@@ -64,6 +64,7 @@ const EVERY_OPTION: &str = r#"
         bootstrap = ["n1=10.0.0.1:2380", "n2=10.0.0.2:2380"]
         join = "http://c:3"
         force_new_cluster = true
+        repair = "observe"
         join_timeout_ms = 90_000
         join_user_file = "/secret/user"
         cluster_name = "production"
@@ -132,6 +133,7 @@ fn every_released_option_means_the_same_as_flag_variable_and_key() {
     let pairs = [
         ("NAME", "n1"),
         ("DATA_DIR", "/data"),
+        ("REPAIR", "observe"),
         ("ETCD_DATA", "convert"),
         ("CLIENT_ADDR", "10.0.0.1:2379"),
         ("PEER_ADDR", "10.0.0.1:2380"),

@@ -116,6 +116,7 @@ impl Node {
             settings: Settings::default(),
             storage: Default::default(),
             archive_floor: Default::default(),
+            repair: mainstay_consensus::RepairMode::On,
             gate: Default::default(),
             versions: Default::default(),
         };
