@@ -4,6 +4,8 @@
 //! report, [`local_health`] and [`partial_partition`] judge this node, and [`campaign`] acts on
 //! both. [`transfer`] hands leadership to another voter, [`election_timing`] times a campaign,
 //! [`election_history`] records past elections, and [`raft_observer`] follows openraft's metrics.
+//! [`placement`] exchanges [`placement_reports`], and moves the leader as [`slowness`] and
+//! [`preferred_zone`] advise.
 //!
 //! It does not decide who wins: openraft and the voters do, and no decision made here can make an
 //! election unsafe.
@@ -15,5 +17,9 @@ pub(crate) mod failure_detection;
 pub(crate) mod heartbeats;
 pub(crate) mod local_health;
 mod partial_partition;
+pub(crate) mod placement;
+pub(crate) mod placement_reports;
+mod preferred_zone;
 pub(crate) mod raft_observer;
+mod slowness;
 pub(crate) mod transfer;

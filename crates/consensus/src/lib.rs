@@ -8,7 +8,7 @@
 //! ```text
 //! node, offline    `Consensus`, the crate's handle; the data directories of stopped nodes
 //! members          membership changes and autopilot
-//! leadership       failure detection, when to campaign, leader transfer
+//! leadership       failure detection, when to campaign, slow voters, leader transfer
 //! propose, read    the paths of a write and of a linearizable read
 //! log              log retention and disk space
 //! peer             the peer protocol
@@ -44,6 +44,7 @@ mod raft;
 mod read;
 mod repair;
 mod sabotage;
+mod sample_buffer;
 mod status;
 mod versions;
 mod write_trace;
@@ -78,7 +79,7 @@ pub use peer::{
     message::{
         AutopilotAction, AutopilotDecision, AutopilotState, BootstrapPeer, CompletedLeaderTransfer,
         Election, ElectionCause, ElectionPhases, HandOverError, MemberChange, MemberChangeKind,
-        MemberOperation, MemberRequest, MembershipError, Recommendation,
+        MemberOperation, MemberRequest, MembershipError, Recommendation, SlowPart, Slowness,
     },
     probe::{PeerProbe, probe_peer},
 };

@@ -11,6 +11,7 @@ pub(crate) mod claim;
 mod member_record;
 pub(crate) mod options;
 mod peer_server;
+mod placement;
 mod propose;
 mod raft_node;
 mod shutdown;

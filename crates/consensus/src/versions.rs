@@ -38,6 +38,10 @@ pub(crate) const FORWARD_OPTIONS_SINCE: u16 = 3;
 /// The first protocol in which a node can claim a reserved member id.
 pub(crate) const CLAIMS_SINCE: u16 = 4;
 
+/// The first protocol in which nodes report their latencies and preferred zone, and leaders hand
+/// over for them.
+pub(crate) const PLACEMENT_SINCE: u16 = 4;
+
 /// The first replicated format under which every member reads reservations and peer URLs in member
 /// records, and knows the requests that write them.
 pub(crate) const RESERVATIONS_FORMAT: u64 = 4;
@@ -211,6 +215,11 @@ impl PeerVersionTable {
     /// Whether a peer speaks a protocol that came with `first` or later.
     pub(crate) fn speaks(&self, peer: u64, first: u16) -> bool {
         self.lock().versions.get(&peer).is_some_and(|versions| versions.protocol >= first)
+    }
+
+    /// The protocol that is used with a peer; 0 before the first handshake.
+    pub(crate) fn protocol(&self, peer: u64) -> u16 {
+        self.lock().versions.get(&peer).map_or(0, |versions| versions.protocol)
     }
 
     /// The versions of every peer.

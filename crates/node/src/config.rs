@@ -119,6 +119,8 @@ pub struct Config {
     pub cluster_name: String,
     /// The failure zone, or empty.
     pub zone: String,
+    /// The zone in which this node wants the leader, or empty.
+    pub preferred_zone: String,
     /// The site, or empty.
     pub site: String,
     /// The profile that determines the initial timings of a new cluster.
@@ -187,9 +189,15 @@ impl Config {
         let name = options.name.unwrap_or_else(|| "node".to_owned());
         check_name("name", &name)?;
         let zone = options.zone.unwrap_or_default();
+        let preferred_zone = options.preferred_zone.unwrap_or_default();
         let site = options.site.unwrap_or_default();
         let cluster_name = options.cluster_name.unwrap_or_default();
-        for (option, value) in [("zone", &zone), ("site", &site), ("cluster_name", &cluster_name)] {
+        for (option, value) in [
+            ("zone", &zone),
+            ("preferred_zone", &preferred_zone),
+            ("site", &site),
+            ("cluster_name", &cluster_name),
+        ] {
             if !value.is_empty() {
                 check_name(option, value)?;
             }
@@ -251,6 +259,7 @@ impl Config {
             join_user_file: options.join_user_file,
             cluster_name,
             zone,
+            preferred_zone,
             site,
             profile: options.profile.unwrap_or_default(),
             quota_bytes: options.quota_bytes,

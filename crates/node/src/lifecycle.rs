@@ -505,6 +505,7 @@ fn consensus_options(
         peer_urls: config.advertise_peer_urls.clone(),
         client_urls,
         zone: config.zone.clone(),
+        preferred_zone: config.preferred_zone.clone(),
         site: config.site.clone(),
         version: VERSION.to_owned(),
         bootstrap: config.birth.clone(),

@@ -114,6 +114,7 @@ async fn open(directory: &Path) -> Outcome<Service> {
         peer_address: own.peer_address.clone(),
         client_urls: Vec::new(),
         zone: String::new(),
+        preferred_zone: String::new(),
         site: String::new(),
         peer_urls: Vec::new(),
         version: String::new(),

@@ -227,6 +227,13 @@ impl Storage {
         self.shared().state().syncs.stats()
     }
 
+    /// The durations of the syncs since the last call, at most the newest 1,000. That of a large
+    /// batch is scaled down to 256 KiB.
+    #[must_use]
+    pub fn take_sync_times(&self) -> Vec<Duration> {
+        self.shared().state().syncs.take()
+    }
+
     /// The failure that ended storage, published at once. Callbacks receive it
     /// [`failure_report_delay`](crate::StorageOptions::failure_report_delay) later.
     #[must_use]

@@ -178,7 +178,7 @@ fn clocks(status: &[&NodeObservation]) -> Finding {
 /// Whether a failure caused this change of leader. The first election of a cluster changes none.
 fn is_unplanned(election: &Election) -> bool {
     let is_first = election.previous.is_none() && election.cause == "no_leader";
-    !is_first && !["operator", "shutdown"].contains(&election.cause.as_str())
+    !is_first && !["operator", "shutdown", "preferred_zone"].contains(&election.cause.as_str())
 }
 
 /// The unplanned changes of leader in the last 15 minutes.

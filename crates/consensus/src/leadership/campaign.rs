@@ -52,6 +52,9 @@ const CAMPAIGN_PAUSE: Duration = Duration::from_millis(25);
 /// be too early for a voter that heard the leader a little later.
 const RANK_DELAY: Duration = Duration::from_millis(50);
 
+/// The additional ranks of a slow voter while another could win, which may suspect the leader later.
+const SLOW_RANKS: u32 = 4;
+
 /// The longest pause between two campaigns; reached when many in a row have failed.
 const CAMPAIGN_PAUSE_MAX: Duration = Duration::from_millis(400);
 
@@ -383,12 +386,13 @@ impl CampaignLoop {
     }
 
     /// How many voters should campaign before this one: living ones with a longer log, then those
-    /// with space on their disks, then those with a smaller id (after ESCAPE, Zhang and Jacobsen
-    /// 2022).
+    /// with space on their disks, then those that are not slow, then those with a smaller id (after
+    /// ESCAPE, Zhang and Jacobsen 2022).
     fn rank(&self, voters: &[u64]) -> u32 {
         let own = self.task.storage.last().map_or((0, 0), |last| (last.term, last.index));
-        let own =
-            (own, !self.task.local_health.is_disk_nearly_full(), Reverse(self.task.peers.node_id));
+        let (id, reports) = (self.task.peers.node_id, self.task.detector.placement_reports());
+        let is_slow = reports.is_slow(id);
+        let own = (own, !self.task.local_health.is_disk_nearly_full(), !is_slow, Reverse(id));
         let before =
             self.task.detector.all_peer_health().into_iter().filter(|(peer, peer_health)| {
                 voters.contains(peer)
@@ -397,10 +401,12 @@ impl CampaignLoop {
                     && (
                         peer_health.last,
                         !peer_health.faults.disk_pressure.is_nearly_full,
+                        !reports.is_slow(*peer),
                         Reverse(*peer),
                     ) > own
             });
-        u32::try_from(before.count()).unwrap_or(u32::MAX)
+        let rank = u32::try_from(before.count()).unwrap_or(u32::MAX);
+        if is_slow && rank > 0 { rank.saturating_add(SLOW_RANKS) } else { rank }
     }
 
     fn round_trip_max(&self) -> Duration {

@@ -283,6 +283,9 @@ mod tests {
             ElectionCause::Untold,
             ElectionCause::DiskFull,
             ElectionCause::Unheard { voters: 1 },
+            ElectionCause::SlowDisk,
+            ElectionCause::SlowLinks,
+            ElectionCause::PreferredZone,
         ];
         assert_eq!(causes.map(|cause| cause.as_str()), ElectionCause::WORDS);
         assert_eq!(
@@ -290,7 +293,10 @@ mod tests {
             "the leader was silent (suspicion level phi 8.2, threshold 8.0)"
         );
         // A peer of an older version could not decode the newest cause.
-        assert_eq!(ElectionCause::DiskFull.for_peer(false), ElectionCause::Untold);
-        assert_eq!(ElectionCause::DiskFull.for_peer(true), ElectionCause::DiskFull);
+        assert_eq!(ElectionCause::DiskFull.for_peer(2), ElectionCause::Untold);
+        assert_eq!(ElectionCause::DiskFull.for_peer(3), ElectionCause::DiskFull);
+        for cause in &causes[12..] {
+            assert_eq!((cause.for_peer(3), cause.for_peer(4)), (ElectionCause::Untold, *cause));
+        }
     }
 }

@@ -25,7 +25,11 @@ use mainstay_world::{self as world, Instant};
 use tokio::sync::watch;
 use tracing::info;
 
-use crate::peer::message::{FaultReport, HeartbeatRequest};
+use crate::{
+    leadership::placement_reports::PlacementReports,
+    peer::message::{FaultReport, HeartbeatRequest},
+    sample_buffer::SampleBuffer,
+};
 
 /// The smallest stall budget: syncs faster than this have no consequence.
 pub(crate) const STALL_BUDGET_MIN: Duration = Duration::from_millis(300);
@@ -90,6 +94,8 @@ struct PeerMonitorShared {
     claims: watch::Sender<LeaderClaim>,
     incarnation: u64,
     sent: AtomicU64,
+    placement_reports: PlacementReports,
+    lag_samples: SampleBuffer,
     state: Mutex<PeerMonitorState>,
 }
 
@@ -110,6 +116,8 @@ impl PeerMonitor {
             claims: watch::Sender::new(LeaderClaim::default()),
             incarnation: world::wall_clock_ms(),
             sent: AtomicU64::new(0),
+            placement_reports: PlacementReports::default(),
+            lag_samples: SampleBuffer::default(),
             state: Mutex::new(PeerMonitorState {
                 detector,
                 own: OwnHealth::default(),
@@ -279,6 +287,16 @@ impl PeerMonitor {
     /// Counts a heartbeat to this number of peers.
     pub(crate) fn count_sent(&self, peers: usize) {
         self.0.sent.fetch_add(peers as u64, Ordering::Relaxed);
+    }
+
+    /// What the members report about their latencies and the preferred zone.
+    pub(crate) fn placement_reports(&self) -> &PlacementReports {
+        &self.0.placement_reports
+    }
+
+    /// The newest delays of this node's timers.
+    pub(crate) fn lag_samples(&self) -> &SampleBuffer {
+        &self.0.lag_samples
     }
 
     pub(crate) fn incarnation(&self) -> u64 {

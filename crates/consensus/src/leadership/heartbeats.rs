@@ -129,11 +129,11 @@ impl HeartbeatTask {
         self.detector.count_sent(links.len());
         for link in links {
             let mut beat = beat.clone();
-            let knows = self.peers.links.peer_versions().speaks(link.node_id, FAULT_REPORTS_SINCE);
+            let protocol = self.peers.links.peer_versions().protocol(link.node_id);
             if let Some(election) = &mut beat.election {
-                election.cause = election.cause.for_peer(knows);
+                election.cause = election.cause.for_peer(protocol);
             }
-            let call = if faults == FaultReport::default() || !knows {
+            let call = if faults == FaultReport::default() || protocol < FAULT_REPORTS_SINCE {
                 PeerRequest::Heartbeat(beat)
             } else {
                 PeerRequest::HeartbeatWithFaults(beat, faults)

@@ -62,6 +62,7 @@ impl LocalHealth {
     /// Records the delay of a timer.
     pub(crate) fn timer_fired(&mut self, late: Duration) {
         self.lag.record(late);
+        self.detector.lag_samples().record(late);
     }
 
     /// The health of this node, for the detector.

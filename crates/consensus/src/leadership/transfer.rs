@@ -113,6 +113,7 @@ impl LeaderTransfer {
         let peers = &self.0.context.peers;
         let voters: Vec<_> = peers.membership.borrow().voter_ids().collect();
         let check = |id| async move {
+            self.check_speed(id)?;
             if id != peers.node_id {
                 self.health(id).map_err(|why| HandOverError::NotHealthy { id, why })?;
                 self.ping(id).await?;
@@ -202,10 +203,20 @@ impl LeaderTransfer {
             let why = "its disk is nearly full".to_owned();
             return Err(HandOverError::NotHealthy { id, why });
         }
+        self.check_speed(id)?;
         match self.behind(id) {
             behind if behind > LAG_ENTRIES_MAX => Err(HandOverError::Lagging { id, behind }),
             _ => Ok(id),
         }
+    }
+
+    /// Refuses a slow target, which would hand over again.
+    fn check_speed(&self, id: u64) -> Result<(), HandOverError> {
+        if self.0.context.detector.placement_reports().is_slow(id) {
+            let why = "its disk or its links have become much slower than its peers'".to_owned();
+            return Err(HandOverError::NotHealthy { id, why });
+        }
+        Ok(())
     }
 
     /// The most suitable voter that responds now; one that is stopping does not.
@@ -218,9 +229,10 @@ impl LeaderTransfer {
         Err(HandOverError::NoCandidate)
     }
 
-    /// The healthy voters: first those with space on their disks, then those with the longest log,
-    /// then those with the fastest disk. Voters with the same fault as this leader are left out.
-    fn candidates(&self, cause: ElectionCause) -> Vec<u64> {
+    /// The healthy voters: first those with space on their disks, then those that are not slow,
+    /// then those with the longest log, then those with the fastest disk. Voters with the same fault
+    /// as this leader are left out, and if the hand-over can wait, those with any fault.
+    pub(crate) fn candidates(&self, cause: ElectionCause) -> Vec<u64> {
         let context = &self.0.context;
         let membership = Arc::clone(&context.peers.membership.borrow());
         let mut voters: Vec<_> = membership
@@ -230,13 +242,22 @@ impl LeaderTransfer {
                 let peer_health = self.health(id).ok()?;
                 let behind = self.behind(id);
                 let is_nearly_full = peer_health.faults.disk_pressure.is_nearly_full;
+                let is_slow = context.detector.placement_reports().is_slow(id);
                 let helps = match cause {
                     ElectionCause::DiskFull => !is_nearly_full,
                     ElectionCause::Unheard { voters } => peer_health.faults.unheard < voters,
+                    ElectionCause::SlowDisk
+                    | ElectionCause::SlowLinks
+                    | ElectionCause::PreferredZone => {
+                        let hears_as_many =
+                            peer_health.faults.unheard <= context.peers.unheard_voters();
+                        !is_nearly_full && !is_slow && hears_as_many
+                    }
                     _ => true,
                 };
                 (helps && behind <= LAG_ENTRIES_MAX).then_some((
                     is_nearly_full,
+                    is_slow,
                     behind,
                     peer_health.oldest_sync,
                     id,
@@ -244,7 +265,7 @@ impl LeaderTransfer {
             })
             .collect();
         voters.sort_unstable();
-        voters.into_iter().map(|(_is_short, _behind, _oldest_sync, id)| id).collect()
+        voters.into_iter().map(|(.., id)| id).collect()
     }
 
     /// The newest heartbeat of a healthy peer, or why it is not healthy.

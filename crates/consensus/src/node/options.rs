@@ -21,6 +21,8 @@ pub struct Options {
     pub client_urls: Vec<String>,
     /// The failure zone, or empty.
     pub zone: String,
+    /// The zone in which this node wants the leader, or empty.
+    pub preferred_zone: String,
     /// The site, or empty.
     pub site: String,
     /// The program's version.

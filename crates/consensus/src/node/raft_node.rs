@@ -26,6 +26,7 @@ use crate::{
         failure_detection::PeerMonitor,
         heartbeats::HeartbeatTask,
         local_health::LocalHealth,
+        placement::PlacementTask,
         raft_observer,
         transfer::{LeaderTransfer, LeaderTransferContext},
     },
@@ -127,6 +128,7 @@ impl RaftNode {
         let autopilot = wiring.autopilot(&member_changes);
         let campaigns = wiring.campaign(&transfer);
         wiring.heartbeats();
+        wiring.placement(&transfer);
         let format = wiring.format(&proposals);
         let forwarding = wiring.forwarding();
         let secret = wiring.secret();
@@ -377,6 +379,21 @@ impl<'a> TaskSpawner<'a> {
             period: Duration::from_millis(self.options.settings.heartbeat_ms),
         };
         world::spawn_critical_job("heartbeats", task.run());
+    }
+
+    fn placement(&self, transfer: &LeaderTransfer) {
+        let task = PlacementTask {
+            peers: self.peers.clone(),
+            storage: self.storage.clone(),
+            damage: self.store.damage().clone(),
+            detector: self.detector.clone(),
+            elections: self.elections.clone(),
+            leadership: self.leadership.clone(),
+            transfer: transfer.clone(),
+            buggify: self.world.buggify.clone(),
+            preferred_zone: self.options.preferred_zone.clone(),
+        };
+        world::spawn_critical("placement", task.run());
     }
 
     fn format(&self, proposals: &ProposalQueue) -> FormatUpgradeStatus {

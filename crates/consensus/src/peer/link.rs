@@ -22,6 +22,7 @@ use crate::{
         read_acks::ReadAcks,
         traffic::PeerTrafficCounters,
     },
+    sample_buffer::SampleBuffer,
     status::MemberRecord,
     versions::PeerVersionTable,
 };
@@ -43,6 +44,8 @@ pub(crate) struct PeerLink {
     pub(crate) node_id: u64,
     pub(crate) control: RpcChannel,
     pub(crate) forward: RpcChannel,
+    /// The newest round trips of heartbeats.
+    pub(crate) round_trip_samples: Arc<SampleBuffer>,
     log_route: Dialer,
     last_heartbeat: Arc<Mutex<LastHeartbeat>>,
     round_trips: Arc<DurationHistogram>,
@@ -82,6 +85,7 @@ impl PeerLink {
     pub(crate) fn record(&self, sent_at: Instant, pong: HeartbeatResponse) {
         let round_trip = sent_at.elapsed();
         self.round_trips.record(round_trip);
+        self.round_trip_samples.record(round_trip);
         *self.lock() = LastHeartbeat { sent_at: Some(sent_at), round_trip, pong: Some(pong) };
     }
 
@@ -233,6 +237,7 @@ impl PeerLinks {
             log_route: route(ConnectionKind::Log),
             last_heartbeat: Arc::default(),
             round_trips: Arc::default(),
+            round_trip_samples: Arc::default(),
         };
         links.insert(node_id, (record.peer_address.clone(), link.clone()));
         link

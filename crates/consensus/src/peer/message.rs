@@ -13,6 +13,7 @@ mod leader_change;
 mod leader_transfer;
 mod members;
 mod membership_error;
+mod placement;
 mod raft;
 mod secret;
 
@@ -28,6 +29,7 @@ pub(crate) use self::{
     autopilot::DowntimeReport,
     bootstrap::{BootstrapState, ClusterAssignment},
     heartbeat::{DiskPressure, FaultReport, HeartbeatRequest},
+    placement::PlacementReport,
     raft::{
         AppendRequest, AppendResponse, TransferError, TransferRequest, VoteRequest, VoteResponse,
     },
@@ -40,12 +42,15 @@ pub use self::{
     leader_transfer::{CompletedLeaderTransfer, HandOverError},
     members::{MemberChange, MemberChangeKind, MemberOperation, MemberRequest},
     membership_error::MembershipError,
+    placement::{SlowPart, Slowness},
 };
 use crate::{
     error::{ProposeError, RequestRejection},
     quorum::has_quorum,
     status::ReadOnlyReason,
-    versions::{CLAIMS_SINCE, FAULT_REPORTS_SINCE, FORWARD_OPTIONS_SINCE, PROOFS_SINCE},
+    versions::{
+        CLAIMS_SINCE, FAULT_REPORTS_SINCE, FORWARD_OPTIONS_SINCE, PLACEMENT_SINCE, PROOFS_SINCE,
+    },
     write_trace::SpanContext,
 };
 
@@ -112,6 +117,8 @@ pub(crate) enum PeerRequest {
     /// A node without a cluster asks for the member id that is reserved for its peer address.
     /// `directory` is the random id of its new data directory.
     Claim { peer_address: String, directory: u64 },
+    /// The latencies of the sender and its preferred zone; the response is that to a ping.
+    Placement(PlacementReport),
 }
 
 /// What the leader is told about a batch of forwarded proposals.
@@ -132,6 +139,7 @@ impl PeerRequest {
             Self::Secret(_) => PROOFS_SINCE,
             Self::ForwardWithOptions(..) => FORWARD_OPTIONS_SINCE,
             Self::Claim { .. } => CLAIMS_SINCE,
+            Self::Placement(_) => PLACEMENT_SINCE,
             _ => 0,
         }
     }

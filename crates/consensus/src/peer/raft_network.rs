@@ -36,7 +36,6 @@ use crate::{
     raft::type_config::{RpcError, TypeConfig, Vote},
     sabotage,
     status::MemberRecord,
-    versions::FAULT_REPORTS_SINCE,
     write_trace::{LogTraceEvent, WriteRecorder},
 };
 
@@ -241,8 +240,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RpcError> {
         let cause = *self.cause.lock().unwrap_or_else(PoisonError::into_inner);
-        let speaks = self.links.peer_versions().speaks(self.link.node_id, FAULT_REPORTS_SINCE);
-        let cause = cause.for_peer(speaks);
+        let cause = cause.for_peer(self.links.peer_versions().protocol(self.link.node_id));
         match self.call(PeerRequest::TransferLeader(request.into(), cause), &option).await? {
             PeerResponse::TransferLeader(response) => Ok(response.map_err(Into::into)),
             _ => Err(unexpected_response()),

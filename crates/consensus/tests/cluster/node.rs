@@ -78,6 +78,7 @@ impl Node {
             peer_address: own.peer_address.clone(),
             client_urls: vec![format!("http://{name}")],
             zone: String::new(),
+            preferred_zone: String::new(),
             site: String::new(),
             peer_urls: Vec::new(),
             version: "0.0.0".to_owned(),

@@ -41,6 +41,7 @@ fn options(name: &str) -> Options {
         peer_address: "127.0.0.1:0".to_owned(),
         client_urls: Vec::new(),
         zone: String::new(),
+        preferred_zone: String::new(),
         site: String::new(),
         peer_urls: Vec::new(),
         version: "0.0.0".to_owned(),

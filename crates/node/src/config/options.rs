@@ -99,6 +99,11 @@ option_group! {
         /// The failure zone of this node, shown in `GET /v1/cluster`
         #[arg(long)]
         pub zone: Option<String>,
+        /// The zone to which leadership returns when a voter there is healthy
+        ///
+        /// The same on every node. See docs/guides/operations.md#a-preferred-zone.
+        #[arg(long, value_name = "ZONE")]
+        pub preferred_zone: Option<String>,
         /// The site of this node, shown in `GET /v1/cluster`
         #[arg(long)]
         pub site: Option<String>,

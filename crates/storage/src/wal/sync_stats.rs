@@ -1,5 +1,5 @@
-//! The duration of syncs: a histogram for dashboards, and the recent 99th percentile for the stall
-//! budget.
+//! The duration of syncs: a histogram for dashboards, the recent 99th percentile for the stall
+//! budget, and the newest durations for the comparison with other nodes.
 
 use std::{collections::VecDeque, time::Duration};
 
@@ -15,6 +15,9 @@ const BUCKETS: [Duration; 16] = {
 };
 /// The number of syncs that the recent percentile is computed from.
 const RECENT_MAX: usize = 1_000;
+/// A batch counts as one sync for each of these bytes when disks are compared, so that a node that
+/// catches up with large batches does not look slow.
+const COMPARED_BYTES: u64 = 256 * 1024;
 
 /// The duration of the log's writes, each including its sync, since start.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,6 +42,8 @@ pub(crate) struct SyncRecorder {
     /// Not cumulative; the last bucket counts durations above every bound.
     buckets: [u64; BUCKETS.len() + 1],
     recent: VecDeque<Duration>,
+    /// The newest durations per [`COMPARED_BYTES`] that were not taken yet.
+    untaken: VecDeque<Duration>,
     bytes_written: u64,
 }
 
@@ -51,7 +56,16 @@ impl SyncRecorder {
             self.recent.pop_front();
         }
         self.recent.push_back(took);
+        if self.untaken.len() == RECENT_MAX {
+            self.untaken.pop_front();
+        }
+        let parts = u32::try_from(bytes.div_ceil(COMPARED_BYTES)).unwrap_or(u32::MAX);
+        self.untaken.push_back(took / parts.max(1));
         self.bytes_written += bytes;
+    }
+
+    pub(crate) fn take(&mut self) -> Vec<Duration> {
+        self.untaken.drain(..).collect()
     }
 
     pub(crate) fn stats(&self) -> SyncStats {
@@ -81,6 +95,15 @@ impl SyncRecorder {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn durations_are_taken_once_and_a_large_batch_counts_by_its_size() {
+        let (mut recorder, ms) = (SyncRecorder::default(), Duration::from_millis);
+        recorder.record(ms(1), 100);
+        recorder.record(ms(16), 8 * COMPARED_BYTES);
+        assert_eq!(recorder.take(), [ms(1), ms(2)]);
+        assert_eq!(recorder.take(), []);
+    }
 
     #[test]
     fn the_histogram_is_cumulative_and_the_p99_covers_only_recent_syncs() {

@@ -59,6 +59,10 @@ impl RaftNode {
                 PeerResponse::Heartbeat(self.pong())
             }
             PeerRequest::Ping => PeerResponse::Heartbeat(self.pong()),
+            PeerRequest::Placement(report) => {
+                self.detector.placement_reports().insert(peer, report);
+                PeerResponse::Heartbeat(self.pong())
+            }
             PeerRequest::Downtimes(report) => {
                 self.on_downtime_report(&report);
                 PeerResponse::Heartbeat(self.pong())

@@ -6,6 +6,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::versions::{FAULT_REPORTS_SINCE, PLACEMENT_SINCE};
+
 /// A change of leader.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Election {
@@ -71,6 +73,12 @@ pub enum ElectionCause {
         /// How many voters did not respond to it.
         voters: u64,
     },
+    /// The leader's disk had become much slower than its peers', and it handed over.
+    SlowDisk,
+    /// The leader's links had become much slower than those among its peers, and it handed over.
+    SlowLinks,
+    /// The leader handed over to a voter of the preferred zone.
+    PreferredZone,
 }
 
 /// Durations in milliseconds; `None` for phases that the reporting node did not see.
@@ -103,19 +111,26 @@ impl ElectionCause {
             Self::Untold => "untold",
             Self::DiskFull => "disk_full",
             Self::Unheard { .. } => "unheard",
+            Self::SlowDisk => "slow_disk",
+            Self::SlowLinks => "slow_links",
+            Self::PreferredZone => "preferred_zone",
         }
     }
 
-    /// The cause as reported to a peer: older protocols do not know causes that concern disk space
-    /// and links.
-    pub(crate) const fn for_peer(self, knows_faults: bool) -> Self {
+    /// The cause as reported to a peer with this protocol, which may be too old to know it.
+    pub(crate) const fn for_peer(self, protocol: u16) -> Self {
         match self {
-            Self::DiskFull | Self::Unheard { .. } if !knows_faults => Self::Untold,
+            Self::DiskFull | Self::Unheard { .. } if protocol < FAULT_REPORTS_SINCE => Self::Untold,
+            Self::SlowDisk | Self::SlowLinks | Self::PreferredZone
+                if protocol < PLACEMENT_SINCE =>
+            {
+                Self::Untold
+            }
             cause => cause,
         }
     }
 
-    /// Whether a leader handed over because it could not write.
+    /// Whether a leader handed over because it could not write, or only slowly.
     #[must_use]
     pub const fn is_leader_fault(&self) -> bool {
         matches!(
@@ -126,11 +141,13 @@ impl ElectionCause {
                 | Self::NoQuorum { .. }
                 | Self::DiskFull
                 | Self::Unheard { .. }
+                | Self::SlowDisk
+                | Self::SlowLinks
         )
     }
 
     /// Every name that [`Self::as_str`] can return.
-    pub const WORDS: [&'static str; 12] = [
+    pub const WORDS: [&'static str; 15] = [
         "no_leader",
         "silence",
         "lease_expired",
@@ -143,6 +160,9 @@ impl ElectionCause {
         "untold",
         "disk_full",
         "unheard",
+        "slow_disk",
+        "slow_links",
+        "preferred_zone",
     ];
 }
 
@@ -173,6 +193,9 @@ impl fmt::Display for ElectionCause {
             Self::Unheard { voters } => {
                 write!(formatter, "the leader did not hear {voters} voters that another one heard")
             }
+            Self::SlowDisk => formatter.write_str("the leader's disk had become slow"),
+            Self::SlowLinks => formatter.write_str("the leader's links had become slow"),
+            Self::PreferredZone => formatter.write_str("leadership returned to the preferred zone"),
         }
     }
 }

@@ -257,6 +257,7 @@ fn the_other_calls_have_golden_bytes() {
     for (call, golden) in [
         (PeerRequest::Heartbeat(beat.clone()), &[4, 9, 1, 50, 0, 0, 3, 1, 3, 8, 0][..]),
         (PeerRequest::Ping, &[5]),
+        (PeerRequest::Placement(PlacementReport::default()), &[20, 0, 0, 0, 0, 0]),
         (PeerRequest::HandOver(Some(2)), &[6, 1, 2]),
         (PeerRequest::BootstrapQuery, &[7]),
         (PeerRequest::Forward(vec![Bytes::from_static(b"ab")]), &[9, 1, 2, b'a', b'b']),

@@ -110,6 +110,7 @@ impl Node {
             peer_urls: Vec::new(),
             client_urls,
             zone,
+            preferred_zone: String::new(),
             site,
             version,
             bootstrap: BootstrapMode::Resume,

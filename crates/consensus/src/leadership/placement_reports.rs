@@ -1,0 +1,46 @@
+//! The newest placement report of each member, this node included.
+//!
+//! Reports age in intervals of the task `placement`, so that reading them needs no clock.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Mutex, MutexGuard, PoisonError},
+};
+
+use crate::peer::message::PlacementReport;
+
+/// A report is dropped after this many intervals without a newer one.
+const AGE_MAX: u32 = 3;
+
+/// The reports by member, with their age.
+#[derive(Debug, Default)]
+pub(crate) struct PlacementReports(Mutex<BTreeMap<u64, (u32, PlacementReport)>>);
+
+impl PlacementReports {
+    pub(crate) fn insert(&self, id: u64, report: PlacementReport) {
+        self.lock().insert(id, (0, report));
+    }
+
+    /// Counts an interval, and drops the reports that are too old.
+    pub(crate) fn age(&self) {
+        self.lock().retain(|_id, (age, _report)| {
+            *age += 1;
+            *age <= AGE_MAX
+        });
+    }
+
+    /// The reports of those of `ids` that have one.
+    pub(crate) fn of(&self, ids: impl Iterator<Item = u64>) -> BTreeMap<u64, PlacementReport> {
+        let reports = self.lock();
+        ids.filter_map(|id| Some((id, reports.get(&id)?.1.clone()))).collect()
+    }
+
+    /// Whether the member has found itself slow.
+    pub(crate) fn is_slow(&self, id: u64) -> bool {
+        self.lock().get(&id).is_some_and(|(_age, report)| !report.slow.is_empty())
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, (u32, PlacementReport)>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

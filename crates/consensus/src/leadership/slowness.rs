@@ -1,0 +1,229 @@
+//! Decides whether this voter's disk or links are much slower than its peers' and than its own past.
+//!
+//! Each node judges only itself, so there is one verdict on a voter. Time passes in intervals. The
+//! *recent* value of a measurement is the median of the medians of the last [`WINDOW`] intervals.
+//! Its *usual* value is the median of older intervals, and stays as it is while the voter is under
+//! suspicion. A voter is slow if the recent value exceeds both the usual one and that of its peers
+//! by a factor and by a floor, several times in a row. Half of both keeps the verdict.
+//!
+//! Pure: the caller supplies the samples of each interval and the reports of the other voters.
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    time::Duration,
+};
+
+use crate::peer::message::{PlacementReport, SlowPart, Slowness};
+
+/// The length of an interval.
+pub(crate) const INTERVAL: Duration = Duration::from_secs(5);
+
+/// The number of intervals that count as recent.
+const WINDOW: usize = 6;
+
+/// There is a recent value only if half of the window has samples, and at least this many in all.
+const SAMPLES_MIN: usize = 10;
+
+/// The number of older intervals from which on there is a usual value.
+const PAST_MIN: usize = 6;
+
+/// After the first minute, one interval in this many is kept: one a minute.
+const PAST_STRIDE: usize = 12;
+
+/// The number of older intervals that are kept: six hours.
+const PAST_MAX: usize = 360;
+
+/// The factor by which a slow voter exceeds its past and its peers.
+const RATIO: u64 = 5;
+
+/// The least difference that matters for syncs, and for round trips, in microseconds.
+const SYNC_FLOOR_US: u64 = 2_000;
+const ROUND_TRIP_FLOOR_US: u64 = 10_000;
+
+/// How often a heartbeat and its response wait for the event loop of one node. A sync waits once.
+const ROUND_TRIP_WAITS: u64 = 4;
+
+/// The number of intervals in a row after which a voter is named, and after which it is cleared.
+/// The first covers the delay of reports, so that nobody is named when all slow down at once.
+const NAMED_AFTER: u32 = 4;
+const CLEARED_AFTER: u32 = 6;
+
+/// What a node has measured in one interval.
+#[derive(Debug, Default)]
+pub(crate) struct IntervalSamples {
+    pub(crate) syncs: Vec<Duration>,
+    /// The round trips to each of the other voters.
+    pub(crate) round_trips: BTreeMap<u64, Vec<Duration>>,
+    /// The delays of its timers.
+    pub(crate) lags: Vec<Duration>,
+}
+
+/// The measurements of one node, and the verdicts on it.
+#[derive(Debug, Default)]
+pub(crate) struct SlownessDetector {
+    syncs: Series,
+    round_trips: BTreeMap<u64, Series>,
+    lags: Series,
+    disk: Verdict,
+    links: Verdict,
+}
+
+impl SlownessDetector {
+    /// Ends an interval on the node `own`; `peers` are the current reports of the other voters.
+    /// Returns the measurements and verdicts for its own report.
+    pub(crate) fn end_interval(
+        &mut self,
+        own: u64,
+        samples: &IntervalSamples,
+        peers: &BTreeMap<u64, PlacementReport>,
+    ) -> PlacementReport {
+        let (is_disk_calm, are_links_calm) = (self.disk.is_calm(), self.links.is_calm());
+        self.syncs.record(&samples.syncs, is_disk_calm);
+        self.lags.record(&samples.lags, is_disk_calm && are_links_calm);
+        self.round_trips.retain(|peer, _series| samples.round_trips.contains_key(peer));
+        for (peer, round_trips) in &samples.round_trips {
+            self.round_trips.entry(*peer).or_default().record(round_trips, are_links_calm);
+        }
+        // A busy event loop prolongs all measurements, and would do so on the next leader as well.
+        let lags = self.lags.recent.zip(self.lags.usual);
+        let busy_us = lags.map_or(0, |(recent, usual)| recent.saturating_sub(usual));
+        self.disk.update(self.slow_disk(peers, busy_us));
+        self.links.update(self.slow_links(own, peers, busy_us));
+        let round_trips = self.round_trips.iter();
+        PlacementReport {
+            sync_us: self.syncs.recent,
+            round_trips_us: round_trips.filter_map(|(id, it)| Some((*id, it.recent?))).collect(),
+            slow: self.disk.named.into_iter().chain(self.links.named).collect(),
+            ..PlacementReport::default()
+        }
+    }
+
+    /// The disk must be slower than those of most peers, so a majority is never named.
+    fn slow_disk(&self, peers: &BTreeMap<u64, PlacementReport>, busy_us: u64) -> Option<Slowness> {
+        let (recent_us, usual_us) = self.syncs.recent.zip(self.syncs.usual)?;
+        let peers_us = upper_median(peers.values().filter_map(|peer| peer.sync_us))?;
+        self.disk
+            .exceeds(recent_us.saturating_sub(busy_us), usual_us.max(peers_us), SYNC_FLOOR_US)
+            .then_some(Slowness { part: SlowPart::Disk, recent_us, usual_us, peers_us })
+    }
+
+    /// Every link of this node must be slower than it used to be, and the voter at its other end
+    /// must find it slower than its other links. So it takes three voters to tell who is slow.
+    fn slow_links(
+        &self,
+        own: u64,
+        peers: &BTreeMap<u64, PlacementReport>,
+        busy_us: u64,
+    ) -> Option<Slowness> {
+        let is_slower = |us: u64, reference_us| {
+            let us = us.saturating_sub(busy_us.saturating_mul(ROUND_TRIP_WAITS));
+            self.links.exceeds(us, reference_us, ROUND_TRIP_FLOOR_US)
+        };
+        let mut links = Vec::new();
+        for (peer, report) in peers {
+            // A peer that has just started has no opinion yet.
+            let Some(theirs_us) = report.round_trips_us.get(&own) else { continue };
+            let others = report.round_trips_us.iter().filter(|(id, _us)| **id != own);
+            let peers_us = upper_median(others.map(|(_id, us)| *us))?;
+            let series = self.round_trips.get(peer)?;
+            let (recent_us, usual_us) = series.recent.zip(series.usual)?;
+            if !is_slower(recent_us, usual_us) || !is_slower(*theirs_us, peers_us) {
+                return None;
+            }
+            links.push(Slowness { part: SlowPart::Links, recent_us, usual_us, peers_us });
+        }
+        links.iter().copied().min_by_key(|link| link.recent_us).filter(|_link| links.len() >= 2)
+    }
+}
+
+/// One measurement over time, in microseconds.
+#[derive(Debug, Default)]
+struct Series {
+    /// The median of each recent interval, and the number of its samples.
+    window: VecDeque<(Option<u64>, usize)>,
+    past: VecDeque<u64>,
+    /// The number of intervals since the last one that was added to the past.
+    skipped: usize,
+    recent: Option<u64>,
+    usual: Option<u64>,
+}
+
+impl Series {
+    /// Adds an interval. The one that leaves the window becomes part of the past if `learns`.
+    fn record(&mut self, samples: &[Duration], learns: bool) {
+        let micros = |sample: &Duration| u64::try_from(sample.as_micros()).unwrap_or(u64::MAX);
+        self.window.push_back((lower_median(samples.iter().map(micros)), samples.len()));
+        if self.window.len() > WINDOW
+            && let Some((Some(oldest), _count)) = self.window.pop_front()
+            && learns
+        {
+            self.learn(oldest);
+        }
+        let medians = || self.window.iter().filter_map(|(median, _count)| *median);
+        let count: usize = self.window.iter().map(|(_median, count)| count).sum();
+        let is_enough = count >= SAMPLES_MIN && medians().count() >= WINDOW / 2;
+        self.recent = lower_median(medians()).filter(|_median| is_enough);
+    }
+
+    fn learn(&mut self, median: u64) {
+        self.skipped += 1;
+        if self.past.len() >= PAST_STRIDE && self.skipped < PAST_STRIDE {
+            return;
+        }
+        self.skipped = 0;
+        if self.past.len() == PAST_MAX {
+            self.past.pop_front();
+        }
+        self.past.push_back(median);
+        if self.past.len() >= PAST_MIN {
+            self.usual = lower_median(self.past.iter().copied());
+        }
+    }
+}
+
+/// Whether one part of the node is named as slow.
+#[derive(Debug, Default)]
+struct Verdict {
+    /// The newest evidence, while the part is named.
+    named: Option<Slowness>,
+    /// The number of intervals in a row that contradict the verdict.
+    contrary: u32,
+}
+
+impl Verdict {
+    /// Whether the part is neither named nor about to be.
+    const fn is_calm(&self) -> bool {
+        self.named.is_none() && self.contrary == 0
+    }
+
+    /// Whether `us` is far enough above `reference_us` to reach, or to keep, the verdict.
+    fn exceeds(&self, us: u64, reference_us: u64, floor_us: u64) -> bool {
+        let threshold =
+            reference_us.saturating_mul(RATIO).max(reference_us.saturating_add(floor_us));
+        let margin = threshold - reference_us;
+        us >= threshold - if self.named.is_some() { margin / 2 } else { 0 }
+    }
+
+    fn update(&mut self, evidence: Option<Slowness>) {
+        self.contrary += 1;
+        let needed = if self.named.is_some() { CLEARED_AFTER } else { NAMED_AFTER };
+        if evidence.is_some() == self.named.is_some() || self.contrary >= needed {
+            *self = Self { named: evidence, contrary: 0 };
+        }
+    }
+}
+
+/// The median; of two middle values the lower one, which speaks for the node that is judged.
+fn lower_median(values: impl Iterator<Item = u64>) -> Option<u64> {
+    let mut values: Vec<u64> = values.collect();
+    let middle = values.len().checked_sub(1)? / 2;
+    Some(*values.select_nth_unstable(middle).1)
+}
+
+/// The median of its peers; there the higher one speaks for it.
+fn upper_median(values: impl Iterator<Item = u64>) -> Option<u64> {
+    lower_median(values.map(|value| u64::MAX - value)).map(|value| u64::MAX - value)
+}
+
+#[cfg(test)]
+mod tests;
