@@ -120,7 +120,7 @@ pub(crate) async fn refresh_periodically(gate: Weak<AlarmGate>) {
     while let Some(gate) = gate.upgrade() {
         gate.refresh();
         drop(gate);
-        mainstay_world::sleep(POLL_INTERVAL).await;
+        mainstay_world::sleep_aligned(POLL_INTERVAL).await;
     }
 }
 

@@ -9,7 +9,7 @@ use std::{convert::Infallible, time::Duration};
 use futures_util::future::{OptionFuture, join_all};
 use mainstay_api::Alert;
 use mainstay_consensus::ReadOnlyReason;
-use mainstay_world::{Instant, restarted, sleep, sleep_until, wall_clock_ms};
+use mainstay_world::{Instant, restarted, sleep_aligned, sleep_until, wall_clock_ms};
 use tracing::{info, warn};
 
 use crate::{
@@ -97,7 +97,7 @@ fn record(node: MonitoredNode<'_>, event: SloEvent) {
 
 async fn collect(node: MonitoredNode<'_>) -> Infallible {
     loop {
-        sleep(COLLECT_INTERVAL).await;
+        sleep_aligned(COLLECT_INTERVAL).await;
         node.reliability.state().latency.record(&node.service.take_timings());
         if let Some(exporter) = &node.reliability.exporter {
             exporter.queue(node.service.take_spans());

@@ -8,7 +8,7 @@ use std::{convert::Infallible, time::Duration};
 use mainstay_api::SettingsChange;
 use mainstay_consensus::{Consensus, Role};
 use mainstay_kv::{Command, Proposal, Settings};
-use mainstay_world::{Instant, sleep};
+use mainstay_world::{Instant, sleep_aligned};
 use tracing::{debug, warn};
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -20,7 +20,7 @@ pub(crate) async fn run(consensus: &Consensus, wanted: &SettingsChange) -> Infal
         return std::future::pending().await;
     }
     loop {
-        sleep(INTERVAL).await;
+        sleep_aligned(INTERVAL).await;
         let deadline = Instant::now() + CHANGE_MAX;
         // The proposal replaces all settings, so it must start from the newest ones.
         if changed(consensus, wanted).is_none() || consensus.read_index(deadline).await.is_err() {

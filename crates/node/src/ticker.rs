@@ -13,7 +13,7 @@ const SECOND: Duration = Duration::from_secs(1);
 pub(crate) async fn run(node: &AppState, consensus: &Consensus, console: &Console) -> Infallible {
     let mut logged = None;
     loop {
-        mainstay_world::sleep(SECOND).await;
+        mainstay_world::sleep_aligned(SECOND).await;
         let reason = node.service.write_mode().reason();
         if std::mem::replace(&mut logged, reason) != reason {
             match reason {

@@ -105,6 +105,29 @@ pub fn sleep_until(deadline: Instant) -> tokio::time::Sleep {
     sleep(deadline.since(Instant::now()))
 }
 
+/// The step to which periodic tasks align their timers: the default period of heartbeats.
+pub const ALIGNMENT: Duration = Duration::from_millis(50);
+
+/// The time nearest to `deadline` at which the wall clock is a multiple of `step`.
+///
+/// An idle process spends more CPU on waking up than on its work. Aligned timers fire together,
+/// also on different nodes, whose messages then arrive while the receiver is awake. The wall clock
+/// gives only the phase: whatever it does, the result is within half a step of `deadline`.
+#[must_use]
+pub fn aligned(deadline: Instant, step: Duration) -> Instant {
+    let (now, wall) = (Instant::now(), Duration::from_nanos(wall_clock_ns()));
+    let wall = (wall + deadline.since(now)).saturating_sub(now.since(deadline));
+    let beyond = wall.as_nanos().checked_rem(step.as_nanos()).unwrap_or(0);
+    let beyond = Duration::from_nanos(u64::try_from(beyond).unwrap_or(0));
+    if beyond < step / 2 { deadline - beyond } else { deadline + step.saturating_sub(beyond) }
+}
+
+/// The pause of a periodic task: `duration`, rounded so that it ends together with the pauses of
+/// the other such tasks. See [`aligned`].
+pub fn sleep_aligned(duration: Duration) -> tokio::time::Sleep {
+    sleep_until(aligned(Instant::now() + duration, ALIGNMENT.min(duration)))
+}
+
 /// Runs `future` for at most `duration` from now, on the caller's clock.
 ///
 /// # Errors
@@ -117,8 +140,8 @@ pub fn timeout<F: Future>(
     tokio::time::timeout(true_duration(duration), future).map(|done| done.or(Err(Elapsed)))
 }
 
-/// The node's wall clock in milliseconds since 1970. It may jump in both directions, so it is only
-/// for display.
+/// The node's wall clock in milliseconds since 1970. It may jump in both directions, so it measures
+/// no duration.
 #[must_use]
 pub fn wall_clock_ms() -> u64 {
     with_clock(NodeClock::wall_ms).unwrap_or_else(machine_wall_ms)
@@ -175,6 +198,28 @@ mod tests {
                 assert_eq!(wall_clock_ms(), 1_000);
             })
             .await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn aligned_pauses_end_together_and_keep_their_length_whatever_the_wall_clock_does() {
+        let ms = Duration::from_millis;
+        let clock = Arc::new(NodeClock::simulated(1_000_000, 1.0));
+        let node = Scope::simulated(1, Arc::clone(&clock)).run(async move {
+            for jump in -60..60 {
+                clock.jump_wall_ms(jump);
+                let start = Instant::now();
+                sleep_aligned(ms(250)).await;
+                assert!((ms(225)..=ms(275)).contains(&start.elapsed()), "{jump}");
+                assert_eq!(wall_clock_ms() % 50, 0, "{jump}");
+                let start = Instant::now();
+                sleep_aligned(ms(100)).await;
+                assert_eq!(start.elapsed(), ms(100), "{jump}");
+            }
+            let now = Instant::now();
+            assert_eq!(aligned(now - ms(60), ALIGNMENT), now - ms(50));
+            assert_eq!(aligned(now, Duration::ZERO), now);
+        });
+        node.await;
     }
 
     #[tokio::test(start_paused = true)]

@@ -39,7 +39,8 @@ use std::sync::Arc;
 
 pub use buggify::{BugInjector, Buggify};
 pub use clock::{
-    Elapsed, Instant, sleep, sleep_until, timeout, true_duration, wall_clock_ms, wall_clock_ns,
+    ALIGNMENT, Elapsed, Instant, aligned, sleep, sleep_aligned, sleep_until, timeout,
+    true_duration, wall_clock_ms, wall_clock_ns,
 };
 pub use disk::data_dir_lock::{DataDirError, DataDirLock};
 pub use disk::interposed::{DiskCall, DiskInterposer, DiskIntervention, InterposedDisk};

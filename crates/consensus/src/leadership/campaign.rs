@@ -1,6 +1,6 @@
 //! Decides when to request an election, and when to hand leadership over.
 //!
-//! One task checks this node and the leader every few milliseconds. A follower requests a pre-vote
+//! One task checks this node and the leader at least every 50 ms. A follower requests a pre-vote
 //! once the leader lease has expired and the failure detector suspects the leader, and repeats that
 //! while it stays so. Nodes with a shorter log or a larger id wait a little longer, so that votes
 //! are rarely split. While the detector vetoes an election, openraft's own election timer is off,
@@ -23,7 +23,7 @@ use std::{
 
 use mainstay_failure_detector::Level;
 use mainstay_storage::Storage;
-use mainstay_world::{self as world, Buggify, Instant};
+use mainstay_world::{self as world, ALIGNMENT, Buggify, Instant, aligned};
 use tokio::sync::watch;
 use tracing::{info, warn};
 
@@ -42,7 +42,7 @@ use crate::{
     status::Role,
 };
 
-/// The longest time between two checks.
+/// The longest time between two checks, unless the node is at rest.
 const TICK: Duration = Duration::from_millis(25);
 
 /// The pause between two campaigns of the first in rank.
@@ -128,6 +128,7 @@ struct EnableElectionTimerOnDrop(RaftHandle);
 impl Drop for EnableElectionTimerOnDrop {
     fn drop(&mut self) {
         self.0.runtime_config().elect(true);
+        self.0.runtime_config().tick(true);
     }
 }
 
@@ -176,9 +177,10 @@ impl CampaignLoop {
             self.follow(*leadership.borrow_and_update());
             let check_in = self.task.detector.check(self.task.local_health.own_health());
             let now = Instant::now();
-            let mut wait = check_in.min(TICK);
+            let mut wait = check_in.min(self.tick(now));
             if self.seen.leads {
-                self.set_timer(true);
+                // `heartbeats` triggers those of openraft for as long as the storage works.
+                self.set_timer(failed);
                 self.lead(now, failed);
             } else if !failed {
                 wait = wait.min(self.decide(now).await);
@@ -186,6 +188,15 @@ impl CampaignLoop {
             self.flush(now);
             planned = now + wait.max(Duration::from_millis(1));
         }
+    }
+
+    /// The longest time until the next check. A node at rest checks when it wakes for its
+    /// heartbeats anyway; the deadlines of the detector and of the lease are met regardless.
+    fn tick(&self, now: Instant) -> Duration {
+        let is_at_rest = self.seen.leader.is_some()
+            && self.due_since.is_none()
+            && self.task.local_health.is_at_rest();
+        if is_at_rest { aligned(now + ALIGNMENT / 2, ALIGNMENT).since(now) } else { TICK }
     }
 
     /// Whether this node has been elected, but the first entry of its term is not applied yet.
@@ -300,7 +311,7 @@ impl CampaignLoop {
         let voters: Vec<u64> = self.task.peers.membership.borrow().voter_ids().collect();
         if !voters.contains(&self.task.peers.node_id) || seen.alone {
             self.set_timer(true);
-            return TICK;
+            return ALIGNMENT;
         }
         if *self.task.leaving.borrow() {
             self.set_timer(false);
@@ -418,6 +429,7 @@ impl CampaignLoop {
     fn set_timer(&mut self, on: bool) {
         if self.timer != Some(on) {
             self.task.raft.runtime_config().elect(on);
+            self.task.raft.runtime_config().tick(on);
             self.timer = Some(on);
         }
     }

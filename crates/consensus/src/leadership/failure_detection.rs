@@ -109,8 +109,9 @@ struct PeerMonitorState {
 
 impl PeerMonitor {
     pub(crate) fn new() -> Self {
-        let detector = FailureDetector::new(Settings::default(), Duration::ZERO)
-            .expect("the defaults do not contradict themselves");
+        let settings = Settings { tick: world::ALIGNMENT, ..Settings::default() };
+        let detector = FailureDetector::new(settings, Duration::ZERO)
+            .expect("the settings do not contradict themselves");
         Self(Arc::new(PeerMonitorShared {
             origin: Instant::now(),
             claims: watch::Sender::new(LeaderClaim::default()),

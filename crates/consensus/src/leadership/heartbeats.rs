@@ -4,13 +4,17 @@
 //! store may be. A node whose storage failed for good sends none, because it can neither vote nor
 //! lead, and the others detect missing heartbeats fastest. Heartbeats also report that the disk is
 //! nearly full and how many voters the node does not hear.
+//!
+//! On a leader this task also triggers openraft's heartbeats, which renew the leader lease. So both
+//! kinds leave together, and openraft's timer, which fires five times a period, can be off.
 
 use std::{sync::Arc, time::Duration};
 
+use futures_util::FutureExt as _;
 use mainstay_failure_detector::Level;
 use mainstay_storage::Storage;
 use mainstay_world::{self as world, Instant, whole_ms};
-use openraft::async_runtime::WatchReceiver as _;
+use openraft::{ServerState, async_runtime::WatchReceiver as _};
 use tokio::sync::watch;
 
 use crate::{
@@ -49,6 +53,7 @@ impl HeartbeatTask {
     /// Sends heartbeats for as long as the node can vote.
     pub(crate) async fn run(self) {
         let failure = self.storage.failure();
+        let server = self.raft.server_metrics();
         let mut sequence = 0;
         let mut won: Option<(u64, Instant)> = None;
         let mut next = Instant::now();
@@ -71,8 +76,12 @@ impl HeartbeatTask {
                 unheard: self.peers.unheard_voters(),
             };
             self.beat(self.heartbeat(sequence, leadership, reported), faults);
+            if server.borrow_watched().state == ServerState::Leader {
+                // Skipped if openraft's queue is full: the heartbeats above must not wait for it.
+                let _queued = self.raft.trigger().heartbeat().now_or_never();
+            }
             // Keeps the period on average, without catching up after a pause.
-            next = (next + self.period).max(Instant::now());
+            next = world::aligned((next + self.period).max(Instant::now()), self.period);
             world::sleep_until(next).await;
         }
     }

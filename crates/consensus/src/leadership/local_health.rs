@@ -27,6 +27,9 @@ const LAG_UNHEALTHY: Duration = Duration::from_millis(100);
 /// A leader whose timers are delayed by more than this, on average over about a second, hands over.
 const LAG_MEAN_MAX: Duration = Duration::from_millis(150);
 
+/// A node whose timers are delayed by less than this may be at rest.
+const LAG_AT_REST: Duration = Duration::from_millis(10);
+
 /// The facts about this node's own state.
 pub(crate) struct LocalHealth {
     peers: Peers,
@@ -68,6 +71,11 @@ impl LocalHealth {
     /// The health of this node, for the detector.
     pub(crate) fn own_health(&self) -> OwnHealth {
         OwnHealth { scheduling_lag: self.lag.recent, oldest_sync_age: self.oldest_sync() }
+    }
+
+    /// Whether no write waits for the disk, and timers fire on time.
+    pub(crate) fn is_at_rest(&self) -> bool {
+        self.lag.recent < LAG_AT_REST && self.storage.progress().oldest_unfinished.is_none()
     }
 
     /// Whether it may campaign.

@@ -96,7 +96,7 @@ impl LogRetention {
     /// Runs the periodic checks until the node stops.
     async fn run(self: Arc<Self>) {
         loop {
-            world::sleep(INTERVAL).await;
+            world::sleep_aligned(INTERVAL).await;
             if self.is_snapshot_due()
                 && let Err(error) = self.take_snapshot().await
             {

@@ -92,7 +92,7 @@ impl Autopilot {
                 next_advice = Instant::now() + ADVICE_INTERVAL;
                 self.work(now.term).await;
             }
-            world::sleep(INTERVAL).await;
+            world::sleep_aligned(INTERVAL).await;
         }
     }
 

@@ -43,7 +43,7 @@ impl SecretDistributor {
         // The members that are known to demand the secret, in the present term.
         let (mut term, mut informed) = (0, BTreeSet::new());
         loop {
-            world::sleep(INTERVAL).await;
+            world::sleep_aligned(INTERVAL).await;
             let leadership = *self.leadership.borrow();
             if !leadership.leads {
                 continue;

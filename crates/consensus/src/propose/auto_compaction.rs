@@ -38,7 +38,7 @@ impl AutoCompaction {
     pub(crate) async fn run(self) {
         let mut ages = RevisionsByTime::default();
         loop {
-            world::sleep(INTERVAL).await;
+            world::sleep_aligned(INTERVAL).await;
             let (settings, revision, compacted, importing) = self.store.read(|store| {
                 let importing = store.import_source().is_some();
                 (store.settings().clone(), store.revision(), store.compact_revision(), importing)

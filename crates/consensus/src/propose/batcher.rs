@@ -263,7 +263,7 @@ impl Batcher {
                     }
                 }
                 () = world::sleep_until(next_check) => {
-                    next_check = Instant::now() + CLOCK_INTERVAL;
+                    next_check = world::aligned(Instant::now() + CLOCK_INTERVAL, world::ALIGNMENT);
                     self.check().await;
                 }
             }

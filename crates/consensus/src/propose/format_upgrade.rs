@@ -79,7 +79,7 @@ impl FormatUpgradeTask {
     pub(crate) async fn run(self) {
         let mut warned_at = Instant::now();
         loop {
-            world::sleep(INTERVAL).await;
+            world::sleep_aligned(INTERVAL).await;
             let leadership = *self.leadership.borrow();
             // The active format is known for certain once an entry of this term is applied.
             let knows = self.store.applied_term() == leadership.term && self.present() > 0;

@@ -13,7 +13,7 @@ use std::{collections::BTreeMap, convert::Infallible, time::Duration};
 use mainstay_consensus::{
     BootstrapMode, Consensus, MemberOperation, MemberRequest, MemberStatus, Role,
 };
-use mainstay_world::{Instant, sleep};
+use mainstay_world::{Instant, sleep_aligned};
 use tracing::{debug, info};
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -26,7 +26,7 @@ pub(crate) async fn run(consensus: &Consensus, birth: &BootstrapMode) -> Infalli
     }
     let mut silent_since = BTreeMap::new();
     loop {
-        sleep(INTERVAL).await;
+        sleep_aligned(INTERVAL).await;
         let (status, settings) = (consensus.status(), consensus.settings());
         let decides = status.role == Role::Leader && status.has_quorum && settings.autopilot;
         let silent = if decides { removable(&status.members, birth) } else { Vec::new() };

@@ -9,17 +9,28 @@ use crate::{admission::MemorySample, pipeline::Pipeline};
 /// The time between two measurements.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
 
+/// Asking the OS for the memory costs more than all else that an idle node does in a sample. While
+/// no request arrives and the store keeps its size, only one of this many samples asks.
+const IDLE_SAMPLES: u32 = 10;
+
 /// Measures the node periodically, so that no request has to. Ends with the service.
 pub(crate) async fn sample_load(pipeline: Weak<Pipeline>) {
+    let (mut resident, mut last_activity, mut idle_samples) = (0, None, 0);
     while let Some(pipeline) = pipeline.upgrade() {
         let consensus = &pipeline.consensus;
         let stored = consensus.read(|store| store.space().bytes);
-        let resident = world::memory_bytes_used().unwrap_or(stored);
+        let load = pipeline.admission.load();
+        let activity = Some((stored, load.admitted, load.urgent));
+        let is_idle = std::mem::replace(&mut last_activity, activity) == activity;
+        idle_samples = if is_idle { (idle_samples + 1) % IDLE_SAMPLES } else { 0 };
+        if idle_samples == 0 {
+            resident = world::memory_bytes_used().unwrap_or(stored);
+        }
         pipeline
             .admission
             .record_load(MemorySample { resident, stored }, consensus.take_queue_delay());
         pipeline.fallback.record_staleness(consensus.staleness_across_sites());
         drop(pipeline);
-        world::sleep(SAMPLE_INTERVAL).await;
+        world::sleep_aligned(SAMPLE_INTERVAL).await;
     }
 }
