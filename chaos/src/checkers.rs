@@ -230,6 +230,8 @@ rules! {
     StatusTruth => "status-truth",
     /// The requests of an idle cluster to its object store cost less than the documented price.
     RequestsBounded => "requests-bounded",
+    /// Without the probe, a cluster that gets no requests writes nothing to its disks.
+    IdleWritesNothing => "idle-writes-nothing",
 }
 
 #[cfg(test)]

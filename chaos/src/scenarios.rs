@@ -15,6 +15,7 @@ mod etcd;
 mod failed_sync;
 mod falling_behind;
 mod full_leader;
+mod idle;
 mod io_errors;
 mod jitter;
 mod lagging_follower;
@@ -77,6 +78,7 @@ impl std::fmt::Debug for Scenario {
 /// All scenarios except the long ones.
 pub const SCENARIOS: &[Scenario] = &[
     steady::SCENARIO,
+    idle::SCENARIO,
     jitter::JITTER,
     split_brain::ISOLATE_THE_LEADER,
     split_brain::SPLIT_BRAIN,

@@ -40,6 +40,8 @@ pub struct ClusterSpec {
     pub us_per_change: u64,
     /// The protocol and format versions that the first processes support.
     pub versions: Versions,
+    /// Whether idle nodes probe their disks.
+    pub has_disk_probe: bool,
     /// Whether the cluster has an archive.
     pub is_archived: bool,
     /// If set, the nodes form two sites and a witness instead of one cluster.
@@ -61,6 +63,7 @@ impl Default for ClusterSpec {
             clock_error_per_mille: 0,
             us_per_change: 0,
             versions: Versions::default(),
+            has_disk_probe: true,
             is_archived: false,
             sites: None,
             planted: None,
@@ -111,6 +114,7 @@ pub(super) fn config(spec: &ClusterSpec, node: u32) -> Config {
         profile: spec.profile,
         quota_bytes: Some(64 * 1024 * 1024),
         join_timeout: JOIN_TIMEOUT_DEFAULT,
+        disk_probe: spec.has_disk_probe,
         watch_progress_interval: WATCH_PROGRESS_INTERVAL_DEFAULT,
         log: String::new(),
         sites: sites.map(|sites| sites_config(sites, node)).unwrap_or_default(),

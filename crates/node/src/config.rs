@@ -131,6 +131,8 @@ pub struct Config {
     pub enforced_settings: SettingsChange,
     /// What takes effect only in part, or is unsafe; logged at start.
     pub warnings: Vec<String>,
+    /// Whether an idle node checks its disk by writing to it.
+    pub disk_probe: bool,
     /// The interval of progress notifications to watchers of the etcd API that request them.
     pub watch_progress_interval: Duration,
     /// The cluster's archive, if it has one.
@@ -263,6 +265,7 @@ impl Config {
             site,
             profile: options.profile.unwrap_or_default(),
             quota_bytes: options.quota_bytes,
+            disk_probe: options.disk_probe.unwrap_or(true),
             watch_progress_interval: watch_progress_interval(options.watch_progress_interval_ms)?,
             archive,
             sites,

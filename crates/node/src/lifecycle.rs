@@ -499,6 +499,7 @@ fn consensus_options(
     } else {
         config.advertise_client_urls.clone()
     };
+    let probe_interval_max = storage.probe_interval_max.filter(|_max| config.disk_probe);
     mainstay_consensus::Options {
         name: config.name.clone(),
         peer_address: or_bound(&config.advertise_peer_addr, peer_addr),
@@ -510,7 +511,7 @@ fn consensus_options(
         version: VERSION.to_owned(),
         bootstrap: config.birth.clone(),
         settings: config.settings(),
-        storage,
+        storage: StorageOptions { probe_interval_max, ..storage },
         archive_floor: mainstay_consensus::ArchiveFloor::default(),
         gate: mainstay_consensus::WriteGate::new(config.sites.gate_rules()),
         repair: config.repair,
@@ -519,7 +520,7 @@ fn consensus_options(
 }
 
 /// When a file of the data directory was last written, as time since 1970; zero if unknown. A
-/// running node writes its log or its probe every second.
+/// running node writes its log or its probe at least every 30 s, unless the probe is off.
 fn last_write(data_dir: &Path) -> Duration {
     let entries = data_dir.read_dir().into_iter().flatten().flatten();
     let files = entries.filter_map(|entry| entry.metadata().ok()).filter(|found| found.is_file());

@@ -26,6 +26,9 @@ pub struct StorageOptions {
     pub copy_bytes_max: u64,
     /// After this time without a write, a probe writes and syncs one sector to check the disk.
     pub probe_interval: Duration,
+    /// While nothing else is written, the pause between two probes doubles up to this. `None`
+    /// switches the probe off.
+    pub probe_interval_max: Option<Duration>,
     /// The delay between publishing a failure and reporting it to callers, in which a leader can
     /// hand over.
     pub failure_report_delay: Duration,
@@ -50,6 +53,7 @@ impl Default for StorageOptions {
             cache_bytes: 16 * 1024 * 1024,
             copy_bytes_max: 8 * MIB,
             probe_interval: Duration::from_secs(1),
+            probe_interval_max: Some(Duration::from_secs(30)),
             failure_report_delay: Duration::from_millis(200),
             space_check_interval: Duration::from_secs(1),
             snapshot_reserve_bytes: 64 * MIB,

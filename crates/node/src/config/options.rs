@@ -119,6 +119,11 @@ option_group! {
         /// docs/reference/configuration.md#the-default-quota.
         #[arg(long, value_name = "BYTES")]
         pub quota_bytes: Option<u64>,
+        /// Whether an idle node writes a sector now and then, to check its disk [default: true]
+        ///
+        /// `false` spares flash memory. See docs/guides/operations.md#an-idle-node.
+        #[arg(long, value_name = "WHETHER", num_args = 0..=1, default_missing_value = "true")]
+        pub disk_probe: Option<bool>,
         /// The interval of progress notifications to watches of the etcd API [default: 600000]
         ///
         /// At least 100; for watches with `progress_notify`. It is etcd's

@@ -37,6 +37,7 @@ fn a_node_without_options_has_the_defaults() {
     assert_eq!(config.peer_addr, "127.0.0.1:2380");
     assert_eq!(config.data_dir, Path::new("node.mainstay"));
     assert_eq!(config.birth, BootstrapMode::Resume);
+    assert!(config.disk_probe);
     assert_eq!(config.watch_progress_interval, Duration::from_secs(600));
     assert_eq!(config.settings(), Settings::default());
 }
@@ -72,6 +73,7 @@ const EVERY_OPTION: &str = r#"
         site = "s"
         profile = "wan"
         quota_bytes = 1_000_000_000
+        disk_probe = false
         watch_progress_interval_ms = 5_000
         archive = "s3://backups/n1"
         archive_days = 3

@@ -1,20 +1,28 @@
 //! The probe: a small file that is written when the disk is idle, to check that the disk responds.
+//!
+//! It only finds a fault before a write does: a write that hangs is noticed by its own age. So the
+//! probe becomes rarer while the disk stays idle and well.
 
-use std::{io, sync::Arc};
+use std::{io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use mainstay_world::{Disk, ErrorClass, FileId};
+use mainstay_world::{Disk, ErrorClass, FileId, Instant};
 
-use crate::{disk::SECTOR_LEN, error::failure::StorageFailure};
+use crate::{disk::SECTOR_LEN, error::failure::StorageFailure, options::StorageOptions};
 
 /// The file's name.
 pub(crate) const PROBE: &str = "probe";
+
+/// After a probe that took this long, the next one is not put off.
+const SLOW: Duration = Duration::from_millis(100);
 
 /// The probe of a running node.
 pub(crate) struct DiskProbe {
     disk: Arc<dyn Disk>,
     /// `None` after a failed write or sync: that file is not used again.
     file: Option<FileId>,
+    /// The probes in a row that passed quickly, without another write in between.
+    passed: u32,
 }
 
 impl DiskProbe {
@@ -25,7 +33,18 @@ impl DiskProbe {
             drop(disk.close(file));
             return Err(error);
         }
-        Ok(Self { disk, file: Some(file) })
+        Ok(Self { disk, file: Some(file), passed: 0 })
+    }
+
+    /// The time without a write after which the next probe is due; `None` if the probe is off.
+    pub(crate) fn pause(&self, options: &StorageOptions) -> Option<Duration> {
+        let pause = options.probe_interval.saturating_mul(2_u32.saturating_pow(self.passed));
+        Some(pause.min(options.probe_interval_max?))
+    }
+
+    /// Returns to the shortest pause, since something else is written.
+    pub(crate) const fn note_write(&mut self) {
+        self.passed = 0;
     }
 
     /// Writes and syncs a sector.
@@ -34,10 +53,14 @@ impl DiskProbe {
     /// If the disk fails. A full disk or a shortage of descriptors or memory is not an error.
     pub(crate) async fn check(&mut self) -> Result<(), StorageFailure> {
         let Some(file) = self.file else { return self.replace().await };
+        let (started, passed) = (Instant::now(), std::mem::take(&mut self.passed));
         let written = self.disk.write_at(file, 0, Bytes::from_static(&[0; SECTOR_LEN]));
         let synced = self.disk.sync_data(file).await;
         let outcome = match (written.await, synced) {
-            (Ok(()), Ok(())) => return Ok(()),
+            (Ok(()), Ok(())) => {
+                self.passed = if started.elapsed() < SLOW { passed.saturating_add(1) } else { 0 };
+                return Ok(());
+            }
             (Err(error), _) => ignore_retryable(error, |e| StorageFailure::write(PROBE, 0, e)),
             (Ok(()), Err(error)) => ignore_retryable(error, |e| StorageFailure::sync(PROBE, e)),
         };

@@ -89,6 +89,9 @@ impl WalWriter {
             let is_closing = !state.is_running();
             (state.queue.take(self.shared.options.batch_bytes_max, is_closing), is_closing)
         };
+        if batch.is_some() {
+            self.probe.note_write();
+        }
         match batch {
             Some(WriteBatch::Frame { records, callbacks }) => self.write(records, callbacks).await,
             Some(WriteBatch::Vote(vote, callback)) => self.save_vote(vote, callback).await,
@@ -99,7 +102,10 @@ impl WalWriter {
                 Err(WriterExit { failure: StorageFailure::Stopped, waiting: Vec::new() })
             }
             None => {
-                let wait = self.shared.options.probe_interval;
+                let Some(wait) = self.probe.pause(&self.shared.options) else {
+                    self.shared.wake_writer.notified().await;
+                    return Ok(());
+                };
                 match timeout(wait, self.shared.wake_writer.notified()).await {
                     Ok(()) => Ok(()),
                     Err(_elapsed) => self.probe().await,

@@ -6,7 +6,7 @@ use mainstay_storage::{FreeSpaceState, ReadError, StorageFailure, StorageOptions
 use mainstay_world::{Instant, sleep};
 
 use crate::{
-    faulty_disk::FaultyDisk,
+    faulty_disk::{Call, FaultyDisk},
     harness::{
         OURS, append, at, entries, entry, open, open_as, read_all, run_process, small, snapshot,
         submit,
@@ -168,6 +168,44 @@ fn an_idle_disk_that_hangs_is_seen_by_the_probe() {
         sleep(Duration::from_secs(3)).await;
         let age = storage.progress().oldest_unfinished.expect("the probe hangs");
         assert!(age >= Duration::from_secs(2));
+    });
+}
+
+/// The probes of the next `seconds`.
+async fn probes_within(disk: &FaultyDisk, seconds: u64) -> usize {
+    disk.directory().calls.clear();
+    sleep(Duration::from_secs(seconds) + Duration::from_millis(500)).await;
+    let directory = disk.directory();
+    let syncs = directory.calls.iter().filter(|(call, _name)| matches!(call, Call::SyncData(_)));
+    syncs.filter(|(_call, name)| name.as_deref() == Some("probe")).count()
+}
+
+#[test]
+fn the_probe_backs_off_until_the_next_write() {
+    let disk = FaultyDisk::new(1);
+    run_process(async {
+        let probe_interval_max = StorageOptions::default().probe_interval_max;
+        let options = StorageOptions { probe_interval_max, ..small() };
+        let (storage, _recovered) = open_as(&disk, OURS, options).await.expect("opens");
+        assert_eq!(probes_within(&disk, 31).await, 5, "after 1, 3, 7, 15 and 31 s");
+        assert_eq!(probes_within(&disk, 1_200).await, 40);
+        append(&storage, entries(1..=1, 1)).await.expect("appends");
+        assert_eq!(probes_within(&disk, 3).await, 2);
+    });
+}
+
+#[test]
+fn without_the_probe_a_hanging_disk_is_seen_as_soon_as_a_write_waits() {
+    let disk = FaultyDisk::new(1);
+    run_process(async {
+        let options = StorageOptions { probe_interval_max: None, ..small() };
+        let (storage, _recovered) = open_as(&disk, OURS, options).await.expect("opens");
+        assert_eq!(probes_within(&disk, 120).await, 0);
+        disk.directory().stall_next_sync = Some("log");
+        let _waiting = submit(&storage, entries(1..=1, 1));
+        sleep(Duration::from_millis(300)).await;
+        let age = storage.progress().oldest_unfinished.expect("the write hangs");
+        assert!(age >= Duration::from_millis(290), "{age:?}");
     });
 }
 

@@ -24,6 +24,7 @@ pub(crate) fn small() -> StorageOptions {
         cache_bytes: 2 * 1024,
         copy_bytes_max: 2 * 1024,
         probe_interval: Duration::from_secs(1),
+        probe_interval_max: Some(Duration::from_secs(1)),
         failure_report_delay: Duration::from_millis(200),
         space_check_interval: Duration::from_secs(1),
         snapshot_reserve_bytes: 8 * 1024,
