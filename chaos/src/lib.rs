@@ -23,7 +23,6 @@ compile_error!(
 pub mod checkers;
 pub mod cluster;
 pub mod driver;
-pub mod history;
 pub mod output;
 pub mod panics;
 pub mod planted_bugs;
@@ -36,3 +35,5 @@ pub mod sites;
 pub mod timeline;
 pub mod watchdog;
 pub mod workload;
+
+pub use mainstay_checkers::history;

@@ -10,8 +10,7 @@ mod fault;
 mod lanes;
 mod text;
 
-use std::fmt;
-
+pub use mainstay_checkers::history::SecondsDisplay;
 use serde::Serialize;
 
 pub use self::{
@@ -163,16 +162,6 @@ impl Role {
             Self::Candidate => "candidate",
             Self::Leader => "leader",
         }
-    }
-}
-
-/// A simulated time in microseconds, formatted in seconds.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct SecondsDisplay(pub u64);
-
-impl fmt::Display for SecondsDisplay {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "{}.{:03} s", self.0 / 1_000_000, self.0 / 1_000 % 1_000)
     }
 }
 

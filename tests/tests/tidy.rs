@@ -22,6 +22,7 @@ use std::{
 /// The allowed dependencies of each crate, as shown in `docs/architecture.md`.
 const MAY_DEPEND_ON: &[(&str, &[&str])] = &[
     ("bbolt", &[]),
+    ("checkers", &[]),
     ("codec", &[]),
     ("world", &[]),
     ("failure-detector", &[]),
@@ -112,6 +113,7 @@ const MAY_DEPEND_ON: &[(&str, &[&str])] = &[
     (
         "chaos",
         &[
+            "checkers",
             "codec",
             "world",
             "kv",
@@ -127,7 +129,7 @@ const MAY_DEPEND_ON: &[(&str, &[&str])] = &[
 
 /// Crates without I/O, clock, threads, async code or logging.
 const PURE: &[&str] =
-    &["api", "bbolt", "codec", "diagnosis", "kv", "failure-detector", "resilience"];
+    &["api", "bbolt", "checkers", "codec", "diagnosis", "kv", "failure-detector", "resilience"];
 
 /// Names that may occur in the source of only one crate.
 const KEPT_BEHIND: &[(&str, &str)] = &[("openraft::", "consensus"), ("bincode::", "codec")];

@@ -12,10 +12,10 @@ use bytes::Bytes;
 
 use super::{Rule, Violation};
 use crate::{
-    checkers::known_writes::{KnownWrite, KnownWriteEvidence, KnownWrites},
     history::{
         Call, Consistency, EscapedBytes, History, Operation, Outcome, Response, WriteIdentity,
     },
+    known_writes::{KnownWrite, KnownWriteEvidence, KnownWrites},
 };
 
 /// Checks the revisions of a history.
@@ -279,11 +279,11 @@ fn has_deleter<'a>(
 mod tests {
     use super::*;
     use crate::{
-        checkers::test_histories::{
+        history::Staleness,
+        test_histories::{
             TimedCall, created, delete, deleted, found, get, history, keyed, leased, nothing,
             overwritten, put, refused, repeated, stale, stale_get, watch,
         },
-        history::Staleness,
     };
 
     fn broken(calls: Vec<TimedCall>) -> Vec<Rule> {

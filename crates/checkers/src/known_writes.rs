@@ -10,7 +10,7 @@ use std::{collections::BTreeMap, fmt};
 use bytes::Bytes;
 
 use crate::{
-    checkers::{Rule, Violation},
+    Rule, Violation,
     history::{
         Call, EscapedBytes, History, Operation, Outcome, ReceivedWatchMessage, Response,
         WatchEvent, WatchMessage,
@@ -19,7 +19,7 @@ use crate::{
 
 /// The known writes by key and revision.
 #[derive(Debug, Default)]
-pub(super) struct KnownWrites<'a> {
+pub struct KnownWrites<'a> {
     keys: BTreeMap<&'a Bytes, BTreeMap<u64, KnownWrite<'a>>>,
     /// The calls that may have written a value to a key.
     writers: BTreeMap<(&'a Bytes, &'a Bytes), Vec<&'a Operation>>,
@@ -30,16 +30,16 @@ pub(super) struct KnownWrites<'a> {
 
 /// A known write.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct KnownWrite<'a> {
+pub struct KnownWrite<'a> {
     /// The value; `None` for a deletion.
-    pub(super) value: Option<&'a Bytes>,
+    pub value: Option<&'a Bytes>,
     /// The source of this information.
-    pub(super) source: KnownWriteEvidence<'a>,
+    pub source: KnownWriteEvidence<'a>,
 }
 
 /// The source of the information about a write.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum KnownWriteEvidence<'a> {
+pub enum KnownWriteEvidence<'a> {
     /// A call that wrote or read the value.
     Operation(&'a Operation),
     /// A watch that reported the change.
@@ -47,7 +47,8 @@ pub(super) enum KnownWriteEvidence<'a> {
 }
 
 impl KnownWriteEvidence<'_> {
-    pub(super) const fn at_us(&self) -> u64 {
+    /// The time at which the client learned of the write.
+    pub const fn at_us(&self) -> u64 {
         match self {
             // Only completed calls prove a write.
             Self::Operation(operation) => operation.settled_us(),
@@ -55,7 +56,8 @@ impl KnownWriteEvidence<'_> {
         }
     }
 
-    pub(super) const fn node(&self) -> u32 {
+    /// The node that reported the write.
+    pub const fn node(&self) -> u32 {
         match self {
             Self::Operation(operation) => operation.node,
             Self::Watch(watched) => watched.node,
@@ -76,7 +78,7 @@ impl fmt::Display for KnownWriteEvidence<'_> {
 
 impl<'a> KnownWrites<'a> {
     /// Collects the known writes, and reports contradictions as violations.
-    pub(super) fn gather(history: &'a History) -> (Self, Vec<Violation>) {
+    pub fn gather(history: &'a History) -> (Self, Vec<Violation>) {
         let mut writes = Self::default();
         let mut violations = Vec::new();
         for operation in &history.operations {
@@ -130,29 +132,29 @@ impl<'a> KnownWrites<'a> {
     }
 
     /// All keys with their known writes.
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&'a Bytes, &BTreeMap<u64, KnownWrite<'a>>)> {
+    pub fn iter(&self) -> impl Iterator<Item = (&'a Bytes, &BTreeMap<u64, KnownWrite<'a>>)> {
         self.keys.iter().map(|(key, writes)| (*key, writes))
     }
 
     /// The newest known write of a key at or before a revision.
-    pub(super) fn newest(&self, key: &Bytes, revision: u64) -> Option<(u64, &KnownWrite<'a>)> {
+    pub fn newest(&self, key: &Bytes, revision: u64) -> Option<(u64, &KnownWrite<'a>)> {
         let (revision, write) = self.keys.get(key)?.range(..=revision).next_back()?;
         Some((*revision, write))
     }
 
     /// The calls that requested to write this value to this key, including refused ones.
-    pub(super) fn writers(&self, key: &'a Bytes, value: &'a Bytes) -> &[&'a Operation] {
+    pub fn writers(&self, key: &'a Bytes, value: &'a Bytes) -> &[&'a Operation] {
         self.writers.get(&(key, value)).map_or(&[], Vec::as_slice)
     }
 
     /// Whether a call with an unknown outcome, sent before `by_us`, may have deleted the key.
-    pub(super) fn may_be_deleted(&self, key: &Bytes, by_us: u64) -> bool {
+    pub fn may_be_deleted(&self, key: &Bytes, by_us: u64) -> bool {
         self.unresolved_us.get(key).is_some_and(|sent_us| *sent_us <= by_us)
     }
 
     /// Whether a key with this value may be missing without a known deletion: because of an
     /// call without a response, or the end of a lease.
-    pub(super) fn can_vanish(&self, key: &'a Bytes, value: &'a Bytes) -> bool {
+    pub fn can_vanish(&self, key: &'a Bytes, value: &'a Bytes) -> bool {
         let writers = self.writers(key, value);
         let leases = writers.iter().filter_map(|writer| Some(writer.call.write()?.2));
         writers.is_empty()
@@ -188,6 +190,6 @@ const fn may_leave_no_key(call: &Call) -> Option<&Bytes> {
 }
 
 /// Formats a value for a message.
-pub(super) fn shown(value: Option<&Bytes>) -> String {
+pub fn shown(value: Option<&Bytes>) -> String {
     value.map_or_else(|| "deleted".to_owned(), |value| EscapedBytes(value).to_string())
 }

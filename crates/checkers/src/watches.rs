@@ -14,8 +14,8 @@ use bytes::Bytes;
 
 use super::{Rule, Violation};
 use crate::{
-    checkers::known_writes::{KnownWrite, KnownWrites, shown},
     history::{EscapedBytes, History, ReceivedWatchMessage, WatchEvent, WatchMessage, Watcher},
+    known_writes::{KnownWrite, KnownWrites, shown},
 };
 
 /// Checks the watches of a history.
@@ -178,7 +178,7 @@ impl<'a> WatchChecker<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::checkers::test_histories::{bytes, created, history, overwritten, put, watch};
+    use crate::test_histories::{bytes, created, history, overwritten, put, watch};
 
     /// Four writes, three of them in the range of watch 0.
     fn written() -> History {

@@ -202,7 +202,7 @@ fn interval<'a>(
 mod tests {
     use super::*;
 
-    use crate::checkers::{
+    use crate::{
         test_histories,
         test_histories::{
             TimedCall, bytes, compared, created, delete, deleted, found, get, keyed, leased,

@@ -38,13 +38,13 @@ impl Default for CheckerTolerances {
 }
 
 impl CheckerTolerances {
-    /// The shortest simulated time, in microseconds, in which a node's clock can advance by `ms`.
+    /// The shortest time, in microseconds, in which a node's clock can advance by `ms`.
     #[must_use]
     pub const fn shortest_us(&self, ms: u64) -> u64 {
         ms.saturating_mul(1_000_000) / (1_000 + self.clock_error_per_mille)
     }
 
-    /// The longest simulated time, in microseconds, in which a node's clock can advance by `ms`.
+    /// The longest time, in microseconds, in which a node's clock can advance by `ms`.
     ///
     /// # Panics
     /// If the clock error allows a stopped clock, because then there is no upper bound.

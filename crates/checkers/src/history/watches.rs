@@ -20,7 +20,7 @@ pub struct ReceivedWatchMessage {
     pub watcher: u32,
     /// The node that sent it.
     pub node: u32,
-    /// The time of arrival in simulated microseconds.
+    /// The time of arrival in microseconds.
     pub at_us: u64,
     /// On the first message of a new connection: the first requested revision.
     pub resumed_from: Option<u64>,
@@ -59,7 +59,7 @@ pub struct ReceivedStreamMessage {
     pub watch_id: Option<i64>,
     /// The node that sent it.
     pub node: u32,
-    /// The time of arrival in simulated microseconds.
+    /// The time of arrival in microseconds.
     pub at_us: u64,
     /// The revision in the header.
     pub header_revision: u64,

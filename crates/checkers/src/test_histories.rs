@@ -1,4 +1,4 @@
-//! Compact histories for tests.
+//! Compact histories for the tests of checkers.
 
 use bytes::Bytes;
 
@@ -8,10 +8,10 @@ use crate::history::{
 };
 
 /// The times of the invocation and of the response, the call, and its outcome.
-pub(super) type TimedCall = (u64, u64, Call, Outcome);
+pub type TimedCall = (u64, u64, Call, Outcome);
 
 /// Builds a history from calls to node 0, each from its own client.
-pub(super) fn history(calls: Vec<TimedCall>) -> History {
+pub fn history(calls: Vec<TimedCall>) -> History {
     let mut operations: Vec<Operation> = calls
         .into_iter()
         .zip(0..)
@@ -29,7 +29,7 @@ pub(super) fn history(calls: Vec<TimedCall>) -> History {
 }
 
 /// Adds a message of a watcher with the changes of one revision.
-pub(super) fn watch(
+pub fn watch(
     history: &mut History,
     watcher: u32,
     at_us: u64,
@@ -44,19 +44,19 @@ pub(super) fn watch(
     history.watched(ReceivedWatchMessage { watcher, node: 0, at_us, resumed_from: None, message });
 }
 
-pub(super) fn bytes(text: &str) -> Bytes {
+pub fn bytes(text: &str) -> Bytes {
     Bytes::copy_from_slice(text.as_bytes())
 }
 
-pub(super) fn put(key: &str, value: &str) -> Call {
+pub fn put(key: &str, value: &str) -> Call {
     leased(key, value, 0)
 }
 
-pub(super) fn leased(key: &str, value: &str, lease: u64) -> Call {
+pub fn leased(key: &str, value: &str, lease: u64) -> Call {
     Call::Put { key: bytes(key), value: bytes(value), lease, origin: WriteIdentity::Unnumbered }
 }
 
-pub(super) fn keyed(key: &str, value: &str, origin: &str) -> Call {
+pub fn keyed(key: &str, value: &str, origin: &str) -> Call {
     Call::Put {
         key: bytes(key),
         value: bytes(value),
@@ -65,23 +65,23 @@ pub(super) fn keyed(key: &str, value: &str, origin: &str) -> Call {
     }
 }
 
-pub(super) fn delete(key: &str) -> Call {
+pub fn delete(key: &str) -> Call {
     Call::Delete { key: bytes(key), origin: WriteIdentity::Unnumbered }
 }
 
-pub(super) fn get(key: &str) -> Call {
+pub fn get(key: &str) -> Call {
     Call::Get { key: bytes(key), consistency: Consistency::Linearizable }
 }
 
-pub(super) fn stale_get(key: &str) -> Call {
+pub fn stale_get(key: &str) -> Call {
     Call::Get { key: bytes(key), consistency: Consistency::Stale }
 }
 
-pub(super) fn swap(key: &str, expected: CasExpectation, value: &str) -> Call {
+pub fn swap(key: &str, expected: CasExpectation, value: &str) -> Call {
     lock(key, expected, value, 0)
 }
 
-pub(super) fn lock(key: &str, expected: CasExpectation, value: &str, lease: u64) -> Call {
+pub fn lock(key: &str, expected: CasExpectation, value: &str, lease: u64) -> Call {
     Call::CompareAndSet {
         key: bytes(key),
         expected,
@@ -91,53 +91,53 @@ pub(super) fn lock(key: &str, expected: CasExpectation, value: &str, lease: u64)
     }
 }
 
-pub(super) const fn ok(revision: u64, response: Response) -> Outcome {
+pub const fn ok(revision: u64, response: Response) -> Outcome {
     Outcome::Ok { revision, repeated: false, response }
 }
 
-pub(super) const fn created(revision: u64) -> Outcome {
+pub const fn created(revision: u64) -> Outcome {
     ok(revision, Response::Put { created: true })
 }
 
-pub(super) const fn overwritten(revision: u64) -> Outcome {
+pub const fn overwritten(revision: u64) -> Outcome {
     ok(revision, Response::Put { created: false })
 }
 
 /// The response to a repeated put that created the key.
-pub(super) const fn repeated(revision: u64) -> Outcome {
+pub const fn repeated(revision: u64) -> Outcome {
     Outcome::Ok { revision, repeated: true, response: Response::Put { created: true } }
 }
 
-pub(super) const fn compared(revision: u64, succeeded: bool) -> Outcome {
+pub const fn compared(revision: u64, succeeded: bool) -> Outcome {
     ok(revision, Response::Compared { succeeded })
 }
 
-pub(super) const fn deleted(revision: u64, deleted: bool) -> Outcome {
+pub const fn deleted(revision: u64, deleted: bool) -> Outcome {
     ok(revision, Response::Deleted { deleted })
 }
 
-pub(super) const fn nothing(revision: u64) -> Outcome {
+pub const fn nothing(revision: u64) -> Outcome {
     ok(revision, Response::Got { found: None, staleness: None })
 }
 
-pub(super) fn found(revision: u64, value: &str, mod_revision: u64) -> Outcome {
+pub fn found(revision: u64, value: &str, mod_revision: u64) -> Outcome {
     let found = Some(ValueRead { value: bytes(value), mod_revision });
     ok(revision, Response::Got { found, staleness: None })
 }
 
 /// The response to a stale read that found nothing.
-pub(super) const fn stale(revision: u64, staleness: Staleness) -> Outcome {
+pub const fn stale(revision: u64, staleness: Staleness) -> Outcome {
     ok(revision, Response::Got { found: None, staleness: Some(staleness) })
 }
 
-pub(super) const fn kept_alive(revision: u64, ttl_ms: Option<u64>) -> Outcome {
+pub const fn kept_alive(revision: u64, ttl_ms: Option<u64>) -> Outcome {
     ok(revision, Response::LeaseKeptAlive { ttl_ms })
 }
 
-pub(super) const fn granted(lease: u64, ttl_ms: u64) -> Outcome {
+pub const fn granted(lease: u64, ttl_ms: u64) -> Outcome {
     ok(1, Response::LeaseGranted { lease, ttl_ms })
 }
 
-pub(super) fn refused() -> Outcome {
+pub fn refused() -> Outcome {
     Outcome::Refused { code: "overloaded".to_owned() }
 }

@@ -5,7 +5,6 @@ use std::fmt;
 use super::{
     Call, CasExpectation, Consistency, Operation, Outcome, Response, Staleness, WriteIdentity,
 };
-use crate::timeline::SecondsDisplay;
 
 impl fmt::Display for Operation {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -126,6 +125,16 @@ impl fmt::Display for Outcome {
             }
             _ => Ok(()),
         }
+    }
+}
+
+/// A time in microseconds, formatted in seconds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SecondsDisplay(pub u64);
+
+impl fmt::Display for SecondsDisplay {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}.{:03} s", self.0 / 1_000_000, self.0 / 1_000 % 1_000)
     }
 }
 

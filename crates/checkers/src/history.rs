@@ -8,6 +8,8 @@
 //! This module checks nothing, and is independent of the protocol. Retries by a client library
 //! count as one operation, from the first attempt to the last response. A call that the scenario
 //! repeats with the same [`WriteIdentity`] counts as two.
+//!
+//! All times are those of one clock, and count from the start of the run.
 
 mod text;
 mod watches;
@@ -17,7 +19,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 pub use self::{
-    text::EscapedBytes,
+    text::{EscapedBytes, SecondsDisplay},
     watches::{
         EtcdWatchEvent, EtcdWatchMessage, ReceivedStreamMessage, ReceivedWatchMessage, WatchEvent,
         WatchMessage, WatchedKeyValue, Watcher,
@@ -109,9 +111,9 @@ pub struct Operation {
     pub client: u32,
     /// The node that received the last attempt.
     pub node: u32,
-    /// The time of the first attempt, in simulated microseconds.
+    /// The time of the first attempt, in microseconds.
     pub invoked_us: u64,
-    /// The time at which the client stopped waiting, in simulated microseconds; `None` while it
+    /// The time at which the client stopped waiting, in microseconds; `None` while it
     /// waits.
     pub returned_us: Option<u64>,
     /// The request.
@@ -395,7 +397,7 @@ pub struct ValueRead {
 /// An error returned by the etcd API.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GrpcError {
-    /// The time of arrival in simulated microseconds.
+    /// The time of arrival in microseconds.
     pub at_us: u64,
     /// The node that returned it.
     pub node: u32,

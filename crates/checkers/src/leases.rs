@@ -14,13 +14,13 @@ use bytes::Bytes;
 
 use super::{CheckerTolerances, Rule, Violation};
 use crate::{
-    checkers::known_writes::{KnownWriteEvidence, KnownWrites},
     history::{
         Call, CasExpectation, Consistency, EscapedBytes, History, Operation, Outcome, Response,
     },
+    known_writes::{KnownWriteEvidence, KnownWrites},
 };
 
-/// The earliest possible end of each lease in simulated microseconds: its first revocation, or the
+/// The earliest possible end of each lease in microseconds: its first revocation, or the
 /// expiry after its last acknowledged renewal.
 #[must_use]
 pub fn earliest_ends_us(history: &History, bounds: &CheckerTolerances) -> BTreeMap<u64, u64> {
@@ -183,7 +183,7 @@ impl<'a> LeaseFacts<'a> {
                             "{} went with lease {id} at revision {revision}, but the lease was \
                              promised to live until {}",
                             EscapedBytes(key),
-                            crate::timeline::SecondsDisplay(lease.earliest_end_us(bounds)),
+                            crate::history::SecondsDisplay(lease.earliest_end_us(bounds)),
                         ),
                     });
                 }
@@ -331,7 +331,7 @@ fn too_short(id: u64, operation: &Operation, end_us: u64, reported: String) -> V
         node: Some(operation.node),
         what: format!(
             "lease {id} was promised to live until {}, but: {reported}",
-            crate::timeline::SecondsDisplay(end_us)
+            crate::history::SecondsDisplay(end_us)
         ),
     }
 }
@@ -339,7 +339,7 @@ fn too_short(id: u64, operation: &Operation, end_us: u64, reported: String) -> V
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::checkers::test_histories::{
+    use crate::test_histories::{
         TimedCall, compared, created, delete, deleted, found, get, granted, history, kept_alive,
         leased, lock, ok, watch,
     };
