@@ -148,3 +148,19 @@ tests:
         eval_time: 26h
         exp_samples:
           - {labels: '{alertname="MainstayUpgradeUnfinished"}', value: 1}
+
+  - name: one canary passes, one found a violation, one checks nothing and one is gone
+    interval: 1m
+    input_series:
+      - {series: 'mainstay_canary_violations_total{instance="sound", check="leases"}', values: "0x40"}
+      - {series: 'mainstay_canary_violations_total{instance="violated", check="leases"}', values: "1x40"}
+      - {series: 'mainstay_canary_last_passed_timestamp_seconds{instance="sound"}', values: "0+60x40"}
+      - {series: 'mainstay_canary_last_passed_timestamp_seconds{instance="unchecked"}', values: "0x40"}
+      - {series: 'mainstay_canary_last_passed_timestamp_seconds{instance="gone"}', values: "0+60x5"}
+    promql_expr_test:
+      - expr: sum by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="MainstayCanaryViolation", instance="violated"}', value: 1}
+          - {labels: '{alertname="MainstayCanaryNotPassing", instance="unchecked"}', value: 1}
+          - {labels: '{alertname="MainstayCanaryNotPassing", instance="gone"}', value: 1}

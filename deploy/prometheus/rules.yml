@@ -183,3 +183,20 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: a member holds the newest format up"
           runbook: docs/runbook/rolling-upgrade.md
+
+      - alert: MainstayCanaryViolation
+        # It fires until the canary is restarted.
+        expr: mainstay_canary_violations_total > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} found a violation of {{ $labels.check }}, and saved its history"
+          runbook: docs/guides/reliability.md
+
+      - alert: MainstayCanaryNotPassing
+        # It also fires for a day if the canary is gone.
+        expr: time() - last_over_time(mainstay_canary_last_passed_timestamp_seconds[1d]) > 600
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: no round has passed through every member for a while"
+          runbook: docs/guides/reliability.md

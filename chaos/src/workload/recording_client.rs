@@ -3,19 +3,12 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use mainstay_client::{
-    CallError, Client, ClientOptions, Consistency as ClientConsistency, Credentials, DeleteRequest,
-    GetRequest, Origin as ClientOrigin, PutRequest, ResponseMetadata, Staleness as ClientStaleness,
-    TookEffect, TxnRequest,
-    command::{Compare, KeyRange, Operand, Operation, Put, Relation, Txn},
-};
+use mainstay_canary::calls;
+use mainstay_client::{Client, ClientOptions, Credentials};
 use mainstay_world::{Net, Rng};
 
 use crate::{
-    history::{
-        Call, CasExpectation, Consistency, OperationId, Outcome, Response, Staleness, ValueRead,
-        WriteIdentity,
-    },
+    history::{Call, OperationId, Outcome, WriteIdentity},
     record::SharedRunRecord,
     simulated::addresses::client_url,
     workload::etcd::EtcdCalls,
@@ -166,83 +159,8 @@ impl RecordingClient {
     }
 
     async fn execute(&self, call: &Call) -> CallResult {
-        let client = self.client();
-        match call {
-            Call::Put { key, value, lease, origin } => {
-                let request = PutRequest {
-                    lease: *lease,
-                    origin: client_origin(origin),
-                    ..PutRequest::new(key.clone(), value.clone())
-                };
-                let response = client.put(request).await.map(|response| {
-                    let created = response.value.created;
-                    (response.header, response.value.revision, Response::Put { created })
-                });
-                to_result(response, true)
-            }
-            Call::Get { key, consistency } => {
-                let consistency = match consistency {
-                    Consistency::Linearizable => ClientConsistency::Linearizable,
-                    Consistency::Stale => ClientConsistency::Stale,
-                    Consistency::Past(_) => unreachable!("only etcd's clients read the past"),
-                };
-                let request = GetRequest { consistency, ..GetRequest::new(key.clone()) };
-                let response = client.get(request).await.map(|response| {
-                    let found = response.value.map(|pair| ValueRead {
-                        value: pair.value,
-                        mod_revision: pair.mod_revision,
-                    });
-                    let staleness = response.header.staleness.map(|staleness| match staleness {
-                        ClientStaleness::Ms(ms) => Staleness::Ms(ms),
-                        ClientStaleness::Unknown => Staleness::Unknown,
-                    });
-                    (response.header, response.header.revision, Response::Got { found, staleness })
-                });
-                to_result(response, false)
-            }
-            Call::Delete { key, origin } => {
-                let request = DeleteRequest {
-                    key: key.clone(),
-                    if_mod_revision: None,
-                    origin: client_origin(origin),
-                };
-                let response = client.delete(request).await.map(|response| {
-                    let deleted = response.value.deleted > 0;
-                    (response.header, response.value.revision, Response::Deleted { deleted })
-                });
-                to_result(response, true)
-            }
-            Call::CompareAndSet { key, expected, value, lease, origin } => {
-                let txn = compare_and_set(key, expected, value, *lease);
-                let request = TxnRequest { origin: client_origin(origin), ..TxnRequest::new(txn) };
-                let response = client.txn(request).await.map(|response| {
-                    let succeeded = response.value.outcome.succeeded;
-                    (response.header, response.value.revision, Response::Compared { succeeded })
-                });
-                to_result(response, true)
-            }
-            Call::LeaseGrant { ttl_ms } => {
-                let response = client.lease_grant(*ttl_ms, 0).await.map(|response| {
-                    let granted = Response::LeaseGranted {
-                        lease: response.value.id,
-                        ttl_ms: response.value.ttl_ms,
-                    };
-                    (response.header, response.header.revision, granted)
-                });
-                to_result(response, true)
-            }
-            Call::LeaseKeepAlive { lease } => kept_alive(client.lease_keep_alive(*lease).await),
-            Call::LeaseRevoke { lease } => {
-                let response = client.lease_revoke(*lease).await.map(|response| {
-                    let deleted = response.value.deleted;
-                    (response.header, response.value.revision, Response::LeaseRevoked { deleted })
-                });
-                to_result(response, true)
-            }
-            Call::LeaseTimeToLive { .. } | Call::Compact { .. } => {
-                unreachable!("only etcd's clients ask for this")
-            }
-        }
+        let executed = calls::execute(&self.client(), b"", call).await;
+        (executed.outcome, executed.header.map(|header| header.member_id))
     }
 
     /// The identification of the next write: none, an idempotency key, or a number in the session,
@@ -307,78 +225,4 @@ pub(super) fn client(
 pub(super) fn now_us() -> u64 {
     turmoil::sim_elapsed()
         .map_or(0, |elapsed| u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX))
-}
-
-fn to_result(
-    response: Result<(ResponseMetadata, u64, Response), CallError>,
-    writes: bool,
-) -> CallResult {
-    match response {
-        Ok((header, revision, response)) => {
-            let outcome = Outcome::Ok { revision, repeated: header.repeated, response };
-            (outcome, Some(header.member_id))
-        }
-        Err(error) => (failed(&error, writes), None),
-    }
-}
-
-fn failed(error: &CallError, writes: bool) -> Outcome {
-    if !writes || error.took_effect == TookEffect::No {
-        Outcome::Refused { code: error.code().unwrap_or("not_sent").to_owned() }
-    } else {
-        Outcome::Unknown
-    }
-}
-
-fn kept_alive(
-    response: Result<mainstay_client::Response<mainstay_client::LeaseGranted>, CallError>,
-) -> CallResult {
-    match response {
-        Err(error) if error.code() == Some("lease_not_found") => {
-            let response = Response::LeaseKeptAlive { ttl_ms: None };
-            (Outcome::Ok { revision: 0, repeated: false, response }, None)
-        }
-        response => to_result(
-            response.map(|response| {
-                let ttl_ms = Some(response.value.ttl_ms);
-                (response.header, response.header.revision, Response::LeaseKeptAlive { ttl_ms })
-            }),
-            true,
-        ),
-    }
-}
-
-fn client_origin(origin: &WriteIdentity) -> ClientOrigin {
-    match origin {
-        WriteIdentity::Unnumbered => ClientOrigin::Unnumbered,
-        WriteIdentity::Key(key) => ClientOrigin::Key(key.clone()),
-        // A worker sends one write at a time, and may only repeat the last one.
-        WriteIdentity::Session { session, number } => {
-            ClientOrigin::Session { session: *session, number: *number, lowest_awaited: *number }
-        }
-    }
-}
-
-fn compare_and_set(key: &Bytes, expected: &CasExpectation, value: &Bytes, lease: u64) -> Txn {
-    let operand = match expected {
-        CasExpectation::Absent => Operand::Version(0),
-        CasExpectation::ModRevision(revision) => {
-            Operand::ModRevision(i64::try_from(*revision).unwrap_or(i64::MAX))
-        }
-        CasExpectation::Value(value) => Operand::Value(value.clone()),
-    };
-    Txn {
-        compares: vec![Compare {
-            range: KeyRange::key(key.clone()),
-            relation: Relation::Equal,
-            operand,
-        }],
-        success: vec![Operation::Put(Put {
-            key: key.clone(),
-            value: Some(value.clone()),
-            lease: Some(lease),
-            want_previous: false,
-        })],
-        failure: Vec::new(),
-    }
 }

@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use mainstay_client::{EventKind, WatchError, WatchMessage as ClientMessage, WatchRequest};
+use mainstay_canary::calls::watch_message;
+use mainstay_client::WatchRequest;
 use mainstay_world as world;
 
 use super::ClientControl;
 use crate::{
-    history::{ReceivedWatchMessage, WatchEvent, WatchMessage},
+    history::{ReceivedWatchMessage, WatchMessage},
     workload::recording_client::{RecordingClient, now_us},
 };
 
@@ -35,7 +36,7 @@ pub(super) async fn run(caller: RecordingClient, control: ClientControl) {
                 received = watch.next() => received,
                 () = stopped(&control) => break,
             };
-            let Some(message) = message(received) else { break };
+            let Ok(message) = watch_message(received) else { break };
             from_revision = watch.next_revision();
             if let WatchMessage::Compacted { compact_revision } = &message {
                 from_revision = *compact_revision;
@@ -62,27 +63,5 @@ pub(super) async fn run(caller: RecordingClient, control: ClientControl) {
 async fn stopped(control: &ClientControl) {
     while !control.is_stopped() {
         world::sleep(Duration::from_millis(50)).await;
-    }
-}
-
-/// Converts the message for the checkers; `None` if the watch has ended and must be reopened.
-fn message(received: Result<ClientMessage, WatchError>) -> Option<WatchMessage> {
-    match received {
-        Ok(ClientMessage::Change(change)) => Some(WatchMessage::Changed {
-            revision: change.revision,
-            events: change
-                .events
-                .into_iter()
-                .map(|event| WatchEvent {
-                    value: (event.kind == EventKind::Put).then_some(event.pair.value),
-                    key: event.pair.key,
-                })
-                .collect(),
-        }),
-        Ok(ClientMessage::Progress { revision }) => Some(WatchMessage::Progress { revision }),
-        Err(WatchError::Compacted { compact_revision }) => {
-            Some(WatchMessage::Compacted { compact_revision })
-        }
-        Err(WatchError::Ended { .. } | WatchError::StoreReplaced) => None,
     }
 }

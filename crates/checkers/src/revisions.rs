@@ -182,11 +182,14 @@ fn in_real_time(history: &History) -> Vec<Violation> {
 }
 
 /// The revision of a response if it must not be lower than earlier ones. Stale reads, responses to
-/// repeated writes and keep-alives are exempt.
+/// repeated writes, keep-alives and responses without a revision are exempt.
 fn judged_revision(operation: &Operation) -> Option<u64> {
     let stale = matches!(operation.call, Call::Get { consistency: Consistency::Stale, .. });
     match &operation.outcome {
-        Outcome::Ok { response: Response::LeaseKeptAlive { .. }, .. } => None,
+        Outcome::Ok { response: Response::LeaseKeptAlive { .. }, .. }
+        | Outcome::Ok {
+            revision: 0, response: Response::LeaseTimeToLive { left_ms: None }, ..
+        } => None,
         Outcome::Ok { revision, repeated: false, .. } if !stale => Some(*revision),
         _ => None,
     }

@@ -24,10 +24,10 @@ use crate::{
             enable::AuthArguments, role::RoleArguments, tls::TlsArguments, user::UserArguments,
         },
         cluster::{
-            detector::DetectorArguments, doctor::DoctorArguments, health::HealthArguments,
-            leader::LeaderArguments, member::MemberArguments, protection::ProtectionArguments,
-            read_only::ReadOnlyArguments, refusals::RefusalsArguments,
-            reliability::ReliabilityArguments,
+            canary::CanaryArguments, detector::DetectorArguments, doctor::DoctorArguments,
+            health::HealthArguments, leader::LeaderArguments, member::MemberArguments,
+            protection::ProtectionArguments, read_only::ReadOnlyArguments,
+            refusals::RefusalsArguments, reliability::ReliabilityArguments,
         },
         completion::CompletionArguments,
         config::ConfigArguments,
@@ -129,6 +129,8 @@ pub(crate) enum Command {
     Protection(ProtectionArguments),
     /// Diagnose a cluster or a data directory, and recommend actions
     Doctor(DoctorArguments),
+    /// Check linearizability, watches and leases through every node, again and again
+    Canary(CanaryArguments),
     /// Create a new cluster from the surviving data after the loss of a majority
     Recover(RecoverArguments),
     /// Show, list, verify and test the archive of the cluster
@@ -270,6 +272,7 @@ impl Command {
             | Self::Refusals(_)
             | Self::Health(_)
             | Self::Doctor(_)
+            | Self::Canary(_)
             | Self::Recover(_)
             | Self::Restore(_)
             | Self::Snapshot(_)

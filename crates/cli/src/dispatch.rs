@@ -10,8 +10,8 @@ use crate::{
     commands::{
         auth::{enable, role, tls, user},
         cluster::{
-            detector, doctor, health, leader, member, protection, read_only, refusals, reliability,
-            status,
+            canary, detector, doctor, health, leader, member, protection, read_only, refusals,
+            reliability, status,
         },
         completion, config,
         data::{compact, del, explain, get, lease, lock, put, txn, watch},
@@ -43,6 +43,7 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<Exit> {
             on_all_cores(backup::run(backup, &cluster.client()?, cluster.output))
         }
         Command::ImportEtcd(import) => on_one_thread(Box::pin(import_etcd::run(import, &cluster))),
+        Command::Canary(canary) => on_one_thread(canary::run(canary, &cluster)),
         Command::Tls(arguments) => tls::run(&arguments),
         command => on_one_thread(run_client(command, cluster)),
     }
@@ -88,6 +89,7 @@ async fn run_client(command: Command, cluster: ClusterArguments) -> anyhow::Resu
         | Command::Restore(_)
         | Command::RestoreKeys(_)
         | Command::ImportEtcd(_)
+        | Command::Canary(_)
         | Command::Tls(_)
         | Command::Backup(_) => unreachable!("these commands have runtimes of their own"),
     }

@@ -1,5 +1,6 @@
 //! Tests of the commands of the program.
 
+mod canary;
 pub(crate) mod commands;
 mod config_check;
 pub(crate) mod dev;

@@ -344,6 +344,7 @@ fn an_invalid_command_line_is_a_usage_error() {
 /// that determine the kind of a membership change or of an import; those of a restore. The flags of
 /// `serve` are missing too, because the node reads their variables itself.
 const NOT_IN_ENVIRONMENT: &[&str] = &[
+    "canary --prefix",
     "del --prefix",
     "del --all",
     "doctor --data-dir",

@@ -1,5 +1,6 @@
 //! Commands that inspect or change the cluster and its members.
 
+pub(crate) mod canary;
 pub(crate) mod detector;
 mod diagnosis;
 pub(crate) mod doctor;

@@ -36,6 +36,7 @@ const COMMANDS: &[(&str, i32)] = &[
     ("leader transfer", 1),
     ("detector", 0),
     ("health", 0),
+    ("canary --prefix app/", 2),
     ("reliability reset none", 1),
     ("protection", 0),
     ("refusals", 0),
