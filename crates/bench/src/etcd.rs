@@ -45,6 +45,22 @@ impl Connection {
         EtcdKvClient(KvClient::with_origin(self.channel.clone(), self.origin.clone()))
     }
 
+    /// The client for any call; a page of large values may have many megabytes.
+    pub(crate) fn kv_client(&self) -> KvClient<Channel> {
+        self.kv().0.max_decoding_message_size(EVENTS_BYTES_MAX)
+    }
+
+    /// Opens a stream with one watch. Its confirmation is the first response.
+    pub(crate) async fn watch_one(
+        &self,
+        create: WatchCreateRequest,
+    ) -> Result<Streaming<WatchResponse>, Status> {
+        let request = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
+        let mut client = WatchClient::with_origin(self.channel.clone(), self.origin.clone())
+            .max_decoding_message_size(EVENTS_BYTES_MAX);
+        Ok(client.watch(stream::iter([request]).chain(stream::pending())).await?.into_inner())
+    }
+
     /// Opens a stream with a watch for each of `keys`, where `None` means all keys of the benchmark.
     /// Returns when the server has confirmed them all.
     pub(crate) async fn watch(

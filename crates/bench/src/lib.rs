@@ -10,14 +10,15 @@
 //! of its threads would be saturated before the cluster is.
 //!
 //! Start reading at [`LoadPlan`], then at `load`, which runs the clients. `sender` sends one operation,
-//! through `http_connection` or `etcd`. `watch_load`, `checked_writes`, [`failover`] and
-//! [`interruption`] are the other modes, and `report` prints the result.
+//! through `http_connection` or `etcd`. `watch_load`, `checked_writes`, `kubernetes`, [`failover`]
+//! and [`interruption`] are the other modes, and `report` prints the result.
 
 mod checked_writes;
 mod etcd;
 pub mod failover;
 mod http_connection;
 pub mod interruption;
+mod kubernetes;
 mod load;
 mod plan;
 mod preload;
@@ -32,6 +33,7 @@ use mainstay_client::Client;
 use mainstay_world::BoxFuture;
 
 pub use http_connection::Network;
+pub use kubernetes::{KubernetesOptions, Objects, POD_BYTES_MEAN};
 pub use plan::{LoadMode, LoadPlan, TargetApi, WatchLoadOptions};
 pub use report::Report;
 pub use request::PREFIX;
@@ -47,7 +49,18 @@ pub fn preload<'a>(plan: &'a LoadPlan, client: &'a Client) -> BoxFuture<'a, anyh
     Box::pin(preload::run(plan, client))
 }
 
-/// Runs the load of `plan`. The modes that measure an interruption have functions of their own.
+/// Runs [`LoadMode::Kubernetes`], after writing the missing pods if `preloads`. Without a duration
+/// there is no report.
+pub fn measure_kubernetes(
+    plan: &LoadPlan,
+    options: KubernetesOptions,
+    preloads: bool,
+) -> BoxFuture<'_, anyhow::Result<Option<Report>>> {
+    Box::pin(kubernetes::run(plan, options, preloads))
+}
+
+/// Runs the load of `plan`. The load of Kubernetes and the modes that measure an interruption have
+/// functions of their own.
 pub fn measure<'a>(
     plan: &'a LoadPlan,
     client: &'a Client,

@@ -214,6 +214,17 @@ impl Pacer {
         }
     }
 
+    /// As [`Self::next`], but a latency always counts from when the operation was due, so that it
+    /// includes the delays of the generator itself.
+    pub(crate) async fn next_intended(&mut self) -> Instant {
+        let intended = match self {
+            Self::Closed => None,
+            Self::Open { due, .. } => Some(*due),
+        };
+        let began = self.next().await;
+        intended.unwrap_or(began)
+    }
+
     /// The pace of one of `clients` that together send at `rate`.
     pub(crate) fn new(rate: Option<u32>, index: usize, clients: usize, start: Instant) -> Self {
         let Some(rate) = rate else { return Self::Closed };

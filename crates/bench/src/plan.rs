@@ -27,6 +27,9 @@ pub enum LoadMode {
     /// Write new keys through the Rust client, with sessions and retries, and check at the end that
     /// every acknowledged write exists and was applied once.
     Checked,
+    /// Update pods of 5 to 20 kB by compare-and-put, beside node leases, lists, watches and
+    /// compactions of the whole store.
+    Kubernetes,
     /// Measure how long writes are interrupted when the process --kill-pid is killed.
     #[value(hide = true)]
     Failover,

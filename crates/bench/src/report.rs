@@ -51,6 +51,11 @@ impl LoadCounters {
     pub(crate) fn operations(&self) -> u64 {
         self.latency_us.len()
     }
+
+    #[expect(clippy::cast_precision_loss, reason = "latencies are far below 52 bits")]
+    fn latency_ms(&self, quantile: f64) -> f64 {
+        self.latency_us.value_at_quantile(quantile) as f64 / 1_000.0
+    }
 }
 
 /// The result of the check after a load of `--mode checked`.
@@ -73,6 +78,8 @@ pub struct Report {
     pub(crate) checked: Option<LostWriteCheck>,
     /// The events of acknowledged writes that no watcher got.
     pub(crate) missing: Option<u64>,
+    /// The operations that ran beside the measured ones, by their name.
+    pub(crate) beside: Vec<(&'static str, LoadCounters)>,
 }
 
 impl Report {
@@ -82,7 +89,7 @@ impl Report {
         elapsed: Duration,
         cpu: Duration,
     ) -> Self {
-        Self { plan, counters, elapsed, cpu, checked: None, missing: None }
+        Self { plan, counters, elapsed, cpu, checked: None, missing: None, beside: Vec::new() }
     }
 
     /// The number of operations that got a response.
@@ -109,9 +116,8 @@ impl Report {
         self.cpu.as_secs_f64() * OPERATIONS / self.operations().max(1) as f64
     }
 
-    #[expect(clippy::cast_precision_loss, reason = "latencies are far below 52 bits")]
     fn latency_ms(&self, quantile: f64) -> f64 {
-        self.counters.latency_us.value_at_quantile(quantile) as f64 / 1_000.0
+        self.counters.latency_ms(quantile)
     }
 
     /// The report for people.
@@ -153,6 +159,10 @@ impl Report {
                 "conditional",
                 format!("{committed} committed, {conflicts} lost to another writer"),
             );
+        }
+        for (name, counters) in &self.beside {
+            let (done, p99) = (counters.operations(), counters.latency_ms(0.99));
+            push(name, format!("{done} done, p99 {p99:.2} ms"));
         }
         push(
             "own CPU",
@@ -204,6 +214,10 @@ impl Report {
         });
         if let Some(missing) = self.missing {
             json["missing"] = missing.into();
+        }
+        for (name, counters) in &self.beside {
+            json[*name] = counters.operations().into();
+            json[format!("{name}_p99_ms")] = counters.latency_ms(0.99).into();
         }
         if let Some(checked) = self.checked {
             json["acknowledged"] = checked.acknowledged.into();

@@ -287,6 +287,30 @@ async fn bench_measures_in_every_mode() {
 }
 
 #[tokio::test]
+async fn bench_runs_a_load_like_that_of_kubernetes() {
+    let shell = Shell::new().await;
+    let bench = async |line: &str| {
+        let line = format!("bench --api etcd --mode kubernetes --warm-up 0 --clients 2 {line}");
+        shell.run(&line.split(' ').collect::<Vec<_>>()).await
+    };
+    bench("--keys 30 --preload --seconds 0").await.expect_exit(DONE);
+    bench("--keys 60 --preload --seconds 0").await.expect_exit(DONE);
+    let pods = shell.run(&["get", "bench/pods/", "--prefix", "--count-only"]).await;
+    assert_eq!(pods.expect_exit(DONE).stdout.trim(), "60");
+
+    let load = "--keys 60 --seconds 2 --rate 100 --compact-every 500ms --output json";
+    let report = bench(load).await;
+    let report: Value = serde_json::from_str(&report.expect_exit(DONE).stdout).expect("it is JSON");
+    for done in ["operations", "renewals", "pages", "compactions"] {
+        assert!(report[done].as_u64().is_some_and(|count| count > 0), "{done}: {report}");
+    }
+    assert_eq!((&report["failed"], &report["missing"]), (&0.into(), &0.into()), "{report}");
+    for refused in ["--mode=kubernetes", "--incompressible"] {
+        assert!(shell.run(&["bench", refused]).await.expect_exit(2).stderr.contains("need"));
+    }
+}
+
+#[tokio::test]
 async fn bench_measures_through_the_etcd_api() {
     let shell = Shell::new().await;
     let common = ["bench", "--api", "etcd", "--clients", "4", "--seconds", "1", "--warm-up", "0"];

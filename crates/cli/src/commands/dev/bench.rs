@@ -1,16 +1,19 @@
 //! `mainstay bench`: measures a cluster under load, with `mainstay_bench`.
 
+mod kubernetes;
+
 use std::{num::NonZero, thread, time::Duration};
 
 use anyhow::{Context, bail};
 use clap::Args;
 use mainstay_bench::{
-    LoadMode, LoadPlan, Network, PREFIX, Report, TargetApi, WatchLoadOptions, failover,
-    interruption, measure, preload, reach_etcd,
+    KubernetesOptions, LoadMode, LoadPlan, Network, POD_BYTES_MEAN, PREFIX, Report, TargetApi,
+    WatchLoadOptions, failover, interruption, measure, measure_kubernetes, preload, reach_etcd,
 };
 use mainstay_client::Client;
 use mainstay_tls::Protocol;
 
+use self::kubernetes::KubernetesArguments;
 use crate::{
     exit::{Exit, UsageError},
     flags::cluster::ClusterArguments,
@@ -58,11 +61,11 @@ pub(crate) struct BenchArguments {
     #[arg(long, env = "MAINSTAY_THREADS", value_name = "COUNT")]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=1_024))]
     threads: Option<u32>,
-    /// Size of a value in bytes
+    /// Size of a value in bytes, except with --mode kubernetes
     #[arg(long, env = "MAINSTAY_VALUE_SIZE", default_value_t = 256, value_name = "BYTES")]
     #[arg(value_parser = clap::value_parser!(u32).range(0..=1_572_864))]
     value_size: u32,
-    /// Number of different keys [default: 100000, with cas 100]
+    /// Number of different keys [default: 100000, with cas 100, with kubernetes 10000]
     #[arg(long, env = "MAINSTAY_KEYS", value_name = "COUNT")]
     #[arg(value_parser = clap::value_parser!(u64).range(1..=99_999_999))]
     keys: Option<u64>,
@@ -81,6 +84,8 @@ pub(crate) struct BenchArguments {
     /// Write all keys before the measurement
     #[arg(long, env = "MAINSTAY_PRELOAD")]
     preload: bool,
+    #[command(flatten)]
+    kubernetes: KubernetesArguments,
     /// Kill this process and measure the time to the next acknowledged write
     #[arg(long, env = "MAINSTAY_KILL_PID", hide = true, value_name = "PID")]
     kill_pid: Option<u32>,
@@ -101,6 +106,9 @@ fn check_api(arguments: &BenchArguments, has_user: bool) -> Result<(), UsageErro
         {
             format!("--mode {} needs --api native", mode.name())
         }
+        TargetApi::Native if *mode == LoadMode::Kubernetes => {
+            "--mode kubernetes needs --api etcd".to_owned()
+        }
         TargetApi::Etcd if has_user => "--user needs --api native".to_owned(),
         _ => return Ok(()),
     };
@@ -115,6 +123,7 @@ fn plan(
     check_api(arguments, client.credentials().is_some())?;
     let keys = match arguments.mode {
         LoadMode::Cas => CAS_KEYS,
+        LoadMode::Kubernetes => kubernetes::PODS,
         _ if arguments.one_key_each => arguments.clients.into(),
         _ => KEYS,
     };
@@ -142,7 +151,10 @@ fn plan(
             one_key_each: arguments.one_key_each,
             deaf: arguments.deaf as usize,
         },
-        value_size: arguments.value_size as usize,
+        value_size: match arguments.mode {
+            LoadMode::Kubernetes => POD_BYTES_MEAN,
+            _ => arguments.value_size as usize,
+        },
         keys: arguments.keys.unwrap_or(keys),
         duration: Duration::from_secs(arguments.seconds),
         warm_up: arguments.warm_up,
@@ -157,6 +169,7 @@ pub(crate) async fn run(
     cluster: &ClusterArguments,
 ) -> anyhow::Result<Exit> {
     let plan = plan(&arguments, client, cluster)?;
+    let kubernetes = arguments.kubernetes.options(&plan)?;
     for (pid, flag, mode) in [
         (arguments.kill_pid, "--kill-pid", LoadMode::Failover),
         (arguments.stop_pid, "--stop-pid", LoadMode::Freeze),
@@ -172,7 +185,9 @@ pub(crate) async fn run(
         (LoadMode::Transfer, ..) => interruption::transfer(&plan, client).await,
         (_, Some(pid), _) => failover::run(&plan, pid).await,
         (_, _, Some(pid)) => interruption::freeze(&plan, pid).await,
-        (_, None, None) => return load(&plan, arguments.preload, client, cluster.output).await,
+        (_, None, None) => {
+            return load(&plan, kubernetes, arguments.preload, client, cluster.output).await;
+        }
     };
     crate::output::stdio::line(&interrupted?.to_string())?;
     Ok(Exit::Done)
@@ -180,6 +195,7 @@ pub(crate) async fn run(
 
 async fn load(
     plan: &LoadPlan,
+    kubernetes: Option<KubernetesOptions>,
     preloads: bool,
     client: &Client,
     output: Output,
@@ -203,13 +219,19 @@ async fn load(
         );
         note(&text, output);
     }
-    if preloads {
-        preload(plan, client).await.context("write all keys first")?;
-    }
-    if plan.duration.is_zero() {
-        return Ok(Exit::Done);
-    }
-    let report = measure(plan, client).await?;
+    let report = if let Some(options) = kubernetes {
+        let interval = options.compaction_interval;
+        if !interval.is_zero() && interval < plan.warm_up + plan.duration {
+            note("this load compacts the history of all keys; --compact-every 0 keeps it", output);
+        }
+        measure_kubernetes(plan, options, preloads).await?
+    } else {
+        if preloads {
+            preload(plan, client).await.context("write all keys first")?;
+        }
+        if plan.duration.is_zero() { None } else { Some(measure(plan, client).await?) }
+    };
+    let Some(report) = report else { return Ok(Exit::Done) };
     print(&report, output)?;
     Ok(match report.operations() {
         0 => Exit::Unavailable,
