@@ -58,7 +58,9 @@ firing() { # the names of all firing alerts, on one line
 }
 
 # These fire rightly if other programs keep the processors or the disk busy.
-BUSY_MACHINE="NodeStandsStill RestlessLeader SlowDisk"
+BUSY_MACHINE="NodeStandsStill RestlessLeader SlowDisk VoterDegraded"
+# These depend on how long the steps took and on other users of the disk.
+TRENDS="RunsOutInADay RunsOutInAnHour"
 lingering="" # alerts that look back an hour, and so outlast their state
 
 expect() { # STATE SECONDS [ALERT...]: these alerts fire before the time is over, and no others
@@ -68,7 +70,7 @@ expect() { # STATE SECONDS [ALERT...]: these alerts fire before the time is over
   wanted="$(printf '%s\n' "$@" | sort | xargs)"
   while ((SECONDS < deadline)); do
     now="$(firing)"
-    for busy in $BUSY_MACHINE $lingering; do
+    for busy in $BUSY_MACHINE $TRENDS $lingering; do
       [[ " $wanted " == *" $busy "* ]] || now="$(xargs <<<"${now/$busy/}")"
     done
     if [[ "$now" == "$wanted" ]]; then

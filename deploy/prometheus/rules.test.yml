@@ -43,6 +43,8 @@ tests:
       - {series: 'mainstay_admission_refused_total{job="m", instance="n1", limit="memory"}', values: "0x90"}
       - {series: 'mainstay_memory_accounted_bytes{job="m", instance="n1"}', values: "40x90"}
       - {series: 'mainstay_memory_limit_bytes{job="m", instance="n1"}', values: "100x90"}
+      - {series: 'mainstay_runs_out_in_seconds{job="m", instance="n1", resource="disk"}', values: "400000x90"}
+      - {series: 'mainstay_slow{job="m", instance="n1", part="disk"}', values: "0x90"}
     promql_expr_test:
       - {expr: 'ALERTS', eval_time: 5m, exp_samples: []}
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 60m, exp_samples: []}
@@ -137,6 +139,21 @@ tests:
           - {labels: '{alertname="MainstayTaskFails", instance="n1"}', value: 1}
           - {labels: '{alertname="MainstayShedsLoad", instance="n1"}', value: 1}
           - {labels: '{alertname="MainstayNearMemoryLimit", instance="n1"}', value: 1}
+
+  - name: one node has become slow, and the disks of two others fill up
+    interval: 1m
+    input_series:
+      - {series: 'mainstay_slow{job="m", instance="n1", part="disk"}', values: "1x10"}
+      - {series: 'mainstay_runs_out_in_seconds{job="m", instance="n2", resource="disk"}', values: "80000-60x10"}
+      - {series: 'mainstay_runs_out_in_seconds{job="m", instance="n3", resource="disk"}', values: "3000-60x10"}
+    promql_expr_test:
+      - expr: sum by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="MainstayVoterDegraded", instance="n1"}', value: 1}
+          - {labels: '{alertname="MainstayRunsOutInADay", instance="n2"}', value: 1}
+          - {labels: '{alertname="MainstayRunsOutInADay", instance="n3"}', value: 1}
+          - {labels: '{alertname="MainstayRunsOutInAnHour", instance="n3"}', value: 1}
 
   - name: an upgrade was left unfinished
     interval: 5m

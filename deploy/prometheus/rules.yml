@@ -119,6 +119,28 @@ groups:
           summary: "{{ $labels.instance }}: the store has {{ $value | humanizePercentage }} of its quota"
           runbook: docs/runbook/full-disk.md
 
+      - alert: MainstayRunsOutInADay
+        expr: mainstay_runs_out_in_seconds < 86400
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: {{ $labels.resource }} runs out in {{ $value | humanizeDuration }} at the present trend"
+          runbook: docs/runbook/full-disk.md
+
+      - alert: MainstayRunsOutInAnHour
+        expr: mainstay_runs_out_in_seconds < 3600
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: {{ $labels.resource }} runs out in {{ $value | humanizeDuration }} at the present trend"
+          runbook: docs/runbook/full-disk.md
+
+      - alert: MainstayVoterDegraded
+        expr: mainstay_slow == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is much slower than its peers and than it was: {{ $labels.part }}"
+          runbook: docs/runbook/slow-disk.md
+
       - alert: MainstaySlowDisk
         expr: histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket[5m])) > 0.1
         for: 10m
@@ -128,10 +150,10 @@ groups:
           runbook: docs/runbook/slow-disk.md
 
       - alert: MainstayRestlessLeader
-        # Changes that an operator or a shutdown asked for do not count.
+        # Changes that an operator, a shutdown or the preferred zone asked for do not count.
         expr: >
           max by (job) (sum by (job, instance)
-          (increase(mainstay_elections_total{cause!~"operator|shutdown"}[15m]))) > 3
+          (increase(mainstay_elections_total{cause!~"operator|shutdown|preferred_zone"}[15m]))) > 3
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }} changed its leader {{ $value | humanize }} times in 15 minutes"

@@ -68,6 +68,7 @@ pub use node::{
         Alert, BurnRate, CircuitBreaker, ErrorBudget, HealthMonitor, LatencyBudget, LatencyStage,
         MonitorCheck, Reliability, Uptime,
     },
+    warnings::{Forecast, SlowVoter, Warnings},
 };
 pub use problem::{Problem, ReadOnly, TookEffect};
 #[expect(deprecated, reason = "only its users are to be warned")]

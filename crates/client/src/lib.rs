@@ -93,13 +93,13 @@ pub use mainstay_api::{
     Alert, AuthChange, AuthChanged, AuthStatus, Autopilot, AutopilotAdvice, AutopilotDecision,
     Backup, BackupPoint, BackupRange, BurnRate, Capacity, CircuitBreaker, Compacted, Deleted,
     DiskReport, Drill, DrillStarted, Drills, Election, ElectionPhases, ErrorBudget,
-    FailureDetector, FormatReport, Health, HealthCheck, HealthMonitor, HeldUpFormat,
+    FailureDetector, Forecast, FormatReport, Health, HealthCheck, HealthMonitor, HeldUpFormat,
     IgnoredHeartbeats, ImportProgress, ImportState, KeyAuthor, KeyUse, KeyWatcher, LatencyBudget,
     LatencyStage, LeaderChange, Lease, LeaseGranted, LimitReport, MemberChange, MonitorCheck,
     NewMember, NodeReport, OtherSite, OwnReading, Page, Password, PeerReading, PeerReport, Problem,
     Protection, ProtectionChange, ReadOnly, Refusals, RefusedRequest, Reliability, Role,
-    SiteHistoryEvent, SitePlan, SiteRequest, SiteStatus, Span, StoreReport, TookEffect,
-    TxnResponse, Uptime, User, Version, Written, error_advice,
+    SiteHistoryEvent, SitePlan, SiteRequest, SiteStatus, SlowVoter, Span, StoreReport, TookEffect,
+    TxnResponse, Uptime, User, Version, Warnings, Written, error_advice,
 };
 pub use mainstay_diagnosis as diagnosis;
 pub use mainstay_kv::{

@@ -55,7 +55,7 @@ pub enum Severity {
     Notice,
     /// Clients are served, but somebody has to act.
     Warning,
-    /// Clients are refused, or data is in danger.
+    /// Clients are refused or will be within an hour, or data is in danger.
     Critical,
 }
 
@@ -99,6 +99,16 @@ pub enum State {
     MemberCutOff,
     /// A new node is replacing a member.
     Replacing,
+    /// At the present trend, the store reaches its quota.
+    QuotaRunsOut,
+    /// At the present trend, the disk of a member fills up.
+    DiskRunsOut,
+    /// At the present trend, a member reaches its limit of memory.
+    MemoryRunsOut,
+    /// The disk of a voter is much slower than its peers' and than it was.
+    SlowDisk,
+    /// The links of a voter are much slower than its peers' and than they were.
+    SlowLinks,
     /// A node responds, but is in no cluster.
     Outsider,
     /// A client address does not respond.
@@ -109,6 +119,8 @@ pub enum State {
     ReadOnly,
     /// A member is reserved, or has no vote yet.
     Joining,
+    /// No voter is in the preferred zone, or the nodes prefer different ones.
+    PreferredZone,
     /// The nodes that were asked are a sound standby.
     Standby,
     /// Nothing is wrong.
@@ -220,11 +232,17 @@ impl State {
             Self::MemberDown => "member_down",
             Self::MemberCutOff => "member_cut_off",
             Self::Replacing => "replacing",
+            Self::QuotaRunsOut => "quota_runs_out",
+            Self::DiskRunsOut => "disk_runs_out",
+            Self::MemoryRunsOut => "memory_runs_out",
+            Self::SlowDisk => "slow_disk",
+            Self::SlowLinks => "slow_links",
             Self::Outsider => "outsider",
             Self::Unreachable => "unreachable",
             Self::CheckFailed => "check_failed",
             Self::ReadOnly => "read_only",
             Self::Joining => "joining",
+            Self::PreferredZone => "preferred_zone",
             Self::Standby => "standby",
             Self::Healthy => "healthy",
         }

@@ -1,6 +1,8 @@
 //! The model of a deployment: what runs where, and in which state. It judges nothing.
 
-use mainstay_api::{Backup, ReadOnly, SiteStatus};
+use std::collections::BTreeMap;
+
+use mainstay_api::{Backup, ReadOnly, SiteStatus, Warnings};
 
 use crate::view::Unanswered;
 
@@ -60,6 +62,8 @@ pub struct Site {
     pub reported_endpoint: Option<String>,
     /// Whether none of its nodes responded, and its reports have stopped.
     pub is_lost: bool,
+    /// The warnings of each member that reported them, by its id.
+    pub warnings: BTreeMap<u64, Warnings>,
 }
 
 /// The part of a cluster in a pair of sites.

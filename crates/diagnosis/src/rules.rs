@@ -2,12 +2,14 @@
 //! a cause is listed below it instead of being reported again.
 //!
 //! This file has the rules about the whole deployment, `cluster` those about one cluster and its
-//! members, and `sites` those about two sites, the witness and the archive.
+//! members, `warnings` those about what has not failed yet, and `sites` those about two sites, the
+//! witness and the archive.
 
 mod cluster;
 mod sites;
 #[cfg(test)]
 mod tests;
+mod warnings;
 
 use std::{
     cmp::Reverse,
@@ -163,12 +165,17 @@ fn failed_checks(deployment: &Deployment, known: &[Condition]) -> Vec<Condition>
         known.iter().any(|condition| match condition.state {
             State::Full => matches!(check, "quota" | "disk"),
             State::ArchiveAway | State::Forked => check == "archive",
-            State::NoQuorum | State::MemberCutOff => check == "link",
+            State::NoQuorum | State::MemberCutOff | State::SlowLinks => check == "link",
             _ => false,
         })
     };
     let mut by_check: BTreeMap<&str, Vec<&FailedCheck>> = BTreeMap::new();
-    for failed in deployment.failed_checks.iter().filter(|it| it.is_serious) {
+    let is_of_slow_disk = |failed: &FailedCheck| {
+        let is_named = |it: &Condition| it.state == State::SlowDisk && it.subject == failed.node;
+        failed.check == "sync" && known.iter().any(is_named)
+    };
+    for failed in deployment.failed_checks.iter().filter(|it| it.is_serious && !is_of_slow_disk(it))
+    {
         by_check.entry(failed.check).or_default().push(failed);
     }
     by_check.retain(|check, _failed| !is_explained(check));
@@ -237,6 +244,7 @@ fn sound(deployment: &Deployment) -> Condition {
         };
         let cluster = if standby.is_some() { site.label() } else { "the cluster".to_owned() };
         condition = condition.with(format!("{leader} leads {cluster}{tolerance}."));
+        condition = condition.with_all(warnings::distant_forecasts(site));
     }
     let loss = deployment.sites.iter().find_map(|site| site.status.as_ref()?.loss_ms_max);
     let loss = loss.filter(|_loss| standby.is_some()).map(|loss_ms| match loss_ms {

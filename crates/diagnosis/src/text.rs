@@ -21,7 +21,15 @@ pub fn duration(ms: u64) -> String {
     }
 }
 
-/// The same in whole seconds at least, for the time since an event.
+/// A size in MiB or GiB.
+pub(crate) fn size(bytes: u64) -> String {
+    match bytes as f64 / f64::from(1 << 20) {
+        mib @ ..1024.0 => format!("{mib:.1} MiB"),
+        mib => format!("{:.1} GiB", mib / 1024.0),
+    }
+}
+
+/// A duration in whole seconds at least, for the time since an event.
 pub(crate) fn age(ms: u64) -> String {
     if ms < 2_000 { "1 s".to_owned() } else { duration(ms) }
 }

@@ -1,6 +1,6 @@
 //! The input of the model: what one node reports, and which endpoints did not respond.
 
-use mainstay_api::{Backup, Cluster, FailureDetector, PeerReport, SiteStatus};
+use mainstay_api::{Backup, Cluster, FailureDetector, PeerReport, SiteStatus, Warnings};
 
 /// What one node reports, in the forms of the API.
 #[derive(Debug, Clone, PartialEq)]
@@ -18,13 +18,23 @@ pub struct NodeView {
     pub backup: Option<Backup>,
     /// Its site.
     pub site: Option<SiteStatus>,
+    /// Its warnings; `None` if its version has none.
+    pub warnings: Option<Warnings>,
 }
 
 impl NodeView {
     /// A view with nothing but the cluster.
     #[must_use]
     pub const fn new(endpoint: String, cluster: Cluster<()>) -> Self {
-        Self { endpoint, cluster, peers: Vec::new(), detector: None, backup: None, site: None }
+        Self {
+            endpoint,
+            cluster,
+            peers: Vec::new(),
+            detector: None,
+            backup: None,
+            site: None,
+            warnings: None,
+        }
     }
 }
 

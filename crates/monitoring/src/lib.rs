@@ -7,6 +7,7 @@
 //! | `health` | the checks behind the health and readiness probes |
 //! | `slo` | error and latency budgets |
 //! | `alerts` | the state of alerts, and their webhooks |
+//! | `warnings` | slow voters, and the time until a resource runs out |
 //! | `traces` | the export of spans over OTLP |
 //! | `outbound` | calls to other systems, behind circuit breakers |
 //! | `history` | the node's local history in sled |
@@ -31,6 +32,7 @@ mod reliability_state;
 mod request_counters;
 mod slo;
 mod traces;
+mod warnings;
 
 use std::time::Duration;
 

@@ -17,6 +17,7 @@ mod page;
 mod reliability;
 mod sites;
 mod tasks;
+mod warnings;
 
 use std::{fmt, sync::Arc, time::Duration};
 

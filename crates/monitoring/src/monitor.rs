@@ -7,18 +7,20 @@ mod local_view;
 use std::{convert::Infallible, time::Duration};
 
 use futures_util::future::{OptionFuture, join_all};
-use mainstay_api::Alert;
+use mainstay_api::{Alert, CertificateReport};
 use mainstay_consensus::ReadOnlyReason;
 use mainstay_world::{Instant, restarted, sleep_aligned, sleep_until, wall_clock_ms};
 use tracing::{info, warn};
 
 use crate::{
     alerts::webhooks::Notification,
+    metrics::Metrics,
     reliability_state::{MonitoredNode, wall_clock},
     slo::{
         availability::RequestOutcomes,
         ledger::{RequestCounts, SloEvent},
     },
+    warnings,
 };
 
 const COLLECT_INTERVAL: Duration = Duration::from_secs(1);
@@ -27,7 +29,7 @@ const COLLECT_INTERVAL: Duration = Duration::from_secs(1);
 const CHECK_MAX: Duration = Duration::from_secs(5);
 
 /// Checks, collects, alerts and exports until the node stops.
-pub async fn run(node: MonitoredNode<'_>) {
+pub async fn run(node: MonitoredNode<'_>, metrics: &Metrics) {
     let reliability = node.reliability;
     node.service.time_writes(true);
     let export = reliability.exporter.as_ref().map(|exporter| {
@@ -43,7 +45,7 @@ pub async fn run(node: MonitoredNode<'_>) {
     reliability.state().ledger.note_start(reliability.config.check_interval, wall_clock());
     tokio::join!(
         restarted("health-checks", || check(node)),
-        restarted("alerts", || collect(node)),
+        restarted("alerts", || collect(node, metrics)),
         join_all(notify),
         OptionFuture::from(export),
     );
@@ -95,20 +97,25 @@ fn record(node: MonitoredNode<'_>, event: SloEvent) {
     state.ledger.record(event, requests, wall_clock());
 }
 
-async fn collect(node: MonitoredNode<'_>) -> Infallible {
+async fn collect(node: MonitoredNode<'_>, metrics: &Metrics) -> Infallible {
+    let mut sample_at = Instant::now();
     loop {
         sleep_aligned(COLLECT_INTERVAL).await;
         node.reliability.state().latency.record(&node.service.take_timings());
         if let Some(exporter) = &node.reliability.exporter {
             exporter.queue(node.service.take_spans());
         }
-        announce(node);
+        announce(node, &metrics.certificates());
+        if Instant::now() >= sample_at {
+            sample_at = Instant::now() + warnings::SAMPLE_INTERVAL;
+            warnings::sample(node).await;
+        }
     }
 }
 
 /// Logs the alerts that begin or end, and queues them for the webhooks.
-fn announce(node: MonitoredNode<'_>) {
-    let (reliability, conditions) = (node.reliability, alert_rules::evaluate(node));
+fn announce(node: MonitoredNode<'_>, certificates: &[CertificateReport]) {
+    let (reliability, conditions) = (node.reliability, alert_rules::evaluate(node, certificates));
     let changes = reliability.state().alerts.update(conditions, wall_clock_ms());
     for change in changes {
         let Alert { name, subject, summary, .. } = &change.alert;

@@ -31,6 +31,7 @@ use crate::{
     request_counters::RequestCounters,
     slo::{availability::AvailabilityCounter, ledger::SloLedger, write_latency::WriteLatency},
     traces::TraceExporter,
+    warnings::Forecaster,
 };
 
 /// The budgets, alerts and dependencies of a node.
@@ -72,6 +73,7 @@ pub(crate) struct MonitorState {
     pub(crate) alerts: Alerts,
     pub(crate) latency: WriteLatency,
     pub(crate) intervals: AvailabilityCounter,
+    pub(crate) forecaster: Forecaster,
 }
 
 impl Reliability {
@@ -109,6 +111,7 @@ impl Reliability {
             alerts: Alerts::load(Arc::clone(&world.history)),
             latency: WriteLatency::new(config.latency_budget),
             intervals: AvailabilityCounter::default(),
+            forecaster: Forecaster::new(),
         });
         let drills = Arc::new(DrillLog::new(Arc::clone(&world.history)));
         let (history, tasks) = (Arc::clone(&world.history), task_supervisor());

@@ -430,7 +430,7 @@ async fn run_loops(
         restarted("switchover-drills", || drills::run_switchovers(config, node.sites.as_ref(), &node.reliability)),
         restarted("enforced-settings", || enforced_settings::run(consensus, &config.enforced_settings)),
         restarted("sampling", || ticker::run(node, consensus, console)),
-        monitor::run(node.observed(consensus)),
+        monitor::run(node.observed(consensus), &node.metrics),
     );
     std::future::pending().await
 }

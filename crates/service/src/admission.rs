@@ -21,7 +21,7 @@ pub(crate) mod limits;
 mod memory;
 pub(crate) mod protection;
 mod rates;
-mod request;
+pub(crate) mod request;
 pub(crate) mod stats;
 #[cfg(test)]
 mod tests;

@@ -43,6 +43,7 @@ pub use admission::{
     cost::RequestCost,
     limits::InFlightLimits,
     protection::{Protection, ProtectionError},
+    request::MEMORY_SHED_PERCENT,
     stats::{AdmissionLoad, LimitCounts, QueueLoad},
 };
 pub use audit::{

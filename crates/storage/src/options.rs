@@ -78,6 +78,12 @@ impl StorageOptions {
         assert!(!self.space_check_interval.is_zero(), "a full disk is looked at with pauses");
     }
 
+    /// The space that is kept free for the snapshot after one of `bytes`, which may be a quarter
+    /// larger.
+    pub(crate) fn snapshot_reserve(&self, bytes: u64) -> u64 {
+        self.snapshot_reserve_bytes.max(bytes + bytes / 4)
+    }
+
     /// The size of the segment that follows one of `len` bytes.
     pub(crate) fn next_segment_bytes(&self, len: u64) -> u64 {
         len.saturating_mul(2)

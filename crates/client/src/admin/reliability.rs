@@ -1,7 +1,7 @@
 //! The reliability, capacity and limits of the responding node. [`Client::only`] selects the node.
 
 use http::Method;
-use mainstay_api::{Capacity, CircuitBreaker, Protection, ProtectionChange, Reliability};
+use mainstay_api::{Capacity, CircuitBreaker, Protection, ProtectionChange, Reliability, Warnings};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use crate::{client::Client, error::CallError, json::to_bytes, response::Response, retry::Call};
@@ -49,6 +49,14 @@ impl Client {
     /// [`CallError`].
     pub async fn capacity(&self) -> Result<Response<Capacity>, CallError> {
         self.call_json(&Call::read("/v1/capacity".to_owned())).await
+    }
+
+    /// The slow voters that the responding node knows of, and its resources that run out.
+    ///
+    /// # Errors
+    /// [`CallError`].
+    pub async fn warnings(&self) -> Result<Response<Warnings>, CallError> {
+        self.call_json(&Call::read("/v1/warnings".to_owned())).await
     }
 
     /// The limits of the responding node.

@@ -6,7 +6,7 @@ use mainstay_diagnosis::{Deployment, Diagnosis, FailedCheck, NodeView, Unanswere
 use mainstay_world::{BoxFuture, spawn};
 
 use super::{ClusterProbe, Finding, NodeObservation, Verdict, checks, findings, probe_cluster};
-use crate::{Client, Cluster, Endpoint, Member, SiteStatus};
+use crate::{Client, Cluster, Endpoint, Member, SiteStatus, Warnings};
 
 /// The state of a deployment, from the responses to the diagnosis.
 #[derive(Debug)]
@@ -36,19 +36,38 @@ pub fn examine(client: &Client, endpoints: Vec<Endpoint>) -> BoxFuture<'_, Exami
             let (node, name) = (client.only(asked.endpoint.parse().ok()?), asked.endpoint.clone());
             Some(spawn(async move { Some((name, node.site().await.ok()?.value)) }))
         });
+        let calls: Vec<_> = calls.collect();
+        let warnings = warnings(client, &probe).await;
         let mut sites = BTreeMap::new();
-        for call in calls.collect::<Vec<_>>() {
+        for call in calls {
             sites.extend(call.await.ok().flatten());
         }
-        Examination::of(probe, &sites)
+        Examination::of(probe, &sites, &warnings)
     })
 }
 
+/// The warnings of the nodes that have responded, by endpoint. Earlier releases have none.
+async fn warnings(client: &Client, probe: &ClusterProbe) -> BTreeMap<String, Warnings> {
+    let calls = probe.probes.iter().filter(|asked| asked.observation.is_ok()).filter_map(|asked| {
+        let (node, name) = (client.only(asked.endpoint.parse().ok()?), asked.endpoint.clone());
+        Some(spawn(async move { Some((name, node.warnings().await.ok()?.value)) }))
+    });
+    let mut warnings = BTreeMap::new();
+    for call in calls.collect::<Vec<_>>() {
+        warnings.extend(call.await.ok().flatten());
+    }
+    warnings
+}
+
 impl Examination {
-    /// Judges responses; `sites` has the state of the site for each endpoint that reported one.
+    /// Judges responses; `sites` and `warnings` have those of each endpoint that reported them.
     #[must_use]
-    pub fn of(probe: ClusterProbe, sites: &BTreeMap<String, SiteStatus>) -> Self {
-        let (deployment, diagnosis, findings) = judge(&probe, sites);
+    pub fn of(
+        probe: ClusterProbe,
+        sites: &BTreeMap<String, SiteStatus>,
+        warnings: &BTreeMap<String, Warnings>,
+    ) -> Self {
+        let (deployment, diagnosis, findings) = judge(&probe, sites, warnings);
         Self { probe, deployment, diagnosis, findings }
     }
 }
@@ -56,12 +75,17 @@ impl Examination {
 pub(super) fn judge(
     probe: &ClusterProbe,
     sites: &BTreeMap<String, SiteStatus>,
+    warnings: &BTreeMap<String, Warnings>,
 ) -> (Deployment, Diagnosis, Vec<Finding>) {
     let (mut views, mut unanswered) = (Vec::new(), Vec::new());
     for asked in &probe.probes {
         let endpoint = asked.endpoint.clone();
         match &asked.observation {
-            Ok(observed) => views.push(view(endpoint, observed, sites.get(&asked.endpoint))),
+            Ok(observed) => {
+                let mut view = view(endpoint, observed, sites.get(&asked.endpoint));
+                view.warnings = warnings.get(&asked.endpoint).cloned();
+                views.push(view);
+            }
             Err(error) => unanswered.push(Unanswered { endpoint, error: error.clone() }),
         }
     }

@@ -9,7 +9,7 @@ use super::{ClusterProbe, Finding, Verdict, checks};
 
 const START_IT: &str = "start the node, or correct the address; docs/runbook/lost-node.md";
 
-/// The findings of the checks `reach`, `cluster`, `quorum`, `serving` and `site`.
+/// The findings of the checks that follow from the diagnosis, such as `reach` and `quorum`.
 pub(super) fn of_state(
     probe: &ClusterProbe,
     deployment: &Deployment,
@@ -37,6 +37,9 @@ fn of_condition(condition: &Condition) -> Option<Finding> {
         State::MemberDown | State::Unreachable => ("reach", Verdict::Fail),
         State::Replacing | State::Joining => ("quorum", Verdict::Warn),
         State::Full | State::StorageFailed | State::MemberCutOff => ("serving", Verdict::Fail),
+        State::SlowDisk | State::SlowLinks => ("slow", by_severity),
+        State::QuotaRunsOut | State::DiskRunsOut | State::MemoryRunsOut => ("trend", by_severity),
+        State::PreferredZone => ("zone", by_severity),
         State::ReadOnly => ("serving", by_severity),
         _ => ("site", by_severity),
     };

@@ -20,6 +20,7 @@ pub(super) fn conditions(deployment: &Deployment, site: &Site) -> Vec<Condition>
         conditions.extend(site.members.iter().filter_map(|it| of_member(deployment, site, it)));
         conditions.extend(read_only(site));
     }
+    conditions.extend(super::warnings::conditions(site));
     let has_neighbour = deployment.sites.len() > 1 || site.role != SiteRole::Single;
     let at_site = |mut condition: Condition| {
         if has_neighbour {

@@ -351,3 +351,49 @@ fn a_serious_measurement_takes_the_headline_from_a_healthy_cluster_but_not_from_
     let states: Vec<_> = diagnose(&deployment).conditions().map(|it| it.state).collect();
     assert_eq!(states, [State::MemberDown, State::CheckFailed]);
 }
+
+fn warning(change: impl Fn(&mut mainstay_api::Warnings)) -> Vec<NodeView> {
+    changed(cluster(1), |view| change(view.warnings.insert(mainstay_api::Warnings::default())))
+}
+
+#[test]
+fn a_slow_voter_is_named_once_with_its_figures() {
+    let views = warning(|warnings| {
+        let mut slow = mainstay_api::SlowVoter::default();
+        (slow.id, slow.part) = (2, "disk".to_owned());
+        (slow.recent_ms, slow.usual_ms, slow.peers_ms) = (3.0, 0.3, 0.4);
+        warnings.slow.push(slow);
+    });
+    let found = only(&model(&views, &[]), Severity::Warning, "The disk of n2 has become slow");
+    assert!(found.description().contains("take 3.0 ms; they used to take 0.3 ms"), "{found}");
+}
+
+#[test]
+fn a_forecast_is_a_remark_then_a_warning_then_critical_and_ends_when_it_has_come_true() {
+    let views = |minutes: u64| {
+        warning(|warnings| {
+            let mut forecast = mainstay_api::Forecast::default();
+            (forecast.resource, forecast.runs_out_in_ms) = ("quota".to_owned(), minutes * 60_000);
+            warnings.forecasts.push(forecast);
+        })
+    };
+    let runs_out = |time| format!("At the present trend, the quota runs out in {time}");
+    let healthy = diagnose(&model(&views(3 * 24 * 60), &[])).main;
+    assert_eq!(healthy.state, State::Healthy);
+    assert!(healthy.description().contains(&runs_out("3 days")), "{healthy}");
+    only(&model(&views(23 * 60), &[]), Severity::Warning, &runs_out("23 h"));
+    only(&model(&views(59), &[]), Severity::Critical, &runs_out("59 min"));
+    let full = model(&refusing(views(0), "quota"), &[]);
+    only(&full, Severity::Critical, "The store is at its quota");
+}
+
+#[test]
+fn a_preferred_zone_without_a_voter_and_differing_preferences_are_reported() {
+    let views = warning(|warnings| warnings.preferred_zone = Some("a".to_owned()));
+    only(&model(&views, &[]), Severity::Warning, "No voter is in the preferred zone a");
+    let mut views = changed(views, |view| "a".clone_into(&mut view.cluster.members[2].zone));
+    assert_eq!(diagnose(&model(&views, &[])).main.state, State::Healthy);
+    views[0].warnings.as_mut().expect("has warnings").other_preference = vec!["n3".to_owned()];
+    let found = only(&model(&views, &[]), Severity::Notice, "The preferred zones differ");
+    assert_eq!(found.consequences[0], "n1 prefers zone a, and n3 differs.");
+}

@@ -18,6 +18,7 @@ mod reliability;
 mod settings;
 mod sites;
 mod snapshot_download;
+mod warnings;
 
 use mainstay_disaster_recovery::RoleChange;
 use mainstay_service::Priority;
@@ -41,6 +42,7 @@ pub(super) fn routes() -> ApiRouter {
     let refusals = get(refusals::get, "listRefusals", "Lists the requests that this node refused");
     let node = get(node::get, "node", "Reports on the disk, store and connections of this node");
     let capacity = get(capacity::get, "capacity", "Reports what this node uses of its resources");
+    let warnings = get(warnings::get, "warnings", "Reports slow voters, and what runs out");
     let doctor = get(doctor::get, "doctor", "Diagnoses the cluster, and recommends actions");
     let protection = [
         get(protection::get, "protection", "Describes the limits of this node"),
@@ -57,6 +59,7 @@ pub(super) fn routes() -> ApiRouter {
         .route("/v1/refusals", [refusals])
         .route("/v1/node", [node])
         .route("/v1/capacity", [capacity])
+        .route("/v1/warnings", [warnings])
         .route("/v1/doctor", [doctor])
         .route("/v1/protection", protection)
         .route("/v1/snapshot", [save.priority(Priority::Scan)])

@@ -204,7 +204,7 @@ fn tag(path: &str) -> &str {
     match path.strip_prefix("/v1/").and_then(|path| path.split('/').next()) {
         Some("kv" | "txn" | "compact") => "keys",
         Some("watch") => "watches",
-        Some("failure-detector" | "node" | "capacity" | "protection") => "cluster",
+        Some("failure-detector" | "node" | "capacity" | "warnings" | "protection") => "cluster",
         Some(resource) => resource,
         None => "health",
     }

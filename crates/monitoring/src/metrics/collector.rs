@@ -73,6 +73,7 @@ impl Collector for NodeMetricsCollector {
         self.calls(&mut page)?;
         self.admission(&mut page)?;
         self.reliability(&mut page)?;
+        self.warnings(&mut page)?;
         self.tasks(&mut page)?;
         self.certificates(&mut page)?;
         file_descriptors::encode(&mut page)?;

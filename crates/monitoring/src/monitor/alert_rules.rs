@@ -3,9 +3,14 @@
 
 use std::{slice, time::Duration};
 
-use mainstay_api::{CircuitBreaker, Drill, ErrorBudget, SiteHistoryEvent, SiteStatus};
+use mainstay_api::{
+    CertificateReport, CircuitBreaker, Drill, ErrorBudget, SiteHistoryEvent, SiteStatus,
+};
 use mainstay_consensus::ReadOnlyReason;
-use mainstay_diagnosis::{Deployment, Diagnosis, Member, MemberState, Site, State, diagnose};
+use mainstay_diagnosis::{
+    Condition, Deployment, Diagnosis, Member, MemberState, Severity, Site, State, diagnose,
+    text::duration,
+};
 use mainstay_disaster_recovery::Sites;
 use mainstay_world::{TaskReport, wall_clock_ms};
 
@@ -21,8 +26,14 @@ const SITE_HOLD: Duration = Duration::from_secs(15);
 /// For how long a failover is an alert, in milliseconds.
 const FAILOVER_SHOWN_MS: u64 = 10 * 60 * 1_000;
 
+/// A certificate with less time left is an alert, in milliseconds.
+const CERTIFICATE_LEFT_MS: u64 = 14 * 24 * 60 * 60 * 1_000;
+
 /// All conditions that hold now.
-pub(super) fn evaluate(node: MonitoredNode<'_>) -> Vec<AlertCondition> {
+pub(super) fn evaluate(
+    node: MonitoredNode<'_>,
+    certificates: &[CertificateReport],
+) -> Vec<AlertCondition> {
     let view = local_view::of(node);
     let deployment = Deployment::of(slice::from_ref(&view), &[], wall_clock_ms());
     let diagnosis = diagnose(&deployment);
@@ -37,11 +48,47 @@ pub(super) fn evaluate(node: MonitoredNode<'_>) -> Vec<AlertCondition> {
         AlertCondition::new("archive_behind", "", cause.unwrap_or(why))
     }));
     conditions.extend(view.site.iter().flat_map(|site| of_site(site, &diagnosis)));
+    conditions.extend(diagnosis.conditions().flat_map(of_warning));
+    conditions.extend(of_certificates(certificates, wall_clock_ms()));
     conditions.extend(of_drills(&node.reliability.drills.newest(2)));
     conditions.extend(node.reliability.error_budgets().iter().filter_map(of_budget));
     conditions.extend(node.reliability.breakers().iter().filter_map(of_breaker));
     conditions.extend(node.reliability.tasks.reports().iter().filter_map(of_task));
     conditions
+}
+
+/// The alerts for a slow voter, or for a resource that runs out. The one for a day goes on firing
+/// with the one for an hour, because its end would read as good news.
+fn of_warning(condition: &Condition) -> Vec<AlertCondition> {
+    let alert = |name, subject: &str| AlertCondition::new(name, subject, condition.to_string());
+    let resource = match condition.state {
+        State::SlowDisk => return vec![alert("slow_disk", &condition.subject)],
+        State::SlowLinks => return vec![alert("slow_links", &condition.subject)],
+        State::QuotaRunsOut => "quota",
+        State::DiskRunsOut => "disk",
+        State::MemoryRunsOut => "memory",
+        _ => return Vec::new(),
+    };
+    let is_near = condition.severity == Severity::Critical;
+    let names = ["runs_out_in_a_day"].into_iter().chain(is_near.then_some("runs_out_in_an_hour"));
+    names.map(|name| alert(name, resource)).collect()
+}
+
+/// The alert for the certificate that expires first, if that is soon.
+fn of_certificates(certificates: &[CertificateReport], now_ms: u64) -> Option<AlertCondition> {
+    let first = certificates.iter().min_by_key(|certificate| certificate.expires_at_ms)?;
+    let when = match first.expires_at_ms.saturating_sub(now_ms) {
+        0 => "has expired".to_owned(),
+        CERTIFICATE_LEFT_MS.. => return None,
+        left_ms => format!("expires in {}", duration(left_ms)),
+    };
+    let (listener, name) = (&first.listener, first.name.as_deref().unwrap_or("no name"));
+    let summary = format!(
+        "the certificate for {listener}s {when} ({}); replace it in its file, which needs no \
+         restart; see docs/guides/security.md",
+        name.escape_debug()
+    );
+    Some(AlertCondition::new("certificate_expires", "", summary))
 }
 
 fn of_task(report: &TaskReport) -> Option<AlertCondition> {
@@ -128,6 +175,19 @@ fn of_breaker(breaker: &CircuitBreaker) -> Option<AlertCondition> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_certificate_that_expires_first_is_an_alert_in_its_last_two_weeks() {
+        let expiring = |expires_at_ms| CertificateReport {
+            listener: "peer".to_owned(),
+            name: None,
+            expires_at_ms,
+        };
+        let certificates = [expiring(9 * CERTIFICATE_LEFT_MS), expiring(CERTIFICATE_LEFT_MS)];
+        let fires = |now_ms| of_certificates(&certificates, now_ms).is_some();
+        assert_eq!([0, 1, 2 * CERTIFICATE_LEFT_MS].map(fires), [false, true, true]);
+        assert!(of_certificates(&[], 0).is_none());
+    }
 
     #[test]
     fn a_drill_has_failed_if_either_of_its_restores_has() {

@@ -34,6 +34,7 @@ pub(super) fn of(node: MonitoredNode<'_>) -> NodeView {
     };
     let mut view = NodeView::new(String::new(), cluster);
     view.backup = Some(archive_status::report(node.sites.map(Sites::archiver), node.consensus));
+    view.warnings = Some(node.reliability.warnings(node.consensus));
     view.site = node.sites.map(site_status::of);
     view
 }

@@ -52,11 +52,14 @@ impl<'a> AdmissionRequest<'a> {
     pub(super) fn shed_from(&self) -> Option<u64> {
         match (self.context.priority, self.cost) {
             (_, RequestCost::Write { grows: false, .. }) => None,
-            (Priority::Scan, _) => Some(85),
+            (Priority::Scan, _) => Some(MEMORY_SHED_PERCENT),
             _ => Some(95),
         }
     }
 }
+
+/// The percentage of the memory limit from which on the first requests are refused.
+pub const MEMORY_SHED_PERCENT: u64 = 85;
 
 /// FNV-1a, with the high bits folded into the low ones, by which a rollout selects clients.
 fn hash(bytes: &[u8]) -> u64 {

@@ -206,8 +206,7 @@ impl Preallocator {
             let state = self.shared.snapshots.state();
             (state.unfinished_bytes, state.current.as_ref().map_or(0, |newest| newest.info.bytes))
         };
-        // Allow for the next snapshot to be a quarter larger than the last one.
-        let reserve = self.shared.options.snapshot_reserve_bytes.max(newest + newest / 4);
+        let reserve = self.shared.options.snapshot_reserve(newest);
         let is_intact =
             has_spare_room && !is_disk_full && free.saturating_add(unfinished) >= reserve;
         let now = if is_intact { FreeSpaceState::Ok } else { FreeSpaceState::ReserveUsed };

@@ -50,6 +50,7 @@ pub(crate) async fn run(client: &Client, output: Output) -> anyhow::Result<Exit>
     if output == Output::Json {
         let mut document = json(&cluster, &states);
         document["diagnosis"] = diagnosis::json(diagnosis);
+        document["warnings"] = warnings(&examination, &cluster);
         screen.json(&document)?;
         screen.finish()?;
         return Ok(Exit::Done);
@@ -79,6 +80,13 @@ fn states(examination: &Examination, cluster: &Cluster) -> BTreeMap<u64, NodeSta
     let views = examination.probe.probes.iter().filter_map(EndpointProbe::cluster);
     let views = views.filter(|view| view.cluster_id == cluster.cluster_id);
     views.map(|view| (view.node.id, view.node.clone())).collect()
+}
+
+/// The response of `GET /v1/warnings` of each member that gave one, by its id.
+fn warnings(examination: &Examination, cluster: &Cluster) -> serde_json::Value {
+    let sites = examination.deployment.sites.iter();
+    let all = sites.filter(|it| it.cluster_id == cluster.cluster_id).flat_map(|it| &it.warnings);
+    all.map(|(id, warnings)| (id.to_string(), serde_json::json!(warnings))).collect()
 }
 
 /// The numbers of the cluster; nothing for a node that is in none.
