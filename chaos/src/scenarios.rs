@@ -29,6 +29,7 @@ mod overload;
 mod passing_errors;
 mod paused_leader;
 mod power_loss_of_all;
+mod preferred_zone;
 mod raft_under_chaos;
 mod resource_exhaustion;
 mod restart_storm;
@@ -46,6 +47,7 @@ mod stalled_leader;
 mod steady;
 mod swarm;
 mod upgrade;
+mod warnings;
 
 use mainstay_world::Rng;
 
@@ -99,6 +101,13 @@ pub const SCENARIOS: &[Scenario] = &[
     full_leader::SCENARIO,
     slow_disks::SCENARIO,
     slow_leader_links::SCENARIO,
+    warnings::DEGRADED_LEADER_DISK,
+    warnings::DEGRADED_LEADER_LINKS,
+    warnings::DEGRADED_FOLLOWER_DISK,
+    warnings::DEGRADED_FOLLOWER_LINKS,
+    warnings::FILLING_QUOTA,
+    preferred_zone::PREFERRED_ZONE,
+    preferred_zone::RESTLESS_PREFERRED_NODE,
     leadership_transfers::SCENARIO,
     stale_reads::SCENARIO,
     resource_exhaustion::SCENARIO,

@@ -1,10 +1,11 @@
 //! Determines the reason of each election.
 //!
 //! A healthy leader that reaches a majority must stay in office. An election without a fault is an
-//! error of the failure detector, in every scenario. Slow disks and jitter justify no election.
+//! error of the failure detector, in every scenario. Jitter justifies no election, and a slow disk
+//! only if it is the leader's and lasts.
 
 use super::{Rule, Violation};
-use crate::timeline::{EventKind, FaultKind, Role, Timeline};
+use crate::timeline::{EventKind, FaultKind, FaultWindow, Role, Timeline};
 
 /// The start of a node's leadership in a term.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -62,6 +63,20 @@ pub fn check(elections: &[Election]) -> Vec<Violation> {
 /// failure detector, for an election, and for a second one after a split vote.
 const AFTERMATH_US: u64 = 3_000_000;
 
+/// The shortest fault for which a voter may be named as slow, and for how long after its end it may
+/// stay so, in simulated microseconds.
+const SLOW_AFTER_US: u64 = 20_000_000;
+const SLOW_FOR_US: u64 = 60_000_000;
+
+/// Whether `node` may count as slow at `at_us` because of this fault.
+fn makes_slow(window: &FaultWindow, node: u32, at_us: u64) -> bool {
+    use FaultKind::{JitteryLinks, SlowDisk, SlowLinks};
+    matches!(window.fault.kind, SlowDisk | SlowLinks | JitteryLinks)
+        && window.fault.nodes.contains(&node)
+        && window.ended_us.unwrap_or(at_us).min(at_us) >= window.began_us + SLOW_AFTER_US
+        && window.touches(at_us.saturating_sub(SLOW_FOR_US), at_us)
+}
+
 /// The elections of a run, in order.
 #[must_use]
 pub fn elections(timeline: &Timeline) -> Vec<Election> {
@@ -87,6 +102,7 @@ pub fn elections(timeline: &Timeline) -> Vec<Election> {
                 let fault = faults.iter().find(|window| {
                     window.fault.excuses_election_after(leader)
                         && window.touches(at_us.saturating_sub(AFTERMATH_US), at_us)
+                        || leader.is_some_and(|leader| makes_slow(window, leader, at_us))
                 });
                 let reason = if elections.is_empty() {
                     Some(ElectionReason::Bootstrap)
@@ -146,12 +162,15 @@ mod tests {
     }
 
     #[test]
-    fn a_slow_disk_does_not_excuse_an_election() {
+    fn a_slow_disk_excuses_an_election_only_if_it_is_the_leaders_and_lasts() {
         let mut timeline = Timeline::default();
         lead(&mut timeline, S, 0, 1);
         timeline.record(10 * S, None, began(0, FaultKind::SlowDisk));
         lead(&mut timeline, 11 * S, 1, 2);
-        assert!(elections(&timeline)[1].is_needless());
+        lead(&mut timeline, 40 * S, 0, 3);
+        lead(&mut timeline, 41 * S, 1, 4);
+        let needless: Vec<_> = elections(&timeline).iter().map(Election::is_needless).collect();
+        assert_eq!(needless, [false, true, true, false]);
     }
 
     #[test]

@@ -215,6 +215,10 @@ impl NodeObserver {
                 events.push((order, event));
                 seen.kinds.push(EventKind::SnapshotInstalled { index });
             }
+            ("leadership.returns", [id]) => {
+                let to = node_by_id.get(id);
+                seen.kinds.extend(to.map(|&to| EventKind::LeadershipTransferred { to }));
+            }
             ("proposal.forwarded", _) => seen.kinds.push(EventKind::Forwarded),
             ("storage.torn-tail", _) => seen.kinds.push(EventKind::TornTail { bytes: 0 }),
             _ => {}

@@ -46,6 +46,8 @@ pub struct ClusterSpec {
     pub is_archived: bool,
     /// If set, the nodes form two sites and a witness instead of one cluster.
     pub sites: Option<SitesSpec>,
+    /// If set, each node has a zone of its own, and all prefer that of this node.
+    pub preferred_node: Option<u32>,
     /// The planted bug, if any.
     pub planted: Option<&'static str>,
 }
@@ -66,6 +68,7 @@ impl Default for ClusterSpec {
             has_disk_probe: true,
             is_archived: false,
             sites: None,
+            preferred_node: None,
             planted: None,
         }
     }
@@ -109,7 +112,8 @@ pub(super) fn config(spec: &ClusterSpec, node: u32) -> Config {
         advertise_peer_urls: Vec::new(),
         force_new_cluster: false,
         birth: BootstrapMode::Bootstrap(peers),
-        zone: String::new(),
+        zone: spec.preferred_node.map(|_preferred| format!("zone-{node}")).unwrap_or_default(),
+        preferred_zone: spec.preferred_node.map(|it| format!("zone-{it}")).unwrap_or_default(),
         site: sites.map(|sites| format!("site-{}", node / sites.nodes_each)).unwrap_or_default(),
         profile: spec.profile,
         quota_bytes: Some(64 * 1024 * 1024),

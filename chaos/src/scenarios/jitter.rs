@@ -1,9 +1,9 @@
 //! All messages have a random latency of up to 30 % of the heartbeat interval, as in a busy
-//! network. This is no fault, so any election is needless.
+//! network. This is no fault, so any election is needless and nobody is slow.
 
 use mainstay_world::Rng;
 
-use super::{Scenario, default_workload};
+use super::{Scenario, default_workload, warnings::run_without_warning};
 use crate::{
     cluster::ClusterSpec,
     driver::{ScenarioDriver, WaitTimeout},
@@ -15,7 +15,8 @@ pub(super) const JITTER: Scenario = Scenario {
     summary: "messages are delayed by up to 30 % of the heartbeat interval; leadership must not change",
     spec,
     workload: default_workload,
-    script: |driver| keep_the_leader(driver, 60_000),
+    // A voter can be named as slow from its 75th second on.
+    script: |driver| keep_the_leader(driver, 90_000),
 };
 
 /// Twenty runs correspond to a day.
@@ -50,7 +51,7 @@ fn keep_the_leader(driver: &mut ScenarioDriver, ms: u64) -> Result<(), WaitTimeo
     // The first election may take several terms.
     driver.run_ms(3_000);
     let leadership = driver.leadership()?;
-    driver.run_ms(ms);
+    run_without_warning(driver, ms);
     driver.require_same_leader(leadership, "links jittered by 30 % of a heartbeat period");
     driver.wait_for_writes(1)
 }

@@ -1,6 +1,6 @@
 //! No faults: the cluster must serve requests, and the leader must stay in office.
 
-use super::{Scenario, default_workload, three_nodes};
+use super::{Scenario, default_workload, three_nodes, warnings::run_without_warning};
 use crate::driver::{ScenarioDriver, WaitTimeout};
 
 pub(super) const SCENARIO: Scenario = Scenario {
@@ -13,6 +13,6 @@ pub(super) const SCENARIO: Scenario = Scenario {
 
 fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     driver.begin()?;
-    driver.run_ms(10_000);
+    run_without_warning(driver, 10_000);
     driver.wait_for_writes(10)
 }

@@ -163,6 +163,10 @@ rules! {
     NeedlessElection => "needless-election",
     /// A leader that cannot write hands over leadership, and reports the reason.
     TitleKept => "title-kept",
+    /// A slow voter is named and a full quota foreseen in time, and no sound voter is named.
+    WarningTruth => "warning-truth",
+    /// Leadership returns to the preferred zone, but not too often and not against an operator.
+    ZonePreferred => "zone-preferred",
     /// A change of members without `force` never lowers the number of tolerated failures.
     ToleranceKept => "tolerance-kept",
     /// The replicated format is the newest one that all members support.
