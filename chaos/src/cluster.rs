@@ -13,6 +13,7 @@ mod open_loop;
 mod operator_actions;
 mod processes;
 mod spec;
+mod store_damage;
 pub(crate) mod task_ids;
 
 use std::{
@@ -34,6 +35,7 @@ use self::{
     faults::{ActiveFaults, LinkFaults},
     host::Host,
     node_observer::{NodeObserver, StepObservation},
+    store_damage::SeenDamage,
 };
 use crate::{
     checkers::{ObservedRaftState, durability::FinalReplicaContent},
@@ -85,6 +87,7 @@ pub struct Cluster {
     lost_ids: BTreeSet<u64>,
     links: LinkFaults,
     active_faults: ActiveFaults,
+    seen_damage: SeenDamage,
     over: Option<RunAbortReason>,
     crash_points: BTreeMap<&'static str, u64>,
     operator_calls: Option<tokio::sync::mpsc::UnboundedSender<operator_actions::OperatorCall>>,
@@ -147,6 +150,7 @@ impl Cluster {
             lost_ids: BTreeSet::new(),
             links: LinkFaults::default(),
             active_faults: ActiveFaults::default(),
+            seen_damage: SeenDamage::default(),
             over: None,
             crash_points: BTreeMap::new(),
             operator_calls: None,
@@ -359,6 +363,7 @@ impl Cluster {
         self.over =
             panic_text.map(|text| RunAbortReason::Panicked(crate::panics::take().unwrap_or(text)));
         self.observe();
+        self.check_damage_reports();
         if !self.is_over() && self.spec.planted.is_some_and(|bug| self.is_detected(bug)) {
             self.over = Some(RunAbortReason::BugDetected);
         }

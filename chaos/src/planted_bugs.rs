@@ -427,6 +427,18 @@ pub const PLANTED_BUGS: &[PlantedBug] = &[
         scenario: "archive-damage",
         rules: &[Rule::ArchiveComplete],
     },
+    PlantedBug {
+        name: "compare-unequal-sequences",
+        summary: "hashes are compared although the members are at different sequences",
+        scenario: "steady",
+        rules: &[Rule::FalseDamage],
+    },
+    PlantedBug {
+        name: "snapshot-from-damaged-leader",
+        summary: "a leader writes and sends a snapshot of a state that no other voter confirms",
+        scenario: "disputed-leader",
+        rules: &[Rule::SameState],
+    },
 ];
 
 /// The bug with this name.

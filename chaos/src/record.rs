@@ -93,6 +93,12 @@ impl RunRecord {
         configurations.into_iter().cloned().collect()
     }
 
+    /// Whether an injected fault has made the node's store wrong; `None` with two sites.
+    #[must_use]
+    pub fn is_store_wrong(&self, node: u32) -> Option<bool> {
+        self.consensus.as_ref().map(|consensus| consensus.is_store_wrong(node))
+    }
+
     /// Ends a simulation step, after the events and states of all nodes were recorded.
     pub fn step_ended(&mut self, at_us: u64) {
         let Some(consensus) = &mut self.consensus else { return };

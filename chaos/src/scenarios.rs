@@ -11,6 +11,7 @@ mod bridge;
 mod cascading_failures;
 mod clock_rates;
 mod crash_points;
+mod divergence;
 mod etcd;
 mod failed_sync;
 mod falling_behind;
@@ -113,6 +114,10 @@ pub const SCENARIOS: &[Scenario] = &[
     resource_exhaustion::SCENARIO,
     lost_disk::SCENARIO,
     bit_rot::SCENARIO,
+    divergence::FOLLOWER,
+    divergence::LEADER,
+    divergence::NO_MAJORITY,
+    divergence::DISPUTED_LEADER,
     lagging_follower::SCENARIO,
     falling_behind::SCENARIO,
     large_work::SCENARIO,

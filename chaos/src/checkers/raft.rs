@@ -15,12 +15,14 @@ mod members;
 mod node;
 #[cfg(test)]
 mod tests;
+mod wrong_stores;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use self::{
     members::MembershipChecker,
     node::{AppliedPosition, RaftNodeChecker, RecoveredState, show_entry},
+    wrong_stores::WrongStores,
 };
 use crate::{
     checkers::{
@@ -48,6 +50,7 @@ pub struct RaftChecker {
     leaders: BTreeMap<u64, u32>,
     /// The state of the store at each sequence.
     stores: BTreeMap<u64, StoreDigest>,
+    wrong_stores: WrongStores,
     /// The first entry with which the store reached a revision.
     revisions: BTreeMap<u64, u64>,
     /// The highest acknowledged log index.
@@ -108,6 +111,7 @@ impl RaftChecker {
             entries: BTreeMap::new(),
             leaders: BTreeMap::new(),
             stores: BTreeMap::new(),
+            wrong_stores: WrongStores::default(),
             revisions: BTreeMap::new(),
             acknowledged: None,
             voter_changes: Vec::new(),
@@ -126,6 +130,13 @@ impl RaftChecker {
         let later = self.members.above(index, term);
         let later = later.filter(|(entry_id, _)| self.is_in_a_log(*entry_id));
         [newest].into_iter().chain(later.map(|(_, configuration)| configuration)).collect()
+    }
+
+    /// Whether an injected fault has made the node's store wrong, and it has not been seen right
+    /// since.
+    #[must_use]
+    pub fn is_store_wrong(&self, node: u32) -> bool {
+        self.wrong_stores.contains(node)
     }
 
     /// Takes out the changes of voters since the last call.
@@ -185,6 +196,7 @@ impl RaftChecker {
                     findings.add(Rule::IdentityReused, what);
                 }
                 let found = entries.clone();
+                self.wrong_stores.reloaded(number);
                 let start = RecoveredState { identity, vote, snapshot, purged, entries };
                 node.start(start, source, &mut findings);
                 self.votes(number, vote);
@@ -200,6 +212,7 @@ impl RaftChecker {
                     self.members.lose(id, held);
                 }
             }
+            RaftNodeEvent::WentWrong { from } => self.wrong_stores.went_wrong(number, from),
             RaftNodeEvent::BitFlipped => node.flip_bit(),
             RaftNodeEvent::Configured { index, term, configuration } => {
                 self.members.add_configuration((index, term), configuration);
@@ -225,12 +238,13 @@ impl RaftChecker {
                 node.applied = Some(AppliedPosition { index, sequence: Some(sequence) });
                 let store =
                     StoreDigest { revision: None, state_hash: Some(state_hash), node: number };
-                self.compare_store(sequence, store, &mut findings);
+                self.wrong_stores.reloaded(number);
+                self.compare_store(index, sequence, store, &mut findings);
             }
             RaftNodeEvent::Applied { entry, sequence, revision, state_hash } => {
                 self.apply(number, entry, sequence, &mut findings);
                 let store = StoreDigest { revision: Some(revision), state_hash, node: number };
-                self.compare_store(sequence, store, &mut findings);
+                self.compare_store(entry.index, sequence, store, &mut findings);
                 self.revisions.entry(revision).or_insert(entry.index);
             }
         }
@@ -528,7 +542,18 @@ impl RaftChecker {
     }
 
     /// State machine safety: stores at the same sequence have the same state.
-    fn compare_store(&mut self, sequence: u64, store: StoreDigest, findings: &mut NodeViolations) {
+    fn compare_store(
+        &mut self,
+        index: u64,
+        sequence: u64,
+        mut store: StoreDigest,
+        findings: &mut NodeViolations,
+    ) {
+        let right = self.stores.get(&sequence).and_then(|known| known.state_hash);
+        let is_right = right.is_some() && right == store.state_hash;
+        if self.wrong_stores.excuses(store.node, index, is_right) {
+            store.state_hash = None;
+        }
         let known = self.stores.entry(sequence).or_insert(store);
         let same_revision = agree(&mut known.revision, store.revision);
         let same_hash = agree(&mut known.state_hash, store.state_hash);

@@ -385,6 +385,11 @@ impl Cluster {
         self.end(fault);
     }
 
+    /// Records a fault that the node itself has to undo.
+    pub(super) fn record_lasting_fault(&mut self, kind: FaultKind, node: u32) -> FaultId {
+        self.begin(kind, &[node], "", FaultRepair::Nothing)
+    }
+
     fn record_down(&mut self, kind: FaultKind, node: u32, detail: &str) {
         let fault = self.begin(kind, &[node], detail, FaultRepair::Nothing);
         if let Some(before) = self.active_faults.down.insert(node, fault) {

@@ -204,6 +204,7 @@ impl NodeObserver {
                 };
                 events.push((order, event));
             }
+            ("store.wrong", &[from]) => events.push((order, RaftNodeEvent::WentWrong { from })),
             ("snapshot.saved", &[index]) => {
                 events.push((order, RaftNodeEvent::SnapshotSaved { index }));
                 seen.kinds.push(EventKind::SnapshotTaken { index });

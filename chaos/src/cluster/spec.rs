@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mainstay_consensus::{ArchiveAck, BootstrapMode, BootstrapPeer, Versions};
+use mainstay_consensus::{ArchiveAck, BootstrapMode, BootstrapPeer, ScrubOptions, Versions};
 use mainstay_disaster_recovery::{ARCHIVE_INTERVAL_DEFAULT, FailoverMode, RetentionRule};
 use mainstay_node::{
     ArchiveConfig, AuditDetail, Config, JOIN_TIMEOUT_DEFAULT, LogFormat, Options, Profile,
@@ -138,6 +138,8 @@ pub(super) fn config(spec: &ClusterSpec, node: u32) -> Config {
         security: Security::default(),
         protection: Protection::default(),
         reliability: ReliabilityConfig::default(),
+        // Frequent, so that passes meet purges, truncations and new snapshots in every scenario.
+        scrub: ScrubOptions { interval: Duration::from_secs(3), ..ScrubOptions::default() },
         versions: spec.versions,
         ..Config::resolve(Options::default(), Options::default(), Options::default())
             .expect("the defaults are valid")

@@ -41,6 +41,8 @@ struct BuggifyState {
     rng: Rng,
     seed: u64,
     planted: Option<&'static str>,
+    /// The faults that strike at their next chance, with their parameters.
+    faults: BTreeMap<&'static str, u64>,
     /// The probability of a delay at an active site, in thousandths.
     delays_per_mille: u64,
     delays: u64,
@@ -70,6 +72,7 @@ impl BuggifyHook {
             rng: Rng::derive(seed, "saboteur", u64::from(node)),
             seed,
             planted,
+            faults: BTreeMap::new(),
             delays_per_mille: 0,
             delays: 0,
             hits: BTreeMap::new(),
@@ -92,6 +95,11 @@ impl BuggifyHook {
     /// active.
     pub fn delay(&self, per_mille: u64) {
         self.state().delays_per_mille = per_mille;
+    }
+
+    /// Lets a fault strike once, at its next chance.
+    pub fn set_fault(&self, fault: &'static str, parameter: u64) {
+        self.state().faults.insert(fault, parameter);
     }
 
     /// Sets a crash point: the next task that reaches `site` blocks there, and
@@ -160,6 +168,10 @@ impl BugInjector for BuggifyHook {
         }
         state.delays += 1;
         Some(Duration::from_millis(state.rng.between(1..=DELAY_MS_MAX)))
+    }
+
+    fn take_fault(&self, fault: &'static str) -> Option<u64> {
+        self.state().faults.remove(fault)
     }
 
     fn note(&self, step: &'static str, numbers: &[u64]) {

@@ -119,6 +119,10 @@ fault_kinds! {
     DiskFull => "disk-full",
     /// Stored data is damaged: a flipped bit, a lost or misdirected write, an unreadable sector.
     BitRot => "bit-rot",
+    /// One node applies an entry wrongly.
+    WrongApply => "wrong-apply",
+    /// A bit of a node's store flips in memory.
+    MemoryError => "memory-error",
     /// A disk is lost with its content.
     LostDisk => "lost-disk",
     /// The primary site loses all its nodes, or its quorum.

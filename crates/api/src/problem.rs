@@ -75,6 +75,8 @@ pub enum ReadOnly {
     Import,
     /// The site has no permit to accept writes.
     DisasterRecovery,
+    /// The stores of the voters differ, and no majority agrees.
+    Disputed,
     /// A reason that this version does not know.
     Other(String),
 }
@@ -91,6 +93,7 @@ impl ReadOnly {
             "operator" => Self::Operator,
             "import" => Self::Import,
             "disaster_recovery" => Self::DisasterRecovery,
+            "disputed" => Self::Disputed,
             other => Self::Other(other.to_owned()),
         }
     }

@@ -82,6 +82,10 @@ rules! {
     OneVotePerTerm => "one-vote-per-term",
     /// Replicas at the same sequence have the same state.
     SameState => "same-state",
+    /// A sound node reports no damage, and voters with the same state report no dispute.
+    FalseDamage => "false-damage",
+    /// A wrong store stops serving within two seconds; without a majority that agrees, writes stop.
+    DamageContained => "damage-contained",
     /// Every node applies the committed entries in order, each exactly once.
     ApplyOrder => "apply-order",
     /// The purged, snapshot, applied, committed and last log indexes are in ascending order.

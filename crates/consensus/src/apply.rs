@@ -10,6 +10,8 @@
 mod applier;
 pub(crate) mod auth_revision;
 pub(crate) mod feed;
+pub(crate) mod hash_history;
+pub(crate) mod memory_scrub;
 pub(crate) mod pinned_history;
 mod replay;
 pub(crate) mod revision_authors;
@@ -308,6 +310,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         self.membership = meta.last_membership.clone();
         self.store.replace_removed(removed);
         if let Some(last) = &self.last_applied {
+            self.store.read(|store| self.store.hashes().record(last.index, store, 0));
             let (sequence, revision, hash) =
                 self.store.read(|store| (store.sequence(), store.revision(), split(store.hash())));
             // Notes the last index in the snapshot, the store's position and its hash.

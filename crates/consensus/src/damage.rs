@@ -6,6 +6,7 @@
 use std::{fmt, mem::discriminant};
 
 use tokio::sync::watch;
+use tracing::error;
 
 /// Damage to the state of one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,6 +25,8 @@ pub enum Damage {
     Snapshot(FileDamage),
     /// A frame of the log cannot be read.
     Log(FileDamage),
+    /// The vote or the record of the directory cannot be read, or one copy of the vote.
+    SmallFile(FileDamage),
 }
 
 /// Where a file of the data directory is damaged.
@@ -41,6 +44,22 @@ impl Damage {
     pub const fn affects_store(&self) -> bool {
         matches!(self, Self::Diverged { .. } | Self::Memory { .. })
     }
+
+    /// Every name that [`Self::kind`] can return.
+    pub const KINDS: &'static [&'static str] =
+        &["diverged", "memory", "snapshot", "log", "small_files"];
+
+    /// The kind in one word, as the API and the metrics show it.
+    #[must_use]
+    pub const fn kind(&self) -> &'static str {
+        match self {
+            Self::Diverged { .. } => "diverged",
+            Self::Memory { .. } => "memory",
+            Self::Snapshot(_) => "snapshot",
+            Self::Log(_) => "log",
+            Self::SmallFile(_) => "small_files",
+        }
+    }
 }
 
 impl fmt::Display for Damage {
@@ -51,7 +70,8 @@ impl fmt::Display for Damage {
             }
             Self::Memory { location } => write!(formatter, "memory is damaged in {location}"),
             Self::Snapshot(FileDamage { file, offset })
-            | Self::Log(FileDamage { file, offset }) => {
+            | Self::Log(FileDamage { file, offset })
+            | Self::SmallFile(FileDamage { file, offset }) => {
                 write!(formatter, "{file} is damaged at byte {offset}")
             }
         }
@@ -68,6 +88,9 @@ impl DamageReports {
     pub fn report(&self, damage: Damage) -> bool {
         self.0.send_if_modified(|reports| {
             let is_new = reports.iter().all(|known| discriminant(known) != discriminant(&damage));
+            if is_new {
+                error!(%damage, serves = !damage.affects_store(), "this node has found damage");
+            }
             reports.extend(is_new.then_some(damage));
             is_new
         })
@@ -76,6 +99,35 @@ impl DamageReports {
     /// Removes a report after its repair.
     pub fn resolve(&self, damage: &Damage) {
         self.0.send_modify(|reports| reports.retain(|known| known != damage));
+    }
+
+    /// The present reports, oldest first.
+    #[must_use]
+    pub fn all(&self) -> Vec<Damage> {
+        self.0.borrow().clone()
+    }
+
+    /// The damage for which the store must serve nothing, if there is any; cheap enough for every
+    /// request.
+    #[must_use]
+    pub fn of_store(&self) -> Option<Damage> {
+        self.0.borrow().iter().find(|damage| damage.affects_store()).cloned()
+    }
+
+    /// Returns when the store must serve nothing; never if the node stops before.
+    pub fn store_damaged(&self) -> impl Future<Output = Damage> + Send + use<> {
+        let mut reports = self.subscribe();
+        async move {
+            loop {
+                let found =
+                    reports.borrow_and_update().iter().find(|it| it.affects_store()).cloned();
+                match found {
+                    Some(damage) => return damage,
+                    None if reports.changed().await.is_err() => std::future::pending().await,
+                    None => {}
+                }
+            }
+        }
     }
 
     /// The reports, oldest first.

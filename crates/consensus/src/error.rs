@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::status::ReadOnlyReason;
+use crate::{damage::Damage, status::ReadOnlyReason};
 
 /// Why a proposal has no outcome from the store.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -49,10 +49,8 @@ pub enum RequestRejection {
     },
     /// Writes are refused for now.
     #[error(
-        "writes are refused: {} ({}); the data is safe, {}reads go on; {}",
-        reason.why(), reason.as_str(),
-        if reason.allows_linearizable_reads() { "" } else { "only stale " },
-        reason.remedy()
+        "writes are refused: {} ({}); {}; {}",
+        reason.why(), reason.as_str(), reason.consequence(), reason.remedy()
     )]
     ReadOnly {
         /// Why.
@@ -61,6 +59,11 @@ pub enum RequestRejection {
     /// The node is stopping.
     #[error("this node is shutting down")]
     ShuttingDown,
+    /// This node's store is wrong.
+    #[error(
+        "this node serves nothing until it is repaired: {0}; nothing was done: ask another node"
+    )]
+    Damaged(Damage),
 }
 
 impl RequestRejection {

@@ -7,6 +7,7 @@
 //!
 //! ```text
 //! node, offline    `Consensus`, the crate's handle; the data directories of stopped nodes
+//! integrity        the comparison of state hashes, and the scrub
 //! members          membership changes and autopilot
 //! leadership       failure detection, when to campaign, slow voters, leader transfer
 //! propose, read    the paths of a write and of a linearizable read
@@ -25,11 +26,13 @@
 //! The crate decides nothing about users, requests, HTTP or keys, and uses the wall clock only for
 //! what people read.
 
+mod agreement;
 mod apply;
 mod batch_linger;
 mod damage;
 mod error;
 mod histogram;
+mod integrity;
 mod leader;
 mod leadership;
 mod log;
@@ -49,6 +52,7 @@ mod status;
 mod versions;
 mod write_trace;
 
+pub use agreement::{Confirmation, MemberIntegrity, UntrustedState};
 pub use apply::{
     feed::{AppliedBatch, ApplyFeed, FeedSubscription},
     pinned_history::{HistoryError, PinnedKeyHistory},
@@ -57,6 +61,7 @@ pub use apply::{
 pub use damage::{Damage, DamageReports, FileDamage};
 pub use error::{ProposeError, ReadIndexError, RequestRejection, StartError};
 pub use histogram::{DurationCounts, DurationHistogram};
+pub use integrity::scrub::{ScrubFailure, ScrubOptions, ScrubPart, ScrubPass};
 pub use leadership::failure_detection::DetectorStatus;
 pub use log::{archive_floor::ArchiveFloor, disk_space::frees_space};
 pub use mainstay_failure_detector::{
@@ -66,6 +71,7 @@ pub use node::{
     Consensus, StatusChanges,
     applied_log::AppliedLogError,
     claim::ClaimError,
+    integrity::IntegrityStatus,
     options::{BootstrapMode, Options},
 };
 pub use offline::{

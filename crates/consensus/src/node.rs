@@ -1,6 +1,7 @@
 //! [`Consensus`], the handle through which the other crates use a node's part in its cluster.
 //!
-//! Its methods are here and in [`propose`], [`admin`], [`status`], [`site`] and [`applied_log`].
+//! Its methods are here and in [`propose`], [`admin`], [`status`], [`site`], [`integrity`] and
+//! [`applied_log`].
 //! [`state`] is what a node has from its start, [`raft_node`] what it has once it is in a cluster.
 //! [`bootstrap`] creates a cluster, [`peer_server`] serves peers, [`shutdown`] stops gracefully.
 
@@ -8,6 +9,7 @@ mod admin;
 pub(crate) mod applied_log;
 mod bootstrap;
 pub(crate) mod claim;
+pub(crate) mod integrity;
 mod member_record;
 pub(crate) mod options;
 mod peer_server;

@@ -157,6 +157,27 @@ pub(crate) async fn check_target<E>(
     if buggify.is_planted("transfer-unchecked") { Ok(()) } else { check.await }
 }
 
+// Integrity
+
+/// `snapshot-from-damaged-leader`: a snapshot is written and sent without a `confirmation` of its
+/// state.
+pub(crate) async fn confirm<E>(
+    buggify: &Buggify,
+    confirmation: impl Future<Output = Result<(), E>>,
+) -> Result<(), E> {
+    if buggify.is_planted("snapshot-from-damaged-leader") { Ok(()) } else { confirmation.await }
+}
+
+/// `compare-unequal-sequences`: a member responds with its `newest` hash, whichever entry it was
+/// asked about.
+pub(crate) fn compared_hash(
+    buggify: &Buggify,
+    asked: Option<u128>,
+    newest: Option<u128>,
+) -> Option<u128> {
+    if buggify.is_planted("compare-unequal-sequences") { newest } else { asked }
+}
+
 // Members
 
 /// `promote-unready`: a learner is given a vote without having caught up. `not_ready_reason` says

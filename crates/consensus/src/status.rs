@@ -56,6 +56,8 @@ pub enum ReadOnlyReason {
     Import,
     /// The site is a standby, or cannot prove that no other site has taken over.
     DisasterRecovery,
+    /// The stores of the voters differ, and no majority agrees.
+    Disputed,
 }
 
 impl ReadOnlyReason {
@@ -70,11 +72,12 @@ impl ReadOnlyReason {
             Self::Operator => "operator",
             Self::Import => "import",
             Self::DisasterRecovery => "disaster_recovery",
+            Self::Disputed => "disputed",
         }
     }
 
     /// All reasons.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::NoQuorum,
         Self::Quota,
         Self::DiskReserve,
@@ -82,11 +85,18 @@ impl ReadOnlyReason {
         Self::Operator,
         Self::Import,
         Self::DisasterRecovery,
+        Self::Disputed,
     ];
 
-    /// Whether the node still serves linearizable reads.
-    pub(crate) const fn allows_linearizable_reads(self) -> bool {
-        !matches!(self, Self::NoQuorum | Self::StorageFailed | Self::DisasterRecovery)
+    /// What follows for the data and for reads, as a clause.
+    pub(crate) const fn consequence(self) -> &'static str {
+        match self {
+            Self::NoQuorum | Self::StorageFailed | Self::DisasterRecovery => {
+                "the data is safe, only stale reads go on"
+            }
+            Self::Disputed => "the data is safe in the log, reads go on and may be wrong",
+            _ => "the data is safe, reads go on",
+        }
     }
 
     /// What happened, as a clause.
@@ -99,6 +109,7 @@ impl ReadOnlyReason {
             Self::StorageFailed => "the storage of this node failed",
             Self::Operator => "an operator made the cluster read-only",
             Self::Import => "an import is filling the cluster",
+            Self::Disputed => "the stores of the voters differ, and no majority agrees",
             Self::DisasterRecovery => {
                 "this site is not the primary, or cannot prove that it still is"
             }
@@ -121,6 +132,10 @@ impl ReadOnlyReason {
             Self::Operator => "mainstay read-only off lets writes in again",
             Self::Import => "it ends with the import: repeat mainstay import-etcd to go on with it",
             Self::DisasterRecovery => "use the primary site, which mainstay dr status names",
+            Self::Disputed => {
+                "bring missing voters back; if that does not end it, restart one voter after the \
+                 other, which loads its store from its disk again"
+            }
         }
     }
 }

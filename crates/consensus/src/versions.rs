@@ -38,6 +38,9 @@ pub(crate) const FORWARD_OPTIONS_SINCE: u16 = 3;
 /// The first protocol in which a node can claim a reserved member id.
 pub(crate) const CLAIMS_SINCE: u16 = 4;
 
+/// The first protocol in which members compare their state hashes, and report damage.
+pub(crate) const COMPARISONS_SINCE: u16 = 4;
+
 /// The first protocol in which nodes report their latencies and preferred zone, and leaders hand
 /// over for them.
 pub(crate) const PLACEMENT_SINCE: u16 = 4;

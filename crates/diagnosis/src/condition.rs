@@ -77,6 +77,10 @@ pub enum State {
     Fenced,
     /// A cluster has lost entries that it had committed.
     Forked,
+    /// The stores of the voters differ, and no majority agrees.
+    Disputed,
+    /// A member has found damage in its memory or its files.
+    Damaged,
     /// The store is at its quota, or disks are full.
     Full,
     /// The storage of a member failed.
@@ -221,6 +225,8 @@ impl State {
             Self::PrimaryLost => "primary_lost",
             Self::Fenced => "fenced",
             Self::Forked => "forked",
+            Self::Disputed => "disputed",
+            Self::Damaged => "damaged",
             Self::Full => "full",
             Self::StorageFailed => "storage_failed",
             Self::ChangingRoles => "changing_roles",

@@ -1,6 +1,7 @@
 //! Alarms, which block writes through this API.
 //!
-//! The store raises an alarm when it reaches its quota. As in etcd, clients can raise and clear
+//! The store raises an alarm when it reaches its quota, and a member whose store is damaged or
+//! disputed has one until that ends. As in etcd, clients can raise and clear
 //! others, each for a member and a kind of problem. The store has no command for that, so such an
 //! alarm is stored as a lease without keys, with the longest time to live and an id from a reserved
 //! range. That makes it replicated and part of snapshots. Each member reads the alarms twice a
@@ -65,7 +66,7 @@ fn raised_by_clients(consensus: &Consensus) -> Vec<AlarmMember> {
     consensus.read(|store| alarms.filter(|alarm| store.lease(lease_of(alarm)).is_some()).collect())
 }
 
-/// All alarms, of clients and of the store.
+/// All alarms, of clients, of the store and of members.
 pub(crate) fn all(consensus: &Consensus) -> Vec<AlarmMember> {
     // The quota is reached on all members at once, so this member's id represents all.
     let full =
@@ -73,6 +74,12 @@ pub(crate) fn all(consensus: &Consensus) -> Vec<AlarmMember> {
     let mut alarms = raised_by_clients(consensus);
     if consensus.read(Store::space).full && !alarms.contains(&full) {
         alarms.push(full);
+    }
+    for (member_id, member) in consensus.integrity().members {
+        let corrupt = AlarmMember { member_id, alarm: AlarmType::Corrupt.into() };
+        if (member.is_store_damaged || member.is_disputed) && !alarms.contains(&corrupt) {
+            alarms.push(corrupt);
+        }
     }
     alarms
 }

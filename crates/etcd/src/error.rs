@@ -248,6 +248,7 @@ fn from_not_taken(rejection: &RequestRejection) -> Status {
         RequestRejection::Unencodable { .. } => Status::internal(rejection.to_string()),
         RequestRejection::NotReady => unhealthy(),
         RequestRejection::ShuttingDown => server_stopped(),
+        RequestRejection::Damaged(_) => Status::unavailable(format!("etcdserver: {rejection}")),
     }
 }
 
@@ -295,6 +296,7 @@ fn from_read_only(reason: ReadOnlyReason) -> Status {
         ReadOnlyReason::Operator => from_refusal(&Refusal::ReadOnly),
         ReadOnlyReason::Import => from_refusal(&Refusal::Importing),
         ReadOnlyReason::DisasterRecovery => unhealthy(),
+        ReadOnlyReason::Disputed => corrupt(),
     }
 }
 
@@ -350,6 +352,7 @@ mod tests {
             (ReadOnlyReason::StorageFailed, Code::Unavailable, "etcdserver: server stopped"),
             (ReadOnlyReason::Operator, Code::FailedPrecondition, &operator),
             (ReadOnlyReason::DisasterRecovery, Code::Unavailable, "etcdserver: unhealthy cluster"),
+            (ReadOnlyReason::Disputed, Code::DataLoss, "etcdserver: corrupt cluster"),
         ] {
             let error = ServiceError::RequestRejection(RequestRejection::ReadOnly { reason });
             assert_eq!(converted(error), (code, text.to_owned()), "{reason:?}");

@@ -141,6 +141,7 @@ impl Problem {
             | ReadOnlyReason::StorageFailed
             | ReadOnlyReason::Operator
             | ReadOnlyReason::Import
+            | ReadOnlyReason::Disputed
             | ReadOnlyReason::DisasterRecovery => Duration::from_secs(1),
         };
         let title = "Writes are refused";
@@ -378,6 +379,12 @@ fn rejection_problem(rejection: &RequestRejection, detail: String) -> Problem {
             Problem::unavailable("no_leader", detail).retry_after(Duration::from_millis(200))
         }
         RequestRejection::NotReady => Problem::unavailable("not_ready", detail),
+        // At this code, every released client goes to another node at once.
+        RequestRejection::Damaged(_) => {
+            let mut problem = Problem::unavailable("not_ready", detail);
+            problem.0.document.reason = Some("damaged".to_owned());
+            problem
+        }
         RequestRejection::Overloaded { retry_after } => {
             Problem::overloaded(detail, *retry_after).of_limit("proposals")
         }

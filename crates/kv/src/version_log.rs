@@ -304,6 +304,12 @@ impl VersionLog {
         self.closed.pop().map_or(0, |chunk| chunk.live.max(1))
     }
 
+    /// Flips a bit of the last version in the open chunk; returns whether there is one.
+    pub(crate) fn flip_bit(&mut self) -> bool {
+        let last = self.open.slots.iter_mut().flatten().next_back();
+        last.map(|version| version.sub_revision ^= 1 << 30).is_some()
+    }
+
     /// Changes a version without updating the hash, as a memory error would.
     #[cfg(test)]
     pub(crate) fn damage(&mut self, ordinal: u64, damage: impl FnOnce(&mut Version)) {

@@ -24,6 +24,7 @@ mod options;
 mod protection;
 mod reliability;
 mod reservation;
+mod scrub;
 mod security;
 mod sites;
 mod sources;
@@ -36,7 +37,7 @@ use std::{
 };
 
 use mainstay_api::SettingsChange;
-use mainstay_consensus::{BootstrapMode, BootstrapPeer, RepairMode, Versions};
+use mainstay_consensus::{BootstrapMode, BootstrapPeer, RepairMode, ScrubOptions, Versions};
 use mainstay_kv::Settings;
 pub use mainstay_monitoring::{Percent, ReliabilityConfig};
 use mainstay_service::{Protection, QUOTA_BYTES_MIN};
@@ -111,6 +112,8 @@ pub struct Config {
     pub force_new_cluster: bool,
     /// What the node does about damage to its own state.
     pub repair: RepairMode,
+    /// The pace at which memory and files are verified in the background.
+    pub scrub: ScrubOptions,
     /// How long to retry joining a cluster while the error is temporary.
     pub join_timeout: Duration,
     /// A file with the user that may add this node, `NAME:PASSWORD`, if the cluster has users.
@@ -232,13 +235,7 @@ impl Config {
             ));
         }
 
-        if let Some(quota_bytes) = options.quota_bytes.filter(|bytes| *bytes < QUOTA_BYTES_MIN) {
-            return Err(ConfigError::invalid(
-                "quota_bytes",
-                &quota_bytes.to_string(),
-                "a store of less than 16777216 bytes cannot hold one full transaction",
-            ));
-        }
+        check_quota(options.quota_bytes)?;
         let data_dir =
             options.data_dir.unwrap_or_else(|| PathBuf::from(format!("{name}.mainstay")));
         Options::check_path(&data_dir)
@@ -257,6 +254,7 @@ impl Config {
             birth,
             force_new_cluster: options.force_new_cluster.unwrap_or_default(),
             repair: repair_mode(options.repair.as_deref())?,
+            scrub: scrub::resolve(options.scrub_bytes_per_second, options.scrub_interval_ms)?,
             join_timeout: join_timeout(options.join_timeout_ms)?,
             join_user_file: options.join_user_file,
             cluster_name,
@@ -313,6 +311,12 @@ fn repair_mode(given: Option<&str>) -> Result<RepairMode, ConfigError> {
         Some("off") => Ok(RepairMode::Off),
         Some(other) => Err(ConfigError::invalid("repair", other, "it is one of off, observe, on")),
     }
+}
+
+fn check_quota(given: Option<u64>) -> Result<(), ConfigError> {
+    let Some(bytes) = given.filter(|bytes| *bytes < QUOTA_BYTES_MIN) else { return Ok(()) };
+    let why = "a store of less than 16777216 bytes cannot hold one full transaction";
+    Err(ConfigError::invalid("quota_bytes", &bytes.to_string(), why))
 }
 
 fn join_timeout(given: Option<u64>) -> Result<Duration, ConfigError> {

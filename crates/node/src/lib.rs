@@ -55,7 +55,7 @@ pub use lifecycle::Life;
 pub use lifecycle::{ExitReason, NodeFuture, run, run_in, run_observed, runtime};
 pub use listeners::Listeners;
 pub use mainstay_client::doctor;
-pub use mainstay_consensus::RepairMode;
+pub use mainstay_consensus::{RepairMode, ScrubOptions};
 pub use mainstay_monitoring::{ReceiverError, WebhookFormat};
 pub use mainstay_service::{AUDIT_TARGET, Protection};
 pub use mainstay_storage::{LogPosition, StorageOptions};

@@ -515,6 +515,7 @@ fn consensus_options(
         archive_floor: mainstay_consensus::ArchiveFloor::default(),
         gate: mainstay_consensus::WriteGate::new(config.sites.gate_rules()),
         repair: config.repair,
+        scrub: config.scrub,
         versions: config.versions,
     }
 }

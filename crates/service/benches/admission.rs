@@ -122,6 +122,7 @@ async fn open(directory: &Path) -> Outcome<Service> {
         settings: Settings::default(),
         storage: Default::default(),
         archive_floor: ArchiveFloor::default(),
+        scrub: Default::default(),
         repair: mainstay_consensus::RepairMode::On,
         gate: WriteGate::default(),
         versions: Versions::default(),

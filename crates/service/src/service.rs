@@ -80,13 +80,17 @@ impl Service {
     /// itself.
     ///
     /// # Errors
-    /// [`ServiceError::Denied`], which is also recorded.
+    /// [`ServiceError::Denied`], which is also recorded. A damaged store is open only to status and
+    /// administration.
     pub async fn authorize<'a>(
         &'a self,
         context: &'a RequestContext,
         operation: &'static str,
         access: Access<'_>,
     ) -> Result<Authorized<'a>, ServiceError> {
+        if !matches!(access, Access::Status | Access::Administer) {
+            self.consensus().check_store()?;
+        }
         let caller = self.0.pipeline.authorize(context, operation, access).await?;
         Ok(Authorized { service: self, caller })
     }

@@ -20,7 +20,7 @@
 //!
 //! | module | what it holds |
 //! |---|---|
-//! | `storage` | [`Storage`], the handle, and opening it |
+//! | `storage` | [`Storage`], the handle, opening it, and the scrub of its files |
 //! | `wal` | the log: its formats, its writer and readers, and recovery after a crash |
 //! | `vote`, `snapshot` | the other two kinds of Raft's state, each in its own files |
 //! | `data_dir` | whose directory it is, which files it has, and reading it without a node |
@@ -56,6 +56,7 @@ pub use snapshot::format::{SNAPSHOT_CHUNK_BYTES_MAX, SNAPSHOT_META_BYTES_MAX};
 pub use snapshot::reader::{SnapshotReadError, SnapshotReader};
 pub use snapshot::writer::SnapshotWriter;
 pub use storage::open::RecoveredState;
+pub use storage::scrub::{FileScrub, FileScrubError, ScrubbedFiles};
 pub use storage::{ENTRY_BYTES_MAX, Storage, SyncProgress};
 pub use vote::Vote;
 pub use wal::reader::ReadError;

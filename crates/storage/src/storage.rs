@@ -1,6 +1,7 @@
 //! The handle that the layers above use for the log, the vote and the snapshots.
 
 pub(crate) mod open;
+pub(crate) mod scrub;
 
 use std::{io, ops::Range, sync::Arc, time::Duration};
 
@@ -39,6 +40,8 @@ pub struct Storage {
 /// Closes the storage when the last handle is dropped.
 struct CloseOnDrop {
     shared: Arc<WalShared>,
+    /// The file and the offset at which a reader of a snapshot last found damage.
+    snapshot_damage: watch::Sender<Option<(String, u64)>>,
 }
 
 /// The progress of the disk.
@@ -52,7 +55,7 @@ pub struct SyncProgress {
 
 impl Storage {
     pub(crate) fn new(shared: Arc<WalShared>) -> Self {
-        Self { handle: Arc::new(CloseOnDrop { shared }) }
+        Self { handle: Arc::new(CloseOnDrop { shared, snapshot_damage: watch::Sender::default() }) }
     }
 
     /// Appends entries to the log. They are readable at once. `on_synced` is called when they are
@@ -293,7 +296,16 @@ impl Storage {
         let snapshot = self.shared().snapshots.state().current.clone();
         let Some(snapshot) = snapshot else { return Ok(None) };
         let disk = Arc::clone(&self.shared().background_disk);
-        SnapshotReader::open(disk, &self.shared().identity, snapshot).await.map(Some)
+        let reports = &self.handle.snapshot_damage;
+        let opened = SnapshotReader::open(disk, &self.shared().identity, snapshot).await;
+        let reader = opened.inspect_err(|error| error.report_damage(reports))?;
+        Ok(Some(reader.reporting_to(reports.clone())))
+    }
+
+    /// The file and the offset at which a reader of a snapshot last found damage.
+    #[must_use]
+    pub fn snapshot_damage(&self) -> watch::Receiver<Option<(String, u64)>> {
+        self.handle.snapshot_damage.subscribe()
     }
 
     /// Writes the queued items and ends the tasks. Later calls are refused with

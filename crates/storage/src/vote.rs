@@ -113,6 +113,18 @@ pub(crate) fn read_vote_file(
     }
 }
 
+/// The record of a vote file in which nothing is damaged, not even one of the two slots; otherwise
+/// the offset of the damage.
+pub(crate) fn verify_vote_file(file: &Bytes, identity: &Identity) -> Result<VoteRecord, u64> {
+    let record = read_vote_file(file, identity)
+        .map_err(|error| if error == VoteFileError::Slots { SLOTS_AT[0] } else { 0 })?;
+    let seed = checksum(0, &file[..CHECKSUM_AT]);
+    let slot = |at: usize| file.get(at..at + SECTOR_LEN).and_then(|slot| read_slot(slot, seed));
+    slot(4096).ok_or(SLOTS_AT[0])?;
+    slot(8192).ok_or(SLOTS_AT[1])?;
+    Ok(record)
+}
+
 fn slot_bytes(record: &VoteRecord, seed: u32) -> Bytes {
     let body = mainstay_codec::encode(record).expect("a vote record has no sequences");
     let mut slot = BytesMut::zeroed(SECTOR_LEN);

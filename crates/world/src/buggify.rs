@@ -16,6 +16,11 @@ pub trait BugInjector: Send + Sync {
     /// How long to delay a task at `site`, if at all.
     fn delay(&self, site: &'static str) -> Option<Duration>;
 
+    /// Takes the pending fault of this name, which strikes once; its parameter.
+    fn take_fault(&self, _fault: &'static str) -> Option<u64> {
+        None
+    }
+
     /// Receives an event: the node has just done `step`. The meaning of the numbers is documented
     /// where the event is recorded. For checkers that observe a run.
     fn note(&self, _step: &'static str, _numbers: &[u64]) {}
@@ -43,6 +48,13 @@ impl Buggify {
     #[inline]
     pub fn is_planted(&self, bug: &'static str) -> bool {
         self.0.as_ref().is_some_and(|saboteur| saboteur.is_planted(bug))
+    }
+
+    /// Takes the pending fault of this name, which strikes once; its parameter.
+    #[must_use]
+    #[inline]
+    pub fn take_fault(&self, fault: &'static str) -> Option<u64> {
+        self.0.as_ref()?.take_fault(fault)
     }
 
     /// Whether an observer receives events.

@@ -46,6 +46,10 @@ pub trait Disk: Send + Sync + 'static {
     /// Reads up to `len` bytes from `offset`; fewer only at the end of the file.
     fn read_at(&self, file: FileId, offset: u64, len: usize) -> DiskFuture<Bytes>;
 
+    /// Drops `len` bytes from `offset` from the page cache, as far as that is possible, so that the
+    /// next read of them reaches the device. Nothing waits for it, and it cannot fail.
+    fn drop_cached(&self, _file: FileId, _offset: u64, _len: u64) {}
+
     /// The length of the file in bytes.
     fn length(&self, file: FileId) -> DiskFuture<u64>;
 

@@ -14,7 +14,9 @@ type Imports = BTreeMap<String, BTreeSet<String>>;
 /// Modules that are not listed are above all layers.
 const LAYERS: &[&[&str]] = &[
     &[
+        "agreement",
         "batch_linger",
+        "damage",
         "error",
         "histogram",
         "leader",
@@ -32,6 +34,7 @@ const LAYERS: &[&[&str]] = &[
     &["propose", "read"],
     &["leadership"],
     &["members"],
+    &["integrity"],
 ];
 
 #[test]

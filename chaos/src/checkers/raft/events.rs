@@ -157,6 +157,11 @@ pub enum RaftNodeEvent {
         /// The hash of the store's state.
         state_hash: u128,
     },
+    /// An injected fault has made the store's hash wrong, until the store is loaded again.
+    WentWrong {
+        /// The first entry that is affected; 0 if the fault is not in an entry.
+        from: u64,
+    },
     /// The store applied an entry.
     Applied {
         /// The entry.

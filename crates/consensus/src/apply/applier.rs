@@ -16,7 +16,7 @@ use mainstay_world::{Buggify, Instant};
 use openraft::storage::ApplyResponder;
 
 use crate::{
-    apply::{feed::AppliedBatch, shared_store::SharedStore},
+    apply::{feed::AppliedBatch, sabotage, shared_store::SharedStore},
     raft::type_config::{LogId, TypeConfig},
 };
 
@@ -123,6 +123,8 @@ impl Applier {
         let mut batch = ApplyBatch::default();
         let mut store = self.store.lock_mut();
         let mut authors = self.store.authors();
+        let mut hashes = self.store.hashes();
+        sabotage::flip_bit(&self.buggify, &mut store);
         let envelopes = commands.iter().filter_map(|command| command.envelope.as_ref());
         store.read_ahead(envelopes.map(|envelope| &envelope.proposal.command));
         let changes_before = store.version_work_count();
@@ -167,6 +169,7 @@ impl Applier {
                 },
             };
             store.record_entry_position(command.log_id.index, term);
+            hashes.record(command.log_id.index, &store, commands.len());
             if let Some(old) = store.take_replaced() {
                 batch.has_replaced = true;
                 authors.clear();
@@ -187,7 +190,7 @@ impl Applier {
         }
         // Prepared changes take a tenth of the time.
         self.note_work(changes(&store).saturating_sub(prepared) + prepared / PREPARED_IS_FASTER);
-        drop((authors, store));
+        drop((hashes, authors, store));
         self.store.note_apply(started.elapsed());
         batch
     }
@@ -195,6 +198,7 @@ impl Applier {
     /// Replaces the store, and frees the old one in steps.
     pub(super) fn replace(&self, next: Store) {
         self.store.authors().clear();
+        self.store.hashes().clear();
         let old = std::mem::replace(&mut *self.store.lock_mut(), next);
         if old.sequence() > 0 {
             free_in_steps(old);

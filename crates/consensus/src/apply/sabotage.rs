@@ -1,9 +1,9 @@
-//! The planted bugs of applying, which show that a simulation detects them. In production, every
-//! method returns or keeps its argument.
+//! The planted bugs of applying, which show that a simulation detects them, and the faults that make
+//! one store wrong. In production, every function returns or keeps its argument.
 
 use std::collections::VecDeque;
 
-use mainstay_kv::{Command, Envelope, Operation};
+use mainstay_kv::{Command, Envelope, Operation, Store};
 use mainstay_world::Buggify;
 
 use crate::apply::applier::{BatchLimits, CommittedEntry};
@@ -26,6 +26,7 @@ impl ApplyPlantedBugs {
         if !self.buggify.is_watched() {
             return;
         }
+        self.go_wrong(entries);
         if self.buggify.is_planted("apply-out-of-order") && entries.len() > 1 {
             entries.swap(0, 1);
         }
@@ -45,6 +46,25 @@ impl ApplyPlantedBugs {
             if self.buggify.is_planted("skip-after-start") {
                 entries[first].envelope = None;
             }
+        }
+    }
+
+    /// The faults `wrong-time` and `wrong-value`: this node applies one entry with a wall time that
+    /// is so many days later, which only its hash shows, or one put with this number as its value.
+    fn go_wrong(&self, entries: &mut VecDeque<CommittedEntry>) {
+        for entry in entries {
+            let Some(envelope) = &mut entry.envelope else { continue };
+            if let Some(days) = self.buggify.take_fault("wrong-time") {
+                envelope.wall_ms += days * 24 * 60 * 60 * 1_000;
+            } else if let Command::Put(put) = &mut envelope.proposal.command
+                && let Some(number) = self.buggify.take_fault("wrong-value")
+            {
+                put.value = Some(number.to_string().into());
+            } else {
+                continue;
+            }
+            // Notes the first entry after which the store is wrong.
+            self.buggify.note("store.wrong", || [entry.log_id.index]);
         }
     }
 
@@ -74,6 +94,14 @@ impl ApplyPlantedBugs {
             self.received_snapshots < 2 || !self.buggify.is_planted("one-snapshot-only"),
             "a snapshot came while another one was being dealt with"
         );
+    }
+}
+
+/// The fault `flipped-bit`: a bit of the store flips.
+pub(super) fn flip_bit(buggify: &Buggify, store: &mut Store) {
+    if store.version_count() > 0 && buggify.take_fault("flipped-bit").is_some() && store.flip_bit()
+    {
+        buggify.note("store.wrong", || [0]);
     }
 }
 

@@ -17,9 +17,11 @@ use mainstay_kv::{HistoryIterator, Settings, Site, Store};
 use tokio::sync::watch;
 
 use crate::{
+    agreement::{Agreement, UntrustedState},
     apply::{
         auth_revision::AuthRevision,
         feed::{AppliedBatch, ApplyFeed},
+        hash_history::HashHistory,
         revision_authors::RevisionAuthors,
     },
     damage::DamageReports,
@@ -51,6 +53,9 @@ struct SharedStoreState {
     format: ActiveFormatVersion,
     auth: AuthRevision,
     damage: DamageReports,
+    agreement: Agreement,
+    /// Locked after `store` and `authors`.
+    hashes: Mutex<HashHistory>,
     /// A copy of the store's settings, which every request reads.
     settings: watch::Sender<Arc<Settings>>,
     /// The same for the site.
@@ -181,6 +186,26 @@ impl SharedStore {
     /// The unrepaired damage of this node.
     pub(crate) fn damage(&self) -> &DamageReports {
         &self.inner.damage
+    }
+
+    /// What the comparison with the other members has established.
+    pub(crate) fn agreement(&self) -> &Agreement {
+        &self.inner.agreement
+    }
+
+    /// See [`Agreement::confirm`].
+    pub(crate) async fn confirm(&self, index: u64) -> Result<(), UntrustedState> {
+        self.agreement().confirm(index, self.damage()).await
+    }
+
+    /// Whether a leader may act on this store: it is neither damaged nor disputed.
+    pub(crate) fn is_trusted(&self) -> bool {
+        self.damage().of_store().is_none() && !self.agreement().is_disputed()
+    }
+
+    /// The hashes after recent entries.
+    pub(crate) fn hashes(&self) -> MutexGuard<'_, HashHistory> {
+        self.inner.hashes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn slow_applies(&self) -> u64 {

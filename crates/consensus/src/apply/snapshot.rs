@@ -3,11 +3,14 @@
 //! A snapshot pins the store's position, then walks the store in slices; entries are applied
 //! between them. The file is written outside openraft, which would end for good on the first full
 //! disk; openraft is told when the file is in place.
+//!
+//! A snapshot replaces the previous one, and lets the log be purged. So its file gets its name only
+//! if its rows match the hash, and that hash is confirmed by another voter.
 
 use std::{collections::BTreeSet, io};
 
 use bytes::Bytes;
-use mainstay_kv::{Store, StoreRestorer};
+use mainstay_kv::{Scrub, Store, StoreRestorer};
 use mainstay_storage::{LogPosition, SnapshotReader, Storage};
 use mainstay_world::Buggify;
 use openraft::RaftSnapshotBuilder;
@@ -15,11 +18,13 @@ use serde::{Deserialize, Serialize};
 use tracing::debug;
 
 use crate::{
-    apply::{scan_throttle::ScanThrottle, shared_store::SharedStore},
+    apply::{memory_scrub::MemoryScrub, scan_throttle::ScanThrottle, shared_store::SharedStore},
+    damage::Damage,
     raft::{
         encoding,
         type_config::{LogId, SnapshotMeta, StoredMembership, TypeConfig},
     },
+    sabotage,
     versions::Versions,
 };
 
@@ -133,7 +138,7 @@ impl PendingSnapshot {
     /// Writes the snapshot file; its last log index.
     ///
     /// # Errors
-    /// The error of the disk. Nothing is left behind but a file that the next start removes.
+    /// The error of the disk, or the store is not trusted. Nothing is left behind but a file that the next start removes.
     pub(crate) async fn write(mut self) -> io::Result<u64> {
         let last = self.header.last_position();
         let mut writer = self.storage.snapshot_writer(last, self.header.to_bytes()?).await?;
@@ -153,12 +158,26 @@ impl PendingSnapshot {
         if !self.walk.as_ref().is_some_and(mainstay_kv::SnapshotIterator::is_finished) {
             return Err(io::Error::other("the store was replaced while its snapshot was taken"));
         }
+        let index = last.map_or(0, |last| last.index);
+        self.verify(index).await?;
         writer.finish().await?;
         debug!(bytes, "a snapshot was taken");
-        let index = last.map_or(0, |last| last.index);
         // Notes the last index in it.
         self.buggify.note("snapshot.saved", || [index]);
         Ok(index)
+    }
+
+    /// Checks that the finished walk, which ends with the entry `index`, is of a sound store.
+    async fn verify(&self, index: u64) -> io::Result<()> {
+        if !self.walk.as_ref().is_some_and(mainstay_kv::SnapshotIterator::are_versions_intact) {
+            let location = "the versions of keys".to_owned();
+            self.store.damage().report(Damage::Memory { location });
+        }
+        // Damage is reported, and then fails the confirmation.
+        let _sound =
+            MemoryScrub::new(self.store.clone(), Scrub::begin_without_versions).run().await;
+        let confirmed = sabotage::confirm(&self.buggify, self.store.confirm(index)).await;
+        confirmed.map_err(io::Error::other)
     }
 }
 

@@ -5,9 +5,9 @@
 //! while it stays so. Nodes with a shorter log or a larger id wait a little longer, so that votes
 //! are rarely split. While the detector vetoes an election, openraft's own election timer is off,
 //! but never for longer than [`VETO_MAX`]. A leader that cannot write hands over: its disk is
-//! stalled or failed, its event loop lags, or no quorum responds to it in time. So does one whose
-//! disk is nearly full, to a voter with space, and one that does not hear a voter, to one that
-//! does.
+//! stalled or failed, its store is damaged, its event loop lags, or no quorum responds to it in
+//! time. So does one whose disk is nearly full, to a voter with space, and one that does not hear a
+//! voter, to one that does.
 //!
 //! This decides only *when to ask*: openraft refuses a campaign within the lease, and the voters
 //! decide. When the task ends, for whatever reason, openraft's timer is switched on.
@@ -322,7 +322,8 @@ impl CampaignLoop {
         let silence = now.since(heard);
         let is_over = silence >= VETO_MAX.max(2 * self.task.lease);
         let is_vetoed = self.is_vetoed() && !is_over;
-        let is_healthy = self.task.local_health.is_healthy() || is_over;
+        let is_sound = self.task.store.damage().of_store().is_none();
+        let is_healthy = self.task.local_health.is_healthy() && is_sound || is_over;
         self.set_timer(!is_vetoed && is_healthy);
         let candidate = seen.role == Role::Candidate;
         let timeout =
@@ -436,10 +437,15 @@ impl CampaignLoop {
 
     /// Hands over if this leader cannot write.
     fn lead(&mut self, now: Instant, failed: bool) {
+        let damaged = self.task.store.damage().of_store().map(|_damage| ElectionCause::Damaged);
+        if damaged.is_some() {
+            // It serves nothing, and no damaged voter takes over, so leadership cannot circulate.
+            self.hand_over_after = self.hand_over_after.min(now + HAND_OVER_RETRY);
+        }
         if now < self.hand_over_after {
             return;
         }
-        let fault = self.task.local_health.fault(failed, self.seen.alone);
+        let fault = damaged.or_else(|| self.task.local_health.fault(failed, self.seen.alone));
         let Some(cause) = sabotage::fault(&self.task.buggify, fault) else { return };
         if !self.task.transfer.has_candidate(cause) {
             self.hand_over_after = now + CANDIDATE_RETRY;

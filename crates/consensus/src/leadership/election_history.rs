@@ -286,6 +286,7 @@ mod tests {
             ElectionCause::SlowDisk,
             ElectionCause::SlowLinks,
             ElectionCause::PreferredZone,
+            ElectionCause::Damaged,
         ];
         assert_eq!(causes.map(|cause| cause.as_str()), ElectionCause::WORDS);
         assert_eq!(

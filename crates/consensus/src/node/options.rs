@@ -4,8 +4,8 @@ use mainstay_kv::Settings;
 use mainstay_storage::StorageOptions;
 
 use crate::{
-    log::archive_floor::ArchiveFloor, peer::message::BootstrapPeer, propose::write_gate::WriteGate,
-    repair::mode::RepairMode, versions::Versions,
+    integrity::scrub::ScrubOptions, log::archive_floor::ArchiveFloor, peer::message::BootstrapPeer,
+    propose::write_gate::WriteGate, repair::mode::RepairMode, versions::Versions,
 };
 
 /// The options with which a node is started.
@@ -33,6 +33,8 @@ pub struct Options {
     pub settings: Settings,
     /// Limits of the log's size.
     pub storage: StorageOptions,
+    /// The pace of the scrub.
+    pub scrub: ScrubOptions,
     /// What the archive needs of the log.
     pub archive_floor: ArchiveFloor,
     /// Decides whether the site may write.

@@ -228,6 +228,9 @@ async fn handle(core: &Arc<NodeState>, peer: Option<u64>, call: PeerRequest) -> 
         PeerRequest::Ping if *core.signals.leaving.borrow() => {
             return PeerResponse::Refused("this node is shutting down".to_owned());
         }
+        PeerRequest::Ping if core.store.damage().of_store().is_some() => {
+            return PeerResponse::Refused("this node's store is damaged".to_owned());
+        }
         PeerRequest::TransferLeader(..) => {
             core.world().buggify.pause("consensus.before-takeover").await
         }

@@ -160,6 +160,10 @@ impl Consensus {
         if self.core.is_storage_failed() {
             return Err(RequestRejection::ReadOnly { reason: ReadOnlyReason::StorageFailed });
         }
+        self.check_store()?;
+        if self.is_disputed() {
+            return Err(RequestRejection::ReadOnly { reason: ReadOnlyReason::Disputed });
+        }
         Ok(())
     }
 

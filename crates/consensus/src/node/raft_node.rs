@@ -12,13 +12,14 @@ use std::{
 
 use mainstay_kv::Settings;
 use mainstay_storage::Storage;
-use mainstay_world::{self as world, World};
+use mainstay_world::{self as world, Buggify, World};
 use openraft::{Config, Raft, SnapshotPolicy};
 use tokio::sync::{Semaphore, watch};
 
 use crate::{
     apply::{RaftHandle, SharedStore, StateMachine},
     error::StartError,
+    integrity::{DamageReporter, comparison::ComparisonTask, scrub::Scrubber},
     leader::KnownLeader,
     leadership::{
         campaign::CampaignTask,
@@ -86,6 +87,8 @@ pub(crate) struct RaftNode {
     pub(crate) format: FormatUpgradeStatus,
     pub(crate) disk_space: DiskSpace,
     pub(crate) secret: ClusterSecret,
+    pub(crate) scrubber: Arc<Scrubber>,
+    pub(crate) buggify: Buggify,
 }
 
 /// Everything that the tasks need; each task gets only a part.
@@ -132,6 +135,7 @@ impl RaftNode {
         let format = wiring.format(&proposals);
         let forwarding = wiring.forwarding();
         let secret = wiring.secret();
+        let scrubber = wiring.integrity(&proposals);
         let TaskSpawner {
             peers,
             raft,
@@ -165,6 +169,8 @@ impl RaftNode {
             format,
             disk_space,
             secret,
+            scrubber,
+            buggify: world.buggify.clone(),
         }))
     }
 }
@@ -187,6 +193,7 @@ impl<'a> TaskSpawner<'a> {
         let cause: TransferCause = Arc::new(Mutex::new(ElectionCause::Operator));
         let network = PeerNetworkFactory {
             links: Arc::clone(&links),
+            store: store.clone(),
             buggify: world.buggify.clone(),
             recorder: Arc::clone(&signals.recorder),
             response_deadline: (2 * lease).max(Duration::from_millis(500)),
@@ -421,6 +428,15 @@ impl<'a> TaskSpawner<'a> {
         };
         world::spawn_critical("peer-secret", task.run());
         secret
+    }
+
+    /// Starts the tasks that find damage.
+    fn integrity(&self, proposals: &ProposalQueue) -> Arc<Scrubber> {
+        let (store, storage) = (self.store.clone(), self.storage.clone());
+        let reporter = DamageReporter { store, storage, proposals: proposals.clone() };
+        let task = ComparisonTask::new(self.peers.clone(), reporter.clone());
+        world::spawn_critical_job("comparison", task.run());
+        Scrubber::start(reporter, self.options.scrub)
     }
 
     fn forwarding(&self) -> ProposalForwarder {

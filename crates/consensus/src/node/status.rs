@@ -56,6 +56,9 @@ impl Consensus {
             leader_changes: leadership.changes,
             unavailable_reason: self.core.signals.trouble.borrow().clone(),
         };
+        if let Some(damage) = self.damage().of_store() {
+            status.unavailable_reason.get_or_insert_with(|| damage.to_string().into());
+        }
         if let Some(running) = running {
             if status.leader.is_none() {
                 // If no peer accepts connections, the reason is reported.
@@ -219,6 +222,9 @@ impl Consensus {
             return Some(ReadOnlyReason::StorageFailed);
         }
         let running = running?;
+        if self.is_disputed() {
+            return Some(ReadOnlyReason::Disputed);
+        }
         if self.rejects_for_disk_space(leadership, running) {
             return Some(ReadOnlyReason::DiskReserve);
         }

@@ -8,6 +8,7 @@
 mod append;
 mod autopilot;
 mod bootstrap;
+mod hashes;
 mod heartbeat;
 mod leader_change;
 mod leader_transfer;
@@ -28,6 +29,7 @@ pub(crate) use self::{
     append::{AppendOutcome, put_append, put_append_outcome, take_append, take_append_outcome},
     autopilot::DowntimeReport,
     bootstrap::{BootstrapState, ClusterAssignment},
+    hashes::{HashRequest, HashResponse},
     heartbeat::{DiskPressure, FaultReport, HeartbeatRequest},
     placement::PlacementReport,
     raft::{
@@ -49,7 +51,8 @@ use crate::{
     quorum::has_quorum,
     status::ReadOnlyReason,
     versions::{
-        CLAIMS_SINCE, FAULT_REPORTS_SINCE, FORWARD_OPTIONS_SINCE, PLACEMENT_SINCE, PROOFS_SINCE,
+        CLAIMS_SINCE, COMPARISONS_SINCE, FAULT_REPORTS_SINCE, FORWARD_OPTIONS_SINCE,
+        PLACEMENT_SINCE, PROOFS_SINCE,
     },
     write_trace::SpanContext,
 };
@@ -119,6 +122,8 @@ pub(crate) enum PeerRequest {
     Claim { peer_address: String, directory: u64 },
     /// The latencies of the sender and its preferred zone; the response is that to a ping.
     Placement(PlacementReport),
+    /// Asks for state hashes, and reports damage.
+    Hashes(HashRequest),
 }
 
 /// What the leader is told about a batch of forwarded proposals.
@@ -139,6 +144,7 @@ impl PeerRequest {
             Self::Secret(_) => PROOFS_SINCE,
             Self::ForwardWithOptions(..) => FORWARD_OPTIONS_SINCE,
             Self::Claim { .. } => CLAIMS_SINCE,
+            Self::Hashes(_) => COMPARISONS_SINCE,
             Self::Placement(_) => PLACEMENT_SINCE,
             _ => 0,
         }
@@ -179,6 +185,8 @@ pub(crate) enum PeerResponse {
     Confirmed(bool),
     /// To [`PeerRequest::Secret`].
     Secret(ClusterSecretResponse),
+    /// To [`PeerRequest::Hashes`].
+    Hashes(HashResponse),
 }
 
 /// A node's state, as the response to a ping or a heartbeat.

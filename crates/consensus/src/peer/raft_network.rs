@@ -24,7 +24,7 @@ use openraft::{
 };
 
 use crate::{
-    apply::SnapshotData,
+    apply::{SharedStore, SnapshotData},
     peer::{
         channel::RpcFailure,
         handshake::ConnectionKind,
@@ -45,6 +45,7 @@ pub(crate) type TransferCause = Arc<Mutex<ElectionCause>>;
 /// Makes openraft's connections to the other members.
 pub(crate) struct PeerNetworkFactory {
     pub(crate) links: Arc<PeerLinks>,
+    pub(crate) store: SharedStore,
     pub(crate) buggify: Buggify,
     pub(crate) recorder: Arc<WriteRecorder>,
     /// The longest wait for the response to one append; after it the stream is dropped.
@@ -75,6 +76,7 @@ impl PeerNetworkFactory {
         PeerNetwork {
             link: self.links.to(target, node),
             links: Arc::clone(&self.links),
+            store: self.store.clone(),
             buggify: self.buggify.clone(),
             recorder: Arc::clone(&self.recorder),
             dial_deadline: self.links.dial_deadline(),
@@ -100,6 +102,7 @@ pub(crate) struct PeerNetwork {
     /// The link at the time when the client was created.
     link: PeerLink,
     links: Arc<PeerLinks>,
+    store: SharedStore,
     buggify: Buggify,
     recorder: Arc<WriteRecorder>,
     dial_deadline: Duration,
@@ -219,7 +222,11 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         let route = self.link().route(ConnectionKind::Snapshot);
         let last = snapshot.meta.last_log_id.as_ref().map_or(0, |last| last.index);
         let _in_flight = self.links.snapshot_begins(self.link.node_id, last);
-        let sending = snapshot_stream::send(&route, self.dial_deadline, vote, file);
+        let sending = async {
+            // A wrong state would otherwise spread, and could become the majority's.
+            sabotage::confirm(&self.buggify, self.store.confirm(last)).await?;
+            snapshot_stream::send(&route, self.dial_deadline, vote, file).await
+        };
         tokio::select! {
             biased;
             closed = cancel => Err(StreamingError::Closed(closed)),
@@ -229,6 +236,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
                 | SnapshotSendError::Timeout
                 | SnapshotSendError::Read(_)
                 | SnapshotSendError::Header(_)
+                | SnapshotSendError::Untrusted(_)
                 | SnapshotSendError::Refused(_) => unreachable_peer(&error).into(),
             }),
         }

@@ -16,6 +16,7 @@ use openraft::raft::SnapshotResponse;
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    agreement::UntrustedState,
     apply::SnapshotHeader,
     peer::{
         channel::Dialer,
@@ -88,6 +89,8 @@ pub(crate) enum SnapshotSendError {
     Header(#[from] io::Error),
     #[error("the peer cannot take the snapshot: {0}")]
     Refused(String),
+    #[error(transparent)]
+    Untrusted(#[from] UntrustedState),
 }
 
 /// Sends a snapshot; the peer's response after it installed it.

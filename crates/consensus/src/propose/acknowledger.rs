@@ -7,6 +7,7 @@ use mainstay_world::{self as world, Buggify, Instant};
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::{
+    damage::DamageReports,
     peer::message::ProposalFailure,
     propose::{
         batcher::OutcomeSender,
@@ -24,13 +25,19 @@ pub(crate) struct PendingBatchAcks {
     /// proposals.
     gate: Option<(WriteGate, u64)>,
     term: u64,
+    damage: DamageReports,
     buggify: Buggify,
     held: Vec<(OutcomeSender, Applied, OwnedSemaphorePermit)>,
 }
 
 impl PendingBatchAcks {
-    pub(crate) const fn new(gate: Option<(WriteGate, u64)>, term: u64, buggify: Buggify) -> Self {
-        Self { gate, term, buggify, held: Vec::new() }
+    pub(crate) const fn new(
+        gate: Option<(WriteGate, u64)>,
+        term: u64,
+        damage: DamageReports,
+        buggify: Buggify,
+    ) -> Self {
+        Self { gate, term, damage, buggify, held: Vec::new() }
     }
 
     /// Sends an outcome, or holds it for [`Self::finish`].
@@ -41,6 +48,10 @@ impl PendingBatchAcks {
         permit: OwnedSemaphorePermit,
     ) {
         match outcome {
+            // The entry is committed, but what this store made of it may be wrong.
+            Ok(_applied) if self.damage.of_store().is_some() => {
+                drop(reply.send(Err(ProposalFailure::Unknown)));
+            }
             Ok(applied) if !self.allows(&applied) => self.held.push((reply, applied, permit)),
             // The caller may have given up.
             outcome => drop(reply.send(outcome)),

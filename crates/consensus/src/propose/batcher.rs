@@ -359,7 +359,9 @@ impl Batcher {
             .unzip();
         self.task.counters.record(envelopes.len());
         let gate = open_epoch.map(|epoch| (self.task.gate.clone(), epoch));
-        let acknowledger = PendingBatchAcks::new(gate, stamp.term, self.task.buggify.clone());
+        let damage = self.task.store.damage().clone();
+        let acknowledger =
+            PendingBatchAcks::new(gate, stamp.term, damage, self.task.buggify.clone());
         let writing = write(self.task.raft.clone(), envelopes, replies, permit, acknowledger);
         world::spawn_critical_job("proposals", writing);
     }
@@ -388,7 +390,7 @@ impl Batcher {
     }
 
     /// Waits until this leader has applied an entry of its own term, which the clock requires;
-    /// `false` if this node does not lead or has no quorum.
+    /// `false` if this node does not lead, has no quorum, or cannot trust its store.
     async fn ready_to_stamp(&mut self) -> bool {
         let mut applied = self.task.store.applied_index();
         let give_up = Instant::now() + self.task.lease;
@@ -397,7 +399,7 @@ impl Batcher {
                 return true;
             }
             let leadership = *self.task.leadership.borrow_and_update();
-            if !leadership.leads {
+            if !leadership.leads || !self.task.store.is_trusted() {
                 return false;
             }
             tokio::select! {
@@ -411,7 +413,8 @@ impl Batcher {
     /// Advances the clock to now; `false` if this node does not lead or may not stamp yet.
     fn read_clock(&mut self) -> bool {
         let leadership = *self.task.leadership.borrow();
-        if !leadership.leads {
+        // Like an outage, the time in which nothing is proposed lets no lease expire.
+        if !leadership.leads || !self.task.store.is_trusted() {
             self.clock = None;
             return false;
         }

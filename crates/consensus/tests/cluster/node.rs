@@ -86,6 +86,7 @@ impl Node {
             settings: Settings::default(),
             storage: small_logs(),
             archive_floor: ArchiveFloor::default(),
+            scrub: Default::default(),
             repair: mainstay_consensus::RepairMode::On,
             gate: WriteGate::default(),
             versions,

@@ -49,6 +49,7 @@ fn options(name: &str) -> Options {
         settings: Settings::default(),
         storage: StorageOptions::default(),
         archive_floor: ArchiveFloor::default(),
+        scrub: Default::default(),
         repair: mainstay_consensus::RepairMode::On,
         gate: WriteGate::default(),
         versions: Versions::default(),

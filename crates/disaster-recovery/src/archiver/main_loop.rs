@@ -31,7 +31,7 @@ mod write_segment;
 
 use std::{sync::Arc, time::Duration};
 
-use mainstay_consensus::{AppliedLogError, Consensus, Role, WriteGateState};
+use mainstay_consensus::{AppliedLogError, Consensus, Role, UntrustedState, WriteGateState};
 use mainstay_kv::{Site, SiteRole};
 use mainstay_resilience::Backoff;
 use mainstay_storage::Identity;
@@ -76,6 +76,8 @@ enum ArchivingError {
     Base(#[from] BaseWriteError),
     #[error("the log cannot be archived")]
     Log(#[source] AppliedLogError),
+    #[error(transparent)]
+    Untrusted(#[from] UntrustedState),
     #[error("segment {number} of the archive is not of this cluster's log")]
     Fork { number: u64 },
     #[error("another node is writing segment {number} at this moment")]

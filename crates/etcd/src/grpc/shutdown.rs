@@ -1,4 +1,4 @@
-//! Ends streams when the node stops.
+//! Ends streams when the node stops, or its store is damaged.
 //!
 //! A stopping node waits for running calls. Streams have no end of their own, so they end with an
 //! error that makes clients continue on another node.
@@ -14,7 +14,7 @@ use mainstay_world::PollWhenWoken;
 use tokio::sync::watch;
 use tonic::Status;
 
-use crate::error;
+use crate::{error, state::ApiState};
 
 /// A stream of responses.
 pub(crate) type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
@@ -30,6 +30,15 @@ pub(crate) fn until_stopped<T: 'static>(
         error::server_stopped()
     };
     until(Box::pin(stream), stopped)
+}
+
+/// Ends a `stream` of the store's data once the store is damaged.
+pub(crate) fn until_damaged<T: 'static>(
+    stream: ResponseStream<T>,
+    api: &ApiState,
+) -> ResponseStream<T> {
+    let damaged = api.service.store_damaged();
+    until(stream, async move { error::from_service(damaged.await) })
 }
 
 /// Ends `stream` with the error that `end` returns.

@@ -14,7 +14,7 @@ use tonic::Status;
 
 use crate::{
     convert::{key_range::prefix, key_value::pair, signed},
-    grpc::shutdown::{ResponseStream, until_stopped},
+    grpc::shutdown::{ResponseStream, until_damaged, until_stopped},
     services::wait_queue::{WaitQueueClient, watch_end_status},
     state::ApiState,
 };
@@ -84,7 +84,7 @@ pub(crate) fn observe(
     let leaders = stream::try_unfold(observer, |mut observer| async move {
         Ok::<_, Status>(Some((observer.next().await?, observer)))
     });
-    Ok(until_stopped(leaders, api.stopping()))
+    Ok(until_damaged(until_stopped(leaders, api.stopping()), api))
 }
 
 pub(crate) async fn resign(

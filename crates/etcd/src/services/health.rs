@@ -9,7 +9,7 @@
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use futures_util::stream;
-use mainstay_consensus::{ReadOnlyReason, Role};
+use mainstay_consensus::{Damage, ReadOnlyReason, Role};
 use mainstay_etcd_protocol::{
     health::{
         HealthCheckRequest, HealthCheckResponse, HealthListRequest, HealthListResponse,
@@ -100,7 +100,7 @@ pub(crate) fn watch(
 struct NodeHealth {
     /// Calls that need no leader.
     node: bool,
-    /// Calls that need a leader.
+    /// Calls that need a leader and a sound store.
     leader: bool,
     /// Why writes are refused.
     read_only: Option<ReadOnlyReason>,
@@ -115,7 +115,8 @@ impl NodeHealth {
         let node = is_member && !has_failed && !api.is_stopping();
         Self {
             node,
-            leader: leader(&status).is_some(),
+            leader: leader(&status).is_some()
+                && !api.service.damage().iter().any(Damage::affects_store),
             read_only: api.service.write_mode().reason(),
         }
     }

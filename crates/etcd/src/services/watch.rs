@@ -39,7 +39,7 @@ use crate::{
         leader_loss::until_leaderless,
         limits::MESSAGE_BYTES_MAX,
         message::{EncodedWatchResponse, OutgoingMessage, encoded_event},
-        shutdown::{ResponseStream, until_stopped},
+        shutdown::{ResponseStream, until_damaged, until_stopped},
     },
     sabotage,
     state::ApiState,
@@ -77,7 +77,7 @@ pub(crate) fn watch(
     let stream = stream.map(crate::services::auth::until_enabled(api));
     let responses =
         until_stopped(stream.map(|response| response.map(OutgoingMessage::Watch)), api.stopping());
-    until_leaderless(responses, api, requires_leader)
+    until_leaderless(until_damaged(responses, api), api, requires_leader)
 }
 
 impl Stream for WatchStream {

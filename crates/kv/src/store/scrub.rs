@@ -8,6 +8,11 @@
 //! against the state's hash. Leases are small and are rehashed in the last slice.
 //!
 //! Each version is also looked up by its key, which detects corruption of the index.
+//!
+//! Versions and idempotency keys that are added after its start are left to the next scrub, so it
+//! ends however fast the store grows.
+
+use std::fmt;
 
 use crate::{
     state_hash::StateHash,
@@ -19,6 +24,9 @@ use crate::{
 #[derive(Debug)]
 pub struct Scrub {
     stage: ScrubStage,
+    /// The next ordinal and the sequence when it began.
+    end_ordinal: u64,
+    sequence: u64,
     bytes: u64,
     scratch: Vec<u8>,
 }
@@ -82,8 +90,22 @@ enum ScrubStage {
 impl Scrub {
     /// Begins a scrub. It verifies whatever store is passed to [`Self::step`].
     #[must_use]
-    pub const fn begin(_store: &Store) -> Self {
-        Self { stage: ScrubStage::Versions(0), bytes: 0, scratch: Vec::new() }
+    pub const fn begin(store: &Store) -> Self {
+        Self {
+            stage: ScrubStage::Versions(0),
+            end_ordinal: store.keyspace.log.next_ordinal(),
+            sequence: store.sequence,
+            bytes: 0,
+            scratch: Vec::new(),
+        }
+    }
+
+    /// Begins a scrub of everything but the versions, which a snapshot verifies as it is taken.
+    #[must_use]
+    pub const fn begin_without_versions(store: &Store) -> Self {
+        let mut scrub = Self::begin(store);
+        scrub.end_ordinal = 0;
+        scrub
     }
 
     /// Verifies about `bytes_budget` logical bytes of rows, and at least one part.
@@ -112,7 +134,8 @@ impl Scrub {
 
     fn versions(&mut self, store: &Store, ordinal: u64) -> Result<(), CorruptionLocation> {
         let keyspace = &store.keyspace;
-        let Some(chunk) = keyspace.log.chunk_from(ordinal) else {
+        let chunk = keyspace.log.chunk_from(ordinal).filter(|_chunk| ordinal < self.end_ordinal);
+        let Some(chunk) = chunk else {
             self.stage = ScrubStage::Sessions(0);
             return Ok(());
         };
@@ -154,7 +177,8 @@ impl Scrub {
     }
 
     fn idempotency_key(&mut self, store: &Store, sequence: u64) -> Result<(), CorruptionLocation> {
-        let Some((sequence, row)) = store.idempotency.rows_from(sequence).next() else {
+        let next = store.idempotency.rows_from(sequence).next();
+        let Some((sequence, row)) = next.filter(|(next, _row)| *next <= self.sequence) else {
             self.stage = ScrubStage::Sums;
             return Ok(());
         };
@@ -166,6 +190,31 @@ impl Scrub {
         self.bytes += self.scratch.len() as u64 + ROW_OVERHEAD_BYTES;
         self.stage = ScrubStage::IdempotencyKeys(sequence + 1);
         Ok(())
+    }
+}
+
+impl fmt::Display for CorruptionLocation {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Versions { from_revision } => {
+                write!(formatter, "the versions from revision {from_revision}")
+            }
+            Self::Index { revision } => write!(formatter, "the index of revision {revision}"),
+            Self::Session { .. } => formatter.write_str("a session"),
+            Self::IdempotencyKey { sequence } => {
+                write!(formatter, "the idempotency key of sequence {sequence}")
+            }
+            Self::Sums => formatter.write_str("the leases, the users or the stored hashes"),
+        }
+    }
+}
+
+impl Store {
+    /// Flips a bit of a recent version that no response shows, as a memory error would; returns
+    /// whether there was one. For simulations.
+    #[doc(hidden)]
+    pub fn flip_bit(&mut self) -> bool {
+        self.keyspace.log.flip_bit()
     }
 }
 
@@ -239,6 +288,33 @@ mod tests {
             panic!("there is more than that")
         };
         assert!((1_000..200_000).contains(&bytes), "one chunk of the log, not {bytes} bytes");
+    }
+
+    #[test]
+    fn a_scrub_ends_although_the_store_grows_faster() {
+        let mut store = store();
+        let mut scrub = Scrub::begin(&store);
+        let has_ended = (0..100).any(|_slice| {
+            for number in 0..600 {
+                store.apply_ok(Origin::Unnumbered, put(number));
+            }
+            matches!(scrub.step(&store, 1), ScrubProgress::Sound { .. })
+        });
+        assert!(has_ended);
+    }
+
+    #[test]
+    fn a_flipped_bit_is_found_by_a_scrub_and_by_a_snapshot() {
+        let is_snapshot_intact = |store: &mut Store| {
+            let mut walk = store.snapshot_begin();
+            while store.snapshot_next(&mut walk, 100).is_some() {}
+            walk.are_versions_intact()
+        };
+        let mut store = store();
+        assert!(is_snapshot_intact(&mut store));
+        assert!(store.flip_bit());
+        assert!(matches!(run(&store, 100), ScrubProgress::Damaged(_)));
+        assert!(!is_snapshot_intact(&mut store));
     }
 
     #[test]

@@ -17,6 +17,7 @@ use crate::{
     auth::{Auth, AuthTable},
     session::{Session, idempotency::IdempotencyEntry},
     site::Site,
+    state_hash::StateHash,
     store::{
         Store,
         snapshot::format::{
@@ -50,6 +51,8 @@ pub struct SnapshotIterator {
     sessions: Vec<Arc<Session>>,
     /// The position of the next row in the present stage.
     position: (u64, usize),
+    /// The stored hash of the versions, minus the hashes of those that were returned.
+    versions_hash_left: StateHash,
 }
 
 /// The store's record of a running walk.
@@ -122,6 +125,13 @@ impl SnapshotIterator {
     pub const fn is_finished(&self) -> bool {
         matches!(self.stage, SnapshotStage::Finished)
     }
+
+    /// Whether the versions of a finished walk match the state's hash. If not, memory is corrupt,
+    /// and the snapshot cannot be restored.
+    #[must_use]
+    pub const fn are_versions_intact(&self) -> bool {
+        self.versions_hash_left.value() == 0
+    }
 }
 
 impl Store {
@@ -160,6 +170,7 @@ impl Store {
             leases: self.leases.rows().map(lease).collect(),
             sessions: self.sessions.share(),
             position: (0, 0),
+            versions_hash_left: self.keyspace.log.hash(),
         }
     }
 
@@ -304,8 +315,11 @@ impl Store {
             }
             SnapshotStage::Versions => {
                 let rows = self.keyspace.log.pinned_from(walk.log, ordinal);
-                chunk(SnapshotChunkKind::Versions)
-                    .rows(rows, |ordinal| walk.position.0 = ordinal + 1)
+                let rows = rows.map(|(ordinal, version)| ((ordinal, version), version));
+                chunk(SnapshotChunkKind::Versions).rows(rows, |(ordinal, version)| {
+                    walk.position.0 = ordinal + 1;
+                    walk.versions_hash_left -= version.hash();
+                })
             }
             SnapshotStage::End => Some(chunk(SnapshotChunkKind::End).finish()),
             SnapshotStage::Finished => None,

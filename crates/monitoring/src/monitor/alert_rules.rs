@@ -138,6 +138,7 @@ fn of_read_only(reason: ReadOnlyReason, diagnosis: &Diagnosis) -> Option<AlertCo
         ReadOnlyReason::NoQuorum | ReadOnlyReason::DisasterRecovery => return None,
         ReadOnlyReason::Quota | ReadOnlyReason::DiskReserve => State::Full,
         ReadOnlyReason::StorageFailed => State::StorageFailed,
+        ReadOnlyReason::Disputed => State::Disputed,
         ReadOnlyReason::Operator | ReadOnlyReason::Import => State::ReadOnly,
     };
     let summary = summary(diagnosis, |state| state == cause)

@@ -85,6 +85,14 @@ option_group! {
         /// With `observe`, it records what it would do.
         #[arg(long, value_name = "MODE")]
         pub repair: Option<String>,
+        /// How fast each of memory, log and snapshot is verified; `0` for never [default: 2097152]
+        ///
+        /// See docs/guides/integrity.md#the-scrub.
+        #[arg(long, value_name = "BYTES")]
+        pub scrub_bytes_per_second: Option<u64>,
+        /// The shortest time between two passes of the scrub, at most a week [default: 180000]
+        #[arg(long, value_name = "MS")]
+        pub scrub_interval_ms: Option<u64>,
         /// How long to retry joining, at most a day [default: 60000]
         ///
         /// See docs/guides/membership.md#when-it-cannot-join.

@@ -66,6 +66,8 @@ const EVERY_OPTION: &str = r#"
         join = "http://c:3"
         force_new_cluster = true
         repair = "observe"
+        scrub_bytes_per_second = 100_000
+        scrub_interval_ms = 5_000
         join_timeout_ms = 90_000
         join_user_file = "/secret/user"
         cluster_name = "production"
@@ -136,6 +138,8 @@ fn every_released_option_means_the_same_as_flag_variable_and_key() {
         ("NAME", "n1"),
         ("DATA_DIR", "/data"),
         ("REPAIR", "observe"),
+        ("SCRUB_BYTES_PER_SECOND", "100000"),
+        ("SCRUB_INTERVAL_MS", "5000"),
         ("ETCD_DATA", "convert"),
         ("CLIENT_ADDR", "10.0.0.1:2379"),
         ("PEER_ADDR", "10.0.0.1:2380"),

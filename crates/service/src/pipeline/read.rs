@@ -27,6 +27,7 @@ impl Pipeline {
         F: Future<Output = Result<(T, u64), ServiceError>>,
     {
         let consensus = &self.consensus;
+        consensus.check_store()?;
         let cost =
             if consistency == Consistency::Stale { RequestCost::Local } else { RequestCost::Read };
         let permit = self.admit(context, access, cost).await;
@@ -51,6 +52,7 @@ impl Pipeline {
         }
         let epoch = self.epoch_to_confirm(freshness)?;
         let result = execute(consensus).await;
+        consensus.check_store()?;
         if let Some(epoch) = epoch {
             consensus.confirm_read(epoch, context.deadline).await?;
         }

@@ -84,6 +84,8 @@ impl Pipeline {
         sample: Option<&mut WriteSample>,
     ) -> Result<WriteResult<Outcome>, ServiceError> {
         let command = &proposal.command;
+        // Before the checks whose refusals come from the store.
+        self.consensus.check_store()?;
         let (mut permit, stopwatch) = {
             let admitted = self.admit(context, Access::Run(command), cost(command)).await;
             let was_throttled = admitted.as_ref().is_ok_and(|permit| permit.was_throttled);
@@ -116,6 +118,7 @@ impl Pipeline {
         command: &Command,
     ) -> Result<WriteResult<Outcome>, ServiceError> {
         let consensus = &self.consensus;
+        consensus.check_store()?;
         let closed = (!consensus.is_site_open()).then_some(ReadOnlyReason::DisasterRecovery);
         match closed.or_else(|| consensus.read_only_reason()) {
             Some(ReadOnlyReason::DiskReserve) if frees_space(command) => {}

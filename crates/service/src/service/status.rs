@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use mainstay_consensus::{StageTimes, Status, TraceSpan};
+use mainstay_consensus::{Damage, RequestRejection, StageTimes, Status, TraceSpan};
 use mainstay_kv::Settings;
 
 use crate::{
@@ -54,6 +54,18 @@ impl Service {
     #[must_use]
     pub fn storage_failure(&self) -> Option<String> {
         self.consensus().storage_failure().borrow().clone()
+    }
+
+    /// The unrepaired damage of this node.
+    #[must_use]
+    pub fn damage(&self) -> Vec<Damage> {
+        self.consensus().damage().all()
+    }
+
+    /// Returns when this node's store is damaged, with the error that ends a stream of its data.
+    pub fn store_damaged(&self) -> impl Future<Output = ServiceError> + Send + use<> {
+        let damaged = self.consensus().damage().store_damaged();
+        async move { RequestRejection::Damaged(damaged.await).into() }
     }
 
     /// Waits until this node has applied everything that was committed before the call.

@@ -27,6 +27,7 @@ impl Service {
         mut request: WatchRequest,
     ) -> Result<Watch, ServiceError> {
         let (pipeline, access) = (&self.0.pipeline, Access::Read(&request.range));
+        pipeline.consensus.check_store()?;
         pipeline.authorizer.check_freshness()?;
         let changes = pipeline.consensus.auth_changes();
         let caller = pipeline.authorize_now(context, "watch", access)?;

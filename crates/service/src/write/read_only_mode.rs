@@ -49,7 +49,9 @@ impl WriteMode {
         let ReadOnlyConditions { consensus, is_site_open, is_read_only, is_importing, is_full } =
             conditions;
         let reason = match consensus {
-            Some(reason @ ReadOnlyReason::StorageFailed) => Some(reason),
+            Some(reason @ (ReadOnlyReason::StorageFailed | ReadOnlyReason::Disputed)) => {
+                Some(reason)
+            }
             _ if !is_site_open => Some(ReadOnlyReason::DisasterRecovery),
             Some(reason) => Some(reason),
             None if is_read_only => Some(ReadOnlyReason::Operator),

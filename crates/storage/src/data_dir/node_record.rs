@@ -24,7 +24,7 @@ use crate::{
 
 /// The newest format of directory records that this program can read; it writes this format.
 const DIRECTORY_FORMAT: u16 = 1;
-pub(super) const FILE_NAME: &str = "folder";
+pub(crate) const FILE_NAME: &str = "folder";
 /// The longest name of a node in bytes, which bounds the size of the file.
 pub const NODE_NAME_BYTES_MAX: usize = 1024;
 const BODY_LEN_MAX: usize = NODE_NAME_BYTES_MAX + 64;
@@ -138,7 +138,7 @@ impl NodeRecord {
         record_file::to_bytes(&header, &body)
     }
 
-    fn from_bytes(bytes: &[u8]) -> Result<Self, NodeRecordError> {
+    pub(crate) fn from_bytes(bytes: &[u8]) -> Result<Self, NodeRecordError> {
         let header = FileHeader::from_bytes(bytes, FileKind::NodeRecord, DIRECTORY_FORMAT)
             .map_err(NodeRecordError::Header)?;
         let body = record_file::body(bytes).ok_or(NodeRecordError::Damaged)?;

@@ -119,6 +119,10 @@ impl Disk for RetryingDisk {
         self.repeat(move |disk| disk.read_at(file, offset, len))
     }
 
+    fn drop_cached(&self, file: FileId, offset: u64, len: u64) {
+        self.0.drop_cached(file, offset, len);
+    }
+
     fn length(&self, file: FileId) -> DiskFuture<u64> {
         self.repeat(move |disk| disk.length(file))
     }

@@ -9,6 +9,7 @@ use std::{io, sync::Arc};
 use bytes::Bytes;
 use mainstay_codec::{FILE_HEADER_LEN, FileKind};
 use mainstay_world::{Disk, FileId};
+use tokio::sync::watch;
 
 use crate::{
     error::corruption::{Corruption, CorruptionKind, SnapshotFormatError},
@@ -33,6 +34,8 @@ pub struct SnapshotReader {
     chain: u32,
     seen: SnapshotTrailer,
     is_done: bool,
+    /// Receives the file and the offset of damage.
+    damage_reports: Option<watch::Sender<Option<(String, u64)>>>,
 }
 
 /// Why a snapshot cannot be read to its end.
@@ -74,6 +77,18 @@ pub enum SnapshotReadError {
     },
 }
 
+impl SnapshotReadError {
+    /// Publishes the file and the offset, unless the disk has only failed to read.
+    pub(crate) fn report_damage(&self, reports: &watch::Sender<Option<(String, u64)>>) {
+        let place = match self {
+            Self::Read { .. } => return,
+            Self::Foreign { file, .. } => (file.clone(), 0),
+            Self::Damaged { file, offset, .. } => (file.clone(), *offset),
+        };
+        reports.send_replace(Some(place));
+    }
+}
+
 struct OpenSnapshotFile {
     disk: Arc<dyn Disk>,
     id: FileId,
@@ -109,12 +124,22 @@ impl SnapshotReader {
             chain,
             seen: SnapshotTrailer::default(),
             is_done: false,
+            damage_reports: None,
         };
         let (kind, _head) = reader.record().await?;
         if kind != SnapshotRecordKind::Head {
             return Err(reader.damaged(SnapshotFormatError::Head));
         }
         Ok(reader)
+    }
+
+    pub(crate) fn reporting_to(self, reports: watch::Sender<Option<(String, u64)>>) -> Self {
+        Self { damage_reports: Some(reports), ..self }
+    }
+
+    /// Drops the next `len` bytes from the page cache.
+    pub(crate) fn drop_cached(&self, len: u64) {
+        self.file.disk.drop_cached(self.file.id, self.offset, len);
     }
 
     /// The metadata of the snapshot.
@@ -184,11 +209,15 @@ impl SnapshotReader {
     }
 
     fn damaged(&self, fault: SnapshotFormatError) -> SnapshotReadError {
-        SnapshotReadError::Damaged {
+        let error = SnapshotReadError::Damaged {
             file: self.info().file_name.clone(),
             offset: self.offset,
             source: Corruption(CorruptionKind::Snapshot(fault)),
+        };
+        if let Some(reports) = &self.damage_reports {
+            error.report_damage(reports);
         }
+        error
     }
 }
 

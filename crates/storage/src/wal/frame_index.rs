@@ -109,6 +109,13 @@ impl FrameIndex {
         self.spans.front().map(|span| span.segment)
     }
 
+    /// The offset at which the last frame with entries in `segment` ends, if it has one.
+    pub(crate) fn end_in(&self, segment: u64) -> Option<u64> {
+        let after = self.spans.partition_point(|span| span.segment <= segment);
+        let last = self.spans.get(after.checked_sub(1)?)?;
+        (last.segment == segment).then(|| last.offset + last.len as u64)
+    }
+
     /// The bytes of log after the purge point.
     pub(crate) const fn bytes(&self) -> u64 {
         self.written - self.purged

@@ -111,6 +111,10 @@ impl<I: DiskInterposer> Disk for InterposedDisk<I> {
         self.call(DiskCall::Read, |disk| disk.read_at(file, offset, len))
     }
 
+    fn drop_cached(&self, file: FileId, offset: u64, len: u64) {
+        self.disk.drop_cached(file, offset, len);
+    }
+
     fn length(&self, file: FileId) -> DiskFuture<u64> {
         self.call(DiskCall::Read, |disk| disk.length(file))
     }

@@ -139,6 +139,14 @@ impl Disk for RealDisk {
         self.submit(move |directory| read_up_to(directory.file(file)?, offset, len))
     }
 
+    #[cfg(target_os = "linux")]
+    fn drop_cached(&self, file: FileId, offset: u64, len: u64) {
+        drop(self.submit(move |directory| {
+            let (len, advice) = (std::num::NonZeroU64::new(len), rustix::fs::Advice::DontNeed);
+            Ok(rustix::fs::fadvise(directory.file(file)?, offset, len, advice)?)
+        }));
+    }
+
     fn length(&self, file: FileId) -> DiskFuture<u64> {
         self.submit(move |directory| Ok(directory.file(file)?.metadata()?.len()))
     }

@@ -8,6 +8,7 @@ use mainstay_world::{Instant, whole_ms, with_causes};
 use openraft::{async_runtime::WatchReceiver as _, metrics::RaftDataMetrics};
 
 use crate::{
+    integrity::comparison,
     node::raft_node::RaftNode,
     peer::message::{
         AutopilotState, CompletedLeaderTransfer, DowntimeReport, ElectionCause, FaultReport,
@@ -89,6 +90,9 @@ impl RaftNode {
                 PeerResponse::MembersChanged(Box::new(self.change_members_here(&request).await))
             }
             PeerRequest::Secret(call) => PeerResponse::Secret(self.secret.handle(call).await),
+            PeerRequest::Hashes(request) => {
+                PeerResponse::Hashes(comparison::respond(&self.store, &self.buggify, peer, request))
+            }
             PeerRequest::BootstrapQuery
             | PeerRequest::ClusterAssignment(_)
             | PeerRequest::Claim { .. } => {

@@ -6,7 +6,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::versions::{FAULT_REPORTS_SINCE, PLACEMENT_SINCE};
+use crate::versions::{COMPARISONS_SINCE, FAULT_REPORTS_SINCE, PLACEMENT_SINCE};
 
 /// A change of leader.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -79,6 +79,8 @@ pub enum ElectionCause {
     SlowLinks,
     /// The leader handed over to a voter of the preferred zone.
     PreferredZone,
+    /// The leader's store was damaged and it handed over.
+    Damaged,
 }
 
 /// Durations in milliseconds; `None` for phases that the reporting node did not see.
@@ -111,6 +113,7 @@ impl ElectionCause {
             Self::Untold => "untold",
             Self::DiskFull => "disk_full",
             Self::Unheard { .. } => "unheard",
+            Self::Damaged => "damaged",
             Self::SlowDisk => "slow_disk",
             Self::SlowLinks => "slow_links",
             Self::PreferredZone => "preferred_zone",
@@ -126,6 +129,7 @@ impl ElectionCause {
             {
                 Self::Untold
             }
+            Self::Damaged if protocol < COMPARISONS_SINCE => Self::Untold,
             cause => cause,
         }
     }
@@ -141,13 +145,14 @@ impl ElectionCause {
                 | Self::NoQuorum { .. }
                 | Self::DiskFull
                 | Self::Unheard { .. }
+                | Self::Damaged
                 | Self::SlowDisk
                 | Self::SlowLinks
         )
     }
 
     /// Every name that [`Self::as_str`] can return.
-    pub const WORDS: [&'static str; 15] = [
+    pub const WORDS: [&'static str; 16] = [
         "no_leader",
         "silence",
         "lease_expired",
@@ -163,6 +168,7 @@ impl ElectionCause {
         "slow_disk",
         "slow_links",
         "preferred_zone",
+        "damaged",
     ];
 }
 
@@ -190,6 +196,7 @@ impl fmt::Display for ElectionCause {
             Self::Shutdown => formatter.write_str("the leader shut down"),
             Self::Untold => formatter.write_str("the new leader has not told why"),
             Self::DiskFull => formatter.write_str("the leader's disk was nearly full"),
+            Self::Damaged => formatter.write_str("the leader's store was damaged"),
             Self::Unheard { voters } => {
                 write!(formatter, "the leader did not hear {voters} voters that another one heard")
             }

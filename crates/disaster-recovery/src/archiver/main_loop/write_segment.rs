@@ -30,6 +30,9 @@ use crate::{
 /// Bytes of entries in a segment; the next one follows at once if there are more.
 const SEGMENT_BYTES: usize = 4 * 1024 * 1024;
 
+/// How long a segment waits for another voter to confirm its hash.
+const CONFIRMATION_WAIT_MAX: Duration = Duration::from_millis(500);
+
 /// How long entries that only advance the store's clock wait to be archived with other entries.
 const TICKS_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -48,6 +51,9 @@ const GAP_AFTER: Duration = Duration::from_secs(35);
 impl ArchiverLoop {
     /// Whether this node is to write the next segment.
     pub(super) fn should_write(&mut self) -> bool {
+        if self.consensus.check_store().is_err() {
+            return false;
+        }
         let (Some(tail), Some(polled_at)) = (self.chain.state.tail(), self.chain.polled_at) else {
             return self.is_leader && self.chain.polled_at.is_some();
         };
@@ -124,6 +130,11 @@ impl ArchiverLoop {
             });
         };
         assert_eq!(to.position.index, after + entries.len() as u64, "a segment has no hole");
+        // A wrong hash in a segment would fail every restore through it. Waiting clients go first.
+        if !self.facts().is_awaited() {
+            let confirmed = self.consensus.confirm_state(to.position.index);
+            world::timeout(CONFIRMATION_WAIT_MAX, confirmed).await.unwrap_or(Ok(()))?;
+        }
         let segment = ChainTail::next(self.chain.state.tail(), identity, from, to, entries);
         self.write(archive, segment).await?;
         // Another node's segment with this number may end earlier.

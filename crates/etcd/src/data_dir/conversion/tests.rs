@@ -117,6 +117,7 @@ impl Node {
             settings: Settings::default(),
             storage: Default::default(),
             archive_floor: Default::default(),
+            scrub: Default::default(),
             repair: mainstay_consensus::RepairMode::On,
             gate: Default::default(),
             versions: Default::default(),

@@ -19,7 +19,7 @@ use tracing::debug;
 use crate::{
     db_file::writer::{DatabaseLayoutPlanner, DatabaseMetadata, DatabaseWriter},
     error,
-    grpc::shutdown::{ResponseStream, until_stopped},
+    grpc::shutdown::{ResponseStream, until_damaged, until_stopped},
     state::ApiState,
     version::SNAPSHOT_VERSION,
 };
@@ -67,7 +67,7 @@ pub(crate) fn stream(
             Err(_task_ended) => Some((Err(error::server_stopped()), None)),
         }
     });
-    Ok(until_stopped(chunks, api.stopping()))
+    Ok(until_damaged(until_stopped(chunks, api.stopping()), api))
 }
 
 /// Sends all chunks; an error is sent to the client after the last one.

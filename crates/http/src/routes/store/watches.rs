@@ -17,6 +17,7 @@ use http::{HeaderName, header::CACHE_CONTROL, request::Parts};
 use mainstay_api::{Cancelled, Change, EventForm, Progress, StartCompacted};
 use mainstay_kv::{KeyRange, RangeEnd};
 use mainstay_service::{Access, Freshness, Watch, WatchMessage, WatchRequest};
+use mainstay_world::PollWhenWoken;
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -103,7 +104,9 @@ pub(super) async fn get(
     };
     // The first events can be as stale as this node.
     let freshness = Freshness::Stale(authorized.consensus().staleness());
-    let events = Sse::new(stream::unfold(watch, next_event).map(Ok).boxed());
+    // Clients resume elsewhere after a stream that ends without a last event.
+    let damaged = PollWhenWoken::new(state.service.store_damaged());
+    let events = Sse::new(stream::unfold(watch, next_event).take_until(damaged).map(Ok).boxed());
     Ok((ResponseRevision::new(revision, freshness), UNBUFFERED.clone(), events))
 }
 

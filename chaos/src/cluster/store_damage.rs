@@ -1,0 +1,99 @@
+//! Faults that make the store of one node wrong, and the check that no sound node reports damage.
+//!
+//! Both faults change only what no response shows. So the checkers of the clients' history stay in
+//! force for every node, and scenarios check when the wrong one stops serving.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use mainstay_consensus::{Damage, RepairMode};
+
+use crate::{
+    checkers::{Rule, Violation},
+    cluster::{Cluster, FaultId, at},
+    timeline::{EventKind, FaultKind},
+};
+
+/// How often the nodes are checked for a dispute, in simulated microseconds.
+const DISPUTE_CHECK_US: u64 = 100_000;
+
+/// What was injected, and what the nodes have reported.
+#[derive(Debug, Default)]
+pub(super) struct SeenDamage {
+    struck: BTreeSet<u32>,
+    reports: BTreeMap<u32, Vec<Damage>>,
+    disputed: BTreeSet<u32>,
+}
+
+impl Cluster {
+    /// Lets the node apply its next entry wrongly, and differently from any other node. Ending the
+    /// fault only notes that it is repaired.
+    pub fn apply_wrongly(&mut self, node: u32) -> FaultId {
+        self.hosts[at(node)].hook.set_fault("wrong-time", 400 + u64::from(node));
+        self.seen_damage.struck.insert(node);
+        self.record_lasting_fault(FaultKind::WrongApply, node)
+    }
+
+    /// Flips a bit in the node's store before it applies its next entry. Ending the fault only notes
+    /// that it is repaired.
+    pub fn flip_bit_in_memory(&mut self, node: u32) -> FaultId {
+        self.hosts[at(node)].hook.set_fault("flipped-bit", 0);
+        self.seen_damage.struck.insert(node);
+        self.record_lasting_fault(FaultKind::MemoryError, node)
+    }
+
+    /// The unrepaired damage that the node's running process has found.
+    #[must_use]
+    pub fn damage(&self, node: u32) -> Vec<Damage> {
+        self.consensus(node).map(|consensus| consensus.damage().all()).unwrap_or_default()
+    }
+
+    /// Whether the node refuses writes because no majority agrees.
+    #[must_use]
+    pub fn is_disputed(&self, node: u32) -> bool {
+        self.consensus(node).is_some_and(|it| it.integrity().disputed_sequence.is_some())
+    }
+
+    /// Sets what all nodes do about damage, from their next start on.
+    pub fn set_repair_mode(&mut self, mode: RepairMode) {
+        for host in &self.hosts {
+            host.configure(|config| config.repair = mode);
+        }
+    }
+
+    /// Checks that each new report of damage or of a dispute has an injected cause.
+    pub(super) fn check_damage_reports(&mut self) {
+        let may_be_disputed = !self.seen_damage.struck.is_empty();
+        let checks_disputes = !may_be_disputed && self.now_us().is_multiple_of(DISPUTE_CHECK_US);
+        for node in self.all_hosts() {
+            let reports = self.damage(node);
+            let before = self.seen_damage.reports.insert(node, reports.clone()).unwrap_or_default();
+            for damage in reports.iter().filter(|damage| !before.contains(damage)) {
+                self.record_event(Some(node), EventKind::Note(format!("it reports: {damage}")));
+                if !self.has_cause(node, damage) {
+                    self.record_false_damage(node, format!("it is sound, and reports: {damage}"));
+                }
+            }
+            if checks_disputes && self.is_disputed(node) && self.seen_damage.disputed.insert(node) {
+                self.record_false_damage(node, "all stores are sound, and it disputes that".into());
+            }
+        }
+    }
+
+    fn has_cause(&self, node: u32, damage: &Damage) -> bool {
+        let record = self.record.lock();
+        if damage.affects_store() {
+            return record.is_store_wrong(node).unwrap_or(self.seen_damage.struck.contains(&node));
+        }
+        record.timeline.faults().iter().any(|window| {
+            matches!(window.fault.kind, FaultKind::BitRot | FaultKind::IoError)
+                && window.fault.nodes.contains(&node)
+        })
+    }
+
+    fn record_false_damage(&self, node: u32, what: String) {
+        let violation =
+            Violation { at_us: self.now_us(), rule: Rule::FalseDamage, node: Some(node), what };
+        self.record_event(Some(node), EventKind::Violation { what: violation.to_string() });
+        self.record.lock().violations.push(violation);
+    }
+}

@@ -1,0 +1,192 @@
+//! Stores go wrong: they stop serving, spread nothing, and without a majority that agrees writes
+//! stop. Repair is off, so that this state lasts until the scenario restarts the node.
+
+use mainstay_consensus::{ElectionCause, RepairMode};
+use mainstay_world::Rng;
+
+use super::{Scenario, default_workload, three_nodes};
+use crate::{
+    checkers::Rule,
+    cluster::{ClusterSpec, FaultId},
+    driver::{ScenarioDriver, WaitTimeout},
+    history::{Operation, Outcome},
+    workload::Workload,
+};
+
+pub(super) const FOLLOWER: Scenario = Scenario {
+    name: "diverged-follower",
+    summary: "a follower applies an entry wrongly, and later a bit flips in the memory of any node",
+    spec: three_nodes,
+    workload: default_workload,
+    script: follower,
+};
+
+pub(super) const LEADER: Scenario = Scenario {
+    name: "diverged-leader",
+    summary: "the leader applies an entry wrongly; it hands over, and its vote still counts",
+    spec: three_nodes,
+    workload: default_workload,
+    script: leader,
+};
+
+pub(super) const NO_MAJORITY: Scenario = Scenario {
+    name: "no-majority",
+    summary: "all three stores differ; writes stop until two agree again",
+    spec: three_nodes,
+    workload: default_workload,
+    script: no_majority,
+};
+
+pub(super) const DISPUTED_LEADER: Scenario = Scenario {
+    name: "disputed-leader",
+    summary: "the leader goes wrong while the third node is away, and that one needs a snapshot",
+    spec: frequent_snapshots,
+    workload: busy,
+    script: disputed_leader,
+};
+
+/// The time limit for a diverged store to stop serving.
+const DIVERGED_WITHIN_MS: u64 = 2_000;
+
+/// The time limit for the scrub, which passes every three seconds, and for writes to stop.
+const SCRUBBED_WITHIN_MS: u64 = 4_000;
+const DISPUTED_WITHIN_MS: u64 = 3_500;
+
+fn frequent_snapshots(_rng: &mut Rng) -> ClusterSpec {
+    ClusterSpec { log_bytes_min: 8 * 1024, ..ClusterSpec::default() }
+}
+
+fn busy(rng: &mut Rng) -> Workload {
+    Workload { think_ms: 5..=30, value_len: 400, ..default_workload(rng) }
+}
+
+/// Starts the cluster; returns its leader.
+fn begin(driver: &mut ScenarioDriver) -> Result<u32, WaitTimeout> {
+    driver.set_repair_mode(RepairMode::Off);
+    driver.begin()?;
+    let ms = driver.rng().between(3_100..=3_600);
+    driver.run_ms(ms);
+    driver.wait_for_leader()
+}
+
+fn follower(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
+    let leader = begin(driver)?;
+    let (leadership, node) = (driver.leadership()?, driver.other_node(leader));
+    let fault = driver.apply_wrongly(node);
+    require_contained(driver, node, DIVERGED_WITHIN_MS)?;
+    driver.require_same_leader(leadership, "a follower diverged");
+    reload(driver, node, fault)?;
+    let node = driver.random_node();
+    let fault = driver.flip_bit_in_memory(node);
+    require_contained(driver, node, SCRUBBED_WITHIN_MS)?;
+    reload(driver, node, fault)
+}
+
+fn leader(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
+    let node = begin(driver)?;
+    let fault = driver.apply_wrongly(node);
+    require_contained(driver, node, DIVERGED_WITHIN_MS)?;
+    let next = driver.wait_for_leader()?;
+    let cause = driver.newest_election(next).map(|election| election.cause);
+    driver.require(next != node && cause == Some(ElectionCause::Damaged), Rule::TitleKept, || {
+        format!("node {node} diverged; now node {next} leads, for the cause {cause:?}")
+    });
+    // The last sound node needs its vote and its acknowledgements.
+    driver.kill_process(next);
+    driver.run_ms(100);
+    driver.wait_for_writes(5)?;
+    driver.restart(next);
+    reload(driver, node, fault)
+}
+
+fn no_majority(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
+    begin(driver)?;
+    let one = driver.random_node();
+    let other = driver.other_node(one);
+    // Both must go wrong at the same entry, or a majority would agree on the one between.
+    driver.wait("moment at which all have applied the same", 5_000, |driver| {
+        let applied = |node| driver.state(node).and_then(|state| state.applied);
+        driver.nodes().all(|node| applied(node) == applied(one))
+    })?;
+    let faults = (driver.apply_wrongly(one), driver.apply_wrongly(other));
+    let nodes: Vec<u32> = driver.nodes().collect();
+    driver.wait("dispute on all nodes", DISPUTED_WITHIN_MS, |driver| {
+        nodes.iter().all(|node| driver.is_disputed(*node))
+    })?;
+    require_writes_stopped(driver, &nodes);
+    reload(driver, one, faults.0)?;
+    require_contained(driver, other, DIVERGED_WITHIN_MS)?;
+    reload(driver, other, faults.1)
+}
+
+fn disputed_leader(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
+    let node = begin(driver)?;
+    let away = driver.other_node(node);
+    let cut = driver.partition(&[away]);
+    driver.wait("purge of what the third node needs", 10_000, |driver| {
+        driver.state(node).and_then(|it| it.purged) > driver.state(away).and_then(|it| it.last)
+    })?;
+    let fault = driver.apply_wrongly(node);
+    let voters: Vec<u32> = driver.nodes().filter(|voter| *voter != away).collect();
+    driver.wait("dispute of the two", DISPUTED_WITHIN_MS, |driver| {
+        voters.iter().all(|voter| driver.is_disputed(*voter))
+    })?;
+    driver.end(cut);
+    require_writes_stopped(driver, &voters);
+    reload(driver, node, fault)
+}
+
+/// Requires that the node finds its damage in time and serves nothing after that, and that clients
+/// of the others always get an outcome.
+fn require_contained(driver: &mut ScenarioDriver, node: u32, ms: u64) -> Result<(), WaitTimeout> {
+    let struck_us = driver.now_us();
+    let is_found = driver.run_until(ms, |cluster| !cluster.damage(node).is_empty());
+    driver.require(is_found, Rule::DamageContained, || {
+        format!("node {node} has not found its damage within {ms} ms")
+    });
+    let found_us = driver.now_us();
+    driver.run_ms(1_000);
+    driver.wait_for_writes(5)?;
+    let wrong = {
+        let record = driver.record().lock();
+        let is_wrong = |call: &&Operation| match call.outcome {
+            Outcome::Ok { .. } => call.node == node && call.invoked_us > found_us,
+            Outcome::Unknown => {
+                record.history.pinned_clients.contains(&call.client)
+                    && call.node != node
+                    && call.invoked_us > struck_us
+                    && call.returned_us.is_some()
+            }
+            Outcome::Refused { .. } => false,
+        };
+        record.history.operations.iter().find(is_wrong).map(ToString::to_string)
+    };
+    driver.require(wrong.is_none(), Rule::DamageContained, || {
+        format!("node {node} is damaged, and then: {}", wrong.unwrap_or_default())
+    });
+    Ok(())
+}
+
+/// Requires that a dispute of `nodes` acknowledges no write and calls none of them diverged.
+fn require_writes_stopped(driver: &mut ScenarioDriver, nodes: &[u32]) {
+    driver.run_ms(100);
+    let before = driver.acknowledged();
+    driver.run_ms(1_500);
+    let writes = driver.acknowledged() - before;
+    let damage: Vec<_> = nodes.iter().flat_map(|node| driver.damage(*node)).collect();
+    driver.require(writes == 0 && damage.is_empty(), Rule::DamageContained, || {
+        format!("no majority agrees, and there are {writes} writes and the reports {damage:?}")
+    });
+}
+
+/// Restarts the node, which loads its store from its disk again, and waits for writes.
+fn reload(driver: &mut ScenarioDriver, node: u32, fault: FaultId) -> Result<(), WaitTimeout> {
+    driver.kill_process(node);
+    driver.restart(node);
+    driver.wait_for_writes(5)?;
+    driver.wait("right hash after a restart", 5_000, |driver| {
+        driver.record().lock().is_store_wrong(node) == Some(false)
+    })?;
+    driver.end(fault);
+    Ok(())
+}

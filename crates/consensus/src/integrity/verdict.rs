@@ -1,0 +1,99 @@
+//! What follows from the hashes that members had after the same entry. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::quorum::has_quorum;
+
+/// What the hashes at one checkpoint say about one member.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Verdict {
+    /// A majority of voters has its hash.
+    Agreed,
+    /// A majority of voters has another hash.
+    Diverged,
+    /// Voters differ, and no hash has a majority.
+    Disputed,
+    /// Too few voters have given a hash, and those agree.
+    Open,
+}
+
+/// Judges `own`. `hashes` has the members that gave one, and `voters` one set, or two in a joint
+/// configuration. The hashes of learners count for nothing.
+pub(super) fn judge(own: u128, hashes: &BTreeMap<u64, u128>, voters: &[BTreeSet<u64>]) -> Verdict {
+    let of_voters: BTreeSet<u128> =
+        voters.iter().flatten().filter_map(|id| hashes.get(id).copied()).collect();
+    let has_majority = |hash: &&u128| has_quorum(voters, |id| hashes.get(&id) == Some(*hash));
+    match of_voters.iter().find(has_majority) {
+        Some(hash) if *hash == own => Verdict::Agreed,
+        Some(_other) => Verdict::Diverged,
+        None if of_voters.len() > 1 => Verdict::Disputed,
+        None => Verdict::Open,
+    }
+}
+
+/// The verdict that counts among those of several checkpoints, newest first: the newest that says
+/// anything, unless it is a dispute and an older one shows that this member is the wrong one.
+pub(super) fn decisive<T: Copy>(verdicts: &[(T, Verdict)]) -> Option<(T, Verdict)> {
+    let newest = verdicts.iter().find(|(_at, verdict)| *verdict != Verdict::Open)?;
+    let diverged = verdicts.iter().find(|(_at, verdict)| *verdict == Verdict::Diverged);
+    Some(*diverged.filter(|_diverged| newest.1 == Verdict::Disputed).unwrap_or(newest))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Verdict::*, *};
+
+    /// The verdict on member 0. Each letter is the hash of a member, `-` stands for none.
+    fn on_first(hashes: &str, voters: &[&[u64]]) -> Verdict {
+        let given = (0..).zip(hashes.bytes()).filter(|(_id, hash)| *hash != b'-');
+        let hashes: BTreeMap<u64, u128> = given.map(|(id, hash)| (id, hash.into())).collect();
+        let voters: Vec<BTreeSet<u64>> =
+            voters.iter().map(|set| set.iter().copied().collect()).collect();
+        judge(hashes[&0], &hashes, &voters)
+    }
+
+    #[test]
+    fn only_a_majority_calls_a_voter_sound_or_diverged() {
+        for (hashes, verdict) in [
+            ("a", Agreed),
+            ("ab", Disputed),
+            ("aab", Agreed),
+            ("aa-", Agreed),
+            ("abb", Diverged),
+            ("ab-", Disputed),
+            ("abc", Disputed),
+            ("a--", Open),
+            ("aabb", Disputed),
+            ("aa---", Open),
+            ("abb--", Disputed),
+            ("aabbb", Diverged),
+        ] {
+            let voters: Vec<u64> = (0..hashes.len() as u64).collect();
+            assert_eq!(on_first(hashes, &[&voters]), verdict, "{hashes}");
+        }
+    }
+
+    #[test]
+    fn a_learner_is_judged_and_judges_nobody() {
+        assert_eq!(on_first("abb-", &[&[1, 2, 3]]), Diverged);
+        assert_eq!(on_first("ab--", &[&[1, 2, 3]]), Open);
+        assert_eq!(on_first("a--bbb", &[&[0, 1, 2]]), Open);
+        assert_eq!(on_first("ab", &[]), Open, "it knows no members yet");
+    }
+
+    #[test]
+    fn a_joint_configuration_needs_a_majority_of_both_sets() {
+        let joint: &[&[u64]] = &[&[0, 1, 2], &[0, 3, 4]];
+        assert_eq!(on_first("abb--", joint), Disputed);
+        assert_eq!(on_first("abbbb", joint), Diverged);
+        assert_eq!(on_first("aa-a-", joint), Agreed);
+    }
+
+    #[test]
+    fn the_newest_verdict_counts_unless_an_older_one_settles_a_dispute() {
+        assert_eq!(decisive(&[(9, Open), (8, Agreed), (4, Diverged)]), Some((8, Agreed)));
+        assert_eq!(decisive(&[(9, Disputed), (8, Agreed)]), Some((9, Disputed)));
+        assert_eq!(decisive(&[(9, Disputed), (8, Diverged)]), Some((8, Diverged)));
+        assert_eq!(decisive(&[(9, Open)]), None);
+    }
+}
