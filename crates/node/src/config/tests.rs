@@ -155,6 +155,7 @@ fn every_released_option_means_the_same_as_flag_variable_and_key() {
         ("SITE", "s"),
         ("PROFILE", "wan"),
         ("QUOTA_BYTES", "1000000000"),
+        ("DISK_PROBE", "false"),
         ("WATCH_PROGRESS_INTERVAL_MS", "5000"),
         ("ARCHIVE", "s3://backups/n1"),
         ("ARCHIVE_DAYS", "3"),
