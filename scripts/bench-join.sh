@@ -18,8 +18,6 @@ mebibytes=1024 value_size=65536 rate=500
 read_options "$@"
 use_ports 26890
 
-applied() { curl -s -m 1 "$(mainstay_url "$1" /v1/cluster)" | field applied_index; } # N
-has_applied() { (($(applied 3) >= $1)); }                                            # INDEX
 is_voter() { [[ "$("$mainstay" member list | grep -w ^m3)" == *follower* ]]; }
 puts=(--mode put --clients 16 --rate "$rate" --keys 10000 --value-size 256)
 
@@ -32,10 +30,10 @@ before="$(bench "${puts[@]}" --seconds 10 | field p99)"
 start_load "${puts[@]}" --seconds 40
 sleep 2
 leader="$(mainstay_leader)"
-index="$(applied "$leader")"
+index="$(applied_index "$leader")"
 began="$(now_ms)"
 serve 3 "$work" --join "$(mainstay_url $(((leader + 1) % 3)) "")"
-wait_for has_applied "$index"
+wait_for has_applied 3 "$index"
 caught_up=$(($(now_ms) - began))
 wait_for is_voter
 voter=$(($(now_ms) - began))

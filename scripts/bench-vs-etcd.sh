@@ -2,20 +2,24 @@
 # Measures Mainstay against etcd on this machine, in one run, and prints a table of ratios.
 #
 #   scripts/bench-vs-etcd.sh ETCD_BINARY [--rounds N] [--seconds N] [--only SECTIONS]
-#                            [--profiled | --built DIRECTORY] [--earlier MAINSTAY]
+#                            [--large-mb N] [--idle-seconds N] [--watches N]
+#                            [--profiled | --built DIRECTORY | --binary MAINSTAY] [--earlier MAINSTAY]
 #
 # Both systems run three nodes on loopback with default flags and data in a temporary directory. Each
 # gets load through its own API; the generator's CPU time is printed. They are measured in turns,
 # each alone on the machine, and the table has medians. SECTIONS are words of "load memory failover
-# start api clients watchers" (default: all). The last three use etcd's API and one generator for
-# both systems; that of clients is the public crate etcd-client, as ordinary programs use it.
+# start idle api clients watchers large watches" (default: all). The last five use etcd's API and
+# one generator for both systems; that of clients is the public crate etcd-client, as ordinary
+# programs use it. large stores 2,000 MB in values of 10 kB under a raised quota, idle watches each
+# system for 60 s, and watches opens 100,000 on one node; these three run once.
 # --profiled measures the program as it is shipped, built by scripts/build-dist.sh; --built uses the
 # directory that such a build has printed; otherwise the profile release is built. --earlier lets an
 # earlier version take turns, too, and prints a second table against it.
 
 # shellcheck source=scripts/measuring.sh
 source "$(dirname "$0")/measuring.sh"
-rounds=3 seconds=10 only="load memory failover start api clients watchers"
+rounds=3 seconds=10 only="load memory failover start idle api clients watchers large watches"
+large_mb=2000 idle_seconds=60 watches=100000
 etcd="" profiled="" built="" earlier=""
 operands=etcd read_options "$@"
 [[ -n "$etcd" ]] || usage
@@ -66,12 +70,13 @@ on_each_side() { # ROUNDS FUNCTION
       "$2"
       kill -TERM "${mainstay_pids[@]}"
       for pid in "${mainstay_pids[@]}"; do end_process "$pid"; done
+      rm -rf "$directory"
     done
   done
 }
 
 run() { # NAME MODE OPTION...: stores the figures of a load in $work/SIDE.NAME.*
-  measure "$side.$1" "${generator:-generate}" "${@:2}" --seconds "$seconds" --value-size 256
+  measure "$side.$1" "${generator:-generate}" "${@:2}" --seconds "$seconds" --value-size "${bytes:-256}"
   printf '  %-9s %-12s %9.0f/s  p50 %7.2f ms  p99 %7.2f ms  nodes %6.2f CPU-s/100k  failed %s\n' \
     "$side" "$1" "$(result throughput)" "$(result p50)" "$(result p99)" \
     "$(calculate "$(tail -1 "$work/$side.$1.cpu") / 10" 2)" "$(result failed)" >&2
@@ -112,6 +117,26 @@ failover() {
 section_start() { on_each_side 15 start_time; }
 start_time() { echo $(($(now_ms) - began)) >>"$work/$side.start"; }
 
+# Only Mainstay has the probe of the disk, so etcd runs once.
+section_idle() {
+  MAINSTAY_DISK_PROBE=false on_each_side 1 idle
+  local sides=("${sides[@]:1}")
+  name=idle-probe on_each_side 1 idle
+  cp "$work/etcd.idle.cpu" "$work/etcd.idle-probe.cpu"
+  cp "$work/etcd.idle.bytes" "$work/etcd.idle-probe.bytes"
+}
+
+idle() {
+  local cpu bytes file="$work/$side.${name:-idle}"
+  # Mainstay records the first write with its next health check, and its probe backs off.
+  if [[ "$side" == etcd ]]; then sleep 5; else sleep 33; fi
+  cpu="$(cpu_us "${mainstay_pids[@]}")" bytes="$(written_bytes "${mainstay_pids[@]}")"
+  sleep "$idle_seconds"
+  calculate "($(cpu_us "${mainstay_pids[@]}") - $cpu) / 3 / $idle_seconds / 10000" 3 >"$file.cpu"
+  calculate "($(written_bytes "${mainstay_pids[@]}") - $bytes) / 3 * 60 / $idle_seconds" >"$file.bytes"
+  echo "  $side: $(<"$file.cpu") % of a core and $(<"$file.bytes") B a minute for each node" >&2
+}
+
 section_api() { api=etcd on_each_side "$rounds" etcd_api; }
 etcd_api() {
   fill 100000 256
@@ -143,6 +168,44 @@ watchers() {
     memory_mib VmHWM "${mainstay_pids[0]}" >>"$work/$side.watchers-$deaf.memory"
     echo "  $side at most $(tail -n 1 "$work/$side.watchers-$deaf.memory") MiB" >&2
   done
+}
+
+section_large() {
+  local quota=$((large_mb * 2000000 + 4 * 2 ** 30))
+  api=etcd ETCD_QUOTA_BACKEND_BYTES=$quota MAINSTAY_QUOTA_BYTES=$quota on_each_side 1 large
+}
+
+large() {
+  local keys=$((large_mb * 100)) node began
+  began="$(now_ms)"
+  fill "$keys" 10000
+  calculate "$keys * 1000 / ($(now_ms) - $began)" >"$work/$side.large.fill"
+  sleep 5 # so that followers catch up, and garbage is collected
+  memory_mib RssAnon "${mainstay_pids[@]}" | worst >"$work/$side.large.memory"
+  node=$((($(leader) + 1) % 3)) began="$(now_ms)"
+  end_process "${mainstay_pids[$node]}" KILL
+  start_node "$node"
+  poll=0.02 wait_for has_key "$node" bench/00000000
+  echo $(($(now_ms) - began)) >"$work/$side.large.restart"
+  echo "  $side: $(<"$work/$side.large.memory") MiB, first read after $(<"$work/$side.large.restart") ms" >&2
+  bytes=10000 run large-put put --clients 64 --keys "$keys"
+  memory_mib RssAnon "${mainstay_pids[@]}" | worst >"$work/$side.large-put.memory"
+}
+
+# Many watches on one node, all equal or each of another key, and one change that reaches them.
+section_watches() {
+  local kind sides=(etcd mainstay) # earlier versions refuse that many
+  for kind in equal different; do on_each_side 1 fan_out; done
+}
+
+fan_out() {
+  local file="$work/$side.$kind" options=(--watches "$watches" --clients 100)
+  [[ "$kind" == equal ]] || options+=(--one-key-each)
+  api=etcd MAINSTAY_ENDPOINTS="$(mainstay_endpoints 1)" generate fan-out "${options[@]}" >"$work/load.json"
+  result open_ms >"$file.open"
+  result reached_ms >"$file.reached"
+  memory_mib VmHWM "${mainstay_pids[0]}" >"$file.memory"
+  echo "  $side: $watches $kind watches in $(<"$file.memory") MiB" >&2
 }
 
 # ---- the table ----------------------------------------------------------------------------------
@@ -182,6 +245,12 @@ table() { # SIDE: the one that Mainstay is compared with
   if [[ -e "$work/mainstay.start" ]]; then
     row "start to first write, median ms" start "< 1000 ms" 0
   fi
+  if [[ -e "$work/mainstay.idle.cpu" ]]; then
+    row "idle, % of a core for a node" idle-probe.cpu "<= 1" 2
+    row "  bytes written in a minute" idle-probe.bytes "" 0
+    row "  without the probe, % of a core" idle.cpu "<= 1" 2
+    row "  without the probe, bytes" idle.bytes "0 bytes" 0
+  fi
   if [[ -e "$work/mainstay.api-put.cpu" ]]; then
     echo "through etcd's API, one generator for both"
     rows api-put "puts, 256 clients" ">= 2.5" "<= 0.33"
@@ -203,15 +272,28 @@ table() { # SIDE: the one that Mainstay is compared with
       row "  MiB at most" "watchers-$name.memory" "" 0
     done
   fi
-  for name in "$work"/*.failed "$work"/*.missing; do
-    awk -v name="$(basename "$name")" '{ sum += $1 } END { if (sum) print "  " name ": " sum }' "$name"
+  if [[ -e "$work/mainstay.large-put.cpu" ]]; then
+    echo "$large_mb MB in values of 10 kB, through etcd's API"
+    row "values/s while filling, 100 at a time" large.fill "" 0
+    row "unreclaimable MiB of the largest node" large.memory "<= 1" 0
+    row "kill -9 to first read, ms" large.restart "" 0
+    rows large-put "puts, 64 clients" ">= 2"
+    row "  unreclaimable MiB after them" large-put.memory "<= 1" 0
+  fi
+  for name in equal different; do
+    [[ -e "$work/$other.$name.open" ]] || continue
+    row "$watches $name watches, peak MiB" "$name.memory" "" 0
+    row "  ms to open them" "$name.open" "" 0
+    row "  ms until a change has reached them" "$name.reached" "< 500 ms" 0
   done
+  print_failures
 }
 
 prepare() {
   [[ -n "$built" || -z "$profiled" ]] || built="$(scripts/build-dist.sh)"
-  mainstay="${built:+$built/mainstay}"
+  [[ -z "$built" ]] || mainstay="$built/mainstay"
   build_mainstay
+  "$etcd" --version | sed -n 1p >&2
   if [[ " $only " == *" clients "* ]]; then
     scripts/etcd-client.sh build --quiet --release --bin mainstay-etcd-client-load
     etcd_client="${CARGO_TARGET_DIR:-target}/etcd-client/release/mainstay-etcd-client-load"

@@ -87,8 +87,8 @@ end_process() { # PID [SIGNAL]: waits for up to 40 s, longer than the shutdown o
   await_process "$1"
 }
 
-wait_for() { # COMMAND...: repeats it every `poll` seconds until it succeeds, for up to two minutes
-  local deadline=$((SECONDS + 120))
+wait_for() { # COMMAND...: repeats it every `poll` seconds until it succeeds, for up to `patience` seconds
+  local deadline=$((SECONDS + ${patience:-120}))
   until "$@" >/dev/null 2>&1; do
     ((SECONDS < deadline)) || { tail -n 5 "$work"/*.log >&2 || true; fail "timed out waiting for: $*"; }
     sleep "${poll:-0.1}"
@@ -156,6 +156,14 @@ cluster_status() { # NAME of a value in the first line of `mainstay status`; not
     sed -n "s/^cluster .* $1 \([^ ]*\).*/\1/p"
 }
 
+applied_index() { curl -s -m 1 "$(mainstay_url "$1" /v1/cluster)" | field applied_index; } # N
+has_applied() { (($(applied_index "$1") >= $2)); }                                         # N INDEX
+
+has_key() { # N KEY: whether a linearizable read through etcd's JSON gateway returns a value
+  [[ "$(curl -s -m 5 -H 'content-type: application/json' -d "{\"key\":\"$(printf %s "$2" | base64 -w0)\"}" \
+    "$(mainstay_url "$1" /v3/kv/range)")" == *'"value"'* ]]
+}
+
 mainstay_revision() { cluster_status revision; }
 mainstay_leader() { cluster_status leader | sed -n 's/^m//p'; } # its number, from 0
 compact() { "$mainstay" compact "$(mainstay_revision)" >/dev/null 2>&1 || true; } # the next one covers a failure
@@ -213,9 +221,14 @@ cpu_us() { # PID...: the processor time of them all
     awk -v hz="$(getconf CLK_TCK)" '{ ticks += $12 + $13 } END { printf "%.0f", ticks * 1e6 / hz }'
 }
 
-memory_mib() { # VmRSS|VmHWM PID...: the present or the peak memory, a line for each
+memory_mib() { # VmRSS|VmHWM|RssAnon PID...: the present, peak or unreclaimable memory, a line for each
   local pid
   for pid in "${@:2}"; do awk "/$1/ { printf \"%.0f\\n\", \$2 / 1024 }" "/proc/$pid/status"; done
+}
+
+written_bytes() { # PID...: what they all have sent to disks
+  local pid
+  for pid; do cat "/proc/$pid/io"; done | awk '/^write_bytes/ { sum += $2 } END { printf "%.0f", sum }'
 }
 
 mainstay_resident_mib() { memory_mib VmRSS "${mainstay_pids[@]}" | worst; } # of the largest node
@@ -224,3 +237,11 @@ median() { sort -g | awk '{ v[NR] = $1 } END { print (v[int((NR + 1) / 2)] + v[i
 worst() { sort -g | tail -1; }
 of() { "${2:-median}" <"$work/$1"; } # FILE [STATISTIC]
 median_ratio() { paste "$work/$1" "$work/$2" | awk '{ print $1 / $2 }' | median; } # of two files, line by line
+
+print_failures() { # of the loads that `measure` ran, if there were any
+  local file
+  for file in "$work"/*.failed "$work"/*.missing; do
+    [[ -e "$file" ]] || continue
+    awk -v name="$(basename "$file")" '{ sum += $1 } END { if (sum) print "  " name ": " sum }' "$file"
+  done
+}
