@@ -8,8 +8,8 @@ use futures_util::{StreamExt as _, stream};
 use mainstay_etcd_protocol::{
     channel::Channel,
     etcdserverpb::{
-        PutRequest, RangeRequest, RequestOp, TxnRequest, WatchCreateRequest, WatchRequest,
-        WatchResponse, kv_client::KvClient, request_op, watch_client::WatchClient,
+        DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest, WatchCreateRequest,
+        WatchRequest, WatchResponse, kv_client::KvClient, request_op, watch_client::WatchClient,
         watch_request::RequestUnion,
     },
 };
@@ -116,6 +116,13 @@ impl EtcdKvClient {
 
     pub(crate) async fn put(&mut self, number: u64, value: Bytes) -> Result<(), String> {
         outcome(self.0.put(put_request(number, value)).await)
+    }
+
+    /// Deletes the keys in one revision.
+    pub(crate) async fn delete_all(&mut self, keys: Range<u64>) -> Result<(), String> {
+        let (key, range_end) = (key(keys.start).into(), key(keys.end).into());
+        let request = DeleteRangeRequest { key, range_end, prev_kv: false };
+        outcome(self.0.delete_range(request).await)
     }
 
     /// Writes the keys in one transaction.

@@ -37,6 +37,7 @@ pub use kubernetes::{KubernetesOptions, Objects, POD_BYTES_MEAN};
 pub use plan::{LoadMode, LoadPlan, TargetApi, WatchLoadOptions};
 pub use report::Report;
 pub use request::PREFIX;
+pub use watch_load::fan_out::measure_fan_out;
 
 /// Checks that the first endpoint accepts a gRPC connection.
 pub async fn reach_etcd(plan: &LoadPlan) -> anyhow::Result<()> {

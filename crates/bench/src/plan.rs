@@ -45,6 +45,9 @@ pub enum LoadMode {
     /// Write until the first write is acknowledged.
     #[value(hide = true)]
     FirstWrite,
+    /// Open --watches watches, and measure the time until one change has reached them.
+    #[value(hide = true)]
+    FanOut,
 }
 
 /// The API through which the clients send their requests.
@@ -68,6 +71,8 @@ pub struct WatchLoadOptions {
     pub one_key_each: bool,
     /// The number of further watchers of all keys, which never read.
     pub deaf: usize,
+    /// The number of watches of [`LoadMode::FanOut`].
+    pub count: u64,
 }
 
 /// The parameters of a measurement, with all defaults filled in.

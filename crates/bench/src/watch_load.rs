@@ -4,6 +4,8 @@
 //! compute the latency of an event by itself. Events that have not arrived ten seconds after the
 //! last write are reported as missing.
 
+pub(crate) mod fan_out;
+
 use std::{
     sync::{
         Arc,

@@ -8,7 +8,8 @@ use anyhow::{Context, bail};
 use clap::Args;
 use mainstay_bench::{
     KubernetesOptions, LoadMode, LoadPlan, Network, POD_BYTES_MEAN, PREFIX, Report, TargetApi,
-    WatchLoadOptions, failover, interruption, measure, measure_kubernetes, preload, reach_etcd,
+    WatchLoadOptions, failover, interruption, measure, measure_fan_out, measure_kubernetes,
+    preload, reach_etcd,
 };
 use mainstay_client::Client;
 use mainstay_tls::Protocol;
@@ -92,6 +93,10 @@ pub(crate) struct BenchArguments {
     /// Pause this process for a while and measure the longest time without an acknowledged write
     #[arg(long, env = "MAINSTAY_STOP_PID", hide = true, value_name = "PID")]
     stop_pid: Option<u32>,
+    /// With --mode fan-out, the number of watches; each client is a stream
+    #[arg(long, env = "MAINSTAY_WATCHES", hide = true, default_value_t = 100_000)]
+    #[arg(value_name = "COUNT", value_parser = clap::value_parser!(u64).range(1..=10_000_000))]
+    watches: u64,
 }
 
 /// Refuses what the chosen API does not support.
@@ -106,8 +111,8 @@ fn check_api(arguments: &BenchArguments, has_user: bool) -> Result<(), UsageErro
         {
             format!("--mode {} needs --api native", mode.name())
         }
-        TargetApi::Native if *mode == LoadMode::Kubernetes => {
-            "--mode kubernetes needs --api etcd".to_owned()
+        TargetApi::Native if matches!(mode, LoadMode::Kubernetes | LoadMode::FanOut) => {
+            format!("--mode {} needs --api etcd", mode.name())
         }
         TargetApi::Etcd if has_user => "--user needs --api native".to_owned(),
         _ => return Ok(()),
@@ -150,6 +155,7 @@ fn plan(
             streams: arguments.streams.map_or(clients, |streams| clients.min(streams as usize)),
             one_key_each: arguments.one_key_each,
             deaf: arguments.deaf as usize,
+            count: arguments.watches,
         },
         value_size: match arguments.mode {
             LoadMode::Kubernetes => POD_BYTES_MEAN,
@@ -181,6 +187,7 @@ pub(crate) async fn run(
     }
     let interrupted = match (plan.mode, arguments.kill_pid, arguments.stop_pid) {
         (LoadMode::FirstWrite, ..) => failover::first_write(&plan).await,
+        (LoadMode::FanOut, ..) => measure_fan_out(&plan).await,
         (LoadMode::Gap, ..) => interruption::gap(&plan).await,
         (LoadMode::Transfer, ..) => interruption::transfer(&plan, client).await,
         (_, Some(pid), _) => failover::run(&plan, pid).await,
