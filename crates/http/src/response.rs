@@ -4,6 +4,7 @@ use std::convert::Infallible;
 
 use axum::response::{IntoResponse, IntoResponseParts, ResponseParts};
 use bytes::Bytes;
+use futures_util::{StreamExt as _, stream::BoxStream};
 use http::{
     HeaderMap, HeaderName, HeaderValue, Response, StatusCode,
     header::{ALLOW, CONTENT_TYPE},
@@ -83,6 +84,16 @@ impl IntoResponseParts for ResponseRevision {
     fn into_response_parts(self, mut parts: ResponseParts) -> Result<ResponseParts, Infallible> {
         parts.extensions_mut().insert(self);
         Ok(parts)
+    }
+}
+
+/// A response of server-sent events, in parts that hold whole events.
+pub(crate) struct EventStream(pub(crate) BoxStream<'static, Bytes>);
+
+impl IntoResponse for EventStream {
+    fn into_response(self) -> axum::response::Response {
+        let body = axum::body::Body::from_stream(self.0.map(Ok::<_, Infallible>));
+        ([(CONTENT_TYPE, "text/event-stream")], body).into_response()
     }
 }
 

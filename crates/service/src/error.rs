@@ -37,7 +37,7 @@ pub enum ServiceError {
     Overloaded {
         /// The limit.
         limit: Limit,
-        /// The user or prefix, if it has a limit of its own.
+        /// The user or prefix, if it has a limit of its own; for watches, the memory that they use.
         of: Option<Arc<str>>,
         /// The time after which to retry.
         retry_after: Duration,

@@ -11,7 +11,7 @@
 //! | `auth` | passwords, tokens, and the permissions that each [`Access`] needs |
 //! | `admission` | in-flight limits, memory, rates and fair queues ([`Protection`]) |
 //! | `read`, `write` | range reads in slices; typed commands, read-only mode |
-//! | `watch` | one hub that dispatches changes to every [`Watch`] |
+//! | `watch` | one hub that dispatches changes to every [`Watch`] and [`WatchSet`] |
 //! | `audit` | the audit log, and the record of refused requests |
 //! | [`request_limits`] | the limits that apply before a request is decoded |
 //!
@@ -67,8 +67,10 @@ pub use service::{
     Service, admin::AuditEntry, authorized::Authorized, large_txn::ChunkedTxnResult,
 };
 pub use watch::{
-    CancelReason, Watch, WatchMessage, WatchPosition, WatchRequest, registry::Watcher,
-    revision::WatchEventBatch,
+    CancelReason, Watch, WatchMessage, WatchRequest,
+    registry::Watcher,
+    revision::{EventEncoding, WatchEventBatch},
+    set::{WatchSet, WatchSetMessage},
 };
 pub use write::read_only_mode::{ReadOnlyConditions, WriteMode};
 

@@ -28,7 +28,7 @@ use crate::{
     error::ServiceError,
     pipeline::{Pipeline, keep_alive::KeepAliveBatcher, load_sampler::sample_load},
     request_limits::BodyBudget,
-    watch::{hub::WatchHub, permit::wake_watches, registry::WatcherRegistry},
+    watch::{hub::WatchHub, permit::wake_watches, slices::SliceQueue},
 };
 
 /// The operations that clients can request of a node; cheap to clone.
@@ -39,7 +39,6 @@ struct ServiceState {
     pipeline: Arc<Pipeline>,
     keep_alives: KeepAliveBatcher,
     hub: Arc<WatchHub>,
-    watchers: WatcherRegistry,
     body_budget: BodyBudget,
     applied: Receiver<AppliedPosition>,
 }
@@ -50,7 +49,10 @@ impl Service {
     pub fn start(consensus: Consensus, world: &World, limits: InFlightLimits) -> Self {
         let in_flight = Arc::new(InFlightCounters::new(limits));
         let source = Box::new(consensus.clone());
-        let hub = Arc::new(WatchHub::new(source, Arc::clone(&in_flight), world.buggify.clone()));
+        let (slices, run_slices) = SliceQueue::new();
+        mainstay_world::spawn_critical_job("watch-slices", run_slices);
+        let buggify = world.buggify.clone();
+        let hub = Arc::new(WatchHub::new(source, Arc::clone(&in_flight), slices, buggify));
         // Not restarted: watches could miss the changes that it was dispatching.
         mainstay_world::spawn_critical_job("watch-hub", Arc::clone(&hub).run());
         let pipeline = Arc::new(Pipeline::new(consensus, world, in_flight));
@@ -71,7 +73,6 @@ impl Service {
             pipeline,
             keep_alives,
             hub,
-            watchers: WatcherRegistry::default(),
             body_budget: BodyBudget::default(),
         }))
     }

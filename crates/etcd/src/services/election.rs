@@ -136,7 +136,7 @@ impl ElectionObserver {
         }
     }
 
-    async fn wait_for_a_candidate(&self, from_revision: u64) -> Result<(), Status> {
+    async fn wait_for_a_candidate(&mut self, from_revision: u64) -> Result<(), Status> {
         let range = prefix(&[&self.name[..], b"/"].concat());
         let mut watch = self.client.watch(range, from_revision)?;
         match watch.next().await {

@@ -5,7 +5,7 @@
 //! when all of them have sent everything up to the revision in the response.
 //!
 //! A client that does not read blocks nobody: its stream is not polled, and each of its watches
-//! drops its queue above a limit and reads the changes from the store again later.
+//! that falls too far behind reads the changes from the store again later.
 
 mod watchers;
 
@@ -25,12 +25,15 @@ use mainstay_etcd_protocol::etcdserverpb::{
     watch_request::RequestUnion,
 };
 use mainstay_kv::{Event, KeyRange, RangeEnd};
-use mainstay_service::{CancelReason, RequestContext, ServiceError, WatchEventBatch, WatchMessage};
+use mainstay_service::{
+    CancelReason, EventEncoding, Limit, RequestContext, ServiceError, WatchEventBatch,
+    WatchMessage, WatchSet, WatchSetMessage,
+};
 use prost::Message as _;
 use tokio::time::Sleep;
 use tonic::Status;
 
-use self::watchers::{StreamWatchers, WatchStreamInput, WatcherOptions};
+use self::watchers::{StreamWatchers, WatcherOptions};
 use crate::{
     convert::{key_range::key_range, signed},
     error,
@@ -45,9 +48,6 @@ use crate::{
     state::ApiState,
 };
 
-/// The most watchers of one stream.
-const WATCHERS_MAX: usize = 10_000;
-
 /// The interval at which a pending progress request checks whether all watchers have caught up.
 const PROGRESS_CHECK: Duration = Duration::from_millis(5);
 
@@ -58,11 +58,15 @@ const NO_WATCHER: i64 = -1;
 struct WatchStream {
     api: Arc<ApiState>,
     context: RequestContext,
+    /// `None` once the client has closed its half of the stream. Watchers continue then: clients of
+    /// the JSON gateway do that at once.
+    requests: Option<BoxStream<'static, Result<WatchRequest, Status>>>,
+    watches: WatchSet,
     watchers: StreamWatchers,
     responses: VecDeque<EncodedWatchResponse>,
     /// While a progress request is pending: until the next check whether all have caught up.
     progress_check: Option<Pin<Box<Sleep>>>,
-    /// The highest revision that was sent in a header.
+    /// The highest revision in the header of a response.
     sent_revision: i64,
 }
 
@@ -90,10 +94,7 @@ impl Stream for WatchStream {
         while self.responses.is_empty() {
             ready!(self.poll_inputs(context))?;
         }
-        let response = self.responses.pop_front();
-        let head = response.as_ref().and_then(|response| response.head.header.as_ref());
-        self.sent_revision = self.sent_revision.max(head.map_or(0, |header| header.revision));
-        Poll::Ready(response.map(Ok))
+        Poll::Ready(self.responses.pop_front().map(Ok))
     }
 }
 
@@ -104,23 +105,40 @@ impl WatchStream {
         requests: BoxStream<'static, Result<WatchRequest, Status>>,
     ) -> Self {
         Self {
+            watches: api.service.watch_set(),
             api,
             context,
-            watchers: StreamWatchers::new(requests),
+            requests: Some(requests),
+            watchers: StreamWatchers::default(),
             responses: VecDeque::new(),
             progress_check: None,
             sent_revision: 0,
         }
     }
 
-    /// Processes the next input, or does a check that is due.
+    /// Processes the next request and the next message of a watch, so that neither kind blocks the
+    /// other; or does a check that is due.
     fn poll_inputs(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Status>> {
-        if let Poll::Ready(input) = self.watchers.poll_next(context) {
-            match input {
-                WatchStreamInput::Request(request) => self.handle_request(request?),
-                WatchStreamInput::Changes(id, changes) => self.send_changes(id, &changes),
-                WatchStreamInput::Message(id, message) => self.forward(id, message),
+        ready!(self.watches.poll_turn(context));
+        let request = self.requests.as_mut().map(|requests| requests.poll_next_unpin(context));
+        let mut has_input = false;
+        match request {
+            Some(Poll::Ready(Some(request))) => {
+                self.watches.count_request();
+                self.handle_request(request?);
+                has_input = true;
             }
+            Some(Poll::Ready(None)) => self.requests = None,
+            Some(Poll::Pending) | None => {}
+        }
+        if let Poll::Ready((id, message)) = self.watches.poll_next(context) {
+            match message {
+                WatchSetMessage::Changes(changes) => self.send_changes(id, &changes),
+                WatchSetMessage::Other(message) => self.forward(id, message),
+            }
+            has_input = true;
+        }
+        if has_input {
             return Poll::Ready(Ok(()));
         }
         if let Some(check) = &mut self.progress_check
@@ -155,7 +173,8 @@ impl WatchStream {
 
     /// Cancels a watcher. As in etcd, there is no response for an unknown one.
     fn cancel(&mut self, watch_id: i64) {
-        if self.watchers.remove(watch_id) {
+        if self.watches.remove(watch_id) {
+            self.watchers.remove(watch_id);
             self.push(WatchResponse { watch_id, canceled: true, ..self.response() });
         }
     }
@@ -163,9 +182,6 @@ impl WatchStream {
     /// Creates a watcher; returns its id, or the reason for a refusal.
     fn create(&mut self, request: WatchCreateRequest) -> Result<i64, String> {
         let text = |status: Status| status.message().to_owned();
-        if self.watchers.count() >= WATCHERS_MAX {
-            return Err(text(error::too_many_requests()));
-        }
         // As in etcd, an empty key stands for the smallest one.
         let key = if request.key.is_empty() { Bytes::from_static(b"\0") } else { request.key };
         let range =
@@ -189,21 +205,22 @@ impl WatchStream {
         let Some(id) = self.watchers.id_for(request.watch_id) else {
             return Err("mvcc: duplicate watch ID provided on the WatchStream".to_owned());
         };
-        let watch = self.api.service.watch(&self.context, wanted);
-        let watch = watch.map_err(|error| match error {
+        let added = self.api.service.add_watch(&self.context, &mut self.watches, id, wanted);
+        added.map_err(|error| match error {
+            // A reason has no metadata, so its text names the limit.
+            ServiceError::Overloaded { limit: Limit::Watches, .. } => {
+                format!("{}: {error}", text(error::too_many_requests()))
+            }
             ServiceError::Denied(denied) => error::as_cancel_reason(&error::from_denied(&denied)),
             other => text(error::from_service(other)),
         })?;
         let options = WatcherOptions { previous: request.prev_kv, fragment: request.fragment };
-        self.watchers.insert(id, watch, options);
+        self.watchers.insert(id, options);
         Ok(id)
     }
 
     /// Converts a message of a watch to responses.
     fn forward(&mut self, id: i64, message: WatchMessage) {
-        if self.watchers.options(id).is_none() {
-            return;
-        }
         match message {
             WatchMessage::Changes(changes) => self.send_changes(id, &[changes]),
             WatchMessage::Progress { revision } => {
@@ -248,11 +265,14 @@ impl WatchStream {
         let Some(last) = changes.last() else { return };
         let Some(WatcherOptions { previous, fragment }) = self.watchers.options(id) else { return };
         let encode = |event: &Event| encoded_event(event, previous);
-        let events = changes.iter().flat_map(|revision| revision.encoded_events(previous, encode));
+        let events = changes.iter().flat_map(|revision| {
+            revision.encoded_events(EventEncoding::Protobuf, previous, encode)
+        });
         let events = events.collect();
         // As in etcd, the revision in headers never decreases, even for old changes: some clients
         // would assume that the store was restored to an older state.
         let revision = last.revision().max(self.sent_revision.cast_unsigned());
+        self.sent_revision = signed(revision);
         let head = WatchResponse { watch_id: id, ..self.response_at(revision) };
         let response = EncodedWatchResponse { head, events };
         if fragment {
@@ -266,15 +286,14 @@ impl WatchStream {
     /// otherwise this is tried again later.
     fn send_progress(&mut self) {
         self.progress_check = None;
-        if self.watchers.count() == 0 {
+        if self.watches.is_empty() {
             self.push(WatchResponse { watch_id: NO_WATCHER, ..self.response() });
             return;
         }
-        // The order matters, see `WatchPosition`. The revision must not be lower than one that was
+        // The order matters, see `has_returned`. The revision must not be lower than one that was
         // already sent.
         let revision = self.api.service.watched_revision();
-        let is_sent =
-            self.watchers.have_returned(revision) && signed(revision) >= self.sent_revision;
+        let is_sent = self.watches.has_returned(revision) && signed(revision) >= self.sent_revision;
         let sent = is_sent.then_some(revision);
         let buggify = self.api.service.buggify();
         match sabotage::sent_revision(buggify, sent, || self.api.service.revision()) {
@@ -288,6 +307,8 @@ impl WatchStream {
     }
 
     fn push(&mut self, head: WatchResponse) {
+        let revision = head.header.as_ref().map_or(0, |header| header.revision);
+        self.sent_revision = self.sent_revision.max(revision);
         self.responses.push_back(EncodedWatchResponse { head, events: Vec::new() });
     }
 

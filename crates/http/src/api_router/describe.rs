@@ -2,7 +2,7 @@
 
 use std::{borrow::Cow, collections::BTreeSet};
 
-use axum::{Extension, extract::State, handler::Handler, response::Sse};
+use axum::{Extension, extract::State, handler::Handler};
 use http::{HeaderMap, Method, StatusCode, Uri};
 use schemars::{JsonSchema, Schema, SchemaGenerator, generate::SchemaSettings, json_schema};
 use serde::de::DeserializeOwned;
@@ -15,7 +15,7 @@ use crate::{
         query::{Base64Bytes, BoundedNumber, RawBytes},
     },
     problem::Problem,
-    response::{ResponseRevision, TextResponse},
+    response::{EventStream, ResponseRevision, TextResponse},
     state::SharedState,
 };
 
@@ -236,7 +236,7 @@ impl DescribeResponseInOpenApi for axum::body::Body {
     }
 }
 
-impl<S> DescribeResponseInOpenApi for Sse<S> {
+impl DescribeResponseInOpenApi for EventStream {
     fn describe(operation: &mut OpenApiOperation<'_>) {
         operation.content = content("text/event-stream", json!({"type": "string"}));
     }

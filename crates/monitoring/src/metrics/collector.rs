@@ -237,6 +237,7 @@ impl NodeMetricsCollector {
         page.gauges(&numbers)?;
         let (open, cancelled) = self.service.watch_counts();
         let behind = self.service.watches_behind();
+        let (bytes, bytes_max) = self.service.watch_bytes();
         page.gauges(&[
             ("etcd_debugging_mvcc_watcher_total", "Open watches", open as u64),
             (
@@ -244,6 +245,8 @@ impl NodeMetricsCollector {
                 "Open watches that are behind now",
                 behind as u64,
             ),
+            ("mainstay_watch_memory_bytes", "Memory that open watches take", bytes as u64),
+            ("mainstay_watch_memory_bytes_max", "Memory that they may take", bytes_max as u64),
         ])?;
         page.counters(&[(
             "mainstay_slow_watches",

@@ -9,11 +9,15 @@ use std::sync::{
     atomic::{AtomicUsize, Ordering},
 };
 
+use bytesize::ByteSize;
 use tokio::sync::Semaphore;
 
 use crate::{
     admission::{cost::RequestCost, stats::LimitStats},
-    error::{ServiceError, limit::Limit},
+    error::{
+        ServiceError,
+        limit::{Limit, RETRY_AFTER},
+    },
 };
 
 /// Urgent requests get 1/8 of each limit as headroom.
@@ -22,6 +26,10 @@ const URGENT_RESERVE: usize = 8;
 /// Responses that are built, those that are sent, and the queues of watches may each take 1/4 of
 /// the node's memory.
 const BUFFER_SHARE: u64 = 4;
+
+/// Open watches may take 1/2 of the node's memory, so that they leave room for the store and for
+/// writes.
+const WATCH_SHARE: u64 = 2;
 
 /// A response may always hold this many bytes while it is sent, so that clients that do not read
 /// large responses cannot get small ones refused.
@@ -40,8 +48,8 @@ pub struct InFlightLimits {
     pub writes_max: usize,
     /// Bytes of all concurrent writes.
     pub write_bytes_max: usize,
-    /// Open watches.
-    pub watches_max: usize,
+    /// Bytes of all open watches, if the node has no memory limit of which they get a share.
+    pub watch_bytes_max: usize,
     /// Concurrent readers of the whole history; each keeps versions in memory that were compacted.
     pub histories_max: usize,
     /// Bytes of keys and values in one response that is built in memory.
@@ -49,9 +57,9 @@ pub struct InFlightLimits {
     /// Bytes of keys and values in all responses that are being built, and as many in those that
     /// are being sent.
     pub responses_bytes_max: usize,
-    /// Revisions queued for one watcher before it counts as too slow.
+    /// Revisions that a watcher may be behind before it counts as too slow.
     pub watch_queue_revisions_max: usize,
-    /// Bytes queued for one watcher before it counts as too slow.
+    /// Bytes that a watcher may be behind before it counts as too slow.
     pub watch_queue_bytes_max: usize,
     /// Bytes queued for all watchers; a change in several queues counts once. Over this limit,
     /// every watcher with a non-empty queue counts as too slow.
@@ -59,13 +67,13 @@ pub struct InFlightLimits {
 }
 
 impl Default for InFlightLimits {
-    /// Enough for ten thousand watchers and as many clients on one node.
+    /// Enough for a million watchers and ten thousand clients on one node.
     fn default() -> Self {
         Self {
             reads_max: 16_384,
             writes_max: 16_384,
             write_bytes_max: 256 * 1024 * 1024,
-            watches_max: 16_384,
+            watch_bytes_max: 2 * 1024 * 1024 * 1024,
             histories_max: 2,
             response_bytes_max: 2 * 1024 * 1024 * 1024,
             responses_bytes_max: 2 * 1024 * 1024 * 1024,
@@ -84,7 +92,8 @@ pub(crate) struct InFlightCounters {
     reads: AtomicUsize,
     writes: AtomicUsize,
     write_bytes: AtomicUsize,
-    watches: AtomicUsize,
+    watch_bytes: AtomicUsize,
+    watch_bytes_max: AtomicUsize,
     histories: AtomicUsize,
     building_bytes: AtomicUsize,
     sending_bytes: AtomicUsize,
@@ -96,17 +105,18 @@ pub(crate) struct InFlightCounters {
 impl InFlightCounters {
     pub(crate) fn new(limits: InFlightLimits) -> Self {
         Self {
-            limits,
             reads: AtomicUsize::new(0),
             writes: AtomicUsize::new(0),
             write_bytes: AtomicUsize::new(0),
-            watches: AtomicUsize::new(0),
+            watch_bytes: AtomicUsize::new(0),
+            watch_bytes_max: AtomicUsize::new(limits.watch_bytes_max),
             histories: AtomicUsize::new(0),
             building_bytes: AtomicUsize::new(0),
             sending_bytes: AtomicUsize::new(0),
             buffer_bytes_max: AtomicUsize::new(usize::MAX),
             slices: Semaphore::new(SLICES_MAX),
             stats: LimitStats::default(),
+            limits,
         }
     }
 
@@ -156,10 +166,12 @@ impl InFlightCounters {
         counters.iter().map(|bytes| bytes.load(Ordering::Relaxed)).sum()
     }
 
-    /// Makes [`Self::within_memory`] follow the memory limit of the node.
+    /// Makes [`Self::within_memory`] and the limit on watches follow the memory limit of the node.
     pub(crate) fn set_memory_limit(&self, memory_bytes_max: Option<u64>) {
         let share = memory_bytes_max.and_then(|max| usize::try_from(max / BUFFER_SHARE).ok());
         self.buffer_bytes_max.store(share.unwrap_or(usize::MAX), Ordering::Relaxed);
+        let share = memory_bytes_max.and_then(|max| usize::try_from(max / WATCH_SHARE).ok());
+        self.watch_bytes_max.store(share.unwrap_or(self.limits.watch_bytes_max), Ordering::Relaxed);
     }
 
     /// A limit on buffered bytes, lowered for a node with little memory.
@@ -181,13 +193,25 @@ impl InFlightCounters {
         Ok(())
     }
 
-    /// Admits a watch; [`InFlightCounters::watch_ended`] releases it.
-    pub(crate) fn watch_started(&self) -> Result<(), ServiceError> {
-        self.reserve(&self.watches, 1, self.limits.watches_max, Limit::Watches)
+    /// Charges a new watch if there is room; [`Self::release_watch_bytes`] takes the bytes off.
+    pub(crate) fn reserve_watch_bytes(&self, bytes: usize) -> Result<(), ServiceError> {
+        let max = self.watch_bytes_max.load(Ordering::Relaxed);
+        let used = self.watch_bytes.fetch_add(bytes, Ordering::Relaxed);
+        if used + bytes <= max {
+            return Ok(());
+        }
+        self.release_watch_bytes(bytes);
+        let usage = format!("{} of {}", ByteSize(used as u64), ByteSize(max as u64));
+        Err(self.stats.refuse_for(Limit::Watches, Some(usage.into()), RETRY_AFTER))
     }
 
-    pub(crate) fn watch_ended(&self) {
-        release(&self.watches, 1);
+    /// Charges memory for watches that is in use already.
+    pub(crate) fn add_watch_bytes(&self, bytes: usize) {
+        self.watch_bytes.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    pub(crate) fn release_watch_bytes(&self, bytes: usize) {
+        release(&self.watch_bytes, bytes);
     }
 
     /// Admits a reader of the history; [`InFlightCounters::history_ended`] releases it.
@@ -204,8 +228,9 @@ impl InFlightCounters {
         ResponseReservation { in_flight: self, bytes: 0 }
     }
 
-    pub(crate) fn watches(&self) -> usize {
-        self.watches.load(Ordering::Relaxed)
+    /// The bytes of all open watches, and their limit.
+    pub(crate) fn watch_bytes(&self) -> (usize, usize) {
+        (self.watch_bytes.load(Ordering::Relaxed), self.watch_bytes_max.load(Ordering::Relaxed))
     }
 }
 
@@ -327,7 +352,7 @@ mod tests {
             reads_max: 1,
             writes_max: 2,
             write_bytes_max: 10,
-            watches_max: 1,
+            watch_bytes_max: 10,
             response_bytes_max: 8,
             responses_bytes_max: 10,
             ..InFlightLimits::default()
@@ -373,12 +398,18 @@ mod tests {
     }
 
     #[test]
-    fn a_watch_holds_its_permit_until_it_ends() {
+    fn watches_may_take_half_of_the_memory_and_a_refusal_names_the_setting() {
+        const MIB: usize = 1024 * 1024;
         let in_flight = in_flight();
-        in_flight.watch_started().expect("fits");
-        assert_eq!(overloaded(in_flight.watch_started()), Some(Limit::Watches));
-        in_flight.watch_ended();
-        in_flight.watch_started().expect("the permit was released");
+        assert_eq!(overloaded(in_flight.reserve_watch_bytes(11)), Some(Limit::Watches));
+        in_flight.set_memory_limit(Some(8 * MIB as u64));
+        in_flight.reserve_watch_bytes(3 * MIB).expect("fits");
+        let refusal = in_flight.reserve_watch_bytes(MIB + 1).expect_err("is too much").to_string();
+        assert!(refusal.contains("3.0 MiB of 4.0 MiB"), "{refusal}");
+        assert!(refusal.contains("protection.memory_bytes"), "{refusal}");
+        in_flight.write(10).expect("writes have their own limit");
+        in_flight.release_watch_bytes(MIB);
+        in_flight.reserve_watch_bytes(2 * MIB).expect("what was refused took nothing");
     }
 
     #[test]

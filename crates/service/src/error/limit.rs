@@ -31,7 +31,7 @@ limits! {
     Writes "writes" "too many writes are running or waiting";
     WriteBytes "write_bytes" "the writes that are running or waiting are too large together";
     ResponseBytes "answer_bytes" "the responses that are being built or sent are too large together";
-    Watches "watches" "too many watches are open";
+    Watches "watches" "the open watches take too much memory";
     Histories "histories" "too many readers of the whole history are running";
     KeepAlives "keep_alives" "too many keep-alives are waiting";
 }
@@ -43,10 +43,15 @@ impl Limit {
         LIMITS[self as usize].0
     }
 
-    /// Says that the limit of the user or prefix `of` is reached, and who sets it.
+    /// Says that the limit of the user or prefix `of` is reached, and who sets it. For
+    /// [`Self::Watches`], `of` is what they use.
     pub(crate) fn explain(self, of: Option<&str>) -> String {
         let (name, reached) = LIMITS[self as usize];
         match of {
+            Some(usage) if self == Self::Watches => format!(
+                "{reached}: {usage} (they get half of protection.memory_bytes, which the operator \
+                 sets)"
+            ),
             _ if self as usize > Self::Memory as usize => {
                 format!("{reached} (the limit {name} is built in)")
             }

@@ -69,9 +69,8 @@ impl<'a> Authorized<'a> {
     }
 
     /// The first `limit` clients that watch `key` on this node, and their total number.
-    #[must_use]
-    pub fn watchers(&self, key: &[u8], limit: usize) -> (Vec<Watcher>, usize) {
-        self.service.0.watchers.of(key, limit)
+    pub async fn watchers(&self, key: &[u8], limit: usize) -> (Vec<Watcher>, usize) {
+        self.service.0.hub.registry().of(key, limit).await
     }
 
     /// The verified user; `None` while authentication is disabled.

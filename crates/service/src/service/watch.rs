@@ -11,7 +11,7 @@ use crate::{
     error::ServiceError,
     read::validation::check_range,
     service::Service,
-    watch::{CancelReason, Watch, WatchRequest, permit::WatchPermit},
+    watch::{CancelReason, Watch, WatchRequest, permit::WatchPermits, set::WatchSet},
 };
 
 impl Service {
@@ -19,30 +19,49 @@ impl Service {
     /// has applied them.
     ///
     /// # Errors
-    /// [`ServiceError::Overloaded`] if too many are open, or the range is refused. A compacted start
-    /// revision is reported by the watch itself.
+    /// [`ServiceError::Overloaded`] if watches have used up their memory, or the range is refused. A
+    /// compacted start revision is reported by the watch itself.
     pub fn watch(
         &self,
         context: &RequestContext,
-        mut request: WatchRequest,
+        request: WatchRequest,
     ) -> Result<Watch, ServiceError> {
+        let mut set = self.watch_set();
+        let from_revision = self.add_watch(context, &mut set, 0, request)?;
+        Ok(Watch::new(set, from_revision))
+    }
+
+    /// An empty set, for an owner of many watches.
+    #[must_use]
+    pub fn watch_set(&self) -> WatchSet {
+        let authorizer = Arc::clone(&self.0.pipeline.authorizer);
+        let permits = WatchPermits::new(authorizer, self.consensus().auth_changes());
+        WatchSet::new(Arc::clone(&self.0.hub), Some(permits))
+    }
+
+    /// Starts a watch in `set`, in place of any with that `id`; returns its first revision.
+    ///
+    /// # Errors
+    /// As for [`Self::watch`].
+    pub fn add_watch(
+        &self,
+        context: &RequestContext,
+        set: &mut WatchSet,
+        id: i64,
+        mut request: WatchRequest,
+    ) -> Result<u64, ServiceError> {
         let (pipeline, access) = (&self.0.pipeline, Access::Read(&request.range));
         pipeline.consensus.check_store()?;
         pipeline.authorizer.check_freshness()?;
-        let changes = pipeline.consensus.auth_changes();
         let caller = pipeline.authorize_now(context, "watch", access)?;
         let admission = AdmissionRequest::new(context, Some(&caller), access, RequestCost::Local);
         pipeline.admission.admit_now(&admission)?;
-        let registration = self.0.watchers.add(&caller, context.client, &request.range);
-        let authorizer = Arc::clone(&pipeline.authorizer);
-        let permit = WatchPermit::new(authorizer, caller, changes, registration);
         check_range(&request.range, &self.settings())?;
-        pipeline.in_flight.watch_started()?;
         let acknowledged = self.acknowledged_revision();
         if request.from_revision == 0 && acknowledged > pipeline.consensus.read(Store::revision) {
             request.from_revision = acknowledged + 1;
         }
-        Ok(Watch::start(Arc::clone(&self.0.hub), request).with_permit(permit))
+        set.insert(id, &request, caller, context.client)
     }
 
     /// The highest revision of a write through this node, which a follower may not have applied
@@ -55,7 +74,7 @@ impl Service {
     }
 
     /// The revision up to which changes were put into the queues of watches; see
-    /// [`WatchPosition`](crate::WatchPosition).
+    /// [`WatchSet::has_returned`].
     #[must_use]
     pub fn watched_revision(&self) -> u64 {
         self.0.hub.dispatched_revision()
@@ -69,12 +88,18 @@ impl Service {
     /// The number of open watches, and of watches cancelled as too slow since the start.
     #[must_use]
     pub fn watch_counts(&self) -> (usize, u64) {
-        (self.0.pipeline.in_flight.watches(), self.0.hub.slow_total())
+        (self.0.hub.registry().count(), self.0.hub.slow_total())
+    }
+
+    /// The memory that open watches take, and the most that they may take.
+    #[must_use]
+    pub fn watch_bytes(&self) -> (usize, usize) {
+        self.0.pipeline.in_flight.watch_bytes()
     }
 
     /// The number of open watches that are catching up.
     #[must_use]
     pub fn watches_behind(&self) -> usize {
-        self.0.pipeline.in_flight.watches().saturating_sub(self.0.hub.subscriber_count())
+        self.0.hub.registry().count().saturating_sub(self.0.hub.subscriber_count())
     }
 }

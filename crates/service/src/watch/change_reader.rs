@@ -85,12 +85,6 @@ impl ChangeReader {
         self.next_revision
     }
 
-    /// Skips everything before `revision`.
-    pub(crate) fn skip_to(&mut self, revision: u64) {
-        assert!(revision >= self.next_revision, "no revision is returned twice");
-        self.next_revision = revision;
-    }
-
     /// The next changes; `None` if there are none yet. They may be empty while a large revision is
     /// read in parts.
     ///

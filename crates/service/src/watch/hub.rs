@@ -1,18 +1,20 @@
 //! Dispatches changes to all watches that are up to date.
 //!
-//! A single task reads all changes and puts each revision into the queues of the watches that
+//! A single task reads all changes and puts each revision into the queues of the groups that
 //! include one of its keys. It processes every revision once and in order, so each queue is ordered
 //! and complete. While no watch is subscribed, changes are not read at all.
 //!
-//! The task never waits for a watch: if its queue is full, the watch ends, or later reads from the
-//! store what it missed. Other tasks run after a bounded number of deliveries, even if ten thousand
-//! watches include the same key.
+//! The task never waits for a watch: one that a full queue evicts ends, or later reads from the
+//! store what it missed. Other tasks run after a bounded amount of work, even if a million watches
+//! include the same key.
 //!
 //! A message costs far more than an event in it. So after a revision that went to many watches, the
 //! task pauses, and the revisions of that pause reach each watch in one message.
 
+mod fan_out;
+
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::VecDeque,
     future::pending,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
@@ -26,38 +28,42 @@ use mainstay_world::Buggify;
 use tokio::sync::Notify;
 use tracing::warn;
 
+use self::fan_out::{Budget, RevisionFanOut};
 use crate::{
     admission::limits::InFlightCounters,
+    error::ServiceError,
     sabotage::Sabotage,
     watch::{
-        CancelReason, WatchRequest,
+        CancelReason, WatchEnd, WatchRequest,
         change_reader::{ChangeReader, ChangeSource},
-        index::WatchIndex,
-        queue::{WatchEnd, WatchQueue, passes},
-        revision::{QueuedWatchBytes, SharedRevisionChanges, WatchEventBatch},
+        group::{Subscription, WatchGroups},
+        inbox::WatchAddress,
+        queue::QueueBounds,
+        registry::WatcherRegistry,
+        revision::{QueuedWatchBytes, SharedRevisionChanges},
+        selector::Selector,
+        slices::SliceQueue,
     },
 };
 
-/// Deliveries after which other tasks run.
+/// After revisions for this many watches, other tasks run, so that the watches keep up.
 const DELIVERIES_MAX: usize = 1_024;
 
 /// A revision that goes to this many watches is followed by a pause.
 const WIDE_FAN_OUT: usize = 16;
 const BATCH_PAUSE: Duration = Duration::from_millis(2);
 
-/// Events of one revision for which watches are looked up before other tasks run.
-const EVENTS_MAX: usize = 4_096;
-
-/// The capacity of the list of deliveries that is kept between revisions.
-const DELIVERIES_KEPT_MAX: usize = 32 * 1_024;
-
 /// All watches of one node.
 pub(crate) struct WatchHub {
     source: Box<dyn ChangeSource>,
     in_flight: Arc<InFlightCounters>,
     subscribers: Mutex<Subscribers>,
-    /// All changes up to this revision are in the queues.
+    /// All changes up to this revision are in the queues, and their watches are woken.
     dispatched_revision: AtomicU64,
+    /// How often all groups were ended.
+    interruptions: AtomicU64,
+    registry: WatcherRegistry,
+    slices: SliceQueue,
     held: QueuedWatchBytes,
     /// Wakes the task when the first watch subscribes and when the hub is closed.
     changed: Notify,
@@ -68,69 +74,22 @@ pub(crate) struct WatchHub {
 /// The subscribed watches, and the changes on their way to them.
 #[derive(Default)]
 struct Subscribers {
-    by_id: BTreeMap<u64, Subscriber>,
-    index: WatchIndex,
-    next_id: u64,
+    groups: WatchGroups,
     /// `None` while no watch is subscribed.
     reader: Option<ChangeReader>,
     /// Revisions that were read and not dispatched.
     pending: VecDeque<Arc<RevisionChanges>>,
     current: Option<RevisionFanOut>,
-    /// An empty list whose capacity is reused.
-    deliveries: Vec<(u64, usize)>,
     /// Whether a revision has gone to many watches since the last pause.
     has_fanned_out: bool,
     closed: Option<CancelReason>,
-}
-
-/// A revision whose watches are being looked up.
-struct RevisionFanOut {
-    revision: Arc<RevisionChanges>,
-    /// The next event to look up.
-    next_event: usize,
-    /// Pairs of a watch and the index of an event that it receives.
-    deliveries: Vec<(u64, usize)>,
-}
-
-struct Subscriber {
-    request: WatchRequest,
-    from_revision: u64,
-    queue: Arc<WatchQueue>,
-}
-
-impl Subscriber {
-    /// Ends a watch whose queue has no room for `next_revision`.
-    fn end_slow(&self, next_revision: u64) {
-        if self.request.catch_up_when_slow {
-            self.queue.end_empty(next_revision);
-        } else {
-            let reason = CancelReason::Slow;
-            self.queue.end(WatchEnd::Cancelled { reason, resume_revision: next_revision });
-        }
-    }
-}
-
-/// The subscription of a watch to the hub.
-#[derive(Debug)]
-pub(crate) struct Subscription {
-    pub(crate) id: u64,
-    /// The first revision that is put into the queue.
-    pub(crate) next_revision: u64,
-    pub(crate) queue: Arc<WatchQueue>,
-}
-
-/// A watch cannot subscribe: its next revision is already dispatched or compacted, or the hub is
-/// closed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct NeedsCatchUp {
-    /// The next revision of the watch.
-    pub(crate) next_revision: u64,
 }
 
 impl WatchHub {
     pub(crate) fn new(
         source: Box<dyn ChangeSource>,
         in_flight: Arc<InFlightCounters>,
+        slices: SliceQueue,
         buggify: Buggify,
     ) -> Self {
         Self {
@@ -138,6 +97,9 @@ impl WatchHub {
             in_flight,
             subscribers: Mutex::default(),
             dispatched_revision: AtomicU64::new(0),
+            interruptions: AtomicU64::new(0),
+            registry: WatcherRegistry::default(),
+            slices,
             held: QueuedWatchBytes::default(),
             changed: Notify::new(),
             slow_total: AtomicU64::new(0),
@@ -180,20 +142,25 @@ impl WatchHub {
         match self.read_changes(&mut subscribers) {
             Ok(true) => {}
             Ok(false) => return false,
-            Err(error) => return self.end_lagging(&mut subscribers, error),
+            Err(error) => {
+                self.end_lagging(&mut subscribers, error);
+                return false;
+            }
         }
-        let mut delivered = 0;
+        let (mut delivered, mut budget) = (0, Budget::new());
         while delivered < DELIVERIES_MAX {
-            let Some(mut current) = subscribers.next_to_dispatch() else { break };
-            if !look_up(&subscribers, &mut current) {
+            let Some(mut current) = subscribers.next_to_dispatch(&self.held) else { break };
+            if !current.advance(self, &mut subscribers.groups, &mut budget) {
                 subscribers.current = Some(current);
                 break;
             }
-            delivered += 1 + self.deliver(&mut subscribers, current);
+            subscribers.has_fanned_out |= current.watches >= WIDE_FAN_OUT;
+            delivered += 1 + current.watches;
         }
         if let Some(dispatched) = subscribers.dispatched_revision() {
             self.dispatched_revision.store(dispatched, Ordering::Release);
         }
+        subscribers.stop_reading_if_empty();
         true
     }
 
@@ -210,32 +177,17 @@ impl WatchHub {
         Ok(true)
     }
 
-    /// Puts a revision into the queues of its watches; returns their number.
-    fn deliver(&self, subscribers: &mut Subscribers, dispatching: RevisionFanOut) -> usize {
-        let RevisionFanOut { revision, mut deliveries, .. } = dispatching;
-        let number = revision.revision;
-        if revision.events.len() > 1 {
-            deliveries.sort_unstable();
+    /// What a queue may hold now: without room, only its newest revision.
+    fn queue_bounds(&self) -> QueueBounds {
+        let limits = self.in_flight.limits();
+        QueueBounds {
+            revisions_max: if self.has_room() { limits.watch_queue_revisions_max } else { 1 },
+            bytes_max: limits.watch_queue_bytes_max,
         }
-        let revision = SharedRevisionChanges::new(revision, &self.held);
-        let mut delivered = 0;
-        for events in deliveries.chunk_by(|(one, _), (other, _)| one == other) {
-            let [(id, _), ..] = events else { continue };
-            let Some(subscriber) = subscribers.by_id.get(id) else { continue };
-            let watched = WatchEventBatch::new(&revision, events.iter().map(|(_, at)| *at));
-            if subscriber.queue.push(watched, self.has_room()).is_err() {
-                self.slow_total.fetch_add(1, Ordering::Relaxed);
-                subscriber.end_slow(number);
-                subscribers.remove(*id);
-            }
-            delivered += 1;
-        }
-        subscribers.has_fanned_out |= delivered >= WIDE_FAN_OUT;
-        deliveries.clear();
-        if deliveries.capacity() <= DELIVERIES_KEPT_MAX {
-            subscribers.deliveries = deliveries;
-        }
-        delivered
+    }
+
+    fn count_slow(&self, watches: usize) {
+        self.slow_total.fetch_add(watches as u64, Ordering::Relaxed);
     }
 
     /// Whether queues may take more changes.
@@ -249,14 +201,23 @@ impl WatchHub {
         SharedRevisionChanges::new(Arc::new(revision), &self.held)
     }
 
-    /// Subscribes a watch. It has received all changes before `next_revision`; 0 stands
-    /// for the revision after the present one.
+    /// The selector of the watches that equal `request`, or a new one.
+    pub(crate) fn selector(&self, request: &WatchRequest) -> Result<Arc<Selector>, ServiceError> {
+        match self.subscribers().groups.find(&request.range, Selector::options_of(request)) {
+            Some(group) => Ok(Arc::clone(&group.selector)),
+            None => Selector::new(request, &self.in_flight),
+        }
+    }
+
+    /// Subscribes a watch that has received all changes before `next_revision`; 0 stands for the
+    /// revision after the present one. Returns that revision, and no subscription if it is already
+    /// dispatched or compacted, or the hub is closed.
     pub(crate) fn subscribe(
         &self,
-        request: &WatchRequest,
+        selector: &Arc<Selector>,
         next_revision: u64,
-    ) -> Result<Subscription, NeedsCatchUp> {
-        let limits = self.in_flight.limits();
+        watch: WatchAddress<'_>,
+    ) -> (u64, Option<Subscription>) {
         let mut subscribers = self.subscribers();
         let is_first = subscribers.reader.is_none();
         let reader =
@@ -269,53 +230,55 @@ impl WatchHub {
         // Compacted changes that are still pending are only for watches that subscribed before.
         let is_compacted = next_revision < compact_revision;
         if next_revision < first_pending || is_compacted || subscribers.closed.is_some() {
-            subscribers.stop_reading_if_empty();
-            return Err(NeedsCatchUp { next_revision });
+            if is_first {
+                subscribers.stop_reading();
+            }
+            return (next_revision, None);
         }
         if is_first {
             self.dispatched_revision.store(read_below - 1, Ordering::Release);
             self.changed.notify_one();
         }
-        subscribers.next_id += 1;
-        let id = subscribers.next_id;
-        let queue = Arc::new(WatchQueue::new(
-            limits.watch_queue_revisions_max,
-            limits.watch_queue_bytes_max,
-        ));
-        subscribers.index.insert(&request.range, id);
-        let subscriber = Subscriber {
-            request: request.clone(),
-            from_revision: self.sabotage.first_revision(next_revision),
-            queue: Arc::clone(&queue),
-        };
-        subscribers.by_id.insert(id, subscriber);
-        Ok(Subscription { id, next_revision, queue })
+        (next_revision, Some(subscribers.groups.join(selector, watch)))
     }
 
-    /// Removes a subscribed watch.
-    pub(crate) fn unsubscribe(&self, id: u64) {
-        self.subscribers().remove(id);
-    }
-
-    /// Releases the slot of a watch.
-    pub(crate) fn watch_dropped(&self) {
-        self.in_flight.watch_ended();
+    /// Removes a watch from its group.
+    pub(crate) fn unsubscribe(&self, subscription: &Subscription, watch: WatchAddress<'_>) {
+        let mut subscribers = self.subscribers();
+        subscribers.groups.leave(subscription, watch);
+        subscribers.stop_reading_if_empty();
     }
 
     /// Ends all watches, including those that start later.
     pub(crate) fn close(&self, reason: CancelReason) {
         let mut subscribers = self.subscribers();
         subscribers.closed.get_or_insert(reason);
-        subscribers.end_all(|resume_revision| WatchEnd::Cancelled { reason, resume_revision });
+        self.cancel_all(&mut subscribers, reason);
         drop(subscribers);
         self.changed.notify_one();
     }
 
-    /// Lets all watches check their permissions again.
+    /// Lets all sets check what concerns all of their watches.
     pub(crate) fn wake_all(&self) {
-        for subscriber in self.subscribers().by_id.values() {
-            subscriber.queue.wake();
-        }
+        self.slices.push(self.registry.inboxes().map(|inbox| inbox.notify()));
+    }
+
+    /// How often all groups were ended.
+    pub(crate) fn interruptions(&self) -> u64 {
+        self.interruptions.load(Ordering::Acquire)
+    }
+
+    pub(crate) const fn registry(&self) -> &WatcherRegistry {
+        &self.registry
+    }
+
+    pub(crate) const fn slices(&self) -> &SliceQueue {
+        &self.slices
+    }
+
+    /// The revision of the store, which the hub may not have reached.
+    pub(crate) fn store_revision(&self) -> u64 {
+        self.source.bounds().0
     }
 
     /// Why the hub is closed, if it is.
@@ -350,7 +313,6 @@ impl WatchHub {
         self.slow_total.load(Ordering::Relaxed)
     }
 
-    #[cfg(test)]
     pub(crate) fn in_flight(&self) -> &InFlightCounters {
         &self.in_flight
     }
@@ -362,28 +324,32 @@ impl WatchHub {
 
     /// The number of subscribed watches.
     pub(crate) fn subscriber_count(&self) -> usize {
-        self.subscribers().by_id.len()
+        self.subscribers().groups.members()
     }
 
-    /// Ends the watches whose next changes cannot be read. Returns whether any remain: a watch that
-    /// starts at the compaction revision or later has missed nothing.
-    fn end_lagging(&self, subscribers: &mut Subscribers, error: QueryError) -> bool {
+    /// Ends the groups because their next changes cannot be read.
+    fn end_lagging(&self, subscribers: &mut Subscribers, error: QueryError) {
+        warn!(%error, watches = subscribers.groups.members(), "watches were interrupted");
         match error {
             QueryError::Compacted { compact_revision, .. } => {
-                if let Some(reader) = &mut subscribers.reader {
-                    reader.skip_to(compact_revision);
-                }
-                subscribers.end_below(compact_revision);
-                self.dispatched_revision.store(compact_revision - 1, Ordering::Release);
+                self.interrupt(subscribers, WatchEnd::Compacted { compact_revision });
             }
-            QueryError::Future { .. } => {
-                let reason = CancelReason::StoreReplaced;
-                subscribers
-                    .end_all(|resume_revision| WatchEnd::Cancelled { reason, resume_revision });
-            }
+            QueryError::Future { .. } => self.cancel_all(subscribers, CancelReason::StoreReplaced),
         }
-        warn!(%error, remaining = subscribers.by_id.len(), "watches ended");
-        !subscribers.by_id.is_empty()
+    }
+
+    /// Cancels the subscribed watches after their queued changes.
+    fn cancel_all(&self, subscribers: &mut Subscribers, reason: CancelReason) {
+        let resume_revision = subscribers.dispatched_revision().map_or(0, |last| last + 1);
+        self.interrupt(subscribers, WatchEnd::Cancelled { reason, resume_revision });
+    }
+
+    /// Ends all groups, in constant time: each watch finds that out when its set checks it.
+    fn interrupt(&self, subscribers: &mut Subscribers, end: WatchEnd) {
+        subscribers.groups.interrupt(end);
+        subscribers.stop_reading();
+        self.interruptions.fetch_add(1, Ordering::Release);
+        self.wake_all();
     }
 
     fn subscribers(&self) -> MutexGuard<'_, Subscribers> {
@@ -398,84 +364,34 @@ impl std::fmt::Debug for WatchHub {
     }
 }
 
-/// Looks up the watches of the next events of a revision; returns whether that was the last part.
-fn look_up(subscribers: &Subscribers, dispatching: &mut RevisionFanOut) -> bool {
-    let RevisionFanOut { revision, next_event, deliveries } = dispatching;
-    let number = revision.revision;
-    let events = revision.events.iter().enumerate().skip(*next_event).take(EVENTS_MAX);
-    for (at, event) in events {
-        subscribers.index.watching(&event.pair.key, &mut |id| {
-            if let Some(subscriber) = subscribers.by_id.get(&id)
-                && number >= subscriber.from_revision
-                && passes(&subscriber.request, event)
-            {
-                deliveries.push((id, at));
-            }
-        });
-    }
-    *next_event += EVENTS_MAX;
-    *next_event >= revision.events.len()
-}
-
 impl Subscribers {
     /// The revision that is being dispatched, or the next one.
-    fn next_to_dispatch(&mut self) -> Option<RevisionFanOut> {
+    fn next_to_dispatch(&mut self, held: &QueuedWatchBytes) -> Option<RevisionFanOut> {
         self.current.take().or_else(|| {
             let revision = self.pending.pop_front()?;
-            let deliveries = std::mem::take(&mut self.deliveries);
-            Some(RevisionFanOut { revision, next_event: 0, deliveries })
+            Some(RevisionFanOut::new(SharedRevisionChanges::new(revision, held)))
         })
     }
 
     /// All changes up to this revision are in the queues; `None` while no watch is subscribed.
     fn dispatched_revision(&self) -> Option<u64> {
         let read_below = self.reader.as_ref()?.next_revision();
-        let current = self.current.as_ref().map(|current| &current.revision);
-        let next = current.or_else(|| self.pending.front());
-        Some(next.map_or(read_below, |next| next.revision) - 1)
-    }
-
-    fn remove(&mut self, id: u64) {
-        if let Some(subscriber) = self.by_id.remove(&id) {
-            self.index.remove(&subscriber.request.range, id);
-            self.stop_reading_if_empty();
-        }
+        let current = self.current.as_ref().map(RevisionFanOut::revision);
+        let next = current.or_else(|| self.pending.front().map(|next| next.revision));
+        Some(next.unwrap_or(read_below) - 1)
     }
 
     /// Stops reading changes if no watch is subscribed. A watch that starts later reads past
     /// changes itself.
     fn stop_reading_if_empty(&mut self) {
-        if self.by_id.is_empty() {
-            self.reader = None;
-            self.pending.clear();
-            self.current = None;
+        if self.groups.members() == 0 {
+            self.stop_reading();
         }
     }
 
-    /// Ends every watch that needs a change from before the compaction revision.
-    fn end_below(&mut self, compact_revision: u64) {
-        let behind: Vec<u64> = self
-            .by_id
-            .iter()
-            .filter(|(_id, subscriber)| subscriber.from_revision < compact_revision)
-            .map(|(id, subscriber)| {
-                subscriber.queue.end(WatchEnd::Compacted { compact_revision });
-                *id
-            })
-            .collect();
-        for id in behind {
-            self.remove(id);
-        }
-    }
-
-    /// Ends every watch; `end` receives the revision from which the watch can be resumed.
-    fn end_all(&mut self, end: impl Fn(u64) -> WatchEnd) {
-        let next_revision = self.dispatched_revision().map_or(0, |dispatched| dispatched + 1);
-        for subscriber in self.by_id.values() {
-            subscriber.queue.end(end(next_revision.max(subscriber.from_revision)));
-        }
-        self.by_id.clear();
-        self.index = WatchIndex::default();
-        self.stop_reading_if_empty();
+    fn stop_reading(&mut self) {
+        self.reader = None;
+        self.pending.clear();
+        self.current = None;
     }
 }

@@ -5,13 +5,16 @@
 //! ranges lie elsewhere. Equal ranges share one node. Priorities come from a generator with
 //! a fixed seed: the tree is balanced in expectation, and the same in every run.
 
-use std::{cmp::Ordering, collections::BTreeSet};
+use std::{cmp::Ordering, ops::ControlFlow};
 
 use bytes::Bytes;
 use mainstay_world::Rng;
 
 /// An exclusive end of a range; `None` is the end of all keys.
 type IntervalEnd = Option<Bytes>;
+
+/// The start and the end of a range.
+pub(crate) type Interval = (Bytes, IntervalEnd);
 
 /// Ids by the range they belong to.
 #[derive(Debug, Default)]
@@ -28,7 +31,8 @@ struct TreeNode {
     end: IntervalEnd,
     /// The furthest end of this node and everything below it.
     end_max: IntervalEnd,
-    ids: BTreeSet<u64>,
+    /// Few: one for each combination of options.
+    ids: Vec<u64>,
     priority: u64,
     left: Subtree,
     right: Subtree,
@@ -38,14 +42,16 @@ impl IntervalTree {
     /// Adds `id` to the range from `start` to before `end`.
     pub(crate) fn insert(&mut self, start: &Bytes, end: &IntervalEnd, id: u64) {
         if let Some(node) = find(&mut self.root, start, end) {
-            node.ids.insert(id);
+            if !node.ids.contains(&id) {
+                node.ids.push(id);
+            }
             return;
         }
         let node = Box::new(TreeNode {
             start: start.clone(),
             end: end.clone(),
             end_max: end.clone(),
-            ids: BTreeSet::from([id]),
+            ids: vec![id],
             priority: self.priorities.next_u64(),
             left: None,
             right: None,
@@ -57,30 +63,66 @@ impl IntervalTree {
     /// Removes `id` from the range.
     pub(crate) fn remove(&mut self, start: &Bytes, end: &IntervalEnd, id: u64) {
         let Some(node) = find(&mut self.root, start, end) else { return };
-        node.ids.remove(&id);
+        node.ids.retain(|other| *other != id);
         if node.ids.is_empty() {
             remove_node(&mut self.root, start, end);
         }
     }
 
-    /// Calls `found` with the id of every range that holds `key`.
-    pub(crate) fn containing(&self, key: &[u8], found: &mut impl FnMut(u64)) {
-        visit(&self.root, key, found);
+    /// The ids of exactly this range.
+    pub(crate) fn ids_of(&self, start: &Bytes, end: &IntervalEnd) -> &[u64] {
+        let mut subtree = &self.root;
+        while let Some(node) = subtree {
+            subtree = match order(start, end, node) {
+                Ordering::Less => &node.left,
+                Ordering::Greater => &node.right,
+                Ordering::Equal => return &node.ids,
+            };
+        }
+        &[]
+    }
+
+    /// Calls `found` with the ids of the ranges that hold `key`, in the order of the ranges and
+    /// beginning behind `after`. If it stops after `ranges_max` of them, it returns the last.
+    pub(crate) fn containing(
+        &self,
+        key: &[u8],
+        after: Option<&Interval>,
+        mut ranges_max: usize,
+        found: &mut impl FnMut(u64),
+    ) -> Option<Interval> {
+        let mut visitor = |node: &TreeNode| {
+            node.ids.iter().copied().for_each(&mut *found);
+            ranges_max = ranges_max.saturating_sub(1);
+            match ranges_max {
+                0 => ControlFlow::Break((node.start.clone(), node.end.clone())),
+                _ => ControlFlow::Continue(()),
+            }
+        };
+        visit(&self.root, key, after, &mut visitor).break_value()
     }
 }
 
-fn visit(subtree: &Subtree, key: &[u8], found: &mut impl FnMut(u64)) {
-    let Some(node) = subtree else { return };
-    if !before(key, &node.end_max) {
-        return;
+fn visit(
+    subtree: &Subtree,
+    key: &[u8],
+    after: Option<&Interval>,
+    visitor: &mut impl FnMut(&TreeNode) -> ControlFlow<Interval>,
+) -> ControlFlow<Interval> {
+    let Some(node) = subtree.as_deref().filter(|node| before(key, &node.end_max)) else {
+        return ControlFlow::Continue(());
+    };
+    let is_new = after.is_none_or(|(start, end)| order(start, end, node) == Ordering::Less);
+    if is_new {
+        visit(&node.left, key, after, visitor)?;
     }
-    visit(&node.left, key, found);
     if node.start[..] <= *key {
-        if before(key, &node.end) {
-            node.ids.iter().copied().for_each(&mut *found);
+        if is_new && before(key, &node.end) {
+            visitor(node)?;
         }
-        visit(&node.right, key, found);
+        visit(&node.right, key, after, visitor)?;
     }
+    ControlFlow::Continue(())
 }
 
 fn find<'a>(
@@ -183,7 +225,10 @@ mod tests {
 
     fn containing(tree: &IntervalTree, key: &[u8]) -> Vec<u64> {
         let mut ids = Vec::new();
-        tree.containing(key, &mut |id| ids.push(id));
+        let mut after = tree.containing(key, None, 3, &mut |id| ids.push(id));
+        while after.is_some() {
+            after = tree.containing(key, after.as_ref(), 3, &mut |id| ids.push(id));
+        }
         ids.sort_unstable();
         ids
     }

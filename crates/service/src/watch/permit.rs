@@ -1,12 +1,9 @@
-//! The permission of a running watch; the watch ends when it is revoked.
+//! The permissions of running watches; a watch ends when its permission is revoked.
 //!
-//! A watch checks before every message that it returns whether permissions have changed, so it
+//! A set checks before every message that it returns whether permissions have changed, so it
 //! returns nothing that was written after this node applied the revocation.
 
-use std::{
-    fmt,
-    sync::{Arc, Weak},
-};
+use std::sync::{Arc, Weak};
 
 use mainstay_kv::KeyRange;
 use tokio::sync::watch;
@@ -16,52 +13,53 @@ use crate::{
         authorizer::{Authorizer, Caller},
         rules::Access,
     },
-    watch::{hub::WatchHub, registry::WatcherRegistration},
+    watch::hub::WatchHub,
 };
 
-/// The authorization of a running watch, checked again when permissions change.
-pub(crate) struct WatchPermit {
+/// Checks the watches of a set again when permissions change.
+pub(crate) struct WatchPermits {
     authorizer: Arc<Authorizer>,
-    caller: Caller,
-    /// Subscribed before `caller` was checked.
+    /// Subscribed before any watch of the set was checked.
     changes: watch::Receiver<u64>,
-    _registration: WatcherRegistration,
+    /// Counts the changes that were noticed.
+    generation: u32,
 }
 
-impl WatchPermit {
-    pub(crate) const fn new(
-        authorizer: Arc<Authorizer>,
-        caller: Caller,
-        changes: watch::Receiver<u64>,
-        registration: WatcherRegistration,
-    ) -> Self {
-        Self { authorizer, caller, changes, _registration: registration }
+impl WatchPermits {
+    pub(crate) const fn new(authorizer: Arc<Authorizer>, changes: watch::Receiver<u64>) -> Self {
+        Self { authorizer, changes, generation: 0 }
     }
 
-    /// Whether the watch may continue to read `range`.
-    pub(crate) fn allows(&mut self, range: &KeyRange) -> bool {
-        // An atomic load. It fails once consensus has ended, but then the watch ends anyway.
-        if !self.changes.has_changed().unwrap_or(false) {
-            return true;
-        }
-        self.changes.mark_unchanged();
-        match self.authorizer.reauthorize(&self.caller, Access::Read(range)) {
-            Some(caller) => {
-                self.caller = caller;
-                true
-            }
-            None => {
-                // Keep the change marked, so that later calls are refused, too.
-                self.changes.mark_changed();
-                false
-            }
-        }
+    /// What a watch that was authorized just now passes to [`Self::allows`].
+    pub(crate) const fn generation(&self) -> u32 {
+        self.generation
     }
-}
 
-impl fmt::Debug for WatchPermit {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_struct("WatchPermit").field("caller", &self.caller).finish_non_exhaustive()
+    /// Whether permissions have changed since the last call.
+    pub(crate) fn notice_change(&mut self) -> bool {
+        // An atomic load. It fails once consensus has ended, but then the watches end anyway.
+        let has_changed = self.changes.has_changed().unwrap_or(false);
+        if has_changed {
+            self.changes.mark_unchanged();
+            self.generation = self.generation.wrapping_add(1);
+        }
+        has_changed
+    }
+
+    /// Whether a watch of `caller`, last checked in `generation`, may continue to read `range`.
+    pub(crate) fn allows(
+        &self,
+        caller: &mut Caller,
+        generation: &mut u32,
+        range: &KeyRange,
+    ) -> bool {
+        if *generation != self.generation {
+            let Some(present) = self.authorizer.reauthorize(caller, Access::Read(range)) else {
+                return false;
+            };
+            (*caller, *generation) = (present, self.generation);
+        }
+        true
     }
 }
 

@@ -1,230 +1,278 @@
-//! The changes that wait for one watch, bounded by number and by bytes.
+//! The changes that wait for a group of equal watches, bounded by number and by bytes.
 //!
-//! The hub adds changes and the watch removes them; neither waits for the other. If a revision does
-//! not fit, the hub ends the watch instead, and after the last revision that did fit, the owner
-//! learns from where to resume.
+//! A revision is queued once, and each watch has only a cursor. The hub adds revisions and the
+//! watches read them; neither waits for the other. If a revision does not fit, the oldest ones are
+//! dropped. The watches that had not read them are *evicted*: they no longer count, and learn from
+//! where to resume when they next read.
 
-use std::{
-    collections::VecDeque,
-    sync::{Mutex, MutexGuard, PoisonError},
+use std::collections::VecDeque;
+
+use crate::watch::{
+    inbox::{Waiters, WatchAddress},
+    revision::WatchEventBatch,
 };
 
-use mainstay_kv::{Event, EventKind};
-use tokio::sync::Notify;
+/// A watch takes no further revision for one message from this size on.
+const MESSAGE_BYTES: usize = 256 * 1024;
 
-use crate::watch::{CancelReason, WatchRequest, revision::WatchEventBatch};
+/// The most revisions in one message.
+const MESSAGE_REVISIONS: usize = 128;
 
-/// The capacity that an empty queue keeps.
-const KEPT_REVISIONS_MAX: usize = 16;
-
-/// Whether `event`, whose key is in the range of the request, passes its filters.
-pub(crate) const fn passes(request: &WatchRequest, event: &Event) -> bool {
-    match event.kind {
-        EventKind::Put => !request.no_put,
-        EventKind::Delete => !request.no_delete,
-    }
+/// Whether a message with so many revisions and bytes takes no more.
+pub(crate) const fn is_message_full(revisions: usize, bytes: usize) -> bool {
+    revisions >= MESSAGE_REVISIONS || bytes >= MESSAGE_BYTES
 }
 
-/// How a watch ended.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum WatchEnd {
-    /// Its next changes are compacted.
-    Compacted { compact_revision: u64 },
-    /// It was cancelled.
-    Cancelled { reason: CancelReason, resume_revision: u64 },
+/// What a queue may hold. It always takes the newest revision, so that a watch which keeps up
+/// receives everything.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct QueueBounds {
+    pub(crate) revisions_max: usize,
+    pub(crate) bytes_max: usize,
 }
 
-/// The next element of a queue.
-pub(crate) enum WatchQueueItem {
-    Revision(WatchEventBatch),
-    End(WatchEnd),
-    Nothing,
-}
-
-/// The queue of one watch.
+/// The number of the next entry that a watch reads.
 #[derive(Debug)]
-pub(crate) struct WatchQueue {
-    state: Mutex<WatchQueueState>,
-    filled: Notify,
-    revisions_max: usize,
-    bytes_max: usize,
-}
+pub(crate) struct Cursor(u64);
 
+/// The queue of one group.
 #[derive(Debug, Default)]
-struct WatchQueueState {
-    /// With their bytes; strictly ascending, so that a watch gets no change twice or out of order.
-    revisions: VecDeque<(WatchEventBatch, usize)>,
-    /// The sum of the bytes in `revisions`.
+pub(crate) struct SharedQueue {
+    /// Strictly ascending, so that a watch gets no change twice or out of order. The first has a
+    /// reader.
+    entries: VecDeque<Entry>,
+    /// The number of the first entry.
+    first: u64,
+    /// The sum of the bytes in `entries`.
     bytes: usize,
-    end: Option<WatchEnd>,
+    /// The watches that are not evicted, and those of them that have read everything.
+    members: usize,
+    at_end: usize,
+    /// The dropped entries at which watches still stand, ascending.
+    evictions: Vec<Eviction>,
+    waiters: Waiters,
 }
 
-impl WatchQueueState {
-    /// Accounts for the removal of a revision of `bytes`.
-    fn release(&mut self, bytes: usize) {
-        self.bytes -= bytes;
-        // There may be ten thousand queues, so a burst must not leave large empty ones behind.
-        if self.revisions.is_empty() && self.revisions.capacity() > KEPT_REVISIONS_MAX {
-            self.revisions = VecDeque::new();
-        }
-    }
+#[derive(Debug)]
+struct Entry {
+    changes: WatchEventBatch,
+    bytes: usize,
+    /// The watches that read this entry next.
+    readers: usize,
 }
 
-/// A revision that does not fit.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct QueueFull;
+#[derive(Debug)]
+struct Eviction {
+    entry: u64,
+    revision: u64,
+    readers: usize,
+}
 
-impl WatchQueue {
-    pub(crate) fn new(revisions_max: usize, bytes_max: usize) -> Self {
-        Self { state: Mutex::default(), filled: Notify::new(), revisions_max, bytes_max }
+/// What a watch finds in its queue.
+#[derive(Debug)]
+pub(crate) enum Taken {
+    /// The revisions for one message. Unless there are more, the next one wakes the watch.
+    Revisions { revisions: Vec<WatchEventBatch>, has_more: bool },
+    /// The watch was too slow, and has missed this revision and perhaps later ones.
+    Evicted { revision: u64 },
+}
+
+impl SharedQueue {
+    /// The watches that are not evicted.
+    pub(crate) const fn members(&self) -> usize {
+        self.members
     }
 
-    /// Adds a revision if this queue has room, and all queues together do, which is `has_room`. An
-    /// empty queue takes one revision of any size, so that a watch which keeps up receives
-    /// everything.
-    pub(crate) fn push(&self, revision: WatchEventBatch, has_room: bool) -> Result<(), QueueFull> {
-        let bytes = revision.bytes();
-        let mut state = self.state();
-        let fits = has_room
-            && state.revisions.len() < self.revisions_max
-            && state.bytes + bytes <= self.bytes_max;
-        if !fits && !state.revisions.is_empty() {
-            return Err(QueueFull);
-        }
-        let last = state.revisions.back().map(|(last, _bytes)| last.revision());
-        assert!(last < Some(revision.revision()), "revisions are queued in ascending order");
-        state.bytes += bytes;
-        state.revisions.push_back((revision, bytes));
-        drop(state);
-        self.filled.notify_one();
-        Ok(())
+    /// Adds a watch, which the next revision wakes.
+    pub(crate) fn join(&mut self, watch: WatchAddress<'_>) -> Cursor {
+        self.members += 1;
+        self.at_end += 1;
+        self.waiters.insert(watch);
+        Cursor(self.first + self.entries.len() as u64)
     }
 
-    /// Ends the watch after the queued changes; only the first end counts.
-    pub(crate) fn end(&self, end: WatchEnd) {
-        let _first = self.state().end.get_or_insert(end);
-        self.filled.notify_one();
-    }
-
-    /// Ends the watch and drops the queued changes. The watch resumes from the first of them, or
-    /// from `next_revision` if there are none.
-    pub(crate) fn end_empty(&self, next_revision: u64) {
-        let mut state = self.state();
-        let revisions = std::mem::take(&mut state.revisions);
-        state.bytes = 0;
-        let first = revisions.front().map(|(first, _)| first.revision());
-        let resume_revision = first.unwrap_or(next_revision);
-        let reason = CancelReason::Slow;
-        state.end.get_or_insert(WatchEnd::Cancelled { reason, resume_revision });
-        drop(state);
-        self.filled.notify_one();
-    }
-
-    /// Removes the next element; the end of the watch stays.
-    pub(crate) fn pop(&self) -> WatchQueueItem {
-        let mut state = self.state();
-        match (state.revisions.pop_front(), state.end) {
-            (Some((revision, bytes)), _) => {
-                state.release(bytes);
-                WatchQueueItem::Revision(revision)
+    /// Removes a watch; returns whether it was a member, and not evicted.
+    pub(crate) fn leave(&mut self, cursor: &Cursor, watch: WatchAddress<'_>) -> bool {
+        self.waiters.remove(watch);
+        match self.locate(cursor) {
+            Ok(at) => {
+                *self.readers(at) -= 1;
+                self.members -= 1;
+                self.drop_read_entries();
+                true
             }
-            (None, Some(end)) => WatchQueueItem::End(end),
-            (None, None) => WatchQueueItem::Nothing,
+            Err(eviction) => {
+                self.evictions[eviction].readers -= 1;
+                if self.evictions[eviction].readers == 0 {
+                    self.evictions.remove(eviction);
+                }
+                false
+            }
         }
     }
 
-    /// Removes the next revision, if there is one.
-    pub(crate) fn pop_revision(&self) -> Option<WatchEventBatch> {
-        let mut state = self.state();
-        let (revision, bytes) = state.revisions.pop_front()?;
-        state.release(bytes);
-        Some(revision)
+    /// Adds a revision; returns the watches to wake.
+    pub(crate) fn push(&mut self, changes: WatchEventBatch, bounds: QueueBounds) -> Waiters {
+        let last = self.entries.back().map(|last| last.changes.revision());
+        assert!(last < Some(changes.revision()), "revisions are queued in ascending order");
+        let bytes = changes.bytes();
+        while self.entries.len() >= bounds.revisions_max || self.bytes + bytes > bounds.bytes_max {
+            let entry = self.first;
+            let Some(Entry { changes, readers, .. }) = self.pop_front() else { break };
+            self.members -= readers;
+            if self.evictions.is_empty() {
+                self.evictions.reserve_exact(1);
+            }
+            self.evictions.push(Eviction { entry, revision: changes.revision(), readers });
+            self.drop_read_entries();
+        }
+        if self.members > 0 {
+            if self.entries.is_empty() {
+                self.entries.reserve_exact(1);
+            }
+            self.bytes += bytes;
+            let readers = std::mem::take(&mut self.at_end);
+            self.entries.push_back(Entry { changes, bytes, readers });
+        }
+        std::mem::take(&mut self.waiters)
     }
 
-    /// Whether there is no next element.
-    pub(crate) fn is_empty(&self) -> bool {
-        let state = self.state();
-        state.revisions.is_empty() && state.end.is_none()
+    /// Reads on from `cursor`, and skips what precedes `from_revision`.
+    pub(crate) fn take(
+        &mut self,
+        cursor: &mut Cursor,
+        from_revision: u64,
+        watch: WatchAddress<'_>,
+    ) -> Taken {
+        let start = match self.locate(cursor) {
+            Ok(at) => at,
+            Err(eviction) => return Taken::Evicted { revision: self.evictions[eviction].revision },
+        };
+        let (mut revisions, mut bytes, mut end) = (Vec::new(), 0, start);
+        while let Some(entry) = self.entries.get(end)
+            && !is_message_full(revisions.len(), bytes)
+        {
+            if entry.changes.revision() >= from_revision {
+                revisions.push(entry.changes.clone());
+                bytes += entry.bytes;
+            }
+            end += 1;
+        }
+        *self.readers(start) -= 1;
+        *self.readers(end) += 1;
+        cursor.0 = self.first + end as u64;
+        let has_more = end < self.entries.len();
+        if !has_more {
+            self.waiters.insert(watch);
+        }
+        self.drop_read_entries();
+        Taken::Revisions { revisions, has_more }
     }
 
-    /// Wakes the owner without a new element, so that it rechecks its other conditions.
-    pub(crate) fn wake(&self) {
-        self.filled.notify_one();
+    /// The first revision that a watch has not read, if there is one.
+    pub(crate) fn first_unread(&self, cursor: &Cursor) -> Option<u64> {
+        match self.locate(cursor) {
+            Ok(at) => self.entries.get(at).map(|entry| entry.changes.revision()),
+            Err(eviction) => Some(self.evictions[eviction].revision),
+        }
     }
 
-    /// Returns when an element may have been added since the last call returned.
-    pub(crate) async fn filled(&self) {
-        self.filled.notified().await;
+    /// The index of a cursor in `entries`, or else in `evictions`.
+    fn locate(&self, cursor: &Cursor) -> Result<usize, usize> {
+        match cursor.0.checked_sub(self.first) {
+            Some(at) => Ok(usize::try_from(at).expect("a cursor is within its queue")),
+            None => Err(self.evictions.partition_point(|eviction| eviction.entry < cursor.0)),
+        }
     }
 
-    fn state(&self) -> MutexGuard<'_, WatchQueueState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    fn readers(&mut self, at: usize) -> &mut usize {
+        self.entries.get_mut(at).map_or(&mut self.at_end, |entry| &mut entry.readers)
+    }
+
+    fn pop_front(&mut self) -> Option<Entry> {
+        let entry = self.entries.pop_front()?;
+        self.first += 1;
+        self.bytes -= entry.bytes;
+        Some(entry)
+    }
+
+    fn drop_read_entries(&mut self) {
+        while self.entries.front().is_some_and(|entry| entry.readers == 0) {
+            self.pop_front();
+        }
+        // There may be a million queues, so an empty one keeps no memory.
+        if self.entries.is_empty() {
+            self.entries = VecDeque::new();
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use super::*;
-    use crate::watch::revision::tests::revision;
+    use crate::watch::{inbox::Inbox, revision::tests::revision};
 
-    fn pop_revision(queue: &WatchQueue) -> Option<u64> {
-        match queue.pop() {
-            WatchQueueItem::Revision(revision) => Some(revision.revision()),
-            WatchQueueItem::End(_) | WatchQueueItem::Nothing => None,
+    const BOUNDS: QueueBounds = QueueBounds { revisions_max: 2, bytes_max: 1_000 };
+
+    /// The revisions that a watch takes, or the one at which it was evicted.
+    fn take(
+        queue: &mut SharedQueue,
+        cursor: &mut Cursor,
+        watch: WatchAddress<'_>,
+    ) -> Result<Vec<u64>, u64> {
+        match queue.take(cursor, 0, watch) {
+            Taken::Revisions { revisions, .. } => {
+                Ok(revisions.iter().map(WatchEventBatch::revision).collect())
+            }
+            Taken::Evicted { revision } => Err(revision),
         }
     }
 
     #[test]
-    fn a_queue_is_bounded_by_number_and_by_bytes_but_always_takes_one() {
-        let queue = WatchQueue::new(2, 1_000);
-        assert_eq!(queue.push(revision(1, 5_000), true), Ok(()));
-        assert_eq!(queue.push(revision(2, 1), true), Err(QueueFull));
-        assert_eq!(pop_revision(&queue), Some(1));
-        assert_eq!(queue.push(revision(2, 1), true), Ok(()));
-        assert_eq!(queue.push(revision(3, 1), true), Ok(()));
-        assert_eq!(queue.push(revision(4, 1), true), Err(QueueFull));
-    }
-
-    #[test]
-    fn the_end_follows_the_queued_revisions_and_only_the_first_end_counts() {
-        let queue = WatchQueue::new(2, 1_000);
-        queue.push(revision(1, 1), true).expect("fits");
-        queue.end(WatchEnd::Compacted { compact_revision: 5 });
-        queue.end(WatchEnd::Compacted { compact_revision: 6 });
-        assert_eq!(pop_revision(&queue), Some(1));
-        let WatchQueueItem::End(end) = queue.pop() else { panic!("the end is next") };
-        assert_eq!(end, WatchEnd::Compacted { compact_revision: 5 });
-    }
-
-    #[test]
-    fn at_the_shared_limit_only_an_empty_queue_accepts_a_revision() {
-        let queue = WatchQueue::new(9, 1_000);
-        assert_eq!(queue.push(revision(1, 1), false), Ok(()));
-        assert_eq!(queue.push(revision(2, 1), false), Err(QueueFull));
-        assert_eq!(pop_revision(&queue), Some(1));
-        assert_eq!(queue.push(revision(2, 1), false), Ok(()));
-    }
-
-    #[test]
-    fn a_cleared_queue_reports_the_revision_to_resume_from() {
-        let queue = WatchQueue::new(9, 1_000);
-        for number in 4..7 {
-            queue.push(revision(number, 1), true).expect("fits");
+    fn a_queue_is_bounded_by_number_and_by_bytes_and_evicts_only_who_is_behind() {
+        let (mut queue, inbox) = (SharedQueue::default(), Arc::new(Inbox::new(1)));
+        let [first, second, third] = [1, 2, 3].map(|id| WatchAddress { inbox: &inbox, id });
+        let [mut never, mut once, mut always] = [first, second, third].map(|it| queue.join(it));
+        queue.push(revision(11, 5_000), BOUNDS);
+        assert_eq!(take(&mut queue, &mut once, second), Ok(vec![11]));
+        assert_eq!(take(&mut queue, &mut always, third), Ok(vec![11]));
+        for (number, members) in [(12, 2), (13, 2), (14, 1)] {
+            queue.push(revision(number, 1), BOUNDS);
+            assert_eq!(queue.members(), members, "at {number}");
+            assert_eq!(take(&mut queue, &mut always, third), Ok(vec![number]));
         }
-        queue.end_empty(7);
-        let WatchQueueItem::End(WatchEnd::Cancelled { resume_revision, .. }) = queue.pop() else {
-            panic!("the end is next")
-        };
-        assert_eq!(resume_revision, 4);
+        assert_eq!(take(&mut queue, &mut never, first), Err(11));
+        assert_eq!(take(&mut queue, &mut once, second), Err(12));
+        assert!(!queue.leave(&never, first) && !queue.leave(&once, second));
+        assert_eq!((queue.evictions.len(), queue.entries.capacity(), queue.bytes), (0, 0, 0));
+        assert!(queue.leave(&always, third));
     }
 
     #[test]
-    fn a_burst_leaves_no_large_empty_queue_behind() {
-        let queue = WatchQueue::new(1_024, 1_000_000);
-        for number in 0..1_024 {
-            queue.push(revision(number, 1), true).expect("fits");
-        }
-        while queue.pop_revision().is_some() {}
-        assert!(queue.state().revisions.capacity() <= KEPT_REVISIONS_MAX);
+    fn a_watch_is_woken_once_until_it_has_read_everything() {
+        let (mut queue, inbox) = (SharedQueue::default(), Arc::new(Inbox::new(7)));
+        let watch = WatchAddress { inbox: &inbox, id: 1 };
+        let mut cursor = queue.join(watch);
+        assert_eq!(take(&mut queue, &mut cursor, watch), Ok(vec![]));
+        let mut waiters = queue.push(revision(1, 1), BOUNDS);
+        assert_eq!((waiters.wake_next(), waiters.wake_next()), (Some(7), None));
+        assert_eq!(queue.push(revision(2, 1), BOUNDS).wake_next(), None);
+        assert_eq!(take(&mut queue, &mut cursor, watch), Ok(vec![1, 2]));
+        assert_eq!(queue.push(revision(3, 1), BOUNDS).wake_next(), Some(7));
+    }
+
+    #[test]
+    fn a_watch_that_leaves_releases_what_only_it_had_not_read() {
+        let (mut queue, inbox) = (SharedQueue::default(), Arc::new(Inbox::new(1)));
+        let [first, second] = [1, 2].map(|id| WatchAddress { inbox: &inbox, id });
+        let early = queue.join(first);
+        queue.push(revision(1, 1), BOUNDS);
+        let mut late = queue.join(second);
+        queue.push(revision(2, 1), BOUNDS);
+        assert!(queue.leave(&early, first));
+        assert_eq!(queue.entries.len(), 1);
+        assert_eq!(take(&mut queue, &mut late, second), Ok(vec![2]));
     }
 }

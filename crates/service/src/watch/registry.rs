@@ -1,6 +1,6 @@
-//! Who has a watch open on this node, for operators.
+//! The open watches of this node, for operators, and their sets, for what concerns all of them.
 //!
-//! Dispatching changes does not use this list. Its length is bounded by the limit on open watches.
+//! Dispatching changes does not use these lists. Their length is bounded by the account of watches.
 
 use std::{
     collections::BTreeMap,
@@ -10,7 +10,10 @@ use std::{
 
 use mainstay_kv::KeyRange;
 
-use crate::auth::authorizer::Caller;
+use crate::watch::{inbox::Inbox, selector::Selector};
+
+/// The watches that are compared with a key before other tasks run.
+const SLICE_WATCHES: usize = 8_192;
 
 /// The client of an open watch.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -23,66 +26,89 @@ pub struct Watcher {
     pub range: KeyRange,
 }
 
-/// The clients of all open watches, oldest first.
-#[derive(Clone, Default)]
-pub(crate) struct WatcherRegistry(Arc<Mutex<BTreeMap<u64, Watcher>>>);
+/// Who has opened watches; shared by those of a set.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct WatchClient {
+    pub(crate) user: String,
+    pub(crate) address: SocketAddr,
+}
 
-/// An entry of [`WatcherRegistry`], removed when dropped.
-pub(crate) struct WatcherRegistration {
-    watchers: WatcherRegistry,
-    id: u64,
+/// All open watches and sets, oldest first; cheap to clone.
+#[derive(Clone, Default)]
+pub(crate) struct WatcherRegistry(Arc<Mutex<Registered>>);
+
+#[derive(Default)]
+struct Registered {
+    watches: BTreeMap<u64, (Arc<WatchClient>, Arc<Selector>)>,
+    sets: BTreeMap<u64, Arc<Inbox>>,
+    last_number: u64,
 }
 
 impl WatcherRegistry {
-    pub(crate) fn add(
-        &self,
-        caller: &Caller,
-        client: SocketAddr,
-        range: &KeyRange,
-    ) -> WatcherRegistration {
-        let (user, _auth_revision) = caller.signature();
+    /// Adds a watch; returns the number by which it is removed.
+    pub(crate) fn add(&self, client: Arc<WatchClient>, selector: Arc<Selector>) -> u64 {
         let mut all = self.all();
-        let id = all.last_key_value().map_or(0, |(last, _watcher)| last + 1);
-        all.insert(id, Watcher { user, client, range: range.clone() });
-        WatcherRegistration { watchers: self.clone(), id }
+        all.last_number += 1;
+        let number = all.last_number;
+        all.watches.insert(number, (client, selector));
+        number
+    }
+
+    pub(crate) fn remove(&self, number: u64) {
+        self.all().watches.remove(&number);
+    }
+
+    /// The number of open watches.
+    pub(crate) fn count(&self) -> usize {
+        self.all().watches.len()
+    }
+
+    /// Adds a set; returns its inbox.
+    pub(crate) fn add_set(&self) -> Arc<Inbox> {
+        let mut all = self.all();
+        all.last_number += 1;
+        let inbox = Arc::new(Inbox::new(all.last_number));
+        all.sets.insert(inbox.set, Arc::clone(&inbox));
+        inbox
+    }
+
+    pub(crate) fn remove_set(&self, inbox: &Inbox) {
+        self.all().sets.remove(&inbox.set);
+    }
+
+    /// The inboxes of all sets; the registry is not locked between two of them.
+    pub(crate) fn inboxes(&self) -> impl Iterator<Item = Arc<Inbox>> + use<> {
+        let (registry, mut next) = (self.clone(), 0);
+        std::iter::from_fn(move || {
+            let inbox = Arc::clone(registry.all().sets.range(next..).next()?.1);
+            next = inbox.set + 1;
+            Some(inbox)
+        })
     }
 
     /// The first `limit` watchers of `key`, and their total number.
-    pub(crate) fn of(&self, key: &[u8], limit: usize) -> (Vec<Watcher>, usize) {
-        let all = self.all();
-        let watching = all.values().filter(|watcher| watcher.range.contains(key));
-        (watching.clone().take(limit).cloned().collect(), watching.count())
+    pub(crate) async fn of(&self, key: &[u8], limit: usize) -> (Vec<Watcher>, usize) {
+        let (mut first, mut count, mut next) = (Vec::new(), 0, 0);
+        loop {
+            {
+                let all = self.all();
+                let mut watches = all.watches.range(next..);
+                for (_number, (client, selector)) in watches.by_ref().take(SLICE_WATCHES) {
+                    let is_watching = selector.range.contains(key);
+                    count += usize::from(is_watching);
+                    if is_watching && first.len() < limit {
+                        let (user, range) = (client.user.clone(), selector.range.clone());
+                        first.push(Watcher { user, client: client.address, range });
+                    }
+                }
+                let Some((number, _watch)) = watches.next() else { return (first, count) };
+                next = *number;
+            }
+            tokio::task::yield_now().await;
+        }
     }
 
-    fn all(&self) -> MutexGuard<'_, BTreeMap<u64, Watcher>> {
+    fn all(&self) -> MutexGuard<'_, Registered> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl Drop for WatcherRegistration {
-    fn drop(&mut self) {
-        self.watchers.all().remove(&self.id);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_watcher_is_listed_for_the_keys_of_its_range_until_it_ends() {
-        let (watchers, client) =
-            (WatcherRegistry::default(), SocketAddr::from(([127, 0, 0, 1], 7)));
-        let add = |user, range| watchers.add(&Caller::for_tests(user, 1), client, &range);
-        let first = |key: &[u8]| {
-            let (registration, count) = watchers.of(key, 1);
-            (registration.into_iter().map(|watcher| watcher.user).collect::<String>(), count)
-        };
-        let ann = add("ann", KeyRange::key("app/a".into()));
-        let _bob = add("bob", KeyRange::prefix("app/".into()));
-        assert_eq!(first(b"app/a"), ("ann".to_owned(), 2));
-        assert_eq!(first(b"other"), (String::new(), 0));
-        drop(ann);
-        assert_eq!(first(b"app/a"), ("bob".to_owned(), 1));
     }
 }

@@ -1,7 +1,7 @@
 //! The changes of one revision, shared by all watchers that want some of them.
 //!
-//! The bytes that watchers still hold are counted once, so that the hub can bound them. For etcd's
-//! watchers, each event is also encoded as protobuf once, however many there are.
+//! The bytes that watchers still hold are counted once, so that the hub can bound them. Each event
+//! is also encoded once in each form, however many watchers there are.
 
 use std::sync::{
     Arc, OnceLock,
@@ -13,6 +13,18 @@ use mainstay_kv::{Event, KeyValue, RevisionChanges};
 
 /// Bytes that an event takes besides its keys and values.
 const EVENT_OVERHEAD_BYTES: usize = 128;
+
+/// Bytes that a [`WatchEventBatch`] takes in a queue, besides the indexes of its events.
+const BATCH_OVERHEAD_BYTES: usize = 64;
+
+/// The protocol for which an event is encoded.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum EventEncoding {
+    /// etcd's API.
+    Protobuf,
+    /// The native API.
+    Json,
+}
 
 /// Bytes of all changes that any watcher still holds, each counted once; cheap to clone.
 #[derive(Debug, Clone, Default)]
@@ -29,9 +41,10 @@ impl QueuedWatchBytes {
 pub(crate) struct SharedRevisionChanges {
     changes: Arc<RevisionChanges>,
     bytes: usize,
-    /// The encoded events without and with the previous pair.
-    encoded: [OnceLock<EncodedEvents>; 2],
-    encoded_bytes: AtomicUsize,
+    /// The events in each [`EventEncoding`], without and with the previous pair.
+    encoded: [[OnceLock<EncodedEvents>; 2]; 2],
+    /// The bytes of encoded events and of batches.
+    added_bytes: AtomicUsize,
     held: QueuedWatchBytes,
 }
 
@@ -45,20 +58,34 @@ impl SharedRevisionChanges {
         Arc::new(Self {
             changes,
             bytes,
-            encoded: [OnceLock::new(), OnceLock::new()],
-            encoded_bytes: AtomicUsize::new(0),
+            encoded: Default::default(),
+            added_bytes: AtomicUsize::new(0),
             held: held.clone(),
         })
     }
 
-    fn encoded(&self, at: usize, previous: bool, encode: impl FnOnce(&Event) -> Vec<u8>) -> Bytes {
+    pub(crate) fn changes(&self) -> &RevisionChanges {
+        &self.changes
+    }
+
+    fn add_bytes(&self, bytes: usize) {
+        self.added_bytes.fetch_add(bytes, Ordering::Relaxed);
+        self.held.0.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    fn encoded(
+        &self,
+        at: usize,
+        encoding: EventEncoding,
+        previous: bool,
+        encode: impl FnOnce(&Event) -> Vec<u8>,
+    ) -> Bytes {
         let events = &self.changes.events;
-        let encoded = self.encoded[usize::from(previous)]
+        let encoded = self.encoded[encoding as usize][usize::from(previous)]
             .get_or_init(|| events.iter().map(|_event| OnceLock::new()).collect());
         let encoded = encoded[at].get_or_init(|| {
             let bytes = Bytes::from(encode(&events[at]));
-            self.encoded_bytes.fetch_add(bytes.len(), Ordering::Relaxed);
-            self.held.0.fetch_add(bytes.len(), Ordering::Relaxed);
+            self.add_bytes(bytes.len());
             bytes
         });
         encoded.clone()
@@ -67,7 +94,7 @@ impl SharedRevisionChanges {
 
 impl Drop for SharedRevisionChanges {
     fn drop(&mut self) {
-        self.held.0.fetch_sub(self.bytes + *self.encoded_bytes.get_mut(), Ordering::Relaxed);
+        self.held.0.fetch_sub(self.bytes + *self.added_bytes.get_mut(), Ordering::Relaxed);
     }
 }
 
@@ -76,7 +103,7 @@ impl Drop for SharedRevisionChanges {
 pub struct WatchEventBatch {
     held: Arc<SharedRevisionChanges>,
     /// The indexes of these events, ascending; `None` is all.
-    wanted: Option<Box<[usize]>>,
+    wanted: Option<Arc<[usize]>>,
 }
 
 impl WatchEventBatch {
@@ -87,6 +114,8 @@ impl WatchEventBatch {
     ) -> Self {
         assert_ne!(wanted.len(), 0, "a watcher gets no revision without events");
         let all = wanted.len() == held.changes.events.len();
+        let indexes = if all { 0 } else { wanted.len() };
+        held.add_bytes(BATCH_OVERHEAD_BYTES + indexes * size_of::<usize>());
         let wanted = (!all).then(|| wanted.collect());
         Self { held: Arc::clone(held), wanted }
     }
@@ -103,13 +132,15 @@ impl WatchEventBatch {
     }
 
     /// The encoded events for this watcher. `encode` is called only for events that no watcher has
-    /// asked for with the same `previous`, so it must always encode in the same way.
+    /// asked for with the same `encoding` and `previous`,
+    /// so it must always encode in the same way.
     pub fn encoded_events(
         &self,
+        encoding: EventEncoding,
         previous: bool,
         encode: impl Fn(&Event) -> Vec<u8>,
     ) -> impl Iterator<Item = Bytes> {
-        self.indexes().map(move |at| self.held.encoded(at, previous, &encode))
+        self.indexes().map(move |at| self.held.encoded(at, encoding, previous, &encode))
     }
 
     /// Bytes that this takes, as if it were not shared.
@@ -139,7 +170,10 @@ pub(crate) mod tests {
 
     use mainstay_kv::EventKind;
 
-    use super::*;
+    use super::{
+        EventEncoding::{Json, Protobuf},
+        *,
+    };
 
     fn put(number: u64, value_bytes: usize) -> Event {
         let pair = KeyValue {
@@ -171,14 +205,13 @@ pub(crate) mod tests {
     fn shared_changes_are_counted_once_until_the_last_holder_drops_them() {
         let bytes = QueuedWatchBytes::default();
         let revision = held(2, vec![put(2, 5)], &bytes);
-        let watched: Vec<_> =
-            (0..100).map(|_| WatchEventBatch::new(&revision, [0].into_iter())).collect();
+        let watched = vec![WatchEventBatch::new(&revision, [0].into_iter()); 100];
         drop(revision);
-        assert_eq!(bytes.get(), EVENT_OVERHEAD_BYTES + 6);
+        assert_eq!(bytes.get(), EVENT_OVERHEAD_BYTES + BATCH_OVERHEAD_BYTES + 6);
         for watched in &watched {
-            assert_eq!(watched.encoded_events(false, |_event| vec![0; 10]).count(), 1);
+            assert_eq!(watched.encoded_events(Protobuf, false, |_event| vec![0; 10]).count(), 1);
         }
-        assert_eq!(bytes.get(), EVENT_OVERHEAD_BYTES + 6 + 10);
+        assert_eq!(bytes.get(), EVENT_OVERHEAD_BYTES + BATCH_OVERHEAD_BYTES + 6 + 10);
         drop(watched);
         assert_eq!(bytes.get(), 0);
     }
@@ -194,15 +227,17 @@ pub(crate) mod tests {
         };
         for _ in 0..10 {
             let watched = WatchEventBatch::new(&revision, [0, 2].into_iter());
-            let all: Vec<Bytes> = watched.encoded_events(false, encode).collect();
+            let all: Vec<Bytes> = watched.encoded_events(Protobuf, false, encode).collect();
             assert_eq!(all, [&[0][..], &[2]]);
         }
         assert_eq!(encoded.get(), 2);
         let all = WatchEventBatch::new(&revision, 0..3);
-        let each: Vec<Bytes> = all.encoded_events(false, encode).collect();
+        let each: Vec<Bytes> = all.encoded_events(Protobuf, false, encode).collect();
         assert_eq!(each, [&[0][..], &[1], &[2]]);
         assert_eq!(encoded.get(), 3);
-        assert_eq!(all.encoded_events(true, encode).count(), 3);
+        assert_eq!(all.encoded_events(Protobuf, true, encode).count(), 3);
         assert_eq!(encoded.get(), 6);
+        assert_eq!(all.encoded_events(Json, true, encode).count(), 3);
+        assert_eq!(encoded.get(), 9);
     }
 }

@@ -1,15 +1,19 @@
 //! Watches over a real store: order, no gaps, no duplicates, bounds, ends.
 
-use std::time::Duration;
+mod sharing;
+
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use mainstay_kv::EventKind;
 use mainstay_world::Buggify;
 use proptest::prelude::*;
 
-use super::*;
+use super::{hub::WatchHub, slices::SliceQueue, *};
 use crate::{
     admission::limits::{InFlightCounters, InFlightLimits},
+    auth::authorizer::Caller,
+    error::ServiceError,
     read::StoreReader as _,
     test_store::TestStore,
 };
@@ -30,11 +34,16 @@ impl Setup {
         })
     }
 
+    /// Every turn is granted at once.
     fn with(limits: InFlightLimits) -> Self {
+        Self::with_slices(limits, SliceQueue::new().0)
+    }
+
+    fn with_slices(limits: InFlightLimits, slices: SliceQueue) -> Self {
         let store = TestStore::new();
         let in_flight = Arc::new(InFlightCounters::new(limits));
-        let hub = Arc::new(WatchHub::new(Box::new(store.clone()), in_flight, Buggify::none()));
-        Self { store, hub }
+        let hub = WatchHub::new(Box::new(store.clone()), in_flight, slices, Buggify::none());
+        Self { store, hub: Arc::new(hub) }
     }
 
     /// Starts the hub's task.
@@ -61,9 +70,18 @@ impl Setup {
     }
 
     fn watch_with(&self, request: WatchRequest) -> Watch {
-        self.hub.in_flight().watch_started().expect("there is room");
-        Watch::start(Arc::clone(&self.hub), request)
+        let mut set = self.set();
+        let from_revision = add(&mut set, 0, &request).expect("there is room");
+        Watch::new(set, from_revision)
     }
+
+    fn set(&self) -> WatchSet {
+        WatchSet::new(Arc::clone(&self.hub), None)
+    }
+}
+
+fn add(set: &mut WatchSet, id: i64, request: &WatchRequest) -> Result<u64, ServiceError> {
+    set.insert(id, request, Caller::for_tests("ann", 1), ([127, 0, 0, 1], 7).into())
 }
 
 fn prefix(prefix: &'static str) -> KeyRange {
@@ -117,7 +135,7 @@ async fn a_revision_of_very_many_keys_is_read_in_slices_and_delivered_whole() {
     let mut turns = 1;
     let message = loop {
         assert!(setup.hub.dispatch_slice(), "there is more");
-        let message = subscriber.ready_changes();
+        let message = changes_now(&mut subscriber);
         let dispatched = setup.hub.dispatched_revision();
         assert_eq!(dispatched, if message.is_some() { deleted } else { deleted - 1 });
         match message {
@@ -144,11 +162,11 @@ async fn changes_that_the_hub_already_passed_are_delivered_once() {
     setup.dispatch();
     let mut watch = setup.watch(key("a"), first);
     assert_eq!(next_revision(&mut watch).await, first);
-    assert!(watch.ready().is_none());
+    assert!(now(&mut watch).is_none());
     let second = setup.store.put("a", "2");
     setup.dispatch();
     assert_eq!(next_revision(&mut watch).await, second);
-    assert!(watch.ready().is_none());
+    assert!(now(&mut watch).is_none());
 }
 
 #[tokio::test]
@@ -245,18 +263,15 @@ async fn a_slow_watch_is_cancelled_and_resumes_from_the_reported_revision() {
         setup.dispatch();
         assert_eq!(next_revision(&mut quick).await, revision);
     }
-    for revision in 2..=5 {
-        assert_eq!(next_revision(&mut slow).await, revision);
-    }
     let message = next(&mut slow).await;
     let Some(WatchMessage::Cancelled { reason, resume_revision }) = message else {
         panic!("{message:?}")
     };
-    assert_eq!((reason, resume_revision), (CancelReason::Slow, 6));
+    assert_eq!((reason, resume_revision), (CancelReason::Slow, 2));
     assert!(next(&mut slow).await.is_none());
     assert_eq!(setup.hub.slow_total(), 1);
     let mut resumed = setup.watch(key("a"), resume_revision);
-    for revision in 6..=8 {
+    for revision in 2..=8 {
         assert_eq!(next_revision(&mut resumed).await, revision);
     }
 }
@@ -273,20 +288,19 @@ async fn a_slow_watch_with_catch_up_rereads_the_changes_that_it_missed() {
         progress_interval: None,
         catch_up_when_slow: true,
     });
-    let position = watch.position();
     assert!(now(&mut watch).is_none());
-    assert!(position.has_returned(setup.hub.dispatched_revision()));
+    assert!(watch.set.has_returned(setup.hub.dispatched_revision()));
     for number in 0..100 {
         setup.store.put("a", &number.to_string());
     }
     setup.dispatch();
     assert_eq!(setup.hub.slow_total(), 1);
-    assert!(!position.has_returned(setup.hub.dispatched_revision()));
+    assert!(!watch.set.has_returned(setup.hub.dispatched_revision()));
     for revision in 2..102 {
         assert_eq!(next_revision(&mut watch).await, revision);
     }
     assert!(now(&mut watch).is_none());
-    assert!(position.has_returned(setup.hub.dispatched_revision()));
+    assert!(watch.set.has_returned(setup.hub.dispatched_revision()));
 }
 
 #[tokio::test]
@@ -298,10 +312,9 @@ async fn a_slow_watch_is_bounded_by_bytes_too() {
         setup.store.put("a", &"x".repeat(9_000));
     }
     setup.dispatch();
-    assert_eq!(next_revision(&mut slow).await, 2);
     let message = next(&mut slow).await;
     assert!(
-        matches!(message, Some(WatchMessage::Cancelled { resume_revision: 3, .. })),
+        matches!(message, Some(WatchMessage::Cancelled { resume_revision: 2, .. })),
         "{message:?}"
     );
 }
@@ -385,7 +398,7 @@ async fn ten_thousand_watches_receive_only_their_own_keys() {
     }
     setup.dispatch();
     let message: Vec<usize> =
-        (0..watches.len()).filter(|at| watches[*at].ready().is_some()).collect();
+        (0..watches.len()).filter(|at| now(&mut watches[*at]).is_some()).collect();
     assert_eq!(message, [0, 5_000, 9_999]);
 }
 
@@ -396,12 +409,17 @@ async fn dispatching_to_ten_thousand_watches_of_one_key_yields_to_other_tasks() 
     for _ in 0..2 {
         setup.store.put("a", "1");
     }
-    // One revision is dispatched at a time, however many were read, so other tasks run in between.
-    assert!(setup.hub.dispatch_slice());
+    // One revision is dispatched at a time, however many were read, and that in several slices.
+    let mut slices = 0;
+    while setup.hub.dispatched_revision() < 2 {
+        assert!(setup.hub.dispatch_slice());
+        slices += 1;
+    }
+    assert!(slices >= 10, "{slices} slices");
     assert_eq!(setup.hub.dispatched_revision(), 2);
     let mut between = setup.watch(key("a"), 3);
     let mut from_now = setup.watch(key("a"), 0);
-    assert!(from_now.ready().is_none());
+    assert!(now(&mut from_now).is_none());
     setup.dispatch();
     assert_eq!(setup.hub.dispatched_revision(), 3);
     setup.store.put("a", "1");
@@ -409,8 +427,7 @@ async fn dispatching_to_ten_thousand_watches_of_one_key_yields_to_other_tasks() 
     assert_eq!(next_revision(&mut between).await, 3);
     assert_eq!(next_revision(&mut from_now).await, 4);
     for watch in &mut watches {
-        let message =
-            std::iter::from_fn(|| watch.ready_changes()).map(|message| message.revision());
+        let message = std::iter::from_fn(|| changes_now(watch)).map(|message| message.revision());
         assert_eq!(message.collect::<Vec<_>>(), [2, 3, 4]);
     }
 }
@@ -433,7 +450,7 @@ async fn a_thousand_unread_watches_use_bounded_memory_and_delay_no_other_watch()
         for number in 0..unread.len() {
             let revision = setup.store.put(&format!("key{number}"), &"x".repeat(1_000));
             setup.dispatch();
-            assert_eq!(reader.ready_changes().map(|message| message.revision()), Some(revision));
+            assert_eq!(changes_now(&mut reader).map(|message| message.revision()), Some(revision));
         }
         // The one revision that each queue always accepts, plus the shared limit on further ones.
         let bound = 1_000 * if round == 0 { 1_200 } else { 2_300 } + 100_000;
@@ -461,15 +478,23 @@ fn now(watch: &mut Watch) -> Option<WatchMessage> {
     }
 }
 
+/// The watch's next revision, if one is ready.
+fn changes_now(watch: &mut Watch) -> Option<WatchEventBatch> {
+    now(watch).map(|message| match message {
+        WatchMessage::Changes(changes) => changes,
+        other => panic!("changes were expected, not {other:?}"),
+    })
+}
+
 #[test]
 fn dropped_watches_leave_nothing_behind() {
     let setup = Setup::new();
     for _ in 0..3 {
         let mut watch = setup.watch(prefix("a"), 0);
         assert!(now(&mut watch).is_none());
-        assert_eq!((setup.hub.subscriber_count(), setup.hub.in_flight().watches()), (1, 1));
+        assert_eq!((setup.hub.subscriber_count(), setup.hub.registry().count()), (1, 1));
         drop(watch);
-        assert_eq!((setup.hub.subscriber_count(), setup.hub.in_flight().watches()), (0, 0));
+        assert_eq!((setup.hub.subscriber_count(), setup.hub.registry().count()), (0, 0));
     }
 }
 

@@ -40,7 +40,7 @@ pub(super) async fn get(
     let key = query.key.or(query.key_base64, "key")?;
     let key = key.ok_or_else(|| Problem::bad_parameter("key", "or key_base64 is required"))?;
     let limit = query.limit.0 as usize;
-    let (watchers, count) = authorized.watchers(&key, limit);
+    let (watchers, count) = authorized.watchers(&key, limit).await;
     let watcher = |Watcher { user, client, range }| KeyWatcher {
         user,
         client: client.to_string(),

@@ -1,22 +1,20 @@
 //! `GET /v1/watch`: changes as server-sent events.
 //!
 //! Each message has the events of one revision, and its id is that revision. So browsers and other
-//! clients resume by themselves after reconnecting.
+//! clients resume by themselves after reconnecting. An event is converted to JSON once for all
+//! watches, and the messages that are ready together leave in one write.
 
-use std::{convert::Infallible, time::Duration};
+use std::time::Duration;
 
-use axum::{
-    extract::{FromRequestParts, State},
-    response::{Sse, sse::Event},
-};
-use futures_util::{
-    StreamExt as _,
-    stream::{self, BoxStream},
-};
+use axum::extract::{FromRequestParts, State};
+use bytes::Bytes;
+use futures_util::{StreamExt as _, stream};
 use http::{HeaderName, header::CACHE_CONTROL, request::Parts};
-use mainstay_api::{Cancelled, Change, EventForm, Progress, StartCompacted};
-use mainstay_kv::{KeyRange, RangeEnd};
-use mainstay_service::{Access, Freshness, Watch, WatchMessage, WatchRequest};
+use mainstay_api::{Cancelled, EventForm, Progress, StartCompacted};
+use mainstay_kv::{Event, KeyRange, RangeEnd};
+use mainstay_service::{
+    Access, EventEncoding, Freshness, Watch, WatchEventBatch, WatchMessage, WatchRequest,
+};
 use mainstay_world::PollWhenWoken;
 use serde::{Deserialize, Serialize};
 
@@ -26,7 +24,7 @@ use crate::{
         query::{Base64Bytes, BoundedNumber, RawBytes},
     },
     problem::Problem,
-    response::ResponseRevision,
+    response::{EventStream, ResponseRevision},
     state::SharedState,
 };
 
@@ -37,7 +35,6 @@ static UNBUFFERED: Headers =
     [(CACHE_CONTROL, "no-store"), (HeaderName::from_static("x-accel-buffering"), "no")];
 
 type Headers = [(HeaderName, &'static str); 2];
-type Events = Sse<BoxStream<'static, Result<Event, Infallible>>>;
 
 #[derive(Default, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -89,9 +86,9 @@ pub(super) async fn get(
     Context(context): Context,
     Query(query): Query<WatchQuery>,
     LastEventId(last): LastEventId,
-) -> Result<(ResponseRevision, Headers, Events), Problem> {
+) -> Result<(ResponseRevision, Headers, EventStream), Problem> {
     let wanted = watch_request(query, last)?;
-    let from_now = wanted.from_revision == 0;
+    let (from_now, previous) = (wanted.from_revision == 0, wanted.previous);
     // Authorized here, because a password check may have to be awaited and `watch` is synchronous.
     let authorized =
         state.service.authorize(&context, "watch", Access::Read(&wanted.range)).await?;
@@ -106,7 +103,8 @@ pub(super) async fn get(
     let freshness = Freshness::Stale(authorized.consensus().staleness());
     // Clients resume elsewhere after a stream that ends without a last event.
     let damaged = PollWhenWoken::new(state.service.store_damaged());
-    let events = Sse::new(stream::unfold(watch, next_event).take_until(damaged).map(Ok).boxed());
+    let parts = stream::unfold(watch, move |watch| next_part(watch, previous));
+    let events = EventStream(parts.take_until(damaged).boxed());
     Ok((ResponseRevision::new(revision, freshness), UNBUFFERED.clone(), events))
 }
 
@@ -134,31 +132,59 @@ fn watch_request(query: WatchQuery, last_event: Option<u64>) -> Result<WatchRequ
     })
 }
 
-async fn next_event(mut watch: Watch) -> Option<(Event, Watch)> {
-    let next = match watch.next().await? {
-        WatchMessage::Changes(changes) => {
-            let (revision, previous) = (changes.revision(), watch.wants_previous());
-            let events = changes.events().map(|event| EventForm::new(event, previous)).collect();
-            event("change", Some(revision), &Change { revision, events })
+/// The next part of the response: the revisions that are waiting, or another message.
+async fn next_part(mut watch: Watch, previous: bool) -> Option<(Bytes, Watch)> {
+    let part = match watch.next().await? {
+        WatchMessage::Changes(first) => {
+            let mut part = Vec::new();
+            for changes in std::iter::once(first).chain(watch.ready_changes()) {
+                append_change(&mut part, &changes, previous);
+            }
+            part
         }
         WatchMessage::Progress { revision } => {
-            event("progress", Some(revision), &Progress { revision })
+            message("progress", Some(revision), &Progress { revision })
         }
         WatchMessage::Compacted { compact_revision } => {
-            event("compacted", None, &StartCompacted { compact_revision })
+            message("compacted", None, &StartCompacted { compact_revision })
         }
         WatchMessage::Cancelled { reason, resume_revision } => {
             let reason = reason.as_str().to_owned();
-            event("cancelled", None, &Cancelled { reason, resume_revision })
+            message("cancelled", None, &Cancelled { reason, resume_revision })
         }
     };
-    Some((next, watch))
+    Some((part.into(), watch))
 }
 
-fn event(name: &str, id: Option<u64>, data: &impl Serialize) -> Event {
-    let mut event = Event::default().event(name);
-    if let Some(id) = id {
-        event = event.id(id.to_string());
+/// Appends the message of a revision, whose data is a [`Change`](mainstay_api::Change).
+fn append_change(part: &mut Vec<u8>, changes: &WatchEventBatch, previous: bool) {
+    let revision = changes.revision().to_string();
+    let head = [
+        "event: change\nid: ",
+        &revision,
+        "\ndata: {\"revision\":\"",
+        &revision,
+        "\",\"events\":[",
+    ];
+    for text in head {
+        part.extend_from_slice(text.as_bytes());
     }
-    event.json_data(data).expect("events have string keys")
+    let encode = |event: &Event| json(&EventForm::new(event, previous));
+    for (at, event) in changes.encoded_events(EventEncoding::Json, previous, encode).enumerate() {
+        if at > 0 {
+            part.push(b',');
+        }
+        part.extend_from_slice(&event);
+    }
+    part.extend_from_slice(b"]}\n\n");
+}
+
+fn message(name: &str, id: Option<u64>, data: &impl Serialize) -> Vec<u8> {
+    let id = id.map_or_else(String::new, |id| format!("id: {id}\n"));
+    [format!("event: {name}\n{id}data: ").as_bytes(), &json(data), b"\n\n"].concat()
+}
+
+/// Compact JSON, which has no line break.
+fn json(data: &impl Serialize) -> Vec<u8> {
+    serde_json::to_vec(data).expect("events have string keys")
 }

@@ -323,11 +323,12 @@ fn a_revision_that_is_compacted_as_it_is_written_is_still_delivered() {
 }
 
 #[test]
-fn ten_thousand_watchers_share_a_stream_and_one_more_is_refused() {
+fn twenty_thousand_watchers_share_a_stream() {
+    const WATCHERS: i64 = 20_000;
     with_node(async |node| {
         let mut api = Api::of(&node);
         let mut stream = Stream::open(&mut api).await;
-        for at in (0..10_000).step_by(16) {
+        for at in (0..WATCHERS).step_by(16) {
             for _ in 0..16 {
                 stream.ask(RequestUnion::CreateRequest(watch("a"))).await;
             }
@@ -339,23 +340,20 @@ fn ten_thousand_watchers_share_a_stream_and_one_more_is_refused() {
                 );
             }
         }
-        let refused = stream.create(watch("a")).await;
-        assert!(refused.canceled && refused.watch_id == -1, "{refused:?}");
-        assert_eq!(refused.cancel_reason, "etcdserver: too many requests");
         for round in 0..2 {
             let revision = api.put("a", "1").await;
             let mut ids = Vec::new();
-            while ids.len() < 10_000 {
+            for _ in 0..WATCHERS {
                 let told = stream.next().await;
                 assert_eq!(told.header.expect("has a header").revision, revision);
                 ids.push(told.watch_id);
             }
             ids.sort_unstable();
-            assert!(ids.into_iter().eq(0..10_000), "in round {round}");
+            assert!(ids.into_iter().eq(0..WATCHERS), "in round {round}");
         }
         stream.ask(RequestUnion::CancelRequest(WatchCancelRequest { watch_id: 7 })).await;
         assert!(stream.next().await.canceled);
-        assert_eq!(stream.create(watch("a")).await.watch_id, 10_000);
+        assert_eq!(stream.create(watch("a")).await.watch_id, WATCHERS);
         node
     });
 }
