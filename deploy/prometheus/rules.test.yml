@@ -44,6 +44,7 @@ tests:
       - {series: 'mainstay_memory_accounted_bytes{job="m", instance="n1"}', values: "40x90"}
       - {series: 'mainstay_memory_limit_bytes{job="m", instance="n1"}', values: "100x90"}
       - {series: 'mainstay_runs_out_in_seconds{job="m", instance="n1", resource="disk"}', values: "400000x90"}
+      - {series: 'mainstay_damaged{job="m", instance="n1", kind="log"}', values: "0 1 0x88"}
       - {series: 'mainstay_slow{job="m", instance="n1", part="disk"}', values: "0x90"}
     promql_expr_test:
       - {expr: 'ALERTS', eval_time: 5m, exp_samples: []}
@@ -154,6 +155,16 @@ tests:
           - {labels: '{alertname="MainstayRunsOutInADay", instance="n2"}', value: 1}
           - {labels: '{alertname="MainstayRunsOutInADay", instance="n3"}', value: 1}
           - {labels: '{alertname="MainstayRunsOutInAnHour", instance="n3"}', value: 1}
+
+  - name: damage is not repaired
+    interval: 1m
+    input_series:
+      - {series: 'mainstay_damaged{job="m", instance="n1", kind="diverged"}', values: "1x10"}
+    promql_expr_test:
+      - expr: sum by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="MainstayDamaged", instance="n1"}', value: 1}
 
   - name: an upgrade was left unfinished
     interval: 5m

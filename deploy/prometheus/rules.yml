@@ -46,6 +46,15 @@ groups:
           summary: "{{ $labels.job }} refuses writes: {{ $labels.reason }}"
           runbook: docs/guides/read-only.md
 
+      - alert: MainstayDamaged
+        # A repair normally ends sooner.
+        expr: mainstay_damaged == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} of {{ $labels.job }} has unrepaired damage: {{ $labels.kind }}"
+          runbook: docs/runbook/damaged-data.md
+
       - alert: MainstayRequestsFail
         expr: >
           sum by (job) (rate(mainstay_http_requests_total{status=~"5.."}[5m]))

@@ -23,7 +23,7 @@ pub enum Signal {
     Kill,
     /// SIGTERM: shut down.
     Terminate,
-    /// SIGHUP: reload.
+    /// SIGHUP: reload; the stalling node diverges.
     HangUp,
     /// SIGSTOP: pause.
     Stop,

@@ -61,6 +61,7 @@ pub use node::{
     StoreReport,
     capacity::Capacity,
     health::{AllVersions, Health, HealthCheck, Version},
+    integrity::{DamageReport, Integrity, MemberDamage, Scrubbed, VerifiedPart},
     key_use::{KeyAuthor, KeyUse, KeyWatcher},
     overload_protection::{LimitReport, Protection, ProtectionChange},
     refusals::{Refusals, RefusedRequest},

@@ -2,6 +2,7 @@
 
 pub(crate) mod capacity;
 pub(crate) mod health;
+pub(crate) mod integrity;
 pub(crate) mod key_use;
 pub(crate) mod overload_protection;
 pub(crate) mod refusals;

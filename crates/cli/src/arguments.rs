@@ -27,7 +27,7 @@ use crate::{
             canary::CanaryArguments, detector::DetectorArguments, doctor::DoctorArguments,
             health::HealthArguments, leader::LeaderArguments, member::MemberArguments,
             protection::ProtectionArguments, read_only::ReadOnlyArguments,
-            refusals::RefusalsArguments, reliability::ReliabilityArguments,
+            refusals::RefusalsArguments, reliability::ReliabilityArguments, scrub::ScrubArguments,
         },
         completion::CompletionArguments,
         config::ConfigArguments,
@@ -131,6 +131,8 @@ pub(crate) enum Command {
     Doctor(DoctorArguments),
     /// Check linearizability, watches and leases through every node, again and again
     Canary(CanaryArguments),
+    /// Verify the memory and files of the members now
+    Scrub(ScrubArguments),
     /// Create a new cluster from the surviving data after the loss of a majority
     Recover(RecoverArguments),
     /// Show, list, verify and test the archive of the cluster
@@ -273,6 +275,7 @@ impl Command {
             | Self::Health(_)
             | Self::Doctor(_)
             | Self::Canary(_)
+            | Self::Scrub(_)
             | Self::Recover(_)
             | Self::Restore(_)
             | Self::Snapshot(_)

@@ -91,15 +91,16 @@ pub use kv::{
 };
 pub use mainstay_api::{
     Alert, AuthChange, AuthChanged, AuthStatus, Autopilot, AutopilotAdvice, AutopilotDecision,
-    Backup, BackupPoint, BackupRange, BurnRate, Capacity, CircuitBreaker, Compacted, Deleted,
-    DiskReport, Drill, DrillStarted, Drills, Election, ElectionPhases, ErrorBudget,
+    Backup, BackupPoint, BackupRange, BurnRate, Capacity, CircuitBreaker, Compacted, DamageReport,
+    Deleted, DiskReport, Drill, DrillStarted, Drills, Election, ElectionPhases, ErrorBudget,
     FailureDetector, Forecast, FormatReport, Health, HealthCheck, HealthMonitor, HeldUpFormat,
-    IgnoredHeartbeats, ImportProgress, ImportState, KeyAuthor, KeyUse, KeyWatcher, LatencyBudget,
-    LatencyStage, LeaderChange, Lease, LeaseGranted, LimitReport, MemberChange, MonitorCheck,
-    NewMember, NodeReport, OtherSite, OwnReading, Page, Password, PeerReading, PeerReport, Problem,
-    Protection, ProtectionChange, ReadOnly, Refusals, RefusedRequest, Reliability, Role,
-    SiteHistoryEvent, SitePlan, SiteRequest, SiteStatus, SlowVoter, Span, StoreReport, TookEffect,
-    TxnResponse, Uptime, User, Version, Warnings, Written, error_advice,
+    IgnoredHeartbeats, ImportProgress, ImportState, Integrity, KeyAuthor, KeyUse, KeyWatcher,
+    LatencyBudget, LatencyStage, LeaderChange, Lease, LeaseGranted, LimitReport, MemberChange,
+    MemberDamage, MonitorCheck, NewMember, NodeReport, OtherSite, OwnReading, Page, Password,
+    PeerReading, PeerReport, Problem, Protection, ProtectionChange, ReadOnly, Refusals,
+    RefusedRequest, Reliability, Role, Scrubbed, SiteHistoryEvent, SitePlan, SiteRequest,
+    SiteStatus, SlowVoter, Span, StoreReport, TookEffect, TxnResponse, Uptime, User, VerifiedPart,
+    Version, Warnings, Written, error_advice,
 };
 pub use mainstay_diagnosis as diagnosis;
 pub use mainstay_kv::{

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use mainstay_api::{Backup, ReadOnly, SiteStatus, Warnings};
+use mainstay_api::{Backup, Integrity, MemberDamage, ReadOnly, SiteStatus, Warnings};
 
 use crate::view::Unanswered;
 
@@ -64,6 +64,8 @@ pub struct Site {
     pub is_lost: bool,
     /// The warnings of each member that reported them, by its id.
     pub warnings: BTreeMap<u64, Warnings>,
+    /// What each member that reported it has verified, by its id.
+    pub integrity: BTreeMap<u64, Integrity>,
 }
 
 /// The part of a cluster in a pair of sites.
@@ -227,6 +229,14 @@ impl Site {
     #[must_use]
     pub fn member(&self, id: u64) -> Option<&Member> {
         self.members.iter().find(|member| member.id == id)
+    }
+
+    /// The damage or the dispute that a member reports, itself or through its peers.
+    #[must_use]
+    pub fn damage_of(&self, id: u64) -> Option<&MemberDamage> {
+        let has_responded = self.integrity.contains_key(&id);
+        let reports = self.integrity.iter().filter(|(by, _report)| **by == id || !has_responded);
+        reports.flat_map(|(_by, report)| &report.members).find(|member| member.id == id)
     }
 
     /// The members with a vote.

@@ -113,6 +113,10 @@ fn site(views: &[&NodeView], unanswered: &[Unanswered]) -> Option<Site> {
             .iter()
             .filter_map(|it| Some((it.cluster.node.id, it.warnings.clone()?)))
             .collect(),
+        integrity: views
+            .iter()
+            .filter_map(|it| Some((it.cluster.node.id, it.integrity.clone()?)))
+            .collect(),
         ..Site::default()
     })
 }

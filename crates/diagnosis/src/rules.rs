@@ -2,10 +2,11 @@
 //! a cause is listed below it instead of being reported again.
 //!
 //! This file has the rules about the whole deployment, `cluster` those about one cluster and its
-//! members, `warnings` those about what has not failed yet, and `sites` those about two sites, the
+//! members, `integrity` those about damage, `warnings` those about what has not failed yet, and `sites` those about two sites, the
 //! witness and the archive.
 
 mod cluster;
+mod integrity;
 mod sites;
 #[cfg(test)]
 mod tests;

@@ -1,5 +1,10 @@
 //! Numbers, lists and durations as they stand in a sentence.
 
+use mainstay_api::Integrity;
+
+/// The parts whose last verification is shown to people.
+pub const SCRUBBED_PARTS: [&str; 3] = ["memory", "snapshot", "log"];
+
 /// A number with its noun, which takes an `s` in the plural: `1 key`, `2 keys`.
 #[must_use]
 pub fn count(number: impl TryInto<u64>, noun: &str) -> String {
@@ -32,6 +37,29 @@ pub(crate) fn size(bytes: u64) -> String {
 /// A duration in whole seconds at least, for the time since an event.
 pub(crate) fn age(ms: u64) -> String {
     if ms < 2_000 { "1 s".to_owned() } else { duration(ms) }
+}
+
+/// When a node last verified a part: `2 min ago`, `never`, `damaged`, or `empty` if there was nothing.
+#[must_use]
+pub fn verified(integrity: &Integrity, part: &str, now_ms: u64) -> String {
+    let pass = integrity.verified.iter().find(|pass| pass.part == part);
+    match pass.and_then(|pass| Some((pass.verified_at_ms?, pass.bytes))) {
+        _ if integrity.damage.iter().any(|damage| damage.kind == part) => "damaged".to_owned(),
+        None => "never".to_owned(),
+        Some((_at_ms, 0)) => "empty".to_owned(),
+        Some((at_ms, _bytes)) => format!("{} ago", age(now_ms.saturating_sub(at_ms))),
+    }
+}
+
+/// Up to where a majority has a node's hash: `sequence 7`, `never`, `diverged` or `disputed`.
+#[must_use]
+pub fn confirmed(integrity: &Integrity) -> String {
+    match integrity.confirmed_sequence {
+        _ if integrity.damage.iter().any(|it| it.kind == "diverged") => "diverged".to_owned(),
+        _ if integrity.disputed_sequence.is_some() => "disputed".to_owned(),
+        None => "never".to_owned(),
+        Some(sequence) => format!("sequence {sequence}"),
+    }
 }
 
 /// `a`, `a and b`, or `a, b and c`.

@@ -1,6 +1,6 @@
 //! The input of the model: what one node reports, and which endpoints did not respond.
 
-use mainstay_api::{Backup, Cluster, FailureDetector, PeerReport, SiteStatus, Warnings};
+use mainstay_api::{Backup, Cluster, FailureDetector, Integrity, PeerReport, SiteStatus, Warnings};
 
 /// What one node reports, in the forms of the API.
 #[derive(Debug, Clone, PartialEq)]
@@ -16,6 +16,8 @@ pub struct NodeView {
     pub detector: Option<FailureDetector>,
     /// Its archive.
     pub backup: Option<Backup>,
+    /// What it has verified, and the damage that it knows of.
+    pub integrity: Option<Integrity>,
     /// Its site.
     pub site: Option<SiteStatus>,
     /// Its warnings; `None` if its version has none.
@@ -33,6 +35,7 @@ impl NodeView {
             detector: None,
             backup: None,
             site: None,
+            integrity: None,
             warnings: None,
         }
     }

@@ -1,11 +1,12 @@
 //! The checks behind health and readiness, by our names and etcd's.
 
 pub mod archive_status;
+pub mod integrity_status;
 pub mod site_status;
 
 use http::StatusCode;
 use mainstay_api::HealthCheck;
-use mainstay_consensus::{ReadOnlyReason, Role, Status};
+use mainstay_consensus::{Damage, ReadOnlyReason, Role, Status};
 use mainstay_disaster_recovery::Sites;
 use mainstay_service::Service;
 use mainstay_world::TaskReport;
@@ -15,7 +16,7 @@ use crate::reliability_state::Reliability;
 /// The number of checks.
 const CHECK_COUNT: usize = 10;
 
-/// etcd's names of our checks. What etcd reports as corruption is a storage failure here.
+/// etcd's names of our checks. `storage` covers damage and disputes, too.
 const ETCD_NAMES: [(&str, &str); 5] = [
     ("serializable_read", "member"),
     ("linearizable_read", "leader"),
@@ -42,6 +43,7 @@ struct HealthCheckInputs {
     quota_reached: bool,
     operator: bool,
     failure: Option<String>,
+    damage: Vec<Damage>,
     stopping: bool,
     /// The background tasks that have failed lately.
     tasks: Option<String>,
@@ -79,6 +81,7 @@ impl NodeHealth {
                 quota_reached: conditions.is_full,
                 operator: conditions.is_read_only || conditions.is_importing,
                 failure: service.storage_failure(),
+                damage: service.damage(),
                 stopping,
                 tasks: failing_tasks(&reliability.tasks.reports()),
                 archive: sites.map(Sites::archiver).and_then(archive_status::problem),
@@ -94,15 +97,12 @@ impl NodeHealth {
             operator,
             failure,
             stopping,
+            damage,
             tasks,
             archive,
             site,
             site_closed,
         } = inputs;
-        let failed = format!(
-            "the node serves what it has in memory and must be restarted: {}",
-            failure.as_deref().unwrap_or("its storage failed")
-        );
         let check =
             |name, ok: bool, detail: &str, needed_to_be_ready, needed_to_write| HealthCheckResult {
                 name,
@@ -126,7 +126,7 @@ impl NodeHealth {
                 true,
                 true,
             ),
-            check("storage", !is(ReadOnlyReason::StorageFailed), &failed, true, true),
+            storage(status.read_only, failure.as_deref(), damage),
             check(
                 "disk",
                 !is_disk_reserved && !status.disk_nearly_full,
@@ -176,7 +176,7 @@ impl NodeHealth {
             voter,
             primary,
             site_closed: *site_closed,
-            serves: member && !stopping,
+            serves: member && !stopping && !damage.iter().any(Damage::affects_store),
         }
     }
 
@@ -248,6 +248,37 @@ impl NodeHealth {
             reason: failed.map_or_else(String::new, |check| check.detail.clone()),
             checks: checks.collect(),
         }
+    }
+}
+
+/// The check `storage`: whether the node's disk works, and its memory and files are sound.
+fn storage(
+    read_only: Option<ReadOnlyReason>,
+    failure: Option<&str>,
+    damage: &[Damage],
+) -> HealthCheckResult {
+    let result = |detail: String, needed_to_be_ready, needed_to_write| HealthCheckResult {
+        name: "storage",
+        ok: detail.is_empty(),
+        detail,
+        needed_to_be_ready,
+        needed_to_write,
+    };
+    match (damage.iter().find(|damage| damage.affects_store()), read_only, damage.first()) {
+        (Some(damage), ..) => {
+            result(format!("ALARM CORRUPT: the node serves nothing: {damage}"), true, true)
+        }
+        (None, Some(ReadOnlyReason::StorageFailed), _) => {
+            let why = failure.unwrap_or("its storage failed");
+            let detail =
+                format!("the node serves what it has in memory and must be restarted: {why}");
+            result(detail, true, true)
+        }
+        (None, Some(reason @ ReadOnlyReason::Disputed), _) => {
+            result(format!("ALARM CORRUPT: {}; {}", reason.why(), reason.remedy()), false, true)
+        }
+        (None, _, Some(damage)) => result(damage.to_string(), false, false),
+        (None, _, None) => result(String::new(), true, true),
     }
 }
 
@@ -338,6 +369,22 @@ mod tests {
         let outsider = Status { cluster_id: 0, role: Role::Outsider, ..leaderless };
         assert_eq!(verdict(&outsider, false, false), expected(503, "unhealthy", "false", false));
         assert_eq!(verdict(&status(), false, true), expected(503, "unhealthy", "false", false));
+    }
+
+    #[test]
+    fn only_a_damaged_store_takes_no_traffic() {
+        let disputed = Status { read_only: Some(ReadOnlyReason::Disputed), ..status() };
+        assert_eq!(verdict(&disputed, false, false), expected(200, "degraded", "false", true));
+        let file = mainstay_consensus::FileDamage { file: "log-1".to_owned(), offset: 512 };
+        for (damage, status_word, is_ready) in [
+            (Damage::Log(file), "degraded", true),
+            (Damage::Diverged { sequence: 7 }, "unhealthy", false),
+        ] {
+            let inputs = HealthCheckInputs { damage: vec![damage], ..HealthCheckInputs::default() };
+            let health = NodeHealth::evaluate(&status(), &inputs);
+            assert_eq!(health.report().status, status_word);
+            assert_eq!((health.not_ready().count() == 0, health.can_write()), (is_ready, is_ready));
+        }
     }
 
     #[test]

@@ -38,7 +38,7 @@ use std::time::Duration;
 
 pub use config::{ReliabilityConfig, WebhookFormat};
 pub use drill_log::DrillLog;
-pub use health::{NodeHealth, archive_status, site_status};
+pub use health::{NodeHealth, archive_status, integrity_status, site_status};
 pub use history::SledHistory;
 pub use member_names::MemberNames;
 pub use metrics::{ConnectionCounts, Metrics};

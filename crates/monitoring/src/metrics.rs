@@ -12,6 +12,7 @@ mod drills;
 mod failure_detector;
 mod file_descriptors;
 mod grpc;
+mod integrity;
 mod network;
 mod page;
 mod reliability;

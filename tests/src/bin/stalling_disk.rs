@@ -1,16 +1,26 @@
-//! A node on a real disk that can be stalled: SIGUSR1 starts a stall, SIGUSR2 ends it.
+//! A node on a real disk that can be stalled: SIGUSR1 starts a stall, SIGUSR2 ends it. After
+//! SIGHUP it applies the next put with the value `666`, and so diverges.
 //!
-//! It differs from the shipped program only in its disk, whose syncs wait during a stall, and in a
-//! history that is not stored. It accepts `serve` and the options of `mainstay serve`, each with a
-//! value. Used by tests and `scripts/bench-failover.sh`.
+//! It differs from the shipped program only in its disk, whose syncs wait during a stall, in that
+//! fault, and in a history that is not stored.
+//! It accepts `serve` and the options of `mainstay serve`, each with a
+//! value. Used by tests and the scripts
+//! `bench-failover.sh` and `bench-repair.sh`.
 
-use std::{process::ExitCode, sync::Arc};
+use std::{
+    process::ExitCode,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use anyhow::{Context as _, bail};
 use mainstay_node::{Config, Listeners, Options};
 use mainstay_world::{
-    Buggify, DataDirLock, Disk, DiskCall, DiskInterposer, DiskIntervention, InterposedDisk,
-    MemoryHistory, RealDisk, RealNet, Scope, World, spawn,
+    BugInjector, Buggify, DataDirLock, Disk, DiskCall, DiskInterposer, DiskIntervention,
+    InterposedDisk, MemoryHistory, RealDisk, RealNet, Scope, World, spawn,
 };
 use tokio::{
     signal::unix::{Signal, SignalKind, signal},
@@ -42,7 +52,8 @@ fn config(mut args: impl Iterator<Item = String>) -> anyhow::Result<Config> {
 
 async fn serve(config: Config) -> anyhow::Result<u8> {
     let (stall, stalled) = watch::channel(false);
-    follow_signals(stall)?;
+    let wrong_value = Arc::new(WrongValue::default());
+    follow_signals(stall, Arc::clone(&wrong_value))?;
     let _lock = DataDirLock::take(&config.data_dir)?;
     let disk = |name| -> anyhow::Result<Arc<dyn Disk>> {
         let disk = RealDisk::start(&config.data_dir, name).context("start a disk thread")?;
@@ -54,7 +65,7 @@ async fn serve(config: Config) -> anyhow::Result<u8> {
         net: Arc::new(RealNet),
         history: Arc::new(MemoryHistory::default()),
         archive: None,
-        buggify: Buggify::none(),
+        buggify: Buggify::with(wrong_value),
     };
     let listeners = Listeners::bind(world.net.as_ref(), &config).await?;
     let mut terminate = signal(SignalKind::terminate()).context("listen for SIGTERM")?;
@@ -64,16 +75,18 @@ async fn serve(config: Config) -> anyhow::Result<u8> {
     Ok(mainstay_node::run_in(world, listeners, config, shutdown).await?.exit_code())
 }
 
-/// Starts and ends stalls according to the signals.
-fn follow_signals(stall: watch::Sender<bool>) -> anyhow::Result<()> {
+/// Starts and ends the faults according to the signals.
+fn follow_signals(stall: watch::Sender<bool>, wrong_value: Arc<WrongValue>) -> anyhow::Result<()> {
     let listen = |kind| -> anyhow::Result<Signal> { signal(kind).context("listen for a signal") };
     let mut begin = listen(SignalKind::user_defined1())?;
     let mut end = listen(SignalKind::user_defined2())?;
+    let mut diverge = listen(SignalKind::hangup())?;
     spawn(async move {
         loop {
             tokio::select! {
                 _ = begin.recv() => stall.send_replace(true),
                 _ = end.recv() => stall.send_replace(false),
+                _ = diverge.recv() => wrong_value.0.swap(true, Ordering::Relaxed),
             };
         }
     });
@@ -93,5 +106,23 @@ impl DiskInterposer for Stall {
             // An error means that the signal task has ended, so nothing is stalled.
             drop(stalled.wait_for(|stalled| !*stalled).await);
         }))
+    }
+}
+
+/// Whether the next put is applied wrongly.
+#[derive(Default)]
+struct WrongValue(AtomicBool);
+
+impl BugInjector for WrongValue {
+    fn is_planted(&self, _bug: &'static str) -> bool {
+        false
+    }
+
+    fn delay(&self, _site: &'static str) -> Option<Duration> {
+        None
+    }
+
+    fn take_fault(&self, fault: &'static str) -> Option<u64> {
+        (fault == "wrong-value" && self.0.swap(false, Ordering::Relaxed)).then_some(666)
     }
 }

@@ -5,8 +5,9 @@ use clap::{ArgMatches, parser::ValueSource};
 use crate::output::Output;
 
 /// The commands that print a table on a terminal. The others print a value or a sentence.
-const WITH_TABLES: [&str; 22] = [
+const WITH_TABLES: [&str; 23] = [
     "canary",
+    "scrub",
     "status",
     "doctor",
     "health",

@@ -350,6 +350,7 @@ const NOT_IN_ENVIRONMENT: &[&str] = &[
     "doctor --data-dir",
     "doctor --capacity",
     "refusals --node",
+    "scrub --node",
     "reliability --node",
     "reset --hold",
     "protection --node",

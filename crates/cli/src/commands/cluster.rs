@@ -12,4 +12,5 @@ pub(crate) mod protection;
 pub(crate) mod read_only;
 pub(crate) mod refusals;
 pub(crate) mod reliability;
+pub(crate) mod scrub;
 pub(crate) mod status;

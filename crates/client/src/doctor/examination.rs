@@ -6,7 +6,9 @@ use mainstay_diagnosis::{Deployment, Diagnosis, FailedCheck, NodeView, Unanswere
 use mainstay_world::{BoxFuture, spawn};
 
 use super::{ClusterProbe, Finding, NodeObservation, Verdict, checks, findings, probe_cluster};
-use crate::{Client, Cluster, Endpoint, Member, SiteStatus, Warnings};
+use crate::{
+    CallError, Client, Cluster, Endpoint, Integrity, Member, Response, SiteStatus, Warnings,
+};
 
 /// The state of a deployment, from the responses to the diagnosis.
 #[derive(Debug)]
@@ -37,37 +39,49 @@ pub fn examine(client: &Client, endpoints: Vec<Endpoint>) -> BoxFuture<'_, Exami
             Some(spawn(async move { Some((name, node.site().await.ok()?.value)) }))
         });
         let calls: Vec<_> = calls.collect();
-        let warnings = warnings(client, &probe).await;
+        let warnings = of_each(client, &probe, |node| async move { node.warnings().await }).await;
+        let integrity = of_each(client, &probe, |node| async move { node.integrity().await }).await;
         let mut sites = BTreeMap::new();
         for call in calls {
             sites.extend(call.await.ok().flatten());
         }
-        Examination::of(probe, &sites, &warnings)
+        Examination::of(probe, &sites, &warnings, &integrity)
     })
 }
 
-/// The warnings of the nodes that have responded, by endpoint. Earlier releases have none.
-async fn warnings(client: &Client, probe: &ClusterProbe) -> BTreeMap<String, Warnings> {
-    let calls = probe.probes.iter().filter(|asked| asked.observation.is_ok()).filter_map(|asked| {
-        let (node, name) = (client.only(asked.endpoint.parse().ok()?), asked.endpoint.clone());
-        Some(spawn(async move { Some((name, node.warnings().await.ok()?.value)) }))
-    });
-    let mut warnings = BTreeMap::new();
-    for call in calls.collect::<Vec<_>>() {
-        warnings.extend(call.await.ok().flatten());
+/// The responses to a call that earlier releases lack, from the nodes that have responded before, by
+/// endpoint.
+async fn of_each<T: Send + 'static, F>(
+    client: &Client,
+    probe: &ClusterProbe,
+    call: impl Fn(Client) -> F,
+) -> BTreeMap<String, T>
+where
+    F: Future<Output = Result<Response<T>, CallError>> + Send + 'static,
+{
+    let mut calls = Vec::new();
+    for asked in probe.probes.iter().filter(|asked| asked.observation.is_ok()) {
+        let Ok(endpoint) = asked.endpoint.parse() else { continue };
+        let (name, response) = (asked.endpoint.clone(), call(client.only(endpoint)));
+        calls.push(spawn(async move { Some((name, response.await.ok()?.value)) }));
     }
-    warnings
+    let mut responses = BTreeMap::new();
+    for call in calls {
+        responses.extend(call.await.ok().flatten());
+    }
+    responses
 }
 
 impl Examination {
-    /// Judges responses; `sites` and `warnings` have those of each endpoint that reported them.
+    /// Judges responses; the maps have those of each endpoint that reported them.
     #[must_use]
     pub fn of(
         probe: ClusterProbe,
         sites: &BTreeMap<String, SiteStatus>,
         warnings: &BTreeMap<String, Warnings>,
+        integrity: &BTreeMap<String, Integrity>,
     ) -> Self {
-        let (deployment, diagnosis, findings) = judge(&probe, sites, warnings);
+        let (deployment, diagnosis, findings) = judge(&probe, sites, warnings, integrity);
         Self { probe, deployment, diagnosis, findings }
     }
 }
@@ -76,6 +90,7 @@ pub(super) fn judge(
     probe: &ClusterProbe,
     sites: &BTreeMap<String, SiteStatus>,
     warnings: &BTreeMap<String, Warnings>,
+    integrity: &BTreeMap<String, Integrity>,
 ) -> (Deployment, Diagnosis, Vec<Finding>) {
     let (mut views, mut unanswered) = (Vec::new(), Vec::new());
     for asked in &probe.probes {
@@ -84,6 +99,7 @@ pub(super) fn judge(
             Ok(observed) => {
                 let mut view = view(endpoint, observed, sites.get(&asked.endpoint));
                 view.warnings = warnings.get(&asked.endpoint).cloned();
+                view.integrity = integrity.get(&asked.endpoint).cloned();
                 views.push(view);
             }
             Err(error) => unanswered.push(Unanswered { endpoint, error: error.clone() }),

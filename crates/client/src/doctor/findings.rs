@@ -2,7 +2,8 @@
 //! that is as it should be.
 
 use mainstay_diagnosis::{
-    Condition, Deployment, Diagnosis, MemberState, Severity, Site, SiteRole, State, text::count,
+    Condition, Deployment, Diagnosis, MemberState, Severity, Site, SiteRole, State,
+    text::{self, count},
 };
 
 use super::{ClusterProbe, Finding, Verdict, checks};
@@ -19,6 +20,7 @@ pub(super) fn of_state(
     findings.extend(reach(probe, deployment, diagnosis));
     for site in deployment.sites.iter().filter(|site| site.responded()) {
         findings.extend(of_site(deployment, site, diagnosis));
+        findings.extend(verified(site, deployment.now_ms));
     }
     findings
 }
@@ -40,6 +42,7 @@ fn of_condition(condition: &Condition) -> Option<Finding> {
         State::SlowDisk | State::SlowLinks => ("slow", by_severity),
         State::QuotaRunsOut | State::DiskRunsOut | State::MemoryRunsOut => ("trend", by_severity),
         State::PreferredZone => ("zone", by_severity),
+        State::Damaged | State::Disputed => ("integrity", Verdict::Fail),
         State::ReadOnly => ("serving", by_severity),
         _ => ("site", by_severity),
     };
@@ -80,6 +83,21 @@ fn reach(probe: &ClusterProbe, deployment: &Deployment, diagnosis: &Diagnosis) -
         Finding::warn("reach", &member.name, found, remedy)
     }));
     findings
+}
+
+/// What each member without damage has verified.
+fn verified(site: &Site, now_ms: u64) -> impl Iterator<Item = Finding> {
+    site.members.iter().filter_map(move |member| {
+        let integrity = site.integrity.get(&member.id)?;
+        if !integrity.damage.is_empty() || integrity.disputed_sequence.is_some() {
+            return None;
+        }
+        let parts = text::SCRUBBED_PARTS
+            .map(|part| format!("{part} {}", text::verified(integrity, part, now_ms)));
+        let (confirmed, parts) = (text::confirmed(integrity), parts.join(", "));
+        let found = format!("hash confirmed: {confirmed}; verified: {parts}");
+        Some(Finding::ok("integrity", &member.name, found))
+    })
 }
 
 /// What is as it should be in one cluster. A part that a condition is about is left out.

@@ -20,6 +20,7 @@ pub(super) fn conditions(deployment: &Deployment, site: &Site) -> Vec<Condition>
         conditions.extend(site.members.iter().filter_map(|it| of_member(deployment, site, it)));
         conditions.extend(read_only(site));
     }
+    conditions.extend(super::integrity::conditions(site));
     conditions.extend(super::warnings::conditions(site));
     let has_neighbour = deployment.sites.len() > 1 || site.role != SiteRole::Single;
     let at_site = |mut condition: Condition| {
@@ -101,6 +102,8 @@ fn of_member(deployment: &Deployment, site: &Site, member: &Member) -> Option<Co
     let condition = match member.state {
         _ if member.replaces.is_some() && is_running(member) => return None,
         _ if member.read_only == Some(ReadOnly::StorageFailed) => return storage_failed(member),
+        // Its damage explains its trouble.
+        _ if site.damage_of(member.id).is_some_and(|it| it.stops_serving) => return None,
         MemberState::Down => down(deployment, site, member),
         MemberState::Reserved => {
             let severity = if is_voter(member) { Severity::Warning } else { Severity::Notice };

@@ -143,6 +143,36 @@ fn a_healthy_cluster_reads_as_healthy() {
     assert_eq!(found.consequences, ["n1 leads the cluster, which tolerates the loss of 1 node."]);
 }
 
+/// Views in which every node has heard this of node 3.
+fn hearing(change: impl Fn(&mut mainstay_api::MemberDamage)) -> Vec<NodeView> {
+    let mut member = mainstay_api::MemberDamage::default();
+    member.id = 3;
+    change(&mut member);
+    changed(cluster(1), |view| view.integrity.get_or_insert_default().members.push(member.clone()))
+}
+
+#[test]
+fn damage_is_one_condition_under_the_name_of_its_node_even_if_only_peers_tell() {
+    let mut views = hearing(|it| (it.damage, it.stops_serving) = (Some("so".to_owned()), true));
+    views[2].cluster.node.trouble = Some("so".to_owned());
+    for views in [&views[..], &views[..1]] {
+        let found = only(&model(views, &[]), Severity::Critical, "The store of n3 is damaged");
+        assert_says(&found, &["It reports: so.", "serves nothing"]);
+    }
+    let mut views = hearing(|it| it.damage = Some("so".to_owned()));
+    only(&model(&views, &[]), Severity::Warning, "A file of n3 is damaged");
+    views[2].integrity = Some(mainstay_api::Integrity::default());
+    only(&model(&views, &[]), Severity::Ok, "Healthy: all 3 members are up");
+}
+
+#[test]
+fn a_dispute_says_what_to_do() {
+    let views = refusing(hearing(|it| it.disputed = true), "disputed");
+    let headline = "The stores of the voters differ, and no majority agrees";
+    let found = only(&model(&views, &[]), Severity::Critical, headline);
+    assert_says(&found, &["refused on n3", "restart one voter"]);
+}
+
 #[test]
 fn without_any_response_the_errors_are_listed() {
     let found = only(&model(&[], &[1]), Severity::Critical, "No node responds");

@@ -8,6 +8,7 @@ mod cluster;
 mod detector;
 mod doctor;
 mod drills;
+mod integrity;
 mod key_use;
 mod leader;
 mod members;
@@ -44,6 +45,8 @@ pub(super) fn routes() -> ApiRouter {
     let capacity = get(capacity::get, "capacity", "Reports what this node uses of its resources");
     let warnings = get(warnings::get, "warnings", "Reports slow voters, and what runs out");
     let doctor = get(doctor::get, "doctor", "Diagnoses the cluster, and recommends actions");
+    let integrity = get(integrity::get, "integrity", "Reports what this node has verified");
+    let scrub = post(integrity::scrub, "scrub", "Verifies the memory and files of this node");
     let protection = [
         get(protection::get, "protection", "Describes the limits of this node"),
         put(protection::put, "changeProtection", "Changes limits of this node until its restart"),
@@ -61,6 +64,8 @@ pub(super) fn routes() -> ApiRouter {
         .route("/v1/capacity", [capacity])
         .route("/v1/warnings", [warnings])
         .route("/v1/doctor", [doctor])
+        .route("/v1/integrity", [integrity])
+        .route("/v1/scrub", [scrub])
         .route("/v1/protection", protection)
         .route("/v1/snapshot", [save.priority(Priority::Scan)])
         .route("/reliability/circuit-breaker/{name}/reset", [reset])

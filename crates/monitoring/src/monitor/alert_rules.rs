@@ -49,6 +49,9 @@ pub(super) fn evaluate(
     }));
     conditions.extend(view.site.iter().flat_map(|site| of_site(site, &diagnosis)));
     conditions.extend(diagnosis.conditions().flat_map(of_warning));
+    let damaged = diagnosis.conditions().filter(|condition| condition.state == State::Damaged);
+    conditions
+        .extend(damaged.map(|it| AlertCondition::new("damaged", &it.subject, it.to_string())));
     conditions.extend(of_certificates(certificates, wall_clock_ms()));
     conditions.extend(of_drills(&node.reliability.drills.newest(2)));
     conditions.extend(node.reliability.error_budgets().iter().filter_map(of_budget));

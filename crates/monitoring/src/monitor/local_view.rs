@@ -6,7 +6,7 @@ use mainstay_diagnosis::NodeView;
 use mainstay_disaster_recovery::Sites;
 
 use crate::{
-    health::{archive_status, site_status},
+    health::{archive_status, integrity_status, site_status},
     reliability_state::MonitoredNode,
 };
 
@@ -35,6 +35,7 @@ pub(super) fn of(node: MonitoredNode<'_>) -> NodeView {
     let mut view = NodeView::new(String::new(), cluster);
     view.backup = Some(archive_status::report(node.sites.map(Sites::archiver), node.consensus));
     view.warnings = Some(node.reliability.warnings(node.consensus));
+    view.integrity = Some(integrity_status::of(node.consensus));
     view.site = node.sites.map(site_status::of);
     view
 }

@@ -10,8 +10,17 @@ use crate::{
 };
 
 /// Fields that say what happened, and not what would.
-const OF_THE_CHANGE: [&str; 8] =
-    ["dry_run", "revision", "auth_revision", "session", "index", "took_ms", "done", "limits"];
+const OF_THE_CHANGE: [&str; 9] = [
+    "dry_run",
+    "revision",
+    "auth_revision",
+    "session",
+    "index",
+    "took_ms",
+    "done",
+    "limits",
+    "verified",
+];
 
 /// Requests in the order in which they are made: operation, target, body and status. Operations that
 /// need several nodes or an archive succeed only in the tests of real clusters.
@@ -46,6 +55,7 @@ const CASES: &[(&str, &str, &str, u16)] = &[
     ("logIn", "/v1/auth/login?", r#"{"name":"ann","password":"a"}"#, 409),
     ("changeProtection", "/v1/protection?", r#"{"settings":{"client_rate":9000}}"#, 200),
     ("changeProtection", "/v1/protection?", r#"{"settings":{"node_rate":10}}"#, 400),
+    ("scrub", "/v1/scrub?", "", 200),
     ("takeSnapshot", "/v1/cluster/snapshot?", "", 200),
     ("transferLeadership", "/v1/cluster/leader?", r#"{"to":"n1"}"#, 200),
     ("transferLeadership", "/v1/cluster/leader?", "", 409),

@@ -13,4 +13,5 @@ mod preallocation;
 mod random_histories;
 mod real_disk;
 mod resource_exhaustion;
+mod scrub;
 mod snapshots;

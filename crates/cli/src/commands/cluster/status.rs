@@ -10,7 +10,10 @@ use std::{collections::BTreeMap, fmt::Write as _, io::Write as _, time::Duration
 
 use mainstay_client::{
     Autopilot, AutopilotAdvice, Client, Cluster, Member, NodeState,
-    diagnosis::text::count,
+    diagnosis::{
+        Site,
+        text::{self, count},
+    },
     doctor::{EndpointProbe, Examination},
 };
 use mainstay_world::{Instant, timeout, wall_clock_ms};
@@ -46,11 +49,15 @@ pub(crate) async fn run(client: &Client, output: Output) -> anyhow::Result<Exit>
     endpoints.dedup();
     let examination = diagnosis::examine(client, endpoints, left()).await;
     let (states, diagnosis) = (states(&examination, &cluster), &examination.diagnosis);
+    let site = examination.deployment.sites.iter().find(|it| it.cluster_id == cluster.cluster_id);
     let mut screen = BufferedStdout::new();
     if output == Output::Json {
         let mut document = json(&cluster, &states);
         document["diagnosis"] = diagnosis::json(diagnosis);
         document["warnings"] = warnings(&examination, &cluster);
+        let reports = site.iter().flat_map(|site| &site.integrity);
+        document["integrity"] =
+            reports.map(|(id, report)| (id.to_string(), serde_json::json!(report))).collect();
         screen.json(&document)?;
         screen.finish()?;
         return Ok(Exit::Done);
@@ -62,6 +69,9 @@ pub(crate) async fn run(client: &Client, output: Output) -> anyhow::Result<Exit>
         Output::Table => format!("{}\n{summary}\n{table}", diagnosis::text(diagnosis)),
         _ => summary + &table + &diagnosis::lines(diagnosis),
     };
+    if let Some(site) = site.filter(|site| output == Output::Table && !site.integrity.is_empty()) {
+        text = format!("{text}\n{}", verified_table(site, examination.deployment.now_ms).render());
+    }
     let mut notes = certificates(members, &states);
     // Without a quorum, autopilot neither acts nor counts for how long a member is silent.
     if cluster.failures_tolerated >= 0
@@ -134,6 +144,18 @@ fn members_table(members: &[Member], states: &BTreeMap<u64, NodeState>) -> Table
     let mut table = Table::new(&head);
     for member in members {
         table.row(row(member, states));
+    }
+    table
+}
+
+/// What each member has verified since its start.
+fn verified_table(site: &Site, now_ms: u64) -> Table {
+    let mut table = Table::new(&["VERIFIED", "HASH", "MEMORY", "SNAPSHOT", "LOG"]);
+    for member in &site.members {
+        let Some(report) = site.integrity.get(&member.id) else { continue };
+        let [memory, snapshot, log] =
+            text::SCRUBBED_PARTS.map(|part| text::verified(report, part, now_ms));
+        table.row([member.name.clone(), text::confirmed(report), memory, snapshot, log]);
     }
     table
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::Extension;
 use mainstay_api::Reliability;
 use mainstay_client::{
-    diagnosis::{Member, MemberState, Severity, Site, SiteRole},
+    diagnosis::{Member, MemberState, Severity, Site, SiteRole, text},
     doctor::{Finding, Verdict},
 };
 use maud::{Markup, html};
@@ -37,6 +37,9 @@ pub(in crate::console) async fn page(
         (heading("Members", "Each node is asked directly, because only it knows its disk and its links."))
         @if sites.is_empty() { div.card { (empty("This node is in no cluster yet.")) } }
         @for site in sites { (self::site(site, &examined)) }
+        @if let Some(site) = examined.own_site().filter(|site| !site.integrity.is_empty()) {
+            (integrity(site, examined.examination.deployment.now_ms))
+        }
         div.columns {
             @if let Some(site) = examined.own_site().filter(|site| site.members.len() > 1) {
                 (card("links", "Links", "round trip from row to column", links(site)))
@@ -125,6 +128,25 @@ fn site(site: &Site, examined: &Examined) -> Markup {
     let title = html! { (label(&site.label())) (role_badge(site)) };
     let remark = html! { @if site.responded() { "term " (site.term) ", epoch " (site.epoch) } };
     card(&format!("members-{}", site.cluster_id), title, remark, content)
+}
+
+fn integrity(site: &Site, now_ms: u64) -> Markup {
+    let rows = site.members.iter().filter_map(|member| {
+        let report = site.integrity.get(&member.id)?;
+        let [memory, snapshot, log] =
+            text::SCRUBBED_PARTS.map(|part| html! { (text::verified(report, part, now_ms)) });
+        let damage = html! {
+            @if report.damage.is_empty() { "None found" }
+            @for damage in &report.damage {
+                @let severity = if damage.stops_serving { Severity::Critical } else { Severity::Warning };
+                (badge(severity, label(&damage.kind))) small { (damage.detail) }
+            }
+        };
+        let (name, confirmed) = (html! { (member.name) }, html! { (text::confirmed(report)) });
+        Some([name, confirmed, memory, snapshot, log, damage])
+    });
+    let columns = ["Node", "Hash confirmed", "Memory", "Snapshot", "Log", "Damage"];
+    card("integrity", "Integrity", "last verified since the node's start", table(columns, rows))
 }
 
 fn links(site: &Site) -> Markup {

@@ -40,6 +40,7 @@ const COMMANDS: &[(&str, i32)] = &[
     ("reliability reset none", 1),
     ("protection", 0),
     ("refusals", 0),
+    ("scrub", 0),
     ("doctor --capacity", 0),
     ("backup now", 0),
     ("backup drills", 0),

@@ -1,0 +1,39 @@
+//! `GET /v1/integrity` and `POST /v1/scrub`: the soundness of this node's memory and files.
+
+use axum::extract::State;
+use mainstay_api::{Integrity, Scrubbed};
+use mainstay_monitoring::integrity_status;
+use mainstay_service::{Access, ServiceError};
+
+use crate::{
+    extract::{Context, Json, JsonResult, NoBody, NoQuery},
+    state::SharedState,
+};
+
+/// `GET /v1/integrity`.
+pub(super) async fn get(
+    State(state): State<SharedState>,
+    Context(context): Context,
+    _: NoQuery,
+) -> JsonResult<Integrity> {
+    let authorized = state.service.authorize(&context, "integrity", Access::Status).await?;
+    Ok(Json(integrity_status::of(authorized.consensus())))
+}
+
+/// `POST /v1/scrub`. It takes as long as it needs, and ends when the client goes away.
+pub(super) async fn scrub(
+    State(state): State<SharedState>,
+    Context(context): Context,
+    _: NoQuery,
+    _: NoBody,
+) -> JsonResult<Scrubbed> {
+    let entry = state.service.administer(&context, "scrub", "this node".to_owned()).await?;
+    let consensus =
+        state.service.authorize(&context, "scrub", Access::Administer).await?.consensus();
+    let results = if context.dry_run { Ok(Vec::new()) } else { consensus.scrub().await };
+    match &results {
+        Ok(_results) => entry.done(),
+        Err(rejection) => entry.refused(rejection),
+    }
+    Ok(Json(integrity_status::scrubbed(consensus, &results.map_err(ServiceError::from)?)))
+}
