@@ -50,6 +50,8 @@ pub enum FileKind {
     ArchiveBase,
     /// The secret by which the members of a cluster recognise each other.
     PeerSecret,
+    /// What a node remembers of its repairs.
+    RepairRecord,
     /// Any object of an archive, encrypted.
     EncryptedObject,
     /// A [`Self::SavedState`], encrypted.
@@ -67,6 +69,7 @@ impl FileKind {
             Self::ArchiveSegment => *b"ASEG",
             Self::ArchiveBase => *b"ABAS",
             Self::PeerSecret => *b"PEER",
+            Self::RepairRecord => *b"RPRS",
             Self::EncryptedObject => *b"EOBJ",
             Self::EncryptedSavedState => *b"ESAV",
         }

@@ -7,4 +7,5 @@ pub(crate) mod inventory;
 pub(crate) mod node_record;
 pub(crate) mod offline_reader;
 pub(crate) mod peer_secret;
+pub(crate) mod repair_record;
 pub(crate) mod scan;

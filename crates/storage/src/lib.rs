@@ -40,11 +40,17 @@ mod storage;
 mod vote;
 mod wal;
 
+pub use data_dir::evidence::keep_copy;
 pub use data_dir::evidence::set_aside;
 pub use data_dir::inventory::{is_node_file, remove_unrecorded_files};
+pub use data_dir::inventory::{is_snapshot_file, is_state_file};
+pub use data_dir::node_record::FILE_NAME as NODE_RECORD_FILE;
 pub use data_dir::node_record::{NODE_NAME_BYTES_MAX, NodeRecord, NodeRecordError};
 pub use data_dir::offline_reader::{OfflineReadError, OfflineReader};
 pub use data_dir::peer_secret::PeerSecret;
+pub use data_dir::repair_record::{
+    REPAIR_RECORD_BYTES_MAX, load_repair_record, save_repair_record,
+};
 pub use entry::{LogEntry, LogPosition};
 pub use error::corruption::Corruption;
 pub use error::failure::{FreeSpaceState, StorageFailure};
@@ -56,6 +62,7 @@ pub use snapshot::format::{SNAPSHOT_CHUNK_BYTES_MAX, SNAPSHOT_META_BYTES_MAX};
 pub use snapshot::reader::{SnapshotReadError, SnapshotReader};
 pub use snapshot::writer::SnapshotWriter;
 pub use storage::open::RecoveredState;
+pub use storage::replace::SnapshotPin;
 pub use storage::scrub::{FileScrub, FileScrubError, ScrubbedFiles};
 pub use storage::{ENTRY_BYTES_MAX, Storage, SyncProgress};
 pub use vote::Vote;

@@ -1,6 +1,7 @@
 //! The handle that the layers above use for the log, the vote and the snapshots.
 
 pub(crate) mod open;
+pub(crate) mod replace;
 pub(crate) mod scrub;
 
 use std::{io, ops::Range, sync::Arc, time::Duration};

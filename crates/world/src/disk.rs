@@ -14,6 +14,7 @@ pub(crate) mod data_dir_lock;
 pub(crate) mod interposed;
 pub(crate) mod read_only;
 pub(crate) mod real;
+pub(crate) mod tracked;
 
 use std::{future::Future, io, pin::Pin};
 

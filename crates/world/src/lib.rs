@@ -46,12 +46,14 @@ pub use disk::data_dir_lock::{DataDirError, DataDirLock};
 pub use disk::interposed::{DiskCall, DiskInterposer, DiskIntervention, InterposedDisk};
 pub use disk::read_only::{OnRead, ReadOnlyDisk};
 pub use disk::real::{RealDisk, capacity_bytes, free_bytes};
+pub use disk::tracked::TrackedDisk;
 pub use disk::{Disk, DiskFuture, FileId};
 pub use error_chain::with_causes;
 pub use error_class::ErrorClass;
 pub use history::{History, HistoryRecord, HistoryRecordBuffer, MemoryHistory};
 pub use net::merged::merge_listeners;
 pub use net::real::RealNet;
+pub use net::shared::SharedListener;
 pub use net::unix::bind_unix_socket;
 pub use net::{EVERY_HOST, Listener, Net, NetFuture, Stream, Transport, UNIX_PREFIX};
 pub use node_clock::{NodeClock, whole_ms};
@@ -62,6 +64,7 @@ pub use process_limits::{
     lower_priority, memory_bytes_max, memory_bytes_used, raise_open_files_limit,
 };
 pub use rng::Rng;
+pub use scope::task_group::TaskGroup;
 pub use scope::{BoxFuture, JoinHandle, Scope, random_bytes, random_u64, spawn, task_supervisor};
 pub use secret_bytes::secret_bytes;
 pub use task::offload::offload;

@@ -5,6 +5,7 @@
 
 pub(crate) mod merged;
 pub(crate) mod real;
+pub(crate) mod shared;
 pub(crate) mod unix;
 
 use std::{any::Any, future::Future, io, net::SocketAddr, pin::Pin, sync::Arc};

@@ -9,6 +9,8 @@
 //! Outside any scope (in a command-line client or a unit test), seeds come from the operating
 //! system and the clock is the machine's.
 
+pub(crate) mod task_group;
+
 use std::{
     cell::RefCell,
     future::{Future, poll_fn},
@@ -18,6 +20,7 @@ use std::{
     task::Poll,
 };
 
+use self::task_group::GroupMember;
 use crate::{node_clock::NodeClock, rng::Rng, task_supervisor::TaskSupervisor};
 
 tokio::task_local! {
@@ -30,6 +33,20 @@ struct ScopeState {
     rng: RefCell<Rng>,
     clock: Arc<NodeClock>,
     supervisor: TaskSupervisor,
+    /// It is dropped after the task's future.
+    member: Option<GroupMember>,
+}
+
+impl ScopeState {
+    /// The state of a new task, in no group.
+    fn fork(&self) -> Self {
+        Self {
+            rng: RefCell::new(self.rng.borrow_mut().fork()),
+            clock: Arc::clone(&self.clock),
+            supervisor: self.supervisor.clone(),
+            member: None,
+        }
+    }
 }
 
 /// The seed, the clock and the task supervisor of a node.
@@ -60,6 +77,7 @@ impl Scope {
             rng: RefCell::new(Rng::new(self.seed)),
             clock: Arc::clone(&self.clock),
             supervisor: self.supervisor,
+            member: None,
         });
         if self.clock.is_real() {
             SCOPE.scope(state, future).await
@@ -91,15 +109,20 @@ where
 #[track_caller]
 fn spawn_boxed<T: Send + 'static>(future: BoxFuture<'static, T>) -> JoinHandle<T> {
     let child = with_scope(|scope| ScopeState {
-        rng: RefCell::new(scope.rng.borrow_mut().fork()),
-        clock: Arc::clone(&scope.clock),
-        supervisor: scope.supervisor.clone(),
+        member: scope.member.as_ref().map(|parent| parent.group.join()),
+        ..scope.fork()
     });
+    let member = child.as_ref().and_then(|child| child.member.as_ref());
+    let member = member.map(|member| (member.group.clone(), member.id));
     let future = match &child {
         Some(child) if !child.clock.is_real() => Box::pin(gated(Arc::clone(&child.clock), future)),
         Some(_) | None => future,
     };
-    tokio::spawn(SCOPE.scope(child, future))
+    let handle = tokio::spawn(SCOPE.scope(child, future));
+    if let Some((group, id)) = member {
+        group.spawned(id, handle.abort_handle());
+    }
+    handle
 }
 
 fn with_scope<T>(read: impl FnOnce(&ScopeState) -> T) -> Option<T> {

@@ -85,6 +85,11 @@ impl TaskSupervisor {
         self.0.send_modify(|state| state.expects_ends = true);
     }
 
+    /// Takes [`Self::expect_ends`] back, after all tasks have ended, for another run of the node.
+    pub fn resume(&self) {
+        self.0.send_modify(|state| state.expects_ends = false);
+    }
+
     pub(crate) fn expects_ends(&self) -> bool {
         self.0.borrow().expects_ends
     }

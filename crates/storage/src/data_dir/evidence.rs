@@ -2,11 +2,15 @@
 
 use std::{io, sync::Arc};
 
-use mainstay_world::Disk;
+use bytes::Bytes;
+use mainstay_world::{Disk, FileId};
 
-use crate::disk::retrying_disk::RetryingDisk;
+use crate::disk::{SECTOR_LEN, retrying_disk::RetryingDisk};
 
 const PREFIX: &str = "damaged-";
+
+/// The bytes that are copied at a time.
+const COPY_BYTES: usize = 256 * 1024;
 
 /// Renames the file `name` to `damaged-<n>-<name>`, where `n` is above that of every such file in
 /// the directory. Returns the new name, which is durable.
@@ -15,11 +19,60 @@ const PREFIX: &str = "damaged-";
 /// The error of the disk; the file then has one of the two names.
 pub async fn set_aside(disk: &Arc<dyn Disk>, name: &str) -> io::Result<String> {
     let disk = RetryingDisk::over(Arc::clone(disk));
-    let highest = disk.list().await?.iter().filter_map(|name| evidence_number(name)).max();
-    let kept = format!("{PREFIX}{}-{name}", highest.unwrap_or(0).saturating_add(1));
+    let kept = evidence_name(&disk, name).await?;
     disk.rename(name, &kept).await?;
     disk.sync_directory().await?;
     Ok(kept)
+}
+
+/// As [`set_aside`], for a file that is still in use: keeps a copy, with zeros in the place of
+/// sectors that cannot be read.
+///
+/// # Errors
+/// The error of the disk; no part of a copy is left.
+pub async fn keep_copy(disk: &Arc<dyn Disk>, name: &str) -> io::Result<String> {
+    let disk = RetryingDisk::over(Arc::clone(disk));
+    let kept = evidence_name(&disk, name).await?;
+    let original = disk.open(name).await?;
+    let copied = async {
+        let copy = disk.create(&kept).await?;
+        let copied = copy_content(&disk, original, copy).await;
+        drop(disk.close(copy));
+        if copied.is_err() {
+            drop(disk.remove(&kept).await);
+        }
+        copied
+    };
+    let copied = copied.await;
+    drop(disk.close(original));
+    copied?;
+    disk.sync_directory().await?;
+    Ok(kept)
+}
+
+async fn copy_content(disk: &Arc<dyn Disk>, from: FileId, to: FileId) -> io::Result<()> {
+    let len = disk.length(from).await?;
+    // The log needs room, too.
+    if disk.free_bytes().await? < len.saturating_mul(2) {
+        return Err(io::ErrorKind::StorageFull.into());
+    }
+    for offset in (0..len).step_by(COPY_BYTES) {
+        if let Ok(bytes) = disk.read_at(from, offset, COPY_BYTES).await {
+            disk.write_at(to, offset, bytes).await?;
+            continue;
+        }
+        for at in (offset..len.min(offset + COPY_BYTES as u64)).step_by(SECTOR_LEN) {
+            let sector = disk.read_at(from, at, SECTOR_LEN).await;
+            let zeros = |_unreadable| Bytes::from_static(&[0; SECTOR_LEN]);
+            disk.write_at(to, at, sector.unwrap_or_else(zeros)).await?;
+        }
+    }
+    disk.sync_data(to).await
+}
+
+async fn evidence_name(disk: &Arc<dyn Disk>, name: &str) -> io::Result<String> {
+    let highest = disk.list().await?.iter().filter_map(|name| evidence_number(name)).max();
+    Ok(format!("{PREFIX}{}-{name}", highest.unwrap_or(0).saturating_add(1)))
 }
 
 fn evidence_number(name: &str) -> Option<u64> {

@@ -5,7 +5,10 @@ use std::{io, sync::Arc};
 use mainstay_world::Disk;
 
 use crate::{
-    data_dir::{node_record::FILE_NAME as RECORD, peer_secret::FILE_NAME as SECRET},
+    data_dir::{
+        node_record::FILE_NAME as RECORD, peer_secret::FILE_NAME as SECRET,
+        repair_record::FILE_NAME as REPAIRS,
+    },
     disk::{probe::PROBE, record_file::TEMPORARY},
     snapshot::snapshot_number,
     vote::{vote_name, vote_number},
@@ -62,8 +65,19 @@ impl FileInventory {
 #[must_use]
 pub fn is_node_file(name: &str) -> bool {
     let name = name.strip_suffix(TEMPORARY).unwrap_or(name);
-    [RECORD, SECRET, PROBE].contains(&name)
-        || segment_id(name).or(vote_number(name)).or(snapshot_number(name)).is_some()
+    [RECORD, SECRET, PROBE, REPAIRS].contains(&name) || is_state_file(name)
+}
+
+/// Whether it is the name of a finished segment, vote or snapshot.
+#[must_use]
+pub fn is_state_file(name: &str) -> bool {
+    segment_id(name).or(vote_number(name)).is_some() || is_snapshot_file(name)
+}
+
+/// Whether it is the name of a finished snapshot.
+#[must_use]
+pub fn is_snapshot_file(name: &str) -> bool {
+    snapshot_number(name).is_some()
 }
 
 /// Removes log, votes and snapshots from a directory that never got its record, so that it can be

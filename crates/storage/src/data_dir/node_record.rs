@@ -24,7 +24,8 @@ use crate::{
 
 /// The newest format of directory records that this program can read; it writes this format.
 const DIRECTORY_FORMAT: u16 = 1;
-pub(crate) const FILE_NAME: &str = "folder";
+/// The name of the file with the record of a directory.
+pub const FILE_NAME: &str = "folder";
 /// The longest name of a node in bytes, which bounds the size of the file.
 pub const NODE_NAME_BYTES_MAX: usize = 1024;
 const BODY_LEN_MAX: usize = NODE_NAME_BYTES_MAX + 64;

@@ -49,6 +49,23 @@ impl PeerSecret {
     /// # Errors
     /// The error of the disk.
     pub async fn load(disk: &Arc<dyn Disk>, identity: &Identity) -> io::Result<Option<Self>> {
+        Ok(Self::read(disk).await?.and_then(|bytes| Self::from_bytes(&bytes, identity)))
+    }
+
+    /// The node that has written the file; `None` if there is none that can be used.
+    ///
+    /// # Errors
+    /// The error of the disk.
+    pub async fn owner(disk: &Arc<dyn Disk>) -> io::Result<Option<Identity>> {
+        Ok(Self::read(disk).await?.and_then(|bytes| {
+            let FileHeader { cluster_id, node_id, epoch, .. } =
+                FileHeader::from_bytes(&bytes, FileKind::PeerSecret, FORMAT).ok()?;
+            let identity = Identity { cluster_id, node_id, epoch };
+            Self::from_bytes(&bytes, &identity).map(|_secret| identity)
+        }))
+    }
+
+    async fn read(disk: &Arc<dyn Disk>) -> io::Result<Option<bytes::Bytes>> {
         let disk = RetryingDisk::over(Arc::clone(disk));
         let file = match disk.open(FILE_NAME).await {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -56,7 +73,7 @@ impl PeerSecret {
         };
         let read = disk.read_at(file, 0, record_file::BODY_AT + BODY_LEN_MAX + 1).await;
         drop(disk.close(file));
-        Ok(Self::from_bytes(&read?, identity))
+        read.map(Some)
     }
 
     /// Writes the file; it is durable when this returns.

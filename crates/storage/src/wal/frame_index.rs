@@ -104,6 +104,12 @@ impl FrameIndex {
         self.spans.back().map(|span| span.last)
     }
 
+    /// The last entry in this segment or an older one.
+    pub(crate) fn last_index_upto(&self, segment: u64) -> Option<u64> {
+        let after = self.spans.partition_point(|span| span.segment <= segment);
+        Some(self.spans.get(after.checked_sub(1)?)?.last)
+    }
+
     /// The oldest segment that still has entries.
     pub(crate) fn oldest_segment(&self) -> Option<u64> {
         self.spans.front().map(|span| span.segment)

@@ -26,12 +26,23 @@ pub(crate) enum QueuedWalWrite {
     /// Reports that everything before it is durable.
     Synced(SyncCallback),
     Vote(Vote, SyncCallback),
+    /// Stops writing to a file, and continues in a new one.
+    Replace(ReplacedFile, SyncCallback),
+}
+
+/// A file of the writer.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum ReplacedFile {
+    /// The segment with this id, if it is still the active one.
+    Segment(u64),
+    Vote,
 }
 
 /// Items that are written and synced together.
 pub(crate) enum WriteBatch {
     Frame { records: Vec<WalRecord>, callbacks: Vec<SyncCallback> },
     Vote(Vote, SyncCallback),
+    Replace(ReplacedFile, SyncCallback),
 }
 
 /// The writer's queue.
@@ -75,7 +86,9 @@ impl WriteQueue {
                 // precedes them.
                 QueuedWalWrite::Truncate(_) | QueuedWalWrite::Purge(_) => !has_entries,
                 QueuedWalWrite::Synced(_) => true,
-                QueuedWalWrite::Vote(..) => records.is_empty() && callbacks.is_empty(),
+                QueuedWalWrite::Vote(..) | QueuedWalWrite::Replace(..) => {
+                    records.is_empty() && callbacks.is_empty()
+                }
             };
             if !fits {
                 break;
@@ -93,6 +106,9 @@ impl WriteQueue {
                 QueuedWalWrite::Vote(vote, callback) => {
                     return Some(WriteBatch::Vote(vote, callback));
                 }
+                QueuedWalWrite::Replace(file, callback) => {
+                    return Some(WriteBatch::Replace(file, callback));
+                }
             }
         }
         (!records.is_empty() || !callbacks.is_empty())
@@ -104,7 +120,9 @@ impl WriteQueue {
         self.urgent = 0;
         let waiting = std::mem::take(&mut self.items).into_iter();
         let callbacks = waiting.filter_map(|item| match item {
-            QueuedWalWrite::Synced(callback) | QueuedWalWrite::Vote(_, callback) => Some(callback),
+            QueuedWalWrite::Synced(callback)
+            | QueuedWalWrite::Vote(_, callback)
+            | QueuedWalWrite::Replace(_, callback) => Some(callback),
             QueuedWalWrite::Entry(_) | QueuedWalWrite::Truncate(_) | QueuedWalWrite::Purge(_) => {
                 None
             }
@@ -126,6 +144,7 @@ mod tests {
         match batch {
             None => "nothing".to_owned(),
             Some(WriteBatch::Vote(vote, _)) => format!("vote {}", vote.term),
+            Some(WriteBatch::Replace(..)) => "replace".to_owned(),
             Some(WriteBatch::Frame { records, callbacks }) => {
                 let kinds: String = records
                     .iter()

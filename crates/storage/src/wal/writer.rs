@@ -26,7 +26,7 @@ use crate::{
         record::{LogEnd, WalRecord},
         segment::ActiveSegment,
         term_index::TermIndex,
-        write_queue::{SyncCallback, WriteBatch},
+        write_queue::{ReplacedFile, SyncCallback, WriteBatch},
     },
 };
 
@@ -95,6 +95,7 @@ impl WalWriter {
         match batch {
             Some(WriteBatch::Frame { records, callbacks }) => self.write(records, callbacks).await,
             Some(WriteBatch::Vote(vote, callback)) => self.save_vote(vote, callback).await,
+            Some(WriteBatch::Replace(file, callback)) => self.replace(file, callback).await,
             None if is_closing && self.unsaved_commit().is_some() => {
                 self.write(Vec::new(), Vec::new()).await
             }
@@ -164,6 +165,41 @@ impl WalWriter {
             return Err(WriterExit { failure, waiting: Vec::new() });
         }
         shared.state().io_started = None;
+        Ok(())
+    }
+
+    /// Continues in a new file, because this one was found damaged.
+    async fn replace(
+        &mut self,
+        file: ReplacedFile,
+        callback: SyncCallback,
+    ) -> Result<(), WriterExit> {
+        let (vote, synced_frame) = {
+            let state = self.shared.state();
+            (state.vote, state.synced_frame)
+        };
+        let outcome = match (file, vote) {
+            (ReplacedFile::Segment(id), _) if id == self.active.id => {
+                self.active.offset = self.active.len;
+                let empty = self.prepare(Vec::new());
+                self.store(empty, &mut Vec::new()).await
+            }
+            (ReplacedFile::Vote, Some(vote)) => {
+                let record = self.vote_file.next_record(vote, synced_frame);
+                match self.new_vote_file(&record).await {
+                    Err(failure) if failure.is_retryable() => {
+                        callback(Err(failure));
+                        return Ok(());
+                    }
+                    outcome => outcome,
+                }
+            }
+            (ReplacedFile::Segment(_) | ReplacedFile::Vote, _) => Ok(()),
+        };
+        if let Err(failure) = outcome {
+            return Err(WriterExit { failure, waiting: vec![callback] });
+        }
+        callback(Ok(()));
         Ok(())
     }
 
