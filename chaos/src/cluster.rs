@@ -12,6 +12,7 @@ mod node_observer;
 mod open_loop;
 mod operator_actions;
 mod processes;
+mod repairs;
 mod spec;
 mod store_damage;
 pub(crate) mod task_ids;
@@ -35,6 +36,7 @@ use self::{
     faults::{ActiveFaults, LinkFaults},
     host::Host,
     node_observer::{NodeObserver, StepObservation},
+    repairs::SeenRepairs,
     store_damage::SeenDamage,
 };
 use crate::{
@@ -52,6 +54,7 @@ use crate::{
 };
 
 pub use self::faults::FaultId;
+pub use self::repairs::RepairCounts;
 pub use self::spec::{ClusterSpec, SitesSpec};
 pub(crate) use self::spec::{WITNESS, storage_options};
 
@@ -88,6 +91,7 @@ pub struct Cluster {
     links: LinkFaults,
     active_faults: ActiveFaults,
     seen_damage: SeenDamage,
+    seen_repairs: SeenRepairs,
     over: Option<RunAbortReason>,
     crash_points: BTreeMap<&'static str, u64>,
     operator_calls: Option<tokio::sync::mpsc::UnboundedSender<operator_actions::OperatorCall>>,
@@ -151,6 +155,7 @@ impl Cluster {
             links: LinkFaults::default(),
             active_faults: ActiveFaults::default(),
             seen_damage: SeenDamage::default(),
+            seen_repairs: SeenRepairs::default(),
             over: None,
             crash_points: BTreeMap::new(),
             operator_calls: None,
@@ -364,6 +369,7 @@ impl Cluster {
             panic_text.map(|text| RunAbortReason::Panicked(crate::panics::take().unwrap_or(text)));
         self.observe();
         self.check_damage_reports();
+        self.check_permits();
         if !self.is_over() && self.spec.planted.is_some_and(|bug| self.is_detected(bug)) {
             self.over = Some(RunAbortReason::BugDetected);
         }
@@ -406,18 +412,21 @@ impl Cluster {
     }
 
     fn observe_node(&mut self, node: u32) -> StepObservation {
-        let host = &self.hosts[at(node)];
-        let notes = host.hook.take_notes();
+        let mut notes = self.hosts[at(node)].hook.take_notes();
         if !self.up[at(node)] {
             return StepObservation::default();
         }
         for note in &notes {
             self.trace.record(note.step, node, &note.numbers, &[]);
         }
+        let earlier = self.observe_repairs(node, &mut notes);
+        let host = &self.hosts[at(node)];
         let consensus = host.consensus();
         let observer = &mut self.observers[at(node)];
-        let seen =
+        let mut seen =
             observer.observe(host.incarnation(), consensus.as_ref(), notes, &self.identities);
+        seen.events.splice(..0, earlier.events);
+        seen.kinds.splice(..0, earlier.kinds);
         let identity = self.observers[at(node)].identity();
         if identity != 0 && !self.identities.contains_key(&identity) {
             self.identities.insert(identity, node);

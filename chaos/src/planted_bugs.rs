@@ -428,6 +428,12 @@ pub const PLANTED_BUGS: &[PlantedBug] = &[
         rules: &[Rule::ArchiveComplete],
     },
     PlantedBug {
+        name: "two-repairs-at-once",
+        summary: "a permit is granted although another member is being repaired",
+        scenario: "repairs-in-turn",
+        rules: &[Rule::OneRepairAtATime],
+    },
+    PlantedBug {
         name: "compare-unequal-sequences",
         summary: "hashes are compared although the members are at different sequences",
         scenario: "steady",

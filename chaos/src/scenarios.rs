@@ -32,6 +32,7 @@ mod paused_leader;
 mod power_loss_of_all;
 mod preferred_zone;
 mod raft_under_chaos;
+mod repair;
 mod resource_exhaustion;
 mod restart_storm;
 mod revoked_permissions;
@@ -118,6 +119,11 @@ pub const SCENARIOS: &[Scenario] = &[
     divergence::LEADER,
     divergence::NO_MAJORITY,
     divergence::DISPUTED_LEADER,
+    repair::FILES,
+    repair::STORE,
+    repair::IN_TURN,
+    repair::FEW_VOTERS,
+    repair::DIRECTORY,
     lagging_follower::SCENARIO,
     falling_behind::SCENARIO,
     large_work::SCENARIO,

@@ -180,7 +180,10 @@ impl Host {
         let state = &self.state;
         let config = self.config().clone();
         let listeners = Listeners::bind(world.net.as_ref(), &config).await?;
-        let started = |consensus: &Consensus| self.process().consensus = Some(consensus.clone());
+        let started = |consensus: Option<&Consensus>| {
+            // Dropped outside the lock.
+            let _former = std::mem::replace(&mut self.process().consensus, consensus.cloned());
+        };
         let (stop, stop_requested) = oneshot::channel();
         self.process().stop = Some(stop);
         let shutdown = async {

@@ -42,6 +42,7 @@ impl NodeObserver {
     /// Resets the state after the process has ended.
     pub(crate) fn stopped(&mut self) -> Vec<RaftNodeEvent> {
         let was_started = self.started.take().is_some();
+        self.named = None;
         self.waiting.clear();
         self.state = None;
         self.storage_failed = false;

@@ -86,6 +86,12 @@ rules! {
     FalseDamage => "false-damage",
     /// A wrong store stops serving within two seconds; without a majority that agrees, writes stop.
     DamageContained => "damage-contained",
+    /// Only a node that was damaged is repaired.
+    RepairNeeded => "repair-needed",
+    /// No two voters are away for a repair at the same time.
+    OneRepairAtATime => "one-repair-at-a-time",
+    /// A repair leaves a sound node, keeps the damaged files, and frees the store that it replaces.
+    RepairEnds => "repair-ends",
     /// Every node applies the committed entries in order, each exactly once.
     ApplyOrder => "apply-order",
     /// The purged, snapshot, applied, committed and last log indexes are in ascending order.

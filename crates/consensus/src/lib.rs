@@ -8,6 +8,7 @@
 //! ```text
 //! node, offline    `Consensus`, the crate's handle; the data directories of stopped nodes
 //! integrity        the comparison of state hashes, and the scrub
+//! repair           what a node does about its damage, and the permit for that
 //! members          membership changes and autopilot
 //! leadership       failure detection, when to campaign, slow voters, leader transfer
 //! propose, read    the paths of a write and of a linearizable read
@@ -97,6 +98,7 @@ pub use propose::{
 pub use repair::{
     events::{RepairEvent, RepairStep, record_repair_event, repair_events},
     mode::RepairMode,
+    state::{RepairPhase, RepairStatus},
 };
 pub use status::{
     AppliedPosition, Counters, MemberRecord, MemberStatus, PeerByteCounts, RaftPosition,

@@ -16,6 +16,7 @@ mod peer_server;
 mod placement;
 mod propose;
 mod raft_node;
+mod repair;
 mod shutdown;
 mod signals;
 mod site;
@@ -48,6 +49,7 @@ use crate::{
     leader::KnownLeader,
     peer::message::ClusterAssignment,
     propose::format_upgrade::BlockedFormatUpgrade,
+    repair::record::Pending,
     status::{AppliedPosition, MemberRecord},
     versions::Versions,
 };
@@ -112,8 +114,8 @@ impl Consensus {
         peer_listener: Box<dyn Listener>,
         store: Option<Box<Store>>,
     ) -> Result<Self, StartError> {
-        let birth = options.bootstrap.clone();
         let core = NodeState::open(options, world).await?;
+        let birth = core.options().bootstrap.clone();
         core.store.preload(store);
         if core.is_in_cluster() {
             if !birth.founders().is_empty() {
@@ -130,6 +132,11 @@ impl Consensus {
                 "bootstrap",
                 bootstrap::run(Arc::clone(&core), birth.founders().to_vec()),
             );
+        }
+        if let Some(Pending::Rejoin(former)) = core.signals.repair.at_start.pending.clone()
+            && !core.is_in_cluster()
+        {
+            world::spawn_critical_job("rejoin", repair::rejoin(Arc::clone(&core), former));
         }
         let consensus = Self { core, counters: Arc::default() };
         world::spawn_critical_job("member-record", member_record::keep_current(consensus.clone()));

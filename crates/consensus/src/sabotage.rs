@@ -44,6 +44,11 @@ pub(crate) async fn enter_uninvited<T>(buggify: &Buggify, enter: impl Future<Out
     }
 }
 
+/// `two-repairs-at-once`: a permit is granted although another member is being repaired.
+pub(crate) fn is_repairing(buggify: &Buggify, is_repairing: bool) -> bool {
+    is_repairing && !buggify.is_planted("two-repairs-at-once")
+}
+
 /// `restore-without-jump`: a restored cluster continues with the revision of the restored state.
 pub(crate) fn begins_epoch(buggify: &Buggify) -> bool {
     !buggify.is_planted("restore-without-jump")

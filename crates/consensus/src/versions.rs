@@ -45,6 +45,9 @@ pub(crate) const COMPARISONS_SINCE: u16 = 4;
 /// over for them.
 pub(crate) const PLACEMENT_SINCE: u16 = 4;
 
+/// The first protocol in which members take turns with repairs.
+pub(crate) const REPAIRS_SINCE: u16 = 4;
+
 /// The first replicated format under which every member reads reservations and peer URLs in member
 /// records, and knows the requests that write them.
 pub(crate) const RESERVATIONS_FORMAT: u64 = 4;

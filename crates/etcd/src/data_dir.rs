@@ -69,7 +69,15 @@ pub async fn inspect(
         return Ok(DataDirKind::Native);
     }
     let directory = data_dir.to_path_buf();
-    let owner = DirectoryOwner::of(disk).await.map_err(ConversionError::reading(data_dir))?;
+    let is_finished = marker.as_ref().is_some_and(|marker| marker.stage == Stage::Finished);
+    let owner = match DirectoryOwner::of(disk).await {
+        // The start of the node repairs or reports a record that is damaged or missing.
+        Ok(DirectoryOwner::Unrecorded) if is_finished => DirectoryOwner::Node { cluster_id: 0 },
+        Err(_) if is_finished && data_dir.join("folder").exists() => {
+            DirectoryOwner::Node { cluster_id: 0 }
+        }
+        owner => owner.map_err(ConversionError::reading(data_dir))?,
+    };
     match (marker, owner) {
         (Some(marker), DirectoryOwner::Node { .. }) => {
             if EtcdFiles::has_database(data_dir)?

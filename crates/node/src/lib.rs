@@ -10,7 +10,7 @@
 //!
 //! ```text
 //! config         flags, variables and the file, merged and validated
-//! lifecycle      the order of start and shutdown
+//! lifecycle      the order of start and shutdown, and restarts within the process
 //! join           joins a running cluster, and removes members that were scaled away
 //! listeners      binds the sockets; `tls` secures them
 //! wiring         starts archiver, site, drills and the conversion of etcd's data

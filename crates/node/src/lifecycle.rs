@@ -5,6 +5,9 @@
 //! shutdown runs in reverse: the server refuses new requests while leadership is transferred,
 //! running requests finish with the next leader, then consensus stops. After the failure of a
 //! critical task any of these steps may hang, so the shutdown gets a short time limit.
+//! [`restarts`] runs the node again when a repair needs that.
+
+mod restarts;
 
 use std::{
     convert::Infallible,
@@ -17,7 +20,7 @@ use std::{
     time::{Duration, UNIX_EPOCH},
 };
 
-use mainstay_consensus::{BootstrapMode, Consensus};
+use mainstay_consensus::{AppliedPosition, BootstrapMode, Consensus};
 use mainstay_disaster_recovery::Archiver;
 use mainstay_etcd::{EtcdApi, data_dir::DataDirKind};
 use mainstay_http::{
@@ -33,15 +36,19 @@ use mainstay_world::{
     Buggify, DataDirLock, Disk, Instant, Net, RealDisk, RealNet, Scope, TaskSupervisor, World,
     restarted, task_supervisor, with_causes,
 };
-use tokio::runtime::{Builder, Runtime};
+use tokio::{
+    runtime::{Builder, Runtime},
+    sync::watch,
+};
 use tracing::{error, info, warn};
 
+use self::restarts::{KeptSockets, Sockets};
 use crate::{
     config::{ArchiveConfig, Config, MetricsAccess, RuntimeKind},
     default_quota::default_quota_bytes,
     enforced_settings,
     join::{JoinError, claim::claim, join, scale_down},
-    listeners::{Listeners, bind_probes, bound_address},
+    listeners::{Listeners, bound_address, probe_listener},
     removed_node::reset_if_removed,
     run_error::RunError,
     sole_member, systemd, ticker,
@@ -52,9 +59,13 @@ use crate::{
 /// The time limit for running requests to finish after the node was told to stop.
 const DRAIN_MAX: Duration = Duration::from_secs(30);
 
-/// The same after a critical task has failed, and the time limit of the whole shutdown then.
+/// The same before a restart or after a critical task has failed, and the time limit of the whole
+/// shutdown after such a failure.
 const FAILED_DRAIN_MAX: Duration = Duration::from_millis(500);
 const FAILED_STOP_MAX: Duration = Duration::from_secs(3);
+
+/// The time limit of the shutdown before a restart, after which the run ends as in a crash.
+const RESTART_STOP_MAX: Duration = Duration::from_secs(10);
 
 /// How long a node continues to serve reads from memory after its storage failed.
 const STORAGE_FAILED_MAX: Duration = Duration::from_secs(60);
@@ -125,8 +136,24 @@ pub type Life<'a> = NodeFuture<'a>;
 /// The node stops when this future completes.
 type ShutdownSignal<'a> = Pin<Box<dyn Future<Output = ()> + Send + 'a>>;
 
-/// Is called with the consensus of a node after its start.
-type ConsensusObserver<'a> = Box<dyn FnOnce(&Consensus) + Send + 'a>;
+/// Is called with the consensus of a node after each start, and with `None` before a restart.
+type ConsensusObserver<'a> = Box<dyn FnMut(Option<&Consensus>) + Send + 'a>;
+
+/// What all runs of a node have in common.
+struct NodeSetup<'a> {
+    config: Config,
+    tls: NodeTls,
+    storage: StorageOptions,
+    observe: ConsensusObserver<'a>,
+    shutdown: ShutdownSignal<'a>,
+}
+
+/// How one run of a node has ended.
+enum RunEnd {
+    Exit(ExitReason),
+    /// A repair needs another run. The channel closes when the store of this one is freed.
+    Restart(watch::Receiver<AppliedPosition>),
+}
 
 /// Runs a node on this machine until `shutdown` completes or its storage fails.
 ///
@@ -183,10 +210,13 @@ async fn open_and_run(
         shutdown.await;
         systemd::notify(systemd::SystemdState::Stopping);
     });
-    let ready = Box::new(|_consensus: &_| systemd::notify(systemd::SystemdState::Ready));
-    let storage = StorageOptions::default();
-    let ended =
-        Box::pin(run_supervised(world, listeners, tls, config, storage, ready, shutdown)).await;
+    let observe = Box::new(|started: Option<&Consensus>| {
+        if started.is_some() {
+            systemd::notify(systemd::SystemdState::Ready);
+        }
+    });
+    let setup = NodeSetup { config, tls, storage: StorageOptions::default(), observe, shutdown };
+    let ended = Box::pin(restarts::run(world, listeners, setup)).await;
     history.close().await;
     ended
 }
@@ -206,7 +236,8 @@ pub fn run_in<'a>(
 }
 
 /// Like [`run_in`], with configurable log sizes. `observe` is called with the node's consensus
-/// after the start, so that simulations can inspect the node.
+/// after each start, so that simulations can inspect the node, and with `None` when it must let go
+/// of it for a restart.
 ///
 /// # Errors
 /// As [`run`].
@@ -215,29 +246,19 @@ pub fn run_observed<'a>(
     listeners: Listeners,
     config: Config,
     storage: StorageOptions,
-    observe: impl FnOnce(&Consensus) + Send + 'a,
+    observe: impl FnMut(Option<&Consensus>) + Send + 'a,
     shutdown: impl Future<Output = ()> + Send + 'a,
 ) -> NodeFuture<'a> {
-    observed(world, listeners, config, storage, Box::new(observe), Box::pin(shutdown))
-}
-
-fn observed<'a>(
-    world: World,
-    listeners: Listeners,
-    config: Config,
-    storage: StorageOptions,
-    observe: ConsensusObserver<'a>,
-    shutdown: ShutdownSignal<'a>,
-) -> NodeFuture<'a> {
-    Box::pin(run_supervised(
+    let (observe, shutdown) = (Box::new(observe), Box::pin(shutdown));
+    observed(
         world,
         listeners,
-        NodeTls::default(),
-        config,
-        storage,
-        observe,
-        shutdown,
-    ))
+        NodeSetup { config, tls: NodeTls::default(), storage, observe, shutdown },
+    )
+}
+
+fn observed(world: World, listeners: Listeners, setup: NodeSetup<'_>) -> NodeFuture<'_> {
+    Box::pin(restarts::run(world, listeners, setup))
 }
 
 /// Lets the tasks of a node end, however the future of the node does.
@@ -252,15 +273,11 @@ impl Drop for ExpectEndsOnDrop {
 /// Runs a node, for at most a short time after a critical task has failed.
 async fn run_supervised(
     world: World,
-    listeners: Listeners,
-    tls: NodeTls,
-    config: Config,
-    storage: StorageOptions,
-    observe: ConsensusObserver<'_>,
-    shutdown: ShutdownSignal<'_>,
-) -> Result<ExitReason, RunError> {
-    let mut node =
-        Box::pin(start_and_serve(world, listeners, tls, config, storage, observe, shutdown));
+    sockets: Sockets,
+    kept: &KeptSockets,
+    setup: &mut NodeSetup<'_>,
+) -> Result<RunEnd, RunError> {
+    let mut node = Box::pin(start_and_serve(world, sockets, kept, setup));
     // Declared after `node`, so that it is dropped before the handles whose end makes tasks return.
     let tasks = ExpectEndsOnDrop(task_supervisor());
     let failure = tokio::select! {
@@ -279,41 +296,37 @@ async fn run_supervised(
 
 async fn start_and_serve(
     mut world: World,
-    listeners: Listeners,
-    tls: NodeTls,
-    config: Config,
-    storage: StorageOptions,
-    observe: ConsensusObserver<'_>,
-    mut shutdown: ShutdownSignal<'_>,
-) -> Result<ExitReason, RunError> {
+    sockets: Sockets,
+    kept: &KeptSockets,
+    setup: &mut NodeSetup<'_>,
+) -> Result<RunEnd, RunError> {
+    let NodeSetup { config, tls, storage, observe, shutdown } = setup;
+    let config = &*config;
     let started = Instant::now();
     let reliability =
         Reliability::open(config.name.clone(), config.reliability.clone(), &mut world)?;
-    let witness_user = sites::witness_user(&config)?;
-    let probes = bind_probes(world.net.as_ref(), &config, &tls).await?;
+    let witness_user = sites::witness_user(config)?;
+    let mut options = consensus_options(config, &sockets, storage.clone());
+    let Sockets { mut client, peer, probes } = sockets;
+    let probes = probe_listener(probes, config);
     let mut probing = probes.serve();
-    let Listeners { mut client, peer } = listeners;
-    let client_addr = bound_address(client.as_ref(), &config.client_addr);
-    let peer_addr = bound_address(peer.as_ref(), &config.peer_addr);
-    let mut options = consensus_options(&config, &client_addr, &peer_addr, storage);
-    let floor = archive::floor(&config);
+    let client_addr = bound_address(&client, &config.client_addr);
+    let peer_addr = bound_address(&peer, &config.peer_addr);
+    let floor = archive::floor(config);
     options.archive_floor = floor.clone();
     let consensus = tokio::select! {
         biased;
-        () = shutdown.as_mut() => return Ok(ExitReason::Requested),
-        started = etcd_data::start_consensus(&config, options, tls.world_of_peers(&world), peer) => started?,
-        never = reject_while_starting(client.as_mut()) => match never {},
+        () = shutdown.as_mut() => return Ok(RunEnd::Exit(ExitReason::Requested)),
+        started = etcd_data::start_consensus(config, options, tls.world_of_peers(&world), Box::new(peer)) => started?,
+        never = reject_while_starting(&mut client) => match never {},
         never = &mut probing => match never {},
     };
-    observe(&consensus);
-    let archiver = archive::start(&config, &world, &consensus, floor);
+    observe(Some(&consensus));
+    let archiver = archive::start(config, &world, &consensus, floor);
     let sites = archiver
         .clone()
-        .map(|archiver| sites::start(&config, &world, &consensus, archiver, witness_user));
-    let service = Service::start(consensus.clone(), &world, InFlightLimits::default());
-    service.set_token_policy(config.security.auth_token.policy());
-    service.set_member_list_public(config.security.is_member_list_public);
-    service.set_protection(config.protection.clone())?;
+        .map(|archiver| sites::start(config, &world, &consensus, archiver, witness_user));
+    let service = start_service(config, &world, &consensus)?;
     let connections = Arc::new(Connections::new(world.net.connections_max()));
     let etcd = EtcdApi::new(
         service.clone(),
@@ -321,7 +334,7 @@ async fn start_and_serve(
         config.watch_progress_interval,
         tls.peer_scheme(),
     );
-    drills::start(&config, sites.as_ref(), &reliability.drills);
+    drills::start(config, sites.as_ref(), &reliability.drills);
     let requests = Arc::default();
     let urls = consensus.own_record().client_urls;
     let observed = MonitoredNode {
@@ -332,7 +345,7 @@ async fn start_and_serve(
         etcd: &etcd,
         sites: sites.as_ref(),
     };
-    let counted = Arc::clone(&connections);
+    let (counted, tls) = (Arc::clone(&connections), tls.clone());
     let metrics = Metrics::new(observed, started, move || counted.counts(), move || tls.reports());
     let node = Arc::new(AppState {
         port: ClientPortState::new(consensus.clone(), service.body_budget().clone()),
@@ -355,8 +368,47 @@ async fn start_and_serve(
     let allowed = &config.security.allowed_hosts;
     let web_pages = OriginPolicy::new(&config.client_addr, &config.advertise_client_urls, allowed);
     let dispatcher = Dispatcher::new(Arc::clone(&node), Arc::clone(&console), web_pages);
-    let server = Server::start(client, Arc::clone(&dispatcher), connections, consensus.clone());
+    let server =
+        Server::start(Box::new(client), Arc::clone(&dispatcher), connections, consensus.clone());
     probes.attach(dispatcher);
+    log_start(config, &consensus, &client_addr, &peer_addr);
+    let tasks = &node.reliability.tasks;
+    let reason = tokio::select! {
+        biased;
+        failure = tasks.critical_failure() => Err(RunError::Task(failure)),
+        reason = wait_for_exit(&consensus, shutdown) => Ok(RunEnd::Exit(reason)),
+        () = consensus.restart_needed() => Ok(RunEnd::Restart(consensus.applied())),
+        Err(error) = join_if_needed(&consensus, &world, config) => Err(RunError::Join(error)),
+        never = run_loops(&node, &consensus, &console, config) => match never {},
+        never = &mut probing => match never {},
+    };
+    log_stop(&reason);
+    let is_restart = matches!(reason, Ok(RunEnd::Restart(_)));
+    if !is_restart {
+        drop(kept.release());
+    }
+    tokio::select! {
+        biased;
+        () = stop(&node, &consensus, &server, archiver, is_restart) => {}
+        () = mainstay_world::sleep(RESTART_STOP_MAX), if is_restart => {}
+        never = probing => match never {},
+    }
+    reason
+}
+
+fn start_service(
+    config: &Config,
+    world: &World,
+    consensus: &Consensus,
+) -> Result<Service, RunError> {
+    let service = Service::start(consensus.clone(), world, InFlightLimits::default());
+    service.set_token_policy(config.security.auth_token.policy());
+    service.set_member_list_public(config.security.is_member_list_public);
+    service.set_protection(config.protection.clone())?;
+    Ok(service)
+}
+
+fn log_start(config: &Config, consensus: &Consensus, client_addr: &str, peer_addr: &str) {
     let status = consensus.status();
     info!(
         name = config.name,
@@ -368,26 +420,14 @@ async fn start_and_serve(
         version = VERSION,
         "the node has started"
     );
-    let tasks = &node.reliability.tasks;
-    let reason = tokio::select! {
-        biased;
-        failure = tasks.critical_failure() => Err(RunError::Task(failure)),
-        reason = wait_for_exit(&consensus, shutdown) => Ok(reason),
-        Err(error) = join_if_needed(&consensus, &world, &config) => Err(RunError::Join(error)),
-        never = run_loops(&node, &consensus, &console, &config) => match never {},
-        never = &mut probing => match never {},
-    };
-    log_stop(&reason);
-    tokio::select! {
-        biased;
-        () = stop(&node, &consensus, &server, archiver) => {}
-        never = probing => match never {},
-    }
-    reason
 }
 
-fn log_stop(reason: &Result<ExitReason, RunError>) {
-    let reason = reason.as_ref().map_or_else(|error| with_causes(error), ToString::to_string);
+fn log_stop(reason: &Result<RunEnd, RunError>) {
+    let reason = match reason {
+        Ok(RunEnd::Exit(reason)) => reason.to_string(),
+        Ok(RunEnd::Restart(_)) => "a repair starts it again".to_owned(),
+        Err(error) => with_causes(error),
+    };
     info!(reason, "the node is stopping");
 }
 
@@ -397,6 +437,9 @@ async fn join_if_needed(
     world: &World,
     config: &Config,
 ) -> Result<(), JoinError> {
+    if consensus.is_rejoining() {
+        return Ok(());
+    }
     if let BootstrapMode::Claim(peers) = &config.birth {
         return claim(consensus, peers, config.join_timeout).await;
     }
@@ -435,11 +478,17 @@ async fn run_loops(
     std::future::pending().await
 }
 
-async fn stop(node: &AppState, consensus: &Consensus, server: &Server, archiver: Option<Archiver>) {
+async fn stop(
+    node: &AppState,
+    consensus: &Consensus,
+    server: &Server,
+    archiver: Option<Archiver>,
+    is_restart: bool,
+) {
     let tasks = &node.reliability.tasks;
     tasks.expect_ends();
-    let within =
-        if tasks.first_critical_failure().is_some() { FAILED_DRAIN_MAX } else { DRAIN_MAX };
+    let is_hurried = is_restart || tasks.first_critical_failure().is_some();
+    let within = if is_hurried { FAILED_DRAIN_MAX } else { DRAIN_MAX };
     let (unfinished, ()) = tokio::join!(server.stop(within), consensus.step_down());
     if unfinished > 0 {
         warn!(unfinished, "requests were left unfinished after the time to finish them");
@@ -454,7 +503,7 @@ async fn stop(node: &AppState, consensus: &Consensus, server: &Server, archiver:
 
 /// Waits until the node is told to stop, is removed from the cluster, or has served reads from
 /// memory for the time limit after a storage failure.
-async fn wait_for_exit(consensus: &Consensus, mut shutdown: ShutdownSignal<'_>) -> ExitReason {
+async fn wait_for_exit(consensus: &Consensus, shutdown: &mut ShutdownSignal<'_>) -> ExitReason {
     let mut failure = consensus.storage_failure();
     let failed = async {
         loop {
@@ -487,10 +536,11 @@ async fn wait_for_exit(consensus: &Consensus, mut shutdown: ShutdownSignal<'_>) 
 
 fn consensus_options(
     config: &Config,
-    client_addr: &str,
-    peer_addr: &str,
+    sockets: &Sockets,
     storage: StorageOptions,
 ) -> mainstay_consensus::Options {
+    let client_addr = &bound_address(&sockets.client, &config.client_addr);
+    let peer_addr = &bound_address(&sockets.peer, &config.peer_addr);
     let or_bound = |configured: &str, bound: &str| {
         if configured.is_empty() { bound.to_owned() } else { configured.to_owned() }
     };

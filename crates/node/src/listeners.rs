@@ -5,7 +5,7 @@ use std::io;
 
 use mainstay_http::ProbeListener;
 use mainstay_tls::Acceptor;
-use mainstay_world::{Listener, Net, bind_unix_socket, merge_listeners};
+use mainstay_world::{Listener, Net, SharedListener, bind_unix_socket, merge_listeners};
 use tracing::info;
 
 use crate::{
@@ -50,9 +50,14 @@ pub(crate) async fn bind_probes(
     net: &dyn Net,
     config: &Config,
     tls: &NodeTls,
-) -> Result<ProbeListener, RunError> {
-    let listener = bind_all(net, config, config.metrics_sockets(), tls.probes.as_ref()).await?;
-    Ok(ProbeListener::new(listener, config.security.metrics_access == MetricsAccess::All))
+) -> Result<Option<Box<dyn Listener>>, RunError> {
+    bind_all(net, config, config.metrics_sockets(), tls.probes.as_ref()).await
+}
+
+/// What serves that listener.
+pub(crate) fn probe_listener(listener: Option<SharedListener>, config: &Config) -> ProbeListener {
+    let listener = listener.map(|listener| Box::new(listener) as _);
+    ProbeListener::new(listener, config.security.metrics_access == MetricsAccess::All)
 }
 
 /// The bound address: the host as configured, because users know it in that form, with the actual

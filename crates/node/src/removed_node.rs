@@ -24,6 +24,9 @@ use crate::run_error::RunError;
 /// The beginning of the names of directories with the files of removed nodes.
 const ASIDE: &str = "removed-";
 
+/// The beginning of the names of damaged files, which stay, since the node never deletes them.
+const EVIDENCE: &str = "damaged-";
+
 /// The record that identifies a data directory.
 const RECORD: &str = "folder";
 
@@ -58,7 +61,8 @@ fn set_aside(data_dir: &Path, aside: &str) -> io::Result<()> {
     for entry in fs::read_dir(data_dir)? {
         let entry = entry?;
         let name = entry.file_name();
-        let stays = name.to_str().is_some_and(|name| STAY.contains(&name));
+        let stays =
+            name.to_str().is_some_and(|name| STAY.contains(&name) || name.starts_with(EVIDENCE));
         if name == aside || stays {
             continue;
         }
@@ -94,7 +98,7 @@ mod tests {
     fn the_newest_removed_node_is_kept_and_an_interrupted_move_is_completed() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let directory = directory.path();
-        for name in ["LOCK", "folder", "log-1", "vote-1"] {
+        for name in ["LOCK", "damaged-1-log-0", "folder", "log-1", "vote-1"] {
             fs::write(directory.join(name), name).expect("is written");
         }
         for name in ["history", "removed-7", "removed-8"] {
@@ -103,7 +107,7 @@ mod tests {
         // An earlier attempt got this far.
         fs::write(directory.join("removed-8/log-0"), "").expect("is written");
         set_aside(directory, "removed-8").expect("moves");
-        assert_eq!(names(directory), ["LOCK", "history", "removed-8"]);
+        assert_eq!(names(directory), ["LOCK", "damaged-1-log-0", "history", "removed-8"]);
         assert_eq!(names(&directory.join("removed-8")), ["folder", "log-0", "log-1", "vote-1"]);
     }
 }

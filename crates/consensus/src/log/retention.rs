@@ -161,7 +161,7 @@ impl LogRetention {
 
     /// The last entry that every responding member has, or will have once the snapshot in flight to
     /// it is installed; `None` if there is no such member.
-    fn needed(&self) -> Option<u64> {
+    pub(crate) fn needed(&self) -> Option<u64> {
         let metrics = self.task.raft.data_metrics();
         let metrics = metrics.borrow_watched();
         let matched = metrics.replication.iter().flatten().filter_map(|(id, matched)| {
@@ -196,6 +196,11 @@ impl LogRetention {
         let longest = sabotage::oldest_kept(&self.task.buggify, longest);
         let upto = purge_upto(upto.min(snapshot.index), self.needed(), longest.unwrap_or(0));
         let upto = purge_upto(upto, self.task.archive_floor.archived(), self.longest_for_archive());
+        self.purge_now(upto).await;
+    }
+
+    /// Purges the log up to an entry that a snapshot covers, whoever still needs it.
+    pub(crate) async fn purge_now(&self, upto: u64) {
         let purged = self.task.storage.purged().map_or(0, |purged| purged.index);
         if upto > purged {
             // If openraft has stopped, that is reported elsewhere.

@@ -4,6 +4,7 @@
 //! Those that return when the storage has failed are jobs.
 
 mod peer_requests;
+mod repair_tasks;
 
 use std::{
     sync::{Arc, Mutex, atomic::AtomicU64},
@@ -58,6 +59,7 @@ use crate::{
     },
     raft::log_store::LogStore,
     read::{ReadQueue, ReadTask},
+    repair::permit::Permits,
     write_trace::WriteRecorder,
 };
 
@@ -88,6 +90,7 @@ pub(crate) struct RaftNode {
     pub(crate) disk_space: DiskSpace,
     pub(crate) secret: ClusterSecret,
     pub(crate) scrubber: Arc<Scrubber>,
+    pub(crate) permits: Permits,
     pub(crate) buggify: Buggify,
 }
 
@@ -136,6 +139,7 @@ impl RaftNode {
         let forwarding = wiring.forwarding();
         let secret = wiring.secret();
         let scrubber = wiring.integrity(&proposals);
+        let permits = wiring.repair(&reads, &retention);
         let TaskSpawner {
             peers,
             raft,
@@ -170,6 +174,7 @@ impl RaftNode {
             disk_space,
             secret,
             scrubber,
+            permits,
             buggify: world.buggify.clone(),
         }))
     }
@@ -208,7 +213,8 @@ impl<'a> TaskSpawner<'a> {
         );
         let config = Arc::new(raft_config(&options.settings)?);
         let log =
-            LogStore::new(storage.clone(), world.buggify.clone(), Arc::clone(&signals.recorder));
+            LogStore::new(storage.clone(), world.buggify.clone(), Arc::clone(&signals.recorder))
+                .reporting_to(store.damage().clone());
         let raft: RaftHandle = Raft::new(node_id, config, network, log, machine)
             .await
             .map_err(|error| StartError::Consensus(Box::new(error)))?;

@@ -4,7 +4,10 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
-use crate::{leader::KnownLeader, raft::type_config::StoredMembership, write_trace::WriteRecorder};
+use crate::{
+    leader::KnownLeader, raft::type_config::StoredMembership, repair::state::RepairState,
+    write_trace::WriteRecorder,
+};
 
 /// The senders; readers subscribe.
 pub(crate) struct NodeWatchSenders {
@@ -24,10 +27,11 @@ pub(crate) struct NodeWatchSenders {
     pub(crate) stopping: watch::Sender<bool>,
     /// Where the tasks note the stages of timed writes.
     pub(crate) recorder: Arc<WriteRecorder>,
+    pub(crate) repair: Arc<RepairState>,
 }
 
 impl NodeWatchSenders {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(repair: RepairState) -> Self {
         Self {
             leadership: watch::Sender::new(KnownLeader::UNKNOWN),
             membership: watch::Sender::new(Arc::default()),
@@ -38,6 +42,7 @@ impl NodeWatchSenders {
             removal: watch::Sender::new(false),
             stopping: watch::Sender::new(false),
             recorder: Arc::default(),
+            repair: Arc::new(repair),
         }
     }
 }

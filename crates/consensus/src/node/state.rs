@@ -25,6 +25,7 @@ use crate::{
         message::{BootstrapState, ClusterAssignment, PeerResponse},
         secret::ClusterSecret,
     },
+    repair::{rebuild, record::Pending, state::RepairState},
     sabotage,
     status::MemberRecord,
     versions::ActiveFormatVersion,
@@ -46,7 +47,13 @@ pub(crate) struct NodeState {
 
 impl NodeState {
     /// Reads the identity in the data directory, or creates one.
-    pub(crate) async fn open(options: Options, world: World) -> Result<Arc<Self>, StartError> {
+    pub(crate) async fn open(mut options: Options, world: World) -> Result<Arc<Self>, StartError> {
+        let repairs = rebuild::resume(&world, options.repair, &options.name).await?;
+        if let Some(Pending::Rejoin(former)) = &repairs.pending {
+            // Whatever the options say, it founds no cluster.
+            options.bootstrap = BootstrapMode::Claim(former.peers.clone());
+        }
+        let signals = NodeWatchSenders::new(RepairState::new(Arc::clone(&world.history), repairs));
         let directory = match NodeRecord::load(&world.log_disk).await? {
             Some(directory) if directory.name != options.name => {
                 return Err(StartError::OtherNode {
@@ -71,7 +78,7 @@ impl NodeState {
             running: OnceLock::new(),
             entering: tokio::sync::Mutex::default(),
             store,
-            signals: NodeWatchSenders::new(),
+            signals,
             in_flight: Arc::default(),
             log_throttle: LogThrottle::default(),
         }))
@@ -335,7 +342,7 @@ async fn new_directory(options: &Options, world: &World) -> Result<NodeRecord, S
     Ok(directory)
 }
 
-fn local_identity(
+pub(super) fn local_identity(
     options: &Options,
     directory: &NodeRecord,
     format: ActiveFormatVersion,

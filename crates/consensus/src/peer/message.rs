@@ -16,6 +16,7 @@ mod members;
 mod membership_error;
 mod placement;
 mod raft;
+mod repair;
 mod secret;
 
 use std::{collections::BTreeSet, time::Duration};
@@ -35,6 +36,7 @@ pub(crate) use self::{
     raft::{
         AppendRequest, AppendResponse, TransferError, TransferRequest, VoteRequest, VoteResponse,
     },
+    repair::{Application, PermitKind, RepairRequest, RepairResponse, VoterReport},
     secret::{ClusterSecretRequest, ClusterSecretResponse},
 };
 pub use self::{
@@ -52,7 +54,7 @@ use crate::{
     status::ReadOnlyReason,
     versions::{
         CLAIMS_SINCE, COMPARISONS_SINCE, FAULT_REPORTS_SINCE, FORWARD_OPTIONS_SINCE,
-        PLACEMENT_SINCE, PROOFS_SINCE,
+        PLACEMENT_SINCE, PROOFS_SINCE, REPAIRS_SINCE,
     },
     write_trace::SpanContext,
 };
@@ -124,6 +126,8 @@ pub(crate) enum PeerRequest {
     Placement(PlacementReport),
     /// Asks for state hashes, and reports damage.
     Hashes(HashRequest),
+    /// A step towards the permit for a repair.
+    Repair(RepairRequest),
 }
 
 /// What the leader is told about a batch of forwarded proposals.
@@ -146,6 +150,7 @@ impl PeerRequest {
             Self::Claim { .. } => CLAIMS_SINCE,
             Self::Hashes(_) => COMPARISONS_SINCE,
             Self::Placement(_) => PLACEMENT_SINCE,
+            Self::Repair(_) => REPAIRS_SINCE,
             _ => 0,
         }
     }
@@ -187,6 +192,8 @@ pub(crate) enum PeerResponse {
     Secret(ClusterSecretResponse),
     /// To [`PeerRequest::Hashes`].
     Hashes(HashResponse),
+    /// To [`PeerRequest::Repair`].
+    Repair(RepairResponse),
 }
 
 /// A node's state, as the response to a ping or a heartbeat.
@@ -270,4 +277,4 @@ impl FollowedLeader {
 }
 
 #[cfg(test)]
-pub(super) mod tests;
+pub(crate) mod tests;

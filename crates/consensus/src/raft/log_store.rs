@@ -13,13 +13,14 @@ use std::{
 
 use futures_util::{Stream, stream};
 use mainstay_storage::{LogPosition, ReadError, Storage, StorageFailure};
-use mainstay_world::Buggify;
+use mainstay_world::{Buggify, ErrorClass};
 use openraft::{
     LogState, Membership, OptionalSend, RaftLogReader,
     storage::{IOFlushed, RaftLogStorage},
 };
 
 use crate::{
+    damage::{Damage, DamageReports, FileDamage},
     raft::{
         entry::{entry_note, entry_of, stored_entry},
         type_config::{
@@ -44,15 +45,27 @@ pub(crate) struct LogStore {
     storage: Storage,
     buggify: Buggify,
     recorder: Arc<WriteRecorder>,
+    damage: DamageReports,
 }
 
 impl LogStore {
-    pub(crate) const fn new(
-        storage: Storage,
-        buggify: Buggify,
-        recorder: Arc<WriteRecorder>,
-    ) -> Self {
-        Self { storage, buggify, recorder }
+    pub(crate) fn new(storage: Storage, buggify: Buggify, recorder: Arc<WriteRecorder>) -> Self {
+        Self { storage, buggify, recorder, damage: DamageReports::default() }
+    }
+
+    /// Reports entries that cannot be read to `damage`.
+    pub(crate) fn reporting_to(self, damage: DamageReports) -> Self {
+        Self { damage, ..self }
+    }
+
+    /// openraft ends on this error; if it is reported as damage, the node then starts again.
+    fn read_failed(&self, error: ReadError) -> io::Error {
+        if let ReadError::Read { file, offset, source } = &error
+            && ErrorClass::of(source) == ErrorClass::Permanent
+        {
+            self.damage.report(Damage::Log(FileDamage { file: file.clone(), offset: *offset }));
+        }
+        io::Error::other(error)
     }
 
     fn committed_index(&self) -> Option<u64> {
@@ -60,7 +73,8 @@ impl LogStore {
     }
 
     async fn read(&self, start: u64, end: u64, bytes_max: usize) -> io::Result<Vec<Entry>> {
-        let stored = self.storage.read(start..end, bytes_max).await.map_err(io::Error::other)?;
+        let stored = self.storage.read(start..end, bytes_max).await;
+        let stored = stored.map_err(|error| self.read_failed(error))?;
         stored.into_iter().map(entry_of).collect()
     }
 
@@ -104,7 +118,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
             // replication stream has not been told yet. openraft would stop for good on an error;
             // on an empty result it asks again.
             Err(ReadError::Purged { .. }) => Ok(Vec::new()),
-            Err(error) => Err(io::Error::other(error)),
+            Err(error) => Err(self.read_failed(error)),
         }
     }
 

@@ -96,6 +96,11 @@ pub fn repair_events(history: &dyn History, limit: usize) -> Vec<RepairEvent> {
     records.filter_map(|it| mainstay_codec::decode(&it.bytes, RECORD_BYTES_MAX).ok()).collect()
 }
 
+/// The number of events since `history` began, including those that it no longer has.
+pub(crate) fn event_count(history: &dyn History) -> u64 {
+    history.newest(KIND, 1).first().map_or(0, |newest| newest.sequence.saturating_add(1))
+}
+
 #[cfg(test)]
 mod tests {
     use mainstay_world::MemoryHistory;

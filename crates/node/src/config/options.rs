@@ -82,7 +82,7 @@ option_group! {
         pub force_new_cluster: Option<bool>,
         /// Whether the node repairs damage to its data: `off`, `observe` or `on` [default: on]
         ///
-        /// With `observe`, it records what it would do.
+        /// With `observe`, it records what it would do. See docs/guides/integrity.md#repair.
         #[arg(long, value_name = "MODE")]
         pub repair: Option<String>,
         /// How fast each of memory, log and snapshot is verified; `0` for never [default: 2097152]

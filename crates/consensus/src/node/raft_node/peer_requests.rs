@@ -93,6 +93,7 @@ impl RaftNode {
             PeerRequest::Hashes(request) => {
                 PeerResponse::Hashes(comparison::respond(&self.store, &self.buggify, peer, request))
             }
+            PeerRequest::Repair(request) => self.permits.respond(peer, request).await,
             PeerRequest::BootstrapQuery
             | PeerRequest::ClusterAssignment(_)
             | PeerRequest::Claim { .. } => {

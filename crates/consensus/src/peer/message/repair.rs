@@ -1,0 +1,78 @@
+//! The messages by which members take turns with repairs.
+
+use serde::{Deserialize, Serialize};
+
+/// A request about the repair of a member.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum RepairRequest {
+    /// To the leader: may the caller, which has this name, leave the cluster for a while?
+    Permit { kind: PermitKind, name: String },
+    /// To a voter: a member wants a permit.
+    Poll(Application),
+    /// To a voter: it has not got one.
+    Withdraw(Application),
+}
+
+/// One request of a member for a permit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Application {
+    pub(crate) member: u64,
+    /// Random.
+    pub(crate) number: u64,
+}
+
+/// What a permit allows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum PermitKind {
+    /// To start again from the own disk.
+    Restart,
+    /// To start again without the own snapshot.
+    ReplaceState,
+    /// To give up the data directory, and with it the node id.
+    Rebuild,
+}
+
+/// The response to a [`RepairRequest`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum RepairResponse {
+    /// The permit, with the peer addresses of the other members.
+    Granted(Vec<String>),
+    /// No permit now, for this reason.
+    Denied(String),
+    /// To [`RepairRequest::Poll`] and [`RepairRequest::Withdraw`].
+    Polled(VoterReport),
+}
+
+/// What a voter knows about repairs.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct VoterReport {
+    /// Whether it asks for a permit or has one.
+    pub(crate) is_repairing: bool,
+    /// Whether its store is neither damaged nor disputed.
+    pub(crate) is_sound: bool,
+    /// The members that have wanted a permit so recently that it could still be valid; `None` if
+    /// this voter has not run for that long.
+    pub(crate) applicants: Option<Vec<u64>>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::peer::message::tests::assert_golden;
+
+    #[test]
+    fn the_messages_have_golden_bytes() {
+        let kinds = [PermitKind::Restart, PermitKind::ReplaceState, PermitKind::Rebuild];
+        for (number, kind) in (0..).zip(kinds) {
+            let request = RepairRequest::Permit { kind, name: "a".to_owned() };
+            assert_golden(&request, &[0, number, 1, b'a']);
+        }
+        let application = Application { member: 7, number: 9 };
+        assert_golden(&RepairRequest::Poll(application), &[1, 7, 9]);
+        assert_golden(&RepairRequest::Withdraw(application), &[2, 7, 9]);
+        assert_golden(&RepairResponse::Granted(vec!["a".to_owned()]), &[0, 1, 1, b'a']);
+        assert_golden(&RepairResponse::Denied("a".to_owned()), &[1, 1, b'a']);
+        let report = VoterReport { is_repairing: false, is_sound: true, applicants: Some(vec![7]) };
+        assert_golden(&RepairResponse::Polled(report), &[2, 0, 1, 1, 1, 7]);
+    }
+}
