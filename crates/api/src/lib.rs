@@ -69,6 +69,7 @@ pub use node::{
         Alert, BurnRate, CircuitBreaker, ErrorBudget, HealthMonitor, LatencyBudget, LatencyStage,
         MonitorCheck, Reliability, Uptime,
     },
+    repairs::{RepairEvent, Repairs},
     warnings::{Forecast, SlowVoter, Warnings},
 };
 pub use problem::{Problem, ReadOnly, TookEffect};

@@ -7,6 +7,7 @@ pub(crate) mod key_use;
 pub(crate) mod overload_protection;
 pub(crate) mod refusals;
 pub(crate) mod reliability;
+pub(crate) mod repairs;
 pub(crate) mod warnings;
 
 use serde::{Deserialize, Serialize};

@@ -27,7 +27,8 @@ use crate::{
             canary::CanaryArguments, detector::DetectorArguments, doctor::DoctorArguments,
             health::HealthArguments, leader::LeaderArguments, member::MemberArguments,
             protection::ProtectionArguments, read_only::ReadOnlyArguments,
-            refusals::RefusalsArguments, reliability::ReliabilityArguments, scrub::ScrubArguments,
+            refusals::RefusalsArguments, reliability::ReliabilityArguments,
+            repairs::RepairsArguments, scrub::ScrubArguments,
         },
         completion::CompletionArguments,
         config::ConfigArguments,
@@ -121,6 +122,8 @@ pub(crate) enum Command {
     Detector(DetectorArguments),
     /// List the requests that the members have refused, by time and user
     Refusals(RefusalsArguments),
+    /// List what the members have done about damage to their data
+    Repairs(RepairsArguments),
     /// Check the health of every endpoint
     Health(HealthArguments),
     /// Show uptime, budgets, circuit breakers and alerts, or reset a breaker
@@ -272,6 +275,7 @@ impl Command {
             | Self::Status
             | Self::Detector(_)
             | Self::Refusals(_)
+            | Self::Repairs(_)
             | Self::Health(_)
             | Self::Doctor(_)
             | Self::Canary(_)

@@ -11,7 +11,7 @@ use crate::{
         auth::{enable, role, tls, user},
         cluster::{
             canary, detector, doctor, health, leader, member, protection, read_only, refusals,
-            reliability, scrub, status,
+            reliability, repairs, scrub, status,
         },
         completion, config,
         data::{compact, del, explain, get, lease, lock, put, txn, watch},
@@ -74,6 +74,7 @@ async fn run_client(command: Command, cluster: ClusterArguments) -> anyhow::Resu
         Command::Leader(leader) => leader::run(&leader, &client, output).await,
         Command::Detector(detector) => detector::run(&detector, &client, output).await,
         Command::Scrub(arguments) => scrub::run(&arguments, &client, output).await,
+        Command::Repairs(arguments) => repairs::run(&arguments, &client, output).await,
         Command::Refusals(arguments) => refusals::run(&arguments, &client, output).await,
         Command::Reliability(arguments) => reliability::run(&arguments, &client, output).await,
         Command::Protection(arguments) => protection::run(&arguments, &client, output).await,

@@ -13,5 +13,6 @@ pub(crate) mod node_report;
 pub(crate) mod read_only;
 pub(crate) mod refusals;
 pub(crate) mod reliability;
+pub(crate) mod repairs;
 pub(crate) mod sites;
 pub(crate) mod snapshot;

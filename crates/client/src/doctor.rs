@@ -155,7 +155,14 @@ impl ClusterProbe {
     /// Judges the responses. [`examine`] also asks for the state of sites, and so judges them better.
     #[must_use]
     pub fn findings(&self) -> Vec<Finding> {
-        examination::judge(self, &BTreeMap::new(), &BTreeMap::new(), &BTreeMap::new()).2
+        examination::judge(
+            self,
+            &BTreeMap::new(),
+            &BTreeMap::new(),
+            &BTreeMap::new(),
+            &BTreeMap::new(),
+        )
+        .2
     }
 }
 

@@ -98,9 +98,9 @@ pub use mainstay_api::{
     LatencyBudget, LatencyStage, LeaderChange, Lease, LeaseGranted, LimitReport, MemberChange,
     MemberDamage, MonitorCheck, NewMember, NodeReport, OtherSite, OwnReading, Page, Password,
     PeerReading, PeerReport, Problem, Protection, ProtectionChange, ReadOnly, Refusals,
-    RefusedRequest, Reliability, Role, Scrubbed, SiteHistoryEvent, SitePlan, SiteRequest,
-    SiteStatus, SlowVoter, Span, StoreReport, TookEffect, TxnResponse, Uptime, User, VerifiedPart,
-    Version, Warnings, Written, error_advice,
+    RefusedRequest, Reliability, RepairEvent, Repairs, Role, Scrubbed, SiteHistoryEvent, SitePlan,
+    SiteRequest, SiteStatus, SlowVoter, Span, StoreReport, TookEffect, TxnResponse, Uptime, User,
+    VerifiedPart, Version, Warnings, Written, error_advice,
 };
 pub use mainstay_diagnosis as diagnosis;
 pub use mainstay_kv::{

@@ -79,8 +79,12 @@ pub enum State {
     Forked,
     /// The stores of the voters differ, and no majority agrees.
     Disputed,
+    /// A member has stopped trying to repair its damage.
+    RepairGivenUp,
     /// A member has found damage in its memory or its files.
     Damaged,
+    /// A member repairs its damage, or waits to.
+    Repairing,
     /// The store is at its quota, or disks are full.
     Full,
     /// The storage of a member failed.
@@ -227,6 +231,8 @@ impl State {
             Self::Forked => "forked",
             Self::Disputed => "disputed",
             Self::Damaged => "damaged",
+            Self::Repairing => "repairing",
+            Self::RepairGivenUp => "repair_given_up",
             Self::Full => "full",
             Self::StorageFailed => "storage_failed",
             Self::ChangingRoles => "changing_roles",

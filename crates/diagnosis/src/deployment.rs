@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use mainstay_api::{Backup, Integrity, MemberDamage, ReadOnly, SiteStatus, Warnings};
+use mainstay_api::{Backup, Integrity, MemberDamage, ReadOnly, Repairs, SiteStatus, Warnings};
 
 use crate::view::Unanswered;
 
@@ -66,6 +66,8 @@ pub struct Site {
     pub warnings: BTreeMap<u64, Warnings>,
     /// What each member that reported it has verified, by its id.
     pub integrity: BTreeMap<u64, Integrity>,
+    /// The repairs of each member that reported them, by its id.
+    pub repairs: BTreeMap<u64, Repairs>,
 }
 
 /// The part of a cluster in a pair of sites.

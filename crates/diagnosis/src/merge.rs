@@ -109,6 +109,10 @@ fn site(views: &[&NodeView], unanswered: &[Unanswered]) -> Option<Site> {
         members,
         read_only,
         status,
+        repairs: views
+            .iter()
+            .filter_map(|it| Some((it.cluster.node.id, it.repairs.clone()?)))
+            .collect(),
         warnings: views
             .iter()
             .filter_map(|it| Some((it.cluster.node.id, it.warnings.clone()?)))

@@ -7,6 +7,7 @@
 
 mod cluster;
 mod integrity;
+mod repairs;
 mod sites;
 #[cfg(test)]
 mod tests;
@@ -33,6 +34,7 @@ pub fn diagnose(deployment: &Deployment) -> Diagnosis {
         conditions.extend(several_clusters(deployment));
         for site in deployment.sites.iter().filter(|site| site.responded()) {
             conditions.extend(cluster::conditions(deployment, site));
+            repairs::add(site, &mut conditions);
         }
         conditions.extend(sites::conditions(deployment));
         conditions.extend(outsiders(deployment));

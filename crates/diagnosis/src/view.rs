@@ -1,6 +1,8 @@
 //! The input of the model: what one node reports, and which endpoints did not respond.
 
-use mainstay_api::{Backup, Cluster, FailureDetector, Integrity, PeerReport, SiteStatus, Warnings};
+use mainstay_api::{
+    Backup, Cluster, FailureDetector, Integrity, PeerReport, Repairs, SiteStatus, Warnings,
+};
 
 /// What one node reports, in the forms of the API.
 #[derive(Debug, Clone, PartialEq)]
@@ -22,6 +24,8 @@ pub struct NodeView {
     pub site: Option<SiteStatus>,
     /// Its warnings; `None` if its version has none.
     pub warnings: Option<Warnings>,
+    /// Its repairs; `None` if its version makes none.
+    pub repairs: Option<Repairs>,
 }
 
 impl NodeView {
@@ -37,6 +41,7 @@ impl NodeView {
             site: None,
             integrity: None,
             warnings: None,
+            repairs: None,
         }
     }
 }

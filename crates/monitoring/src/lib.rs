@@ -29,6 +29,7 @@ pub mod monitor;
 mod outbound;
 pub mod process;
 mod reliability_state;
+mod repairs;
 mod request_counters;
 mod slo;
 mod traces;
@@ -44,6 +45,7 @@ pub use member_names::MemberNames;
 pub use metrics::{ConnectionCounts, Metrics};
 pub use outbound::{BreakerCommand, Dependency, HttpUrl, ReceiverError};
 pub use reliability_state::{MonitoredNode, Reliability};
+pub use repairs::repairs_report;
 pub use request_counters::{
     PlannedRefusal, RequestCounters, RequestTotals, RouteCounts, traffic::ClientTraffic,
 };

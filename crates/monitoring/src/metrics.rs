@@ -16,6 +16,7 @@ mod integrity;
 mod network;
 mod page;
 mod reliability;
+mod repairs;
 mod sites;
 mod tasks;
 mod warnings;

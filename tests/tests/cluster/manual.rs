@@ -17,7 +17,7 @@ async fn the_tutorial_works_from_the_first_write_to_the_return_of_a_lost_site() 
     let Some(_curl) = or_skip(find_program("MAINSTAY_TEST_CURL", "curl")) else { return };
     let mut page = RunbookPage::read("../tutorial.md");
     // The tests of `chaos` run this section.
-    page.steps.retain(|step| step.section != "6. Replay a failure");
+    page.steps.retain(|step| step.section != "7. Replay a failure");
     let runner = follow(&page).await;
     assert_eq!(runner.run("mainstay get app/colour").await.stdout, "red\n");
     assert_eq!(runner.run("mainstay get app/size").await.stdout, "large\n");

@@ -1,6 +1,7 @@
 //! Tests the runbook: every command on every page is executed against a cluster in the described
 //! state.
 
+mod damaged_data;
 mod security;
 
 use std::{collections::BTreeSet, fs};
@@ -15,8 +16,9 @@ use crate::PROGRAM;
 const ARCHIVED: &str = "archive = \"/var/lib/mainstay/archive\"\n";
 
 /// The pages that are tested below, or with the sites.
-const TESTED: [&str; 21] = [
+const TESTED: [&str; 22] = [
     "archive-unreachable.md",
+    "damaged-data.md",
     "deleted-keys.md",
     "failback.md",
     "fenced-site.md",

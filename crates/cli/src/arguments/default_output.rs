@@ -5,7 +5,7 @@ use clap::{ArgMatches, parser::ValueSource};
 use crate::output::Output;
 
 /// The commands that print a table on a terminal. The others print a value or a sentence.
-const WITH_TABLES: [&str; 23] = [
+const WITH_TABLES: [&str; 24] = [
     "canary",
     "scrub",
     "status",
@@ -13,6 +13,7 @@ const WITH_TABLES: [&str; 23] = [
     "health",
     "detector",
     "refusals",
+    "repairs",
     "protection",
     "reliability",
     "reliability reset",

@@ -351,6 +351,7 @@ const NOT_IN_ENVIRONMENT: &[&str] = &[
     "doctor --capacity",
     "refusals --node",
     "scrub --node",
+    "repairs --node",
     "reliability --node",
     "reset --hold",
     "protection --node",

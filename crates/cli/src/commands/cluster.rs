@@ -12,5 +12,6 @@ pub(crate) mod protection;
 pub(crate) mod read_only;
 pub(crate) mod refusals;
 pub(crate) mod reliability;
+pub(crate) mod repairs;
 pub(crate) mod scrub;
 pub(crate) mod status;

@@ -7,8 +7,12 @@ use mainstay_world::{BoxFuture, spawn};
 
 use super::{ClusterProbe, Finding, NodeObservation, Verdict, checks, findings, probe_cluster};
 use crate::{
-    CallError, Client, Cluster, Endpoint, Integrity, Member, Response, SiteStatus, Warnings,
+    CallError, Client, Cluster, Endpoint, Integrity, Member, Repairs, Response, SiteStatus,
+    Warnings,
 };
+
+/// The number of repair events that are requested from each node.
+const REPAIR_EVENTS_MAX: u32 = 50;
 
 /// The state of a deployment, from the responses to the diagnosis.
 #[derive(Debug)]
@@ -41,11 +45,13 @@ pub fn examine(client: &Client, endpoints: Vec<Endpoint>) -> BoxFuture<'_, Exami
         let calls: Vec<_> = calls.collect();
         let warnings = of_each(client, &probe, |node| async move { node.warnings().await }).await;
         let integrity = of_each(client, &probe, |node| async move { node.integrity().await }).await;
+        let repairs = |node: Client| async move { node.repairs(REPAIR_EVENTS_MAX).await };
+        let repairs = of_each(client, &probe, repairs).await;
         let mut sites = BTreeMap::new();
         for call in calls {
             sites.extend(call.await.ok().flatten());
         }
-        Examination::of(probe, &sites, &warnings, &integrity)
+        Examination::of(probe, &sites, &warnings, &integrity, &repairs)
     })
 }
 
@@ -80,8 +86,9 @@ impl Examination {
         sites: &BTreeMap<String, SiteStatus>,
         warnings: &BTreeMap<String, Warnings>,
         integrity: &BTreeMap<String, Integrity>,
+        repairs: &BTreeMap<String, Repairs>,
     ) -> Self {
-        let (deployment, diagnosis, findings) = judge(&probe, sites, warnings, integrity);
+        let (deployment, diagnosis, findings) = judge(&probe, sites, warnings, integrity, repairs);
         Self { probe, deployment, diagnosis, findings }
     }
 }
@@ -91,6 +98,7 @@ pub(super) fn judge(
     sites: &BTreeMap<String, SiteStatus>,
     warnings: &BTreeMap<String, Warnings>,
     integrity: &BTreeMap<String, Integrity>,
+    repairs: &BTreeMap<String, Repairs>,
 ) -> (Deployment, Diagnosis, Vec<Finding>) {
     let (mut views, mut unanswered) = (Vec::new(), Vec::new());
     for asked in &probe.probes {
@@ -100,6 +108,7 @@ pub(super) fn judge(
                 let mut view = view(endpoint, observed, sites.get(&asked.endpoint));
                 view.warnings = warnings.get(&asked.endpoint).cloned();
                 view.integrity = integrity.get(&asked.endpoint).cloned();
+                view.repairs = repairs.get(&asked.endpoint).cloned();
                 views.push(view);
             }
             Err(error) => unanswered.push(Unanswered { endpoint, error: error.clone() }),

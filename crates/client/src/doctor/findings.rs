@@ -41,6 +41,7 @@ fn of_condition(condition: &Condition) -> Option<Finding> {
         State::Full | State::StorageFailed | State::MemberCutOff => ("serving", Verdict::Fail),
         State::SlowDisk | State::SlowLinks => ("slow", by_severity),
         State::QuotaRunsOut | State::DiskRunsOut | State::MemoryRunsOut => ("trend", by_severity),
+        State::Repairing | State::RepairGivenUp => ("repair", by_severity),
         State::PreferredZone => ("zone", by_severity),
         State::Damaged | State::Disputed => ("integrity", Verdict::Fail),
         State::ReadOnly => ("serving", by_severity),

@@ -427,3 +427,20 @@ fn a_preferred_zone_without_a_voter_and_differing_preferences_are_reported() {
     let found = only(&model(&views, &[]), Severity::Notice, "The preferred zones differ");
     assert_eq!(found.consequences[0], "n1 prefers zone a, and n3 differs.");
 }
+
+#[test]
+fn a_repair_is_reported_while_it_runs_or_waits_and_when_it_is_given_up() {
+    for (phase, state, headline) in [
+        ("idle", State::Healthy, "Healthy: all 3 members are up"),
+        ("running", State::Repairing, "n2 is repairing itself"),
+        ("waiting", State::Repairing, "n2 waits to repair itself"),
+        ("gave_up", State::RepairGivenUp, "n2 has given up repairing itself"),
+    ] {
+        let mut views = cluster(1);
+        let repairs = views[1].repairs.insert(mainstay_api::Repairs::default());
+        (repairs.phase, repairs.detail) = (phase.to_owned(), "folder is damaged".to_owned());
+        let main = diagnose(&Deployment::of(&views, &[], NOW_MS)).main;
+        assert_eq!((main.state, main.headline.as_str()), (state, headline));
+        assert_eq!(main.description().contains("reports: folder is damaged"), phase != "idle");
+    }
+}

@@ -16,6 +16,7 @@ mod node;
 mod protection;
 mod refusals;
 mod reliability;
+mod repairs;
 mod settings;
 mod sites;
 mod snapshot_download;
@@ -43,6 +44,7 @@ pub(super) fn routes() -> ApiRouter {
     let refusals = get(refusals::get, "listRefusals", "Lists the requests that this node refused");
     let node = get(node::get, "node", "Reports on the disk, store and connections of this node");
     let capacity = get(capacity::get, "capacity", "Reports what this node uses of its resources");
+    let repairs = get(repairs::get, "listRepairs", "Lists what this node did about its damage");
     let warnings = get(warnings::get, "warnings", "Reports slow voters, and what runs out");
     let doctor = get(doctor::get, "doctor", "Diagnoses the cluster, and recommends actions");
     let integrity = get(integrity::get, "integrity", "Reports what this node has verified");
@@ -62,6 +64,7 @@ pub(super) fn routes() -> ApiRouter {
         .route("/v1/refusals", [refusals])
         .route("/v1/node", [node])
         .route("/v1/capacity", [capacity])
+        .route("/v1/repairs", [repairs])
         .route("/v1/warnings", [warnings])
         .route("/v1/doctor", [doctor])
         .route("/v1/integrity", [integrity])

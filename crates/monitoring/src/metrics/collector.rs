@@ -75,6 +75,7 @@ impl Collector for NodeMetricsCollector {
         self.admission(&mut page)?;
         self.reliability(&mut page)?;
         self.warnings(&mut page)?;
+        self.repairs(&mut page)?;
         self.tasks(&mut page)?;
         self.certificates(&mut page)?;
         file_descriptors::encode(&mut page)?;

@@ -82,6 +82,12 @@ enum DevCommand {
     },
     /// Start the dead nodes of the running cluster again
     Restart,
+    /// Flip a byte in the log of a node of the running cluster, as a failing disk does
+    Damage {
+        /// The node
+        #[arg(value_name = "NAME")]
+        target: String,
+    },
 }
 
 /// `credentials` are those of a user of the cluster, if it has any.
@@ -93,6 +99,7 @@ pub(crate) async fn run(
     match &arguments.command {
         Some(DevCommand::Kill { targets }) => remote_control::kill(directory, targets).await,
         Some(DevCommand::Restart) => remote_control::restart(directory).await,
+        Some(DevCommand::Damage { target }) => remote_control::damage(directory, target),
         None => Box::pin(run_cluster(arguments, credentials)).await,
     }
 }

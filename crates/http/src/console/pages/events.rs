@@ -1,11 +1,11 @@
-//! The page with one time line of elections, members, alerts, sites and refused requests.
+//! The page with one time line of elections, members, alerts, repairs, sites and refused requests.
 //!
 //! It does not refresh itself, because each look at the refusals is a line in the audit log.
 
 use std::{cmp::Reverse, sync::Arc};
 
 use axum::Extension;
-use mainstay_api::Election;
+use mainstay_api::{Election, RepairEvent};
 use mainstay_client::diagnosis::Severity;
 use mainstay_service::{Access, RefusalQuery, RefusedRequest};
 use maud::{Markup, html};
@@ -41,14 +41,16 @@ enum Kind {
     Elections,
     Members,
     Alerts,
+    Repairs,
     Sites,
     Refusals,
 }
 
-const KINDS: [(Kind, &str); 5] = [
+const KINDS: [(Kind, &str); 6] = [
     (Kind::Elections, "elections"),
     (Kind::Members, "members"),
     (Kind::Alerts, "alerts"),
+    (Kind::Repairs, "repairs"),
     (Kind::Sites, "sites"),
     (Kind::Refusals, "refusals"),
 ];
@@ -123,6 +125,12 @@ pub(super) fn of_cluster(console: &Console, examined: &Examined, limit: usize) -
         });
     let mut events: Vec<Event> = elections(examined).iter().take(limit).map(election).collect();
     events.extend(changes_of_role);
+    for site in &examined.examination.deployment.sites {
+        for (id, repairs) in &site.repairs {
+            let name = site.member(*id).map_or("", |member| &member.name);
+            events.extend(repairs.events.iter().map(|event| repair(name, event)));
+        }
+    }
     events.extend(console.journal.newest(limit).into_iter().map(recorded));
     events.sort_by_key(|event| Reverse(event.at_ms));
     events.truncate(limit);
@@ -160,6 +168,17 @@ fn election(election: &Election) -> Event {
         title: format!("{name} became the leader"),
         detail: format!("Term {term}: {why}"),
     }
+}
+
+fn repair(name: &str, RepairEvent { at_ms, step, text, .. }: &RepairEvent) -> Event {
+    let severity = match step.as_str() {
+        "repaired" => Severity::Ok,
+        "found" | "failed" => Severity::Warning,
+        "gave_up" => Severity::Critical,
+        _ => Severity::Notice,
+    };
+    let title = format!("Repair of {name}: {}", step.replace('_', " "));
+    Event { at_ms: *at_ms, kind: Kind::Repairs, severity, title, detail: text.clone() }
 }
 
 fn recorded(Entry { at_ms, change, title, detail }: Entry) -> Event {

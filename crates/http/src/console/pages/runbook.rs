@@ -18,6 +18,7 @@ macro_rules! pages {
 const PAGES: &[(&str, &str)] = pages![
     "README.md",
     "archive-unreachable.md",
+    "damaged-data.md",
     "deleted-keys.md",
     "escalation.md",
     "expired-credentials.md",

@@ -41,6 +41,7 @@ const COMMANDS: &[(&str, i32)] = &[
     ("protection", 0),
     ("refusals", 0),
     ("scrub", 0),
+    ("repairs", 0),
     ("doctor --capacity", 0),
     ("backup now", 0),
     ("backup drills", 0),

@@ -1,9 +1,10 @@
-//! `mainstay dev kill` and `dev restart`: act on a running development cluster from another terminal.
+//! `mainstay dev kill`, `dev restart` and `dev damage`: act on a running development cluster from
+//! another terminal.
 //!
 //! The process ids come from `dev.json`. They are used only while the directory of that process is
 //! locked, because the id of an ended process may belong to another one.
 
-use std::{fs, path::Path, time::Duration};
+use std::{fs, os::unix::fs::FileExt as _, path::Path, time::Duration};
 
 use anyhow::{Context as _, bail};
 use mainstay_process::{Signal, send_signal};
@@ -22,6 +23,9 @@ const RESTART: Signal = Signal::User1;
 /// How long `dev` may take to notice a death, or to start a node.
 const WAIT_MAX: Duration = Duration::from_secs(20);
 const POLL: Duration = Duration::from_millis(20);
+
+/// The unit in which the log is written; the first sector of a segment is its header.
+const SECTOR: usize = 512;
 
 #[derive(Deserialize)]
 struct RunningCluster {
@@ -101,6 +105,40 @@ pub(super) async fn restart(directory: &Path) -> anyhow::Result<Exit> {
     })
     .await?;
     report("started", &dead, "all nodes are running")
+}
+
+/// Flips a byte of the oldest batch in the fullest segment of the node `target`.
+pub(super) fn damage(directory: &Path, target: &str) -> anyhow::Result<Exit> {
+    let cluster = RunningCluster::read(directory)?;
+    let names: Vec<_> = cluster.nodes.iter().map(|node| node.name.as_str()).collect();
+    if !names.contains(&target) {
+        let names = names.join(", ");
+        bail!(UsageError(format!("there is no node {target:?}; the nodes are {names}")));
+    }
+    let mut segments = Vec::new();
+    for entry in fs::read_dir(directory.join(target)).context("list the node's directory")? {
+        let path = entry?.path();
+        let is_segment =
+            path.file_name().is_some_and(|it| it.as_encoded_bytes().starts_with(b"log-"));
+        // A segment may be removed meanwhile.
+        if is_segment
+            && path.extension().is_none()
+            && let Ok(bytes) = fs::read(&path)
+        {
+            let used = bytes.chunks(SECTOR).take_while(|sector| *sector != [0; SECTOR]).count();
+            segments.extend(bytes.get(SECTOR).filter(|_byte| used > 1).map(|it| (used, path, *it)));
+        }
+    }
+    let Some((_used, path, byte)) = segments.into_iter().max() else {
+        bail!(CommandRefused(format!("the log of {target} is empty; write a key first")));
+    };
+    let file = fs::OpenOptions::new().write(true).open(&path);
+    file.and_then(|file| {
+        file.write_all_at(&[!byte], SECTOR as u64).and_then(|()| file.sync_data())
+    })
+    .with_context(|| format!("write {}", path.display()))?;
+    line(&format!("flipped byte {SECTOR} of {}", path.display()))?;
+    Ok(Exit::Done)
 }
 
 async fn wait_until(
