@@ -327,6 +327,12 @@ impl Consensus {
         })
     }
 
+    /// [`Storage::space_held_and_needed`] for the present state; `None` without a cluster.
+    #[must_use]
+    pub fn space_held_and_needed(&self) -> Option<(u64, u64)> {
+        Some(self.storage()?.space_held_and_needed(self.read(|store| store.space().bytes)))
+    }
+
     /// Takes a snapshot of everything applied; its last log index.
     ///
     /// # Errors

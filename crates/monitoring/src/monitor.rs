@@ -2,6 +2,7 @@
 //! each is restarted by itself.
 
 mod alert_rules;
+mod headroom;
 mod local_view;
 
 use std::{convert::Infallible, time::Duration};
@@ -20,7 +21,6 @@ use crate::{
         availability::RequestOutcomes,
         ledger::{RequestCounts, SloEvent},
     },
-    warnings,
 };
 
 const COLLECT_INTERVAL: Duration = Duration::from_secs(1);
@@ -107,8 +107,8 @@ async fn collect(node: MonitoredNode<'_>, metrics: &Metrics) -> Infallible {
         }
         announce(node, &metrics.certificates());
         if Instant::now() >= sample_at {
-            sample_at = Instant::now() + warnings::SAMPLE_INTERVAL;
-            warnings::sample(node).await;
+            sample_at = Instant::now() + headroom::SAMPLE_INTERVAL;
+            headroom::sample(node).await;
         }
     }
 }

@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use mainstay_api::{CircuitBreaker, ErrorBudget, HealthMonitor};
+use mainstay_api::{CircuitBreaker, ErrorBudget, HealthMonitor, Warnings};
 use mainstay_consensus::Consensus;
 use mainstay_disaster_recovery::Sites;
 use mainstay_etcd::EtcdApi;
@@ -31,7 +31,7 @@ use crate::{
     request_counters::RequestCounters,
     slo::{availability::AvailabilityCounter, ledger::SloLedger, write_latency::WriteLatency},
     traces::TraceExporter,
-    warnings::Forecaster,
+    warnings::{self, Forecaster},
 };
 
 /// The budgets, alerts and dependencies of a node.
@@ -144,6 +144,12 @@ impl Reliability {
             latency_budgets: vec![state.latency.report()],
             breakers,
         }
+    }
+
+    /// The slow voters, the resources of this node that run out, and its preferred zone.
+    pub fn warnings(&self, consensus: &Consensus) -> Warnings {
+        let forecasts = self.state().forecaster.forecasts();
+        warnings::report(consensus, forecasts)
     }
 
     /// The systems that this node calls.

@@ -24,6 +24,7 @@ const LAYERS: &[&[&str]] = &[
         "quorum",
         "raft",
         "sabotage",
+        "sample_buffer",
         "status",
         "versions",
         "write_trace",

@@ -178,3 +178,16 @@ async fn the_directory_of_a_stopped_node_is_checked_to_the_last_frame() {
     }
     commands.run(&words).await.expect_exit(DONE);
 }
+
+#[tokio::test]
+async fn a_preferred_zone_that_no_voter_has_is_reported() {
+    let mut cluster = Cluster::planned(PROGRAM, 1).await;
+    cluster[0].plan.extra.extend(["--zone", "b", "--preferred-zone", "a"].map(str::to_owned));
+    cluster.start_all();
+    let endpoints = cluster.endpoints();
+    diagnosed(&endpoints, "preferred_zone", &["the preferred zone a", "n1 is in b"]).await;
+    let commands = CommandLine::new(PROGRAM);
+    let status = commands.run(&["status", "--endpoints", &endpoints, "-o", "json"]).await.json();
+    let id = status["members"][0]["id"].as_str().expect("has a member");
+    assert_eq!(status["warnings"][id]["preferred_zone"], "a", "{status}");
+}
