@@ -57,7 +57,8 @@ pub struct Canary {
     discovery: Discovery,
     /// The store in which the prefix was found to be free.
     examined: Option<StoreIdentity>,
-    /// After the first write, a missing permission no longer ends the canary: it may come back.
+    /// After the first write, nothing ends the canary: a permission may come back, and its metrics
+    /// should say that it checks nothing.
     has_written: bool,
     rounds: u64,
 }
@@ -98,6 +99,11 @@ impl Canary {
         if self.examined != Some(identity) {
             match self.foreign_key(&targets).await {
                 Some(Ok(None)) => self.examined = Some(identity),
+                Some(Ok(Some(key))) if self.has_written => {
+                    let why =
+                        format!("the prefix holds keys that no canary wrote, such as \"{key}\"");
+                    return Ok(prevented(self.discovery.names(), why, 0));
+                }
                 Some(Ok(Some(key))) => {
                     return Err(Refusal::ForeignKeys { prefix: self.prefix.to_string(), key });
                 }
@@ -136,14 +142,14 @@ impl Canary {
 /// The record of a round that `error` prevented.
 fn unchecked<'a>(names: impl Iterator<Item = &'a str>, error: &CallError) -> RoundRecord {
     let why = with_causes(&error.failure);
+    RoundRecord { denied: is_denied(error).then(|| why.clone()), ..prevented(names, why, 1) }
+}
+
+/// The record of a round that did not begin, with so many `errors` for each member.
+fn prevented<'a>(names: impl Iterator<Item = &'a str>, why: String, errors: u64) -> RoundRecord {
     let nodes =
-        names.map(|name| NodeRecord { name: name.to_owned(), errors: 1, ..NodeRecord::default() });
-    RoundRecord {
-        nodes: nodes.collect(),
-        denied: is_denied(error).then(|| why.clone()),
-        prevented: Some(why),
-        ..RoundRecord::default()
-    }
+        names.map(|name| NodeRecord { name: name.to_owned(), errors, ..NodeRecord::default() });
+    RoundRecord { nodes: nodes.collect(), prevented: Some(why), ..RoundRecord::default() }
 }
 
 fn report(number: u64, prefix: &str, record: &RoundRecord) -> RoundReport {

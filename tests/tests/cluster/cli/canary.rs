@@ -125,11 +125,19 @@ async fn each_check_finds_its_fault_and_saves_the_history() {
         round(&canary, 0, |round| round["result"] == "passed").await;
         stop(canary, SOUND).await;
     };
+    let after_a_failover = async {
+        proxy.plant("epoch/", Fault::NewEpoch);
+        let canary = start(&commands, &proxy.url(), &["--prefix", "epoch/"]);
+        let is_explained = |why: &str| why.contains("failed over");
+        round(&canary, 0, |round| round["reason"].as_str().is_some_and(is_explained)).await;
+        stop(canary, NOT_CHECKED).await;
+    };
     tokio::join!(
         finds(Fault::StaleReads, "linearizability", "linearizable"),
         finds(Fault::DroppedDeletions, "watches", "watch-complete"),
         finds(Fault::EarlyLeaseEnd, "leases", "lease-too-short"),
         without_a_fault,
+        after_a_failover,
     );
 }
 

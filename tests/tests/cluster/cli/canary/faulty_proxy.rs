@@ -17,6 +17,8 @@ use tokio::{
 pub(super) enum Fault {
     /// Every read of a key gets the response of the first one.
     StaleReads,
+    /// The same, but these responses come from another epoch, as after a failover that lost writes.
+    NewEpoch,
     /// Watches leave out deletions.
     DroppedDeletions,
     /// The lease of the key `expiring` ends as soon as the key is written.
@@ -92,7 +94,11 @@ async fn serve(client: TcpStream, node_port: u16, state: Arc<Mutex<State>>) -> i
     }
     let mut response = Vec::new();
     node.read_to_end(&mut response).await?;
-    if fault == Some(Fault::StaleReads) && line.starts_with("GET ") {
+    if fault == Some(Fault::NewEpoch) && line.starts_with("GET ") {
+        let text = String::from_utf8(response).expect("the canary's values are text");
+        response = text.replace("mainstay-epoch: ", "mainstay-epoch: 1").into_bytes();
+    }
+    if matches!(fault, Some(Fault::StaleReads | Fault::NewEpoch)) && line.starts_with("GET ") {
         response = lock(&state).first_responses.entry(key).or_insert(response).clone();
     }
     if fault == Some(Fault::EarlyLeaseEnd)
