@@ -38,7 +38,7 @@ tests:
       - {series: 'mainstay_error_budget_burning{job="m", instance="n1", budget="latency", urgency="ticket"}', values: "0x90"}
       - {series: 'mainstay_uptime_ratio{job="m", instance="n1", window="1h"}', values: "0.99x90"}
       - {series: 'mainstay_circuit_breaker_open{job="m", instance="n1", dependency="archive"}', values: "0 1 1 0x90"}
-      - {series: 'mainstay_task_failing{job="m", instance="n1", task="webhooks"}', values: "1x90"}
+      - {series: 'mainstay_task_failing{job="m", instance="n1", task="webhooks"}', values: "0x90"}
       - {series: 'mainstay_admission_refused_total{job="m", instance="n1", limit="client_rate"}', values: "0+6000x90"}
       - {series: 'mainstay_admission_refused_total{job="m", instance="n1", limit="memory"}', values: "0x90"}
       - {series: 'mainstay_memory_accounted_bytes{job="m", instance="n1"}', values: "40x90"}
@@ -126,6 +126,7 @@ tests:
       - {series: 'mainstay_uptime_ratio{job="m", instance="n1", window="1h"}', values: "0.9x90"}
       - {series: 'mainstay_circuit_breaker_open{job="m", instance="n1", dependency="archive"}', values: "1x90"}
       - {series: 'mainstay_admission_refused_total{job="m", instance="n1", limit="client_rate"}', values: "0x90"}
+      - {series: 'mainstay_task_failing{job="m", instance="n1", task="webhooks"}', values: "1x90"}
       - {series: 'mainstay_admission_refused_total{job="m", instance="n1", limit="memory"}', values: "0+6000x90"}
       - {series: 'mainstay_memory_accounted_bytes{job="m", instance="n1"}', values: "90x90"}
       - {series: 'mainstay_memory_limit_bytes{job="m", instance="n1"}', values: "100x90"}
