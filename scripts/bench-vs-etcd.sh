@@ -214,7 +214,7 @@ row() { # TITLE FILE WANTED DECIMALS [STATISTIC]: a figure of `other` and of Mai
   local wanted=""
   [[ "$other" != etcd ]] || wanted="$3"
   awk -v title="$1" -v e="$(of "$other.$2" "${5:-}")" -v m="$(of "mainstay.$2" "${5:-}")" -v wanted="$wanted" \
-    "BEGIN { printf \"%-38s %10.$4f %10.$4f %7.2f  %s\\n\", title, e, m, (e > 0 ? m / e : 0), wanted }"
+    "BEGIN { printf \"%-38s %10.$4f %10.$4f %7s  %s\\n\", title, e, m, (e > 0 ? sprintf(\"%.2f\", m / e) : \"-\"), wanted }"
 }
 
 cpu_seconds() { calculate "$(median) / 10" 4; } # for 100,000 operations, from microseconds for one
