@@ -571,7 +571,7 @@ fn consensus_options(
 }
 
 /// When a file of the data directory was last written, as time since 1970; zero if unknown. A
-/// running node writes its log or its probe at least every 30 s, unless the probe is off.
+/// running node writes its log or its probe about every 30 s, unless the probe is off.
 fn last_write(data_dir: &Path) -> Duration {
     let entries = data_dir.read_dir().into_iter().flatten().flatten();
     let files = entries.filter_map(|entry| entry.metadata().ok()).filter(|found| found.is_file());

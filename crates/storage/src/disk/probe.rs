@@ -6,7 +6,7 @@
 use std::{io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use mainstay_world::{Disk, ErrorClass, FileId, Instant};
+use mainstay_world::{Disk, ErrorClass, FileId, Instant, aligned};
 
 use crate::{disk::SECTOR_LEN, error::failure::StorageFailure, options::StorageOptions};
 
@@ -39,7 +39,14 @@ impl DiskProbe {
     /// The time without a write after which the next probe is due; `None` if the probe is off.
     pub(crate) fn pause(&self, options: &StorageOptions) -> Option<Duration> {
         let pause = options.probe_interval.saturating_mul(2_u32.saturating_pow(self.passed));
-        Some(pause.min(options.probe_interval_max?))
+        let longest = options.probe_interval_max?;
+        if pause < longest || longest <= options.probe_interval {
+            return Some(pause.min(longest));
+        }
+        // All nodes probe together, so that a leader does not hand over to a node whose disk hangs
+        // for the same reason but has not been probed yet.
+        let now = Instant::now();
+        Some(aligned(now + longest, longest).since(now))
     }
 
     /// Returns to the shortest pause, since something else is written.

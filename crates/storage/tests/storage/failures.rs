@@ -1,9 +1,9 @@
 //! A disk that fails, hangs, or is full.
 
-use std::{io::ErrorKind, time::Duration};
+use std::{io::ErrorKind, sync::Arc, time::Duration};
 
 use mainstay_storage::{FreeSpaceState, ReadError, StorageFailure, StorageOptions, Vote};
-use mainstay_world::{Instant, sleep};
+use mainstay_world::{Instant, NodeClock, Scope, sleep};
 
 use crate::{
     faulty_disk::{Call, FaultyDisk},
@@ -183,14 +183,25 @@ async fn probes_within(disk: &FaultyDisk, seconds: u64) -> usize {
 #[test]
 fn the_probe_backs_off_until_the_next_write() {
     let disk = FaultyDisk::new(1);
+    let scope = Scope::simulated(1, Arc::new(NodeClock::simulated(0, 1.0)));
     run_process(async {
-        let probe_interval_max = StorageOptions::default().probe_interval_max;
-        let options = StorageOptions { probe_interval_max, ..small() };
-        let (storage, _recovered) = open_as(&disk, OURS, options).await.expect("opens");
-        assert_eq!(probes_within(&disk, 31).await, 5, "after 1, 3, 7, 15 and 31 s");
-        assert_eq!(probes_within(&disk, 1_200).await, 40);
-        append(&storage, entries(1..=1, 1)).await.expect("appends");
-        assert_eq!(probes_within(&disk, 3).await, 2);
+        scope
+            .run(async {
+                let probe_interval_max = StorageOptions::default().probe_interval_max;
+                let options = StorageOptions { probe_interval_max, ..small() };
+                let (storage, _recovered) = open_as(&disk, OURS, options).await.expect("opens");
+                assert_eq!(probes_within(&disk, 31).await, 5, "after 1, 3, 7, 15 and 31 s");
+                assert_eq!(probes_within(&disk, 27).await, 0);
+                assert_eq!(
+                    probes_within(&disk, 1).await,
+                    1,
+                    "at the full minute of the wall clock"
+                );
+                assert_eq!(probes_within(&disk, 1_200).await, 40);
+                append(&storage, entries(1..=1, 1)).await.expect("appends");
+                assert_eq!(probes_within(&disk, 3).await, 2);
+            })
+            .await;
     });
 }
 
