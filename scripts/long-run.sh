@@ -3,6 +3,7 @@
 #
 #   scripts/long-run.sh swarm       1,000 swarm seeds
 #   scripts/long-run.sh scenarios   every named scenario with 50 seeds
+#   scripts/long-run.sh damaged-logs  10,000 seeds of damage to the logs of all three nodes
 #   scripts/long-run.sh fresh       an hour of all scenarios, with new seeds
 #   scripts/long-run.sh plants      every planted bug, with up to 50 seeds until it is detected
 #   scripts/long-run.sh recovery    recovery times for each kind of fault, as an HTML page
@@ -33,6 +34,10 @@ case "${1:-}" in
         ;;
     scenarios)
         "$chaos" run --scenario all --seeds 1..50 --jobs "$jobs" --json "$out/scenarios.json"
+        ;;
+    damaged-logs)
+        "$chaos" run --scenario damaged-logs --seeds 1..10000 --jobs "$jobs" \
+            --json "$out/damaged-logs.json"
         ;;
     plants)
         cargo test --release --locked -p mainstay-chaos --test simulations planted_bugs -- --nocapture
@@ -68,7 +73,7 @@ case "${1:-}" in
             --keep-logs "$out/kubernetes" | tee "$out/kubernetes.txt"
         ;;
     *)
-        echo "which long run? there are swarm, scenarios, fresh, plants, recovery, jitter, maintenance, sites, load, kubernetes" >&2
+        echo "which long run? there are swarm, scenarios, fresh, damaged-logs, plants, recovery, jitter, maintenance, sites, load, kubernetes" >&2
         exit 2
         ;;
 esac

@@ -38,6 +38,12 @@ pub const PLANTED_BUGS: &[PlantedBug] = &[
         rules: &[Rule::PromiseKept, Rule::LostWrite],
     },
     PlantedBug {
+        name: "vote-after-truncation",
+        summary: "a start cuts a damaged log off before the damage, and the node votes",
+        scenario: "damaged-logs",
+        rules: &[Rule::PromiseKept, Rule::LeaderCompleteness, Rule::LostWrite],
+    },
+    PlantedBug {
         name: "count-vote-twice",
         summary: "a candidate counts its own vote once for each peer that it asks",
         scenario: "isolate-the-leader",

@@ -11,6 +11,7 @@ mod bridge;
 mod cascading_failures;
 mod clock_rates;
 mod crash_points;
+mod damaged_start;
 mod divergence;
 mod etcd;
 mod failed_sync;
@@ -115,6 +116,10 @@ pub const SCENARIOS: &[Scenario] = &[
     resource_exhaustion::SCENARIO,
     lost_disk::SCENARIO,
     bit_rot::SCENARIO,
+    damaged_start::LOGS,
+    damaged_start::SNAPSHOT,
+    damaged_start::ONLY_ARCHIVED,
+    damaged_start::NO_COPY,
     divergence::FOLLOWER,
     divergence::LEADER,
     divergence::NO_MAJORITY,

@@ -198,7 +198,11 @@ impl RaftChecker {
                 let found = entries.clone();
                 self.wrong_stores.reloaded(number);
                 let start = RecoveredState { identity, vote, snapshot, purged, entries };
-                node.start(start, source, &mut findings);
+                let committed = &self.committed;
+                let is_committed = |entry: &EntryDigest| {
+                    committed.get(&entry.index).is_some_and(|it| it.0 == *entry)
+                };
+                node.start(start, source, &is_committed, &mut findings);
                 self.votes(number, vote);
                 let mut term_before = None;
                 for entry in found {
@@ -214,6 +218,7 @@ impl RaftChecker {
             }
             RaftNodeEvent::WentWrong { from } => self.wrong_stores.went_wrong(number, from),
             RaftNodeEvent::BitFlipped => node.flip_bit(),
+            RaftNodeEvent::Damaged => node.was_damaged = true,
             RaftNodeEvent::Configured { index, term, configuration } => {
                 self.members.add_configuration((index, term), configuration);
             }

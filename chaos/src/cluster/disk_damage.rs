@@ -1,13 +1,14 @@
 //! Damage to a node's files that the node is expected to repair.
 //!
 //! Unlike after [`Cluster::flip_bit`], the node stays an intact member, and the checkers hold it to
-//! all that it has promised. So the scenario must leave a sound copy of everything.
+//! its vote and to every committed entry that it has acknowledged. So the scenario must leave a sound copy of everything.
 
 use bytes::Bytes;
 
 use crate::{
+    checkers::RaftNodeEvent,
     cluster::{Cluster, at},
-    simulated::disk::{DiskDamage, FilePlace},
+    simulated::disk::{DiskDamage, DiskImage, FilePlace},
     timeline::FaultKind,
 };
 
@@ -28,8 +29,17 @@ impl Cluster {
     /// Damages this byte, or its sector.
     pub fn damage_at(&mut self, node: u32, damage: DiskDamage, place: &FilePlace) {
         self.hosts[at(node)].disk.damage(damage, place);
+        let now_us = self.now_us();
+        self.record.lock().node_event(now_us, node, RaftNodeEvent::Damaged);
         let detail = format!("{damage} in {} at {}", place.file, place.offset);
         self.record_instant_fault(FaultKind::BitRot, node, &detail);
+    }
+
+    /// Kills the node and puts back an `image` from before the damage, since which it has promised
+    /// nothing.
+    pub fn undo_damage(&mut self, node: u32, image: &DiskImage) {
+        self.kill_process(node);
+        self.hosts[at(node)].disk.put_back(image);
     }
 
     /// The names and the synced content of the node's files whose names begin with `prefix`.

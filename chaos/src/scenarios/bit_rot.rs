@@ -1,8 +1,11 @@
-//! Bit flips in stored data: the node serves correct data or refuses to start, and the others
-//! continue.
+//! Bit flips in stored data: the node repairs its files at its next start, at the latest, and keeps
+//! all that it has promised.
 
-use super::{Scenario, default_workload, three_nodes};
-use crate::driver::{ScenarioDriver, WaitTimeout};
+use super::{Scenario, damaged_start::wait_until_all_run, default_workload, three_nodes};
+use crate::{
+    driver::{ScenarioDriver, WaitTimeout},
+    simulated::disk::DiskDamage,
+};
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "bit-rot",
@@ -16,16 +19,13 @@ fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     driver.begin()?;
     driver.run_ms(2_000);
     let node = driver.random_node();
-    for _bit in 0..3 {
-        driver.flip_bit(node);
+    for prefix in ["log-", "log-", "vote-", "snapshot-"] {
+        driver.damage_file(node, DiskDamage::FlippedBit, prefix);
     }
     driver.run_ms(500);
     driver.kill_process(node);
     driver.run_ms(200);
     driver.restart(node);
-    driver.run_ms(1_000);
-    if let Some(why) = driver.ended(node) {
-        driver.note(format!("node {node}: {why}"));
-    }
+    wait_until_all_run(driver)?;
     driver.wait_for_writes(10)
 }

@@ -165,6 +165,8 @@ rules! {
     RetriesBounded => "retries-bounded",
     /// A client only probes a node after three failures, and uses it within 1.1 s of its return.
     CascadeEnds => "cascade-ends",
+    /// A start repairs damaged files that have a sound copy, and changes no others.
+    DamagedStart => "damaged-start",
     /// A temporary disk error ends neither the node nor its storage.
     PassingErrorPasses => "passing-error-passes",
     /// The size of a leader's log is limited, however far behind a follower is.

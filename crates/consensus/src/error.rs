@@ -141,6 +141,15 @@ pub enum StartError {
     /// The log, vote or snapshot cannot be used.
     #[error("the data directory cannot be opened")]
     Storage(#[from] mainstay_storage::OpenError),
+    /// Neither this node, its peers nor the archive have an entry that may be committed.
+    #[error(
+        "{report}. Nothing was truncated or deleted, and this node has not voted; see \
+         docs/runbook/damaged-data.md"
+    )]
+    NoSoundCopy {
+        /// The damage, the entries, and the revisions that are affected.
+        report: String,
+    },
     /// This program cannot apply what is in the log or the snapshot.
     #[error("the data directory cannot be used by this program: {why}")]
     Unusable {

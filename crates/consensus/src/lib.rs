@@ -9,6 +9,7 @@
 //! node, offline    `Consensus`, the crate's handle; the data directories of stopped nodes
 //! integrity        the comparison of state hashes, and the scrub
 //! repair           what a node does about its damage, and the permit for that
+//! recovery         the start on a damaged log or snapshot
 //! members          membership changes and autopilot
 //! leadership       failure detection, when to campaign, slow voters, leader transfer
 //! propose, read    the paths of a write and of a linearizable read
@@ -46,6 +47,7 @@ mod propose;
 mod quorum;
 mod raft;
 mod read;
+mod recovery;
 mod repair;
 mod sabotage;
 mod sample_buffer;
@@ -95,6 +97,7 @@ pub use propose::{
     priority_lanes::ProposeOptions,
     write_gate::{ARCHIVE_LAG_MAX, ArchiveAck, WriteGate, WriteGateConfig, WriteGateState},
 };
+pub use recovery::{ArchivedEntries, ArchivedLog, RecoveryOptions};
 pub use repair::{
     events::{RepairEvent, RepairStep, record_repair_event, repair_events},
     mode::RepairMode,

@@ -9,6 +9,7 @@ mod admin;
 pub(crate) mod applied_log;
 mod bootstrap;
 pub(crate) mod claim;
+mod damaged_start;
 pub(crate) mod integrity;
 mod member_record;
 pub(crate) mod options;
@@ -77,7 +78,7 @@ struct RequestCounters {
 
 impl Consensus {
     /// Reads the data directory, replays what is known to be committed, starts all tasks and
-    /// returns.
+    /// returns. With a damaged log or snapshot it first waits for a copy from a peer.
     ///
     /// The bootstrap of a new cluster goes on in the background: see
     /// [`Status::cluster_id`](crate::Status::cluster_id) and
@@ -85,7 +86,7 @@ impl Consensus {
     /// Call inside the node's [`world::Scope`].
     ///
     /// # Errors
-    /// [`StartError`]: the directory is another node's, damaged, or its disk fails.
+    /// [`StartError`]: the directory is another node's, damaged beyond repair, or its disk fails.
     pub fn start(
         options: Options,
         world: World,
@@ -111,7 +112,7 @@ impl Consensus {
     async fn begin(
         options: Options,
         world: World,
-        peer_listener: Box<dyn Listener>,
+        mut peer_listener: Box<dyn Listener>,
         store: Option<Box<Store>>,
     ) -> Result<Self, StartError> {
         let core = NodeState::open(options, world).await?;
@@ -121,7 +122,7 @@ impl Consensus {
             if !birth.founders().is_empty() {
                 bootstrap::check_cluster(&core, birth.founders()).await?;
             }
-            core.start_raft().await?;
+            damaged_start::start(&core, peer_listener.as_mut()).await?;
         }
         world::spawn_critical(
             "peer-listener",

@@ -8,6 +8,7 @@
 //! | control | any to any | heartbeats, votes, pings, bootstrap |
 //! | log | leader to follower | a pipelined stream of appends and responses |
 //! | snapshot | leader to follower | one snapshot, chunk by chunk |
+//! | snapshot fetch | a node that starts to any | one snapshot, in the other direction |
 //! | forward | follower to leader | batches of proposals, read indexes |
 //!
 //! so that a snapshot never delays a log append and neither delays a heartbeat. Every call has a

@@ -70,6 +70,11 @@ pub(crate) fn vote_response<E>(
 
 // Log
 
+/// `vote-after-truncation`: a start cuts the log off before its first damage, and takes part.
+pub(crate) fn truncates_damaged_log(buggify: &Buggify) -> bool {
+    buggify.is_planted("vote-after-truncation")
+}
+
 /// `lease-on-local-clock`: a new leader continues with its own wall clock instead of the replicated
 /// one.
 pub(crate) fn clock_base_ms(buggify: &Buggify, replicated_ms: u64) -> u64 {

@@ -48,6 +48,9 @@ pub(crate) const PLACEMENT_SINCE: u16 = 4;
 /// The first protocol in which members take turns with repairs.
 pub(crate) const REPAIRS_SINCE: u16 = 4;
 
+/// The first protocol in which a node gets lost entries and snapshots from peers at its start.
+pub(crate) const RECOVERY_SINCE: u16 = 4;
+
 /// The first replicated format under which every member reads reservations and peer URLs in member
 /// records, and knows the requests that write them.
 pub(crate) const RESERVATIONS_FORMAT: u64 = 4;

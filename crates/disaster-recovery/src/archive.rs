@@ -10,6 +10,7 @@
 //! object_names       their names in the store
 //! point, tail        a position in the history, and the newest segment
 //! listing            finds objects
+//! log_copy           finds an entry for a node whose log is damaged
 //! lineage            how chains follow each other; `reports` summarizes them
 //! audit              whether the objects are there that a restore needs
 //! retention          which objects have expired; `cleanup` deletes them
@@ -27,6 +28,7 @@ pub(crate) mod digest;
 pub(crate) mod hedging;
 pub(crate) mod lineage;
 pub(crate) mod listing;
+pub(crate) mod log_copy;
 pub(crate) mod object_frame;
 pub(crate) mod object_names;
 pub(crate) mod point;

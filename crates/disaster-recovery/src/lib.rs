@@ -46,6 +46,7 @@ pub use archive::{
     Archive, ArchiveError, BaseReader,
     base::{BaseSnapshot, BaseSnapshotPart},
     digest::Digest,
+    log_copy::ArchivedLogCopy,
     object_frame::InvalidObject,
     object_names::BaseSnapshotName,
     point::{RestorePoint, StoreFingerprint},

@@ -19,11 +19,11 @@ use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 use hyper::{body::Incoming, server::conn::http1::Builder, service::service_fn};
 use hyper_util::rt::TokioIo;
 use mainstay_world::{BoxFuture, Listener, Stream, restarted, sleep, timeout};
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, watch};
 
 use crate::{
     dispatch::Dispatcher, problem::Problem, request_body::RequestBody, response,
-    response_body::Body,
+    response_body::Body, server::starting::starting_problem,
 };
 
 /// The most open connections. A further one replaces the oldest, so that silent clients cannot
@@ -50,13 +50,20 @@ pub struct ProbeListener {
     listener: Option<Mutex<Box<dyn Listener>>>,
     serves_metrics: bool,
     node: OnceLock<Arc<Dispatcher>>,
+    waiting: OnceLock<watch::Receiver<Option<String>>>,
 }
 
 impl ProbeListener {
     /// Without a `listener`, nothing is served.
     #[must_use]
     pub fn new(listener: Option<Box<dyn Listener>>, serves_metrics: bool) -> Self {
-        Self { listener: listener.map(Mutex::new), serves_metrics, node: OnceLock::new() }
+        let (node, waiting) = Default::default();
+        Self { listener: listener.map(Mutex::new), serves_metrics, node, waiting }
+    }
+
+    /// Says in refusals what the start waits for, whenever `waiting` has a sentence.
+    pub fn explain_with(&self, waiting: watch::Receiver<Option<String>>) {
+        self.waiting.get_or_init(|| waiting);
     }
 
     /// Passes requests to the node from now on. Until then it is live and not ready.
@@ -120,7 +127,7 @@ impl ProbeListener {
             None if is_below(request.uri().path(), &LIVENESS) => {
                 response::bytes(HeaderMap::new(), "text/plain", Bytes::from_static(b"ok\n"))
             }
-            None => Problem::unavailable("not_ready", "this node is starting and reads its log")
+            None => starting_problem(self.waiting.get().and_then(|it| it.borrow().clone()))
                 .respond(HeaderMap::new()),
         }
     }

@@ -314,11 +314,14 @@ async fn start_and_serve(
     let peer_addr = bound_address(&peer, &config.peer_addr);
     let floor = archive::floor(config);
     options.archive_floor = floor.clone();
+    options.recovery.archive = archive::log_copy(&world);
+    let waiting = options.recovery.waiting.subscribe();
+    probes.explain_with(waiting.clone());
     let consensus = tokio::select! {
         biased;
         () = shutdown.as_mut() => return Ok(RunEnd::Exit(ExitReason::Requested)),
         started = etcd_data::start_consensus(config, options, tls.world_of_peers(&world), Box::new(peer)) => started?,
-        never = reject_while_starting(&mut client) => match never {},
+        never = reject_while_starting(&mut client, Some(waiting)) => match never {},
         never = &mut probing => match never {},
     };
     observe(Some(&consensus));
@@ -565,6 +568,7 @@ fn consensus_options(
         archive_floor: mainstay_consensus::ArchiveFloor::default(),
         gate: mainstay_consensus::WriteGate::new(config.sites.gate_rules()),
         repair: config.repair,
+        recovery: mainstay_consensus::RecoveryOptions::default(),
         scrub: config.scrub,
         versions: config.versions,
     }

@@ -124,6 +124,7 @@ async fn open(directory: &Path) -> Outcome<Service> {
         archive_floor: ArchiveFloor::default(),
         scrub: Default::default(),
         repair: mainstay_consensus::RepairMode::On,
+        recovery: mainstay_consensus::RecoveryOptions::default(),
         gate: WriteGate::default(),
         versions: Versions::default(),
     };

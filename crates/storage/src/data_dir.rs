@@ -1,7 +1,8 @@
 //! The data directory as a whole: whose it is (`node_record`), the `peer_secret`, which files it
-//! has (`inventory`), their verification (`scan`), the damaged ones (`evidence`), and reading them
-//! without a node (`offline_reader`).
+//! has (`inventory`), their verification (`scan`), their repair (`damaged`, `evidence`), and reading
+//! them without a node (`offline_reader`).
 
+pub(crate) mod damaged;
 pub(crate) mod evidence;
 pub(crate) mod inventory;
 pub(crate) mod node_record;

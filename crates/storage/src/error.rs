@@ -2,5 +2,6 @@
 //! `corruption` that both report.
 
 pub(crate) mod corruption;
+pub(crate) mod damaged_range;
 pub(crate) mod failure;
 pub(crate) mod open;

@@ -18,6 +18,10 @@ pub struct Identity {
     pub epoch: u64,
 }
 
+/// The remedy for damaged and missing files.
+pub(crate) const DAMAGE_REMEDY: &str = "with repair = \"on\" a node gets what it has lost from the \
+    other members; see docs/runbook/damaged-data.md";
+
 /// The remedy for a file whose header cannot be used.
 pub(crate) const fn remedy_for_header(error: &FileHeaderError) -> &'static str {
     match error {
@@ -27,13 +31,24 @@ pub(crate) const fn remedy_for_header(error: &FileHeaderError) -> &'static str {
         FileHeaderError::Short { .. }
         | FileHeaderError::ForeignMagic
         | FileHeaderError::Checksum { .. }
-        | FileHeaderError::Kind { .. } => {
-            "keep the directory aside and let this node join again with an empty one"
-        }
+        | FileHeaderError::Kind { .. } => DAMAGE_REMEDY,
     }
 }
 
 impl ForeignFileError {
+    /// Whether the header is not one that any node wrote for this file.
+    pub(crate) const fn is_damage(&self) -> bool {
+        matches!(
+            self,
+            Self::Header(
+                FileHeaderError::Short { .. }
+                    | FileHeaderError::ForeignMagic
+                    | FileHeaderError::Checksum { .. }
+                    | FileHeaderError::Kind { .. }
+            )
+        )
+    }
+
     /// The remedy.
     pub(crate) const fn remedy(&self) -> &'static str {
         match self {

@@ -23,7 +23,7 @@
 //! | `storage` | [`Storage`], the handle, opening it, and the scrub of its files |
 //! | `wal` | the log: its formats, its writer and readers, and recovery after a crash |
 //! | `vote`, `snapshot` | the other two kinds of Raft's state, each in its own files |
-//! | `data_dir` | whose directory it is, which files it has, and reading it without a node |
+//! | `data_dir` | whose directory it is, which files it has, its repair, reading it without a node |
 //! | `disk`, `identity`, `error` | what all files share: retries, headers, kinds of failure |
 //!
 //! Start reading at [`Storage`], then `wal/writer.rs`, then `wal/recovery.rs`.
@@ -40,6 +40,7 @@ mod storage;
 mod vote;
 mod wal;
 
+pub use data_dir::damaged::{DamagedDirectory, SurveyOptions};
 pub use data_dir::evidence::keep_copy;
 pub use data_dir::evidence::set_aside;
 pub use data_dir::inventory::{is_node_file, remove_unrecorded_files};
@@ -53,6 +54,7 @@ pub use data_dir::repair_record::{
 };
 pub use entry::{LogEntry, LogPosition};
 pub use error::corruption::Corruption;
+pub use error::damaged_range::DamagedRange;
 pub use error::failure::{FreeSpaceState, StorageFailure};
 pub use error::open::OpenError;
 pub use identity::{ForeignFileError, Identity};
@@ -66,7 +68,8 @@ pub use storage::replace::SnapshotPin;
 pub use storage::scrub::{FileScrub, FileScrubError, ScrubbedFiles};
 pub use storage::{ENTRY_BYTES_MAX, Storage, SyncProgress};
 pub use vote::Vote;
+pub use wal::known_terms::{KnownTerms, TermSpan};
 pub use wal::reader::ReadError;
-pub use wal::recovery::TornTail;
+pub use wal::recovery::{TornTail, replace_log::RepairedLog};
 pub use wal::sync_stats::SyncStats;
 pub use wal::write_queue::SyncCallback;

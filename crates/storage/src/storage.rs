@@ -20,6 +20,7 @@ use crate::{
     vote::Vote,
     wal::{
         WalShared, WalState, WriterPhase,
+        known_terms::KnownTerms,
         reader::{self, ReadError},
         sync_stats::SyncStats,
         write_queue::{QueuedWalWrite, SyncCallback},
@@ -94,6 +95,30 @@ impl Storage {
         bytes_max: usize,
     ) -> Result<Vec<LogEntry>, ReadError> {
         reader::read(self.shared(), range, bytes_max).await
+    }
+
+    /// As [`Self::read`], for entries that this node does not need itself: storage goes on after
+    /// an error.
+    ///
+    /// # Errors
+    /// As [`Self::read`].
+    pub async fn try_read(
+        &self,
+        range: Range<u64>,
+        bytes_max: usize,
+    ) -> Result<Vec<LogEntry>, ReadError> {
+        reader::try_read(self.shared(), range, bytes_max).await
+    }
+
+    /// The terms of the log and its [last entry](Self::last), at one moment.
+    #[must_use]
+    pub fn known_terms(&self) -> (KnownTerms, Option<LogPosition>) {
+        let state = self.shared().state();
+        let mut terms = state.log.known_terms();
+        if let Some(committed) = state.committed {
+            terms.note_committed(committed);
+        }
+        (terms, state.log.last())
     }
 
     /// The last entry, durable or not, or the purge point if none follows it.

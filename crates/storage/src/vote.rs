@@ -62,7 +62,7 @@ const PREFIX: &str = "vote-";
 const CHECKSUM_AT: usize = SECTOR_LEN - 4;
 const SLOT_HEADER_LEN: usize = 8;
 const SLOTS_AT: [u64; 2] = [4096, 8192];
-const FILE_LEN: usize = 8192 + SECTOR_LEN;
+pub(crate) const FILE_LEN: usize = 8192 + SECTOR_LEN;
 const BODY_LEN_MAX: usize = 128;
 
 /// The name of the vote file with this number.
@@ -105,6 +105,26 @@ pub(crate) fn read_vote_file(
     if checksum(0, header) != seed {
         return Err(VoteFileError::Header);
     }
+    read_slots(file, seed)
+}
+
+/// As [`read_vote_file`], also if the first sector is damaged; returns whether it is sound. The seed
+/// follows from the identity, so the slots of other nodes' files stay invalid.
+pub(crate) fn read_damaged_vote_file(
+    file: &Bytes,
+    identity: &Identity,
+) -> Result<(VoteRecord, bool), VoteFileError> {
+    match read_vote_file(file, identity) {
+        Ok(record) => Ok((record, true)),
+        Err(VoteFileError::Foreign(source)) if !source.is_damage() => Err(source.into()),
+        Err(_damaged) => {
+            let any = VoteRecord { number: 0, vote: None, synced_frame: 0 };
+            Ok((read_slots(file, vote_file_bytes(identity, &any).1)?, false))
+        }
+    }
+}
+
+fn read_slots(file: &[u8], seed: u32) -> Result<VoteRecord, VoteFileError> {
     let slot = |at: usize| file.get(at..at + SECTOR_LEN).and_then(|slot| read_slot(slot, seed));
     match (slot(4096), slot(8192)) {
         (Some(first), Some(second)) if second.number > first.number => Ok(second),
@@ -195,6 +215,11 @@ impl VoteFile {
             return Err(error);
         }
         Ok(created)
+    }
+
+    /// Closes the file.
+    pub(crate) fn close(self) {
+        drop(self.disk.close(self.file));
     }
 
     /// Closes and removes a file that was replaced or never finished.

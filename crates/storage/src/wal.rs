@@ -3,7 +3,7 @@
 //! - on disk: a `segment` is a file of `frame`s, and a frame is a batch of `record`s
 //! - in memory: `term_index`, `frame_index` and `entry_cache`
 //! - tasks: the `writer` drains the `write_queue`, the `preallocator` prepares segments
-//! - reading: `reader` while the node runs, `recovery` at start
+//! - reading: `reader` while the node runs, `recovery` at start, with `known_terms` after damage
 //!
 //! One mutex protects plain values; it is held briefly and never across an await. There are two
 //! views of the log: the one that readers see, which changes at once (`log`, `cache`), and the one
@@ -12,6 +12,7 @@
 pub(crate) mod entry_cache;
 pub(crate) mod frame;
 pub(crate) mod frame_index;
+pub(crate) mod known_terms;
 pub(crate) mod preallocator;
 pub(crate) mod reader;
 pub(crate) mod record;

@@ -107,6 +107,9 @@ pub enum RaftNodeEvent {
     /// A bit was flipped on the disk. In the last batch or in the vote, this is indistinguishable
     /// from an incomplete write, so data that the node reported as persisted may be lost.
     BitFlipped,
+    /// Files were damaged that the node must repair. It may lose entries that are not committed, and
+    /// get an older snapshot.
+    Damaged,
     /// A configuration that is about to be appended to the log.
     Configured {
         /// The log index of the entry.

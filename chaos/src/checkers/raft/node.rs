@@ -38,6 +38,8 @@ pub(super) struct RaftNodeChecker {
     vote: Option<Vote>,
     /// The last entry on its disk before a bit was flipped.
     held_before_bit_flip: Option<u64>,
+    /// Whether its files were ever damaged, so that a start may repair them.
+    pub(super) was_damaged: bool,
 }
 
 /// The position of the store.
@@ -65,6 +67,7 @@ impl RaftNodeChecker {
         &mut self,
         start: RecoveredState,
         source: DurabilityEvidence,
+        is_committed: &dyn Fn(&EntryDigest) -> bool,
         findings: &mut NodeViolations,
     ) {
         let log = LogDigest::new(start.purged, start.entries);
@@ -81,8 +84,8 @@ impl RaftNodeChecker {
                 ),
             );
         }
-        self.compare_entries(&log, covered, findings);
-        if covered < self.snapshot {
+        self.compare_entries(&log, covered, is_committed, findings);
+        if covered < self.snapshot && !self.was_damaged {
             findings.add(
                 Rule::PromiseKept,
                 format!("its snapshot of entry {} is gone after the start", show(self.snapshot)),
@@ -115,6 +118,7 @@ impl RaftNodeChecker {
             snapshot: covered,
             vote,
             held_before_bit_flip: self.held_before_bit_flip,
+            was_damaged: self.was_damaged,
         };
     }
 
@@ -122,12 +126,14 @@ impl RaftNodeChecker {
         &self,
         log: &LogDigest,
         covered: Option<u64>,
+        is_committed: &dyn Fn(&EntryDigest) -> bool,
         findings: &mut NodeViolations,
     ) {
         let Some(flushed) = self.flushed else { return };
         let from = covered.map_or(0, |covered| covered + 1);
         let gone = (from..=flushed)
             .filter_map(|index| self.log.get(index))
+            .filter(|promised| !self.was_damaged || is_committed(promised))
             .find(|promised| log.get(promised.index) != Some(promised));
         if let Some(promised) = gone {
             let found = log.get(promised.index);

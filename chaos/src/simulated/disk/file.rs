@@ -270,7 +270,7 @@ mod tests {
 
     #[test]
     fn a_power_loss_keeps_synced_bytes_and_keeps_drops_or_tears_unsynced_ones() {
-        let mut fates = std::collections::BTreeSet::new();
+        let mut fates = BTreeSet::new();
         for seed in 0..200 {
             let mut file = written();
             let losses = file.lose_power(&mut Rng::new(seed));

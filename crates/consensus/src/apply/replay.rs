@@ -8,12 +8,14 @@
 use std::io;
 
 use futures_util::stream;
-use mainstay_storage::LogEntry;
+use mainstay_kv::RestoreError;
+use mainstay_storage::{LogEntry, SnapshotReadError};
 use openraft::storage::RaftStateMachine;
 use tracing::info;
 
 use crate::{
     apply::{StateMachine, snapshot::stored_snapshot},
+    damage::{Damage, FileDamage},
     raft::entry::entry_of,
 };
 
@@ -24,12 +26,14 @@ impl StateMachine {
     /// Applies the stored snapshot and log, up to the saved commit index.
     ///
     /// # Errors
-    /// A committed entry cannot be applied; that has been reported.
+    /// A committed entry cannot be applied, or the snapshot cannot be loaded; that has been reported.
     pub(super) async fn replay(&mut self) -> io::Result<()> {
-        let reader = self.storage.snapshot_reader().await.map_err(io::Error::other)?;
-        if let Some(stored) = reader.map(stored_snapshot).transpose()? {
-            self.install_snapshot(&stored.meta, stored.snapshot).await?;
-        }
+        self.load_snapshot().await.inspect_err(|error| {
+            if let Some((info, offset)) = self.storage.snapshot().zip(damaged_offset(error)) {
+                let place = FileDamage { file: info.file_name, offset };
+                self.store.damage().report(Damage::Snapshot(place));
+            }
+        })?;
         let Some(committed) = self.storage.committed() else { return Ok(()) };
         let first = self.last_applied.as_ref().map_or(0, |last| last.index + 1);
         let mut next = first;
@@ -47,6 +51,27 @@ impl StateMachine {
             );
         }
         Ok(())
+    }
+
+    async fn load_snapshot(&mut self) -> io::Result<()> {
+        let reader = self.storage.snapshot_reader().await.map_err(io::Error::other)?;
+        let Some(stored) = reader.map(stored_snapshot).transpose()? else { return Ok(()) };
+        self.install_snapshot(&stored.meta, stored.snapshot).await
+    }
+}
+
+/// Where the snapshot is damaged, if that is why it cannot be loaded; 0 if it is its content.
+fn damaged_offset(error: &io::Error) -> Option<u64> {
+    let cause = error.get_ref()?;
+    match cause.downcast_ref() {
+        Some(
+            SnapshotReadError::Read { offset, .. } | SnapshotReadError::Damaged { offset, .. },
+        ) => Some(*offset),
+        Some(SnapshotReadError::Foreign { .. }) => Some(0),
+        None => match cause.downcast_ref()? {
+            RestoreError::NewerFormat { .. } => None,
+            _ => Some(0),
+        },
     }
 }
 

@@ -5,7 +5,8 @@ use mainstay_storage::StorageOptions;
 
 use crate::{
     integrity::scrub::ScrubOptions, log::archive_floor::ArchiveFloor, peer::message::BootstrapPeer,
-    propose::write_gate::WriteGate, repair::mode::RepairMode, versions::Versions,
+    propose::write_gate::WriteGate, recovery::RecoveryOptions, repair::mode::RepairMode,
+    versions::Versions,
 };
 
 /// The options with which a node is started.
@@ -41,6 +42,8 @@ pub struct Options {
     pub gate: WriteGate,
     /// What the node does about damage to its own state.
     pub repair: RepairMode,
+    /// What a start on damaged files needs.
+    pub recovery: RecoveryOptions,
     /// Supported protocols and formats; only tests change them.
     pub versions: Versions,
 }

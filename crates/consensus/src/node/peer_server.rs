@@ -4,7 +4,7 @@
 //! opened for. Invalid input closes its own connection and nothing else. Calls on a connection are
 //! processed concurrently, up to a limit, and completed as they finish.
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{convert::Infallible, net::SocketAddr, sync::Arc, time::Duration};
 
 use bytes::Buf;
 use futures_util::{StreamExt, stream};
@@ -15,7 +15,7 @@ use tracing::{debug, warn};
 
 use crate::{
     apply::SnapshotData,
-    node::{claim, state::NodeState},
+    node::{claim, damaged_start, state::NodeState},
     peer::{
         authentication,
         frame::{FRAME_BYTES_MAX, Frame, FrameError, FrameReader, FrameWriter, split},
@@ -48,6 +48,11 @@ const IDLE_DEADLINE: Duration = Duration::from_secs(300);
 
 /// Accepts peers until the task is dropped.
 pub(crate) async fn accept(core: Arc<NodeState>, mut listener: Box<dyn Listener>) {
+    match accept_on(&core, listener.as_mut()).await {}
+}
+
+/// Accepts peers until the future is dropped; their connections outlast it.
+pub(super) async fn accept_on(core: &Arc<NodeState>, listener: &mut dyn Listener) -> Infallible {
     let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     loop {
         let (stream, from) = match listener.accept().await {
@@ -62,7 +67,7 @@ pub(crate) async fn accept(core: Arc<NodeState>, mut listener: Box<dyn Listener>
             warn!(%from, "a peer connection was refused: {CONNECTIONS_MAX} are open");
             continue;
         };
-        let core = Arc::clone(&core);
+        let core = Arc::clone(core);
         world::spawn(async move {
             if let Err(error) = serve(&core, stream, from).await {
                 debug!(%from, error = %with_causes(&error), "a peer connection ended");
@@ -135,6 +140,11 @@ async fn serve(
         }
         ConnectionKind::Log => serve_log(core, theirs.node_id, reader, writer).await?,
         ConnectionKind::Snapshot => serve_snapshot(core, reader, writer).await?,
+        ConnectionKind::SnapshotFetch => {
+            if let Some(running) = core.running() {
+                Box::pin(running.send_snapshot(reader, writer)).await;
+            }
+        }
     }
     Ok(())
 }
@@ -237,7 +247,7 @@ async fn handle(core: &Arc<NodeState>, peer: Option<u64>, call: PeerRequest) -> 
         _ => {}
     }
     let Some(running) = core.running() else {
-        return PeerResponse::Refused("this node is not in a cluster yet".to_owned());
+        return Box::pin(damaged_start::respond(core, peer, call)).await;
     };
     let Some(peer) = peer else {
         return PeerResponse::Refused("the calling node is in no cluster".to_owned());

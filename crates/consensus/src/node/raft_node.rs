@@ -4,6 +4,7 @@
 //! Those that return when the storage has failed are jobs.
 
 mod peer_requests;
+mod recovery_requests;
 mod repair_tasks;
 
 use std::{

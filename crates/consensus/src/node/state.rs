@@ -25,6 +25,7 @@ use crate::{
         message::{BootstrapState, ClusterAssignment, PeerResponse},
         secret::ClusterSecret,
     },
+    recovery::serve::OfferedLog,
     repair::{rebuild, record::Pending, state::RepairState},
     sabotage,
     status::MemberRecord,
@@ -38,7 +39,10 @@ pub(crate) struct NodeState {
     directory: Mutex<NodeRecord>,
     local_identity: RwLock<Arc<LocalIdentity>>,
     running: OnceLock<Arc<RaftNode>>,
-    entering: tokio::sync::Mutex<()>,
+    /// Held while Raft is started.
+    pub(super) entering: tokio::sync::Mutex<()>,
+    /// The log that peers may ask for before that.
+    pub(super) offered_log: OfferedLog,
     pub(crate) store: SharedStore,
     pub(crate) signals: NodeWatchSenders,
     pub(crate) in_flight: Arc<InFlightRequests>,
@@ -77,6 +81,7 @@ impl NodeState {
             local_identity: RwLock::new(Arc::new(local_identity)),
             running: OnceLock::new(),
             entering: tokio::sync::Mutex::default(),
+            offered_log: OfferedLog::default(),
             store,
             signals,
             in_flight: Arc::default(),
@@ -170,7 +175,8 @@ impl NodeState {
             record: self.record(),
             list: self.options.bootstrap.founders().to_vec(),
             formats: self.options.versions.formats,
-            initialised: self.running().is_some_and(|running| running.storage.last().is_some()),
+            initialised: self.running().is_some_and(|running| running.storage.last().is_some())
+                || self.offered_log.get().is_some_and(|log| log.has_had_entries()),
         }
     }
 
@@ -232,17 +238,19 @@ impl NodeState {
         if self.running.get().is_some() {
             return Ok(());
         }
-        self.start_raft().await.map_err(|error| with_causes(&error))
+        let started = async { self.start_raft_on(self.open_storage().await?.0).await };
+        started.await.map_err(|error| with_causes(&error))
     }
 
-    /// Opens the storage and starts openraft and all tasks; the directory is in a cluster.
-    pub(crate) async fn start_raft(self: &Arc<Self>) -> Result<(), StartError> {
-        let local_identity = self.local_identity();
-        let identity = Identity {
-            cluster_id: local_identity.cluster_id,
-            node_id: local_identity.node_id,
-            epoch: local_identity.epoch,
-        };
+    /// The owner of the files.
+    pub(super) fn storage_identity(&self) -> Identity {
+        let LocalIdentity { cluster_id, node_id, epoch, .. } = *self.local_identity();
+        Identity { cluster_id, node_id, epoch }
+    }
+
+    /// Opens the storage of a directory that is in a cluster; with whether a torn write was cut.
+    pub(super) async fn open_storage(&self) -> Result<(Storage, bool), StartError> {
+        let (local_identity, identity) = (self.local_identity(), self.storage_identity());
         let world = &self.world;
         let secret = &local_identity.secret;
         secret.open(&world.log_disk, identity).await.map_err(StartError::DirectoryWrite)?;
@@ -273,6 +281,15 @@ impl NodeState {
             );
             world.buggify.note("storage.torn-tail", || []);
         }
+        Ok((storage, recovered.torn_tail.is_some()))
+    }
+
+    /// Starts openraft and all tasks.
+    pub(super) async fn start_raft_on(
+        self: &Arc<Self>,
+        storage: Storage,
+    ) -> Result<(), StartError> {
+        let (world, local_identity) = (&self.world, self.local_identity());
         let running = RaftNode::start(
             &self.options,
             world,

@@ -56,6 +56,8 @@ pub(crate) enum ConnectionKind {
     Snapshot,
     /// Proposals and read indexes for the leader.
     Forward,
+    /// One snapshot, for the caller; only after it has asked for one with a call.
+    SnapshotFetch,
 }
 
 /// The description of a node in a handshake.

@@ -16,6 +16,7 @@ mod members;
 mod membership_error;
 mod placement;
 mod raft;
+mod recovery;
 mod repair;
 mod secret;
 
@@ -36,6 +37,7 @@ pub(crate) use self::{
     raft::{
         AppendRequest, AppendResponse, TransferError, TransferRequest, VoteRequest, VoteResponse,
     },
+    recovery::{KnownMembers, LogOutline, NodePhase, RecoveryRequest, RecoveryResponse},
     repair::{Application, PermitKind, RepairRequest, RepairResponse, VoterReport},
     secret::{ClusterSecretRequest, ClusterSecretResponse},
 };
@@ -54,7 +56,7 @@ use crate::{
     status::ReadOnlyReason,
     versions::{
         CLAIMS_SINCE, COMPARISONS_SINCE, FAULT_REPORTS_SINCE, FORWARD_OPTIONS_SINCE,
-        PLACEMENT_SINCE, PROOFS_SINCE, REPAIRS_SINCE,
+        PLACEMENT_SINCE, PROOFS_SINCE, RECOVERY_SINCE, REPAIRS_SINCE,
     },
     write_trace::SpanContext,
 };
@@ -128,6 +130,8 @@ pub(crate) enum PeerRequest {
     Hashes(HashRequest),
     /// A step towards the permit for a repair.
     Repair(RepairRequest),
+    /// A node that starts with a damaged log or snapshot asks for what it has lost.
+    Recovery(RecoveryRequest),
 }
 
 /// What the leader is told about a batch of forwarded proposals.
@@ -151,6 +155,7 @@ impl PeerRequest {
             Self::Hashes(_) => COMPARISONS_SINCE,
             Self::Placement(_) => PLACEMENT_SINCE,
             Self::Repair(_) => REPAIRS_SINCE,
+            Self::Recovery(_) => RECOVERY_SINCE,
             _ => 0,
         }
     }
@@ -194,6 +199,8 @@ pub(crate) enum PeerResponse {
     Hashes(HashResponse),
     /// To [`PeerRequest::Repair`].
     Repair(RepairResponse),
+    /// To [`PeerRequest::Recovery`].
+    Recovery(RecoveryResponse),
 }
 
 /// A node's state, as the response to a ping or a heartbeat.

@@ -98,10 +98,20 @@ pub(crate) async fn send(
     route: &Dialer,
     dial_deadline: Duration,
     vote: Vote,
+    file: SnapshotReader,
+) -> Result<SnapshotResponse<TypeConfig>, SnapshotSendError> {
+    let (reader, writer) =
+        route.dial(dial_deadline).await.map_err(SnapshotSendError::Unreachable)?;
+    send_on(reader, writer, vote, file).await
+}
+
+/// As [`send`], on a connection that is open.
+pub(crate) async fn send_on(
+    mut reader: FrameReader,
+    mut writer: FrameWriter,
+    vote: Vote,
     mut file: SnapshotReader,
 ) -> Result<SnapshotResponse<TypeConfig>, SnapshotSendError> {
-    let (mut reader, mut writer) =
-        route.dial(dial_deadline).await.map_err(SnapshotSendError::Unreachable)?;
     let header = SnapshotHeader::from_bytes(&file.info().meta)?;
     push(&mut writer, SNAPSHOT_BEGIN, &SnapshotBegin { vote: vote.into(), header })?;
     flush(&mut writer).await?;
@@ -192,7 +202,17 @@ pub(crate) async fn receive(
     begin: SnapshotBegin,
 ) -> io::Result<ReceivedSnapshot> {
     let last = begin.header.last_position();
-    let mut file = storage.snapshot_writer(last, begin.header.to_bytes()?).await?;
+    let file = storage.snapshot_writer(last, begin.header.to_bytes()?).await?;
+    receive_into(reader, writer, file, begin).await
+}
+
+/// As [`receive`], into a `file` that was begun with the header of the opening.
+pub(crate) async fn receive_into(
+    reader: &mut FrameReader,
+    writer: &mut FrameWriter,
+    mut file: SnapshotWriter,
+    begin: SnapshotBegin,
+) -> io::Result<ReceivedSnapshot> {
     let mut restore = StoreRestorer::new();
     reply(writer, &SnapshotReply::Accepted).await?;
     loop {

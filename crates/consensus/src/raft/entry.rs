@@ -48,6 +48,11 @@ pub(crate) fn is_envelope(entry: &LogEntry) -> bool {
     !entry.payload.is_empty() && !entry.payload.starts_with(&MEMBERSHIP_TAG)
 }
 
+/// Whether the entry holds a membership.
+pub(crate) fn is_membership(entry: &LogEntry) -> bool {
+    entry.payload.starts_with(&MEMBERSHIP_TAG)
+}
+
 /// Converts a stored entry to openraft's form.
 pub(crate) fn entry_of(stored: LogEntry) -> io::Result<Entry> {
     let payload = if stored.payload.is_empty() {

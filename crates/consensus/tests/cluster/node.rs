@@ -88,6 +88,7 @@ impl Node {
             archive_floor: ArchiveFloor::default(),
             scrub: Default::default(),
             repair: mainstay_consensus::RepairMode::On,
+            recovery: mainstay_consensus::RecoveryOptions::default(),
             gate: WriteGate::default(),
             versions,
         };

@@ -51,6 +51,7 @@ fn options(name: &str) -> Options {
         archive_floor: ArchiveFloor::default(),
         scrub: Default::default(),
         repair: mainstay_consensus::RepairMode::On,
+        recovery: mainstay_consensus::RecoveryOptions::default(),
         gate: WriteGate::default(),
         versions: Versions::default(),
     }

@@ -55,6 +55,15 @@ async fn list(store: &Arc<dyn ObjectStore>) -> Result<Vec<ChainWithEnd>, Archive
     Ok(chains)
 }
 
+/// The ids of the chains that a cluster has begun by taking over.
+pub(crate) async fn chains_written_by(
+    store: &Arc<dyn ObjectStore>,
+    cluster_id: u64,
+) -> Result<Vec<u64>, ArchiveError> {
+    let ends = list(store).await?.into_iter().filter_map(|(_id, end)| Some(end?.0));
+    Ok(ends.filter(|end| end.successor == cluster_id).map(|end| next_id(&end)).collect())
+}
+
 /// The ids of the chains that have not ended.
 pub(crate) async fn open_chains(store: &Arc<dyn ObjectStore>) -> Result<Vec<u64>, ArchiveError> {
     Ok(list(store)

@@ -60,6 +60,11 @@ impl ConnectionRejector {
         Self { connections, problem, permits, waiting, within, active: watch::Sender::new(()) }
     }
 
+    /// Changes the refusal for the next connections.
+    pub(crate) fn set_problem(&mut self, problem: Problem) {
+        self.problem = problem;
+    }
+
     /// Refuses a client; waits while there are too many.
     pub(crate) async fn reject(&self, stream: Stream, client: SocketAddr) {
         // The semaphore is never closed, and there are as many connections as permits.

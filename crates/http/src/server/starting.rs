@@ -8,6 +8,7 @@
 use std::{convert::Infallible, time::Duration};
 
 use mainstay_world::Listener;
+use tokio::sync::watch;
 
 use crate::{
     problem::Problem,
@@ -22,17 +23,31 @@ const CONNECTIONS_MAX: usize = 64;
 const CONNECTION_MAX: Duration = Duration::from_secs(5);
 
 /// Serves clients until it is dropped; connections that were accepted before still get a response.
-pub async fn reject_while_starting(listener: &mut dyn Listener) -> Infallible {
-    let detail = "this node is starting and reads its log; nothing was done, ask another node or \
-                  again in a moment";
-    let problem = Problem::unavailable("not_ready", detail);
-    let rejector = ConnectionRejector::new(problem, CONNECTIONS_MAX, CONNECTION_MAX);
+/// `waiting` says what the start waits for, if anything.
+pub async fn reject_while_starting(
+    listener: &mut dyn Listener,
+    waiting: Option<watch::Receiver<Option<String>>>,
+) -> Infallible {
+    let problem = || starting_problem(waiting.as_ref().and_then(|it| it.borrow().clone()));
+    let mut rejector = ConnectionRejector::new(problem(), CONNECTIONS_MAX, CONNECTION_MAX);
     loop {
         match listener.accept().await {
-            Ok((stream, client)) => rejector.reject(stream, client).await,
+            Ok((stream, client)) => {
+                rejector.set_problem(problem());
+                rejector.reject(stream, client).await;
+            }
             Err(_of_one_connection) => mainstay_world::sleep(ACCEPT_PAUSE).await,
         }
     }
+}
+
+/// The refusal of a node that starts.
+pub(crate) fn starting_problem(waiting: Option<String>) -> Problem {
+    let doing = waiting.map_or_else(|| " and reads its log".to_owned(), |text| format!(": {text}"));
+    let detail = format!(
+        "this node is starting{doing}; nothing was done, ask another node or again in a moment"
+    );
+    Problem::unavailable("not_ready", detail)
 }
 
 #[cfg(test)]
@@ -86,7 +101,7 @@ mod tests {
                 };
                 let mut late = tokio::select! {
                     late = requests => late,
-                    never = reject_while_starting(listener.as_mut()) => match never {},
+                    never = reject_while_starting(listener.as_mut(), None) => match never {},
                 };
                 late.write_all(b"host: node\r\n\r\n").await.expect("sends the rest");
                 let mut response = String::new();
@@ -141,7 +156,7 @@ mod tests {
                 };
                 let first = tokio::select! {
                     first = requests => first,
-                    never = reject_while_starting(listener.as_mut()) => match never {},
+                    never = reject_while_starting(listener.as_mut(), None) => match never {},
                 };
                 let (mut client, connection) = {
                     let (near, mut far) = tokio::io::duplex(1024);

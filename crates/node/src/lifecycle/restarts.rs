@@ -106,7 +106,7 @@ async fn between_runs(
         biased;
         () = shutdown.as_mut() => Ok(Some(ExitReason::Requested)),
         prepared = prepare => prepared,
-        never = reject_while_starting(&mut client) => match never {},
+        never = reject_while_starting(&mut client, None) => match never {},
         never = close_connections(peer) => match never {},
         never = probes.serve() => match never {},
     }

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use mainstay_consensus::{ArchiveFloor, Consensus};
-use mainstay_disaster_recovery::{Archiver, ArchiverOptions, EncryptedStore};
+use mainstay_consensus::{ArchiveFloor, ArchivedLog, Consensus};
+use mainstay_disaster_recovery::{ArchivedLogCopy, Archiver, ArchiverOptions, EncryptedStore};
 use mainstay_object_store::{Environment, OpenError, open};
 use mainstay_world::{ObjectStore, World};
 use tracing::info;
@@ -24,6 +24,11 @@ pub(crate) fn floor(config: &Config) -> ArchiveFloor {
         .archive
         .as_ref()
         .map_or_else(ArchiveFloor::default, |archive| ArchiveFloor::new(archive.log_bytes))
+}
+
+/// The archive as a source of log entries that are damaged on this node.
+pub(crate) fn log_copy(world: &World) -> Option<Arc<dyn ArchivedLog>> {
+    Some(Arc::new(ArchivedLogCopy::new(world.archive.clone()?)))
 }
 
 /// Starts archiving, if the node is configured to.

@@ -70,6 +70,12 @@ async fn copy_content(disk: &Arc<dyn Disk>, from: FileId, to: FileId) -> io::Res
     disk.sync_data(to).await
 }
 
+/// The name that a file had before it was set aside; `None` if it was not.
+pub(crate) fn original_name(name: &str) -> Option<&str> {
+    evidence_number(name)?;
+    Some(name.strip_prefix(PREFIX)?.split_once('-')?.1)
+}
+
 async fn evidence_name(disk: &Arc<dyn Disk>, name: &str) -> io::Result<String> {
     let highest = disk.list().await?.iter().filter_map(|name| evidence_number(name)).max();
     Ok(format!("{PREFIX}{}-{name}", highest.unwrap_or(0).saturating_add(1)))

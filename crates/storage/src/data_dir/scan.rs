@@ -9,7 +9,7 @@ use mainstay_world::Disk;
 use crate::{
     data_dir::inventory::FileInventory,
     entry::LogPosition,
-    error::{corruption::VoteFileError, open::OpenError},
+    error::open::OpenError,
     identity::Identity,
     snapshot::{SnapshotFile, read_snapshot},
     vote::{VoteRecord, read_vote_file, vote_name},
@@ -101,8 +101,5 @@ async fn read_vote(
     let file = disks.log.open(&name).await.map_err(failed)?;
     let bytes = disks.log.read_at(file, 0, VOTE_FILE_LEN_MAX).await.map_err(failed)?;
     disks.log.close(file).await.map_err(failed)?;
-    read_vote_file(&bytes, identity).map_err(|fault| match fault {
-        VoteFileError::Foreign(source) => OpenError::foreign(&name, source),
-        fault => OpenError::damaged(&name, 0, fault.into()),
-    })
+    read_vote_file(&bytes, identity).map_err(|fault| OpenError::vote(&name, fault))
 }

@@ -44,7 +44,7 @@ pub enum StorageFailure {
     /// A part of the log that was valid before is damaged now.
     #[error(
         "{file} is damaged at byte {offset}; the disk does not keep what it is given, \
-         replace it and let this node join again with an empty directory"
+         restart the node and see docs/runbook/damaged-data.md"
     )]
     Damaged {
         /// The file's name.

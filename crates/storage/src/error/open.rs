@@ -4,13 +4,15 @@
 
 use std::io;
 
+use mainstay_world::ErrorClass;
+
 use crate::{
     entry::LogPosition,
     error::{
-        corruption::{Corruption, CorruptionKind},
+        corruption::{Corruption, CorruptionKind, RecordError, VoteFileError},
         failure::is_full,
     },
-    identity::ForeignFileError,
+    identity::{DAMAGE_REMEDY, ForeignFileError},
 };
 
 /// Why this node must not use the directory.
@@ -50,7 +52,7 @@ pub enum OpenError {
     /// A file was damaged after it was written.
     #[error(
         "{file} is damaged at byte {offset} and acknowledged writes may be missing; nothing was \
-         changed, keep the directory aside and let this node join again with an empty one"
+         changed, {DAMAGE_REMEDY}"
     )]
     Damaged {
         /// The file's name.
@@ -63,8 +65,8 @@ pub enum OpenError {
     },
     /// A file that must exist is missing.
     #[error(
-        "the directory has no {missing} though it has {present}; a file was removed or lost, keep \
-         the directory aside and let this node join again with an empty one"
+        "the directory has no {missing} though it has {present}; a file was removed or lost, \
+         {DAMAGE_REMEDY}"
     )]
     Missing {
         /// The kind of the missing file.
@@ -75,7 +77,7 @@ pub enum OpenError {
     /// The oldest segments are missing, and no snapshot covers their entries.
     #[error(
         "the log begins after {purged}, but the snapshot covers {}; a file was removed or lost, \
-         keep the directory aside and let this node join again with an empty one",
+         {DAMAGE_REMEDY}",
         covered.map_or_else(|| "nothing".to_owned(), |covered| covered.to_string())
     )]
     BeginningMissing {
@@ -87,6 +89,32 @@ pub enum OpenError {
 }
 
 impl OpenError {
+    /// Whether files of this node are damaged, unreadable or missing, as opposed to those of another
+    /// node or version, or a disk that is full.
+    #[must_use]
+    pub fn is_damage(&self) -> bool {
+        match self {
+            Self::File { action, source, .. } => {
+                *action == "read"
+                    && ErrorClass::of(source) == ErrorClass::Permanent
+                    && source.kind() != io::ErrorKind::PermissionDenied
+            }
+            Self::NoRoom { .. } => false,
+            Self::Foreign { source, .. } => source.is_damage(),
+            Self::Damaged { source, .. } => {
+                !matches!(source.0, CorruptionKind::Record(RecordError::Kind(_)))
+            }
+            Self::Missing { .. } | Self::BeginningMissing { .. } => true,
+        }
+    }
+
+    pub(crate) fn vote(file: &str, fault: VoteFileError) -> Self {
+        match fault {
+            VoteFileError::Foreign(source) => Self::foreign(file, source),
+            fault => Self::damaged(file, 0, fault.into()),
+        }
+    }
+
     pub(crate) fn file(action: &'static str, file: &str, source: io::Error) -> Self {
         let file = file.to_owned();
         if is_full(&source) {

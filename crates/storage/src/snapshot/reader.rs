@@ -64,7 +64,7 @@ pub enum SnapshotReadError {
     /// The data was changed since it was written.
     #[error(
         "{file} is damaged at byte {offset}; nothing of it may be used, \
-         let this node join again with an empty directory"
+         see docs/runbook/damaged-data.md"
     )]
     Damaged {
         /// The file's name.

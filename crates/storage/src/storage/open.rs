@@ -175,7 +175,8 @@ impl StorageOpener {
             cache: replay.cache,
             frames: replay.frames,
             synced: recovered.last,
-            synced_frame: end.sequence,
+            // The last frame is an end mark, whose loss is no damage.
+            synced_frame: end.sequence - u64::from(recovered.last.is_some()),
             committed: recovered.committed,
             vote: recovered.vote,
             segments: segments.into(),
@@ -216,6 +217,7 @@ impl StorageOpener {
             end,
             written,
             has_unsynced: false,
+            is_marked: true,
             committed,
             vote_file,
             probe,

@@ -75,6 +75,19 @@ pub(crate) async fn read(
     range: Range<u64>,
     bytes_max: usize,
 ) -> Result<Vec<LogEntry>, ReadError> {
+    try_read(shared, range, bytes_max).await.inspect_err(|error| {
+        if let Some(failure) = as_failure(error) {
+            shared.fail(failure);
+        }
+    })
+}
+
+/// As [`read`], but storage does not fail with the read.
+pub(crate) async fn try_read(
+    shared: &WalShared,
+    range: Range<u64>,
+    bytes_max: usize,
+) -> Result<Vec<LogEntry>, ReadError> {
     for _ in 0..ATTEMPTS_MAX {
         let source = locate(&shared.state(), range.clone(), bytes_max)?;
         let (frames, seed, wanted) = match source {
@@ -87,11 +100,7 @@ pub(crate) async fn read(
         if is_purged(&state, range.start).is_some() {
             continue;
         }
-        let mut entries = read.inspect_err(|error| {
-            if let Some(failure) = as_failure(error) {
-                shared.fail(failure);
-            }
-        })?;
+        let mut entries = read?;
         // Entries that were truncated during the read are left out.
         let held = entries.iter().take_while(|entry| state.log.holds(entry.position())).count();
         entries.truncate(held);

@@ -112,6 +112,17 @@ impl WalRecord {
     }
 }
 
+/// The payload of an *end mark*: a frame that changes nothing, but proves that the one before it was
+/// synced and says where the log ends. It truncates the log at its end.
+pub(crate) fn end_mark(last: LogPosition, committed: Option<LogPosition>) -> Vec<u8> {
+    let mut payload = Vec::new();
+    WalRecord::Truncate(Some(last)).write(&mut payload);
+    if let Some(committed) = committed {
+        WalRecord::Committed(committed).write(&mut payload);
+    }
+    payload
+}
+
 /// Decodes all records of a frame's payload.
 pub(crate) fn read_records(mut payload: Bytes) -> Result<Vec<WalRecord>, RecordError> {
     let mut records = Vec::new();
@@ -195,6 +206,11 @@ mod tests {
             assert!(payload.len() <= record.len_max());
             assert_eq!(read_records(Bytes::from_static(golden)), Ok(vec![record]));
         }
+    }
+
+    #[test]
+    fn golden_bytes_of_an_end_mark() {
+        assert_eq!(end_mark(AT, Some(AT)), [3, 3, 0, 0, 0, 1, 7, 3, 5, 2, 0, 0, 0, 7, 3]);
     }
 
     #[test]

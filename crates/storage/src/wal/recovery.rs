@@ -7,15 +7,18 @@
 //! Only the newest segment has no stated end: its log ends at the first position without a valid
 //! frame. If nothing proves that a frame there was synced, this is a torn write. The proofs are a
 //! valid frame further on, data in a later segment, or a higher frame number in the vote or a
-//! snapshot, where synced frames are recorded. With such a proof, the log is damaged and the node
-//! does not start. (The saved commit index needs no rule of its own: it is written after the entry
-//! that it names, in the same frame or a later one.)
+//! snapshot, where synced frames are recorded. With such a proof, the log is damaged and is not
+//! opened; `survey` reads what is left of it. (The saved commit index needs no rule of its own: it
+//! is written after the entry that it names, in the same frame or a later one.)
 //!
 //! Nothing is written here; `rewrite_tail` makes the end of the log durable.
 
+pub(crate) mod replace_log;
 pub(crate) mod replay;
 pub(crate) mod rewrite_tail;
 pub(crate) mod segment_files;
+pub(crate) mod sound_entries;
+pub(crate) mod survey;
 
 use std::sync::Arc;
 

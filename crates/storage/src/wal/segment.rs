@@ -14,14 +14,14 @@
 //!
 //! Frames follow, each at a multiple of 512; after the last one the file contains zeros.
 
-use std::{io, sync::Arc};
+use std::{collections::BTreeSet, io, sync::Arc};
 
 use bytes::{Bytes, BytesMut};
 use mainstay_codec::{FileKind, checksum};
 use mainstay_world::{Disk, FileId};
 
 use crate::{
-    disk::SECTOR_LEN,
+    disk::{SECTOR_LEN, lenient_read::read_leniently},
     error::corruption::{FrameError, SegmentHeaderError},
     identity::Identity,
     wal::frame::{FRAME_HEADER_LEN, FrameHeader},
@@ -86,6 +86,12 @@ pub(crate) fn read_segment_header(
     Ok(seed)
 }
 
+/// What the seed is if the damage of a header sector has spared its checksum, or all but that.
+pub(crate) fn possible_seeds(sector: &[u8]) -> Vec<u32> {
+    let Some((found, sum)) = sector.split_last_chunk() else { return Vec::new() };
+    vec![u32::from_le_bytes(*sum), checksum(0, found)]
+}
+
 /// Reads a segment sequentially through a buffer.
 pub(crate) struct SegmentReader {
     disk: Arc<dyn Disk>,
@@ -94,6 +100,8 @@ pub(crate) struct SegmentReader {
     seed: u32,
     window_at: u64,
     window: Bytes,
+    /// If set, sectors that cannot be read are collected here and count as garbage.
+    unreadable: Option<BTreeSet<u64>>,
 }
 
 /// A valid frame.
@@ -105,7 +113,17 @@ pub(crate) struct Frame {
 
 impl SegmentReader {
     pub(crate) const fn new(disk: Arc<dyn Disk>, file: FileId, len: u64, seed: u32) -> Self {
-        Self { disk, file, len, seed, window_at: 0, window: Bytes::new() }
+        Self { disk, file, len, seed, window_at: 0, window: Bytes::new(), unreadable: None }
+    }
+
+    /// The same reader, for which sectors that cannot be read are garbage instead of an error.
+    pub(crate) fn lenient(self) -> Self {
+        Self { unreadable: Some(BTreeSet::new()), ..self }
+    }
+
+    /// Whether a lenient reader has failed to read the sector at `offset`.
+    pub(crate) fn is_unreadable(&self, offset: u64) -> bool {
+        self.unreadable.as_ref().is_some_and(|unreadable| unreadable.contains(&offset))
     }
 
     pub(crate) const fn len(&self) -> u64 {
@@ -114,7 +132,8 @@ impl SegmentReader {
 
     /// Bytes `offset..offset + len`, fewer only at the end of the file.
     async fn bytes(&mut self, offset: u64, len: usize) -> io::Result<Bytes> {
-        let len = len.min(usize::try_from(self.len.saturating_sub(offset)).unwrap_or(usize::MAX));
+        let left = usize::try_from(self.len.saturating_sub(offset)).unwrap_or(usize::MAX);
+        let len = len.min(left);
         let within = offset.checked_sub(self.window_at).and_then(|at| usize::try_from(at).ok());
         if let Some(at) = within
             && let Some(end) = at.checked_add(len)
@@ -122,8 +141,14 @@ impl SegmentReader {
         {
             return Ok(self.window.slice(at..end));
         }
-        let wanted = len.max(WINDOW_LEN);
-        self.window = self.disk.read_at(self.file, offset, wanted).await?;
+        let wanted = len.max(WINDOW_LEN).min(left);
+        self.window = match &mut self.unreadable {
+            Some(unreadable) => {
+                let range = offset..offset + wanted as u64;
+                read_leniently(&self.disk, self.file, range, unreadable).await?
+            }
+            None => self.disk.read_at(self.file, offset, wanted).await?,
+        };
         self.window_at = offset;
         if self.window.len() < len {
             return Err(io::ErrorKind::UnexpectedEof.into());

@@ -6,7 +6,7 @@
 
 use std::collections::VecDeque;
 
-use crate::{entry::LogPosition, error::corruption::IndexGap};
+use crate::{entry::LogPosition, error::corruption::IndexGap, wal::known_terms::KnownTerms};
 
 /// The positions in the log.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -130,6 +130,22 @@ impl TermIndex {
     /// log neither contains that entry nor was purged beyond it.
     pub(crate) fn ends_before(&self, covered: LogPosition) -> bool {
         !self.holds(covered) && self.purged.is_none_or(|purged| purged.index < covered.index)
+    }
+
+    /// The terms of the log, as facts that can be combined with those of other logs.
+    pub(crate) fn known_terms(&self) -> KnownTerms {
+        let mut terms = KnownTerms::default();
+        if let Some(purged) = self.purged {
+            terms.note_committed(purged);
+        }
+        for run in &self.runs {
+            let first = LogPosition { index: run.first, term: run.term };
+            match run.first.checked_sub(1).and_then(|before| self.position_at(before)) {
+                Some(before) => terms.note_after(before, first),
+                None => terms.note(first),
+            }
+        }
+        terms
     }
 
     /// Whether the log contains exactly this entry, or has it as its purge point.

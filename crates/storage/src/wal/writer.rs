@@ -4,6 +4,9 @@
 //! items that arrive meanwhile form the next batch (group commit). Write and sync are submitted
 //! together, so that a batch wakes the task only once.
 //!
+//! When writes have gone quiet, and at the end, it writes an end mark, so that damage to the last
+//! batch is not taken for a torn write.
+//!
 //! After a failed write or sync, a file is never used again. On a full disk, the pending batch is
 //! kept, unacknowledged, until it can be written to a new file; likewise during a shortage of
 //! descriptors or memory, for up to a minute. Any other error ends the writer: the failure is
@@ -18,7 +21,7 @@ use mainstay_world::{Instant, sleep, timeout};
 use crate::{
     disk::{probe::DiskProbe, retrying_disk::TransientRetry},
     entry::LogPosition,
-    error::failure::{StorageFailure, is_full},
+    error::failure::{FreeSpaceState, StorageFailure, is_full},
     sabotage,
     vote::{Vote, VoteFile, VoteRecord, vote_name},
     wal::{
@@ -42,6 +45,8 @@ pub(crate) struct WalWriter {
     /// Whether records were encoded that no sync has covered yet. No callback reports success while
     /// it is set.
     pub(crate) has_unsynced: bool,
+    /// Whether the newest frame is an end mark.
+    pub(crate) is_marked: bool,
     pub(crate) committed: Option<LogPosition>,
     pub(crate) vote_file: VoteFile,
     pub(crate) probe: DiskProbe,
@@ -93,26 +98,45 @@ impl WalWriter {
             self.probe.note_write();
         }
         match batch {
-            Some(WriteBatch::Frame { records, callbacks }) => self.write(records, callbacks).await,
+            Some(WriteBatch::Frame { records, callbacks }) => {
+                self.is_marked &= records.is_empty();
+                self.write(records, callbacks).await
+            }
             Some(WriteBatch::Vote(vote, callback)) => self.save_vote(vote, callback).await,
             Some(WriteBatch::Replace(file, callback)) => self.replace(file, callback).await,
-            None if is_closing && self.unsaved_commit().is_some() => {
-                self.write(Vec::new(), Vec::new()).await
+            None if is_closing && (self.is_mark_due() || self.unsaved_commit().is_some()) => {
+                self.write_end_mark().await
             }
             None if is_closing => {
                 Err(WriterExit { failure: StorageFailure::Stopped, waiting: Vec::new() })
             }
             None => {
-                let Some(wait) = self.probe.pause(&self.shared.options) else {
+                let options = &self.shared.options;
+                let until_mark = self.is_mark_due().then_some(options.probe_interval);
+                let Some(wait) = until_mark.or(self.probe.pause(options)) else {
                     self.shared.wake_writer.notified().await;
                     return Ok(());
                 };
                 match timeout(wait, self.shared.wake_writer.notified()).await {
                     Ok(()) => Ok(()),
+                    Err(_elapsed) if self.is_mark_due() => self.write_end_mark().await,
+                    Err(_elapsed) if until_mark.is_some() => Ok(()),
                     Err(_elapsed) => self.probe().await,
                 }
             }
         }
+    }
+
+    /// Whether the log lacks an end mark, and one can be written without waiting for space.
+    fn is_mark_due(&self) -> bool {
+        let fits = self.active.offset < self.active.len || self.shared.state().spare.is_some();
+        let has_room = *self.shared.space.borrow() == FreeSpaceState::Ok;
+        !self.is_marked && self.written.last().is_some() && fits && has_room
+    }
+
+    async fn write_end_mark(&mut self) -> Result<(), WriterExit> {
+        self.is_marked = true;
+        self.write(vec![WalRecord::Truncate(self.written.last())], Vec::new()).await
     }
 
     /// Writes and syncs one batch, then calls its callbacks.
@@ -122,7 +146,7 @@ impl WalWriter {
         mut callbacks: Vec<SyncCallback>,
     ) -> Result<(), WriterExit> {
         // Without records there is nothing to write: everything queued before is already durable.
-        if !records.is_empty() || callbacks.is_empty() {
+        if !records.is_empty() {
             let prepared = self.prepare(records);
             if let Err(failure) = self.store(prepared, &mut callbacks).await {
                 return Err(WriterExit { failure, waiting: callbacks });

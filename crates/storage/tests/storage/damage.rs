@@ -140,7 +140,7 @@ fn a_damaged_header_is_not_mistaken_for_a_foreign_file() {
     let flipped = with(&files, &name, |content| content[20] ^= 1);
     for damaged in [empty, flipped] {
         let error = try_open(&damaged).expect_err("is refused").to_string();
-        assert!(error.contains("keep the directory aside"), "{error}");
+        assert!(error.contains("damaged-data.md"), "{error}");
         assert!(!error.contains("its own data directory"), "{error}");
     }
 }

@@ -12,6 +12,7 @@ mod offline_reader;
 mod preallocation;
 mod random_histories;
 mod real_disk;
+mod repair;
 mod resource_exhaustion;
 mod scrub;
 mod snapshots;

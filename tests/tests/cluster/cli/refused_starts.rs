@@ -264,7 +264,7 @@ async fn a_newer_format_is_refused_by_its_number_and_left_as_it_is() {
 }
 
 #[tokio::test]
-async fn a_corrupt_log_is_refused_with_the_location_and_the_other_nodes_continue() {
+async fn without_repair_a_corrupt_log_is_refused_with_the_location_and_the_other_nodes_continue() {
     let mut cluster = Cluster::three(PROGRAM).await;
     let writer = BackgroundWriter::start(&cluster.clients(), "load", 8);
     writer.acknowledges(500).await;
@@ -278,12 +278,13 @@ async fn a_corrupt_log_is_refused_with_the_location_and_the_other_nodes_continue
     fs::write(segment, &bytes).expect("written");
     let before = content(&data_dir);
 
+    cluster[0].plan.extra.extend(["--repair".to_owned(), "off".to_owned()]);
     cluster.start(0);
     let exit = cluster[0].ended().await;
     let log = cluster[0].log();
     let finished = CommandOutput { exit, stdout: String::new(), stderr: log };
     let name = segment.file_name().and_then(|name| name.to_str()).expect("a plain name");
-    let advice = "keep the directory aside";
+    let advice = "with repair = \"on\"";
     assert_refused(&finished, FAILED, &[name, "damaged", "byte", "nothing was changed", advice]);
     assert_eq!(content(&data_dir), before, "the refused start changed the directory");
 

@@ -89,6 +89,9 @@ impl RaftNode {
             PeerRequest::ChangeMembers(request) => {
                 PeerResponse::MembersChanged(Box::new(self.change_members_here(&request).await))
             }
+            PeerRequest::Recovery(request) => Box::pin(self.help_recovery(request))
+                .await
+                .map_or_else(PeerResponse::Refused, PeerResponse::Recovery),
             PeerRequest::Secret(call) => PeerResponse::Secret(self.secret.handle(call).await),
             PeerRequest::Hashes(request) => {
                 PeerResponse::Hashes(comparison::respond(&self.store, &self.buggify, peer, request))

@@ -119,6 +119,7 @@ impl Node {
             archive_floor: Default::default(),
             scrub: Default::default(),
             repair: mainstay_consensus::RepairMode::On,
+            recovery: mainstay_consensus::RecoveryOptions::default(),
             gate: Default::default(),
             versions: Default::default(),
         };

@@ -4,7 +4,8 @@
 //! write and sync, or the sync may have failed. Another sync of the same file would prove nothing,
 //! because a kernel reports a failed write-back once and then drops it. So the frames are written
 //! again to a new segment, which is synced and renamed, and then the directory is synced. The old
-//! segments are not changed.
+//! segments are not changed. An end mark follows the frames, so that damage to the last of them is
+//! not taken for a torn write.
 
 use std::sync::Arc;
 
@@ -20,7 +21,7 @@ use crate::{
     sabotage,
     wal::{
         frame::{FRAME_HEADER_LEN, FrameBuilder, FramePosition, SealedFrame},
-        record::{LogEnd, WalRecord},
+        record::{LogEnd, WalRecord, end_mark},
         recovery::{UnsyncedTail, replay::LogReplay},
         segment::{ActiveSegment, FRAMES_AT, segment_header, segment_name},
     },
@@ -50,6 +51,13 @@ pub(crate) async fn rewrite_tail(
         replay
             .frame(target.id, offset, len, purge.into())
             .map_err(|damage| image.damaged(damage))?;
+    }
+    if let Some(mark) = replay.terms.last().map(|last| end_mark(last, None)) {
+        let is_marked = unsynced_tail.payloads.last().is_some_and(|last| last[..] == mark[..]);
+        if !is_marked || restart_after.is_some() {
+            let (_offset, len) = image.frame(|bytes| bytes.extend_from_slice(&mark));
+            replay.frames.push_empty(len);
+        }
     }
     image.store(target).await
 }

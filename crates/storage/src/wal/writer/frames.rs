@@ -54,6 +54,12 @@ impl WalWriter {
             index_changes: Vec::new(),
         };
         for record in &records {
+            // A sound copy of a term's first entry then also says which entry precedes it.
+            if let (WalRecord::Entry(entry), None) = (record, prepared.run)
+                && let Some(last) = self.written.last().filter(|last| last.term != entry.term)
+            {
+                WalRecord::Truncate(Some(last)).write(prepared.frame.payload());
+            }
             record.write(prepared.frame.payload());
             match record {
                 WalRecord::Entry(entry) => {
@@ -205,7 +211,10 @@ impl WalWriter {
         let last = self.written.last().map_or(0, |last| last.index);
         self.shared.buggify.note("storage.durable", || [last]);
         state.active_bytes = self.active.offset;
-        state.synced_frame = self.end.sequence;
+        // The loss of an end mark is no damage, so nothing records that it was synced.
+        if !self.is_marked {
+            state.synced_frame = self.end.sequence;
+        }
         state.is_disk_full = false;
         state.io_started = None;
         state.syncs.record(took, len as u64);

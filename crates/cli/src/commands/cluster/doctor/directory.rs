@@ -19,8 +19,8 @@ pub(super) async fn check(data_dir: &Path) -> Vec<Finding> {
             let remedy = if error.is_in_use() {
                 "stop the node first, or ask it: mainstay doctor --endpoints URL"
             } else {
-                "keep the directory aside and let the node join again with an empty one; \
-                 docs/runbook/wiped-node.md"
+                "if it is damaged, delete nothing and start the node with repair = \"on\" while the \
+                 other members run; docs/runbook/damaged-data.md"
             };
             let found = crate::output::error_report::chain(&error.into());
             vec![Finding::fail("folder", &subject, found, remedy)]

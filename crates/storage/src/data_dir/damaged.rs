@@ -1,0 +1,424 @@
+//! A directory that cannot be opened because of damage: what is left of it, and its repair.
+//!
+//! Deciding what the repaired log must contain takes other nodes, and is left to the caller. A power
+//! loss between any two steps of [`DamagedDirectory::repair`] leaves either the damage, which the
+//! next start finds again, or the repaired log:
+//!
+//! 1. write the vote to a new file
+//! 2. copy the damaged segments; a rename would make the log look shorter instead of damaged
+//! 3. write the repaired log, which replaces all segments at once, and remove those
+//! 4. set damaged snapshots and a damaged vote file aside
+
+use std::{
+    collections::BTreeSet,
+    io,
+    sync::{Arc, Mutex},
+};
+
+use bytes::Bytes;
+use mainstay_world::{Buggify, Disk, sleep};
+
+use crate::{
+    data_dir::{
+        evidence::{keep_copy, original_name, set_aside},
+        inventory::FileInventory,
+    },
+    disk::{
+        SECTOR_LEN,
+        lenient_read::{READ_ATTEMPTS, READ_PAUSE, read_leniently},
+        retrying_disk::RetryingDisk,
+    },
+    entry::{LogEntry, LogPosition},
+    error::{damaged_range::DamagedRange, open::OpenError},
+    identity::Identity,
+    options::StorageOptions,
+    snapshot::{
+        SnapshotFile, SnapshotInfo, read_snapshot,
+        reader::{SnapshotReadError, SnapshotReader},
+        snapshot_number,
+        store::{SnapshotState, SnapshotStore},
+        writer::SnapshotWriter,
+    },
+    vote::{FILE_LEN, Vote, VoteFile, VoteRecord, read_damaged_vote_file, vote_name},
+    wal::{
+        known_terms::{KnownTerms, TermSpan},
+        recovery::{
+            ReadLimits, read_log,
+            replace_log::{RepairedLog, replace_log},
+            rewrite_tail::TailRewriteTarget,
+            survey::{LogSurvey, survey_log},
+        },
+        segment::{segment_id, segment_name},
+    },
+};
+
+/// What a survey is told.
+#[derive(Debug, Clone)]
+pub struct SurveyOptions {
+    /// The owner of the files.
+    pub identity: Identity,
+    /// The options with which the directory is opened.
+    pub storage: StorageOptions,
+    /// The simulator's hook.
+    pub buggify: Buggify,
+    /// The name of a snapshot that counts as damaged even if its checksums are right.
+    pub unusable_snapshot: Option<String>,
+    /// Selects the entries for [`DamagedDirectory::notable_entries`].
+    pub is_notable: fn(&LogEntry) -> bool,
+}
+
+/// What is left of a damaged directory. Nothing else may use the directory while it exists.
+pub struct DamagedDirectory {
+    disk: Arc<dyn Disk>,
+    options: SurveyOptions,
+    inventory: FileInventory,
+    /// Its `synced_frame` includes what the snapshots prove.
+    vote: VoteRecord,
+    snapshots: Arc<SnapshotStore>,
+    log: LogSurvey,
+    /// The index of the first entry, if a start accepts the log itself.
+    intact_from: Option<u64>,
+    /// The damage of vote and snapshots.
+    damaged_files: Vec<DamagedRange>,
+    snapshot_metas: Vec<Bytes>,
+}
+
+impl DamagedDirectory {
+    /// Reads all files, and removes unfinished ones.
+    ///
+    /// # Errors
+    /// [`OpenError`]: the vote is lost, a file is not this node's, or the disk fails.
+    pub async fn survey(disk: Arc<dyn Disk>, options: SurveyOptions) -> Result<Self, OpenError> {
+        let (disk, identity) = (RetryingDisk::over(disk), options.identity);
+        let names = disk.list().await;
+        let names = names.map_err(|source| OpenError::file("list", "the directory", source))?;
+        let inventory = FileInventory::of(names.clone());
+        let (mut vote, vote_damage) = survey_vote(&disk, &identity, &inventory).await?;
+        let mut damaged_files = Vec::from_iter(vote_damage);
+        let (mut newest, mut snapshot_metas) = (None::<Arc<SnapshotFile>>, Vec::new());
+        for name in &names {
+            let number = snapshot_number(original_name(name).unwrap_or(name));
+            let Some(number) = number else { continue };
+            let read = retried(|| read_snapshot(&disk, &identity, name, number)).await;
+            snapshot_metas.extend(read.iter().map(|(file, _end)| file.info.meta.clone()));
+            if original_name(name).is_some() {
+                continue;
+            }
+            let offset = match read {
+                Ok((file, end)) => {
+                    vote.synced_frame = vote.synced_frame.max(end.synced_frame);
+                    let file = Arc::new(file);
+                    match retried(|| verify(&disk, &identity, &file)).await {
+                        Ok(()) if options.unusable_snapshot.as_ref() == Some(name) => 0,
+                        Ok(()) => {
+                            let is_newer = |old: &Arc<SnapshotFile>| old.is_newer_than(&file);
+                            newest = newest.filter(is_newer).or(Some(file));
+                            continue;
+                        }
+                        Err(error) => damaged_offset(error)?,
+                    }
+                }
+                Err(error) => damaged_offset(error)?,
+            };
+            let bytes = Some(offset..file_len(&disk, name).await?);
+            damaged_files.push(DamagedRange { file: name.clone(), bytes, after: None });
+        }
+        let (ids, proven) = (&inventory.segments, vote.synced_frame);
+        let covered = newest.as_ref().and_then(|file| Some(file.info.last?.index));
+        let log = survey_log(&disk, &identity, ids, proven, covered, options.is_notable).await?;
+        let intact_from = intact_from(&disk, &identity, ids, proven).await;
+        for name in &inventory.leftovers {
+            // If this fails, the write that needs the name or the space reports it.
+            let _ = disk.remove(name).await;
+        }
+        let next_number = inventory.snapshots.iter().map(|(number, _name)| number + 1).max();
+        let next_number = next_number.unwrap_or(1);
+        let snapshots = Arc::new(SnapshotStore {
+            disk: Arc::clone(&disk),
+            identity,
+            buggify: options.buggify.clone(),
+            sync_bytes: options.storage.snapshot_sync_bytes,
+            on_finished: Arc::default(),
+            state: Mutex::new(SnapshotState { current: newest, next_number, unfinished_bytes: 0 }),
+        });
+        Ok(Self {
+            disk,
+            options,
+            inventory,
+            vote,
+            snapshots,
+            log,
+            intact_from,
+            damaged_files,
+            snapshot_metas,
+        })
+    }
+
+    /// The damaged parts of files. A missing snapshot is not among them: its name is not known.
+    #[must_use]
+    pub fn damage(&self) -> Vec<DamagedRange> {
+        // What a start accepts, such as a torn write, is no damage.
+        let counts = |range: &&DamagedRange| self.intact_from.is_none() || range.bytes.is_none();
+        self.damaged_files.iter().chain(self.log.damage.iter().filter(counts)).cloned().collect()
+    }
+
+    /// Whether nothing needs a repair, as after a read error that has passed.
+    #[must_use]
+    pub fn is_sound(&self) -> bool {
+        self.damaged_files.is_empty() && self.is_log_usable()
+    }
+
+    /// Whether the log can stay as it is: it has no damage, and a sound snapshot covers all before.
+    #[must_use]
+    pub fn is_log_usable(&self) -> bool {
+        let next = self.covered().map_or(0, |covered| covered.index.saturating_add(1));
+        self.intact_from.is_some_and(|first| first <= next)
+    }
+
+    /// The vote; `None` if the node has never voted.
+    #[must_use]
+    pub const fn vote(&self) -> Option<Vote> {
+        self.vote.vote
+    }
+
+    /// The end of the log according to its sound frames.
+    #[must_use]
+    pub const fn last(&self) -> Option<LogPosition> {
+        self.log.last
+    }
+
+    /// Whether the log ended at [`Self::last`], apart from a torn write.
+    #[must_use]
+    pub const fn is_end_known(&self) -> bool {
+        self.log.is_end_known
+    }
+
+    /// Whether what looks like a torn write follows the last sound frame.
+    #[must_use]
+    pub const fn has_torn_tail(&self) -> bool {
+        self.log.is_torn
+    }
+
+    /// The highest index that is known to have been purged.
+    #[must_use]
+    pub fn purged(&self) -> Option<u64> {
+        self.log.purged.max(self.intact_from.and_then(|first| first.checked_sub(1)))
+    }
+
+    /// What the sound frames and the snapshot say about the terms of entries.
+    #[must_use]
+    pub fn known_terms(&self) -> KnownTerms {
+        let mut terms = self.log.terms.clone();
+        if let Some(covered) = self.covered() {
+            terms.note_committed(covered);
+        }
+        terms
+    }
+
+    /// The sound entries that [`SurveyOptions::is_notable`] selects, oldest first.
+    #[must_use]
+    pub fn notable_entries(&self) -> &[LogEntry] {
+        &self.log.notable
+    }
+
+    /// The metadata of all snapshots that still have it, also of those that were set aside.
+    #[must_use]
+    pub fn snapshot_metas(&self) -> &[Bytes] {
+        &self.snapshot_metas
+    }
+
+    /// The first of the `wanted` entries that a sound frame has, and some that follow it.
+    #[must_use]
+    pub fn first_sound(&self, wanted: TermSpan) -> Option<TermSpan> {
+        self.log.entries.first_of(wanted)
+    }
+
+    /// Reads the entries that [`Self::first_sound`] names: about a MiB and one batch at most.
+    ///
+    /// # Errors
+    /// The error of the disk, or damage that is newer than the survey.
+    pub async fn read(&self, wanted: TermSpan) -> io::Result<Vec<LogEntry>> {
+        self.log.entries.read(&self.disk, wanted).await
+    }
+
+    /// The newest sound snapshot.
+    #[must_use]
+    pub fn snapshot(&self) -> Option<SnapshotInfo> {
+        self.snapshots.state().current.as_ref().map(|snapshot| snapshot.info.clone())
+    }
+
+    /// The last entry that it covers.
+    #[must_use]
+    pub fn covered(&self) -> Option<LogPosition> {
+        self.snapshot()?.last
+    }
+
+    /// Opens it for reading.
+    ///
+    /// # Errors
+    /// [`SnapshotReadError`].
+    pub async fn snapshot_reader(&self) -> Result<Option<SnapshotReader>, SnapshotReadError> {
+        let snapshot = self.snapshots.state().current.clone();
+        let Some(snapshot) = snapshot else { return Ok(None) };
+        let disk = Arc::clone(&self.disk);
+        SnapshotReader::open(disk, &self.options.identity, snapshot).await.map(Some)
+    }
+
+    /// As [`Storage::snapshot_writer`](crate::Storage::snapshot_writer).
+    ///
+    /// # Errors
+    /// The error of the disk.
+    pub async fn snapshot_writer(
+        &self,
+        last: Option<LogPosition>,
+        meta: Bytes,
+    ) -> io::Result<SnapshotWriter> {
+        SnapshotWriter::begin(Arc::clone(&self.snapshots), last, meta, self.vote.synced_frame).await
+    }
+
+    /// Makes the directory one that can be opened, with `log`, or with the log that it has if that
+    /// [is usable](Self::is_log_usable). Returns the names under which damaged files are kept.
+    ///
+    /// # Errors
+    /// [`OpenError`] with the error of the disk. Nothing is lost; survey the directory again.
+    pub async fn repair(&self, log: Option<&RepairedLog>) -> Result<Vec<String>, OpenError> {
+        let SurveyOptions { identity, storage, buggify, .. } = &self.options;
+        let (disk, mut kept) = (&self.disk, Vec::new());
+        let last = log.and_then(RepairedLog::last);
+        self.save_vote(last.into_iter().chain(self.covered()).map(|at| at.term).max()).await?;
+        if let Some(log) = log {
+            let damaged = self.damage().into_iter().filter(|range| range.bytes.is_some());
+            let damaged: BTreeSet<_> = damaged.map(|range| range.file).collect();
+            for name in damaged.iter().filter(|name| segment_id(name).is_some()) {
+                let copied = keep_copy(disk, name).await;
+                kept.push(copied.map_err(|source| OpenError::file("copy", name, source))?);
+            }
+            let id = self.inventory.next_segment;
+            let target = TailRewriteTarget { disk, identity, options: storage, buggify, id };
+            let sequence = self.log.sequence.max(self.vote.synced_frame);
+            replace_log(&target, &self.log.entries, log, self.log.committed, sequence)
+                .await
+                .map_err(|source| OpenError::file("write", &segment_name(id), source))?;
+            for name in self.inventory.segments.iter().map(|id| segment_name(*id)) {
+                let removed = disk.remove(&name).await;
+                removed.map_err(|source| OpenError::file("remove", &name, source))?;
+            }
+        }
+        for DamagedRange { file, .. } in &self.damaged_files {
+            let renamed = set_aside(disk, file).await;
+            kept.push(renamed.map_err(|source| OpenError::file("rename", file, source))?);
+        }
+        Ok(kept)
+    }
+
+    /// Writes the vote to a new file. A node has no entry of a `term` above its own; in a term in
+    /// which it has not voted, it may vote for itself.
+    async fn save_vote(&self, term: Option<u64>) -> Result<(), OpenError> {
+        let (disk, identity) = (&self.disk, &self.options.identity);
+        let higher = term.filter(|term| *term > self.vote().map_or(0, |vote| vote.term));
+        let own = |term| Vote { term, node_id: identity.node_id, committed: false };
+        let vote = higher.map(own).or(self.vote());
+        let record = VoteRecord { number: self.vote.number + 1, vote, ..self.vote };
+        let number = self.inventory.votes.last().map_or(1, |newest| newest + 1);
+        let saved = async {
+            VoteFile::create(disk, identity, number, &record).await?.close();
+            disk.sync_directory().await
+        };
+        saved.await.map_err(|source| OpenError::file("write", &vote_name(number), source))
+    }
+}
+
+/// The vote in the newest vote file, and the damage that keeps a start from reading it.
+async fn survey_vote(
+    disk: &Arc<dyn Disk>,
+    identity: &Identity,
+    inventory: &FileInventory,
+) -> Result<(VoteRecord, Option<DamagedRange>), OpenError> {
+    let newest = inventory.votes.last();
+    let name = vote_name(*newest.ok_or(OpenError::Missing { missing: "vote", present: "data" })?);
+    let len = file_len(disk, &name).await?.min(FILE_LEN as u64);
+    let failed = |source| OpenError::file("read", &name, source);
+    let file = disk.open(&name).await.map_err(failed)?;
+    let mut unreadable = BTreeSet::new();
+    let bytes = read_leniently(disk, file, 0..len, &mut unreadable).await;
+    drop(disk.close(file));
+    let read = read_damaged_vote_file(&bytes.map_err(failed)?, identity);
+    let (vote, is_header_sound) = read.map_err(|fault| OpenError::vote(&name, fault))?;
+    let offset = if is_header_sound { unreadable.first().copied() } else { Some(0) };
+    let bytes = offset.map(|offset| offset..offset + SECTOR_LEN as u64);
+    Ok((vote, bytes.is_some().then_some(DamagedRange { file: name, bytes, after: None })))
+}
+
+/// The index of the first entry, if a start accepts the log itself.
+async fn intact_from(
+    disk: &Arc<dyn Disk>,
+    identity: &Identity,
+    ids: &[u64],
+    proven: u64,
+) -> Option<u64> {
+    if ids.is_empty() {
+        return None;
+    }
+    let limits = ReadLimits { cache_bytes: 0, copy_bytes_max: 0 };
+    let log = retried(|| read_log(disk, identity, ids, proven, limits)).await.ok()?;
+    Some(log.terms.purged().map_or(0, |purged| purged.index.saturating_add(1)))
+}
+
+/// Reads a snapshot to its end.
+async fn verify(
+    disk: &Arc<dyn Disk>,
+    identity: &Identity,
+    file: &Arc<SnapshotFile>,
+) -> Result<(), OpenError> {
+    let read = async {
+        let mut reader = SnapshotReader::open(Arc::clone(disk), identity, Arc::clone(file)).await?;
+        while reader.next().await?.is_some() {}
+        Ok(())
+    };
+    read.await.map_err(|error| match error {
+        SnapshotReadError::Read { file, source, .. } => OpenError::file("read", &file, source),
+        SnapshotReadError::Foreign { file, source } => OpenError::Foreign { file, source },
+        SnapshotReadError::Damaged { file, offset, source } => {
+            OpenError::Damaged { file, offset, source }
+        }
+    })
+}
+
+/// Repeats `read` a few times while calls to the disk fail.
+async fn retried<T, F>(read: impl Fn() -> F) -> Result<T, OpenError>
+where
+    F: Future<Output = Result<T, OpenError>>,
+{
+    for _attempt in 1..READ_ATTEMPTS {
+        match read().await {
+            Err(OpenError::File { .. }) => {}
+            outcome => return outcome,
+        }
+        sleep(READ_PAUSE).await;
+    }
+    read().await
+}
+
+/// Where the damage begins that `error` reports; the error itself if it reports none.
+fn damaged_offset(error: OpenError) -> Result<u64, OpenError> {
+    match error {
+        OpenError::Damaged { offset, .. } => Ok(offset),
+        error if error.is_damage() => Ok(0),
+        error => Err(error),
+    }
+}
+
+async fn file_len(disk: &Arc<dyn Disk>, name: &str) -> Result<u64, OpenError> {
+    let failed = |source| OpenError::file("measure", name, source);
+    let file = disk.open(name).await.map_err(failed)?;
+    let len = disk.length(file).await;
+    drop(disk.close(file));
+    len.map_err(failed)
+}
+
+impl std::fmt::Debug for DamagedDirectory {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let damage = self.damage();
+        formatter.debug_struct("DamagedDirectory").field("damage", &damage).finish_non_exhaustive()
+    }
+}
