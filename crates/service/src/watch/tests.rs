@@ -39,6 +39,13 @@ impl Setup {
         Self::with_slices(limits, SliceQueue::new().0)
     }
 
+    /// Turns are granted by a task, as in a node.
+    fn paced() -> Self {
+        let (slices, task) = SliceQueue::new();
+        mainstay_world::spawn(task);
+        Self::with_slices(InFlightLimits::default(), slices)
+    }
+
     fn with_slices(limits: InFlightLimits, slices: SliceQueue) -> Self {
         let store = TestStore::new();
         let in_flight = Arc::new(InFlightCounters::new(limits));

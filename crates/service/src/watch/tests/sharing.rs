@@ -175,9 +175,7 @@ fn one_key_in_very_many_different_ranges_is_dispatched_in_slices() {
 #[tokio::test]
 async fn a_large_set_sends_catches_up_and_ends_in_slices() {
     const WATCHES: i64 = 5_000;
-    let (slices, task) = SliceQueue::new();
-    let setup = Setup::with_slices(InFlightLimits::default(), slices);
-    mainstay_world::spawn(task);
+    let setup = Setup::paced();
     let mut live = set_of(&setup, WATCHES, &request(key("a")));
     let from_revision = setup.store.put("a", "1");
     setup.dispatch();
