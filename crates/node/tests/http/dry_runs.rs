@@ -102,6 +102,8 @@ fn a_dry_run_changes_nothing_and_predicts_the_response() {
             formats["in_force"] == formats["newest"]
         })
         .await;
+        node.until("the new format has its snapshot", async |node| state(node).await[1] != "0")
+            .await;
         let all = Operation::all();
         for (id, target, body, status) in CASES {
             let method = &all.iter().find(|it| it.id == *id).expect("is an operation").method;
