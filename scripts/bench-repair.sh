@@ -18,8 +18,10 @@ export MAINSTAY_QUOTA_BYTES=$(((2 * mib + 64) << 20))
 poll=0.02 is_filled=""
 
 status_of() { curl -s -o /dev/null -m 10 -w '%{http_code}\n' "$(mainstay_url "$1" "$2")" "${@:3}" || true; } # N PATH OPTION...
-logged() { grep -c "$2" "$work/m$1.log" || true; }  # N PATTERN
-has_logged() { (($(logged "$1" "$2") > $3)); }      # N PATTERN COUNT_BEFORE
+has_event() { # N STEP: of a repair, in this round
+  curl -sf -m 10 "$(mainstay_url "$1" /v1/repairs)" |
+    jq -e --arg step "$2" "any(.events[]; .step == \$step and .at_ms >= $began)" >/dev/null
+}
 refuses() { [[ "$(status_of "$1" '/v1/kv/probe?consistency=stale')" != 200 ]]; }
 votes() { [[ "$(status_of "$1" /readyz)$(status_of "$1" /readyz/non_learner)" == 200200 ]]; }
 seconds_since() { calculate "($(now_ms) - $1) / 1000" 2; }
@@ -33,7 +35,6 @@ write_through_others() { # N: until the file `writing` is gone
 }
 
 begin_round() { # N
-  found_before="$(logged "$1" 'has found damage')" repaired_before="$(logged "$1" 'step=.\?repaired')"
   touch "$work/writing"
   background write_through_others "$1"
   writer=$!
@@ -44,7 +45,7 @@ begin_round() { # N
 end_round() { # N WHAT: called when the damage is found
   local found_s found_at
   found_s="$(seconds_since "$began")" found_at="$(now_ms)"
-  wait_for has_logged "$1" 'step=.\?repaired' "$repaired_before"
+  wait_for has_event "$1" repaired
   wait_for votes "$1"
   printf '%s after %s s; sound and voting %s s later; ' "$2" "$found_s" "$(seconds_since "$found_at")"
   rm "$work/writing"
@@ -102,9 +103,9 @@ scrub_now() { ! "$mainstay" scrub "m$1" >/dev/null 2>&1 || fail "the scrub found
 
 await_scrub() {
   local deadline=$((SECONDS + 600 + mib))
-  until has_logged "$1" 'has found damage' "$found_before"; do
+  until has_event "$1" found; do
     ((SECONDS < deadline)) || fail "the scrub found nothing"
-    sleep 0.2
+    sleep 0.5
   done
 }
 
