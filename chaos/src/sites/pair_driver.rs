@@ -255,7 +255,10 @@ impl<'a> TwoSiteDriver<'a> {
         let newest = self.running(self.primary()).max_by_key(|node| node.read(Store::sequence));
         if let Some(node) = newest.filter(|_node| has_settled) {
             let has = |key: &str| {
-                let query = RangeQuery::new(KeyRange::key(key.to_owned().into()));
+                let query = RangeQuery {
+                    keys_only: true,
+                    ..RangeQuery::new(KeyRange::key(key.to_owned().into()))
+                };
                 node.read(|store| store.range(&query)).is_ok_and(|found| !found.pairs.is_empty())
             };
             broken.extend(

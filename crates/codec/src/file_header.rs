@@ -6,7 +6,7 @@
 //! ```text
 //! 0   magic "MAINSTAY"     8 bytes
 //! 8   kind                 4 bytes, ASCII: "WAL ", "VOTE", "SNAP", "FOLD", "PEER", "SAVE", "ASEG",
-//!                          "ABAS", "EOBJ", "ESAV"
+//!                          "ABAS", "EOBJ", "ESAV", "VALS"
 //! 12  format               u16, of this kind of file
 //! 14  cipher               u16, 0 is clear, 1 is AES-256-GCM
 //! 16  cluster id           u64, 0 while the directory has no cluster
@@ -56,6 +56,8 @@ pub enum FileKind {
     EncryptedObject,
     /// A [`Self::SavedState`], encrypted.
     EncryptedSavedState,
+    /// Values of the store that are not in memory.
+    Values,
 }
 
 impl FileKind {
@@ -72,6 +74,7 @@ impl FileKind {
             Self::RepairRecord => *b"RPRS",
             Self::EncryptedObject => *b"EOBJ",
             Self::EncryptedSavedState => *b"ESAV",
+            Self::Values => *b"VALS",
         }
     }
 

@@ -19,8 +19,9 @@ mod sabotage;
 mod scan_throttle;
 mod shared_store;
 mod snapshot;
+mod value_cache;
 
-use std::{collections::VecDeque, io};
+use std::{collections::VecDeque, io, time::Duration};
 
 use futures_util::{Stream, StreamExt};
 use mainstay_kv::{Command, Envelope, EnvelopeError};
@@ -35,8 +36,10 @@ use tracing::{error, info};
 use self::{
     applier::{Applier, BatchLimits, CommittedEntry, Responder, split},
     sabotage::ApplyPlantedBugs,
+    value_cache::ValueCache,
 };
 use crate::{
+    damage::Damage,
     raft::{
         entry::{entry_note, stored_entry},
         type_config::{
@@ -48,14 +51,14 @@ use crate::{
 
 pub(crate) use self::{
     shared_store::SharedStore,
-    snapshot::{
-        PendingSnapshot, SNAPSHOT_CHUNK_BYTES, SnapshotBuilder, SnapshotData, SnapshotHeader,
-        restore,
-    },
+    snapshot::{PendingSnapshot, SnapshotBuilder, SnapshotData, SnapshotHeader, restore},
 };
 
 /// Entries that are read at a time.
 const APPLY_BATCH_MAX: usize = 1024;
+
+/// The pause before a value that an entry needs is tried again.
+const UNREADABLE_PAUSE: Duration = Duration::from_secs(1);
 
 /// openraft, with the store as its state machine.
 pub(crate) type RaftHandle = Raft<TypeConfig, StateMachine>;
@@ -114,6 +117,7 @@ impl StateMachine {
             store: store.clone(),
             buggify: buggify.clone(),
             limits: sabotage.batch_limits(BatchLimits::default()),
+            cache: Some(ValueCache::new(store.clone(), storage.clone())),
         };
         Self {
             store,
@@ -127,6 +131,30 @@ impl StateMachine {
             sabotage,
             is_replayed: false,
         }
+    }
+
+    /// Returns what starts the tasks of the value cache; call it once openraft runs.
+    pub(crate) fn value_tasks(&self) -> impl FnOnce() + use<> {
+        let cache = self.applier.cache.clone();
+        move || cache.iter().for_each(ValueCache::start)
+    }
+
+    /// Applies decoded entries. One that needs a value which cannot be read fails a start. Later it
+    /// waits, so that the node keeps its vote and its log, and can be repaired.
+    async fn apply_decoded(&self, mut commands: VecDeque<CommittedEntry>) -> io::Result<()> {
+        let mut reported = Vec::new();
+        while let Err(error) = self.applier.apply(&mut commands).await {
+            if !self.is_replayed {
+                return Err(io::Error::other(error));
+            }
+            let damage = Damage::NeededValue(error.place);
+            if self.store.damage().report(damage.clone()) {
+                reported.push(damage);
+            }
+            mainstay_world::sleep(UNREADABLE_PAUSE).await;
+        }
+        reported.iter().for_each(|damage| self.store.damage().resolve(damage));
+        Ok(())
     }
 
     /// Pins the store for a snapshot of everything applied so far.
@@ -196,7 +224,7 @@ impl StateMachine {
             });
         }
         self.sabotage.entries(&mut commands);
-        self.applier.apply(commands).await;
+        self.apply_decoded(commands).await?;
         failed.map_or(Ok(()), Err)
     }
 
@@ -237,8 +265,10 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     type SnapshotBuilder = SnapshotBuilder;
 
     async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), io::Error> {
-        if !std::mem::replace(&mut self.is_replayed, true) {
-            self.replay().await?;
+        if !self.is_replayed {
+            let replayed = self.replay().await;
+            self.is_replayed = true;
+            replayed?;
         }
         Ok((self.last_applied, self.membership.clone()))
     }
@@ -278,6 +308,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             SnapshotData::Stored(reader) => {
                 let restored = snapshot::restore_with_removed(
                     reader,
+                    &self.storage,
                     self.versions,
                     self.store.take_preloaded(),
                 )

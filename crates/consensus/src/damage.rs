@@ -27,6 +27,10 @@ pub enum Damage {
     Log(FileDamage),
     /// The vote or the record of the directory cannot be read, or one copy of the vote.
     SmallFile(FileDamage),
+    /// A cold value cannot be read; only the requests for it fail.
+    Value(FileDamage),
+    /// The next committed entry needs such a value, so the store stays behind.
+    NeededValue(FileDamage),
 }
 
 /// Where a file of the data directory is damaged.
@@ -42,12 +46,12 @@ impl Damage {
     /// Whether the store in memory may give wrong responses.
     #[must_use]
     pub const fn affects_store(&self) -> bool {
-        matches!(self, Self::Diverged { .. } | Self::Memory { .. })
+        matches!(self, Self::Diverged { .. } | Self::Memory { .. } | Self::NeededValue(_))
     }
 
     /// Every name that [`Self::kind`] can return.
     pub const KINDS: &'static [&'static str] =
-        &["diverged", "memory", "snapshot", "log", "small_files"];
+        &["diverged", "memory", "snapshot", "log", "small_files", "values"];
 
     /// The kind in one word, as the API and the metrics show it.
     #[must_use]
@@ -58,6 +62,7 @@ impl Damage {
             Self::Snapshot(_) => "snapshot",
             Self::Log(_) => "log",
             Self::SmallFile(_) => "small_files",
+            Self::Value(_) | Self::NeededValue(_) => "values",
         }
     }
 }
@@ -69,7 +74,14 @@ impl fmt::Display for Damage {
                 write!(formatter, "the store differs from the majority's at sequence {sequence}")
             }
             Self::Memory { location } => write!(formatter, "memory is damaged in {location}"),
+            Self::NeededValue(FileDamage { file, offset }) => {
+                write!(
+                    formatter,
+                    "the next entry needs a value of {file}, which is damaged at byte {offset}"
+                )
+            }
             Self::Snapshot(FileDamage { file, offset })
+            | Self::Value(FileDamage { file, offset })
             | Self::Log(FileDamage { file, offset })
             | Self::SmallFile(FileDamage { file, offset }) => {
                 write!(formatter, "{file} is damaged at byte {offset}")

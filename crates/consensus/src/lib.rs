@@ -16,6 +16,7 @@
 //! log              log retention and disk space
 //! peer             the peer protocol
 //! apply            the state machine and its snapshots
+//! values           cold values: loading them, moving them out, portable snapshots
 //! raft             openraft's types, runtime and log store
 //! ```
 //!
@@ -52,6 +53,7 @@ mod repair;
 mod sabotage;
 mod sample_buffer;
 mod status;
+mod values;
 mod versions;
 mod write_trace;
 
@@ -106,6 +108,11 @@ pub use repair::{
 pub use status::{
     AppliedPosition, Counters, MemberRecord, MemberStatus, PeerByteCounts, RaftPosition,
     ReadOnlyReason, Reservation, Role, Status, peer_address_of,
+};
+pub use values::{
+    load::{ValueError, apply_loading, load_pairs, load_values},
+    mover::{MovableValues, ValueMover},
+    snapshots::PortableSnapshot,
 };
 pub use versions::{PeerVersions, UnsupportedFormat, Versions};
 pub use write_trace::{

@@ -277,6 +277,10 @@ impl From<ServiceError> for Problem {
                 let title = "No snapshot was taken";
                 Self::new(StatusCode::SERVICE_UNAVAILABLE, "snapshot_failed", title, detail)
             }
+            ServiceError::ValueUnreadable(_) => {
+                let title = "A value cannot be read on this node";
+                Self::new(StatusCode::SERVICE_UNAVAILABLE, "value_unreadable", title, detail)
+            }
             ServiceError::ReadTimeout => {
                 let title = "Not answered in time";
                 Self::new(StatusCode::GATEWAY_TIMEOUT, "timeout", title, detail)

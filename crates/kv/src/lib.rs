@@ -12,6 +12,7 @@
 //!                  +-- range, read, changes, lease reads, while no entry is being applied
 //!                  +-- snapshot_*, StoreRestorer    the state as chunks of bytes, and back
 //!                  +-- history_*                   all versions at one point in time, in order
+//!                  +-- placement, missing_values   values out of memory, and back for an entry
 //!                  +-- Scrub                       memory against the hash
 //! ```
 //!
@@ -34,6 +35,7 @@
 //! | `store` | [`Store`]: applying entries, transactions, reads, snapshots, the scrub |
 //! | `mvcc` | the keys with their versions: ranges, events for watches, compaction |
 //! | `index`, `version_log` | what `mvcc` is made of: a trie of keys, and all versions in order |
+//! | `cold` | values that are in a file of the owner, and how reads get them |
 //! | `lease`, `session`, [`auth`] | the other tables; `session` also has the idempotency keys |
 //! | `settings`, `quota`, `site` | limits, used space, and the role as primary or standby |
 //! | `state_hash` | the hash by which replicas are compared |
@@ -41,6 +43,7 @@
 //! Start reading at `store/apply.rs`, then `mvcc.rs`.
 
 pub mod auth;
+mod cold;
 pub mod command;
 mod index;
 mod key;
@@ -59,6 +62,10 @@ mod txn_depth;
 mod version_log;
 
 pub use auth::{AUTH_FORMAT, Auth, AuthCommand, AuthRefusal, Grants};
+pub use cold::{
+    COLD_FORMAT, ColdValue, LoadedValues, MissingValues, StoredPair, StoredRange, StoredValue,
+    ValueReference,
+};
 pub use command::envelope::{
     ClockStamp, ENVELOPE_BYTES_MAX, ENVELOPE_FORMAT, Envelope, EnvelopeError, Origin, Proposal,
     WALL_SKEW_MS_MAX,
@@ -68,6 +75,7 @@ pub use command::{Command, Compare, Delete, Operand, Operation, Put, Relation, T
 pub use key_range::{KeyRange, RangeEnd};
 pub use lease::{LEASE_TTL_MS_MAX, LEASES_MAX, LeaseView};
 pub use mvcc::changes::{Changes, Event, EventKind, PartlyReadRevision, RevisionChanges};
+pub use mvcc::stored_changes::{StoredChanges, StoredRevision};
 pub use outcome::{
     Applied, DeleteOutcome, ImportRefusal, KeepAlive, OperationOutcome, Outcome, PutOutcome,
     Refusal, TxnOutcome,
@@ -96,10 +104,12 @@ pub use store::{
         SnapshotIterator,
         format::SNAPSHOT_FORMAT,
         restore::{RestoreError, SnapshotPosition, StoreRestorer, history::HistoryLoader},
+        stored_chunk::StoredChunk,
     },
+    value_placement::{ValueBatch, ValuePlacement},
 };
 pub use txn_depth::TXN_DEPTH_MAX;
-pub use version_log::ReleasedVersions;
+pub use version_log::{ReleasedVersions, value_totals::COLD_LEN_MIN};
 
 /// The former name of [`RangeOutcome`].
 #[deprecated(note = "renamed to `RangeOutcome`")]

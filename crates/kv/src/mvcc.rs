@@ -18,6 +18,7 @@ pub(crate) mod changes;
 pub(crate) mod compaction;
 mod import;
 pub(crate) mod range;
+pub(crate) mod stored_changes;
 
 use std::ops::Bound;
 
@@ -27,7 +28,7 @@ use crate::{
     index::KeyTrie,
     key::Key,
     key_range::{KeyRange, RangeEnd},
-    query::{KeyValue, QueryError},
+    query::QueryError,
     version_log::{
         VersionLog,
         value::Value,
@@ -202,7 +203,8 @@ impl Keyspace {
         let newest = self.index.closest_to_each(keys);
         self.prefetch(&newest);
         let versions = newest.iter().filter_map(|newest| self.log.get(newest.ordinal()));
-        let values: Vec<_> = versions.map(|version| version.value.as_slice()).collect();
+        let values: Vec<_> =
+            versions.filter_map(|version| version.value.in_memory().ok()).collect();
         // One byte of each cache line; the processor follows longer values by itself.
         let lines = values.iter().flat_map(|value| value.iter().step_by(64).take(4));
         std::hint::black_box(lines.fold(0, |sum, byte| sum ^ byte));
@@ -278,14 +280,14 @@ impl Keyspace {
         }
     }
 
-    /// The pair that a version replaced; `None` if the version created the key, or if the previous
+    /// The version that a version replaced; `None` if the version created the key, or if the previous
     /// revision is compacted.
-    pub(crate) fn previous(&self, version: &Version) -> Option<KeyValue> {
+    pub(crate) fn previous(&self, version: &Version) -> Option<&Version> {
         // The pair at revision R - 1 is readable only if R - 1 is, even if it was not freed yet.
         if version.mod_revision <= self.compact_revision || version.version == 1 {
             return None;
         }
-        self.log.get(version.previous.live()?).map(Version::pair)
+        self.log.get(version.previous.live()?)
     }
 
     /// The ordinal up to which a read at `revision` sees versions; `None` if it sees all.

@@ -1,5 +1,7 @@
 //! Range queries and their results.
 
+use std::cmp::Ordering;
+
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -66,17 +68,26 @@ impl RangeQuery {
     /// Sorts pairs into the order of the response, which is unique for distinct keys.
     pub fn sort(&self, pairs: &mut [KeyValue]) {
         pairs.sort_unstable_by(|left, right| {
-            let by_target = match self.target {
-                SortTarget::Key => left.key.cmp(&right.key),
-                SortTarget::Version => left.version.cmp(&right.version),
-                SortTarget::CreateRevision => left.create_revision.cmp(&right.create_revision),
-                SortTarget::ModRevision => left.mod_revision.cmp(&right.mod_revision),
-                SortTarget::Value => left.value.cmp(&right.value),
-            };
-            let descends = self.order == SortOrder::Descend;
-            let by_target = if descends { by_target.reverse() } else { by_target };
-            by_target.then_with(|| left.key.cmp(&right.key))
+            self.order_of((left, &left.value), (right, &right.value))
         });
+    }
+
+    /// The order of two pairs, each with its value, in the response.
+    pub(crate) fn order_of(
+        &self,
+        (left, left_value): (&KeyValue, &[u8]),
+        (right, right_value): (&KeyValue, &[u8]),
+    ) -> Ordering {
+        let by_target = match self.target {
+            SortTarget::Key => left.key.cmp(&right.key),
+            SortTarget::Version => left.version.cmp(&right.version),
+            SortTarget::CreateRevision => left.create_revision.cmp(&right.create_revision),
+            SortTarget::ModRevision => left.mod_revision.cmp(&right.mod_revision),
+            SortTarget::Value => left_value.cmp(right_value),
+        };
+        let descends = self.order == SortOrder::Descend;
+        let by_target = if descends { by_target.reverse() } else { by_target };
+        by_target.then_with(|| left.key.cmp(&right.key))
     }
 
     pub(crate) const fn admits_revisions(&self, modified: u64, created: u64) -> bool {

@@ -18,7 +18,7 @@ use crate::{index::arena::KEY_LEN_MAX, lease::LEASE_TTL_MS_MAX, outcome::Refusal
 /// | 1 | everything that is not named below |
 /// | 2 | imports, see [`Command::Import`](crate::Command::Import) |
 /// | 3 | users and roles, see [`auth`](crate::auth); standby sites, see [`Site`](crate::Site) |
-/// | 4 | imports that follow their source, see [`FOLLOW_FORMAT`](crate::FOLLOW_FORMAT) |
+/// | 4 | imports that follow their source, see [`FOLLOW_FORMAT`](crate::FOLLOW_FORMAT); a limit on the values that a transaction compares, see [`COLD_FORMAT`](crate::COLD_FORMAT) |
 pub const SETTINGS_FORMAT: u64 = 4;
 
 /// The settings of a cluster.

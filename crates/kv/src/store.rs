@@ -8,6 +8,7 @@
 
 mod apply;
 pub(crate) mod bulk_delete;
+mod cold_reads;
 pub(crate) mod deferred_drop;
 mod dry_run;
 pub(crate) mod epoch;
@@ -18,12 +19,14 @@ pub(crate) mod scrub;
 mod site;
 pub(crate) mod snapshot;
 pub(crate) mod txn;
+pub(crate) mod value_placement;
 
 use std::{fmt, sync::Arc};
 
 use self::site::seeding::IncomingBaseSnapshot;
 use crate::{
     auth::{Auth, AuthTable},
+    cold::LoadedValues,
     lease::LeaseTable,
     mvcc::{Keyspace, bulk_delete::BulkDeletes},
     quota::QuotaUsage,
@@ -73,6 +76,8 @@ pub struct Store {
     history_pins: Vec<SnapshotPin>,
     /// Deletions prepared for the next entry, and clean-up deferred by earlier ones.
     deletions: BulkDeletes,
+    /// The cold values that were loaded for the next entries.
+    provided: LoadedValues,
     /// A reused encoding buffer without meaning between entries.
     scratch: Vec<u8>,
 }
@@ -101,6 +106,7 @@ impl Store {
             pin: None,
             history_pins: Vec::new(),
             deletions: BulkDeletes::default(),
+            provided: LoadedValues::new(),
             scratch: Vec::new(),
         };
         store.set_settings(Settings::default());

@@ -22,6 +22,7 @@ pub(crate) mod chunk;
 pub(crate) mod rank_bitmap;
 pub(crate) mod staged_versions;
 pub(crate) mod value;
+pub(crate) mod value_totals;
 pub(crate) mod version;
 
 use std::collections::BTreeMap;
@@ -29,9 +30,10 @@ use std::collections::BTreeMap;
 use self::{
     chunk::{CHUNK_SPAN, VersionChunk},
     staged_versions::StagedVersions,
+    value_totals::ValueTotals,
     version::{Version, VersionLinks, VersionPosition, VersionRef},
 };
-use crate::state_hash::StateHash;
+use crate::{cold::StoredValue, state_hash::StateHash};
 
 /// The log of versions.
 #[derive(Debug, Default)]
@@ -57,6 +59,7 @@ pub(crate) struct VersionLog {
     retained: BTreeMap<u64, RetainedVersion>,
     /// Logical bytes of the retained versions.
     retained_bytes: u64,
+    pub(crate) values: ValueTotals,
 }
 
 /// A consistent view of the log, which a walk reads while the log changes.
@@ -127,6 +130,7 @@ impl VersionLog {
         self.hash += hash;
         self.count += 1;
         self.next += 1;
+        self.values.add(&version.value);
         self.open.push(ordinal, version, hash);
         ordinal
     }
@@ -178,6 +182,7 @@ impl VersionLog {
         }
         self.hash -= hash;
         self.count -= 1;
+        self.values.remove(&version.value);
         let freed = FreedVersion { bytes: version.logical_bytes(), previous: version.previous };
         // The newest walk has the highest end.
         if self.pins.last().is_some_and(|pin| ordinal < pin.end) {
@@ -185,6 +190,38 @@ impl VersionLog {
             self.retained.insert(ordinal, RetainedVersion { version, freed_before: self.next_pin });
         }
         Some(freed)
+    }
+
+    /// Puts `next`, the same value in another place, into the version at `ordinal`, if that still has
+    /// the value `earlier`.
+    pub(crate) fn replace_value(
+        &mut self,
+        ordinal: u64,
+        earlier: &StoredValue,
+        next: &StoredValue,
+    ) {
+        let chunk = match self.closed_at(ordinal).filter(|_| ordinal < self.open.start) {
+            Some(at) => &mut self.closed[at],
+            None => &mut self.open,
+        };
+        let version = chunk.slot(ordinal).and_then(|slot| chunk.slots[slot].as_mut());
+        let Some(version) = version.filter(|version| version.value.is(earlier)) else { return };
+        self.values.remove(&version.value);
+        version.value = next.clone().into();
+        self.values.add(&version.value);
+        if self.values.is_cached(&version.value) {
+            self.values.cached_from = self.values.cached_from.min(ordinal);
+        }
+    }
+
+    /// Sets the length from which values count as cached; a change reads every version.
+    pub(crate) fn set_cold_len_min(&mut self, len_min: usize) {
+        if self.values.len_min != len_min {
+            let mut values =
+                ValueTotals { was_cold: self.values.was_cold, ..ValueTotals::new(len_min) };
+            self.from(0).for_each(|(_ordinal, version)| values.add(&version.value));
+            self.values = values;
+        }
     }
 
     /// Begins a walk: every version that exists now stays readable by [`Self::pinned_from`].
@@ -251,6 +288,21 @@ impl VersionLog {
             let Some((next_retained, _)) = retained.peek() else { return live.next() };
             let retained_first = live.peek().is_none_or(|(next_live, _)| next_retained < next_live);
             if retained_first { retained.next() } else { live.next() }
+        })
+    }
+
+    /// The first of [`Self::pinned_from`]: about `bytes_budget` logical bytes, and at least one.
+    pub(crate) fn pinned_slice(
+        &self,
+        pin: VersionLogPin,
+        ordinal: u64,
+        bytes_budget: u64,
+    ) -> impl Iterator<Item = (u64, &Version)> {
+        let mut bytes = 0;
+        self.pinned_from(pin, ordinal).take_while(move |(_ordinal, version)| {
+            let has_room = bytes < bytes_budget.max(1);
+            bytes += version.logical_bytes();
+            has_room
         })
     }
 

@@ -30,6 +30,7 @@ mod sites;
 mod sources;
 mod store;
 mod user_file;
+pub(crate) mod value_cache;
 
 use std::{
     path::{Path, PathBuf},
@@ -114,6 +115,8 @@ pub struct Config {
     pub repair: RepairMode,
     /// The pace at which memory and files are verified in the background.
     pub scrub: ScrubOptions,
+    /// The bytes of large values that stay in memory; `None` for the default.
+    pub value_cache_bytes: Option<u64>,
     /// How long to retry joining a cluster while the error is temporary.
     pub join_timeout: Duration,
     /// A file with the user that may add this node, `NAME:PASSWORD`, if the cluster has users.
@@ -255,6 +258,7 @@ impl Config {
             force_new_cluster: options.force_new_cluster.unwrap_or_default(),
             repair: repair_mode(options.repair.as_deref())?,
             scrub: scrub::resolve(options.scrub_bytes_per_second, options.scrub_interval_ms)?,
+            value_cache_bytes: value_cache::resolve(options.value_cache_bytes)?,
             join_timeout: join_timeout(options.join_timeout_ms)?,
             join_user_file: options.join_user_file,
             cluster_name,

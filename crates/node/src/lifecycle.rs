@@ -31,7 +31,7 @@ use mainstay_monitoring::{
     Metrics, MonitoredNode, Reliability, SledHistory, VERSION, monitor, record_last_run,
 };
 use mainstay_service::{InFlightLimits, Service};
-use mainstay_storage::StorageOptions;
+use mainstay_storage::{StorageOptions, ValueOptions};
 use mainstay_world::{
     Buggify, DataDirLock, Disk, Instant, Net, RealDisk, RealNet, Scope, TaskSupervisor, World,
     restarted, task_supervisor, with_causes,
@@ -44,6 +44,7 @@ use tracing::{error, info, warn};
 
 use self::restarts::{KeptSockets, Sockets};
 use crate::{
+    config::value_cache::default_cache_bytes,
     config::{ArchiveConfig, Config, MetricsAccess, RuntimeKind},
     default_quota::default_quota_bytes,
     enforced_settings,
@@ -210,12 +211,15 @@ async fn open_and_run(
         shutdown.await;
         systemd::notify(systemd::SystemdState::Stopping);
     });
+
     let observe = Box::new(|started: Option<&Consensus>| {
         if started.is_some() {
             systemd::notify(systemd::SystemdState::Ready);
         }
     });
-    let setup = NodeSetup { config, tls, storage: StorageOptions::default(), observe, shutdown };
+    let mut storage = StorageOptions::default();
+    storage.values.cache_bytes = default_cache_bytes(mainstay_world::memory_bytes_max());
+    let setup = NodeSetup { config, tls, storage, observe, shutdown };
     let ended = Box::pin(restarts::run(world, listeners, setup)).await;
     history.close().await;
     ended
@@ -552,6 +556,8 @@ fn consensus_options(
     } else {
         config.advertise_client_urls.clone()
     };
+    let cache_bytes = config.value_cache_bytes.unwrap_or(storage.values.cache_bytes);
+    let values = ValueOptions { cache_bytes, ..storage.values };
     let probe_interval_max = storage.probe_interval_max.filter(|_max| config.disk_probe);
     mainstay_consensus::Options {
         name: config.name.clone(),
@@ -564,7 +570,7 @@ fn consensus_options(
         version: VERSION.to_owned(),
         bootstrap: config.birth.clone(),
         settings: config.settings(),
-        storage: StorageOptions { probe_interval_max, ..storage },
+        storage: StorageOptions { probe_interval_max, values, ..storage },
         archive_floor: mainstay_consensus::ArchiveFloor::default(),
         gate: mainstay_consensus::WriteGate::new(config.sites.gate_rules()),
         repair: config.repair,

@@ -6,6 +6,7 @@ use std::{sync::Arc, time::Duration};
 
 use mainstay_consensus::{
     HandOverError, MembershipError, ProposeError, ReadIndexError, ReadOnlyReason, RequestRejection,
+    ValueError,
 };
 use mainstay_kv::{AuthRefusal, QueryError, Refusal};
 
@@ -72,6 +73,9 @@ pub enum ServiceError {
          a quorum; a stale read needs no quorum"
     )]
     ReadTimeout,
+    /// A cold value cannot be read from this node's disk.
+    #[error("{0}; nothing was done: ask another member, and see mainstay status for the repair")]
+    ValueUnreadable(Box<ValueError>),
     /// A transaction was applied, but the pairs of its response could not be read afterwards.
     #[error(
         "the write took effect at revision {revision}, so do not repeat it, but the keys of its \
@@ -153,6 +157,12 @@ impl ServiceError {
     /// Whether the permissions have changed since the request was checked.
     pub(crate) const fn is_outdated(&self) -> bool {
         matches!(self, Self::Refused(Refusal::Auth(AuthRefusal::RevisionChanged)))
+    }
+}
+
+impl From<ValueError> for ServiceError {
+    fn from(error: ValueError) -> Self {
+        Self::ValueUnreadable(Box::new(error))
     }
 }
 

@@ -13,11 +13,13 @@ pub(crate) mod range_parts;
 mod sorted;
 pub(crate) mod txn_plan;
 pub(crate) mod validation;
+pub(crate) mod values;
 
 use mainstay_consensus::Consensus;
-use mainstay_kv::{KeyRange, KeyValue, QueryError, RangeEnd, RangeOutcome, RangeQuery, Store};
+use mainstay_kv::{KeyRange, QueryError, RangeEnd, RangeOutcome, RangeQuery, Store, StoredRange};
 use mainstay_world::Instant;
 
+use self::values::{complete, pair_bytes, pairs_bytes, read_with_values};
 use crate::{
     admission::limits::{InFlightCounters, ResponseReservation},
     error::ServiceError,
@@ -76,7 +78,7 @@ impl RangeRead<'_> {
             let mut reservation = self.in_flight.reserve_response();
             // Scans are boxed to keep the future for a single key small.
             let result = if self.query.range.end == RangeEnd::Single {
-                read_single_key(reader, self.query)
+                self.single_key(reader).await
             } else if self.query.count_only {
                 Box::pin(self.count_only(reader)).await
             } else if self.query.is_plain() {
@@ -95,6 +97,18 @@ impl RangeRead<'_> {
         }
     }
 
+    /// Reads one key. It takes no room: large reads must not get it refused.
+    async fn single_key(
+        &self,
+        reader: &impl StoreReader,
+    ) -> Result<(RangeOutcome, u64), ServiceError> {
+        let read = read_with_values(reader, self.in_flight, self.deadline, |store, loaded| {
+            Ok((store.range_with(self.query, loaded)?, store.revision()))
+        });
+        let (result, revision) = read.await?;
+        Ok((result?, revision))
+    }
+
     async fn in_slices(
         &self,
         reader: &impl StoreReader,
@@ -106,7 +120,8 @@ impl RangeRead<'_> {
         let mut slice = RangeQuery { limit: next_limit(0), ..self.query.clone() };
         let mut whole: Option<(RangeOutcome, u64)> = None;
         loop {
-            let (mut next, revision) = reader.read(|store| (store.page(&slice), store.revision()));
+            let (mut next, revision) =
+                reader.read(|store| (store.stored_page(&slice), store.revision()));
             let next = next.as_mut().map_err(|error| ServiceError::Query(*error))?;
             let cut = self.cut(next, reservation.bytes());
             reservation.grow(pairs_bytes(&next.pairs))?;
@@ -117,7 +132,9 @@ impl RangeRead<'_> {
             if slice.revision == 0 {
                 slice.revision = *revision;
             }
-            result.pairs.append(&mut next.pairs);
+            result
+                .pairs
+                .append(&mut complete(std::mem::take(&mut next.pairs), self.deadline).await?);
             result.more = next.more || cut;
             let got = result.pairs.len() as u64;
             let enough = cut || (limit > 0 && got >= limit);
@@ -183,7 +200,7 @@ impl RangeRead<'_> {
 
     /// Truncates `slice` where the page, which has `before` bytes so far, is full; returns whether
     /// it did. A page has at least one pair.
-    fn cut(&self, slice: &mut RangeOutcome, before: usize) -> bool {
+    fn cut(&self, slice: &mut StoredRange, before: usize) -> bool {
         let Some(cut_bytes) = self.page.map(|page| page.bytes_max) else { return false };
         let mut bytes = before;
         let stays = slice.pairs.iter().position(|pair| {
@@ -194,24 +211,6 @@ impl RangeRead<'_> {
         // `None` means that the whole slice fits.
         stays.inspect(|stays| slice.pairs.truncate(*stays)).is_some()
     }
-}
-
-/// Reads one key. It takes no room: its value is shared with the store, and large reads must not
-/// get it refused.
-fn read_single_key(
-    reader: &impl StoreReader,
-    query: &RangeQuery,
-) -> Result<(RangeOutcome, u64), ServiceError> {
-    let (result, revision) = reader.read(|store| (store.range(query), store.revision()));
-    Ok((result?, revision))
-}
-
-pub(crate) fn pairs_bytes(pairs: &[KeyValue]) -> usize {
-    pairs.iter().map(pair_bytes).sum()
-}
-
-const fn pair_bytes(pair: &KeyValue) -> usize {
-    size_of::<KeyValue>() + pair.key.len() + pair.value.len()
 }
 
 #[cfg(test)]
@@ -335,6 +334,10 @@ mod tests {
         assert_eq!(refused, Err(ServiceError::ResponseTooLarge { limit: 5_000 }));
         let few = RangeQuery { limit: 10, ..query };
         bounded(&store, &few, limits, None).await.expect("fewer keys fit");
+    }
+
+    fn pairs_bytes(pairs: &[mainstay_kv::KeyValue]) -> usize {
+        pairs.iter().map(|pair| pair_bytes(&pair.clone().into())).sum()
     }
 
     #[tokio::test]

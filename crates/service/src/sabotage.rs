@@ -13,7 +13,7 @@ impl Sabotage {
     /// A turn from the feed.
     pub(crate) fn turn(&self, turn: &mut AppliedBatch) {
         if self.0.is_planted("drop-watch-event") {
-            turn.changes.retain(|changes| !changes.revision.is_multiple_of(16));
+            turn.changes.retain(|changes| !changes.revision().is_multiple_of(16));
         }
     }
 

@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 use mainstay_consensus::{AppliedBatch, ApplyFeed, FeedSubscription};
 use mainstay_kv::{
-    Applied, Changes, ClockStamp, Command, Delete, ENVELOPE_FORMAT, Envelope, KeyRange,
-    PartlyReadRevision, Proposal, Put, QueryError, Store,
+    Applied, ClockStamp, Command, Delete, ENVELOPE_FORMAT, Envelope, KeyRange, PartlyReadRevision,
+    Proposal, Put, QueryError, Store, StoredChanges,
 };
 
 use crate::{read::StoreReader, watch::change_reader::ChangeSource};
@@ -102,8 +102,8 @@ impl ChangeSource for TestStore {
         from_revision: u64,
         bytes_max: usize,
         unfinished: &mut PartlyReadRevision,
-    ) -> Result<Changes, QueryError> {
-        self.read(|store| store.changes_in_parts(range, from_revision, bytes_max, unfinished))
+    ) -> Result<StoredChanges, QueryError> {
+        self.read(|store| store.stored_changes(range, from_revision, bytes_max, unfinished))
     }
 
     fn bounds(&self) -> (u64, u64) {

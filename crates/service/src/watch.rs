@@ -11,6 +11,7 @@
 //! change is missing or duplicated, and a slow reader of past changes delays no other watch.
 
 pub(crate) mod change_reader;
+mod cold_changes;
 mod group;
 pub(crate) mod hub;
 mod inbox;
@@ -91,6 +92,8 @@ pub enum CancelReason {
     StoreReplaced,
     /// The client lost the permission to read these keys, or its credentials were changed.
     NotPermitted,
+    /// A cold value of the next changes cannot be read on this node.
+    ValueUnreadable,
 }
 
 impl CancelReason {
@@ -102,6 +105,7 @@ impl CancelReason {
             Self::ShuttingDown => "shutting_down",
             Self::StoreReplaced => "store_replaced",
             Self::NotPermitted => "not_permitted",
+            Self::ValueUnreadable => "value_unreadable",
         }
     }
 }

@@ -23,6 +23,7 @@
 //! | `storage` | [`Storage`], the handle, opening it, and the scrub of its files |
 //! | `wal` | the log: its formats, its writer and readers, and recovery after a crash |
 //! | `vote`, `snapshot` | the other two kinds of Raft's state, each in its own files |
+//! | `values` | the files of the values that are not in memory, which snapshots refer to |
 //! | `data_dir` | whose directory it is, which files it has, its repair, reading it without a node |
 //! | `disk`, `identity`, `error` | what all files share: retries, headers, kinds of failure |
 //!
@@ -37,6 +38,7 @@ mod options;
 mod sabotage;
 mod snapshot;
 mod storage;
+mod values;
 mod vote;
 mod wal;
 
@@ -58,15 +60,19 @@ pub use error::damaged_range::DamagedRange;
 pub use error::failure::{FreeSpaceState, StorageFailure};
 pub use error::open::OpenError;
 pub use identity::{ForeignFileError, Identity};
-pub use options::StorageOptions;
+pub use options::{StorageOptions, ValueOptions};
 pub use snapshot::SnapshotInfo;
 pub use snapshot::format::{SNAPSHOT_CHUNK_BYTES_MAX, SNAPSHOT_META_BYTES_MAX};
 pub use snapshot::reader::{SnapshotReadError, SnapshotReader};
+pub use snapshot::target::SnapshotTarget;
 pub use snapshot::writer::SnapshotWriter;
 pub use storage::open::RecoveredState;
 pub use storage::replace::SnapshotPin;
 pub use storage::scrub::{FileScrub, FileScrubError, ScrubbedFiles};
 pub use storage::{ENTRY_BYTES_MAX, Storage, SyncProgress};
+pub use values::{
+    ValueExtent, ValueFile, ValueFileStats, ValueFiles, value_file_name, writer::ValueWriter,
+};
 pub use vote::Vote;
 pub use wal::known_terms::{KnownTerms, TermSpan};
 pub use wal::reader::ReadError;

@@ -41,6 +41,25 @@ pub struct StorageOptions {
     pub log_bytes_min: u64,
     /// A snapshot is synced whenever this many more bytes were written.
     pub snapshot_sync_bytes: u64,
+    /// For the component that moves values into value files; storage does not use them.
+    pub values: ValueOptions,
+}
+
+/// Which values are moved into value files, and when.
+#[derive(Debug, Clone, Copy)]
+pub struct ValueOptions {
+    /// The oldest values are moved out while those in memory exceed this many bytes.
+    pub cache_bytes: u64,
+    /// Shorter values always stay in memory and do not count; `None` for the store's default.
+    pub len_min: Option<usize>,
+    /// The size from which a value file takes no further values, in bytes.
+    pub file_bytes: u64,
+}
+
+impl Default for ValueOptions {
+    fn default() -> Self {
+        Self { cache_bytes: 128 * MIB, len_min: None, file_bytes: 64 * MIB }
+    }
 }
 
 impl Default for StorageOptions {
@@ -59,6 +78,7 @@ impl Default for StorageOptions {
             snapshot_reserve_bytes: 64 * MIB,
             log_bytes_min: 64 * MIB,
             snapshot_sync_bytes: 2 * MIB,
+            values: ValueOptions::default(),
         }
     }
 }

@@ -9,6 +9,7 @@
 pub(crate) mod format;
 pub(crate) mod reader;
 pub(crate) mod store;
+pub(crate) mod target;
 pub(crate) mod writer;
 
 use std::sync::{
@@ -22,7 +23,7 @@ use mainstay_world::Disk;
 
 use self::format::{
     RecordHeader, SNAPSHOT_END_LEN, SNAPSHOT_FORMAT, SNAPSHOT_RECORD_LEN, SnapshotHead,
-    SnapshotRecordKind, SnapshotTrailer, read_end,
+    SnapshotRecordKind, SnapshotTrailer, read_end, read_value_list, value_list_len,
 };
 use crate::{
     entry::LogPosition,
@@ -31,6 +32,7 @@ use crate::{
         open::OpenError,
     },
     identity::Identity,
+    values::{ValueFile, ValueFiles},
 };
 
 const PREFIX: &str = "snapshot-";
@@ -72,11 +74,30 @@ pub(crate) struct SnapshotFile {
     pub(crate) number: u64,
     disk: Arc<dyn Disk>,
     superseded: AtomicBool,
+    /// The ids and lengths of the value files, as the file lists them.
+    listed: Vec<(u64, u64)>,
+    /// The value files by id, each pinned once.
+    pub(crate) value_files: Vec<Arc<ValueFile>>,
 }
 
 impl SnapshotFile {
     pub(crate) const fn new(info: SnapshotInfo, number: u64, disk: Arc<dyn Disk>) -> Self {
-        Self { info, number, disk, superseded: AtomicBool::new(false) }
+        let superseded = AtomicBool::new(false);
+        Self { info, number, disk, superseded, listed: Vec::new(), value_files: Vec::new() }
+    }
+
+    /// Opens the value files that a snapshot from before the start refers to.
+    pub(crate) async fn open_value_files(&mut self, files: &ValueFiles) -> Result<(), OpenError> {
+        while let Some(&(id, len)) = self.listed.get(self.value_files.len()) {
+            self.value_files.push(files.open(id, len).await?);
+        }
+        Ok(())
+    }
+
+    /// The value file with this id, if the snapshot refers to it.
+    pub(crate) fn value_file(&self, id: u64) -> Option<&Arc<ValueFile>> {
+        let at = self.value_files.binary_search_by_key(&id, |file| file.id()).ok()?;
+        Some(&self.value_files[at])
     }
 
     /// Marks the snapshot as replaced: its file is removed when the last reader is dropped.
@@ -97,6 +118,7 @@ impl Drop for SnapshotFile {
         if self.superseded.load(Ordering::Relaxed) {
             // The call submits the removal; a file that remains is removed at the next start.
             drop(self.disk.remove(&self.info.file_name));
+            self.value_files.iter().for_each(|file| file.unpin());
         }
     }
 }
@@ -106,7 +128,7 @@ pub(crate) fn chain_seed(file_header: &[u8]) -> u32 {
     checksum(0, file_header)
 }
 
-/// Reads the first and the last record of a snapshot; the chunks are verified when they are read.
+/// Reads the first and the last records of a snapshot; the chunks are verified when they are read.
 pub(crate) async fn read_snapshot(
     disk: &Arc<dyn Disk>,
     identity: &Identity,
@@ -140,9 +162,18 @@ pub(crate) async fn read_snapshot(
     let end_at = bytes.saturating_sub(SNAPSHOT_END_LEN as u64);
     let end = disk.read_at(file, end_at, SNAPSHOT_END_LEN).await.map_err(failed("read"))?;
     let end = read_end(&end).map_err(damaged(end_at))?;
+    let mut listed = Vec::new();
+    if end.value_files > 0 {
+        let len = value_list_len(end.value_files as usize);
+        let list_at = end_at.saturating_sub(len as u64);
+        let list = disk.read_at(file, list_at, len).await.map_err(failed("read"))?;
+        listed = read_value_list(&list).map_err(damaged(list_at))?;
+    }
     disk.close(file).await.map_err(failed("close"))?;
     let info = SnapshotInfo { last: head.last, meta: head.meta, bytes, file_name: name.to_owned() };
-    Ok((SnapshotFile::new(info, number, Arc::clone(disk)), end))
+    let mut file = SnapshotFile::new(info, number, Arc::clone(disk));
+    file.listed = listed;
+    Ok((file, end))
 }
 
 fn read_head(

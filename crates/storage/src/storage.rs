@@ -12,11 +12,14 @@ use tokio::sync::{oneshot, watch};
 use crate::{
     entry::{LogEntry, LogPosition},
     error::failure::{FreeSpaceState, StorageFailure},
+    options::ValueOptions,
     snapshot::{
         SnapshotInfo,
         reader::{SnapshotReadError, SnapshotReader},
+        target::SnapshotTarget,
         writer::SnapshotWriter,
     },
+    values::ValueFiles,
     vote::Vote,
     wal::{
         WalShared, WalState, WriterPhase,
@@ -303,8 +306,39 @@ impl Storage {
         last: Option<LogPosition>,
         meta: Bytes,
     ) -> io::Result<SnapshotWriter> {
-        let synced_frame = self.shared().state().synced_frame;
-        SnapshotWriter::begin(Arc::clone(&self.shared().snapshots), last, meta, synced_frame).await
+        self.snapshot_target().begin(last, meta, false).await
+    }
+
+    /// The directory, for a snapshot that may refer to value files.
+    #[must_use]
+    pub fn snapshot_target(&self) -> SnapshotTarget {
+        SnapshotTarget {
+            snapshots: Arc::clone(&self.shared().snapshots),
+            synced_frame: self.shared().state().synced_frame,
+            value_files: self.value_files().clone(),
+            value_options: self.value_options(),
+        }
+    }
+
+    /// The value files of the directory.
+    #[must_use]
+    pub fn value_files(&self) -> &ValueFiles {
+        &self.shared().value_files
+    }
+
+    /// The options for values with which it was opened.
+    #[must_use]
+    pub fn value_options(&self) -> ValueOptions {
+        self.shared().options.values
+    }
+
+    /// The bytes of the value files that only the newest snapshot needs: the next one frees them.
+    #[must_use]
+    pub fn unused_value_bytes(&self) -> u64 {
+        let snapshot = self.shared().snapshots.state().current.clone();
+        let files = snapshot.iter().flat_map(|snapshot| &snapshot.value_files);
+        let unused = files.filter(|file| file.live_bytes() == 0 && !file.is_being_written());
+        unused.map(|file| file.bytes()).sum()
     }
 
     /// The newest finished snapshot.

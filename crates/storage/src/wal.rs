@@ -46,6 +46,7 @@ use crate::{
     options::StorageOptions,
     sabotage,
     snapshot::store::SnapshotStore,
+    values::ValueFiles,
     vote::Vote,
 };
 
@@ -58,6 +59,7 @@ pub(crate) struct WalShared {
     /// segments.
     pub(crate) background_disk: Arc<dyn Disk>,
     pub(crate) snapshots: Arc<SnapshotStore>,
+    pub(crate) value_files: ValueFiles,
     pub(crate) identity: Identity,
     pub(crate) options: StorageOptions,
     pub(crate) buggify: Buggify,
@@ -141,6 +143,7 @@ impl WalShared {
 
     /// Makes the writer write the queued items and end.
     pub(crate) fn close(&self) {
+        self.value_files.close();
         let mut state = self.state();
         if matches!(state.phase, WriterPhase::Running) {
             state.phase = WriterPhase::Closing;

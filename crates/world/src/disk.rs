@@ -51,6 +51,18 @@ pub trait Disk: Send + Sync + 'static {
     /// next read of them reaches the device. Nothing waits for it, and it cannot fail.
     fn drop_cached(&self, _file: FileId, _offset: u64, _len: u64) {}
 
+    /// As [`Self::read_at`], for data whose write has returned: the read need not wait for earlier
+    /// calls.
+    fn read_unordered(&self, file: FileId, offset: u64, len: usize) -> DiskFuture<Bytes> {
+        self.read_at(file, offset, len)
+    }
+
+    /// Reads exactly `len` bytes in the caller's thread, if that needs no I/O because they are in the
+    /// page cache.
+    fn read_cached(&self, _file: FileId, _offset: u64, _len: usize) -> Option<Bytes> {
+        None
+    }
+
     /// The length of the file in bytes.
     fn length(&self, file: FileId) -> DiskFuture<u64>;
 

@@ -29,6 +29,7 @@ const LAYERS: &[&[&str]] = &[
         "versions",
         "write_trace",
     ],
+    &["values"],
     &["apply"],
     &["peer"],
     &["log"],

@@ -9,15 +9,21 @@
 use std::collections::VecDeque;
 
 use mainstay_kv::{
-    Envelope, PreparedDeletes, Store,
+    Envelope, MissingValues, PreparedDeletes, Store,
     outcome::{Applied, Outcome},
 };
 use mainstay_world::{Buggify, Instant};
 use openraft::storage::ApplyResponder;
 
 use crate::{
-    apply::{feed::AppliedBatch, sabotage, shared_store::SharedStore},
+    apply::{
+        feed::AppliedBatch,
+        sabotage,
+        shared_store::SharedStore,
+        value_cache::{ValueBytes, ValueCache},
+    },
     raft::type_config::{LogId, TypeConfig},
+    values::load::{ValueError, load_values},
 };
 
 /// By what factor preparation speeds up a change.
@@ -25,6 +31,9 @@ const PREPARED_IS_FASTER: u64 = 10;
 
 /// Keys processed in one step of a preparation: about a millisecond of work.
 const STEP_KEYS: usize = 4 * 1_024;
+
+/// The cold values of later entries are loaded with those of the next one, up to this many bytes.
+const LOAD_AHEAD_BYTES: usize = 4 * 1024 * 1024;
 
 /// The handle through which openraft responds to the proposer once an entry is applied.
 pub(super) type Responder = ApplyResponder<TypeConfig>;
@@ -34,6 +43,8 @@ pub(super) struct Applier {
     pub(super) store: SharedStore,
     pub(super) buggify: Buggify,
     pub(super) limits: BatchLimits,
+    /// `None` in tests without storage.
+    pub(super) cache: Option<ValueCache>,
 }
 
 /// The bounds of one batch.
@@ -77,14 +88,24 @@ struct ApplyBatch {
     preparation: Option<PreparedDeletes>,
     /// Whether the last entry replaced the store by a base of the primary.
     has_replaced: bool,
+    /// The cold values to load before the next entry.
+    missing: MissingValues,
+    /// The bytes of values to move out before the next entry.
+    owed_bytes: u64,
 }
 
 impl Applier {
     /// Applies the decoded entries.
-    pub(super) async fn apply(&self, mut commands: VecDeque<CommittedEntry>) {
+    ///
+    /// # Errors
+    /// A value that one of them needs cannot be read; those that were not applied are left.
+    pub(super) async fn apply(
+        &self,
+        commands: &mut VecDeque<CommittedEntry>,
+    ) -> Result<(), ValueError> {
         let mut preparation = None;
         while !commands.is_empty() {
-            let batch = self.apply_locked(&mut commands, preparation.take());
+            let batch = self.apply_locked(commands, preparation.take());
             let published = batch.last.map(|last| self.store.publish(&last, batch.has_replaced));
             for (responder, applied) in batch.responses {
                 responder.send(applied);
@@ -95,12 +116,20 @@ impl Applier {
                 None => {}
             }
             self.tidy().await;
+            if let Some(cache) = self.cache.as_ref().filter(|_| batch.owed_bytes > 0) {
+                Box::pin(cache.make_room(batch.owed_bytes)).await;
+            }
+            if !batch.missing.is_empty() {
+                let loaded = load_values(&batch.missing).await?;
+                self.store.lock_mut().provide_values(loaded);
+            }
             if let Some(begun) = batch.preparation {
                 preparation = Some(self.prepare(begun).await);
             } else if !commands.is_empty() {
                 tokio::task::yield_now().await;
             }
         }
+        Ok(())
     }
 
     /// Publishes a batch in the feed; the changes of many keys are collected while others read.
@@ -127,10 +156,15 @@ impl Applier {
         sabotage::flip_bit(&self.buggify, &mut store);
         let envelopes = commands.iter().filter_map(|command| command.envelope.as_ref());
         store.read_ahead(envelopes.map(|envelope| &envelope.proposal.command));
+        let values_before = ValueBytes::of(&store);
         let changes_before = store.version_work_count();
         let changes = |store: &Store| store.version_work_count().saturating_sub(changes_before);
         let mut prepared = 0;
         while changes(&store) < self.limits.changes && !batch.has_replaced {
+            if let Some(missing) = missing_values(&mut store, commands, batch.last.is_some()) {
+                (batch.missing, batch.preparation) = (missing, preparation);
+                break;
+            }
             let Some(command) = commands.pop_front() else { break };
             if let Some(envelope) = &command.envelope {
                 // At a standby, the primary's envelope says what happens and who asked for it.
@@ -188,6 +222,10 @@ impl Applier {
                 batch.responses.push((responder, applied));
             }
         }
+        if commands.is_empty() {
+            store.take_provided_values();
+        }
+        batch.owed_bytes = self.cache.as_ref().map_or(0, |it| it.note(values_before, &mut store));
         // Prepared changes take a tenth of the time.
         self.note_work(changes(&store).saturating_sub(prepared) + prepared / PREPARED_IS_FASTER);
         drop((hashes, authors, store));
@@ -196,9 +234,12 @@ impl Applier {
     }
 
     /// Replaces the store, and frees the old one in steps.
-    pub(super) fn replace(&self, next: Store) {
+    pub(super) fn replace(&self, mut next: Store) {
         self.store.authors().clear();
         self.store.hashes().clear();
+        if let Some(cache) = &self.cache {
+            cache.note(ValueBytes::of(&next), &mut next);
+        }
         let old = std::mem::replace(&mut *self.store.lock_mut(), next);
         if old.sequence() > 0 {
             free_in_steps(old);
@@ -228,6 +269,35 @@ impl Applier {
     fn note_work(&self, changes: u64) {
         self.buggify.note("store.worked", || [changes]);
     }
+}
+
+/// The cold values that the first of `commands` lacks, if any, with those that the following ones
+/// would lack if they were applied now. After `has_applied` others, their values are dropped.
+fn missing_values(
+    store: &mut Store,
+    commands: &VecDeque<CommittedEntry>,
+    has_applied: bool,
+) -> Option<MissingValues> {
+    let lacks = |store: &Store, command: &CommittedEntry| {
+        let envelope = command.envelope.as_ref();
+        envelope.map(|it| store.missing_values(it, command.term())).unwrap_or_default()
+    };
+    if store.cold_value_bytes() == 0 || lacks(store, commands.front()?).is_empty() {
+        return None;
+    }
+    if has_applied {
+        store.take_provided_values();
+    }
+    let (mut missing, mut bytes) = (MissingValues::default(), 0);
+    for command in commands {
+        let lacking = lacks(store, command);
+        bytes += lacking.bytes();
+        if bytes > LOAD_AHEAD_BYTES && !missing.is_empty() {
+            break;
+        }
+        missing.extend(lacking.iter());
+    }
+    Some(missing)
 }
 
 fn free_in_steps(store: Store) {
@@ -287,7 +357,7 @@ mod tests {
     /// read.
     async fn apply_beside_a_reader<T>(
         applier: &Applier,
-        entries: VecDeque<CommittedEntry>,
+        mut entries: VecDeque<CommittedEntry>,
         read: impl Fn(&Store) -> T,
     ) -> Vec<T> {
         let (store, is_done) = (applier.store.clone(), Cell::new(false));
@@ -300,7 +370,7 @@ mod tests {
             found
         };
         let apply = async {
-            applier.apply(entries).await;
+            applier.apply(&mut entries).await.expect("no value is cold");
             is_done.set(true);
         };
         // `join` always polls the two in the same order.
@@ -309,13 +379,14 @@ mod tests {
 
     fn applier() -> Applier {
         let (store, buggify) = (SharedStore::new(), Buggify::none());
-        Applier { store, buggify, limits: BatchLimits::default() }
+        Applier { store, buggify, limits: BatchLimits::default(), cache: None }
     }
 
     #[tokio::test]
     async fn readers_run_during_a_large_deletion_and_see_all_keys_or_none() {
         let applier = applier();
-        applier.apply(entries(1, (0..KEYS).map(|number| Command::Put(put(number))))).await;
+        let mut puts = entries(1, (0..KEYS).map(|number| Command::Put(put(number))));
+        applier.apply(&mut puts).await.expect("no value is cold");
         assert_eq!(applier.store.read(Store::key_count), KEYS);
         let range = KeyRange { start: Bytes::from("key"), end: RangeEnd::Unbounded };
         let delete = Command::Delete(Delete { range, want_previous: false });
@@ -354,13 +425,22 @@ mod tests {
         let tail = [compact(KEYS + 1), delete, Command::Put(put(0)), compact(KEYS + 3)];
         // What is compacted is freed with the entries that follow.
         let ticks = std::iter::repeat_n(Command::Tick, 100);
-        applier.apply(entries(1, puts.chain(tail).chain(ticks))).await;
+        applier
+            .apply(&mut entries(1, puts.chain(tail).chain(ticks)))
+            .await
+            .expect("no value is cold");
         assert!(applier.store.read(|store| store.changes(KEYS + 2, 1)).is_err());
         let (mut next_revision, mut events) = (batches.changes_from(), Vec::new());
         while let Some(batch) = batches.take() {
             assert_eq!(batch.changes_from, next_revision);
             next_revision = batch.revision + 1;
-            events.extend(batch.changes.iter().map(|changes| changes.events.len() as u64));
+            events.extend(batch.changes.into_iter().map(|changes| {
+                changes
+                    .complete(&mainstay_kv::LoadedValues::new())
+                    .expect("none is cold")
+                    .events
+                    .len() as u64
+            }));
         }
         assert_eq!(next_revision, KEYS + 4);
         let singles = (0..KEYS).map(|_put| 1);

@@ -14,7 +14,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
 };
 
-use mainstay_kv::{Event, KeyRange, PartlyReadRevision, RevisionChanges, Store};
+use mainstay_kv::{KeyRange, PartlyReadRevision, Store, StoredRevision};
 use mainstay_world::BoxFuture;
 use tokio::sync::Notify;
 
@@ -49,8 +49,8 @@ pub struct AppliedBatch {
     /// All changes from this revision to `revision`; above `revision` if there are none or the
     /// subscriber did not ask for them.
     pub changes_from: u64,
-    /// These changes, ascending.
-    pub changes: Vec<Arc<RevisionChanges>>,
+    /// These changes, ascending. Their cold values stay readable, also after a compaction.
+    pub changes: Vec<StoredRevision>,
 }
 
 impl AppliedBatch {
@@ -72,8 +72,7 @@ impl AppliedBatch {
     }
 
     fn changes_bytes(&self) -> u64 {
-        let events = self.changes.iter().flat_map(|revision| &revision.events);
-        events.map(Event::logical_bytes).sum()
+        self.changes.iter().map(StoredRevision::bytes_in_memory).sum()
     }
 }
 
@@ -87,7 +86,7 @@ struct FeedState {
     subscribers: Vec<FeedSubscriber>,
     /// The changes since the last published batch: all from `collected_from` to before
     /// `next_revision`.
-    collected: Vec<Arc<RevisionChanges>>,
+    collected: Vec<StoredRevision>,
     collected_from: u64,
     next_revision: u64,
     /// The part already read of a large revision.
@@ -157,10 +156,10 @@ impl ApplyFeed {
         }
         let FeedState { next_revision, unfinished, .. } = &mut *state;
         let all = KeyRange::all();
-        match store.changes_in_parts(&all, *next_revision, SLICE_BYTES, unfinished) {
+        match store.stored_changes(&all, *next_revision, SLICE_BYTES, unfinished) {
             Ok(changes) => {
                 *next_revision = changes.next_revision;
-                state.collected.extend(changes.revisions.into_iter().map(Arc::new));
+                state.collected.extend(changes.revisions);
                 state.next_revision <= store.revision()
             }
             // Only if the store was replaced or compacted without a batch; subscribers see the gap.
@@ -316,7 +315,7 @@ mod tests {
     }
 
     fn revisions(batch: &AppliedBatch) -> Vec<u64> {
-        batch.changes.iter().map(|changes| changes.revision).collect()
+        batch.changes.iter().map(StoredRevision::revision).collect()
     }
 
     #[test]
@@ -343,7 +342,9 @@ mod tests {
         put(&mut store, &feed, Bytes::from_static(b"2"));
         let batch = changes.take().expect("is published");
         assert_eq!((batch.changes_from, revisions(&batch)), (3, vec![3]));
-        let previous = batch.changes[0].events[0].previous.as_ref().map(|pair| &pair.value[..]);
+        let first = batch.changes[0].clone().complete(&mainstay_kv::LoadedValues::new());
+        let first = first.expect("none is cold");
+        let previous = first.events[0].previous.as_ref().map(|pair| &pair.value[..]);
         assert_eq!(previous, Some(&b"1"[..]));
         let _present = positions.take();
         let batch = positions.take().expect("is published");

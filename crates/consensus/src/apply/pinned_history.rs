@@ -4,9 +4,14 @@
 //! Versions that compaction removes meanwhile are kept for it, up to a limit; a reader that exceeds
 //! the limit has to start again.
 
-use mainstay_kv::{HistoryIterator, HistoryIteratorInvalidated, HistoryVersion};
+use mainstay_kv::{
+    HistoryIterator, HistoryIteratorInvalidated, HistoryVersion, LoadedValues, Store,
+};
 
-use crate::apply::{scan_throttle::ScanThrottle, shared_store::SharedStore};
+use crate::{
+    apply::{scan_throttle::ScanThrottle, shared_store::SharedStore},
+    values::load::{ValueError, load_values},
+};
 
 /// The minimum limit on the logical bytes kept for readers; for a large store the limit is
 /// [half](RETAINED_PART) its size.
@@ -26,11 +31,14 @@ pub struct PinnedKeyHistory {
 }
 
 /// The rest of the history cannot be read; nothing else happened.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum HistoryError {
     /// The store was replaced.
     #[error(transparent)]
     Lost(#[from] HistoryIteratorInvalidated),
+    /// A cold value cannot be read.
+    #[error(transparent)]
+    Value(#[from] ValueError),
     /// Compaction freed too much meanwhile.
     #[error(
         "{bytes} bytes were compacted while the history was read, too many to keep for a reader; \
@@ -87,16 +95,21 @@ impl PinnedKeyHistory {
     pub async fn next(
         &mut self,
         bytes_budget: u64,
-        show: impl FnMut(HistoryVersion<'_>) + Send,
+        mut show: impl FnMut(HistoryVersion<'_>) + Send,
     ) -> Result<bool, HistoryError> {
         let Some(walk) = &mut self.walk else { return Ok(false) };
         let store = &self.store;
-        let (shown, bytes) = self.throttle.work(|| {
-            store.read(|store| {
-                (store.history_next(walk, bytes_budget, show), store.retained_bytes())
-            })
-        });
-        let shown = shown?;
+        let mut loaded = LoadedValues::new();
+        // The slice is fixed, so each round leaves fewer of its values to go cold.
+        let shown = loop {
+            let next =
+                |store: &Store| store.history_next_with(walk, bytes_budget, &loaded, &mut show);
+            match self.throttle.work(|| store.read(next)) {
+                Ok(shown) => break shown?,
+                Err(missing) => loaded.merge(load_values(&missing).await?),
+            }
+        };
+        let bytes = store.read(Store::retained_bytes);
         if bytes > RETAINED_BYTES_MIN.max(walk.bytes() / RETAINED_PART) {
             return Err(HistoryError::TooSlow { bytes });
         }

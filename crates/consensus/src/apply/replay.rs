@@ -17,6 +17,7 @@ use crate::{
     apply::{StateMachine, snapshot::stored_snapshot},
     damage::{Damage, FileDamage},
     raft::entry::entry_of,
+    values::load::ValueError,
 };
 
 /// Bytes of entries that are read at a time.
@@ -42,7 +43,9 @@ impl StateMachine {
             let Some(entries) = entries.ok().filter(|read| starts_at(read, next)) else { break };
             next += entries.len() as u64;
             let entries = entries.into_iter().map(|stored| Ok((entry_of(stored)?, None)));
-            self.apply(stream::iter(entries)).await?;
+            self.apply(stream::iter(entries))
+                .await
+                .inspect_err(|error| self.report_lost_value(error))?;
         }
         if next > first {
             info!(
@@ -51,6 +54,17 @@ impl StateMachine {
             );
         }
         Ok(())
+    }
+
+    /// A snapshot whose value an entry needs in vain is as damaged as one that cannot be read.
+    fn report_lost_value(&self, error: &io::Error) {
+        let lost = error.get_ref().and_then(|cause| cause.downcast_ref::<ValueError>());
+        if let Some((lost, info)) = lost.zip(self.storage.snapshot()) {
+            self.store.damage().resolve(&Damage::Value(lost.place.clone()));
+            self.store
+                .damage()
+                .report(Damage::Snapshot(FileDamage { file: info.file_name, offset: 0 }));
+        }
     }
 
     async fn load_snapshot(&mut self) -> io::Result<()> {

@@ -10,7 +10,7 @@
 use std::{collections::BTreeSet, io};
 
 use bytes::Bytes;
-use mainstay_kv::{Scrub, Store, StoreRestorer};
+use mainstay_kv::{Scrub, Store};
 use mainstay_storage::{LogPosition, SnapshotReader, Storage};
 use mainstay_world::Buggify;
 use openraft::RaftSnapshotBuilder;
@@ -25,11 +25,12 @@ use crate::{
         type_config::{LogId, SnapshotMeta, StoredMembership, TypeConfig},
     },
     sabotage,
+    values::{
+        mover::ValueMover,
+        snapshots::{SNAPSHOT_CHUNK_BYTES, read_store, write_chunk},
+    },
     versions::Versions,
 };
-
-/// Bytes of one chunk of a snapshot: a quarter of a millisecond's work if the keys are small.
-pub(crate) const SNAPSHOT_CHUNK_BYTES: usize = 64 * 1024;
 
 /// The largest meta record of a snapshot in bytes.
 const SNAPSHOT_META_BYTES_MAX: usize = 1024 * 1024;
@@ -141,7 +142,9 @@ impl PendingSnapshot {
     /// The error of the disk, or the store is not trusted. Nothing is left behind but a file that the next start removes.
     pub(crate) async fn write(mut self) -> io::Result<u64> {
         let last = self.header.last_position();
-        let mut writer = self.storage.snapshot_writer(last, self.header.to_bytes()?).await?;
+        let has_cold = self.store.read(|store| store.cold_value_bytes() > 0);
+        let target = self.storage.snapshot_target();
+        let mut writer = target.begin(last, self.header.to_bytes()?, has_cold).await?;
         let mut bytes = 0;
         let mut throttle = ScanThrottle::default();
         loop {
@@ -151,7 +154,8 @@ impl PendingSnapshot {
             });
             let Some(chunk) = chunk else { break };
             bytes += chunk.len();
-            writer.write(chunk).await?;
+            let cold = self.walk.as_ref().map_or(&[][..], |walk| walk.cold_values());
+            write_chunk(&mut writer, self.storage.value_files(), chunk, cold).await?;
             self.buggify.pause("consensus.snapshot-chunk").await;
             throttle.pause().await;
         }
@@ -226,23 +230,26 @@ pub(super) fn stored_snapshot(
 /// were removed.
 pub(super) async fn restore_with_removed(
     reader: SnapshotReader,
+    storage: &Storage,
     versions: Versions,
     preloaded: Option<Box<Store>>,
 ) -> io::Result<(Store, BTreeSet<u64>)> {
     let header = SnapshotHeader::from_bytes(&reader.info().meta)?;
-    match preloaded {
+    let mover = ValueMover::new(storage.value_files().clone(), storage.value_options());
+    // The cold values of a preloaded store belong to a storage that was closed.
+    match preloaded.filter(|store| store.cold_value_bytes() == 0) {
         Some(store) => Ok((*store, header.removed)),
-        None => Ok((restore(reader, versions).await?, header.removed)),
+        None => Ok((restore(reader, versions, Some(mover)).await?, header.removed)),
     }
 }
 
-/// Reads a whole snapshot file into a store.
-pub(crate) async fn restore(mut reader: SnapshotReader, versions: Versions) -> io::Result<Store> {
-    let mut restore = StoreRestorer::new();
-    while let Some(chunk) = reader.next().await.map_err(io::Error::other)? {
-        restore.push(&chunk).map_err(io::Error::other)?;
-    }
-    let store = restore.finish().map_err(io::Error::other)?;
+/// Reads a whole snapshot file into a store; the `mover` gets the values that exceed its cache.
+pub(crate) async fn restore(
+    reader: SnapshotReader,
+    versions: Versions,
+    mover: Option<ValueMover>,
+) -> io::Result<Store> {
+    let store = read_store(reader, mover).await?;
     versions.check_store(&store).map_err(io::Error::other)?;
     Ok(store)
 }

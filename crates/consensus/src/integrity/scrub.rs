@@ -9,15 +9,16 @@ use std::{
 };
 
 use futures_util::future::{join, join_all};
-use mainstay_kv::Scrub;
+use mainstay_kv::{MissingValues, Scrub, StoredValue, ValueBatch};
 use mainstay_storage::{FileScrub, FileScrubError, ScrubbedFiles};
 use mainstay_world::{self as world, Instant};
 use tracing::debug;
 
 use crate::{
-    apply::memory_scrub::MemoryScrub,
+    apply::{SharedStore, memory_scrub::MemoryScrub},
     damage::{Damage, FileDamage},
     integrity::DamageReporter,
+    values::load::verify_on_disk,
 };
 
 /// The longest wait for the first pass, and for the repetition of one that was interrupted.
@@ -25,6 +26,9 @@ const SOON: Duration = Duration::from_secs(10);
 
 /// How often a pass on request is begun, if it is interrupted.
 const ATTEMPTS_MAX: usize = 3;
+
+/// The bytes of cold values that are verified in one step.
+const VALUE_SLICE_BYTES: usize = 1024 * 1024;
 
 /// The pace of the scrub in the background.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -53,11 +57,14 @@ pub enum ScrubPart {
     Log,
     /// The vote and the record of the directory.
     SmallFiles,
+    /// The cold values.
+    Values,
 }
 
 impl ScrubPart {
     /// All parts.
-    pub const ALL: &'static [Self] = &[Self::Memory, Self::Snapshot, Self::Log, Self::SmallFiles];
+    pub const ALL: &'static [Self] =
+        &[Self::Memory, Self::Snapshot, Self::Log, Self::SmallFiles, Self::Values];
 
     /// The part in one word, which is also the [kind](Damage::kind) of its damage.
     #[must_use]
@@ -67,6 +74,7 @@ impl ScrubPart {
             Self::Snapshot => "snapshot",
             Self::Log => "log",
             Self::SmallFiles => "small_files",
+            Self::Values => "values",
         }
     }
 }
@@ -98,6 +106,7 @@ enum Cursor {
     Memory(Box<MemoryScrub>),
     /// With the kind of damage that it finds.
     Files(FileScrub, fn(FileDamage) -> Damage),
+    Values(SharedStore, ValueBatch),
 }
 
 impl Cursor {
@@ -113,12 +122,27 @@ impl Cursor {
             ScrubPart::SmallFiles => {
                 Self::Files(storage.scrub(ScrubbedFiles::Small), Damage::SmallFile)
             }
+            ScrubPart::Values => Self::Values(store.clone(), ValueBatch::default()),
         }
     }
 
     /// Verifies the next slice and returns its bytes; `None` when all were sound.
     async fn step(&mut self) -> Result<Option<u64>, ScrubFailure> {
         match self {
+            Self::Values(store, batch) => {
+                if batch.is_at_end() || store.read(|store| store.cold_value_bytes() == 0) {
+                    return Ok(None);
+                }
+                batch.clear();
+                while store.read(|store| store.collect_cold(batch, VALUE_SLICE_BYTES, |_| true)) {
+                    tokio::task::yield_now().await;
+                }
+                let values: MissingValues =
+                    batch.values().filter_map(StoredValue::as_cold).collect();
+                let verified = verify_on_disk(&values).await;
+                verified.map_err(|error| ScrubFailure::Damaged(Damage::Value(error.place)))?;
+                Ok(Some(batch.bytes() as u64))
+            }
             Self::Memory(scrub) => scrub.step().await.map_err(ScrubFailure::Damaged),
             Self::Files(scrub, damage) => scrub.step().await.map_err(|error| match error {
                 FileScrubError::Damaged { file, offset } => {

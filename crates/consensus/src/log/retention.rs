@@ -1,8 +1,9 @@
 //! Decides when a snapshot is taken and how much log is kept.
 //!
-//! A snapshot is taken when the log since the last one has grown larger than the state, so that its
-//! cost per entry does not depend on the size of the store, or when it has so many entries that a
-//! start would take long. Entries that a snapshot covers are kept for a while, so that a follower
+//! A snapshot is taken when it frees more than it writes, in log and in unused value files, so that
+//! its cost per entry does not depend on the size of the store, or when the log has so many entries
+//! that a start would take long. The size of the state is always that of its snapshot, without cold
+//! values. Entries that a snapshot covers are kept for a while, so that a follower
 //! that was away briefly receives entries instead of a snapshot. What is kept for followers is
 //! bounded, even for one that responds steadily and falls behind. So is what is kept for the
 //! archive.
@@ -35,6 +36,7 @@ use crate::{
     log::{archive_floor::ArchiveFloor, disk_space::DiskSpace},
     peer::link::PeerLinks,
     sabotage,
+    values::snapshots::own_snapshot_bytes,
 };
 
 /// How often the policy is checked.
@@ -113,7 +115,7 @@ impl LogRetention {
     /// The error of the disk, or the node is stopping.
     pub(crate) async fn take_snapshot(&self) -> io::Result<u64> {
         let _guard = self.one_at_a_time.lock().await;
-        let state_bytes = self.task.store.read(|store| store.space().bytes);
+        let state_bytes = self.task.store.read(own_snapshot_bytes);
         let work = self
             .task
             .raft
@@ -149,14 +151,28 @@ impl LogRetention {
         let since =
             self.task.storage.snapshot().and_then(|info| info.last).map_or(0, |last| last.index);
         let (state_bytes, versions) =
-            self.task.store.read(|store| (store.space().bytes, store.version_count()));
-        let log_bytes = self.task.storage.bytes_since(since);
+            self.task.store.read(|store| (own_snapshot_bytes(store), store.version_count()));
+        let log_bytes =
+            self.task.storage.bytes_since(since) + self.unused_bytes(since, state_bytes);
         let entries = self.task.storage.last().map_or(0, |last| last.index.saturating_sub(since));
         let before = self.snapshot_state_bytes.load(Ordering::Relaxed);
         since < self.task.store.old_format_upto()
             || log_bytes > self.task.log_bytes_min.max(state_bytes)
             || entries > ENTRIES_MIN.max(versions)
             || self.task.disk_space.is_nearly_full() && frees_enough(log_bytes, before, state_bytes)
+    }
+
+    /// What a snapshot would free besides log: unused value files, and a last snapshot that is much
+    /// larger because its values have been moved out since.
+    fn unused_bytes(&self, since: u64, state_bytes: u64) -> u64 {
+        let RetentionTask { store, storage, .. } = &self.task;
+        // The last snapshot was received and not installed; no own one can replace it yet.
+        if *store.applied_index().borrow() < since {
+            return 0;
+        }
+        let has_cold = store.read(|store| store.cold_value_bytes() > 0);
+        let last_bytes = storage.snapshot().filter(|_| has_cold).map_or(0, |info| info.bytes);
+        storage.unused_value_bytes() + last_bytes.saturating_sub(state_bytes.saturating_mul(2))
     }
 
     /// The last entry that every responding member has, or will have once the snapshot in flight to
@@ -180,12 +196,14 @@ impl LogRetention {
     }
 
     async fn purge(&self) {
-        let state_bytes = self.task.store.read(|store| store.space().bytes);
+        let (state_bytes, sent_bytes) =
+            self.task.store.read(|store| (own_snapshot_bytes(store), store.space().bytes));
         let (keep, keep_for_peers) = if self.task.disk_space.is_nearly_full() {
             (0, SHORT_BYTES_MIN)
         } else {
             let keep = self.task.log_bytes_min.max(state_bytes / 2);
-            (keep, keep.saturating_mul(KEPT_FOR_PEERS))
+            // A member that is further behind is sent the cold values, too.
+            (keep, keep.max(sent_bytes / 2).saturating_mul(KEPT_FOR_PEERS))
         };
         let Some(snapshot) = self.task.storage.snapshot().and_then(|info| info.last) else {
             return;

@@ -314,7 +314,8 @@ async fn serve_snapshot(
         let Some(begin) = snapshot_stream::receive_begin(&mut reader).await? else {
             return Ok(None);
         };
-        let received = snapshot_stream::receive(&mut reader, &mut writer, &running.storage, begin);
+        let target = running.storage.snapshot_target();
+        let received = snapshot_stream::receive(&mut reader, &mut writer, target, begin);
         received.await.map(Some)
     };
     let response = match received.await {

@@ -212,6 +212,7 @@ impl<'a> TaskSpawner<'a> {
             options.versions,
             signals.storage_failure.clone(),
         );
+        let start_value_tasks = machine.value_tasks();
         let config = Arc::new(raft_config(&options.settings)?);
         let log =
             LogStore::new(storage.clone(), world.buggify.clone(), Arc::clone(&signals.recorder))
@@ -219,6 +220,7 @@ impl<'a> TaskSpawner<'a> {
         let raft: RaftHandle = Raft::new(node_id, config, network, log, machine)
             .await
             .map_err(|error| StartError::Consensus(Box::new(error)))?;
+        start_value_tasks();
         let detector = PeerMonitor::new();
         let following = raft_observer::follow(
             raft.clone(),

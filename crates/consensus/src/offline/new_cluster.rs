@@ -24,10 +24,11 @@ use mainstay_world::{self as world, BoxFuture, Buggify, Disk};
 use openraft::Membership;
 
 use crate::{
-    apply::{SNAPSHOT_CHUNK_BYTES, SnapshotHeader},
+    apply::SnapshotHeader,
     raft::type_config::{StoredMembership, log_id},
     sabotage,
     status::MemberRecord,
+    values::snapshots::write_store,
 };
 
 /// What a new cluster is made of.
@@ -162,18 +163,11 @@ pub(super) async fn write_snapshot(
     header: &SnapshotHeader,
     on_written: &(dyn Fn(u64) + Sync),
 ) -> io::Result<()> {
-    let mut writer = storage.snapshot_writer(Some(last), header.to_bytes()?).await?;
-    let mut walk = store.snapshot_begin();
-    let mut next = store.snapshot_next(&mut walk, SNAPSHOT_CHUNK_BYTES);
-    while let Some(chunk) = next {
-        let len = chunk.len() as u64;
-        // The next chunk is encoded while the disk's thread writes this one.
-        let encode = async { store.snapshot_next(&mut walk, SNAPSHOT_CHUNK_BYTES) };
-        let (written, encoded) = tokio::join!(biased; writer.write(chunk), encode);
-        written?;
-        on_written(len);
-        next = encoded;
-    }
-    store.snapshot_end(walk);
-    writer.finish().await.map(drop)
+    Box::pin(write_store(
+        &storage.snapshot_target(),
+        store,
+        (Some(last), header.to_bytes()?),
+        on_written,
+    ))
+    .await
 }

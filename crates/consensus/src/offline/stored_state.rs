@@ -28,13 +28,14 @@ use crate::{
         type_config::{EntryPayload, StoredMembership},
     },
     status::MemberRecord,
+    values::load::{ValueError, apply_loading},
     versions::{UnsupportedFormat, Versions},
 };
 
 /// The store of a stopped node after its last entry, and the cluster as the node knew it.
 #[derive(Debug)]
 pub struct OfflineState {
-    /// The store, with every entry of the log applied.
+    /// The store, with every entry of the log applied. Its cold values stay in the directory.
     pub store: Store,
     /// The last entry.
     pub last: LogPosition,
@@ -58,6 +59,9 @@ pub enum OfflineStateError {
     /// The snapshot's content is not a store.
     #[error("its snapshot cannot be made into a store; nothing of it may be used")]
     SnapshotContent(#[source] io::Error),
+    /// A cold value that an entry needs cannot be read.
+    #[error("an entry of its log cannot be applied")]
+    Value(#[from] ValueError),
     /// The log cannot be read to its end.
     #[error("its log cannot be read")]
     Log(#[source] ReadError),
@@ -124,7 +128,7 @@ impl OfflineState {
             if let Some(reader) = reader {
                 let header = SnapshotHeader::from_bytes(&reader.info().meta);
                 let header = header.map_err(OfflineStateError::SnapshotContent)?;
-                state.store = restore(reader, Versions::default())
+                state.store = restore(reader, Versions::default(), None)
                     .await
                     .map_err(OfflineStateError::SnapshotContent)?;
                 state.note_membership(&header.membership());
@@ -145,7 +149,7 @@ impl OfflineState {
                         return Err(OfflineStateError::Gap { index: next });
                     }
                     next += 1;
-                    state.apply(entry)?;
+                    state.apply(entry).await?;
                 }
             }
             Ok(state)
@@ -166,7 +170,7 @@ impl OfflineState {
         has_quorum(&self.voters, |id| ids.contains(&id))
     }
 
-    fn apply(&mut self, stored: LogEntry) -> Result<(), OfflineStateError> {
+    async fn apply(&mut self, stored: LogEntry) -> Result<(), OfflineStateError> {
         let index = stored.index;
         let term = stored.term;
         let entry =
@@ -180,7 +184,7 @@ impl OfflineState {
                 Versions::default()
                     .check_command(&envelope.proposal.command, is_empty)
                     .map_err(|source| OfflineStateError::Rules { index, source })?;
-                self.store.apply(envelope, term);
+                apply_loading(&mut self.store, envelope, term).await?;
             }
             EntryPayload::Membership(membership) => {
                 self.note_membership(&StoredMembership::new(Some(entry.log_id), membership));

@@ -1,6 +1,6 @@
 //! Sends and receives one snapshot on a connection of its own.
 //!
-//! The chunks are sent as they are in the file. The receiver writes them to a file of its own and
+//! The chunks are sent in their portable form. The receiver writes them to files of its own and
 //! rebuilds the store from them at the same time, so that a snapshot is installed only after its
 //! hash was checked. Every chunk is served, with a few in flight; the deadline is for progress, not
 //! for the whole. During long work the receiver reports every second that it is alive, so silence
@@ -8,9 +8,9 @@
 
 use std::{collections::BTreeSet, future::Future, io, pin::pin, time::Duration};
 
-use bytes::{Buf, BufMut, Bytes};
-use mainstay_kv::{Store, StoreRestorer};
-use mainstay_storage::{SnapshotReadError, SnapshotReader, SnapshotWriter, Storage};
+use bytes::BufMut;
+use mainstay_kv::Store;
+use mainstay_storage::{SnapshotReadError, SnapshotReader, SnapshotTarget};
 use mainstay_world::{self as world, Instant};
 use openraft::raft::SnapshotResponse;
 use serde::{Deserialize, Serialize};
@@ -27,6 +27,7 @@ use crate::{
         encoding,
         type_config::{SnapshotMeta, TypeConfig, Vote},
     },
+    values::snapshots::{IncomingSnapshot, PortableSnapshot},
 };
 
 /// Chunks in flight before the sender waits for a response.
@@ -110,8 +111,9 @@ pub(crate) async fn send_on(
     mut reader: FrameReader,
     mut writer: FrameWriter,
     vote: Vote,
-    mut file: SnapshotReader,
+    file: SnapshotReader,
 ) -> Result<SnapshotResponse<TypeConfig>, SnapshotSendError> {
+    let mut file = PortableSnapshot::from(file);
     let header = SnapshotHeader::from_bytes(&file.info().meta)?;
     push(&mut writer, SNAPSHOT_BEGIN, &SnapshotBegin { vote: vote.into(), header })?;
     flush(&mut writer).await?;
@@ -198,36 +200,24 @@ pub(crate) async fn receive_begin(reader: &mut FrameReader) -> io::Result<Option
 pub(crate) async fn receive(
     reader: &mut FrameReader,
     writer: &mut FrameWriter,
-    storage: &Storage,
+    target: SnapshotTarget,
     begin: SnapshotBegin,
 ) -> io::Result<ReceivedSnapshot> {
     let last = begin.header.last_position();
-    let file = storage.snapshot_writer(last, begin.header.to_bytes()?).await?;
-    receive_into(reader, writer, file, begin).await
-}
-
-/// As [`receive`], into a `file` that was begun with the header of the opening.
-pub(crate) async fn receive_into(
-    reader: &mut FrameReader,
-    writer: &mut FrameWriter,
-    mut file: SnapshotWriter,
-    begin: SnapshotBegin,
-) -> io::Result<ReceivedSnapshot> {
-    let mut restore = StoreRestorer::new();
+    let mut incoming = IncomingSnapshot::begin(target, last, begin.header.to_bytes()?).await?;
     reply(writer, &SnapshotReply::Accepted).await?;
     loop {
         let frame = next_frame(reader).await?;
         match frame.kind {
             SNAPSHOT_CHUNK => {
-                with_keep_alive(writer, take_chunk(&mut file, &mut restore, frame.body)).await??;
+                with_keep_alive(writer, Box::pin(incoming.push(frame.body))).await??;
                 reply(writer, &SnapshotReply::Accepted).await?;
             }
             SNAPSHOT_END => break,
             _ => return Err(io::Error::other("a frame that is no part of a snapshot")),
         }
     }
-    let store = restore.finish().map_err(io::Error::other)?;
-    with_keep_alive(writer, file.finish()).await??;
+    let store = with_keep_alive(writer, Box::pin(incoming.finish())).await??;
     let removed = begin.header.removed.clone();
     let meta = begin.header.into_meta();
     Ok(ReceivedSnapshot { vote: begin.vote.into(), meta, store: Box::new(store), removed })
@@ -239,17 +229,6 @@ async fn next_frame(reader: &mut FrameReader) -> io::Result<Frame> {
         .await
         .map_err(io::Error::other)?
         .map_err(io::Error::other)
-}
-
-async fn take_chunk(
-    file: &mut SnapshotWriter,
-    restore: &mut StoreRestorer,
-    chunk: Bytes,
-) -> io::Result<()> {
-    restore.push(chunk.chunk()).map_err(io::Error::other)?;
-    file.write(chunk).await?;
-    tokio::task::yield_now().await;
-    Ok(())
 }
 
 /// Runs `work` and reports to the sender every second that it continues.

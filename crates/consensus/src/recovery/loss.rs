@@ -6,7 +6,9 @@ use bytes::Bytes;
 use mainstay_kv::{Envelope, Store};
 use mainstay_storage::{DamagedDirectory, LogEntry, TermSpan};
 
-use crate::{apply::restore, raft::entry::is_envelope, versions::Versions};
+use crate::{
+    apply::restore, raft::entry::is_envelope, values::load::apply_loading, versions::Versions,
+};
 
 /// The most places of damage that a message lists.
 const LISTED_MAX: usize = 8;
@@ -82,7 +84,7 @@ async fn revision_before(
     versions: Versions,
 ) -> io::Result<u64> {
     let mut store = match directory.snapshot_reader().await.map_err(io::Error::other)? {
-        Some(reader) => restore(reader, versions).await?,
+        Some(reader) => restore(reader, versions, None).await?,
         None => Store::new(),
     };
     let mut index = directory.covered().map_or(0, |covered| covered.index + 1);
@@ -98,7 +100,8 @@ async fn revision_before(
         entries.first().filter(|entry| entry.index == index).ok_or_else(missing)?;
         index += entries.len() as u64;
         for entry in entries.iter().filter(|entry| is_envelope(entry)) {
-            store.apply(Envelope::from_bytes(&entry.payload).map_err(io::Error::other)?, term);
+            let envelope = Envelope::from_bytes(&entry.payload).map_err(io::Error::other)?;
+            apply_loading(&mut store, envelope, term).await.map_err(io::Error::other)?;
         }
     }
     Ok(store.revision())

@@ -4,7 +4,9 @@
 
 use std::{io, sync::Arc, time::Duration};
 
-use mainstay_storage::{NODE_RECORD_FILE, NodeRecord, Storage, keep_copy, set_aside};
+use mainstay_storage::{
+    NODE_RECORD_FILE, NodeRecord, Storage, keep_copy, set_aside, value_file_name,
+};
 use mainstay_world::{self as world, Disk, Instant};
 
 use crate::{
@@ -47,6 +49,9 @@ impl FileRepair {
                 self.storage.snapshot().is_none_or(|newest| newest.file_name != *file)
             }
             Damage::Log(FileDamage { file, .. }) => self.storage.segment_end(file).is_none(),
+            Damage::Value(FileDamage { file, .. }) => {
+                self.storage.value_files().all().iter().all(|it| value_file_name(it.id()) != *file)
+            }
             _ => false,
         }
     }

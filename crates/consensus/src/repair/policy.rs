@@ -39,6 +39,14 @@ pub(super) enum Step {
 
 pub(super) fn next_step(damage: &Damage, facts: Facts<'_>) -> Step {
     let action = match damage {
+        // The node's own disk has no second copy of a cold value.
+        Damage::Value(_) | Damage::NeededValue(_) if !facts.has_failed => {
+            if facts.other_voters < 2 {
+                let why = "only a cluster of three voters or more can replace a node's values";
+                return Step::GiveUp(why.to_owned());
+            }
+            Action::ReplaceState
+        }
         _ if damage.affects_store() => of_store(damage, facts),
         _ if facts.has_failed => Action::Restart,
         Damage::Snapshot(_) => Action::RewriteSnapshot,
@@ -144,6 +152,15 @@ mod tests {
         let unconfirmed = Facts { is_snapshot_confirmed: false, ..OF_THREE };
         assert_eq!(next_step(&DIVERGED, unconfirmed), REPLACE);
         assert_eq!(next_step(&MEMORY, unconfirmed), RELOAD);
+    }
+
+    #[test]
+    fn a_lost_value_is_fetched_from_the_others_and_never_costs_the_only_copy_of_the_rest() {
+        for damage in [Damage::Value(FILE), Damage::NeededValue(FILE)] {
+            assert_eq!(next_step(&damage, OF_THREE), REPLACE);
+            let few = next_step(&damage, Facts { other_voters: 1, ..OF_THREE });
+            assert!(matches!(few, Step::GiveUp(_)), "{few:?}");
+        }
     }
 
     #[test]

@@ -266,7 +266,10 @@ impl RepairLoop {
         let files = &self.task.files;
         let what = action.description();
         if action == Action::ReplaceState {
-            ensure_room(&files.disk, files.storage.snapshot().map_or(0, |info| info.bytes)).await?;
+            // The old value files stay until the new state is complete, and are not kept afterwards.
+            let cold_bytes = files.store.read(mainstay_kv::Store::cold_value_bytes);
+            let snapshot_bytes = files.storage.snapshot().map_or(0, |info| info.bytes);
+            ensure_room(&files.disk, snapshot_bytes + cold_bytes / 2).await?;
         }
         if let Some(kind) = permit
             && let Err(why) = self.task.permits.acquire(kind, &files.directory.name).await
@@ -275,6 +278,12 @@ impl RepairLoop {
             self.state.enter(RepairPhase::Waiting, RepairStep::Waiting, &text);
             let spread = world::random_u64() % (PERMIT_PAUSE_MS_MAX - PERMIT_PAUSE_MS_MIN);
             return Ok(Duration::from_millis(PERMIT_PAUSE_MS_MIN + spread));
+        }
+        if let Damage::Value(FileDamage { file, .. })
+        | Damage::NeededValue(FileDamage { file, .. }) = damage
+        {
+            // A file that is missing or cannot be copied must not hold up the repair.
+            drop(mainstay_storage::keep_copy(&files.disk, file).await);
         }
         let mut record = self.record.clone();
         record.add(action, &damage.to_string());

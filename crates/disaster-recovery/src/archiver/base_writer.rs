@@ -5,10 +5,10 @@
 use std::{io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use mainstay_consensus::Consensus;
+use mainstay_consensus::{Consensus, PortableSnapshot};
 use mainstay_kv::{RestoreError, SnapshotPosition, StoreRestorer};
 use mainstay_resilience::Backoff;
-use mainstay_storage::{Identity, LogPosition, SnapshotReadError, SnapshotReader};
+use mainstay_storage::{Identity, LogPosition, SnapshotReadError};
 use mainstay_world::{self as world, BoxFuture, Instant};
 use tokio::sync::Mutex;
 use tracing::info;
@@ -124,17 +124,17 @@ impl BaseSnapshotWriter {
         if is_own { Ok(()) } else { Err(BaseWriteError::NotPrimary) }
     }
 
-    async fn snapshot(&self) -> Result<SnapshotReader, BaseWriteError> {
+    async fn snapshot(&self) -> Result<PortableSnapshot, BaseWriteError> {
         self.consensus.take_snapshot().await.map_err(BaseWriteError::Snapshot)?;
         let storage = self.consensus.storage().ok_or(BaseWriteError::Behind)?;
-        storage.snapshot_reader().await?.ok_or(BaseWriteError::Behind)
+        storage.snapshot_reader().await?.map(PortableSnapshot::from).ok_or(BaseWriteError::Behind)
     }
 }
 
 /// The upload of one base.
 struct BaseSnapshotUpload {
     archive: Archive,
-    reader: SnapshotReader,
+    reader: PortableSnapshot,
     last: LogPosition,
     /// The time of the newest entry after the snapshot, which states only the highest time.
     wall_ms: u64,

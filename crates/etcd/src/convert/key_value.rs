@@ -19,12 +19,12 @@ pub(crate) fn pair(pair: KeyValue) -> mvccpb::KeyValue {
 }
 
 /// The length of the message that [`pair`] makes, without making it.
-pub(crate) fn encoded_len(pair: &KeyValue) -> usize {
+pub(crate) fn encoded_len(pair: &KeyValue, value_len: usize) -> usize {
     // Each field has a key of one byte, and is left out if it is zero or empty.
     let number = |number: u64| if number == 0 { 0 } else { 1 + encoded_len_varint(number) };
     let numbers = [pair.create_revision, pair.mod_revision, pair.version, pair.lease];
     let numbers = numbers.map(|value| number(signed(value).cast_unsigned()));
-    let bytes = [&pair.key, &pair.value].map(|bytes| number(bytes.len() as u64) + bytes.len());
+    let bytes = [pair.key.len(), value_len].map(|len| number(len as u64) + len);
     numbers.iter().chain(&bytes).sum()
 }
 
@@ -68,7 +68,7 @@ mod tests {
             let [key, value] = lengths.map(|length| vec![7; length].into());
             let [create_revision, mod_revision, version, lease] = numbers;
             let stored = KeyValue { key, value, create_revision, mod_revision, version, lease };
-            prop_assert_eq!(encoded_len(&stored), pair(stored).encoded_len());
+            prop_assert_eq!(encoded_len(&stored, stored.value.len()), pair(stored).encoded_len());
         }
     }
 }

@@ -69,8 +69,8 @@ enum ResponsePart {
 }
 
 /// The bytes of a pair as an element of a list whose field number is below 16.
-pub(crate) fn pair_size(pair: &KeyValue) -> usize {
-    let bytes = encoded_len(pair);
+pub(crate) fn pair_size(pair: &KeyValue, value_len: usize) -> usize {
+    let bytes = encoded_len(pair, value_len);
     1 + encoded_len_varint(bytes as u64) + bytes
 }
 
@@ -155,7 +155,7 @@ impl LazilyEncodedResponse {
     ///
     /// # Errors
     /// It is larger than a gRPC message may be.
-    pub(crate) fn framed(mut self) -> Result<UnaryResponse, Status> {
+    pub(crate) async fn framed(mut self) -> Result<UnaryResponse, Status> {
         let length = u32::try_from(self.bytes).ok().filter(|bytes| *bytes <= RESPONSE_BYTES_MAX);
         let Some(length) = length else {
             return Err(Status::resource_exhausted(format!(
@@ -168,13 +168,13 @@ impl LazilyEncodedResponse {
         head.put_u32(length);
         self.prepend(head);
         if self.bytes <= CHUNK_BYTES as u64 {
-            return self.next_chunk().map(UnaryResponse::Whole);
+            return self.next_chunk().await.map(UnaryResponse::Whole);
         }
         Ok(UnaryResponse::Large(Box::new(self)))
     }
 
     /// Encodes the next bytes; none at the end.
-    fn next_chunk(&mut self) -> Result<Bytes, Status> {
+    async fn next_chunk(&mut self) -> Result<Bytes, Status> {
         let left = usize::try_from(self.bytes).unwrap_or(usize::MAX);
         // With room for the pair that crosses the limit, unless that one is large.
         let mut chunk = Vec::with_capacity(left.min(CHUNK_BYTES + CHUNK_BYTES / 8));
@@ -188,7 +188,7 @@ impl LazilyEncodedResponse {
                         message::encode(*field, &pair(next), &mut chunk);
                         continue;
                     }
-                    if let Some(next) = parts.next_part().map_err(error::from_service)? {
+                    if let Some(next) = parts.next_part().await.map_err(error::from_service)? {
                         *part = next.into_iter();
                         continue;
                     }
@@ -208,7 +208,7 @@ impl LazilyEncodedResponse {
         let frames = stream::unfold(Some(self), |message| async move {
             let mut message = message?;
             tokio::task::yield_now().await;
-            let status = match message.next_chunk() {
+            let status = match message.next_chunk().await {
                 Ok(chunk) if !chunk.is_empty() => return Some((Frame::data(chunk), Some(message))),
                 Ok(_end) => {
                     let mut ok = HeaderMap::new();

@@ -59,7 +59,7 @@ async fn range_in_parts(
 ) -> Result<UnaryResponse, Status> {
     let read = api.service.range_in_parts(context, consistency, query, pair_size).await;
     let read = read.map_err(error::from_service)?;
-    LazilyEncodedResponse::range(Some(api.header_at(read.revision)), read.value).framed()
+    LazilyEncodedResponse::range(Some(api.header_at(read.revision)), read.value).framed().await
 }
 
 pub(crate) async fn put(
@@ -115,7 +115,7 @@ async fn delete_in_parts(
         deleted: signed(outcome.deleted),
         prev_kvs: pairs(outcome.previous),
     };
-    LazilyEncodedResponse::delete(&response, parts.pop().flatten()).framed()
+    LazilyEncodedResponse::delete(&response, parts.pop().flatten()).framed().await
 }
 
 pub(crate) async fn txn(
@@ -153,7 +153,7 @@ async fn txn_in_parts(
     if parts.is_empty() {
         return whole(&response);
     }
-    LazilyEncodedResponse::txn(response, &mut parts.into_iter()).framed()
+    LazilyEncodedResponse::txn(response, &mut parts.into_iter()).framed().await
 }
 
 fn whole(response: &impl Message) -> Result<UnaryResponse, Status> {

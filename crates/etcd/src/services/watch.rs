@@ -247,6 +247,9 @@ impl WatchStream {
                         "etcdserver: watch canceled: the store was replaced by an older one"
                             .to_owned()
                     }
+                    CancelReason::ValueUnreadable => {
+                        "etcdserver: watch canceled: this member cannot read a value".to_owned()
+                    }
                     CancelReason::NotPermitted => {
                         error::as_cancel_reason(&error::permission_denied())
                     }

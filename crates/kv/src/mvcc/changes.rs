@@ -10,6 +10,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    cold::{ColdValue, StoredValue},
     key_range::{KeyRange, RangeEnd},
     mvcc::Keyspace,
     query::{KeyValue, QueryError},
@@ -70,6 +71,25 @@ pub struct PartlyReadRevision {
     /// The next version to read.
     next: VersionPosition,
     events: Vec<Event>,
+    cold: Vec<ColdEventValue>,
+}
+
+/// Changes in which the cold values are left empty.
+pub(crate) struct FoundChanges {
+    pub(super) changes: Changes,
+    /// These values, in the order of the events.
+    pub(super) cold: Vec<ColdEventValue>,
+}
+
+/// A cold value, and the event that it belongs to.
+#[derive(Debug, Clone)]
+pub(super) struct ColdEventValue {
+    pub(super) revision: u64,
+    /// The index of the event in its revision.
+    pub(super) event: usize,
+    /// Whether it is the value of the replaced pair.
+    pub(super) is_previous: bool,
+    pub(super) value: ColdValue,
 }
 
 /// The most versions that one step reads for the changes of a range: a few milliseconds of work.
@@ -86,26 +106,21 @@ impl Keyspace {
         &self,
         from_revision: u64,
         bytes_max: usize,
-    ) -> Result<Changes, QueryError> {
+    ) -> Result<FoundChanges, QueryError> {
         self.check_changes_from(from_revision)?;
-        let mut revisions: Vec<RevisionChanges> = Vec::new();
-        let mut bytes = 0_u64;
+        let mut found = ChangeCollector::new(bytes_max);
         if from_revision <= self.revision {
             for (_, version) in self.log.from(self.log.first_at((from_revision, 0))) {
                 let revision = version.mod_revision;
-                if revisions.last().is_none_or(|last| last.revision != revision) {
-                    if !revisions.is_empty() && bytes >= bytes_max as u64 {
-                        return Ok(Changes { revisions, next_revision: revision });
-                    }
-                    revisions.push(RevisionChanges { revision, events: Vec::with_capacity(1) });
+                if found.is_full()
+                    && found.revisions.last().is_some_and(|last| last.revision != revision)
+                {
+                    return Ok(found.until(revision));
                 }
-                let event = self.event(version);
-                bytes += event.logical_bytes();
-                let last = revisions.last_mut().expect("the version's revision was just added");
-                last.events.push(event);
+                found.add(self, version);
             }
         }
-        Ok(Changes { revisions, next_revision: from_revision.max(self.revision + 1) })
+        Ok(found.until(from_revision.max(self.revision + 1)))
     }
 
     /// The changes of a range of keys. They may be empty although `next_revision` is not past the
@@ -115,7 +130,7 @@ impl Keyspace {
         range: &KeyRange,
         from_revision: u64,
         bytes_max: usize,
-    ) -> Result<Changes, QueryError> {
+    ) -> Result<FoundChanges, QueryError> {
         self.check_changes_from(from_revision)?;
         let mut found = ChangeCollector::new(bytes_max);
         let next_revision = if from_revision > self.revision {
@@ -126,7 +141,7 @@ impl Keyspace {
             self.changes_of_range(range, (from_revision, 0), &mut found, ScanStopPoint::RevisionEnd)
                 .0
         };
-        Ok(Changes { revisions: found.revisions, next_revision })
+        Ok(found.until(next_revision))
     }
 
     /// As [`Self::changes_of`], but a revision that changed very many keys is read in several
@@ -137,8 +152,8 @@ impl Keyspace {
         from_revision: u64,
         bytes_max: usize,
         unfinished: &mut PartlyReadRevision,
-    ) -> Result<Changes, QueryError> {
-        let PartlyReadRevision { next, events } = std::mem::take(unfinished);
+    ) -> Result<FoundChanges, QueryError> {
+        let PartlyReadRevision { next, events, cold } = std::mem::take(unfinished);
         if range.end == RangeEnd::Single || from_revision > self.revision {
             return self.changes_of(range, from_revision, bytes_max);
         }
@@ -147,15 +162,17 @@ impl Keyspace {
         let continues = next.0 == from_revision;
         if continues && !events.is_empty() {
             found.revisions.push(RevisionChanges { revision: from_revision, events });
+            found.cold = cold;
         }
         let from = if continues { next } else { (from_revision, 0) };
         let next = self.changes_of_range(range, from, &mut found, ScanStopPoint::AnyVersion);
         if next.1 > 0 {
             let begun = found.revisions.pop_if(|last| last.revision == next.0);
-            *unfinished =
-                PartlyReadRevision { next, events: begun.map_or_else(Vec::new, |it| it.events) };
+            let events = begun.map_or_else(Vec::new, |it| it.events);
+            let cold = found.cold.split_off(found.cold.partition_point(|it| it.revision < next.0));
+            *unfinished = PartlyReadRevision { next, events, cold };
         }
-        Ok(Changes { revisions: found.revisions, next_revision: next.0 })
+        Ok(found.until(next.0))
     }
 
     /// Scans the log for changes of the range; returns the position to continue from.
@@ -179,7 +196,7 @@ impl Keyspace {
             }
             current = position.0;
             if range.contains(version.key.as_slice()) {
-                found.add(self.event(version), current);
+                found.add(self, version);
             }
         }
         (self.revision + 1, 0)
@@ -211,7 +228,7 @@ impl Keyspace {
                 if found.is_full() {
                     return version.mod_revision;
                 }
-                found.add(self.event(version), version.mod_revision);
+                found.add(self, version);
             }
             revision = next;
             if revision > self.revision {
@@ -228,11 +245,6 @@ impl Keyspace {
         }
         Ok(())
     }
-
-    fn event(&self, version: &Version) -> Event {
-        let kind = if version.is_tombstone() { EventKind::Delete } else { EventKind::Put };
-        Event { kind, pair: version.pair(), previous: self.previous(version) }
-    }
 }
 
 /// Where a scan of the log may stop after [`STEPS_MAX`] versions.
@@ -245,20 +257,48 @@ enum ScanStopPoint {
 /// The changes found so far.
 struct ChangeCollector {
     revisions: Vec<RevisionChanges>,
+    cold: Vec<ColdEventValue>,
     bytes: u64,
     bytes_max: u64,
 }
 
 impl ChangeCollector {
     const fn new(bytes_max: usize) -> Self {
-        Self { revisions: Vec::new(), bytes: 0, bytes_max: bytes_max as u64 }
+        Self { revisions: Vec::new(), cold: Vec::new(), bytes: 0, bytes_max: bytes_max as u64 }
     }
 
     fn is_full(&self) -> bool {
         !self.revisions.is_empty() && self.bytes >= self.bytes_max
     }
 
-    fn add(&mut self, event: Event, revision: u64) {
+    fn until(self, next_revision: u64) -> FoundChanges {
+        FoundChanges {
+            changes: Changes { revisions: self.revisions, next_revision },
+            cold: self.cold,
+        }
+    }
+
+    /// The pair of `version` for the next event of `revision`; a cold value is noted and left empty.
+    fn pair(&mut self, version: &Version, revision: u64, is_previous: bool) -> KeyValue {
+        match version.value.to_stored() {
+            StoredValue::InMemory(value) => KeyValue { value, ..version.pair_without_value() },
+            StoredValue::Cold(value) => {
+                let last = self.revisions.last().filter(|last| last.revision == revision);
+                let event = last.map_or(0, |last| last.events.len());
+                self.bytes += value.bytes() as u64;
+                self.cold.push(ColdEventValue { revision, event, is_previous, value });
+                version.pair_without_value()
+            }
+        }
+    }
+
+    fn add(&mut self, keyspace: &Keyspace, version: &Version) {
+        let revision = version.mod_revision;
+        let event = Event {
+            kind: if version.is_tombstone() { EventKind::Delete } else { EventKind::Put },
+            pair: self.pair(version, revision, false),
+            previous: keyspace.previous(version).map(|before| self.pair(before, revision, true)),
+        };
         self.bytes += event.logical_bytes();
         match self.revisions.last_mut() {
             Some(last) if last.revision == revision => last.events.push(event),

@@ -11,10 +11,14 @@
 use std::ops::Bound;
 
 use crate::{
+    cold::{StoredPair, StoredRange},
     key_range::{KeyRange, RangeEnd},
     mvcc::{Keyspace, bounds},
     query::{KeyValue, PartialCount, QueryError, RangeOutcome, RangeQuery, SortOrder, SortTarget},
-    version_log::version::{Version, VersionRef},
+    version_log::{
+        value::ValueAccess,
+        version::{Version, VersionRef},
+    },
 };
 
 /// The versions that match a query.
@@ -38,19 +42,44 @@ impl Keyspace {
     ///
     /// # Errors
     /// [`QueryError`] if its revision cannot be read.
-    pub(crate) fn range(&self, query: &RangeQuery) -> Result<RangeOutcome, QueryError> {
-        Ok(to_result(query, &self.select(query, CountMode::All)?))
+    pub(crate) fn range(
+        &self,
+        query: &RangeQuery,
+        counting: CountMode,
+        values: &ValueAccess<'_>,
+    ) -> Result<RangeOutcome, QueryError> {
+        let RangeSelection { versions, more, count } =
+            self.select(query, counting, values, |_| true)?;
+        let pair = |version: &&Version| -> KeyValue {
+            if query.keys_only { version.pair_without_value() } else { version.pair(values) }
+        };
+        Ok(RangeOutcome { pairs: versions.iter().map(pair).collect(), more, count })
     }
 
-    /// As [`Self::range`], but the response's `count` is the number of returned pairs.
+    /// As [`Self::range`], with cold values by reference; `values` are needed only to sort by them.
     ///
     /// # Errors
     /// As [`Self::range`].
-    pub(crate) fn page(&self, query: &RangeQuery) -> Result<RangeOutcome, QueryError> {
-        Ok(to_result(query, &self.select(query, CountMode::Returned)?))
+    pub(crate) fn stored_range(
+        &self,
+        query: &RangeQuery,
+        counting: CountMode,
+        values: &ValueAccess<'_>,
+    ) -> Result<StoredRange, QueryError> {
+        let RangeSelection { versions, more, count } =
+            self.select(query, counting, values, |_| true)?;
+        let pair = |version: &&Version| -> StoredPair {
+            if query.keys_only {
+                version.pair_without_value().into()
+            } else {
+                version.stored_pair()
+            }
+        };
+        Ok(StoredRange { pairs: versions.iter().map(pair).collect(), more, count })
     }
 
-    /// Chooses the versions that match a query.
+    /// Chooses the versions that match a query, among those that are `visible`; the count disregards
+    /// that.
     ///
     /// # Errors
     /// As [`Self::range`].
@@ -58,10 +87,13 @@ impl Keyspace {
         &self,
         query: &RangeQuery,
         counting: CountMode,
+        values: &ValueAccess<'_>,
+        visible: impl Fn(&Version) -> bool,
     ) -> Result<RangeSelection<'_>, QueryError> {
         let end = self.end_of(query.revision)?;
         let references = || self.references(&query.range, end);
-        let versions = || references().filter_map(|ordinal| self.log.get(ordinal));
+        let versions =
+            || references().filter_map(|ordinal| self.log.get(ordinal)).filter(|it| visible(it));
         let count_all = || match end {
             None => self.present_count(&query.range),
             Some(_) => references().count() as u64,
@@ -74,7 +106,7 @@ impl Keyspace {
             return Ok(RangeSelection { versions: Vec::new(), more: false, count: count_all() });
         }
         if query.range.end == RangeEnd::Single {
-            let found = self.get_before(&query.range.start, end);
+            let found = self.get_before(&query.range.start, end).filter(|it| visible(it));
             let versions = found.into_iter().filter(|version| passes(query, version)).collect();
             return Ok(RangeSelection { versions, more: false, count: u64::from(found.is_some()) });
         }
@@ -101,7 +133,7 @@ impl Keyspace {
             total = count(chosen.len(), with_one_more);
         }
         if !by_key {
-            sort(&mut chosen, query, limit);
+            sort(&mut chosen, query, limit, values);
         }
         let more = chosen.len() > limit;
         chosen.truncate(limit);
@@ -190,17 +222,6 @@ impl Keyspace {
     }
 }
 
-fn to_result(query: &RangeQuery, selection: &RangeSelection<'_>) -> RangeOutcome {
-    let pair = |version: &&Version| -> KeyValue {
-        if query.keys_only { version.pair_without_value() } else { version.pair() }
-    };
-    RangeOutcome {
-        pairs: selection.versions.iter().map(pair).collect(),
-        more: selection.more,
-        count: selection.count,
-    }
-}
-
 /// The bound of the keys on the other side of a bound; `None` for an unbounded side.
 const fn beyond(bound: Bound<&[u8]>) -> Option<Bound<&[u8]>> {
     match bound {
@@ -216,7 +237,7 @@ const fn passes(query: &RangeQuery, version: &Version) -> bool {
 }
 
 /// Sorts by the query's target; only the first `limit` are guaranteed to be in order.
-fn sort(versions: &mut [&Version], query: &RangeQuery, limit: usize) {
+fn sort(versions: &mut [&Version], query: &RangeQuery, limit: usize, values: &ValueAccess<'_>) {
     // Keys are distinct, so this is a total order and an unstable sort is deterministic.
     let compare = |left: &&Version, right: &&Version| {
         let by_target = match query.target {
@@ -224,7 +245,7 @@ fn sort(versions: &mut [&Version], query: &RangeQuery, limit: usize) {
             SortTarget::Version => left.version.cmp(&right.version),
             SortTarget::CreateRevision => left.create_revision.cmp(&right.create_revision),
             SortTarget::ModRevision => left.mod_revision.cmp(&right.mod_revision),
-            SortTarget::Value => left.value.as_slice().cmp(right.value.as_slice()),
+            SortTarget::Value => values.slice(&left.value).cmp(values.slice(&right.value)),
         };
         let by_target =
             if query.order == SortOrder::Descend { by_target.reverse() } else { by_target };

@@ -4,6 +4,8 @@
 //! clock, end due leases and sessions, free a bounded number of compacted versions, serve a
 //! repeated request from the session or idempotency table, and otherwise run the command.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 
 use crate::{
@@ -23,6 +25,7 @@ use crate::{
         ENDED_LEASES_MAX, Store,
         txn::{TxnChecker, TxnExecutor},
     },
+    version_log::value::ValueAccess,
 };
 
 /// The most scratch memory that is kept between entries.
@@ -31,6 +34,9 @@ const SCRATCH_BYTES_MAX: usize = 64 * 1024;
 impl Store {
     /// Applies the next entry of the log, which was written in `entry_term`, and returns its
     /// outcome. It cannot fail: a refusal is an outcome, too.
+    ///
+    /// # Panics
+    /// If the entry has [missing values](Self::missing_values).
     pub fn apply(&mut self, envelope: Envelope, entry_term: u64) -> Applied {
         while self.has_deferred_cleanup() {
             self.clean_up(usize::MAX);
@@ -258,18 +264,29 @@ impl Store {
     }
 
     pub(crate) fn check(&self) -> TxnChecker<'_> {
+        self.check_with(self.values())
+    }
+
+    /// The values in memory, and those that were provided for the next entry.
+    pub(crate) const fn values(&self) -> ValueAccess<'_> {
+        ValueAccess::strict(&self.provided)
+    }
+
+    pub(crate) fn check_with<'a>(&'a self, values: ValueAccess<'a>) -> TxnChecker<'a> {
         TxnChecker {
             keyspace: &self.keyspace,
             leases: &self.leases,
             settings: &self.settings,
             clock_ms: self.clock_ms,
             space: self.space(),
+            values,
+            ending: BTreeMap::new(),
         }
     }
 
     const fn executor(&mut self) -> TxnExecutor<'_> {
-        let Self { keyspace, leases, deletions, .. } = self;
-        TxnExecutor { keyspace, leases, deletions }
+        let Self { keyspace, leases, deletions, provided, .. } = self;
+        TxnExecutor { keyspace, leases, deletions, values: ValueAccess::strict(provided) }
     }
 }
 

@@ -9,7 +9,10 @@ use crate::{
     mvcc::bulk_delete::{BulkDelete, KeysToDelete},
     outcome::Applied,
     store::{ENDED_LEASES_MAX, Store, txn::collect_path},
-    version_log::version::{Version, VersionPosition, VersionRef},
+    version_log::{
+        value::ValueAccess,
+        version::{Version, VersionPosition, VersionRef},
+    },
 };
 
 /// The prepared large deletions of the next entry; made by [`Store::prepare`].
@@ -196,7 +199,9 @@ impl Store {
 
     /// The writes of a transaction; `None` if it will be refused or cannot be prepared.
     fn txn_steps(&self, txn: &Txn, small_max: usize) -> Option<Vec<WriteStep>> {
-        let choices = self.check().txn(txn).ok()?;
+        let check = self.check_with(ValueAccess::recording(&self.provided));
+        let choices = check.txn(txn).ok()?;
+        let choices = check.values.finish(choices).ok()?;
         let mut path = Vec::new();
         collect_path(txn, &mut choices.into_iter(), &mut path);
         let mut ranges: Vec<&KeyRange> = Vec::new();

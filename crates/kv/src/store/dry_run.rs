@@ -3,35 +3,40 @@
 use crate::{
     command::Command,
     outcome::{KeepAlive, Outcome, Refusal},
-    store::{
-        Store,
-        txn::{preview_delete, preview_put, preview_txn},
-    },
+    store::{Store, txn::TxnChecker},
 };
 
 impl Store {
     /// The outcome that `command` would have now. Ids that the store would choose are 0, the
     /// operations of a transaction do not see each other's writes, and a step of an import reports
-    /// the present counts.
+    /// the present counts. It must need no cold value; see [`Self::dry_run_with`].
     ///
     /// # Errors
     /// As when it is applied; [`Refusal::Unsupported`] for commands that no client sends.
     pub fn dry_run(&self, command: &Command) -> Result<Outcome, Refusal> {
+        self.dry_run_checked(command, &self.check())
+    }
+
+    pub(super) fn dry_run_checked(
+        &self,
+        command: &Command,
+        check: &TxnChecker<'_>,
+    ) -> Result<Outcome, Refusal> {
         self.admit(command)?;
         let lease =
             |id| self.leases.ttl_and_keys(id).filter(|_| self.leases.is_alive(id, self.clock_ms));
         Ok(match command {
             Command::Put(put) => {
-                self.check().put(put)?;
-                Outcome::Put(preview_put(&self.keyspace, put))
+                check.put(put)?;
+                Outcome::Put(check.preview_put(put))
             }
             Command::Delete(delete) => {
-                self.check().delete(delete)?;
-                Outcome::Deleted(preview_delete(&self.keyspace, delete))
+                check.delete(delete)?;
+                Outcome::Deleted(check.preview_delete(delete))
             }
             Command::Txn(txn) => {
-                let choices = self.check().txn(txn)?;
-                Outcome::Txn(preview_txn(&self.keyspace, txn, &mut choices.into_iter()))
+                let choices = check.txn(txn)?;
+                Outcome::Txn(check.preview_txn(txn, &mut choices.into_iter()))
             }
             &Command::Compact { revision } => {
                 self.keyspace.check_compact(revision)?;

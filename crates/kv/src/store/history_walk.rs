@@ -7,7 +7,7 @@
 //! them. Versions that compaction frees are retained until the walks end, and
 //! [`Store::retained_bytes`] returns how much that is.
 //!
-//! A walk yields what is in memory: below the compaction revision the newest version of each key,
+//! A walk yields what the store has: below the compaction revision the newest version of each key,
 //! plus compacted versions not freed yet, unless [`HistoryIterator::is_swept`]. Sessions and
 //! idempotency keys are not included.
 
@@ -15,8 +15,9 @@ use std::sync::Arc;
 
 use crate::{
     auth::Auth,
+    cold::{LoadedValues, MissingValues},
     store::{Store, snapshot::SnapshotPin},
-    version_log::{ReleasedVersions, VersionLogPin, version::Version},
+    version_log::{ReleasedVersions, VersionLogPin, value::ValueAccess, version::Version},
 };
 
 /// An iteration over the history; made by [`Store::history_begin`].
@@ -144,26 +145,46 @@ impl Store {
     ///
     /// # Errors
     /// [`HistoryIteratorInvalidated`] if the walk does not belong to this store.
+    ///
+    /// # Panics
+    /// At a cold value; see [`Self::history_next_with`].
     pub fn history_next(
         &self,
         walk: &mut HistoryIterator,
         bytes_budget: u64,
-        mut visit: impl FnMut(HistoryVersion<'_>),
+        visit: impl FnMut(HistoryVersion<'_>),
     ) -> Result<bool, HistoryIteratorInvalidated> {
+        let visited = self.history_next_with(walk, bytes_budget, &LoadedValues::new(), visit);
+        visited.expect("cold values are loaded before their use")
+    }
+
+    /// As [`Self::history_next`], for a store that may have cold values.
+    ///
+    /// # Errors
+    /// The cold values that it needs in addition to the `loaded` ones; nothing was visited.
+    pub fn history_next_with(
+        &self,
+        walk: &mut HistoryIterator,
+        bytes_budget: u64,
+        loaded: &LoadedValues,
+        mut visit: impl FnMut(HistoryVersion<'_>),
+    ) -> Result<Result<bool, HistoryIteratorInvalidated>, MissingValues> {
         if !self.history_pins.iter().any(|pin| pin.belongs_to(&walk.token)) {
-            return Err(HistoryIteratorInvalidated);
+            return Ok(Err(HistoryIteratorInvalidated));
         }
-        let first = walk.next;
-        let mut bytes = 0;
-        for (ordinal, version) in self.keyspace.log.pinned_from(walk.log, first) {
-            visit(to_history_version(version));
+        let (log, pin, first) = (&self.keyspace.log, walk.log, walk.next);
+        if log.values.was_cold {
+            let values = ValueAccess::recording(loaded);
+            log.pinned_slice(pin, first, bytes_budget)
+                .for_each(|(_, it)| values.require(&it.value));
+            values.finish(())?;
+        }
+        let values = ValueAccess::strict(loaded);
+        for (ordinal, version) in log.pinned_slice(pin, first, bytes_budget) {
+            visit(to_history_version(version, &values));
             walk.next = ordinal + 1;
-            bytes += version.logical_bytes();
-            if bytes >= bytes_budget {
-                break;
-            }
         }
-        Ok(walk.next > first)
+        Ok(Ok(walk.next > first))
     }
 
     /// Ends a walk, finished or not, and returns the versions retained for it, for the caller to
@@ -189,10 +210,10 @@ impl Store {
     }
 }
 
-fn to_history_version(version: &Version) -> HistoryVersion<'_> {
+fn to_history_version<'a>(version: &'a Version, values: &'a ValueAccess<'_>) -> HistoryVersion<'a> {
     HistoryVersion {
         key: version.key.as_slice(),
-        value: version.value.as_slice(),
+        value: values.slice(&version.value),
         mod_revision: version.mod_revision,
         sub_revision: version.sub_revision,
         create_revision: version.create_revision,

@@ -1,4 +1,7 @@
 //! The store's read operations.
+//!
+//! The methods here that return values are for a store without cold ones, and panic at a cold
+//! value; `cold_reads` has their counterparts for any store.
 
 use bytes::Bytes;
 
@@ -7,19 +10,22 @@ use crate::{
     key::Key,
     key_range::KeyRange,
     lease::LeaseView,
-    mvcc::changes::{Changes, PartlyReadRevision},
+    mvcc::{
+        changes::{Changes, FoundChanges, PartlyReadRevision},
+        range::CountMode,
+    },
     outcome::{Refusal, TxnOutcome},
     query::{PartialCount, QueryError, RangeOutcome, RangeQuery},
-    store::{Store, txn::preview_txn},
+    store::{Store, txn::TxnChecker},
 };
 
 impl Store {
-    /// Serves a range query.
+    /// Serves a range query that returns no cold value; see [`Self::range_with`].
     ///
     /// # Errors
     /// [`QueryError`] if the revision is compacted or does not exist yet.
     pub fn range(&self, query: &RangeQuery) -> Result<RangeOutcome, QueryError> {
-        self.keyspace.range(query)
+        self.keyspace.range(query, CountMode::All, &self.values())
     }
 
     /// Prefetches keys that are about to be read, as [`Self::read_ahead`] does for commands.
@@ -33,7 +39,7 @@ impl Store {
     /// # Errors
     /// As [`Self::range`].
     pub fn page(&self, query: &RangeQuery) -> Result<RangeOutcome, QueryError> {
-        self.keyspace.page(query)
+        self.keyspace.range(query, CountMode::Returned, &self.values())
     }
 
     /// Counts the existing keys of a range at `revision` (0 for the present) in at most about
@@ -56,17 +62,26 @@ impl Store {
         self.keyspace.has_more_than(range, count)
     }
 
-    /// Evaluates a transaction that writes nothing; see [`Txn::is_read_only`].
+    /// Evaluates a transaction that [writes nothing](Txn::is_read_only) and needs no cold value; see
+    /// [`Self::read_with`].
     ///
     /// # Errors
     /// As when it is applied; [`Refusal::Unsupported`] if it would write.
     pub fn read(&self, txn: &Txn) -> Result<TxnOutcome, Refusal> {
+        self.read_checked(txn, &self.check())
+    }
+
+    pub(super) fn read_checked(
+        &self,
+        txn: &Txn,
+        check: &TxnChecker<'_>,
+    ) -> Result<TxnOutcome, Refusal> {
         txn.check(self.settings())?;
         if !txn.is_read_only() {
             return Err(Refusal::Unsupported);
         }
-        let choices = self.check().txn(txn)?;
-        Ok(preview_txn(&self.keyspace, txn, &mut choices.into_iter()))
+        let choices = check.txn(txn)?;
+        Ok(check.preview_txn(txn, &mut choices.into_iter()))
     }
 
     /// The lease with this id, if it exists.
@@ -99,7 +114,7 @@ impl Store {
     /// compaction revision itself can still be watched from, but its events have no previous
     /// values.
     pub fn changes(&self, from_revision: u64, bytes_max: usize) -> Result<Changes, QueryError> {
-        self.keyspace.changes(from_revision, bytes_max)
+        self.keyspace.changes(from_revision, bytes_max).map(FoundChanges::in_memory)
     }
 
     /// As [`Store::changes`], but only for the keys of `range`, skipping other keys where possible.
@@ -114,7 +129,7 @@ impl Store {
         from_revision: u64,
         bytes_max: usize,
     ) -> Result<Changes, QueryError> {
-        self.keyspace.changes_of(range, from_revision, bytes_max)
+        self.keyspace.changes_of(range, from_revision, bytes_max).map(FoundChanges::in_memory)
     }
 
     /// As [`Store::changes_of`], but a revision that changed very many keys is read in several
@@ -130,6 +145,8 @@ impl Store {
         bytes_max: usize,
         unfinished: &mut PartlyReadRevision,
     ) -> Result<Changes, QueryError> {
-        self.keyspace.changes_in_parts(range, from_revision, bytes_max, unfinished)
+        self.keyspace
+            .changes_in_parts(range, from_revision, bytes_max, unfinished)
+            .map(FoundChanges::in_memory)
     }
 }

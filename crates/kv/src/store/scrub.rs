@@ -15,6 +15,7 @@
 use std::fmt;
 
 use crate::{
+    cold::ColdValue,
     state_hash::StateHash,
     store::Store,
     version_log::version::{ROW_OVERHEAD_BYTES, VersionRef},
@@ -146,7 +147,8 @@ impl Scrub {
             let revision = version.mod_revision;
             from_revision.get_or_insert(revision);
             sum += version.hash();
-            self.bytes += version.logical_bytes();
+            self.bytes += version.logical_bytes()
+                - version.value.as_cold().map_or(0, ColdValue::bytes) as u64;
             let reference = VersionRef::new(ordinal, version.is_tombstone());
             let newest = keyspace.newest(version.key.as_slice());
             let found = newest.and_then(|newest| keyspace.log.newest_before(newest, ordinal + 1));

@@ -8,6 +8,7 @@
 
 pub(crate) mod format;
 pub(crate) mod restore;
+pub(crate) mod stored_chunk;
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -15,6 +16,7 @@ use bytes::Bytes;
 
 use crate::{
     auth::{Auth, AuthTable},
+    cold::ColdValue,
     session::{Session, idempotency::IdempotencyEntry},
     site::Site,
     state_hash::StateHash,
@@ -24,6 +26,7 @@ use crate::{
             ChunkWriter, IdempotencyRow, ImportRow, LeaseRow, SNAPSHOT_FORMAT, SessionOutcomeRow,
             SessionOwnerRow, SessionRow, SnapshotChunkKind, SnapshotHeader,
         },
+        snapshot::stored_chunk::stored_row,
     },
     version_log::{ReleasedVersions, VersionLogPin},
 };
@@ -33,6 +36,10 @@ const PLAIN_FORMAT: u16 = 1;
 
 /// The format of a snapshot of a running import without users and roles.
 const IMPORT_FORMAT: u16 = 2;
+
+/// By this factor, the logical bytes of a chunk with cold values may exceed its budget. They bound
+/// its portable form, and a budget of them would leave a few references in each chunk.
+const LOGICAL_BUDGET_FACTOR: u64 = 8;
 
 /// A snapshot being taken; made by [`Store::snapshot_begin`].
 #[derive(Debug)]
@@ -53,6 +60,8 @@ pub struct SnapshotIterator {
     position: (u64, usize),
     /// The stored hash of the versions, minus the hashes of those that were returned.
     versions_hash_left: StateHash,
+    /// The cold values that the last chunk refers to.
+    cold: Vec<ColdValue>,
 }
 
 /// The store's record of a running walk.
@@ -120,6 +129,12 @@ impl SnapshotIterator {
         self.header.hash
     }
 
+    /// The cold values that the last chunk refers to.
+    #[must_use]
+    pub fn cold_values(&self) -> &[ColdValue] {
+        &self.cold
+    }
+
     /// Whether all chunks were returned.
     #[must_use]
     pub const fn is_finished(&self) -> bool {
@@ -171,15 +186,19 @@ impl Store {
             sessions: self.sessions.share(),
             position: (0, 0),
             versions_hash_left: self.keyspace.log.hash(),
+            cold: Vec::new(),
         }
     }
 
     /// The next chunk, of about `bytes_budget` bytes and at least one row; `None` at the end, or if
     /// the walk does not belong to this store (see [`SnapshotIterator::is_finished`]).
+    ///
+    /// Once the store has had a cold value, its versions come in [`StoredChunk`](crate::StoredChunk)s.
     pub fn snapshot_next(&self, walk: &mut SnapshotIterator, bytes_budget: usize) -> Option<Bytes> {
         if !self.is_walked_by(walk) {
             return None;
         }
+        walk.cold.clear();
         loop {
             let chunk = self.chunk(walk, bytes_budget.max(1));
             let next = match (walk.stage, &chunk) {
@@ -312,6 +331,16 @@ impl Store {
                 });
                 chunk(SnapshotChunkKind::IdempotencyKeys)
                     .rows(rows, |sequence| walk.position.0 = sequence + 1)
+            }
+            SnapshotStage::Versions if self.keyspace.log.values.was_cold => {
+                let logical_budget = (budget as u64).saturating_mul(LOGICAL_BUDGET_FACTOR);
+                let versions = self.keyspace.log.pinned_slice(walk.log, ordinal, logical_budget);
+                let rows = versions.map(|(ordinal, it)| ((ordinal, it), stored_row(it)));
+                chunk(SnapshotChunkKind::StoredVersions).rows(rows, |(ordinal, version)| {
+                    walk.position.0 = ordinal + 1;
+                    walk.versions_hash_left -= version.hash();
+                    walk.cold.extend(version.value.as_cold().cloned());
+                })
             }
             SnapshotStage::Versions => {
                 let rows = self.keyspace.log.pinned_from(walk.log, ordinal);

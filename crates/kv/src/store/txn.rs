@@ -8,20 +8,27 @@
 //!    fail, so there is no rollback.
 //! 3. Run: the operations of the path, in order; reads of the present see earlier writes.
 
+mod cold_values;
+
+use std::collections::BTreeMap;
+
 use crate::{
     command::{Compare, Delete, Operand, Operation, Put, Relation, Txn},
-    key_range::RangeEnd,
+    key_range::{KeyRange, RangeEnd},
     lease::LeaseTable,
     mvcc::{
         Keyspace, WriteTxn,
         bulk_delete::{BulkDeletes, KeysToDelete},
-        range::CountMode,
+        range::{CountMode, RangeSelection},
     },
     outcome::{DeleteOutcome, OperationOutcome, PutOutcome, Refusal, TxnOutcome},
-    query::{RangeOutcome, RangeQuery},
+    query::{QueryError, RangeOutcome, RangeQuery},
     quota::QuotaUsage,
     settings::Settings,
-    version_log::version::{ROW_OVERHEAD_BYTES, Version},
+    version_log::{
+        value::ValueAccess,
+        version::{ROW_OVERHEAD_BYTES, Version},
+    },
 };
 
 /// The approximate limit of the pairs, in bytes, that the outcome of one command may carry.
@@ -38,6 +45,10 @@ pub(crate) struct TxnChecker<'a> {
     pub(crate) settings: &'a Settings,
     pub(crate) clock_ms: u64,
     pub(crate) space: QuotaUsage,
+    pub(crate) values: ValueAccess<'a>,
+    /// To foresee what an entry needs: the leases that end before its command runs, each with the
+    /// revision that deletes its keys. Otherwise empty.
+    pub(crate) ending: BTreeMap<u64, u64>,
 }
 
 /// The state that commands change.
@@ -45,6 +56,7 @@ pub(crate) struct TxnExecutor<'a> {
     pub(crate) keyspace: &'a mut Keyspace,
     pub(crate) leases: &'a mut LeaseTable,
     pub(crate) deletions: &'a mut BulkDeletes,
+    pub(crate) values: ValueAccess<'a>,
 }
 
 /// The branches that a transaction takes: its own first, then those of the nested transactions on
@@ -62,11 +74,12 @@ impl TxnChecker<'_> {
             return Ok(());
         }
         let mut left = OUTCOME_BYTES_MAX;
-        take_all(&mut left, self.keyspace.present(&delete.range))
+        take_all(&mut left, self.present(&delete.range))
     }
 
     /// Chooses the path of a transaction and checks the operations on it.
     pub(crate) fn txn(&self, txn: &Txn) -> Result<BranchChoices, Refusal> {
+        self.check_compared(txn)?;
         let mut choices = Vec::with_capacity(1);
         self.choose(txn, &mut choices);
         let mut path = Vec::new();
@@ -112,6 +125,34 @@ impl TxnChecker<'_> {
         Ok(())
     }
 
+    /// Whether the key of `version` is still there at `revision`, 0 for the present.
+    fn outlives(&self, version: &Version, revision: u64) -> bool {
+        self.ending.get(&version.lease).is_none_or(|ends| (1..*ends).contains(&revision))
+    }
+
+    fn present(&self, range: &KeyRange) -> impl Iterator<Item = &Version> {
+        self.keyspace.present(range).filter(|version| self.outlives(version, 0))
+    }
+
+    fn get(&self, key: &[u8]) -> Option<&Version> {
+        self.keyspace.get(key).filter(|version| self.outlives(version, 0))
+    }
+
+    /// The versions that match a query, among those that are `visible`.
+    fn select(
+        &self,
+        query: &RangeQuery,
+        visible: impl Fn(&Version) -> bool,
+    ) -> Result<RangeSelection<'_>, QueryError> {
+        let visible =
+            |version: &Version| self.outlives(version, query.revision) && visible(version);
+        // Ending leases add revisions, which differ from the present only by their keys.
+        let is_coming = query.revision > self.keyspace.revision && !self.ending.is_empty();
+        let present = is_coming.then(|| RangeQuery { revision: 0, ..query.clone() });
+        let query = present.as_ref().unwrap_or(query);
+        self.keyspace.select(query, CountMode::Returned, &self.values, visible)
+    }
+
     fn choose(&self, txn: &Txn, choices: &mut BranchChoices) {
         let holds = txn.compares.iter().all(|compare| self.holds(compare));
         choices.push(holds);
@@ -123,11 +164,11 @@ impl TxnChecker<'_> {
     }
 
     fn holds(&self, compare: &Compare) -> bool {
-        let mut present = self.keyspace.present(&compare.range).peekable();
+        let mut present = self.present(&compare.range).peekable();
         if present.peek().is_none() {
-            return holds_for(compare, None);
+            return holds_for(compare, None, &self.values);
         }
-        present.all(|version| holds_for(compare, Some(version)))
+        present.all(|version| holds_for(compare, Some(version), &self.values))
     }
 
     /// Checks that the result of the path stays within [`OUTCOME_BYTES_MAX`].
@@ -152,7 +193,7 @@ impl TxnChecker<'_> {
         for operation in path {
             match operation {
                 Operation::Range(query) => {
-                    let selection = self.keyspace.select(query, CountMode::Returned)?;
+                    let selection = self.select(query, |_| true)?;
                     let len = |version: &&Version| match query.keys_only {
                         true => version.key.len() as u64 + ROW_OVERHEAD_BYTES,
                         false => version.logical_bytes(),
@@ -161,10 +202,10 @@ impl TxnChecker<'_> {
                     take(&mut left, written_in(path, query))?;
                 }
                 Operation::Put(put) if put.want_previous => {
-                    take_all(&mut left, self.keyspace.get(&put.key).into_iter())?;
+                    take_all(&mut left, self.get(&put.key).into_iter())?;
                 }
                 Operation::Delete(delete) if delete.want_previous => {
-                    take_all(&mut left, self.keyspace.present(&delete.range))?;
+                    take_all(&mut left, self.present(&delete.range))?;
                 }
                 Operation::Put(_) | Operation::Delete(_) | Operation::Txn(_) => {}
             }
@@ -176,7 +217,7 @@ impl TxnChecker<'_> {
 impl TxnExecutor<'_> {
     pub(crate) fn put(&mut self, write_txn: &mut WriteTxn, put: Put) -> PutOutcome {
         let present = if put.want_previous { self.keyspace.get(&put.key) } else { None };
-        let previous = present.map(|present| Box::new(present.pair()));
+        let previous = present.map(|present| Box::new(present.pair(&self.values)));
         let replaced = self.keyspace.put(write_txn, &put.key, put.value, put.lease);
         self.leases.move_key(replaced.key, replaced.lease_before, replaced.lease);
         PutOutcome { created: replaced.created, previous }
@@ -184,7 +225,7 @@ impl TxnExecutor<'_> {
 
     pub(crate) fn delete(&mut self, write_txn: &mut WriteTxn, delete: &Delete) -> DeleteOutcome {
         let previous = if delete.want_previous {
-            self.keyspace.present(&delete.range).map(Version::pair).collect()
+            self.keyspace.present(&delete.range).map(|it| it.pair(&self.values)).collect()
         } else {
             Vec::new()
         };
@@ -233,7 +274,9 @@ impl TxnExecutor<'_> {
         let operations = branch
             .into_iter()
             .map(|operation| match operation {
-                Operation::Range(query) => OperationOutcome::Range(read(self.keyspace, &query)),
+                Operation::Range(query) => {
+                    OperationOutcome::Range(read(self.keyspace, &query, &self.values))
+                }
                 Operation::Put(put) => OperationOutcome::Put(self.put(write_txn, put)),
                 Operation::Delete(delete) => {
                     OperationOutcome::Deleted(self.delete(write_txn, &delete))
@@ -247,37 +290,44 @@ impl TxnExecutor<'_> {
     }
 }
 
-/// The outcome of a transaction along its checked path, without running its writes.
-pub(crate) fn preview_txn(
-    keyspace: &Keyspace,
-    txn: &Txn,
-    choices: &mut impl Iterator<Item = bool>,
-) -> TxnOutcome {
-    let succeeded = choices.next().expect("a choice was made for every transaction");
-    let branch = if succeeded { &txn.success } else { &txn.failure };
-    let outcome = |operation: &Operation| match operation {
-        Operation::Range(query) => OperationOutcome::Range(read(keyspace, query)),
-        Operation::Txn(nested) => OperationOutcome::Txn(preview_txn(keyspace, nested, choices)),
-        Operation::Put(put) => OperationOutcome::Put(preview_put(keyspace, put)),
-        Operation::Delete(delete) => OperationOutcome::Deleted(preview_delete(keyspace, delete)),
-    };
-    TxnOutcome { succeeded, operations: branch.iter().map(outcome).collect() }
+impl TxnChecker<'_> {
+    /// The outcome of a transaction along its checked path, without running its writes.
+    pub(crate) fn preview_txn(
+        &self,
+        txn: &Txn,
+        choices: &mut impl Iterator<Item = bool>,
+    ) -> TxnOutcome {
+        let succeeded = choices.next().expect("a choice was made for every transaction");
+        let branch = if succeeded { &txn.success } else { &txn.failure };
+        let outcome = |operation: &Operation| match operation {
+            Operation::Range(query) => {
+                OperationOutcome::Range(read(self.keyspace, query, &self.values))
+            }
+            Operation::Txn(nested) => OperationOutcome::Txn(self.preview_txn(nested, choices)),
+            Operation::Put(put) => OperationOutcome::Put(self.preview_put(put)),
+            Operation::Delete(delete) => OperationOutcome::Deleted(self.preview_delete(delete)),
+        };
+        TxnOutcome { succeeded, operations: branch.iter().map(outcome).collect() }
+    }
+
+    pub(crate) fn preview_put(&self, put: &Put) -> PutOutcome {
+        let present = self.keyspace.get(&put.key);
+        let previous =
+            present.filter(|_| put.want_previous).map(|it| Box::new(it.pair(&self.values)));
+        PutOutcome { created: present.is_none(), previous }
+    }
+
+    pub(crate) fn preview_delete(&self, delete: &Delete) -> DeleteOutcome {
+        let present = || self.keyspace.present(&delete.range);
+        let previous =
+            delete.want_previous.then(|| present().map(|it| it.pair(&self.values)).collect());
+        DeleteOutcome { deleted: present().count() as u64, previous: previous.unwrap_or_default() }
+    }
 }
 
-pub(crate) fn preview_put(keyspace: &Keyspace, put: &Put) -> PutOutcome {
-    let present = keyspace.get(&put.key);
-    let previous = present.filter(|_| put.want_previous).map(|present| Box::new(present.pair()));
-    PutOutcome { created: present.is_none(), previous }
-}
-
-pub(crate) fn preview_delete(keyspace: &Keyspace, delete: &Delete) -> DeleteOutcome {
-    let present = || keyspace.present(&delete.range);
-    let previous = delete.want_previous.then(|| present().map(Version::pair).collect());
-    DeleteOutcome { deleted: present().count() as u64, previous: previous.unwrap_or_default() }
-}
-
-fn read(keyspace: &Keyspace, query: &RangeQuery) -> RangeOutcome {
-    keyspace.range(query).expect("the revision was checked and cannot change meanwhile")
+fn read(keyspace: &Keyspace, query: &RangeQuery, values: &ValueAccess<'_>) -> RangeOutcome {
+    let found = keyspace.range(query, CountMode::All, values);
+    found.expect("the revision was checked and cannot change meanwhile")
 }
 
 /// The operations on the chosen path; nested transactions are replaced by their operations.
@@ -319,7 +369,7 @@ fn take_all<'a>(
 }
 
 /// Whether a condition holds for a version, or for a missing key.
-fn holds_for(compare: &Compare, version: Option<&Version>) -> bool {
+fn holds_for(compare: &Compare, version: Option<&Version>, values: &ValueAccess<'_>) -> bool {
     let attribute = |of: fn(&Version) -> u64| version.map_or(0, of).cast_signed();
     let ordering = match &compare.operand {
         Operand::Version(operand) => attribute(|version| version.version).cmp(operand),
@@ -329,7 +379,7 @@ fn holds_for(compare: &Compare, version: Option<&Version>) -> bool {
         Operand::ModRevision(operand) => attribute(|version| version.mod_revision).cmp(operand),
         Operand::Lease(operand) => attribute(|version| version.lease).cmp(operand),
         Operand::Value(operand) => match version {
-            Some(version) => version.value.as_slice().cmp(operand),
+            Some(version) => values.slice(&version.value).cmp(operand),
             None => return false,
         },
     };

@@ -1,15 +1,16 @@
 //! One version of one key, as a write left it.
 //!
-//! Versions are immutable: writes append them, compaction frees them. A deletion appends a
-//! tombstone, a version without a value whose version number is 0.
+//! Versions are immutable, apart from where their value is: writes append them, compaction frees
+//! them. A deletion appends a tombstone, a version without a value whose version number is 0.
 
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    cold::StoredPair,
     key::Key,
     query::KeyValue,
     state_hash::{HashedRowKind, RowHasher, StateHash},
-    version_log::value::Value,
+    version_log::value::{Value, ValueAccess},
 };
 
 /// The fixed overhead of a version in logical bytes, added to key and value.
@@ -161,7 +162,7 @@ impl Version {
     pub(crate) fn hash(&self) -> StateHash {
         RowHasher::new(HashedRowKind::Version)
             .bytes(self.key.as_slice())
-            .bytes(self.value.as_slice())
+            .wide(self.value.digest())
             .word(self.mod_revision)
             .word(u64::from(self.sub_revision))
             .word(self.create_revision)
@@ -172,8 +173,13 @@ impl Version {
 
     /// The version as clients see it. For a tombstone, only the key and `mod_revision` have a
     /// meaning.
-    pub(crate) fn pair(&self) -> KeyValue {
-        KeyValue { value: self.value.to_bytes(), ..self.pair_without_value() }
+    pub(crate) fn pair(&self, values: &ValueAccess<'_>) -> KeyValue {
+        KeyValue { value: values.bytes(&self.value), ..self.pair_without_value() }
+    }
+
+    /// As [`Self::pair`], with a cold value by reference.
+    pub(crate) fn stored_pair(&self) -> StoredPair {
+        StoredPair { without_value: self.pair_without_value(), value: self.value.to_stored() }
     }
 
     /// As [`Self::pair`], with an empty value.

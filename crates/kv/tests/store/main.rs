@@ -4,6 +4,7 @@
 mod auth;
 mod bulk_deletes;
 mod changes;
+mod cold_values;
 mod compaction;
 mod epochs;
 mod formats;

@@ -334,7 +334,7 @@ fn delete() -> impl Strategy<Value = Delete> {
     (key_range(), any::<bool>()).prop_map(|(range, want_previous)| Delete { range, want_previous })
 }
 
-fn txn(depth: u32) -> BoxedStrategy<Txn> {
+pub(crate) fn txn(depth: u32) -> BoxedStrategy<Txn> {
     (vec(compare(), 0..3), operations(depth), operations(depth))
         .prop_map(|(compares, success, failure)| Txn { compares, success, failure })
         .boxed()

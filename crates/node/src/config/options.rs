@@ -93,6 +93,12 @@ option_group! {
         /// The shortest time between two passes of the scrub, at most a week [default: 180000]
         #[arg(long, value_name = "MS")]
         pub scrub_interval_ms: Option<u64>,
+        /// The bytes of large values that stay in memory; older ones are read from disk [default:
+        /// 128 MiB, at most an eighth of the memory]
+        ///
+        /// See docs/guides/operations.md#values-on-disk.
+        #[arg(long, value_name = "BYTES")]
+        pub value_cache_bytes: Option<u64>,
         /// How long to retry joining, at most a day [default: 60000]
         ///
         /// See docs/guides/membership.md#when-it-cannot-join.

@@ -68,6 +68,7 @@ const EVERY_OPTION: &str = r#"
         repair = "observe"
         scrub_bytes_per_second = 100_000
         scrub_interval_ms = 5_000
+        value_cache_bytes = 2_000_000
         join_timeout_ms = 90_000
         join_user_file = "/secret/user"
         cluster_name = "production"
@@ -140,6 +141,7 @@ fn every_released_option_means_the_same_as_flag_variable_and_key() {
         ("REPAIR", "observe"),
         ("SCRUB_BYTES_PER_SECOND", "100000"),
         ("SCRUB_INTERVAL_MS", "5000"),
+        ("VALUE_CACHE_BYTES", "2000000"),
         ("ETCD_DATA", "convert"),
         ("CLIENT_ADDR", "10.0.0.1:2379"),
         ("PEER_ADDR", "10.0.0.1:2380"),

@@ -3,7 +3,7 @@
 use std::future::ready;
 
 use mainstay_consensus::Consensus;
-use mainstay_kv::{SiteRole, Store};
+use mainstay_kv::{LoadedValues, MissingValues, SiteRole, Store};
 
 use crate::{
     admission::{AdmissionPermit, cost::RequestCost},
@@ -11,6 +11,7 @@ use crate::{
     context::RequestContext,
     error::ServiceError,
     pipeline::Pipeline,
+    read::values::read_with_values,
     response::{Consistency, Freshness, ReadResult},
 };
 
@@ -71,6 +72,22 @@ impl Pipeline {
         self.read(context, operation, consistency, |consensus| {
             ready(consensus.read(|store| Ok((read(store)?, store.revision()))))
         })
+    }
+
+    /// As [`Self::read_store`], for a read that may need cold values.
+    pub(crate) fn read_values<T>(
+        &self,
+        context: &RequestContext,
+        operation: (&'static str, Access<'_>),
+        consistency: Consistency,
+        read: impl Fn(&Store, &LoadedValues) -> Result<Result<T, ServiceError>, MissingValues>,
+    ) -> impl Future<Output = Result<ReadResult<T>, ServiceError>> {
+        self.read(context, operation, consistency, move |consensus| {
+let attempt = move |store: &Store, loaded: &LoadedValues| {
+Ok(read(store, loaded)?.map(|found| (found, store.revision())))
+};
+async move { read_with_values(consensus, &self.in_flight, context.deadline, attempt).await? }
+})
     }
 
     /// Whether the permission check made at admission is still valid. The right to read keys

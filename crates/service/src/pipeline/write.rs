@@ -4,7 +4,8 @@ use std::sync::atomic::Ordering;
 
 use mainstay_consensus::{ProposeOptions, ReadOnlyReason, RequestRejection, frees_space};
 use mainstay_kv::{
-    Command, Operation, Origin, Outcome, Proposal, RangeEnd, RangeQuery, Refusal, Settings,
+    Command, LoadedValues, Operation, Origin, Outcome, Proposal, RangeEnd, RangeQuery, Refusal,
+    Settings, Store,
 };
 use mainstay_world::Instant;
 
@@ -14,6 +15,7 @@ use crate::{
     context::{Priority, RequestContext},
     error::{Denied, ServiceError},
     pipeline::Pipeline,
+    read::values::read_with_values,
     response::WriteResult,
     write::{
         command::{TypedCommand, cost},
@@ -128,15 +130,12 @@ impl Pipeline {
         consensus.read_index(context.deadline).await?;
         // The outcome shows data, and only now is every earlier revocation known.
         self.authorizer.authorize(context, Access::Run(command)).await?;
-        consensus.read(|store| {
-            let (revision, sequence) = (store.revision(), store.sequence());
-            Ok(WriteResult {
-                outcome: store.dry_run(command)?,
-                revision,
-                sequence,
-                repeated: false,
-            })
-        })
+        let attempt = |store: &Store, loaded: &LoadedValues| {
+            Ok((store.dry_run_with(command, loaded)?, store.revision(), store.sequence()))
+        };
+        let (outcome, revision, sequence) =
+            read_with_values(consensus, &self.in_flight, context.deadline, attempt).await?;
+        Ok(WriteResult { outcome: outcome?, revision, sequence, repeated: false })
     }
 
     async fn propose(

@@ -4,17 +4,22 @@
 //! others are read again at the same revision when their turn comes, which fails if that revision
 //! has been compacted by then. So the memory of a response does not depend on its size, and a
 //! client that stops reading keeps few compacted values alive. A sorted or filtered range is kept
-//! whole.
+//! whole. Cold values are measured by their length, and loaded when their part is taken.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
-use mainstay_kv::{KeyValue, QueryError, RangeEnd, RangeOutcome, RangeQuery};
+use mainstay_kv::{
+    KeyValue, QueryError, RangeEnd, RangeOutcome, RangeQuery, StoredPair, StoredRange,
+};
 use mainstay_world::Instant;
 
 use crate::{
     admission::limits::{InFlightCounters, ResponseMemoryPermit},
     error::{ServiceError, limit::Limit},
-    read::{RESTARTS_MAX, RangeRead, SLICE_KEYS, StoreReader, pairs_bytes},
+    read::{
+        RESTARTS_MAX, RangeRead, SLICE_KEYS, StoreReader,
+        values::{complete, pair_bytes, pairs_bytes},
+    },
 };
 
 /// The most bytes of pairs that a response keeps from the scan of ranges in key order.
@@ -23,10 +28,18 @@ const KEPT_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// The keys in a part that is read again. Few, because no limit counts them.
 const PART_KEYS: u64 = 256;
 
-/// The number of bytes that a pair takes in a response.
-pub type PairSize = fn(&KeyValue) -> usize;
+/// A part ends after this many bytes of cold values.
+const PART_COLD_BYTES: usize = 1024 * 1024;
 
-type ReadPage = Box<dyn Fn(&RangeQuery) -> Result<RangeOutcome, QueryError> + Send + Sync>;
+/// The longest wait for the cold values of a part. The request's deadline may have passed while
+/// its client received the earlier ones.
+const PART_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The number of bytes that a pair takes in a response, given the pair without its value and the
+/// length of that.
+pub type PairSize = fn(&KeyValue, usize) -> usize;
+
+type ReadPage = Box<dyn Fn(&RangeQuery) -> Result<StoredRange, QueryError> + Send + Sync>;
 
 /// The result of a range read whose pairs are taken part by part.
 pub struct ChunkedRange {
@@ -36,7 +49,7 @@ pub struct ChunkedRange {
     pub count: u64,
     /// The sum of the [`PairSize`] of all pairs.
     pub bytes: u64,
-    kept: VecDeque<Vec<KeyValue>>,
+    kept: VecDeque<StoredPair>,
     permit: ResponseMemoryPermit,
     /// The query for the pairs after the kept ones; its limit is their number.
     rest: Option<(RangeQuery, ReadPage)>,
@@ -46,20 +59,37 @@ impl ChunkedRange {
     /// The next pairs; `None` after the last ones.
     ///
     /// # Errors
-    /// The revision of the read has been compacted.
-    pub fn next_part(&mut self) -> Result<Option<Vec<KeyValue>>, ServiceError> {
-        if let Some(pairs) = self.kept.pop_front() {
-            return Ok(Some(pairs));
+    /// The revision of the read has been compacted, or a cold value cannot be read.
+    pub async fn next_part(&mut self) -> Result<Option<Vec<KeyValue>>, ServiceError> {
+        if self.kept.is_empty() {
+            self.read_again()?;
         }
+        let mut cold_bytes = 0;
+        let fits = |pair: &&StoredPair| {
+            let has_room = cold_bytes < PART_COLD_BYTES;
+            cold_bytes += pair.value.as_cold().map_or(0, mainstay_kv::ColdValue::bytes);
+            has_room
+        };
+        let len =
+            self.kept.iter().zip(0..SLICE_KEYS).map(|(pair, _)| pair).take_while(fits).count();
+        let pairs = self.kept.drain(..len).collect();
+        let pairs = complete(pairs, Instant::now() + PART_TIMEOUT).await?;
+        Ok(Some(pairs).filter(|pairs| !pairs.is_empty()))
+    }
+
+    /// Reads the next pairs of those that were not kept, if there are any.
+    fn read_again(&mut self) -> Result<(), ServiceError> {
         self.permit.release(self.permit.bytes());
         let Some((rest, read)) = self.rest.as_mut().filter(|(rest, _read)| rest.limit > 0) else {
-            return Ok(None);
+            return Ok(());
         };
         let pairs = read(&RangeQuery { limit: rest.limit.min(PART_KEYS), ..rest.clone() })?.pairs;
-        let Some(last) = pairs.last() else { return Ok(None) };
-        rest.range.start_after(&last.key);
-        rest.limit -= pairs.len() as u64;
-        Ok(Some(pairs))
+        if let Some(last) = pairs.last() {
+            rest.range.start_after(&last.without_value.key);
+            rest.limit -= pairs.len() as u64;
+        }
+        self.kept = pairs.into();
+        Ok(())
     }
 }
 
@@ -108,12 +138,13 @@ impl<'a> ChunkedRangeReader<'a> {
 
     fn keep_whole(&self, result: RangeOutcome) -> Result<ChunkedRange, ServiceError> {
         let RangeOutcome { pairs, more, count } = result;
+        let pairs: Vec<StoredPair> = pairs.into_iter().map(StoredPair::from).collect();
         let mut permit = ResponseMemoryPermit::new(self.in_flight);
         if !permit.try_grow(pairs_bytes(&pairs)) {
             return Err(self.in_flight.stats.refuse(Limit::ResponseBytes));
         }
         let bytes = self.measure(&pairs);
-        Ok(ChunkedRange { more, count, bytes, kept: [pairs].into(), permit, rest: None })
+        Ok(ChunkedRange { more, count, bytes, kept: pairs.into(), permit, rest: None })
     }
 
     async fn scan(
@@ -127,8 +158,9 @@ impl<'a> ChunkedRangeReader<'a> {
         let (mut slice, mut first_revision) = (read.query.clone(), None);
         loop {
             slice.limit = SLICE_KEYS.min(limit - parts.count);
-            let (page, now) = store_reader.read(|store| (store.page(&slice), store.revision()));
-            let RangeOutcome { mut pairs, more, .. } = page?;
+            let (page, now) =
+                store_reader.read(|store| (store.stored_page(&slice), store.revision()));
+            let StoredRange { mut pairs, more, .. } = page?;
             // The first slice fixes the revision.
             let revision = *first_revision.get_or_insert(now);
             if slice.revision == 0 {
@@ -136,22 +168,21 @@ impl<'a> ChunkedRangeReader<'a> {
             }
             parts.count += pairs.len() as u64;
             parts.bytes += self.measure(&pairs);
-            let last = pairs.last().filter(|_last| more).map(|last| last.key.clone());
+            let last = pairs.last().filter(|_last| more).map(|last| last.without_value.key.clone());
             if let Some((rest, _read)) = &mut parts.rest {
                 rest.limit += pairs.len() as u64;
             } else {
                 let stays = self.keepable(&pairs, &mut parts.permit);
                 if let Some(first) = pairs.get(stays) {
                     let mut rest = slice.clone();
-                    rest.range.start = first.key.clone();
+                    rest.range.start = first.without_value.key.clone();
                     rest.limit = (pairs.len() - stays) as u64;
                     let store_reader = store_reader.clone();
-                    let page = move |query: &_| store_reader.read(|store| store.page(query));
+                    let page = move |query: &_| store_reader.read(|store| store.stored_page(query));
                     parts.rest = Some((rest, Box::new(page)));
                     pairs.truncate(stays);
-                    pairs.shrink_to_fit();
                 }
-                parts.kept.push_back(pairs);
+                parts.kept.extend(pairs);
             }
             if let Some(last) = last {
                 slice.range.start_after(&last);
@@ -168,25 +199,23 @@ impl<'a> ChunkedRangeReader<'a> {
     }
 
     /// How many of the first `pairs` may be kept; they are added to `permit`.
-    fn keepable(&self, pairs: &[KeyValue], permit: &mut ResponseMemoryPermit) -> usize {
+    fn keepable(&self, pairs: &[StoredPair], permit: &mut ResponseMemoryPermit) -> usize {
         let mut left = self.keepable_bytes - permit.bytes();
-        let fits = |pair: &&KeyValue| {
-            let after = left.checked_sub(pairs_bytes(std::slice::from_ref(pair)));
+        let fits = |pair: &&StoredPair| {
+            let after = left.checked_sub(pair_bytes(pair));
             after.inspect(|after| left = *after).is_some()
         };
         let stays = pairs.iter().take_while(fits).count();
         if permit.try_grow(pairs_bytes(&pairs[..stays])) { stays } else { 0 }
     }
 
-    fn measure(&self, pairs: &[KeyValue]) -> u64 {
-        pairs.iter().map(|pair| (self.size)(pair) as u64).sum()
+    fn measure(&self, pairs: &[StoredPair]) -> u64 {
+        pairs.iter().map(|pair| (self.size)(&pair.without_value, pair.value.bytes()) as u64).sum()
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use mainstay_kv::{KeyRange, SortOrder};
 
     use super::*;
@@ -217,14 +246,14 @@ mod tests {
         keepable_bytes: usize,
     ) -> Result<ChunkedRange, ServiceError> {
         let deadline = Instant::now() + Duration::from_secs(60);
-        let size: PairSize = |pair| pair.key.len();
+        let size: PairSize = |pair, _value_len| pair.key.len();
         let mut reader = ChunkedRangeReader { in_flight, deadline, size, keepable_bytes };
         Ok(reader.read(store, query).await?.0)
     }
 
-    fn joined(mut parts: ChunkedRange) -> Result<RangeOutcome, ServiceError> {
+    async fn joined(mut parts: ChunkedRange) -> Result<RangeOutcome, ServiceError> {
         let mut pairs = Vec::new();
-        while let Some(part) = parts.next_part()? {
+        while let Some(part) = parts.next_part().await? {
             pairs.extend(part);
         }
         assert_eq!(parts.bytes, pairs.iter().map(|pair| pair.key.len() as u64).sum::<u64>());
@@ -246,7 +275,11 @@ mod tests {
             ] {
                 for kept in [0, 10_000, 500_000, KEPT_BYTES_MAX] {
                     let parts = read(&store, &query, &in_flight, kept).await.expect("is read");
-                    assert_eq!(joined(parts), Ok(at_once(&store, &query)), "{query:?} {kept}");
+                    assert_eq!(
+                        joined(parts).await,
+                        Ok(at_once(&store, &query)),
+                        "{query:?} {kept}"
+                    );
                 }
             }
         }
@@ -263,10 +296,13 @@ mod tests {
         let kept = read(&store, &ALL, &in_flight, KEPT_BYTES_MAX).await.expect("is read");
         store.delete("k004000");
         let revision = store.put("k004001", "later");
-        assert_eq!(joined(first).as_ref(), Ok(&before));
+        assert_eq!(joined(first).await.as_ref(), Ok(&before));
         store.compact(revision);
-        assert!(matches!(joined(second), Err(ServiceError::Query(QueryError::Compacted { .. }))));
-        assert_eq!(joined(kept), Ok(before));
+        assert!(matches!(
+            joined(second).await,
+            Err(ServiceError::Query(QueryError::Compacted { .. }))
+        ));
+        assert_eq!(joined(kept).await, Ok(before));
     }
 
     #[tokio::test]
@@ -277,7 +313,7 @@ mod tests {
         for query in [ALL, RangeQuery { limit: 1_000, ..sorted.clone() }] {
             let parts = read(&store, &query, &in_flight, KEPT_BYTES_MAX).await.expect("is read");
             assert!(in_flight.bytes_in_use() < 700_000);
-            assert_eq!(joined(parts), Ok(at_once(&store, &query)));
+            assert_eq!(joined(parts).await, Ok(at_once(&store, &query)));
         }
         let refused = read(&store, &sorted, &in_flight, KEPT_BYTES_MAX).await.err();
         assert!(matches!(

@@ -3,13 +3,20 @@
 //! All keys of the range have to be read to know the response. A small range, as in etcd's lock
 //! recipes, is read under one lock. A large one is read in slices of one revision and sorted
 //! without the lock. The response is the same as that of [`Store::range`].
+//!
+//! Cold values are loaded only for the pairs of the response, unless the order depends on them.
 
-use mainstay_kv::{KeyValue, RangeOutcome, RangeQuery, SortOrder, SortTarget, Store};
+use mainstay_kv::{
+    KeyValue, RangeOutcome, RangeQuery, SortOrder, SortTarget, Store, StoredPair, StoredRange,
+};
 
 use crate::{
     admission::limits::ResponseReservation,
     error::ServiceError,
-    read::{RangeRead, SLICE_KEYS, StoreReader, pairs_bytes},
+    read::{
+        RangeRead, SLICE_KEYS, StoreReader,
+        values::{complete, pairs_bytes},
+    },
 };
 
 /// The most keys that are read under one lock.
@@ -17,6 +24,9 @@ const FEW_KEYS: usize = 8_192;
 
 /// The most pairs that are sorted on the thread that serves other requests.
 const SORTED_IN_PLACE_MAX: usize = 2 * FEW_KEYS;
+
+/// To sort by value, about this many bytes of cold values are loaded at a time.
+const LOADED_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 impl RangeRead<'_> {
     /// Runs the query; also returns the store's revision at that time.
@@ -28,21 +38,23 @@ impl RangeRead<'_> {
         let query = self.query;
         let few = |store: &Store| {
             let is_large = store.has_more_than(&query.range, FEW_KEYS);
-            (!is_large).then(|| (store.range(query), store.revision()))
+            let must_load = query.target == SortTarget::Value && store.cold_value_bytes() > 0;
+            (!is_large && !must_load).then(|| (store.stored_range(query), store.revision()))
         };
         let (result, revision) = match reader.read(few) {
             Some((result, revision)) => (result?, revision),
             None => self.sorted_in_slices(reader, reservation).await?,
         };
-        reservation.hold(pairs_bytes(&result.pairs))?;
-        Ok((result, revision))
+        let StoredRange { pairs, more, count } = result;
+        reservation.hold(pairs_bytes(&pairs))?;
+        Ok((RangeOutcome { pairs: complete(pairs, self.deadline).await?, more, count }, revision))
     }
 
     async fn sorted_in_slices(
         &self,
         reader: &impl StoreReader,
         reservation: &mut ResponseReservation<'_>,
-    ) -> Result<(RangeOutcome, u64), ServiceError> {
+    ) -> Result<(StoredRange, u64), ServiceError> {
         let query = self.query;
         let limit = match usize::try_from(query.limit) {
             Ok(0) | Err(_) => usize::MAX,
@@ -57,29 +69,41 @@ impl RangeRead<'_> {
             keys_only: query.keys_only && query.target != SortTarget::Value,
             ..RangeQuery::new(query.range.clone())
         };
-        let mut result = RangeOutcome::default();
+        let mut result = StoredRange::default();
+        let mut has_loaded = false;
         let mut first_revision = None;
         loop {
-            let (next, now) = reader.read(|store| (store.page(&slice), store.revision()));
-            let next = next?;
+            let (next, now) = reader.read(|store| (store.stored_page(&slice), store.revision()));
+            let mut next = next?;
+            if query.target == SortTarget::Value {
+                has_loaded |= self.load_first(&mut next).await?;
+            }
             // The first slice fixes the revision.
             let revision = *first_revision.get_or_insert(now);
             if slice.revision == 0 {
                 slice.revision = revision;
             }
             result.count += next.count;
-            let last = next.pairs.last().filter(|_last| next.more).map(|last| last.key.clone());
+            let last = next
+                .pairs
+                .last()
+                .filter(|_last| next.more)
+                .map(|last| last.without_value.key.clone());
             let before = result.pairs.len();
-            result.pairs.extend(next.pairs.into_iter().filter(|pair| query.admits(pair)));
+            result
+                .pairs
+                .extend(next.pairs.into_iter().filter(|pair| query.admits(&pair.without_value)));
             let gathered = result.pairs.len();
             if limit_is_first {
                 result.pairs.truncate(with_one_more);
-            } else if result.pairs.len() / 2 > limit.max(FEW_KEYS) {
+            } else if result.pairs.len() / 2 > limit.max(if has_loaded { 0 } else { FEW_KEYS }) {
                 self.sort(&mut result.pairs).await?;
                 result.pairs.truncate(with_one_more);
             }
-            // Long values are shared with the store, not copied.
-            if result.pairs.len() == gathered {
+            // Long values are shared with the store, unless they were loaded.
+            if has_loaded {
+                reservation.hold(pairs_bytes(&result.pairs))?;
+            } else if result.pairs.len() == gathered {
                 reservation.grow(result.pairs[before..].iter().map(key_bytes).sum())?;
             } else {
                 reservation.hold(result.pairs.iter().map(key_bytes).sum())?;
@@ -96,20 +120,39 @@ impl RangeRead<'_> {
         result.more = result.pairs.len() > limit;
         result.pairs.truncate(limit);
         if query.keys_only {
-            result.pairs.iter_mut().for_each(|pair| pair.value.clear());
+            result.pairs = result.pairs.into_iter().map(|pair| pair.without_value.into()).collect();
         }
         Ok((result, first_revision.unwrap_or_default()))
     }
 
+    /// Loads the first cold values of a slice, and ends it there; returns whether it has any.
+    async fn load_first(&self, slice: &mut StoredRange) -> Result<bool, ServiceError> {
+        let mut bytes = 0;
+        let stays = slice.pairs.iter().position(|pair| {
+            let is_full = bytes >= LOADED_BYTES_MAX;
+            bytes += pair.value.as_cold().map_or(0, mainstay_kv::ColdValue::bytes);
+            is_full
+        });
+        if let Some(stays) = stays {
+            slice.pairs.truncate(stays);
+            (slice.more, slice.count) = (true, stays as u64);
+        }
+        if bytes > 0 {
+            let loaded = complete(std::mem::take(&mut slice.pairs), self.deadline).await?;
+            slice.pairs = loaded.into_iter().map(StoredPair::from).collect();
+        }
+        Ok(bytes > 0)
+    }
+
     /// Sorts pairs, many of them on another thread.
-    async fn sort(&self, pairs: &mut Vec<KeyValue>) -> Result<(), ServiceError> {
+    async fn sort(&self, pairs: &mut Vec<StoredPair>) -> Result<(), ServiceError> {
         if pairs.len() <= SORTED_IN_PLACE_MAX {
-            self.query.sort(pairs);
+            StoredPair::sort(pairs, self.query);
             return Ok(());
         }
         let (query, mut unsorted) = (self.query.clone(), std::mem::take(pairs));
         *pairs = mainstay_world::offload(move || {
-            query.sort(&mut unsorted);
+            StoredPair::sort(&mut unsorted, &query);
             unsorted
         })
         .await;
@@ -117,8 +160,8 @@ impl RangeRead<'_> {
     }
 }
 
-const fn key_bytes(pair: &KeyValue) -> usize {
-    size_of::<KeyValue>() + pair.key.len()
+const fn key_bytes(pair: &StoredPair) -> usize {
+    size_of::<KeyValue>() + pair.without_value.key.len()
 }
 
 #[cfg(test)]

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use mainstay_kv::{
-    Delete, DeleteOutcome, KeyRange, KeyValue, Origin, Put, PutOutcome, RangeOutcome, RangeQuery,
-    Store, Txn,
+    Delete, DeleteOutcome, KeyRange, KeyValue, LoadedValues, Origin, Put, PutOutcome, RangeOutcome,
+    RangeQuery, Store, Txn,
 };
 
 use crate::{
@@ -58,9 +58,11 @@ impl Service {
     ) -> Result<TxnResult, ServiceError> {
         if txn.is_read_only() && context.origin == Origin::Unnumbered {
             let operation = ("txn", Access::Txn(&txn));
-            let read = |store: &Store| Ok(store.read(&txn)?);
+            let read = |store: &Store, loaded: &LoadedValues| {
+                Ok(store.read_with(&txn, loaded)?.map_err(ServiceError::from))
+            };
             let ReadResult { value: outcome, revision, freshness } =
-                self.0.pipeline.read_store(context, operation, consistency, read).await?;
+                self.0.pipeline.read_values(context, operation, consistency, read).await?;
             return Ok(TxnResult { outcome, revision, repeated: false, freshness });
         }
         let WriteResult { outcome, revision, repeated, .. } =
@@ -95,8 +97,11 @@ impl Service {
         let query = RangeQuery { revision, ..RangeQuery::new(KeyRange::key(key)) };
         check_range(&query.range, &self.settings())?;
         let operation = ("get", Access::Read(&query.range));
-        let read = |store: &Store| Ok(store.range(&query)?.pairs.pop());
-        self.0.pipeline.read_store(context, operation, consistency, read).await
+        let read = |store: &Store, loaded: &LoadedValues| {
+            let found = store.range_with(&query, loaded)?;
+            Ok(found.map(|mut found| found.pairs.pop()).map_err(ServiceError::from))
+        };
+        self.0.pipeline.read_values(context, operation, consistency, read).await
     }
 
     /// Reads a range of keys.

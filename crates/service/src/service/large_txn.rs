@@ -5,8 +5,9 @@
 //! transaction if no write precedes them, and at its own if none follows. An operation between two
 //! writes sees a state that no revision has, so its pairs stay in the outcome.
 
-use mainstay_consensus::Consensus;
-use mainstay_kv::{Operation, Origin, QueryError, RangeEnd, Refusal, Store, Txn, TxnOutcome};
+use mainstay_kv::{
+    LoadedValues, Operation, Origin, QueryError, RangeEnd, Refusal, Store, Txn, TxnOutcome,
+};
 
 use crate::{
     auth::rules::Access,
@@ -16,6 +17,7 @@ use crate::{
         RESTARTS_MAX,
         range_parts::{ChunkedRange, ChunkedRangeReader, PairSize},
         txn_plan::TxnReadPlan,
+        values::read_with_values,
     },
     response::{Consistency, ReadResult, TxnResult},
     service::Service,
@@ -112,8 +114,12 @@ impl Service {
         let read = |consensus| async move {
             let mut restarts = 0;
             loop {
+                let attempt = |store: &Store, loaded: &LoadedValues| {
+                    Ok((store.read_with(txn, loaded)?, store.revision()))
+                };
+                let in_flight = &self.0.pipeline.in_flight;
                 let (outcome, revision) =
-                    Consensus::read(consensus, |store| (store.read(txn), store.revision()));
+                    read_with_values(consensus, in_flight, context.deadline, attempt).await?;
                 let outcome = outcome?;
                 match self.read_planned(context, plan, &outcome, revision, size).await {
                     Err(ServiceError::Query(QueryError::Compacted { .. }))

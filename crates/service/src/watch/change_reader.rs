@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use mainstay_consensus::{AppliedBatch, Consensus, FeedSubscription};
-use mainstay_kv::{Changes, KeyRange, PartlyReadRevision, QueryError, RevisionChanges};
+use mainstay_kv::{KeyRange, PartlyReadRevision, QueryError, StoredChanges, StoredRevision};
 
 use crate::sabotage::Sabotage;
 
@@ -24,7 +24,7 @@ pub(crate) trait ChangeSource: Send + Sync + 'static {
         from_revision: u64,
         bytes_max: usize,
         unfinished: &mut PartlyReadRevision,
-    ) -> Result<Changes, QueryError>;
+    ) -> Result<StoredChanges, QueryError>;
 
     /// The store's revision and its compaction revision.
     fn bounds(&self) -> (u64, u64);
@@ -40,8 +40,8 @@ impl ChangeSource for Consensus {
         from_revision: u64,
         bytes_max: usize,
         unfinished: &mut PartlyReadRevision,
-    ) -> Result<Changes, QueryError> {
-        self.read(|store| store.changes_in_parts(range, from_revision, bytes_max, unfinished))
+    ) -> Result<StoredChanges, QueryError> {
+        self.read(|store| store.stored_changes(range, from_revision, bytes_max, unfinished))
     }
 
     fn bounds(&self) -> (u64, u64) {
@@ -95,7 +95,7 @@ impl ChangeReader {
         &mut self,
         source: &dyn ChangeSource,
         sabotage: &Sabotage,
-    ) -> Result<Option<Vec<Arc<RevisionChanges>>>, QueryError> {
+    ) -> Result<Option<Vec<StoredRevision>>, QueryError> {
         let wanted = self.next_revision;
         let Some(mut turn) = self.after_gap.take().or_else(|| self.feed.take()) else {
             return Ok(None);
@@ -105,7 +105,7 @@ impl ChangeReader {
             let (all, unfinished) = (KeyRange::all(), &mut self.unfinished);
             let missing = source.changes_of(&all, wanted, SLICE_BYTES, unfinished)?;
             self.next_revision = missing.next_revision;
-            return Ok(Some(missing.revisions.into_iter().map(Arc::new).collect()));
+            return Ok(Some(missing.revisions));
         }
         if turn.revision + 1 < wanted {
             // Either these changes were read from the store already, or the store was replaced by
@@ -117,7 +117,7 @@ impl ChangeReader {
         }
         sabotage.turn(&mut turn);
         self.next_revision = wanted.max(turn.revision + 1);
-        turn.changes.retain(|changes| changes.revision >= wanted);
+        turn.changes.retain(|changes| changes.revision() >= wanted);
         Ok(Some(turn.changes))
     }
 }

@@ -5,6 +5,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
 };
 
+use bytes::Bytes;
 use mainstay_kv::KeyRange;
 
 use crate::watch::{
@@ -62,6 +63,15 @@ impl WatchGroups {
     /// A group, unless it is removed or interrupted.
     pub(crate) fn get(&self, id: u64) -> Option<&Arc<WatchGroup>> {
         self.by_id.get(&id).filter(|group| group.interruption().is_none())
+    }
+
+    /// Whether a group that includes `key` wants previous pairs.
+    pub(crate) fn wants_previous(&self, key: &Bytes) -> bool {
+        let mut wants = false;
+        self.index.watching(key, None, usize::MAX, &mut |id| {
+            wants = wants || self.get(id).is_some_and(|group| group.selector.previous);
+        });
+        wants
     }
 
     /// The group with this range and these [options](Selector::options).

@@ -14,7 +14,6 @@
 mod fan_out;
 
 use std::{
-    collections::VecDeque,
     future::pending,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
@@ -23,7 +22,10 @@ use std::{
     time::Duration,
 };
 
-use mainstay_kv::{Changes, KeyRange, PartlyReadRevision, QueryError, RevisionChanges};
+use mainstay_consensus::{ValueError, load_values};
+use mainstay_kv::{
+    Changes, KeyRange, PartlyReadRevision, QueryError, RevisionChanges, StoredChanges,
+};
 use mainstay_world::Buggify;
 use tokio::sync::Notify;
 use tracing::warn;
@@ -36,6 +38,7 @@ use crate::{
     watch::{
         CancelReason, WatchEnd, WatchRequest,
         change_reader::{ChangeReader, ChangeSource},
+        cold_changes::{PendingRevisions, load_changes},
         group::{Subscription, WatchGroups},
         inbox::WatchAddress,
         queue::QueueBounds,
@@ -77,8 +80,7 @@ struct Subscribers {
     groups: WatchGroups,
     /// `None` while no watch is subscribed.
     reader: Option<ChangeReader>,
-    /// Revisions that were read and not dispatched.
-    pending: VecDeque<Arc<RevisionChanges>>,
+    pending: PendingRevisions,
     current: Option<RevisionFanOut>,
     /// Whether a revision has gone to many watches since the last pause.
     has_fanned_out: bool,
@@ -113,6 +115,9 @@ impl WatchHub {
             while self.dispatch_slice() {
                 tokio::task::yield_now().await;
             }
+            if self.load_pending().await {
+                continue;
+            }
             if std::mem::take(&mut self.subscribers().has_fanned_out) {
                 mainstay_world::sleep(BATCH_PAUSE).await;
                 continue;
@@ -136,6 +141,19 @@ impl WatchHub {
         }
     }
 
+    /// Loads the cold values that the next revision waits for; returns whether there were any.
+    async fn load_pending(&self) -> bool {
+        let Some(missing) = self.subscribers().pending.take_missing() else { return false };
+        match load_values(&missing).await {
+            Ok(loaded) => self.subscribers().pending.provide(loaded),
+            Err(error) => {
+                warn!(%error, "watches were interrupted");
+                self.cancel_all(&mut self.subscribers(), CancelReason::ValueUnreadable);
+            }
+        }
+        true
+    }
+
     /// Dispatches some changes; returns whether there may be more.
     pub(crate) fn dispatch_slice(&self) -> bool {
         let mut subscribers = self.subscribers();
@@ -149,7 +167,7 @@ impl WatchHub {
         }
         let (mut delivered, mut budget) = (0, Budget::new());
         while delivered < DELIVERIES_MAX {
-            let Some(mut current) = subscribers.next_to_dispatch(&self.held) else { break };
+            let Some(mut current) = subscribers.next_to_dispatch(self) else { break };
             if !current.advance(self, &mut subscribers.groups, &mut budget) {
                 subscribers.current = Some(current);
                 break;
@@ -161,12 +179,12 @@ impl WatchHub {
             self.dispatched_revision.store(dispatched, Ordering::Release);
         }
         subscribers.stop_reading_if_empty();
-        true
+        !subscribers.pending.is_waiting()
     }
 
     /// Reads the next changes unless some are pending; returns whether there may be any.
     fn read_changes(&self, subscribers: &mut Subscribers) -> Result<bool, QueryError> {
-        if subscribers.current.is_some() || !subscribers.pending.is_empty() {
+        if subscribers.current.is_some() || subscribers.pending.first_revision().is_some() {
             return Ok(true);
         }
         let Some(reader) = &mut subscribers.reader else { return Ok(false) };
@@ -192,8 +210,11 @@ impl WatchHub {
 
     /// Whether queues may take more changes.
     pub(crate) fn has_room(&self) -> bool {
-        self.held.get()
-            <= self.in_flight.within_memory(self.in_flight.limits().watch_changes_bytes_max)
+        self.held.get() <= self.held_bytes_max()
+    }
+
+    fn held_bytes_max(&self) -> usize {
+        self.in_flight.within_memory(self.in_flight.limits().watch_changes_bytes_max)
     }
 
     /// Counts changes for as long as a watch holds them.
@@ -226,7 +247,7 @@ impl WatchHub {
         // Read after the reader has started, so that no change is missed in between.
         let (revision, compact_revision) = self.source.bounds();
         let next_revision = if next_revision == 0 { revision + 1 } else { next_revision };
-        let first_pending = subscribers.pending.front().map_or(read_below, |next| next.revision);
+        let first_pending = subscribers.pending.first_revision().unwrap_or(read_below);
         // Compacted changes that are still pending are only for watches that subscribed before.
         let is_compacted = next_revision < compact_revision;
         if next_revision < first_pending || is_compacted || subscribers.closed.is_some() {
@@ -293,8 +314,17 @@ impl WatchHub {
         from_revision: u64,
         bytes_max: usize,
         unfinished: &mut PartlyReadRevision,
-    ) -> Result<Changes, QueryError> {
-        let mut changes = self.source.changes_of(range, from_revision, bytes_max, unfinished)?;
+    ) -> Result<StoredChanges, QueryError> {
+        self.source.changes_of(range, from_revision, bytes_max, unfinished)
+    }
+
+    /// Loads their cold values, those of `previous` pairs if the watch wants them.
+    pub(crate) async fn load_past(
+        &self,
+        stored: StoredChanges,
+        previous: bool,
+    ) -> Result<Changes, ValueError> {
+        let mut changes = load_changes(stored, previous, self.held_bytes_max()).await?;
         self.sabotage.past(&mut changes, || self.source.bounds().1);
         Ok(changes)
     }
@@ -366,18 +396,20 @@ impl std::fmt::Debug for WatchHub {
 
 impl Subscribers {
     /// The revision that is being dispatched, or the next one.
-    fn next_to_dispatch(&mut self, held: &QueuedWatchBytes) -> Option<RevisionFanOut> {
-        self.current.take().or_else(|| {
-            let revision = self.pending.pop_front()?;
-            Some(RevisionFanOut::new(SharedRevisionChanges::new(revision, held)))
-        })
+    fn next_to_dispatch(&mut self, hub: &WatchHub) -> Option<RevisionFanOut> {
+        if self.current.is_some() {
+            return self.current.take();
+        }
+        let revision =
+            self.pending.pop(|key| self.groups.wants_previous(key), hub.held_bytes_max())?;
+        Some(RevisionFanOut::new(SharedRevisionChanges::new(revision, &hub.held)))
     }
 
     /// All changes up to this revision are in the queues; `None` while no watch is subscribed.
     fn dispatched_revision(&self) -> Option<u64> {
         let read_below = self.reader.as_ref()?.next_revision();
         let current = self.current.as_ref().map(RevisionFanOut::revision);
-        let next = current.or_else(|| self.pending.front().map(|next| next.revision));
+        let next = current.or_else(|| self.pending.first_revision());
         Some(next.unwrap_or(read_below) - 1)
     }
 
@@ -391,7 +423,7 @@ impl Subscribers {
 
     fn stop_reading(&mut self) {
         self.reader = None;
-        self.pending.clear();
+        self.pending = PendingRevisions::default();
         self.current = None;
     }
 }

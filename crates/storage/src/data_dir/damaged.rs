@@ -37,8 +37,9 @@ use crate::{
         reader::{SnapshotReadError, SnapshotReader},
         snapshot_number,
         store::{SnapshotState, SnapshotStore},
-        writer::SnapshotWriter,
+        target::SnapshotTarget,
     },
+    values::ValueFiles,
     vote::{FILE_LEN, Vote, VoteFile, VoteRecord, read_damaged_vote_file, vote_name},
     wal::{
         known_terms::{KnownTerms, TermSpan},
@@ -75,6 +76,8 @@ pub struct DamagedDirectory {
     /// Its `synced_frame` includes what the snapshots prove.
     vote: VoteRecord,
     snapshots: Arc<SnapshotStore>,
+    /// For new files only.
+    value_files: ValueFiles,
     log: LogSurvey,
     /// The index of the first entry, if a start accepts the log itself.
     intact_from: Option<u64>,
@@ -105,11 +108,16 @@ impl DamagedDirectory {
                 continue;
             }
             let offset = match read {
-                Ok((file, end)) => {
+                Ok((mut file, end)) => {
                     vote.synced_frame = vote.synced_frame.max(end.synced_frame);
+                    let has_values = has_value_files(&disk, identity, &mut file).await?;
                     let file = Arc::new(file);
                     match retried(|| verify(&disk, &identity, &file)).await {
-                        Ok(()) if options.unusable_snapshot.as_ref() == Some(name) => 0,
+                        Ok(())
+                            if !has_values || options.unusable_snapshot.as_ref() == Some(name) =>
+                        {
+                            0
+                        }
                         Ok(()) => {
                             let is_newer = |old: &Arc<SnapshotFile>| old.is_newer_than(&file);
                             newest = newest.filter(is_newer).or(Some(file));
@@ -141,7 +149,9 @@ impl DamagedDirectory {
             on_finished: Arc::default(),
             state: Mutex::new(SnapshotState { current: newest, next_number, unfinished_bytes: 0 }),
         });
+        let value_files = ValueFiles::new(Arc::clone(&disk), identity, inventory.next_value_file());
         Ok(Self {
+            value_files,
             disk,
             options,
             inventory,
@@ -264,16 +274,15 @@ impl DamagedDirectory {
         SnapshotReader::open(disk, &self.options.identity, snapshot).await.map(Some)
     }
 
-    /// As [`Storage::snapshot_writer`](crate::Storage::snapshot_writer).
-    ///
-    /// # Errors
-    /// The error of the disk.
-    pub async fn snapshot_writer(
-        &self,
-        last: Option<LogPosition>,
-        meta: Bytes,
-    ) -> io::Result<SnapshotWriter> {
-        SnapshotWriter::begin(Arc::clone(&self.snapshots), last, meta, self.vote.synced_frame).await
+    /// The directory, for a snapshot from elsewhere.
+    #[must_use]
+    pub fn snapshot_target(&self) -> SnapshotTarget {
+        SnapshotTarget {
+            snapshots: Arc::clone(&self.snapshots),
+            synced_frame: self.vote.synced_frame,
+            value_files: self.value_files.clone(),
+            value_options: self.options.storage.values,
+        }
     }
 
     /// Makes the directory one that can be opened, with `log`, or with the log that it has if that
@@ -362,6 +371,29 @@ async fn intact_from(
     let limits = ReadLimits { cache_bytes: 0, copy_bytes_max: 0 };
     let log = retried(|| read_log(disk, identity, ids, proven, limits)).await.ok()?;
     Some(log.terms.purged().map_or(0, |purged| purged.index.saturating_add(1)))
+}
+
+/// Opens the value files of a snapshot, which is of no use if one of them is damaged or missing.
+async fn has_value_files(
+    disk: &Arc<dyn Disk>,
+    identity: Identity,
+    snapshot: &mut SnapshotFile,
+) -> Result<bool, OpenError> {
+    let files = ValueFiles::read_only(Arc::clone(disk), identity);
+    let mut attempts = 1;
+    loop {
+        match snapshot.open_value_files(&files).await {
+            Ok(()) => return Ok(true),
+            Err(OpenError::File { .. }) if attempts < READ_ATTEMPTS => sleep(READ_PAUSE).await,
+            Err(error) if error.is_damage() => {
+                let error = mainstay_world::with_causes(&error);
+                tracing::warn!(%error, snapshot = snapshot.info.file_name, "a snapshot has lost values");
+                return Ok(false);
+            }
+            Err(error) => return Err(error),
+        }
+        attempts += 1;
+    }
 }
 
 /// Reads a snapshot to its end.

@@ -11,6 +11,7 @@ use crate::{
     },
     disk::{probe::PROBE, record_file::TEMPORARY},
     snapshot::snapshot_number,
+    values::{value_file_id, value_file_name},
     vote::{vote_name, vote_number},
     wal::segment::{segment_id, segment_name},
 };
@@ -24,6 +25,8 @@ pub(crate) struct FileInventory {
     pub(crate) segments: Vec<u64>,
     /// Numbers and names of the snapshots.
     pub(crate) snapshots: Vec<(u64, String)>,
+    /// Ids of the value files.
+    pub(crate) value_files: Vec<u64>,
     /// Temporary files that were never completed.
     pub(crate) leftovers: Vec<String>,
     pub(crate) has_probe: bool,
@@ -50,6 +53,7 @@ impl FileInventory {
             }
             inventory.segments.extend(segment);
             inventory.votes.extend(vote);
+            inventory.value_files.extend(value_file_id(&name));
             inventory.has_probe |= name == PROBE;
             if let Some(number) = snapshot {
                 inventory.snapshots.push((number, name));
@@ -59,19 +63,26 @@ impl FileInventory {
         inventory.votes.sort_unstable();
         inventory
     }
+
+    /// An id above those of all value files.
+    pub(crate) fn next_value_file(&self) -> u64 {
+        self.value_files.iter().max().map_or(1, |id| id.saturating_add(1))
+    }
 }
 
 /// Whether a node keeps its identity, log, vote or state in a file of this name, finished or not.
 #[must_use]
 pub fn is_node_file(name: &str) -> bool {
     let name = name.strip_suffix(TEMPORARY).unwrap_or(name);
+
     [RECORD, SECRET, PROBE, REPAIRS].contains(&name) || is_state_file(name)
 }
 
-/// Whether it is the name of a finished segment, vote or snapshot.
+/// Whether it is the name of a finished segment, vote or snapshot, or of a value file.
 #[must_use]
 pub fn is_state_file(name: &str) -> bool {
-    segment_id(name).or(vote_number(name)).is_some() || is_snapshot_file(name)
+    segment_id(name).or(vote_number(name)).or(value_file_id(name)).is_some()
+        || is_snapshot_file(name)
 }
 
 /// Whether it is the name of a finished snapshot.
@@ -80,7 +91,7 @@ pub fn is_snapshot_file(name: &str) -> bool {
     snapshot_number(name).is_some()
 }
 
-/// Removes log, votes and snapshots from a directory that never got its record, so that it can be
+/// Removes log, votes and state from a directory that never got its record, so that it can be
 /// written again. Other files stay.
 ///
 /// # Errors
@@ -90,10 +101,12 @@ pub async fn remove_unrecorded_files(disk: &Arc<dyn Disk>) -> io::Result<()> {
     if names.iter().any(|name| name == RECORD) {
         return Err(io::ErrorKind::AlreadyExists.into());
     }
-    let FileInventory { votes, segments, snapshots, mut leftovers, .. } = FileInventory::of(names);
+    let FileInventory { votes, segments, snapshots, value_files, mut leftovers, .. } =
+        FileInventory::of(names);
     leftovers.extend(votes.into_iter().map(vote_name));
     leftovers.extend(segments.into_iter().map(segment_name));
     leftovers.extend(snapshots.into_iter().map(|(_number, name)| name));
+    leftovers.extend(value_files.into_iter().map(value_file_name));
     for name in leftovers {
         disk.remove(&name).await?;
     }
@@ -122,6 +135,7 @@ mod tests {
             segments: vec![3],
             snapshots: vec![(2, "snapshot-none-none-0000000002".to_owned())],
             leftovers: vec!["log-00000000000000000007.tmp".to_owned()],
+            value_files: Vec::new(),
             has_probe: true,
             next_segment: 8,
         };

@@ -17,6 +17,7 @@ use crate::{
         SnapshotFile, SnapshotInfo,
         reader::{SnapshotReadError, SnapshotReader},
     },
+    values::ValueFiles,
     vote::Vote,
     wal::{
         frame_index::FrameIndex,
@@ -72,7 +73,11 @@ impl OfflineReader {
         let limits = ReadLimits { cache_bytes: 0, copy_bytes_max: 0 };
         let files = read_files(disks, &identity, &FileInventory::of(names), limits).await?;
         let covered = files.covered();
-        let ScannedFiles { vote, snapshot, log, .. } = files;
+        let ScannedFiles { vote, mut snapshot, log, .. } = files;
+        if let Some(snapshot) = &mut snapshot {
+            let value_files = ValueFiles::read_only(Arc::clone(&disk), identity);
+            snapshot.open_value_files(&value_files).await?;
+        }
         let ScannedLog { mut replay, segments, newest, torn, .. } = log;
         let mut seeds: BTreeMap<u64, u32> =
             segments.iter().map(|segment| (segment.id, segment.seed)).collect();
@@ -133,6 +138,13 @@ impl OfflineReader {
     #[must_use]
     pub fn snapshot(&self) -> Option<&SnapshotInfo> {
         self.snapshot.as_ref().map(|file| &file.info)
+    }
+
+    /// The number and the bytes of the value files that the newest snapshot refers to.
+    #[must_use]
+    pub fn value_files(&self) -> (usize, u64) {
+        let files = self.snapshot.as_ref().map_or(&[][..], |snapshot| &snapshot.value_files);
+        (files.len(), files.iter().map(|file| file.bytes()).sum())
     }
 
     /// An incomplete write at the end of the log, or damage to the last batch, which looks the

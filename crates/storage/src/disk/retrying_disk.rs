@@ -123,6 +123,14 @@ impl Disk for RetryingDisk {
         self.0.drop_cached(file, offset, len);
     }
 
+    fn read_unordered(&self, file: FileId, offset: u64, len: usize) -> DiskFuture<Bytes> {
+        self.repeat(move |disk| disk.read_unordered(file, offset, len))
+    }
+
+    fn read_cached(&self, file: FileId, offset: u64, len: usize) -> Option<Bytes> {
+        self.0.read_cached(file, offset, len)
+    }
+
     fn length(&self, file: FileId) -> DiskFuture<u64> {
         self.repeat(move |disk| disk.length(file))
     }

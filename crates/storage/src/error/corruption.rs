@@ -37,6 +37,10 @@ pub(crate) enum CorruptionKind {
     Vote(#[from] VoteFileError),
     #[error(transparent)]
     Snapshot(#[from] SnapshotFormatError),
+    #[error("the snapshot refers to this file, which is not there")]
+    ValuesMissing,
+    #[error("the file ends here, and had {len} bytes when the snapshot was taken")]
+    ValuesShort { len: u64 },
 }
 
 /// Why a vote file cannot be used.
@@ -113,4 +117,6 @@ pub(crate) enum SnapshotFormatError {
     Length,
     #[error("the chunks are not those that the end counts")]
     Count,
+    #[error("the list of value files is missing or damaged")]
+    ValueFileList,
 }

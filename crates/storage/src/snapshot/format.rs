@@ -4,7 +4,8 @@
 //! records. Layout of a record, little endian:
 //!
 //! ```text
-//! 0   kind: 1 head, 2 chunk, 3 end   u8
+//! 0   kind: 1 head, 2 chunk, 3 end,  u8
+//!     4 value files
 //! 1   zeros                          3 bytes
 //! 4   body length                    u32
 //! 8   CRC32C                         u32, of bytes 0..8 and the body, continuing from the record
@@ -19,18 +20,27 @@
 //! 0   number of chunks               u64
 //! 8   bytes of all chunks' bodies    u64
 //! 16  a log frame known as synced    u64, 0 if none was: a proof that it was there
-//! 24  zeros                          u32
+//! 24  number of value files          u32
 //! 28  CRC32C of the record, its own chained checksum (bytes 8..12) left out
 //! ```
+//!
+//! A snapshot of format 2 may refer to value files. Their list is the record before the end: the id
+//! and the length of each, both u64, and a CRC32C of those, so that it can be verified by itself.
 
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf as _, Bytes, BytesMut};
 use mainstay_codec::checksum;
 use serde::{Deserialize, Serialize};
 
 use crate::{entry::LogPosition, error::corruption::SnapshotFormatError};
 
-/// The newest snapshot format that this program can read; it writes this format.
-pub(crate) const SNAPSHOT_FORMAT: u16 = 1;
+/// The newest snapshot format that this program can read: it may refer to value files.
+pub(crate) const SNAPSHOT_FORMAT: u16 = 2;
+
+/// The format of a snapshot that contains all its values.
+pub(crate) const SELF_CONTAINED_FORMAT: u16 = 1;
+
+/// The most value files of a snapshot: 64 TiB at their usual size.
+const VALUE_FILES_MAX: usize = 1024 * 1024;
 /// The length of a record's header.
 pub(crate) const SNAPSHOT_RECORD_LEN: usize = 12;
 /// The length of the whole end record.
@@ -45,6 +55,7 @@ const OWN_CHECKSUM_AT: usize = SNAPSHOT_END_LEN - 4;
 const KIND_HEAD: u8 = 1;
 const KIND_CHUNK: u8 = 2;
 const KIND_END: u8 = 3;
+const KIND_VALUE_FILES: u8 = 4;
 
 /// The body of the first record: what the snapshot covers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,6 +72,7 @@ pub(crate) struct SnapshotTrailer {
     pub(crate) chunks: u64,
     pub(crate) bytes: u64,
     pub(crate) synced_frame: u64,
+    pub(crate) value_files: u32,
 }
 
 /// The header of a record whose body was not read yet.
@@ -77,6 +89,7 @@ pub(crate) enum SnapshotRecordKind {
     Head,
     Chunk,
     End,
+    ValueFiles,
 }
 
 impl SnapshotRecordKind {
@@ -85,6 +98,7 @@ impl SnapshotRecordKind {
             Self::Head => KIND_HEAD,
             Self::Chunk => KIND_CHUNK,
             Self::End => KIND_END,
+            Self::ValueFiles => KIND_VALUE_FILES,
         }
     }
 
@@ -93,6 +107,7 @@ impl SnapshotRecordKind {
             Self::Head => SNAPSHOT_META_BYTES_MAX + 64,
             Self::Chunk => SNAPSHOT_CHUNK_BYTES_MAX,
             Self::End => END_BODY_LEN,
+            Self::ValueFiles => value_list_len(VALUE_FILES_MAX),
         }
     }
 }
@@ -107,6 +122,7 @@ impl RecordHeader {
             KIND_HEAD => SnapshotRecordKind::Head,
             KIND_CHUNK => SnapshotRecordKind::Chunk,
             KIND_END => SnapshotRecordKind::End,
+            KIND_VALUE_FILES => SnapshotRecordKind::ValueFiles,
             unknown => return Err(SnapshotFormatError::Kind(unknown)),
         };
         let body_len = u32::from_le_bytes([head[4], head[5], head[6], head[7]]) as usize;
@@ -150,6 +166,7 @@ pub(crate) fn end_record(end: &SnapshotTrailer, chain: u32) -> Bytes {
     record[12..20].copy_from_slice(&end.chunks.to_le_bytes());
     record[20..28].copy_from_slice(&end.bytes.to_le_bytes());
     record[28..36].copy_from_slice(&end.synced_frame.to_le_bytes());
+    record[36..40].copy_from_slice(&end.value_files.to_le_bytes());
     let own = end_checksum(&record);
     record[OWN_CHECKSUM_AT..].copy_from_slice(&own.to_le_bytes());
     let (head, _chain) =
@@ -176,7 +193,34 @@ pub(crate) fn read_end(record: &[u8]) -> Result<SnapshotTrailer, SnapshotFormatE
         word.copy_from_slice(&record[at..at + 8]);
         u64::from_le_bytes(word)
     };
-    Ok(SnapshotTrailer { chunks: word(12), bytes: word(20), synced_frame: word(28) })
+    let value_files = u32::from_le_bytes([record[36], record[37], record[38], record[39]]);
+    if value_files as usize > VALUE_FILES_MAX {
+        return Err(SnapshotFormatError::End);
+    }
+    Ok(SnapshotTrailer { chunks: word(12), bytes: word(20), synced_frame: word(28), value_files })
+}
+
+/// The length of the body that lists this many value files.
+pub(crate) const fn value_list_len(files: usize) -> usize {
+    16 * files + 4
+}
+
+/// The body that lists value files, each by its id and its length.
+pub(crate) fn value_list(files: impl Iterator<Item = (u64, u64)>) -> Bytes {
+    let words = files.flat_map(|(id, len)| [id, len]);
+    let mut body: Vec<u8> = words.flat_map(u64::to_le_bytes).collect();
+    body.extend(checksum(0, &body).to_le_bytes());
+    body.into()
+}
+
+/// Decodes and verifies that body by itself.
+pub(crate) fn read_value_list(body: &[u8]) -> Result<Vec<(u64, u64)>, SnapshotFormatError> {
+    let (list, sum) = body.split_last_chunk().ok_or(SnapshotFormatError::ValueFileList)?;
+    if list.len() % 16 != 0 || *sum != checksum(0, list).to_le_bytes() {
+        return Err(SnapshotFormatError::ValueFileList);
+    }
+    let entry = |mut entry: &[u8]| (entry.get_u64_le(), entry.get_u64_le());
+    Ok(list.chunks(16).map(entry).collect())
 }
 
 fn end_checksum(record: &[u8]) -> u32 {
@@ -220,7 +264,7 @@ mod tests {
 
     #[test]
     fn golden_bytes_of_an_end() {
-        let end = SnapshotTrailer { chunks: 2, bytes: 300, synced_frame: 9 };
+        let end = SnapshotTrailer { chunks: 2, bytes: 300, synced_frame: 9, value_files: 0 };
         let record = end_record(&end, 7);
         assert_eq!(record.len(), 44);
         assert_eq!(record[..8], [3, 0, 0, 0, 32, 0, 0, 0]);
@@ -234,7 +278,10 @@ mod tests {
 
     #[test]
     fn every_flipped_bit_of_an_end_is_noticed() {
-        let record = end_record(&SnapshotTrailer { chunks: 2, bytes: 300, synced_frame: 9 }, 7);
+        let record = end_record(
+            &SnapshotTrailer { chunks: 2, bytes: 300, synced_frame: 9, value_files: 0 },
+            7,
+        );
         for bit in 0..record.len() * 8 {
             let mut damaged = record.to_vec();
             damaged[bit / 8] ^= 1 << (bit % 8);

@@ -18,9 +18,10 @@ use crate::{
         SnapshotFile, SnapshotInfo, chain_seed,
         format::{
             RecordHeader, SNAPSHOT_FORMAT, SNAPSHOT_RECORD_LEN, SnapshotRecordKind,
-            SnapshotTrailer, read_end,
+            SnapshotTrailer, read_end, read_value_list,
         },
     },
+    values::ValueFile,
 };
 
 /// Reads one snapshot sequentially. Its file is not removed while a reader exists.
@@ -148,6 +149,12 @@ impl SnapshotReader {
         &self.snapshot.info
     }
 
+    /// The value file with this id, if the snapshot refers to it. It is kept like the snapshot.
+    #[must_use]
+    pub fn value_file(&self, id: u64) -> Option<&Arc<ValueFile>> {
+        self.snapshot.value_file(id)
+    }
+
     /// The next chunk; `None` when all chunks were read and match the end record.
     ///
     /// # Errors
@@ -156,7 +163,12 @@ impl SnapshotReader {
         if self.is_done {
             return Ok(None);
         }
-        let (kind, body) = self.record().await?;
+        let (mut kind, mut body) = self.record().await?;
+        if kind == SnapshotRecordKind::ValueFiles {
+            let listed = read_value_list(&body).map_err(|fault| self.damaged(fault))?;
+            self.seen.value_files = u32::try_from(listed.len()).unwrap_or(u32::MAX);
+            (kind, body) = self.record().await?;
+        }
         match kind {
             SnapshotRecordKind::Chunk => {
                 self.seen.chunks += 1;
@@ -164,6 +176,7 @@ impl SnapshotReader {
                 Ok(Some(body))
             }
             SnapshotRecordKind::Head => Err(self.damaged(SnapshotFormatError::Head)),
+            SnapshotRecordKind::ValueFiles => Err(self.damaged(SnapshotFormatError::ValueFileList)),
             SnapshotRecordKind::End => {
                 self.is_done = true;
                 self.check_end(&body)?;

@@ -5,7 +5,7 @@
 //! renames the file and syncs the directory; only then does the snapshot exist. If a writer is
 //! dropped earlier, its temporary file is removed.
 
-use std::{io, sync::Arc};
+use std::{collections::BTreeMap, io, sync::Arc};
 
 use bytes::Bytes;
 use mainstay_codec::FileKind;
@@ -18,12 +18,14 @@ use crate::{
     snapshot::{
         SnapshotFile, SnapshotInfo, chain_seed,
         format::{
-            SNAPSHOT_CHUNK_BYTES_MAX, SNAPSHOT_FORMAT, SNAPSHOT_META_BYTES_MAX, SnapshotHead,
-            SnapshotRecordKind, SnapshotTrailer, end_record, record_header,
+            SELF_CONTAINED_FORMAT, SNAPSHOT_CHUNK_BYTES_MAX, SNAPSHOT_FORMAT,
+            SNAPSHOT_META_BYTES_MAX, SnapshotHead, SnapshotRecordKind, SnapshotTrailer, end_record,
+            record_header, value_list,
         },
         snapshot_name,
         store::SnapshotStore,
     },
+    values::ValueFile,
 };
 
 /// A snapshot that is being written.
@@ -38,6 +40,8 @@ pub struct SnapshotWriter {
     /// Whether a call has failed: the content of the file is then unknown, and it is not written
     /// again.
     is_broken: bool,
+    /// The value files that it refers to; `None` if its format allows none.
+    value_files: Option<BTreeMap<u64, Arc<ValueFile>>>,
 }
 
 /// The file under its temporary name; removed when dropped before the rename.
@@ -56,6 +60,7 @@ impl SnapshotWriter {
         last: Option<LogPosition>,
         meta: Bytes,
         synced_frame: u64,
+        refers_to_values: bool,
     ) -> io::Result<Self> {
         assert!(
             meta.len() <= SNAPSHOT_META_BYTES_MAX,
@@ -69,7 +74,8 @@ impl SnapshotWriter {
         let file_name = snapshot_name(last, number);
         let name = format!("{file_name}{TEMPORARY}");
         let id = store.disk.create(&name).await?;
-        let header = store.identity.header(FileKind::Snapshot, SNAPSHOT_FORMAT).to_bytes();
+        let format = if refers_to_values { SNAPSHOT_FORMAT } else { SELF_CONTAINED_FORMAT };
+        let header = store.identity.header(FileKind::Snapshot, format).to_bytes();
         let file = TemporaryFile { store, id, name, bytes: 0, is_renamed: false };
 
         let head = mainstay_codec::encode(&SnapshotHead { last, meta: meta.clone() })
@@ -79,9 +85,10 @@ impl SnapshotWriter {
             info: SnapshotInfo { last, meta, bytes: 0, file_name },
             number,
             chain: chain_seed(&header),
-            end: SnapshotTrailer { chunks: 0, bytes: 0, synced_frame },
+            end: SnapshotTrailer { synced_frame, ..SnapshotTrailer::default() },
             unsynced: 0,
             is_broken: false,
+            value_files: refers_to_values.then(BTreeMap::new),
         };
         writer.put(Bytes::copy_from_slice(&header)).await?;
         writer.record(SnapshotRecordKind::Head, head.into()).await?;
@@ -111,11 +118,33 @@ impl SnapshotWriter {
         Ok(())
     }
 
+    /// Whether the snapshot was begun as one that may refer to value files.
+    #[must_use]
+    pub const fn may_refer_to_values(&self) -> bool {
+        self.value_files.is_some()
+    }
+
+    /// Notes that a chunk refers to `file`, which is then kept as long as the snapshot.
+    ///
+    /// # Panics
+    /// Unless it [may](Self::may_refer_to_values).
+    pub fn refer_to(&mut self, file: &Arc<ValueFile>) {
+        let files = self.value_files.as_mut().expect("the snapshot's format has value files");
+        files.entry(file.id()).or_insert_with(|| Arc::clone(file));
+    }
+
     /// Makes the snapshot durable and current, unless a newer one was finished before.
     ///
     /// # Errors
     /// The error of the disk; the previous snapshot then stays current.
     pub async fn finish(mut self) -> io::Result<SnapshotInfo> {
+        let value_files: Vec<_> =
+            self.value_files.take().into_iter().flat_map(BTreeMap::into_values).collect();
+        if !value_files.is_empty() {
+            self.end.value_files = u32::try_from(value_files.len()).map_err(io::Error::other)?;
+            let list = value_list(value_files.iter().map(|file| (file.id(), file.bytes())));
+            self.record(SnapshotRecordKind::ValueFiles, list).await?;
+        }
         let end = end_record(&self.end, self.chain);
         self.put(end).await?;
         let store = Arc::clone(&self.file.store);
@@ -126,12 +155,15 @@ impl SnapshotWriter {
             self.unsynced == 0 && !self.is_broken,
             "only a whole, synced snapshot gets its name"
         );
+        // From here on the next start may find the snapshot, also if a call fails.
+        value_files.iter().for_each(|file| file.pin());
         disk.rename(&self.file.name, &self.info.file_name).await?;
         self.file.is_renamed = true;
         store.buggify.pause("storage.after-snapshot-rename").await;
         sabotage::sync_directory(&store.buggify, disk).await?;
-        let finished =
-            Arc::new(SnapshotFile::new(self.info.clone(), self.number, Arc::clone(disk)));
+        let mut finished = SnapshotFile::new(self.info.clone(), self.number, Arc::clone(disk));
+        finished.value_files = value_files;
+        let finished = Arc::new(finished);
         let superseded = {
             let mut state = store.state();
             match &state.current {

@@ -31,10 +31,11 @@ use crate::{
     options::StorageOptions,
     sabotage,
     snapshot::{
-        SnapshotInfo,
+        SnapshotFile, SnapshotInfo,
         store::{SnapshotState, SnapshotStore},
     },
     storage::Storage,
+    values::{ValueFiles, value_file_name},
     vote::{Vote, VoteFile, VoteRecord, vote_name},
     wal::{
         WalShared, WalState, WriterPhase,
@@ -120,9 +121,21 @@ impl StorageOpener {
         };
         let files = read_files(disks, &self.identity, &inventory, limits).await?;
         let covered = files.covered();
-        let ScannedFiles { vote, snapshot, older_snapshots, log: found } = files;
+        let ScannedFiles { vote, mut snapshot, older_snapshots, log: found } = files;
+        let value_files = self.open_value_files(&inventory, snapshot.as_mut()).await?;
         // Not earlier: a directory that is refused stays as it is.
         self.remove(inventory.leftovers.iter().cloned()).await;
+
+        let unreferenced = inventory
+            .value_files
+            .iter()
+            .filter(|id| snapshot.as_ref().is_none_or(|it| it.value_file(**id).is_none()));
+        let unreferenced: Vec<String> = unreferenced.map(|id| value_file_name(*id)).collect();
+        if !unreferenced.is_empty() {
+            // An older snapshot may refer to them, so the name of the newest one must be durable.
+            self.sync_directory().await?;
+            self.remove(unreferenced.into_iter()).await;
+        }
         // Remove the old spare segment first: on a full disk, its space is needed for the next
         // steps.
         let (unused, used): (Vec<u64>, Vec<u64>) =
@@ -154,7 +167,20 @@ impl StorageOpener {
             next_number: next_snapshot.unwrap_or(1),
             unfinished_bytes: 0,
         };
-        Ok((self.start(log, &recovered, snapshots, vote_file, probe), recovered))
+        Ok((self.start(log, &recovered, (snapshots, value_files), vote_file, probe), recovered))
+    }
+
+    async fn open_value_files(
+        &self,
+        inventory: &FileInventory,
+        snapshot: Option<&mut SnapshotFile>,
+    ) -> Result<ValueFiles, OpenError> {
+        let next_id = inventory.next_value_file();
+        let files = ValueFiles::new(Arc::clone(&self.background_disk), self.identity, next_id);
+        if let Some(snapshot) = snapshot {
+            snapshot.open_value_files(&files).await?;
+        }
+        Ok(files)
     }
 
     /// Starts the writer and the preallocator on the recovered state.
@@ -162,7 +188,7 @@ impl StorageOpener {
         self,
         log: RewrittenLog,
         recovered: &RecoveredState,
-        snapshots: SnapshotState,
+        (snapshots, value_files): (SnapshotState, ValueFiles),
         vote_file: VoteFile,
         probe: DiskProbe,
     ) -> Storage {
@@ -199,6 +225,7 @@ impl StorageOpener {
         let shared = Arc::new(WalShared {
             state: Mutex::new(state),
             snapshots,
+            value_files,
             identity: self.identity,
             log_disk: self.log_disk,
             background_disk: self.background_disk,

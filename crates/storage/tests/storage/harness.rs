@@ -30,6 +30,7 @@ pub(crate) fn small() -> StorageOptions {
         snapshot_reserve_bytes: 8 * 1024,
         log_bytes_min: 4 * 1024,
         snapshot_sync_bytes: 1024,
+        values: mainstay_storage::ValueOptions::default(),
     }
 }
 

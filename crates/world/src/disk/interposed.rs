@@ -115,6 +115,10 @@ impl<I: DiskInterposer> Disk for InterposedDisk<I> {
         self.disk.drop_cached(file, offset, len);
     }
 
+    fn read_unordered(&self, file: FileId, offset: u64, len: usize) -> DiskFuture<Bytes> {
+        self.call(DiskCall::Read, |disk| disk.read_unordered(file, offset, len))
+    }
+
     fn length(&self, file: FileId) -> DiskFuture<u64> {
         self.call(DiskCall::Read, |disk| disk.length(file))
     }

@@ -3,7 +3,7 @@
 //! Calls never block the async runtime: each one becomes a job in the thread's queue, and its
 //! result is returned through a oneshot channel. A single thread executes the calls in order, as
 //! [`Disk`] requires. The queue is not limited by itself; its users limit it by waiting for their
-//! calls.
+//! calls. Only [`Disk::read_unordered`] and [`Disk::read_cached`] bypass the thread.
 
 use std::{
     collections::BTreeMap,
@@ -11,7 +11,7 @@ use std::{
     io,
     os::unix::fs::{FileExt, OpenOptionsExt},
     path::{Path, PathBuf},
-    sync::mpsc,
+    sync::{Arc, PoisonError, RwLock, RwLockWriteGuard, mpsc},
 };
 
 use bytes::{Bytes, BytesMut};
@@ -35,13 +35,17 @@ const BLOCK: u64 = 4096;
 
 type Job = Box<dyn FnOnce(&mut DiskThread) + Send>;
 
+/// The open files. The lock is never held during a system call.
+#[derive(Debug, Default)]
+struct OpenFiles(RwLock<BTreeMap<FileId, Arc<File>>>);
+
 /// The state of the thread.
 struct DiskThread {
     path: PathBuf,
     /// The directory itself, opened at start, so that syncing it never fails for lack of a
     /// descriptor.
     directory: File,
-    files: BTreeMap<FileId, File>,
+    files: Arc<OpenFiles>,
     next_file: u64,
     /// Whether files are opened read-only.
     is_read_only: bool,
@@ -51,6 +55,7 @@ struct DiskThread {
 #[derive(Debug)]
 pub struct RealDisk {
     jobs: mpsc::Sender<Job>,
+    files: Arc<OpenFiles>,
 }
 
 impl RealDisk {
@@ -73,10 +78,11 @@ impl RealDisk {
         is_read_only: bool,
     ) -> io::Result<Self> {
         let (jobs, queue) = mpsc::channel::<Job>();
+        let files = Arc::<OpenFiles>::default();
         let mut directory = DiskThread {
             path: directory.to_path_buf(),
             directory: File::open(directory)?,
-            files: BTreeMap::new(),
+            files: Arc::clone(&files),
             next_file: 0,
             is_read_only,
         };
@@ -85,7 +91,7 @@ impl RealDisk {
                 job(&mut directory);
             }
         })?;
-        Ok(Self { jobs })
+        Ok(Self { jobs, files })
     }
 
     fn submit<T: Send + 'static>(
@@ -126,7 +132,8 @@ impl Disk for RealDisk {
 
     fn close(&self, file: FileId) -> DiskFuture<()> {
         self.submit(move |directory| {
-            directory.files.remove(&file);
+            let closed = directory.files.lock_mut().remove(&file);
+            drop(closed);
             Ok(())
         })
     }
@@ -136,14 +143,30 @@ impl Disk for RealDisk {
     }
 
     fn read_at(&self, file: FileId, offset: u64, len: usize) -> DiskFuture<Bytes> {
-        self.submit(move |directory| read_up_to(directory.file(file)?, offset, len))
+        self.submit(move |directory| read_up_to(&*directory.file(file)?, offset, len))
+    }
+
+    fn read_unordered(&self, file: FileId, offset: u64, len: usize) -> DiskFuture<Bytes> {
+        let file = self.files.get(file);
+        crate::offload(move || read_up_to(&*file?, offset, len))
+    }
+
+    #[cfg(target_os = "linux")]
+    fn read_cached(&self, file: FileId, offset: u64, len: usize) -> Option<Bytes> {
+        use rustix::io::{ReadWriteFlags, preadv2};
+
+        let file = self.files.get(file).ok()?;
+        let mut buffer = vec![0; len];
+        let slices = &mut [io::IoSliceMut::new(&mut buffer)];
+        let count = preadv2(&*file, slices, offset, ReadWriteFlags::NOWAIT).ok()?;
+        (count == len).then(|| buffer.into())
     }
 
     #[cfg(target_os = "linux")]
     fn drop_cached(&self, file: FileId, offset: u64, len: u64) {
         drop(self.submit(move |directory| {
             let (len, advice) = (std::num::NonZeroU64::new(len), rustix::fs::Advice::DontNeed);
-            Ok(rustix::fs::fadvise(directory.file(file)?, offset, len, advice)?)
+            Ok(rustix::fs::fadvise(&*directory.file(file)?, offset, len, advice)?)
         }));
     }
 
@@ -155,13 +178,13 @@ impl Disk for RealDisk {
         self.submit(move |directory| {
             let file = directory.file(file)?;
             let begun = file.metadata()?.len();
-            let filled = fill_past_the_cache(file, begun, len)?;
-            fill(file, filled, len)
+            let filled = fill_past_the_cache(&file, begun, len)?;
+            fill(&file, filled, len)
         })
     }
 
     fn sync_data(&self, file: FileId) -> DiskFuture<()> {
-        self.submit(move |directory| sync_data(directory.file(file)?))
+        self.submit(move |directory| sync_data(&*directory.file(file)?))
     }
 
     fn sync_directory(&self) -> DiskFuture<()> {
@@ -204,12 +227,23 @@ impl DiskThread {
         let file = options.open(self.path.join(name))?;
         let id = FileId(self.next_file);
         self.next_file += 1;
-        self.files.insert(id, file);
+        self.files.lock_mut().insert(id, Arc::new(file));
         Ok(id)
     }
 
-    fn file(&self, id: FileId) -> io::Result<&File> {
-        self.files.get(&id).ok_or_else(|| io::Error::other(format!("file {} is closed", id.0)))
+    fn file(&self, id: FileId) -> io::Result<Arc<File>> {
+        self.files.get(id)
+    }
+}
+
+impl OpenFiles {
+    fn get(&self, id: FileId) -> io::Result<Arc<File>> {
+        let file = self.0.read().unwrap_or_else(PoisonError::into_inner).get(&id).cloned();
+        file.ok_or_else(|| io::Error::other(format!("file {} is closed", id.0)))
+    }
+
+    fn lock_mut(&self) -> RwLockWriteGuard<'_, BTreeMap<FileId, Arc<File>>> {
+        self.0.write().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -73,6 +73,14 @@ impl Disk for TrackedDisk {
         self.disk.drop_cached(file, offset, len);
     }
 
+    fn read_unordered(&self, file: FileId, offset: u64, len: usize) -> DiskFuture<Bytes> {
+        self.disk.read_unordered(file, offset, len)
+    }
+
+    fn read_cached(&self, file: FileId, offset: u64, len: usize) -> Option<Bytes> {
+        self.disk.read_cached(file, offset, len)
+    }
+
     fn length(&self, file: FileId) -> DiskFuture<u64> {
         self.disk.length(file)
     }

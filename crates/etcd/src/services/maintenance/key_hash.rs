@@ -4,7 +4,11 @@
 //! compaction revision have the same hash, even if one has not freed all compacted versions yet.
 //! The value differs from that of an etcd, which hashes the bytes of its database file.
 
-use mainstay_kv::{EventKind, KeyRange, KeyValue, PartlyReadRevision, RangeQuery, SortOrder};
+use mainstay_consensus::{ValueError, load_pairs, load_values};
+use mainstay_kv::{
+    EventKind, KeyRange, KeyValue, PartlyReadRevision, RangeQuery, SortOrder, StoredPair,
+    StoredRange,
+};
 use mainstay_service::Authorized;
 use mainstay_world::Instant;
 use tonic::Status;
@@ -52,22 +56,36 @@ pub(crate) async fn key_hash(
             ..RangeQuery::new(KeyRange::all())
         };
         loop {
-            let slice =
-                authorized.store(|store| store.page(&query)).map_err(error::from_query_error)?;
-            slice.pairs.iter().for_each(|pair| add(&mut hash, EventKind::Put, pair));
-            let Some(last) = slice.pairs.last().filter(|_| slice.more) else { break };
+            let slice = authorized.store(|store| store.stored_page(&query));
+            let StoredRange { mut pairs, more, .. } = slice.map_err(error::from_query_error)?;
+            let mut bytes = 0;
+            let fits = |pair: &&StoredPair| {
+                let has_room = bytes < SLICE_BYTES;
+                bytes += pair.value.bytes();
+                has_room
+            };
+            let stays = pairs.iter().take_while(fits).count();
+            let has_more = more || stays < pairs.len();
+            pairs.truncate(stays);
+            let pairs = load_pairs(pairs).await.map_err(unreadable)?;
+            pairs.iter().for_each(|pair| add(&mut hash, EventKind::Put, pair));
+            let Some(last) = pairs.last().filter(|_| has_more) else { break };
             query.range.start_after(&last.key);
+            query.limit = SLICE_KEYS.min(2 * stays as u64);
             yield_until(deadline).await?;
         }
     }
     let mut next_revision = compact_revision + 1;
     let (all, mut unfinished) = (KeyRange::all(), PartlyReadRevision::default());
     while next_revision <= revision {
-        let changes = authorized.store(|store| {
-            store.changes_in_parts(&all, next_revision, SLICE_BYTES, &mut unfinished)
-        });
+        let changes = authorized
+            .store(|store| store.stored_changes(&all, next_revision, SLICE_BYTES, &mut unfinished));
         let changes = changes.map_err(error::from_query_error)?;
-        for change in changes.revisions.iter().filter(|change| change.revision <= revision) {
+        for mut change in changes.revisions.into_iter().filter(|it| it.revision() <= revision) {
+            change.omit_cold_previous(|_key| false);
+            let missing = change.cold_values().collect();
+            let loaded = load_values(&missing).await.map_err(unreadable)?;
+            let change = change.complete(&loaded).expect("its values were loaded");
             change.events.iter().for_each(|event| add(&mut hash, event.kind, &event.pair));
         }
         next_revision = changes.next_revision;
@@ -75,6 +93,10 @@ pub(crate) async fn key_hash(
     }
     let hash = if hash == 0 { EMPTY_HASH } else { hash };
     Ok(HashKvResult { hash, revision, compact_revision })
+}
+
+fn unreadable(error: ValueError) -> Status {
+    error::from_service(error.into())
 }
 
 /// Lets other tasks use the store.

@@ -171,7 +171,9 @@ impl ChunkSender {
 fn from_history_error(error: HistoryError) -> Status {
     match error {
         // The store was replaced by a snapshot from the leader; a new call will succeed.
-        HistoryError::Lost(_) => Status::unavailable(format!("etcdserver: {error}")),
+        HistoryError::Lost(_) | HistoryError::Value(_) => {
+            Status::unavailable(format!("etcdserver: {error}"))
+        }
         HistoryError::TooSlow { .. } => Status::resource_exhausted(format!("etcdserver: {error}")),
     }
 }

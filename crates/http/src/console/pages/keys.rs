@@ -85,7 +85,7 @@ pub(in crate::console) async fn page(
         Some(key) => {
             let read =
                 service.get(&context, Consistency::Stale, key.clone(), query.revision).await?;
-            value::value(&authorized, key, read.value, query.revision)
+            value::value(&authorized, key, read.value, query.revision).await
         }
         None if root.is_some() => authorized.store(|store| changes(store, &open)),
         None => Markup::default(),
@@ -142,12 +142,12 @@ fn changes(store: &Store, prefix: &Bytes) -> Markup {
     let first = store.revision().saturating_sub(REVISIONS).max(store.compact_revision()) + 1;
     let (mut next, mut latest) = (first, VecDeque::new());
     for _read in 0..READS_MAX {
-        let Ok(read) = store.changes_in_parts(&range, next, READ_BYTES_MAX, &mut partly) else {
+        let Ok(read) = store.stored_changes(&range, next, READ_BYTES_MAX, &mut partly) else {
             break;
         };
         for changes in read.revisions {
-            for event in changes.events.into_iter().take(CHANGES) {
-                latest.push_front((changes.revision, event));
+            for event in changes.keys().take(CHANGES) {
+                latest.push_front((changes.revision(), event));
             }
             latest.truncate(CHANGES);
         }
@@ -156,13 +156,13 @@ fn changes(store: &Store, prefix: &Bytes) -> Markup {
             break;
         }
     }
-    let rows = latest.iter().map(|(revision, event)| {
-        let (change, at) = match (event.kind, event.pair.version) {
+    let rows = latest.iter().map(|(revision, (kind, pair))| {
+        let (change, at) = match (kind, pair.version) {
             (EventKind::Delete, _) => (badge(Severity::Warning, "Deleted"), revision - 1),
             (EventKind::Put, 1) => (badge(None, "Created"), 0),
             (EventKind::Put, _) => (badge(None, "Changed"), 0),
         };
-        [key_link(&event.pair.key, at), change, html! { (revision) }]
+        [key_link(&pair.key, at), change, html! { (revision) }]
     });
     let title = html! {
         "Latest changes" @if !prefix.is_empty() { " in " span.key { (legible(prefix, 120)) } }

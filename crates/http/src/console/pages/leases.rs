@@ -7,7 +7,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use axum::Extension;
 use bytes::Bytes;
-use mainstay_kv::{KeyRange, KeyValue, LeaseView, RangeQuery, Store};
+use mainstay_kv::{KeyRange, KeyValue, LeaseView, RangeQuery, Store, StoredPair, StoredValue};
 use mainstay_service::{Access, Consistency, Priority};
 use maud::{Markup, html};
 use serde::Deserialize;
@@ -136,7 +136,13 @@ fn lock_names(store: &Store, leases: &[u64]) -> (BTreeSet<Bytes>, bool) {
 /// The places of a queue, or `None` if it is too long to tell which is the first.
 fn queue(store: &Store, name: &Bytes) -> Option<Vec<KeyValue>> {
     let query = RangeQuery { limit: QUEUE_MAX, ..RangeQuery::new(KeyRange::prefix(name.clone())) };
-    let mut places = store.page(&query).ok().filter(|page| !page.more)?.pairs;
+    let places = store.stored_page(&query).ok().filter(|page| !page.more)?.pairs;
+    // A value that is large enough to be cold is no name of a holder.
+    let place = |pair: StoredPair| match pair.value {
+        StoredValue::InMemory(value) => KeyValue { value, ..pair.without_value },
+        StoredValue::Cold(_) => pair.without_value,
+    };
+    let mut places: Vec<KeyValue> = places.into_iter().map(place).collect();
     places.retain(|pair| queue_of(&pair.key, pair.lease) == Some(name));
     places.sort_by_key(|pair| pair.create_revision);
     Some(places)

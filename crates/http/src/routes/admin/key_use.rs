@@ -60,7 +60,8 @@ fn authors<'a>(
     key: &'a Bytes,
 ) -> impl Iterator<Item = KeyAuthor> + 'a {
     let author_at = move |revision| {
-        let query = RangeQuery { revision, ..RangeQuery::new(KeyRange::key(key.clone())) };
+        let query =
+            RangeQuery { revision, keys_only: true, ..RangeQuery::new(KeyRange::key(key.clone())) };
         let revision =
             authorized.store(|store| store.range(&query)).ok()?.pairs.first()?.mod_revision;
         let author = authorized.consensus().author(revision)?;

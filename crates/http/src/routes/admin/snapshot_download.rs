@@ -13,9 +13,9 @@ use http::{
     HeaderName, Method, StatusCode,
     header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE},
 };
-use mainstay_consensus::Consensus;
+use mainstay_consensus::{Consensus, PortableSnapshot};
 use mainstay_disaster_recovery::{SnapshotFileHead, SnapshotFileWriter};
-use mainstay_storage::{Identity, SnapshotReader};
+use mainstay_storage::Identity;
 use tracing::warn;
 
 use crate::{
@@ -27,7 +27,7 @@ use crate::{
 
 /// A file that is being sent.
 struct SnapshotDownload {
-    reader: SnapshotReader,
+    reader: PortableSnapshot,
     writer: SnapshotFileWriter,
     /// The head, until it is sent.
     head: Option<Bytes>,
@@ -66,7 +66,7 @@ impl SnapshotDownload {
         let none = || failed("this node has no snapshot yet; ask another one".to_owned());
         let storage = consensus.storage().ok_or_else(none)?;
         let reader = storage.snapshot_reader().await.map_err(|error| failed(error.to_string()))?;
-        let reader = reader.ok_or_else(none)?;
+        let reader = PortableSnapshot::from(reader.ok_or_else(none)?);
         let last = reader.info().last.ok_or_else(none)?;
         let status = consensus.status();
         let written_by = Identity {

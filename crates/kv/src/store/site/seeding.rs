@@ -22,7 +22,7 @@ pub(crate) struct IncomingBaseSnapshot {
     offset: u64,
     /// The beginning of the next chunk.
     pending: Vec<u8>,
-    restore: StoreRestorer,
+    pub(crate) restore: StoreRestorer,
 }
 
 impl IncomingBaseSnapshot {

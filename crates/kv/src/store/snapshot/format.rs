@@ -15,6 +15,8 @@
 //! sessions by id, their owners, their outcomes, idempotency keys by sequence, and versions by
 //! position. The last chunk is empty and marks the snapshot as complete. Storage of the chunks, and
 //! the file header, are the caller's concern.
+//!
+//! A store with cold values writes its versions in chunks of another kind, see `stored_chunk`.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -51,6 +53,8 @@ pub(crate) enum SnapshotChunkKind {
     SessionOwners = 9,
     /// Precedes users and roles.
     Site = 10,
+    /// In the place of `Versions`, in a node's own snapshot only.
+    StoredVersions = 11,
 }
 
 /// The first chunk: the scalar state, and the hash that the whole state must have.

@@ -12,6 +12,7 @@ use mainstay_codec::DecodeError;
 use serde::de::DeserializeOwned;
 
 use crate::{
+    cold::{ColdValue, StoredValue, ValueReference},
     index::arena::KEY_LEN_MAX,
     key::Key,
     session::cached_outcome::CachedOutcome,
@@ -22,6 +23,7 @@ use crate::{
             SNAPSHOT_FORMAT, SessionOutcomeRow, SessionOwnerRow, SessionRow, SnapshotChunkKind,
             SnapshotHeader,
         },
+        value_placement::ValuePlacement,
     },
     version_log::version::{Version, VersionPosition, VersionRef},
 };
@@ -32,7 +34,7 @@ const COUNT_MAX: u64 = u64::MAX / 2;
 /// A store being built from a snapshot; see [`Store::snapshot_next`].
 #[derive(Debug)]
 pub struct StoreRestorer {
-    store: Store,
+    pub(crate) store: Store,
     header: Option<SnapshotHeader>,
     /// The number of the next chunk.
     next_chunk: u32,
@@ -153,23 +155,26 @@ impl StoreRestorer {
     /// # Errors
     /// [`RestoreError`], after which the restore cannot continue.
     pub fn push(&mut self, chunk: &[u8]) -> Result<(), RestoreError> {
-        let Some((head, rows)) = chunk.split_first_chunk::<CHUNK_HEADER_LEN>() else {
-            return Err(RestoreError::Short { len: chunk.len() });
-        };
-        let word =
-            |at: usize| u32::from_le_bytes([head[at], head[at + 1], head[at + 2], head[at + 3]]);
+        self.push_stored(chunk, |_reference| None)
+    }
+
+    /// As [`Self::push`], for a node's own snapshot: `resolve` returns the cold value for a reference,
+    /// if the node has its file.
+    ///
+    /// # Errors
+    /// As [`Self::push`].
+    pub fn push_stored(
+        &mut self,
+        chunk: &[u8],
+        resolve: impl Fn(&ValueReference) -> Option<ColdValue>,
+    ) -> Result<(), RestoreError> {
         let number = self.next_chunk;
-        let (found, computed) = (word(0), mainstay_codec::checksum(0, &chunk[CHECKSUM_LEN..]));
-        if found != computed {
-            return Err(RestoreError::Checksum { number, found, computed });
-        }
-        if word(CHECKSUM_LEN) != number {
-            return Err(RestoreError::Order { expected: number, found: word(CHECKSUM_LEN) });
-        }
-        let kind = self.next_kind(head[CHUNK_HEADER_LEN - 1])?;
+        let (kind, mut rows) = RowReader::of(chunk, Some(number))?;
+        let is_stored = kind == SnapshotChunkKind::StoredVersions as u8;
+        let kind =
+            self.next_kind(if is_stored { SnapshotChunkKind::Versions as u8 } else { kind })?;
         self.kind = kind;
         self.next_chunk += 1;
-        let mut rows = RowReader { number, rest: rows };
         while let Some(row) = rows.next()? {
             let what = match kind {
                 SnapshotChunkKind::Header => self.header(rows.decode(row)?)?,
@@ -184,7 +189,10 @@ impl StoreRestorer {
                 SnapshotChunkKind::SessionOwners => self.session_owner(&rows.decode(row)?),
                 SnapshotChunkKind::SessionOutcomes => self.session_outcome(rows.decode(row)?),
                 SnapshotChunkKind::IdempotencyKeys => self.idempotency_key(rows.decode(row)?),
-                SnapshotChunkKind::Versions => self.version(rows.decode(row)?),
+                SnapshotChunkKind::Versions if !is_stored => self.version(rows.decode(row)?),
+                SnapshotChunkKind::Versions | SnapshotChunkKind::StoredVersions => {
+                    self.stored_version(rows.decode(row)?, &resolve)
+                }
                 SnapshotChunkKind::End => Err("the last chunk has no rows"),
             };
             what.map_err(|what| RestoreError::Contradiction { number, what })?;
@@ -203,6 +211,11 @@ impl StoreRestorer {
         let SnapshotHeader { sequence, revision, wall_ms, hash, ref settings, .. } =
             *self.header.as_ref()?;
         Some(SnapshotPosition { sequence, revision, wall_ms, hash, format: settings.format })
+    }
+
+    /// Access to move out the values that were restored so far.
+    pub const fn placement(&mut self) -> ValuePlacement<'_> {
+        self.store.placement()
     }
 
     /// Whether the last chunk was pushed.
@@ -332,6 +345,19 @@ impl StoreRestorer {
             .ok_or("two idempotency keys have one sequence")
     }
 
+    fn stored_version(
+        &mut self,
+        (mut version, reference): (Version, Option<ValueReference>),
+        resolve: &dyn Fn(&ValueReference) -> Option<ColdValue>,
+    ) -> Result<(), &'static str> {
+        if let Some(reference) = reference {
+            let cold = resolve(&reference).filter(|cold| cold.bytes() > 0);
+            let cold = cold.ok_or("a value is in a file that is not there, or beyond its end")?;
+            version.value = StoredValue::Cold(cold).into();
+        }
+        self.version(version)
+    }
+
     fn version(&mut self, version: Version) -> Result<(), &'static str> {
         let keyspace = &mut self.store.keyspace;
         let position = version.position();
@@ -384,13 +410,32 @@ impl Default for StoreRestorer {
 }
 
 /// The rows of a chunk.
-struct RowReader<'a> {
-    number: u32,
+pub(super) struct RowReader<'a> {
+    pub(super) number: u32,
     rest: &'a [u8],
 }
 
 impl<'a> RowReader<'a> {
-    fn next(&mut self) -> Result<Option<&'a [u8]>, RestoreError> {
+    /// Verifies a chunk, which must have the number `expected` if there is one; returns its kind and
+    /// its rows.
+    pub(super) fn of(chunk: &'a [u8], expected: Option<u32>) -> Result<(u8, Self), RestoreError> {
+        let Some((head, rest)) = chunk.split_first_chunk::<CHUNK_HEADER_LEN>() else {
+            return Err(RestoreError::Short { len: chunk.len() });
+        };
+        let word =
+            |at: usize| u32::from_le_bytes([head[at], head[at + 1], head[at + 2], head[at + 3]]);
+        let number = expected.unwrap_or(word(CHECKSUM_LEN));
+        let (found, computed) = (word(0), mainstay_codec::checksum(0, &chunk[CHECKSUM_LEN..]));
+        if found != computed {
+            return Err(RestoreError::Checksum { number, found, computed });
+        }
+        if word(CHECKSUM_LEN) != number {
+            return Err(RestoreError::Order { expected: number, found: word(CHECKSUM_LEN) });
+        }
+        Ok((head[CHUNK_HEADER_LEN - 1], Self { number, rest }))
+    }
+
+    pub(super) fn next(&mut self) -> Result<Option<&'a [u8]>, RestoreError> {
         if self.rest.is_empty() {
             return Ok(None);
         }
@@ -406,7 +451,7 @@ impl<'a> RowReader<'a> {
         Ok(Some(row))
     }
 
-    fn decode<T: DeserializeOwned>(&self, row: &[u8]) -> Result<T, RestoreError> {
+    pub(super) fn decode<T: DeserializeOwned>(&self, row: &[u8]) -> Result<T, RestoreError> {
         let number = self.number;
         mainstay_codec::decode(row, row.len())
             .map_err(|source| RestoreError::Malformed { number, source })

@@ -181,6 +181,8 @@ async fn read_past(
             QueryError::Future { .. } => cancelled(CancelReason::StoreReplaced),
         })?;
         if changes.next_revision > from_revision || hub.store_revision() < from_revision {
+            let changes = hub.load_past(changes, selector.previous).await;
+            let changes = changes.map_err(|_reported| cancelled(CancelReason::ValueUnreadable))?;
             let revisions = changes.revisions.into_iter();
             let revisions = revisions.filter_map(|it| wanted(&hub, &selector, it)).collect();
             return Ok(PastChanges { revisions, next_revision: changes.next_revision });

@@ -4,7 +4,8 @@ use std::fmt::Write as _;
 
 use bytes::Bytes;
 use mainstay_client::diagnosis::Severity;
-use mainstay_kv::{KeyRange, KeyValue, QueryError, RangeQuery};
+use mainstay_consensus::load_pairs;
+use mainstay_kv::{KeyRange, KeyValue, RangeQuery};
 use mainstay_service::{Access, Authorized};
 use maud::{Markup, html};
 use serde::de::IgnoredAny;
@@ -34,7 +35,7 @@ const CONTEXT_LINES: usize = 2;
 const INDENT_MAX: usize = 16;
 
 /// The `pair` of `key` at `revision`, which is 0 for the present. The caller may read the key.
-pub(super) fn value(
+pub(super) async fn value(
     authorized: &Authorized<'_>,
     key: &Bytes,
     pair: Option<KeyValue>,
@@ -77,23 +78,33 @@ pub(super) fn value(
             }
         }
     };
+    let remark = format!("{}, {}", text.kind, size(pair.value.len() as u64));
+    let history = history(authorized, pair, address).await;
     html! {
-        (card("value", title, format!("{}, {}", text.kind, size(pair.value.len() as u64)), content))
-        (card("versions", "History", "newest first", history(authorized, pair, address)))
+        (card("value", title, remark, content))
+        (card("versions", "History", "newest first", history))
     }
 }
 
+/// The version before `later`; otherwise why it is not shown.
+async fn before(
+    authorized: &Authorized<'_>,
+    later: &KeyValue,
+) -> Result<Option<KeyValue>, &'static str> {
+    let range = KeyRange::key(later.key.clone());
+    let query = RangeQuery { revision: later.mod_revision - 1, ..RangeQuery::new(range) };
+    let found = authorized.store(|store| store.stored_range(&query));
+    let found = found.map_err(|_compacted| "Earlier versions were compacted.")?;
+    let loaded = load_pairs(found.pairs).await;
+    Ok(loaded.map_err(|_damaged| "The version before cannot be read on this node.")?.pop())
+}
+
 /// The versions from `newest` back, each as the difference to the one before.
-fn history(authorized: &Authorized<'_>, newest: KeyValue, address: Option<String>) -> Markup {
-    let before = |later: &KeyValue| -> Result<Option<KeyValue>, QueryError> {
-        let range = KeyRange::key(later.key.clone());
-        let query = RangeQuery { revision: later.mod_revision - 1, ..RangeQuery::new(range) };
-        Ok(authorized.store(|store| store.range(&query))?.pairs.pop())
-    };
+async fn history(authorized: &Authorized<'_>, newest: KeyValue, address: Option<String>) -> Markup {
     let at = |revision| address.as_ref().map(|address| format!("{address}&revision={revision}"));
     let (mut next, mut versions) = (Some(newest), Vec::new());
     while let Some(pair) = next.take_if(|_pair| versions.len() < VERSIONS) {
-        let earlier = if pair.version > 1 { before(&pair) } else { Ok(None) };
+        let earlier = if pair.version > 1 { before(authorized, &pair).await } else { Ok(None) };
         let author = authorized.consensus().author(pair.mod_revision);
         versions.push(html! { li {
             p {
@@ -112,7 +123,7 @@ fn history(authorized: &Authorized<'_>, newest: KeyValue, address: Option<String
             @match &earlier {
                 Ok(Some(earlier)) => (difference(&earlier.value, &pair.value)),
                 Ok(None) => {}
-                Err(_compacted) => p.quiet { "Earlier versions were compacted." },
+                Err(why) => p.quiet { (why) },
             }
         } });
         next = earlier.ok().flatten();

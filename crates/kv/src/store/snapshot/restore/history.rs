@@ -7,7 +7,7 @@ use super::{COUNT_MAX, StoreRestorer};
 use crate::{
     key::Key,
     query::KeyValue,
-    store::Store,
+    store::{Store, value_placement::ValuePlacement},
     version_log::{
         value::Value,
         version::{Version, VersionRef},
@@ -55,6 +55,11 @@ impl HistoryLoader {
             skip: VersionRef::NONE,
             chain_number: 0,
         })
+    }
+
+    /// Access to move out the values that were added so far.
+    pub const fn placement(&mut self) -> ValuePlacement<'_> {
+        self.0.placement()
     }
 
     /// The store.

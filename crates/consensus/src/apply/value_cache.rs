@@ -1,0 +1,241 @@
+//! Keeps the values in a running node's memory within the cache, and its value files dense.
+//!
+//! One task moves the oldest values out. If it falls behind, as during a replay or on a slow disk,
+//! the applier moves as many bytes as it adds, which bounds memory. After a failed write nobody
+//! waits: the entries that free a full disk must be applied.
+//!
+//! A second task rewrites the values of files that are less than half live. Such a file is removed
+//! when the next snapshot no longer refers to it.
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use mainstay_kv::{Store, ValuePlacement};
+use mainstay_storage::{FreeSpaceState, Storage, ValueFile, ValueOptions};
+use mainstay_world::{self as world, Instant, with_causes};
+use tokio::sync::{Mutex, Notify};
+use tracing::{debug, warn};
+
+use crate::{
+    apply::shared_store::SharedStore,
+    damage::{Damage, FileDamage},
+    values::{
+        mover::{MovableValues, ValueMover},
+        snapshots::own_snapshot_bytes,
+    },
+};
+
+/// By a quarter of the cache, and at least this many bytes, it may be exceeded before applying
+/// waits.
+const BACKLOG_BYTES_MIN: u64 = 1024 * 1024;
+
+/// The most that one batch of entries waits for. The entry that raises the format may make a whole
+/// store movable at once.
+const OWED_BYTES_MAX: u64 = 64 * 1024 * 1024;
+
+/// The pause after a failed write, and between two rewrites.
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// A rewrite reads every version, so it waits until it frees this part of all value files.
+const GARBAGE_PART: u64 = 8;
+
+/// The value cache of a node; cheap to clone.
+#[derive(Clone)]
+pub(crate) struct ValueCache(Arc<CacheState>);
+
+struct CacheState {
+    store: SharedStore,
+    storage: Storage,
+    options: ValueOptions,
+    /// With the time of its last write, if that failed.
+    mover: Mutex<(ValueMover, Option<Instant>)>,
+    is_exceeded: Notify,
+    has_garbage: Notify,
+}
+
+/// The bytes of a store's values before entries are applied.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct ValueBytes {
+    cached: u64,
+    cold: u64,
+}
+
+impl ValueBytes {
+    pub(super) fn of(store: &Store) -> Self {
+        Self { cached: store.cached_value_bytes(), cold: store.cold_value_bytes() }
+    }
+}
+
+impl MovableValues for SharedStore {
+    fn with_placement<T>(&mut self, work: impl FnOnce(ValuePlacement<'_>) -> T) -> T {
+        work(self.lock_mut().placement())
+    }
+}
+
+impl ValueCache {
+    /// Also lets every value that cannot be read from now on be reported as damage.
+    pub(super) fn new(store: SharedStore, storage: Storage) -> Self {
+        let damage = store.damage().clone();
+        storage.value_files().on_unreadable(move |file, offset| {
+            damage.report(Damage::Value(FileDamage { file: file.to_owned(), offset }));
+        });
+        let options = storage.value_options();
+        let mover = Mutex::new((ValueMover::new(storage.value_files().clone(), options), None));
+        let (is_exceeded, has_garbage) = Default::default();
+        Self(Arc::new(CacheState { store, storage, options, mover, is_exceeded, has_garbage }))
+    }
+
+    /// Starts the two tasks.
+    pub(crate) fn start(&self) {
+        world::spawn_critical("value-cache", self.clone().keep_within_cache());
+        world::spawn_critical("value-rewrite", self.clone().keep_dense());
+    }
+
+    /// Wakes the tasks after `store` has changed; returns the bytes to [make room](Self::make_room)
+    /// for.
+    pub(super) fn note(&self, before: ValueBytes, store: &mut Store) -> u64 {
+        let ValueOptions { cache_bytes, len_min, .. } = self.0.options;
+        if let Some(len_min) = len_min {
+            store.placement().set_len_min(len_min);
+        }
+        let now = ValueBytes::of(store);
+        if now.cold < before.cold {
+            self.0.has_garbage.notify_one();
+        }
+        if now.cached > cache_bytes {
+            self.0.is_exceeded.notify_one();
+        }
+        let is_behind = now.cached > self.backlog_end();
+        if is_behind { now.cached.saturating_sub(before.cached).min(OWED_BYTES_MAX) } else { 0 }
+    }
+
+    /// Moves out `owed` bytes, or fewer if that ends the backlog or the disk fails.
+    pub(super) async fn make_room(&self, mut owed: u64) {
+        while owed > 0 && self.0.store.read(Store::cached_value_bytes) > self.backlog_end() {
+            match self.move_batch().await {
+                Some(bytes @ 1..) => owed = owed.saturating_sub(bytes),
+                Some(0) | None => return,
+            }
+        }
+    }
+
+    fn backlog_end(&self) -> u64 {
+        let cache_bytes = self.0.options.cache_bytes;
+        cache_bytes.saturating_add(BACKLOG_BYTES_MIN.max(cache_bytes / 4))
+    }
+
+    fn is_nearly_full(&self) -> bool {
+        *self.0.storage.space().borrow() != FreeSpaceState::Ok
+    }
+
+    /// The bytes that were moved; `None` if the disk has just failed.
+    async fn move_batch(&self) -> Option<u64> {
+        let (mover, failed_at) = &mut *self.0.mover.lock().await;
+        if failed_at.is_some_and(|failed_at| failed_at.elapsed() < PAUSE) {
+            return None;
+        }
+        let moved = mover.move_batch(&mut self.0.store.clone()).await;
+        if let (Err(error), None) = (&moved, &failed_at) {
+            warn!(error = %with_causes(error), "values cannot be moved out, and stay in memory");
+        }
+        *failed_at = moved.is_err().then(Instant::now);
+        moved.ok()
+    }
+
+    async fn keep_within_cache(self) {
+        loop {
+            // The reserve of the disk is for the snapshot that frees space.
+            let moved = if self.is_nearly_full() { None } else { self.move_batch().await };
+            match moved {
+                Some(0) => self.0.is_exceeded.notified().await,
+                Some(_) => tokio::task::yield_now().await,
+                None => world::sleep(PAUSE).await,
+            }
+        }
+    }
+
+    async fn keep_dense(self) {
+        let CacheState { store, storage, options, has_garbage, .. } = &*self.0;
+        // Values that have survived once are likely to stay, so they get files of their own.
+        let mut mover = ValueMover::new(storage.value_files().clone(), *options);
+        // Readers may keep such files live; until the next snapshot they are not tried again.
+        let (mut rewritten, mut snapshot) = (BTreeSet::new(), None);
+        loop {
+            let newest = storage.snapshot().map(|info| info.file_name);
+            if std::mem::replace(&mut snapshot, newest) != snapshot {
+                rewritten.clear();
+            }
+            match self.sparse_files(&rewritten).await {
+                None => has_garbage.notified().await,
+                Some(sparse) if sparse.is_empty() => {}
+                Some(sparse) => {
+                    let wanted = |file: &ValueFile| sparse.contains(&file.id());
+                    match mover.rewrite(&mut store.clone(), wanted).await {
+                        Ok(()) => debug!(files = sparse.len(), "value files were rewritten"),
+                        Err(error) => {
+                            warn!(error = %with_causes(&error), "value files cannot be rewritten");
+                        }
+                    }
+                    rewritten.extend(sparse);
+                }
+            }
+            world::sleep(PAUSE).await;
+        }
+    }
+
+    /// The files to rewrite next, as many as the disk has room for; `None` if it is not worth it.
+    async fn sparse_files(&self, rewritten: &BTreeSet<u64>) -> Option<BTreeSet<u64>> {
+        let files = self.0.storage.value_files();
+        let mut sparse: Vec<FileUse> =
+            files.all().iter().filter_map(|it| FileUse::of(it)).collect();
+        sparse.retain(|file| !rewritten.contains(&file.id));
+        let garbage: u64 = sparse.iter().map(|file| file.bytes - file.live_bytes).sum();
+        let worth = self.0.options.file_bytes.max(files.stats().bytes / GARBAGE_PART);
+        if sparse.is_empty() || garbage < worth && !self.is_nearly_full() {
+            return None;
+        }
+        // The old files are freed only by a snapshot, which must still fit.
+        let free = files.free_bytes().await.unwrap_or(0);
+        let room = free.saturating_sub(self.0.store.read(own_snapshot_bytes)) / 2;
+        Some(sparsest(sparse, room))
+    }
+}
+
+/// A value file that is less than half live.
+#[derive(Debug, Clone, Copy)]
+struct FileUse {
+    id: u64,
+    bytes: u64,
+    live_bytes: u64,
+}
+
+impl FileUse {
+    fn of(file: &ValueFile) -> Option<Self> {
+        let (bytes, live_bytes) = (file.bytes(), file.live_bytes());
+        let is_sparse = (1..bytes / 2).contains(&live_bytes) && !file.is_being_written();
+        is_sparse.then(|| Self { id: file.id(), bytes, live_bytes })
+    }
+}
+
+/// The files with the fewest live bytes, as many as fit into `room`.
+fn sparsest(mut files: Vec<FileUse>, mut room: u64) -> BTreeSet<u64> {
+    files.sort_by_key(|file| file.live_bytes);
+    let fits = |file: &FileUse| {
+        room = room.checked_sub(file.live_bytes)?;
+        Some(file.id)
+    };
+    files.iter().map_while(fits).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_disk_with_little_room_gets_the_files_that_cost_least() {
+        let file = |(id, live_bytes)| FileUse { id, bytes: 100, live_bytes };
+        let files = [(1, 40), (2, 5), (3, 20)].map(file).to_vec();
+        for (room, ids) in [(4, &[][..]), (30, &[2, 3]), (65, &[1, 2, 3])] {
+            assert_eq!(Vec::from_iter(sparsest(files.clone(), room)), ids);
+        }
+    }
+}

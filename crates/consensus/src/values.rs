@@ -1,0 +1,24 @@
+//! Cold values: joins the store, which refers to them, with the value files, which hold them.
+//!
+//! [`load`] reads them, [`mover`] writes them, and [`snapshots`] converts between a node's own
+//! snapshots and portable ones. A cold value keeps its file open and in existence, so loading needs
+//! nothing but the value. All of it works on a plain store, without a running node.
+
+pub(crate) mod load;
+pub(crate) mod mover;
+pub(crate) mod snapshots;
+
+use std::sync::Arc;
+
+use mainstay_kv::{ColdValue, ValueReference};
+use mainstay_storage::{ValueExtent, ValueFile};
+
+/// The value at `reference` in `file`; `None` if the file ends before.
+fn cold_value(file: &Arc<ValueFile>, reference: ValueReference) -> Option<ColdValue> {
+    Some(ColdValue::new(reference, file.extent(reference.offset, reference.len)?))
+}
+
+/// The file of a value that [`cold_value`] made.
+pub(crate) fn file_of(cold: &ColdValue) -> &Arc<ValueFile> {
+    cold.handle::<ValueExtent>().expect("only this module makes cold values").file()
+}

@@ -1,0 +1,160 @@
+//! Moves the oldest values from memory into value files, and from one file into another.
+//!
+//! The store is held only to collect a batch and to replace its values, never during I/O. A value
+//! becomes cold only when it is durable, so a failed write loses nothing.
+
+use std::io;
+
+use bytes::Bytes;
+use mainstay_kv::{
+    ColdValue, HistoryLoader, MissingValues, Store, StoreRestorer, StoredValue, ValueBatch,
+    ValuePlacement, ValueReference,
+};
+use mainstay_storage::{ValueFile, ValueFiles, ValueOptions, ValueWriter};
+use mainstay_world as world;
+
+use crate::values::{cold_value, file_of, load::load_values};
+
+/// The bytes of one write and sync, unless the files are small.
+const BATCH_BYTES_MAX: u64 = 4 * 1024 * 1024;
+
+/// A store whose values can be moved.
+pub trait MovableValues: Send {
+    /// Runs `work`, which is short, on the store.
+    fn with_placement<T>(&mut self, work: impl FnOnce(ValuePlacement<'_>) -> T) -> T;
+}
+
+impl MovableValues for Store {
+    fn with_placement<T>(&mut self, work: impl FnOnce(ValuePlacement<'_>) -> T) -> T {
+        work(self.placement())
+    }
+}
+
+impl MovableValues for StoreRestorer {
+    fn with_placement<T>(&mut self, work: impl FnOnce(ValuePlacement<'_>) -> T) -> T {
+        work(self.placement())
+    }
+}
+
+impl MovableValues for HistoryLoader {
+    fn with_placement<T>(&mut self, work: impl FnOnce(ValuePlacement<'_>) -> T) -> T {
+        work(self.placement())
+    }
+}
+
+/// Writes values to files of its own.
+///
+/// To build a store in bounded memory, call [`Self::trim`] after each chunk or entry.
+#[derive(Debug)]
+pub struct ValueMover {
+    writer: ValueWriter,
+    options: ValueOptions,
+}
+
+impl ValueMover {
+    /// A mover that adds to `files`; it creates none before the cache is exceeded.
+    #[must_use]
+    pub fn new(files: ValueFiles, options: ValueOptions) -> Self {
+        Self { writer: ValueWriter::new(files, options.file_bytes), options }
+    }
+
+    /// Moves values out until the rest fits into the cache; returns their bytes.
+    ///
+    /// # Errors
+    /// The error of the disk; the values that were not written stay in memory.
+    pub async fn trim(&mut self, store: &mut impl MovableValues) -> io::Result<u64> {
+        let mut moved = 0;
+        loop {
+            match self.move_batch(store).await? {
+                0 => return Ok(moved),
+                bytes => moved += bytes,
+            }
+        }
+    }
+
+    /// Moves one batch out if the cache is exceeded; returns its bytes.
+    pub(crate) async fn move_batch(&mut self, store: &mut impl MovableValues) -> io::Result<u64> {
+        let ValueOptions { cache_bytes, len_min, .. } = self.options;
+        let cached = store.with_placement(|mut placement| {
+            if let Some(len_min) = len_min {
+                placement.set_len_min(len_min);
+            }
+            placement.cached_bytes()
+        });
+        if cached <= cache_bytes {
+            return Ok(0);
+        }
+        // More than the excess, so that a write and its sync are not for a single value.
+        let bytes_max = self.batch_bytes(cached - cache_bytes + cache_bytes / 8);
+        let mut batch = ValueBatch::default();
+        while store.with_placement(|mut it| it.collect_cached(&mut batch, bytes_max)) {
+            tokio::task::yield_now().await;
+        }
+        self.write(store, &batch).await?;
+        Ok(batch.bytes() as u64)
+    }
+
+    /// Moves the cold values of the files that are `wanted`, also those of another directory, into
+    /// new files.
+    ///
+    /// # Errors
+    /// The error of the disk, or a value cannot be read; the others stay where they are.
+    pub async fn rewrite(
+        &mut self,
+        store: &mut impl MovableValues,
+        wanted: impl Fn(&ValueFile) -> bool + Send + Sync,
+    ) -> io::Result<()> {
+        let (mut batch, bytes_max) = (ValueBatch::default(), self.batch_bytes(u64::MAX));
+        let wanted = |cold: &ColdValue| wanted(file_of(cold));
+        while !batch.is_at_end() {
+            while store.with_placement(|it| it.collect_cold(&mut batch, bytes_max, wanted)) {
+                tokio::task::yield_now().await;
+            }
+            self.write(store, &batch).await?;
+            batch.clear();
+        }
+        Ok(())
+    }
+
+    /// Changes the bytes of values that may stay in memory.
+    pub const fn set_cache_bytes(&mut self, cache_bytes: u64) {
+        self.options.cache_bytes = cache_bytes;
+    }
+
+    fn batch_bytes(&self, wanted: u64) -> usize {
+        let bytes = wanted.min(BATCH_BYTES_MAX).min(self.options.file_bytes / 2).max(1);
+        usize::try_from(bytes).expect("a batch is small")
+    }
+
+    /// Writes the values of `batch`, and lets the store refer to them.
+    async fn write(
+        &mut self,
+        store: &mut impl MovableValues,
+        batch: &ValueBatch,
+    ) -> io::Result<()> {
+        if batch.bytes() == 0 {
+            return Ok(());
+        }
+        let missing: MissingValues = batch.values().filter_map(StoredValue::as_cold).collect();
+        let loaded = load_values(&missing).await.map_err(io::Error::other)?;
+        let bytes_of = |value: &StoredValue| match value {
+            StoredValue::InMemory(bytes) => bytes.clone(),
+            StoredValue::Cold(cold) => loaded.get(cold.reference()).expect("is loaded").clone(),
+        };
+        let values: Vec<Bytes> = batch.values().map(bytes_of).collect();
+        let (joined, references) = world::offload(move || {
+            let references: Vec<_> = values.iter().map(|it| ValueReference::to(it, 0, 0)).collect();
+            (Bytes::from(values.concat()), references)
+        })
+        .await;
+        let (file, mut offset) = self.writer.append(joined).await?;
+        let placed = |reference: ValueReference| {
+            let cold = cold_value(&file, ValueReference { file: file.id(), offset, ..reference });
+            offset += reference.len;
+            StoredValue::Cold(cold.expect("it was just written"))
+        };
+        let moved: Vec<StoredValue> = references.into_iter().map(placed).collect();
+        store.with_placement(|mut placement| placement.replace(batch, &moved));
+        Ok(())
+    }
+}

@@ -1,0 +1,96 @@
+//! Reads of a store that may have cold values.
+//!
+//! Those that end in `_with` take the values that were loaded for them, and fail with the ones that
+//! are missing. Those that begin with `stored_` return cold values by reference, so that their
+//! caller can count the bytes before it loads them.
+
+use crate::{
+    cold::{LoadedValues, MissingValues, StoredRange},
+    command::{Command, Txn},
+    key_range::KeyRange,
+    mvcc::{changes::PartlyReadRevision, range::CountMode, stored_changes::StoredChanges},
+    outcome::{Outcome, Refusal, TxnOutcome},
+    query::{QueryError, RangeOutcome, RangeQuery},
+    store::Store,
+    version_log::value::ValueAccess,
+};
+
+impl Store {
+    /// As [`Self::range`].
+    ///
+    /// # Errors
+    /// The cold values that it needs in addition to the `loaded` ones.
+    pub fn range_with(
+        &self,
+        query: &RangeQuery,
+        loaded: &LoadedValues,
+    ) -> Result<Result<RangeOutcome, QueryError>, MissingValues> {
+        let values = ValueAccess::recording(loaded);
+        let found = self.keyspace.range(query, CountMode::All, &values);
+        values.finish(found)
+    }
+
+    /// As [`Self::read`].
+    ///
+    /// # Errors
+    /// The cold values that it needs in addition to the `loaded` ones.
+    pub fn read_with(
+        &self,
+        txn: &Txn,
+        loaded: &LoadedValues,
+    ) -> Result<Result<TxnOutcome, Refusal>, MissingValues> {
+        let check = self.check_with(ValueAccess::recording(loaded));
+        let found = self.read_checked(txn, &check);
+        check.values.finish(found)
+    }
+
+    /// As [`Self::dry_run`].
+    ///
+    /// # Errors
+    /// The cold values that it needs in addition to the `loaded` ones.
+    pub fn dry_run_with(
+        &self,
+        command: &Command,
+        loaded: &LoadedValues,
+    ) -> Result<Result<Outcome, Refusal>, MissingValues> {
+        let check = self.check_with(ValueAccess::recording(loaded));
+        let found = self.dry_run_checked(command, &check);
+        check.values.finish(found)
+    }
+
+    /// As [`Self::range`].
+    ///
+    /// # Errors
+    /// As [`Self::range`].
+    ///
+    /// # Panics
+    /// If the query sorts by value and a value is cold.
+    pub fn stored_range(&self, query: &RangeQuery) -> Result<StoredRange, QueryError> {
+        self.keyspace.stored_range(query, CountMode::All, &self.values())
+    }
+
+    /// As [`Self::page`].
+    ///
+    /// # Errors
+    /// As [`Self::range`].
+    ///
+    /// # Panics
+    /// If the query sorts by value and a value is cold.
+    pub fn stored_page(&self, query: &RangeQuery) -> Result<StoredRange, QueryError> {
+        self.keyspace.stored_range(query, CountMode::Returned, &self.values())
+    }
+
+    /// As [`Self::changes_in_parts`]; cold values count towards `bytes_max`.
+    ///
+    /// # Errors
+    /// As [`Self::changes`].
+    pub fn stored_changes(
+        &self,
+        range: &KeyRange,
+        from_revision: u64,
+        bytes_max: usize,
+        unfinished: &mut PartlyReadRevision,
+    ) -> Result<StoredChanges, QueryError> {
+        Ok(self.keyspace.changes_in_parts(range, from_revision, bytes_max, unfinished)?.stored())
+    }
+}

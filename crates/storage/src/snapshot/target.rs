@@ -1,0 +1,46 @@
+//! Where a new snapshot and its values go: an open storage, or a directory that is being repaired.
+
+use std::{fmt, io, sync::Arc};
+
+use bytes::Bytes;
+
+use crate::{
+    entry::LogPosition,
+    options::ValueOptions,
+    snapshot::{store::SnapshotStore, writer::SnapshotWriter},
+    values::ValueFiles,
+};
+
+/// The directory that a snapshot is written to.
+pub struct SnapshotTarget {
+    pub(crate) snapshots: Arc<SnapshotStore>,
+    /// A frame of the log that is known to be synced.
+    pub(crate) synced_frame: u64,
+    /// The value files that the snapshot may refer to.
+    pub value_files: ValueFiles,
+    /// The options for values.
+    pub value_options: ValueOptions,
+}
+
+impl SnapshotTarget {
+    /// As [`Storage::snapshot_writer`](crate::Storage::snapshot_writer); if the snapshot
+    /// `refers_to_values`, in the format that has value files.
+    ///
+    /// # Errors
+    /// The error of the disk; the previous snapshot stays current.
+    pub async fn begin(
+        &self,
+        last: Option<LogPosition>,
+        meta: Bytes,
+        refers_to_values: bool,
+    ) -> io::Result<SnapshotWriter> {
+        let snapshots = Arc::clone(&self.snapshots);
+        SnapshotWriter::begin(snapshots, last, meta, self.synced_frame, refers_to_values).await
+    }
+}
+
+impl fmt::Debug for SnapshotTarget {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("SnapshotTarget").finish_non_exhaustive()
+    }
+}
