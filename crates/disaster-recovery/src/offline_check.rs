@@ -32,6 +32,8 @@ pub struct OfflineCheck {
     pub snapshot: Option<LogPosition>,
     /// The length of the snapshot in bytes; `None` if there is no snapshot.
     pub snapshot_bytes: Option<u64>,
+    /// The number and the bytes of the value files that it refers to.
+    pub value_files: (usize, u64),
     /// The number of entries after the snapshot.
     pub entries: u64,
     /// The number of keys in the store after the last entry.
@@ -66,7 +68,11 @@ impl OfflineCheck {
         progress.begin(format!("checking the log of {}", path.display()), readable_bytes(path));
         let reading = open_directory(path, progress).await?;
         progress.begin(format!("applying {}", path.display()), readable_bytes(path));
-        let survivor = OfflineState::of(&reading).await;
+        let survivor = async {
+            let survivor = OfflineState::of(&reading).await?;
+            survivor.verify_values().await.map(|()| survivor)
+        };
+        let survivor = survivor.await;
         progress.end();
         let survivor = survivor
             .map_err(|source| RecoveryError::Unusable { path: path.to_path_buf(), source })?;
@@ -79,6 +85,7 @@ impl OfflineCheck {
             log_bytes: reading.log_bytes(),
             snapshot: snapshot.and_then(|snapshot| snapshot.last),
             snapshot_bytes: snapshot.map(|snapshot| snapshot.bytes),
+            value_files: reading.value_files(),
             entries: survivor.entries,
             keys: survivor.store.key_count(),
             revision: survivor.store.revision(),

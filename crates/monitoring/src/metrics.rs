@@ -19,6 +19,7 @@ mod reliability;
 mod repairs;
 mod sites;
 mod tasks;
+mod values;
 mod warnings;
 
 use std::{fmt, sync::Arc, time::Duration};

@@ -116,7 +116,8 @@ pub struct StartCompacted {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Cancelled {
-    /// `slow`, `shutting_down`, `store_replaced`, or `not_permitted` if the user lost the permission.
+    /// `slow`, `shutting_down`, `store_replaced`, `value_unreadable`, or `not_permitted` if the user
+    /// lost the permission.
     pub reason: String,
     /// The revision at which a new watch continues.
     #[serde(default, with = "As::<Decimal>")]

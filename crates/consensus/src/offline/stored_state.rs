@@ -16,7 +16,7 @@ use std::{
     io,
 };
 
-use mainstay_kv::{Envelope, EnvelopeError, Store};
+use mainstay_kv::{Envelope, EnvelopeError, MissingValues, Store, StoredValue, ValueBatch};
 use mainstay_storage::{LogEntry, LogPosition, OfflineReader, ReadError, SnapshotReadError};
 use mainstay_world::BoxFuture;
 
@@ -28,9 +28,12 @@ use crate::{
         type_config::{EntryPayload, StoredMembership},
     },
     status::MemberRecord,
-    values::load::{ValueError, apply_loading},
+    values::load::{ValueError, apply_loading, load_values},
     versions::{UnsupportedFormat, Versions},
 };
+
+/// The bytes of cold values that are verified at a time.
+const VERIFIED_BYTES: usize = 4 * 1024 * 1024;
 
 /// The store of a stopped node after its last entry, and the cluster as the node knew it.
 #[derive(Debug)]
@@ -59,8 +62,8 @@ pub enum OfflineStateError {
     /// The snapshot's content is not a store.
     #[error("its snapshot cannot be made into a store; nothing of it may be used")]
     SnapshotContent(#[source] io::Error),
-    /// A cold value that an entry needs cannot be read.
-    #[error("an entry of its log cannot be applied")]
+    /// A cold value cannot be read.
+    #[error("one of its value files cannot be used")]
     Value(#[from] ValueError),
     /// The log cannot be read to its end.
     #[error("its log cannot be read")]
@@ -154,6 +157,21 @@ impl OfflineState {
             }
             Ok(state)
         })
+    }
+
+    /// Reads and verifies every cold value.
+    ///
+    /// # Errors
+    /// [`OfflineStateError::Value`] for the first that is damaged.
+    pub async fn verify_values(&self) -> Result<(), OfflineStateError> {
+        let mut batch = ValueBatch::default();
+        while !batch.is_at_end() {
+            batch.clear();
+            while self.store.collect_cold(&mut batch, VERIFIED_BYTES, |_| true) {}
+            let values: MissingValues = batch.values().filter_map(StoredValue::as_cold).collect();
+            load_values(&values).await?;
+        }
+        Ok(())
     }
 
     /// Whether the member has a vote.

@@ -26,7 +26,7 @@ const GAP_MAX: u64 = 512;
 const DISK_READS_MAX: usize = 4;
 
 /// How often a read from the disk is made before its values count as lost.
-const ATTEMPTS: usize = 2;
+const ATTEMPTS: usize = 4;
 
 /// A cold value that cannot be read. It has been reported as damage, if its node runs.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

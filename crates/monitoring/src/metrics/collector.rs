@@ -65,6 +65,7 @@ impl Collector for NodeMetricsCollector {
         self.members(&mut page)?;
         self.store(&mut page)?;
         self.disk(&mut page)?;
+        self.values(&mut page)?;
         self.integrity(&mut page)?;
         self.drills(&mut page)?;
         self.archive(&mut page)?;

@@ -80,6 +80,10 @@ fn findings(subject: &str, examination: &OfflineCheck) -> Vec<Finding> {
             None => "there is none yet".to_owned(),
         },
     ));
+    if let (files @ 1.., bytes) = examination.value_files {
+        let found = format!("{bytes} bytes in {}, sound", count(files, "file"));
+        findings.push(Finding::ok("values", subject, found));
+    }
     findings.push(Finding::ok(
         "store",
         subject,
