@@ -4,6 +4,7 @@
 //! of every node is recorded. Between the steps a scenario injects faults: it cuts links, stops
 //! processes, or cuts the power. Nothing here waits for real time.
 
+mod cold_values;
 mod disk_damage;
 mod faults;
 mod host;
@@ -449,7 +450,8 @@ impl Cluster {
     pub fn replica(&self, node: u32) -> Option<FinalReplicaContent> {
         let consensus = self.hosts[at(node)].consensus()?;
         consensus.read(|store| {
-            let pairs = store.range(&RangeQuery::new(KeyRange::all())).ok()?.pairs;
+            let pairs = store.stored_range(&RangeQuery::new(KeyRange::all())).ok()?.pairs;
+            let pairs = self.complete_from_disk(node, pairs);
             let found =
                 |pair: KeyValue| ValueRead { value: pair.value, mod_revision: pair.mod_revision };
             Some(FinalReplicaContent {

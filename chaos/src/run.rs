@@ -32,6 +32,9 @@ use crate::{
     workload::{self, ClientControl},
 };
 
+/// In every scenario, the seeds that are multiples of this run with cold values.
+const COLD_SEEDS: u64 = 4;
+
 /// The time limit for ten acknowledged writes after the last fault, in milliseconds.
 const LIVENESS_MS: u64 = 20_000;
 
@@ -150,6 +153,8 @@ pub fn run(plan: RunPlan) -> RunReport {
     let mut rng = Rng::derive(seed, "shape", 0);
     let mut spec = (scenario.spec)(&mut rng);
     spec.planted = planted;
+    // A planted bug is to be found with the seeds that its test names.
+    spec.has_cold_values |= planted.is_none() && seed.is_multiple_of(COLD_SEEDS);
     let workload = (scenario.workload)(&mut rng);
     let bounds = bounds(&spec);
     let host_count = spec.nodes + spec.spares;

@@ -10,6 +10,7 @@ mod bit_rot;
 mod bridge;
 mod cascading_failures;
 mod clock_rates;
+mod cold_values;
 mod crash_points;
 mod damaged_start;
 mod divergence;
@@ -131,6 +132,7 @@ pub const SCENARIOS: &[Scenario] = &[
     repair::DIRECTORY,
     lagging_follower::SCENARIO,
     falling_behind::SCENARIO,
+    cold_values::SCENARIO,
     large_work::SCENARIO,
     overload::STACK_UNDER_LOAD,
     overload::FAILING_DEPENDENCIES,

@@ -7,13 +7,17 @@ use mainstay_disaster_recovery::{ARCHIVE_INTERVAL_DEFAULT, FailoverMode, Retenti
 use mainstay_node::{
     ArchiveConfig, AuditDetail, Config, JOIN_TIMEOUT_DEFAULT, LogFormat, Options, Profile,
     Protection, ReliabilityConfig, RuntimeKind, Security, SitesConfig, StorageOptions,
-    WATCH_PROGRESS_INTERVAL_DEFAULT,
+    ValueOptions, WATCH_PROGRESS_INTERVAL_DEFAULT,
 };
 
 use crate::simulated::addresses::{client_address, client_url, host_name, peer_address};
 
 /// The number of the witness among the clusters; the sites are 0 and 1.
 pub(crate) const WITNESS: u32 = 2;
+
+/// A cache for a few short values.
+const COLD_VALUES: ValueOptions =
+    ValueOptions { cache_bytes: 64, len_min: Some(1), file_bytes: 8 * 1024 };
 
 /// The parameters of a cluster.
 #[derive(Debug, Clone)]
@@ -42,6 +46,8 @@ pub struct ClusterSpec {
     pub versions: Versions,
     /// Whether idle nodes probe their disks.
     pub has_disk_probe: bool,
+    /// Whether nearly all values are cold, in files of a few KiB.
+    pub has_cold_values: bool,
     /// Whether the cluster has an archive.
     pub is_archived: bool,
     /// If set, the nodes form two sites and a witness instead of one cluster.
@@ -66,6 +72,7 @@ impl Default for ClusterSpec {
             us_per_change: 0,
             versions: Versions::default(),
             has_disk_probe: true,
+            has_cold_values: false,
             is_archived: false,
             sites: None,
             preferred_node: None,
@@ -155,6 +162,7 @@ pub(crate) fn storage_options(spec: &ClusterSpec) -> StorageOptions {
         snapshot_reserve_bytes: 64 * 1024,
         snapshot_sync_bytes: 16 * 1024,
         log_bytes_min: spec.log_bytes_min,
+        values: if spec.has_cold_values { COLD_VALUES } else { ValueOptions::default() },
         ..StorageOptions::default()
     }
 }

@@ -81,7 +81,7 @@ impl Cluster {
 
     fn has_cause(&self, node: u32, damage: &Damage) -> bool {
         let record = self.record.lock();
-        if damage.affects_store() {
+        if damage.affects_store() && !matches!(damage, Damage::NeededValue(_)) {
             return record.is_store_wrong(node).unwrap_or(self.seen_damage.struck.contains(&node));
         }
         record.timeline.faults().iter().any(|window| {

@@ -96,13 +96,15 @@ pub(crate) fn recovered_image(
     node: u32,
 ) -> Result<(DiskImage, u64), String> {
     with_a_disk(seed, async |disk| {
-        disk.put_back(old);
-        let reading = OfflineReader::open(disk.handle()).await.map_err(describe)?;
+        // It stays readable, because the cold values are copied from there.
+        let old_disk = SimulatedDisk::new(seed, 0, Trace::default());
+        old_disk.put_back(old);
+        let reading = OfflineReader::open(old_disk.handle()).await.map_err(describe)?;
         let OfflineState { mut store, last, .. } =
             OfflineState::of(&reading).await.map_err(describe)?;
         store.record_origin(reading.directory().cluster_id);
         let (term, epoch) = (reading.vote().map_or(0, |vote| vote.term), reading.directory().epoch);
-        disk.lose_everything();
+
         let (reached, member) = (HighWaterMarks::default(), member(node));
         write_new_cluster(disk, ClusterSeed { store, last, term, reached, epoch, member }, spec)
             .await

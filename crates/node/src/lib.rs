@@ -58,5 +58,5 @@ pub use mainstay_client::doctor;
 pub use mainstay_consensus::{RepairMode, ScrubOptions};
 pub use mainstay_monitoring::{ReceiverError, WebhookFormat};
 pub use mainstay_service::{AUDIT_TARGET, Protection};
-pub use mainstay_storage::{LogPosition, StorageOptions};
+pub use mainstay_storage::{LogPosition, StorageOptions, ValueOptions};
 pub use run_error::RunError;

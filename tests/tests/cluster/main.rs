@@ -7,6 +7,7 @@
 mod api;
 mod cli;
 mod client_load;
+mod cold_values;
 mod disaster_recovery;
 mod etcd_conversion;
 mod failover;

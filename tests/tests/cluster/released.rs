@@ -16,7 +16,10 @@ use flate2::read::GzDecoder;
 use mainstay_tests::{Client, Cluster, CommandLine, Signal, cluster_permit, free_port, until};
 use serde_json::{Value, json};
 
-use crate::PROGRAM;
+use crate::{
+    PROGRAM,
+    cold_values::{small_cache, wait_for_cold_values},
+};
 
 /// The data of the released commits.
 const OF_79D0E00: &[u8] = include_bytes!("released/79d0e00.tar.gz");
@@ -164,6 +167,7 @@ async fn assert_opens(release: &[u8], elections: &[[&str; 3]]) {
         // Another run of these tests may be using the ports.
         until("a port of then", async || TcpListener::bind(("127.0.0.1", port))).await;
         cluster[at].plan.peer_port = port;
+        cluster[at].plan.extra.extend(small_cache());
         // The data directory already contains the cluster.
         cluster[at].plan.bootstrap = String::new();
     }
@@ -173,6 +177,21 @@ async fn assert_opens(release: &[u8], elections: &[[&str; 3]]) {
     }
     cluster.leader().await;
     for client in cluster.clients() {
+        assert_answers(&client, &stored["answers"], &stored["facts"]).await;
+    }
+
+    // Newer values push the stored ones out of memory, once the format is raised.
+    for _value in 0..2 {
+        cluster[0]
+            .client()
+            .put("filler", vec![b'x'; 1_100_000])
+            .response()
+            .await
+            .expect_status(200);
+    }
+    cluster[0].client().delete("filler").response().await.expect_status(200);
+    for client in cluster.clients() {
+        wait_for_cold_values(&client).await;
         assert_answers(&client, &stored["answers"], &stored["facts"]).await;
     }
 

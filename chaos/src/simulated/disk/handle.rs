@@ -11,6 +11,7 @@ use std::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicU64, Ordering},
     },
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -150,6 +151,12 @@ impl DiskHandleState {
         synced
     }
 
+    fn read_now(&self, file: FileId, offset: u64, len: usize) -> io::Result<Bytes> {
+        self.alive()?;
+        let inode = self.inode(file)?;
+        self.disk_state().read(inode, offset, len)
+    }
+
     fn inode(&self, file: FileId) -> io::Result<Inode> {
         self.open().get(&file).copied().ok_or_else(|| io::Error::other("the file is closed"))
     }
@@ -211,6 +218,24 @@ impl Disk for DiskHandle {
             let inode = state.inode(file)?;
             state.disk_state().read(inode, offset, len)
         })
+    }
+
+    /// It takes a millisecond, so that the store can change while a value is loaded.
+    fn read_unordered(&self, file: FileId, offset: u64, len: usize) -> DiskFuture<Bytes> {
+        let state = Arc::clone(&self.state);
+        Box::pin(async move {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+            state.read_now(file, offset, len)
+        })
+    }
+
+    /// The page cache has every other sector.
+    fn read_cached(&self, file: FileId, offset: u64, len: usize) -> Option<Bytes> {
+        let is_cached = (offset / 512).is_multiple_of(2);
+        is_cached
+            .then(|| self.state.read_now(file, offset, len).ok())
+            .flatten()
+            .filter(|read| read.len() == len)
     }
 
     fn length(&self, file: FileId) -> DiskFuture<u64> {

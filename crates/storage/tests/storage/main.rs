@@ -16,3 +16,4 @@ mod repair;
 mod resource_exhaustion;
 mod scrub;
 mod snapshots;
+mod values;

@@ -391,4 +391,16 @@ mod tests {
         let tail = disk.read_at(file, len - 7, 100).await.expect("reads");
         assert_eq!(tail, vec![0; 7]);
     }
+
+    #[tokio::test]
+    async fn reads_beside_the_thread_return_what_was_written_and_never_a_part() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let disk = RealDisk::start(directory.path(), "disk").expect("starts");
+        let file = disk.create("file").await.expect("creates");
+        disk.write_at(file, 0, Bytes::from_static(b"a value")).await.expect("writes");
+        assert_eq!(disk.read_unordered(file, 2, 9).await.expect("reads"), "value");
+        // Not every file system can tell what is cached.
+        assert!(disk.read_cached(file, 2, 5).is_none_or(|read| read == "value"));
+        assert_eq!(disk.read_cached(file, 2, 6), None);
+    }
 }

@@ -1,0 +1,120 @@
+//! A store that is larger than its cache: every way of reading it returns the values.
+
+use std::path::Path;
+
+use mainstay_tests::{Client, Cluster, CommandLine, base64, until};
+use serde_json::json;
+
+use crate::PROGRAM;
+
+const KEYS: usize = 250;
+
+/// The smallest cache, 1 MiB.
+pub(crate) fn small_cache() -> Vec<String> {
+    ["--value-cache-bytes", "1048576"].map(str::to_owned).to_vec()
+}
+
+/// Waits until the node has moved values out, and the rest fits into that cache.
+pub(crate) async fn wait_for_cold_values(client: &Client) {
+    until("cold values", async || {
+        let page = client.request("GET", "/metrics").response().await.text();
+        let metric = |name: &str| -> Option<u64> {
+            page.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok())
+        };
+        match (metric("mainstay_cold_value_bytes"), metric("mainstay_value_cache_bytes")) {
+            (Some(1..), Some(..=1_048_576)) => Ok(()),
+            found => Err(format!("{found:?}")),
+        }
+    })
+    .await;
+}
+
+fn key(number: usize) -> String {
+    format!("k/{number:03}")
+}
+
+/// 10 kB.
+fn value(number: usize, round: usize) -> String {
+    format!("{number:03} of {round:02};").repeat(1_000)
+}
+
+async fn assert_values(client: &Client, keys: usize, round_of_first: usize) {
+    let pairs = client.pairs("k/").await;
+    assert_eq!(pairs.len(), keys);
+    for (number, pair) in pairs.iter().enumerate() {
+        let round = if number == 0 { round_of_first } else { 0 };
+        assert!(pair["value"] == base64(value(number, round)), "{} is wrong", pair["key"]);
+    }
+}
+
+/// Responses of etcd's API that do not depend on the node, each without its header.
+async fn etcd_answers(client: &Client) -> Vec<serde_json::Value> {
+    let all = json!({ "key": "AA==", "range_end": "AA==" });
+    let by_value = json!({ "key": "AA==", "range_end": "AA==", "sort_target": "VALUE", "sort_order": "DESCEND", "limit": "2" });
+    let differs =
+        json!({ "key": base64(key(1)), "target": "VALUE", "result": "NOT_EQUAL", "value": "eA==" });
+    let mut answers = Vec::new();
+    for (path, request, field) in [
+        ("/v3/kv/range", all, "/kvs"),
+        ("/v3/kv/range", by_value, "/kvs"),
+        (
+            "/v3/kv/txn",
+            json!({ "compare": [differs], "success": [{ "request_range": { "key": base64(key(2)) } }] }),
+            "/responses/0/response_range/kvs",
+        ),
+        ("/v3/maintenance/hashkv", json!({}), "/hash"),
+    ] {
+        let answer = client.post(path, &request).response().await.expect_status(200).json();
+        answers
+            .push(answer.pointer(field).unwrap_or_else(|| panic!("{path} lacks {field}")).clone());
+    }
+    answers
+}
+
+fn value_file(directory: &Path) -> std::path::PathBuf {
+    directory.join(format!("values-{:020}", 1))
+}
+
+#[tokio::test]
+async fn a_node_with_a_small_cache_answers_like_one_with_all_values_in_memory() {
+    let mut cluster = Cluster::planned(PROGRAM, 3).await;
+    cluster[0].plan.extra.extend(small_cache());
+    cluster.start_all();
+    cluster.serves().await;
+    let (cold, hot) = (cluster[0].client().clone(), cluster[1].client().clone());
+    for number in 0..KEYS {
+        hot.put(&key(number), value(number, 0)).response().await.expect_status(200);
+    }
+    wait_for_cold_values(&cold).await;
+    // With an idempotency key, the previous pair becomes part of the state and of its hash.
+    let put = json!({ "key": base64(key(0)), "value": base64(value(0, 1)), "want_previous": true });
+    let replace = cold.post("/v1/txn", &json!({ "success": [{ "put": put }] })).key("once");
+    assert!(replace.response().await.expect_status(200).text().contains(&base64(value(0, 0))));
+    assert_values(&cold, KEYS, 1).await;
+    assert!(etcd_answers(&cold).await == etcd_answers(&hot).await, "the answers differ");
+    assert!(!value_file(&cluster[1].plan.data_dir).exists());
+
+    let commands = CommandLine::new(PROGRAM);
+    let path = |name: &str| commands.directory().join(name).display().to_string();
+    let (saved, url) = (path("saved"), cold.url().to_owned());
+    commands.run(&["snapshot", "save", &saved, "--endpoints", &url]).await.expect_exit(0);
+    let restore = ["restore", "--from", &saved, "--dry-run", "--output", "json"];
+    assert_eq!(commands.run(&restore).await.expect_exit(0).json()["keys"], KEYS.to_string());
+
+    cluster[0].kill().await;
+    cluster.start(0);
+    cluster[0].wait_until_started().await;
+    cluster.serves().await;
+    assert_values(&cold, KEYS, 1).await;
+
+    // The new cluster gets the values, not references into the old directory.
+    cluster.kill_all().await;
+    let (old, new) = (cluster[0].plan.data_dir.display().to_string(), path("recovered"));
+    commands.run(&["recover", "--data-dir", &old, "--into", &new, "--yes"]).await.expect_exit(0);
+    cluster[0].wipe();
+    (cluster[0].plan.data_dir, cluster[0].plan.bootstrap) = (new.into(), String::new());
+    cluster.start(0);
+    cluster[0].wait_until_started().await;
+    cluster.leader_of(&[0]).await;
+    assert_values(&cold, KEYS, 1).await;
+}
