@@ -127,6 +127,7 @@ pub const SCENARIOS: &[Scenario] = &[
     divergence::DISPUTED_LEADER,
     repair::FILES,
     repair::STORE,
+    repair::OBSERVED,
     repair::IN_TURN,
     repair::FEW_VOTERS,
     repair::DIRECTORY,

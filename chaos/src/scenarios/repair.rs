@@ -2,7 +2,7 @@
 //! a whole directory by joining again. The checks that hold in every scenario are in
 //! `cluster::repairs`.
 
-use mainstay_consensus::RepairPhase;
+use mainstay_consensus::{RepairMode, RepairPhase};
 use mainstay_world::Rng;
 
 use super::{Scenario, default_workload, membership::wait_for_vote, three_nodes};
@@ -28,6 +28,14 @@ pub(super) const STORE: Scenario = Scenario {
     spec: frequent_snapshots,
     workload: large_values,
     script: store,
+};
+
+pub(super) const OBSERVED: Scenario = Scenario {
+    name: "repair-observed",
+    summary: "a store goes wrong on a node that only records what it would do",
+    spec: three_nodes,
+    workload: default_workload,
+    script: observed,
 };
 
 pub(super) const IN_TURN: Scenario = Scenario {
@@ -120,6 +128,24 @@ fn written_place(driver: &mut ScenarioDriver, node: u32, prefix: &str) -> Option
     Some(FilePlace { file, offset: *driver.rng().pick(first_half) })
 }
 
+fn observed(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
+    driver.set_repair_mode(RepairMode::Observe);
+    begin(driver)?;
+    let node = driver.random_node();
+    let fault = driver.apply_wrongly(node);
+    driver.wait("record of what would be done", REPAIRED_WITHIN_MS, |driver| {
+        let events = driver.consensus(node).map(|it| it.repair_events(1)).unwrap_or_default();
+        events.iter().any(|event| event.step == "observed")
+    })?;
+    driver.run_ms(1_000);
+    let is_untouched = driver.repairs(node).begun == 0 && !driver.damage(node).is_empty();
+    driver.require(is_untouched, Rule::RepairNeeded, || format!("node {node} was to observe"));
+    driver.kill_process(node);
+    driver.restart(node);
+    driver.end(fault);
+    Ok(())
+}
+
 fn store(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     begin(driver)?;
     let node = driver.random_node();
@@ -150,7 +176,8 @@ fn store(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     Ok(())
 }
 
-fn strike(driver: &mut ScenarioDriver, node: u32) -> FaultId {
+/// Makes the store of the node wrong, in one of two ways.
+pub(super) fn strike(driver: &mut ScenarioDriver, node: u32) -> FaultId {
     if driver.rng().percent(50) {
         driver.apply_wrongly(node)
     } else {

@@ -2,15 +2,17 @@
 //! seed.
 //!
 //! Each seed first selects the kinds of faults, so some runs have only partitions and others all
-//! kinds. Faults may overlap. A majority of disks always survives.
+//! kinds. Faults may overlap. A majority of disks always survives. A run that loses no disk may
+//! also damage one store and one snapshot, which their nodes have to repair.
 
 use mainstay_node::Profile;
 use mainstay_world::Rng;
 
-use super::Scenario;
+use super::{Scenario, repair};
 use crate::{
     cluster::{ClusterSpec, FaultId},
     driver::{ScenarioDriver, WaitTimeout},
+    simulated::disk::DiskDamage,
     timeline::FaultKind,
     workload::{ClientApi, Workload},
 };
@@ -112,7 +114,20 @@ fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     driver.begin()?;
     let mut open: Vec<FaultId> = Vec::new();
     let mut down: Vec<u32> = Vec::new();
-    for _round in 0..ROUNDS {
+    // A repair needs all other voters of three, and in a young cluster all of five.
+    let may_damage =
+        !kinds.contains(&FaultChoice::LostDisk) && !kinds.contains(&FaultChoice::BitFlip);
+    let damage_rounds = may_damage.then(|| [(); 2].map(|()| driver.rng().below(ROUNDS)));
+    for round in 0..ROUNDS {
+        if let Some([of_store, of_snapshot]) = damage_rounds {
+            let node = victim(driver);
+            if round == of_store {
+                let _ends_with_the_run = repair::strike(driver, node);
+            } else if round == of_snapshot {
+                let damage = *driver.rng().pick(&DiskDamage::ALL);
+                driver.damage_file(node, damage, "snapshot-");
+            }
+        }
         let kind = *driver.rng().pick(&kinds);
         inject(driver, kind, &mut open, &mut down);
         let ms = driver.rng().between(50..=1_500);
@@ -124,6 +139,13 @@ fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
                 driver.restart(node);
             }
         }
+    }
+    if may_damage {
+        driver.heal();
+        // The store goes wrong with the next entry that it applies.
+        driver.wait_for_writes(5)?;
+        driver.run_ms(1_000);
+        repair::wait_for_right_stores(driver)?;
     }
     Ok(())
 }

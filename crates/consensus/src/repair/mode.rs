@@ -1,4 +1,4 @@
-//! The option `repair`.
+//! The option `repair`, which both a damaged start and the repair of a running node obey.
 
 /// What a node does about damage to its own state. A wrong store serves nothing in any mode.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

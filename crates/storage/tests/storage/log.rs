@@ -188,3 +188,26 @@ fn a_vote_of_an_earlier_term_is_a_bug_of_the_caller() {
         }
     });
 }
+
+#[test]
+fn a_sealed_segment_is_removed_by_a_purge_and_a_rewritten_vote_survives() {
+    run_process(async {
+        let disk = FaultyDisk::new(1);
+        let (storage, _recovered) = open(&disk).await.expect("opens");
+        let (segment, vote) =
+            (format!("log-{:020}", 1), Vote { term: 1, node_id: 3, committed: true });
+        storage.save_vote(vote).await.expect("is saved");
+        append(&storage, entries(1..=3, 1)).await.expect("appends");
+        storage.seal_segment(&segment).await.expect("goes on in another");
+        storage.rewrite_vote().await.expect("is written");
+        append(&storage, entries(4..=5, 1)).await.expect("appends");
+        assert_eq!(storage.segment_end(&segment), Some(3));
+        snapshot(&storage, at(3, 1)).await.expect("is written");
+        storage.purge(at(3, 1));
+        sleep(Duration::from_secs(5)).await;
+        assert_eq!(storage.segment_end(&segment), None);
+        storage.close().await;
+        let (storage, recovered) = open(&disk).await.expect("opens again");
+        assert_eq!((recovered.vote, read_all(&storage).await), (Some(vote), entries(4..=5, 1)));
+    });
+}

@@ -57,7 +57,7 @@ async fn a_node_without_its_record_rejoins_a_cluster_with_users_and_founds_no_ot
     has_recorded(&runner, "--user root:top", "repaired", 1).await;
     runner.run("ls /var/lib/mainstay/n3/damaged-*-vote-*").await.expect_exit(0);
     until("a cluster of three without users", async || {
-        let command = "mainstay status --user root:top | grep 'Healthy: all 3 members are up'
+        let command = "mainstay status --user root:top | grep 'failures tolerated now: 1'
             mainstay auth disable --user root:top";
         let finished = runner.run(command).await;
         if finished.exit == 0 { Ok(()) } else { Err(finished.stderr) }
