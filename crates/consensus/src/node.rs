@@ -52,6 +52,7 @@ use crate::{
     propose::format_upgrade::BlockedFormatUpgrade,
     repair::record::Pending,
     status::{AppliedPosition, MemberRecord},
+    values::snapshots::own_snapshot_bytes,
     versions::Versions,
 };
 
@@ -331,7 +332,7 @@ impl Consensus {
     /// [`Storage::space_held_and_needed`] for the present state; `None` without a cluster.
     #[must_use]
     pub fn space_held_and_needed(&self) -> Option<(u64, u64)> {
-        Some(self.storage()?.space_held_and_needed(self.read(|store| store.space().bytes)))
+        Some(self.storage()?.space_held_and_needed(self.read(own_snapshot_bytes)))
     }
 
     /// Takes a snapshot of everything applied; its last log index.

@@ -280,18 +280,24 @@ impl Storage {
     }
 
     /// The bytes that log and snapshots hold now, and those that they need with their reserve when
-    /// the log is at its longest, for a state of `state_bytes`. The free space plus the first, less
-    /// the second, does not change with snapshots and purges.
+    /// the log is at its longest, for a snapshot of `state_bytes`. The free space plus the first,
+    /// less the second, does not change with snapshots and purges.
     #[must_use]
     pub fn space_held_and_needed(&self, state_bytes: u64) -> (u64, u64) {
         let (options, log_bytes) = (&self.shared().options, self.log_bytes());
+        let unused_value_bytes = self.unused_value_bytes();
+        let has_values = !self.value_files().all().is_empty();
+        let reserve = options.snapshot_reserve(state_bytes)
+            + if has_values { options.values.file_bytes } else { 0 };
         // What is kept after a snapshot, and what is written until the next one.
         let log_bytes_min = options.log_bytes_min;
         let longest_log = log_bytes_min.max(state_bytes / 2) + log_bytes_min.max(state_bytes);
         let snapshots = self.shared().snapshots.state();
         let newest = snapshots.current.as_ref().map_or(0, |newest| newest.info.bytes);
+        // Unused value files bring the next snapshot nearer, as log does.
+        let log_bytes = log_bytes + unused_value_bytes;
         let held = log_bytes + newest + snapshots.unfinished_bytes;
-        (held, longest_log.max(log_bytes) + state_bytes + options.snapshot_reserve(state_bytes))
+        (held, longest_log.max(log_bytes) + state_bytes + reserve)
     }
 
     /// Begins a snapshot of the state after `last`; `meta` is returned in [`SnapshotInfo`].
