@@ -88,6 +88,21 @@ impl SharedStore {
         *self.inner.preloaded.lock().unwrap_or_else(PoisonError::into_inner) = store;
     }
 
+    /// Forgets what a start has applied before it failed. Nobody has read the store yet.
+    pub(crate) fn reset_after_failed_start(&self) {
+        *self.lock_mut() = Store::new();
+        self.authors().clear();
+        self.hashes().clear();
+        self.replace_removed(BTreeSet::new());
+        self.inner.applied_index.send_replace(0);
+        self.inner.applied_term.store(0, Ordering::Release);
+        let revision = self.read(Store::revision);
+        self.inner.position.send_modify(|position| {
+            *position =
+                AppliedPosition { sequence: 0, revision, generation: position.generation + 1 };
+        });
+    }
+
     pub(super) fn take_preloaded(&self) -> Option<Box<Store>> {
         self.inner.preloaded.lock().unwrap_or_else(PoisonError::into_inner).take()
     }

@@ -129,6 +129,7 @@ async fn attempt(
         core.store.damage().resolve(report);
         Some(place.file.clone())
     });
+    core.store.reset_after_failed_start();
     let is_closed =
         snapshot.is_some() && world::timeout(CLOSE_DEADLINE, storage.close()).await.is_ok();
     Err((error, snapshot.filter(|_name| is_closed)))

@@ -104,9 +104,7 @@ impl<'a> Rebuild<'a> {
             let text = format!("{} log entries from peers or the archive", log.fetched.len());
             self.record(RepairStep::Fetched, &text);
         }
-        for name in self.directory.repair(log.as_ref()).await? {
-            self.record(RepairStep::Kept, &format!("the damaged file is kept as {name}"));
-        }
+        self.record_kept(&self.directory.repair(log.as_ref()).await?);
         self.record(RepairStep::Repaired, "log and snapshot are whole again");
         Ok(())
     }
@@ -339,6 +337,12 @@ impl<'a> Rebuild<'a> {
         );
         self.record(RepairStep::GaveUp, &report);
         StartError::NoSoundCopy { report }
+    }
+
+    fn record_kept(&self, names: &[String]) {
+        for name in names {
+            self.record(RepairStep::Kept, &format!("the damaged file is kept as {name}"));
+        }
     }
 
     fn record(&self, step: RepairStep, text: &str) {

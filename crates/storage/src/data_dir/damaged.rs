@@ -313,9 +313,32 @@ impl DamagedDirectory {
                 removed.map_err(|source| OpenError::file("remove", &name, source))?;
             }
         }
+        kept.extend(self.rename_damaged_files().await?);
+        Ok(kept)
+    }
+
+    /// Sets damaged snapshots aside before another is stored, for which a start would remove them.
+    /// Returns the names under which files are kept. Call it before [`Self::repair`], if at all.
+    ///
+    /// # Errors
+    /// As [`Self::repair`].
+    pub async fn set_snapshots_aside(&self) -> Result<Vec<String>, OpenError> {
+        if self.damaged_files.is_empty() {
+            return Ok(Vec::new());
+        }
+        // The vote keeps what they prove about the log.
+        self.save_vote(None).await?;
+        self.rename_damaged_files().await
+    }
+
+    async fn rename_damaged_files(&self) -> Result<Vec<String>, OpenError> {
+        let mut kept = Vec::new();
         for DamagedRange { file, .. } in &self.damaged_files {
-            let renamed = set_aside(disk, file).await;
-            kept.push(renamed.map_err(|source| OpenError::file("rename", file, source))?);
+            match set_aside(&self.disk, file).await {
+                Ok(name) => kept.push(name),
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                Err(source) => return Err(OpenError::file("rename", file, source)),
+            }
         }
         Ok(kept)
     }

@@ -14,7 +14,7 @@
 //!
 //! Frames follow, each at a multiple of 512; after the last one the file contains zeros.
 
-use std::{collections::BTreeSet, io, sync::Arc};
+use std::{collections::BTreeSet, io, ops::Range, sync::Arc};
 
 use bytes::{Bytes, BytesMut};
 use mainstay_codec::{FileKind, checksum};
@@ -121,9 +121,9 @@ impl SegmentReader {
         Self { unreadable: Some(BTreeSet::new()), ..self }
     }
 
-    /// Whether a lenient reader has failed to read the sector at `offset`.
-    pub(crate) fn is_unreadable(&self, offset: u64) -> bool {
-        self.unreadable.as_ref().is_some_and(|unreadable| unreadable.contains(&offset))
+    /// Whether a lenient reader has failed to read a sector that begins within `range`.
+    pub(crate) fn has_unreadable(&self, range: Range<u64>) -> bool {
+        self.unreadable.as_ref().is_some_and(|unreadable| unreadable.range(range).next().is_some())
     }
 
     pub(crate) const fn len(&self) -> u64 {

@@ -138,6 +138,12 @@ impl Rebuild<'_> {
             }
         }
         peers.sort();
+        if !peers.is_empty() && self.failed_snapshots.is_empty() {
+            match directory.set_snapshots_aside().await {
+                Ok(kept) => self.record_kept(&kept),
+                Err(error) => self.record(RepairStep::Failed, &with_causes(&error)),
+            }
+        }
         while let Some((applied, address)) = peers.pop() {
             let fetching = self.contacts.fetch_snapshot(&address, wanted.min(applied), directory);
             let fetched = Box::pin(fetching).await;

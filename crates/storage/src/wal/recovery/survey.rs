@@ -32,6 +32,10 @@ use crate::{
     },
 };
 
+/// An unreadable sector this close behind the last sound frame may hide further frames, whatever is
+/// in between. One that is further away is taken for a part of the preallocated space.
+const NEAR_BYTES: u64 = 256 * 1024;
+
 /// What the sound frames of a log say.
 #[derive(Default)]
 pub(crate) struct LogSurvey {
@@ -143,7 +147,8 @@ impl Surveyor {
             self.survey.entries.interrupt();
             offset = next;
         };
-        let is_opaque = reader.is_unreadable(offset) || is_used && seed.is_none();
+        let is_opaque =
+            reader.has_unreadable(offset..offset + NEAR_BYTES) || is_used && seed.is_none();
         let (bytes, after) = (offset..len.max(offset), self.survey.last);
         self.tails.insert(id, SegmentTail { bytes, after, is_used, is_opaque });
         Ok(())
