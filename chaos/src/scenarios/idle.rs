@@ -13,7 +13,8 @@ pub(super) const SCENARIO: Scenario = Scenario {
     name: "idle",
     summary: "no requests for a minute, without the probe of the disks; nothing may be written",
     spec: |_rng| ClusterSpec { has_disk_probe: false, ..ClusterSpec::default() },
-    workload: |_rng| Workload { holders: 0, ..Workload::default() },
+    // The end of a lease would be a change.
+    workload: |_rng| Workload { holders: 0, pinned_clients: 0, ..Workload::default() },
     script,
 };
 
