@@ -199,7 +199,7 @@ fn the_probe_backs_off_until_the_next_write() {
                 );
                 assert_eq!(probes_within(&disk, 1_200).await, 40);
                 append(&storage, entries(1..=1, 1)).await.expect("appends");
-                assert_eq!(probes_within(&disk, 3).await, 2);
+                assert_eq!(probes_within(&disk, 4).await, 2, "1 and 3 s after the end mark");
             })
             .await;
     });
