@@ -193,6 +193,9 @@ fn in_turn(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
         nodes.truncate(2);
     }
     let faults: Vec<_> = nodes.iter().map(|node| driver.flip_bit_in_memory(*node)).collect();
+    if driver.rng().percent(60) {
+        scrub_together(driver, &nodes);
+    }
     driver.wait("first repair", REPAIRED_WITHIN_MS, |driver| {
         nodes.iter().any(|node| driver.repairs(*node).begun > 0)
     })?;
@@ -209,6 +212,21 @@ fn in_turn(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     wait_for_right_stores(driver)?;
     faults.into_iter().for_each(|fault| driver.end(fault));
     Ok(())
+}
+
+/// Lets these nodes find their damage in the same moment, so that they ask for permits at once:
+/// each scrubs when it wakes from a long pause. Slow links make the requests overlap.
+fn scrub_together(driver: &mut ScenarioDriver, nodes: &[u32]) {
+    driver.run_ms(200);
+    let all: Vec<u32> = driver.nodes().collect();
+    let pauses: Vec<_> = all.iter().map(|node| driver.pause(*node)).collect();
+    driver.run_ms(3_200);
+    let slow = driver.slow_links(nodes, 20);
+    for pause in pauses {
+        driver.end(pause);
+    }
+    driver.run_ms(500);
+    driver.end(slow);
 }
 
 fn few_voters(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
