@@ -44,6 +44,10 @@ const BASE_COMMANDS: u64 = 10_000_000;
 /// The same for segments, from a store that takes 30 ms for a call.
 const BASE_SEGMENTS: u64 = 20_000;
 
+/// The limits on commands, segments and idle time count once for every this many bytes of the last
+/// base, which is about the size of [`BASE_COMMANDS`] small commands.
+const BASE_UNIT_BYTES: u64 = 1024 * 1024 * 1024;
+
 /// The segments that fit into one listing, with a margin.
 const FEW_SEGMENTS: u64 = 900;
 
@@ -301,8 +305,31 @@ fn needs_base(audit: &ChainAudit, tail: &ChainTail, idle: Duration) -> bool {
     let commands = to.sequence.saturating_sub(base.at.sequence);
     let segments = number.saturating_sub(base.next_segment);
     let is_old = to.wall_ms.abs_diff(base.at.wall_ms) >= BASE_AGE_MS;
-    is_old && commands > 0
-        || commands > BASE_COMMANDS
-        || segments > BASE_SEGMENTS
-        || segments > FEW_SEGMENTS && idle > IDLE_AFTER
+    is_old && commands > 0 || is_worth_a_base(base.bytes(), commands, segments, idle)
+}
+
+/// Whether what followed a base of `base_bytes` justifies the cost of another one.
+fn is_worth_a_base(base_bytes: u64, commands: u64, segments: u64, idle: Duration) -> bool {
+    let units = base_bytes.div_ceil(BASE_UNIT_BYTES).max(1);
+    commands / units > BASE_COMMANDS
+        || segments / units > BASE_SEGMENTS
+        || segments > FEW_SEGMENTS && idle.as_secs() / units > IDLE_AFTER.as_secs()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_larger_base_is_followed_by_more_before_the_next_one() {
+        for (commands, segments, idle) in [
+            (2 * BASE_COMMANDS, 1, Duration::ZERO),
+            (1, 2 * BASE_SEGMENTS, Duration::ZERO),
+            (1, 2 * FEW_SEGMENTS, 2 * IDLE_AFTER),
+        ] {
+            assert!(is_worth_a_base(0, commands, segments, idle));
+            assert!(!is_worth_a_base(16 << 30, commands, segments, idle));
+            assert!(is_worth_a_base(16 << 30, 16 * commands, 16 * segments, 16 * idle));
+        }
+    }
 }
