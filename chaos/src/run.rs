@@ -154,7 +154,8 @@ pub fn run(plan: RunPlan) -> RunReport {
     let mut spec = (scenario.spec)(&mut rng);
     spec.planted = planted;
     // A planted bug is to be found with the seeds that its test names.
-    spec.has_cold_values |= planted.is_none() && seed.is_multiple_of(COLD_SEEDS);
+    spec.has_cold_values |=
+        planted.is_none() && !spec.fills_memory && seed.is_multiple_of(COLD_SEEDS);
     let workload = (scenario.workload)(&mut rng);
     let bounds = bounds(&spec);
     let host_count = spec.nodes + spec.spares;

@@ -15,7 +15,7 @@ fullnameOverride: ""
 # 3 or 5; 1 to try it out; 0 pauses the cluster and keeps its volumes.
 replicaCount: 3
 
-# The quota of a new cluster is a quarter of the limit of memory.
+# Memory follows the number of versions: 1 GiB holds about 1.7 million. The quota follows the volume.
 resources:
   requests: {cpu: 500m, memory: 1Gi}
   limits: {memory: 1Gi}

@@ -67,7 +67,7 @@ spec:
             - {name: client, containerPort: 2379}
             - {name: peer, containerPort: 2380}
             - {name: metrics, containerPort: 2381}
-          # The quota of a new cluster follows the limit of memory: a quarter of it.
+          # Memory follows the number of versions: 1 GiB holds about 1.7 million.
           resources:
             requests: {cpu: 500m, memory: 1Gi}
             limits: {memory: 1Gi}

@@ -48,6 +48,8 @@ pub struct ClusterSpec {
     pub has_disk_probe: bool,
     /// Whether nearly all values are cold, in files of a few KiB.
     pub has_cold_values: bool,
+    /// Whether no seed may make values cold, because they are to fill the memory.
+    pub fills_memory: bool,
     /// Whether the cluster has an archive.
     pub is_archived: bool,
     /// If set, the nodes form two sites and a witness instead of one cluster.
@@ -73,6 +75,7 @@ impl Default for ClusterSpec {
             versions: Versions::default(),
             has_disk_probe: true,
             has_cold_values: false,
+            fills_memory: false,
             is_archived: false,
             sites: None,
             preferred_node: None,

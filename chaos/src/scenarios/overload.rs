@@ -36,7 +36,7 @@ pub(super) const FAILING_DEPENDENCIES: Scenario = Scenario {
 pub(super) const MEMORY_EXHAUSTION: Scenario = Scenario {
     name: "memory-exhaustion",
     summary: "writes fill the memory of the nodes; scans are shed first, and a compaction helps",
-    spec: three_nodes,
+    spec: filling_memory,
     workload: default_workload,
     script: memory_exhaustion,
 };
@@ -53,6 +53,10 @@ pub(super) const RETURNING_CLIENTS: Scenario = Scenario {
 /// a constant commit latency.
 fn distant(rng: &mut Rng) -> ClusterSpec {
     ClusterSpec { link_ms_min: 8, link_ms_max: 8, ..five_nodes(rng) }
+}
+
+fn filling_memory(rng: &mut Rng) -> ClusterSpec {
+    ClusterSpec { fills_memory: true, ..three_nodes(rng) }
 }
 
 fn archived(rng: &mut Rng) -> ClusterSpec {

@@ -103,7 +103,10 @@ pub use store::{
     snapshot::{
         SnapshotIterator,
         format::SNAPSHOT_FORMAT,
-        restore::{RestoreError, SnapshotPosition, StoreRestorer, history::HistoryLoader},
+        restore::{
+            RestoreError, SnapshotPosition, StoreRestorer, history::HistoryLoader,
+            measure::SnapshotMeasure,
+        },
         stored_chunk::StoredChunk,
     },
     value_placement::{ValueBatch, ValuePlacement},

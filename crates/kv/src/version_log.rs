@@ -217,8 +217,11 @@ impl VersionLog {
     /// Sets the length from which values count as cached; a change reads every version.
     pub(crate) fn set_cold_len_min(&mut self, len_min: usize) {
         if self.values.len_min != len_min {
-            let mut values =
-                ValueTotals { was_cold: self.values.was_cold, ..ValueTotals::new(len_min) };
+            let mut values = ValueTotals {
+                was_cold: self.values.was_cold,
+                ignores_format: self.values.ignores_format,
+                ..ValueTotals::new(len_min)
+            };
             self.from(0).for_each(|(_ordinal, version)| values.add(&version.value));
             self.values = values;
         }

@@ -2,26 +2,25 @@
 
 use std::path::Path;
 
+use mainstay_kv::Settings;
 use mainstay_service::QUOTA_BYTES_MIN;
 
-/// The default quota is this fraction of the memory or the disk, whichever is smaller. During the
-/// installation of a snapshot a node holds two states in memory, besides its other data; the disk
-/// holds two snapshots, the log and a reserve.
+/// The default quota is this fraction of the disk, which holds two snapshots or value files of up to
+/// twice their live bytes, a third copy while the node catches up, the log and a reserve. Admission
+/// control guards the memory.
 const QUOTA_SHARE: u64 = 4;
 
-/// The upper limit of the default quota: a larger store takes minutes to load and to send.
-const DEFAULT_QUOTA_BYTES_MAX: u64 = 8 * 1024 * 1024 * 1024;
+/// The upper limit of the default quota: a larger store takes very long to send to a new member.
+const DEFAULT_QUOTA_BYTES_MAX: u64 = 64 * 1024 * 1024 * 1024;
 
 /// The quota of a new cluster if none is configured.
 pub(crate) fn default_quota_bytes(data_dir: &Path) -> u64 {
-    quota_within(mainstay_world::memory_bytes_max(), mainstay_world::capacity_bytes(data_dir).ok())
+    quota_within(mainstay_world::capacity_bytes(data_dir).ok())
 }
 
-fn quota_within(memory_bytes: Option<u64>, disk_bytes: Option<u64>) -> u64 {
-    let least = memory_bytes.into_iter().chain(disk_bytes).min();
-    least.map_or(DEFAULT_QUOTA_BYTES_MAX, |least| {
-        (least / QUOTA_SHARE).clamp(QUOTA_BYTES_MIN, DEFAULT_QUOTA_BYTES_MAX)
-    })
+fn quota_within(disk_bytes: Option<u64>) -> u64 {
+    let share = disk_bytes.map_or(Settings::default().quota_bytes, |disk| disk / QUOTA_SHARE);
+    share.clamp(QUOTA_BYTES_MIN, DEFAULT_QUOTA_BYTES_MAX)
 }
 
 #[cfg(test)]
@@ -29,12 +28,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_default_quota_follows_the_smaller_of_memory_and_disk() {
+    fn the_default_quota_follows_the_disk() {
         const GIB: u64 = 1024 * 1024 * 1024;
-        assert_eq!(quota_within(Some(4 * GIB), Some(100 * GIB)), GIB);
-        assert_eq!(quota_within(Some(64 * GIB), Some(10 * GIB)), 10 * GIB / 4);
-        assert_eq!(quota_within(Some(512 * GIB), Some(512 * GIB)), 8 * GIB);
-        assert_eq!(quota_within(Some(1), None), QUOTA_BYTES_MIN);
-        assert_eq!(quota_within(None, None), 8 * GIB);
+        let quotas = [Some(1), Some(100 * GIB), Some(4_096 * GIB), None].map(quota_within);
+        assert_eq!(quotas, [QUOTA_BYTES_MIN, 25 * GIB, 64 * GIB, 8 * GIB]);
     }
 }

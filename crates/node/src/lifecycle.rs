@@ -7,6 +7,7 @@
 //! critical task any of these steps may hang, so the shutdown gets a short time limit.
 //! [`restarts`] runs the node again when a repair needs that.
 
+mod memory_check;
 mod restarts;
 
 use std::{
@@ -177,6 +178,7 @@ async fn open_and_run(
     }
     let lock = DataDirLock::take(&config.data_dir)?;
     let last_run = last_write(&config.data_dir);
+    Box::pin(memory_check::check(&config.data_dir, mainstay_world::memory_bytes_max())).await?;
     sole_member::resume_force(&config, &lock)?;
     if config.quota_bytes.is_none() {
         config.quota_bytes = Some(default_quota_bytes(&config.data_dir));

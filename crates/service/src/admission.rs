@@ -32,6 +32,7 @@ use std::{
     time::Duration,
 };
 
+use bytesize::ByteSize;
 use mainstay_resilience::{
     AdaptiveLimit, FairQueue, Priority as BucketPriority, TokenBucket, fair_queue::Ticket,
     rollout::Action,
@@ -68,6 +69,10 @@ const RETRY_LATER: Duration = Duration::from_secs(1);
 /// Fewer writes are admitted while the queue delay of every proposal exceeds this.
 const QUEUE_DELAY_TARGET: Duration = Duration::from_millis(50);
 
+/// The percentage of the memory limit for the part of the store that cannot move to disk. A node that
+/// catches up holds it twice, beside the cache of values.
+pub const FIXED_MEMORY_PERCENT: u64 = 40;
+
 type Queue = FairQueue<oneshot::Sender<()>>;
 
 /// Applies the memory limit, the rates and the fair queues to requests.
@@ -90,6 +95,8 @@ struct AdmissionState {
     write_slots: AdaptiveLimit,
     memory_bytes_max: Option<u64>,
     memory: MemoryGauge,
+    /// The memory of the store that cannot move to disk.
+    fixed_memory_bytes: u64,
     admitted: u64,
     urgent: u64,
 }
@@ -130,6 +137,7 @@ impl AdmissionController {
             write_slots: AdaptiveLimit::new(slots, QUEUE_DELAY_TARGET),
             memory_bytes_max: None,
             memory: MemoryGauge::default(),
+            fixed_memory_bytes: 0,
             admitted: 0,
             urgent: 0,
         };
@@ -210,13 +218,22 @@ impl AdmissionController {
         state: &AdmissionState,
         request: &AdmissionRequest<'_>,
     ) -> Result<(), ServiceError> {
-        let threshold = state.memory_bytes_max.zip(request.shed_from());
-        if threshold.is_none_or(|(max, percent)| self.memory_bytes(state) < max / 100 * percent) {
+        let Some((max, percent)) = state.memory_bytes_max.zip(request.shed_from()) else {
+            return Ok(());
+        };
+        let (fixed, fixed_max) = (state.fixed_memory_bytes, max / 100 * FIXED_MEMORY_PERCENT);
+        let is_store_full =
+            fixed > fixed_max && matches!(request.cost, RequestCost::Write { grows: true, .. });
+        if !is_store_full && self.memory_bytes(state) < max / 100 * percent {
             return Ok(());
         }
         let stats = &self.in_flight.stats;
         match state.action(ProtectionMechanism::Memory, request) {
-            Action::Enforce => return Err(stats.refuse_for(Limit::Memory, None, RETRY_LATER)),
+            Action::Enforce => {
+                let usage = is_store_full
+                    .then(|| format!("{} of {}", ByteSize(fixed), ByteSize(fixed_max)).into());
+                return Err(stats.refuse_for(Limit::Memory, usage, RETRY_LATER));
+            }
             Action::Observe => stats.observe(Limit::Memory),
             Action::Skip => {}
         }
@@ -370,6 +387,11 @@ impl AdmissionController {
             rates.sweep(now);
         }
         state.resize();
+    }
+
+    /// Records the memory of the store that cannot move to disk.
+    pub(crate) fn record_fixed_memory(&self, bytes: u64) {
+        self.state().fixed_memory_bytes = bytes;
     }
 
     /// The part of the load that admission control knows.

@@ -38,7 +38,7 @@ pub enum ServiceError {
     Overloaded {
         /// The limit.
         limit: Limit,
-        /// The user or prefix, if it has a limit of its own; for watches, the memory that they use.
+        /// The user or prefix, if it has a limit of its own; for watches and the store, their memory.
         of: Option<Arc<str>>,
         /// The time after which to retry.
         retry_after: Duration,

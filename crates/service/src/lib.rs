@@ -39,7 +39,7 @@ mod watch;
 mod write;
 
 pub use admission::{
-    AdmissionPermit,
+    AdmissionPermit, FIXED_MEMORY_PERCENT,
     cost::RequestCost,
     limits::InFlightLimits,
     protection::{Protection, ProtectionError},

@@ -14,11 +14,18 @@ use crate::{
     version_log::{
         VersionLog,
         value::{Value, ValueAccess},
+        value_totals::COLD_LEN_MIN,
     },
 };
 
 /// The versions that one step of a collection reads: a fraction of a millisecond.
 const STEPS_MAX: usize = 8_192;
+
+/// The memory of a version and its index entry beyond its logical bytes.
+const VERSION_EXTRA_BYTES: u64 = 64;
+
+/// The memory of the reference to a cold value.
+const COLD_VALUE_BYTES: u64 = 64;
 
 /// Values in the order in which they were written, and the position of the walk that found them.
 #[derive(Debug, Default)]
@@ -97,6 +104,17 @@ impl Store {
         self.keyspace.log.values.cold_bytes
     }
 
+    /// An estimate of the memory that moving values cannot free: keys, the index, small values and
+    /// kept outcomes. With [`Self::cached_value_bytes`], it is the memory of the store.
+    #[must_use]
+    pub fn fixed_memory_bytes(&self) -> u64 {
+        let (cold_bytes, versions) = (self.cold_value_bytes(), self.version_count());
+        let cold_values_max = versions.min(cold_bytes / COLD_LEN_MIN as u64);
+        self.space().bytes.saturating_sub(cold_bytes + self.own_cached_bytes())
+            + versions * VERSION_EXTRA_BYTES
+            + cold_values_max * COLD_VALUE_BYTES
+    }
+
     /// Access to move values.
     pub const fn placement(&mut self) -> ValuePlacement<'_> {
         ValuePlacement(self)
@@ -165,7 +183,11 @@ impl Store {
     }
 
     const fn own_cached_bytes(&self) -> u64 {
-        if self.settings.format >= COLD_FORMAT { self.keyspace.log.values.cached_bytes } else { 0 }
+        if self.may_move_values() { self.keyspace.log.values.cached_bytes } else { 0 }
+    }
+
+    const fn may_move_values(&self) -> bool {
+        self.settings.format >= COLD_FORMAT || self.keyspace.log.values.ignores_format
     }
 
     fn filled(&self) -> Option<&Self> {
@@ -182,6 +204,12 @@ impl ValuePlacement<'_> {
     #[must_use]
     pub fn cached_bytes(&self) -> u64 {
         self.0.cached_value_bytes()
+    }
+
+    /// Lets values be moved out also before [`COLD_FORMAT`]. For a store that is not in a node's
+    /// directory, which an older program might have to read.
+    pub const fn ignore_format(&mut self) {
+        self.0.keyspace.log.values.ignores_format = true;
     }
 
     /// Sets the length from which values may be moved out, instead of
@@ -234,7 +262,7 @@ impl ValuePlacement<'_> {
                 Some(true) if self.0.fill.is_some() => self.0.filled_mut(),
                 _ => Some(&mut *self.0),
             };
-            if let Some(store) = store.filter(|store| store.settings.format >= COLD_FORMAT) {
+            if let Some(store) = store.filter(|store| store.may_move_values()) {
                 store.keyspace.log.replace_value(*ordinal, earlier, next);
             }
         }

@@ -16,13 +16,22 @@ pub(crate) struct ValueTotals {
     pub(crate) cold_bytes: u64,
     /// Whether a value ever was cold; versions that are retained for walks may still be.
     pub(crate) was_cold: bool,
+    /// Whether values may be moved whatever the format of the store.
+    pub(crate) ignores_format: bool,
     /// No version below this ordinal has a value that counts as cached.
     pub(crate) cached_from: u64,
 }
 
 impl ValueTotals {
     pub(crate) const fn new(len_min: usize) -> Self {
-        Self { len_min, cached_bytes: 0, cold_bytes: 0, was_cold: false, cached_from: 0 }
+        Self {
+            len_min,
+            cached_bytes: 0,
+            cold_bytes: 0,
+            was_cold: false,
+            ignores_format: false,
+            cached_from: 0,
+        }
     }
 
     /// Whether the value is in memory and may be moved.

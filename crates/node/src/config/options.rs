@@ -126,8 +126,8 @@ option_group! {
         /// `lan` has heartbeats every 50 ms and a leader lease of 300 ms, `wan` 250 and 1,500 ms.
         #[arg(long)]
         pub profile: Option<Profile>,
-        /// The initial quota of a cluster that this node creates [default: a quarter of memory or
-        /// disk, at most 8 GiB]
+        /// The initial quota of a cluster that this node creates [default: a quarter of the disk,
+        /// at most 64 GiB]
         ///
         /// It counts logical bytes, and is at least 16777216. See
         /// docs/reference/configuration.md#the-default-quota.

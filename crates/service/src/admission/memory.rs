@@ -19,13 +19,14 @@ const NOISE: u64 = 400;
 /// The percentage of the limit that a settled size counts as: below the first threshold.
 const SETTLED_PERCENT: u64 = 80;
 
-/// Resident memory up to this multiple of the store's size is attributed to the store.
+/// Resident memory up to this multiple of the store's estimated memory is attributed to the store.
 const STORE_OVERHEAD: u64 = 2;
 
 /// One measurement, in bytes.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct MemorySample {
     pub(crate) resident: u64,
+    /// The estimated memory of the store, without its cold values.
     pub(crate) stored: u64,
 }
 

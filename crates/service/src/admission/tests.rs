@@ -257,3 +257,19 @@ async fn a_light_client_beside_a_saturating_one_is_never_refused_and_waits_less(
     assert_eq!(light_refused, 0);
     assert!(light_wait <= COMMIT && light_wait < busy_wait, "{light_wait:?}, {busy_wait:?}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_store_that_fills_its_share_of_the_memory_only_refuses_to_grow() {
+    let admission = admission("memory_bytes=100MiB");
+    let delete = TestRequest { cost: RequestCost::Write { bytes: 0, grows: false }, ..WRITE };
+    admission.record_fixed_memory(41 * MIB);
+    let refusal = admission.request_permit(WRITE).await.expect_err("it grows").to_string();
+    for words in ["41.0 MiB of 40.0 MiB", "delete keys and compact", "nothing was done"] {
+        assert!(refusal.contains(words), "{refusal}");
+    }
+    for spec in [SCAN, READ, delete, URGENT] {
+        assert_eq!(admission.refusal(spec).await, None);
+    }
+    admission.record_fixed_memory(39 * MIB);
+    assert_eq!(admission.refusal(WRITE).await, None);
+}

@@ -44,13 +44,17 @@ impl Limit {
     }
 
     /// Says that the limit of the user or prefix `of` is reached, and who sets it. For
-    /// [`Self::Watches`], `of` is what they use.
+    /// [`Self::Watches`] and [`Self::Memory`], `of` is what is used.
     pub(crate) fn explain(self, of: Option<&str>) -> String {
         let (name, reached) = LIMITS[self as usize];
         match of {
             Some(usage) if self == Self::Watches => format!(
                 "{reached}: {usage} (they get half of protection.memory_bytes, which the operator \
                  sets)"
+            ),
+            Some(usage) if self == Self::Memory => format!(
+                "{reached}: the keys, index and small values of the store take {usage}, their share \
+                 of protection.memory_bytes; delete keys and compact, or give the nodes more memory"
             ),
             _ if self as usize > Self::Memory as usize => {
                 format!("{reached} (the limit {name} is built in)")

@@ -18,7 +18,10 @@ pub(crate) async fn sample_load(pipeline: Weak<Pipeline>) {
     let (mut resident, mut last_activity, mut idle_samples) = (0, None, 0);
     while let Some(pipeline) = pipeline.upgrade() {
         let consensus = &pipeline.consensus;
-        let stored = consensus.read(|store| store.space().bytes);
+        let (fixed, cached) =
+            consensus.read(|store| (store.fixed_memory_bytes(), store.cached_value_bytes()));
+        let stored = fixed + cached;
+        pipeline.admission.record_fixed_memory(fixed);
         let load = pipeline.admission.load();
         let activity = Some((stored, load.admitted, load.urgent));
         let is_idle = std::mem::replace(&mut last_activity, activity) == activity;

@@ -5,6 +5,7 @@
 //! bytes return an error; they never cause a panic or an incorrect store.
 
 pub(crate) mod history;
+pub(crate) mod measure;
 
 use std::sync::Arc;
 

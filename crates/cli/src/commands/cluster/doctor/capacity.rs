@@ -96,10 +96,11 @@ fn writes(before: &Capacity, now: &Capacity) -> Option<ResourceUsage> {
     Some(ResourceUsage { resource: "writes", share, detail, remedy })
 }
 
-/// A node that installs a snapshot holds the store twice.
+/// A node that installs a snapshot holds twice what its store has in memory, which is at most the
+/// size of the store and that of the process.
 fn memory(now: &Capacity) -> Option<ResourceUsage> {
     let (used, limit) = (now.memory_bytes? as f64, now.memory_bytes_max?.max(1) as f64);
-    let peak = used + now.store_bytes as f64;
+    let peak = used + used.min(now.store_bytes as f64);
     let detail =
         format!("{} now and {} while catching up, of {}", size(used), size(peak), size(limit));
     let remedy = "give the node more memory, or delete keys and compact";
