@@ -70,12 +70,13 @@ pub use offline::{
 pub use offline_check::{OfflineCheck, OfflineCheckError};
 pub use restore::{
     NearestRestorePoints, ProgressCallback, RestoreFailure, RestoreFailureCause, RestoreProgress,
-    RestoreTarget, RestoredState, restore,
+    RestoreTarget, RestoredState, restore, restore_within,
     restored_cluster::{RestoreSourceKind, RestoreSummary, RestoredCluster, verify_archive},
     saved_file::{
         ReadEtcdDatabase, SavedFileError, SavedFileKind, SnapshotFileContent, SnapshotStatus,
-        snapshot_status,
+        TrimValues, snapshot_status,
     },
+    scratch::ValueScratch,
     source::{ClusterName, RestoreSource, SourceError},
     verification::{ArchiveVerification, verify},
 };

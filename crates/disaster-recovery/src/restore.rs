@@ -14,12 +14,13 @@
 //! replay            applies the entries after the base, and compares the state hashes
 //! read_ahead        fetches and decodes the next segments meanwhile
 //! failure           why a point cannot be restored, and which ones can
+//! scratch           keeps large values in temporary files
 //! saved_file        reads a saved snapshot in place of an archive
 //! restored_cluster  writes the restored state as a new cluster
 //! verification      whether everything in an archive can be restored
 //! ```
 //!
-//! The result is a store in memory, with the highest numbers that the archive has seen. How it is
+//! The result is a store, with the highest numbers that the archive has seen. How it is
 //! used (a new cluster, a comparison, nothing) is the caller's concern.
 
 mod base_selection;
@@ -29,6 +30,7 @@ mod read_ahead;
 mod replay;
 pub(crate) mod restored_cluster;
 pub(crate) mod saved_file;
+pub(crate) mod scratch;
 pub(crate) mod source;
 mod target;
 mod time_search;
@@ -44,7 +46,7 @@ use crate::archive::{Archive, ArchiveError, base::BaseSnapshot, point::RestorePo
 pub use failure::{NearestRestorePoints, RestoreFailure, RestoreFailureCause};
 pub use target::RestoreTarget;
 
-use self::base_selection::BaseSnapshotCandidates;
+use self::{base_selection::BaseSnapshotCandidates, scratch::ValueScratch};
 pub(crate) use replay::SegmentReplay;
 
 /// How far a restore has come.
@@ -90,13 +92,26 @@ pub struct RestoredState {
     pub comparisons: u64,
 }
 
-/// Restores the state at `target`, from `archive` or a chain that continues it.
+/// Restores the state at `target`, from `archive` or a chain that continues it, in memory.
 ///
 /// # Errors
 /// [`RestoreFailure`]: the cause, and the nearest points that can be restored.
 pub fn restore<'a>(
     archive: &'a Archive,
     target: RestoreTarget,
+    on_progress: ProgressCallback<'a>,
+) -> BoxFuture<'a, Result<RestoredState, RestoreFailure>> {
+    restore_within(archive, target, ValueScratch::none(), on_progress)
+}
+
+/// As [`restore`], but the values that exceed the cache of `scratch` are cold.
+///
+/// # Errors
+/// As [`restore`].
+pub fn restore_within<'a>(
+    archive: &'a Archive,
+    target: RestoreTarget,
+    mut scratch: ValueScratch,
     on_progress: ProgressCallback<'a>,
 ) -> BoxFuture<'a, Result<RestoredState, RestoreFailure>> {
     Box::pin(async move {
@@ -106,7 +121,7 @@ pub fn restore<'a>(
         let mut base_failure = None;
         while let Some(base) = bases.next().await {
             let attempt = match base {
-                Ok(base) => from_base(archive, &base, target, on_progress).await,
+                Ok(base) => from_base(archive, &base, target, &mut scratch, on_progress).await,
                 Err(failure) => Err(FailedRestoreAttempt { failure, last: None }),
             };
             match attempt {
@@ -140,20 +155,24 @@ struct FailedRestoreAttempt {
     last: Option<RestorePoint>,
 }
 
-/// Whether the object store itself failed, as opposed to an object being damaged or missing.
+/// Whether the object store or the local disk failed, as opposed to an object being damaged or missing.
 const fn is_store_failure(failure: &RestoreFailureCause) -> bool {
-    matches!(failure, RestoreFailureCause::Base(ArchiveError::Store { .. }))
+    matches!(
+        failure,
+        RestoreFailureCause::Base(ArchiveError::Store { .. }) | RestoreFailureCause::Values(_)
+    )
 }
 
 async fn from_base(
     archive: &Archive,
     base: &BaseSnapshot,
     target: RestoreTarget,
+    scratch: &mut ValueScratch,
     on_progress: ProgressCallback<'_>,
 ) -> Result<RestoredState, FailedRestoreAttempt> {
-    let store = read_base(archive, base, on_progress).await;
+    let store = read_base(archive, base, scratch, on_progress).await;
     let store = store.map_err(|failure| FailedRestoreAttempt { failure, last: None })?;
-    let mut replay = SegmentReplay::begin(store, base, target);
+    let mut replay = SegmentReplay::begin(store, base, target, scratch);
     match replay.run(archive, base.next_segment, on_progress).await {
         Ok(newest) => Ok(replay.finish(base.at, newest)),
         Err(failure) => Err(FailedRestoreAttempt { failure, last: Some(replay.point()) }),
@@ -163,6 +182,7 @@ async fn from_base(
 pub(crate) async fn read_base(
     archive: &Archive,
     base: &BaseSnapshot,
+    scratch: &mut ValueScratch,
     on_progress: ProgressCallback<'_>,
 ) -> Result<Store, RestoreFailureCause> {
     let of = base.bytes();
@@ -172,6 +192,7 @@ pub(crate) async fn read_base(
     let unusable = |source| RestoreFailureCause::BaseContent { base: base.name, source };
     while let Some(chunk) = reader.next_chunk().await.map_err(RestoreFailureCause::Base)? {
         restore.push(&chunk).map_err(unusable)?;
+        scratch.trim(&mut restore).await.map_err(RestoreFailureCause::Values)?;
         bytes += chunk.len() as u64;
         on_progress(RestoreProgress::BaseSnapshot { bytes: bytes.min(of), of });
     }

@@ -20,10 +20,10 @@ use tracing::{info, warn};
 use super::{
     promotion_drill::record_promotion, restore_process::RestoreProcess, schedule::next_time,
 };
-use crate::{RestorePoint, Sites};
+use crate::{RestorePoint, Sites, restore::scratch::CACHE_BYTES};
 
-/// Memory that a restore needs beside the state.
-const MEMORY_BESIDE: u64 = 256 * 1024 * 1024;
+/// Memory that a restore needs beside the state and its cache of values.
+const MEMORY_BESIDE: u64 = 192 * 1024 * 1024;
 
 /// What restore drills need of the node's monitoring.
 pub trait DrillMonitor: Send + Sync {
@@ -138,10 +138,11 @@ impl RestoreDrills {
 
     /// Why a restore would take memory or disk space from the node.
     fn resource_shortage(&self) -> Option<String> {
-        let bytes = self.sites.consensus().read(|store| store.space().bytes);
+        let (bytes, fixed) =
+            self.sites.consensus().read(|store| (store.space().bytes, store.fixed_memory_bytes()));
         let memory = memory_bytes_max().zip(self.monitor.resident_bytes());
         let memory = memory.map(|(most, own)| most.saturating_sub(own));
-        let needed = bytes + bytes / 4 + MEMORY_BESIDE;
+        let needed = fixed + fixed / 4 + CACHE_BYTES + MEMORY_BESIDE;
         if let Some(left) = memory.filter(|left| *left < needed) {
             return Some(format!(
                 "the restore needs {} MiB of memory and {} MiB are left beside this node",
@@ -150,6 +151,7 @@ impl RestoreDrills {
             ));
         }
         let directory = self.scratch.parent().unwrap_or(&self.scratch);
+        // The temporary values and the new directory, and as much again for the node.
         let free = free_bytes(directory).ok().filter(|free| *free < bytes.saturating_mul(3));
         free.map(|free| {
             format!("{} MiB are free on the disk, which the node itself may need", free >> 20)

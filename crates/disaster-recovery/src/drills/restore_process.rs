@@ -1,14 +1,16 @@
 //! One restore in a process of its own.
 
-use std::{path::Path, process::Stdio, time::Duration};
+use std::{
+    fs::DirBuilder, os::unix::fs::DirBuilderExt as _, path::Path, process::Stdio, time::Duration,
+};
 
 use mainstay_api::Drill;
 use mainstay_world::{Instant, wall_clock_ms, whole_ms};
 use serde_json::Value;
 use tokio::process::Command;
 
-/// The longest time for a restore.
-const RESTORE_MAX: Duration = Duration::from_secs(3_600);
+/// The longest time for a restore: 64 GiB at 5 MB/s.
+const RESTORE_MAX: Duration = Duration::from_secs(4 * 3_600);
 
 /// The part of an error that is kept.
 const ERROR_BYTES_MAX: usize = 2_000;
@@ -43,6 +45,9 @@ impl RestoreProcess<'_> {
 
     /// The report of the restore as JSON.
     async fn restore(&self) -> Result<Value, String> {
+        // The restore keeps its temporary files in the nearest directory that exists.
+        let made = DirBuilder::new().recursive(true).mode(0o700).create(self.scratch);
+        made.map_err(|error| format!("{} cannot be made: {error}", self.scratch.display()))?;
         let mut command = Command::new(self.program);
         command
             .args(["restore", "--low-priority", "--yes", "--output", "json", "--name", "drill"])

@@ -85,6 +85,8 @@ pub(crate) async fn create(
     seed: ClusterSeed,
     progress: &Arc<dyn ProgressReporter>,
 ) -> Result<NewCluster, NewDirectoryError> {
+    // Every value file stays open.
+    mainstay_world::raise_open_files_limit();
     let unfinished = unfinished_name(into);
     remove_unfinished(&unfinished)?;
     check_room(into, &seed)?;
@@ -212,7 +214,9 @@ async fn check(
     let read = async {
         let disk = read_only(path, progress).map_err(|_no_thread| differs())?;
         let reading = OfflineReader::open(disk).await.map_err(|_unreadable| differs())?;
-        OfflineState::of(&reading).await.map_err(|_unusable| differs())
+        let state = OfflineState::of(&reading).await.map_err(|_unusable| differs())?;
+        let verified = state.verify_values().await;
+        verified.map(|()| state).map_err(|_damaged| differs())
     };
     let read = read.await;
     progress.end();

@@ -128,6 +128,9 @@ pub enum RestoreFailureCause {
         /// The segment.
         segment: u64,
     },
+    /// The temporary files of cold values cannot be written or read.
+    #[error("this machine's disk has failed, not the archive: {0}")]
+    Values(std::io::Error),
 }
 
 impl From<ArchiveError> for RestoreFailure {
@@ -139,7 +142,7 @@ impl From<ArchiveError> for RestoreFailure {
 impl RestoreFailureCause {
     /// Whether entries were applied that do not belong to the cluster's state.
     pub(super) const fn corrupts_store(&self) -> bool {
-        matches!(self, Self::Diverged { .. } | Self::Rules(_))
+        matches!(self, Self::Diverged { .. } | Self::Rules(_) | Self::Values(_))
     }
 }
 

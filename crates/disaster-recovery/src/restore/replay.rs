@@ -1,6 +1,8 @@
 //! Applies the entries of an archive on top of a base, up to the target.
 
-use mainstay_consensus::Versions;
+use std::io;
+
+use mainstay_consensus::{Versions, apply_loading};
 use mainstay_kv::{Command, Envelope, HighWaterMarks, Proposal, Store};
 use mainstay_storage::LogPosition;
 
@@ -14,6 +16,7 @@ use crate::{
     restore::{
         ProgressCallback, RestoreFailureCause, RestoreProgress, RestoreTarget, RestoredState,
         read_ahead::{DecodedEntry, DecodedSegment, SegmentReadAhead},
+        scratch::ValueScratch,
         target::ReplayAction,
     },
     sabotage,
@@ -26,8 +29,9 @@ const NEWEST_TRIED_MAX: usize = 100;
 const LOOK_AHEAD: usize = 1_000;
 
 /// A restore under way.
-pub(crate) struct SegmentReplay {
+pub(crate) struct SegmentReplay<'a> {
     store: Store,
+    scratch: &'a mut ValueScratch,
     last: LogPosition,
     /// The epoch of the base.
     epoch: u64,
@@ -71,11 +75,17 @@ impl NewestRestorePoint {
     }
 }
 
-impl SegmentReplay {
+impl<'a> SegmentReplay<'a> {
     /// Begins with the store of a base.
-    pub(crate) fn begin(store: Store, base: &BaseSnapshot, target: RestoreTarget) -> Self {
+    pub(crate) fn begin(
+        store: Store,
+        base: &BaseSnapshot,
+        target: RestoreTarget,
+        scratch: &'a mut ValueScratch,
+    ) -> Self {
         Self {
             store,
+            scratch,
             last: base.at.position,
             epoch: base.written_by.epoch,
             point: base.at,
@@ -162,7 +172,8 @@ impl SegmentReplay {
         let of = (last + 1).saturating_sub(first);
         let mut count = 0;
         while let Some(segment) = read_ahead.next().await? {
-            let is_reached = self.segment(segment)?;
+            let is_reached = self.segment(segment).await?;
+            self.scratch.trim(&mut self.store).await.map_err(RestoreFailureCause::Values)?;
             count += 1;
             on_progress(RestoreProgress::Segments { count, of });
             if is_reached {
@@ -204,7 +215,7 @@ impl SegmentReplay {
     }
 
     /// Applies the entries of a segment up to the target; returns whether that is reached.
-    fn segment(&mut self, segment: DecodedSegment) -> Result<bool, RestoreFailureCause> {
+    async fn segment(&mut self, segment: DecodedSegment) -> Result<bool, RestoreFailureCause> {
         let DecodedSegment { number, from, to, entries } = segment;
         if from.position.index > self.last.index {
             return Err(RestoreFailureCause::Gap { segment: number, last: self.last });
@@ -221,7 +232,7 @@ impl SegmentReplay {
             let commands = batch.iter().filter_map(|entry| entry.envelope.as_ref());
             self.store.read_ahead(commands.map(|envelope| &envelope.proposal.command));
             for entry in batch {
-                if !self.entry(entry, whole)? {
+                if !self.entry(entry, whole).await? {
                     return Ok(true);
                 }
             }
@@ -238,7 +249,11 @@ impl SegmentReplay {
     }
 
     /// Applies an entry, unless it lies after the target; returns whether it was applied.
-    fn entry(&mut self, entry: DecodedEntry, whole: bool) -> Result<bool, RestoreFailureCause> {
+    async fn entry(
+        &mut self,
+        entry: DecodedEntry,
+        whole: bool,
+    ) -> Result<bool, RestoreFailureCause> {
         let DecodedEntry { position, envelope } = entry;
         let Some(envelope) = envelope else {
             self.last = position;
@@ -263,7 +278,8 @@ impl SegmentReplay {
         self.versions
             .check_command(&envelope.proposal.command, is_empty)
             .map_err(RestoreFailureCause::Rules)?;
-        self.store.apply(envelope, position.term);
+        let applied = apply_loading(&mut self.store, envelope, position.term).await;
+        applied.map_err(|lost| RestoreFailureCause::Values(io::Error::other(lost)))?;
         self.last = position;
         self.entries += 1;
         Ok(true)

@@ -1,6 +1,6 @@
 //! Offline restore: makes a new cluster of a point in an archive, or of a saved snapshot.
 //!
-//! [`RestoredCluster`] has the restored state in memory, and says what it is, so that the operator
+//! [`RestoredCluster`] has the restored state, and says what it is, so that the operator
 //! can decide. [`RestoredCluster::create_cluster`] writes it as a new cluster, as a recovery does.
 //!
 //! The new cluster begins above every revision that clients can have seen. Known are only those of
@@ -9,18 +9,20 @@
 //! cluster can have written in the time since.
 
 use std::{
+    io,
     path::Path,
     sync::{Arc, Mutex, PoisonError},
 };
 
-use mainstay_consensus::{ClusterSeed, MemberRecord, NewCluster};
-use mainstay_kv::{EPOCH_JUMP, HighWaterMarks, Store};
+use mainstay_consensus::{ClusterSeed, MemberRecord, NewCluster, load_pairs};
+use mainstay_kv::{EPOCH_JUMP, HighWaterMarks, KeyValue, RangeQuery, Store};
 use mainstay_storage::LogPosition;
 use mainstay_world::{Scope, wall_clock_ms};
 
 use super::{
-    RestoreFailure, RestoreProgress, RestoreTarget, RestoredState, restore,
+    RestoreFailure, RestoreProgress, RestoreTarget, RestoredState, restore_within,
     saved_file::{self, ReadEtcdDatabase, SavedFileError, SavedFileKind},
+    scratch::ValueScratch,
     verification::{ArchiveVerification, verify},
 };
 use crate::{
@@ -113,11 +115,13 @@ impl RestoredCluster {
     pub async fn of_archive(
         archive: &Archive,
         target: RestoreTarget,
+        scratch: ValueScratch,
         progress: &Arc<dyn ProgressReporter>,
     ) -> Result<Self, RestoreFailure> {
         let adapter = ProgressAdapter::new(progress);
         let on_progress = |step| adapter.step(step);
-        let restored = Scope::production().run(restore(archive, target, &on_progress)).await;
+        let restored =
+            Scope::production().run(restore_within(archive, target, scratch, &on_progress)).await;
         progress.end();
         let RestoredState { store, last, epoch, reached, newest, entries, comparisons, .. } =
             restored?;
@@ -137,13 +141,14 @@ impl RestoredCluster {
     ///
     /// # Errors
     /// [`SavedFileError`].
-    pub fn of_file(
+    pub async fn of_file(
         path: &Path,
         keys: &EncryptionKeys,
         read_etcd_database: ReadEtcdDatabase,
+        scratch: ValueScratch,
         progress: &Arc<dyn ProgressReporter>,
     ) -> Result<Self, SavedFileError> {
-        let saved = saved_file::read(path, keys, read_etcd_database, progress)?;
+        let saved = saved_file::read(path, keys, read_etcd_database, scratch, progress).await?;
         let reached = reached_since(saved.store.high_water_marks(), saved.store.wall_ms());
         let from = path.display().to_string();
         let kind = RestoreSourceKind::File(saved.kind);
@@ -183,10 +188,13 @@ impl RestoredCluster {
         &self.summary
     }
 
-    /// The restored store, to be read.
-    #[must_use]
-    pub const fn store(&self) -> &Store {
-        &self.store
+    /// The restored pairs that `query` selects, which must not sort by value.
+    ///
+    /// # Errors
+    /// The query is invalid, or a cold value cannot be read.
+    pub async fn pairs(&self, query: &RangeQuery) -> io::Result<Vec<KeyValue>> {
+        let found = self.store.stored_range(query).map_err(io::Error::other)?;
+        load_pairs(found.pairs).await.map_err(io::Error::other)
     }
 
     /// Writes the new cluster into the directory `into`, which must not exist or be empty. The

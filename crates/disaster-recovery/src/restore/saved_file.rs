@@ -13,11 +13,12 @@ use std::{
 use mainstay_consensus::{UnsupportedFormat, Versions};
 use mainstay_kv::{RestoreError, SnapshotPosition, Store, StoreRestorer};
 use mainstay_storage::LogPosition;
+use mainstay_world as world;
 
 use crate::{
     DecryptError, Decryptor, Digest, ENCRYPTED_HEAD_LEN, ENCRYPTED_SNAPSHOT_MAGIC, EncryptionKeys,
     KeyId, SNAPSHOT_FILE_MAGIC, SnapshotFileError, SnapshotFileHead, SnapshotFilePart,
-    SnapshotFileReader, offline::ProgressReporter,
+    SnapshotFileReader, offline::ProgressReporter, restore::scratch::ValueScratch,
 };
 
 /// The file is read in pieces of this size.
@@ -100,6 +101,9 @@ pub enum SavedFileError {
         #[source]
         fault: RestoreError,
     },
+    /// The temporary files of cold values cannot be written.
+    #[error("nothing was restored: {0}")]
+    Values(io::Error),
     /// Written by a newer version.
     #[error("{} cannot be restored: {rules}", path.display())]
     Rules {
@@ -151,10 +155,18 @@ pub struct SnapshotFileContent {
     pub omitted: Vec<String>,
 }
 
+/// Moves the values that exceed the cache out of a store that is being built.
+pub type TrimValues<'a> = &'a mut dyn FnMut(&mut Store) -> io::Result<()>;
+
 /// Reads an open file of the given length as a database of etcd, whose format this crate does not
 /// know.
-pub type ReadEtcdDatabase =
-    fn(&Path, File, u64, &Arc<dyn ProgressReporter>) -> Result<SnapshotFileContent, SavedFileError>;
+pub type ReadEtcdDatabase = fn(
+    &Path,
+    File,
+    u64,
+    TrimValues<'_>,
+    &Arc<dyn ProgressReporter>,
+) -> Result<SnapshotFileContent, SavedFileError>;
 
 /// An open file, and what its first bytes say.
 struct OpenSnapshotFile {
@@ -186,19 +198,25 @@ impl OpenSnapshotFile {
 }
 
 /// Reads a whole file into a store.
-pub(super) fn read(
+pub(super) async fn read(
     path: &Path,
     keys: &EncryptionKeys,
     read_etcd_database: ReadEtcdDatabase,
+    mut scratch: ValueScratch,
     progress: &Arc<dyn ProgressReporter>,
 ) -> Result<SnapshotFileContent, SavedFileError> {
     let opened = OpenSnapshotFile::at(path, keys)?;
     progress.begin(format!("reading {}", path.display()), opened.len);
-    let read = if opened.is_ours {
-        read_snapshot(path, opened, progress)
-    } else {
-        read_etcd_database(path, opened.file, opened.len, progress)
-    };
+    let (path, reporter) = (path.to_path_buf(), Arc::clone(progress));
+    let read = world::offload(move || {
+        if opened.is_ours {
+            read_snapshot(&path, opened, &mut scratch, &reporter)
+        } else {
+            let mut trim = |store: &mut Store| scratch.trim_blocking(store);
+            read_etcd_database(&path, opened.file, opened.len, &mut trim, &reporter)
+        }
+    })
+    .await;
     progress.end();
     read
 }
@@ -218,8 +236,9 @@ pub fn snapshot_status(
     let (bytes, key_id) = (opened.len, opened.decryptor.as_ref().map(Decryptor::key_id));
     let mut restore = StoreRestorer::new();
     // The first chunk has the position; the others are verified by the digest.
-    let on_chunk =
-        |chunk: &[u8]| if restore.stated().is_none() { restore.push(chunk) } else { Ok(()) };
+    let on_chunk = |chunk: &[u8]| {
+        if restore.stated().is_none() { push(&mut restore, chunk, path) } else { Ok(()) }
+    };
     let (head, digest) = read_parts(path, opened, on_chunk, |_len| {})?;
     match restore.stated() {
         Some(position) => Ok(SnapshotStatus { head, position, digest, bytes, key_id }),
@@ -227,11 +246,15 @@ pub fn snapshot_status(
     }
 }
 
+fn push(restore: &mut StoreRestorer, chunk: &[u8], path: &Path) -> Result<(), SavedFileError> {
+    restore.push(chunk).map_err(|fault| SavedFileError::Content { path: path.to_path_buf(), fault })
+}
+
 /// Reads a file of this program part by part.
 fn read_parts(
     path: &Path,
     OpenSnapshotFile { mut file, mut decryptor, .. }: OpenSnapshotFile,
-    mut on_chunk: impl FnMut(&[u8]) -> Result<(), RestoreError>,
+    mut on_chunk: impl FnMut(&[u8]) -> Result<(), SavedFileError>,
     mut on_read: impl FnMut(u64),
 ) -> Result<(SnapshotFileHead, Digest), SavedFileError> {
     let owned = || path.to_path_buf();
@@ -256,8 +279,7 @@ fn read_parts(
         while let Some(part) = reader.next().map_err(damaged)? {
             match part {
                 SnapshotFilePart::Head(found) => head = Some(found),
-                SnapshotFilePart::Chunk(chunk) => on_chunk(&chunk)
-                    .map_err(|fault| SavedFileError::Content { path: owned(), fault })?,
+                SnapshotFilePart::Chunk(chunk) => on_chunk(&chunk)?,
                 SnapshotFilePart::End(found) => digest = Some(found),
             }
         }
@@ -273,11 +295,16 @@ fn read_parts(
 fn read_snapshot(
     path: &Path,
     opened: OpenSnapshotFile,
+    scratch: &mut ValueScratch,
     progress: &Arc<dyn ProgressReporter>,
 ) -> Result<SnapshotFileContent, SavedFileError> {
     let mut restore = StoreRestorer::new();
     let on_read = |len| progress.advance(len);
-    let (head, _digest) = read_parts(path, opened, |chunk| restore.push(chunk), on_read)?;
+    let on_chunk = |chunk: &[u8]| {
+        push(&mut restore, chunk, path)?;
+        scratch.trim_blocking(&mut restore).map_err(SavedFileError::Values)
+    };
+    let (head, _digest) = read_parts(path, opened, on_chunk, on_read)?;
     let store = restore.finish();
     let store =
         store.map_err(|fault| SavedFileError::Content { path: path.to_path_buf(), fault })?;

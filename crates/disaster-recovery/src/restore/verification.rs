@@ -1,7 +1,8 @@
 //! Checks that everything in a history can be restored, chain by chain.
 //!
 //! Every base is read into a store, and the segments between it and the next base are applied to it
-//! and compared with their state hashes. So each object is read once, and memory holds one store.
+//! and compared with their state hashes. So each object is read once, and there is one store at a time,
+//! whose large values are in temporary files.
 //! A damaged or missing object does not end the verification: all are reported. A store that
 //! refuses, or a missing key, does, because it says nothing about the objects.
 
@@ -9,7 +10,10 @@ use mainstay_world::{BoxFuture, with_causes};
 
 use crate::{
     archive::{Archive, ArchiveError, base::BaseSnapshot},
-    restore::{ProgressCallback, RestoreFailureCause, RestoreTarget, SegmentReplay, read_base},
+    restore::{
+        ProgressCallback, RestoreFailureCause, RestoreTarget, SegmentReplay, read_base,
+        scratch::ValueScratch,
+    },
 };
 
 /// The most problems that are reported.
@@ -125,8 +129,9 @@ async fn check(
     segments: Option<(u64, u64)>,
     on_progress: ProgressCallback<'_>,
 ) -> Result<u64, RestoreFailureCause> {
-    let store = read_base(archive, base, on_progress).await?;
-    let mut replay = SegmentReplay::begin(store, base, RestoreTarget::Newest);
+    let mut scratch = ValueScratch::temporary();
+    let store = read_base(archive, base, &mut scratch, on_progress).await?;
+    let mut replay = SegmentReplay::begin(store, base, RestoreTarget::Newest, &mut scratch);
     if let Some(segments) = segments {
         replay.segments(archive, segments, on_progress).await?;
     }

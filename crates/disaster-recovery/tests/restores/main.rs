@@ -1,5 +1,6 @@
 //! Restores from archives in memory, whose every revision was recorded while they were written.
 
+mod cold_values;
 mod encrypted;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};

@@ -118,6 +118,9 @@ pub enum SavedDatabaseError {
         /// The number of such keys.
         count: usize,
     },
+    /// Values cannot be moved out of memory.
+    #[error("{0}")]
+    Values(io::Error),
     /// Something that the store does not accept.
     #[error("its content up to revision {revision} cannot be taken over: {refusal}")]
     Refused {
@@ -157,10 +160,22 @@ impl SavedDatabase {
         source: impl FileBytes<Error = io::Error>,
         len: u64,
     ) -> Result<(Self, Vec<String>), SavedDatabaseError> {
+        Self::read_trimming(source, len, &mut |_store| Ok(()))
+    }
+
+    /// As [`Self::read_with_omissions`]; `trim` may move values out of memory after each step.
+    ///
+    /// # Errors
+    /// [`SavedDatabaseError`].
+    pub fn read_trimming(
+        source: impl FileBytes<Error = io::Error>,
+        len: u64,
+        trim: &mut dyn FnMut(&mut Store) -> io::Result<()>,
+    ) -> Result<(Self, Vec<String>), SavedDatabaseError> {
         let (mut file, had_hash) = open(source, len)?;
         let mut builder = StoreBuilder::begin(len)?;
         builder.leases(&mut file)?;
-        builder.keys(&mut file)?;
+        builder.keys(&mut file, trim)?;
         let compacted = revision(&value(&mut file, "meta", b"scheduledCompactRev")?);
         let index = number(value(&mut file, "meta", b"consistent_index")?);
         let term = number(value(&mut file, "meta", b"term")?);
@@ -270,6 +285,7 @@ impl StoreBuilder {
     fn keys<S: FileBytes<Error = io::Error>>(
         &mut self,
         file: &mut FileReader<S>,
+        trim: &mut dyn FnMut(&mut Store) -> io::Result<()>,
     ) -> Result<(), SavedDatabaseError> {
         let bucket = "key";
         let entries = file.bucket(bucket).map_err(SavedDatabaseError::File)?;
@@ -279,6 +295,7 @@ impl StoreBuilder {
             let Some((revision, is_deletion)) = version_of(entry.key) else { return Err(damaged) };
             if revision != self.revision && self.bytes >= STEP_BYTES {
                 self.import()?;
+                trim(&mut self.store).map_err(SavedDatabaseError::Values)?;
             }
             self.revision = revision;
             // `etcdutl snapshot restore --bump-revision` writes a row without content.

@@ -1,6 +1,6 @@
 //! `mainstay restore`: makes a new cluster of any point of an archive, or of a saved snapshot.
 //!
-//! The state is restored in memory first. Then the command shows what it is and what the new cluster
+//! The state is restored first. Then the command shows what it is and what the new cluster
 //! will be, asks for confirmation unless `--yes` was given, and writes it. The restore itself is in
 //! `mainstay_disaster_recovery`.
 
@@ -14,7 +14,8 @@ use std::{
 
 use clap::Args;
 use mainstay_disaster_recovery::{
-    ClusterName, ProgressReporter, RestoreSource, RestoreTarget, RestoredCluster, check_destination,
+    ClusterName, ProgressReporter, RestoreSource, RestoreTarget, RestoredCluster, ValueScratch,
+    check_destination,
 };
 use mainstay_node::check_name;
 
@@ -48,7 +49,7 @@ pub(crate) struct RestoreArguments {
     /// What to call that node [default: as DIR]
     #[arg(long)]
     name: Option<String>,
-    /// Restore everything in memory, show what it is, and write nothing
+    /// Restore everything, show what it is, and keep nothing
     #[arg(long)]
     dry_run: bool,
     /// Do not ask
@@ -79,15 +80,16 @@ pub(crate) struct RestoreSourceArguments {
 }
 
 impl RestoreSourceArguments {
-    /// Restores the wanted state in memory.
+    /// Restores the wanted state.
     pub(crate) async fn restore(
         &self,
+        scratch: ValueScratch,
         progress: &Arc<dyn ProgressReporter>,
     ) -> anyhow::Result<RestoredCluster> {
         let keys = self.key_file.read()?;
         match RestoreSource::find(&self.from, self.cluster, &keys).await? {
             RestoreSource::Archive(archive) => {
-                Ok(RestoredCluster::of_archive(&archive, self.target(), progress).await?)
+                Ok(RestoredCluster::of_archive(&archive, self.target(), scratch, progress).await?)
             }
             RestoreSource::File(_path) if self.target() != RestoreTarget::Newest => {
                 let why = "a file has one state only: leave out --revision and --time, or give an \
@@ -95,7 +97,8 @@ impl RestoreSourceArguments {
                 Err(UsageError(why.to_owned()).into())
             }
             RestoreSource::File(path) => {
-                Ok(RestoredCluster::of_file(&path, &keys, etcd_database::read, progress)?)
+                Ok(RestoredCluster::of_file(&path, &keys, etcd_database::read, scratch, progress)
+                    .await?)
             }
         }
     }
@@ -121,10 +124,11 @@ pub(crate) async fn run(arguments: RestoreArguments, output: Output) -> anyhow::
         check_destination(into)?;
     }
     let progress: Arc<dyn ProgressReporter> = Arc::new(RecoveryProgressBar::default());
-    // Boxed, because the futures contain a whole store.
-    let restoration = Box::pin(arguments.source.restore(&progress)).await?;
-    let restored = restoration.summary().clone();
     let into = arguments.into.as_deref();
+    let scratch = into.map_or_else(ValueScratch::temporary, ValueScratch::beside);
+    // Boxed, because the futures contain a whole store.
+    let restoration = Box::pin(arguments.source.restore(scratch, &progress)).await?;
+    let restored = restoration.summary().clone();
     if output != Output::Json {
         line(summary::text(&restored, into).trim_end())?;
     }

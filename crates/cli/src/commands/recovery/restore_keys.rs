@@ -1,6 +1,6 @@
 //! `mainstay restore-keys`: puts the keys of some prefixes back in a running cluster.
 //!
-//! The old state is read from the cluster's own history, or restored in memory from its archive if
+//! The old state is read from the cluster's own history, or restored from its archive if
 //! that revision is compacted or a time is given. The difference is shown first; then it is written
 //! with ordinary transactions of bounded size. Each requires that its keys are still as they were
 //! shown, so a write that happens meanwhile is never overwritten: that key is skipped, and the
@@ -15,7 +15,7 @@ use mainstay_client::{
     command::KeyRange,
     difference::{Change, Difference, Outcome},
 };
-use mainstay_disaster_recovery::{ClusterName, ProgressReporter, RestoredCluster};
+use mainstay_disaster_recovery::{ClusterName, ProgressReporter, RestoredCluster, ValueScratch};
 use serde_json::json;
 
 use crate::{
@@ -206,8 +206,8 @@ async fn old_pairs(
     let key_file = arguments.key_file.clone();
     let source = RestoreSourceArguments { from, cluster, revision, time, key_file };
     let progress: Arc<dyn ProgressReporter> = Arc::new(RecoveryProgressBar::default());
-    let restoration = Box::pin(source.restore(&progress)).await?;
-    pairs_of(&restoration, arguments)
+    let restoration = Box::pin(source.restore(ValueScratch::temporary(), &progress)).await?;
+    pairs_of(&restoration, arguments).await
 }
 
 fn is_compacted(error: &CallError) -> bool {
@@ -215,14 +215,14 @@ fn is_compacted(error: &CallError) -> bool {
 }
 
 /// The pairs of a restored state.
-fn pairs_of(
+async fn pairs_of(
     restoration: &RestoredCluster,
     arguments: &RestoreKeysArguments,
 ) -> anyhow::Result<(Pairs, u64)> {
     let mut pairs = Pairs::new();
     for prefix in arguments.prefixes() {
-        let found = restoration.store().range(&RangeQuery::new(KeyRange::prefix(prefix)))?;
-        arguments.select(found.pairs, &mut pairs);
+        let found = restoration.pairs(&RangeQuery::new(KeyRange::prefix(prefix))).await?;
+        arguments.select(found, &mut pairs);
     }
     Ok((pairs, restoration.summary().revision))
 }

@@ -3,7 +3,7 @@
 use std::{fs::File, io, os::unix::fs::FileExt as _, path::Path, sync::Arc};
 
 use mainstay_disaster_recovery::{
-    ProgressReporter, SavedFileError, SavedFileKind, SnapshotFileContent,
+    ProgressReporter, SavedFileError, SavedFileKind, SnapshotFileContent, TrimValues,
 };
 use mainstay_etcd::{DatabaseSource, SavedDatabase};
 use mainstay_node::LogPosition;
@@ -12,10 +12,11 @@ pub(super) fn read(
     path: &Path,
     file: File,
     len: u64,
+    trim: TrimValues<'_>,
     progress: &Arc<dyn ProgressReporter>,
 ) -> Result<SnapshotFileContent, SavedFileError> {
     let source = EtcdDatabaseFile { file, progress: Arc::clone(progress) };
-    let (database, omitted) = SavedDatabase::read_with_omissions(source, len).map_err(|fault| {
+    let (database, omitted) = SavedDatabase::read_trimming(source, len, trim).map_err(|fault| {
         let path = path.to_path_buf();
         if fault.is_of_another_file() {
             SavedFileError::Foreign { path }
