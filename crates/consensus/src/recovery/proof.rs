@@ -10,11 +10,13 @@
 //!   because it has acknowledged nothing of a later term.
 //! - The end of the log of a current leader, which has what earlier leaders committed and all that
 //!   it has sent itself.
-//! - The highest end that a quorum of the voters reaches, with the first bound for each. A leader
-//!   remembers acknowledgements, and could complete its quorum after the others have responded. So
-//!   every voter has to respond in two rounds, and the end of whoever led in either counts, too.
+//! - The highest position that the logs of a quorum of the voters may share. A leader remembers
+//!   acknowledgements, and could complete its quorum after the others have responded. So every voter
+//!   has to respond in two rounds, and the end of whoever led in either counts, too.
 
 use std::collections::BTreeSet;
+
+use mainstay_storage::KnownTerms;
 
 use crate::{
     offline::stored_state::log_order_key,
@@ -27,6 +29,7 @@ pub(super) type LogOrder = (u64, u64);
 
 /// The lowest bound that these responses prove. `earlier` is the round before `round`.
 pub(super) fn least_end(
+    terms: &KnownTerms,
     own: &LogOutline,
     voters: &[BTreeSet<u64>],
     earlier: &[LogOutline],
@@ -35,32 +38,56 @@ pub(super) fn least_end(
     let is_current =
         |peer: &&LogOutline| matches!(peer.phase, NodePhase::Leading { is_current: true, .. });
     let leaders = round.iter().filter(is_current).map(end_at_most);
-    leaders.chain(end_of_quorum(own, voters, earlier, round)).fold(end_at_most(own), Ord::min)
+    leaders
+        .chain(end_of_quorum(terms, own, voters, earlier, round))
+        .fold(end_at_most(own), Ord::min)
 }
 
 fn end_at_most(log: &LogOutline) -> LogOrder {
     if log.is_end_known { log_order_key(log.last) } else { (log.term.saturating_add(1), 0) }
 }
 
+/// An upper bound of the positions that are in both logs.
+fn shared_at_most(terms: &KnownTerms, one: &LogOutline, other: &LogOutline) -> LogOrder {
+    let lower_end = end_at_most(one).min(end_at_most(other));
+    let trace = |log: &LogOutline| log.last.filter(|_| log.is_end_known).map(|at| terms.trace(at));
+    let (Some(ours), Some(theirs)) = (trace(one), trace(other)) else { return lower_end };
+    for span in ours.iter().rev() {
+        if let Some(same) = theirs.iter().find(|same| same.term == span.term) {
+            return (span.term, span.last.min(same.last));
+        }
+        // It may be in the part of the other log whose terms are not known.
+        if span.term < theirs[0].term {
+            return (span.term, span.last);
+        }
+    }
+    lower_end
+}
+
 fn end_of_quorum(
+    terms: &KnownTerms,
     own: &LogOutline,
     voters: &[BTreeSet<u64>],
     earlier: &[LogOutline],
     round: &[LogOutline],
 ) -> Option<LogOrder> {
-    let end_of = |id: &u64| {
+    let log_of = |id: &u64| {
         if *id == own.node_id {
-            return Some(end_at_most(own));
+            return Some(own);
         }
         earlier.iter().find(|peer| peer.node_id == *id)?;
-        round.iter().find(|peer| peer.node_id == *id).map(end_at_most)
+        round.iter().find(|peer| peer.node_id == *id)
     };
     let mut highest = None;
     // During a change of members, either set may decide alone before or after it.
     for set in voters {
-        let mut ends = set.iter().map(end_of).collect::<Option<Vec<_>>>()?;
-        ends.sort_unstable();
-        highest = highest.max(Some(*ends.iter().nth_back(quorum(set.len()) - 1)?));
+        let logs = set.iter().map(log_of).collect::<Option<Vec<_>>>()?;
+        for one in &logs {
+            let mut shared: Vec<_> =
+                logs.iter().map(|other| shared_at_most(terms, one, other)).collect();
+            shared.sort_unstable();
+            highest = highest.max(Some(*shared.iter().nth_back(quorum(set.len()) - 1)?));
+        }
     }
     let leads = |peer: &&LogOutline| matches!(peer.phase, NodePhase::Leading { .. });
     Some(earlier.iter().chain(round).filter(leads).map(end_at_most).fold(highest?, Ord::max))
@@ -68,7 +95,7 @@ fn end_of_quorum(
 
 #[cfg(test)]
 mod tests {
-    use mainstay_storage::{KnownTerms, LogPosition};
+    use mainstay_storage::LogPosition;
 
     use super::*;
 
@@ -93,6 +120,15 @@ mod tests {
         LogOutline { phase: NodePhase::Leading { applied: 0, is_current }, ..node(node_id, index) }
     }
 
+    fn least_end(
+        own: &LogOutline,
+        voters: &[BTreeSet<u64>],
+        earlier: &[LogOutline],
+        round: &[LogOutline],
+    ) -> LogOrder {
+        super::least_end(&own.terms, own, voters, earlier, round)
+    }
+
     fn of_three(own: &LogOutline, round: &[LogOutline]) -> LogOrder {
         least_end(own, &[BTreeSet::from([1, 2, 3])], round, round)
     }
@@ -105,6 +141,16 @@ mod tests {
         assert_eq!(of_three(&own, &[node(2, 6), node(3, 7)]), (2, 7));
         assert_eq!(of_three(&own, &[node(2, 6), unknown(3)]), (2, 7));
         assert_eq!(of_three(&own, &[node(2, 6), node(3, 5)]), (2, 6));
+    }
+
+    #[test]
+    fn tails_of_two_terms_that_only_their_leaders_have_need_not_be_kept() {
+        let mut own = node(1, 9);
+        let (fork, later) = (LogPosition { index: 6, term: 2 }, LogPosition { index: 7, term: 3 });
+        let round = [LogOutline { term: 3, last: Some(later), ..node(2, 0) }, node(3, 5)];
+        assert_eq!(of_three(&own, &round), (2, 9), "it is not known where the logs part");
+        own.terms.note_after(fork, later);
+        assert_eq!(of_three(&own, &round), (2, 6));
     }
 
     #[test]

@@ -79,7 +79,7 @@ impl<'a> Rebuild<'a> {
             contacts,
             terms: own.terms.clone(),
             members: own.members.clone(),
-            least_end: least_end(&own, &[], &[], &[]),
+            least_end: least_end(&own.terms, &own, &[], &[], &[]),
             own,
             replies: BTreeMap::new(),
             silent_before: Vec::new(),
@@ -165,7 +165,8 @@ impl<'a> Rebuild<'a> {
         self.members = KnownMembers::newest(known);
         self.members.iter().for_each(|members| self.contacts.add_members(members));
         let voters = self.members.as_ref().map_or(&[][..], KnownMembers::voters);
-        self.least_end = self.least_end.min(least_end(&self.own, voters, &earlier, &round));
+        self.least_end =
+            self.least_end.min(least_end(&self.terms, &self.own, voters, &earlier, &round));
     }
 
     fn outlines(&self) -> impl Iterator<Item = &LogOutline> {
@@ -185,6 +186,12 @@ impl<'a> Rebuild<'a> {
         ends.insert(0, self.own.last);
         ends.dedup();
         ends.retain(|end| log_order_key(*end) >= self.least_end);
+        // The bound itself comes last, if it is a position in one of these logs.
+        let least = LogPosition { term: self.least_end.0, index: self.least_end.1 };
+        let is_in = |end: &LogPosition| self.terms.term_at(*end, least.index) == Some(least.term);
+        if !ends.contains(&Some(least)) && ends.iter().flatten().any(is_in) {
+            ends.push(Some(least));
+        }
         if sabotage::truncates_damaged_log(&self.world.buggify) {
             let before_damage = self.directory.damage().into_iter().find_map(|range| range.after);
             ends.splice(..0, before_damage.map(Some));
