@@ -43,8 +43,8 @@ mod vote;
 mod wal;
 
 pub use data_dir::damaged::{DamagedDirectory, SurveyOptions};
-pub use data_dir::evidence::keep_copy;
 pub use data_dir::evidence::set_aside;
+pub use data_dir::evidence::{keep_copy, keep_first_copy};
 pub use data_dir::inventory::{is_node_file, remove_unrecorded_files};
 pub use data_dir::inventory::{is_snapshot_file, is_state_file};
 pub use data_dir::node_record::FILE_NAME as NODE_RECORD_FILE;
@@ -71,7 +71,8 @@ pub use storage::replace::SnapshotPin;
 pub use storage::scrub::{FileScrub, FileScrubError, ScrubbedFiles};
 pub use storage::{ENTRY_BYTES_MAX, Storage, SyncProgress};
 pub use values::{
-    ValueExtent, ValueFile, ValueFileStats, ValueFiles, value_file_name, writer::ValueWriter,
+    ValueExtent, ValueFile, ValueFileStats, ValueFiles, value_file_id, value_file_name,
+    writer::ValueWriter,
 };
 pub use vote::Vote;
 pub use wal::known_terms::{KnownTerms, TermSpan};

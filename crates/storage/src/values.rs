@@ -101,7 +101,8 @@ pub fn value_file_name(id: u64) -> String {
 }
 
 /// The id of the value file with this name.
-pub(crate) fn value_file_id(name: &str) -> Option<u64> {
+#[must_use]
+pub fn value_file_id(name: &str) -> Option<u64> {
     let id = name.strip_prefix(PREFIX)?.parse().ok()?;
     (value_file_name(id) == name).then_some(id)
 }
@@ -146,7 +147,10 @@ impl ValueFiles {
         }
         let header = disk.read_at(handle, 0, FILE_HEADER_LEN).await.map_err(failed)?;
         let checked = self.0.identity.check(&header, FileKind::Values, VALUES_FORMAT);
-        checked.map_err(|source| OpenError::foreign(&name, source))?;
+        // A damaged header costs nothing, since each value is verified by its digest.
+        if let Some(source) = checked.err().filter(|source| !source.is_damage()) {
+            return Err(OpenError::foreign(&name, source));
+        }
         file.bytes.store(found, Relaxed);
         Ok(file)
     }

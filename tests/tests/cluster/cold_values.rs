@@ -1,6 +1,6 @@
 //! A store that is larger than its cache: every way of reading it returns the values.
 
-use std::path::Path;
+use std::{os::unix::fs::FileExt as _, path::Path};
 
 use mainstay_tests::{Client, Cluster, CommandLine, base64, until};
 use serde_json::json;
@@ -117,4 +117,61 @@ async fn a_node_with_a_small_cache_answers_like_one_with_all_values_in_memory() 
     cluster[0].wait_until_started().await;
     cluster.leader_of(&[0]).await;
     assert_values(&cold, KEYS, 1).await;
+}
+
+/// Nodes with a small cache, whose first values are cold.
+async fn with_cold_values(nodes: usize) -> Cluster {
+    let mut cluster = Cluster::planned(PROGRAM, nodes).await;
+    (0..nodes).for_each(|node| cluster[node].plan.extra.extend(small_cache()));
+    cluster.start_all();
+    cluster.serves().await;
+    for number in 0..KEYS {
+        cluster[0].client().put(&key(number), value(number, 0)).response().await.expect_status(200);
+    }
+    for node in 0..nodes {
+        wait_for_cold_values(cluster[node].client()).await;
+    }
+    cluster
+}
+
+/// Overwrites a byte in the middle of one of the first values.
+fn damage_value(directory: &Path, number: usize) {
+    let file = std::fs::OpenOptions::new().write(true).open(value_file(directory)).expect("opens");
+    file.write_all_at(b"!", number as u64 * 10_000 + 5_000).expect("writes");
+}
+
+#[tokio::test]
+async fn nodes_that_each_lose_another_value_get_it_from_the_others_without_a_restart() {
+    let cluster = with_cold_values(3).await;
+    (0..3).for_each(|node| damage_value(&cluster[node].plan.data_dir, node));
+    // The entry needs the value that the first node has lost.
+    let put = json!({ "key": base64(key(0)), "value": base64(value(0, 1)), "want_previous": true });
+    let txn = json!({ "success": [{ "put": put }] });
+    let replaced = cluster[1].client().post("/v1/txn", &txn).key("once").response().await;
+    assert!(replaced.expect_status(200).text().contains(&base64(value(0, 0))));
+    for node in 0..3 {
+        let client = cluster[node].client();
+        until("the repair", async || {
+            client.post("/v1/scrub", &json!({})).response().await;
+            let events = client.request("GET", "/v1/repairs").response().await.text();
+            assert!(!events.contains("restarting"), "{events}");
+            if events.contains("needs no damaged value") { Ok(()) } else { Err(events) }
+        })
+        .await;
+        assert_values(client, KEYS, 1).await;
+        let kept = cluster[node].plan.data_dir.join(format!("damaged-1-values-{:020}", 1));
+        assert!(kept.exists(), "{} is missing", kept.display());
+    }
+}
+
+#[tokio::test]
+async fn a_sole_node_refuses_only_the_requests_that_need_its_lost_value() {
+    let cluster = with_cold_values(1).await;
+    let client = cluster[0].client();
+    damage_value(&cluster[0].plan.data_dir, 0);
+    let put = json!({ "key": base64(key(0)), "value": base64(value(0, 1)), "want_previous": true });
+    let refused = client.post("/v1/txn", &json!({ "success": [{ "put": put }] })).response().await;
+    assert!(refused.expect_status(503).text().contains("value_unreadable"));
+    client.put(&key(0), value(0, 1)).response().await.expect_status(200);
+    assert_values(client, KEYS, 1).await;
 }

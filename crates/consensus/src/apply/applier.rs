@@ -90,6 +90,8 @@ struct ApplyBatch {
     has_replaced: bool,
     /// The cold values to load before the next entry.
     missing: MissingValues,
+    /// Those and the ones that the entries after it would lack.
+    missing_ahead: MissingValues,
     /// The bytes of values to move out before the next entry.
     owed_bytes: u64,
 }
@@ -120,7 +122,11 @@ impl Applier {
                 Box::pin(cache.make_room(batch.owed_bytes)).await;
             }
             if !batch.missing.is_empty() {
-                let loaded = load_values(&batch.missing).await?;
+                // A later entry may not need a value any more when its turn comes.
+                let loaded = match load_values(&batch.missing_ahead).await {
+                    Ok(loaded) => loaded,
+                    Err(_reported) => load_values(&batch.missing).await?,
+                };
                 self.store.lock_mut().provide_values(loaded);
             }
             if let Some(begun) = batch.preparation {
@@ -162,7 +168,7 @@ impl Applier {
         let mut prepared = 0;
         while changes(&store) < self.limits.changes && !batch.has_replaced {
             if let Some(missing) = missing_values(&mut store, commands, batch.last.is_some()) {
-                (batch.missing, batch.preparation) = (missing, preparation);
+                ((batch.missing, batch.missing_ahead), batch.preparation) = (missing, preparation);
                 break;
             }
             let Some(command) = commands.pop_front() else { break };
@@ -271,13 +277,14 @@ impl Applier {
     }
 }
 
-/// The cold values that the first of `commands` lacks, if any, with those that the following ones
-/// would lack if they were applied now. After `has_applied` others, their values are dropped.
+/// The cold values that the first of `commands` lacks, if any; and these with those that the
+/// following ones would lack if they were applied now. After `has_applied` others, their values are
+/// dropped.
 fn missing_values(
     store: &mut Store,
     commands: &VecDeque<CommittedEntry>,
     has_applied: bool,
-) -> Option<MissingValues> {
+) -> Option<(MissingValues, MissingValues)> {
     let lacks = |store: &Store, command: &CommittedEntry| {
         let envelope = command.envelope.as_ref();
         envelope.map(|it| store.missing_values(it, command.term())).unwrap_or_default()
@@ -297,7 +304,7 @@ fn missing_values(
         }
         missing.extend(lacking.iter());
     }
-    Some(missing)
+    Some((lacks(store, commands.front()?), missing))
 }
 
 fn free_in_steps(store: Store) {

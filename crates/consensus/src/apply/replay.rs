@@ -60,7 +60,7 @@ impl StateMachine {
     fn report_lost_value(&self, error: &io::Error) {
         let lost = error.get_ref().and_then(|cause| cause.downcast_ref::<ValueError>());
         if let Some((lost, info)) = lost.zip(self.storage.snapshot()) {
-            self.store.damage().resolve(&Damage::Value(lost.place.clone()));
+            self.store.damage().report(Damage::Value(lost.place.clone()));
             self.store
                 .damage()
                 .report(Damage::Snapshot(FileDamage { file: info.file_name, offset: 0 }));

@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use mainstay_kv::{HistoryIterator, Settings, Site, Store};
+use mainstay_kv::{HistoryIterator, Settings, Site, Store, StoredValue, ValueBatch};
 use tokio::sync::watch;
 
 use crate::{
@@ -110,6 +110,11 @@ impl SharedStore {
     /// Runs `read` on the store. Applying waits meanwhile, so keep it short.
     pub(crate) fn read<T>(&self, read: impl FnOnce(&Store) -> T) -> T {
         read(&self.lock())
+    }
+
+    /// Gives the values of `batch` other places.
+    pub(crate) fn replace_values(&self, batch: &ValueBatch, moved: &[StoredValue]) {
+        self.lock_mut().placement().replace(batch, moved);
     }
 
     /// Pins the store for a walk over its whole history as of now.

@@ -5,7 +5,9 @@
 
 use std::{sync::Arc, time::Duration};
 
-use mainstay_storage::{DamagedDirectory, SurveyOptions};
+use mainstay_storage::{
+    DamagedDirectory, OpenError, SurveyOptions, keep_first_copy, value_file_id,
+};
 use mainstay_world::{self as world, Listener, with_causes};
 
 use crate::{
@@ -88,6 +90,7 @@ async fn start_with_repairs(
         if !is_damage || !repairs(core) || attempts == ATTEMPTS_MAX {
             return Err(error);
         }
+        keep_value_file(core, &error).await?;
         core.signals.storage_failure.send_replace(None);
         let survey = SurveyOptions {
             identity: core.storage_identity(),
@@ -133,6 +136,25 @@ async fn attempt(
     let is_closed =
         snapshot.is_some() && world::timeout(CLOSE_DEADLINE, storage.close()).await.is_ok();
     Err((error, snapshot.filter(|_name| is_closed)))
+}
+
+/// Keeps a copy of the value file that has failed the start, if one has: it is removed once a
+/// snapshot from a peer has taken the place of the one that refers to it.
+async fn keep_value_file(core: &NodeState, error: &StartError) -> Result<(), OpenError> {
+    let reported = core.store.damage().all().into_iter().find_map(|report| {
+        let Damage::Value(place) = &report else { return None };
+        core.store.damage().resolve(&report);
+        Some(place.file.clone())
+    });
+    let file = match error {
+        StartError::Storage(OpenError::Damaged { file, .. } | OpenError::File { file, .. }) => {
+            Some(file.clone())
+        }
+        _ => reported,
+    };
+    let Some(file) = file.filter(|file| value_file_id(file).is_some()) else { return Ok(()) };
+    let kept = keep_first_copy(&core.world().snapshot_disk, &file).await;
+    kept.map(drop).map_err(|source| OpenError::File { action: "copy", file, source })
 }
 
 fn repairs(core: &NodeState) -> bool {

@@ -23,6 +23,7 @@ use crate::{
     peer::message::ProposalFailure,
     propose::priority_lanes::ProposeOptions,
     status::ReadOnlyReason,
+    values::load::{ValueError, load_values},
     write_trace::WriteRecorder,
 };
 
@@ -80,6 +81,23 @@ impl Consensus {
             Err(_error) => self.counters.failed.fetch_add(1, Relaxed),
         };
         outcome
+    }
+
+    /// Whether this node is the sole voter and has cold values. An entry that needs a damaged one
+    /// could never be applied then, so [check](Self::check_values) a command before proposing it.
+    #[must_use]
+    pub fn is_alone_with_cold_values(&self) -> bool {
+        let is_alone = self.core.signals.leadership.borrow().alone;
+        is_alone && self.core.store.read(|store| store.cold_value_bytes() > 0)
+    }
+
+    /// Reads the cold values that `command` needs.
+    ///
+    /// # Errors
+    /// [`ValueError`]: one cannot be read.
+    pub async fn check_values(&self, command: &Command) -> Result<(), ValueError> {
+        let needed = self.core.store.read(|store| store.values_needed_by(command));
+        if needed.is_empty() { Ok(()) } else { load_values(&needed).await.map(drop) }
     }
 
     /// Times the stages of writes.

@@ -136,7 +136,9 @@ impl Contacts {
         }
         Ok(match self.call(address, RecoveryRequest::Outline { term }, CALL_DEADLINE).await? {
             RecoveryResponse::Outline(outline) => Reply::Outline(outline),
-            RecoveryResponse::Entries { .. } | RecoveryResponse::SnapshotPrepared => Reply::Silent,
+            RecoveryResponse::Entries { .. }
+            | RecoveryResponse::SnapshotPrepared
+            | RecoveryResponse::Value(_) => Reply::Silent,
         })
     }
 

@@ -83,7 +83,9 @@ impl StartingLog {
             (Self::Opened(storage), RecoveryRequest::Entries(wanted)) => {
                 Ok(entries(storage, damage, wanted).await)
             }
-            (_, RecoveryRequest::PrepareSnapshot { .. }) => Err("it is starting".to_owned()),
+            (_, RecoveryRequest::PrepareSnapshot { .. } | RecoveryRequest::Value { .. }) => {
+                Err("it is starting".to_owned())
+            }
         }
     }
 }

@@ -5,7 +5,7 @@
 use std::{io, sync::Arc, time::Duration};
 
 use mainstay_storage::{
-    NODE_RECORD_FILE, NodeRecord, Storage, keep_copy, set_aside, value_file_name,
+    NODE_RECORD_FILE, NodeRecord, Storage, keep_copy, keep_first_copy, set_aside, value_file_name,
 };
 use mainstay_world::{self as world, Disk, Instant};
 
@@ -74,6 +74,11 @@ impl FileRepair {
             Damage::Snapshot(FileDamage { file, .. }) => self.rewrite_snapshot(file).await,
             Damage::Log(FileDamage { file, .. }) => self.purge_segment(file).await,
             Damage::SmallFile(FileDamage { file, .. }) => self.rewrite_small_file(file).await,
+            Damage::Value(FileDamage { file, .. }) => {
+                // The values were fetched before; the old snapshot still refers to their places.
+                let index = self.retention.take_snapshot().await?;
+                Ok(format!("the snapshot of entry {index} needs no damaged value of {file}"))
+            }
             _ => Err(io::Error::other("it is no damage to a file")),
         }
     }
@@ -82,6 +87,9 @@ impl FileRepair {
         let damaged = self.storage.pin_snapshot().filter(|pin| pin.file_name() == file);
         let index = self.snapshot_of_verified_memory().await?;
         // Only now: Raft ends if it cannot open the newest snapshot.
+        if self.storage.snapshot().is_some_and(|newest| newest.file_name == file) {
+            return Err(io::Error::other(format!("{file} is ahead of the store")));
+        }
         if let Some(damaged) = damaged {
             self.note_kept(file, &set_aside(&self.disk, damaged.file_name()).await?);
         }
@@ -128,6 +136,16 @@ impl FileRepair {
             Err(error) => {
                 return Err(io::Error::other(format!("no copy of {file} can be kept: {error}")));
             }
+        }
+        Ok(())
+    }
+
+    /// Keeps a copy of a value file, unless it has one.
+    pub(super) async fn keep_value_file(&self, file: &str) -> io::Result<()> {
+        let kept = keep_first_copy(&self.disk, file).await;
+        let failed = |error| io::Error::other(format!("no copy of {file} can be kept: {error}"));
+        if let Some(kept) = kept.map_err(failed)? {
+            self.note_kept(file, &kept);
         }
         Ok(())
     }

@@ -132,7 +132,11 @@ impl Permits {
             membership.voter_ids().chain((!is_voter).then_some(member)).collect();
         let application = Application { member, number: world::random_u64() };
         let mut reports = self.poll_all(&polled, RepairRequest::Poll(application)).await;
-        for report in reports.values_mut() {
+        for (id, report) in &mut reports {
+            // A member of an older protocol cannot be asked for its state.
+            report.is_sound &= kind != PermitKind::ReplaceState
+                || *id == self.peers.node_id
+                || self.peers.links.peer_versions().speaks(*id, REPAIRS_SINCE);
             report.is_repairing = sabotage::is_repairing(&self.buggify, report.is_repairing);
         }
         let name_of = |id| membership.get_node(&id).map_or("", |record| record.name.as_str());

@@ -26,6 +26,8 @@ pub(super) struct Facts<'a> {
     pub(super) is_snapshot_confirmed: bool,
     /// Whether a damaged segment has entries that are not applied or not archived.
     pub(super) is_segment_needed: bool,
+    /// Whether a damaged value could not be fetched because another member has compacted it.
+    pub(super) is_value_compacted: bool,
 }
 
 /// What to do next.
@@ -39,14 +41,11 @@ pub(super) enum Step {
 
 pub(super) fn next_step(damage: &Damage, facts: Facts<'_>) -> Step {
     let action = match damage {
-        // The node's own disk has no second copy of a cold value.
-        Damage::Value(_) | Damage::NeededValue(_) if !facts.has_failed => {
-            if facts.other_voters < 2 {
-                let why = "only a cluster of three voters or more can replace a node's values";
-                return Step::GiveUp(why.to_owned());
-            }
-            Action::ReplaceState
+        // The others are past the entry that needs the value, so only their state helps.
+        Damage::NeededValue(_) if facts.is_value_compacted && !facts.has_failed => {
+            if facts.other_voters < 2 { Action::Restart } else { Action::ReplaceState }
         }
+        Damage::Value(_) | Damage::NeededValue(_) if !facts.has_failed => Action::FetchValues,
         _ if damage.affects_store() => of_store(damage, facts),
         _ if facts.has_failed => Action::Restart,
         Damage::Snapshot(_) => Action::RewriteSnapshot,
@@ -107,6 +106,7 @@ mod tests {
         other_voters: 2,
         is_snapshot_confirmed: true,
         is_segment_needed: false,
+        is_value_compacted: false,
     };
     const RELOAD: Step = Step::Do(Reload, Some(PermitKind::Restart));
     const REPLACE: Step = Step::Do(ReplaceState, Some(PermitKind::ReplaceState));
@@ -155,12 +155,15 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_value_is_fetched_from_the_others_and_never_costs_the_only_copy_of_the_rest() {
-        for damage in [Damage::Value(FILE), Damage::NeededValue(FILE)] {
-            assert_eq!(next_step(&damage, OF_THREE), REPLACE);
-            let few = next_step(&damage, Facts { other_voters: 1, ..OF_THREE });
-            assert!(matches!(few, Step::GiveUp(_)), "{few:?}");
-        }
+    fn a_lost_value_takes_the_node_away_only_if_an_entry_needs_it_and_the_others_have_compacted_it()
+    {
+        let (fetch, needed) = (Step::Do(FetchValues, None), Damage::NeededValue(FILE));
+        let compacted = Facts { is_value_compacted: true, ..OF_THREE };
+        assert_eq!(next_step(&needed, OF_THREE), fetch);
+        assert_eq!(next_step(&Damage::Value(FILE), compacted), fetch);
+        assert_eq!(next_step(&needed, compacted), REPLACE);
+        let restart = Step::Do(Restart, Some(PermitKind::Restart));
+        assert_eq!(next_step(&needed, Facts { other_voters: 1, ..compacted }), restart);
     }
 
     #[test]

@@ -44,6 +44,7 @@ pub(crate) enum Action {
     Reload,
     ReplaceState,
     Rebuild,
+    FetchValues,
 }
 
 /// What is left to do of a repair that takes the node away.
@@ -80,12 +81,16 @@ impl Action {
             Self::Reload => "load the store again from its disk",
             Self::ReplaceState => "set its snapshot aside and get the state from a peer",
             Self::Rebuild => "set its files aside and join again as a new member",
+            Self::FetchValues => "fetch the damaged values from another member",
         }
     }
 
     /// Whether the node stops for it.
     pub(crate) const fn stops_the_node(self) -> bool {
-        !matches!(self, Self::RewriteSnapshot | Self::PurgeLog | Self::RewriteSmallFile)
+        !matches!(
+            self,
+            Self::RewriteSnapshot | Self::PurgeLog | Self::RewriteSmallFile | Self::FetchValues
+        )
     }
 }
 

@@ -20,6 +20,7 @@ use crate::{
         rebuild::ensure_room,
         record::{Action, Pending, RepairRecord},
         state::{RepairPhase, RepairState, RepairStatus},
+        values::fetch_damaged,
     },
 };
 
@@ -30,6 +31,9 @@ const PERMIT_PAUSE_MS_MIN: u64 = 200;
 
 /// The pause after a step that has failed.
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(20);
+
+/// The pause before a value that an entry needs is asked for again.
+const NEEDED_VALUE_PAUSE: Duration = Duration::from_secs(1);
 
 /// The pause between two attempts to catch up after a restart.
 const CATCH_UP_PAUSE: Duration = Duration::from_millis(250);
@@ -52,6 +56,8 @@ struct RepairLoop {
     record: RepairRecord,
     /// The unrepaired damage that has its event, and the last word on it if no step follows.
     known: Vec<(Damage, Option<RepairStatus>)>,
+    /// See [`Facts::is_value_compacted`].
+    is_value_compacted: bool,
 }
 
 impl RepairTask {
@@ -62,7 +68,9 @@ impl RepairTask {
             known_peers::keep_current(Arc::clone(&state.history), self.permits.peers.clone());
         let record = state.at_start.clone();
         let mut leaving = self.permits.leaving.clone();
-        let repairs = RepairLoop { task: self, state, record, known: Vec::new() }.run();
+        let repairs =
+            RepairLoop { task: self, state, record, known: Vec::new(), is_value_compacted: false }
+                .run();
         tokio::select! {
             biased;
             _stops = leaving.wait_for(|leaving| *leaving) => {}
@@ -175,7 +183,9 @@ impl RepairLoop {
             }
         }
         let of_store = self.known.iter().find(|(damage, _last_word)| damage.affects_store());
-        let open = self.known.iter().find(|(_damage, last_word)| last_word.is_none());
+        // A value may wait long for a copy, and must not hold up the other files.
+        let open = self.known.iter().filter(|(_damage, last_word)| last_word.is_none());
+        let open = open.min_by_key(|(damage, _last_word)| matches!(damage, Damage::Value(_)));
         match of_store.or(open).or(self.known.first()) {
             Some((damage, None)) => return Some(damage.clone()),
             Some((_damage, Some(status))) => self.state.set_status(status.phase, &status.text),
@@ -238,6 +248,7 @@ impl RepairLoop {
             is_snapshot_confirmed: snapshot
                 <= files.store.agreement().state.borrow().seconded_index,
             is_segment_needed,
+            is_value_compacted: self.is_value_compacted,
         }
     }
 
@@ -253,6 +264,21 @@ impl RepairLoop {
         if let Some((_damage, last_word)) = self.known.iter_mut().find(|it| it.0 == *damage) {
             *last_word = Some(RepairStatus { phase, text });
         }
+        Duration::ZERO
+    }
+
+    /// Lets applying go on. The same value is reported as [`Damage::Value`], too, whose repair
+    /// takes the snapshot. Returns the pause before the next step.
+    async fn fetch_needed_value(&mut self, damage: &Damage, file: &str) -> Duration {
+        let store = &self.task.files.store;
+        let fetched = Box::pin(fetch_damaged(store, &self.task.permits.peers, file)).await;
+        self.is_value_compacted = fetched.is_err_and(|no_copy| no_copy.is_compacted);
+        if let Err(no_copy) = fetched {
+            let text = format!("{damage}, and {no_copy}; see {RUNBOOK}");
+            self.state.enter(RepairPhase::Waiting, RepairStep::Waiting, &text);
+            return NEEDED_VALUE_PAUSE;
+        }
+        store.damage().resolve(damage);
         Duration::ZERO
     }
 
@@ -282,8 +308,18 @@ impl RepairLoop {
         if let Damage::Value(FileDamage { file, .. })
         | Damage::NeededValue(FileDamage { file, .. }) = damage
         {
-            // A file that is missing or cannot be copied must not hold up the repair.
-            drop(mainstay_storage::keep_copy(&files.disk, file).await);
+            files.keep_value_file(file).await?;
+        }
+        // Fetching is no attempt that counts: it changes nothing unless it succeeds.
+        match (action, damage) {
+            (Action::FetchValues, Damage::NeededValue(place)) => {
+                return Ok(self.fetch_needed_value(damage, &place.file).await);
+            }
+            (Action::FetchValues, Damage::Value(place)) => {
+                let fetched = fetch_damaged(&files.store, &self.task.permits.peers, &place.file);
+                Box::pin(fetched).await.map_err(io::Error::other)?;
+            }
+            _ => {}
         }
         let mut record = self.record.clone();
         record.add(action, &damage.to_string());

@@ -34,6 +34,8 @@ pub struct ValueBatch {
     is_of_fill: Option<bool>,
     /// The ordinal at which the walk continues.
     next: u64,
+    /// The ordinal at which a walk over cold values ends, so that it does not chase new ones.
+    end: Option<u64>,
     values: Vec<(u64, StoredValue)>,
     bytes: usize,
     is_at_end: bool,
@@ -55,7 +57,7 @@ impl ValueBatch {
         self.bytes
     }
 
-    /// Whether the walk has reached the newest version.
+    /// Whether the walk has reached its end.
     #[must_use]
     pub const fn is_at_end(&self) -> bool {
         self.is_at_end
@@ -74,7 +76,9 @@ impl ValueBatch {
         bytes_max: usize,
         wanted: impl Fn(&Value) -> bool,
     ) -> bool {
-        for (step, (ordinal, version)) in log.from(self.next).enumerate() {
+        let end = self.end.unwrap_or(u64::MAX);
+        let versions = log.from(self.next).take_while(|(ordinal, _version)| *ordinal < end);
+        for (step, (ordinal, version)) in versions.enumerate() {
             if self.bytes >= bytes_max || step == STEPS_MAX {
                 self.is_at_end = false;
                 return self.bytes < bytes_max;
@@ -121,14 +125,42 @@ impl Store {
     }
 
     /// Adds the next cold values that are `wanted` to `batch`, until it has `bytes_max`. Returns
-    /// whether to call again: one call reads a bounded number of versions.
+    /// whether to call again: one call reads a bounded number of versions. The walk leaves out the
+    /// versions that are written after its first call.
     pub fn collect_cold(
         &self,
         batch: &mut ValueBatch,
         bytes_max: usize,
         wanted: impl Fn(&ColdValue) -> bool,
     ) -> bool {
+        batch.end.get_or_insert(self.keyspace.log.next_ordinal());
         batch.collect(&self.keyspace.log, bytes_max, |value| value.as_cold().is_some_and(&wanted))
+    }
+
+    /// The revision and sub-revision of the version that has the value `index` of `batch`, by which
+    /// all replicas know it; `None` if it was freed.
+    #[must_use]
+    pub fn position_in(&self, batch: &ValueBatch, index: usize) -> Option<(u64, u32)> {
+        Some(self.keyspace.log.get(batch.values.get(index)?.0)?.position())
+    }
+
+    /// The value of the version with this revision and sub-revision, if the store has it.
+    #[must_use]
+    pub fn value_at(&self, position: (u64, u32)) -> Option<StoredValue> {
+        let log = &self.keyspace.log;
+        let (_ordinal, version) = log.from(log.first_at(position)).next()?;
+        (version.position() == position).then(|| version.value.to_stored())
+    }
+
+    /// The cold values that `command` would need if it were applied now.
+    #[must_use]
+    pub fn values_needed_by(&self, command: &Command) -> MissingValues {
+        if self.cold_value_bytes() == 0 || !may_read_values(command) {
+            return MissingValues::default();
+        }
+        let check = self.check_with(ValueAccess::recording(&self.provided));
+        check.require_values(command);
+        check.values.finish(()).err().unwrap_or_default()
     }
 
     /// The cold values that the next entry, written in `entry_term`, needs and that were not
@@ -158,12 +190,7 @@ impl Store {
 
     fn missing_in_sequence(&self, envelope: &Envelope, entry_term: u64) -> MissingValues {
         let command = &envelope.proposal.command;
-        let may_read = match command {
-            Command::Put(put) => put.want_previous,
-            Command::Delete(delete) => delete.want_previous,
-            other => matches!(other, Command::Txn(_)),
-        };
-        if !may_read {
+        if !may_read_values(command) {
             return MissingValues::default();
         }
         let mut check = self.check_with(ValueAccess::recording(&self.provided));
@@ -196,6 +223,14 @@ impl Store {
 
     fn filled_mut(&mut self) -> Option<&mut Self> {
         self.fill.as_mut().map(|fill| &mut fill.restore.store)
+    }
+}
+
+const fn may_read_values(command: &Command) -> bool {
+    match command {
+        Command::Put(put) => put.want_previous,
+        Command::Delete(delete) => delete.want_previous,
+        other => matches!(other, Command::Txn(_)),
     }
 }
 

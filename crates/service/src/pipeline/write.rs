@@ -98,6 +98,9 @@ impl Pipeline {
             // Boxed: rare, and it keeps the futures of writes small.
             return Box::pin(self.dry_run(context, command)).await;
         }
+        if self.consensus.is_alone_with_cold_values() {
+            Box::pin(self.consensus.check_values(command)).await?;
+        }
         let handling = ProposeOptions { is_urgent: permit.is_urgent, stopwatch };
         for _attempt in 0..ATTEMPTS_MAX {
             let caller = match permit.caller.take() {

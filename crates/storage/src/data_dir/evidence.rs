@@ -50,6 +50,20 @@ pub async fn keep_copy(disk: &Arc<dyn Disk>, name: &str) -> io::Result<String> {
     Ok(kept)
 }
 
+/// As [`keep_copy`] for a file whose content does not change; `None` if it has a copy already, or
+/// is missing.
+///
+/// # Errors
+/// As [`keep_copy`].
+pub async fn keep_first_copy(disk: &Arc<dyn Disk>, name: &str) -> io::Result<Option<String>> {
+    let names = disk.list().await?;
+    let is_kept = names.iter().any(|other| original_name(other) == Some(name));
+    if is_kept || names.iter().all(|other| other != name) {
+        return Ok(None);
+    }
+    keep_copy(disk, name).await.map(Some)
+}
+
 async fn copy_content(disk: &Arc<dyn Disk>, from: FileId, to: FileId) -> io::Result<()> {
     let len = disk.length(from).await?;
     // The log needs room, too.

@@ -1,4 +1,4 @@
-//! Serves a peer that starts with a damaged log or snapshot, on a node that runs.
+//! Serves a peer whose log, snapshot or cold value is damaged, on a node that runs.
 
 use std::time::Duration;
 
@@ -16,6 +16,7 @@ use crate::{
     },
     raft::type_config::vote,
     recovery::serve,
+    repair::values,
 };
 
 /// The time limit for a quorum to confirm that this node leads.
@@ -46,6 +47,10 @@ impl RaftNode {
                 let confirmed = self.store.confirm(covered().unwrap_or(0)).await;
                 confirmed.map_err(|untrusted| untrusted.to_string())?;
                 Ok(RecoveryResponse::SnapshotPrepared)
+            }
+            RecoveryRequest::Value { revision, sub_revision } => {
+                let value = values::serve(&self.store, (revision, sub_revision)).await;
+                value.map(RecoveryResponse::Value)
             }
         }
     }

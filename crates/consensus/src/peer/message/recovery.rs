@@ -1,4 +1,4 @@
-//! The calls of a node that starts with a damaged log or snapshot.
+//! The calls of a node that starts with a damaged log or snapshot, or has a damaged cold value.
 
 use std::collections::BTreeSet;
 
@@ -17,6 +17,8 @@ pub(crate) enum RecoveryRequest {
     Entries(TermSpan),
     /// Takes a snapshot, unless the newest one covers this index.
     PrepareSnapshot { index: u64 },
+    /// The value that was written at this place in the store's history.
+    Value { revision: u64, sub_revision: u32 },
 }
 
 /// The response to a [`RecoveryRequest`].
@@ -29,6 +31,8 @@ pub(crate) enum RecoveryResponse {
         payloads: Vec<Bytes>,
     },
     SnapshotPrepared,
+    /// `None` if it was compacted.
+    Value(Option<Bytes>),
 }
 
 /// A node's log without the payloads.
@@ -112,6 +116,8 @@ mod tests {
         let payloads = vec![Bytes::from_static(b"a")];
         assert_golden(&RecoveryResponse::Entries { first: 8, payloads }, &[1, 8, 1, 1, b'a']);
         assert_golden(&RecoveryResponse::SnapshotPrepared, &[2]);
+        assert_golden(&RecoveryRequest::Value { revision: 8, sub_revision: 1 }, &[3, 8, 1]);
+        assert_golden(&RecoveryResponse::Value(Some(Bytes::from_static(b"a"))), &[3, 1, 1, b'a']);
         assert_golden(&NodePhase::Starting { covered: Some(4) }, &[0, 1, 4]);
         assert_golden(&NodePhase::Running { applied: 4 }, &[1, 4]);
         assert_golden(&ConnectionKind::SnapshotFetch, &[4]);
