@@ -8,7 +8,7 @@ use std::{io, sync::Arc, time::Duration};
 use bytes::Bytes;
 use mainstay_world::{Disk, ErrorClass, FileId, Instant, aligned};
 
-use crate::{disk::SECTOR_LEN, error::failure::StorageFailure, options::StorageOptions};
+use crate::{disk::SECTOR_LEN, error::failure::StorageFailure};
 
 /// The file's name.
 pub(crate) const PROBE: &str = "probe";
@@ -37,10 +37,10 @@ impl DiskProbe {
     }
 
     /// The time without a write after which the next probe is due; `None` if the probe is off.
-    pub(crate) fn pause(&self, options: &StorageOptions) -> Option<Duration> {
-        let pause = options.probe_interval.saturating_mul(2_u32.saturating_pow(self.passed));
-        let longest = options.probe_interval_max?;
-        if pause < longest || longest <= options.probe_interval {
+    pub(crate) fn pause(&self, shortest: Duration, longest: Option<Duration>) -> Option<Duration> {
+        let pause = shortest.saturating_mul(2_u32.saturating_pow(self.passed));
+        let longest = longest?;
+        if pause < longest || longest <= shortest {
             return Some(pause.min(longest));
         }
         // All nodes probe together, so that a leader does not hand over to a node whose disk hangs

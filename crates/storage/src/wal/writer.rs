@@ -113,7 +113,9 @@ impl WalWriter {
             None => {
                 let options = &self.shared.options;
                 let until_mark = self.is_mark_due().then_some(options.probe_interval);
-                let Some(wait) = until_mark.or(self.probe.pause(options)) else {
+                let until_probe =
+                    self.probe.pause(options.probe_interval, options.probe_interval_max);
+                let Some(wait) = until_mark.or(until_probe) else {
                     self.shared.wake_writer.notified().await;
                     return Ok(());
                 };
