@@ -4,6 +4,8 @@
 //! each used by one crate only; every crate inherits the lints; every file starts with a
 //! description; no unfinished work is left; and links in the documentation are valid.
 
+#[path = "tidy/cold_values.rs"]
+mod cold_values;
 #[path = "tidy/imports.rs"]
 mod imports;
 #[path = "tidy/logs.rs"]

@@ -1,11 +1,15 @@
 //! A store that is larger than its cache: every way of reading it returns the values.
 
-use std::{os::unix::fs::FileExt as _, path::Path};
+use std::{fs, os::unix::fs::FileExt as _, path::Path};
 
-use mainstay_tests::{Client, Cluster, CommandLine, base64, until};
+use mainstay_tests::{Client, Cluster, CommandLine, Signal, base64, until};
 use serde_json::json;
 
-use crate::PROGRAM;
+use crate::{PROGRAM, released::unpack};
+
+/// A node with the cache below, the keys `k/000` to `k/119` of [`value`] in round 0, a snapshot that
+/// refers to a value file, and then a put of `k/000` in round 1 that returned the previous pair.
+const EXAMPLE: &[u8] = include_bytes!("released/value-files-1.tar.gz");
 
 const KEYS: usize = 250;
 
@@ -99,7 +103,8 @@ async fn a_node_with_a_small_cache_answers_like_one_with_all_values_in_memory() 
     let (saved, url) = (path("saved"), cold.url().to_owned());
     commands.run(&["snapshot", "save", &saved, "--endpoints", &url]).await.expect_exit(0);
     let restore = ["restore", "--from", &saved, "--dry-run", "--output", "json"];
-    assert_eq!(commands.run(&restore).await.expect_exit(0).json()["keys"], KEYS.to_string());
+    let keys = hot.pairs("").await.len();
+    assert_eq!(commands.run(&restore).await.expect_exit(0).json()["keys"], keys.to_string());
 
     cluster[0].kill().await;
     cluster.start(0);
@@ -136,7 +141,7 @@ async fn with_cold_values(nodes: usize) -> Cluster {
 
 /// Overwrites a byte in the middle of one of the first values.
 fn damage_value(directory: &Path, number: usize) {
-    let file = std::fs::OpenOptions::new().write(true).open(value_file(directory)).expect("opens");
+    let file = fs::OpenOptions::new().write(true).open(value_file(directory)).expect("opens");
     file.write_all_at(b"!", number as u64 * 10_000 + 5_000).expect("writes");
 }
 
@@ -174,4 +179,31 @@ async fn a_sole_node_refuses_only_the_requests_that_need_its_lost_value() {
     assert!(refused.expect_status(503).text().contains("value_unreadable"));
     client.put(&key(0), value(0, 1)).response().await.expect_status(200);
     assert_values(client, KEYS, 1).await;
+}
+
+#[tokio::test]
+async fn the_stored_example_with_a_value_file_opens_and_a_damaged_value_fails_only_its_reads() {
+    let mut cluster = Cluster::planned(PROGRAM, 1).await;
+    unpack(EXAMPLE, cluster.directory());
+    cluster[0].plan.bootstrap = String::new();
+    cluster.start_all();
+    cluster[0].wait_until_started().await;
+    cluster.leader().await;
+    let client = cluster[0].client().clone();
+    assert_values(&client, 120, 1).await;
+
+    let file = value_file(&cluster[0].plan.data_dir);
+    let mut bytes = fs::read(&file).expect("it was unpacked");
+    let at = bytes.windows(10).position(|it| it == b"001 of 00;").expect("the value is cold");
+    bytes[at] ^= 1;
+    fs::write(&file, bytes).expect("the directory is ours");
+    client.get(&key(1)).response().await.expect_problem(503, "value_unreadable");
+    assert_eq!(client.get(&key(2)).response().await.expect_status(200).text(), value(2, 0));
+    client.put(&key(1), "new").response().await.expect_status(200);
+
+    cluster[0].signal(Signal::Terminate);
+    assert_eq!(cluster[0].ended().await, 0);
+    let directory = cluster[0].plan.data_dir.display().to_string();
+    let checked = CommandLine::new(PROGRAM).run(&["doctor", "--data-dir", &directory]).await;
+    assert!(checked.expect_exit(1).stdout.contains("values-00000000000000000001"));
 }

@@ -269,7 +269,12 @@ fn a_chunk_with_a_reference_has_its_golden_bytes_and_needs_its_file() {
     cold.run(put("b", "hot"));
     let chunks = chunks(&mut cold.store, 1_000);
     let hex: Vec<String> = chunks[1].iter().map(|byte| format!("{byte:02x}")).collect();
-    assert_eq!(hex.concat(), "GOLDEN");
+    let golden = [
+        "1a30bf81010000000b",
+        "1d000000016100020002010001010004febb19b26add4471ac19b7e825ddf0b44d",
+        "0c000000016203686f74030003010000",
+    ];
+    assert_eq!(hex.concat(), golden.concat());
     let mut restorer = StoreRestorer::new();
     restorer.push(&chunks[0]).expect("the header");
     assert!(restorer.push(&chunks[1]).is_err());
