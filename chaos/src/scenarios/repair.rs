@@ -91,8 +91,9 @@ fn begin(driver: &mut ScenarioDriver) -> Result<u32, WaitTimeout> {
 
 fn files(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     begin(driver)?;
+    // The first snapshots come by now. Their purge would remove the damage before it is found.
+    driver.run_ms(1_500);
     let (leadership, node) = (driver.leadership()?, driver.random_node());
-    // The repair of the log writes the first snapshot.
     for (done, prefix) in (1..).zip(["log-", "snapshot-", "vote-", "folder"]) {
         let is_large = done <= 2;
         let damage =
