@@ -4,8 +4,9 @@ use mainstay_tests::Cluster;
 
 use crate::{PROGRAM, small_disks::fill};
 
-/// The memory limit of the process in MiB.
-const MEMORY_MIB: usize = 256;
+/// The memory limit of the process in MiB. `ulimit -d` also counts memory that is reserved and not
+/// used, which is about 170 MiB.
+const MEMORY_MIB: usize = 384;
 
 #[tokio::test]
 async fn a_store_larger_than_the_memory_reaches_its_quota() {
