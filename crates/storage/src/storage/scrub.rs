@@ -16,7 +16,7 @@ use crate::{
     storage::Storage,
     vote::{verify_vote_file, vote_name, vote_number},
     wal::{
-        WalShared,
+        WalShared, WalState,
         segment::{FRAMES_AT, SegmentInfo, SegmentReader, read_segment_header, segment_name},
     },
 };
@@ -122,7 +122,7 @@ impl Storage {
             ScrubbedFiles::Log => {
                 let state = self.shared().state();
                 let whole = |segment: &SegmentInfo| {
-                    let end = state.frames.end_in(segment.id)?;
+                    let end = end_to_verify(&state, segment.id)?;
                     Some(SegmentCursor { segment: *segment, offset: 0, end })
                 };
                 Cursor::Log(state.segments.iter().filter_map(whole).collect())
@@ -181,7 +181,8 @@ impl FileScrub {
         match &mut self.cursor {
             Cursor::Log(segments) => {
                 let (state, before) = (shared.state(), segments.len());
-                let is_gone = |next: &SegmentCursor| state.frames.end_in(next.segment.id).is_none();
+                let is_gone =
+                    |next: &SegmentCursor| end_to_verify(&state, next.segment.id).is_none();
                 while segments.front().is_some_and(is_gone) {
                     segments.pop_front();
                 }
@@ -226,6 +227,15 @@ impl FileScrub {
         }
         Ok(Some(bytes))
     }
+}
+
+/// The end of what a segment is needed for; `None` if it is about to be removed. A start reads the
+/// newest one even if all its entries are purged.
+fn end_to_verify(state: &WalState, id: u64) -> Option<u64> {
+    let is_newest = state.segments.back().is_some_and(|segment| segment.id == id);
+    // The used bytes are 0 or the maximum while the writer changes to the next segment.
+    let used = Some(state.active_bytes).filter(|used| is_newest && (1..u64::MAX).contains(used));
+    state.frames.end_in(id).or(used)
 }
 
 /// A file that is closed when dropped.
