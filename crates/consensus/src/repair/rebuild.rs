@@ -103,7 +103,10 @@ impl DirectoryRebuild<'_> {
         let what = Action::Rebuild.description();
         self.event(RepairStep::Found, &damage);
         if self.mode == RepairMode::Observe {
-            let text = format!("{damage}; with repair = on it would ask for a permit to {what}");
+            let text = format!(
+                "{damage}; if its files cannot be repaired, with repair = on it would ask for a \
+                 permit to {what}"
+            );
             self.event(RepairStep::Observed, &text);
             return false;
         }
