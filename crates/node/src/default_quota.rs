@@ -15,7 +15,9 @@ const DEFAULT_QUOTA_BYTES_MAX: u64 = 64 * 1024 * 1024 * 1024;
 
 /// The quota of a new cluster if none is configured.
 pub(crate) fn default_quota_bytes(data_dir: &Path) -> u64 {
-    quota_within(mainstay_world::capacity_bytes(data_dir).ok())
+    let disk_bytes = mainstay_world::capacity_bytes(data_dir).ok();
+    // Admission control sees only resident memory, so it cannot guard a limit of the address space.
+    quota_within(disk_bytes.into_iter().chain(mainstay_world::address_space_max()).min())
 }
 
 fn quota_within(disk_bytes: Option<u64>) -> u64 {

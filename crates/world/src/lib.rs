@@ -61,7 +61,7 @@ pub use object_store::file_system::FileSystemObjectStore;
 pub use object_store::memory::MemoryObjectStore;
 pub use object_store::{OBJECT_PAGE_MAX, ObjectEntry, ObjectError, ObjectErrorKind, ObjectStore};
 pub use process_limits::{
-    lower_priority, memory_bytes_max, memory_bytes_used, raise_open_files_limit,
+    address_space_max, lower_priority, memory_bytes_max, memory_bytes_used, raise_open_files_limit,
 };
 pub use rng::Rng;
 pub use scope::task_group::TaskGroup;

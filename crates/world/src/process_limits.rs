@@ -53,9 +53,17 @@ pub fn lower_priority() {
 /// reports none.
 #[must_use]
 pub fn memory_bytes_max() -> Option<u64> {
-    let own = [Resource::As, Resource::Data].into_iter().filter_map(|of| getrlimit(of).current);
     let root = Path::new("/");
-    own.chain(machine_memory(root)).chain(control_group_memory(root)).min()
+    [address_space_max(), machine_memory(root), control_group_memory(root)]
+        .into_iter()
+        .flatten()
+        .min()
+}
+
+/// The lower of `RLIMIT_AS` and `RLIMIT_DATA` in bytes, which also count memory that is not resident.
+#[must_use]
+pub fn address_space_max() -> Option<u64> {
+    [Resource::As, Resource::Data].into_iter().filter_map(|of| getrlimit(of).current).min()
 }
 
 /// The resident memory of this process that the system cannot reclaim, in bytes. `None` if the
