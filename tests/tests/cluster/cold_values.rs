@@ -2,7 +2,9 @@
 
 use std::{fs, os::unix::fs::FileExt as _, path::Path};
 
-use mainstay_tests::{Client, Cluster, CommandLine, Signal, base64, until};
+use mainstay_tests::{
+    Client, Cluster, CommandLine, Message, Signal, WAIT_TIMEOUT, Watch, base64, until,
+};
 use serde_json::json;
 
 use crate::{PROGRAM, released::unpack};
@@ -177,7 +179,18 @@ async fn a_sole_node_refuses_only_the_requests_that_need_its_lost_value() {
     let put = json!({ "key": base64(key(0)), "value": base64(value(0, 1)), "want_previous": true });
     let refused = client.post("/v1/txn", &json!({ "success": [{ "put": put }] })).response().await;
     assert!(refused.expect_status(503).text().contains("value_unreadable"));
+
+    let watch = async |query| Watch::open(client, query, None).await.expect("opens");
+    let mut with_previous = watch("key=k/000&previous=true").await;
+    let mut without = watch("key=k/000").await;
     client.put(&key(0), value(0, 1)).response().await.expect_status(200);
+    assert!(without.change().await.events[0].value == value(0, 1));
+    let cancelled = Message::Cancelled { reason: "value_unreadable".to_owned() };
+    let mut message = with_previous.next(WAIT_TIMEOUT).await;
+    while matches!(message, Ok(Message::Progress { .. })) {
+        message = with_previous.next(WAIT_TIMEOUT).await;
+    }
+    assert_eq!(message, Ok(cancelled));
     assert_values(client, KEYS, 1).await;
 }
 

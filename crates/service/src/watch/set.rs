@@ -310,6 +310,14 @@ impl WatchSet {
                 self.fall_behind(id, next_revision);
                 None
             }
+            // Each watch then loads its own values, so only those that need the lost one end.
+            Some(WatchEnd::Cancelled {
+                reason: CancelReason::ValueUnreadable,
+                resume_revision,
+            }) => {
+                self.fall_behind(id, resume_revision.max(next_revision));
+                None
+            }
             Some(WatchEnd::Cancelled { reason, resume_revision }) => {
                 let resume_revision = resume_revision.max(next_revision);
                 Some(self.end(id, WatchEnd::Cancelled { reason, resume_revision }))
