@@ -2,6 +2,7 @@
 
 use std::{sync::Weak, time::Duration};
 
+use mainstay_kv::COLD_FORMAT;
 use mainstay_world as world;
 
 use crate::{admission::MemorySample, pipeline::Pipeline};
@@ -18,10 +19,12 @@ pub(crate) async fn sample_load(pipeline: Weak<Pipeline>) {
     let (mut resident, mut last_activity, mut idle_samples) = (0, None, 0);
     while let Some(pipeline) = pipeline.upgrade() {
         let consensus = &pipeline.consensus;
-        let (fixed, cached) =
-            consensus.read(|store| (store.fixed_memory_bytes(), store.cached_value_bytes()));
+        let (fixed, cached, format) = consensus.read(|store| {
+            (store.fixed_memory_bytes(), store.cached_value_bytes(), store.settings().format)
+        });
         let stored = fixed + cached;
-        pipeline.admission.record_fixed_memory(fixed);
+        // During an upgrade no value can leave memory yet, which must not stop writes.
+        pipeline.admission.record_fixed_memory(if format >= COLD_FORMAT { fixed } else { 0 });
         let load = pipeline.admission.load();
         let activity = Some((stored, load.admitted, load.urgent));
         let is_idle = std::mem::replace(&mut last_activity, activity) == activity;
