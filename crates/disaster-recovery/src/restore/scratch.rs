@@ -47,11 +47,13 @@ impl ValueScratch {
         Self::new(parent.unwrap_or_else(|| Path::new(".")).to_path_buf(), CACHE_BYTES)
     }
 
-    /// Uses `TMPDIR`, or else `/var/tmp`, because `/tmp` is often in memory.
+    /// Uses `TMPDIR`, or else `/var/tmp` if it is writable, because `/tmp` is often in memory.
     #[must_use]
     pub fn temporary() -> Self {
         let on_disk = PathBuf::from("/var/tmp");
-        let is_default = std::env::var_os("TMPDIR").is_none() && on_disk.is_dir();
+        let probe = on_disk.join(format!("mainstay-probe-{}", std::process::id()));
+        let is_default = std::env::var_os("TMPDIR").is_none()
+            && fs::create_dir(&probe).and_then(|()| fs::remove_dir(&probe)).is_ok();
         Self::new(if is_default { on_disk } else { std::env::temp_dir() }, CACHE_BYTES)
     }
 
