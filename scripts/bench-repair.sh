@@ -15,6 +15,7 @@ mib=1024 only="diverge request background" diverging=""
 operands=diverging read_options "$@"
 use_ports 26390
 export MAINSTAY_QUOTA_BYTES=$(((2 * mib + 64) << 20))
+export MAINSTAY_VALUE_CACHE_BYTES=$MAINSTAY_QUOTA_BYTES # so that the snapshot holds the whole store
 poll=0.02 is_filled=""
 
 status_of() { curl -s -o /dev/null -m 10 -w '%{http_code}\n' "$(mainstay_url "$1" "$2")" "${@:3}" || true; } # N PATH OPTION...
