@@ -83,11 +83,13 @@ impl Pipeline {
         read: impl Fn(&Store, &LoadedValues) -> Result<Result<T, ServiceError>, MissingValues>,
     ) -> impl Future<Output = Result<ReadResult<T>, ServiceError>> {
         self.read(context, operation, consistency, move |consensus| {
-let attempt = move |store: &Store, loaded: &LoadedValues| {
-Ok(read(store, loaded)?.map(|found| (found, store.revision())))
-};
-async move { read_with_values(consensus, &self.in_flight, context.deadline, attempt).await? }
-})
+            let attempt = move |store: &Store, loaded: &LoadedValues| {
+                Ok(read(store, loaded)?.map(|found| (found, store.revision())))
+            };
+            async move {
+                read_with_values(consensus, &self.in_flight, context.deadline, attempt).await?
+            }
+        })
     }
 
     /// Whether the permission check made at admission is still valid. The right to read keys
