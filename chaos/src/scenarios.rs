@@ -199,6 +199,10 @@ pub fn find(name: &str) -> Option<&'static Scenario> {
     every().find(|scenario| scenario.name == name)
 }
 
+fn frequent_snapshots(_rng: &mut Rng) -> ClusterSpec {
+    ClusterSpec { log_bytes_min: 8 * 1024, ..ClusterSpec::default() }
+}
+
 fn three_nodes(_rng: &mut Rng) -> ClusterSpec {
     ClusterSpec::default()
 }

@@ -4,10 +4,10 @@
 use mainstay_consensus::{ElectionCause, RepairMode};
 use mainstay_world::Rng;
 
-use super::{Scenario, default_workload, three_nodes};
+use super::{Scenario, default_workload, frequent_snapshots, three_nodes};
 use crate::{
     checkers::Rule,
-    cluster::{ClusterSpec, FaultId},
+    cluster::FaultId,
     driver::{ScenarioDriver, WaitTimeout},
     history::{Operation, Outcome},
     workload::Workload,
@@ -51,10 +51,6 @@ const DIVERGED_WITHIN_MS: u64 = 2_000;
 /// The time limit for the scrub, which passes every three seconds, and for writes to stop.
 const SCRUBBED_WITHIN_MS: u64 = 4_000;
 const DISPUTED_WITHIN_MS: u64 = 3_500;
-
-fn frequent_snapshots(_rng: &mut Rng) -> ClusterSpec {
-    ClusterSpec { log_bytes_min: 8 * 1024, ..ClusterSpec::default() }
-}
 
 fn busy(rng: &mut Rng) -> Workload {
     Workload { think_ms: 5..=30, value_len: 400, ..default_workload(rng) }

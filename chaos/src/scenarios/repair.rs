@@ -5,7 +5,9 @@
 use mainstay_consensus::{RepairMode, RepairPhase};
 use mainstay_world::Rng;
 
-use super::{Scenario, default_workload, membership::wait_for_vote, three_nodes};
+use super::{
+    Scenario, default_workload, frequent_snapshots, membership::wait_for_vote, three_nodes,
+};
 use crate::{
     checkers::Rule,
     cluster::{ClusterSpec, FaultId},
@@ -64,10 +66,6 @@ pub(super) const DIRECTORY: Scenario = Scenario {
 
 /// The time limit for finding damage, with a scrub every three seconds, and for repairing it.
 const REPAIRED_WITHIN_MS: u64 = 15_000;
-
-fn frequent_snapshots(_rng: &mut Rng) -> ClusterSpec {
-    ClusterSpec { log_bytes_min: 8 * 1024, ..ClusterSpec::default() }
-}
 
 fn large_values(rng: &mut Rng) -> Workload {
     Workload { value_len: 400, ..default_workload(rng) }
