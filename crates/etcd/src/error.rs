@@ -319,6 +319,10 @@ pub(crate) fn from_tonic(status: Status) -> Status {
         Code::Internal if contains("Error decompressing") => {
             Status::internal("grpc: failed to decompress the received message")
         }
+        // The request's body failed: the client has reset the stream or lost its connection.
+        Code::Unknown if std::error::Error::source(&status).is_some() => {
+            Status::cancelled("context canceled")
+        }
         _ => status,
     }
 }
@@ -331,6 +335,13 @@ pub(crate) fn response(status: &Status) -> Response<Body> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_client_that_goes_away_has_cancelled_its_call() {
+        let reset = std::io::Error::from(std::io::ErrorKind::ConnectionReset);
+        assert_eq!(from_tonic(Status::from_error(Box::new(reset))).code(), Code::Cancelled);
+        assert_eq!(from_tonic(Status::unknown("of a service")).code(), Code::Unknown);
+    }
 
     #[test]
     fn every_read_only_reason_has_a_code_that_makes_clients_retry_correctly() {

@@ -23,6 +23,9 @@ const KEPT: usize = 1_000;
 /// The number of elections for which a report of the winner is awaited at the same time.
 const OPEN_MAX: usize = 8;
 
+/// The campaigns that the winner of a hand-over may need, for example if votes are slow to sync.
+const HAND_OVER_TERMS_MAX: u64 = 4;
+
 /// The elections that this node knows of.
 #[derive(Clone)]
 pub(crate) struct ElectionHistory {
@@ -39,7 +42,7 @@ struct ElectionHistoryState {
     kept_term: u64,
     /// The newest election that this node won since its start.
     won: Option<Election>,
-    /// Why the leader of a term hands over to this node.
+    /// Why the leader of a term hands over, until a later leader is known.
     announced: Option<(u64, ElectionCause)>,
     counts: BTreeMap<&'static str, u64>,
 }
@@ -101,6 +104,7 @@ impl ElectionHistory {
 
     fn note(&self, election: Election, from_winner: bool) {
         let mut state = self.lock();
+        state.announced.take_if(|(term, _cause)| *term < election.term);
         if election.term <= state.kept_term {
             return;
         }
@@ -141,10 +145,10 @@ impl ElectionHistory {
         self.lock().announced = Some((term, cause));
     }
 
-    /// Why the leader before `term` handed over to this node, if it did.
+    /// Why the last leader before `term` handed over, if it did.
     pub(crate) fn announced_cause(&self, term: u64) -> Option<ElectionCause> {
         let (before, cause) = self.lock().announced?;
-        (before.checked_add(1) == Some(term)).then_some(cause)
+        (1..=HAND_OVER_TERMS_MAX).contains(&term.saturating_sub(before)).then_some(cause)
     }
 
     /// Elections since the start, by cause.
@@ -261,10 +265,13 @@ mod tests {
     }
 
     #[test]
-    fn an_announced_cause_counts_for_the_next_term_only() {
+    fn an_announced_cause_counts_for_the_next_leader_only() {
         let elections = ElectionHistory::new(Arc::new(MemoryHistory::default()));
         elections.announce(4, ElectionCause::Shutdown);
         assert_eq!(elections.announced_cause(5), Some(ElectionCause::Shutdown));
+        assert_eq!(elections.announced_cause(6), Some(ElectionCause::Shutdown), "second campaign");
+        assert_eq!(elections.announced_cause(9), None);
+        elections.seen(election(5, ElectionCause::Untold, None));
         assert_eq!(elections.announced_cause(6), None);
     }
 

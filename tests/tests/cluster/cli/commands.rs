@@ -166,16 +166,18 @@ async fn status_health_and_completion_print_the_expected_output() {
 #[tokio::test]
 async fn leaders_are_changed_by_name_and_every_change_is_explained() {
     let shell = Shell::new().await;
-    let leader = shell.cluster.leader().await;
-    let other = shell.cluster.others(leader)[0];
     let name = |at: usize| shell.cluster[at].plan.name.clone();
-    // The target may still be catching up. The request is refused without an effect then.
-    let printed = until("a transfer", async || {
+    // A target that is still catching up is refused, and one with a slow disk may lose its election.
+    let (leader, other, sentence) = until("a transfer", async || {
+        let leader = shell.cluster.leader().await;
+        let other = shell.cluster.others(leader)[0];
         let finished = shell.run(&["leader", "transfer", &name(other)]).await;
-        if finished.exit == FAILED { Err(finished.stderr) } else { Ok(finished) }
+        match finished.exit {
+            DONE => Ok((leader, other, finished.stdout)),
+            _ => Err(finished.stdout + &finished.stderr),
+        }
     })
     .await;
-    let sentence = &printed.expect_exit(DONE).stdout;
     let (begin, end) =
         (format!("{} leads since term ", name(other)), format!("; it was {}\n", name(leader)));
     assert!(sentence.starts_with(&begin) && sentence.ends_with(&end), "{sentence}");
