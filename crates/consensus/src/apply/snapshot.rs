@@ -145,7 +145,7 @@ impl PendingSnapshot {
         let has_cold = self.store.read(|store| store.cold_value_bytes() > 0);
         let target = self.storage.snapshot_target();
         let mut writer = target.begin(last, self.header.to_bytes()?, has_cold).await?;
-        let mut bytes = 0;
+        let (mut bytes, mut paused_at) = (0, 0);
         let mut throttle = ScanThrottle::default();
         loop {
             let chunk = throttle.work(|| match &mut self.walk {
@@ -157,7 +157,11 @@ impl PendingSnapshot {
             let cold = self.walk.as_ref().map_or(&[][..], |walk| walk.cold_values());
             write_chunk(&mut writer, self.storage.value_files(), chunk, cold).await?;
             self.buggify.pause("consensus.snapshot-chunk").await;
-            throttle.pause().await;
+            // A chunk of references to cold values is a fraction of the work of a full one.
+            if bytes - paused_at >= SNAPSHOT_CHUNK_BYTES / 2 {
+                paused_at = bytes;
+                throttle.pause().await;
+            }
         }
         if !self.walk.as_ref().is_some_and(mainstay_kv::SnapshotIterator::is_finished) {
             return Err(io::Error::other("the store was replaced while its snapshot was taken"));

@@ -1,9 +1,10 @@
 //! Writing a snapshot, in steps; it becomes visible only when all of it is durable.
 //!
-//! Chunks are written as they arrive and synced every few MiB, so that no single sync is large
-//! enough to delay those of the log. [`SnapshotWriter::finish`] writes the end record, syncs,
-//! renames the file and syncs the directory; only then does the snapshot exist. If a writer is
-//! dropped earlier, its temporary file is removed.
+//! Small chunks are written together, since each call waits for its turn at the disk. The file is
+//! synced every few MiB, so that no single sync is large enough to delay those of the log.
+//! [`SnapshotWriter::finish`] writes the end record, syncs, renames the file and syncs the
+//! directory; only then does the snapshot exist. If a writer is dropped earlier, its temporary file
+//! is removed.
 
 use std::{collections::BTreeMap, io, sync::Arc};
 
@@ -28,6 +29,9 @@ use crate::{
     values::ValueFile,
 };
 
+/// The bytes that are collected for one write.
+const WRITE_BYTES: u64 = 256 * 1024;
+
 /// A snapshot that is being written.
 pub struct SnapshotWriter {
     file: TemporaryFile,
@@ -35,7 +39,9 @@ pub struct SnapshotWriter {
     number: u64,
     chain: u32,
     end: SnapshotTrailer,
-    /// Bytes written since the last sync; 0 when the file gets its name.
+    /// The end of the file, which is not written yet.
+    buffer: Vec<u8>,
+    /// Bytes added since the last sync; 0 when the file gets its name.
     unsynced: u64,
     /// Whether a call has failed: the content of the file is then unknown, and it is not written
     /// again.
@@ -86,12 +92,14 @@ impl SnapshotWriter {
             number,
             chain: chain_seed(&header),
             end: SnapshotTrailer { synced_frame, ..SnapshotTrailer::default() },
+            buffer: Vec::new(),
             unsynced: 0,
             is_broken: false,
             value_files: refers_to_values.then(BTreeMap::new),
         };
-        writer.put(Bytes::copy_from_slice(&header)).await?;
-        writer.record(SnapshotRecordKind::Head, head.into()).await?;
+        writer.put(&header);
+        writer.record(SnapshotRecordKind::Head, &head)?;
+        writer.flush().await?;
         Ok(writer)
     }
 
@@ -110,7 +118,10 @@ impl SnapshotWriter {
         );
         self.end.chunks += 1;
         self.end.bytes += chunk.len() as u64;
-        self.record(SnapshotRecordKind::Chunk, chunk).await?;
+        self.record(SnapshotRecordKind::Chunk, &chunk)?;
+        if self.buffer.len() as u64 >= WRITE_BYTES.min(self.file.store.sync_bytes / 4) {
+            self.flush().await?;
+        }
         self.file.store.buggify.pause("storage.snapshot-chunk").await;
         if self.unsynced >= self.file.store.sync_bytes {
             self.sync().await?;
@@ -143,10 +154,10 @@ impl SnapshotWriter {
         if !value_files.is_empty() {
             self.end.value_files = u32::try_from(value_files.len()).map_err(io::Error::other)?;
             let list = value_list(value_files.iter().map(|file| (file.id(), file.bytes())));
-            self.record(SnapshotRecordKind::ValueFiles, list).await?;
+            self.record(SnapshotRecordKind::ValueFiles, &list)?;
         }
         let end = end_record(&self.end, self.chain);
-        self.put(end).await?;
+        self.put(&end);
         let store = Arc::clone(&self.file.store);
         let disk = &store.disk;
         self.sync().await?;
@@ -178,24 +189,35 @@ impl SnapshotWriter {
         Ok(self.info.clone())
     }
 
-    async fn record(&mut self, kind: SnapshotRecordKind, body: Bytes) -> io::Result<()> {
+    fn record(&mut self, kind: SnapshotRecordKind, body: &[u8]) -> io::Result<()> {
         self.refuse_if_broken()?;
-        let (head, chain) = record_header(kind, self.chain, &body);
+        let (head, chain) = record_header(kind, self.chain, body);
         self.chain = chain;
-        // The calls run in this order, so when the second is done the first one is, too.
-        let head = self.submit(Bytes::copy_from_slice(&head));
-        let body = self.submit(body);
-        let outcome = body.await.and(head.await);
-        self.note(outcome)
+        self.put(&head);
+        self.put(body);
+        Ok(())
     }
 
-    async fn put(&mut self, bytes: Bytes) -> io::Result<()> {
+    fn put(&mut self, bytes: &[u8]) {
+        self.buffer.extend_from_slice(bytes);
+        self.info.bytes += bytes.len() as u64;
+        self.unsynced += bytes.len() as u64;
+    }
+
+    async fn flush(&mut self) -> io::Result<()> {
         self.refuse_if_broken()?;
-        let outcome = self.submit(bytes).await;
+        if self.buffer.is_empty() {
+            return Ok(());
+        }
+        let (offset, bytes) = (self.file.bytes, Bytes::from(std::mem::take(&mut self.buffer)));
+        self.file.bytes += bytes.len() as u64;
+        self.file.store.state().unfinished_bytes += bytes.len() as u64;
+        let outcome = self.file.store.disk.write_at(self.file.id, offset, bytes).await;
         self.note(outcome)
     }
 
     async fn sync(&mut self) -> io::Result<()> {
+        self.flush().await?;
         self.unsynced = 0;
         let outcome = self.file.store.disk.sync_data(self.file.id).await;
         self.note(outcome)
@@ -211,16 +233,6 @@ impl SnapshotWriter {
             return Err(io::Error::other("an earlier part of the snapshot was not written"));
         }
         Ok(())
-    }
-
-    fn submit(&mut self, bytes: Bytes) -> mainstay_world::DiskFuture<()> {
-        let offset = self.info.bytes;
-        let len = bytes.len() as u64;
-        self.info.bytes += len;
-        self.unsynced += len;
-        self.file.bytes += len;
-        self.file.store.state().unfinished_bytes += len;
-        self.file.store.disk.write_at(self.file.id, offset, bytes)
     }
 }
 
