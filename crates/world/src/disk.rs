@@ -12,6 +12,7 @@
 
 pub(crate) mod data_dir_lock;
 pub(crate) mod interposed;
+mod paced_removal;
 pub(crate) mod read_only;
 pub(crate) mod real;
 pub(crate) mod tracked;
@@ -72,6 +73,12 @@ pub trait Disk: Send + Sync + 'static {
     /// sync can still find the disk full.
     fn allocate(&self, file: FileId, len: u64) -> DiskFuture<()>;
 
+    /// As [`Self::allocate`], but the blocks need not be written: the file reads as zeros, and a
+    /// sync of later writes also updates its metadata.
+    fn reserve(&self, file: FileId, len: u64) -> DiskFuture<()> {
+        self.allocate(file, len)
+    }
+
     /// Makes the file's content durable (`fdatasync`).
     fn sync_data(&self, file: FileId) -> DiskFuture<()>;
 
@@ -81,7 +88,8 @@ pub trait Disk: Send + Sync + 'static {
     /// Renames a file, replacing the target.
     fn rename(&self, from: &str, to: &str) -> DiskFuture<()>;
 
-    /// Removes a file; `NotFound` if there is none.
+    /// Removes a file; `NotFound` if there is none. While there is plenty of space, that of a large
+    /// file may be freed a few seconds later.
     fn remove(&self, name: &str) -> DiskFuture<()>;
 
     /// The names of all files, sorted.

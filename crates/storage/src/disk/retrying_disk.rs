@@ -139,6 +139,10 @@ impl Disk for RetryingDisk {
         self.0.allocate(file, len)
     }
 
+    fn reserve(&self, file: FileId, len: u64) -> DiskFuture<()> {
+        self.0.reserve(file, len)
+    }
+
     fn sync_data(&self, file: FileId) -> DiskFuture<()> {
         self.0.sync_data(file)
     }

@@ -250,6 +250,7 @@ impl StorageOpener {
             probe,
         };
         let preallocator = Preallocator {
+            begun_at: None,
             shared: Arc::clone(&shared),
             next_id,
             retry: TransientRetry::from_now(),

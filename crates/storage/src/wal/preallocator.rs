@@ -4,14 +4,15 @@
 //! renamed, and its name durable. So the writer can switch to it without delay. The task uses the
 //! second I/O queue of the disk. A sync of the log still waits for what the device is writing,
 //! which takes milliseconds for a MiB, so the zeros go out in small pieces, paced by the growth of
-//! the log.
+//! the log. If the log grows fast, zeros would double what the disk has to write, so the space is
+//! only reserved.
 //!
 //! It also monitors the free space. The reserve is the spare segment and space for one snapshot;
 //! the task publishes when the reserve is being used up, and when it is restored.
 
 use std::{io, sync::Arc, time::Duration};
 
-use mainstay_world::{random_u64, sleep, timeout};
+use mainstay_world::{FileId, Instant, random_u64, sleep, timeout};
 
 use crate::{
     disk::{record_file::TEMPORARY, retrying_disk::TransientRetry},
@@ -27,6 +28,8 @@ const PIECE_BYTES: u64 = 64 * 1024;
 const PIECE_PAUSE: Duration = Duration::from_millis(2);
 /// The spare segment is filled at least this many times as fast as the active one.
 const LEAD: u64 = 3;
+/// While a segment lasts less than this, the next one is not filled with zeros.
+const SHORT_SEGMENT_LIFE: Duration = Duration::from_secs(1);
 
 /// The task that keeps the next segment ready.
 pub(crate) struct Preallocator {
@@ -35,6 +38,8 @@ pub(crate) struct Preallocator {
     pub(crate) next_id: u64,
     /// A shortage of descriptors or memory, which is tolerated for a while.
     pub(crate) retry: TransientRetry,
+    /// When the last spare segment was begun.
+    pub(crate) begun_at: Option<Instant>,
 }
 
 /// A failed call, with its action and file.
@@ -96,7 +101,9 @@ impl Preallocator {
         let id = self.next_id;
         self.next_id += 1;
         let name = segment_name(id);
-        let made = match self.make_segment(id, &name, len).await {
+        let last = self.begun_at.replace(Instant::now());
+        let is_log_fast = last.is_some_and(|last| last.elapsed() < SHORT_SEGMENT_LIFE);
+        let made = match self.make_segment(id, &name, len, is_log_fast).await {
             Ok(spare) => spare,
             Err(file_error) => {
                 // It has one of these two names. If the removal fails, the next start removes the
@@ -111,7 +118,13 @@ impl Preallocator {
         Ok(())
     }
 
-    async fn make_segment(&self, id: u64, name: &str, len: u64) -> Result<SpareSegment, FileError> {
+    async fn make_segment(
+        &self,
+        id: u64,
+        name: &str,
+        len: u64,
+        is_log_fast: bool,
+    ) -> Result<SpareSegment, FileError> {
         let disk = &self.shared.background_disk;
         let temporary = format!("{name}{TEMPORARY}");
         let file_error = |action| move |source| FileError { action, file: name.to_owned(), source };
@@ -119,14 +132,12 @@ impl Preallocator {
         let (sector, seed) = segment_header(&identity, id, random_u64());
         let file = disk.create(&temporary).await.map_err(file_error("create"))?;
         let filled = async {
-            let mut filled = 0;
-            while filled < len {
-                let step_end = len.min(filled + self.shared.options.preallocate_step_bytes);
-                while filled < step_end {
-                    filled = self.next_piece(filled, step_end).await;
-                    disk.allocate(file, filled).await.map_err(file_error("fill"))?;
-                }
-                disk.sync_data(file).await.map_err(file_error("sync"))?;
+            if is_log_fast {
+                disk.reserve(file, len).await.map_err(file_error("fill"))?;
+            } else {
+                self.fill(file, len)
+                    .await
+                    .map_err(|(action, source)| file_error(action)(source))?;
             }
             disk.write_at(file, 0, sector).await.map_err(file_error("write"))?;
             disk.sync_data(file).await.map_err(file_error("sync"))
@@ -140,6 +151,21 @@ impl Preallocator {
         entered.map_err(file_error("enter in its directory"))?;
         let file = self.shared.log_disk.open(name).await.map_err(file_error("open"))?;
         Ok(SpareSegment { id, file, len, seed })
+    }
+
+    /// Fills a file with zeros; an error comes with its action.
+    async fn fill(&self, file: FileId, len: u64) -> Result<(), (&'static str, io::Error)> {
+        let disk = &self.shared.background_disk;
+        let mut filled = 0;
+        while filled < len {
+            let step_end = len.min(filled + self.shared.options.preallocate_step_bytes);
+            while filled < step_end {
+                filled = self.next_piece(filled, step_end).await;
+                disk.allocate(file, filled).await.map_err(|error| ("fill", error))?;
+            }
+            disk.sync_data(file).await.map_err(|error| ("sync", error))?;
+        }
+        Ok(())
     }
 
     /// The end offset of the next write of zeros, at most `end`. While the spare segment is ahead

@@ -127,6 +127,10 @@ impl<I: DiskInterposer> Disk for InterposedDisk<I> {
         self.call(DiskCall::Write, |disk| disk.allocate(file, len))
     }
 
+    fn reserve(&self, file: FileId, len: u64) -> DiskFuture<()> {
+        self.call(DiskCall::Write, |disk| disk.reserve(file, len))
+    }
+
     fn sync_data(&self, file: FileId) -> DiskFuture<()> {
         self.call(DiskCall::SyncData, |disk| disk.sync_data(file))
     }

@@ -20,7 +20,9 @@ use rustix::fs::statvfs;
 use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
 use tokio::sync::oneshot;
 
-use crate::disk::{Disk, DiskFuture, FileId, data_dir_lock::FILE_MODE};
+use crate::disk::{
+    Disk, DiskFuture, FileId, data_dir_lock::FILE_MODE, paced_removal::PacedRemoval,
+};
 
 /// The zeros that are written per call to allocate a file.
 static ZEROS: AlignedZeros = AlignedZeros([0; 1024 * 1024]);
@@ -49,6 +51,7 @@ struct DiskThread {
     next_file: u64,
     /// Whether files are opened read-only.
     is_read_only: bool,
+    removal: PacedRemoval,
 }
 
 /// A directory of the file system.
@@ -85,6 +88,7 @@ impl RealDisk {
             files: Arc::clone(&files),
             next_file: 0,
             is_read_only,
+            removal: PacedRemoval::default(),
         };
         crate::spawn_critical_thread(thread_name, move || {
             while let Ok(job) = queue.recv() {
@@ -175,11 +179,17 @@ impl Disk for RealDisk {
     }
 
     fn allocate(&self, file: FileId, len: u64) -> DiskFuture<()> {
+        self.submit(move |directory| extend_with_zeros(&*directory.file(file)?, len))
+    }
+
+    #[cfg(target_os = "linux")]
+    fn reserve(&self, file: FileId, len: u64) -> DiskFuture<()> {
         self.submit(move |directory| {
             let file = directory.file(file)?;
-            let begun = file.metadata()?.len();
-            let filled = fill_past_the_cache(&file, begun, len)?;
-            fill(&file, filled, len)
+            match rustix::fs::fallocate(&*file, rustix::fs::FallocateFlags::empty(), 0, len) {
+                Err(rustix::io::Errno::OPNOTSUPP) => extend_with_zeros(&file, len),
+                reserved => Ok(reserved?),
+            }
         })
     }
 
@@ -200,7 +210,7 @@ impl Disk for RealDisk {
 
     fn remove(&self, name: &str) -> DiskFuture<()> {
         let name = name.to_owned();
-        self.submit(move |directory| std::fs::remove_file(directory.path.join(name)))
+        self.submit(move |directory| directory.removal.remove(&directory.path.join(name)))
     }
 
     fn list(&self) -> DiskFuture<Vec<String>> {
@@ -260,6 +270,11 @@ fn read_up_to(file: &File, offset: u64, len: usize) -> io::Result<Bytes> {
     }
     buffer.truncate(filled);
     Ok(buffer.freeze())
+}
+
+fn extend_with_zeros(file: &File, len: u64) -> io::Result<()> {
+    let filled = fill_past_the_cache(file, file.metadata()?.len(), len)?;
+    fill(file, filled, len)
 }
 
 /// Writes zeros from `at` up to `end`.
@@ -382,14 +397,16 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_allocated_file_is_zeros_of_the_wanted_length() {
-        let (_directory, disk) = disk();
-        let file = disk.create("a").await.expect("creates");
-        let len = ZEROS.0.len() as u64 + 5;
-        disk.allocate(file, len).await.expect("allocates");
-        assert_eq!(disk.length(file).await.expect("has a length"), len);
-        let tail = disk.read_at(file, len - 7, 100).await.expect("reads");
-        assert_eq!(tail, vec![0; 7]);
+    async fn an_allocated_or_reserved_file_is_zeros_of_the_wanted_length() {
+        for extend in [RealDisk::allocate, RealDisk::reserve] {
+            let (_directory, disk) = disk();
+            let file = disk.create("a").await.expect("creates");
+            let len = ZEROS.0.len() as u64 + 5;
+            extend(&disk, file, len).await.expect("extends");
+            assert_eq!(disk.length(file).await.expect("has a length"), len);
+            let tail = disk.read_at(file, len - 7, 100).await.expect("reads");
+            assert_eq!(tail, vec![0; 7]);
+        }
     }
 
     #[tokio::test]

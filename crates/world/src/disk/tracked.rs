@@ -89,6 +89,10 @@ impl Disk for TrackedDisk {
         self.disk.allocate(file, len)
     }
 
+    fn reserve(&self, file: FileId, len: u64) -> DiskFuture<()> {
+        self.disk.reserve(file, len)
+    }
+
     fn sync_data(&self, file: FileId) -> DiskFuture<()> {
         self.disk.sync_data(file)
     }
