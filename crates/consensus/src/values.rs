@@ -1,11 +1,13 @@
 //! Cold values: joins the store, which refers to them, with the value files, which hold them.
 //!
-//! [`load`] reads them, [`mover`] writes them, and [`snapshots`] converts between a node's own
-//! snapshots and portable ones. A cold value keeps its file open and in existence, so loading needs
-//! nothing but the value. All of it works on a plain store, without a running node.
+//! [`load`] reads them, [`mover`] writes them, [`rewrite_plan`] says which files to copy, and
+//! [`snapshots`] converts between a node's own snapshots and portable ones. A cold value keeps its
+//! file open and in existence, so loading needs nothing but the value. All of it works on a plain
+//! store, without a running node.
 
 pub(crate) mod load;
 pub(crate) mod mover;
+pub(crate) mod rewrite_plan;
 pub(crate) mod snapshots;
 
 use std::sync::Arc;

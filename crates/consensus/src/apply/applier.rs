@@ -295,16 +295,17 @@ fn missing_values(
     if has_applied {
         store.take_provided_values();
     }
-    let (mut missing, mut bytes) = (MissingValues::default(), 0);
-    for command in commands {
+    let first = lacks(store, commands.front()?);
+    let (mut ahead, mut bytes): (MissingValues, _) = (first.iter().collect(), first.bytes());
+    for command in commands.iter().skip(1) {
         let lacking = lacks(store, command);
         bytes += lacking.bytes();
-        if bytes > LOAD_AHEAD_BYTES && !missing.is_empty() {
+        if bytes > LOAD_AHEAD_BYTES {
             break;
         }
-        missing.extend(lacking.iter());
+        ahead.extend(lacking.iter());
     }
-    Some((lacks(store, commands.front()?), missing))
+    Some((first, ahead))
 }
 
 fn free_in_steps(store: Store) {

@@ -4,7 +4,7 @@
 //! the applier moves as many bytes as it adds, which bounds memory. After a failed write nobody
 //! waits: the entries that free a full disk must be applied.
 //!
-//! A second task rewrites the values of files that are less than half live. Such a file is removed
+//! A second task rewrites the values of the files that [`RewritePlan`] names. Such a file is removed
 //! when the next snapshot no longer refers to it.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
@@ -19,7 +19,8 @@ use crate::{
     apply::shared_store::SharedStore,
     damage::{Damage, FileDamage},
     values::{
-        mover::{MovableValues, ValueMover},
+        mover::{MovableValues, ValueMover, cache_target},
+        rewrite_plan::{FileUse, RewritePlan},
         snapshots::own_snapshot_bytes,
     },
 };
@@ -34,9 +35,6 @@ const OWED_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
 /// The pause after a failed write, and between two rewrites.
 const PAUSE: Duration = Duration::from_secs(1);
-
-/// A rewrite reads every version, so it waits until it frees this part of all value files.
-const GARBAGE_PART: u64 = 8;
 
 /// The value cache of a node; cheap to clone.
 #[derive(Clone)]
@@ -101,7 +99,7 @@ impl ValueCache {
         if now.cold < before.cold {
             self.0.has_garbage.notify_one();
         }
-        if now.cached > cache_bytes {
+        if now.cached > cache_target(cache_bytes, now.cold) {
             self.0.is_exceeded.notify_one();
         }
         let is_behind = now.cached > self.backlog_end();
@@ -164,78 +162,34 @@ impl ValueCache {
             if std::mem::replace(&mut snapshot, newest) != snapshot {
                 rewritten.clear();
             }
-            match self.sparse_files(&rewritten).await {
+            match self.plan_rewrite(&rewritten).await {
                 None => has_garbage.notified().await,
-                Some(sparse) if sparse.is_empty() => {}
-                Some(sparse) => {
-                    let wanted = |file: &ValueFile| sparse.contains(&file.id());
-                    match mover.rewrite(&mut store.clone(), wanted).await {
-                        Ok(()) => debug!(files = sparse.len(), "value files were rewritten"),
+                Some(plan) if plan.files.is_empty() => {}
+                Some(RewritePlan { files, pause_factor }) => {
+                    let wanted = |file: &ValueFile| files.contains(&file.id());
+                    match mover.rewrite(&mut store.clone(), wanted, pause_factor).await {
+                        Ok(()) => debug!(files = files.len(), "value files were rewritten"),
                         Err(error) => {
                             warn!(error = %with_causes(&error), "value files cannot be rewritten");
                         }
                     }
-                    rewritten.extend(sparse);
+                    rewritten.extend(files);
                 }
             }
             world::sleep(PAUSE).await;
         }
     }
 
-    /// The files to rewrite next, as many as the disk has room for; `None` if it is not worth it.
-    async fn sparse_files(&self, rewritten: &BTreeSet<u64>) -> Option<BTreeSet<u64>> {
+    /// What to rewrite next, as much as the disk has room for; `None` if it is not worth it.
+    async fn plan_rewrite(&self, rewritten: &BTreeSet<u64>) -> Option<RewritePlan> {
         let files = self.0.storage.value_files();
-        let mut sparse: Vec<FileUse> =
-            files.all().iter().filter_map(|it| FileUse::of(it)).collect();
-        sparse.retain(|file| !rewritten.contains(&file.id));
-        let garbage: u64 = sparse.iter().map(|file| file.bytes - file.live_bytes).sum();
-        let worth = self.0.options.file_bytes.max(files.stats().bytes / GARBAGE_PART);
-        if sparse.is_empty() || garbage < worth && !self.is_nearly_full() {
-            return None;
-        }
+        let mut in_use: Vec<_> = files.all().iter().filter_map(|it| FileUse::of(it)).collect();
+        in_use.retain(|file| !rewritten.contains(&file.id));
+        let wanted =
+            RewritePlan::bytes_to_free(&in_use, self.0.options.file_bytes, self.is_nearly_full())?;
         // The old files are freed only by a snapshot, which must still fit.
         let free = files.free_bytes().await.unwrap_or(0);
         let room = free.saturating_sub(self.0.store.read(own_snapshot_bytes)) / 2;
-        Some(sparsest(sparse, room))
-    }
-}
-
-/// A value file that is less than half live.
-#[derive(Debug, Clone, Copy)]
-struct FileUse {
-    id: u64,
-    bytes: u64,
-    live_bytes: u64,
-}
-
-impl FileUse {
-    fn of(file: &ValueFile) -> Option<Self> {
-        let (bytes, live_bytes) = (file.bytes(), file.live_bytes());
-        let is_sparse = (1..bytes / 2).contains(&live_bytes) && !file.is_being_written();
-        is_sparse.then(|| Self { id: file.id(), bytes, live_bytes })
-    }
-}
-
-/// The files with the fewest live bytes, as many as fit into `room`.
-fn sparsest(mut files: Vec<FileUse>, mut room: u64) -> BTreeSet<u64> {
-    files.sort_by_key(|file| file.live_bytes);
-    let fits = |file: &FileUse| {
-        room = room.checked_sub(file.live_bytes)?;
-        Some(file.id)
-    };
-    files.iter().map_while(fits).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_disk_with_little_room_gets_the_files_that_cost_least() {
-        let file = |(id, live_bytes)| FileUse { id, bytes: 100, live_bytes };
-        let files = [(1, 40), (2, 5), (3, 20)].map(file).to_vec();
-        for (room, ids) in [(4, &[][..]), (30, &[2, 3]), (65, &[1, 2, 3])] {
-            assert_eq!(Vec::from_iter(sparsest(files.clone(), room)), ids);
-        }
+        Some(RewritePlan::new(in_use, wanted, room))
     }
 }

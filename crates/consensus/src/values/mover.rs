@@ -3,7 +3,7 @@
 //! The store is held only to collect a batch and to replace its values, never during I/O. A value
 //! becomes cold only when it is durable, so a failed write loses nothing.
 
-use std::io;
+use std::{io, time::Duration};
 
 use bytes::Bytes;
 use mainstay_kv::{
@@ -11,12 +11,24 @@ use mainstay_kv::{
     ValuePlacement, ValueReference,
 };
 use mainstay_storage::{ValueFile, ValueFiles, ValueOptions, ValueWriter};
-use mainstay_world as world;
+use mainstay_world::{self as world, Instant};
 
 use crate::values::{cold_value, file_of, load::load_values};
 
-/// The bytes of one write and sync, unless the files are small.
-const BATCH_BYTES_MAX: u64 = 4 * 1024 * 1024;
+/// The usual bytes of one write and sync, for which a sync of the log may have to wait; and the
+/// most, when the mover is behind.
+const BATCH_BYTES: u64 = 1024 * 1024;
+const BATCH_BYTES_MAX: u64 = 4 * BATCH_BYTES;
+
+/// The longest pause between two batches of a rewrite.
+const PAUSE_MAX: Duration = Duration::from_millis(200);
+
+/// The bytes of values to keep in memory beside `cold_bytes`. A store that is several times its
+/// cache keeps an eighth: the page cache has the recent values as well, and each snapshot would
+/// have to write them.
+pub(crate) fn cache_target(cache_bytes: u64, cold_bytes: u64) -> u64 {
+    cache_bytes.saturating_sub(cold_bytes / 4).max(cache_bytes / 8)
+}
 
 /// A store whose values can be moved.
 pub trait MovableValues: Send {
@@ -75,17 +87,18 @@ impl ValueMover {
     /// Moves one batch out if the cache is exceeded; returns its bytes.
     pub(crate) async fn move_batch(&mut self, store: &mut impl MovableValues) -> io::Result<u64> {
         let ValueOptions { cache_bytes, len_min, .. } = self.options;
-        let cached = store.with_placement(|mut placement| {
+        let (cached, cold) = store.with_placement(|mut placement| {
             if let Some(len_min) = len_min {
                 placement.set_len_min(len_min);
             }
-            placement.cached_bytes()
+            (placement.cached_bytes(), placement.cold_bytes())
         });
+        let cache_bytes = cache_target(cache_bytes, cold);
         if cached <= cache_bytes {
             return Ok(0);
         }
         // More than the excess, so that a write and its sync are not for a single value.
-        let bytes_max = self.batch_bytes(cached - cache_bytes + cache_bytes / 8);
+        let bytes_max = self.batch_bytes(cached - cache_bytes + BATCH_BYTES.min(cache_bytes / 8));
         let mut batch = ValueBatch::default();
         while store.with_placement(|mut it| it.collect_cached(&mut batch, bytes_max)) {
             tokio::task::yield_now().await;
@@ -95,7 +108,7 @@ impl ValueMover {
     }
 
     /// Moves the cold values of the files that are `wanted`, also those of another directory, into
-    /// new files.
+    /// new files. After each batch it pauses for `pause_factor` times as long as that took.
     ///
     /// # Errors
     /// The error of the disk, or a value cannot be read; the others stay where they are.
@@ -103,15 +116,21 @@ impl ValueMover {
         &mut self,
         store: &mut impl MovableValues,
         wanted: impl Fn(&ValueFile) -> bool + Send + Sync,
+        pause_factor: u32,
     ) -> io::Result<()> {
-        let (mut batch, bytes_max) = (ValueBatch::default(), self.batch_bytes(u64::MAX));
+        let bytes_max = if pause_factor == 0 { BATCH_BYTES_MAX } else { BATCH_BYTES / 2 };
+        let (mut batch, bytes_max) = (ValueBatch::default(), self.batch_bytes(bytes_max));
         let wanted = |cold: &ColdValue| wanted(file_of(cold));
         while !batch.is_at_end() {
+            let began = Instant::now();
             while store.with_placement(|it| it.collect_cold(&mut batch, bytes_max, wanted)) {
                 tokio::task::yield_now().await;
             }
             self.write(store, &batch).await?;
             batch.clear();
+            if pause_factor > 0 {
+                world::sleep(began.elapsed().saturating_mul(pause_factor).min(PAUSE_MAX)).await;
+            }
         }
         Ok(())
     }
@@ -156,5 +175,18 @@ impl ValueMover {
         let moved: Vec<StoredValue> = references.into_iter().map(placed).collect();
         store.with_placement(|mut placement| placement.replace(batch, &moved));
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_cache_shrinks_to_an_eighth_as_the_store_outgrows_it() {
+        assert_eq!(
+            [0, 400, 2_800, u64::MAX].map(|cold| cache_target(800, cold)),
+            [800, 700, 100, 100]
+        );
     }
 }

@@ -108,7 +108,7 @@ pub(crate) async fn write_store(
     let (files, has_cold) = (&target.value_files, store.cold_value_bytes() > 0);
     if has_cold {
         let mut mover = ValueMover::new(files.clone(), target.value_options);
-        mover.rewrite(store, |file| !files.contains(file)).await?;
+        mover.rewrite(store, |file| !files.contains(file), 0).await?;
         on_written(store.cold_value_bytes());
     }
     let mut writer = target.begin(last, meta, has_cold).await?;

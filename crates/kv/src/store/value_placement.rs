@@ -241,6 +241,12 @@ impl ValuePlacement<'_> {
         self.0.cached_value_bytes()
     }
 
+    /// As [`Store::cold_value_bytes`].
+    #[must_use]
+    pub const fn cold_bytes(&self) -> u64 {
+        self.0.cold_value_bytes()
+    }
+
     /// Lets values be moved out also before [`COLD_FORMAT`]. For a store that is not in a node's
     /// directory, which an older program might have to read.
     pub const fn ignore_format(&mut self) {
