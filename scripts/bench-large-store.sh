@@ -6,18 +6,20 @@
 #                                [--single-gib N] [--single-limit-mib N] [--put-seconds N]
 #                                [--incompressible]
 #
-# SECTIONS are words of "cluster single" (default: both). Sizes may have decimals.
+# SECTIONS are words of "cluster single recovery" (default: all). Sizes may have decimals.
 #   cluster  Three nodes store 4 GiB each under a limit of 1,024 MiB each. For 60 s they take 2,000
 #            updates a second beside lists, a watch, snapshots and compactions. Then a fourth joins.
 #   single   One node under a limit of 2,048 MiB is filled to 16 GiB. Puts of 10 kB are measured for
 #            5 s at a tenth of that and at the end. Then it is killed.
+#   recovery One node with the size and the limit of a cluster's node archives a base and runs a
+#            drill. Then a standby is filled, and the archive is restored, under that limit, too.
 # Each node has a memory control group below that of this script; the limit includes its page cache.
 # That needs root, or with version 2 `systemd-run --user --scope -p Delegate=yes THIS-SCRIPT`.
 # The data is in $TMPDIR, which must be on a disk.
 
 # shellcheck source=scripts/measuring.sh
 source "$(dirname "$0")/measuring.sh"
-only="cluster single" incompressible=""
+only="cluster single recovery" incompressible=""
 cluster_gib=4 cluster_limit_mib=1024 rate=2000 seconds=60
 single_gib=16 single_limit_mib=2048 put_seconds=5
 read_options "$@"
@@ -59,7 +61,7 @@ remove_groups() {
 # A node reads its limit at the start, so the process enters the group before it runs the program.
 exec_in_group() { echo "$BASHPID" >"$group/cgroup.procs" && exec "$program" "$@"; }
 
-start_limited() { # N OPTION...: under `limit_mib`, with a quota for `gib` and its history
+limited() { # N COMMAND...: which starts `exec_in_group` in the background, as `limited_pid`
   local group="$parent/mainstay-bench-$$-$section-$1" program="$mainstay"
   if [[ ! -d "$group" ]]; then
     mkdir "$group"
@@ -68,12 +70,20 @@ start_limited() { # N OPTION...: under `limit_mib`, with a quota for `gib` and i
     [[ ! -e "$group/memory.swap.max" ]] || echo 0 >"$group/memory.swap.max"
     [[ ! -e "$group/memory.swappiness" ]] || echo 0 >"$group/memory.swappiness"
   fi
-  mainstay=exec_in_group serve "$1" "$work" --quota-bytes "$(calculate "($gib * 1.5 + 4) * 2^30")" "${@:2}"
-  background record_memory "$1" "${mainstay_pids[$1]}"
+  mainstay=exec_in_group "${@:2}"
+  limited_pid=$!
+  background record_memory "$1" "$limited_pid"
+}
+
+start_limited() { # N OPTION...: under `limit_mib`, with a quota for `gib` and its history
+  limited "$1" serve "$1" "$work" --quota-bytes "$(calculate "($gib * 1.5 + 4) * 2^30")" "${@:2}"
 }
 
 record_memory() { # N PID: until it ends; the peak of the group would only show the page cache
-  while memory_mib RssAnon "$2" >>"$work/memory-$1" 2>/dev/null; do sleep 0.25; done
+  while is_alive "$2"; do
+    awk '$1 == "rss" || $1 == "anon" { printf "%.0f\n", $2 / 2^20 }' "$group/memory.stat" >>"$work/memory-$1"
+    sleep 0.25
+  done
 }
 
 # ---- steps --------------------------------------------------------------------------------------
@@ -192,6 +202,54 @@ section_single() {
   end_section
 }
 
+section_recovery() {
+  local gib="$cluster_gib" limit_mib="$cluster_limit_mib" archive="$work/archive" revision began
+  local -x MAINSTAY_ENDPOINTS
+  MAINSTAY_ENDPOINTS="$(mainstay_endpoints 1)"
+  echo "the archive of one node with $gib GiB, under $limit_mib MiB"
+  start_limited 0 --bootstrap "$(founder 0)" --site a --archive "$archive"
+  bench --mode first-write >/dev/null
+  fill 0 "$gib"
+  revision="$(revision_of 0)"
+  await_node is_archived 0 "$revision"
+  began="$(now_ms)"
+  "$mainstay" backup now --timeout 10m >/dev/null
+  report_step "a base" 0
+
+  began="$(now_ms)"
+  "$mainstay" backup drills --start >/dev/null
+  poll=1 await_node has_drill 0
+  [[ "$(drills)" != *'"error":"'* ]] || fail "The drill has failed: $(drills)"
+  report_step "a drill of two points" 0
+
+  began="$(now_ms)"
+  start_limited 1 --bootstrap "$(founder 1)" --site b --standby-of "$archive"
+  await_node has_revision 1 "$revision"
+  report_step "filling a standby" 1
+  remove_cluster
+  mainstay_pids=()
+
+  began="$(now_ms)"
+  limited 2 daemon "$work/restore.log" exec_in_group restore --from "$archive" --into "$work/m2" --yes
+  while is_alive "$limited_pid"; do sleep 0.1; done
+  start_limited 2
+  await_node has_key 2 bench/pods/namespace-00000/pod-00000000
+  report_step "a restore, to the first read" 2
+  end_section
+  rm -r "$archive"
+}
+
+report_step() { # NAME N: since `began`
+  report "$1, s; peak memory, MiB" "$((($(now_ms) - began) / 1000)); $(peak_mib "$work/memory-$2")"
+  : >"$work/memory-$2"
+}
+
+drills() { "$mainstay" backup drills --output json; }
+is_archived() { curl -s "$(mainstay_url "$1" /v1/backup)" | grep -q "\"newest\":{[^}]*\"revision\":\"$2\""; } # N REVISION
+has_drill() { [[ "$(drills)" == *'"random"'* ]]; }
+revision_of() { curl -s -m 1 "$(mainstay_url "$1" /v1/cluster)" | field revision; } # N
+has_revision() { (($(revision_of "$1") >= $2)); }                                   # N REVISION
+
 puts() { # NAME
   measure "$1" bench --mode put --clients 64 --value-size 10000 --seconds "$put_seconds"
   report "  puts of 10 kB a second; p99, ms; failed" \
@@ -207,6 +265,7 @@ end_section() {
 }
 
 prepare() {
+  [[ " $only " != *" recovery "* ]] || require_disk 4 "$cluster_gib" --cluster-gib
   [[ " $only " != *" cluster "* ]] || require_disk 4 "$cluster_gib" --cluster-gib
   [[ " $only " != *" single "* ]] || require_disk 1 "$single_gib" --single-gib
   build_mainstay
