@@ -232,6 +232,7 @@ section_recovery() {
   began="$(now_ms)"
   limited 2 daemon "$work/restore.log" exec_in_group restore --from "$archive" --into "$work/m2" --yes
   while is_alive "$limited_pid"; do sleep 0.1; done
+  [[ -d "$work/m2" ]] && grep -q 'mainstay serve' "$work/restore.log" || fail "The restore has failed: $(<"$work/restore.log")"
   start_limited 2
   await_node has_key 2 bench/pods/namespace-00000/pod-00000000
   report_step "a restore, to the first read" 2

@@ -6,6 +6,9 @@ use crate::disk::SECTOR_LEN;
 
 const MIB: u64 = 1024 * 1024;
 
+/// The most log that cold values justify; a start applies it in a few seconds.
+const LOG_BYTES_BESIDE_COLD_MAX: u64 = 512 * MIB;
+
 /// Sizes and intervals of a [`crate::Storage`].
 #[derive(Debug, Clone)]
 pub struct StorageOptions {
@@ -14,7 +17,7 @@ pub struct StorageOptions {
     /// The size of the first segment after a start, in bytes. Each further segment is twice as
     /// large, up to `segment_bytes`. So a start is quick, and frequent restarts waste little space.
     pub first_segment_bytes: u64,
-    /// New segments are filled with zeros in steps of this many bytes.
+    /// New segments of a slow log are filled with zeros in steps of this many bytes.
     pub preallocate_step_bytes: u64,
     /// The size limit of a batch in bytes; a single entry may be larger.
     pub batch_bytes_max: usize,
@@ -37,7 +40,6 @@ pub struct StorageOptions {
     /// The space reserved for one snapshot, in bytes; more if the last snapshot was larger.
     pub snapshot_reserve_bytes: u64,
     /// The bytes of log that are kept after a snapshot, and that are too few to trigger one.
-    /// Storage does not use this value; the component that takes snapshots and purges does.
     pub log_bytes_min: u64,
     /// A snapshot is synced whenever this many more bytes were written.
     pub snapshot_sync_bytes: u64,
@@ -99,14 +101,35 @@ impl StorageOptions {
     }
 
     /// The space that is kept free for the snapshot after one of `bytes`, which may be a quarter
-    /// larger.
-    pub(crate) fn snapshot_reserve(&self, bytes: u64) -> u64 {
-        self.snapshot_reserve_bytes.max(bytes + bytes / 4)
+    /// larger. Beside value files it may also contain values that wait to be moved out, and sparse
+    /// files are freed by copying their live values first.
+    pub(crate) fn reserve(&self, bytes: u64, has_values: bool) -> u64 {
+        let for_values = self.values.file_bytes + self.values.cache_bytes / 4;
+        self.snapshot_reserve_bytes.max(bytes + bytes / 4) + if has_values { for_values } else { 0 }
     }
 
     /// The size of the segment that follows one of `len` bytes.
     pub(crate) fn next_segment_bytes(&self, len: u64) -> u64 {
         len.saturating_mul(2)
             .clamp(self.first_segment_bytes.min(self.segment_bytes), self.segment_bytes)
+    }
+}
+
+/// The log that causes no snapshot of a store with `cold_bytes`, whose keys make each one costly. It
+/// differs between nodes, so that a majority rarely writes snapshots at the same time.
+pub(crate) fn log_bytes_beside(cold_bytes: u64, node_id: u64) -> u64 {
+    let longest = (cold_bytes / 8).min(LOG_BYTES_BESIDE_COLD_MAX);
+    longest / 2 + longest / 512 * (node_id % 256)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cold_values_put_off_a_snapshot_by_a_bounded_log_that_differs_between_nodes() {
+        assert_eq!(log_bytes_beside(0, 255), 0);
+        assert_eq!(log_bytes_beside(1024 * MIB, 0), 64 * MIB);
+        assert_eq!([0, 255].map(|id| log_bytes_beside(u64::MAX, id) / MIB), [256, 511]);
     }
 }

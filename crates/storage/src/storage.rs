@@ -12,7 +12,7 @@ use tokio::sync::{oneshot, watch};
 use crate::{
     entry::{LogEntry, LogPosition},
     error::failure::{FreeSpaceState, StorageFailure},
-    options::ValueOptions,
+    options::{ValueOptions, log_bytes_beside},
     snapshot::{
         SnapshotInfo,
         reader::{SnapshotReadError, SnapshotReader},
@@ -287,11 +287,10 @@ impl Storage {
         let (options, log_bytes) = (&self.shared().options, self.log_bytes());
         let unused_value_bytes = self.unused_value_bytes();
         let has_values = !self.value_files().all().is_empty();
-        let reserve = options.snapshot_reserve(state_bytes)
-            + if has_values { options.values.file_bytes } else { 0 };
+        let reserve = options.reserve(state_bytes, has_values);
         // What is kept after a snapshot, and what is written until the next one.
-        let log_bytes_min = options.log_bytes_min;
-        let longest_log = log_bytes_min.max(state_bytes / 2) + log_bytes_min.max(state_bytes);
+        let longest_log = options.log_bytes_min.max(state_bytes / 2)
+            + self.log_bytes_between_snapshots(state_bytes);
         let snapshots = self.shared().snapshots.state();
         let newest = snapshots.current.as_ref().map_or(0, |newest| newest.info.bytes);
         // Unused value files bring the next snapshot nearer, as log does.
@@ -345,6 +344,15 @@ impl Storage {
         let files = snapshot.iter().flat_map(|snapshot| &snapshot.value_files);
         let unused = files.filter(|file| file.live_bytes() == 0 && !file.is_being_written());
         unused.map(|file| file.bytes()).sum()
+    }
+
+    /// The log that causes no snapshot of `state_bytes`.
+    #[must_use]
+    pub fn log_bytes_between_snapshots(&self, state_bytes: u64) -> u64 {
+        let shared = self.shared();
+        let cold_bytes = shared.value_files.all().iter().map(|file| file.live_bytes()).sum();
+        let beside_cold = log_bytes_beside(cold_bytes, shared.identity.node_id);
+        shared.options.log_bytes_min.max(state_bytes).max(beside_cold)
     }
 
     /// The newest finished snapshot.

@@ -14,6 +14,9 @@ const OPEN_FILES_WANTED: u64 = 1 << 20;
 /// streams, and connections that are accepted only to be refused.
 const OPEN_FILES_RESERVED: u64 = 128;
 
+/// This part of a high limit is reserved instead, since every value file stays open.
+const OPEN_FILES_RESERVED_PART: u64 = 16;
+
 /// Raises the soft limit of open files towards the hard limit. Returns the resulting limit.
 pub fn raise_open_files_limit() -> u64 {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
@@ -25,7 +28,7 @@ pub fn raise_open_files_limit() -> u64 {
     open_files_max()
 }
 
-fn open_files_max() -> u64 {
+pub(crate) fn open_files_max() -> u64 {
     getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
 }
 
@@ -35,7 +38,9 @@ pub(crate) fn connections_max() -> usize {
 }
 
 const fn left_for_clients(open_files: u64) -> u64 {
-    if open_files >= 2 * OPEN_FILES_RESERVED {
+    if open_files / OPEN_FILES_RESERVED_PART > OPEN_FILES_RESERVED {
+        open_files - open_files / OPEN_FILES_RESERVED_PART
+    } else if open_files >= 2 * OPEN_FILES_RESERVED {
         open_files - OPEN_FILES_RESERVED
     } else {
         open_files / 2
@@ -133,7 +138,8 @@ mod tests {
 
     #[test]
     fn clients_get_the_descriptors_that_the_node_does_not_reserve() {
-        assert_eq!(left_for_clients(65_536), 65_536 - 128);
+        assert_eq!(left_for_clients(65_536), 65_536 - 4_096);
+        assert_eq!(left_for_clients(1_024), 1_024 - 128);
         assert_eq!(left_for_clients(256), 128);
         assert_eq!(left_for_clients(100), 50);
     }

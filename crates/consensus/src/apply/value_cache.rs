@@ -102,13 +102,13 @@ impl ValueCache {
         if now.cached > cache_target(cache_bytes, now.cold) {
             self.0.is_exceeded.notify_one();
         }
-        let is_behind = now.cached > self.backlog_end();
+        let is_behind = self.is_behind(store);
         if is_behind { now.cached.saturating_sub(before.cached).min(OWED_BYTES_MAX) } else { 0 }
     }
 
     /// Moves out `owed` bytes, or fewer if that ends the backlog or the disk fails.
     pub(super) async fn make_room(&self, mut owed: u64) {
-        while owed > 0 && self.0.store.read(Store::cached_value_bytes) > self.backlog_end() {
+        while owed > 0 && self.0.store.read(|store| self.is_behind(store)) {
             match self.move_batch().await {
                 Some(bytes @ 1..) => owed = owed.saturating_sub(bytes),
                 Some(0) | None => return,
@@ -116,9 +116,10 @@ impl ValueCache {
         }
     }
 
-    fn backlog_end(&self) -> u64 {
+    fn is_behind(&self, store: &Store) -> bool {
         let cache_bytes = self.0.options.cache_bytes;
-        cache_bytes.saturating_add(BACKLOG_BYTES_MIN.max(cache_bytes / 4))
+        let target = cache_target(cache_bytes, store.cold_value_bytes());
+        store.cached_value_bytes() > target.saturating_add(BACKLOG_BYTES_MIN.max(cache_bytes / 4))
     }
 
     fn is_nearly_full(&self) -> bool {
@@ -157,13 +158,19 @@ impl ValueCache {
         let mut mover = ValueMover::new(storage.value_files().clone(), *options);
         // Readers may keep such files live; until the next snapshot they are not tried again.
         let (mut rewritten, mut snapshot) = (BTreeSet::new(), None);
+        let mut space = storage.space();
         loop {
             let newest = storage.snapshot().map(|info| info.file_name);
             if std::mem::replace(&mut snapshot, newest) != snapshot {
                 rewritten.clear();
             }
             match self.plan_rewrite(&rewritten).await {
-                None => has_garbage.notified().await,
+                None => tokio::select! {
+                    biased;
+                    () = has_garbage.notified() => {}
+                    // Less garbage is worth a rewrite on a nearly full disk.
+                    Ok(()) = space.changed() => {}
+                },
                 Some(plan) if plan.files.is_empty() => {}
                 Some(RewritePlan { files, pause_factor }) => {
                     let wanted = |file: &ValueFile| files.contains(&file.id());

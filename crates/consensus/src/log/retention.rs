@@ -55,9 +55,6 @@ const KEPT_FOR_PEERS: u64 = 4;
 /// many as the state has versions.
 const ENTRIES_MIN: u64 = 2_000_000;
 
-/// The most log that cold values justify; a start applies it in a few seconds.
-const LOG_BYTES_BESIDE_COLD_MAX: u64 = 512 * 1024 * 1024;
-
 /// While the disk is nearly full, a snapshot must free at least this many bytes, and a sixteenth of
 /// the state; and this much log is kept for a member that responds and is behind.
 const SHORT_BYTES_MIN: u64 = 4 * 1024 * 1024;
@@ -67,14 +64,13 @@ const NOTICE_DEADLINE: Duration = Duration::from_secs(30);
 
 /// The policy's dependencies.
 pub(crate) struct RetentionTask {
-    pub(crate) node_id: u64,
     pub(crate) raft: RaftHandle,
     pub(crate) storage: Storage,
     pub(crate) store: SharedStore,
     pub(crate) links: Arc<PeerLinks>,
     pub(crate) disk_space: DiskSpace,
     pub(crate) buggify: Buggify,
-    /// Log up to this size causes no snapshot and is always kept.
+    /// Log up to this size is always kept.
     pub(crate) log_bytes_min: u64,
     /// What is kept because the archive does not have it yet.
     pub(crate) archive_floor: ArchiveFloor,
@@ -155,16 +151,14 @@ impl LogRetention {
         }
         let since =
             self.task.storage.snapshot().and_then(|info| info.last).map_or(0, |last| last.index);
-        let (state_bytes, cold_bytes, versions) = self.task.store.read(|store| {
-            (own_snapshot_bytes(store), store.cold_value_bytes(), store.version_count())
-        });
-        let beside_cold = log_bytes_beside(cold_bytes, self.task.node_id);
+        let (state_bytes, versions) =
+            self.task.store.read(|store| (own_snapshot_bytes(store), store.version_count()));
         let log_bytes =
             self.task.storage.bytes_since(since) + self.unused_bytes(since, state_bytes);
         let entries = self.task.storage.last().map_or(0, |last| last.index.saturating_sub(since));
         let before = self.snapshot_state_bytes.load(Ordering::Relaxed);
         since < self.task.store.old_format_upto()
-            || log_bytes > self.task.log_bytes_min.max(state_bytes).max(beside_cold)
+            || log_bytes > self.task.storage.log_bytes_between_snapshots(state_bytes)
             || entries > ENTRIES_MIN.max(versions)
             || self.task.disk_space.is_nearly_full() && frees_enough(log_bytes, before, state_bytes)
     }
@@ -236,13 +230,6 @@ impl LogRetention {
     }
 }
 
-/// The log that causes no snapshot of a store with `cold_bytes`, whose keys make each one costly. It
-/// differs between nodes, so that a majority rarely writes snapshots at the same time.
-fn log_bytes_beside(cold_bytes: u64, node_id: u64) -> u64 {
-    let longest = (cold_bytes / 8).min(LOG_BYTES_BESIDE_COLD_MAX);
-    longest / 2 + longest / 512 * (node_id % 256)
-}
-
 /// Whether a snapshot now would free enough space on a disk that is nearly full: `log_bytes` are
 /// not covered by the last one, and the state had `before` bytes then.
 fn frees_enough(log_bytes: u64, before: u64, state_bytes: u64) -> bool {
@@ -270,13 +257,6 @@ mod tests {
         assert!(frees_enough(0, 50 * MIB, 40 * MIB), "the next snapshot is smaller");
         assert!(!frees_enough(MIB, 50 * MIB, 50 * MIB));
         assert!(!frees_enough(8 * MIB, 1024 * MIB, 1024 * MIB), "it would cost more than it gives");
-    }
-
-    #[test]
-    fn cold_values_put_off_a_snapshot_by_a_bounded_log_that_differs_between_nodes() {
-        assert_eq!(log_bytes_beside(0, 255), 0);
-        assert_eq!(log_bytes_beside(1 << 30, 0), 64 << 20);
-        assert_eq!([0, 255].map(|id| log_bytes_beside(u64::MAX, id) >> 20), [256, 511]);
     }
 
     #[test]

@@ -289,7 +289,6 @@ impl<'a> TaskSpawner<'a> {
 
     fn retention(&self) -> Arc<LogRetention> {
         LogRetention::start(RetentionTask {
-            node_id: self.peers.node_id,
             raft: self.raft.clone(),
             storage: self.storage.clone(),
             store: self.store.clone(),

@@ -16,6 +16,9 @@ const FREED_PART: u64 = 8;
 const PAUSE_FACTOR: u32 = 7;
 const URGENT_FACTOR: u64 = 3;
 
+/// The most that a rewrite with pauses copies; the next one may have become urgent.
+const PAUSED_BYTES_MAX: u64 = 512 * 1024 * 1024;
+
 /// A finished value file that has live values.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct FileUse {
@@ -69,6 +72,9 @@ impl RewritePlan {
     pub(crate) fn new(mut files: Vec<FileUse>, mut wanted: u64, mut room: u64) -> Self {
         let (bytes, live_bytes) = totals(&files);
         let is_urgent = wanted == u64::MAX || bytes / URGENT_FACTOR > live_bytes;
+        if !is_urgent {
+            room = room.min(PAUSED_BYTES_MAX);
+        }
         files.retain(FileUse::is_sparse);
         files.sort_by_key(|file| file.live_bytes);
         let take = |file: &FileUse| {

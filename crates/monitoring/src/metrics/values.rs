@@ -12,7 +12,7 @@ impl NodeMetricsCollector {
         let (files, limit) = (storage.value_files().stats(), storage.value_options().cache_bytes);
         page.gauges(&[
             ("mainstay_value_cache_bytes", "Large values in memory", cached),
-            ("mainstay_value_cache_bytes_max", "The size above which they move to disk", limit),
+            ("mainstay_value_cache_bytes_max", "The configured size of the cache", limit),
             ("mainstay_cold_value_bytes", "Values that are on disk only", cold),
             ("mainstay_value_file_bytes", "The size of the value files", files.bytes),
         ])?;

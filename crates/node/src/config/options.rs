@@ -93,8 +93,8 @@ option_group! {
         /// The shortest time between two passes of the scrub, at most a week [default: 180000]
         #[arg(long, value_name = "MS")]
         pub scrub_interval_ms: Option<u64>,
-        /// The bytes of large values that stay in memory; older ones are read from disk [default:
-        /// 128 MiB, at most an eighth of the memory]
+        /// The most bytes of large values that stay in memory; older ones are read from disk
+        /// [default: 128 MiB, at most an eighth of the memory]
         ///
         /// See docs/guides/operations.md#values-on-disk.
         #[arg(long, value_name = "BYTES")]

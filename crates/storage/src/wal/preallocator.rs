@@ -232,10 +232,8 @@ impl Preallocator {
             let state = self.shared.snapshots.state();
             (state.unfinished_bytes, state.current.as_ref().map_or(0, |newest| newest.info.bytes))
         };
-        let reserve = self.shared.options.snapshot_reserve(newest);
-        // Sparse value files are freed by copying their live values first.
         let has_values = !self.shared.value_files.all().is_empty();
-        let reserve = reserve + if has_values { self.shared.options.values.file_bytes } else { 0 };
+        let reserve = self.shared.options.reserve(newest, has_values);
         let is_intact =
             has_spare_room && !is_disk_full && free.saturating_add(unfinished) >= reserve;
         let now = if is_intact { FreeSpaceState::Ok } else { FreeSpaceState::ReserveUsed };

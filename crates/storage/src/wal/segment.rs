@@ -1,8 +1,8 @@
 //! A segment: a file of the log, with its name, its header sector and its reader.
 //!
-//! A new segment is created under a temporary name, filled with zeros, given its header, synced,
-//! and only then renamed to `log-<id>`. So a file with that name has a valid header after any power
-//! loss. Ids increase and are never reused. The header sector, little endian:
+//! A new segment is created under a temporary name, preallocated as zeros, given its header,
+//! synced, and only then renamed to `log-<id>`. So a file with that name has a valid header after any
+//! power loss. Ids increase and are never reused. The header sector, little endian:
 //!
 //! ```text
 //! 0    file header, kind "WAL "   64 bytes

@@ -4,7 +4,7 @@
 //! the log wait meanwhile. A snapshot makes hundreds of MiB obsolete at once. So a large file loses
 //! its name at once, but is kept open, and a thread closes one such file after the other.
 //!
-//! A file is freed at once if space is short or too many wait.
+//! A file is freed at once if space or descriptors are short, or too many wait.
 
 use std::{
     fs::{self, File},
@@ -18,7 +18,10 @@ use std::{
     time::Duration,
 };
 
-use crate::{disk::real::free_bytes, task::supervision::spawn_critical_thread};
+use crate::{
+    disk::real::free_bytes, process_limits::open_files_max,
+    task::supervision::spawn_critical_thread,
+};
 
 const MIB: u64 = 1024 * 1024;
 
@@ -30,6 +33,9 @@ const FREE_BYTES_MIN: u64 = 4 * 1024 * MIB;
 
 /// The files that may wait, each with a descriptor.
 const WAITING_MAX: u32 = 48;
+
+/// With a lower limit of open files, none waits.
+const OPEN_FILES_MIN: u64 = 4_096;
 
 /// The pause after a file is this time divided by the number of those that wait, up to a limit.
 const DRAIN_TIME: Duration = Duration::from_secs(4);
@@ -61,7 +67,9 @@ impl PacedRemoval {
 /// The file, if it should be freed later.
 fn open_if_large(path: &Path) -> Option<File> {
     let is_large = fs::symlink_metadata(path).ok()?.len() >= LEN_MIN;
-    (is_large && free_bytes(path).ok()? >= FREE_BYTES_MIN).then(|| File::open(path))?.ok()
+    let may_wait =
+        is_large && open_files_max() >= OPEN_FILES_MIN && free_bytes(path).ok()? >= FREE_BYTES_MIN;
+    may_wait.then(|| File::open(path))?.ok()
 }
 
 fn start_thread(waiting: Arc<AtomicU32>) -> io::Result<mpsc::Sender<File>> {

@@ -186,10 +186,9 @@ impl Disk for RealDisk {
     fn reserve(&self, file: FileId, len: u64) -> DiskFuture<()> {
         self.submit(move |directory| {
             let file = directory.file(file)?;
-            match rustix::fs::fallocate(&*file, rustix::fs::FallocateFlags::empty(), 0, len) {
-                Err(rustix::io::Errno::OPNOTSUPP) => extend_with_zeros(&file, len),
-                reserved => Ok(reserved?),
-            }
+            // File systems refuse it in many ways, and writing zeros finds any real fault again.
+            rustix::fs::fallocate(&*file, rustix::fs::FallocateFlags::empty(), 0, len)
+                .or_else(|_refused| extend_with_zeros(&file, len))
         })
     }
 
