@@ -252,7 +252,7 @@ impl History {
             0 => directory.calls_left = Some(1 + rng.below(60)),
             1 => directory.calls_left = Some(1 + rng.below(400)),
             // Stops the disk between a write and its sync.
-            2 => directory.log_writes_left = Some(2 + rng.below(30)),
+            2 => directory.log_writes_left = Some(2 + rng.below(12)),
             _ => {}
         }
         self.failing = rng.one_in(4).then(|| {
@@ -269,7 +269,8 @@ impl History {
         // Start a new term: unacknowledged entries of the old term may reappear.
         self.term += 1;
         let mut directory = self.disk.directory();
-        if self.rng.one_in(3) {
+        // A kill between a write and its sync lets the next start read what is not durable.
+        if directory.log_writes_left == Some(0) && self.rng.one_in(2) || self.rng.one_in(3) {
             directory.kill_process();
         } else {
             directory.lose_power();

@@ -85,7 +85,7 @@ fn a_snapshot_with_a_part_that_was_not_written_is_never_finished() {
         let begun = storage.snapshot_writer(Some(at(9, 1)), Bytes::new()).await;
         let mut writer = begun.expect("begins");
         disk.directory().fail_write = Some(("snapshot-".to_owned(), ErrorKind::StorageFull));
-        writer.write(entry(1, 1).payload).await.expect_err("the disk is full");
+        writer.write(Bytes::from_static(&[1; 512])).await.expect_err("the disk is full");
         writer.write(entry(2, 1).payload).await.expect_err("a part is missing");
         writer.finish().await.expect_err("a part is missing");
         assert_eq!(storage.snapshot().and_then(|info| info.last), Some(at(5, 1)));
