@@ -79,10 +79,15 @@ start_limited() { # N OPTION...: under `limit_mib`, with a quota for `gib` and i
   limited "$1" serve "$1" "$work" --quota-bytes "$(calculate "($gib * 1.5 + 4) * 2^30")" "${@:2}"
 }
 
-record_memory() { # N PID: until it ends; the peak of the group would only show the page cache
+# The peak of the group would only show the page cache. This starts few processes, since the nodes
+# need all of the processors.
+record_memory() { # N PID: until it ends
+  local name bytes
   while is_alive "$2"; do
-    awk '$1 == "rss" || $1 == "anon" { printf "%.0f\n", $2 / 2^20 }' "$group/memory.stat" >>"$work/memory-$1"
-    sleep 0.25
+    while read -r name bytes; do
+      [[ "$name" != rss && "$name" != anon ]] || echo $((bytes >> 20)) >>"$work/memory-$1"
+    done <"$group/memory.stat"
+    sleep 0.5
   done
 }
 
