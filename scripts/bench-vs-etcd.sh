@@ -128,8 +128,8 @@ section_idle() {
 
 idle() {
   local cpu bytes file="$work/$side.${name:-idle}"
-  # Mainstay records the first write with its next health check, and its probe backs off.
-  if [[ "$side" == etcd ]]; then sleep 5; else sleep 33; fi
+  # Mainstay's error budget records the first write within a minute, and its probe backs off.
+  if [[ "$side" == etcd ]]; then sleep 5; else sleep 65; fi
   cpu="$(cpu_us "${mainstay_pids[@]}")" bytes="$(written_bytes "${mainstay_pids[@]}")"
   sleep "$idle_seconds"
   calculate "($(cpu_us "${mainstay_pids[@]}") - $cpu) / 3 / $idle_seconds / 10000" 3 >"$file.cpu"
