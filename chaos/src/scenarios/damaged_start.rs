@@ -10,7 +10,7 @@ use mainstay_disaster_recovery::ArchivedLogCopy;
 use mainstay_world::Rng;
 
 use self::frames::{Frame, frames};
-use super::{Scenario, three_nodes};
+use super::{Scenario, frequent_snapshots, three_nodes};
 use crate::{
     checkers::Rule,
     cluster::ClusterSpec,
@@ -30,7 +30,7 @@ pub(super) const LOGS: Scenario = Scenario {
 pub(super) const SNAPSHOT: Scenario = Scenario {
     name: "damaged-snapshot",
     summary: "a node starts with a damaged snapshot, whose entries all logs have purged",
-    spec: purging,
+    spec: frequent_snapshots,
     workload: busy,
     script: damaged_snapshot,
 };
@@ -58,12 +58,8 @@ const WAIT_MS: u64 = 20_000;
 const CRASH_POINTS: [&str; 3] =
     ["storage.before-repair-sync", "storage.after-repair-rename", "storage.before-seal-sync"];
 
-fn purging(_rng: &mut Rng) -> ClusterSpec {
-    ClusterSpec { log_bytes_min: 8 * 1024, ..ClusterSpec::default() }
-}
-
 fn sometimes_purging(rng: &mut Rng) -> ClusterSpec {
-    if rng.percent(30) { purging(rng) } else { three_nodes(rng) }
+    if rng.percent(30) { frequent_snapshots(rng) } else { three_nodes(rng) }
 }
 
 fn archived(_rng: &mut Rng) -> ClusterSpec {

@@ -3,7 +3,7 @@
 
 use mainstay_world::Rng;
 
-use super::{Scenario, three_nodes};
+use super::{Scenario, frequent_snapshots, three_nodes};
 use crate::{
     cluster::ClusterSpec,
     driver::{ScenarioDriver, WaitTimeout},
@@ -22,7 +22,7 @@ pub(super) const STEADY: Scenario = Scenario {
 pub(super) const CRASHES: Scenario = Scenario {
     name: "etcd-crashes",
     summary: "nodes lose power during writes, snapshots and compactions",
-    spec: small_log,
+    spec: frequent_snapshots,
     workload: busy,
     script: crashes,
 };
@@ -78,7 +78,7 @@ pub(super) const SLOW_DISKS: Scenario = Scenario {
 pub(super) const SNAPSHOTS: Scenario = Scenario {
     name: "etcd-snapshots",
     summary: "a node is absent until it needs a snapshot, and again right after it has received one",
-    spec: small_log,
+    spec: frequent_snapshots,
     workload: busy,
     script: snapshots,
 };
@@ -126,10 +126,6 @@ fn flood(rng: &mut Rng) -> Workload {
         read_pause_ms: 4_000..=6_000,
         ..default_workload(rng)
     }
-}
-
-fn small_log(_rng: &mut Rng) -> ClusterSpec {
-    ClusterSpec { log_bytes_min: 8 * 1024, ..ClusterSpec::default() }
 }
 
 fn one_node(_rng: &mut Rng) -> ClusterSpec {

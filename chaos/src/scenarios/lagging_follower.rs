@@ -3,9 +3,8 @@
 
 use mainstay_world::Rng;
 
-use super::{Scenario, default_workload};
+use super::{Scenario, default_workload, frequent_snapshots};
 use crate::{
-    cluster::ClusterSpec,
     driver::{ScenarioDriver, WaitTimeout},
     workload::Workload,
 };
@@ -13,14 +12,10 @@ use crate::{
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "lagging-follower",
     summary: "a follower is absent until it needs a snapshot, whose transfer is interrupted once",
-    spec,
+    spec: frequent_snapshots,
     workload: busy,
     script,
 };
-
-fn spec(_rng: &mut Rng) -> ClusterSpec {
-    ClusterSpec { log_bytes_min: 8 * 1024, ..ClusterSpec::default() }
-}
 
 fn busy(rng: &mut Rng) -> Workload {
     Workload { think_ms: 5..=30, value_len: 400, ..default_workload(rng) }
