@@ -168,16 +168,17 @@ async fn leaders_are_changed_by_name_and_every_change_is_explained() {
     let shell = Shell::new().await;
     let name = |at: usize| shell.cluster[at].plan.name.clone();
     // A target that is still catching up is refused, and one with a slow disk may lose its election.
-    let (leader, other, sentence) = until("a transfer", async || {
+    let (leader, other, printed) = until("a transfer", async || {
         let leader = shell.cluster.leader().await;
         let other = shell.cluster.others(leader)[0];
         let finished = shell.run(&["leader", "transfer", &name(other)]).await;
-        match finished.exit {
-            DONE => Ok((leader, other, finished.stdout)),
-            _ => Err(finished.stdout + &finished.stderr),
+        if finished.exit == FAILED || finished.stdout.contains("did not take over") {
+            return Err(finished.stdout + &finished.stderr);
         }
+        Ok((leader, other, finished))
     })
     .await;
+    let sentence = &printed.expect_exit(DONE).stdout;
     let (begin, end) =
         (format!("{} leads since term ", name(other)), format!("; it was {}\n", name(leader)));
     assert!(sentence.starts_with(&begin) && sentence.ends_with(&end), "{sentence}");
