@@ -252,7 +252,7 @@ impl History {
             0 => directory.calls_left = Some(1 + rng.below(60)),
             1 => directory.calls_left = Some(1 + rng.below(400)),
             // Stops the disk between a write and its sync.
-            2 => directory.log_writes_left = Some(2 + rng.below(12)),
+            2 => directory.log_writes_left = Some(2 + rng.below(30)),
             _ => {}
         }
         self.failing = rng.one_in(4).then(|| {
