@@ -56,6 +56,8 @@ pub struct ClusterSpec {
     pub sites: Option<SitesSpec>,
     /// If set, each node has a zone of its own, and all prefer that of this node.
     pub preferred_node: Option<u32>,
+    /// The setting `dead_after_ms`, if it is not the default.
+    pub dead_after_ms: Option<u64>,
     /// The planted bug, if any.
     pub planted: Option<&'static str>,
 }
@@ -79,6 +81,7 @@ impl Default for ClusterSpec {
             is_archived: false,
             sites: None,
             preferred_node: None,
+            dead_after_ms: None,
             planted: None,
         }
     }
@@ -111,6 +114,9 @@ pub(super) fn config(spec: &ClusterSpec, node: u32) -> Config {
         .into_iter()
         .map(|node| BootstrapPeer { name: host_name(node), peer_address: peer_address(node) })
         .collect();
+    let mut defaults = Config::resolve(Options::default(), Options::default(), Options::default())
+        .expect("the defaults are valid");
+    defaults.enforced_settings.dead_after_ms = spec.dead_after_ms;
     Config {
         name: host_name(node),
         data_dir: "simulated".into(),
@@ -151,8 +157,7 @@ pub(super) fn config(spec: &ClusterSpec, node: u32) -> Config {
         // Frequent, so that passes meet purges, truncations and new snapshots in every scenario.
         scrub: ScrubOptions { interval: Duration::from_secs(3), ..ScrubOptions::default() },
         versions: spec.versions,
-        ..Config::resolve(Options::default(), Options::default(), Options::default())
-            .expect("the defaults are valid")
+        ..defaults
     }
 }
 

@@ -20,14 +20,14 @@ pub(in crate::scenarios) const DEAD_VOTER: Scenario = Scenario {
     script,
 };
 
-/// The time without a response after which a voter is considered dead: ten minutes.
-pub(super) const DEAD_AFTER_MS: u64 = 600_000;
+/// The time without a response after which a voter is considered dead: a quarter of the default.
+pub(super) const DEAD_AFTER_MS: u64 = 150_000;
 
 /// The additional time within which the leader must have acted.
 const ACTS_WITHIN_MS: u64 = 60_000;
 
 fn spec(_rng: &mut Rng) -> ClusterSpec {
-    ClusterSpec { spares: 1, ..ClusterSpec::default() }
+    ClusterSpec { spares: 1, dead_after_ms: Some(DEAD_AFTER_MS), ..ClusterSpec::default() }
 }
 
 pub(super) fn few_calls(_rng: &mut Rng) -> Workload {

@@ -23,7 +23,7 @@ use crate::{
 
 pub(in crate::scenarios) const RESTLESS_LEADERS: Scenario = Scenario {
     name: "restless-leaders",
-    summary: "one of four voters is absent repeatedly, then for good, while leadership moves every minute",
+    summary: "one of four voters is absent repeatedly, then for good, while leadership moves every few seconds",
     spec,
     workload: few_calls,
     script,
@@ -32,16 +32,16 @@ pub(in crate::scenarios) const RESTLESS_LEADERS: Scenario = Scenario {
 /// The number of absences and the duration of each. In total they exceed the time after which a
 /// voter is considered dead.
 const ABSENCES: u64 = 2;
-const ABSENCE_MS: u64 = 330_000;
+const ABSENCE_MS: u64 = 82_500;
 
 /// The duration of its presence between them.
 const BACK_MS: u64 = 20_000;
 
 /// The tolerance for periods without a leader or without a quorum.
-const LATE_MS: u64 = 180_000;
+const LATE_MS: u64 = 45_000;
 
 fn spec(_rng: &mut Rng) -> ClusterSpec {
-    ClusterSpec { nodes: 4, ..ClusterSpec::default() }
+    ClusterSpec { nodes: 4, dead_after_ms: Some(DEAD_AFTER_MS), ..ClusterSpec::default() }
 }
 
 fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
@@ -83,7 +83,7 @@ fn lead_in_turn(
     let until_us = driver.now_us() + 1_000 * ms;
     while driver.now_us() < until_us && !driver.is_over() && !ends(driver) {
         let left_ms = (until_us - driver.now_us()) / 1_000;
-        let pause_ms = driver.rng().between(20_000..=90_000);
+        let pause_ms = driver.rng().between(5_000..=22_500);
         driver.run_ms(pause_ms.min(left_ms));
         let Some(leader) = driver.leader().filter(|_leader| pause_ms < left_ms) else { continue };
         match driver.rng().below(4) {
