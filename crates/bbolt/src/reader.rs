@@ -31,6 +31,14 @@ pub trait FileBytes {
     fn read_at(&mut self, offset: u64, buffer: &mut [u8]) -> Result<(), Self::Error>;
 }
 
+impl<S: FileBytes + ?Sized> FileBytes for &mut S {
+    type Error = S::Error;
+
+    fn read_at(&mut self, offset: u64, buffer: &mut [u8]) -> Result<(), Self::Error> {
+        (**self).read_at(offset, buffer)
+    }
+}
+
 /// A file that cannot be read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError<E> {

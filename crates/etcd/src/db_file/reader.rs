@@ -157,18 +157,19 @@ impl SavedDatabase {
     /// # Errors
     /// [`SavedDatabaseError`].
     pub fn read_with_omissions(
-        source: impl FileBytes<Error = io::Error>,
+        mut source: impl FileBytes<Error = io::Error>,
         len: u64,
     ) -> Result<(Self, Vec<String>), SavedDatabaseError> {
-        Self::read_trimming(source, len, &mut |_store| Ok(()))
+        Self::read_trimming(&mut source, len, &mut |_store| Ok(()))
     }
 
     /// As [`Self::read_with_omissions`]; `trim` may move values out of memory after each step.
+    /// It is not generic, so that it is compiled here and not in the command line.
     ///
     /// # Errors
     /// [`SavedDatabaseError`].
     pub fn read_trimming(
-        source: impl FileBytes<Error = io::Error>,
+        source: &mut dyn FileBytes<Error = io::Error>,
         len: u64,
         trim: &mut dyn FnMut(&mut Store) -> io::Result<()>,
     ) -> Result<(Self, Vec<String>), SavedDatabaseError> {

@@ -15,7 +15,7 @@ pub(super) fn read(
     trim: TrimValues<'_>,
     progress: &Arc<dyn ProgressReporter>,
 ) -> Result<SnapshotFileContent, SavedFileError> {
-    let source = EtcdDatabaseFile { file, progress: Arc::clone(progress) };
+    let source = &mut EtcdDatabaseFile { file, progress: Arc::clone(progress) };
     let (database, omitted) = SavedDatabase::read_trimming(source, len, trim).map_err(|fault| {
         let path = path.to_path_buf();
         if fault.is_of_another_file() {
