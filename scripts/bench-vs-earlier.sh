@@ -2,7 +2,7 @@
 # Compares two versions of Mainstay on small values: puts, linearizable gets and failover.
 #
 #   scripts/bench-vs-earlier.sh EARLIER_MAINSTAY [--rounds N] [--seconds N] [--keys N] [--kills N]
-#                               [--binary MAINSTAY]
+#                               [--api native|etcd] [--binary MAINSTAY]
 #
 # In each round both run alone, in alternating order, as three new nodes with default flags. The
 # present version generates the load for both: 256 clients and values of 256 B. Then the leader is
@@ -10,7 +10,7 @@
 
 # shellcheck source=scripts/measuring.sh
 source "$(dirname "$0")/measuring.sh"
-rounds=5 seconds=3 keys=50000 kills=2 earlier=""
+rounds=5 seconds=3 keys=50000 kills=2 api=native earlier=""
 operands=earlier read_options "$@"
 [[ -x "$earlier" ]] || usage
 use_ports 24890
@@ -21,7 +21,7 @@ round() { # SIDE: the name of the variable with its program
   start_cluster "$work" "${!1}"
   bench --preload --keys "$keys" --seconds 0 >/dev/null
   for mode in put get; do
-    measure "$1.$mode" bench --mode "$mode" --clients 256 --keys "$keys" --seconds "$seconds"
+    measure "$1.$mode" bench --mode "$mode" --api "$api" --clients 256 --keys "$keys" --seconds "$seconds"
     printf '  %-8s %s %8.0f/s\n' "$1" "$mode" "$(result throughput)" >&2
   done
   for kill in $(seq "$kills"); do
