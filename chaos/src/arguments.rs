@@ -2,11 +2,11 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use clap::{Args, Parser, Subcommand};
-use mainstay_chaos::{
+use crate::{
     planted_bugs::{self, PLANTED_BUGS, PlantedBug},
     scenarios::{self, LONG_SCENARIOS, SCENARIOS, Scenario},
 };
+use clap::{Args, Parser, Subcommand};
 
 /// Simulates clusters of the real node program with faults, and checks their guarantees. The same
 /// seed always gives the same run.

@@ -20,8 +20,10 @@ compile_error!(
      unset it or add the flag to it"
 );
 
+mod arguments;
 pub mod checkers;
 pub mod cluster;
+mod commands;
 pub mod driver;
 pub mod output;
 pub mod panics;
@@ -36,4 +38,5 @@ pub mod timeline;
 pub mod watchdog;
 pub mod workload;
 
+pub use commands::main;
 pub use mainstay_checkers::history;

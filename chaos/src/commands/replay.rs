@@ -3,12 +3,12 @@
 use std::process::ExitCode;
 
 use anyhow::Context;
-use mainstay_chaos::{
+
+use crate::{
+    arguments::ReplayArguments,
     output, panics,
     run::{RunPlan, run},
 };
-
-use crate::arguments::ReplayArguments;
 
 pub(crate) fn replay(arguments: &ReplayArguments) -> anyhow::Result<ExitCode> {
     panics::keep();

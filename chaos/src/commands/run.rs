@@ -16,15 +16,15 @@ use std::{
 
 use anyhow::{Context, bail};
 use indicatif::{ProgressBar, ProgressStyle};
-use mainstay_chaos::{
+use serde::Serialize;
+
+use super::run_list::RunList;
+use crate::{
+    arguments::RunArguments,
     output, panics,
     report::{BuildInfo, Report, junit},
     run::{RunJson, RunPlan, SIMULATED_MS, run as execute, worker_pool::WorkerPool},
 };
-use serde::Serialize;
-
-use super::run_list::RunList;
-use crate::arguments::RunArguments;
 
 /// The JSON document of `--json`.
 #[derive(Serialize)]

@@ -6,9 +6,11 @@ use std::{
     time::{Instant, SystemTime, UNIX_EPOCH},
 };
 
-use mainstay_chaos::{run::RunPlan, scenarios::Scenario};
-
-use crate::arguments::{RunArguments, SEEDS_MAX, SeedRange};
+use crate::{
+    arguments::{RunArguments, SEEDS_MAX, SeedRange},
+    run::RunPlan,
+    scenarios::Scenario,
+};
 
 /// The scenarios and seeds that one `chaos run` executes.
 pub(super) struct RunList {

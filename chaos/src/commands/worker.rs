@@ -3,7 +3,8 @@
 use std::process::ExitCode;
 
 use anyhow::Context;
-use mainstay_chaos::{panics, run::worker_pool};
+
+use crate::{panics, run::worker_pool};
 
 pub(crate) fn work() -> anyhow::Result<ExitCode> {
     panics::keep();
