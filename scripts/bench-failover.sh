@@ -8,7 +8,7 @@
 # Three real nodes run on loopback with default flags and data in a temporary directory. One client
 # that knows all endpoints writes continuously, with a timeout of 100 ms for each attempt. SECTIONS
 # are words of "kill transfer freeze stall" (default: all). The second program of --binary is
-# mainstay-on-a-stalling-disk, for the section stall.
+# mainstay_on_a_stalling_disk, for the section stall.
 
 # shellcheck source=scripts/measuring.sh
 source "$(dirname "$0")/measuring.sh"
@@ -69,7 +69,7 @@ section_freeze() {
 # signals. The load runs independently and ends some seconds after the stall.
 section_stall() {
   local stalled next
-  [[ -n "$stalling" ]] || stalling="$(build mainstay-tests mainstay-on-a-stalling-disk)"
+  [[ -n "$stalling" ]] || stalling="$(build mainstay-tests mainstay_on_a_stalling_disk)"
   remove_cluster
   start_cluster "$work" "$stalling"
   for _ in $(seq "$rounds"); do

@@ -7,7 +7,7 @@
 # Three real nodes run on loopback with default flags, and a store of N MiB (default: 1024). While one
 # is damaged, a client writes through the others 20 times a second. SECTIONS are words of "diverge
 # request background" (default: all); background takes up to ten minutes for each GiB of each file.
-# The second program of --binary is mainstay-on-a-stalling-disk, for the section diverge.
+# The second program of --binary is mainstay_on_a_stalling_disk, for the section diverge.
 
 # shellcheck source=scripts/measuring.sh
 source "$(dirname "$0")/measuring.sh"
@@ -56,7 +56,7 @@ end_round() { # N WHAT: called when the damage is found
 
 section_diverge() {
   local node role
-  [[ -n "$diverging" ]] || diverging="$(build mainstay-tests mainstay-on-a-stalling-disk)"
+  [[ -n "$diverging" ]] || diverging="$(build mainstay-tests mainstay_on_a_stalling_disk)"
   remove_cluster
   is_filled=""
   start_cluster "$work" "$diverging"

@@ -40,7 +40,7 @@ case "${1:-}" in
             --json "$out/damaged-logs.json"
         ;;
     plants)
-        cargo test --release --locked -p mainstay-chaos --test simulations planted_bugs -- --nocapture
+        cargo test --release --locked -p mainstay-chaos --test simulations planted_bugs -- --ignored --nocapture
         ;;
     recovery)
         "$chaos" run --scenario all --seeds 1..30 --report "$out/recovery" --json "$out/recovery.json"

@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// The maximum number of tests with running clusters.
-const PERMITS: usize = 2;
+const PERMITS: usize = 5;
 
 /// The number of log lines printed for each node after a failure.
 const LAST_LINES: usize = 60;

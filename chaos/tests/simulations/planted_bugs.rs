@@ -11,6 +11,7 @@ use mainstay_chaos::{
 use crate::{execute, first_violation, on_all_cores, plan};
 
 #[test]
+#[ignore = "second tier: planted bugs"]
 fn every_planted_bug_is_detected_within_50_seeds_and_clean_runs_pass() {
     let cases = PLANTED_BUGS.iter().map(|plant| {
         let PlantedBug { name, scenario, rules, .. } = plant;
@@ -26,6 +27,7 @@ const FURTHER: [(&str, &str, &[Rule]); 2] = [
 ];
 
 #[test]
+#[ignore = "second tier: planted bugs"]
 fn a_bug_that_breaks_several_rules_is_detected_by_each() {
     let cases = FURTHER.into_iter().map(|(name, scenario, rules)| {
         let plant = planted_bugs::find(name).expect("the bug exists");
@@ -36,6 +38,7 @@ fn a_bug_that_breaks_several_rules_is_detected_by_each() {
 
 /// Every applicable bug of etcd, in the scenario that `etcd_record` names.
 #[test]
+#[ignore = "second tier: planted bugs"]
 fn every_bug_of_etcds_record_is_detected_in_its_scenario() {
     let cases = ENTRIES.iter().filter_map(|entry| {
         let plant = planted_bugs::find(entry.plant).expect("the record names planted bugs");

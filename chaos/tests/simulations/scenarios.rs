@@ -9,7 +9,7 @@ use crate::{clean_run, first_violation, on_all_cores};
 fn no_scenario_has_a_violation() {
     let mut names: Vec<_> = SCENARIOS.iter().map(|scenario| scenario.name).collect();
     // The longest scenario starts first, so that it does not extend the total time.
-    names.sort_by_key(|name| *name != "restless-leaders");
+    names.sort_by_key(|name| *name != "sites-idle");
     let violations = on_all_cores(names, |name| first_violation(name, 1));
     let violations: Vec<_> = violations.into_iter().flatten().collect();
     assert!(violations.is_empty(), "{}", violations.join("\n"));

@@ -7,7 +7,7 @@ use mainstay_tests::{
 };
 use serde_json::json;
 
-use crate::{PROGRAM, released::unpack};
+use crate::{PROGRAM, cluster::released::unpack};
 
 /// A node with the cache below, the keys `k/000` to `k/119` of [`value`] in round 0, a snapshot that
 /// refers to a value file, and then a put of `k/000` in round 1 that returned the previous pair.

@@ -13,6 +13,7 @@ async fn follow(page: &RunbookPage) -> RunbookRunner {
 }
 
 #[tokio::test]
+#[ignore = "second tier: runbook"]
 async fn the_tutorial_works_from_the_first_write_to_the_return_of_a_lost_site() {
     let Some(_curl) = or_skip(find_program("MAINSTAY_TEST_CURL", "curl")) else { return };
     let mut page = RunbookPage::read("../tutorial.md");
@@ -24,6 +25,7 @@ async fn the_tutorial_works_from_the_first_write_to_the_return_of_a_lost_site() 
 }
 
 #[tokio::test]
+#[ignore = "second tier: runbook"]
 async fn the_examples_of_the_http_api_work() {
     let Some(_curl) = or_skip(find_program("MAINSTAY_TEST_CURL", "curl")) else { return };
     let runner = follow(&RunbookPage::read("../reference/http-api.md")).await;

@@ -3,7 +3,8 @@
 //!
 //! `released/` contains an archive for each version, created with GNU tar and `--sparse`. It has
 //! the data directories of three nodes after an orderly stop, and `answers.json` with their
-//! responses before that. From a247ec8 on it also has their archive and a saved snapshot.
+//! responses before that. From a247ec8 on it also has their archive and a saved snapshot; from
+//! 3b38199 on, the archive is encrypted with `archive.key`, and large values are recorded by digest.
 
 use std::{
     fs::{self, File},
@@ -13,17 +14,21 @@ use std::{
 };
 
 use flate2::read::GzDecoder;
-use mainstay_tests::{Client, Cluster, CommandLine, Signal, cluster_permit, free_port, until};
+use mainstay_tests::{
+    Client, Cluster, CommandLine, Signal, cluster_permit, free_port, from_base64, until,
+};
 use serde_json::{Value, json};
+use sha2::{Digest as _, Sha256};
 
 use crate::{
     PROGRAM,
-    cold_values::{small_cache, wait_for_cold_values},
+    cluster::cold_values::{small_cache, wait_for_cold_values},
 };
 
 /// The data of the released commits.
 const OF_79D0E00: &[u8] = include_bytes!("released/79d0e00.tar.gz");
 const OF_A247EC8: &[u8] = include_bytes!("released/a247ec8.tar.gz");
+const OF_3B38199: &[u8] = include_bytes!("released/3b38199.tar.gz");
 
 /// An example of format 3: two sites of one node after a failover from a1 to b1, and their archive.
 pub(crate) const FORMAT_3: &[u8] = include_bytes!("released/format-3.tar.gz");
@@ -81,13 +86,27 @@ async fn all_keys(client: &Client, revision: &Value) -> Value {
     json!({ "count": answer["count"], "kvs": answer["kvs"] })
 }
 
+/// Requires that all keys at `revision` are the `recorded` ones, with their values or their digests.
+async fn assert_keys(client: &Client, revision: &Value, recorded: &Value) {
+    let mut found = all_keys(client, revision).await;
+    let pairs = found["kvs"].as_array_mut().into_iter().flatten();
+    for (at, pair) in pairs.enumerate() {
+        if recorded["kvs"][at]["value_sha256"].is_string() {
+            let value = pair.as_object_mut().and_then(|pair| pair.remove("value"));
+            let value = from_base64(value.as_ref().and_then(Value::as_str).unwrap_or_default());
+            pair["value_sha256"] = json!(format!("{:x}", Sha256::digest(value)));
+        }
+    }
+    assert_eq!(found, *recorded, "at revision {revision}");
+}
+
 /// Requires that the node of `client` returns the recorded responses. `facts` contains the
 /// parameters of the requests.
 async fn assert_answers(client: &Client, answers: &Value, facts: &Value) {
     let list = |value: &Value| value.as_array().expect("a list").clone();
-    assert_eq!(all_keys(client, &json!("0")).await, answers["all keys"]);
+    assert_keys(client, &json!("0"), &answers["all keys"]).await;
     for revision in list(&facts["revisions"]) {
-        assert_eq!(all_keys(client, &revision).await, answers[format!("at {revision}")]);
+        assert_keys(client, &revision, &answers[format!("at {revision}")]).await;
     }
 
     let leases = gateway(client, "/v3/lease/leases", &json!({})).await;
@@ -152,12 +171,15 @@ async fn assert_first_elections(client: &Client, wanted: &[[&str; 3]]) {
 const ELECTIONS_OF_79D0E00: [[&str; 3]; 1] = [["1", "10935241892351315400", "no_leader"]];
 const ELECTIONS_OF_A247EC8: [[&str; 3]; 2] =
     [["1", "13455168047223995889", "no_leader"], ["2", "1187495661842450972", "operator"]];
+const ELECTIONS_OF_3B38199: [[&str; 3]; 2] =
+    [["1", "12724868274339983746", "no_leader"], ["2", "333413448004709518", "operator"]];
 
-/// One test for both, because they have the same peer ports.
+/// One test for all, because they have the same peer ports.
 #[tokio::test]
 async fn data_of_each_released_version_opens_intact_and_accepts_writes() {
     assert_opens(OF_79D0E00, &ELECTIONS_OF_79D0E00).await;
     assert_opens(OF_A247EC8, &ELECTIONS_OF_A247EC8).await;
+    assert_opens(OF_3B38199, &ELECTIONS_OF_3B38199).await;
 }
 
 async fn assert_opens(release: &[u8], elections: &[[&str; 3]]) {
@@ -220,7 +242,7 @@ async fn assert_opens(release: &[u8], elections: &[[&str; 3]]) {
 }
 
 #[tokio::test]
-async fn a_history_with_the_files_of_both_releases_is_read_whole() {
+async fn a_history_with_the_files_of_the_first_two_releases_is_read_whole() {
     let mut cluster = Cluster::planned(PROGRAM, 1).await;
     let history = cluster[0].plan.data_dir.join("history");
     fs::create_dir_all(&history).expect("the directory is ours");
@@ -245,9 +267,20 @@ async fn a_history_with_the_files_of_both_releases_is_read_whole() {
 
 #[tokio::test]
 async fn the_archive_and_the_saved_snapshot_of_a247ec8_restore_the_recorded_keys() {
+    assert_restores(OF_A247EC8).await;
+}
+
+#[tokio::test]
+async fn the_encrypted_archive_and_the_saved_snapshot_of_3b38199_restore_the_recorded_keys() {
+    assert_restores(OF_3B38199).await;
+}
+
+async fn assert_restores(release: &[u8]) {
     let mut cluster = Cluster::planned(PROGRAM, 1).await;
     let directory = cluster.directory().to_owned();
-    let stored = unpack_release(OF_A247EC8, &directory);
+    let stored = unpack_release(release, &directory);
+    let key_file = Some(directory.join("archive.key")).filter(|file| file.exists());
+    let key_file = key_file.map(|file| file.display().to_string());
     let revisions = stored["facts"]["archived"].as_array().expect("a list").iter();
     let points = revisions.map(|at| (format!("archive at {at}"), "archive", Some(at.to_string())));
     for (answer, source, revision) in
@@ -256,13 +289,13 @@ async fn the_archive_and_the_saved_snapshot_of_a247ec8_restore_the_recorded_keys
         let [from, into] = [source, &answer].map(|name| directory.join(name).display().to_string());
         let mut words = vec!["restore", "--from", &from, "--into", &into, "--name", "n1", "--yes"];
         words.extend(revision.iter().flat_map(|revision| ["--revision", revision]));
+        words.extend(key_file.iter().flat_map(|file| ["--archive-key-file", file]));
         CommandLine::new(PROGRAM).run(&words).await.expect_exit(0);
         (cluster[0].plan.data_dir, cluster[0].plan.bootstrap) = (into.into(), String::new());
         cluster.start(0);
         cluster[0].wait_until_started().await;
         cluster.leader().await;
-        let keys = all_keys(cluster[0].client(), &json!("0")).await;
-        assert_eq!(keys, stored["answers"][&answer], "{answer}");
+        assert_keys(cluster[0].client(), &json!("0"), &stored["answers"][&answer]).await;
         cluster.kill_all().await;
     }
 }

@@ -84,6 +84,7 @@ fn every_page_with_commands_has_a_test_and_every_page_is_on_the_list() {
 }
 
 #[tokio::test]
+#[ignore = "second tier: runbook"]
 async fn a_node_that_is_down_is_brought_back() {
     let (mut runner, history) = written("").await;
     runner.kill("n3").await;
@@ -92,6 +93,7 @@ async fn a_node_that_is_down_is_brought_back() {
 }
 
 #[tokio::test]
+#[ignore = "second tier: runbook"]
 async fn a_node_whose_data_is_lost_rejoins_the_cluster() {
     let (mut runner, history) = written("").await;
     runner.kill("n3").await;
@@ -101,6 +103,7 @@ async fn a_node_whose_data_is_lost_rejoins_the_cluster() {
 }
 
 #[tokio::test]
+#[ignore = "second tier: runbook"]
 async fn a_store_at_its_quota_takes_writes_again_when_old_keys_are_gone() {
     let (mut runner, history) = written("quota_bytes = 16777216\n").await;
     let client = runner.client("n1");
@@ -122,6 +125,7 @@ async fn a_store_at_its_quota_takes_writes_again_when_old_keys_are_gone() {
 }
 
 #[tokio::test]
+#[ignore = "second tier: runbook"]
 async fn a_lost_majority_is_recovered() {
     let (mut runner, history) = written("").await;
     for name in ["n2", "n3"] {
@@ -134,6 +138,7 @@ async fn a_lost_majority_is_recovered() {
 }
 
 #[tokio::test]
+#[ignore = "second tier: runbook"]
 async fn a_cluster_is_measured_and_a_directory_is_moved_to_another_disk() {
     let (mut runner, history) = written("").await;
     runner.follow(&page("tuning.md")).await;
@@ -143,6 +148,7 @@ async fn a_cluster_is_measured_and_a_directory_is_moved_to_another_disk() {
 }
 
 #[tokio::test]
+#[ignore = "second tier: runbook"]
 async fn all_nodes_are_restarted_one_after_the_other_while_clients_write() {
     let (mut runner, before) = written("").await;
     let clients = ["n1", "n2", "n3"].map(|name| runner.client(name));
@@ -168,6 +174,7 @@ async fn archived(client: &Client) {
 }
 
 #[tokio::test]
+#[ignore = "second tier: runbook"]
 async fn keys_that_were_deleted_by_mistake_are_put_back_from_the_archive() {
     let (mut runner, _history) = written(ARCHIVED).await;
     let client = runner.client("n1");
@@ -187,6 +194,7 @@ async fn keys_that_were_deleted_by_mistake_are_put_back_from_the_archive() {
 }
 
 #[tokio::test]
+#[ignore = "second tier: runbook"]
 async fn a_whole_cluster_is_restored_from_its_archive() {
     let (mut runner, history) = written(ARCHIVED).await;
     archived(&runner.client("n1")).await;
@@ -197,6 +205,7 @@ async fn a_whole_cluster_is_restored_from_its_archive() {
 }
 
 #[tokio::test]
+#[ignore = "second tier: runbook"]
 async fn an_archive_that_stays_unavailable_is_replaced_by_another() {
     let (mut runner, history) = written(ARCHIVED).await;
     let client = runner.client("n1");

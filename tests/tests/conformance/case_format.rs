@@ -22,7 +22,7 @@
 //!   | input                                  its standard input
 //! ```
 
-use crate::system_under_test::Version;
+use crate::conformance::system_under_test::Version;
 
 /// A case.
 #[derive(Debug)]

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use prost_reflect::{DynamicMessage, ReflectMessage as _, Value};
 
-use crate::{
+use crate::conformance::{
     case_format::{Action, Case},
     etcdctl,
     etcdctl::RunningCommand,

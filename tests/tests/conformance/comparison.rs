@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use mainstay_tests::{or_skip, report_skip};
 
-use crate::{
+use crate::conformance::{
     case_format,
     case_format::Case,
     case_runner::CaseRunner,

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::system_under_test::Version;
+use crate::conformance::system_under_test::Version;
 
 /// An intended difference.
 #[derive(Debug)]

@@ -11,7 +11,7 @@ use std::{
 use mainstay_tests::{Process, Signal, find_program, until};
 use tempfile::TempDir;
 
-use crate::message_text::relative;
+use crate::conformance::message_text::relative;
 
 /// A running command.
 pub(crate) struct RunningCommand {

@@ -22,7 +22,7 @@ use tonic::{
     metadata::MetadataMap,
 };
 
-use crate::message_text;
+use crate::conformance::message_text;
 
 /// The maximum size of a response.
 const RESPONSE_BYTES_MAX: usize = 64 * 1024 * 1024;

@@ -7,7 +7,7 @@ use futures_util::StreamExt as _;
 use mainstay_tests::{WAIT_TIMEOUT, http_client};
 use serde_json::Value;
 
-use crate::message_text::{absolute, names_a_revision, relative};
+use crate::conformance::message_text::{absolute, names_a_revision, relative};
 
 /// Fields whose value always differs, so that only their presence is compared.
 const THERE_OR_NOT: &[&str] = &[

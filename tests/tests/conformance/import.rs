@@ -25,9 +25,10 @@ use serde_json::{Value, json};
 use tokio::sync::{Mutex, MutexGuard};
 use tonic::body::Body;
 
-use crate::system_under_test::{Etcd, SystemUnderTest};
-
-pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_mainstay-under-test");
+use crate::{
+    PROGRAM,
+    conformance::system_under_test::{Etcd, SystemUnderTest},
+};
 
 /// The documented exit codes.
 pub(crate) const DONE: i32 = 0;
@@ -260,6 +261,7 @@ async fn assert_imports_everything(migration: &Migration) {
 }
 
 #[tokio::test]
+#[ignore = "second tier: long run"]
 async fn all_data_of_mainstay_is_imported_with_its_revisions() {
     assert_imports_everything(&Migration::from_mainstay().await).await;
 }
@@ -273,6 +275,7 @@ async fn all_data_of_etcd_is_imported_with_its_revisions() {
 }
 
 #[tokio::test]
+#[ignore = "second tier: long run"]
 async fn users_are_imported_with_their_passwords_and_permissions() {
     let alone = ONE_AT_A_TIME.lock().await;
     let source = match or_skip(Etcd::find().map_err(|reason| reason + "; the source was Mainstay"))
@@ -325,6 +328,7 @@ async fn users_are_imported_with_their_passwords_and_permissions() {
 }
 
 #[tokio::test]
+#[ignore = "second tier: long run"]
 async fn an_import_during_writes_to_the_source_is_a_consistent_snapshot_with_unused_revisions() {
     let migration = Migration::from_mainstay().await;
     migration.source().fill().await;
@@ -346,6 +350,7 @@ async fn an_import_during_writes_to_the_source_is_a_consistent_snapshot_with_unu
 }
 
 #[tokio::test]
+#[ignore = "second tier: long run"]
 async fn an_impossible_import_is_refused_before_anything_is_written() {
     let migration = Migration::from_mainstay().await;
     let mut source = migration.source();
@@ -382,6 +387,7 @@ async fn an_impossible_import_is_refused_before_anything_is_written() {
 }
 
 #[tokio::test]
+#[ignore = "second tier: long run"]
 async fn an_interrupted_import_is_reported_and_resumes_with_the_sources_current_data() {
     let migration = Migration::from_mainstay().await;
     let mut source = migration.source();
@@ -441,6 +447,7 @@ async fn an_interrupted_import_is_reported_and_resumes_with_the_sources_current_
 }
 
 #[tokio::test]
+#[ignore = "second tier: long run"]
 async fn an_import_that_is_given_up_leaves_a_cluster_that_takes_writes() {
     let migration = Migration::from_mainstay().await;
     let begin = json!({"begin": {"source": "77"}});

@@ -20,8 +20,11 @@ use tokio::{sync::MutexGuard, time::timeout};
 use tonic::{Status, Streaming};
 
 use crate::{
-    import::{DONE, EtcdClient, FAILED, ONE_AT_A_TIME, PROGRAM, UNAVAILABLE, put},
-    system_under_test::Etcd,
+    PROGRAM,
+    conformance::{
+        import::{DONE, EtcdClient, FAILED, ONE_AT_A_TIME, UNAVAILABLE, put},
+        system_under_test::Etcd,
+    },
 };
 
 /// An etcd and an empty cluster of the same size.
@@ -205,6 +208,7 @@ async fn write(mut etcd: EtcdClient) {
 }
 
 #[tokio::test]
+#[ignore = "second tier: long run"]
 async fn a_move_under_writes_has_every_event_and_lease_despite_a_restart_and_elections() {
     let Some(etcd) = or_skip(Etcd::find()) else { return };
     let mut live = LiveMove::start(&etcd, 3).await;
@@ -249,6 +253,7 @@ async fn a_move_under_writes_has_every_event_and_lease_despite_a_restart_and_ele
 }
 
 #[tokio::test]
+#[ignore = "second tier: long run"]
 async fn a_follower_that_etcd_has_compacted_away_copies_again_and_ends_the_watches() {
     let Some(etcd) = or_skip(Etcd::find()) else { return };
     let live = LiveMove::start(&etcd, 1).await;
@@ -286,6 +291,7 @@ async fn a_follower_that_etcd_has_compacted_away_copies_again_and_ends_the_watch
 }
 
 #[tokio::test]
+#[ignore = "second tier: long run"]
 async fn a_failed_switch_releases_etcd_and_a_quiet_one_brings_users_and_leases() {
     let Some(etcd) = or_skip(Etcd::find()) else { return };
     let live = LiveMove::start(&etcd, 1).await;

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use mainstay_tests::Process;
 
-use crate::comparison::Comparison;
+use crate::conformance::comparison::Comparison;
 
 /// The Python program, which documents its operations.
 const PROGRAM: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/conformance/patroni.py");

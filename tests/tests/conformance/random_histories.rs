@@ -7,7 +7,9 @@
 use futures_util::future::join_all;
 use mainstay_world::Rng;
 
-use crate::{case_format::Action, case_runner::CaseRunner, system_under_test::SystemUnderTest};
+use crate::conformance::{
+    case_format::Action, case_runner::CaseRunner, system_under_test::SystemUnderTest,
+};
 
 /// The number of operations in a history.
 const OPERATIONS: usize = 300;

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tonic::Code;
 
-use crate::{
+use crate::conformance::{
     etcdctl::etcdctl,
     import::{EtcdClient, ONE_AT_A_TIME},
     system_under_test::{Etcd, SystemUnderTest},
@@ -133,6 +133,7 @@ async fn compare(source: &mut EtcdClient, restored: &mut EtcdClient, compacted: 
 }
 
 #[tokio::test]
+#[ignore = "second tier: long run"]
 async fn a_real_etcd_restored_from_a_snapshot_has_every_key_revision_and_lease() {
     let Some(etcd) = or_skip(Etcd::find()) else { return };
     let Some(etcdctl) = or_skip(etcdctl()) else { return };

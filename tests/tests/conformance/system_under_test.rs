@@ -9,7 +9,10 @@ use std::{
 use mainstay_tests::{Cluster, Process, find_program, free_port, http_client, until};
 use tempfile::TempDir;
 
-use crate::grpc_client::{CallEvent, GrpcClient};
+use crate::{
+    PROGRAM,
+    conformance::grpc_client::{CallEvent, GrpcClient},
+};
 
 /// The interval of automatic progress notifications in milliseconds: the minimum that both systems
 /// support.
@@ -63,8 +66,7 @@ impl SystemUnderTest {
 
     /// Starts three nodes of Mainstay.
     pub(crate) async fn mainstay() -> Self {
-        let program = env!("CARGO_BIN_EXE_mainstay-under-test");
-        let mut cluster = Cluster::planned(program, 3).await;
+        let mut cluster = Cluster::planned(PROGRAM, 3).await;
         for at in 0..cluster.len() {
             let interval = PROGRESS_INTERVAL_MS.to_string();
             let args = ["--watch-progress-interval-ms".to_owned(), interval];

@@ -10,6 +10,7 @@ const SHARE: u32 = 30;
 const SOME: usize = 200;
 
 #[tokio::test]
+#[ignore = "second tier: hostile environment"]
 async fn nodes_with_a_share_of_a_processor_keep_their_leader_and_take_writes() {
     let mut cluster = Cluster::three(PROGRAM).await;
     let leader = cluster.leader().await;

@@ -92,6 +92,7 @@ async fn beside_others(client: &Client, command: Request) -> Response {
 }
 
 #[tokio::test]
+#[ignore = "second tier: hostile environment"]
 async fn a_delete_and_a_lease_of_very_many_keys_keep_no_node_from_responding() {
     let cluster = Cluster::three(PROGRAM).await;
     let leader = cluster.leader().await;

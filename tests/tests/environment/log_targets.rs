@@ -36,6 +36,7 @@ async fn ends_in_good_order(mut cluster: Cluster) {
 }
 
 #[tokio::test]
+#[ignore = "second tier: hostile environment"]
 async fn a_node_goes_on_when_the_reader_of_its_log_has_gone() {
     let directory = tempfile::tempdir().expect("the system has a temporary directory");
     let mut pipe = LogPipe::make(&directory.path().join("log"));
@@ -47,6 +48,7 @@ async fn a_node_goes_on_when_the_reader_of_its_log_has_gone() {
 }
 
 #[tokio::test]
+#[ignore = "second tier: hostile environment"]
 async fn an_unread_log_pipe_does_not_block_the_node_and_loses_no_lines() {
     let directory = tempfile::tempdir().expect("the system has a temporary directory");
     let mut pipe = LogPipe::make(&directory.path().join("log"));
@@ -64,6 +66,7 @@ async fn an_unread_log_pipe_does_not_block_the_node_and_loses_no_lines() {
 }
 
 #[tokio::test]
+#[ignore = "second tier: hostile environment"]
 async fn a_full_disk_for_the_log_stops_no_node() {
     let full = Path::new("/dev/full");
     let opened = OpenOptions::new().append(true).open(full);

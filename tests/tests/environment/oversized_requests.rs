@@ -204,16 +204,19 @@ async fn assert_cheaply_refused(cluster: &mut Cluster, cases: Vec<Case>) {
 }
 
 #[tokio::test]
+#[ignore = "second tier: hostile environment"]
 async fn the_native_api_refuses_requests_past_a_limit_in_little_time_and_memory() {
     assert_cheaply_refused(&mut node_with_256_mib().await, native_cases()).await;
 }
 
 #[tokio::test]
+#[ignore = "second tier: hostile environment"]
 async fn the_etcd_api_refuses_requests_past_a_limit_in_little_time_and_memory() {
     assert_cheaply_refused(&mut node_with_256_mib().await, etcd_cases()).await;
 }
 
 #[tokio::test]
+#[ignore = "second tier: hostile environment"]
 async fn a_large_request_without_a_user_is_refused_for_that_reason() {
     let mut cluster = node_with_256_mib().await;
     let client = cluster[0].client().clone();

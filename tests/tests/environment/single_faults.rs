@@ -103,6 +103,7 @@ async fn assert_others_serve(cluster: &Cluster, faulty: usize, fault: impl FnOnc
 }
 
 #[tokio::test]
+#[ignore = "second tier: hostile environment"]
 async fn a_killed_leader_keeps_no_survivor_from_taking_writes() {
     let cluster = Cluster::three(PROGRAM).await;
     let leader = cluster.leader().await;
@@ -110,6 +111,7 @@ async fn a_killed_leader_keeps_no_survivor_from_taking_writes() {
 }
 
 #[tokio::test]
+#[ignore = "second tier: hostile environment"]
 async fn a_frozen_leader_with_open_connections_keeps_no_follower_from_taking_writes() {
     let cluster = Cluster::three(PROGRAM).await;
     let leader = cluster.leader().await;
@@ -117,6 +119,7 @@ async fn a_frozen_leader_with_open_connections_keeps_no_follower_from_taking_wri
 }
 
 #[tokio::test]
+#[ignore = "second tier: hostile environment"]
 async fn a_frozen_follower_disturbs_nobody() {
     let cluster = Cluster::three(PROGRAM).await;
     let leader = cluster.leader().await;
@@ -126,6 +129,7 @@ async fn a_frozen_follower_disturbs_nobody() {
 }
 
 #[tokio::test]
+#[ignore = "second tier: hostile environment"]
 async fn a_leader_whose_disk_alone_is_full_hands_over_to_a_node_with_room() {
     let disks = [(); 3].map(|()| SmallDisk::mount(DISK_MIB));
     let Some(disks) = or_skip(disks.into_iter().collect::<Result<Vec<_>, _>>()) else { return };

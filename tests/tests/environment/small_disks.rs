@@ -24,6 +24,7 @@ pub(crate) async fn fill(client: &Client, prefix: &str, values_max: usize) -> (u
 }
 
 #[tokio::test]
+#[ignore = "second tier: hostile environment"]
 async fn a_disk_full_of_own_data_takes_deletes_and_then_writes_again() {
     let Some(disk) = or_skip(SmallDisk::mount(DISK_MIB)) else { return };
     let directory = tempfile::tempdir().expect("the system has a temporary directory");

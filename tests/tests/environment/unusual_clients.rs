@@ -4,7 +4,7 @@
 use mainstay_tests::{Client, Cluster};
 use serde_json::{Value, json};
 
-use crate::{PROGRAM, raw_http2::Call};
+use crate::{PROGRAM, environment::raw_http2::Call};
 
 /// `key: "zipped" value: "yes"` as a gzip-compressed `PutRequest`.
 const ZIPPED_PUT: [u8; 33] = [
@@ -23,6 +23,7 @@ async fn gateway(client: &Client, path: &str, request: &Value) -> Value {
 }
 
 #[tokio::test]
+#[ignore = "second tier: hostile environment"]
 async fn a_grpc_request_may_have_any_authority() {
     let cluster = Cluster::one(PROGRAM).await;
     let address = address(&cluster);
@@ -41,6 +42,7 @@ async fn a_grpc_request_may_have_any_authority() {
 }
 
 #[tokio::test]
+#[ignore = "second tier: hostile environment"]
 async fn a_compressed_request_is_understood() {
     let cluster = Cluster::one(PROGRAM).await;
     let address = address(&cluster);
@@ -52,6 +54,7 @@ async fn a_compressed_request_is_understood() {
 }
 
 #[tokio::test]
+#[ignore = "second tier: hostile environment"]
 async fn base64_in_lines_is_read_by_the_gateway() {
     let cluster = Cluster::one(PROGRAM).await;
     let client = cluster[0].client();
@@ -65,6 +68,7 @@ async fn base64_in_lines_is_read_by_the_gateway() {
 }
 
 #[tokio::test]
+#[ignore = "second tier: hostile environment"]
 async fn an_alarm_that_a_client_raises_stays_until_one_clears_it() {
     let cluster = Cluster::one(PROGRAM).await;
     let client = cluster[0].client();

@@ -1,6 +1,6 @@
 //! Checks that code which serves clients does not read the store as if no value could be cold.
 
-use crate::{code_lines, read, relative, sources};
+use crate::tidy::{code_lines, read, relative, sources};
 
 /// The crates that read the store of a running node.
 const READERS: &[&str] = &["etcd", "http", "monitoring", "node", "service"];

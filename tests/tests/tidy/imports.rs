@@ -5,7 +5,7 @@ use std::{
     path::Path,
 };
 
-use crate::{code_lines, manifests, read, relative, root, walk};
+use crate::tidy::{code_lines, manifests, read, relative, root, walk};
 
 /// The modules at the root of a crate, each with the others that it imports.
 type Imports = BTreeMap<String, BTreeSet<String>>;

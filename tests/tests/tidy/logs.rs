@@ -1,6 +1,6 @@
 //! Checks that the log lines which operators read contain no `Debug` output.
 
-use crate::{read, relative, sources};
+use crate::tidy::{read, relative, sources};
 
 /// The arguments of each `info!`, `warn!` and `error!` in `text`.
 fn log_calls(text: &str) -> impl Iterator<Item = &str> {

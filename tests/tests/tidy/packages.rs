@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::{code_lines, crate_name, manifests, read, sources};
+use crate::tidy::{code_lines, crate_name, manifests, read, sources};
 
 /// Each package, the crate that uses it, and a name that shows its job there.
 const JOBS: [(&str, &str, &str); 10] = [

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::{code_lines, read, relative, sources};
+use crate::tidy::{code_lines, read, relative, sources};
 
 /// The crates whose code runs in a node, without `client`, whose tasks serve one connection each.
 const OF_A_NODE: &[&str] = &[

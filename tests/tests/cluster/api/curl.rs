@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use crate::{
     PROGRAM,
-    disaster_recovery::archive::{archived, wait_until_archived},
+    cluster::disaster_recovery::archive::{archived, wait_until_archived},
 };
 
 async fn ask(client: &Client, method: &str, path: &str) -> Value {

@@ -46,6 +46,7 @@ async fn until_compacted(client: &Client, revision: u64) {
 }
 
 #[tokio::test]
+#[ignore = "second tier: long run"]
 async fn history_is_compacted_by_count_then_by_age_as_each_start_says() {
     let mut cluster = Cluster::planned(PROGRAM, 1).await;
     restart(&mut cluster, "--auto-compaction-mode revision --auto-compaction-retention 5").await;

@@ -18,7 +18,7 @@ use mainstay_etcd_protocol::etcdserverpb::{
 use mainstay_tests::{Cluster, WAIT_TIMEOUT, until};
 use tonic::{Code, Request, Status, Streaming, body::Body, metadata::MetadataValue};
 
-use crate::{PROGRAM, monitoring::metrics::metric};
+use crate::{PROGRAM, cluster::monitoring::metrics::metric};
 
 type Channel = Client<HttpConnector, Body>;
 
@@ -303,7 +303,7 @@ async fn enabling_authentication_makes_watchers_log_in_and_an_option_opens_the_m
     let mut api = Api::of(&cluster, 0);
     let mut watch = api.watch_from("quiet", 0).await;
     assert!(watch.message().await.expect("is open").expect("is answered").created);
-    crate::security::users::enable_for_root_and_ann(cluster[0].client()).await;
+    crate::cluster::security::users::enable_for_root_and_ann(cluster[0].client()).await;
     // On this code, and on no cancellation, etcd's Go client logs in and resumes.
     assert_eq!(watch.message().await.expect_err("ends").code(), Code::Unavailable);
     let mut watch = api.watch_from("quiet", 0).await;

@@ -98,6 +98,7 @@ async fn a_lease_is_not_restarted_by_an_election_and_its_keys_go_once_and_in_tim
 }
 
 #[tokio::test]
+#[ignore = "second tier: long run"]
 async fn keys_stay_while_their_lease_is_kept_alive_across_leader_changes() {
     let mut cluster = Cluster::three(PROGRAM).await;
     let id = cluster[0].client().grant_lease(3_000).await;
@@ -150,6 +151,7 @@ async fn keys_stay_while_their_lease_is_kept_alive_across_leader_changes() {
 }
 
 #[tokio::test]
+#[ignore = "second tier: long run"]
 async fn an_outage_neither_expires_nor_extends_a_lease() {
     let mut cluster = Cluster::three(PROGRAM).await;
     let id = cluster[0].client().grant_lease(4_000).await;

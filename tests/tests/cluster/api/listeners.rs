@@ -22,7 +22,7 @@ use mainstay_tls::{
 use mainstay_world::{RealNet, Stream};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use crate::{PROGRAM, cli::refused_starts::assert_refused};
+use crate::{PROGRAM, cluster::cli::refused_starts::assert_refused};
 
 const AES_128: &str = "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256";
 const AES_256: &str = "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384";

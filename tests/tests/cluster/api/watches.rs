@@ -137,6 +137,7 @@ async fn a_watch_that_starts_in_the_future_waits_and_one_that_is_compacted_says_
 }
 
 #[tokio::test]
+#[ignore = "second tier: long run"]
 async fn a_watch_from_the_present_on_a_follower_starts_after_the_writes_that_it_acknowledged() {
     let cluster = Cluster::three(PROGRAM).await;
     let client = cluster[cluster.others(cluster.leader().await)[0]].client();

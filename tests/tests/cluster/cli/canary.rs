@@ -8,7 +8,7 @@ use mainstay_tests::{Client, Cluster, CommandLine, Process, Signal, free_port, u
 use serde_json::{Value, json};
 
 use self::faulty_proxy::{Fault, FaultyProxy};
-use crate::{PROGRAM, security::users::enable_for_root_and_ann};
+use crate::{PROGRAM, cluster::security::users::enable_for_root_and_ann};
 
 const SOUND: i32 = 0;
 const VIOLATION: i32 = 1;
@@ -48,6 +48,7 @@ async fn stop(canary: Process, wanted: i32) -> Process {
 }
 
 #[tokio::test]
+#[ignore = "second tier: long run"]
 async fn two_canaries_find_no_violation_while_others_write_and_compact_and_the_leader_dies() {
     let mut cluster = Cluster::three(PROGRAM).await;
     let leader = cluster.leader().await;

@@ -3,7 +3,7 @@
 use mainstay_tests::{Cluster, CommandLine, CommandOutput, Signal, base64, from_base64, until};
 use serde_json::Value;
 
-use crate::{PROGRAM, cli::doctor::diagnosed};
+use crate::{PROGRAM, cluster::cli::doctor::diagnosed};
 
 /// The documented exit codes.
 const DONE: i32 = 0;
@@ -277,6 +277,7 @@ async fn a_write_whose_result_cannot_be_printed_is_reported_as_having_taken_effe
 }
 
 #[tokio::test]
+#[ignore = "second tier: long run"]
 async fn bench_measures_in_every_mode() {
     let shell = Shell::new().await;
     for mode in ["put", "get", "stale-get", "mixed", "cas", "watch"] {

@@ -4,7 +4,7 @@ use std::{fs, net::TcpListener};
 
 use mainstay_tests::{Cluster, CommandLine, free_port};
 
-use crate::{PROGRAM, cli::refused_starts::assert_refused};
+use crate::{PROGRAM, cluster::cli::refused_starts::assert_refused};
 
 const USAGE: i32 = 2;
 

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::{
     PROGRAM,
-    cli::refused_starts::{content, files_of_kind},
+    cluster::cli::refused_starts::{content, files_of_kind},
 };
 
 const DONE: i32 = 0;

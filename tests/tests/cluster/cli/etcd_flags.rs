@@ -14,7 +14,7 @@ use mainstay_tests::{
 };
 use serde_json::json;
 
-use crate::{PROGRAM, cli::refused_starts::assert_refused};
+use crate::{PROGRAM, cluster::cli::refused_starts::assert_refused};
 
 const USAGE: i32 = 2;
 

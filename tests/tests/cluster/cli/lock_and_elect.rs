@@ -91,6 +91,7 @@ async fn elect_with_listen_prints_each_change_of_the_leader() {
 }
 
 #[tokio::test]
+#[ignore = "second tier: long run"]
 async fn waiters_outlive_a_failover_of_sites_and_a_holder_does_if_its_lease_is_long_enough() {
     let site =
         |role| format!("{role} = \"/var/lib/mainstay/archive\"\nwitness = [\"10.0.0.3:2379\"]\n");

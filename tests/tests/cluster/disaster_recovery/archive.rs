@@ -6,7 +6,7 @@ use std::{fs, path::Path};
 use mainstay_tests::{BackgroundWriter, Cluster, CommandLine, S3Server, free_port, or_skip, until};
 use serde_json::Value;
 
-use crate::{PROGRAM, cli::refused_starts::assert_refused};
+use crate::{PROGRAM, cluster::cli::refused_starts::assert_refused};
 
 /// A cluster that is archived at `url`.
 pub(crate) async fn archived(count: usize, url: impl Fn(&Path) -> String) -> Cluster {
@@ -115,7 +115,7 @@ async fn an_unavailable_archive_is_reported_and_catches_up_afterwards() {
     })
     .await;
     let advice = ["The archive is failing", "mainstay backup status", "archive-unreachable.md"];
-    crate::cli::doctor::diagnosed(&cluster.endpoints(), "archive_away", &advice).await;
+    crate::cluster::cli::doctor::diagnosed(&cluster.endpoints(), "archive_away", &advice).await;
     fs::remove_file(&archive).expect("it is there");
     wait_until_archived(&cluster).await;
     let state = backup(&cluster, 0).await;

@@ -8,9 +8,11 @@ use serde_json::Value;
 
 use crate::{
     PROGRAM,
-    cli::refused_starts::assert_refused,
-    disaster_recovery::archive::{archived, wait_until_archived},
-    released::{FORMAT_3, unpack},
+    cluster::{
+        cli::refused_starts::assert_refused,
+        disaster_recovery::archive::{archived, wait_until_archived},
+        released::{FORMAT_3, unpack},
+    },
 };
 
 const FAILED: i32 = 1;

@@ -14,7 +14,7 @@ use serde_json::Value;
 
 use crate::{
     PROGRAM,
-    cli::refused_starts::{assert_refused, content, files_of_kind},
+    cluster::cli::refused_starts::{assert_refused, content, files_of_kind},
 };
 
 const FAILED: i32 = 1;
@@ -142,6 +142,7 @@ async fn a_lost_majority_comes_back_as_a_new_cluster() {
 }
 
 #[tokio::test]
+#[ignore = "second tier: long run"]
 async fn the_most_up_to_date_directory_is_used_regardless_of_argument_order() {
     let commands = CommandLine::new(PROGRAM);
     let (mut cluster, _) = written(3).await;
@@ -180,6 +181,7 @@ async fn the_most_up_to_date_directory_is_used_regardless_of_argument_order() {
 }
 
 #[tokio::test]
+#[ignore = "second tier: long run"]
 async fn a_cluster_of_which_a_node_responds_is_not_recovered() {
     let commands = CommandLine::new(PROGRAM);
     let (mut cluster, _) = written(3).await;
@@ -241,6 +243,7 @@ fn assert_refused_at_the_end(stderr: &str, words: &str) {
 }
 
 #[tokio::test]
+#[ignore = "second tier: long run"]
 async fn directories_that_cannot_be_recovered_from_are_refused_with_the_reason() {
     let commands = CommandLine::new(PROGRAM);
     let (mut cluster, _) = written(3).await;
@@ -287,6 +290,7 @@ async fn directories_that_cannot_be_recovered_from_are_refused_with_the_reason()
 }
 
 #[tokio::test]
+#[ignore = "second tier: long run"]
 async fn an_interrupted_recovery_starts_over() {
     let commands = CommandLine::new(PROGRAM);
     let (mut cluster, history) = written(3).await;

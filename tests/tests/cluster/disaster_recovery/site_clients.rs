@@ -115,6 +115,7 @@ async fn shows_epoch(runner: &RunbookRunner, node: &str, epoch: u64) {
 }
 
 #[tokio::test]
+#[ignore = "second tier: long run"]
 async fn clients_leave_the_old_primary_and_those_of_the_standby_stay() {
     let of_site =
         |role| format!("{role} = \"/var/lib/mainstay/archive\"\nwitness = [\"10.0.0.3:2379\"]\n");

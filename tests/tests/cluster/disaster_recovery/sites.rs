@@ -8,7 +8,10 @@ use mainstay_tests::{
 };
 use serde_json::Value;
 
-use crate::{PROGRAM, cli::doctor::diagnosed, runbook::page};
+use crate::{
+    PROGRAM,
+    cluster::{cli::doctor::diagnosed, runbook::page},
+};
 
 const PRIMARY: &str = "archive = \"/var/lib/mainstay/archive\"\n";
 const STANDBY: &str = "standby_of = \"/var/lib/mainstay/archive\"\n";
@@ -43,6 +46,7 @@ async fn is_refused(runner: &RunbookRunner, command: &str, words: &str) {
 }
 
 #[tokio::test]
+#[ignore = "second tier: runbook"]
 async fn a_lost_site_is_replaced_and_comes_back_and_archived_writes_are_all_there() {
     let mut runner = sites("archive_ack = \"after\"\n").await;
     is_refused(&runner, "mainstay dr failover", "mainstay dr switchover").await;
@@ -75,6 +79,7 @@ async fn a_lost_site_is_replaced_and_comes_back_and_archived_writes_are_all_ther
 }
 
 #[tokio::test]
+#[ignore = "second tier: runbook"]
 async fn the_primary_takes_writes_without_its_witness_or_its_archive() {
     let mut runner = sites("").await;
     let both = endpoints(&runner).await;
@@ -98,6 +103,7 @@ async fn take_the_archive_away(runner: &RunbookRunner) {
 }
 
 #[tokio::test]
+#[ignore = "second tier: long run"]
 async fn writes_that_a_forced_failover_gives_up_are_listed_when_the_primary_is_back() {
     let mut runner = sites("").await;
     take_the_archive_away(&runner).await;
@@ -143,16 +149,19 @@ async fn replace_the_primary(name: &str, options: &str) {
 }
 
 #[tokio::test]
+#[ignore = "second tier: runbook"]
 async fn a_cluster_that_is_restored_beside_a_standby_is_fenced_until_it_replaces_the_primary() {
     replace_the_primary("restored-cluster.md", "failover = \"on\"\n").await;
 }
 
 #[tokio::test]
+#[ignore = "second tier: runbook"]
 async fn a_cluster_that_is_recovered_beside_a_standby_is_fenced_until_it_replaces_the_primary() {
     replace_the_primary("lost-quorum.md", "").await;
 }
 
 #[tokio::test]
+#[ignore = "second tier: runbook"]
 async fn a_primary_whose_disk_is_put_back_closes_and_the_standby_has_every_write() {
     let mut runner = sites(&format!("{SHORT_PERMIT}archive_ack = \"after\"\n")).await;
     runner.kill("n1").await;
@@ -171,6 +180,7 @@ async fn a_primary_whose_disk_is_put_back_closes_and_the_standby_has_every_write
 }
 
 #[tokio::test]
+#[ignore = "second tier: runbook"]
 async fn a_standby_that_reads_another_archive_does_not_take_over() {
     let mut runner = sites(&format!("{SHORT_PERMIT}archive_ack = \"after\"\n")).await;
     runner.kill("n1").await;
@@ -186,6 +196,7 @@ async fn a_standby_that_reads_another_archive_does_not_take_over() {
 }
 
 #[tokio::test]
+#[ignore = "second tier: long run"]
 async fn drills_lose_nothing_and_watches_go_on_through_them() {
     let runner = sites("").await;
     let commands = CommandLine::new(PROGRAM);
@@ -221,6 +232,7 @@ async fn drills_lose_nothing_and_watches_go_on_through_them() {
 }
 
 #[tokio::test]
+#[ignore = "second tier: long run"]
 async fn a_witness_inside_a_site_and_a_standby_with_data_are_refused() {
     let primary = format!("{PRIMARY}{WITNESS}site = \"a\"\n");
     let mut runner = RunbookRunner::sites(PROGRAM, [&primary, "", "site = \"a\"\n"]).await;

@@ -20,7 +20,7 @@ use mainstay_tests::{
 };
 use tonic::body::Body;
 
-use crate::{PROGRAM, cli::refused_starts::assert_refused};
+use crate::{PROGRAM, cluster::cli::refused_starts::assert_refused};
 
 const FAILED: i32 = 1;
 const USAGE: i32 = 2;
@@ -133,6 +133,7 @@ async fn a_snapshot_on_standard_output_is_whole_or_the_command_fails() {
 }
 
 #[tokio::test]
+#[ignore = "second tier: long run"]
 async fn a_database_file_of_etcd_becomes_a_cluster() {
     let commands = CommandLine::new(PROGRAM);
     let (mut cluster, history) = written().await;

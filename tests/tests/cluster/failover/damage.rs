@@ -5,10 +5,10 @@ use std::{fs, os::unix::fs::FileExt as _, path::Path};
 use mainstay_tests::{Client, Cluster, CommandLine, Signal, http_client, until};
 use serde_json::json;
 
-use crate::{PROGRAM, monitoring::metrics::metric};
+use crate::{PROGRAM, cluster::monitoring::metrics::metric};
 
 /// A node that diverges at a signal.
-const DIVERGING: &str = env!("CARGO_BIN_EXE_mainstay-on-a-stalling-disk");
+const DIVERGING: &str = env!("CARGO_BIN_EXE_mainstay_on_a_stalling_disk");
 
 async fn assert_serves_nothing(node: &Client) {
     let watch = node.request("GET", "/v1/watch?key=k");

@@ -186,6 +186,7 @@ async fn transfer_while_it_lags(cluster: &mut Cluster) -> Option<Problem> {
 }
 
 #[tokio::test]
+#[ignore = "second tier: long run"]
 async fn a_transfer_to_a_node_that_lags_is_refused_and_the_leader_carries_on() {
     let mut cluster = Cluster::three(PROGRAM).await;
     let mut refused = None;
@@ -210,6 +211,7 @@ async fn a_transfer_to_a_node_that_lags_is_refused_and_the_leader_carries_on() {
 }
 
 #[tokio::test]
+#[ignore = "second tier: long run"]
 async fn a_leader_that_is_told_to_stop_hands_over_first() {
     let mut cluster = Cluster::three(PROGRAM).await;
     let writer = BackgroundWriter::start(&cluster.clients(), "load", 4);
@@ -237,6 +239,7 @@ async fn a_leader_that_is_told_to_stop_hands_over_first() {
 }
 
 #[tokio::test]
+#[ignore = "second tier: long run"]
 async fn a_killed_leader_leaves_an_election_that_says_why_and_survives_a_restart() {
     let mut cluster = Cluster::three(PROGRAM).await;
     let leader = cluster.leader().await;

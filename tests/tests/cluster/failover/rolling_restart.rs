@@ -13,7 +13,7 @@ use tokio::{
 
 use crate::{
     PROGRAM,
-    client_load::{ClientLoad, Written, assert_holds},
+    cluster::client_load::{ClientLoad, Written, assert_holds},
 };
 
 /// Together they send 500 requests per second.
@@ -51,6 +51,7 @@ async fn watch_until(mut watch: Watch, last: Arc<std::sync::OnceLock<u64>>) -> W
 }
 
 #[tokio::test]
+#[ignore = "second tier: long run"]
 async fn a_rolling_restart_loses_nothing_and_fails_no_request_of_the_client() {
     let mut cluster = Cluster::three(PROGRAM).await;
     let client = client(&cluster);

@@ -3,10 +3,10 @@
 
 use mainstay_tests::{BackgroundWriter, Cluster, Signal};
 
-use crate::failover::leader_changes::{election_of, term_at};
+use crate::cluster::failover::leader_changes::{election_of, term_at};
 
 /// A node whose disk can be stalled by a signal.
-const PROGRAM: &str = env!("CARGO_BIN_EXE_mainstay-on-a-stalling-disk");
+const PROGRAM: &str = env!("CARGO_BIN_EXE_mainstay_on_a_stalling_disk");
 
 /// The number of logical clients.
 const LOAD: usize = 8;

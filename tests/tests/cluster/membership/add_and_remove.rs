@@ -4,7 +4,7 @@
 use mainstay_tests::{BackgroundWriter, Cluster, CommandLine, CommandOutput, until};
 use serde_json::Value;
 
-use crate::{PROGRAM, cli::doctor::diagnosed};
+use crate::{PROGRAM, cluster::cli::doctor::diagnosed};
 
 const LOAD: usize = 12;
 const SOME: usize = 300;
@@ -61,6 +61,8 @@ fn id(view: &Value, name: &str) -> String {
 #[tokio::test]
 async fn a_fourth_node_joins_holds_every_key_gets_a_vote_by_itself_and_is_removed_again() {
     let mut cluster = Cluster::three(PROGRAM).await;
+    // The node stays a learner until the test has seen that, however slow the machine is.
+    cluster[0].client().configure(r#"{"learner_stable_ms":"600000"}"#).await;
     let writer = BackgroundWriter::start(&cluster.clients(), "load", LOAD);
     writer.acknowledges(SOME).await;
     let leader = cluster.leader().await;
@@ -80,6 +82,7 @@ async fn a_fourth_node_joins_holds_every_key_gets_a_vote_by_itself_and_is_remove
     let status = CommandLine::new(PROGRAM);
     let status = status.run(&["status", "--endpoints", &cluster[through].plan.url()]).await;
     assert!(status.expect_exit(0).stdout.contains("autopilot: wait n4"), "{}", status.stdout);
+    cluster[0].client().configure(r#"{"learner_stable_ms":"100"}"#).await;
     wait_for_view(&cluster, fourth, &["n1:voter", "n2:voter", "n3:voter", "n4:voter"], 1).await;
     writer.acknowledges(SOME).await;
 
@@ -124,6 +127,7 @@ async fn a_fourth_node_joins_holds_every_key_gets_a_vote_by_itself_and_is_remove
 }
 
 #[tokio::test]
+#[ignore = "second tier: long run"]
 async fn a_wiped_node_replaces_its_old_member_with_one_command_and_no_write_is_lost() {
     let mut cluster = Cluster::three(PROGRAM).await;
     cluster[0].client().configure(r#"{"learner_stable_ms":"100"}"#).await;
@@ -171,6 +175,7 @@ async fn a_wiped_node_replaces_its_old_member_with_one_command_and_no_write_is_l
 }
 
 #[tokio::test]
+#[ignore = "second tier: long run"]
 async fn unsafe_or_invalid_membership_changes_are_refused_with_a_remedy() {
     let mut cluster = Cluster::three(PROGRAM).await;
     let leader = cluster.leader().await;
@@ -223,6 +228,7 @@ async fn unsafe_or_invalid_membership_changes_are_refused_with_a_remedy() {
 }
 
 #[tokio::test]
+#[ignore = "second tier: long run"]
 async fn a_leader_that_is_removed_hands_over_first() {
     let mut cluster = Cluster::three(PROGRAM).await;
     let leader = cluster.leader().await;

@@ -69,6 +69,7 @@ async fn a_wiped_node_and_a_removed_node_rejoin_with_unchanged_options() {
 }
 
 #[tokio::test]
+#[ignore = "second tier: long run"]
 async fn nodes_that_were_scaled_away_are_removed_and_can_come_back() {
     let mut cluster = Cluster::planned(PROGRAM, 3).await;
     for at in 0..3 {

@@ -131,6 +131,7 @@ async fn one_member_grows_to_three_and_shrinks_again_by_the_calls_of_kubeadm() {
 }
 
 #[tokio::test]
+#[ignore = "second tier: long run"]
 async fn a_member_added_as_a_voter_gets_its_vote_and_a_wiped_directory_does_not_get_its_id() {
     let mut cluster = founded().await;
     cluster[0].client().configure(r#"{"autopilot": false, "learner_stable_ms": 600000}"#).await;

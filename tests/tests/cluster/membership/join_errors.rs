@@ -10,7 +10,7 @@ use tokio::{
     task::JoinHandle,
 };
 
-use crate::{PROGRAM, cli::refused_starts::assert_refused};
+use crate::{PROGRAM, cluster::cli::refused_starts::assert_refused};
 
 /// The exit codes of the command line.
 const FAILED: i32 = 1;

@@ -10,7 +10,7 @@ use mainstay_world::RealNet;
 
 use crate::{
     PROGRAM,
-    client_load::{ClientLoad, assert_holds},
+    cluster::client_load::{ClientLoad, assert_holds},
 };
 
 /// The number of programs for each client.
@@ -41,6 +41,7 @@ async fn wait_for_view(cluster: &Cluster, at: usize, name: &str, is_voter: bool)
 }
 
 #[tokio::test]
+#[ignore = "second tier: long run"]
 async fn clients_follow_a_cluster_whose_nodes_are_all_replaced_and_no_request_fails() {
     let mut cluster = Cluster::three(PROGRAM).await;
     // The default of ten seconds for each promotion would make the test too long.

@@ -8,7 +8,7 @@ use tokio::{
     net::{TcpListener, TcpStream},
 };
 
-use crate::{PROGRAM, security::users::enable_for_root_and_ann};
+use crate::{PROGRAM, cluster::security::users::enable_for_root_and_ann};
 
 /// A key that would run a script if a page interpreted it as markup.
 const HOSTILE: &str = "<img src=x onerror=document.title='owned'>";
@@ -71,6 +71,7 @@ async fn the_open_console_follows_the_loss_of_the_leader_and_keys_stay_text() {
 }
 
 #[tokio::test]
+#[ignore = "second tier: long run"]
 async fn a_user_logs_in_below_a_path_and_reads_its_keys_without_a_quorum() {
     let Some(browser) = or_skip(Browser::open().await) else { return };
     let mut cluster = Cluster::planned(PROGRAM, 2).await;

@@ -8,8 +8,10 @@ use serde_json::json;
 
 use crate::{
     PROGRAM,
-    http_receiver::{HttpReceiver, ReceivedRequest},
-    monitoring::metrics::metric,
+    cluster::{
+        http_receiver::{HttpReceiver, ReceivedRequest},
+        monitoring::metrics::metric,
+    },
 };
 
 /// A serving cluster whose nodes have these flags, a secret for webhooks, and keys for a bucket.
@@ -61,6 +63,7 @@ async fn run(cluster: &Cluster, line: &str) -> CommandOutput {
 }
 
 #[tokio::test]
+#[ignore = "second tier: long run"]
 async fn an_outage_is_announced_without_a_quorum_and_remembered_after_a_restart() {
     let webhook = HttpReceiver::start(200).await;
     let flags = format!("--health-check-interval-ms 500 --webhook-urls {}", webhook.url);
@@ -108,6 +111,7 @@ async fn writes_that_an_operator_refuses_spend_no_error_budget() {
 }
 
 #[tokio::test]
+#[ignore = "second tier: long run"]
 async fn a_failing_webhook_is_notified_later_and_does_not_delay_the_others() {
     let (failing, working) = (HttpReceiver::start(503).await, HttpReceiver::start(200).await);
     let urls = format!("{}/hunter2,{}", failing.url, working.url);

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use mainstay_tests::until;
 use serde_json::Value;
 
-use crate::{
+use crate::cluster::{
     http_receiver::HttpReceiver,
     monitoring::reliability::{reported, started},
 };

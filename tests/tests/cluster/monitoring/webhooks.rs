@@ -6,8 +6,10 @@ use mainstay_tests::{Cluster, Signal, until};
 
 use crate::{
     PROGRAM,
-    http_receiver::{HttpReceiver, ReceivedRequest},
-    monitoring::reliability::{notified, reported, started},
+    cluster::{
+        http_receiver::{HttpReceiver, ReceivedRequest},
+        monitoring::reliability::{notified, reported, started},
+    },
 };
 
 async fn first_request(receiver: &HttpReceiver) -> ReceivedRequest {
@@ -15,6 +17,7 @@ async fn first_request(receiver: &HttpReceiver) -> ReceivedRequest {
 }
 
 #[tokio::test]
+#[ignore = "second tier: long run"]
 async fn an_undelivered_notification_is_sent_after_a_restart() {
     let webhook = HttpReceiver::start(503).await;
     let mut cluster = started(1, &format!("--webhook-urls {}", webhook.url)).await;

@@ -5,7 +5,7 @@ use std::{fs, os::unix::fs::FileExt as _, path::Path};
 use mainstay_tests::{RunbookRunner, until};
 
 use super::{page, written};
-use crate::security::users::enable_for_root_and_ann;
+use crate::cluster::security::users::enable_for_root_and_ann;
 
 fn flip(file: &Path, offset: u64) {
     let file = fs::OpenOptions::new().read(true).write(true).open(file).expect("opens");
@@ -25,6 +25,7 @@ async fn has_recorded(runner: &RunbookRunner, flags: &str, step: &str, times: us
 }
 
 #[tokio::test]
+#[ignore = "second tier: runbook"]
 async fn a_node_that_has_given_up_after_three_repairs_is_replaced() {
     let (mut runner, history) = written("").await;
     for (step, times) in [("repaired", 1), ("repaired", 2), ("repaired", 3), ("gave_up", 1)] {
@@ -45,6 +46,7 @@ async fn a_node_that_has_given_up_after_three_repairs_is_replaced() {
 }
 
 #[tokio::test]
+#[ignore = "second tier: runbook"]
 async fn a_node_without_its_record_rejoins_a_cluster_with_users_and_founds_no_other() {
     let (mut runner, history) = written("").await;
     enable_for_root_and_ann(&runner.client("n1")).await;

@@ -10,8 +10,10 @@ use mainstay_world::RealNet;
 use super::{SOME, page, written};
 use crate::{
     PROGRAM,
-    client_load::ClientLoad,
-    security::users::{enable_for_root_and_ann, log_in},
+    cluster::{
+        client_load::ClientLoad,
+        security::users::{enable_for_root_and_ann, log_in},
+    },
 };
 
 const NODES: [&str; 3] = ["n1", "n2", "n3"];
@@ -26,6 +28,7 @@ async fn status_of_read(client: &Client, authorization: &str) -> u16 {
 }
 
 #[tokio::test]
+#[ignore = "second tier: runbook"]
 async fn a_cluster_is_secured_and_its_authority_is_rotated_while_clients_write() {
     let mut runner = RunbookRunner::three(PROGRAM, "").await;
     fs::write(runner.file("root.password"), "top\n").expect("is written");
@@ -51,6 +54,7 @@ async fn a_cluster_is_secured_and_its_authority_is_rotated_while_clients_write()
 }
 
 #[tokio::test]
+#[ignore = "second tier: runbook"]
 async fn root_gets_a_new_password_and_a_leaked_token_ends() {
     let (mut runner, _history) = written("").await;
     let client = runner.client("n2");

@@ -47,6 +47,7 @@ async fn assert_undisturbed(cluster: &mut Cluster, term: u64, history: &WriteHis
 }
 
 #[tokio::test]
+#[ignore = "second tier: long run"]
 async fn garbage_on_the_peer_port_closes_that_connection_only() {
     let mut cluster = Cluster::three(PROGRAM).await;
     let term = cluster[0].client().get("none").response().await.number("Mainstay-Term");

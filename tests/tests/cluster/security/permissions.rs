@@ -255,6 +255,7 @@ fn documented() -> BTreeMap<String, String> {
 }
 
 #[tokio::test]
+#[ignore = "second tier: long run"]
 async fn every_call_requires_the_documented_permissions() {
     let cluster = Cluster::one(PROGRAM).await;
     let client = cluster[0].client().clone();

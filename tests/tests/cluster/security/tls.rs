@@ -15,7 +15,7 @@ use mainstay_world::RealNet;
 
 use crate::{
     PROGRAM,
-    client_load::{ClientLoad, assert_holds},
+    cluster::client_load::{ClientLoad, assert_holds},
 };
 
 /// Together they send 500 requests per second.
@@ -72,6 +72,7 @@ fn secured(cluster: &Cluster, directory: &Path, own: &IssuedCertificate) -> Clie
 }
 
 #[tokio::test]
+#[ignore = "second tier: long run"]
 async fn a_running_cluster_moves_to_tls_and_replaces_its_authority_without_a_failed_request() {
     let mut cluster = Cluster::three(PROGRAM).await;
     let directory = cluster.directory().join("tls");

@@ -73,6 +73,7 @@ pub(crate) async fn log_in(client: &Client, name: &str, password: &str) -> Strin
 }
 
 #[tokio::test]
+#[ignore = "second tier: long run"]
 async fn a_jwt_is_valid_on_every_node_until_it_expires_and_a_password_without_a_quorum() {
     let mut cluster = Cluster::planned(PROGRAM, 2).await;
     // Any private key will do.

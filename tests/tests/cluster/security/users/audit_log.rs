@@ -17,6 +17,7 @@ async fn has_line(path: &Path, parts: &[&str]) {
 }
 
 #[tokio::test]
+#[ignore = "second tier: long run"]
 async fn a_line_names_the_change_and_its_outcome_and_sighup_reopens_a_moved_file() {
     let mut cluster = Cluster::planned(PROGRAM, 3).await;
     let (path, moved) = (cluster.directory().join("audit"), cluster.directory().join("moved"));

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use crate::{
     PROGRAM,
-    security::users::{enable_for_root_and_ann, log_in},
+    cluster::security::users::{enable_for_root_and_ann, log_in},
 };
 
 /// The commands that need no running cluster.
@@ -56,6 +56,7 @@ const COMMANDS: &[(&str, i32)] = &[
 ];
 
 #[tokio::test]
+#[ignore = "second tier: long run"]
 async fn every_command_logs_in_and_reads_the_password_once() {
     let mut cluster = Cluster::planned(PROGRAM, 1).await;
     let directory = cluster.directory().to_owned();

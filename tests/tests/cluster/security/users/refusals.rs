@@ -4,7 +4,7 @@ use mainstay_tests::{Cluster, CommandLine, Signal, until};
 
 use crate::{
     PROGRAM,
-    security::users::{DONE, FAILED, Shell, enable_for_root_and_ann},
+    cluster::security::users::{DONE, FAILED, Shell, enable_for_root_and_ann},
 };
 
 #[tokio::test]
