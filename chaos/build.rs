@@ -1,9 +1,13 @@
-//! Records the compiler version, because a seed reproduces a run only with the same toolchain.
+//! Records the commit and the compiler version, because a seed reproduces a run only with both.
+
+#[path = "../crates/cli/build/commit.rs"]
+mod commit;
 
 use std::process::Command;
 
 fn main() {
     println!("cargo:rerun-if-changed=build.rs");
+    commit::pass_on("..", 40);
     let compiler = std::env::var("RUSTC").unwrap_or_else(|_unset| "rustc".to_owned());
     let version = Command::new(compiler).arg("--version").output();
     let version = version.ok().and_then(|output| String::from_utf8(output.stdout).ok());

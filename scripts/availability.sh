@@ -5,7 +5,7 @@
 #
 # The rates: each of three nodes fails once in 720 hours, and all are restarted in turn once a week.
 # The outages come from the simulator's random faults (--seeds, 40) and from three real nodes
-# (bench-failover.sh, --rounds, 5). Every failure counts as the longest outage that any single fault
+# (bench.sh failover, --rounds, 5). Every failure counts as the longest outage that any single fault
 # caused, and every restart as the longest transfer of leadership. A lost majority is not measured:
 # it is shown separately, for independent failures that take an hour to repair.
 # Programs that are not given are built first.
@@ -19,7 +19,7 @@ build_mainstay
 
 "$chaos" run --scenario swarm --seeds "1..$seeds" --jobs "$(nproc)" --json "$work/runs.json" >&2
 # Its second program is only for stalled disks, which the simulator covers here.
-scripts/bench-failover.sh --binary "$mainstay" "$mainstay" --rounds "$rounds" \
+scripts/bench.sh failover --binary "$mainstay" "$mainstay" --rounds "$rounds" \
   --only "kill transfer freeze" >"$work/real"
 
 real() { grep -E "^($1)" "$work/real" | cut -c54- | awk '{ print $2 }' | worst; } # ROWS of the table

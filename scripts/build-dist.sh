@@ -71,6 +71,8 @@ rm -rf "$target/profiled"
 build_dist "$target/profiled" "-Cprofile-use=$counts/merged.profdata"
 if [[ -n "$packages" ]]; then
   echo "packaging" >&2
-  scripts/package.sh --binary "$target/profiled/$host/dist/mainstay" --into "$packages" >&2
+  cargo build --quiet --locked --release -p mainstay-chaos
+  scripts/package.sh --binary "$target/profiled/$host/dist/mainstay" --chaos "$target/release/chaos" \
+    --into "$packages" >&2
 fi
 echo "$target/profiled/$host/dist"

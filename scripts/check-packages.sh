@@ -50,8 +50,10 @@ mkdir "$work/tarball"
 tar --extract --directory "$work/tarball" --strip-components 2 --file "$packages"/*.tar.gz
 serves tarball env MAINSTAY_DATA_DIR="$work/tarball-data" "$work/tarball/mainstay" serve
 "$work/tarball/mainstay" config check --options-only "$work/tarball/deploy/mainstay.toml" >/dev/null
+"$work/tarball/chaos" run --scenario lost-zone >/dev/null
 
 dpkg-deb --extract "$packages"/*.deb "$work/deb"
+"$work/deb/usr/bin/chaos" list >/dev/null
 test -s "$work/deb/usr/share/man/man1/mainstay.1.gz"
 [[ "$(dpkg-deb --field "$packages"/*.deb Depends)" == *ca-certificates* ]]
 serves deb env MAINSTAY_DATA_DIR="$work/deb-data" "$work/deb/usr/bin/mainstay" serve

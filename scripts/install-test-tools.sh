@@ -11,6 +11,7 @@
 #   chromedriver   Debian's package, installed with Chromium on the system; this needs root
 #   kubernetes     its servers, kubeadm, kubectl and Helm: the packages of conda-forge, below the
 #                  target directory; this needs micromamba
+#   manual         mdbook and lychee for scripts/manual.sh, in the same way
 #
 # Except for moto, a program in PATH is used as it is. If one cannot be installed, the script still
 # installs the others, and then fails.
@@ -53,18 +54,27 @@ install_chromedriver() {
     apt_get install --yes --no-install-recommends chromium chromium-driver >/dev/null
 }
 
-install_kubernetes() {
-  local program programs=(kube-apiserver kube-controller-manager kube-scheduler kubeadm kubectl helm)
+from_conda_forge() { # DIRECTORY "PROGRAM..." PACKAGE...
+  local program programs prefix=$tools/$1
+  read -ra programs <<<"$2"
   hash "${programs[@]}" 2>/dev/null && return
   command -v micromamba >/dev/null || {
     echo "put micromamba into PATH, or else ${programs[*]}"
     return 1
   }
-  rm -rf "$tools/kubernetes" &&
-    timeout 900 micromamba create --quiet --yes --prefix "$tools/kubernetes" \
-      --override-channels --channel conda-forge \
-      kubernetes-server=1.34.3 kubernetes-client=1.34.3 kubernetes-helm=4.2.0 &&
-    for program in "${programs[@]}"; do ln -sf "$tools/kubernetes/bin/$program" "$tools/bin"; done
+  rm -rf "$prefix" &&
+    timeout 900 micromamba create --quiet --yes --prefix "$prefix" \
+      --override-channels --channel conda-forge "${@:3}" &&
+    for program in "${programs[@]}"; do ln -sf "$prefix/bin/$program" "$tools/bin"; done
+}
+
+install_kubernetes() {
+  from_conda_forge kubernetes "kube-apiserver kube-controller-manager kube-scheduler kubeadm kubectl helm" \
+    kubernetes-server=1.34.3 kubernetes-client=1.34.3 kubernetes-helm=4.2.0
+}
+
+install_manual() {
+  from_conda_forge manual "mdbook lychee" mdbook=0.5.2 lychee=0.23.0
 }
 
 (($#)) || set -- etcd moto chromedriver

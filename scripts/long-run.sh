@@ -10,7 +10,8 @@
 #   scripts/long-run.sh jitter      24 simulated hours of 30 % jitter, without an election
 #   scripts/long-run.sh maintenance 24 simulated hours of restarts, transfers, compactions and
 #                                   changes of members
-#   scripts/long-run.sh sites       1,000 lost sites with their recovery times, and twice 10,000 failovers
+#   scripts/long-run.sh sites       1,000 lost sites with their recovery times, failovers and mistakes
+#   scripts/long-run.sh failovers   10,000 failovers with everything that a seed can draw for two sites
 #   scripts/long-run.sh load        an hour of real processes under full load without an election
 #   scripts/long-run.sh kubernetes  every scenario of scripts/check-kubernetes.sh at its full size,
 #                                   with two API servers
@@ -65,6 +66,13 @@ case "${1:-}" in
         # Twenty times 72 minutes.
         "$chaos" run --scenario short-permit-for-an-hour --seeds 1..20 --jobs "$jobs"
         ;;
+    failovers)
+        "$chaos" run --scenario sites-swarm --seeds 1..350 --jobs "$jobs" --json "$out/sites-swarm.json"
+        "$chaos" run --scenario sites-swarm-at-three-nodes --seeds 1..100 --jobs "$jobs" \
+            --json "$out/sites-swarm-at-three-nodes.json"
+        "$chaos" run --scenario sites-without-witness --seeds 1..100 --jobs "$jobs" \
+            --json "$out/sites-without-witness.json"
+        ;;
     load)
         scripts/full-load.sh --seconds 3600 --keep-logs "$out/load"
         ;;
@@ -73,7 +81,7 @@ case "${1:-}" in
             --keep-logs "$out/kubernetes" | tee "$out/kubernetes.txt"
         ;;
     *)
-        echo "which long run? there are swarm, scenarios, fresh, damaged-logs, plants, recovery, jitter, maintenance, sites, load, kubernetes" >&2
+        echo "which long run? there are swarm, scenarios, fresh, damaged-logs, plants, recovery, jitter, maintenance, sites, failovers, load, kubernetes" >&2
         exit 2
         ;;
 esac

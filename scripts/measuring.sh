@@ -25,7 +25,7 @@ fail() { echo "$*" >&2; exit 1; }
 # `operands` names. Paths are made absolute, because the script goes on in the repository's root.
 read_options() {
   local name names synopsis
-  header="$(sed -n '2,/^$/s/^# \{0,1\}//p' "$0")"
+  header="$(sed -n '1,/^$/{/^#!/d;s/^# \{0,1\}//p;}' "${described_in:-$0}")"
   read -ra names <<<"${operands:-}"
   while (($#)); do
     synopsis="(\[|\| )$1( ([A-Za-z]+)|\]| \|)"
@@ -129,6 +129,17 @@ serve() { # N DIRECTORY OPTION...: data and log in DIRECTORY
 }
 
 founder() { echo "m$1=127.0.0.1:$(($(mainstay_port "$1") + 1))"; } # N: as in --bootstrap
+
+start_sole_mainstay() { serve 0 "$work" --bootstrap "$(founder 0)"; }
+
+start_sole_etcd() { # the program `etcd`, in the place of node 0
+  local client peer
+  client="$(mainstay_url 0 "")" peer="http://$(founder 0 | cut -d= -f2)"
+  daemon "$work/m0.log" "${etcd:?}" --name m0 --data-dir "$work/m0" --initial-cluster "m0=$peer" \
+    --listen-client-urls "$client" --advertise-client-urls "$client" \
+    --listen-peer-urls "$peer" --initial-advertise-peer-urls "$peer"
+  mainstay_pids[0]=$!
+}
 
 start_mainstay_node() { # N [DIRECTORY [PROGRAM]]: one of three founders
   mainstay="${3:-$mainstay}" serve "$1" "${2:-$work}" --bootstrap "$(founder 0),$(founder 1),$(founder 2)"

@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
 # Packs a built program: a tarball, a Debian package, two container images, an SBOM and checksums.
 #
-#   scripts/package.sh --binary PROGRAM --into DIR
+#   scripts/package.sh --binary PROGRAM --chaos SIMULATOR --into DIR
 #
 # scripts/build-dist.sh calls it with the shipped program. It needs no container engine: the images are
 # written as an OCI layout that `docker load` and `podman load` read. The same commit, program and
-# system give the same files. It needs Debian or Ubuntu with ca-certificates, jq and objdump, and cargo
-# for the SBOM. scripts/check-packages.sh starts a node from each package.
+# system give the same files. It needs Debian or Ubuntu with ca-certificates, jq and objdump, cargo for
+# the SBOM, and the tools of scripts/manual.sh. scripts/check-packages.sh starts a node from each package.
 
 set -euo pipefail
 
@@ -15,15 +15,16 @@ usage() {
   exit 2
 }
 
-program="" into=""
+program="" chaos="" into=""
 while (($#)); do
   case "$1" in
     --binary) program="$(realpath "${2:?--binary needs a program}")"; shift 2 ;;
+    --chaos) chaos="$(realpath "${2:?--chaos needs a program}")"; shift 2 ;;
     --into) mkdir -p "${2:?--into needs a directory}"; into="$(realpath "$2")"; shift 2 ;;
     *) usage ;;
   esac
 done
-[[ -n "$program" && -n "$into" ]] || usage
+[[ -n "$program" && -n "$chaos" && -n "$into" ]] || usage
 
 cd "$(dirname "$0")/.."
 work="$(mktemp -d)"
@@ -49,10 +50,12 @@ pack() { # DIRECTORY: a tar archive on standard output that depends on the conte
 files="$work/files"
 mkdir -p "$files/man" "$files/completions"
 install -m 755 "$program" "$files/mainstay"
+install -m 755 "$chaos" "$files/chaos"
 "$program" man "$files/man"
 for shell in bash zsh fish; do "$program" completion "$shell" >"$files/completions/$shell"; done
 cp LICENSE README.md "$files"
 cp -r deploy "$files/deploy"
+PATH="$(scripts/install-test-tools.sh manual):$PATH" scripts/manual.sh "$files/manual" >&2
 "$program" config init >"$files/deploy/mainstay.toml"
 
 # ---- the tarball --------------------------------------------------------------------------------
@@ -66,16 +69,18 @@ pack "$work/tarball" | gzip -n >"$into/$name.tar.gz"
 
 deb="$work/deb"
 install -D -m 755 "$program" "$deb/usr/bin/mainstay"
+install -D -m 755 "$chaos" "$deb/usr/bin/chaos"
 install -D -m 644 deploy/systemd/mainstay@.service "$deb/usr/lib/systemd/system/mainstay@.service"
 install -D -m 644 "$files/deploy/mainstay.toml" "$deb/usr/share/doc/mainstay/examples/n1.toml"
 install -D -m 644 LICENSE "$deb/usr/share/doc/mainstay/copyright"
+cp -r "$files/manual" "$deb/usr/share/doc/mainstay/manual"
 install -D -m 644 "$files/completions/bash" "$deb/usr/share/bash-completion/completions/mainstay"
 install -D -m 644 "$files/completions/zsh" "$deb/usr/share/zsh/vendor-completions/_mainstay"
 install -D -m 644 "$files/completions/fish" "$deb/usr/share/fish/vendor_completions.d/mainstay.fish"
 install -d -m 755 "$deb/etc/mainstay" "$deb/usr/share/man/man1" "$deb/DEBIAN"
 for page in "$files"/man/*.1; do gzip -n <"$page" >"$deb/usr/share/man/man1/${page##*/}.gz"; done
 # The newest symbols of glibc that the program needs.
-glibc="$(objdump -T "$program" | grep -o 'GLIBC_[0-9.]*' | sort -V | tail -1)"
+glibc="$(objdump -T "$program" "$chaos" | grep -o 'GLIBC_[0-9.]*' | sort -V | tail -1)"
 cat >"$deb/DEBIAN/control" <<CONTROL
 Package: mainstay
 Version: $version
@@ -193,7 +198,7 @@ system="$(dpkg-query --show --showformat '${Package} ${Version}\n' \
   ca-certificates "libc6:$arch" "libgcc-s1:$arch")"
 # shellcheck source=/dev/null
 vendor="$(source /etc/os-release && echo "$ID")"
-cargo tree --locked --quiet -p mainstay-cli --edges normal --prefix none --format '{p}|{l}' |
+cargo tree --locked --quiet -p mainstay-cli -p mainstay-chaos --edges normal --prefix none --format '{p}|{l}' |
   sed 's/ (\*)//; s/ (proc-macro)//; s/ (\/[^)]*)//' | sort -u |
   jq --raw-input --slurp --arg version "$version" --arg system "$system" --arg vendor "$vendor" '{
     bomFormat: "CycloneDX", specVersion: "1.5", version: 1,

@@ -1,12 +1,21 @@
 //! The command line of `chaos`. Doc comments on the arguments are the help text.
 
-use std::{path::PathBuf, time::Duration};
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
 
 use crate::{
     planted_bugs::{self, PLANTED_BUGS, PlantedBug},
-    scenarios::{self, LONG_SCENARIOS, SCENARIOS, Scenario},
+    run::RunPlan,
+    scenarios::{self, AnyScenario, FileScenario},
 };
+use anyhow::Context as _;
 use clap::{Args, Parser, Subcommand};
+
+/// Where the pages of failed runs go without `--report`.
+pub(crate) const PAGES_DEFAULT: &str = "chaos-report";
 
 /// Simulates clusters of the real node program with faults, and checks their guarantees. The same
 /// seed always gives the same run.
@@ -21,10 +30,18 @@ pub(crate) struct Arguments {
 pub(crate) enum Command {
     /// List the scenarios and the bugs that can be planted
     List,
+    /// Print a built-in scenario file, as a start for your own
+    Show {
+        /// The scenario, such as lost-zone or site-failover
+        #[arg(value_name = "NAME", value_parser = scenario)]
+        scenario: AnyScenario,
+    },
     /// Run scenarios and report violations
     Run(RunArguments),
     /// Repeat the run of one seed and print its events
     Replay(ReplayArguments),
+    /// Reduce a failing run to few faults and clients, and write it as a scenario file
+    Shrink(ShrinkArguments),
     /// Execute runs for a parent process
     #[command(hide = true)]
     Worker,
@@ -32,17 +49,21 @@ pub(crate) enum Command {
 
 #[derive(Debug, Args)]
 pub(crate) struct RunArguments {
-    /// The scenario; `all` runs all except those that simulate an hour, `long` runs those
-    #[arg(long, value_name = "NAME", default_value = "all", value_parser = scenarios)]
-    pub(crate) scenario: ScenarioSelection,
+    /// Scenario files
+    #[arg(value_name = "FILE")]
+    files: Vec<PathBuf>,
+    /// Built-in scenarios; `all` are all except those that simulate an hour, `long` those [default:
+    /// all, unless files are given]
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',', value_parser = scenarios)]
+    scenario: Vec<ScenarioSelection>,
     /// Run this seed
     #[arg(long, value_name = "N", conflicts_with = "seeds")]
     pub(crate) seed: Option<u64>,
     /// Run the seeds from A to B, both included
     #[arg(long, value_name = "A..B", value_parser = seeds)]
     pub(crate) seeds: Option<SeedRange>,
-    /// Start new runs for this time, such as 90s, 5m or 2h; with random seeds unless --seeds is
-    /// given
+    /// Start new runs for this time, such as 90s, 5m or 2h, and share it equally among the scenarios;
+    /// with random seeds unless --seeds is given
     #[arg(long = "for", value_name = "TIME", conflicts_with = "seed", value_parser = duration)]
     pub(crate) duration: Option<Duration>,
     /// Plant this bug in the node, to check that a violation is reported
@@ -54,46 +75,98 @@ pub(crate) struct RunArguments {
     /// Write the results of all runs to this file as JUnit XML, for CI systems
     #[arg(long, value_name = "FILE")]
     pub(crate) junit: Option<PathBuf>,
-    /// Write a report to this directory, as one HTML page
+    /// Write a report of all runs to this directory, and the page of each failed run [default: only
+    /// the latter, to chaos-report]
     #[arg(long, value_name = "DIR")]
     pub(crate) report: Option<PathBuf>,
-    /// Number of processes that run seeds in parallel; --report requires 1
+    /// Number of processes that run seeds in parallel
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=256))]
     pub(crate) jobs: u16,
+    /// Print every counter of what the runs contained
+    #[arg(long)]
+    pub(crate) counters: bool,
+}
+
+impl RunArguments {
+    /// The files and the built-in scenarios, each once.
+    pub(crate) fn scenarios(&self) -> anyhow::Result<Vec<AnyScenario>> {
+        let mut all = self.files.iter().map(|path| load(path)).collect::<Result<Vec<_>, _>>()?;
+        for scenario in self.scenario.iter().flat_map(|selection| &selection.0) {
+            if !all.iter().any(|known| known.arguments() == scenario.arguments()) {
+                all.push(scenario.clone());
+            }
+        }
+        for (at, scenario) in all.iter().enumerate() {
+            let name = scenario.name();
+            let is_new = all[..at].iter().all(|earlier| earlier.name() != name);
+            anyhow::ensure!(is_new, "two scenarios are called {name}; rename a file");
+        }
+        Ok(if all.is_empty() { scenarios::short().collect() } else { all })
+    }
+}
+
+/// Selects one run.
+#[derive(Debug, Args)]
+pub(crate) struct OneRun {
+    /// The scenario file
+    #[arg(value_name = "FILE", required_unless_present = "scenario", conflicts_with = "scenario")]
+    file: Option<PathBuf>,
+    /// The built-in scenario
+    #[arg(long, value_name = "NAME", value_parser = scenario)]
+    scenario: Option<AnyScenario>,
+    /// The seed of the run
+    #[arg(long, value_name = "N")]
+    seed: u64,
+    /// The bug that was planted
+    #[arg(long, value_name = "BUG", value_parser = plant)]
+    plant: Option<&'static PlantedBug>,
+    /// Write the page that explains the failure to this directory
+    #[arg(long, value_name = "DIR", default_value = PAGES_DEFAULT)]
+    pub(crate) report: PathBuf,
+}
+
+impl OneRun {
+    pub(crate) fn plan(&self) -> anyhow::Result<RunPlan> {
+        let file = self.file.as_deref().map(load).transpose()?;
+        let scenario = file.or_else(|| self.scenario.clone()).context("name a scenario")?;
+        let planted = self.plant.map(|plant| plant.name);
+        Ok(RunPlan { scenario, seed: self.seed, planted, log: false })
+    }
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct ReplayArguments {
-    /// The seed to repeat
-    #[arg(long, value_name = "N")]
-    pub(crate) seed: u64,
-    /// The scenario
-    #[arg(long, value_name = "NAME", value_parser = scenario)]
-    pub(crate) scenario: &'static Scenario,
-    /// The bug that was planted
-    #[arg(long, value_name = "BUG", value_parser = plant)]
-    pub(crate) plant: Option<&'static PlantedBug>,
+    #[command(flatten)]
+    pub(crate) run: OneRun,
     /// Write every message, disk call and event to this file, one a line
     #[arg(long, value_name = "FILE")]
     pub(crate) trace: Option<PathBuf>,
 }
 
-/// The selection of scenarios to run.
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum ScenarioSelection {
-    All,
-    Long,
-    One(&'static Scenario),
+#[derive(Debug, Args)]
+pub(crate) struct ShrinkArguments {
+    #[command(flatten)]
+    pub(crate) run: OneRun,
+    /// The scenario file to write; it must not exist [default: NAME-SEED-shrunk.toml]
+    #[arg(long, value_name = "FILE")]
+    pub(crate) into: Option<PathBuf>,
+    /// Stop after this time with what was reached
+    #[arg(long = "for", value_name = "TIME", default_value = "160s", value_parser = duration)]
+    pub(crate) duration: Duration,
+    /// Number of processes [default: one for each core, at most 8]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=256))]
+    pub(crate) jobs: Option<u16>,
 }
 
-impl ScenarioSelection {
-    pub(crate) fn list(self) -> Vec<&'static Scenario> {
-        match self {
-            Self::All => SCENARIOS.iter().collect(),
-            Self::Long => LONG_SCENARIOS.iter().collect(),
-            Self::One(scenario) => vec![scenario],
-        }
-    }
+/// The scenarios that one word selects.
+#[derive(Debug, Clone)]
+struct ScenarioSelection(Vec<AnyScenario>);
+
+fn load(path: &Path) -> anyhow::Result<AnyScenario> {
+    let name = path.to_string_lossy();
+    let is_built_in = !path.exists() && scenarios::find(&name).is_some();
+    anyhow::ensure!(!is_built_in, "there is no file {name}; did you mean --scenario {name}?");
+    Ok(AnyScenario::File(Arc::new(FileScenario::load(path)?)))
 }
 
 /// A range of seeds, both ends included.
@@ -107,16 +180,19 @@ pub(crate) struct SeedRange {
 pub(crate) const SEEDS_MAX: u64 = 10_000_000;
 
 fn scenarios(text: &str) -> Result<ScenarioSelection, String> {
-    match text {
-        "all" => Ok(ScenarioSelection::All),
-        "long" => Ok(ScenarioSelection::Long),
-        name => scenario(name).map(ScenarioSelection::One),
-    }
+    Ok(ScenarioSelection(match text {
+        "all" => scenarios::short().collect(),
+        "long" => scenarios::long().collect(),
+        name => vec![scenario(name)?],
+    }))
 }
 
-fn scenario(text: &str) -> Result<&'static Scenario, String> {
+fn scenario(text: &str) -> Result<AnyScenario, String> {
     scenarios::find(text).ok_or_else(|| {
-        let known: Vec<_> = scenarios::every().map(|scenario| scenario.name).collect();
+        if Path::new(text).is_file() {
+            return "this is no built-in scenario; give a file without --scenario".to_owned();
+        }
+        let known: Vec<_> = scenarios::every().map(|scenario| scenario.name().to_owned()).collect();
         format!("unknown scenario; the scenarios are {}", known.join(", "))
     })
 }

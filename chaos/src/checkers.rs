@@ -13,21 +13,25 @@ pub mod durability;
 pub mod elections;
 pub mod etcd;
 pub mod fault_tolerance;
+pub(crate) mod health;
 pub mod healthy_nodes;
 pub mod liveness;
 mod raft;
 pub mod recovery_time;
 pub(crate) mod sites;
 pub mod staleness;
+mod topology;
 mod whole_run;
 
 use mainstay_checkers::known_writes;
 #[cfg(test)]
 use mainstay_checkers::test_histories;
 pub use mainstay_checkers::{
-    CheckerTolerances, Rule, Violation, leases, linearizability, revisions, watches,
+    CheckerTolerances, Rule, Violation, failovers, leases, linearizability, locks, revisions,
+    watches,
 };
 
+pub(crate) use self::whole_run::{FinalState, check_run};
 pub use self::{
     coverage::Coverage,
     raft::{
@@ -37,5 +41,6 @@ pub use self::{
             Vote,
         },
     },
-    whole_run::{CheckResults, check_run},
+    topology::Topology,
+    whole_run::CheckResults,
 };

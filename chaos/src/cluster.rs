@@ -1,12 +1,16 @@
 //! A cluster of real nodes in simulated time, and the operations on it.
 //!
-//! One thread advances all hosts in steps of one simulated millisecond. After each step the state
-//! of every node is recorded. Between the steps a scenario injects faults: it cuts links, stops
-//! processes, or cuts the power. Nothing here waits for real time.
+//! One thread advances all hosts in steps, usually of one simulated millisecond. After each step
+//! the state of every node is recorded. Between the steps a scenario injects faults: it cuts links,
+//! stops processes, or cuts the power. Nothing here waits for real time.
+//!
+//! With two sites, the hosts form several clusters; what is said of "the" leader or members is said
+//! of the primary.
 
 mod cold_values;
 mod disk_damage;
 mod faults;
+mod health;
 mod host;
 mod members;
 mod node_observer;
@@ -30,7 +34,8 @@ use mainstay_kv::{
     command::KeyRange,
     query::{KeyValue, RangeQuery},
 };
-use mainstay_world::Rng;
+use mainstay_node::Config;
+use mainstay_world::{CrashPoint, Rng};
 use turmoil::Sim;
 
 use self::{
@@ -55,9 +60,10 @@ use crate::{
 };
 
 pub use self::faults::FaultId;
+pub(crate) use self::operator_actions::PendingCall;
 pub use self::repairs::RepairCounts;
 pub use self::spec::{ClusterSpec, SitesSpec};
-pub(crate) use self::spec::{WITNESS, storage_options};
+pub(crate) use self::spec::{SPARE_WITNESS, WITNESS, archive_keys, storage_options};
 
 /// The host name of all clients.
 pub(crate) const CLIENTS: &str = "clients";
@@ -93,8 +99,11 @@ pub struct Cluster {
     active_faults: ActiveFaults,
     seen_damage: SeenDamage,
     seen_repairs: SeenRepairs,
+    health_checkers: BTreeMap<u32, crate::checkers::health::HealthChecker>,
     over: Option<RunAbortReason>,
     crash_points: BTreeMap<&'static str, u64>,
+    /// The right options of the nodes that run with other ones.
+    usual_options: BTreeMap<u32, Config>,
     operator_calls: Option<tokio::sync::mpsc::UnboundedSender<operator_actions::OperatorCall>>,
 }
 
@@ -107,7 +116,7 @@ impl Cluster {
             .rng_seed(Rng::derive(seed, "network", 0).next_u64())
             .epoch(UNIX_EPOCH + Duration::from_millis(EPOCH_MS))
             .simulation_duration(Duration::from_secs(1_000_000))
-            .tick_duration(Duration::from_millis(1))
+            .tick_duration(Duration::from_millis(spec.step_ms))
             .min_message_latency(Duration::from_millis(spec.link_ms_min))
             .max_message_latency(Duration::from_millis(spec.link_ms_max))
             .tcp_capacity(65_536)
@@ -134,10 +143,9 @@ impl Cluster {
         let bootstraps: Vec<bool> = (0..count).map(|number| number < bootstrap_nodes).collect();
         {
             let mut record = record.lock();
-            if spec.sites.is_none() {
-                record.start_raft_checker();
-            }
-            record.in_use = (0..spec.nodes).collect();
+            record.start_raft_checkers(spec.topology());
+            record.in_use =
+                (0..spec.nodes).filter(|node| spec.topology().serves_clients(*node)).collect();
         }
         Self {
             sim,
@@ -157,8 +165,10 @@ impl Cluster {
             active_faults: ActiveFaults::default(),
             seen_damage: SeenDamage::default(),
             seen_repairs: SeenRepairs::default(),
+            health_checkers: BTreeMap::new(),
             over: None,
             crash_points: BTreeMap::new(),
+            usual_options: BTreeMap::new(),
             operator_calls: None,
             spec,
         }
@@ -243,7 +253,25 @@ impl Cluster {
     /// The leader with the highest term, if there is one.
     #[must_use]
     pub fn leader(&self) -> Option<u32> {
-        self.nodes()
+        self.leader_in(self.primary())
+    }
+
+    /// The cluster that takes writes: the only one, or the site that opened last.
+    #[must_use]
+    pub fn primary(&self) -> u32 {
+        self.record.lock().roles.primary()
+    }
+
+    /// The nodes of one cluster that the operator runs.
+    pub fn nodes_in(&self, cluster: u32) -> impl Iterator<Item = u32> + use<> {
+        let topology = self.spec.topology();
+        self.nodes().filter(move |node| topology.cluster_of(*node) == cluster)
+    }
+
+    /// The leader with the highest term in one cluster, if there is one.
+    #[must_use]
+    pub fn leader_in(&self, cluster: u32) -> Option<u32> {
+        self.nodes_in(cluster)
             .filter_map(|node| Some((node, self.state(node)?)))
             .filter(|(_node, state)| state.role == Role::Leader)
             .max_by_key(|(_node, state)| state.term)
@@ -306,9 +334,9 @@ impl Cluster {
 
     /// The crash point at which a task of the node has blocked. Each is reported once.
     #[must_use]
-    pub fn reached_crash_point(&mut self, node: u32) -> Option<&'static str> {
+    pub fn reached_crash_point(&mut self, node: u32) -> Option<CrashPoint> {
         let site = self.hosts[at(node)].hook.reached_crash_point()?;
-        *self.crash_points.entry(site).or_default() += 1;
+        *self.crash_points.entry(site.name()).or_default() += 1;
         Some(site)
     }
 
@@ -326,7 +354,7 @@ impl Cluster {
 
     /// Advances the simulation by `ms` milliseconds.
     pub fn run_ms(&mut self, ms: u64) {
-        for _step in 0..ms {
+        for _step in 0..ms.div_ceil(self.spec.step_ms) {
             if !self.step() {
                 return;
             }
@@ -336,7 +364,7 @@ impl Cluster {
     /// Advances the simulation until `done` returns true, for at most `ms_max` milliseconds.
     /// Returns whether it did.
     pub fn run_until(&mut self, ms_max: u64, mut done: impl FnMut(&mut Self) -> bool) -> bool {
-        for _step in 0..ms_max {
+        for _step in 0..ms_max.div_ceil(self.spec.step_ms) {
             if done(self) {
                 return true;
             }
@@ -347,7 +375,7 @@ impl Cluster {
         done(self)
     }
 
-    /// Advances the simulation by one millisecond. Returns false if the run has ended.
+    /// Advances the simulation by one step. Returns false if the run has ended.
     fn step(&mut self) -> bool {
         if self.is_over() {
             return false;
@@ -370,7 +398,7 @@ impl Cluster {
             panic_text.map(|text| RunAbortReason::Panicked(crate::panics::take().unwrap_or(text)));
         self.observe();
         self.check_damage_reports();
-        self.check_permits();
+        self.check_grants();
         if !self.is_over() && self.spec.planted.is_some_and(|bug| self.is_detected(bug)) {
             self.over = Some(RunAbortReason::BugDetected);
         }
@@ -418,8 +446,9 @@ impl Cluster {
             return StepObservation::default();
         }
         for note in &notes {
-            self.trace.record(note.step, node, &note.numbers, &[]);
+            self.trace.record_event(node, &note.event);
         }
+        self.check_health(node, &notes);
         let earlier = self.observe_repairs(node, &mut notes);
         let host = &self.hosts[at(node)];
         let consensus = host.consensus();
@@ -428,6 +457,8 @@ impl Cluster {
             observer.observe(host.incarnation(), consensus.as_ref(), notes, &self.identities);
         seen.events.splice(..0, earlier.events);
         seen.kinds.splice(..0, earlier.kinds);
+        seen.kinds
+            .extend(host.take_end().map(|why| EventKind::Note(format!("it has ended: {why}"))));
         let identity = self.observers[at(node)].identity();
         if identity != 0 && !self.identities.contains_key(&identity) {
             self.identities.insert(identity, node);

@@ -1,8 +1,11 @@
 //! The commands of the program `chaos`.
 
 mod replay;
+mod report_files;
 mod run;
 mod run_list;
+mod shrink;
+mod summary;
 mod worker;
 
 use std::process::ExitCode;
@@ -12,8 +15,9 @@ use clap::Parser as _;
 use crate::{
     arguments::{Arguments, Command},
     output,
-    planted_bugs::PLANTED_BUGS,
-    scenarios, watchdog,
+    planted_bugs::{PLANTED_BUGS, PlantedBug},
+    scenarios::{self, AnyScenario},
+    watchdog,
 };
 
 /// Runs the program: parses the arguments of the process, and runs the command.
@@ -25,8 +29,10 @@ pub fn main() -> ExitCode {
     }
     let outcome = match Arguments::parse().command {
         Command::List => list(),
+        Command::Show { scenario } => show(&scenario),
         Command::Run(arguments) => run::run(&arguments),
         Command::Replay(arguments) => replay::replay(&arguments),
+        Command::Shrink(arguments) => shrink::shrink(&arguments),
         Command::Worker => worker::work(),
     };
     match outcome {
@@ -42,11 +48,29 @@ pub fn main() -> ExitCode {
 #[expect(clippy::unnecessary_wraps, reason = "commands have one shape")]
 fn list() -> anyhow::Result<ExitCode> {
     for scenario in scenarios::every() {
-        output::print_line(format_args!("scenario {}\n    {}", scenario.name, scenario.summary));
+        output::print_line(format_args!(
+            "scenario {}\n    {}",
+            scenario.name(),
+            scenario.summary()
+        ));
     }
     for plant in PLANTED_BUGS {
-        output::print_line(format_args!("plant {}\n    {}", plant.name, plant.summary));
+        let PlantedBug { name, summary, scenario, .. } = plant;
+        output::print_line(format_args!("plant {name}\n    {summary}; {scenario} shows it"));
     }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Prints a built-in file.
+fn show(scenario: &AnyScenario) -> anyhow::Result<ExitCode> {
+    let Some(text) = scenarios::text_of(scenario.name()) else {
+        let files = scenarios::short().filter_map(|it| Some(it.file()?.name.clone()));
+        let (name, files) = (scenario.name(), files.collect::<Vec<_>>().join(", "));
+        anyhow::bail!(
+            "{name} needs more than steps, so it is written in Rust; the files are {files}"
+        );
+    };
+    output::print_line(text.trim_end());
     Ok(ExitCode::SUCCESS)
 }
 

@@ -85,21 +85,26 @@ impl ScenarioDriver {
         self.wait("acknowledged write", WAIT_MS_MAX, |driver| driver.acknowledged() >= wanted)
     }
 
-    /// Waits until all intact members are in the same term and have applied the whole log.
+    /// Waits until all intact members of each cluster are in the same term and have applied the whole
+    /// log.
     ///
     /// # Errors
     /// [`WaitTimeout`] after the time limit.
     pub fn wait_for_agreement(&mut self) -> Result<(), WaitTimeout> {
         self.wait("agreement of all nodes", WAIT_MS_MAX, |driver| {
-            let Some(leader) = driver.leader().and_then(|leader| driver.state(leader)) else {
-                return false;
-            };
-            driver.nodes().filter(|node| driver.is_intact_member(*node)).all(|node| {
-                driver.state(node).is_some_and(|state| {
-                    state.term == leader.term
-                        && state.applied == leader.last
-                        && matches!(state.role, Role::Leader | Role::Follower | Role::Learner)
-                })
+            (0..driver.spec().topology().clusters()).all(|cluster| driver.agrees(cluster))
+        })
+    }
+
+    fn agrees(&self, cluster: u32) -> bool {
+        let Some(leader) = self.leader_in(cluster).and_then(|leader| self.state(leader)) else {
+            return self.nodes_in(cluster).next().is_none();
+        };
+        self.nodes_in(cluster).filter(|node| self.is_intact_member(*node)).all(|node| {
+            self.state(node).is_some_and(|state| {
+                state.term == leader.term
+                    && state.applied == leader.last
+                    && matches!(state.role, Role::Leader | Role::Follower | Role::Learner)
             })
         })
     }
@@ -114,7 +119,7 @@ impl ScenarioDriver {
         ms: u64,
         mut done: impl FnMut(&Self) -> bool,
     ) -> Result<(), WaitTimeout> {
-        for _step in 0..ms {
+        for _step in 0..ms.div_ceil(self.spec().step_ms) {
             if done(self) {
                 return Ok(());
             }

@@ -7,10 +7,11 @@
 //! are the same for every run with this seed.
 //!
 //! Start at [`run::run`]. It builds a [`cluster`] on the [`simulated`] devices, starts the clients
-//! of the [`workload`] (or of two [`sites`]), and lets one of the [`scenarios`] inject faults
-//! through the [`driver`]. The [`record`] collects the [`history`] of calls and the [`timeline`] of
-//! events, which the pure [`checkers`] evaluate and the [`report`] shows. [`planted_bugs`] prove
-//! that the checkers detect what they should.
+//! of the [`workload`], and lets one of the [`scenarios`] inject faults through the [`driver`]; those
+//! for two [`sites`] consist of episodes. The [`record`] collects the [`history`] of calls and the
+//! [`timeline`] of events, which the pure [`checkers`] evaluate and the [`report`] shows.
+//! [`planted_bugs`] prove that the checkers detect what they should, and `shrink` reduces a failing
+//! run to a short scenario file.
 
 // The flag is passed only to rustc. Rustdoc and documentation tests do not run the simulation.
 #[cfg(not(any(tokio_unstable, doc, doctest)))]
@@ -32,10 +33,12 @@ pub mod record;
 pub mod report;
 pub mod run;
 pub mod scenarios;
+mod shrink;
 pub mod simulated;
 pub mod sites;
 pub mod timeline;
 pub mod watchdog;
+pub mod worker_pool;
 pub mod workload;
 
 pub use commands::main;

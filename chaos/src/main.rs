@@ -1,4 +1,4 @@
-//! The `chaos` binary: lists, runs and replays simulations.
+//! The `chaos` binary: lists, runs, replays and shrinks simulations.
 //!
 //! Exit codes: 0 no violation, 1 a violation, 2 an invalid request.
 

@@ -1,6 +1,6 @@
 //! The bugs that can be planted in the node, to show that the checkers detect them.
 //!
-//! Each crate of the node implements its bugs in one file, `sabotage.rs`; none is active in
+//! Each is a `planted!` hook beside the rule that it breaks; none is active in
 //! production. Only `errors-last` is implemented in the simulated disk.
 
 pub mod etcd_record;
@@ -36,6 +36,12 @@ pub const PLANTED_BUGS: &[PlantedBug] = &[
         summary: "the directory is not synced after files are created or renamed",
         scenario: "power-loss-of-all",
         rules: &[Rule::PromiseKept, Rule::LostWrite],
+    },
+    PlantedBug {
+        name: "forget-log-end",
+        summary: "the end of the log is not recorded, so a log that has lost it passes as complete",
+        scenario: "damaged-holder",
+        rules: &[Rule::PromiseKept],
     },
     PlantedBug {
         name: "vote-after-truncation",
@@ -106,7 +112,19 @@ pub const PLANTED_BUGS: &[PlantedBug] = &[
     PlantedBug {
         name: "lock-before-archive",
         summary: "a lock is granted before the archive has it",
-        scenario: "failovers",
+        scenario: "sites-swarm",
+        rules: &[Rule::TwoHolders],
+    },
+    PlantedBug {
+        name: "grant-without-key",
+        summary: "a waiter whose key is gone is told that it holds the lock",
+        scenario: "waiters-at-slow-nodes",
+        rules: &[Rule::GrantTruth],
+    },
+    PlantedBug {
+        name: "leave-without-ownership",
+        summary: "an abandoned call deletes its key, although a repetition has got the lock",
+        scenario: "waiters-at-slow-nodes",
         rules: &[Rule::TwoHolders],
     },
     PlantedBug {
@@ -434,8 +452,14 @@ pub const PLANTED_BUGS: &[PlantedBug] = &[
         rules: &[Rule::ArchiveComplete],
     },
     PlantedBug {
+        name: "health-ignores-damage",
+        summary: "a node leaves the damage that it has found out of its facts",
+        scenario: "repair-observed",
+        rules: &[Rule::HealthIsTrue],
+    },
+    PlantedBug {
         name: "two-repairs-at-once",
-        summary: "a permit is granted although another member is being repaired",
+        summary: "a grant is given although another member is being repaired",
         scenario: "repairs-in-turn",
         rules: &[Rule::OneRepairAtATime],
     },
@@ -457,4 +481,19 @@ pub const PLANTED_BUGS: &[PlantedBug] = &[
 #[must_use]
 pub fn find(name: &str) -> Option<&'static PlantedBug> {
     PLANTED_BUGS.iter().find(|plant| plant.name == name)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use mainstay_world::Bug;
+
+    use super::*;
+
+    #[test]
+    fn the_listed_bugs_are_those_that_have_hooks() {
+        let listed: BTreeSet<_> = PLANTED_BUGS.iter().map(|bug| bug.name).collect();
+        assert_eq!(listed, Bug::ALL.iter().map(|bug| bug.name()).chain([ERRORS_LAST]).collect());
+    }
 }

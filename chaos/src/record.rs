@@ -5,6 +5,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    ops::RangeInclusive,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
@@ -12,12 +13,16 @@ use mainstay_client::Credentials;
 
 use crate::{
     checkers::{
-        self, DurabilityEvidence, MembershipConfig, ObservedRaftState, RaftNodeEvent, Violation,
-        sites::TwoSiteRunRecord,
+        DurabilityEvidence, MembershipConfig, ObservedRaftState, RaftChecker, RaftNodeEvent,
+        Topology, Violation, sites::RoleRecord,
     },
     history::{Call, History, OperationId, Outcome, Response},
     timeline::{EventKind, Timeline, Voter},
 };
+
+/// By the number of a fault in the timeline: its name and its amount in a scenario file.
+pub(crate) type FaultsAsSteps =
+    BTreeMap<u32, (mainstay_scenario::Fault, Option<RangeInclusive<i64>>)>;
 
 /// The record, shared by the simulation and the clients.
 #[derive(Clone, Default)]
@@ -44,19 +49,30 @@ pub struct RunRecord {
     pub timeline: Timeline,
     /// The violations found so far.
     pub violations: Vec<Violation>,
-    /// The record of a run with two sites.
-    pub(crate) sites: TwoSiteRunRecord,
-    /// Checks the rules of consensus during the run.
-    consensus: Option<checkers::RaftChecker>,
+    /// The clusters, and which of them was the primary when.
+    pub(crate) roles: RoleRecord,
+    /// Checks the rules of consensus during the run, for each cluster.
+    pub(crate) raft_checkers: Vec<RaftChecker>,
+    /// When the checker of a cluster was last replaced. It knows nothing of earlier calls.
+    checked_since_us: BTreeMap<u32, u64>,
     /// Acknowledged writes of the current step as (node, revision). They are checked after the
     /// events of the nodes.
     fresh: Vec<(u32, u64)>,
     /// The node number for each known node id.
     pub members: BTreeMap<u64, u32>,
-    /// The nodes that the operator runs.
+    /// The nodes that the operator runs for clients.
     pub in_use: Vec<u32>,
+    /// Whether the clients wait before their next call.
+    pub is_quiet: bool,
+    /// Whether the clients leave out watches and stale reads, because a node may have a state that is
+    /// no past state of the primary, or a wall clock that is wrong.
+    pub avoids_stale_data: bool,
     /// The credentials of the clients; `None` if authentication stays disabled.
     pub credentials: Option<Credentials>,
+    /// When the steps of a scenario file began.
+    pub(crate) steps_began_us: Option<u64>,
+    pub(crate) faults_as_steps: FaultsAsSteps,
+    pub(crate) has_task_delays: bool,
     acknowledged: u64,
     newest_revision: u64,
     newest_deletion: u64,
@@ -67,44 +83,66 @@ pub struct RunRecord {
 impl RunRecord {
     /// Records an event of a node.
     pub fn node_event(&mut self, at_us: u64, node: u32, event: RaftNodeEvent) {
-        if let Some(consensus) = &mut self.consensus {
+        if let Some(consensus) = self.raft_checker_of(node) {
             consensus.record_event(at_us, node, event);
         }
     }
 
     /// Records a changed state of a node.
     pub fn node_state(&mut self, at_us: u64, node: u32, state: ObservedRaftState) {
-        if let Some(consensus) = &mut self.consensus {
+        if let Some(consensus) = self.raft_checker_of(node) {
             consensus.observe_state(at_us, node, state);
         }
     }
 
-    /// Starts checking the rules of consensus.
-    pub fn start_raft_checker(&mut self) {
-        self.consensus = Some(checkers::RaftChecker::new(DurabilityEvidence::Disks));
+    /// Starts checking the rules of consensus in each cluster.
+    pub fn start_raft_checkers(&mut self, topology: Topology) {
+        let checker = |_cluster| match topology {
+            Topology::OneCluster => RaftChecker::new(DurabilityEvidence::Disks),
+            Topology::Sites { .. } => RaftChecker::of_site(),
+        };
+        self.roles.topology = topology;
+        self.raft_checkers = (0..topology.clusters()).map(checker).collect();
     }
 
-    /// The configurations that may decide about entries; empty before the first one.
+    /// Replaces the checker of a cluster whose disks were replaced.
+    pub(crate) fn replace_raft_checker(&mut self, at_us: u64, cluster: u32, checker: RaftChecker) {
+        self.raft_checkers[cluster as usize] = checker;
+        self.checked_since_us.insert(cluster, at_us);
+    }
+
+    /// The checker of the node's cluster; a clone has none.
+    pub(crate) fn raft_checker_of(&mut self, node: u32) -> Option<&mut RaftChecker> {
+        self.raft_checkers.get_mut(self.roles.topology.cluster_of(node) as usize)
+    }
+
+    /// The configurations that may decide about entries of a cluster; empty before the first one.
     #[must_use]
-    pub fn configurations(&self) -> Vec<MembershipConfig> {
-        let consensus = self.consensus.as_ref();
-        let configurations =
-            consensus.map(checkers::RaftChecker::configurations).unwrap_or_default();
+    pub fn configurations(&self, cluster: u32) -> Vec<MembershipConfig> {
+        let consensus = self.raft_checkers.get(cluster as usize);
+        let configurations = consensus.map(RaftChecker::configurations).unwrap_or_default();
         configurations.into_iter().cloned().collect()
     }
 
-    /// Whether an injected fault has made the node's store wrong; `None` with two sites.
+    /// Whether an injected fault has made the node's store wrong.
     #[must_use]
-    pub fn is_store_wrong(&self, node: u32) -> Option<bool> {
-        self.consensus.as_ref().map(|consensus| consensus.is_store_wrong(node))
+    pub fn is_store_wrong(&self, node: u32) -> bool {
+        let consensus = self.raft_checkers.get(self.roles.topology.cluster_of(node) as usize);
+        consensus.is_some_and(|consensus| consensus.is_store_wrong(node))
     }
 
     /// Ends a simulation step, after the events and states of all nodes were recorded.
     pub fn step_ended(&mut self, at_us: u64) {
-        let Some(consensus) = &mut self.consensus else { return };
-        for (node, revision) in self.fresh.drain(..) {
-            consensus.acknowledged(at_us, node, revision);
+        for (node, revision) in std::mem::take(&mut self.fresh) {
+            if let Some(consensus) = self.raft_checker_of(node) {
+                consensus.acknowledged(at_us, node, revision);
+            }
         }
+        (0..self.raft_checkers.len()).for_each(|cluster| self.take_findings(at_us, cluster));
+    }
+
+    fn take_findings(&mut self, at_us: u64, cluster: usize) {
+        let consensus = &mut self.raft_checkers[cluster];
         consensus.step_ended(at_us);
         for change in consensus.take_voter_changes() {
             let voter = |id: &u64| self.members.get(id).map(|node| Voter { id: *id, node: *node });
@@ -150,14 +188,25 @@ impl RunRecord {
         let (client, node_asked, invoked_us) =
             (operation.client, operation.node, operation.invoked_us);
         let is_read = matches!(operation.call, Call::Get { .. } | Call::LeaseTimeToLive { .. });
+        self.roles.note_response(operation);
         if let Some(revision) = operation.wrote_at() {
             self.acknowledged += 1;
-            self.fresh.push((node_asked, revision));
+            let since_us = self.checked_since_us.get(&self.roles.topology.cluster_of(node_asked));
+            if since_us.is_none_or(|since_us| invoked_us >= *since_us) {
+                self.fresh.push((node_asked, revision));
+            }
             let kind = EventKind::Acknowledged { client, invoked_us, revision };
             self.timeline.record(at_us, Some(node_asked), kind);
         } else if operation.outcome == Outcome::Unknown && !is_read {
             self.timeline.record(at_us, Some(node_asked), EventKind::OutcomeUnknown { client });
         }
+    }
+
+    /// Records the end of a call to a clone, whose store and disk no checker follows.
+    pub(crate) fn returned_from_clone(&mut self, at_us: u64, id: OperationId, outcome: Outcome) {
+        let of_members = self.fresh.len();
+        self.returned(at_us, id, None, outcome);
+        self.fresh.truncate(of_members);
     }
 
     /// The node number for this node id.
@@ -188,6 +237,12 @@ impl RunRecord {
     pub const fn next_stream(&mut self) -> u32 {
         self.streams += 1;
         self.streams - 1
+    }
+
+    /// The number of acknowledged writes that were sent at `from_us` or later.
+    pub(crate) fn acknowledged_since(&self, from_us: u64) -> u64 {
+        let sent = self.history.operations.iter().rev().take_while(|it| it.invoked_us >= from_us);
+        sent.filter(|operation| operation.wrote_at().is_some()).count() as u64
     }
 
     /// The number of acknowledged writes.

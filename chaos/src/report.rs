@@ -5,11 +5,13 @@
 //! are added one at a time, and only the timelines that will be drawn are kept in memory.
 
 mod coverage;
+mod failure_page;
 mod html;
 pub mod junit;
 mod overview;
 mod recovery;
 mod runs;
+mod summary;
 mod timeline_picture;
 mod violations;
 
@@ -19,13 +21,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use maud::{Markup, html};
+use maud::{Markup, PreEscaped, html};
 
-use crate::{
-    checkers::{Coverage, Violation, durability::WriteLoss, recovery_time::FaultRecovery},
-    run::{RunReport, replay_command},
-    timeline::Timeline,
-};
+pub(crate) use self::overview::counted;
+pub use self::summary::{RunJson, RunSummary, Wanted};
 
 /// The maximum number of failed runs with a timeline.
 const FAILING_PICTURES_MAX: usize = 8;
@@ -45,36 +44,13 @@ pub struct BuildInfo {
     pub toolchain: String,
 }
 
-/// The result of a run.
-#[derive(Debug, Clone)]
-pub struct RunSummary {
-    /// Its scenario.
-    pub scenario: String,
-    /// Its seed.
-    pub seed: u64,
-    /// The planted bug, if any.
-    pub planted: Option<String>,
-    /// The hash of all events.
-    pub trace_hash: u128,
-    /// Its length in simulated milliseconds.
-    pub simulated_ms: u64,
-    /// The violations.
-    pub violations: Vec<Violation>,
-    /// The number of events of each kind.
-    pub coverage: Coverage,
-    /// The faults, and the time to recover from each.
-    pub recoveries: Vec<FaultRecovery>,
-    /// The number of lost acknowledged writes.
-    pub loss: WriteLoss,
-    /// The timeline to draw; optional.
-    pub timeline: Option<Timeline>,
-}
-
-impl RunSummary {
-    /// The command that replays the run.
+impl BuildInfo {
+    /// That of this program. A test build does not know its commit.
     #[must_use]
-    pub fn replay_command(&self) -> String {
-        replay_command(&self.scenario, self.seed, self.planted.as_deref())
+    pub fn of_this_program() -> Self {
+        let commit = Some(env!("MAINSTAY_COMMIT")).filter(|commit| !commit.is_empty());
+        let (commit, toolchain) = (commit.unwrap_or("unknown"), env!("CHAOS_TOOLCHAIN"));
+        Self { commit: commit.to_owned(), toolchain: toolchain.to_owned() }
     }
 }
 
@@ -93,7 +69,7 @@ pub struct WriteReportError {
 #[derive(Debug, Default)]
 pub struct Report {
     build_info: BuildInfo,
-    /// The runs. The timeline is kept only if it will be drawn.
+    /// The runs. The picture is kept only if it will be shown.
     runs: Vec<RunSummary>,
     failing_pictures: usize,
     /// By scenario, the index of the clean run that will be drawn.
@@ -107,11 +83,11 @@ impl Report {
         Self { build_info, runs: Vec::new(), failing_pictures: 0, clean_pictures: BTreeMap::new() }
     }
 
-    /// Adds a run. Its timeline is dropped unless it will be drawn.
+    /// Adds a run. Its picture is dropped unless it will be drawn.
     pub fn add(&mut self, mut run: RunSummary) {
-        let draw = run.timeline.is_some() && self.is_drawn(&run);
+        let draw = run.picture.is_some() && self.is_drawn(&run);
         if !draw {
-            run.timeline = None;
+            run.picture = None;
         }
         self.runs.push(run);
     }
@@ -138,7 +114,7 @@ impl Report {
     pub fn write(&self, dir: &Path) -> Result<PathBuf, WriteReportError> {
         let path = dir.join(FILE_NAME);
         fs::create_dir_all(dir)
-            .and_then(|()| fs::write(&path, self.page()))
+            .and_then(|()| replace_file(&path, self.page().as_bytes()))
             .map_err(|source| WriteReportError { path: path.clone(), source })?;
         Ok(path)
     }
@@ -156,7 +132,7 @@ impl Report {
             Some(drawn) => {
                 let better = eventfulness(run) > eventfulness(&self.runs[*drawn]);
                 if better {
-                    self.runs[*drawn].timeline = None;
+                    self.runs[*drawn].picture = None;
                     *drawn = number;
                 }
                 better
@@ -171,7 +147,7 @@ impl Report {
 
     fn pictures(&self) -> Markup {
         let mut drawn: Vec<_> =
-            self.runs.iter().filter_map(|run| Some((run, run.timeline.as_ref()?))).collect();
+            self.runs.iter().filter_map(|run| Some((run, run.picture.as_ref()?))).collect();
         drawn.sort_by_key(|(run, _)| {
             (run.violations.is_empty(), std::cmp::Reverse(eventfulness(run)))
         });
@@ -184,13 +160,20 @@ impl Report {
                         below. Failing runs are shown first, then one clean run of each scenario."
                     }
                     (timeline_picture::legend())
-                    @for (number, (run, timeline)) in drawn.into_iter().enumerate() {
-                        (html::details(&picture_title(run), number < 4, timeline_picture::draw(timeline)))
+                    @for (number, (run, picture)) in drawn.into_iter().enumerate() {
+                        (html::details(&picture_title(run), number < 4, PreEscaped(picture.clone())))
                     }
                 }
             }
         }
     }
+}
+
+/// Writes a file so that it is whole if the process is killed.
+pub(crate) fn replace_file(path: &Path, content: &[u8]) -> io::Result<()> {
+    let mut beside = path.as_os_str().to_owned();
+    beside.push(".new");
+    fs::write(&beside, content).and_then(|()| fs::rename(&beside, path))
 }
 
 /// Writes a report of `runs` into the directory `dir`. Returns the path of the page.
@@ -224,23 +207,6 @@ fn picture_title(run: &RunSummary) -> String {
 
 fn eventfulness(run: &RunSummary) -> u64 {
     3 * run.coverage.get("elections") + run.coverage.get("faults") + run.coverage.get("restarts")
-}
-
-impl From<RunReport> for RunSummary {
-    fn from(run: RunReport) -> Self {
-        Self {
-            scenario: run.scenario.to_owned(),
-            seed: run.seed,
-            planted: run.planted.map(str::to_owned),
-            trace_hash: run.trace_hash,
-            simulated_ms: run.simulated_ms,
-            violations: run.violations,
-            coverage: run.coverage,
-            recoveries: run.recoveries,
-            loss: run.loss,
-            timeline: Some(run.timeline),
-        }
-    }
 }
 
 #[cfg(test)]

@@ -4,32 +4,32 @@
 //! In the second one all faults have ended, and within a time limit the nodes must agree, serve
 //! requests and have every acknowledged write.
 
-pub mod worker_pool;
+mod measurements;
 
 use std::{
     collections::BTreeMap,
     sync::{Mutex, PoisonError},
 };
 
+use mainstay_kv::Store;
 use mainstay_node::Profile;
+use mainstay_scenario::Measurements;
 use mainstay_world::Rng;
-use serde::{Deserialize, Serialize};
 
 use crate::{
     checkers::{
-        self, CheckerTolerances, Coverage, Rule, Violation, durability::WriteLoss,
+        self, CheckerTolerances, Coverage, FinalState, Rule, Violation, durability::WriteLoss,
         recovery_time::FaultRecovery,
     },
     cluster::{Cluster, ClusterSpec},
     driver::{ScenarioDriver, WaitTimeout},
     history::History,
-    record::SharedRunRecord,
-    scenarios::Scenario,
+    record::{FaultsAsSteps, SharedRunRecord},
+    scenarios::{AnyScenario, STEPS_EPISODE},
     simulated::trace::Trace,
-    sites::{clients, pair_driver::TwoSiteDriver},
-    timeline::{EventKind, Timeline},
+    timeline::{EventKind, FaultKind, Timeline},
     watchdog,
-    workload::{self, ClientControl},
+    workload::{self, ClientControl, Workload},
 };
 
 /// In every scenario, the seeds that are multiples of this run with cold values.
@@ -41,14 +41,17 @@ const LIVENESS_MS: u64 = 20_000;
 /// The time limit for the clients to finish their calls, in milliseconds.
 const DRAIN_MS: u64 = 20_000;
 
+/// The most violations that are added to the timeline after the run.
+const LATE_VIOLATIONS_MAX: usize = 20;
+
 /// The name of the coverage count for the simulated time of a run in milliseconds.
 pub const SIMULATED_MS: &str = "simulated-ms";
 
 /// The parameters of a run.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub struct RunPlan {
     /// The scenario.
-    pub scenario: &'static Scenario,
+    pub scenario: AnyScenario,
     /// The seed.
     pub seed: u64,
     /// The planted bug, if any.
@@ -61,24 +64,28 @@ impl RunPlan {
     /// The command that replays the run.
     #[must_use]
     pub fn replay_command(&self) -> String {
-        replay_command(self.scenario.name, self.seed, self.planted)
+        let planted = self.planted.map(|bug| format!(" --plant {bug}")).unwrap_or_default();
+        format!("chaos replay {} --seed {}{planted}", self.scenario.arguments(), self.seed)
     }
-}
 
-pub(crate) fn replay_command(scenario: &str, seed: u64, planted: Option<&str>) -> String {
-    let planted = planted.map(|bug| format!(" --plant {bug}")).unwrap_or_default();
-    format!("chaos replay --scenario {scenario} --seed {seed}{planted}")
+    /// The cluster and the clients of the run.
+    pub(crate) fn draw(&self) -> (ClusterSpec, Workload) {
+        let (mut spec, workload) = self.scenario.draw(&mut Rng::derive(self.seed, "shape", 0));
+        spec.planted = self.planted;
+        // A planted bug is to be found with the seeds that its test names.
+        spec.has_cold_values |=
+            self.planted.is_none() && !spec.fills_memory && self.seed.is_multiple_of(COLD_SEEDS);
+        (spec, workload)
+    }
 }
 
 /// The result of a run.
 #[derive(Debug, Clone)]
 pub struct RunReport {
-    /// The scenario.
-    pub scenario: &'static str,
-    /// The seed.
-    pub seed: u64,
-    /// The planted bug, if any.
-    pub planted: Option<&'static str>,
+    /// What was run.
+    pub plan: RunPlan,
+    /// Where each node is; may be empty.
+    pub places: Vec<String>,
     /// The hash of all events.
     pub trace_hash: u128,
     /// The violations, ordered by time.
@@ -97,42 +104,12 @@ pub struct RunReport {
     pub simulated_ms: u64,
     /// The lines of the trace, if requested.
     pub log: String,
-}
-
-/// The result of a run as JSON.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RunJson {
-    /// The scenario.
-    pub scenario: String,
-    /// The seed.
-    pub seed: u64,
-    /// The hash of all events, in hexadecimal.
-    pub trace_hash: String,
-    /// The violations as text.
-    pub violations: Vec<String>,
-    /// The number of events of each kind.
-    pub coverage: BTreeMap<String, u64>,
-    /// The longest time from a fault that overlaps no other to the next acknowledged write.
-    pub longest_recovery_ms: Option<u64>,
-}
-
-impl RunReport {
-    /// Converts the result for the JSON document.
-    #[must_use]
-    pub fn to_json(&self) -> RunJson {
-        let is_single = self.recoveries.iter().filter(|recovery| recovery.is_single);
-        RunJson {
-            scenario: self.scenario.to_owned(),
-            seed: self.seed,
-            trace_hash: format!("{:032x}", self.trace_hash),
-            violations: self.violations.iter().map(ToString::to_string).collect(),
-            coverage: self.coverage.iter().map(|(name, count)| (name.to_owned(), count)).collect(),
-            longest_recovery_ms: is_single
-                .filter_map(FaultRecovery::took_us)
-                .max()
-                .map(|us| us / 1_000),
-        }
-    }
+    /// What the clients have measured.
+    pub measurements: Measurements,
+    /// When the first write was acknowledged, or the steps of a file began.
+    pub(crate) steps_began_us: u64,
+    pub(crate) faults_as_steps: FaultsAsSteps,
+    pub(crate) has_task_delays: bool,
 }
 
 /// Held during a run, so that runs of one process are sequential: tokio's task ids are unique
@@ -145,32 +122,20 @@ static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
 pub fn run(plan: RunPlan) -> RunReport {
     // The mutex protects no data, so a panic of an earlier run does not matter.
     let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
-    let RunPlan { scenario, seed, planted, log } = plan;
-    let trace = if log { Trace::with_log() } else { Trace::default() };
+    let seed = plan.seed;
+    let trace = if plan.log { Trace::with_log() } else { Trace::default() };
     let record = SharedRunRecord::default();
-    watchdog::run_begins(scenario.name, seed, &record);
+    watchdog::run_begins(plan.replay_command(), &record);
     let control = ClientControl::default();
-    let mut rng = Rng::derive(seed, "shape", 0);
-    let mut spec = (scenario.spec)(&mut rng);
-    spec.planted = planted;
-    // A planted bug is to be found with the seeds that its test names.
-    spec.has_cold_values |=
-        planted.is_none() && !spec.fills_memory && seed.is_multiple_of(COLD_SEEDS);
-    let workload = (scenario.workload)(&mut rng);
-    let bounds = bounds(&spec);
-    let host_count = spec.nodes + spec.spares;
+    let (spec, workload) = plan.draw();
+    let (bounds, places) = (bounds(&spec), spec.places());
+    let last = (0..spec.nodes + spec.spares).rfind(|node| spec.topology().serves_clients(*node));
+    let host_count = last.map_or(0, |last| last + 1);
     let mut cluster = Cluster::new(seed, spec, trace.clone(), record.clone());
-    let sites = cluster.spec().sites;
-    {
-        let (control, record, trace) = (control.clone(), record.clone(), trace.clone());
-        match sites {
-            Some(sites) => cluster.add_clients(clients::run(seed, sites, control, record, trace)),
-            None => cluster
-                .add_clients(workload::run(seed, workload, host_count, control, record, trace)),
-        }
-    }
+    let clients = (control.clone(), record.clone(), trace.clone());
+    cluster.add_clients(workload::run(seed, workload, host_count, clients.0, clients.1, clients.2));
     let mut driver = ScenarioDriver::new(cluster, record.clone(), control);
-    let outcome = (scenario.script)(&mut driver).and_then(|()| recover(&mut driver));
+    let outcome = plan.scenario.play(&mut driver, seed).and_then(|()| recover(&mut driver));
     if let Some(panic) = driver.panic_message() {
         violate(&record, driver.now_us(), Rule::NodePanicked, panic.to_owned());
     } else if !driver.is_over()
@@ -183,28 +148,38 @@ pub fn run(plan: RunPlan) -> RunReport {
     let replicas: Vec<_> = driver
         .nodes()
         .filter(|node| ended && driver.is_intact_member(*node))
+        .filter(|node| driver.lost_revisions(*node).is_none())
         .filter_map(|node| driver.replica(node))
         .collect();
+    let alarms = driver.nodes().filter_map(|node| driver.lost_revisions(node)).collect();
+    let end = FinalState { replicas, alarms };
     let counters = world_counters(&driver);
     let simulated_ms = driver.now_us() / 1000;
     drop(driver);
     watchdog::run_ended();
-    let record = std::mem::take(&mut *record.lock());
-    let mut results = match sites {
-        Some(_) => record.sites.results(&record.timeline),
-        None => checkers::check_run(&record.history, &record.timeline, &replicas, &bounds),
-    };
+    let mut record = std::mem::take(&mut *record.lock());
+    let mut results =
+        checkers::check_run(&record.history, &record.timeline, &record.roles, &end, &bounds);
+    let measured = measurements::of(&record, ended.then_some(results.loss));
+    if ended {
+        results.violations.extend(measured.check(&plan.scenario.bounds()));
+        results.violations.sort();
+    }
+    for violation in results.violations.iter().take(LATE_VIOLATIONS_MAX) {
+        let kind = EventKind::Violation { what: violation.to_string() };
+        record.timeline.insert(violation.at_us, kind);
+    }
     let mut violations = record.violations;
     violations.append(&mut results.violations);
     violations.sort();
+    name_episodes(&mut violations, &record.timeline);
     results.coverage.add(SIMULATED_MS, simulated_ms);
     for (name, count) in counters {
         results.coverage.add(name, count);
     }
     RunReport {
-        scenario: scenario.name,
-        seed,
-        planted,
+        plan,
+        places,
         trace_hash: trace.hash(),
         violations,
         coverage: results.coverage,
@@ -214,6 +189,10 @@ pub fn run(plan: RunPlan) -> RunReport {
         history: record.history,
         simulated_ms,
         log: trace.log(),
+        measurements: measured.values,
+        steps_began_us: measured.from_us,
+        faults_as_steps: record.faults_as_steps,
+        has_task_delays: record.has_task_delays,
     }
 }
 
@@ -239,20 +218,43 @@ fn recover(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
         // The scenario has ended its clients, to measure an idle cluster.
         return Ok(());
     }
-    if driver.spec().sites.is_some() {
-        return TwoSiteDriver::of(driver).finish();
-    }
     driver.heal();
-    let wanted = driver.acknowledged() + 10;
+    let (wanted, healed_us) = (driver.acknowledged() + 10, driver.now_us());
+    // Calls that waited through the fault may be all ten, and the checker counts only later ones.
+    let wanted_later = bounds(driver.spec()).liveness_calls;
     driver.wait("ten acknowledged writes after the last fault", LIVENESS_MS, |driver| {
         driver.acknowledged() >= wanted
+            && driver.record().lock().acknowledged_since(healed_us) >= wanted_later
     })?;
     driver.control().stop();
     driver.wait("end of all calls", DRAIN_MS, |driver| driver.control().busy() == 0)?;
+    driver.wait("last write at all sites", DRAIN_MS, has_every_site_all_writes)?;
     driver.wait_for_agreement()?;
     driver.control().check();
     driver.wait("end of the last reads", DRAIN_MS, |driver| driver.control().is_checked())?;
     driver.wait_for_agreement()
+}
+
+fn has_every_site_all_writes(driver: &ScenarioDriver) -> bool {
+    let topology = driver.spec().topology();
+    let at_standby = |node: &u32| {
+        topology.serves_clients(*node) && topology.cluster_of(*node) != driver.primary()
+    };
+    let mut nodes = driver.nodes().filter(at_standby).filter_map(|node| driver.consensus(node));
+    nodes.all(|node| node.read(Store::revision) >= driver.newest_revision())
+}
+
+/// Adds to each violation the episode in which it was found, if any.
+fn name_episodes(violations: &mut [Violation], timeline: &Timeline) {
+    let mut episodes = timeline.faults();
+    episodes.retain(|window| {
+        window.fault.kind == FaultKind::Episode && window.fault.detail != STEPS_EPISODE
+    });
+    for Violation { at_us, what, .. } in violations {
+        if let Some(episode) = episodes.iter().rfind(|window| window.touches(*at_us, *at_us)) {
+            *what = format!("{what} (episode {})", episode.fault.detail);
+        }
+    }
 }
 
 fn violate(record: &SharedRunRecord, at_us: u64, rule: Rule, what: String) {

@@ -2,57 +2,52 @@
 //! according to the seed.
 //!
 //! A scenario defines only the events between a healthy start and a healthy end. The rules that
-//! must hold are the same for all scenarios and are defined in the checkers.
+//! must hold are the same for all scenarios and are defined in the checkers. One that consists of
+//! plain steps is a file in `chaos/scenarios`; one that looks into the nodes is a [`Scenario`] here.
 
 mod archive;
 mod archive_damage;
 mod bit_rot;
-mod bridge;
-mod cascading_failures;
+mod built_in_files;
 mod clock_rates;
 mod cold_values;
 mod crash_points;
+mod damaged_files;
 mod damaged_start;
 mod divergence;
 mod etcd;
 mod failed_sync;
 mod falling_behind;
+mod file;
 mod full_leader;
 mod idle;
 mod io_errors;
 mod jitter;
-mod lagging_follower;
 mod large_work;
 mod leadership_transfers;
+mod locks;
 mod lost_disk;
 mod maintenance;
 mod membership;
-mod one_way_cuts;
 mod overload;
 mod passing_errors;
-mod paused_leader;
-mod power_loss_of_all;
 mod preferred_zone;
-mod raft_under_chaos;
 mod repair;
-mod resource_exhaustion;
-mod restart_storm;
 mod revoked_permissions;
-mod shaky_links;
-mod silent_leader;
 mod sites;
 mod skewed_clocks;
 mod slow_disks;
 mod slow_leader_links;
-mod split_brain;
 mod stale_reads;
-mod stalled_disk;
 mod stalled_leader;
 mod steady;
 mod swarm;
 mod upgrade;
 mod warnings;
 
+use std::sync::Arc;
+
+use mainstay_scenario::Measurements;
 use mainstay_world::Rng;
 
 use crate::{
@@ -61,7 +56,13 @@ use crate::{
     workload::Workload,
 };
 
-/// A scenario.
+pub use self::file::FileScenario;
+pub(crate) use self::{
+    built_in_files::text_of,
+    file::{NOT_MODELLED, STEPS_EPISODE},
+};
+
+/// A scenario in Rust.
 pub struct Scenario {
     /// Its name.
     pub name: &'static str,
@@ -81,26 +82,81 @@ impl std::fmt::Debug for Scenario {
     }
 }
 
-/// All scenarios except the long ones.
-pub const SCENARIOS: &[Scenario] = &[
+/// A scenario of either form.
+#[derive(Debug, Clone)]
+pub enum AnyScenario {
+    /// It is written in Rust.
+    Code(&'static Scenario),
+    /// It is a file, of the user or built in.
+    File(Arc<FileScenario>),
+}
+
+impl AnyScenario {
+    /// Its name.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        match self {
+            Self::Code(scenario) => scenario.name,
+            Self::File(scenario) => &scenario.name,
+        }
+    }
+
+    pub(crate) fn summary(&self) -> &str {
+        match self {
+            Self::Code(scenario) => scenario.summary,
+            Self::File(scenario) => &scenario.file.summary,
+        }
+    }
+
+    /// The words that select it on the command line.
+    pub(crate) fn arguments(&self) -> String {
+        let path = self.file().and_then(|scenario| scenario.path.as_ref());
+        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/._-".contains(&byte);
+        match path.map(|path| path.to_string_lossy()) {
+            None => format!("--scenario {}", self.name()),
+            Some(path) if path.bytes().all(is_plain) => path.into_owned(),
+            Some(path) => format!("'{}'", path.replace('\'', "'\\''")),
+        }
+    }
+
+    pub(crate) fn file(&self) -> Option<&FileScenario> {
+        match self {
+            Self::Code(_) => None,
+            Self::File(scenario) => Some(scenario),
+        }
+    }
+
+    /// What its `[expect]` says.
+    pub(crate) fn bounds(&self) -> Measurements {
+        self.file().map(|scenario| scenario.file.bounds.clone()).unwrap_or_default()
+    }
+
+    /// Its cluster and its clients for one run.
+    pub(crate) fn draw(&self, rng: &mut Rng) -> (ClusterSpec, Workload) {
+        match self {
+            Self::Code(scenario) => ((scenario.spec)(rng), (scenario.workload)(rng)),
+            Self::File(scenario) => (scenario.spec(), scenario.workload()),
+        }
+    }
+
+    pub(crate) fn play(&self, driver: &mut ScenarioDriver, seed: u64) -> Result<(), WaitTimeout> {
+        match self {
+            Self::Code(scenario) => (scenario.script)(driver),
+            Self::File(scenario) => scenario.play(driver, seed),
+        }
+    }
+}
+
+/// The scenarios in Rust, except the long ones.
+const SCENARIOS: &[Scenario] = &[
     steady::SCENARIO,
     idle::SCENARIO,
     jitter::JITTER,
-    split_brain::ISOLATE_THE_LEADER,
-    split_brain::SPLIT_BRAIN,
-    one_way_cuts::SCENARIO,
-    bridge::SCENARIO,
-    shaky_links::SCENARIO,
-    paused_leader::SCENARIO,
-    silent_leader::SCENARIO,
-    restart_storm::SCENARIO,
     revoked_permissions::SCENARIO,
-    power_loss_of_all::SCENARIO,
     crash_points::SCENARIO,
     failed_sync::SCENARIO,
     io_errors::SCENARIO,
     passing_errors::SCENARIO,
-    stalled_disk::SCENARIO,
     stalled_leader::SCENARIO,
     full_leader::SCENARIO,
     slow_disks::SCENARIO,
@@ -114,13 +170,15 @@ pub const SCENARIOS: &[Scenario] = &[
     preferred_zone::RESTLESS_PREFERRED_NODE,
     leadership_transfers::SCENARIO,
     stale_reads::SCENARIO,
-    resource_exhaustion::SCENARIO,
     lost_disk::SCENARIO,
     bit_rot::SCENARIO,
     damaged_start::LOGS,
     damaged_start::SNAPSHOT,
     damaged_start::ONLY_ARCHIVED,
     damaged_start::NO_COPY,
+    damaged_files::HOLDER,
+    damaged_files::SOLE_MEMBER,
+    damaged_files::PUT_BACK,
     divergence::FOLLOWER,
     divergence::LEADER,
     divergence::NO_MAJORITY,
@@ -131,7 +189,6 @@ pub const SCENARIOS: &[Scenario] = &[
     repair::IN_TURN,
     repair::FEW_VOTERS,
     repair::DIRECTORY,
-    lagging_follower::SCENARIO,
     falling_behind::SCENARIO,
     cold_values::SCENARIO,
     large_work::SCENARIO,
@@ -153,17 +210,10 @@ pub const SCENARIOS: &[Scenario] = &[
     membership::RESERVED_MEMBERS,
     membership::DEAD_VOTER,
     membership::RESTLESS_LEADERS,
-    etcd::STEADY,
-    etcd::CRASHES,
-    etcd::ALONE,
-    etcd::PARTITIONS,
-    etcd::PAUSES,
     etcd::TRANSFERS,
     etcd::YOUNG_LEADERS,
-    etcd::SLOW_DISKS,
-    etcd::SNAPSHOTS,
-    etcd::SLOW_WATCHERS,
     swarm::OVER_ETCD,
+    locks::SCENARIO,
     archive::SCENARIO,
     archive_damage::DAMAGE,
     sites::SITES,
@@ -171,32 +221,46 @@ pub const SCENARIOS: &[Scenario] = &[
     sites::MANY_FAILOVERS,
     sites::MISTAKES,
     sites::MISTAKES_AT_THREE_NODES,
+    sites::SWARM,
+    sites::SWARM_AT_THREE_NODES,
+    sites::WITHOUT_A_WITNESS,
     sites::SHORT_PERMIT,
     sites::ARCHIVE_ACK,
     archive_damage::IDLE,
     sites::IDLE,
     sites::STRETCHED,
-    cascading_failures::SCENARIO,
-    raft_under_chaos::SCENARIO,
     swarm::SCENARIO,
+    swarm::WITH_DAMAGED_FILES,
+    swarm::WITH_LOCKS,
 ];
 
 /// Scenarios that take an hour of simulated time or more; `all` does not include them.
-pub const LONG_SCENARIOS: &[Scenario] = &[
+const LONG_SCENARIOS: &[Scenario] = &[
     jitter::JITTER_FOR_AN_HOUR,
     maintenance::MAINTENANCE_FOR_AN_HOUR,
     sites::SHORT_PERMIT_FOR_AN_HOUR,
 ];
 
-/// All scenarios, including the long ones.
-pub fn every() -> impl Iterator<Item = &'static Scenario> {
-    SCENARIOS.iter().chain(LONG_SCENARIOS)
+/// All built-in scenarios except the long ones.
+pub fn short() -> impl Iterator<Item = AnyScenario> {
+    let files = built_in_files::ALL.iter().cloned().map(AnyScenario::File);
+    files.chain(SCENARIOS.iter().map(AnyScenario::Code))
 }
 
-/// The scenario with this name.
+/// The scenarios that take an hour of simulated time or more.
+pub fn long() -> impl Iterator<Item = AnyScenario> {
+    LONG_SCENARIOS.iter().map(AnyScenario::Code)
+}
+
+/// All built-in scenarios, including the long ones.
+pub fn every() -> impl Iterator<Item = AnyScenario> {
+    short().chain(long())
+}
+
+/// The built-in scenario with this name.
 #[must_use]
-pub fn find(name: &str) -> Option<&'static Scenario> {
-    every().find(|scenario| scenario.name == name)
+pub fn find(name: &str) -> Option<AnyScenario> {
+    every().find(|scenario| scenario.name() == name)
 }
 
 fn frequent_snapshots(_rng: &mut Rng) -> ClusterSpec {
@@ -221,7 +285,8 @@ mod tests {
 
     #[test]
     fn names_are_unique_and_plants_name_scenarios_that_exist() {
-        let names: std::collections::BTreeSet<_> = every().map(|scenario| scenario.name).collect();
+        let names: std::collections::BTreeSet<_> =
+            every().map(|scenario| scenario.name().to_owned()).collect();
         assert_eq!(names.len(), every().count());
         for plant in crate::planted_bugs::PLANTED_BUGS {
             assert!(find(plant.scenario).is_some(), "{} is shown by no scenario", plant.name);

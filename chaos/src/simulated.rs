@@ -6,5 +6,6 @@ pub mod bucket;
 pub mod buggify_hook;
 pub(crate) mod cpu;
 pub mod disk;
+pub(crate) mod failing_calls;
 pub mod network;
 pub mod trace;

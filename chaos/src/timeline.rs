@@ -178,6 +178,13 @@ impl Timeline {
         self.events.push(Event { at_us, node, kind });
     }
 
+    /// Adds an event that was found later, after the others of its time and not after the last one.
+    pub fn insert(&mut self, at_us: u64, kind: EventKind) {
+        let at_us = at_us.min(self.end_us());
+        let position = self.events.partition_point(|event| event.at_us <= at_us);
+        self.events.insert(position, Event { at_us, node: None, kind });
+    }
+
     /// All events in order.
     #[must_use]
     pub fn events(&self) -> &[Event] {
@@ -217,8 +224,8 @@ impl Timeline {
             .events
             .iter()
             .find(|event| matches!(event.kind, EventKind::Role { role: Role::Leader, .. }));
-        let birth_us = first_leader.map_or(u64::MAX, |event| event.at_us + margin_us);
-        let mut spans = vec![(0, birth_us)];
+        let founded_us = first_leader.map_or(u64::MAX, |event| event.at_us + margin_us);
+        let mut spans = vec![(0, founded_us)];
         for window in self.faults() {
             let until_us = window.ended_us.map_or(u64::MAX, |ended_us| ended_us + margin_us);
             match spans.last_mut() {

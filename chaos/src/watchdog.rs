@@ -19,7 +19,7 @@ use crate::{output, record::SharedRunRecord};
 const STEP_TIME_MAX: Duration = Duration::from_secs(60);
 
 static STEPS: AtomicU64 = AtomicU64::new(0);
-static CURRENT: Mutex<Option<(&'static str, u64, SharedRunRecord)>> = Mutex::new(None);
+static CURRENT: Mutex<Option<(String, SharedRunRecord)>> = Mutex::new(None);
 
 /// Starts the watchdog for all runs of this process.
 ///
@@ -35,10 +35,10 @@ pub(crate) fn step_ended() {
     STEPS.fetch_add(1, Ordering::Relaxed);
 }
 
-/// Reports the start of a run.
-pub(crate) fn run_begins(scenario: &'static str, seed: u64, record: &SharedRunRecord) {
+/// Reports the start of the run that the command `replay` repeats.
+pub(crate) fn run_begins(replay: String, record: &SharedRunRecord) {
     let mut current = CURRENT.lock().unwrap_or_else(PoisonError::into_inner);
-    *current = Some((scenario, seed, record.clone()));
+    *current = Some((replay, record.clone()));
 }
 
 /// Reports the end of a run.
@@ -52,22 +52,21 @@ fn watch() {
         thread::sleep(STEP_TIME_MAX);
         let steps = STEPS.load(Ordering::Relaxed);
         let current = CURRENT.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((scenario, seed, record)) = &*current
-            && seen == Some((*scenario, *seed, steps))
+        if let Some((replay, record)) = &*current
+            && seen == Some(steps)
         {
-            give_up(scenario, *seed, record);
+            give_up(replay, record);
         }
-        seen = current.as_ref().map(|(scenario, seed, _record)| (*scenario, *seed, steps));
+        seen = current.as_ref().map(|_run| steps);
     }
 }
 
-fn give_up(scenario: &str, seed: u64, record: &SharedRunRecord) -> ! {
+fn give_up(replay: &str, record: &SharedRunRecord) -> ! {
     if let Some(record) = record.try_lock() {
         output::print_error(&record.timeline);
     }
     output::print_error(format_args!(
-        "FAILED no progress: a step of simulated time takes longer than {} s\n       \
-         chaos replay --scenario {scenario} --seed {seed}",
+        "FAILED no progress: a step of simulated time takes longer than {} s\n       {replay}",
         STEP_TIME_MAX.as_secs()
     ));
     std::process::exit(1);

@@ -9,14 +9,16 @@ mod bulk;
 mod etcd;
 mod key_value_client;
 mod lock_holder;
+mod lock_remover;
 pub mod open_loop;
 mod permission_revoker;
 mod pinned_client;
+mod queue_lock_holder;
 mod recording_client;
+mod site_status_reader;
 mod watcher;
 
 use std::{
-    cell::Cell,
     ops::RangeInclusive,
     sync::{
         Arc,
@@ -34,6 +36,7 @@ use self::{
     recording_client::RecordingClient,
 };
 use crate::{
+    checkers::Topology,
     record::SharedRunRecord,
     simulated::{addresses::EPOCH_MS, network::SimulatedNet, trace::Trace},
 };
@@ -65,6 +68,16 @@ pub struct Workload {
     pub holders: u32,
     /// The number of clients for each founding node that always use this node, over the HTTP API.
     pub pinned_clients: u32,
+    /// The pause of a pinned client after a successful call, in milliseconds.
+    pub pinned_think_ms: RangeInclusive<u64>,
+    /// Its pause after a failed call.
+    pub pinned_retry_ms: RangeInclusive<u64>,
+    /// The number of clients that queue for a lock and hold it for seconds.
+    pub queued_holders: u32,
+    /// The time to live of their leases in milliseconds.
+    pub queued_ttl_ms: u64,
+    /// Whether a client deletes some of their keys and revokes some of their leases.
+    pub removes_locks: bool,
     /// The API that all other clients use.
     pub protocol: ClientApi,
     /// The number of clients that compact, over the etcd API.
@@ -75,6 +88,10 @@ pub struct Workload {
     pub read_pause_ms: RangeInclusive<u64>,
     /// Whether authentication is enabled and a permission is repeatedly granted and revoked.
     pub has_auth: bool,
+    /// The pause between two revocations in milliseconds.
+    pub revoker_think_ms: u64,
+    /// The pause between two reads of an old revision in milliseconds.
+    pub past_think_ms: RangeInclusive<u64>,
 }
 
 /// The API that clients use.
@@ -84,6 +101,8 @@ pub enum ClientApi {
     Native,
     /// The etcd v3 API.
     Etcd,
+    /// One client the first, the next one the second.
+    Both,
 }
 
 impl Default for Workload {
@@ -97,11 +116,18 @@ impl Default for Workload {
             watchers: 1,
             holders: 2,
             pinned_clients: 1,
+            pinned_think_ms: 200..=300,
+            pinned_retry_ms: 20..=60,
+            queued_holders: 0,
+            queued_ttl_ms: 10_000,
+            removes_locks: false,
             protocol: ClientApi::Native,
             compactors: 0,
             past_readers: 0,
             read_pause_ms: 200..=1_500,
             has_auth: false,
+            revoker_think_ms: 0,
+            past_think_ms: 20..=120,
         }
     }
 }
@@ -176,67 +202,109 @@ pub(crate) async fn run(
             Some(Credentials::new(permission_revoker::ROOT, permission_revoker::ROOT));
     }
     let clients = async move {
-        let native = |client: u32| {
-            let rng = Rng::derive(seed, "client", u64::from(client));
-            RecordingClient::new(client, host_count, rng, Arc::clone(&net), record.clone())
-        };
-        let caller = |client: u32| match workload.protocol {
-            ClientApi::Native => native(client),
-            ClientApi::Etcd => native(client).over_etcd(host_count, Arc::clone(&net)),
-        };
-        let client = Cell::new(0);
-        let next_number = || {
-            control.inner.busy.fetch_add(1, Ordering::Relaxed);
-            client.replace(client.get() + 1)
-        };
-        let next = || caller(next_number());
-        for _worker in 0..workload.workers {
-            world::spawn(key_value_client::run(next(), workload.clone(), control.clone()));
-        }
-        for _holder in 0..workload.holders {
-            world::spawn(lock_holder::run(next(), control.clone()));
-        }
-        for _watcher in 0..workload.watchers {
-            match workload.protocol {
-                ClientApi::Native => world::spawn(watcher::run(next(), control.clone())),
-                ClientApi::Etcd => {
-                    let read_pause_ms = workload.read_pause_ms.clone();
-                    world::spawn(etcd::watcher::run(next(), read_pause_ms, control.clone()))
-                }
-            };
-        }
-        for _compactor in 0..workload.compactors {
-            world::spawn(etcd::compactor::run(next(), control.clone()));
-        }
-        for _reader in 0..workload.past_readers {
-            world::spawn(etcd::past_reader::run(next(), workload.keys, control.clone()));
-        }
-        let bootstrap_nodes = record.lock().in_use.clone();
-        for node in bootstrap_nodes {
-            for _resident in 0..workload.pinned_clients {
-                let caller = native(next_number()).of(node, Arc::clone(&net));
-                world::spawn(pinned_client::run(caller, control.clone()));
-            }
-        }
-        if workload.has_auth {
-            next_number();
-            let revoker = PermissionRevoker::new(host_count, &net, record.clone(), control.clone());
-            world::spawn(revoker.run());
-        }
-        let operator = AdminClient::new(host_count, &net, record.clone(), control.clone());
+        let mut clients = Clients { seed, host_count, net, record, control, count: 0 };
+        clients.spawn_all(&workload);
+        let Clients { net, record, control, .. } = &clients;
+        let operator = AdminClient::new(host_count, net, record.clone(), control.clone());
         while !control.inner.check.load(Ordering::Relaxed) {
             while let Some(op) = control.next_admin_op() {
                 world::spawn(operator.clone().execute(op));
             }
             world::sleep(Duration::from_millis(10)).await;
         }
-        key_value_client::read_all(caller(client.get()), &workload, &control).await;
+        key_value_client::read_all(clients.caller(workload.protocol), &workload, control).await;
         std::future::pending::<()>().await;
     };
     tokio::select! {
         biased;
         text = panicked(&clock) => Err(text.into()),
         () = scope.run(Box::pin(clients)) => Ok(()),
+    }
+}
+
+/// Creates the clients of a run, and numbers them.
+struct Clients {
+    seed: u64,
+    host_count: u32,
+    net: Arc<dyn Net>,
+    record: SharedRunRecord,
+    control: ClientControl,
+    count: u32,
+}
+
+impl Clients {
+    fn spawn_all(&mut self, workload: &Workload) {
+        let (api, control) = (workload.protocol, self.control.clone());
+        for _worker in 0..workload.workers {
+            world::spawn(key_value_client::run(self.next(api), workload.clone(), control.clone()));
+        }
+        for _holder in 0..workload.holders {
+            world::spawn(lock_holder::run(self.next(api), control.clone()));
+        }
+        for _watcher in 0..workload.watchers {
+            let (caller, pause_ms) = (self.next(api), workload.read_pause_ms.clone());
+            if caller.is_over_etcd() {
+                world::spawn(etcd::watcher::run(caller, pause_ms, control.clone()));
+            } else {
+                world::spawn(watcher::run(caller, control.clone()));
+            }
+        }
+        for _compactor in 0..workload.compactors {
+            world::spawn(etcd::compactor::run(self.next(ClientApi::Etcd), control.clone()));
+        }
+        for _reader in 0..workload.past_readers {
+            let caller = self.next(ClientApi::Etcd);
+            world::spawn(etcd::past_reader::run(caller, workload.clone(), control.clone()));
+        }
+        let bootstrap_nodes = self.record.lock().in_use.clone();
+        for node in bootstrap_nodes {
+            for _resident in 0..workload.pinned_clients {
+                let caller = self.next(ClientApi::Native).of(node, Arc::clone(&self.net));
+                world::spawn(pinned_client::run(caller, workload.clone(), control.clone()));
+            }
+        }
+        for _holder in 0..workload.queued_holders {
+            let (caller, net) = (self.next(api), Arc::clone(&self.net));
+            world::spawn(queue_lock_holder::run(caller, net, workload.clone(), control.clone()));
+        }
+        if workload.removes_locks {
+            world::spawn(lock_remover::run(self.next(ClientApi::Native), control.clone()));
+        }
+        if workload.has_auth {
+            self.count_one();
+            let record = self.record.clone();
+            let revoker =
+                PermissionRevoker::new(self.host_count, &self.net, record, control.clone());
+            world::spawn(revoker.run(Duration::from_millis(workload.revoker_think_ms)));
+        }
+        if self.record.lock().roles.topology != Topology::OneCluster {
+            world::spawn(site_status_reader::run(self.next(ClientApi::Native), control));
+        }
+    }
+
+    /// A client that the end of the run waits for.
+    fn next(&mut self, api: ClientApi) -> RecordingClient {
+        let caller = self.caller(api);
+        self.count_one();
+        caller
+    }
+
+    fn count_one(&mut self) {
+        self.control.inner.busy.fetch_add(1, Ordering::Relaxed);
+        self.count += 1;
+    }
+
+    fn caller(&self, api: ClientApi) -> RecordingClient {
+        let (number, net) = (self.count, Arc::clone(&self.net));
+        let rng = Rng::derive(self.seed, "client", u64::from(number));
+        let native = RecordingClient::new(number, self.host_count, rng, net, self.record.clone());
+        if api == ClientApi::Etcd
+            || api == ClientApi::Both && (self.seed ^ u64::from(number)).is_multiple_of(2)
+        {
+            native.over_etcd(self.host_count, Arc::clone(&self.net))
+        } else {
+            native
+        }
     }
 }
 

@@ -73,7 +73,7 @@ site:
   # The client URLs of the witness, and a Secret whose key `user` is NAME:PASSWORD there.
   witness: []
   witnessSecret: ""
-  # "off", observe or "on".
+  # off, observe or on.
   failover: observe
 
 metrics:
@@ -85,6 +85,11 @@ metrics:
 
 pdb:
   create: true
+
+admissionPolicy:
+  # Whether the API server guards the quorum of this release. That needs rights beyond the namespace.
+  # true, false, or auto: only where the chart cannot see the cluster, as with `helm template`.
+  create: auto
 
 networkPolicy:
   enabled: true

@@ -6,7 +6,8 @@ spec:
   serviceName: mainstay-nodes
   # Three or five.
   replicas: 3
-  # The cluster is founded when all three founders have started.
+  # The cluster is founded when all three founders have started. With this, only
+  # ../kubernetes-policy.yaml keeps an update from taking a second pod while one is down.
   podManagementPolicy: Parallel
   # A restarted node catches up before the next one is restarted.
   minReadySeconds: 10
@@ -14,6 +15,9 @@ spec:
   persistentVolumeClaimRetentionPolicy: {whenScaled: Retain, whenDeleted: Retain}
   template:
     metadata:
+      # Discovery by annotation copies this label over the name of its job, by which the alerts tell
+      # clusters apart. Give each cluster its own.
+      labels: {job: mainstay}
       annotations:
         prometheus.io/scrape: "true"
         prometheus.io/port: "2381"
@@ -75,9 +79,10 @@ spec:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
-          # Ready means: part of the cluster, and a leader with a quorum is known.
+          # Ready means: it votes, has caught up, and knows a leader with a quorum. The disruption
+          # budget and updates take ready pods for the quorum.
           readinessProbe:
-            httpGet: {path: /readyz, port: metrics}
+            httpGet: {path: "/readyz?voter", port: metrics}
             periodSeconds: 2
             failureThreshold: 2
           # Alive means: the process answers, also while it reads a long log or has no quorum.

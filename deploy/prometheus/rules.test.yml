@@ -50,6 +50,17 @@ tests:
       - {expr: 'ALERTS', eval_time: 5m, exp_samples: []}
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 60m, exp_samples: []}
 
+  - name: all targets of one cluster vanish
+    interval: 1m
+    input_series:
+      - {series: 'mainstay_build_info{job="m", instance="n1"}', values: "1 1 stale"}
+      - {series: 'mainstay_build_info{job="witness", instance="w1"}', values: "1x10"}
+    promql_expr_test:
+      - expr: sum by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{alertname="MainstayNoNodeScraped", job="m"}', value: 1}
+
   - name: a majority is gone, and the survivor refuses writes
     interval: 1m
     input_series:

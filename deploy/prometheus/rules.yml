@@ -29,6 +29,15 @@ groups:
           summary: "{{ $labels.instance }} of {{ $labels.job }} cannot be scraped"
           runbook: docs/runbook/lost-node.md
 
+      - alert: MainstayNoNodeScraped
+        # The other alerts are silent when the targets vanish. It fires for a day after a cluster is deleted.
+        expr: count by (job) (last_over_time(mainstay_build_info[1d])) unless count by (job) (mainstay_build_info)
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }}: no node is scraped any more"
+          runbook: docs/runbook/lost-node.md
+
       - alert: MainstayNextFailureStopsWrites
         # A cluster of one or two voters never tolerates a failure.
         expr: min by (job) (mainstay_failures_tolerated) < 1 and max by (job) (mainstay_voters) > 2

@@ -16,7 +16,7 @@ class DebianMachine:
         self.units = sandbox.directory(f"{name}/units")
         self.process: Process
         self._sandbox = sandbox
-        self._command = f"{etcd} $DAEMON_ARGS"
+        self._command = self._own_command = f"{etcd} $DAEMON_ARGS"
         self._notifications = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
         self._notifications.bind(str(sandbox.root / f"{name}.notify"))
         self._notifications.settimeout(WAIT_SECONDS)
@@ -44,6 +44,7 @@ class DebianMachine:
 
     def systemctl(self, arguments: str) -> None:
         if arguments == "daemon-reload":
+            self._command = self._own_command
             for drop_in in self.units.glob("etcd.service.d/*.conf"):
                 section, reset, start = drop_in.read_text().splitlines()
                 expect(
@@ -51,6 +52,10 @@ class DebianMachine:
                     f"{drop_in} keeps the old command",
                 )
                 self._command = start.removeprefix("ExecStart=")
+        elif arguments == "stop etcd":
+            self.process.stop()
+        elif arguments == "start --no-block etcd":
+            self.start()
         else:
             expect(
                 arguments == "restart --no-block etcd", f"systemctl {arguments} is not simulated"

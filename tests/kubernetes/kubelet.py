@@ -20,6 +20,7 @@ class Kubelet:
     def __init__(self, server: ApiServer) -> None:
         self._api, self._sandbox = server.api, server.sandbox
         self._ports: dict[tuple[str, int], int] = {}
+        self._readiness_paths: dict[str, str] = {}
 
     def port(self, pod: str, port: int) -> int:
         if (pod, port) not in self._ports:
@@ -30,11 +31,12 @@ class Kubelet:
         name = f"{stateful_set}-{ordinal}"
         found = self._api.call(f"/apis/apps/v1/namespaces/default/statefulsets/{stateful_set}")
         spec = found["spec"]["template"]["spec"]
+        self._readiness_paths[name] = spec["containers"][0]["readinessProbe"]["httpGet"]["path"]
         return self._sandbox.start(name, *self._command(name, spec, spec["containers"][0]))
 
     def wait_until_ready(self, pod: str, process: Process) -> None:
         probes = Server(self.port(pod, 2381))
-        process.wait_for(f"{pod} to be ready", lambda: probes.text("/readyz"))
+        process.wait_for(f"{pod} to be ready", lambda: probes.text(self._readiness_paths[pod]))
 
     def run_job(self, job: Json) -> None:
         """Runs the containers in order, and repeats one that fails."""

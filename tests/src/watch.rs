@@ -30,6 +30,10 @@ pub struct Watch {
 /// A watch message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Message {
+    /// A part of the state with which the watch begins.
+    Initial(Value),
+    /// The node has no leader.
+    Stale,
     /// All events of one revision.
     Change(Change),
     /// Everything up to this revision was sent.
@@ -166,6 +170,8 @@ fn message(event: &str, id: Option<&str>, data: &str) -> Message {
     };
     match event {
         "change" => Message::Change(change(id(), &document())),
+        "initial" => Message::Initial(document()),
+        "stale" => Message::Stale,
         "progress" => Message::Progress { revision: id() },
         "compacted" => {
             Message::Compacted { compact_revision: number(&document(), "compact_revision") }
@@ -267,6 +273,8 @@ async fn follow(clients: Vec<Client>, query: String, seen: Arc<Mutex<WatchProgre
                     Message::Progress { revision } => seen.last_id = revision,
                     Message::Cancelled { .. } => break,
                     Message::Compacted { .. } => panic!("nothing was compacted"),
+                    Message::Initial(_) => panic!("no state was asked for"),
+                    Message::Stale => {}
                 }
             }
         }

@@ -10,6 +10,7 @@ mod client_load;
 mod cold_values;
 mod disaster_recovery;
 mod etcd_conversion;
+mod etcd_swap;
 mod failover;
 mod http_receiver;
 mod manual;

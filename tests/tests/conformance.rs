@@ -11,6 +11,7 @@
 
 mod case_format;
 mod case_runner;
+mod closed_ports;
 mod comparison;
 mod differences;
 mod etcdctl;

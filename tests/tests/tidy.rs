@@ -5,10 +5,10 @@
 //! description; no unfinished work is left; and links in the documentation are valid.
 
 mod builds;
-mod cold_values;
 mod imports;
 mod logs;
 mod packages;
+mod public_items;
 mod tasks;
 mod tiers;
 
@@ -20,7 +20,6 @@ use std::{
 
 /// The allowed dependencies of each crate, as shown in `docs/architecture.md`.
 const MAY_DEPEND_ON: &[(&str, &[&str])] = &[
-    ("bbolt", &[]),
     ("checkers", &[]),
     ("codec", &[]),
     ("world", &[]),
@@ -31,8 +30,10 @@ const MAY_DEPEND_ON: &[(&str, &[&str])] = &[
     ("api", &["kv"]),
     ("diagnosis", &["api"]),
     ("storage", &["codec", "world"]),
-    ("consensus", &["codec", "world", "kv", "storage", "failure-detector"]),
-    ("service", &["codec", "world", "kv", "consensus", "resilience"]),
+    ("repair", &["world", "kv", "storage", "replica", "consensus"]),
+    ("replica", &["codec", "world", "kv", "storage"]),
+    ("consensus", &["codec", "world", "kv", "replica", "storage", "failure-detector"]),
+    ("service", &["codec", "world", "kv", "consensus", "diagnosis", "resilience"]),
     (
         "disaster-recovery",
         &[
@@ -48,14 +49,49 @@ const MAY_DEPEND_ON: &[(&str, &[&str])] = &[
         ],
     ),
     ("tls", &["world"]),
+    ("fault-injection", &["world"]),
     ("client", &["api", "codec", "diagnosis", "world", "kv", "resilience"]),
-    ("etcd-protocol", &["world"]),
-    ("etcd", &["bbolt", "codec", "world", "kv", "consensus", "service", "etcd-protocol", "client"]),
+    ("etcd-protocol", &["kv", "world"]),
+    (
+        "etcd-migration",
+        &["codec", "world", "kv", "replica", "consensus", "etcd-protocol", "client"],
+    ),
+    (
+        "console",
+        &[
+            "fault-injection",
+            "api",
+            "codec",
+            "world",
+            "kv",
+            "consensus",
+            "diagnosis",
+            "service",
+            "client",
+            "monitoring",
+            "http",
+        ],
+    ),
+    (
+        "etcd",
+        &[
+            "etcd-migration",
+            "codec",
+            "world",
+            "kv",
+            "consensus",
+            "diagnosis",
+            "service",
+            "etcd-protocol",
+            "client",
+        ],
+    ),
     (
         "monitoring",
         &[
             "api",
             "diagnosis",
+            "storage",
             "world",
             "kv",
             "consensus",
@@ -69,6 +105,7 @@ const MAY_DEPEND_ON: &[(&str, &[&str])] = &[
     (
         "http",
         &[
+            "diagnosis",
             "api",
             "codec",
             "world",
@@ -86,6 +123,10 @@ const MAY_DEPEND_ON: &[(&str, &[&str])] = &[
     (
         "node",
         &[
+            "fault-injection",
+            "repair",
+            "console",
+            "etcd-migration",
             "api",
             "world",
             "object-store",
@@ -102,12 +143,16 @@ const MAY_DEPEND_ON: &[(&str, &[&str])] = &[
             "tls",
         ],
     ),
+    ("scenario", &["world", "client", "node"]),
     ("process", &[]),
     ("canary", &["world", "checkers", "client"]),
     ("bench", &["world", "client", "etcd-protocol", "process"]),
     (
         "cli",
         &[
+            "fault-injection",
+            "scenario",
+            "etcd-migration",
             "world",
             "kv",
             "client",
@@ -124,6 +169,7 @@ const MAY_DEPEND_ON: &[(&str, &[&str])] = &[
     (
         "chaos",
         &[
+            "scenario",
             "canary",
             "checkers",
             "codec",
@@ -142,7 +188,7 @@ const MAY_DEPEND_ON: &[(&str, &[&str])] = &[
 
 /// Crates without I/O, clock, threads, async code or logging.
 const PURE: &[&str] =
-    &["api", "bbolt", "checkers", "codec", "diagnosis", "kv", "failure-detector", "resilience"];
+    &["api", "checkers", "codec", "diagnosis", "kv", "failure-detector", "resilience"];
 
 /// Names that may occur in the source of only one crate.
 const KEPT_BEHIND: &[(&str, &str)] = &[("openraft::", "consensus"), ("bincode::", "codec")];

@@ -1,8 +1,8 @@
 //! Counts the events of a run. A run without faults or elections proves nothing.
 
-use std::collections::BTreeMap;
+use std::{borrow::Cow, collections::BTreeMap};
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::elections::Election;
 use crate::{
@@ -11,9 +11,9 @@ use crate::{
 };
 
 /// The number of events in a run, by name.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
-pub struct Coverage(BTreeMap<&'static str, u64>);
+pub struct Coverage(BTreeMap<Cow<'static, str>, u64>);
 
 impl Coverage {
     /// Counts the events in the timeline and the history.
@@ -40,7 +40,7 @@ impl Coverage {
 
     /// Increases a count.
     pub fn add(&mut self, name: &'static str, count: u64) {
-        *self.0.entry(name).or_default() += count;
+        *self.0.entry(name.into()).or_default() += count;
     }
 
     /// A count; 0 for an unknown name.
@@ -50,14 +50,14 @@ impl Coverage {
     }
 
     /// All counts, by name.
-    pub fn iter(&self) -> impl Iterator<Item = (&'static str, u64)> {
-        self.0.iter().map(|(name, count)| (*name, *count))
+    pub fn iter(&self) -> impl Iterator<Item = (&str, u64)> {
+        self.0.iter().map(|(name, count)| (&**name, *count))
     }
 
     /// Adds all counts of another run.
     pub fn merge(&mut self, other: &Self) {
-        for (name, count) in other.iter() {
-            self.add(name, count);
+        for (name, count) in &other.0 {
+            *self.0.entry(name.clone()).or_default() += count;
         }
     }
 
@@ -87,6 +87,9 @@ impl Coverage {
             self.add(name, 1);
         }
         self.add("operations", history.operations.len() as u64);
+        if !history.lock_holds.is_empty() {
+            self.add("locks-held", history.lock_holds.len() as u64);
+        }
         for streamed in &history.streamed {
             let name = match streamed.message {
                 EtcdWatchMessage::Created { .. } => "etcd-watchers",

@@ -5,10 +5,10 @@
 //! write if its revision is at least that of the write and the key has this value or a later one. A
 //! missing key must have been deleted by a client or by the end of a lease.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, ops::RangeInclusive};
 
 use bytes::Bytes;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::{Rule, Violation};
 use crate::{
@@ -32,7 +32,7 @@ pub struct FinalReplicaContent {
 }
 
 /// The number of lost acknowledged writes.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WriteLoss {
     /// The number of acknowledged writes.
     pub acknowledged: u64,
@@ -43,9 +43,14 @@ pub struct WriteLoss {
     pub lost_span_us: u64,
 }
 
-/// Looks up every acknowledged write in every replica. Without replicas nothing is checked.
+/// Looks up every acknowledged write in every replica. Without replicas nothing is checked. A lost
+/// write is no violation if one of the `alarms` names its revision.
 #[must_use]
-pub fn check(history: &History, replicas: &[FinalReplicaContent]) -> (WriteLoss, Vec<Violation>) {
+pub fn check(
+    history: &History,
+    replicas: &[FinalReplicaContent],
+    alarms: &[RangeInclusive<u64>],
+) -> (WriteLoss, Vec<Violation>) {
     if replicas.is_empty() {
         return (WriteLoss::default(), Vec::new());
     }
@@ -64,6 +69,9 @@ pub fn check(history: &History, replicas: &[FinalReplicaContent]) -> (WriteLoss,
         let mut is_lost = false;
         for (replica, what) in missing {
             is_lost = true;
+            if alarms.iter().any(|alarm| alarm.contains(&revision)) {
+                continue;
+            }
             violations.push(Violation {
                 at_us: operation.settled_us(),
                 rule: Rule::LostWrite,
@@ -151,16 +159,16 @@ mod tests {
 
     #[test]
     fn a_write_is_kept_if_the_replica_has_it_or_a_later_one() {
-        let (loss, violations) = check(&written(), &[replica(5, &[("a", "2", 3)])]);
+        let (loss, violations) = check(&written(), &[replica(5, &[("a", "2", 3)])], &[]);
         assert_eq!(violations, []);
         assert_eq!(loss, WriteLoss { acknowledged: 4, lost: 0, lost_span_us: 0 });
-        let (loss, _) = check(&written(), &[replica(7, &[("a", "9", 7)])]);
+        let (loss, _) = check(&written(), &[replica(7, &[("a", "9", 7)])], &[]);
         assert_eq!(loss.lost, 0);
     }
 
     #[test]
     fn a_replica_that_stopped_early_lacks_writes() {
-        let (loss, violations) = check(&written(), &[replica(3, &[("a", "2", 3)])]);
+        let (loss, violations) = check(&written(), &[replica(3, &[("a", "2", 3)])], &[]);
         assert_eq!((loss.lost, loss.lost_span_us), (2, 2));
         assert!(violations.iter().all(|violation| violation.rule == Rule::LostWrite));
     }
@@ -168,21 +176,29 @@ mod tests {
     #[test]
     fn an_overwritten_delete_or_write_is_found() {
         let undeleted = [replica(5, &[("a", "2", 3), ("b", "3", 4)])];
-        assert_eq!(check(&written(), &undeleted).0.lost, 1);
+        assert_eq!(check(&written(), &undeleted, &[]).0.lost, 1);
         let reverted = [replica(5, &[("a", "1", 2)])];
-        assert_eq!(check(&written(), &reverted).0.lost, 1);
+        assert_eq!(check(&written(), &reverted, &[]).0.lost, 1);
         let gone = [replica(5, &[])];
-        assert_eq!(check(&written(), &gone).0.lost, 1);
+        assert_eq!(check(&written(), &gone, &[]).0.lost, 1);
         let other_value = [replica(5, &[("a", "x", 3)])];
-        assert_eq!(check(&written(), &other_value).0.lost, 1);
+        assert_eq!(check(&written(), &other_value, &[]).0.lost, 1);
     }
 
     #[test]
     fn a_key_may_be_gone_with_its_lease_or_a_delete_without_a_response() {
         let lease = history(vec![(0, 1, leased("a", "1", 7), created(2))]);
-        assert_eq!(check(&lease, &[replica(3, &[])]).0.lost, 0);
+        assert_eq!(check(&lease, &[replica(3, &[])], &[]).0.lost, 0);
         let unresolved =
             history(vec![(0, 1, put("a", "1"), created(2)), (2, 3, delete("a"), Outcome::Unknown)]);
-        assert_eq!(check(&unresolved, &[replica(3, &[])]).0.lost, 0);
+        assert_eq!(check(&unresolved, &[replica(3, &[])], &[]).0.lost, 0);
+    }
+
+    #[test]
+    fn a_lost_write_is_no_violation_only_if_an_alarm_names_its_revision() {
+        let behind = [replica(3, &[("a", "2", 3)])];
+        let (loss, violations) = check(&written(), &behind, &[4..=5]);
+        assert!(loss.lost > 0 && violations.is_empty(), "{violations:?}");
+        assert!(!check(&written(), &behind, &[6..=9]).1.is_empty());
     }
 }

@@ -84,6 +84,8 @@ pub fn elections(timeline: &Timeline) -> Vec<Election> {
     let mut elections: Vec<Election> = Vec::new();
     let mut last_process_us = None;
     let mut last_transfer_us = None;
+    // Not known after its process has ended, however long its successor takes to start.
+    let mut running_leader = None;
     for event in timeline.events() {
         let at_us = event.at_us;
         let recent = |happened_us: Option<u64>| {
@@ -92,9 +94,11 @@ pub fn elections(timeline: &Timeline) -> Vec<Election> {
         match (&event.kind, event.node) {
             (EventKind::Started { .. } | EventKind::Stopped | EventKind::StorageFailed, _) => {
                 last_process_us = Some(at_us);
+                running_leader = running_leader.filter(|leader| event.node != Some(*leader));
             }
             (EventKind::LeadershipTransferred { .. }, _) => last_transfer_us = Some(at_us),
             (EventKind::Role { role: Role::Leader, term }, Some(node)) => {
+                let has_leader_ended = running_leader.replace(node).is_none();
                 if elections.iter().any(|election| election.term == *term) {
                     continue;
                 }
@@ -111,7 +115,7 @@ pub fn elections(timeline: &Timeline) -> Vec<Election> {
                 } else if let Some(window) = fault {
                     Some(ElectionReason::Fault(window.fault.kind))
                 } else {
-                    recent(last_process_us).then_some(ElectionReason::Process)
+                    (has_leader_ended || recent(last_process_us)).then_some(ElectionReason::Process)
                 };
                 elections.push(Election { at_us, node, term: *term, reason });
             }
@@ -159,6 +163,18 @@ mod tests {
         let violations = check(&elections(&timeline));
         assert_eq!(violations.len(), 1, "{violations:?}");
         assert_eq!((violations[0].rule, violations[0].at_us), (Rule::NeedlessElection, 20 * S));
+    }
+
+    #[test]
+    fn the_end_of_a_leader_excuses_one_election_however_late_it_is() {
+        let mut timeline = Timeline::default();
+        lead(&mut timeline, S, 0, 1);
+        timeline.record(2 * S, Some(0), EventKind::Stopped);
+        lead(&mut timeline, 10 * S, 1, 2);
+        timeline.record(11 * S, Some(2), EventKind::Stopped);
+        lead(&mut timeline, 20 * S, 0, 3);
+        let needless: Vec<_> = elections(&timeline).iter().map(Election::is_needless).collect();
+        assert_eq!(needless, [false, false, true]);
     }
 
     #[test]

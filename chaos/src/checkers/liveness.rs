@@ -3,11 +3,12 @@
 
 use super::{CheckerTolerances, Rule, Violation, durability::FinalReplicaContent};
 use crate::{
-    history::{History, Response},
+    history::{Call, Consistency, History, Response},
     timeline::{EventKind, Role, Timeline},
 };
 
-/// Checks the time after the last fault has ended. Runs that end before are not checked.
+/// Checks the time after the last fault has ended, for one cluster. Runs that end before are not
+/// checked.
 #[must_use]
 pub fn check(
     timeline: &Timeline,
@@ -26,9 +27,13 @@ pub fn check(
 /// Whether enough calls sent after the last fault were served in time.
 fn serves(history: &History, healed_us: u64, bounds: &CheckerTolerances) -> Vec<Violation> {
     let until_us = healed_us + 1_000 * bounds.liveness_ms;
-    let (mut writes, mut reads) = (0, 0);
+    let (mut writes, mut reads, mut reads_sent) = (0, 0, 0);
     let sent_after = history.operations.partition_point(|sent| sent.invoked_us < healed_us);
     for operation in &history.operations[sent_after..] {
+        let is_read =
+            matches!(operation.call, Call::Get { consistency: Consistency::Linearizable, .. });
+        reads_sent +=
+            u64::from(is_read && operation.invoked_us < until_us - 500 * bounds.liveness_ms);
         if operation.settled_us() > until_us {
             continue;
         }
@@ -38,19 +43,24 @@ fn serves(history: &History, healed_us: u64, bounds: &CheckerTolerances) -> Vec<
             reads += 1;
         }
     }
-    [("writes were acknowledged", writes), ("linearizable reads were answered", reads)]
-        .into_iter()
-        .filter(|(_what, count)| *count < bounds.liveness_calls)
-        .map(|(what, count)| Violation {
-            at_us: until_us,
-            rule: Rule::Liveness,
-            node: None,
-            what: format!(
-                "only {count} {what} in the {} ms after the last fault, of at least {}",
-                bounds.liveness_ms, bounds.liveness_calls
-            ),
-        })
-        .collect()
+    // The calls are drawn at random, so a slow workload may send hardly any reads.
+    let reads_needed = bounds.liveness_calls.min(reads_sent.max(1));
+    [
+        ("writes were acknowledged", writes, bounds.liveness_calls),
+        ("linearizable reads were answered", reads, reads_needed),
+    ]
+    .into_iter()
+    .filter(|(_what, count, needed)| count < needed)
+    .map(|(what, count, needed)| Violation {
+        at_us: until_us,
+        rule: Rule::Liveness,
+        node: None,
+        what: format!(
+            "only {count} {what} in the {} ms after the last fault, of at least {needed}",
+            bounds.liveness_ms
+        ),
+    })
+    .collect()
 }
 
 /// Whether exactly one node leads in the highest term at the end.

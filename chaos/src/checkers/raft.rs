@@ -36,9 +36,13 @@ use crate::{
 const VIOLATIONS_MAX: usize = 50;
 
 /// Checks a cluster while it runs.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct RaftChecker {
     source: DurabilityEvidence,
+    /// Whether one entry may set the sequence to any number, as a fill or a failover does.
+    is_site: bool,
+    /// Whether the cluster begins with a snapshot and one voter, which has not started yet.
+    is_restored: bool,
     members: MembershipChecker,
     nodes: BTreeMap<u32, RaftNodeChecker>,
     /// The committed entry at each index, and the first node that reported it.
@@ -48,7 +52,7 @@ pub struct RaftChecker {
     entries: BTreeMap<(u64, u64), (u64, Option<u64>, u32)>,
     /// The leader of each term: the node that had this role, or that proposed an entry.
     leaders: BTreeMap<u64, u32>,
-    /// The state of the store at each sequence.
+    /// The state of the store at each sequence; in a site, at each log index.
     stores: BTreeMap<u64, StoreDigest>,
     wrong_stores: WrongStores,
     /// The first entry with which the store reached a revision.
@@ -105,6 +109,8 @@ impl RaftChecker {
     pub fn new(source: DurabilityEvidence) -> Self {
         Self {
             source,
+            is_site: false,
+            is_restored: false,
             members: MembershipChecker::default(),
             nodes: BTreeMap::new(),
             committed: BTreeMap::new(),
@@ -118,6 +124,18 @@ impl RaftChecker {
             violations: Vec::new(),
             reported: 0,
         }
+    }
+
+    /// Creates the checker of a cluster that may change its role in a pair of sites.
+    #[must_use]
+    pub fn of_site() -> Self {
+        Self { is_site: true, ..Self::new(DurabilityEvidence::Disks) }
+    }
+
+    /// The same for a cluster that a restore has written, whose log has no configuration entry.
+    #[must_use]
+    pub fn of_restored_site() -> Self {
+        Self { is_restored: true, ..Self::of_site() }
     }
 
     /// The configurations that may decide about entries: the newest committed one, and the later
@@ -194,6 +212,11 @@ impl RaftChecker {
                 if self.members.is_lost(identity) {
                     let what = format!("node id {identity:016x} is back after its disk was lost");
                     findings.add(Rule::IdentityReused, what);
+                }
+                if let Some(index) = snapshot.filter(|_index| self.is_restored) {
+                    self.is_restored = false;
+                    self.members.begin_with((index, 0), identity);
+                    self.committed.insert(index, (EntryDigest { index, term: 0, hash: 0 }, number));
                 }
                 let found = entries.clone();
                 self.wrong_stores.reloaded(number);
@@ -468,10 +491,12 @@ impl RaftChecker {
     fn truncate(&mut self, number: u32, from: u64, findings: &mut NodeViolations) {
         let Some(node) = self.nodes.get_mut(&number) else { return };
         let last = node.log.next();
-        let committed = (from..last)
-            .filter_map(|index| Some((node.log.get(index)?, self.committed.get(&index)?)))
-            .find(|(entry, (committed, _))| *entry == committed);
-        if let Some((entry, _)) = committed {
+        let removed =
+            || (from..last).filter_map(|at| Some((node.log.get(at)?, self.committed.get(&at)?.0)));
+        // A log that differs at a committed entry is none of the majority that holds this entry and
+        // all before it. A snapshot replaces such a log whole (figure 13 of the Raft paper, step 7).
+        let differs = removed().any(|(entry, committed)| *entry != committed);
+        if let Some((entry, _)) = removed().find(|(entry, it)| *entry == it && !differs) {
             let what = format!("it removed {}, which is committed", show_entry(*entry));
             findings.add(Rule::OneEntryPerIndex, what);
         }
@@ -534,6 +559,7 @@ impl RaftChecker {
             findings.add(Rule::ApplyOrder, what);
         }
         if let Some(before) = before.and_then(|before| before.sequence)
+            && !self.is_site
             && !(before..=before + 1).contains(&sequence)
         {
             let what = format!("its sequence went from {before} to {sequence} with one entry");
@@ -554,12 +580,13 @@ impl RaftChecker {
         mut store: StoreDigest,
         findings: &mut NodeViolations,
     ) {
-        let right = self.stores.get(&sequence).and_then(|known| known.state_hash);
+        let position = if self.is_site { index } else { sequence };
+        let right = self.stores.get(&position).and_then(|known| known.state_hash);
         let is_right = right.is_some() && right == store.state_hash;
         if self.wrong_stores.excuses(store.node, index, is_right) {
             store.state_hash = None;
         }
-        let known = self.stores.entry(sequence).or_insert(store);
+        let known = self.stores.entry(position).or_insert(store);
         let same_revision = agree(&mut known.revision, store.revision);
         let same_hash = agree(&mut known.state_hash, store.state_hash);
         if !same_revision || !same_hash {

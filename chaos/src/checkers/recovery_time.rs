@@ -7,7 +7,7 @@
 
 use std::{collections::BTreeMap, fmt};
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::{
     checkers::{CheckerTolerances, Rule, Violation},
@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// The category of a fault for statistics: its kind, and whether it affected the leader.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct FaultClass {
     /// The kind of fault.
     pub kind: FaultKind,
@@ -31,7 +31,7 @@ impl fmt::Display for FaultClass {
 }
 
 /// A fault and the recovery from it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FaultRecovery {
     /// The category of the fault.
     pub class: FaultClass,
@@ -62,7 +62,10 @@ pub fn recoveries(timeline: &Timeline) -> Vec<FaultRecovery> {
     for (number, window) in faults.iter().enumerate() {
         let from_us =
             if window.fault.quorum_left { Some(window.began_us) } else { window.ended_us };
-        let Some(from_us) = from_us else { continue };
+        // An episode states its own limits.
+        let Some(from_us) = from_us.filter(|_us| window.fault.kind != FaultKind::Episode) else {
+            continue;
+        };
         let recovered_us = writes.first_sent_after(from_us);
         let until_us = recovered_us.unwrap_or(u64::MAX);
         let others = |other: &(usize, &FaultWindow)| {

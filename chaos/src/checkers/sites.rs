@@ -1,49 +1,48 @@
-//! The record of a run with two sites, and its checks: the responses that clients received, and
-//! when each site opened as the primary.
+//! When each site opened as the primary, and the rules that depend on that: which site may answer,
+//! and how much a failover may lose.
+//!
+//! That a failover has lost exactly what lies behind its last kept revision is checked by the
+//! checkers of the history, with [`failovers`](super::failovers).
 
-use std::{collections::BTreeMap, ops::Range};
+#[cfg(test)]
+mod tests;
 
-use mainstay_consensus::{ARCHIVE_LAG_MAX, ArchiveAck};
+use mainstay_consensus::ARCHIVE_LAG_MAX;
+use mainstay_world::whole_ms;
 
 use crate::{
-    checkers::{CheckResults, Rule, durability::WriteLoss, recovery_time::FaultRecovery},
-    timeline::{EventKind, Role, SecondsDisplay, Timeline},
+    checkers::{
+        Coverage, Rule, Topology, Violation, durability::WriteLoss, failovers::Failover, locks,
+        recovery_time::FaultRecovery,
+    },
+    history::{Call, Consistency, History, Operation},
+    timeline::SecondsDisplay,
 };
 
 /// The maximum delay until the scenario detects a promotion, in microseconds.
 pub(crate) const NOTICE_US: u64 = 5_000;
 
-/// The record of a run with two sites.
+/// The roles of the clusters of a run. With one cluster, nothing changes them.
 #[derive(Debug, Default)]
-pub(crate) struct TwoSiteRunRecord {
-    /// The successful calls, in the order of their responses.
+pub(crate) struct RoleRecord {
+    pub(crate) topology: Topology,
+    /// The calls that only the primary may answer, in the order of their responses.
     pub(crate) responses: Vec<CompletedCall>,
     /// The changes of the primary, in order.
     pub(crate) promotions: Vec<SitePromotion>,
-    /// The newest lock that was taken at each site.
-    pub(crate) locks: [Option<HeldLock>; 2],
-    /// Locks that were granted while another client held them.
-    pub(crate) shared_locks: Vec<String>,
-    /// The site to which the operator must send a switchover request.
-    pub(crate) switchover_at: Option<u32>,
-    /// The site at which the operator has forced a failover that has not happened yet.
-    pub(crate) forced: Option<u32>,
-    /// The revision that this site was restored to, if it replaces the pair with that state.
-    pub(crate) restored_revision: Option<u64>,
-    /// Whether the archive has lost objects, so that a standby may need a base again.
-    pub(crate) has_lost_objects: bool,
-    /// The number of episodes; each counts as one fault.
-    pub(crate) episodes: u64,
+    /// What the status has said of the loss, in order.
+    pub(crate) stated_bounds: Vec<StatedBound>,
+    /// The times until a write that episodes have measured.
     pub(crate) recoveries: Vec<FaultRecovery>,
-    pub(crate) loss: WriteLoss,
+    /// How often each episode was drawn.
+    pub(crate) episodes: Coverage,
 }
 
-/// An acknowledged write or a linearizable read.
-#[derive(Debug, Clone)]
+/// A successful call other than a stale read.
+#[derive(Debug, Clone, Copy)]
 pub(crate) struct CompletedCall {
     pub(crate) site: u32,
-    /// The key of a write; each is written once.
-    pub(crate) written: Option<String>,
+    pub(crate) is_write: bool,
     pub(crate) sent_us: u64,
     pub(crate) completed_us: u64,
     pub(crate) revision: u64,
@@ -55,180 +54,221 @@ pub(crate) struct SitePromotion {
     pub(crate) site: u32,
     pub(crate) epoch: u64,
     pub(crate) at_us: u64,
-    pub(crate) is_failover: bool,
-    /// Whether an operator forced it, and so gave up the bound of the loss and the locks.
-    pub(crate) is_forced: bool,
+    pub(crate) kind: PromotionKind,
     /// Whether its history says that no acknowledged write was lost.
     pub(crate) claims_no_loss: bool,
     /// The last revision of the previous primary that the new one reports to have.
     pub(crate) kept_revision: u64,
+    /// The revision at which it has opened.
+    pub(crate) first_revision: u64,
 }
 
-/// A lock, and the time until which its holder considers it valid.
-#[derive(Debug, Clone)]
-pub(crate) struct HeldLock {
-    pub(crate) key: String,
-    pub(crate) until_us: u64,
+/// How a site became the primary, and so what was promised.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum PromotionKind {
+    Switchover,
+    /// A failover from a primary that acknowledges only what is archived.
+    LosslessFailover,
+    /// A failover that may lose the writes of [`ARCHIVE_LAG_MAX`].
+    BoundedFailover,
+    /// A failover while an operator's order to force it was running. It gives up the locks and the
+    /// bound of the loss, and the old primary may answer until it notices.
+    ForcedFailover {
+        /// The time for that: the permit's time to live, in microseconds.
+        overlap_us: u64,
+        /// Whether it also gives up what the status had called safe, because the new primary is a
+        /// restored cluster or objects of the archive are gone.
+        is_beyond_status: bool,
+    },
 }
 
-impl TwoSiteRunRecord {
-    /// Notes a successful call that took the time `during_us`.
-    pub(crate) fn note(
-        &mut self,
-        site: u32,
-        written: Option<String>,
-        during_us: Range<u64>,
-        revision: u64,
-    ) {
-        let (sent_us, completed_us) = (during_us.start, during_us.end);
-        self.responses.push(CompletedCall { site, written, sent_us, completed_us, revision });
+/// The field `loss_ms_max` of one status.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct StatedBound {
+    pub(crate) node: u32,
+    pub(crate) sent_us: u64,
+    pub(crate) epoch: u64,
+    pub(crate) loss_ms_max: u64,
+}
+
+impl SitePromotion {
+    /// Whether it may lose acknowledged calls.
+    pub(crate) const fn may_lose(&self) -> bool {
+        matches!(self.kind, PromotionKind::BoundedFailover | PromotionKind::ForcedFailover { .. })
     }
 
-    pub(crate) fn was_forced_since(&self, since_us: u64) -> bool {
-        self.promotions.iter().any(|promotion| promotion.is_forced && promotion.at_us >= since_us)
+    /// From when on the previous primary must answer no new call.
+    const fn closed_us(&self) -> u64 {
+        match self.kind {
+            PromotionKind::ForcedFailover { overlap_us, .. } => self.at_us + overlap_us,
+            _ => self.at_us,
+        }
+    }
+
+    const fn as_failover(&self) -> Failover {
+        Failover {
+            kept_revision: self.kept_revision,
+            first_revision: self.first_revision,
+            opened_us: self.at_us.saturating_sub(NOTICE_US),
+            closed_us: self.closed_us(),
+            may_lose: self.may_lose(),
+        }
+    }
+}
+
+impl RoleRecord {
+    /// The site that opened last.
+    pub(crate) fn primary(&self) -> u32 {
+        self.promotions.last().map_or(0, |last| last.site)
+    }
+
+    /// Notes a call that has just returned.
+    pub(crate) fn note_response(&mut self, operation: &Operation) {
+        let is_stale = matches!(operation.call, Call::Get { consistency: Consistency::Stale, .. });
+        // A response without a revision does not name its node either.
+        let Some((revision @ 1.., _)) = operation.response().filter(|_it| !is_stale) else {
+            return;
+        };
+        self.responses.push(CompletedCall {
+            site: self.topology.cluster_of(operation.node),
+            is_write: operation.wrote_at().is_some(),
+            sent_us: operation.invoked_us,
+            completed_us: operation.settled_us(),
+            revision,
+        });
     }
 
     /// The first write that was sent after `since_us` and acknowledged by `site`.
-    pub(crate) fn first_write(&self, site: u32, since_us: u64) -> Option<&CompletedCall> {
+    pub(crate) fn first_write(&self, site: u32, since_us: u64) -> Option<CompletedCall> {
         let earlier = self.responses.partition_point(|response| response.completed_us < since_us);
-        let is_wanted = |response: &&CompletedCall| {
-            response.site == site && response.written.is_some() && response.sent_us >= since_us
-        };
-        self.responses[earlier..].iter().find(is_wanted)
+        let mut later = self.responses[earlier..].iter().copied();
+        later.find(|it| it.site == site && it.is_write && it.sent_us >= since_us)
     }
 
-    /// The number of promotions before `response` was given; `None` if its site was not the most
-    /// recently opened one at any time during the call.
-    fn tenure(&self, response: &CompletedCall) -> Option<usize> {
-        let opened = |by_us| self.promotions.partition_point(|promotion| promotion.at_us <= by_us);
-        let site =
-            |tenure: usize| tenure.checked_sub(1).map_or(0, |last| self.promotions[last].site);
-        (opened(response.sent_us)..=opened(response.completed_us + NOTICE_US))
-            .find(|tenure| site(*tenure) == response.site)
+    /// The promotions other than switchovers.
+    pub(crate) fn failovers(&self) -> Vec<Failover> {
+        let all = self.promotions.iter().filter(|it| it.kind != PromotionKind::Switchover);
+        all.map(SitePromotion::as_failover).collect()
     }
 
-    /// The first violation of each rule that can be checked without reading the store.
-    pub(crate) fn check_responses(&self) -> Vec<(Rule, String)> {
-        let overlap = self.responses.iter().find(|response| self.tenure(response).is_none()).map(
-            |response| {
-                let (site, sent) = (response.site, SecondsDisplay(response.sent_us));
-                (
-                    Rule::OneSiteAnswers,
-                    format!(
-                        "site {site} answered a call sent at {sent}, when the other one was open"
-                    ),
-                )
-            },
-        );
-        let mut highest = vec![0];
-        let went_back = self.responses.iter().find_map(|response| {
-            let before =
-                self.responses.partition_point(|other| other.completed_us < response.sent_us);
-            let (seen, revision) = (highest[before], response.revision);
-            highest.push(revision.max(highest[highest.len() - 1]));
-            let least = seen + u64::from(response.written.is_some());
-            (revision < least).then(|| {
-                (
-                    Rule::Revisions,
-                    format!(
-                        "site {} answered with revision {revision} after {seen}",
-                        response.site
-                    ),
-                )
-            })
-        });
-        let shared = self
-            .shared_locks
-            .first()
-            .map(|key| (Rule::TwoHolders, format!("both sites granted {key}")));
-        [overlap, went_back, shared].into_iter().flatten().collect()
+    /// For each forced failover, the period in which both sites may have answered.
+    pub(crate) fn forced_periods_us(&self) -> Vec<(u64, u64)> {
+        let is_forced =
+            |it: &&SitePromotion| matches!(it.kind, PromotionKind::ForcedFailover { .. });
+        let forced = self.promotions.iter().filter(is_forced).map(SitePromotion::as_failover);
+        forced.map(|failover| (failover.opened_us, failover.closed_us)).collect()
     }
 
-    /// Compares the acknowledged writes with the keys that the primary `has`, and notes the loss.
-    pub(crate) fn check_loss(
-        &mut self,
-        ack: ArchiveAck,
-        has: impl Fn(&str) -> bool,
-    ) -> Option<(Rule, String)> {
-        let mut loss = WriteLoss::default();
-        let mut first_lost_us = BTreeMap::new();
-        for response in &self.responses {
-            let (Some(key), Some(tenure)) = (&response.written, self.tenure(response)) else {
-                continue;
-            };
-            let failover = self.promotions.get(tenure).filter(|next| next.is_failover);
-            let is_behind = |next: &SitePromotion| response.revision > next.kept_revision;
-            let is_behind_end = failover.is_some_and(is_behind);
-            loss.acknowledged += 1;
-            // A restored cluster also lacks what earlier primaries wrote.
-            let is_given_up =
-                self.promotions[tenure..].iter().any(|next| next.is_forced && is_behind(next));
-            if !has(key) && failover.is_some_and(|next| next.claims_no_loss && is_behind(next)) {
-                return Some((
-                    Rule::StatusTruth,
-                    format!("{key} is gone after a failover with RPO 0"),
-                ));
-            }
-            match (has(key), is_behind_end) {
-                (true, false) => {}
-                (_, _) if is_given_up => {}
-                (true, true) if self.was_forced_since(response.completed_us) => {}
-                (true, true) => {
-                    return Some((
-                        Rule::NothingBehindEnd,
-                        format!("{key} was written behind END and is there"),
-                    ));
-                }
-                (false, true) if ack != ArchiveAck::After => {
-                    let first_us = *first_lost_us.entry(tenure).or_insert(response.completed_us);
-                    loss.lost += 1;
-                    loss.lost_span_us =
-                        loss.lost_span_us.max(response.sent_us.saturating_sub(first_us));
-                }
-                (false, _) => {
-                    return Some((
-                        Rule::LostWrite,
-                        format!(
-                            "{key} was acknowledged at revision {} and is gone",
-                            response.revision
-                        ),
-                    ));
-                }
-            }
+    /// Checks the locks, with what the failovers allow.
+    pub(crate) fn check_locks(&self, history: &History) -> Vec<Violation> {
+        let lossy = self.failovers().into_iter().filter(|failover| failover.may_lose);
+        let losses_us: Vec<_> = lossy.map(|failover| failover.opened_us).collect();
+        locks::check(history, &self.forced_periods_us(), &losses_us)
+    }
+
+    /// Checks the responses, and counts the changes of roles and what they have lost.
+    pub(crate) fn check(&self, loss: &mut WriteLoss, coverage: &mut Coverage) -> Vec<Violation> {
+        if self.topology == Topology::OneCluster {
+            return Vec::new();
         }
-        self.loss = loss;
-        // The primary measures the bound with its own clock, which may be 5 % slow.
-        let is_beyond = loss.lost_span_us > ARCHIVE_LAG_MAX.as_secs() * 1_050_000;
-        is_beyond.then(|| {
-            (
-                Rule::LossBounded,
-                format!("a failover lost the writes of {}", SecondsDisplay(loss.lost_span_us)),
-            )
+        let mut violations: Vec<_> = self.first_answer_of_a_closed_site().into_iter().collect();
+        let failovers = self.failovers().len() as u64;
+        coverage.merge(&self.episodes);
+        coverage.add("failovers", failovers);
+        coverage.add("forced-failovers", self.forced_periods_us().len() as u64);
+        coverage.add("switchovers", self.promotions.len() as u64 - failovers);
+        for promotion in &self.promotions {
+            let revisions = promotion.as_failover().lost_revisions();
+            let is_lost = |it: &&CompletedCall| it.is_write && revisions.contains(&it.revision);
+            let lost: Vec<_> = self.responses.iter().filter(is_lost).copied().collect();
+            coverage.add("writes-behind-end", lost.len() as u64);
+            loss.acknowledged += lost.len() as u64 * u64::from(promotion.may_lose());
+            loss.lost += lost.len() as u64 * u64::from(promotion.may_lose());
+            loss.lost_span_us = loss.lost_span_us.max(span_us(&lost));
+            violations.extend(self.check_loss(promotion, &lost).map(|(rule, why)| Violation {
+                at_us: promotion.at_us,
+                rule,
+                node: None,
+                what: format!(
+                    "site {} opened in epoch {} without {} acknowledged writes of {} after revision \
+                     {}; {why}",
+                    promotion.site,
+                    promotion.epoch,
+                    lost.len(),
+                    SecondsDisplay(span_us(&lost)),
+                    promotion.kept_revision,
+                ),
+            }));
+        }
+        violations
+    }
+
+    fn first_answer_of_a_closed_site(&self) -> Option<Violation> {
+        let response = self.responses.iter().find(|response| !self.was_open(response))?;
+        let (site, sent) = (response.site, SecondsDisplay(response.sent_us));
+        Some(Violation {
+            at_us: response.completed_us,
+            rule: Rule::OneSiteAnswers,
+            node: None,
+            what: format!(
+                "site {site} answered a call sent at {sent}, when the other one was open"
+            ),
         })
     }
 
-    /// What the run measured. Violations were recorded when they were found.
-    pub(crate) fn results(self, timeline: &Timeline) -> CheckResults {
-        let failovers = self.promotions.iter().filter(|promotion| promotion.is_failover).count();
-        let mut results = CheckResults {
-            recoveries: self.recoveries,
-            loss: self.loss,
-            ..CheckResults::default()
-        };
-        results.coverage.add("failovers", failovers as u64);
-        results.coverage.add("switchovers", (self.promotions.len() - failovers) as u64);
-        results.coverage.add("faults", self.episodes);
-        for event in timeline.events() {
-            let name = match event.kind {
-                EventKind::Acknowledged { .. } => "acknowledged-writes",
-                EventKind::OutcomeUnknown { .. } => "unknown-outcomes",
-                EventKind::Role { role: Role::Leader, .. } => "elections",
-                _ => continue,
-            };
-            results.coverage.add(name, 1);
-        }
-        results.coverage.add("writes-behind-end", self.loss.lost);
-        results.coverage.add("runs-that-lost-2-s", (self.loss.lost_span_us >= 2_000_000).into());
-        results
+    /// Whether the site that gave `response` was allowed to at some time during the call.
+    fn was_open(&self, response: &CompletedCall) -> bool {
+        let closed = self.promotions.partition_point(|it| it.at_us <= response.sent_us);
+        let closed = self.promotions[..closed]
+            .iter()
+            .position(|it| it.closed_us() > response.sent_us)
+            .unwrap_or(closed);
+        let opened =
+            self.promotions.partition_point(|it| it.at_us <= response.completed_us + NOTICE_US);
+        let site = |tenure: usize| tenure.checked_sub(1).map_or(0, |it| self.promotions[it].site);
+        (closed..=opened).any(|tenure| site(tenure) == response.site)
     }
+
+    /// The promise that the loss of these writes breaks, if any.
+    fn check_loss(
+        &self,
+        promotion: &SitePromotion,
+        lost: &[CompletedCall],
+    ) -> Option<(Rule, String)> {
+        let lag_ms_max = whole_ms(ARCHIVE_LAG_MAX);
+        match promotion.kind {
+            _ if lost.is_empty() => return None,
+            _ if promotion.claims_no_loss => {
+                return Some((Rule::StatusTruth, "its history says RPO 0".to_owned()));
+            }
+            PromotionKind::Switchover | PromotionKind::LosslessFailover => {
+                return Some((Rule::LostWrite, "none may be lost".to_owned()));
+            }
+            PromotionKind::BoundedFailover if exceeds(lost, lag_ms_max) => {
+                return Some((Rule::LossBounded, format!("the bound is {lag_ms_max} ms")));
+            }
+            PromotionKind::ForcedFailover { is_beyond_status: true, .. } => return None,
+            PromotionKind::BoundedFailover | PromotionKind::ForcedFailover { .. } => {}
+        }
+        let of_its_epoch = self.stated_bounds.iter().filter(|it| it.epoch + 1 == promotion.epoch);
+        let stated = of_its_epoch.filter(|it| it.sent_us < promotion.at_us).rfind(|stated| {
+            let before = lost.partition_point(|write| write.completed_us < stated.sent_us);
+            exceeds(&lost[..before], stated.loss_ms_max)
+        })?;
+        let (node, at) = (stated.node, SecondsDisplay(stated.sent_us));
+        let why = format!("at {at} node {node} said {} ms at most", stated.loss_ms_max);
+        Some((Rule::StatusTruth, why))
+    }
+}
+
+/// Whether the loss of these writes is beyond a bound. The primary measures that with its own clock,
+/// which may be 5 % slow.
+fn exceeds(lost: &[CompletedCall], loss_ms_max: u64) -> bool {
+    !lost.is_empty() && (loss_ms_max == 0 || span_us(lost) > loss_ms_max * 1_050)
+}
+
+/// The least time in which these writes can have been acknowledged.
+fn span_us(writes: &[CompletedCall]) -> u64 {
+    let last_us = writes.iter().map(|write| write.sent_us).max().unwrap_or(0);
+    last_us.saturating_sub(writes.first().map_or(0, |first| first.completed_us))
 }

@@ -1,13 +1,17 @@
 //! Runs all checks that need the complete run.
 
+use std::ops::RangeInclusive;
+
 use crate::{
     checkers::{
         CheckerTolerances, Coverage, Violation,
         durability::{self, FinalReplicaContent, WriteLoss},
         elections::{self, Election},
-        etcd, fault_tolerance, healthy_nodes, leases, linearizability, liveness,
+        etcd, failovers, fault_tolerance, healthy_nodes, leases, linearizability, liveness,
         recovery_time::{self, FaultRecovery},
-        revisions, staleness, watches,
+        revisions,
+        sites::RoleRecord,
+        staleness, watches,
     },
     history::History,
     timeline::Timeline,
@@ -28,37 +32,77 @@ pub struct CheckResults {
     pub loss: WriteLoss,
 }
 
-/// Checks a completed run. `replicas` are the nodes that must have the complete state; without any,
-/// lost writes are not checked.
-#[must_use]
-pub fn check_run(
+/// What the nodes have at the end of a run.
+pub(crate) struct FinalState {
+    /// The nodes that must have the complete state; without any, lost writes are not checked.
+    pub(crate) replicas: Vec<FinalReplicaContent>,
+    /// The revisions that nodes report as lost.
+    pub(crate) alarms: Vec<RangeInclusive<u64>>,
+}
+
+/// Checks a completed run.
+pub(crate) fn check_run(
     history: &History,
     timeline: &Timeline,
-    replicas: &[FinalReplicaContent],
+    roles: &RoleRecord,
+    FinalState { replicas, alarms }: &FinalState,
     bounds: &CheckerTolerances,
 ) -> CheckResults {
-    let ends_us = leases::earliest_ends_us(history, bounds);
-    let order = linearizability::check(history, &ends_us, bounds.search_steps);
-    let (loss, lost) = durability::check(history, replicas);
-    let recoveries = recovery_time::recoveries(timeline);
-    let disturbed_us = timeline.disturbed_us(1_000 * bounds.recovery_ms);
-    let mut violations = revisions::check(history);
-    violations.extend(order.violations);
-    violations.extend(watches::check(history));
-    violations.extend(etcd::check(history));
-    violations.extend(leases::check(history, bounds, &disturbed_us));
-    violations.extend(staleness::check(history, bounds));
+    let mut results = CheckResults::default();
+    let (failovers, disturbed_us) =
+        (roles.failovers(), timeline.disturbed_us(1_000 * bounds.recovery_ms));
+    let surviving = failovers::surviving_lineage(history, &failovers);
+    results.check_lineage(&surviving, bounds, &disturbed_us);
+    for lost in failovers::lost_lineages(history, &failovers) {
+        results.check_lineage(&lost, bounds, &disturbed_us);
+    }
+    for cluster in 0..roles.topology.clusters() {
+        let is_own = |node| roles.topology.cluster_of(node) == cluster;
+        let own: Vec<_> = replicas.iter().filter(|it| is_own(it.node)).cloned().collect();
+        let timeline = roles.topology.timeline_of(cluster, timeline);
+        // A cluster of a pair may be down at the end of an aborted run, or never have run.
+        if roles.topology.clusters() == 1 || !own.is_empty() {
+            results.violations.extend(liveness::check(&timeline, history, &own, bounds));
+        }
+        results.violations.extend(fault_tolerance::check(&timeline));
+        results.elections.extend(elections::elections(&timeline));
+    }
+    let CheckResults { violations, coverage, elections, recoveries, loss } = &mut results;
+    let copies: Vec<_> =
+        replicas.iter().filter(|it| roles.topology.serves_clients(it.node)).cloned().collect();
+    let lost;
+    (*loss, lost) = durability::check(&surviving, &copies, alarms);
+    *recoveries = recovery_time::recoveries(timeline);
     violations.extend(lost);
-    violations.extend(liveness::check(timeline, history, replicas, bounds));
-    violations.extend(recovery_time::check(&recoveries, timeline.end_us(), bounds));
-    violations.extend(healthy_nodes::check(timeline, history, bounds));
-    violations.extend(fault_tolerance::check(timeline));
-    let elections = elections::elections(timeline);
-    violations.extend(elections::check(&elections));
+    violations.extend(roles.check(loss, coverage));
+    violations.extend(etcd::check(&surviving));
+    violations.extend(roles.check_locks(history));
+    violations.extend(recovery_time::check(recoveries, timeline.end_us(), bounds));
+    violations.extend(healthy_nodes::check(timeline, &surviving, bounds));
+    violations.extend(elections::check(elections));
     violations.sort();
     violations.dedup();
-    let mut coverage = Coverage::of(timeline, history, &elections);
-    coverage.add("keys-searched", order.keys_settled);
-    coverage.add("keys-given-up", order.keys_given_up);
-    CheckResults { violations, coverage, elections, recoveries, loss }
+    recoveries.extend(&roles.recoveries);
+    coverage.merge(&Coverage::of(timeline, history, elections));
+    results
+}
+
+impl CheckResults {
+    /// Checks calls and watches that have seen one sequence of states.
+    fn check_lineage(
+        &mut self,
+        lineage: &History,
+        bounds: &CheckerTolerances,
+        disturbed_us: &[(u64, u64)],
+    ) {
+        let ends_us = leases::earliest_ends_us(lineage, bounds);
+        let order = linearizability::check(lineage, &ends_us, bounds.search_steps);
+        self.coverage.add("keys-searched", order.keys_settled);
+        self.coverage.add("keys-given-up", order.keys_given_up);
+        self.violations.extend(order.violations);
+        self.violations.extend(revisions::check(lineage));
+        self.violations.extend(watches::check(lineage));
+        self.violations.extend(leases::check(lineage, bounds, disturbed_us));
+        self.violations.extend(staleness::check(lineage, bounds));
+    }
 }

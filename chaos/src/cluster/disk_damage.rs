@@ -8,7 +8,7 @@ use bytes::Bytes;
 use crate::{
     checkers::RaftNodeEvent,
     cluster::{Cluster, at},
-    simulated::disk::{DiskDamage, DiskImage, FilePlace},
+    simulated::disk::{DiskDamage, DiskImage, FileDamage, FilePlace},
     timeline::FaultKind,
 };
 
@@ -29,10 +29,50 @@ impl Cluster {
     /// Damages this byte, or its sector.
     pub fn damage_at(&mut self, node: u32, damage: DiskDamage, place: &FilePlace) {
         self.hosts[at(node)].disk.damage(damage, place);
+        self.record_damage(node, &format!("{damage} in {} at {}", place.file, place.offset));
+    }
+
+    /// Damages a whole file. `source` is the disk that an older version, or the file of another
+    /// node, comes from. Returns whether that has changed anything.
+    pub fn damage_whole_file(
+        &mut self,
+        node: u32,
+        damage: FileDamage,
+        name: &str,
+        source: &DiskImage,
+    ) -> bool {
+        let Some(content) = self.snapshot_disk(node).synced_file(name) else { return false };
+        let written = content.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
+        let kept = &content[..self.rng.index(written.max(1))];
+        let replacement = match damage {
+            FileDamage::Deleted => None,
+            FileDamage::Truncated => Some(kept.to_vec()),
+            FileDamage::Emptied => Some(Vec::new()),
+            FileDamage::ZeroedToEnd => Some([kept, &vec![0; content.len() - kept.len()]].concat()),
+            FileDamage::OlderVersion | FileDamage::OfAnotherNode => {
+                Some(source.synced_file(name).unwrap_or_else(|| content.clone()).to_vec())
+            }
+        };
+        let is_changed = replacement.as_deref() != Some(&content);
+        if is_changed {
+            self.hosts[at(node)].disk.replace(name, replacement.as_deref());
+            self.record_damage(node, &format!("{name} {damage}"));
+        }
+        is_changed
+    }
+
+    /// Kills the node and puts its whole directory back to `image`, so that it forgets what it has
+    /// promised since. Raft's rules do not hold from then on, and are no longer checked.
+    pub fn put_back_directory(&mut self, node: u32, image: &DiskImage) {
+        self.undo_damage(node, image);
+        self.record.lock().raft_checkers.clear();
+        self.record_damage(node, "its directory is put back to a copy");
+    }
+
+    fn record_damage(&mut self, node: u32, detail: &str) {
         let now_us = self.now_us();
         self.record.lock().node_event(now_us, node, RaftNodeEvent::Damaged);
-        let detail = format!("{damage} in {} at {}", place.file, place.offset);
-        self.record_instant_fault(FaultKind::BitRot, node, &detail);
+        self.record_instant_fault(FaultKind::BitRot, node, detail);
     }
 
     /// Kills the node and puts back an `image` from before the damage, since which it has promised

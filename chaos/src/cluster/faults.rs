@@ -4,7 +4,14 @@
 //! connecting to a machine without power hangs. [`Cluster::end`] ends one fault, [`Cluster::heal`]
 //! all of them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::RangeInclusive,
+    time::Duration,
+};
+
+use mainstay_scenario::Fault as StepFault;
+use mainstay_world::CrashPoint;
 
 use crate::{
     checkers::RaftNodeEvent,
@@ -25,6 +32,8 @@ pub(super) struct LinkFaults {
     cut: BTreeSet<(u32, u32)>,
     /// Both directions, with the smaller number first: messages are delayed until the fault ends.
     held: BTreeSet<(u32, u32)>,
+    /// By such a pair, what the distance adds to each message in milliseconds. It is no fault.
+    distance_ms: BTreeMap<(u32, u32), u64>,
 }
 
 /// The active faults and how to undo them.
@@ -43,10 +52,33 @@ enum FaultRepair {
     Release(Vec<(u32, u32)>),
     Latency(Vec<(u32, u32)>),
     Loss(Vec<(u32, u32)>),
+    ReleaseClients(Vec<u32>),
+    ClientLatency(Vec<u32>),
+    ReachStore(Vec<u32>),
     Resume(u32),
     Disk(u32),
     ClockRate(u32),
     Nothing,
+}
+
+impl ActiveFaults {
+    fn without_store(&self) -> Vec<u32> {
+        let nodes = self.by_id.values().filter_map(|undo| match undo {
+            FaultRepair::ReachStore(nodes) => Some(nodes),
+            _ => None,
+        });
+        nodes.flatten().copied().collect()
+    }
+
+    fn holds_clients_of(&self, node: u32) -> bool {
+        self.by_id
+            .values()
+            .any(|it| matches!(it, FaultRepair::ReleaseClients(nodes) if nodes.contains(&node)))
+    }
+}
+
+fn signed(range: &RangeInclusive<u64>) -> Option<RangeInclusive<i64>> {
+    Some(i64::try_from(*range.start()).ok()?..=i64::try_from(*range.end()).ok()?)
 }
 
 impl Cluster {
@@ -56,21 +88,24 @@ impl Cluster {
         let pairs = self.pairs_across(group);
         let both: Vec<_> = pairs.iter().flat_map(|&(a, b)| [(a, b), (b, a)]).collect();
         let undo = FaultRepair::Join(self.cut(&both));
-        self.begin(FaultKind::Partition, group, "", undo)
+        let id = self.begin(FaultKind::Partition, group, "", undo);
+        self.as_step(id, StepFault::Partition, None)
     }
 
     /// Drops all messages from `group` to the other nodes.
     pub fn drop_outgoing(&mut self, group: &[u32]) -> FaultId {
         let pairs = self.pairs_across(group);
         let undo = FaultRepair::Join(self.cut(&pairs));
-        self.begin(FaultKind::OneWayPartition, group, "nothing it sends arrives", undo)
+        let id = self.begin(FaultKind::OneWayPartition, group, "nothing it sends arrives", undo);
+        self.as_step(id, StepFault::DropOutgoing, None)
     }
 
     /// Drops all messages from the other nodes to `group`.
     pub fn drop_incoming(&mut self, group: &[u32]) -> FaultId {
         let pairs: Vec<_> = self.pairs_across(group).iter().map(|&(a, b)| (b, a)).collect();
         let undo = FaultRepair::Join(self.cut(&pairs));
-        self.begin(FaultKind::OneWayPartition, group, "nothing arrives there", undo)
+        let id = self.begin(FaultKind::OneWayPartition, group, "nothing arrives there", undo);
+        self.as_step(id, StepFault::DropIncoming, None)
     }
 
     /// Drops all messages from some nodes to some others.
@@ -89,7 +124,8 @@ impl Cluster {
         let both: Vec<_> =
             left.iter().flat_map(|&a| right.iter().flat_map(move |&b| [(a, b), (b, a)])).collect();
         let undo = FaultRepair::Join(self.cut(&both));
-        self.begin(FaultKind::BridgePartition, &[bridge], "only it reaches both", undo)
+        let id = self.begin(FaultKind::BridgePartition, &[bridge], "only it reaches both", undo);
+        self.as_step(id, StepFault::Bridge, None)
     }
 
     /// Delays all messages between `group` and the other nodes until the fault ends.
@@ -100,7 +136,8 @@ impl Cluster {
             self.sim.hold(host_name(a), host_name(b));
             self.links.held.insert((a, b));
         }
-        self.begin(FaultKind::HeldLinks, group, "", FaultRepair::Release(pairs))
+        let id = self.begin(FaultKind::HeldLinks, group, "", FaultRepair::Release(pairs));
+        self.as_step(id, StepFault::Hold, None)
     }
 
     /// Sets the latency between `group` and the other nodes to `ms` milliseconds.
@@ -109,32 +146,63 @@ impl Cluster {
         for &(a, b) in &pairs {
             self.set_latency(a, b, ms, ms);
         }
-        self.begin(FaultKind::SlowLinks, group, &format!("{ms} ms"), FaultRepair::Latency(pairs))
+        let id = self.begin(
+            FaultKind::SlowLinks,
+            group,
+            &format!("{ms} ms"),
+            FaultRepair::Latency(pairs),
+        );
+        self.as_step(id, StepFault::Delay, signed(&(ms..=ms)))
     }
 
     /// Gives each message between `group` and the other nodes a random latency of up to `ms_max`
     /// milliseconds.
     pub fn jittery_links(&mut self, group: &[u32], ms_max: u64) -> FaultId {
-        let pairs = self.pairs_across(group);
-        for &(a, b) in &pairs {
-            self.set_latency(a, b, self.spec.link_ms_min, ms_max);
-        }
-        let detail = format!("up to {ms_max} ms");
-        self.begin(FaultKind::JitteryLinks, group, &detail, FaultRepair::Latency(pairs))
+        self.varying_links(group, self.spec.link_ms_min..=ms_max)
     }
 
     /// Gives each message between `group` and the other nodes a random latency within `ms`.
-    pub fn distant_links(&mut self, group: &[u32], ms: std::ops::RangeInclusive<u64>) -> FaultId {
+    pub fn varying_links(&mut self, group: &[u32], ms: RangeInclusive<u64>) -> FaultId {
         let pairs = self.pairs_across(group);
         for &(a, b) in &pairs {
             self.set_latency(a, b, *ms.start(), *ms.end());
         }
-        self.begin(
-            FaultKind::JitteryLinks,
-            group,
-            &format!("{ms:?} ms"),
-            FaultRepair::Latency(pairs),
-        )
+        let detail = format!("{} to {} ms", ms.start(), ms.end());
+        let id = self.begin(FaultKind::JitteryLinks, group, &detail, FaultRepair::Latency(pairs));
+        self.as_step(id, StepFault::Delay, signed(&ms))
+    }
+
+    /// Puts `ms` milliseconds in each direction between two groups of nodes, for the rest of the run.
+    pub fn set_distance(&mut self, one: &[u32], other: &[u32], ms: u64) {
+        for (a, b) in one.iter().flat_map(|a| other.iter().map(move |b| (*a, *b))) {
+            self.links.distance_ms.insert((a.min(b), a.max(b)), ms);
+            self.set_latency(a, b, self.spec.link_ms_min, self.spec.link_ms_max);
+        }
+    }
+
+    /// Delays all messages between `nodes` and the clients until the fault ends.
+    pub fn hold_clients(&mut self, nodes: &[u32]) -> FaultId {
+        nodes.iter().for_each(|node| self.sim.hold(host_name(*node), CLIENTS));
+        let undo = FaultRepair::ReleaseClients(nodes.to_vec());
+        let id = self.begin(FaultKind::ClientLinks, nodes, "cut", undo);
+        self.as_step(id, StepFault::ClientPartition, None)
+    }
+
+    /// Gives each message between `nodes` and the clients a random latency within `ms`.
+    pub fn delay_clients(&mut self, nodes: &[u32], ms: RangeInclusive<u64>) -> FaultId {
+        nodes.iter().for_each(|node| self.set_host_latency(*node, CLIENTS, ms.clone()));
+        let (detail, undo) =
+            (format!("up to {} ms", ms.end()), FaultRepair::ClientLatency(nodes.to_vec()));
+        let id = self.begin(FaultKind::ClientLinks, nodes, &detail, undo);
+        self.as_step(id, StepFault::ClientDelay, signed(&ms))
+    }
+
+    /// Makes the object store unreachable for `nodes`.
+    pub fn cut_off_store(&mut self, nodes: &[u32]) -> FaultId {
+        let id =
+            self.begin(FaultKind::LostStore, nodes, "", FaultRepair::ReachStore(nodes.to_vec()));
+        self.bucket.cut_off(&self.active_faults.without_store());
+        self.as_step(id, StepFault::StoreOutage, None)
     }
 
     /// Drops `per_mille` of a thousand messages between `group` and the other nodes. A stream that
@@ -145,14 +213,16 @@ impl Cluster {
             self.sim.set_link_fail_rate(host_name(a), host_name(b), f64::from(per_mille) / 1000.0);
         }
         let detail = format!("{per_mille} of a thousand");
-        self.begin(FaultKind::LossyLinks, group, &detail, FaultRepair::Loss(pairs))
+        let id = self.begin(FaultKind::LossyLinks, group, &detail, FaultRepair::Loss(pairs));
+        self.as_step(id, StepFault::PacketLoss, Some(per_mille.into()..=per_mille.into()))
     }
 
     /// Pauses the process, as SIGSTOP does.
     pub fn pause(&mut self, node: u32) -> FaultId {
         self.hosts[at(node)].stop(true);
         self.paused[at(node)] = true;
-        self.begin(FaultKind::Pause, &[node], "", FaultRepair::Resume(node))
+        let id = self.begin(FaultKind::Pause, &[node], "", FaultRepair::Resume(node));
+        self.as_step(id, StepFault::Pause, None)
     }
 
     /// Tells the process to stop, as SIGTERM does. The fault ends when the node is started.
@@ -208,7 +278,8 @@ impl Cluster {
         let now_us = self.now_us();
         self.record.lock().node_event(now_us, node, RaftNodeEvent::BitFlipped);
         let detail = format!("{} at {}", flipped.file, flipped.offset);
-        self.record_instant_fault(FaultKind::BitRot, node, &detail);
+        let id = self.begin(FaultKind::BitRot, &[node], &detail, FaultRepair::Nothing);
+        self.end(self.as_step(id, StepFault::BitFlip, None));
         true
     }
 
@@ -220,26 +291,77 @@ impl Cluster {
         detail: &str,
         change: impl FnOnce(&mut DiskFaults),
     ) -> FaultId {
-        self.hosts[at(node)].disk.set(change);
-        self.begin(kind, &[node], detail, FaultRepair::Disk(node))
+        let mut step = None;
+        self.hosts[at(node)].disk.set(|disk| {
+            change(disk);
+            step = match kind {
+                FaultKind::SlowDisk => Some((StepFault::SlowDisk, signed(&disk.sync_ms))),
+                FaultKind::DiskStall => Some((StepFault::DiskStall, None)),
+                FaultKind::DiskFull => Some((StepFault::DiskFull, None)),
+                FaultKind::FailedSync => Some((StepFault::FailedSync, None)),
+                FaultKind::IoError if disk.failing_writes > 0 => {
+                    Some((StepFault::FailedWrite, None))
+                }
+                FaultKind::IoError => Some((StepFault::FailedRead, None)),
+                _ => None,
+            };
+        });
+        let id = self.begin(kind, &[node], detail, FaultRepair::Disk(node));
+        step.map_or(id, |(fault, by)| self.as_step(id, fault, by))
+    }
+
+    /// Gives the node's disk a size that leaves `free_bytes`, which its load then fills.
+    pub fn shrink_disk(&mut self, node: u32, free_bytes: u64) -> FaultId {
+        let bytes = self.hosts[at(node)].disk.used_bytes() + free_bytes;
+        let detail = format!("{free_bytes} bytes are left");
+        self.inject_disk_fault(node, FaultKind::DiskFull, &detail, |it| it.capacity_bytes = bytes)
     }
 
     /// Changes the node's wall clock by `by_ms`.
     pub fn jump_clock(&mut self, node: u32, by_ms: i64) {
         self.hosts[at(node)].jump_wall_ms(by_ms);
         let detail = format!("{by_ms} ms");
-        self.record_instant_fault(FaultKind::ClockJump, node, &detail);
+        let id = self.begin(FaultKind::ClockJump, &[node], &detail, FaultRepair::Nothing);
+        self.end(self.as_step(id, StepFault::ClockJump, Some(by_ms..=by_ms)));
+    }
+
+    /// Puts the wall clock of the running process forward by what a wrong rate has made it lose.
+    pub(crate) fn correct_clock(&self, node: u32, by_ms: i64) {
+        self.hosts[at(node)].correct_wall_ms(by_ms);
+    }
+
+    /// Lets calls of the sites to the object store and to the witness fail, this many of a thousand.
+    pub(crate) fn fail_calls(&self, per_mille: u64) {
+        self.bucket.fail_calls(per_mille);
+        self.hosts.iter().for_each(|host| host.witness_calls.fail(per_mille));
+    }
+
+    /// Records the beginning of an episode at a pair of sites. It lasts until it is ended, whatever is
+    /// healed meanwhile.
+    pub(crate) fn begin_episode(&mut self, name: &str) -> FaultId {
+        let id = self.begin(FaultKind::Episode, &[], name, FaultRepair::Nothing);
+        self.active_faults.by_id.remove(&id);
+        self.active_faults.nodes.remove(&id);
+        id
+    }
+
+    /// Records the end of an episode.
+    pub(crate) fn end_episode(&self, episode: FaultId) {
+        self.record_event(None, EventKind::FaultEnded { id: episode.0 });
     }
 
     /// Sets the rate of the node's clock to `per_mille` thousandths of real time.
     pub fn set_clock_rate(&mut self, node: u32, per_mille: u64) -> FaultId {
         self.hosts[at(node)].set_rate_per_mille(per_mille);
         let detail = format!("{per_mille}/1000");
-        self.begin(FaultKind::ClockRate, &[node], &detail, FaultRepair::ClockRate(node))
+        let id = self.begin(FaultKind::ClockRate, &[node], &detail, FaultRepair::ClockRate(node));
+        let error = per_mille.cast_signed() - 1_000;
+        self.as_step(id, StepFault::ClockRate, Some(error..=error))
     }
 
     /// Delays tasks on all nodes at random points where their order matters.
     pub fn delay_tasks(&mut self, per_mille: u64) {
+        self.record.lock().has_task_delays |= per_mille > 0;
         for host in &self.hosts {
             host.hook.delay(per_mille);
         }
@@ -247,7 +369,7 @@ impl Cluster {
 
     /// Sets a crash point: the node's next task that reaches `site` blocks there; see
     /// [`Cluster::reached_crash_point`].
-    pub fn set_crash_point(&mut self, node: u32, site: &'static str) {
+    pub fn set_crash_point(&mut self, node: u32, site: CrashPoint) {
         self.hosts[at(node)].hook.set_crash_point(site);
     }
 
@@ -274,6 +396,17 @@ impl Cluster {
                     self.sim.set_link_fail_rate(host_name(a), host_name(b), 0.0);
                     self.set_link(a, b);
                 }
+            }
+            FaultRepair::ReleaseClients(nodes) => {
+                let free = nodes.into_iter().filter(|it| !self.active_faults.holds_clients_of(*it));
+                free.for_each(|node| self.sim.release(host_name(node), CLIENTS));
+            }
+            FaultRepair::ClientLatency(nodes) => {
+                let usual = self.spec.link_ms_min..=self.spec.link_ms_max;
+                nodes.iter().for_each(|node| self.set_host_latency(*node, CLIENTS, usual.clone()));
+            }
+            FaultRepair::ReachStore(_nodes) => {
+                self.bucket.cut_off(&self.active_faults.without_store())
             }
             FaultRepair::Resume(node) => {
                 self.hosts[at(node)].stop(false);
@@ -341,7 +474,7 @@ impl Cluster {
             let gone = voters.iter().filter(is_gone).count() + joins;
             gone * 2 < voters.len() + joins
         };
-        let configurations = self.record.lock().configurations();
+        let configurations = self.configurations_in(self.spec.topology().cluster_of(node));
         self.lost_ids.contains(&id)
             || configurations.iter().flat_map(|configuration| &configuration.voters).all(bears)
     }
@@ -350,6 +483,9 @@ impl Cluster {
         for a in self.all_hosts() {
             // Links to clients are cut only briefly.
             self.sim.repair(host_name(a), CLIENTS);
+            if self.active_faults.holds_clients_of(a) {
+                self.sim.hold(host_name(a), CLIENTS);
+            }
             for b in self.all_hosts().skip(at(a) + 1) {
                 self.set_link(a, b);
             }
@@ -371,11 +507,18 @@ impl Cluster {
             id: id.0,
             kind,
             nodes: nodes.to_vec(),
-            quorum_left: self.has_quorum(if kind == FaultKind::DiskStall { nodes } else { &[] }),
-            healthy: self.healthy(),
+            quorum_left: !kind.may_stop_writes()
+                && self.has_quorum(if kind == FaultKind::DiskStall { nodes } else { &[] }),
+            healthy: if kind.may_stop_writes() { Vec::new() } else { self.healthy() },
             detail: detail.to_owned(),
         };
         self.record_event(None, EventKind::FaultBegan(fault));
+        id
+    }
+
+    /// Records how a scenario file would inject the fault.
+    fn as_step(&self, id: FaultId, fault: StepFault, by: Option<RangeInclusive<i64>>) -> FaultId {
+        self.record.lock().faults_as_steps.insert(id.0, (fault, by));
         id
     }
 
@@ -391,7 +534,13 @@ impl Cluster {
     }
 
     fn record_down(&mut self, kind: FaultKind, node: u32, detail: &str) {
-        let fault = self.begin(kind, &[node], detail, FaultRepair::Nothing);
+        let id = self.begin(kind, &[node], detail, FaultRepair::Nothing);
+        let step = match kind {
+            FaultKind::PowerLoss => StepFault::PowerLoss,
+            FaultKind::LostDisk => StepFault::LostDisk,
+            _ => StepFault::Kill,
+        };
+        let fault = self.as_step(id, step, None);
         if let Some(before) = self.active_faults.down.insert(node, fault) {
             self.end(before);
         }
@@ -402,7 +551,7 @@ impl Cluster {
     fn has_quorum(&self, hang: &[u32]) -> bool {
         let works =
             |node: u32| self.up[at(node)] && !self.paused[at(node)] && !hang.contains(&node);
-        let configurations = self.record.lock().configurations();
+        let configurations = self.configurations();
         self.nodes().filter(|node| works(*node)).any(|node| {
             let reached = |id: u64| {
                 self.host_of(id).is_some_and(|other| {
@@ -418,7 +567,7 @@ impl Cluster {
         let is_healthy = |node: &u32| {
             self.up[at(*node)] && !self.has_fault(*node) && self.is_intact_member(*node)
         };
-        let healthy: Vec<u32> = self.nodes().filter(is_healthy).collect();
+        let healthy: Vec<u32> = self.nodes_in(self.primary()).filter(is_healthy).collect();
         let meet = healthy.iter().all(|a| healthy.iter().all(|b| self.reach(*a, *b)));
         let is_among_them = |id: u64| self.host_of(id).is_some_and(|node| healthy.contains(&node));
         let decide = self.configurations().iter().all(|voters| voters.has_majority(is_among_them));
@@ -476,14 +625,14 @@ impl Cluster {
         }
     }
 
-    fn set_latency(&mut self, a: u32, b: u32, ms_min: u64, ms_max: u64) {
-        use std::time::Duration;
-        let (one, other) = (host_name(a), host_name(b));
-        self.sim.set_link_latency(one.as_str(), other.as_str(), Duration::from_millis(ms_min));
-        self.sim.set_link_max_message_latency(
-            one.as_str(),
-            other.as_str(),
-            Duration::from_millis(ms_max),
-        );
+    fn set_latency(&self, a: u32, b: u32, ms_min: u64, ms_max: u64) {
+        let distance_ms = self.links.distance_ms.get(&(a.min(b), a.max(b))).unwrap_or(&0);
+        self.set_host_latency(a, &host_name(b), ms_min + distance_ms..=ms_max + distance_ms);
+    }
+
+    fn set_host_latency(&self, node: u32, other: &str, ms: RangeInclusive<u64>) {
+        let [least, most] = [*ms.start(), *ms.end()].map(Duration::from_millis);
+        self.sim.set_link_latency(host_name(node), other, least);
+        self.sim.set_link_max_message_latency(host_name(node), other, most);
     }
 }

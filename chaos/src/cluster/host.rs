@@ -9,6 +9,7 @@ use std::sync::{
 };
 
 use mainstay_consensus::{BootstrapMode, Consensus, Versions};
+use mainstay_disaster_recovery::EncryptedStore;
 use mainstay_node::{Config, Listeners, RunError, StorageOptions, run_observed};
 use mainstay_world::{MemoryHistory, NodeClock, Rng, Scope, World, whole_ms};
 use tokio::sync::{mpsc, oneshot};
@@ -21,7 +22,7 @@ use crate::{
     planted_bugs,
     simulated::{
         addresses::EPOCH_MS, bucket::SimulatedBucket, buggify_hook::BuggifyHook, cpu::SimulatedCpu,
-        disk::SimulatedDisk, network::SimulatedNet, trace::Trace,
+        disk::SimulatedDisk, failing_calls::FailingCalls, network::SimulatedNet, trace::Trace,
     },
 };
 
@@ -35,6 +36,7 @@ pub(crate) struct Host {
     pub(crate) number: u32,
     pub(crate) disk: SimulatedDisk,
     pub(crate) hook: BuggifyHook,
+    pub(crate) witness_calls: FailingCalls,
     cpu: Arc<SimulatedCpu>,
     state: Arc<SimulatedHostState>,
 }
@@ -58,6 +60,8 @@ struct ProcessState {
     commands: Option<mpsc::UnboundedSender<ClockCommand>>,
     stop: Option<oneshot::Sender<()>>,
     ended: Option<String>,
+    /// Whether that is not in the timeline yet.
+    is_end_new: bool,
     wall_offset_ms: i64,
     rate_per_mille: u64,
 }
@@ -87,6 +91,7 @@ impl Host {
             number,
             disk,
             hook: BuggifyHook::new(seed, number, planted, order, Arc::clone(&cpu)),
+            witness_calls: FailingCalls::new(seed, number, spec.witness_addresses(number)),
             cpu,
             state: Arc::new(SimulatedHostState {
                 seed,
@@ -141,7 +146,7 @@ impl Host {
         self.state.trace.record("ended", self.number, &[], ended.as_bytes());
         let consensus = {
             let mut process = self.process();
-            process.ended = Some(ended);
+            (process.ended, process.is_end_new) = (Some(ended), true);
             process.consensus.take()
         };
         drop(consensus);
@@ -150,16 +155,18 @@ impl Host {
 
     async fn run_node(self) -> String {
         let state = &self.state;
-        let net = Arc::new(SimulatedNet::new(self.number, state.trace.clone()));
+        let net = SimulatedNet::new(self.number, state.trace.clone());
+        let archive = self.config().archive.clone().zip(state.bucket.as_ref());
+        let archive = archive.map(|(config, bucket)| {
+            let store = Arc::new(bucket.for_host(self.number));
+            EncryptedStore::around(store, config.key_file.map(|it| it.keys).unwrap_or_default())
+        });
         let world = World {
             log_disk: self.disk.handle(),
             snapshot_disk: self.disk.handle(),
-            net,
+            net: Arc::new(net.with_failures(self.witness_calls.clone())),
             history: Arc::new(MemoryHistory::default()),
-            archive: state
-                .bucket
-                .as_ref()
-                .map(|bucket| Arc::new(bucket.for_host(self.number)) as _),
+            archive,
             buggify: self.hook.buggify(),
         };
         match Box::pin(self.serve(world)).await {
@@ -196,8 +203,8 @@ impl Host {
     }
 
     /// Sets how the node finds its cluster, from its next start on.
-    pub(crate) fn set_birth(&self, birth: BootstrapMode) {
-        self.config().birth = birth;
+    pub(crate) fn set_bootstrap(&self, mode: BootstrapMode) {
+        self.config().birth = mode;
     }
 
     /// Sets the supported protocol and format versions, from the next start on.
@@ -215,7 +222,7 @@ impl Host {
         change(&mut self.config());
     }
 
-    fn config(&self) -> MutexGuard<'_, Config> {
+    pub(super) fn config(&self) -> MutexGuard<'_, Config> {
         self.state.config.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -227,6 +234,12 @@ impl Host {
     /// Why the process ended by itself; `None` if it did not.
     pub(crate) fn ended(&self) -> Option<String> {
         self.process().ended.clone()
+    }
+
+    /// Why the process ended by itself, once.
+    pub(crate) fn take_end(&self) -> Option<String> {
+        let mut process = self.process();
+        std::mem::take(&mut process.is_end_new).then(|| process.ended.clone()).flatten()
     }
 
     pub(crate) fn incarnation(&self) -> u32 {
@@ -276,6 +289,13 @@ impl Host {
         let mut process = self.process();
         process.wall_offset_ms += by_ms;
         if let Some(clock) = &process.clock {
+            clock.jump_wall_ms(by_ms);
+        }
+    }
+
+    /// Changes the wall clock of the running process only.
+    pub(crate) fn correct_wall_ms(&self, by_ms: i64) {
+        if let Some(clock) = &self.process().clock {
             clock.jump_wall_ms(by_ms);
         }
     }

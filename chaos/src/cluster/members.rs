@@ -34,7 +34,7 @@ impl Cluster {
     /// Starts the node with `--join` and the client URL of another node. A directory that already
     /// belongs to the cluster ignores it.
     pub fn start_to_join(&mut self, node: u32, through: u32) {
-        self.hosts[at(node)].set_birth(BootstrapMode::Join(client_url(through)));
+        self.hosts[at(node)].set_bootstrap(BootstrapMode::Join(client_url(through)));
         self.set_in_use(node, true);
         self.restart(node);
     }
@@ -43,7 +43,7 @@ impl Cluster {
     /// for it.
     pub fn start_to_claim(&mut self, node: u32) {
         let peers = self.nodes().filter(|other| *other != node).map(peer_address).collect();
-        self.hosts[at(node)].set_birth(BootstrapMode::Claim(peers));
+        self.hosts[at(node)].set_bootstrap(BootstrapMode::Claim(peers));
         self.set_in_use(node, true);
         self.restart(node);
     }
@@ -69,7 +69,13 @@ impl Cluster {
     /// The configurations that may decide about entries. The first one is committed.
     #[must_use]
     pub fn configurations(&self) -> Vec<MembershipConfig> {
-        self.record.lock().configurations()
+        self.configurations_in(self.primary())
+    }
+
+    /// The same for any cluster of the run.
+    #[must_use]
+    pub fn configurations_in(&self, cluster: u32) -> Vec<MembershipConfig> {
+        self.record.lock().configurations(cluster)
     }
 
     /// The members according to the leader; `None` without a leader.
@@ -84,7 +90,7 @@ impl Cluster {
     #[must_use]
     pub fn is_intact_member(&self, node: u32) -> bool {
         let Some(id) = self.identity(node) else { return false };
-        let configurations = self.configurations();
+        let configurations = self.configurations_in(self.spec.topology().cluster_of(node));
         let newest = configurations.last();
         self.has_intact_disk(node) && newest.is_none_or(|newest| newest.members().contains(&id))
     }
@@ -94,9 +100,10 @@ impl Cluster {
         self.identity(node).is_none_or(|id| !self.lost_ids.contains(&id))
     }
 
-    fn set_in_use(&mut self, node: u32, used: bool) {
+    pub(super) fn set_in_use(&mut self, node: u32, used: bool) {
         self.in_use[at(node)] = used;
-        let used: Vec<u32> = self.nodes().collect();
+        let topology = self.spec.topology();
+        let used: Vec<u32> = self.nodes().filter(|node| topology.serves_clients(*node)).collect();
         self.record.lock().in_use = used;
     }
 }

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use futures_util::FutureExt;
 use mainstay_consensus::{Consensus, Role as NodeRole};
 use mainstay_storage::Storage;
+use mainstay_world::{EntryMark, MemberSets, NodeEvent};
 
 use crate::{
     checkers::{EntryDigest, MembershipConfig, ObservedRaftState, RaftNodeEvent, Vote},
@@ -26,6 +27,9 @@ pub(crate) struct NodeObserver {
     waiting: Vec<NodeReportedEvent>,
     identity: u64,
     state: Option<ObservedRaftState>,
+    /// The term of a vote that the process saved before it was first observed. It reports the term
+    /// a little later.
+    first_term: u64,
     storage_failed: bool,
 }
 
@@ -91,7 +95,7 @@ impl NodeObserver {
             // Notes of a process that has just ended count, too, because other nodes may depend on
             // what it reported.
             for note in std::mem::take(&mut self.waiting) {
-                self.translate(&note, node_by_id, &mut seen);
+                self.translate(note, node_by_id, &mut seen);
             }
             if let Some(consensus) = consensus {
                 self.read_state(consensus, &mut seen);
@@ -111,6 +115,9 @@ impl NodeObserver {
         let Some(entries) = read_log(&storage) else { return };
         let vote = storage.vote();
         self.started = Some(incarnation);
+        let has_voted =
+            self.waiting.iter().any(|note| matches!(note.event, NodeEvent::VoteSaved { .. }));
+        self.first_term = vote.filter(|_vote| has_voted).map_or(0, |vote| vote.term);
         // Entries appended since the start are not on disk yet.
         let synced = storage.progress().synced.map(|synced| synced.index);
         let (entries, fresh): (Vec<_>, Vec<_>) = entries
@@ -119,7 +126,7 @@ impl NodeObserver {
         let order = self.waiting.first().map_or(0, |note| note.order);
         // Recovered entries are synced before the node reports them.
         for note in &self.waiting {
-            if let ("storage.durable", &[through]) = (note.step, note.numbers.as_slice()) {
+            if let NodeEvent::Durable { through } = note.event {
                 seen.events.push((order, RaftNodeEvent::Durable { through }));
             }
         }
@@ -137,12 +144,12 @@ impl NodeObserver {
         }
         self.waiting.retain(|note| {
             !matches!(
-                note.step,
-                "log.appended"
-                    | "log.truncated"
-                    | "log.purged"
-                    | "snapshot.saved"
-                    | "log.vote-saved"
+                note.event,
+                NodeEvent::Appended(_)
+                    | NodeEvent::Truncated { .. }
+                    | NodeEvent::Purged { .. }
+                    | NodeEvent::SnapshotSaved { .. }
+                    | NodeEvent::VoteSaved { .. }
             )
         });
     }
@@ -163,72 +170,82 @@ impl NodeObserver {
 
     fn translate(
         &mut self,
-        note: &NodeReportedEvent,
+        NodeReportedEvent { order, event }: NodeReportedEvent,
         node_by_id: &BTreeMap<u64, u32>,
         seen: &mut StepObservation,
     ) {
-        let order = note.order;
         let events = &mut seen.events;
-        match (note.step, note.numbers.as_slice()) {
-            ("log.appended", &[index, term, hash]) => {
-                let mark = EntryDigest { index, term, hash };
+        match event {
+            NodeEvent::Appended(entry) => {
+                let mark = digest(entry);
                 match events.last_mut() {
                     Some((_order, RaftNodeEvent::Appended(marks)))
-                        if marks.last().is_some_and(|last| last.index + 1 == index) =>
+                        if marks.last().is_some_and(|last| last.index + 1 == entry.index) =>
                     {
                         marks.push(mark);
                     }
                     _ => events.push((order, RaftNodeEvent::Appended(vec![mark]))),
                 }
             }
-            ("log.membership", [index, term, sets, rest @ ..]) => {
-                let (index, term) = (*index, *term);
-                let configuration = configuration(*sets, rest);
+            NodeEvent::MembershipAppended { index, term, members } => {
+                let MemberSets { voters, learners, reserved } = members;
+                let configuration = MembershipConfig { voters, learners, reserved };
                 events.push((order, RaftNodeEvent::Configured { index, term, configuration }));
             }
-            ("log.truncated", &[from]) => events.push((order, RaftNodeEvent::Truncated { from })),
-            ("log.purged", &[through]) => events.push((order, RaftNodeEvent::Purged { through })),
-            ("log.flushed", &[through]) => events.push((order, RaftNodeEvent::Flushed { through })),
-            ("storage.durable", &[through]) => {
+            NodeEvent::Truncated { from } => {
+                events.push((order, RaftNodeEvent::Truncated { from }))
+            }
+            NodeEvent::Purged { through } => {
+                events.push((order, RaftNodeEvent::Purged { through }))
+            }
+            NodeEvent::Flushed { through } => {
+                events.push((order, RaftNodeEvent::Flushed { through }))
+            }
+            NodeEvent::Durable { through } => {
                 events.push((order, RaftNodeEvent::Durable { through }))
             }
-            ("log.vote-saved", &[term, candidate, committed]) => {
-                let vote = self.to_vote(term, candidate, committed == 1, node_by_id);
+            NodeEvent::VoteSaved { term, candidate, is_committed } => {
+                let vote = self.to_vote(term, candidate, is_committed, node_by_id);
                 events.push((order, RaftNodeEvent::VoteSaved(vote)));
             }
-            ("store.applied", &[index, term, hash, sequence, revision, low, high]) => {
+            NodeEvent::Applied { entry, sequence, revision, hash } => {
                 let event = RaftNodeEvent::Applied {
-                    entry: EntryDigest { index, term, hash },
+                    entry: digest(entry),
                     sequence,
                     revision,
-                    state_hash: Some(joined(low, high)),
+                    state_hash: Some(hash),
                 };
                 events.push((order, event));
             }
-            ("store.wrong", &[from]) => events.push((order, RaftNodeEvent::WentWrong { from })),
-            ("snapshot.saved", &[index]) => {
+            NodeEvent::StoreWentWrong { from } => {
+                events.push((order, RaftNodeEvent::WentWrong { from }))
+            }
+            NodeEvent::SnapshotSaved { index } => {
                 events.push((order, RaftNodeEvent::SnapshotSaved { index }));
                 seen.kinds.push(EventKind::SnapshotTaken { index });
             }
-            ("snapshot.installed", &[index, sequence, _revision, low, high]) => {
+            NodeEvent::SnapshotInstalled { index, sequence, hash: state_hash } => {
                 events.push((order, RaftNodeEvent::SnapshotSaved { index }));
-                let state_hash = joined(low, high);
                 let event = RaftNodeEvent::SnapshotInstalled { index, sequence, state_hash };
                 events.push((order, event));
                 seen.kinds.push(EventKind::SnapshotInstalled { index });
             }
-            ("leadership.returns", [id]) => {
-                let to = node_by_id.get(id);
+            NodeEvent::LeadershipReturns { to } => {
+                let to = node_by_id.get(&to);
                 seen.kinds.extend(to.map(|&to| EventKind::LeadershipTransferred { to }));
             }
-            ("proposal.forwarded", _) => seen.kinds.push(EventKind::Forwarded),
-            ("storage.torn-tail", _) => seen.kinds.push(EventKind::TornTail { bytes: 0 }),
+            NodeEvent::ProposalForwarded => seen.kinds.push(EventKind::Forwarded),
+            NodeEvent::TornTail => seen.kinds.push(EventKind::TornTail { bytes: 0 }),
             _ => {}
         }
     }
 
     fn read_state(&mut self, consensus: &Consensus, seen: &mut StepObservation) {
         let standing = consensus.raft_position();
+        if standing.term < self.first_term {
+            return;
+        }
+        self.first_term = 0;
         let state = ObservedRaftState {
             role: role(standing.role),
             term: standing.term,
@@ -268,19 +285,6 @@ fn read_log(storage: &Storage) -> Option<Vec<EntryDigest>> {
     }
 }
 
-/// Decodes a configuration as noted by `log::store` of `consensus`.
-fn configuration(sets: u64, mut numbers: &[u64]) -> MembershipConfig {
-    let mut next = || {
-        let (len, rest) = numbers.split_first()?;
-        let (ids, rest) = rest.split_at_checked(usize::try_from(*len).ok()?)?;
-        numbers = rest;
-        Some(ids.iter().copied().collect())
-    };
-    let voters = (0..sets).filter_map(|_set| next()).collect();
-    let (learners, reserved) = (next().unwrap_or_default(), next().unwrap_or_default());
-    MembershipConfig { voters, learners, reserved }
-}
-
 const fn role(role: NodeRole) -> Role {
     match role {
         NodeRole::Outsider => Role::Outsider,
@@ -291,6 +295,6 @@ const fn role(role: NodeRole) -> Role {
     }
 }
 
-fn joined(low: u64, high: u64) -> u128 {
-    u128::from(high) << 64 | u128::from(low)
+fn digest(EntryMark { index, term, checksum }: EntryMark) -> EntryDigest {
+    EntryDigest { index, term, hash: checksum.into() }
 }

@@ -5,11 +5,13 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use mainstay_client::{Client, ClientOptions};
 use mainstay_consensus::BootstrapMode;
+use mainstay_node::Config;
 use mainstay_world::{self as world, BoxFuture, Net, NodeClock, Scope};
 use tokio::sync::mpsc;
 
 use crate::{
-    cluster::{Cluster, at, spec::config},
+    checkers::{RaftChecker, RaftNodeEvent},
+    cluster::{Cluster, SitesSpec, at, spec::config},
     simulated::{
         addresses::{EPOCH_MS, client_address, client_url, peer_address},
         disk::DiskImage,
@@ -23,6 +25,13 @@ const OPERATOR_HOST: &str = "console";
 
 /// A call of the operator, and the node that it goes to.
 pub(super) type OperatorCall = (u32, Box<dyn FnOnce(Client) -> BoxFuture<'static, ()> + Send>);
+
+/// The disks of a cluster at one time, and what its checker knew then.
+pub(crate) struct ClusterImage {
+    cluster: u32,
+    disks: Vec<(u32, DiskImage)>,
+    checker: RaftChecker,
+}
 
 /// The result of a call that may not have returned yet.
 pub(crate) struct PendingCall<T>(Arc<Mutex<Option<T>>>);
@@ -60,6 +69,7 @@ impl Cluster {
     fn start_operator_host(&mut self) -> mpsc::UnboundedSender<OperatorCall> {
         let (calls, mut waiting) = mpsc::unbounded_channel::<OperatorCall>();
         let (trace, seed) = (self.trace.clone(), self.rng.next_u64());
+        let record = self.record.clone();
         self.sim.client(OPERATOR_HOST, async move {
             let net: Arc<dyn Net> = Arc::new(SimulatedNet::new(CLIENTS_IN_TRACE, trace));
             let serve_calls = async {
@@ -67,7 +77,9 @@ impl Cluster {
                     let endpoint = client_url(node).parse().expect("a simulated host has a URL");
                     let options = ClientOptions::new(vec![endpoint]);
                     let options = ClientOptions { discover: false, sessions: false, ..options };
-                    world::spawn(call(Client::new(Arc::clone(&net), options)));
+                    let credentials = record.lock().credentials.clone();
+                    let client = Client::new(Arc::clone(&net), options);
+                    world::spawn(call(client.with_credentials(credentials)));
                 }
                 Ok(())
             };
@@ -83,18 +95,84 @@ impl Cluster {
         self.hosts[at(node)].disk.image()
     }
 
-    /// Kills the node and replaces the content of its disk.
-    pub(crate) fn restore_disk(&mut self, node: u32, image: &DiskImage) {
-        self.kill_process(node);
-        self.lose_disk(node);
-        self.hosts[at(node)].disk.put_back(image);
+    /// A snapshot of all disks of a cluster.
+    pub(crate) fn snapshot_cluster(&self, cluster: u32) -> ClusterImage {
+        ClusterImage {
+            cluster,
+            disks: self.nodes_in(cluster).map(|node| (node, self.snapshot_disk(node))).collect(),
+            checker: self.record.lock().raft_checkers[at(cluster)].clone(),
+        }
     }
 
-    /// Kills the node, and gives it an empty disk and the options of a founder.
-    pub(crate) fn rebuild(&mut self, node: u32) {
+    /// Kills the nodes of a cluster and puts its disks back. Its Raft goes on from there.
+    pub(crate) fn put_back_cluster(&mut self, image: &ClusterImage) {
+        image.disks.iter().for_each(|(node, _disk)| self.kill_process(*node));
+        let (now_us, mut record) = (self.now_us(), self.record.lock());
+        record.replace_raft_checker(now_us, image.cluster, image.checker.clone());
+        for (node, disk) in &image.disks {
+            self.hosts[at(*node)].disk.put_back(disk);
+            record.node_event(now_us, *node, RaftNodeEvent::Stopped);
+        }
+    }
+
+    /// Kills one node of a larger cluster and puts its disk back, so that it forgets its promises.
+    pub(crate) fn put_back_disk(&mut self, node: u32, image: &DiskImage) {
         self.kill_process(node);
-        self.lose_disk(node);
-        self.hosts[at(node)].set_birth(config(&self.spec, node).birth);
+        self.hosts[at(node)].disk.put_back(image);
+        self.record.lock().node_event(self.now_us(), node, RaftNodeEvent::BitFlipped);
+    }
+
+    /// Kills the nodes of a cluster, and gives them empty disks and the options of founders.
+    pub(crate) fn rebuild(&mut self, cluster: u32) {
+        for node in self.sites().cluster(cluster) {
+            self.set_in_use(node, true);
+            self.kill_process(node);
+            self.lose_disk(node);
+            self.hosts[at(node)].set_bootstrap(config(&self.spec, node).birth);
+        }
+        self.record.lock().replace_raft_checker(self.now_us(), cluster, RaftChecker::of_site());
+    }
+
+    /// The same, but `node` gets the disk that a restore has written.
+    pub(crate) fn rebuild_from(&mut self, node: u32, restored: &DiskImage) {
+        let cluster = self.spec.topology().cluster_of(node);
+        self.rebuild(cluster);
+        self.hosts[at(node)].disk.put_back(restored);
+        let checker = RaftChecker::of_restored_site();
+        self.record.lock().replace_raft_checker(self.now_us(), cluster, checker);
+    }
+
+    /// The parameters of the pair of sites, as they are now.
+    pub(crate) const fn sites(&self) -> SitesSpec {
+        self.spec.sites.expect("the scenario has two sites")
+    }
+
+    /// Changes the parameters of the pair. No node knows of that yet.
+    pub(crate) const fn set_sites(&mut self, sites: SitesSpec) {
+        self.spec.sites = Some(sites);
+    }
+
+    /// Gives the node the witness and the keys of [`Self::sites`], from its next start on.
+    pub(crate) fn update_options(&self, node: u32) {
+        let Config { sites, archive, .. } = config(&self.spec, node);
+        self.hosts[at(node)].configure(|config| {
+            (config.sites.witness, config.archive) = (sites.witness, archive);
+        });
+    }
+
+    /// Gives the node other options from its next start on, until [`Self::restore_options`].
+    pub(crate) fn alter_options(&mut self, node: u32, change: impl FnOnce(&mut Config)) {
+        let mut config = self.hosts[at(node)].config();
+        self.usual_options.entry(node).or_insert_with(|| config.clone());
+        change(&mut config);
+    }
+
+    /// Kills the nodes whose options were altered, and gives them the usual ones.
+    pub(crate) fn restore_options(&mut self) {
+        for (node, usual) in std::mem::take(&mut self.usual_options) {
+            self.kill_process(node);
+            *self.hosts[at(node)].config() = usual;
+        }
     }
 
     /// Sets whether the node has `standby_of` in place of `archive`, from its next start on.
@@ -108,14 +186,12 @@ impl Cluster {
     /// Starts a copy of `node` with the disk `image` on the spare host `spare`; [`Self::kill`] ends
     /// it.
     pub(crate) fn start_clone(&mut self, node: u32, image: &DiskImage, spare: u32) {
-        let mut original = config(&self.spec, node);
-        self.hosts[at(node)].configure(|config| original = config.clone());
+        let original = self.hosts[at(node)].config().clone();
         self.hosts[at(spare)].configure(|config| {
             *config = original;
             (config.client_addr, config.peer_addr) = (client_address(spare), peer_address(spare));
             config.birth = BootstrapMode::Resume;
         });
-        self.lose_disk(spare);
         self.hosts[at(spare)].disk.put_back(image);
         self.start(spare);
     }

@@ -6,6 +6,8 @@
 
 use std::collections::BTreeMap;
 
+use mainstay_world::NodeEvent;
+
 use crate::{
     checkers::{RaftNodeEvent, Rule, Violation},
     cluster::{Cluster, at, node_observer::StepObservation},
@@ -13,14 +15,14 @@ use crate::{
     timeline::{EventKind, FaultKind},
 };
 
-/// For how long a permit certainly excludes others, whatever the error of the clocks.
-const PERMIT_US: u64 = 240_000_000;
+/// For how long a grant certainly excludes others, whatever the error of the clocks.
+const GRANT_US: u64 = 240_000_000;
 
 /// The repairs of a run.
 #[derive(Debug, Default)]
 pub(super) struct SeenRepairs {
-    /// The voters that have a permit, and since when.
-    permits: BTreeMap<u32, u64>,
+    /// The voters that have a grant, and since when.
+    grants: BTreeMap<u32, u64>,
     counts: BTreeMap<u32, RepairCounts>,
 }
 
@@ -50,35 +52,36 @@ impl Cluster {
         notes: &mut Vec<NodeReportedEvent>,
     ) -> StepObservation {
         let mut seen = StepObservation::default();
-        if !notes.iter().any(|it| it.step.starts_with("repair.") || it.step == "node.run-ended") {
+        if notes.is_empty() {
             return seen;
         }
         let now_us = self.now_us();
         for note in std::mem::take(notes) {
             let repairs = &mut self.seen_repairs;
             let counts = repairs.counts.entry(node).or_default();
-            match (note.step, note.numbers.as_slice()) {
-                ("repair.permitted", &[1]) => drop(repairs.permits.insert(node, now_us)),
-                ("repair.released", _) => drop(repairs.permits.remove(&node)),
-                ("repair.began", &[action]) => {
+            match note.event {
+                NodeEvent::RepairGranted { is_voter: true } => {
+                    repairs.grants.insert(node, now_us);
+                }
+                NodeEvent::RepairGrantReleased => drop(repairs.grants.remove(&node)),
+                NodeEvent::RepairBegan { what } => {
                     counts.begun += 1;
-                    seen.kinds
-                        .push(EventKind::Note(format!("it begins a repair of kind {action}")));
+                    seen.kinds.push(EventKind::Note(format!("it begins to {what}")));
                     self.check_need(node);
                 }
-                ("repair.done", _) => {
+                NodeEvent::RepairDone => {
                     counts.done += 1;
                     seen.kinds.push(EventKind::Note("it is repaired".to_owned()));
                 }
-                ("repair.directory-given-up", _) => {
+                NodeEvent::DirectoryGivenUp => {
                     self.lost_ids.extend(self.identity(node));
                     self.observers[at(node)].forget_directory();
                     seen.events.push((note.order, RaftNodeEvent::DiskLost));
                 }
-                ("node.run-ended", &[is_store_kept]) => {
+                NodeEvent::RunEnded { is_store_kept } => {
                     counts.restarts += 1;
                     self.end_run(node, std::mem::take(notes), note.order, &mut seen);
-                    if is_store_kept == 1 {
+                    if is_store_kept {
                         let what = "it starts again, and its old store is still in memory";
                         self.violate(node, Rule::RepairEnds, what.to_owned());
                     }
@@ -105,11 +108,11 @@ impl Cluster {
         seen.kinds.extend([EventKind::Stopped, EventKind::Started { incarnation }]);
     }
 
-    /// Checks the permits that were granted in this step, after all notes of it.
-    pub(super) fn check_permits(&self) {
-        let (now_us, permits) = (self.now_us(), &self.seen_repairs.permits);
-        for (node, _now_us) in permits.iter().filter(|(_node, at_us)| **at_us == now_us) {
-            let mut valid = permits.iter().filter(|(_other, at_us)| now_us < **at_us + PERMIT_US);
+    /// Checks the grants that were given in this step, after all notes of it.
+    pub(super) fn check_grants(&self) {
+        let (now_us, grants) = (self.now_us(), &self.seen_repairs.grants);
+        for (node, _now_us) in grants.iter().filter(|(_node, at_us)| **at_us == now_us) {
+            let mut valid = grants.iter().filter(|(_other, at_us)| now_us < **at_us + GRANT_US);
             if let Some((other, _at_us)) = valid.find(|(other, _at_us)| *other != node) {
                 let what = format!("it may leave for a repair, and node {other} is not back yet");
                 self.violate(*node, Rule::OneRepairAtATime, what);
@@ -126,7 +129,7 @@ impl Cluster {
         }
     }
 
-    fn violate(&self, node: u32, rule: Rule, what: String) {
+    pub(super) fn violate(&self, node: u32, rule: Rule, what: String) {
         let violation = Violation { at_us: self.now_us(), rule, node: Some(node), what };
         self.record_event(Some(node), EventKind::Violation { what: violation.to_string() });
         self.record.lock().violations.push(violation);

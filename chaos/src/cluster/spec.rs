@@ -1,19 +1,31 @@
 //! The parameters of a cluster, and the configuration of its nodes.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use mainstay_consensus::{ArchiveAck, BootstrapMode, BootstrapPeer, ScrubOptions, Versions};
-use mainstay_disaster_recovery::{ARCHIVE_INTERVAL_DEFAULT, FailoverMode, RetentionRule};
+use mainstay_disaster_recovery::{
+    ARCHIVE_INTERVAL_DEFAULT, CLEAR_ENTRY, EncryptionKeys, FailoverMode, KeyFile, RetentionRule,
+};
 use mainstay_node::{
     ArchiveConfig, AuditDetail, Config, JOIN_TIMEOUT_DEFAULT, LogFormat, Options, Profile,
     Protection, ReliabilityConfig, RuntimeKind, Security, SitesConfig, StorageOptions,
     ValueOptions, WATCH_PROGRESS_INTERVAL_DEFAULT,
 };
 
-use crate::simulated::addresses::{client_address, client_url, host_name, peer_address};
+use crate::{
+    checkers::Topology,
+    simulated::addresses::{client_address, client_url, host_name, peer_address},
+};
 
 /// The number of the witness among the clusters; the sites are 0 and 1.
 pub(crate) const WITNESS: u32 = 2;
+
+/// The number of the cluster on spare hosts to which the witness can be moved.
+pub(crate) const SPARE_WITNESS: u32 = 3;
+
+/// The retention of a pair: longer than the default, so that a node without the option differs.
+const RETENTION_OF_SITES: RetentionRule =
+    RetentionRule { every_point_days: 400, daily_base_days: 400 };
 
 /// A cache for a few short values.
 const COLD_VALUES: ValueOptions =
@@ -28,6 +40,9 @@ pub struct ClusterSpec {
     pub spares: u32,
     /// The profile, which determines the timings.
     pub profile: Profile,
+    /// The length of a simulation step in milliseconds. Messages arrive at the beginning of a step.
+    /// Most of the time of a run with few requests is spent on steps in which nothing happens.
+    pub step_ms: u64,
     /// The minimum latency of a message in milliseconds.
     pub link_ms_min: u64,
     /// The maximum latency of a message in milliseconds.
@@ -56,6 +71,10 @@ pub struct ClusterSpec {
     pub sites: Option<SitesSpec>,
     /// If set, each node has a zone of its own, and all prefer that of this node.
     pub preferred_node: Option<u32>,
+    /// The zone of each node in a scenario file.
+    pub zones: Vec<String>,
+    /// The configuration from which its options are taken.
+    pub options: Option<Arc<Config>>,
     /// The setting `dead_after_ms`, if it is not the default.
     pub dead_after_ms: Option<u64>,
     /// The planted bug, if any.
@@ -68,6 +87,7 @@ impl Default for ClusterSpec {
             nodes: 3,
             spares: 0,
             profile: Profile::Lan,
+            step_ms: 1,
             link_ms_min: 0,
             link_ms_max: 2,
             link_curve: 5.0,
@@ -81,6 +101,8 @@ impl Default for ClusterSpec {
             is_archived: false,
             sites: None,
             preferred_node: None,
+            zones: Vec::new(),
+            options: None,
             dead_after_ms: None,
             planted: None,
         }
@@ -89,24 +111,99 @@ impl Default for ClusterSpec {
 
 impl ClusterSpec {
     pub(super) fn has_archive(&self, node: u32) -> bool {
-        self.is_archived || self.sites.is_some_and(|sites| node / sites.nodes_each != WITNESS)
+        let is_witness = [WITNESS, SPARE_WITNESS].contains(&self.topology().cluster_of(node));
+        self.is_archived || self.sites.is_some() && !is_witness
+    }
+
+    /// Which hosts form a cluster.
+    #[must_use]
+    pub const fn topology(&self) -> Topology {
+        match self.sites {
+            Some(SitesSpec { nodes_each, .. }) => Topology::Sites { nodes_each },
+            None => Topology::OneCluster,
+        }
+    }
+
+    /// Where each host is, for the lanes of a picture; may be empty.
+    pub(crate) fn places(&self) -> Vec<String> {
+        let place = |node: u32| {
+            let site = self.sites.map(|_sites| match self.topology().cluster_of(node) {
+                site @ (0 | 1) => format!("site {site}"),
+                WITNESS | SPARE_WITNESS => "witness".to_owned(),
+                _ => "clone".to_owned(),
+            });
+            let zone = self.zones.get(node as usize).filter(|zone| !zone.is_empty()).cloned();
+            site.into_iter().chain(zone).collect::<Vec<_>>().join(", ")
+        };
+        (0..self.nodes + self.spares).map(place).collect()
+    }
+
+    /// The addresses at which this node may call a witness.
+    pub(super) fn witness_addresses(&self, node: u32) -> Vec<String> {
+        let sites = self.sites.filter(|_sites| self.has_archive(node)).into_iter();
+        let hosts = sites.flat_map(|it| [it.cluster(WITNESS), it.cluster(SPARE_WITNESS)].concat());
+        hosts.map(client_address).collect()
     }
 }
 
 fn sites_config(sites: SitesSpec, node: u32) -> SitesConfig {
-    let witness = sites.cluster(WITNESS).into_iter().map(client_url);
-    SitesConfig {
+    let witness = sites.cluster(sites.witness).into_iter().map(client_url);
+    let alone = SitesConfig {
         begins_as_standby: node >= sites.nodes_each,
+        ack: sites.ack,
+        given: vec!["archive_ack"],
+        ..SitesConfig::default()
+    };
+    if !sites.has_witness {
+        return alone;
+    }
+    SitesConfig {
         witness: witness.map(|url| url.parse().expect("a simulated host has a URL")).collect(),
         failover: FailoverMode::On,
         permit_ttl: Some(Duration::from_millis(sites.permit_ms)),
-        ack: sites.ack,
-        ..SitesConfig::default()
+        ..alone
     }
+}
+
+/// The key file of a pair's archive; `None` while it has no key.
+pub(crate) fn archive_keys(sites: SitesSpec) -> Option<KeyFile> {
+    let first = u32::from(!sites.is_encrypted);
+    let mut lines: Vec<_> =
+        (first..=sites.keys_added).rev().map(|it| format!("{it:064x}")).collect();
+    lines.extend((!sites.is_encrypted).then(|| CLEAR_ENTRY.to_owned()));
+    let keys = EncryptionKeys::parse(&lines.join("\n")).ok()?;
+    Some(KeyFile { path: "simulated.key".into(), keys })
 }
 
 /// The configuration of a founding node or of a spare one.
 pub(super) fn config(spec: &ClusterSpec, node: u32) -> Config {
+    let mut config = usual_config(spec, node);
+    if let Some(zone) = spec.zones.get(node as usize) {
+        config.zone.clone_from(zone);
+    }
+    let is_witness = spec.topology().cluster_of(node) >= WITNESS;
+    // These are the options that `mainstay_scenario` lets through.
+    let Some(given) = spec.options.as_deref().filter(|_given| !is_witness) else { return config };
+    if let Some((archive, given)) = config.archive.as_mut().zip(given.archive.as_ref()) {
+        (archive.interval, archive.log_bytes) = (given.interval, given.log_bytes);
+    }
+    Config {
+        preferred_zone: given.preferred_zone.clone(),
+        quota_bytes: given.quota_bytes.or(config.quota_bytes),
+        disk_probe: given.disk_probe,
+        repair: given.repair,
+        protection: given.protection.clone(),
+        sites: SitesConfig {
+            failover: given.sites.failover,
+            ack: given.sites.ack,
+            given: given.sites.given.clone(),
+            ..config.sites
+        },
+        ..config
+    }
+}
+
+fn usual_config(spec: &ClusterSpec, node: u32) -> Config {
     let bootstrap_nodes = spec.sites.map(|sites| sites.cluster(node / sites.nodes_each));
     let sites = spec.sites.filter(|_sites| spec.has_archive(node));
     let peers = bootstrap_nodes
@@ -140,11 +237,11 @@ pub(super) fn config(spec: &ClusterSpec, node: u32) -> Config {
         sites: sites.map(|sites| sites_config(sites, node)).unwrap_or_default(),
         archive: spec.has_archive(node).then(|| ArchiveConfig {
             url: "simulated://bucket".to_owned(),
-            retention: RetentionRule::default(),
+            retention: sites.map_or_else(RetentionRule::default, |_sites| RETENTION_OF_SITES),
             interval: ARCHIVE_INTERVAL_DEFAULT,
             log_bytes: 64 * 1024 * 1024,
             drills: None,
-            key_file: None,
+            key_file: sites.and_then(archive_keys),
         }),
         program: None,
         log_format: LogFormat::Text,
@@ -184,6 +281,14 @@ pub struct SitesSpec {
     pub ack: ArchiveAck,
     /// The time to live of the permit in milliseconds.
     pub permit_ms: u64,
+    /// Whether the sites use a witness. Without one, only an operator changes the roles.
+    pub has_witness: bool,
+    /// The cluster that is the witness.
+    pub witness: u32,
+    /// Whether the archive is encrypted from the beginning.
+    pub is_encrypted: bool,
+    /// The keys that were added to the archive's key file since.
+    pub keys_added: u32,
 }
 
 impl SitesSpec {
@@ -195,9 +300,9 @@ impl SitesSpec {
     /// The hosts at a location: a site and its node of the witness, or the rest of the witness.
     pub(crate) fn location(self, number: u32) -> Vec<u32> {
         if number == WITNESS {
-            return vec![3 * self.nodes_each - 1];
+            return vec![(self.witness + 1) * self.nodes_each - 1];
         }
-        let witness = (self.nodes_each > 1).then_some(WITNESS * self.nodes_each + number);
+        let witness = (self.nodes_each > 1).then_some(self.witness * self.nodes_each + number);
         self.cluster(number).into_iter().chain(witness).collect()
     }
 }

@@ -3,9 +3,13 @@
 //! Both faults change only what no response shows. So the checkers of the clients' history stay in
 //! force for every node, and scenarios check when the wrong one stops serving.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::RangeInclusive,
+};
 
 use mainstay_consensus::{Damage, RepairMode};
+use mainstay_world::StoreFault;
 
 use crate::{
     checkers::{Rule, Violation},
@@ -28,7 +32,7 @@ impl Cluster {
     /// Lets the node apply its next entry wrongly, and differently from any other node. Ending the
     /// fault only notes that it is repaired.
     pub fn apply_wrongly(&mut self, node: u32) -> FaultId {
-        self.hosts[at(node)].hook.set_fault("wrong-time", 400 + u64::from(node));
+        self.hosts[at(node)].hook.set_fault(StoreFault::WrongTime, 400 + u64::from(node));
         self.seen_damage.struck.insert(node);
         self.record_lasting_fault(FaultKind::WrongApply, node)
     }
@@ -36,15 +40,27 @@ impl Cluster {
     /// Flips a bit in the node's store before it applies its next entry. Ending the fault only notes
     /// that it is repaired.
     pub fn flip_bit_in_memory(&mut self, node: u32) -> FaultId {
-        self.hosts[at(node)].hook.set_fault("flipped-bit", 0);
+        self.hosts[at(node)].hook.set_fault(StoreFault::FlippedBit, 0);
         self.seen_damage.struck.insert(node);
         self.record_lasting_fault(FaultKind::MemoryError, node)
+    }
+
+    /// Records that a wrong store has outlasted the other faults, as a dispute at `node`.
+    pub fn record_dispute(&mut self, node: u32) -> FaultId {
+        self.record_lasting_fault(FaultKind::WrongApply, node)
     }
 
     /// The unrepaired damage that the node's running process has found.
     #[must_use]
     pub fn damage(&self, node: u32) -> Vec<Damage> {
         self.consensus(node).map(|consensus| consensus.damage().all()).unwrap_or_default()
+    }
+
+    /// The revisions that the node reports as lost by its cluster.
+    #[must_use]
+    pub fn lost_revisions(&self, node: u32) -> Option<RangeInclusive<u64>> {
+        let Damage::LostWrites(loss) = self.damage(node).into_iter().next()? else { return None };
+        Some(loss.first_revision.unwrap_or(0)..=loss.last_revision)
     }
 
     /// Whether the node refuses writes because no majority agrees.
@@ -81,8 +97,12 @@ impl Cluster {
 
     fn has_cause(&self, node: u32, damage: &Damage) -> bool {
         let record = self.record.lock();
+        if matches!(damage, Damage::LostWrites(_)) {
+            // Only where a member was made to forget, and Raft's rules are suspended.
+            return record.raft_checkers.is_empty();
+        }
         if damage.affects_store() && !matches!(damage, Damage::NeededValue(_)) {
-            return record.is_store_wrong(node).unwrap_or(self.seen_damage.struck.contains(&node));
+            return record.is_store_wrong(node);
         }
         record.timeline.faults().iter().any(|window| {
             matches!(window.fault.kind, FaultKind::BitRot | FaultKind::IoError)

@@ -1,58 +1,102 @@
-//! The runs of a command, in order: every scenario with the first seed, then every scenario with
-//! the next one, until the seeds or the time are used up.
+//! The order of the runs of one command.
+//!
+//! Without a time limit, every scenario runs with the first seed, then with the next one. With one,
+//! the next run is of the scenario that has had the least time.
 
 use std::{
     ops::RangeInclusive,
-    time::{Instant, SystemTime, UNIX_EPOCH},
+    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
+
+use mainstay_world::Rng;
 
 use crate::{
     arguments::{RunArguments, SEEDS_MAX, SeedRange},
     run::RunPlan,
-    scenarios::Scenario,
+    scenarios::AnyScenario,
 };
+
+/// These draw from all faults, so they are the best use of a short time.
+const FIRST: [&str; 2] = ["swarm", "sites-swarm"];
+
+/// What a run is taken to cost until it has ended.
+const ESTIMATE: Duration = Duration::from_secs(1);
 
 /// The scenarios and seeds that one `chaos run` executes.
 pub(super) struct RunList {
-    scenarios: Vec<&'static Scenario>,
+    entries: Vec<Entry>,
     seeds: RangeInclusive<u64>,
     planted: Option<&'static str>,
     until: Option<Instant>,
+    started: usize,
+}
+
+struct Entry {
+    scenario: AnyScenario,
+    runs: u64,
+    time: Duration,
 }
 
 impl RunList {
-    /// Creates the list from the command line. The time limit starts now.
+    /// The time limit starts now.
     #[expect(clippy::disallowed_methods, reason = "how long to run is a matter of real time")]
-    pub(super) fn new(arguments: &RunArguments) -> Self {
+    pub(super) fn new(mut scenarios: Vec<AnyScenario>, arguments: &RunArguments) -> Self {
         let seeds = match (arguments.seeds, arguments.seed, arguments.duration) {
             (Some(SeedRange { first, last }), ..) => first..=last,
             (None, None, Some(_)) => fresh_seeds(),
             (None, seed, _) => seed.unwrap_or(1)..=seed.unwrap_or(1),
         };
+        if arguments.duration.is_some() {
+            // Jobs that are too short for all scenarios leave out different ones.
+            Rng::derive(*seeds.start(), "order", 0).shuffle(&mut scenarios);
+            scenarios.sort_by_key(|it| {
+                FIRST.iter().position(|name| *name == it.name()).unwrap_or(FIRST.len())
+            });
+        }
+        let entry = |scenario| Entry { scenario, runs: 0, time: Duration::ZERO };
         Self {
-            scenarios: arguments.scenario.list(),
+            entries: scenarios.into_iter().map(entry).collect(),
             seeds,
             planted: arguments.plant.map(|plant| plant.name),
             until: arguments.duration.map(|duration| Instant::now() + duration),
+            started: 0,
         }
     }
 
-    /// The run with this index; `None` after the last one or after the time limit.
+    /// The next run with its number; `None` after the last one or after the time limit.
     #[expect(clippy::disallowed_methods, reason = "how long to run is a matter of real time")]
-    pub(super) fn get(&self, at: usize) -> Option<RunPlan> {
+    pub(super) fn start_next(&mut self) -> Option<(usize, RunPlan)> {
         if self.until.is_some_and(|until| until <= Instant::now()) {
             return None;
         }
-        let scenario = self.scenarios[at % self.scenarios.len()];
-        let seed = self.seeds.start().checked_add((at / self.scenarios.len()) as u64)?;
-        let plan = RunPlan { scenario, seed, planted: self.planted, log: false };
-        self.seeds.contains(&seed).then_some(plan)
+        let (first, last, is_timed) =
+            (*self.seeds.start(), *self.seeds.end(), self.until.is_some());
+        let open = self.entries.iter_mut().filter(|entry| entry.runs <= last - first);
+        let entry = open.min_by_key(|entry| (is_timed.then_some(entry.time), entry.runs))?;
+        let (scenario, seed) = (entry.scenario.clone(), first + entry.runs);
+        entry.runs += 1;
+        entry.time += ESTIMATE;
+        self.started += 1;
+        Some((self.started, RunPlan { scenario, seed, planted: self.planted, log: false }))
+    }
+
+    /// Notes what a run has cost.
+    pub(super) fn ended(&mut self, plan: &RunPlan, took: Duration) {
+        for entry in self.entries.iter_mut().filter(|it| it.scenario.name() == plan.scenario.name())
+        {
+            entry.time = entry.time + took - ESTIMATE;
+        }
+    }
+
+    /// The names of the scenarios that have not run.
+    pub(super) fn left_out(&self) -> Vec<&str> {
+        self.entries.iter().filter(|it| it.runs == 0).map(|it| it.scenario.name()).collect()
     }
 
     /// The number of runs; `None` if it depends on the time limit.
     pub(super) fn len(&self) -> Option<u64> {
         let seeds = self.seeds.end() - self.seeds.start() + 1;
-        self.until.is_none().then_some(seeds * self.scenarios.len() as u64)
+        self.until.is_none().then_some(seeds * self.entries.len() as u64)
     }
 
     /// The first seed.
@@ -68,4 +112,43 @@ fn fresh_seeds() -> RangeInclusive<u64> {
     let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let first = u64::try_from(since_1970.as_millis()).unwrap_or(0);
     first..=first + (SEEDS_MAX - 1)
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser as _;
+
+    use super::*;
+    use crate::arguments::{Arguments, Command};
+
+    fn list(words: &str) -> RunList {
+        let Command::Run(arguments) = Arguments::parse_from(words.split(' ')).command else {
+            panic!("it is `run`");
+        };
+        RunList::new(arguments.scenarios().expect("they exist"), &arguments)
+    }
+
+    #[test]
+    fn without_a_time_limit_every_scenario_runs_with_one_seed_after_the_other() {
+        let mut list = list("chaos run --scenario idle,steady --seeds 3..4");
+        let runs = std::iter::from_fn(|| list.start_next());
+        let runs: Vec<_> =
+            runs.map(|(_at, it)| format!("{} {}", it.scenario.name(), it.seed)).collect();
+        assert_eq!(runs, ["idle 3", "steady 3", "idle 4", "steady 4"]);
+    }
+
+    #[test]
+    fn a_time_limit_is_shared_equally_and_begins_with_the_swarm() {
+        let mut list = list("chaos run --scenario idle,swarm --for 1h");
+        let mut names = Vec::new();
+        for _run in 0..8 {
+            let (_at, plan) = list.start_next().expect("there is time");
+            let name = plan.scenario.name().to_owned();
+            assert_eq!(list.left_out().len(), usize::from(names.is_empty()));
+            list.ended(&plan, Duration::from_secs(if name == "swarm" { 1 } else { 3 }));
+            names.push(name);
+        }
+        assert_eq!(names[0], "swarm");
+        assert_eq!(names.iter().filter(|name| *name == "idle").count(), 2, "{names:?}");
+    }
 }

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 
-use crate::{panics, run::worker_pool};
+use crate::{panics, worker_pool};
 
 pub(crate) fn work() -> anyhow::Result<ExitCode> {
     panics::keep();

@@ -10,7 +10,7 @@ use std::{
 
 use maud::Render as _;
 
-use crate::run::RunJson;
+use super::RunJson;
 
 /// A run, with its duration in real time.
 #[derive(Debug, Clone)]
@@ -27,7 +27,7 @@ pub struct JunitTestCase {
 ///
 /// # Errors
 /// If writing fails.
-pub fn write(mut out: impl Write, cases: &[JunitTestCase]) -> io::Result<()> {
+pub fn write(mut out: impl Write, cases: &[&JunitTestCase]) -> io::Result<()> {
     let failures = cases.iter().filter(|case| !case.run.violations.is_empty()).count();
     let seconds: f64 = cases.iter().map(|case| case.took.as_secs_f64()).sum();
     let counts = format!("tests=\"{}\" failures=\"{failures}\" time=\"{seconds:.3}\"", cases.len());
@@ -63,18 +63,14 @@ fn escaped(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
     use super::*;
 
     fn case(seed: u64, violations: &[&str]) -> JunitTestCase {
         let run = RunJson {
-            longest_recovery_ms: None,
             scenario: "steady".to_owned(),
             seed,
-            trace_hash: String::new(),
             violations: violations.iter().map(|text| (*text).to_owned()).collect(),
-            coverage: BTreeMap::new(),
+            ..RunJson::default()
         };
         let replay = format!("chaos replay --scenario steady --seed {seed}");
         JunitTestCase { run, replay, took: Duration::from_millis(1_500) }
@@ -84,7 +80,7 @@ mod tests {
     fn a_failed_run_is_a_failed_test_case_with_the_command_that_replays_it() {
         let mut out = Vec::new();
         let cases = [case(1, &[]), case(2, &["lost-write: a < b \u{1}", "liveness: none"])];
-        write(&mut out, &cases).expect("memory takes everything");
+        write(&mut out, &cases.each_ref()).expect("memory takes everything");
         let text = String::from_utf8(out).expect("it is text");
         assert_eq!(
             text,

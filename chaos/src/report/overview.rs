@@ -66,7 +66,11 @@ fn tiles(runs: &[RunSummary]) -> Vec<(&'static str, String, String)> {
         (
             "writes lost",
             grouped(lost),
-            format!("of {} looked for after healing", grouped(acknowledged)),
+            format!(
+                "of {} looked for after healing{}",
+                grouped(acknowledged),
+                if total("failovers") > 0 { "; a failover may lose its last 5 s" } else { "" }
+            ),
         ),
         (
             "median recovery",
@@ -85,6 +89,6 @@ fn tiles(runs: &[RunSummary]) -> Vec<(&'static str, String, String)> {
     ]
 }
 
-pub(super) fn counted(number: u64, noun: &str) -> String {
+pub(crate) fn counted(number: u64, noun: &str) -> String {
     if number == 1 { format!("1 {noun}") } else { format!("{} {noun}s", grouped(number)) }
 }

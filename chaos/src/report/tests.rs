@@ -1,10 +1,10 @@
 //! Tests for the content of the report page.
 
-use super::*;
+use super::{timeline_picture::TimelinePicture, *};
 use crate::{
-    checkers::{Rule, elections},
+    checkers::{Coverage, Rule, Violation, durability::WriteLoss, elections},
     history::History,
-    timeline::{EventKind, Fault, FaultKind, Role},
+    timeline::{EventKind, Fault, FaultKind, Role, Timeline},
 };
 
 /// A run in which node 0 led and was cut off, and node 1 became the leader.
@@ -46,15 +46,20 @@ fn run(seed: u64, violations: Vec<Violation>) -> RunSummary {
     RunSummary {
         scenario: "split-brain".to_owned(),
         seed,
-        planted: None,
+        replay: format!("chaos replay --scenario split-brain --seed {seed}"),
         trace_hash: 0xfeed,
         simulated_ms: 4_000,
         violations,
         coverage: Coverage::of(&timeline, &History::default(), &elections),
         recoveries: crate::checkers::recovery_time::recoveries(&timeline),
         loss: WriteLoss { acknowledged: 101, lost: 0, lost_span_us: 0 },
-        timeline: Some(timeline),
+        picture: Some(picture(&timeline)),
+        ..RunSummary::default()
     }
+}
+
+fn picture(timeline: &Timeline) -> String {
+    TimelinePicture::whole(timeline, &[]).draw().into_string()
 }
 
 fn violation() -> Violation {
@@ -105,7 +110,7 @@ fn recovery_times_and_losses_are_shown() {
 
 #[test]
 fn the_picture_has_roles_terms_faults_and_writes() {
-    let picture = timeline_picture::draw(&timeline()).into_string();
+    let picture = picture(&timeline());
     for part in ["term 1", "partition 0", "node 0 acknowledged 100 writes", "role-leader", "healed"]
     {
         assert!(picture.contains(part), "{part} in {picture}");
@@ -132,7 +137,7 @@ fn a_large_sweep_draws_few_pictures() {
         report.add(run(seed, vec![violation()]));
         report.add(run(100 + seed, Vec::new()));
     }
-    let drawn = report.runs.iter().filter(|run| run.timeline.is_some());
+    let drawn = report.runs.iter().filter(|run| run.picture.is_some());
     assert_eq!(drawn.count(), FAILING_PICTURES_MAX + 1);
 }
 
@@ -140,7 +145,7 @@ fn a_large_sweep_draws_few_pictures() {
 fn an_empty_sweep_and_an_empty_timeline_have_a_page_too() {
     assert!(page(Vec::new()).contains("No run"));
     let mut empty = run(1, Vec::new());
-    empty.timeline = Some(Timeline::default());
+    empty.picture = Some(picture(&Timeline::default()));
     empty.recoveries.clear();
     assert!(page(vec![empty]).contains("No fault struck alone"));
 }

@@ -1,23 +1,30 @@
 //! Draws the timeline of a run as SVG: a lane for each node with its roles and terms, the faults
-//! above and across the lanes, and the acknowledged writes below.
+//! above and across the lanes, the acknowledged writes below, and lanes for the calls of clients.
 //!
 //! Every element has a tooltip. Writes are aggregated into columns of equal duration, so the size
 //! of the picture does not depend on the length of the run.
 
+use std::collections::BTreeSet;
+
 use maud::{Markup, html};
 
 use super::html::{grid_line, px};
-use crate::timeline::{
-    EventKind, FaultWindow, Role, SecondsDisplay, Timeline, TimelineNodeState, TimelineSpan,
+use crate::{
+    history::Operation,
+    timeline::{
+        EventKind, FaultKind, FaultWindow, Role, SecondsDisplay, Timeline, TimelineNodeState,
+        TimelineSpan,
+    },
 };
 
 const WIDTH: f64 = 1_120.0;
-const LEFT: f64 = 64.0;
-const RIGHT: f64 = 16.0;
+const LEFT: f64 = 96.0;
+const RIGHT: f64 = 24.0;
 /// The height of a row of fault labels.
 const LABEL_ROW: f64 = 17.0;
 /// The height of a lane: the role bar, the writes below it, and the space between lanes.
 const LANE: f64 = 54.0;
+const CLIENT_LANE: f64 = 40.0;
 const ROLE_BAR: f64 = 20.0;
 const WRITES_BAR: f64 = 18.0;
 /// The number of columns into which acknowledged writes are aggregated.
@@ -25,6 +32,8 @@ const COLUMNS: usize = 264;
 /// The maximum number of rows of fault labels. Faults without room for a label are only drawn
 /// across the lanes.
 const LABEL_ROWS_MAX: usize = 7;
+/// The most calls in the lane of a client.
+const CALLS_MAX: usize = 500;
 /// The approximate width of a character.
 const LETTER: f64 = 6.2;
 
@@ -45,38 +54,16 @@ pub(super) fn legend() -> Markup {
     html! { p.legend { @for (class, meaning) in KEYS { span.key.(class) {} (meaning) " " } } }
 }
 
-/// Draws the timeline.
-pub(super) fn draw(timeline: &Timeline) -> Markup {
-    let labels = place_labels(timeline);
-    let rows = labels.iter().filter_map(|label| label.row).max().map_or(0, |row| row + 1);
-    let picture = TimelinePicture {
-        timeline,
-        end_us: timeline.end_us().max(1),
-        lanes_top: 10.0 + LABEL_ROW * rows as f64,
-    };
-    let height = picture.lanes_bottom() + 30.0;
-    html! {
-        svg.timeline viewBox={ "0 0 " (WIDTH) " " (height) } role="img"
-            aria-label="roles, terms, faults and acknowledged writes of each node over time" {
-            defs {
-                pattern id="hatch" width="6" height="6" patternUnits="userSpaceOnUse"
-                    patternTransform="rotate(45)" {
-                    rect width="6" height="6" fill="#eceae6" {}
-                    line x1="0" y1="0" x2="0" y2="6" stroke="#b9b4aa" stroke-width="2" {}
-                }
-            }
-            (picture.axis())
-            (picture.lanes())
-            (picture.writes())
-            @for label in &labels { (picture.fault(label)) }
-            (picture.marks())
-        }
-    }
-}
-
-struct TimelinePicture<'a> {
+/// A period of a run as a picture.
+pub(super) struct TimelinePicture<'a> {
     timeline: &'a Timeline,
+    /// Where each node is.
+    places: &'a [String],
+    from_us: u64,
     end_us: u64,
+    /// All calls of the run, and those that are pointed out. Their clients get lanes.
+    calls: &'a [Operation],
+    marked: &'a [&'a Operation],
     lanes_top: f64,
 }
 
@@ -87,24 +74,80 @@ struct FaultLabel {
     row: Option<usize>,
 }
 
-impl TimelinePicture<'_> {
+impl<'a> TimelinePicture<'a> {
+    /// The whole run.
+    pub(super) fn whole(timeline: &'a Timeline, places: &'a [String]) -> Self {
+        let end_us = timeline.end_us().max(1);
+        Self { timeline, places, from_us: 0, end_us, calls: &[], marked: &[], lanes_top: 0.0 }
+    }
+
+    pub(super) fn zoomed(self, from_us: u64, end_us: u64) -> Self {
+        Self { from_us, end_us: end_us.max(from_us + 1), ..self }
+    }
+
+    pub(super) const fn with_calls(
+        self,
+        calls: &'a [Operation],
+        marked: &'a [&'a Operation],
+    ) -> Self {
+        Self { calls, marked, ..self }
+    }
+
+    pub(super) fn draw(mut self) -> Markup {
+        let labels = self.place_labels();
+        let rows = labels.iter().filter_map(|label| label.row).max().map_or(0, |row| row + 1);
+        self.lanes_top = 10.0 + LABEL_ROW * rows as f64;
+        html! {
+            svg.timeline viewBox={ "0 0 " (WIDTH) " " (self.lanes_bottom() + 30.0) } role="img"
+                aria-label="roles, terms, faults and acknowledged writes of each node over time" {
+                defs {
+                    pattern id="hatch" width="6" height="6" patternUnits="userSpaceOnUse"
+                        patternTransform="rotate(45)" {
+                        rect width="6" height="6" fill="#eceae6" {}
+                        line x1="0" y1="0" x2="0" y2="6" stroke="#b9b4aa" stroke-width="2" {}
+                    }
+                }
+                (self.axis())
+                (self.lanes())
+                (self.writes())
+                @for label in &labels { (self.fault(label)) }
+                (self.marks())
+                (self.client_lanes())
+            }
+        }
+    }
+
     fn x(&self, us: u64) -> f64 {
-        x(us, self.end_us)
+        let since_us = us.clamp(self.from_us, self.end_us) - self.from_us;
+        LEFT + (WIDTH - LEFT - RIGHT) * (since_us as f64 / (self.end_us - self.from_us) as f64)
+    }
+
+    const fn shows(&self, from_us: u64, until_us: u64) -> bool {
+        from_us <= self.end_us && until_us >= self.from_us
     }
 
     fn lane_top(&self, node: usize) -> f64 {
         self.lanes_top + LANE * node as f64
     }
 
+    fn clients(&self) -> BTreeSet<u32> {
+        self.marked.iter().map(|call| call.client).collect()
+    }
+
+    fn client_top(&self, lane: usize) -> f64 {
+        self.lane_top(self.timeline.node_count() as usize) + CLIENT_LANE * lane as f64
+    }
+
     fn lanes_bottom(&self) -> f64 {
-        self.lane_top(self.timeline.node_count() as usize)
+        self.client_top(self.clients().len())
     }
 
     fn axis(&self) -> Markup {
-        let step_us = usize::try_from(tick_us(self.end_us)).unwrap_or(usize::MAX);
+        let step_us = tick_us(self.end_us - self.from_us);
+        let ticks = self.from_us.div_ceil(step_us)..=self.end_us / step_us;
         let bottom = self.lanes_bottom();
         html! {
-            @for us in (0..=self.end_us).step_by(step_us) {
+            @for us in ticks.map(|tick| tick * step_us) {
                 (grid_line(self.x(us), (self.lanes_top, bottom), &tick_label(us), bottom + 18.0))
             }
         }
@@ -115,7 +158,44 @@ impl TimelinePicture<'_> {
             @for (node, spans) in self.timeline.spans().iter().enumerate() {
                 @let top = self.lane_top(node) + 6.0;
                 text.label x=(LEFT - 10.0) y=(top + 14.0) text-anchor="end" { "node " (node) }
-                @for span in spans { (self.span(span, top)) }
+                @if let Some(place) = self.places.get(node).filter(|place| !place.is_empty()) {
+                    text.dim x=(LEFT - 10.0) y=(top + 28.0) text-anchor="end" { (place) }
+                }
+                @for span in spans.iter().filter(|it| self.shows(it.from_us, it.until_us)) {
+                    (self.span(span, top))
+                }
+            }
+        }
+    }
+
+    /// Draws the marked calls with their numbers, among the other calls of their clients.
+    fn client_lanes(&self) -> Markup {
+        let until_us = |call: &Operation| call.returned_us.unwrap_or(u64::MAX);
+        let bar = |call: &Operation, class: &str, top: f64| {
+            let from = self.x(call.invoked_us);
+            let width = (self.x(until_us(call)) - from).max(2.0);
+            html! {
+                rect class=(class) x=(px(from)) y=(top + 20.0) width=(px(width)) height="12" {
+                    title { (call) }
+                }
+            }
+        };
+        html! {
+            @for (lane, client) in self.clients().into_iter().enumerate() {
+                @let top = self.client_top(lane);
+                text.label x=(LEFT - 10.0) y=(top + 30.0) text-anchor="end" { "client " (client) }
+                @let own = self.calls.iter().filter(|call| call.client == client);
+                @for call in own.filter(|it| self.shows(it.invoked_us, until_us(it))).take(CALLS_MAX) {
+                    (bar(call, "call", top))
+                }
+                @for (at, call) in self.marked.iter().enumerate().filter(|it| it.1.client == client) {
+                    @let text = format!("{}: {} on node {}", at + 1, call.call, call.node);
+                    @let from = self.x(call.invoked_us);
+                    @let is_left = leans_left(from, &text);
+                    (bar(call, "call marked", top))
+                    text.call-label x=(px(if is_left { self.x(until_us(call)) } else { from }))
+                        y=(top + 15.0) text-anchor=(if is_left { "end" } else { "start" }) { (text) }
+                }
             }
         }
     }
@@ -126,7 +206,7 @@ impl TimelinePicture<'_> {
             TimelineNodeState::Down => ("down", "down".to_owned(), String::new()),
             TimelineNodeState::Up { role, term } => {
                 let label = match role {
-                    Role::Leader => format!("term {term}"),
+                    Role::Leader => format!("leader, term {term}"),
                     _ => String::new(),
                 };
                 (role_class(role), format!("{}, term {term}", role.as_str()), label)
@@ -148,9 +228,10 @@ impl TimelinePicture<'_> {
     fn writes(&self) -> Markup {
         let nodes = self.timeline.node_count() as usize;
         let mut counts = vec![[0_u32; COLUMNS]; nodes];
-        for event in self.timeline.events() {
+        for event in self.timeline.events().iter().filter(|it| self.shows(it.at_us, it.at_us)) {
             if let (EventKind::Acknowledged { .. }, Some(node)) = (&event.kind, event.node) {
-                let column = u128::from(event.at_us) * COLUMNS as u128 / u128::from(self.end_us);
+                let column = u128::from(event.at_us - self.from_us) * COLUMNS as u128
+                    / u128::from(self.end_us - self.from_us);
                 let column = usize::try_from(column).unwrap_or(COLUMNS).min(COLUMNS - 1);
                 counts[node as usize][column] += 1;
             }
@@ -206,7 +287,7 @@ impl TimelinePicture<'_> {
             _ => None,
         });
         html! {
-            @for (class, what, at_us) in marks {
+            @for (class, what, at_us) in marks.filter(|mark| self.shows(mark.2, mark.2)) {
                 @let x = px(self.x(at_us));
                 line class=(class) x1=(x) y1=(self.lanes_top) x2=(x) y2=(self.lanes_bottom()) {
                     title { (what) ", " (SecondsDisplay(at_us)) }
@@ -214,10 +295,39 @@ impl TimelinePicture<'_> {
             }
         }
     }
-}
 
-fn x(us: u64, end_us: u64) -> f64 {
-    LEFT + (WIDTH - LEFT - RIGHT) * (us.min(end_us) as f64 / end_us as f64)
+    /// Assigns each fault label to the first row with room for it.
+    fn place_labels(&self) -> Vec<FaultLabel> {
+        let mut taken: Vec<Vec<(f64, f64)>> = Vec::new();
+        let mut labels = Vec::new();
+        let faults = self.timeline.faults().into_iter();
+        for window in faults.filter(|window| window.touches(self.from_us, self.end_us)) {
+            let nodes: Vec<_> = window.fault.nodes.iter().map(ToString::to_string).collect();
+            let text = match window.fault.kind {
+                FaultKind::Episode => window.fault.detail.clone(),
+                kind => format!("{} {}", kind.as_str(), nodes.join(" ")),
+            };
+            let from = self.x(window.began_us);
+            let until = self.x(window.ended_us.unwrap_or(self.end_us));
+            let text_width = LETTER * text.len() as f64;
+            let (left, right) = if leans_left(from, &text) {
+                (from - text_width - 8.0, until)
+            } else {
+                (from, until.max(from + text_width) + 8.0)
+            };
+            let row = (0..LABEL_ROWS_MAX).find(|row| {
+                taken.get(*row).is_none_or(|spans| {
+                    spans.iter().all(|(begins, ends)| right < *begins || left > *ends)
+                })
+            });
+            if let Some(row) = row {
+                taken.resize_with(taken.len().max(row + 1), Vec::new);
+                taken[row].push((left, right));
+            }
+            labels.push(FaultLabel { window, text, row });
+        }
+        labels
+    }
 }
 
 const fn role_class(role: Role) -> &'static str {
@@ -228,36 +338,6 @@ const fn role_class(role: Role) -> &'static str {
         Role::Candidate => "role-candidate",
         Role::Leader => "role-leader",
     }
-}
-
-/// Assigns each fault label to the first row with room for it.
-fn place_labels(timeline: &Timeline) -> Vec<FaultLabel> {
-    let end_us = timeline.end_us().max(1);
-    let mut taken: Vec<Vec<(f64, f64)>> = Vec::new();
-    let mut labels = Vec::new();
-    for window in timeline.faults() {
-        let nodes: Vec<_> = window.fault.nodes.iter().map(ToString::to_string).collect();
-        let text = format!("{} {}", window.fault.kind.as_str(), nodes.join(" "));
-        let from = x(window.began_us, end_us);
-        let until = x(window.ended_us.unwrap_or(end_us), end_us);
-        let text_width = LETTER * text.len() as f64;
-        let (left, right) = if leans_left(from, &text) {
-            (from - text_width - 8.0, until)
-        } else {
-            (from, until.max(from + text_width) + 8.0)
-        };
-        let row = (0..LABEL_ROWS_MAX).find(|row| {
-            taken.get(*row).is_none_or(|spans| {
-                spans.iter().all(|(begins, ends)| right < *begins || left > *ends)
-            })
-        });
-        if let Some(row) = row {
-            taken.resize_with(taken.len().max(row + 1), Vec::new);
-            taken[row].push((left, right));
-        }
-        labels.push(FaultLabel { window, text, row });
-    }
-    labels
 }
 
 /// Whether a label that started here would exceed the width of the picture.

@@ -33,7 +33,12 @@ fn card(run: &RunSummary) -> Markup {
                 (run.scenario) " " span.seed { "seed " (run.seed) }
                 @if let Some(bug) = &run.planted { " " span.badge { "planted: " (bug) } }
             }
-            p { code { (run.replay_command()) } }
+            p {
+                code { (run.replay) }
+                @if let Some(name) = run.page.as_ref().and_then(|page| page.file_name()) {
+                    " " a href={ "./" (name.to_string_lossy()) } { "What happened" }
+                }
+            }
             dl {
                 @for violation in run.violations.iter().take(VIOLATIONS_MAX) {
                     dt {

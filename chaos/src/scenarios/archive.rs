@@ -40,6 +40,7 @@ fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
         latency_ms_max: 300,
         lost_responses: 20,
         late_puts: 30,
+        conflicts: 10,
         ..BucketFaults::default()
     };
     driver.bucket().set(unreliable);

@@ -1,7 +1,7 @@
 //! Power losses at the most critical points: between an append and its sync, a vote and its reply,
 //! a rename and the sync of the directory, and during a snapshot.
 
-use mainstay_world::Rng;
+use mainstay_world::{CrashPoint, Rng};
 
 use super::{Scenario, default_workload};
 use crate::{
@@ -19,19 +19,19 @@ pub(super) const SCENARIO: Scenario = Scenario {
 };
 
 /// The crash points.
-const SITES: &[&str] = &[
-    "storage.before-write",
-    "storage.before-sync",
-    "storage.after-sync",
-    "storage.before-vote-sync",
-    "storage.after-vote-sync",
-    "storage.after-segment-rename",
-    "storage.before-seal-sync",
-    "storage.after-seal-rename",
-    "storage.snapshot-chunk",
-    "storage.before-snapshot-rename",
-    "storage.after-snapshot-rename",
-    "consensus.before-apply",
+const SITES: &[CrashPoint] = &[
+    CrashPoint::BeforeWrite,
+    CrashPoint::BeforeSync,
+    CrashPoint::AfterSync,
+    CrashPoint::BeforeVoteSync,
+    CrashPoint::AfterVoteSync,
+    CrashPoint::AfterSegmentRename,
+    CrashPoint::BeforeSealSync,
+    CrashPoint::AfterSealRename,
+    CrashPoint::SnapshotChunkWritten,
+    CrashPoint::BeforeSnapshotRename,
+    CrashPoint::AfterSnapshotRename,
+    CrashPoint::BeforeApply,
 ];
 
 fn spec(_rng: &mut Rng) -> ClusterSpec {
@@ -46,7 +46,7 @@ fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     for _round in 0..8 {
         let leader = driver.begin()?;
         let site = *driver.rng().pick(SITES);
-        let votes = site.contains("vote");
+        let votes = matches!(site, CrashPoint::BeforeVoteSync | CrashPoint::AfterVoteSync);
         let victim =
             if !votes && driver.rng().percent(60) { leader } else { driver.other_node(leader) };
         driver.set_crash_point(victim, site);
@@ -55,14 +55,14 @@ fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
             driver.kill_process(leader);
             driver.run_ms(700);
             driver.restart(leader);
-        } else if site.contains("seal") {
+        } else if matches!(site, CrashPoint::BeforeSealSync | CrashPoint::AfterSealRename) {
             // The end of the log is sealed when a node starts.
             driver.kill_process(victim);
             driver.restart(victim);
             driver.set_crash_point(victim, site);
         }
         if driver.wait_for_crash_point(victim, 1_500) {
-            driver.note(format!("node {victim} is at {site}"));
+            driver.note(format!("node {victim} is at {}", site.name()));
         }
         driver.cut_power(victim);
         let down_ms = driver.rng().between(1..=800);

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use mainstay_consensus::ArchivedLog as _;
 use mainstay_disaster_recovery::ArchivedLogCopy;
-use mainstay_world::Rng;
+use mainstay_world::{CrashPoint, Rng};
 
 use self::frames::{Frame, frames};
 use super::{Scenario, frequent_snapshots, three_nodes};
@@ -55,8 +55,8 @@ pub(super) const NO_COPY: Scenario = Scenario {
 const WAIT_MS: u64 = 20_000;
 
 /// Where a repair is interrupted.
-const CRASH_POINTS: [&str; 3] =
-    ["storage.before-repair-sync", "storage.after-repair-rename", "storage.before-seal-sync"];
+const CRASH_POINTS: [CrashPoint; 3] =
+    [CrashPoint::BeforeRepairSync, CrashPoint::AfterRepairRename, CrashPoint::BeforeSealSync];
 
 fn sometimes_purging(rng: &mut Rng) -> ClusterSpec {
     if rng.percent(30) { frequent_snapshots(rng) } else { three_nodes(rng) }

@@ -181,7 +181,7 @@ fn reload(driver: &mut ScenarioDriver, node: u32, fault: FaultId) -> Result<(), 
     driver.restart(node);
     driver.wait_for_writes(5)?;
     driver.wait("right hash after a restart", 5_000, |driver| {
-        driver.record().lock().is_store_wrong(node) == Some(false)
+        !driver.record().lock().is_store_wrong(node)
     })?;
     driver.end(fault);
     Ok(())

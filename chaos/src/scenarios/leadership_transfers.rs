@@ -1,7 +1,7 @@
 //! Leadership transfers during faults: a refused transfer changes nothing, and a transfer that has
 //! started ends with some leader.
 
-use mainstay_world::Rng;
+use mainstay_world::{CrashPoint, Rng};
 
 use super::{Scenario, default_workload, three_nodes};
 use crate::{
@@ -94,7 +94,7 @@ fn to_a_silent_one(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
 fn to_one_that_dies(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     let leadership = driver.leadership()?;
     let to = driver.other_node(leadership.leader);
-    driver.set_crash_point(to, "consensus.before-takeover");
+    driver.set_crash_point(to, CrashPoint::BeforeTakeover);
     let op = driver.send(AdminOp::Transfer { through: leadership.leader, to: Some(to) });
     let begun = driver.wait_for_crash_point(to, 2_000);
     driver.require(begun, Rule::TransferTruth, || {

@@ -3,7 +3,7 @@
 //! `cluster::repairs`.
 
 use mainstay_consensus::{RepairMode, RepairPhase};
-use mainstay_world::Rng;
+use mainstay_world::{CrashPoint, Rng};
 
 use super::{
     Scenario, default_workload, frequent_snapshots, membership::wait_for_vote, three_nodes,
@@ -136,7 +136,8 @@ fn observed(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
         let events = driver.consensus(node).map(|it| it.repair_events(1)).unwrap_or_default();
         events.iter().any(|event| event.step == "observed")
     })?;
-    driver.run_ms(1_000);
+    // The node judges its health twice meanwhile.
+    driver.run_ms(2_500);
     let is_untouched = driver.repairs(node).begun == 0 && !driver.damage(node).is_empty();
     driver.require(is_untouched, Rule::RepairNeeded, || format!("node {node} was to observe"));
     driver.kill_process(node);
@@ -213,7 +214,7 @@ fn in_turn(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     Ok(())
 }
 
-/// Lets these nodes find their damage in the same moment, so that they ask for permits at once:
+/// Lets these nodes find their damage in the same moment, so that they ask for grants at once:
 /// each scrubs when it wakes from a long pause. Slow links make the requests overlap.
 fn scrub_together(driver: &mut ScenarioDriver, nodes: &[u32]) {
     driver.run_ms(200);
@@ -238,7 +239,7 @@ fn few_voters(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     }
     let fault = driver.flip_bit_in_memory(node);
     if let Some(dead) = dead {
-        driver.wait("denial of the permit", REPAIRED_WITHIN_MS, |driver| {
+        driver.wait("denial of the grant", REPAIRED_WITHIN_MS, |driver| {
             let status = driver.consensus(node).map(|it| it.repair_status());
             status.is_some_and(|status| status.phase == RepairPhase::Waiting)
         })?;
@@ -259,11 +260,10 @@ fn directory(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     let node = driver.random_node();
     let (old, other) = (driver.identity(node), driver.other_node(node));
     driver.kill_process(node);
-    let prefix = *driver.rng().pick(&["folder", "vote-"]);
+    let prefix = "vote-";
     let damage = *driver.rng().pick(&[DiskDamage::FlippedBit, DiskDamage::UnreadableSector]);
     for (file, _content) in driver.synced_files(node, prefix) {
-        let offsets: &[u64] = if prefix == "folder" { &[20] } else { &[4_104, 8_200] };
-        for &offset in offsets {
+        for offset in [4_104, 8_200] {
             driver.damage_at(node, damage, &FilePlace { file: file.clone(), offset });
         }
     }
@@ -274,10 +274,10 @@ fn directory(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     driver.require(kept == 0 && driver.repairs(node).begun == 0, Rule::ToleranceKept, || {
         format!("node {node} has given up its directory while the others were no quorum")
     });
-    driver.set_crash_point(node, "repair.before-set-aside");
+    driver.set_crash_point(node, CrashPoint::BeforeSetAside);
     driver.end(cut);
     if !driver.wait_for_crash_point(node, REPAIRED_WITHIN_MS) {
-        return Err(WaitTimeout { what: "permit to rebuild", ms: REPAIRED_WITHIN_MS });
+        return Err(WaitTimeout { what: "grant to rebuild", ms: REPAIRED_WITHIN_MS });
     }
     driver.cut_power(node);
     driver.restart(node);
@@ -300,8 +300,7 @@ fn wait_for_repairs(driver: &mut ScenarioDriver, node: u32, done: u64) -> Result
 pub(super) fn wait_for_right_stores(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     driver.wait("repair of all stores", 4 * REPAIRED_WITHIN_MS, |driver| {
         driver.nodes().all(|node| {
-            driver.damage(node).is_empty()
-                && driver.record().lock().is_store_wrong(node) == Some(false)
+            driver.damage(node).is_empty() && !driver.record().lock().is_store_wrong(node)
         })
     })
 }

@@ -1,33 +1,65 @@
 //! Scenarios with a primary site, a standby site, a witness and an object store, and with a single
 //! cluster that spans three locations.
 
-use mainstay_consensus::ArchiveAck;
+mod episodes;
+
+use mainstay_consensus::{ArchiveAck, Versions};
 use mainstay_disaster_recovery::PERMIT_TTL_DEFAULT;
 use mainstay_node::Profile;
 use mainstay_world::{Rng, whole_ms};
 
-use super::{Scenario, archive_damage::require_price, default_workload};
+use self::episodes::{
+    CLONE, FAILOVERS, LOSE_THE_QUORUM, LOSE_THE_SITE, MISTAKES_OF_ANY_SITE, OTHERS,
+    WITHOUT_WITNESS, draw_episodes, run_episodes,
+};
+use super::{Scenario, archive_damage::require_price, default_workload, upgrade};
 use crate::{
     checkers::Rule,
     cluster::{ClusterSpec, SitesSpec, WITNESS},
     driver::{ScenarioDriver, WaitTimeout},
     history::Call,
     simulated::bucket::{BucketFaults, BucketQuirks},
-    sites::{
-        failure_episodes::{self, Episode},
-        operator_mistakes,
-        pair_driver::TwoSiteDriver,
+    sites::{failure_episodes, pair_driver::TwoSiteDriver},
+    workload::{ClientApi, Workload},
+};
+
+pub(super) const SWARM: Scenario = Scenario {
+    name: "sites-swarm",
+    summary: "two sites whose features, faults and operator's actions are determined by the seed",
+    spec: |rng| drawn_spec(1, rng),
+    workload,
+    script: |driver| with_pair(driver, draw_episodes),
+};
+
+pub(super) const SWARM_AT_THREE_NODES: Scenario = Scenario {
+    name: "sites-swarm-at-three-nodes",
+    summary: "a shorter `sites-swarm` with sites of three nodes, which differ and are replaced",
+    spec: |rng| drawn_spec(3, rng),
+    workload: workload_without_users,
+    ..SWARM
+};
+
+pub(super) const WITHOUT_A_WITNESS: Scenario = Scenario {
+    name: "sites-without-witness",
+    summary: "two sites whose roles only an operator changes, by force, while calls to the store fail",
+    spec: |rng| {
+        let spec = with_long_steps(spec(1, any_ack(rng)));
+        ClusterSpec { sites: spec.sites.map(|it| SitesSpec { has_witness: false, ..it }), ..spec }
     },
+    workload,
+    script: |driver| with_pair(driver, |pair| run_episodes(pair, WITHOUT_WITNESS, 2)),
 };
 
 pub(super) const SITES: Scenario = Scenario {
     name: "sites",
     summary: "two sites of three nodes: lost quorums, witnesses and stores, cuts, switchovers",
-    spec: |rng| spec(3, any_ack(rng)),
-    workload: default_workload,
+    spec: |rng| with_long_steps(spec(3, any_ack(rng))),
+    workload,
     script: |driver| {
-        run_episodes(driver, &[failure_episodes::lose_the_quorum], 1)?;
-        run_episodes(driver, &[FAILOVERS, OTHERS].concat(), 3)
+        with_pair(driver, |pair| {
+            run_episodes(pair, LOSE_THE_QUORUM, 1)?;
+            run_episodes(pair, &[FAILOVERS, OTHERS].concat(), 3)
+        })
     },
 };
 
@@ -35,20 +67,23 @@ pub(super) const LOST_SITE: Scenario = Scenario {
     name: "lost-site",
     summary: "the primary site is lost with its node of the witness, and comes back as the standby",
     spec: |_rng| spec(3, ArchiveAck::Before),
-    workload: default_workload,
-    script: |driver| run_episodes(driver, &[failure_episodes::lose_the_site], 1),
+    workload,
+    script: |driver| with_pair(driver, |pair| run_episodes(pair, LOSE_THE_SITE, 1)),
 };
 
 pub(super) const MANY_FAILOVERS: Scenario = Scenario {
     name: "failovers",
     summary: "sites of one node, which simulate faster, replace each other again and again",
-    spec: |rng| spec(1, any_ack(rng)),
-    workload: default_workload,
+    spec: |rng| with_long_steps(spec(1, any_ack(rng))),
+    workload,
     script: |driver| {
-        failure_episodes::lose_a_young_site(&mut TwoSiteDriver::of(driver));
-        run_episodes(driver, FAILOVERS, 5)?;
-        run_episodes(driver, OTHERS, 2)?;
-        run_episodes(driver, FAILOVERS, 5)
+        with_pair(driver, |pair| {
+            pair.begin("lose-a-young-site");
+            failure_episodes::lose_a_young_site(pair);
+            run_episodes(pair, FAILOVERS, 5)?;
+            run_episodes(pair, OTHERS, 2)?;
+            run_episodes(pair, FAILOVERS, 5)
+        })
     },
 };
 
@@ -56,44 +91,41 @@ pub(super) const MISTAKES: Scenario = Scenario {
     name: "mistakes",
     summary: "`failovers` mixed with restores, rebuilt sites, disks put back, clones and other stores",
     spec: |rng| {
-        let has_short_permit = rng.percent(75);
-        let spec = if has_short_permit { with_short_permit(1, rng) } else { spec(1, any_ack(rng)) };
-        ClusterSpec { spares: 1, ..spec }
+        let spec = with_spares(with_long_steps(spec(1, any_ack(rng))));
+        if rng.percent(75) { with_short_permit(spec) } else { spec }
     },
-    workload: default_workload,
+    workload,
     script: |driver| {
         let quirks = BucketQuirks::any(driver.rng());
         driver.bucket().set_quirks(quirks);
-        let all = [
-            FAILOVERS,
-            FAILOVERS,
-            OTHERS,
-            MISTAKES_OF_ANY_SITE,
-            &[operator_mistakes::clone_the_primary],
-        ];
-        run_episodes(driver, &all.concat(), 12)
+        let all = [FAILOVERS, FAILOVERS, OTHERS, MISTAKES_OF_ANY_SITE, CLONE];
+        with_pair(driver, |pair| run_episodes(pair, &all.concat(), 12))
     },
 };
 
 pub(super) const MISTAKES_AT_THREE_NODES: Scenario = Scenario {
     name: "mistakes-at-three-nodes",
     summary: "one of those mistakes at sites of three nodes, after a failover",
-    spec: |rng| spec(3, any_ack(rng)),
-    workload: default_workload,
+    spec: |rng| with_long_steps(spec(3, any_ack(rng))),
+    workload: workload_without_users,
     script: |driver| {
-        run_episodes(driver, FAILOVERS, 1)?;
-        run_episodes(driver, MISTAKES_OF_ANY_SITE, 1)
+        with_pair(driver, |pair| {
+            run_episodes(pair, FAILOVERS, 1)?;
+            run_episodes(pair, MISTAKES_OF_ANY_SITE, 1)
+        })
     },
 };
 
 pub(super) const SHORT_PERMIT: Scenario = Scenario {
     name: "short-permit",
     summary: "a permit of 3 s outlasts round trips of 50 ms with jitter; then the primary is lost",
-    spec: |rng| with_short_permit(3, rng),
-    workload: default_workload,
+    spec: |rng| ClusterSpec { link_curve: 1.0, ..with_short_permit(spec(3, any_ack(rng))) },
+    workload,
     script: |driver| {
-        keep_the_roles(driver, 10_000)?;
-        run_episodes(driver, &[failure_episodes::lose_the_site], 1)
+        with_pair(driver, |pair| {
+            keep_the_roles(pair, 10_000)?;
+            run_episodes(pair, LOSE_THE_SITE, 1)
+        })
     },
 };
 
@@ -101,16 +133,16 @@ pub(super) const SHORT_PERMIT: Scenario = Scenario {
 pub(super) const SHORT_PERMIT_FOR_AN_HOUR: Scenario = Scenario {
     name: "short-permit-for-an-hour",
     summary: "72 minutes of `short-permit` without a fault, with sites of one node",
-    spec: |rng| with_short_permit(1, rng),
-    workload: default_workload,
-    script: |driver| keep_the_roles(driver, 72 * 60_000),
+    spec: |rng| ClusterSpec { link_curve: 1.0, ..with_short_permit(spec(1, any_ack(rng))) },
+    workload,
+    script: |driver| with_pair(driver, |pair| keep_the_roles(pair, 72 * 60_000)),
 };
 
 pub(super) const IDLE: Scenario = Scenario {
     name: "sites-idle",
     summary: "an idle pair of sites; the timeline has the price of its requests",
-    spec: |rng| spec(3, any_ack(rng)),
-    workload: default_workload,
+    spec: |rng| with_long_steps(spec(3, any_ack(rng))),
+    workload,
     script: |driver| {
         TwoSiteDriver::of(driver).settle()?;
         driver.control().stop();
@@ -125,8 +157,8 @@ pub(super) const ARCHIVE_ACK: Scenario = Scenario {
     name: "archive-ack",
     summary: "writes wait for stores that take 5, 20 and 50 ms; the timeline has their latency",
     spec: |_rng| spec(3, ArchiveAck::After),
-    workload: default_workload,
-    script: wait_for_stores,
+    workload,
+    script: |driver| with_pair(driver, wait_for_stores),
 };
 
 pub(super) const STRETCHED: Scenario = Scenario {
@@ -137,61 +169,111 @@ pub(super) const STRETCHED: Scenario = Scenario {
     script: stretch,
 };
 
-const FAILOVERS: &[Episode] = &[
-    failure_episodes::lose_the_site,
-    failure_episodes::isolate_the_site,
-    failure_episodes::pause_the_site,
-    failure_episodes::race_for_the_chain,
-    failure_episodes::interrupt_a_failover,
-];
-
-const OTHERS: &[Episode] = &[
-    failure_episodes::lose_the_witness,
-    failure_episodes::lose_the_store,
-    failure_episodes::cut_at_random,
-    failure_episodes::switch_over,
-    failure_episodes::interrupt_a_switchover,
-];
-
-const MISTAKES_OF_ANY_SITE: &[Episode] = &[
-    operator_mistakes::restore_beside_the_standby,
-    operator_mistakes::rebuild_the_site,
-    operator_mistakes::roll_back_the_primary,
-    operator_mistakes::roll_back_a_part,
-    operator_mistakes::roll_back_a_change_of_roles,
-    operator_mistakes::move_the_primary,
-    operator_mistakes::divert_the_standby,
-    operator_mistakes::empty_the_store,
-    operator_mistakes::force_a_moved_primary_out,
-    operator_mistakes::cut_the_primary_from_the_store,
-    operator_mistakes::strand_a_failover,
-    operator_mistakes::hang_a_call,
-    operator_mistakes::set_clocks_wrong,
-];
-
 const LATENCIES_MS: [u64; 3] = [5, 20, 50];
 
+/// Sites that wait for seconds, where milliseconds do not matter, are simulated in steps of this
+/// length.
+const LONG_STEP_MS: u64 = 5;
+
 fn spec(nodes_each: u32, ack: ArchiveAck) -> ClusterSpec {
-    let sites = Some(SitesSpec { nodes_each, ack, permit_ms: whole_ms(PERMIT_TTL_DEFAULT) });
-    ClusterSpec { nodes: 3 * nodes_each, sites, log_bytes_min: 32 * 1024, ..ClusterSpec::default() }
+    let sites = SitesSpec {
+        nodes_each,
+        ack,
+        permit_ms: whole_ms(PERMIT_TTL_DEFAULT),
+        has_witness: true,
+        witness: WITNESS,
+        is_encrypted: false,
+        keys_added: 0,
+    };
+    ClusterSpec {
+        nodes: 3 * nodes_each,
+        sites: Some(sites),
+        log_bytes_min: 32 * 1024,
+        clock_error_per_mille: 50,
+        ..ClusterSpec::default()
+    }
 }
 
-fn with_short_permit(nodes_each: u32, rng: &mut Rng) -> ClusterSpec {
-    let spec = spec(nodes_each, any_ack(rng));
-    ClusterSpec {
-        sites: spec.sites.map(|sites| SitesSpec { permit_ms: 3_000, ..sites }),
-        link_curve: 1.0,
-        ..spec
+fn with_short_permit(spec: ClusterSpec) -> ClusterSpec {
+    ClusterSpec { sites: spec.sites.map(|sites| SitesSpec { permit_ms: 3_000, ..sites }), ..spec }
+}
+
+/// No message arrives in the step in which it was sent, where it could arrive before that.
+fn with_long_steps(spec: ClusterSpec) -> ClusterSpec {
+    ClusterSpec { step_ms: LONG_STEP_MS, link_ms_min: 1, ..spec }
+}
+
+/// Hosts for a second witness and, beside sites of one node, for a clone.
+fn with_spares(spec: ClusterSpec) -> ClusterSpec {
+    ClusterSpec { spares: (spec.nodes / 3).max(2), ..spec }
+}
+
+fn drawn_spec(nodes_each: u32, rng: &mut Rng) -> ClusterSpec {
+    let ack = *rng.pick(&[
+        ArchiveAck::Before,
+        ArchiveAck::Before,
+        ArchiveAck::Bounded,
+        ArchiveAck::After,
+        ArchiveAck::After,
+    ]);
+    let mut spec = with_spares(with_long_steps(spec(nodes_each, ack)));
+    spec.sites = spec.sites.map(|sites| SitesSpec { is_encrypted: rng.percent(40), ..sites });
+    spec.has_cold_values = rng.percent(15);
+    spec.versions = if rng.percent(15) { upgrade::previous() } else { Versions::default() };
+    if rng.percent(95) { with_short_permit(spec) } else { spec }
+}
+
+/// All kinds of clients, with few requests each, because a failover takes seconds. Clients of the etcd
+/// API do not log in, so a run has either those or users.
+fn workload(rng: &mut Rng) -> Workload {
+    let has_auth = rng.percent(10);
+    all_clients(rng, has_auth)
+}
+
+/// For scenarios in which nodes join, which would read their password from a real file.
+fn workload_without_users(rng: &mut Rng) -> Workload {
+    all_clients(rng, false)
+}
+
+fn all_clients(rng: &mut Rng, has_auth: bool) -> Workload {
+    Workload {
+        workers: 2,
+        keys: rng.between(3..=8),
+        think_ms: 150..=900,
+        stale_percent: 15,
+        value_len: *rng.pick(&[8, 100]),
+        watchers: 1 + u32::from(rng.percent(20)),
+        holders: u32::from(rng.percent(50)),
+        pinned_think_ms: 400..=900,
+        pinned_retry_ms: 400..=900,
+        queued_holders: 2,
+        queued_ttl_ms: *rng.pick(&[8_000, 20_000]),
+        protocol: if has_auth { ClientApi::Native } else { ClientApi::Both },
+        compactors: u32::from(!has_auth && rng.percent(30)),
+        past_readers: u32::from(!has_auth && rng.percent(30)),
+        past_think_ms: 500..=1_500,
+        has_auth,
+        revoker_think_ms: 2_500,
+        ..Workload::default()
     }
+}
+
+/// Runs the steps of a scenario with two sites, and the checks of the pair that follow them.
+fn with_pair(
+    driver: &mut ScenarioDriver,
+    steps: impl FnOnce(&mut TwoSiteDriver<'_>) -> Result<(), WaitTimeout>,
+) -> Result<(), WaitTimeout> {
+    let mut pair = TwoSiteDriver::of(driver);
+    steps(&mut pair)?;
+    pair.finish()
 }
 
 /// Puts 50 ms, more or less by 30 %, between the locations and to the store, and requires that the
 /// roles stay for `ms` milliseconds.
-fn keep_the_roles(driver: &mut ScenarioDriver, ms: u64) -> Result<(), WaitTimeout> {
-    let mut pair = TwoSiteDriver::of(driver);
+fn keep_the_roles(pair: &mut TwoSiteDriver<'_>, ms: u64) -> Result<(), WaitTimeout> {
     pair.settle()?;
     for location in [0, 1, WITNESS].map(|number| pair.sites.location(number)) {
-        let _until_healed = pair.distant_links(&location, 17..=33);
+        let _until_healed = pair.varying_links(&location, 17..=33);
     }
     pair.bucket().set(BucketFaults {
         latency_ms_min: 35,
@@ -210,36 +292,14 @@ fn any_ack(rng: &mut Rng) -> ArchiveAck {
     *rng.pick(&[ArchiveAck::Before, ArchiveAck::Before, ArchiveAck::Bounded, ArchiveAck::After])
 }
 
-/// Runs `count` of the episodes, in random order.
-fn run_episodes(
-    driver: &mut ScenarioDriver,
-    episodes: &[Episode],
-    count: usize,
-) -> Result<(), WaitTimeout> {
-    let (mut pair, mut episodes) = (TwoSiteDriver::of(driver), episodes.to_vec());
-    pair.rng().shuffle(&mut episodes);
-    for episode in &episodes[..count] {
-        pair.settle()?;
-        let ms = pair.rng().below(1_000);
-        pair.run_for(ms);
-        let primary = pair.primary();
-        pair.sites_record(|sites_record| sites_record.episodes += 1);
-        episode(&mut pair, primary);
-    }
-    Ok(())
-}
-
-fn wait_for_stores(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
-    let mut pair = TwoSiteDriver::of(driver);
+fn wait_for_stores(pair: &mut TwoSiteDriver<'_>) -> Result<(), WaitTimeout> {
     pair.settle()?;
     for ms in LATENCIES_MS {
         pair.bucket().set(BucketFaults { latency_ms_min: ms, ..BucketFaults::default() });
-        let before = pair.sites_record(|sites_record| sites_record.responses.len());
+        let before = pair.roles(|roles| roles.responses.len());
         pair.run_for(12_000);
-        let took = pair.sites_record(|sites_record| {
-            let writes = sites_record.responses[before..]
-                .iter()
-                .filter(|response| response.written.is_some());
+        let took = pair.roles(|roles| {
+            let writes = roles.responses[before..].iter().filter(|response| response.is_write);
             latency(writes.map(|write| write.completed_us - write.sent_us))
         });
         pair.note(format!("latency with a store of {ms} ms: writes {took}"));
@@ -251,7 +311,9 @@ fn stretch(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     const LOCATIONS: [&[u32]; 3] = [&[0, 1], &[2, 3], &[4]];
     driver.begin()?;
     for (ms, lost) in LATENCIES_MS.into_iter().zip(LOCATIONS) {
-        let distances = LOCATIONS.map(|location| driver.slow_links(location, ms.div_ceil(2)));
+        for (one, other) in [(0, 1), (0, 2), (1, 2)] {
+            driver.set_distance(LOCATIONS[one], LOCATIONS[other], ms.div_ceil(2));
+        }
         let (leader, since_us) = (driver.wait_for_leader()?, driver.now_us());
         driver.run_ms(6_000);
         let near =
@@ -277,7 +339,6 @@ fn stretch(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
         lost.iter().for_each(|node| driver.cut_power(*node));
         driver.wait_for_writes(20)?;
         lost.iter().for_each(|node| driver.restart(*node));
-        distances.into_iter().for_each(|distance| driver.end(distance));
         driver.run_ms(3_000);
     }
     Ok(())

@@ -8,11 +8,11 @@
 use mainstay_node::Profile;
 use mainstay_world::Rng;
 
-use super::{Scenario, repair};
+use super::{Scenario, damaged_files, damaged_start::wait_until_all_run, locks, repair};
 use crate::{
     cluster::{ClusterSpec, FaultId},
     driver::{ScenarioDriver, WaitTimeout},
-    simulated::disk::DiskDamage,
+    simulated::disk::{DiskDamage, FileDamage},
     timeline::FaultKind,
     workload::{ClientApi, Workload},
 };
@@ -33,8 +33,30 @@ pub(super) const OVER_ETCD: Scenario = Scenario {
     script,
 };
 
+pub(super) const WITH_DAMAGED_FILES: Scenario = Scenario {
+    name: "file-swarm",
+    summary: "the faults of `swarm`, while whole files of one node are deleted, cut short or put back",
+    spec,
+    workload: with_locks,
+    script: with_damaged_files,
+};
+
+pub(super) const WITH_LOCKS: Scenario = Scenario {
+    name: "lock-swarm",
+    summary: "the faults of `swarm`, while clients take locks in every way and some are taken from them",
+    spec,
+    workload: with_locks,
+    script: without_wrong_stores,
+};
+
 /// The number of faults in a run.
 const ROUNDS: u64 = 14;
+
+/// What is left of a small disk, at most: a few times the reserve of a simulated node.
+const SMALL_DISK_FREE_BYTES_MAX: u64 = 384 * 1024;
+
+/// For how long an operator waits for a dispute to end by itself.
+const DISPUTE_MS_MAX: u64 = 5_000;
 
 fn spec(rng: &mut Rng) -> ClusterSpec {
     ClusterSpec {
@@ -59,6 +81,10 @@ fn workload(rng: &mut Rng) -> Workload {
         holders: u32::try_from(rng.below(3)).unwrap_or(0),
         ..Workload::default()
     }
+}
+
+fn with_locks(rng: &mut Rng) -> Workload {
+    Workload { protocol: ClientApi::Both, compactors: 1, ..locks::workload(workload(rng)) }
 }
 
 fn over_etcd(rng: &mut Rng) -> Workload {
@@ -101,19 +127,89 @@ enum FaultChoice {
     Clock,
     LostDisk,
     BitFlip,
+    /// Only beside damaged files.
+    SmallDisks,
 }
 
-fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
-    let mut kinds: Vec<_> = KINDS.to_vec();
+/// Selects at least two of `all` kinds of faults for a run.
+fn select_kinds(driver: &mut ScenarioDriver, all: &[FaultChoice]) -> Vec<FaultChoice> {
+    let mut kinds = all.to_vec();
     driver.rng().shuffle(&mut kinds);
-    let known = driver.rng().between(2..=KINDS.len() as u64);
-    kinds.truncate(usize::try_from(known).unwrap_or(KINDS.len()));
+    let known = driver.rng().between(2..=all.len() as u64);
+    kinds.truncate(usize::try_from(known).unwrap_or(all.len()));
     if driver.rng().percent(30) {
         driver.delay_tasks(50);
     }
+    kinds
+}
+
+/// Injects a fault, lets it act, and ends some of those that last.
+fn run_round(
+    driver: &mut ScenarioDriver,
+    kinds: &[FaultChoice],
+    open: &mut Vec<FaultId>,
+    down: &mut Vec<u32>,
+) {
+    let kind = *driver.rng().pick(kinds);
+    inject(driver, kind, open, down);
+    let ms = driver.rng().between(50..=1_500);
+    driver.run_ms(ms);
+    while driver.rng().percent(60) && !(open.is_empty() && down.is_empty()) {
+        if let Some(fault) = open.pop() {
+            driver.end(fault);
+        } else if let Some(node) = down.pop() {
+            driver.restart(node);
+        }
+    }
+}
+
+fn with_damaged_files(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
+    let mut kinds = KINDS.to_vec();
+    kinds.retain(|kind| ![FaultChoice::LostDisk, FaultChoice::BitFlip].contains(kind));
+    kinds.push(FaultChoice::SmallDisks);
+    let kinds = select_kinds(driver, &kinds);
     driver.begin()?;
-    let mut open: Vec<FaultId> = Vec::new();
-    let mut down: Vec<u32> = Vec::new();
+    // A node needs the cluster's secret to replace itself.
+    driver.run_ms(2_500);
+    let (mut open, mut down) = (Vec::new(), Vec::new());
+    let older: Vec<_> = driver.nodes().map(|node| driver.snapshot_disk(node)).collect();
+    let mut strikes_from = Some(driver.rng().below(ROUNDS / 2));
+    for round in 0..ROUNDS {
+        let node = victim(driver);
+        let is_sound = driver.state(node).is_some() && !driver.has_fault(node);
+        if strikes_from.take_if(|from| *from <= round && is_sound).is_some() {
+            open.push(driver.partition(&[node]));
+            driver.run_ms(damaged_files::END_RECORDED_MS);
+            if driver.rng().percent(50) {
+                driver.kill_process(node);
+                down.push(node);
+            }
+            let damage = *driver.rng().pick(&FileDamage::ALL[..5]);
+            damaged_files::strike(driver, node, damage, &older[node as usize]);
+        }
+        run_round(driver, &kinds, &mut open, &mut down);
+    }
+    driver.heal();
+    wait_until_all_run(driver)?;
+    repair::wait_for_right_stores(driver)
+}
+
+/// A store that has gone wrong may give a wrong response until that is noticed, which the checker of
+/// locks could not tell from a fault.
+fn without_wrong_stores(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
+    let kinds = select_kinds(driver, KINDS);
+    driver.begin()?;
+    let (mut open, mut down) = (Vec::new(), Vec::new());
+    (0..ROUNDS).for_each(|_round| run_round(driver, &kinds, &mut open, &mut down));
+    driver.heal();
+    locks::require_holds(driver, "after the last fault");
+    Ok(())
+}
+
+fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
+    let kinds = select_kinds(driver, KINDS);
+    driver.begin()?;
+    let (mut open, mut down) = (Vec::new(), Vec::new());
     // A repair needs all other voters of three, and in a young cluster all of five.
     let may_damage =
         !kinds.contains(&FaultChoice::LostDisk) && !kinds.contains(&FaultChoice::BitFlip);
@@ -128,26 +224,40 @@ fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
                 driver.damage_file(node, damage, "snapshot-");
             }
         }
-        let kind = *driver.rng().pick(&kinds);
-        inject(driver, kind, &mut open, &mut down);
-        let ms = driver.rng().between(50..=1_500);
-        driver.run_ms(ms);
-        while driver.rng().percent(60) && !(open.is_empty() && down.is_empty()) {
-            if let Some(fault) = open.pop() {
-                driver.end(fault);
-            } else if let Some(node) = down.pop() {
-                driver.restart(node);
-            }
-        }
+        run_round(driver, &kinds, &mut open, &mut down);
     }
     if may_damage {
         driver.heal();
+        end_dispute(driver);
         // The store goes wrong with the next entry that it applies.
         driver.wait_for_writes(5)?;
         driver.run_ms(1_000);
         repair::wait_for_right_stores(driver)?;
     }
     Ok(())
+}
+
+/// Follows the runbook if a dispute outlasts the faults, as it does when the voter that could decide
+/// needs a snapshot (ADR 29): restarts one disputing voter after the other.
+fn end_dispute(driver: &mut ScenarioDriver) {
+    let before = driver.acknowledged();
+    let has_ended = |driver: &mut ScenarioDriver| {
+        driver.wait("write", DISPUTE_MS_MAX, |it| it.acknowledged() > before + 5).is_ok()
+    };
+    if has_ended(driver) {
+        return;
+    }
+    let disputing: Vec<u32> = driver.nodes().filter(|node| driver.is_disputed(*node)).collect();
+    let Some(first) = disputing.first() else { return };
+    let _ends_below = driver.record_dispute(*first);
+    for node in disputing {
+        driver.kill_process(node);
+        driver.restart(node);
+        if has_ended(driver) {
+            break;
+        }
+    }
+    driver.heal();
 }
 
 /// A random node, with a preference for the leader.
@@ -206,6 +316,14 @@ fn inject(
             _ => driver
                 .inject_disk_fault(node, FaultKind::DiskFull, "", |disk| disk.capacity_bytes = 0),
         }),
+        FaultChoice::SmallDisks => {
+            for other in driver.nodes() {
+                if other == node || driver.rng().percent(50) {
+                    let free_bytes = driver.rng().below(SMALL_DISK_FREE_BYTES_MAX);
+                    open.push(driver.shrink_disk(other, free_bytes));
+                }
+            }
+        }
         FaultChoice::FailedSync => {
             let fault =
                 driver.inject_disk_fault(node, FaultKind::FailedSync, "the next sync", |disk| {

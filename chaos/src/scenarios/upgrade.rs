@@ -47,7 +47,7 @@ const IN_FORCE_WITHIN_MS: u64 = 30_000;
 const GIVES_UP_WITHIN_MS: u64 = 75_000;
 
 /// The versions of a program without the newest protocol and format.
-fn previous() -> Versions {
+pub(super) fn previous() -> Versions {
     let newer = Versions::default();
     let (formats, protocols) = (newer.formats, newer.protocols);
     Versions { formats: (formats.0, formats.1 - 1), protocols: (protocols.0, protocols.1 - 1) }

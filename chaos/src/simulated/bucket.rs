@@ -83,6 +83,8 @@ pub struct SimulatedBucket {
 struct BucketState {
     rng: Rng,
     faults: BucketFaults,
+    /// How it behaves without a fault.
+    usual: BucketFaults,
     quirks: BucketQuirks,
     stores: ObjectStoresByHost,
     requests: BilledRequestCounts,
@@ -90,6 +92,8 @@ struct BucketState {
     cut_off: Vec<u32>,
     /// The hosts whose next call never returns.
     hanging: Vec<u32>,
+    /// How many of a thousand calls fail, whatever they ask for.
+    failing_per_mille: u64,
 }
 
 /// The outcome of a put.
@@ -105,11 +109,13 @@ impl SimulatedBucket {
         let state = BucketState {
             rng: Rng::derive(seed, "bucket", 0),
             faults: BucketFaults::default(),
+            usual: BucketFaults::default(),
             quirks: BucketQuirks::default(),
             stores: ObjectStoresByHost::default(),
             requests: BilledRequestCounts::default(),
             cut_off: Vec::new(),
             hanging: Vec::new(),
+            failing_per_mille: 0,
         };
         Self { state: Arc::new(Mutex::new(state)), host: None, place: String::new() }
     }
@@ -130,9 +136,25 @@ impl SimulatedBucket {
         self.state().hanging = hosts.to_vec();
     }
 
+    /// Lets this many of a thousand calls fail without an effect.
+    pub(crate) fn fail_calls(&self, per_mille: u64) {
+        self.state().failing_per_mille = per_mille;
+    }
+
     /// Changes how the store behaves.
     pub fn set(&self, faults: BucketFaults) {
         self.state().faults = faults;
+    }
+
+    /// Sets how it behaves now, and after [`Self::end_faults`].
+    pub(crate) fn set_usual(&self, usual: BucketFaults) {
+        let mut state = self.state();
+        (state.faults, state.usual) = (usual, usual);
+    }
+
+    pub(crate) fn end_faults(&self) {
+        let mut state = self.state();
+        state.faults = state.usual;
     }
 
     pub(crate) fn set_quirks(&self, quirks: BucketQuirks) {
@@ -182,6 +204,10 @@ impl SimulatedBucket {
         state.stores.apply_late_puts(now_ms());
         if state.faults.is_down || state.cut_off.contains(&host) {
             return Err(ObjectError::new(ObjectErrorKind::Temporary, "it cannot be reached"));
+        }
+        let per_mille = state.failing_per_mille;
+        if per_mille > 0 && state.rng.per_mille(per_mille) {
+            return Err(ObjectError::new(ObjectErrorKind::Temporary, "503"));
         }
         Ok(state.stores.of(self.host))
     }

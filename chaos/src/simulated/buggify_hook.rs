@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use mainstay_world::{BugInjector, Buggify, Rng};
+use mainstay_world::{Bug, BugInjector, Buggify, CrashPoint, NodeEvent, Rng, StoreFault};
 
 use crate::simulated::cpu::SimulatedCpu;
 
@@ -31,10 +31,8 @@ pub struct BuggifyHook {
 pub struct NodeReportedEvent {
     /// Its number among the notes of all nodes, which run in one thread.
     pub order: u64,
-    /// The name of the event.
-    pub step: &'static str,
-    /// Its parameters, which are defined where the note is taken.
-    pub numbers: Vec<u64>,
+    /// What the node has done.
+    pub event: NodeEvent,
 }
 
 struct BuggifyState {
@@ -42,20 +40,17 @@ struct BuggifyState {
     seed: u64,
     planted: Option<&'static str>,
     /// The faults that strike at their next chance, with their parameters.
-    faults: BTreeMap<&'static str, u64>,
+    faults: BTreeMap<StoreFault, u64>,
     /// The probability of a delay at an active site, in thousandths.
     delays_per_mille: u64,
     delays: u64,
-    hits: BTreeMap<&'static str, u64>,
-    crash_point: Option<&'static str>,
-    reached_crash_point: Option<&'static str>,
+    hits: BTreeMap<CrashPoint, u64>,
+    crash_point: Option<CrashPoint>,
+    reached_crash_point: Option<CrashPoint>,
     notes: Vec<NodeReportedEvent>,
     order: Arc<AtomicU64>,
     cpu: Arc<SimulatedCpu>,
 }
-
-/// The note with the number of keys that the store changed since its last yield.
-const WORKED: &str = "store.worked";
 
 impl BuggifyHook {
     /// Creates the hook of `node` with the planted bug of this run, if any. `order` numbers the
@@ -98,13 +93,13 @@ impl BuggifyHook {
     }
 
     /// Lets a fault strike once, at its next chance.
-    pub fn set_fault(&self, fault: &'static str, parameter: u64) {
+    pub fn set_fault(&self, fault: StoreFault, parameter: u64) {
         self.state().faults.insert(fault, parameter);
     }
 
     /// Sets a crash point: the next task that reaches `site` blocks there, and
     /// [`Self::reached_crash_point`] returns the site.
-    pub fn set_crash_point(&self, site: &'static str) {
+    pub fn set_crash_point(&self, site: CrashPoint) {
         let mut state = self.state();
         state.crash_point = Some(site);
         state.reached_crash_point = None;
@@ -112,7 +107,7 @@ impl BuggifyHook {
 
     /// The crash point at which a task has blocked. Each is returned once.
     #[must_use]
-    pub fn reached_crash_point(&self) -> Option<&'static str> {
+    pub fn reached_crash_point(&self) -> Option<CrashPoint> {
         self.state().reached_crash_point.take()
     }
 
@@ -137,7 +132,7 @@ impl BuggifyHook {
 
     /// How often each site was reached.
     #[must_use]
-    pub fn hits(&self) -> BTreeMap<&'static str, u64> {
+    pub fn hits(&self) -> BTreeMap<CrashPoint, u64> {
         self.state().hits.clone()
     }
 
@@ -147,11 +142,11 @@ impl BuggifyHook {
 }
 
 impl BugInjector for BuggifyHook {
-    fn is_planted(&self, bug: &'static str) -> bool {
-        self.state().planted == Some(bug)
+    fn is_planted(&self, bug: Bug) -> bool {
+        self.state().planted == Some(bug.name())
     }
 
-    fn delay(&self, site: &'static str) -> Option<Duration> {
+    fn delay(&self, site: CrashPoint) -> Option<Duration> {
         let mut state = self.state();
         *state.hits.entry(site).or_default() += 1;
         if state.crash_point == Some(site) {
@@ -159,7 +154,7 @@ impl BugInjector for BuggifyHook {
             state.reached_crash_point = Some(site);
             return Some(BLOCKED);
         }
-        if state.delays_per_mille == 0 || !is_active(state.seed, site) {
+        if state.delays_per_mille == 0 || !is_active(state.seed, site.name()) {
             return None;
         }
         let per_mille = state.delays_per_mille;
@@ -170,24 +165,24 @@ impl BugInjector for BuggifyHook {
         Some(Duration::from_millis(state.rng.between(1..=DELAY_MS_MAX)))
     }
 
-    fn take_fault(&self, fault: &'static str) -> Option<u64> {
-        self.state().faults.remove(fault)
+    fn take_fault(&self, fault: StoreFault) -> Option<u64> {
+        self.state().faults.remove(&fault)
     }
 
-    fn note(&self, step: &'static str, numbers: &[u64]) {
+    fn note(&self, event: NodeEvent) {
         let mut state = self.state();
-        if let (WORKED, &[changes]) = (step, numbers) {
+        if let NodeEvent::Worked { changes } = event {
             state.cpu.worked(changes);
             return;
         }
         let order = state.order.fetch_add(1, Ordering::Relaxed);
-        state.notes.push(NodeReportedEvent { order, step, numbers: numbers.to_vec() });
+        state.notes.push(NodeReportedEvent { order, event });
     }
 }
 
 impl std::fmt::Debug for BuggifyHook {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.debug_struct("NodeSaboteur").finish_non_exhaustive()
+        formatter.debug_struct("BuggifyHook").finish_non_exhaustive()
     }
 }
 
@@ -204,12 +199,8 @@ pub(crate) fn buggify_with_bug(bug: Option<&'static str>) -> Buggify {
 struct PlantedBugHook(Option<&'static str>);
 
 impl BugInjector for PlantedBugHook {
-    fn is_planted(&self, bug: &'static str) -> bool {
-        self.0 == Some(bug)
-    }
-
-    fn delay(&self, _site: &'static str) -> Option<Duration> {
-        None
+    fn is_planted(&self, bug: Bug) -> bool {
+        self.0 == Some(bug.name())
     }
 }
 
@@ -220,13 +211,16 @@ mod tests {
     #[test]
     fn a_crash_point_blocks_one_task_and_reports_it() {
         let hook = BuggifyHook::new(1, 0, None, Arc::default(), Arc::default());
-        hook.set_crash_point("here");
-        assert_eq!(BugInjector::delay(&hook, "there"), None);
+        hook.set_crash_point(CrashPoint::BeforeSync);
+        assert_eq!(BugInjector::delay(&hook, CrashPoint::AfterSync), None);
         assert_eq!(hook.reached_crash_point(), None);
-        assert_eq!(BugInjector::delay(&hook, "here"), Some(BLOCKED));
-        assert_eq!(BugInjector::delay(&hook, "here"), None);
-        assert_eq!((hook.reached_crash_point(), hook.reached_crash_point()), (Some("here"), None));
-        assert_eq!(hook.hits()["here"], 2);
+        assert_eq!(BugInjector::delay(&hook, CrashPoint::BeforeSync), Some(BLOCKED));
+        assert_eq!(BugInjector::delay(&hook, CrashPoint::BeforeSync), None);
+        assert_eq!(
+            (hook.reached_crash_point(), hook.reached_crash_point()),
+            (Some(CrashPoint::BeforeSync), None)
+        );
+        assert_eq!(hook.hits()[&CrashPoint::BeforeSync], 2);
     }
 
     #[test]
@@ -239,7 +233,7 @@ mod tests {
     #[test]
     fn only_the_planted_bug_is_active() {
         let hook = BuggifyHook::new(1, 0, Some("forget-vote"), Arc::default(), Arc::default());
-        assert!(hook.is_planted("forget-vote"));
-        assert!(!hook.is_planted("skip-dir-sync"));
+        assert!(hook.is_planted(Bug::ForgetVote));
+        assert!(!hook.is_planted(Bug::SkipDirSync));
     }
 }

@@ -2,8 +2,8 @@
 //!
 //! The disk outlives the node's process: after a kill the page cache is intact, while a power loss
 //! may drop, tear or reorder unsynced writes and directory changes. Scenarios inject other faults
-//! through [`SimulatedDisk`]: [`DiskDamage`], failed calls, a full disk, failed, stalled or slow
-//! syncs, and the loss of the whole disk.
+//! through [`SimulatedDisk`]: [`DiskDamage`], [`FileDamage`], failed calls, a full disk, failed,
+//! stalled or slow syncs, and the loss of the whole disk.
 //!
 //! Reads and writes of the page cache take no simulated time. Syncs do, and later calls of the same
 //! [`Disk`] wait for them, as on the single thread of the real disk.
@@ -25,7 +25,7 @@ use tokio::sync::Notify;
 
 use crate::simulated::trace::Trace;
 
-pub use self::damage::{DiskDamage, FilePlace};
+pub use self::damage::{DiskDamage, FileDamage, FilePlace};
 pub use self::faults::DiskFaults;
 pub use self::state::{DiskCounters, DiskImage};
 
@@ -119,6 +119,13 @@ impl SimulatedDisk {
         self.shared.trace.record("damage", self.shared.node, &numbers, place.file.as_bytes());
     }
 
+    /// Overwrites a file behind the back of the process, or deletes it if there is no `content`.
+    pub fn replace(&self, name: &str, content: Option<&[u8]>) {
+        self.shared.disk_state().replace(name, content);
+        let len = content.map_or(u64::MAX, |content| content.len() as u64);
+        self.shared.trace.record("replace", self.shared.node, &[len], name.as_bytes());
+    }
+
     /// The names and the synced content of the files whose names begin with `prefix`.
     #[must_use]
     pub fn synced_files(&self, prefix: &str) -> Vec<(String, Bytes)> {
@@ -132,6 +139,12 @@ impl SimulatedDisk {
         if !disk_state.faults().stalled {
             self.shared.unstalled.notify_waiters();
         }
+    }
+
+    /// The bytes that its files take.
+    #[must_use]
+    pub fn used_bytes(&self) -> u64 {
+        self.shared.disk_state().used_bytes()
     }
 
     /// The counters of the disk.

@@ -15,25 +15,31 @@ use mainstay_world::{Listener, Net, NetFuture, Stream};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use turmoil::net::{TcpListener, TcpStream};
 
-use crate::simulated::trace::Trace;
+use crate::simulated::{failing_calls::FailingCalls, trace::Trace};
 
 /// The sockets of one host.
 #[derive(Debug, Clone)]
 pub struct SimulatedNet {
     host: u32,
     trace: Trace,
+    failures: Option<FailingCalls>,
 }
 
 impl SimulatedNet {
     /// The network from the point of view of `host`.
     #[must_use]
     pub const fn new(host: u32, trace: Trace) -> Self {
-        Self { host, trace }
+        Self { host, trace, failures: None }
     }
 
-    fn stream(&self, stream: TcpStream) -> io::Result<Stream> {
+    /// The same network, in which these calls fail.
+    pub(crate) fn with_failures(self, failures: FailingCalls) -> Self {
+        Self { failures: Some(failures), ..self }
+    }
+
+    fn stream(&self, stream: TcpStream, may_break: bool) -> io::Result<Stream> {
         let ports = [stream.local_addr()?.port(), stream.peer_addr()?.port()].map(u64::from);
-        Ok(Box::new(TracedStream { stream, ports, net: self.clone() }))
+        Ok(Box::new(TracedStream { stream, ports, may_break, net: self.clone() }))
     }
 }
 
@@ -42,7 +48,7 @@ impl Net for SimulatedNet {
         Box::pin(async move {
             let stream = TcpStream::connect(address).await?;
             self.trace.record("connected", self.host, &[], address.as_bytes());
-            self.stream(stream)
+            self.stream(stream, self.failures.as_ref().is_some_and(|it| it.concerns(address)))
         })
     }
 
@@ -65,7 +71,7 @@ impl Listener for SimulatedListener {
     fn accept(&mut self) -> NetFuture<'_, (Stream, SocketAddr)> {
         Box::pin(async move {
             let (stream, peer) = self.listener.accept().await?;
-            Ok((self.net.stream(stream)?, peer))
+            Ok((self.net.stream(stream, false)?, peer))
         })
     }
 
@@ -78,7 +84,14 @@ impl Listener for SimulatedListener {
 struct TracedStream {
     stream: TcpStream,
     ports: [u64; 2],
+    may_break: bool,
     net: SimulatedNet,
+}
+
+impl TracedStream {
+    fn breaks_now(&self) -> bool {
+        self.may_break && self.net.failures.as_ref().is_some_and(FailingCalls::breaks_now)
+    }
 }
 
 impl AsyncRead for TracedStream {
@@ -90,6 +103,10 @@ impl AsyncRead for TracedStream {
         let before = buffer.filled().len();
         let polled = Pin::new(&mut self.stream).poll_read(context, buffer);
         if polled.is_ready() {
+            if self.breaks_now() {
+                buffer.set_filled(before);
+                return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
+            }
             let read = &buffer.filled()[before..];
             self.net.trace.record("read", self.net.host, &self.ports, read);
         }
@@ -103,6 +120,9 @@ impl AsyncWrite for TracedStream {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
+        if self.breaks_now() {
+            return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
+        }
         let polled = Pin::new(&mut self.stream).poll_write(context, bytes);
         if let Poll::Ready(Ok(written)) = &polled {
             self.net.trace.record("sent", self.net.host, &self.ports, &bytes[..*written]);

@@ -10,6 +10,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
+use mainstay_world::NodeEvent;
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
 /// The hash and the log of a run. Clones refer to the same state.
@@ -64,6 +65,18 @@ impl Trace {
             let len = bytes.len();
             // Writing to a string cannot fail.
             let _ = writeln!(log, "{now_us} {kind} {host} {numbers:?} {len} {hash:016x}");
+        }
+    }
+
+    /// Adds an event that the code of a node has reported.
+    pub fn record_event(&self, host: u32, event: &NodeEvent) {
+        let mut state = self.state();
+        let now_us = state.now_us;
+        state.events += 1;
+        std::hash::Hash::hash(&(now_us, host, event), &mut state.hasher);
+        if let Some(log) = &mut state.log {
+            // Writing to a string cannot fail.
+            let _ = writeln!(log, "{now_us} event {host} {event:?}");
         }
     }
 

@@ -1,14 +1,12 @@
 //! The episodes for a pair of sites. Each begins with a healthy pair and leaves its faults active.
 
+use mainstay_client::{SiteCommand, SiteRequest};
 use mainstay_consensus::ArchiveAck;
 
 use crate::{
     checkers::Rule, cluster::WITNESS, simulated::bucket::BucketFaults,
     sites::pair_driver::TwoSiteDriver, timeline::FaultKind,
 };
-
-/// An episode; its second argument is the number of the primary site.
-pub(crate) type Episode = fn(&mut TwoSiteDriver<'_>, u32);
 
 /// The time limit from the loss of a site to a write at the other, in milliseconds.
 pub(crate) const RTO_MS: u64 = 15_000;
@@ -28,8 +26,7 @@ pub(crate) fn lose_the_site(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     let predicted = pair.revision(1 - primary);
     let rto_ms = RTO_MS.min(pair.sites.permit_ms * 5 / 3);
     pair.require_write(1 - primary, since_us, rto_ms, FaultKind::LostSite);
-    let kept = pair
-        .sites_record(|sites_record| sites_record.promotions.last().map(|last| last.kept_revision));
+    let kept = pair.roles(|roles| roles.promotions.last().map(|last| last.kept_revision));
     pair.require(
         kept == Some(predicted) && predicted >= promised || pair.is_over(),
         Rule::LossBounded,
@@ -46,9 +43,7 @@ pub(crate) fn lose_a_young_site(pair: &mut TwoSiteDriver<'_>) {
 /// The primary reaches nothing but its clients, with clocks that are as slow as allowed.
 pub(crate) fn isolate_the_site(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     let (location, since_us) = (pair.sites.location(primary), pair.now_us());
-    for node in &location {
-        let _until_healed = pair.set_clock_rate(*node, 955);
-    }
+    let slow: Vec<_> = location.iter().map(|node| pair.set_clock_rate(*node, 955)).collect();
     let _until_healed = pair.partition(&location);
     pair.bucket().cut_off(&location);
     pair.require_write(1 - primary, since_us, RTO_MS, FaultKind::IsolatedSite);
@@ -57,6 +52,9 @@ pub(crate) fn isolate_the_site(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     pair.require(pair.revision(primary) == revision, Rule::ClosedSiteRests, || {
         format!("site {primary} was replaced and went on from revision {revision}")
     });
+    slow.into_iter().for_each(|fault| pair.end(fault));
+    let behind_ms = (pair.now_us() - since_us) * 45 / 1_000_000;
+    location.iter().for_each(|node| pair.correct_clock(*node, behind_ms.cast_signed()));
 }
 
 /// The primary is paused while the witness responds slowly, and is isolated when it wakes.
@@ -88,7 +86,7 @@ pub(crate) fn lose_the_quorum(pair: &mut TwoSiteDriver<'_>, primary: u32) {
 
 /// The whole witness is away for longer than the permit lasts.
 pub(crate) fn lose_the_witness(pair: &mut TwoSiteDriver<'_>, primary: u32) {
-    for node in pair.sites.cluster(WITNESS) {
+    for node in pair.sites.cluster(pair.sites.witness) {
         pair.cut_power(node);
     }
     for _look in 0..pair.sites.permit_ms / 1_000 + 3 {
@@ -108,7 +106,7 @@ pub(crate) fn lose_the_store(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     for node in pair.sites.cluster(primary) {
         pair.kill_process(node);
     }
-    pair.run_for(pair.sites.permit_ms + 3_000);
+    pair.outlast_the_permit();
 }
 
 /// Cuts random one-way links between the three locations, and a random site from the object store.
@@ -166,8 +164,11 @@ pub(crate) fn interrupt_a_failover(pair: &mut TwoSiteDriver<'_>, primary: u32) {
 }
 
 /// Requests a switchover and waits until the primary has closed.
-fn order_switchover(pair: &mut TwoSiteDriver<'_>, primary: u32) {
-    pair.sites_record(|sites_record| sites_record.switchover_at = Some(primary));
+pub(super) fn order_switchover(pair: &mut TwoSiteDriver<'_>, primary: u32) {
+    let (nodes, request) = (pair.sites.cluster(primary), SiteRequest::default());
+    let node = *pair.rng().pick(&nodes);
+    // The response is ignored: the episode checks the effect of the switchover.
+    pair.call(node, async move |client| client.order_site(SiteCommand::Switchover, request).await);
     pair.wait_until(10_000, |pair| pair.running(primary).any(|node| !node.site().is_primary()));
 }
 

@@ -1,13 +1,12 @@
 //! Episodes in which operators and infrastructure break what the sites assume. Each begins with a
 //! healthy pair, and ends with the remedy that the alarms and the runbook name.
 
-use mainstay_client::{PutRequest, SiteCommand, SiteRequest};
-use mainstay_consensus::ArchiveAck;
+use mainstay_consensus::{ArchiveAck, Consensus};
 use mainstay_disaster_recovery::RestoreTarget;
 
 use crate::{
     checkers::Rule,
-    cluster::WITNESS,
+    cluster::SPARE_WITNESS,
     driver::archive_check::{recovered_image, restored_image},
     simulated::bucket::{BucketFaults, InitialStoreContent},
     sites::{
@@ -26,6 +25,7 @@ const DAY_MS: i64 = 24 * 60 * 60 * 1_000;
 /// The primary is restored from its archive, or recovered from one disk, and started with its old
 /// options. It then replaces the pair by force, or becomes the standby.
 pub(crate) fn restore_beside_the_standby(pair: &mut TwoSiteDriver<'_>, primary: u32) {
+    pair.avoid_stale_data();
     let (nodes, since_us) = (pair.sites.cluster(primary), pair.now_us());
     let (seed, chain) = (pair.rng().next_u64(), pair.chain(primary));
     nodes.iter().for_each(|node| pair.kill_process(*node));
@@ -38,8 +38,7 @@ pub(crate) fn restore_beside_the_standby(pair: &mut TwoSiteDriver<'_>, primary: 
         Ok(made) => made,
         Err(why) => return pair.require(false, Rule::ArchiveTruth, || why),
     };
-    nodes.iter().for_each(|node| pair.rebuild(*node));
-    pair.restore_disk(nodes[0], &image);
+    pair.rebuild_from(nodes[0], &image);
     pair.restart(nodes[0]);
     let is_forced = pair.rng().percent(60);
     if !is_forced || pair.rng().percent(50) {
@@ -50,15 +49,55 @@ pub(crate) fn restore_beside_the_standby(pair: &mut TwoSiteDriver<'_>, primary: 
     if !is_forced {
         return make_the_standby(pair, primary);
     }
-    pair.sites_record(|sites_record| sites_record.restored_revision = Some(revision));
+    pair.allowances.restored_revision = Some(revision);
     force_failover(pair, primary);
     nodes[1..].iter().for_each(|node| pair.start_to_join(*node, nodes[0]));
 }
 
+/// A restored cluster replaces the primary while the standby is down and the archive loses a segment.
+/// Then an operator forces a failover at the standby too, while many calls fail.
+pub(crate) fn force_after_a_replacement(pair: &mut TwoSiteDriver<'_>, primary: u32) {
+    pair.avoid_stale_data();
+    pair.allow_lost_objects();
+    let (node, standby) = (pair.leader_of(primary), pair.sites.cluster(1 - primary));
+    let chain = pair.chain(primary).id;
+    let lacking = pair.running(1 - primary).map(|node| node.site().next_segment).max();
+    standby.iter().for_each(|node| pair.kill_process(*node));
+    pair.run_for(4_000);
+    pair.kill_process(node);
+    let (seed, archive) = (pair.rng().next_u64(), pair.archive(chain));
+    let (image, revision) =
+        match restored_image(&archive, RestoreTarget::Newest, seed, pair.spec(), node) {
+            Ok(made) => made,
+            Err(why) => return pair.require(false, Rule::ArchiveTruth, || why),
+        };
+    pair.rebuild_from(node, &image);
+    pair.restart(node);
+    pair.run_for(3_000);
+    pair.allowances.restored_revision = Some(revision);
+    force_failover(pair, primary);
+    pair.allowances.restored_revision = None;
+    let segments = format!("{chain:016x}/segments/");
+    let number = format!("/{:04}", lacking.unwrap_or_default());
+    pair.bucket().delete_where(|name| name.starts_with(&segments) && name.ends_with(&number));
+    standby.iter().for_each(|node| pair.restart(*node));
+    pair.run_for(1_000);
+    pair.fail_calls(300);
+    pair.force_failover(1 - primary);
+    pair.fail_calls(0);
+    pair.outlast_the_permit();
+    let is_stuck = |node: &Consensus| node.site().chain.id == chain && !node.site().is_primary();
+    if pair.running(1 - primary).any(|node| is_stuck(&node)) {
+        // Without a witness, nothing tells it of the new chain.
+        make_the_standby(pair, 1 - primary);
+    }
+}
+
 /// A lost site is built anew with empty disks and its old options.
 pub(crate) fn rebuild_the_site(pair: &mut TwoSiteDriver<'_>, primary: u32) {
+    pair.avoid_stale_data();
     let (nodes, since_us) = (pair.sites.cluster(primary), pair.now_us());
-    nodes.iter().for_each(|node| pair.rebuild(*node));
+    pair.rebuild(primary);
     let ms_max = pair.sites.permit_ms + 3_000;
     let ms = pair.rng().below(ms_max);
     pair.run_for(ms);
@@ -77,39 +116,42 @@ pub(crate) fn rebuild_the_site(pair: &mut TwoSiteDriver<'_>, primary: u32) {
 
 /// All disks of the primary are put back to a snapshot.
 pub(crate) fn roll_back_the_primary(pair: &mut TwoSiteDriver<'_>, primary: u32) {
-    let since_us = roll_back(pair, &pair.sites.cluster(primary));
+    let since_us = roll_back(pair, primary);
     pair.require_write(1 - primary, since_us, RTO_MS, FaultKind::LostSite);
 }
 
 /// The disks of the standby, or of one node of a larger primary, are put back to a snapshot.
 pub(crate) fn roll_back_a_part(pair: &mut TwoSiteDriver<'_>, primary: u32) {
-    let nodes = if pair.sites.nodes_each > 1 && pair.rng().percent(70) {
-        let nodes = pair.sites.cluster(primary);
-        vec![*pair.rng().pick(&nodes)]
-    } else {
-        pair.sites.cluster(1 - primary)
-    };
-    roll_back(pair, &nodes);
+    if pair.sites.nodes_each == 1 || pair.rng().percent(30) {
+        roll_back(pair, 1 - primary);
+        return;
+    }
+    let nodes = pair.sites.cluster(primary);
+    let (node, ms) = (*pair.rng().pick(&nodes), pair.rng().between(REPORT_MS..=5_000));
+    let image = pair.snapshot_disk(node);
+    pair.run_for(ms);
+    pair.put_back_disk(node, &image);
+    pair.restart(node);
 }
 
 /// The disks of a site are put back to a time before it changed its role.
 pub(crate) fn roll_back_a_change_of_roles(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     let site = pair.rng().below(2).try_into().unwrap_or(0);
-    let images: Vec<_> =
-        pair.sites.cluster(site).into_iter().map(|node| (node, pair.snapshot_disk(node))).collect();
+    let image = pair.snapshot_cluster(site);
     lose_the_site(pair, primary);
     if pair.settle().is_ok() {
-        for (node, image) in &images {
-            pair.restore_disk(*node, image);
-            pair.restart(*node);
-        }
+        pair.begin("disks-from-an-earlier-epoch");
+        pair.avoid_stale_data();
+        pair.put_back_cluster(&image);
+        pair.sites.cluster(site).into_iter().for_each(|node| pair.restart(node));
         pair.run_for(2_000);
     }
 }
 
 /// A copy of a primary of one node runs beside it, and is asked to write.
 pub(crate) fn clone_the_primary(pair: &mut TwoSiteDriver<'_>, primary: u32) {
-    let (node, host) = (pair.sites.cluster(primary)[0], pair.spec().nodes);
+    pair.avoid_stale_data();
+    let (node, host) = (pair.sites.cluster(primary)[0], pair.sites.cluster(SPARE_WITNESS + 1)[0]);
     let image = pair.snapshot_disk(node);
     // Until one of the two has archived an entry, nothing tells them apart, and only `after` holds
     // their writes back.
@@ -117,23 +159,7 @@ pub(crate) fn clone_the_primary(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     let ms = age_ms + pair.rng().below(1_000);
     pair.run_for(ms);
     pair.start_clone(node, &image, host);
-    for attempt in 0..4 {
-        let (key, sent_us) = (format!("clone/{}/{attempt}", pair.now_us()), pair.now_us());
-        let put = PutRequest::new(key.clone(), "");
-        let put = pair.call(host, async |client| client.put(put).await);
-        pair.wait_until(1_000, |_pair| put.is_ready());
-        if let Some(Ok(response)) = put.take() {
-            let completed_us = pair.now_us();
-            pair.sites_record(|sites_record| {
-                sites_record.note(
-                    primary,
-                    Some(key),
-                    sent_us..completed_us,
-                    response.header.revision,
-                );
-            });
-        }
-    }
+    (0..4).for_each(|_attempt| pair.write_through(host, node, 8));
     pair.kill(host);
 }
 
@@ -154,7 +180,7 @@ pub(crate) fn move_the_primary(pair: &mut TwoSiteDriver<'_>, primary: u32) {
         // The witness never learns of it, so the standby takes over and the primary must not
         // respond.
         let _until_healed = pair.partition(&nodes);
-        outlast_the_permit(pair);
+        pair.outlast_the_permit();
         return pair.share_the_store(None);
     }
     let ms = pair.rng().between(1..=8_000);
@@ -163,7 +189,7 @@ pub(crate) fn move_the_primary(pair: &mut TwoSiteDriver<'_>, primary: u32) {
         pair.require_ineligible(1 - primary);
     }
     nodes.iter().for_each(|node| pair.kill_process(*node));
-    outlast_the_permit(pair);
+    pair.outlast_the_permit();
     pair.share_the_store((pair.primary() == primary).then_some(nodes[0]));
 }
 
@@ -182,7 +208,7 @@ pub(crate) fn divert_the_standby(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     pair.require_ineligible(1 - primary);
     let nodes = pair.sites.cluster(primary);
     let _until_healed = pair.partition(&nodes);
-    outlast_the_permit(pair);
+    pair.outlast_the_permit();
     pair.bucket().undo_diversion(None);
 }
 
@@ -196,6 +222,7 @@ pub(crate) fn empty_the_store(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     pair.bucket().delete_where(|name| name.contains(doomed));
     nodes.iter().for_each(|node| pair.restart(*node));
     if pair.settle().is_ok() {
+        pair.begin("loss-after-lost-objects");
         lose_the_site(pair, primary);
     }
 }
@@ -215,8 +242,8 @@ pub(crate) fn force_a_moved_primary_out(pair: &mut TwoSiteDriver<'_>, primary: u
     pair.run_for(REPORT_MS);
     nodes.iter().for_each(|node| pair.restart(*node));
     pair.run_for(REPORT_MS);
-    pair.sites.cluster(WITNESS).into_iter().for_each(|node| pair.kill_process(node));
-    outlast_the_permit(pair);
+    pair.sites.cluster(pair.sites.witness).into_iter().for_each(|node| pair.kill_process(node));
+    pair.outlast_the_permit();
     pair.share_the_store(None);
 }
 
@@ -267,6 +294,7 @@ pub(crate) fn hang_a_call(pair: &mut TwoSiteDriver<'_>, primary: u32) {
 /// The wall clocks of one site are wrong by months while the primary is lost.
 pub(crate) fn set_clocks_wrong(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     let site = pair.rng().below(2).try_into().unwrap_or(0);
+    pair.avoid_stale_data();
     let (nodes, by_ms) = (pair.sites.cluster(site), *pair.rng().pick(&[60, -60]) * DAY_MS);
     nodes.iter().for_each(|node| pair.jump_clock(*node, by_ms));
     pair.run_for(REPORT_MS);
@@ -274,35 +302,27 @@ pub(crate) fn set_clocks_wrong(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     nodes.iter().for_each(|node| pair.jump_clock(*node, -by_ms));
 }
 
-/// Waits for so long that a standby which may take over has done so.
-fn outlast_the_permit(pair: &mut TwoSiteDriver<'_>) {
-    pair.run_for(pair.sites.permit_ms + 3_000);
-}
-
-/// Puts the disks of `nodes` back by some seconds; returns when they were stopped.
-fn roll_back(pair: &mut TwoSiteDriver<'_>, nodes: &[u32]) -> u64 {
-    let images: Vec<_> = nodes.iter().map(|node| pair.snapshot_disk(*node)).collect();
-    let ms = pair.rng().between(REPORT_MS..=5_000);
+/// Puts the disks of a site back by some seconds; returns when they were stopped.
+fn roll_back(pair: &mut TwoSiteDriver<'_>, site: u32) -> u64 {
+    let image = pair.snapshot_cluster(site);
+    pair.avoid_stale_data();
+    let ms = pair.rng().below(2_000);
     pair.run_for(ms);
-    nodes.iter().zip(&images).for_each(|(node, image)| pair.restore_disk(*node, image));
-    nodes.iter().for_each(|node| pair.restart(*node));
+    pair.put_back_cluster(&image);
+    pair.sites.cluster(site).into_iter().for_each(|node| pair.restart(node));
     pair.now_us()
 }
 
 /// Builds a fenced site anew with `standby_of`.
 fn make_the_standby(pair: &mut TwoSiteDriver<'_>, site: u32) {
     let chain = pair.chain(1 - site).id;
-    for node in pair.sites.cluster(site) {
-        pair.rebuild(node);
-        pair.set_standby_of(node, Some(chain));
-    }
+    pair.rebuild(site);
+    pair.sites.cluster(site).into_iter().for_each(|node| pair.set_standby_of(node, Some(chain)));
 }
 
 /// Runs `dr failover --force` at a site, which must then take writes.
 fn force_failover(pair: &mut TwoSiteDriver<'_>, site: u32) {
-    let (node, since_us) = (pair.sites.cluster(site)[0], pair.now_us());
-    pair.sites_record(|sites_record| sites_record.forced = Some(site));
-    let request = SiteRequest { dry_run: false, force: true };
-    pair.call(node, async move |client| client.order_site(SiteCommand::Failover, request).await);
+    let since_us = pair.now_us();
+    pair.force_failover(site);
     pair.require_write(site, since_us, RTO_MS, FaultKind::LostSite);
 }

@@ -1,51 +1,98 @@
 //! The interface for scenarios with two sites: waits for the sites' roles and checks their rules.
 
+mod settling;
+
 use std::{
     ops::{Deref, DerefMut},
     sync::Arc,
 };
 
-use mainstay_client::SiteStatus;
-use mainstay_consensus::Consensus;
-use mainstay_disaster_recovery::{Archive, RestoreTarget};
-use mainstay_kv::{Chain, KeyRange, RangeQuery, Site, SiteEventKind, SiteRole, Store};
+use bytes::Bytes;
+use mainstay_canary::calls;
+use mainstay_client::{CallError, Client, SiteCommand, SiteRequest, SiteStatus, TookEffect};
+use mainstay_consensus::{ArchiveAck, Consensus};
+use mainstay_disaster_recovery::{Archive, EncryptedStore};
+use mainstay_kv::{Chain, Site, SiteEventKind, Store};
+use mainstay_node::Config;
 
 use crate::{
     checkers::{
         Rule,
         recovery_time::{FaultClass, FaultRecovery},
-        sites::{NOTICE_US, SitePromotion, TwoSiteRunRecord},
+        sites::{NOTICE_US, PromotionKind, RoleRecord, SitePromotion},
     },
-    cluster::SitesSpec,
-    driver::{
-        ScenarioDriver, WaitTimeout,
-        archive_check::{block_on, require_true_status, restored_revision},
-    },
-    simulated::bucket::BucketFaults,
-    timeline::{FaultKind, Role},
+    cluster::{FaultId, PendingCall, SitesSpec, archive_keys},
+    driver::{ScenarioDriver, archive_check::block_on},
+    history::{Call, WriteIdentity},
+    timeline::FaultKind,
 };
 
-/// The time limit for one primary and one standby after all faults have ended, in milliseconds.
-const SETTLING_MS: u64 = 60_000;
+/// The number in the history of the operator, who writes now and then.
+const OPERATOR: u32 = 1_000;
+
+/// Longer than a client waits for the end of an order, in milliseconds.
+const ORDER_MS: u64 = 65_000;
+
+/// The time after which an ordered failover has ended in any case, in milliseconds.
+const DEADLINE_MS: u64 = 30_000;
+
+/// An order whose response may not have arrived yet.
+pub(crate) type PendingOrder = PendingCall<Result<(), CallError>>;
 
 /// The driver of a scenario with two sites.
 pub(crate) struct TwoSiteDriver<'a> {
     driver: &'a mut ScenarioDriver,
     pub(crate) sites: SitesSpec,
+    /// The running episode.
+    episode: Option<FaultId>,
+    /// What the operator has allowed in it.
+    pub(crate) allowances: Allowances,
+    /// Whether the archive has ever lost objects or had a gap, so that a standby needed a base again.
+    has_lost_objects: bool,
+}
+
+/// What the operator has done that weakens a promise, until the pair has settled again.
+#[derive(Debug, Default)]
+pub(crate) struct Allowances {
+    /// The site at which an order to force a failover is running.
+    forced_at: Option<u32>,
+    /// The revision that this site was restored to, if it replaces the pair with that state.
+    pub(crate) restored_revision: Option<u64>,
+    /// Whether objects were deleted, or a site was given another store.
+    is_store_changed: bool,
+    /// Whether all nodes of the primary were told to acknowledge writes before they are archived.
+    pub(crate) acknowledges_early: bool,
+    /// Whether the stored rules may differ from the usual options.
+    pub(crate) has_other_rules: bool,
+    /// The longest time to live of the permit that a node was given, in milliseconds.
+    pub(crate) permit_ms: u64,
 }
 
 impl<'a> TwoSiteDriver<'a> {
     pub(crate) fn of(driver: &'a mut ScenarioDriver) -> Self {
-        Self { sites: driver.spec().sites.expect("the scenario has two sites"), driver }
+        let (sites, allowances) = (driver.sites(), Allowances::default());
+        Self { driver, sites, episode: None, allowances, has_lost_objects: false }
     }
 
-    pub(crate) fn sites_record<T>(&self, read: impl FnOnce(&mut TwoSiteRunRecord) -> T) -> T {
-        read(&mut self.record().lock().sites)
+    pub(crate) fn roles<T>(&self, read: impl FnOnce(&mut RoleRecord) -> T) -> T {
+        read(&mut self.record().lock().roles)
     }
 
-    /// The site that opened last.
-    pub(crate) fn primary(&self) -> u32 {
-        self.sites_record(|sites_record| sites_record.promotions.last().map_or(0, |last| last.site))
+    /// Begins an episode, which lasts until the pair has settled.
+    pub(crate) fn begin(&mut self, name: &'static str) {
+        self.roles(|roles| roles.episodes.add(name, 1));
+        self.episode = Some(self.begin_episode(name));
+    }
+
+    /// Changes the witness or the keys that the sites are meant to have.
+    pub(crate) fn change_sites(&mut self, sites: SitesSpec) {
+        self.sites = sites;
+        self.set_sites(sites);
+    }
+
+    /// The nodes of both sites.
+    pub(crate) fn site_nodes(&self) -> Vec<u32> {
+        [self.sites.cluster(0), self.sites.cluster(1)].concat()
     }
 
     /// The running nodes of a site.
@@ -78,34 +125,53 @@ impl<'a> TwoSiteDriver<'a> {
         false
     }
 
+    /// Waits for so long that a standby which may take over has done so.
+    pub(crate) fn outlast_the_permit(&mut self) {
+        self.run_for(self.permit_ms_max() + 3_000);
+    }
+
+    /// The longest time to live that the permit may have now, in milliseconds.
+    pub(crate) fn permit_ms_max(&self) -> u64 {
+        self.sites.permit_ms.max(self.allowances.permit_ms)
+    }
+
     fn note_promotion(&self, site: u32, state: &Site) {
         let epoch = state.chain.epoch;
-        let known = self.sites_record(|sites_record| {
-            sites_record.promotions.last().map_or(0, |last| last.epoch)
-        });
-        let event = state.history.iter().find(|event| event.epoch == epoch);
-        let Some(event) = event.filter(|_event| state.is_primary() && epoch > known) else {
+        let known = self.roles(|roles| roles.promotions.last().map_or(0, |last| last.epoch));
+        let Some(opened_at) = state.opened_at.filter(|_at| state.is_primary() && epoch > known)
+        else {
             return;
         };
+        let Some(event) = state.history.iter().find(|event| event.epoch == epoch) else { return };
         self.note(format!("site {site} in epoch {epoch}: {}", event.detail));
-        let (is_failover, kept_revision) = (event.kind == SiteEventKind::Failover, event.revision);
-        let (is_forced, restored) = self.sites_record(|sites_record| {
-            let is_forced = sites_record.forced.take_if(|forced| *forced == site).is_some();
-            (is_forced, sites_record.restored_revision.take_if(|_revision| is_forced))
-        });
+        let is_forced = self.allowances.forced_at == Some(site);
+        let restored = self.allowances.restored_revision.filter(|_revision| is_forced);
+        let waited = self.sites.ack == ArchiveAck::After && !self.allowances.acknowledges_early;
+        let kind = match event.kind {
+            SiteEventKind::Failover if is_forced => PromotionKind::ForcedFailover {
+                overlap_us: 1_000 * self.permit_ms_max(),
+                is_beyond_status: restored.is_some() || self.allowances.is_store_changed,
+            },
+            SiteEventKind::Failover if waited => PromotionKind::LosslessFailover,
+            SiteEventKind::Failover => PromotionKind::BoundedFailover,
+            _planned => PromotionKind::Switchover,
+        };
         let promotion = SitePromotion {
             site,
             epoch,
             at_us: self.now_us(),
-            is_failover,
-            is_forced,
+            kind,
             claims_no_loss: event.rpo_ms == Some(0),
-            kept_revision: restored.unwrap_or(kept_revision),
+            kept_revision: restored.unwrap_or(event.revision),
+            first_revision: opened_at.revision,
         };
-        self.sites_record(|sites_record| sites_record.promotions.push(promotion));
-        if restored.is_some() {
-            return;
+        self.roles(|roles| roles.promotions.push(promotion));
+        if restored.is_none() {
+            self.require_end_at(site, state, event.revision);
         }
+    }
+
+    fn require_end_at(&self, site: u32, state: &Site, kept_revision: u64) {
         let ended = self.archive(state.earlier_chains.last().copied().unwrap_or(0));
         let end = block_on(async {
             let (last, _digest) =
@@ -117,8 +183,10 @@ impl<'a> TwoSiteDriver<'a> {
         });
     }
 
+    /// A chain in the usual store, as an operator with all keys reads it.
     pub(crate) fn archive(&self, chain: u64) -> Archive {
-        Archive::new(self.bucket().objects() as Arc<_>, chain)
+        let keys = archive_keys(self.sites).map(|file| file.keys).unwrap_or_default();
+        Archive::new(EncryptedStore::around(self.bucket().objects() as Arc<_>, keys), chain)
     }
 
     /// The chain that a running site writes or follows.
@@ -133,22 +201,118 @@ impl<'a> TwoSiteDriver<'a> {
         chains.max_by_key(|chain| chain.epoch).unwrap_or_default()
     }
 
-    pub(crate) fn allow_lost_objects(&self) {
-        self.sites_record(|sites_record| sites_record.has_lost_objects = true);
+    /// Notes that objects are deleted, or that a site is given another store.
+    pub(crate) const fn allow_lost_objects(&mut self) {
+        self.allowances.is_store_changed = true;
+        self.allow_a_gap();
+    }
+
+    /// Notes that the chain may get a gap, after which the standby needs a base.
+    pub(crate) const fn allow_a_gap(&mut self) {
+        self.has_lost_objects = true;
+    }
+
+    /// Ends watches and stale reads until the pair has settled. A node that is rebuilt, restored or
+    /// put back shows states that the primary never had, and staleness is measured by wall clocks.
+    pub(crate) fn avoid_stale_data(&mut self) {
+        self.record().lock().avoids_stale_data = true;
+        // Until the calls that were sent before have ended.
+        self.run_for(3_000);
+    }
+
+    /// Makes all clients wait before their next call, or lets them go on.
+    pub(crate) fn set_quiet(&self, is_quiet: bool) {
+        self.record().lock().is_quiet = is_quiet;
     }
 
     /// Restarts both sites with the archive of `host`, or with the usual one.
     pub(crate) fn share_the_store(&mut self, host: Option<u32>) {
-        let nodes = [self.sites.cluster(0), self.sites.cluster(1)].concat();
-        nodes.into_iter().for_each(|node| self.kill_process(node));
+        self.site_nodes().into_iter().for_each(|node| self.kill_process(node));
         self.bucket().undo_diversion(host);
     }
 
+    /// Kills these nodes, and starts them again at once.
+    pub(crate) fn restart_all(&mut self, nodes: &[u32]) {
+        nodes.iter().for_each(|node| self.kill_process(*node));
+        nodes.iter().for_each(|node| self.restart(*node));
+    }
+
+    /// Restarts these nodes with other options, which they have until the pair settles.
+    pub(crate) fn restart_with(&mut self, nodes: &[u32], change: impl Fn(&mut Config)) {
+        self.allowances.has_other_rules = true;
+        nodes.iter().for_each(|node| self.alter_options(*node, &change));
+        self.restart_all(nodes);
+    }
+
+    /// Writes a value of `len` bytes through `host`, which is `node` or its clone, and records the
+    /// call like those of the clients.
+    pub(crate) fn write_through(&mut self, host: u32, node: u32, len: usize) {
+        let call = Call::Put {
+            key: Bytes::from_static(b"operator"),
+            value: Bytes::from(format!("{:0len$}", self.now_us())),
+            lease: 0,
+            origin: WriteIdentity::Unnumbered,
+        };
+        let id = self.record().lock().invoked(self.now_us(), OPERATOR, node, call.clone());
+        let put = self.call(host, async move |client| calls::execute(&client, b"", &call).await);
+        self.wait_until(1_000, |_pair| put.is_ready());
+        let Some(executed) = put.take() else { return };
+        let (now_us, mut record) = (self.now_us(), self.record().lock());
+        if host == node {
+            record.returned(now_us, id, None, executed.outcome);
+        } else {
+            record.returned_from_clone(now_us, id, executed.outcome);
+        }
+    }
+
+    /// Gives an order to the leader of a site, and returns whether it was carried out.
+    pub(crate) fn order<T, F: Future<Output = Result<T, CallError>> + Send + 'static>(
+        &mut self,
+        site: u32,
+        name: &str,
+        order: impl FnOnce(Client) -> F + Send + 'static,
+    ) -> bool {
+        let leader = self.leader_of(site);
+        let order = self.call(leader, async move |client| order(client).await.map(drop));
+        self.await_order(name, order).is_some_and(|outcome| outcome.is_ok())
+    }
+
+    fn await_order(&mut self, name: &str, order: PendingOrder) -> Option<Result<(), CallError>> {
+        self.wait_until(ORDER_MS, |_pair| order.is_ready());
+        let outcome = order.take()?;
+        let text = outcome.as_ref().map_or_else(ToString::to_string, |()| "done".to_owned());
+        self.note(format!("{name}: {text}"));
+        Some(outcome)
+    }
+
+    /// Runs `dr failover --force` at a site until the order has ended.
+    pub(crate) fn force_failover(&mut self, site: u32) {
+        let order = self.begin_forced_failover(site);
+        self.end_forced_failover(order);
+    }
+
+    /// Starts `dr failover --force` at a site. A failover counts as forced only until
+    /// [`Self::end_forced_failover`] returns.
+    pub(crate) fn begin_forced_failover(&mut self, site: u32) -> PendingOrder {
+        let (node, request) = (self.leader_of(site), SiteRequest { dry_run: false, force: true });
+        self.allowances.forced_at = Some(site);
+        self.call(node, async move |client| {
+            client.order_site(SiteCommand::Failover, request).await.map(drop)
+        })
+    }
+
+    /// Waits for the end of the command and, if that leaves the outcome open, for the deadline.
+    pub(crate) fn end_forced_failover(&mut self, order: PendingOrder) {
+        let outcome = self.await_order("forced failover", order);
+        if outcome.is_none_or(|it| it.is_err_and(|error| error.took_effect != TookEffect::No)) {
+            self.wait_until(DEADLINE_MS, |pair| pair.allowances.forced_at == Some(pair.primary()));
+        }
+        self.allowances.forced_at = None;
+    }
+
     /// The leader of a site, or any of its nodes.
-    fn leader_of(&self, site: u32) -> u32 {
-        let nodes = self.sites.cluster(site);
-        let leads = |node: &u32| self.state(*node).is_some_and(|state| state.role == Role::Leader);
-        nodes.iter().copied().find(leads).unwrap_or(nodes[0])
+    pub(crate) fn leader_of(&self, site: u32) -> u32 {
+        self.leader_in(site).unwrap_or_else(|| self.sites.cluster(site)[0])
     }
 
     /// What `dr status` says at a site.
@@ -188,145 +352,31 @@ impl<'a> TwoSiteDriver<'a> {
         });
     }
 
-    /// Waits until both sites call themselves sound and the newest point restorable, and checks
-    /// that.
-    fn wait_for_green_status(&mut self) -> bool {
-        let primary = self.primary();
-        let is_sound =
-            |status: &SiteStatus| status.loss_ms_max.is_some() && status.alarms.is_empty();
-        for _second in 0..SETTLING_MS / 1_000 {
-            let leader = self.leader_of(primary);
-            let backup = self.call(leader, async |client| client.backup().await);
-            self.wait_until(3_000, |_pair| backup.is_ready());
-            let backup = backup.take().and_then(Result::ok).map(|response| response.value);
-            if let Some(backup) = backup.filter(|backup| backup.newest.is_some()) {
-                require_true_status(self, &self.archive(self.chain(primary).id), &backup);
-                return [primary, 1 - primary]
-                    .into_iter()
-                    .all(|site| self.wait_for_status(SETTLING_MS, site, is_sound));
-            }
-            self.run_for(1_000);
-        }
-        false
-    }
-
     /// Requires a write at `site` within `ms` milliseconds after `since_us`, and records the time.
     pub(crate) fn require_write(&mut self, site: u32, since_us: u64, ms: u64, kind: FaultKind) {
         let first = |pair: &Self| {
-            pair.sites_record(|sites_record| {
-                sites_record.first_write(site, since_us).map(|first| first.completed_us)
-            })
+            pair.roles(|roles| roles.first_write(site, since_us)).map(|first| first.completed_us)
         };
-        self.wait_until(ms, |pair| first(pair).is_some());
+        let end_us = self.now_us() + ms * 1_000;
+        while first(self).is_none() && self.now_us() < end_us && !self.is_over() {
+            // The clients write too seldom to measure the time.
+            if self.primary() == site {
+                let leader = self.leader_of(site);
+                self.write_through(leader, leader, 8);
+            }
+            self.wait_until(100, |pair| first(pair).is_some());
+        }
         let recovery = FaultRecovery {
             class: FaultClass { kind, leader: true },
             from_us: since_us,
             recovered_us: first(self),
             is_single: true,
         };
-        self.sites_record(|sites_record| sites_record.recoveries.push(recovery));
+        self.roles(|roles| roles.recoveries.push(recovery));
         let is_in_time = recovery.took_us().is_some_and(|took_us| took_us <= ms * 1_000);
         self.require(is_in_time || self.is_over(), Rule::RecoveryTime, || {
             format!("site {site} acknowledged no write within {ms} ms after {}", kind.as_str())
         });
-    }
-
-    /// Ends all faults, waits for a primary with the permit and an eligible standby that has its
-    /// writes, and checks all responses that the clients have received so far.
-    pub(crate) fn settle(&mut self) -> Result<(), WaitTimeout> {
-        self.heal();
-        self.bucket().set(BucketFaults::default());
-        self.bucket().cut_off(&[]);
-        self.bucket().hang_once(&[]);
-        let mut since_us = self.now_us();
-        let has_settled = self.wait_until(SETTLING_MS, |pair| {
-            if !pair.has_roles() {
-                since_us = pair.now_us();
-            }
-            // Long enough for all nodes to renew the permit and for both sites to report.
-            let first = pair.primary();
-            let written = pair.sites_record(|sites_record| {
-                sites_record.first_write(first, since_us + 2_000_000).cloned()
-            });
-            written.is_some_and(|written| pair.revision(1 - first) >= written.revision)
-        });
-        let has_settled = has_settled && self.wait_for_green_status();
-        let mut broken = self.sites_record(|sites_record| sites_record.check_responses());
-        let newest = self.running(self.primary()).max_by_key(|node| node.read(Store::sequence));
-        if let Some(node) = newest.filter(|_node| has_settled) {
-            let has = |key: &str| {
-                let query = RangeQuery {
-                    keys_only: true,
-                    ..RangeQuery::new(KeyRange::key(key.to_owned().into()))
-                };
-                node.read(|store| store.range(&query)).is_ok_and(|found| !found.pairs.is_empty())
-            };
-            broken.extend(
-                self.sites_record(|sites_record| sites_record.check_loss(self.sites.ack, has)),
-            );
-        } else if !self.is_over() {
-            let roles =
-                [0, 1].map(|site| self.running(site).map(|node| node.site().change()).next());
-            let alarms = [0, 1].map(|site| self.status(site).map(|status| status.alarms));
-            broken.push((
-                Rule::SitesConverge,
-                format!("after {SETTLING_MS} ms the sites say {alarms:?} and are {roles:?}"),
-            ));
-        }
-        for (rule, what) in &broken {
-            self.require(false, *rule, || what.clone());
-        }
-        // Advances the time, so that the end of the run is reported after the violation causing it.
-        self.run_ms(1);
-        let is_well = broken.is_empty() && has_settled;
-        is_well.then_some(()).ok_or(WaitTimeout { what: "healthy pair of sites", ms: SETTLING_MS })
-    }
-
-    /// Whether all nodes of one site are the primary, and all of the other its standby.
-    fn has_roles(&self) -> bool {
-        let count = |site, role| {
-            let has_role = |node: &Consensus| {
-                let site = node.site();
-                let facts = node.gate().facts(site.chain.epoch);
-                let has_permit = facts.permit_until.is_some() && facts.unbounded_in.is_none();
-                site.role == role && site.takeover.is_none() && (has_permit || !site.is_primary())
-            };
-            self.running(site).filter(has_role).count()
-        };
-        count(self.primary(), SiteRole::Primary) + count(1 - self.primary(), SiteRole::Standby)
-            == 2 * self.sites.nodes_each as usize
-    }
-
-    /// The end of a run: no hash of the standby has ever differed, and the archive restores the
-    /// newest writes across all changes of roles.
-    pub(crate) fn finish(&mut self) -> Result<(), WaitTimeout> {
-        self.settle()?;
-        let standby = 1 - self.primary();
-        let has_lost_objects = self.sites_record(|sites_record| sites_record.has_lost_objects);
-        for site in self.running(0).chain(self.running(1)).map(|node| node.site()) {
-            let is_needless = |detail: &str| !has_lost_objects || detail.contains("hash");
-            let mut fills =
-                site.history.iter().skip(1).filter(|event| event.kind == SiteEventKind::Fill);
-            let again = fills.find(|event| is_needless(&event.detail));
-            self.require(again.is_none(), Rule::SameState, || {
-                format!("a standby was filled again: {again:?}")
-            });
-        }
-        let Chain { id, home, .. } = self.chain(standby);
-        let archive = self.archive(if has_lost_objects { id } else { home });
-        let followed = self.revision(standby);
-        let restored = || restored_revision(&archive, RestoreTarget::Newest);
-        // The first base of the newest chain may not be uploaded yet.
-        for _second in 0..SETTLING_MS / 1_000 {
-            if restored().is_ok_and(|revision| revision >= followed) {
-                return Ok(());
-            }
-            self.run_for(1_000);
-        }
-        self.require(false, Rule::ArchiveTruth, || {
-            format!("the standby has revision {followed}, a restore gives {:?}", restored())
-        });
-        Ok(())
     }
 }
 

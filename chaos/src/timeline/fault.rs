@@ -1,6 +1,6 @@
 //! The kinds of faults, and the period of each fault in a run.
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::{Event, EventKind};
 
@@ -57,7 +57,7 @@ impl FaultWindow {
 macro_rules! fault_kinds {
     ($($(#[doc = $doc:literal])+ $kind:ident => $name:literal,)+) => {
         /// The kinds of faults.
-        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
         #[serde(rename_all = "kebab-case")]
         pub enum FaultKind {
             $($(#[doc = $doc])+ $kind,)+
@@ -72,6 +72,14 @@ macro_rules! fault_kinds {
             pub const fn as_str(self) -> &'static str {
                 match self {
                     $(Self::$kind => $name,)+
+                }
+            }
+
+            /// What it does, for people.
+            #[must_use]
+            pub const fn sentence(self) -> &'static str {
+                match self {
+                    $(Self::$kind => concat!($($doc),+).trim_ascii(),)+
                 }
             }
         }
@@ -93,6 +101,8 @@ fault_kinds! {
     LossyLinks => "lossy-links",
     /// Links delay all messages until the fault ends.
     HeldLinks => "held-links",
+    /// The connections between nodes and their clients are cut or slow.
+    ClientLinks => "client-links",
     /// A process is killed. Its page cache survives, and its peers see closed connections.
     ProcessKill => "process-kill",
     /// A process is told to stop, shuts down and is restarted.
@@ -131,17 +141,28 @@ fault_kinds! {
     IsolatedSite => "isolated-site",
     /// All nodes of the witness are down.
     LostWitness => "lost-witness",
-    /// The primary site cannot reach the object store.
+    /// Nodes cannot reach the object store.
     LostStore => "lost-store",
     /// An operator makes the standby the primary.
     Switchover => "switchover",
+    /// Faults and actions of an operator at a pair of sites, until the pair has settled again.
+    Episode => "episode",
 }
 
 impl FaultKind {
     /// Whether the fault justifies an election, whichever node it affects. A cluster must tolerate
     /// all others without one.
     const fn excuses_election(self) -> bool {
-        !matches!(self, Self::ClockJump | Self::SlowDisk | Self::DiskFull | Self::BitRot)
+        !matches!(
+            self,
+            Self::ClockJump | Self::SlowDisk | Self::DiskFull | Self::BitRot | Self::ClientLinks
+        )
+    }
+
+    /// Whether no write may be acknowledged while it lasts, although a majority works.
+    #[must_use]
+    pub const fn may_stop_writes(self) -> bool {
+        matches!(self, Self::Episode | Self::ClientLinks | Self::LostStore)
     }
 }
 

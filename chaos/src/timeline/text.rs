@@ -27,6 +27,13 @@ impl fmt::Display for Timeline {
     }
 }
 
+impl fmt::Display for Event {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.node.iter().try_for_each(|node| write!(formatter, "node {node} "))?;
+        formatter.write_str(&what_happened(&self.kind))
+    }
+}
+
 struct TextWriter<'a, 'b> {
     lanes: TimelineLanes,
     writes: CollapsedEvents,
@@ -51,12 +58,7 @@ impl TextWriter<'_, '_> {
         }
         self.flush_writes()?;
         self.lanes.follow(event);
-        let mut what = String::new();
-        match event.node {
-            Some(node) => write!(what, "node {node} {}", what_happened(&event.kind))?,
-            None => what.push_str(&what_happened(&event.kind)),
-        }
-        self.line(event.at_us, mark(&event.kind), &what)
+        self.line(event.at_us, mark(&event.kind), &event.to_string())
     }
 
     fn flush_writes(&mut self) -> fmt::Result {
@@ -152,7 +154,7 @@ fn what_happened(kind: &EventKind) -> String {
                 what.push_str(": ");
                 what.push_str(&fault.detail);
             }
-            if !fault.quorum_left {
+            if !fault.quorum_left && !fault.kind.may_stop_writes() {
                 what.push_str(" (no quorum left)");
             }
             what

@@ -9,15 +9,21 @@ use std::{
     time::Duration,
 };
 
+use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use mainstay_client::{CallError, Client, MemberChange, NewMember, TookEffect};
-use mainstay_world::Net;
+use mainstay_world::{Net, timeout};
+use serde_json::json;
+use tonic::body::Body;
 
 use crate::{
     record::SharedRunRecord,
-    simulated::addresses::peer_address,
+    simulated::addresses::{client_url, peer_address},
     workload::{
         ClientControl, bulk,
-        etcd::members::{self, EtcdMemberCall},
+        etcd::{
+            channel::Channel,
+            members::{self, EtcdMemberCall},
+        },
         recording_client,
     },
 };
@@ -40,6 +46,20 @@ pub enum AdminOp {
     Compact {
         /// The node that receives the request.
         through: u32,
+    },
+    /// Switches the cluster to read-only, or back.
+    SetReadOnly {
+        /// The node that receives the request.
+        through: u32,
+        /// Whether writes are to be refused.
+        read_only: bool,
+    },
+    /// Changes the quota, and no other setting.
+    SetQuota {
+        /// The node that receives the request.
+        through: u32,
+        /// The new quota.
+        bytes: u64,
     },
     /// Writes many keys.
     WriteMany {
@@ -114,6 +134,8 @@ pub enum AdminOutcome {
     Transferred(Option<u32>),
     /// The revisions below this one are compacted.
     Compacted(u64),
+    /// The setting was changed.
+    Configured,
     /// The keys were written.
     Written {
         /// Their lease; 0 for none.
@@ -210,6 +232,12 @@ impl AdminClient {
             match op {
                 AdminOp::Transfer { through, to } => self.transfer(through, to).await,
                 AdminOp::Compact { through } => self.compact(through).await,
+                AdminOp::SetReadOnly { through, read_only } => {
+                    Ok(self.configure(through, json!({ "read_only": read_only })).await)
+                }
+                AdminOp::SetQuota { through, bytes } => {
+                    Ok(self.configure(through, json!({ "quota_bytes": bytes.to_string() })).await)
+                }
                 AdminOp::WriteMany { through, keys, ttl_ms } => {
                     let written = bulk::write(self.of(through), keys, ttl_ms).await;
                     written.map(|lease| AdminOutcome::Written { lease })
@@ -263,6 +291,22 @@ impl AdminClient {
         let revision = self.of(through).cluster().await?.value.revision;
         let response = self.of(through).compact(revision).await?;
         Ok(AdminOutcome::Compacted(response.value.compact_revision))
+    }
+
+    /// Sends a change of settings once. The Rust client has no call for most of them.
+    async fn configure(&self, through: u32, change: serde_json::Value) -> AdminOutcome {
+        let mut request =
+            http::Request::put(format!("{}/v1/cluster/settings", client_url(through)))
+                .header(CONTENT_TYPE, "application/json");
+        if let Some(credentials) = self.of(through).credentials() {
+            request = request.header(AUTHORIZATION, credentials.header());
+        }
+        let request = request.body(Body::new(change.to_string())).expect("the request is valid");
+        let response = Channel::new(Arc::clone(&self.net), through).send(request);
+        match timeout(ATTEMPT_TIMEOUT, Box::pin(response)).await {
+            Ok(Ok(response)) if response.status().is_success() => AdminOutcome::Configured,
+            _ => AdminOutcome::Unknown,
+        }
     }
 
     fn of(&self, node: u32) -> &Client {

@@ -4,7 +4,7 @@
 //! retry or hide calls. So every outcome is that of a single request.
 
 mod calls;
-mod channel;
+pub(super) mod channel;
 pub(super) mod compactor;
 pub(super) mod members;
 pub(super) mod past_reader;

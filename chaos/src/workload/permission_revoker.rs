@@ -17,7 +17,10 @@ use crate::{
     checkers::{Rule, Violation},
     record::SharedRunRecord,
     simulated::addresses::client_url,
-    workload::{ClientControl, recording_client::now_us},
+    workload::{
+        ClientControl,
+        recording_client::{now_us, wait_while_quiet},
+    },
 };
 
 /// Both the user name and the password with which all other clients log in.
@@ -73,19 +76,34 @@ impl PermissionRevoker {
         }
     }
 
-    pub(super) async fn run(self) {
-        self.enable().await;
+    pub(super) async fn run(self, think: Duration) {
+        let mut enabled_after = None;
         while !self.control.is_stopped() {
+            let losses = self.losses();
+            if enabled_after.replace(losses) != Some(losses) {
+                self.enable().await;
+            }
             self.change(self.permission(true)).await;
             // Waits until the permission works, so that later refusals are due to the revocation.
-            while !self.control.is_stopped() && !self.attempts().await.contains(&true) {
+            while !self.control.is_stopped()
+                && self.losses() == losses
+                && !self.attempts().await.contains(&true)
+            {
                 world::sleep(PAUSE).await;
             }
             if self.change(self.permission(false)).await {
-                self.require_refusals().await;
+                self.require_refusals(losses).await;
+            }
+            if !think.is_zero() {
+                world::sleep(think).await;
             }
         }
         self.control.client_stopped();
+    }
+
+    /// The number of failovers so far that may have lost a change of users or permissions.
+    fn losses(&self) -> usize {
+        self.record.lock().roles.promotions.iter().filter(|it| it.may_lose()).count()
     }
 
     /// Adds the users and enables authentication.
@@ -123,6 +141,7 @@ impl PermissionRevoker {
     /// Repeats a change until it is acknowledged; returns false if the clients stop before.
     async fn change(&self, change: AuthChange) -> bool {
         while !self.control.is_stopped() {
+            wait_while_quiet(&self.record).await;
             match self.root.change_auth(&change).await {
                 Ok(_changed) => return true,
                 // An earlier attempt without a response took effect.
@@ -133,9 +152,9 @@ impl PermissionRevoker {
         false
     }
 
-    async fn require_refusals(&self) {
+    async fn require_refusals(&self, losses: usize) {
         for (node, succeeded) in (0..).zip(self.attempts().await) {
-            if succeeded {
+            if succeeded && self.losses() == losses {
                 let what = "a request began after the permission was revoked, and was carried out";
                 self.record.lock().violations.push(Violation {
                     at_us: now_us(),
@@ -150,6 +169,7 @@ impl PermissionRevoker {
     /// Writes and reads the key through all nodes at once. Returns for each node whether either
     /// call succeeded.
     async fn attempts(&self) -> Vec<bool> {
+        wait_while_quiet(&self.record).await;
         let key = Bytes::from_static(KEY);
         join_all(self.user.iter().map(|client| async {
             let written = client.put(PutRequest::new(key.clone(), key.clone()));

@@ -12,7 +12,7 @@ use mainstay_world as world;
 
 use crate::{
     history::{Call, Outcome, Response, WriteIdentity},
-    workload::{ClientControl, recording_client::RecordingClient},
+    workload::{ClientControl, Workload, recording_client::RecordingClient},
 };
 
 /// The time to live of its lease: twice the time for which a healthy node may refuse requests, plus
@@ -23,7 +23,7 @@ pub(crate) const TTL_MS: u64 = 5_000;
 const WRITES_PER_RENEWAL: u64 = 3;
 
 /// Sends requests until the clients are stopped.
-pub(super) async fn run(mut caller: RecordingClient, control: ClientControl) {
+pub(super) async fn run(mut caller: RecordingClient, workload: Workload, control: ClientControl) {
     let mut lease = None;
     let mut calls = 0_u64;
     while !control.is_stopped() {
@@ -38,7 +38,7 @@ pub(super) async fn run(mut caller: RecordingClient, control: ClientControl) {
         let think_ms = match &outcome {
             // The same call is retried, so that the renewal of the lease is not delayed by a whole
             // cycle.
-            Outcome::Refused { .. } | Outcome::Unknown => 20..=60,
+            Outcome::Refused { .. } | Outcome::Unknown => workload.pinned_retry_ms.clone(),
             Outcome::Ok { response, .. } => {
                 match response {
                     Response::LeaseGranted { lease: granted, .. } => lease = Some(*granted),
@@ -46,7 +46,7 @@ pub(super) async fn run(mut caller: RecordingClient, control: ClientControl) {
                     _ => {}
                 }
                 calls += 1;
-                200..=300
+                workload.pinned_think_ms.clone()
             }
         };
         let think_ms = caller.rng.between(think_ms);

@@ -5,9 +5,10 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use mainstay_canary::calls;
 use mainstay_client::{Client, ClientOptions, Credentials};
-use mainstay_world::{Net, Rng};
+use mainstay_world::{Net, Rng, sleep};
 
 use crate::{
+    checkers::Topology,
     history::{Call, OperationId, Outcome, WriteIdentity},
     record::SharedRunRecord,
     simulated::addresses::client_url,
@@ -23,6 +24,9 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(800);
 /// The timeout of an attempt by a pinned client. It is short, because pinned clients measure how
 /// soon the node serves requests again.
 const PINNED_TIMEOUT: Duration = Duration::from_millis(300);
+
+/// How often a waiting client looks whether it may go on.
+pub(super) const QUIET_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A client that records each call and its outcome in the history.
 pub(super) struct RecordingClient {
@@ -67,10 +71,12 @@ impl RecordingClient {
         // If spare hosts exist, nodes may join later, and a client that knows all nodes must
         // discover them.
         let discover = host_count as usize > order.len();
+        // A client that knew one site only would spend half of the run at the standby.
+        let has_sites = record.lock().roles.topology != Topology::OneCluster;
         Self {
             number,
             of_node: (0..host_count).map(|node| client(&[node], false)).collect(),
-            roaming: (number % 2 == 1).then(|| client(&order, discover)),
+            roaming: (number % 2 == 1 || has_sites).then(|| client(&order, discover)),
             etcd: None,
             node: order[0],
             is_pinned: false,
@@ -131,8 +137,24 @@ impl RecordingClient {
         self.roaming.clone().unwrap_or_else(|| self.of_node[self.node as usize].clone())
     }
 
+    /// Whether watches and stale reads are to be left out for now.
+    pub(super) fn avoids_stale_data(&self) -> bool {
+        self.record.lock().avoids_stale_data
+    }
+
+    /// Waits until the scenario lets the clients send requests.
+    pub(super) async fn wait_while_quiet(&self) {
+        wait_while_quiet(&self.record).await;
+    }
+
+    /// The client that knows only this node.
+    pub(super) fn client_of(&self, node: u32) -> &Client {
+        &self.of_node[node as usize]
+    }
+
     /// Executes `call` and records its outcome.
     pub(super) async fn call(&mut self, call: Call) -> Outcome {
+        self.wait_while_quiet().await;
         let id = self.begin(call.clone());
         let (outcome, member) = match &self.etcd {
             Some(etcd) => etcd.execute(self.node, &call, &mut self.rng).await,
@@ -192,6 +214,13 @@ impl RecordingClient {
     /// Forgets the session after the store has ended it.
     pub(super) const fn drop_session(&mut self) {
         self.session = None;
+    }
+}
+
+/// Waits until the scenario lets the clients send requests.
+pub(super) async fn wait_while_quiet(record: &SharedRunRecord) {
+    while record.lock().is_quiet {
+        sleep(QUIET_POLL_INTERVAL).await;
     }
 }
 

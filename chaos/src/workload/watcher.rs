@@ -10,7 +10,7 @@ use mainstay_world as world;
 use super::ClientControl;
 use crate::{
     history::{ReceivedWatchMessage, WatchMessage},
-    workload::recording_client::{RecordingClient, now_us},
+    workload::recording_client::{QUIET_POLL_INTERVAL, RecordingClient, now_us},
 };
 
 /// The watched prefix: the keys of the workers and the lock.
@@ -21,6 +21,10 @@ pub(super) async fn run(caller: RecordingClient, control: ClientControl) {
     let watcher = caller.record.lock().history.watch_opened(Bytes::from_static(PREFIX), 1);
     let mut from_revision = 1;
     while !control.is_stopped() {
+        if caller.avoids_stale_data() {
+            world::sleep(QUIET_POLL_INTERVAL).await;
+            continue;
+        }
         let request = WatchRequest {
             from_revision: Some(from_revision),
             ..WatchRequest::prefix(Bytes::from_static(PREFIX))
@@ -34,7 +38,7 @@ pub(super) async fn run(caller: RecordingClient, control: ClientControl) {
             let received = tokio::select! {
                 biased;
                 received = watch.next() => received,
-                () = stopped(&control) => break,
+                () = interrupted(&caller, &control) => break,
             };
             let Ok(message) = watch_message(received) else { break };
             from_revision = watch.next_revision();
@@ -60,8 +64,8 @@ pub(super) async fn run(caller: RecordingClient, control: ClientControl) {
     control.client_stopped();
 }
 
-async fn stopped(control: &ClientControl) {
-    while !control.is_stopped() {
+async fn interrupted(caller: &RecordingClient, control: &ClientControl) {
+    while !control.is_stopped() && !caller.avoids_stale_data() {
         world::sleep(Duration::from_millis(50)).await;
     }
 }

@@ -1,8 +1,12 @@
 //! Tests for the command line of `chaos`.
 
-use std::{fs, io, process::Command};
+use std::{
+    fs,
+    io::{self, BufRead as _},
+    process::{Command, Stdio},
+};
 
-use crate::CHAOS;
+use crate::{CHAOS, chaos_in};
 
 #[test]
 fn a_closed_pipe_is_no_error() {
@@ -36,14 +40,68 @@ fn runs_for_a_duration_use_random_seeds_and_write_junit_xml() {
 }
 
 #[test]
+fn scenarios_that_a_time_limit_leaves_out_are_named() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let (code, text) = chaos_in(directory.path(), "run --for 1s --seeds 1..1 --json runs.json");
+    assert_eq!(code, 0, "{text}");
+    let (_rest, names) = text.split_once("left out for lack of time: ").expect(&text);
+    let runs = fs::read_to_string(directory.path().join("runs.json")).expect("it was written");
+    let ran = runs.matches("\"scenario\"").count();
+    assert_eq!(ran + names.split(", ").count(), mainstay_chaos::scenarios::short().count());
+}
+
+#[test]
+fn a_killed_command_leaves_valid_reports_with_every_failure_that_it_has_printed() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let words = "run --scenario steady --seeds 1..100000 --plant apply-out-of-order --jobs 2 \
+        --junit runs.xml --json runs.json --report report";
+    let mut run = Command::new(CHAOS);
+    run.args(words.split(' ')).current_dir(directory.path()).stdout(Stdio::piped());
+    let mut run = run.spawn().expect("the program starts");
+    let lines =
+        io::BufReader::new(run.stdout.take().expect("is piped")).lines().map_while(Result::ok);
+    let pages = lines.filter_map(|line| Some(line.split_once("explained in ")?.1.to_owned()));
+    let pages: Vec<_> = pages.take(2).collect();
+    run.kill().and_then(|()| run.wait()).expect("is killed");
+
+    let read = |name: &str| fs::read_to_string(directory.path().join(name)).expect(name);
+    let json: serde_json::Value = serde_json::from_str(&read("runs.json")).expect("is JSON");
+    assert!(json["runs"].as_array().expect("has runs").len() >= 2);
+    let junit = read("runs.xml");
+    assert!(junit.matches("</failure>").count() >= 2 && junit.ends_with("</testsuites>\n"));
+    assert_eq!(pages.len(), 2);
+    for page in pages {
+        assert!(read(&page).contains("This rule was broken"), "{page}");
+        assert!(read("report/index.html").contains(page.trim_start_matches("report/")), "{page}");
+    }
+}
+
+#[test]
+fn a_stale_read_is_in_its_time_line_and_its_page_shows_both_calls() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let replay = |seed| {
+        let words = format!("replay --scenario swarm --plant read-without-index --seed {seed}");
+        chaos_in(directory.path(), &words)
+    };
+    let (_code, text) = (1..=10).map(replay).find(|(code, _text)| *code == 1).expect("one fails");
+    let (timeline, end) = text.split_once("swarm with seed").expect(&text);
+    let (before, _after) = timeline.split_once(" ! VIOLATION").expect(timeline);
+    assert!(!before.contains("all faults are over"), "{timeline}");
+    let (_counters, page) = end.trim_end().split_once("explained in ").expect(end);
+    let page = fs::read_to_string(directory.path().join(page)).expect("it was written");
+    assert!(page.matches("class=\"call marked\"").count() >= 2, "{page}");
+    assert!(page.contains("<th>what it does</th>"), "{page}");
+}
+
+#[test]
 fn the_simulations_of_the_tutorial_fail_exactly_where_a_bug_is_planted() {
     let tutorial = include_str!("../../../docs/tutorial.md");
     let commands: Vec<_> =
         tutorial.lines().filter_map(|line| line.strip_prefix("chaos ")).collect();
     assert_eq!(commands.len(), 3);
+    let directory = tempfile::tempdir().expect("a directory");
     for command in commands {
-        let output = Command::new(CHAOS).args(command.split(' ')).output().expect("it starts");
-        let wanted = i32::from(command.contains("--plant"));
-        assert_eq!(output.status.code(), Some(wanted), "{command}: {output:?}");
+        let (code, text) = chaos_in(directory.path(), command);
+        assert_eq!(code, i32::from(command.contains("--plant")), "{command}: {text}");
     }
 }

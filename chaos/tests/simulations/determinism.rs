@@ -24,7 +24,7 @@ const SCENARIOS: [&str; 11] = [
 fn a_seed_gives_the_same_run_in_a_new_process_and_after_other_runs() {
     on_all_cores(SCENARIOS.to_vec(), |scenario| {
         let afresh = WORKERS.execute_in_new_process(&plan(scenario, 1, None));
-        let afresh = afresh.expect("the program starts");
+        let afresh = afresh.expect("the program starts").to_json();
         // The processes are shared with all other tests, so they have usually executed runs before.
         let among_others = clean_run(scenario, 1);
         assert_eq!(afresh.trace_hash, among_others.trace_hash, "{scenario} differs");

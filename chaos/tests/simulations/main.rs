@@ -6,18 +6,24 @@
 
 mod command_line;
 mod determinism;
+mod guide;
 mod planted_bugs;
+mod scenario_files;
 mod scenarios;
 
 use std::{
     collections::BTreeMap,
+    path::Path,
+    process::Command,
     sync::{Arc, LazyLock, Mutex, OnceLock, PoisonError},
     thread,
 };
 
 use mainstay_chaos::{
-    run::{RunJson, RunPlan, worker_pool::WorkerPool},
+    report::{RunJson, Wanted},
+    run::RunPlan,
     scenarios::find,
+    worker_pool::WorkerPool,
 };
 
 /// The program under test.
@@ -26,7 +32,7 @@ const CHAOS: &str = env!("CARGO_BIN_EXE_chaos");
 static WORKERS: LazyLock<WorkerPool> = LazyLock::new(|| WorkerPool::new(CHAOS.into(), cores()));
 
 /// The results of runs without a planted bug, by scenario and seed.
-type Clean = BTreeMap<(&'static str, u64), Arc<OnceLock<RunJson>>>;
+type Clean = BTreeMap<(String, u64), Arc<OnceLock<RunJson>>>;
 
 static CLEAN: Mutex<Clean> = Mutex::new(BTreeMap::new());
 
@@ -35,15 +41,23 @@ fn plan(scenario: &str, seed: u64, planted: Option<&'static str>) -> RunPlan {
     RunPlan { scenario, seed, planted, log: false }
 }
 
+/// Runs the program in `directory`. Returns its exit code, and its output followed by its errors.
+fn chaos_in(directory: &Path, words: &str) -> (i32, String) {
+    let output = Command::new(CHAOS).args(words.split(' ')).current_dir(directory).output();
+    let output = output.expect("the program starts");
+    let text = String::from_utf8([output.stdout, output.stderr].concat()).expect("is text");
+    (output.status.code().expect("it exits"), text)
+}
+
 fn execute(plan: &RunPlan) -> RunJson {
-    WORKERS.execute(plan).expect("the program starts")
+    WORKERS.execute(plan, &Wanted::default()).expect("the program starts").to_json()
 }
 
 /// The result of a run without a planted bug, which is executed if necessary.
 fn clean_run(scenario: &str, seed: u64) -> RunJson {
     let plan = plan(scenario, seed, None);
     let mut known = CLEAN.lock().unwrap_or_else(PoisonError::into_inner);
-    let run = Arc::clone(known.entry((plan.scenario.name, seed)).or_default());
+    let run = Arc::clone(known.entry((scenario.to_owned(), seed)).or_default());
     drop(known);
     run.get_or_init(|| execute(&plan)).clone()
 }

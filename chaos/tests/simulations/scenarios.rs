@@ -1,23 +1,31 @@
 //! Tests every named scenario with a fixed seed, so that a failure is due to a change of the code.
 //! New seeds are tested by `chaos run --for`.
 
-use mainstay_chaos::scenarios::SCENARIOS;
+use mainstay_chaos::scenarios;
 
 use crate::{clean_run, first_violation, on_all_cores};
 
 #[test]
 fn no_scenario_has_a_violation() {
-    let mut names: Vec<_> = SCENARIOS.iter().map(|scenario| scenario.name).collect();
+    let mut names: Vec<_> = scenarios::short().map(|scenario| scenario.name().to_owned()).collect();
     // The longest scenario starts first, so that it does not extend the total time.
-    names.sort_by_key(|name| *name != "sites-idle");
-    let violations = on_all_cores(names, |name| first_violation(name, 1));
+    names.sort_by_key(|name| name != "sites-idle");
+    let violations = on_all_cores(names, |name| first_violation(&name, 1));
     let violations: Vec<_> = violations.into_iter().flatten().collect();
     assert!(violations.is_empty(), "{}", violations.join("\n"));
 }
 
 #[test]
+fn a_damaged_value_is_not_called_lost_while_the_members_with_its_copies_are_down() {
+    assert_eq!(first_violation("file-swarm", 9_300_044), None);
+}
+
+#[test]
 fn a_run_with_two_sites_counts_what_its_report_shows() {
     let coverage = &clean_run("lost-site", 1).coverage;
-    assert_eq!((coverage["faults"], coverage["failovers"]), (1, 1));
+    assert_eq!((coverage["episode"], coverage["failovers"]), (1, 1));
     assert!(coverage["acknowledged-writes"] > 0 && coverage["elections"] >= 3, "{coverage:?}");
+    for name in ["keys-searched", "watch-messages", "locks-held", "reads-at-the-end"] {
+        assert!(coverage[name] > 0, "{name}: {coverage:?}");
+    }
 }

@@ -40,6 +40,25 @@ pub struct Cluster<S> {
     pub node: NodeState,
 }
 
+impl<S> Cluster<S> {
+    /// The same without the settings.
+    #[must_use]
+    pub fn without_settings(&self) -> Cluster<()> {
+        let Self { cluster_id, epoch, term, leader, revision, failures_tolerated, .. } = *self;
+        Cluster {
+            cluster_id,
+            epoch,
+            term,
+            leader,
+            revision,
+            failures_tolerated,
+            settings: (),
+            members: self.members.clone(),
+            node: self.node.clone(),
+        }
+    }
+}
+
 /// One member of a cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]

@@ -2,4 +2,5 @@
 
 pub(crate) mod backup;
 pub(crate) mod drills;
+pub(crate) mod pair;
 pub(crate) mod sites;

@@ -4,7 +4,13 @@
 //! advises requests, and the command line turns those into commands again.
 
 /// Commands with the requests that do the same; one that begins like another comes first.
-const TERMS: [(&str, &str); 15] = [
+const TERMS: [(&str, &str); 21] = [
+    ("mainstay dr pair leave --force", r#"POST /v1/dr/pair/leave with {"force":true}"#),
+    ("mainstay dr pair leave", "POST /v1/dr/pair/leave"),
+    ("mainstay dr pair apply", "POST /v1/dr/pair/apply"),
+    ("mainstay dr pair move-witness", "POST /v1/dr/pair/witness"),
+    ("mainstay dr pair", "GET /v1/dr/pair"),
+    ("mainstay dr cancel", "POST /v1/dr/cancel"),
     ("mainstay dr failover --force", "POST /v1/dr/failover?force=true"),
     ("mainstay dr failover", "POST /v1/dr/failover"),
     ("mainstay dr switchover", "POST /v1/dr/switchover"),

@@ -9,8 +9,8 @@
 //! routes and these types, to which the feature `schema` adds their JSON Schema.
 //!
 //! The modules follow the routes: `store`, `auth`, `cluster`, `node`, `disaster_recovery` and
-//! `doctor`. `problem` has the errors, and `encoding` the encodings of fields. This crate does no
-//! I/O.
+//! `doctor`. `report` joins those about one node, `problem` has the errors, and `encoding` the
+//! encodings of fields. This crate does no I/O.
 
 /// The OpenAPI document.
 pub const OPENAPI: &str = include_str!("../openapi.json");
@@ -31,6 +31,7 @@ pub mod error_advice;
 mod node;
 mod problem;
 mod released_routes;
+mod report;
 mod store;
 
 pub use auth::{
@@ -49,6 +50,7 @@ pub use cluster::{
 pub use disaster_recovery::{
     backup::{Backup, BackupPoint, BackupRange},
     drills::{Drill, DrillStarted, Drills},
+    pair::{PairPlan, PairSite, PairStatus, WitnessRequest},
     sites::{OtherSite, SiteHistoryEvent, SitePlan, SiteRequest, SiteStatus},
 };
 pub use doctor::{Diagnosis, Finding};
@@ -70,19 +72,21 @@ pub use node::{
         MonitorCheck, Reliability, Uptime,
     },
     repairs::{RepairEvent, Repairs},
-    warnings::{Forecast, SlowVoter, Warnings},
+    warnings::{Forecast, OptionDifference, SlowVoter, Warnings},
 };
 pub use problem::{Problem, ReadOnly, TookEffect};
 #[expect(deprecated, reason = "only its users are to be warned")]
 pub use released_routes::{Content, Kind, Operation, Parameter, ROUTES, Route};
+pub use report::{Fact, Report};
 pub use store::{
     import::{ImportProgress, ImportRequest, ImportState},
     keys::{CompactRequest, Compacted, Deleted, KeysRestored, Page, RestoreKeysRequest, Written},
     lease::{AtRevision, GrantRequest, Lease, LeaseGranted, Leases, SessionOpened},
+    lock::{LockGranted, LockHolder, LockList, LockStatus},
     pair::Pair,
     txn::{MalformedTxn, TxnForm},
     txn_result::{TxnResponse, TxnResult},
-    watch::{Cancelled, Change, EventForm, Progress, StartCompacted},
+    watch::{Cancelled, Change, EventForm, InitialState, Progress, StartCompacted, WatchProgress},
 };
 
 /// The former name of [`TxnResponse`].

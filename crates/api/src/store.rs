@@ -1,8 +1,9 @@
-//! The requests and responses of the store: keys, transactions, leases, watches and imports.
+//! The requests and responses of the store: keys, transactions, leases, locks, watches and imports.
 
 pub(crate) mod import;
 pub(crate) mod keys;
 pub(crate) mod lease;
+pub(crate) mod lock;
 pub(crate) mod pair;
 pub(crate) mod txn;
 pub(crate) mod txn_result;

@@ -16,6 +16,7 @@ use mainstay_etcd_protocol::{
 use tonic::{Status, Streaming, codegen::http::Uri};
 
 use crate::{
+    failure::Failure,
     plan::{LoadPlan, TargetApi},
     request::{PREFIX, key},
 };
@@ -104,29 +105,29 @@ pub(crate) async fn shared_connections(
     connections
 }
 
-/// The calls for keys. An error is a short text, by which failures are counted.
+/// The calls for keys.
 #[derive(Clone)]
 pub(crate) struct EtcdKvClient(KvClient<Channel>);
 
 impl EtcdKvClient {
-    pub(crate) async fn get(&mut self, number: u64, serializable: bool) -> Result<(), String> {
+    pub(crate) async fn get(&mut self, number: u64, serializable: bool) -> Result<(), Failure> {
         let key = key(number).into();
         outcome(self.0.range(RangeRequest { key, serializable, ..RangeRequest::default() }).await)
     }
 
-    pub(crate) async fn put(&mut self, number: u64, value: Bytes) -> Result<(), String> {
+    pub(crate) async fn put(&mut self, number: u64, value: Bytes) -> Result<(), Failure> {
         outcome(self.0.put(put_request(number, value)).await)
     }
 
     /// Deletes the keys in one revision.
-    pub(crate) async fn delete_all(&mut self, keys: Range<u64>) -> Result<(), String> {
+    pub(crate) async fn delete_all(&mut self, keys: Range<u64>) -> Result<(), Failure> {
         let (key, range_end) = (key(keys.start).into(), key(keys.end).into());
         let request = DeleteRangeRequest { key, range_end, prev_kv: false };
         outcome(self.0.delete_range(request).await)
     }
 
     /// Writes the keys in one transaction.
-    pub(crate) async fn put_all(&mut self, keys: Range<u64>, value: &Bytes) -> Result<(), String> {
+    pub(crate) async fn put_all(&mut self, keys: Range<u64>, value: &Bytes) -> Result<(), Failure> {
         let put = |number| request_op::Request::RequestPut(put_request(number, value.clone()));
         let success = keys.map(|number| RequestOp { request: Some(put(number)) }).collect();
         outcome(self.0.txn(TxnRequest { success, ..TxnRequest::default() }).await)
@@ -137,10 +138,6 @@ fn put_request(number: u64, value: Bytes) -> PutRequest {
     PutRequest { key: key(number).into(), value, ..PutRequest::default() }
 }
 
-fn outcome<T>(response: Result<T, Status>) -> Result<(), String> {
-    response.map(drop).map_err(|status| describe(&status))
-}
-
-pub(crate) fn describe(status: &Status) -> String {
-    format!("{:?}: {}", status.code(), status.message())
+fn outcome<T>(response: Result<T, Status>) -> Result<(), Failure> {
+    response.map(drop).map_err(Failure::from)
 }

@@ -19,7 +19,7 @@ use std::{
     time::Duration,
 };
 
-use anyhow::Context as _;
+use anyhow::{Context as _, bail, ensure};
 use futures_util::future::join_all;
 use mainstay_etcd_protocol::etcdserverpb::WatchCreateRequest;
 use mainstay_process::on_one_thread;
@@ -33,7 +33,8 @@ use self::{
     objects::{NAMESPACE_PODS, lease_key, leases_prefix, namespace_prefix, pod_key, pods_prefix},
 };
 use crate::{
-    etcd::{Connection, describe},
+    etcd::Connection,
+    failure::Failure,
     load::{LoadState, Pacer},
     plan::LoadPlan,
     report::{LoadCounters, Report},
@@ -173,7 +174,7 @@ impl Cluster {
     }
 
     /// Writes the next version of an object; after a conflict, the next after the one it found.
-    async fn update(&self, link: &mut Link, kind: Kind, number: u64) -> Result<(), String> {
+    async fn update(&self, link: &mut Link, kind: Kind, number: u64) -> Result<(), Failure> {
         let (objects, Inventory { pods, leases, revision }) =
             (self.options.objects, &self.inventory);
         let table = match kind {
@@ -200,7 +201,7 @@ impl Cluster {
                 Update::Conflict(stored) => known = stored,
             }
         }
-        Err(format!("{ATTEMPTS} conflicts in a row"))
+        Err(Failure::Conflicts(ATTEMPTS))
     }
 
     /// Compacts up to the revision of one interval ago, as an API server does.
@@ -254,7 +255,7 @@ impl Cluster {
     }
 
     /// Counts the events of `prefix` until the watch fails.
-    async fn watch(&self, server: usize, prefix: &str, start_revision: i64) -> Result<(), String> {
+    async fn watch(&self, server: usize, prefix: &str, start_revision: i64) -> anyhow::Result<()> {
         let plan = &self.load.plan;
         let (key, range_end) = calls::range(prefix);
         let create = WatchCreateRequest {
@@ -269,16 +270,12 @@ impl Cluster {
             let responses = connection.watch_one(create).await?;
             anyhow::Ok((responses, connection))
         };
-        let opened = timeout(plan.timeout, Box::pin(opening)).await;
-        let opened = opened.map_err(|elapsed| elapsed.to_string())?;
-        let (mut responses, _connection) = opened.map_err(|error| error.to_string())?;
-        while let Some(response) = responses.message().await.map_err(|status| describe(&status))? {
-            if response.canceled {
-                return Err(format!("canceled: {}", response.cancel_reason));
-            }
+        let (mut responses, _connection) = timeout(plan.timeout, Box::pin(opening)).await??;
+        while let Some(response) = responses.message().await.map_err(Failure::from)? {
+            ensure!(!response.canceled, "canceled: {}", response.cancel_reason);
             self.arrived.fetch_add(response.events.len() as u64, Ordering::Relaxed);
         }
-        Err("the stream has ended".to_owned())
+        bail!("the stream has ended")
     }
 
     /// The events of the acknowledged writes that do not arrive in time; unknown after SIGINT.
@@ -297,7 +294,7 @@ impl Cluster {
         &self,
         counters: &Mutex<LoadCounters>,
         operation: &str,
-        outcome: Result<(), String>,
+        outcome: Result<(), Failure>,
         due: Instant,
     ) {
         let now = Instant::now();

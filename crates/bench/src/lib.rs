@@ -16,6 +16,7 @@
 mod checked_writes;
 mod etcd;
 pub mod failover;
+mod failure;
 mod http_connection;
 pub mod interruption;
 mod kubernetes;

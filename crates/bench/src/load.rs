@@ -18,6 +18,7 @@ use tokio::{
 
 use crate::{
     etcd::{self, EtcdKvClient},
+    failure::Failure,
     plan::{LoadMode, LoadPlan},
     progress::progress_bar,
     report::{LoadCounters, Report},
@@ -65,7 +66,7 @@ impl LoadState {
     }
 
     /// Counts an operation that was `due` then and has just ended.
-    fn count(&self, outcome: Result<OperationResult, String>, due: Instant) {
+    fn count(&self, outcome: Result<OperationResult, Failure>, due: Instant) {
         let now = Instant::now();
         if !self.counts(now) {
             return;
@@ -78,7 +79,7 @@ impl LoadState {
                     counters.conditional(is_committed);
                 }
             }
-            Err(why) => counters.failed(why),
+            Err(why) => counters.failed(why.to_string()),
         }
     }
 

@@ -8,7 +8,7 @@ use std::{
     },
 };
 
-use anyhow::{Context, anyhow};
+use anyhow::Context;
 use bytes::Bytes;
 use mainstay_client::{
     Client, TxnRequest,
@@ -83,7 +83,7 @@ async fn write(
 ) -> anyhow::Result<()> {
     if let Some(kv) = kv {
         let written = timeout(plan.timeout, kv.put_all(keys, value)).await;
-        return written.ok().context("no response within --timeout")?.map_err(|why| anyhow!(why));
+        return Ok(written.ok().context("no response within --timeout")??);
     }
     let put = |number| {
         Operation::Put(Put {

@@ -7,6 +7,7 @@ use mainstay_world::timeout;
 
 use crate::{
     etcd::{self, EtcdKvClient},
+    failure::Failure,
     http_connection::{HttpConnection, HttpResponse},
     plan::{LoadMode, LoadPlan, TargetApi},
     request::{Request, value},
@@ -65,19 +66,15 @@ impl OperationSender {
         self.value = value;
     }
 
-    /// The error is a short text, by which failures are counted.
     pub(crate) async fn send(
         &mut self,
         plan: &LoadPlan,
         operation: Operation,
         key: u64,
         limit: Duration,
-    ) -> Result<OperationResult, String> {
-        let outcome = match timeout(limit, self.exchange(plan, operation, key)).await {
-            Ok(Ok(outcome)) => outcome,
-            Ok(Err(error)) => Err(describe(&error)),
-            Err(_elapsed) => Err(format!("no answer within {} ms", limit.as_millis())),
-        };
+    ) -> Result<OperationResult, Failure> {
+        let outcome = timeout(limit, self.exchange(plan, operation, key)).await;
+        let outcome = outcome.unwrap_or(Err(Failure::TimedOut(limit)));
         if outcome.is_err() {
             self.link = None;
             self.index += 1;
@@ -85,13 +82,12 @@ impl OperationSender {
         outcome
     }
 
-    /// The inner error is the refusal of a node.
     async fn exchange(
         &mut self,
         plan: &LoadPlan,
         operation: Operation,
         key: u64,
-    ) -> io::Result<Result<OperationResult, String>> {
+    ) -> Result<OperationResult, Failure> {
         let link = match &mut self.link {
             Some(link) => link,
             none => {
@@ -106,11 +102,9 @@ impl OperationSender {
                 kv.get(key, plan.mode == LoadMode::StaleGet).await
             }
             (ApiConnection::Etcd(kv), Operation::Put) => kv.put(key, self.value.clone()).await,
-            (ApiConnection::Etcd(_), Operation::CompareAndSet) => {
-                Err("cas needs --api native".to_owned())
-            }
+            (ApiConnection::Etcd(_), Operation::CompareAndSet) => Err(Failure::CasUnsupported),
         };
-        Ok(called.map(|()| OperationResult::Plain))
+        called.map(|()| OperationResult::Plain)
     }
 }
 
@@ -135,38 +129,27 @@ impl NativeConnection {
         operation: Operation,
         key: u64,
         value: &[u8],
-    ) -> io::Result<Result<OperationResult, String>> {
+    ) -> Result<OperationResult, Failure> {
         let request = if operation == Operation::Put { &mut self.put } else { &mut self.get };
         let response = self.connection.exchange(request.about(key)).await?;
         let revision = match (operation, response.status, response.entity_tag) {
-            (Operation::Get | Operation::Put, 200, _) => return Ok(Ok(OperationResult::Plain)),
+            (Operation::Get | Operation::Put, 200, _) => return Ok(OperationResult::Plain),
             (Operation::CompareAndSet, 200, Some(revision)) => Some(revision),
             (Operation::CompareAndSet, 404, _) => None,
-            _ => return Ok(Err(self.refusal(&response))),
+            _ => return Err(self.refusal(&response)),
         };
         let mut request = Request::put_over(&self.headers, revision, value);
         let written = self.connection.exchange(request.about(key)).await?;
-        Ok(match written.status {
+        match written.status {
             200 => Ok(OperationResult::Conditional { is_committed: true }),
             409 | 412 => Ok(OperationResult::Conditional { is_committed: false }),
             _ => Err(self.refusal(&written)),
-        })
+        }
     }
 
-    /// A short text for a refusal: its status and code.
-    fn refusal(&self, response: &HttpResponse) -> String {
+    fn refusal(&self, response: &HttpResponse) -> Failure {
         let problem = serde_json::from_slice::<serde_json::Value>(self.connection.body(response));
         let code = problem.ok().and_then(|problem| Some(problem.get("code")?.as_str()?.to_owned()));
-        format!("{} {}", response.status, code.unwrap_or_default())
-    }
-}
-
-fn describe(error: &io::Error) -> String {
-    match error.kind() {
-        io::ErrorKind::ConnectionRefused => "connection refused".to_owned(),
-        io::ErrorKind::ConnectionReset
-        | io::ErrorKind::BrokenPipe
-        | io::ErrorKind::UnexpectedEof => "connection lost".to_owned(),
-        _ => error.to_string(),
+        Failure::Refused { status: response.status, code: code.unwrap_or_default() }
     }
 }

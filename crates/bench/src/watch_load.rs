@@ -24,6 +24,7 @@ use mainstay_world::{Instant, Rng, random_u64, sleep, spawn, timeout};
 
 use crate::{
     etcd::{self, EtcdKvClient},
+    failure::Failure,
     load::{LoadState, Pacer},
     plan::{LoadPlan, TargetApi},
     report::Report,
@@ -40,7 +41,7 @@ const DRAIN: Duration = Duration::from_secs(10);
 const DRAIN_POLL: Duration = Duration::from_millis(5);
 
 /// The messages of a watch, each as the timestamps of its events.
-type Events = BoxStream<'static, Result<Vec<u64>, String>>;
+type Events = BoxStream<'static, Result<Vec<u64>, Failure>>;
 
 pub(crate) async fn run(plan: &LoadPlan, client: &Client) -> anyhow::Result<Report> {
     let opening = async {
@@ -90,7 +91,7 @@ async fn open_native(plan: &LoadPlan, client: &Client) -> anyhow::Result<Vec<Eve
                     Ok(change.events.iter().filter_map(|event| stamp(&event.pair.value)).collect())
                 }
                 Ok(WatchMessage::Progress { .. }) => Ok(Vec::new()),
-                Err(error) => Err(error.to_string()),
+                Err(error) => Err(Failure::Watch(Box::new(error))),
             };
             Some((stamps, watch))
         });
@@ -110,8 +111,7 @@ async fn open_etcd(plan: &LoadPlan) -> anyhow::Result<Vec<Events>> {
         let keys = watchers.map(|watcher| plan.watches.one_key_each.then_some(watcher as u64));
         let responses = connections[index % plan.connections].watch(keys.collect()).await?;
         let events = responses.map(|response| {
-            let response = response.map_err(|status| etcd::describe(&status))?;
-            Ok(response
+            Ok(response?
                 .events
                 .iter()
                 .filter_map(|event| stamp(&event.kv.as_ref()?.value))
@@ -137,7 +137,7 @@ async fn observe(mut events: Events, shared: Arc<LoadState>, arrived: Arc<Atomic
     while let Some(stamps) = events.next().await {
         let stamps = match stamps {
             Ok(stamps) => stamps,
-            Err(why) => return shared.counters().failed(why),
+            Err(why) => return shared.counters().failed(why.to_string()),
         };
         arrived.fetch_add(stamps.len() as u64, Ordering::Relaxed);
         let now = Instant::now();

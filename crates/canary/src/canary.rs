@@ -20,7 +20,7 @@ use crate::{
     workload,
 };
 
-/// The number of keys below the prefix that are examined. A canary has at most four at a time.
+/// The number of keys below the prefix that are examined. A canary has a few for each member.
 const EXAMINED_KEYS_MAX: u32 = 1_000;
 
 /// Why the canary does not run at all.
@@ -210,6 +210,7 @@ fn history_text(prefix: &str, record: &RoundRecord, violations: &[Violation]) ->
     }
     violations.iter().for_each(|violation| line(format!("violation: {violation}")));
     record.history.operations.iter().for_each(|operation| line(operation.to_string()));
+    record.history.lock_holds.iter().for_each(|hold| line(format!("{hold:?}")));
     for watched in &record.history.watched {
         let content = match &watched.message {
             WatchMessage::Changed { revision, events } => {

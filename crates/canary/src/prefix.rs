@@ -5,7 +5,7 @@
 use std::{fmt, str::FromStr};
 
 use bytes::Bytes;
-use mainstay_client::KeyValue;
+use mainstay_client::{KeyValue, lock_key};
 
 /// The beginning of every name.
 pub(crate) const NAME_START: &str = "/";
@@ -15,6 +15,11 @@ pub(crate) const SHARED_KEYS: [&str; 2] = ["/a", "/b"];
 pub(crate) const EXPIRING_KEY: &str = "/expiring";
 /// The last write of a round, which every watch has to reach.
 pub(crate) const END_KEY: &str = "/end";
+
+/// The lock and the semaphore with their limits, and the key that they guard. They do not begin
+/// with [`NAME_START`], so the watches leave them out.
+pub(crate) const LOCKS: [(&str, u32); 2] = [("-lock", 1), ("-semaphore", 2)];
+pub(crate) const GUARDED_KEY: &str = "-guarded";
 
 const ROUND_ID_DIGITS: usize = 16;
 const PREFIX_BYTES_MAX: usize = 1_024;
@@ -56,8 +61,10 @@ impl fmt::Display for Prefix {
 
 /// Whether a canary wrote the pair: this one, or another with the same or a longer prefix.
 pub(crate) fn is_of_a_canary(pair: &KeyValue) -> bool {
-    let mut names = SHARED_KEYS.into_iter().chain([EXPIRING_KEY, END_KEY]);
+    let mut names = SHARED_KEYS.into_iter().chain([EXPIRING_KEY, END_KEY, GUARDED_KEY]);
+    let (lock, _limit) = lock_key::parse(&pair.key);
     let round = names.find_map(|name| pair.key.strip_suffix(name.as_bytes()));
+    let round = round.or_else(|| LOCKS.iter().find_map(|it| lock.strip_suffix(it.0.as_bytes())));
     let id = round.and_then(<[u8]>::last_chunk::<ROUND_ID_DIGITS>);
     pair.lease != 0 && id.is_some_and(|id| id.iter().all(u8::is_ascii_hexdigit))
 }

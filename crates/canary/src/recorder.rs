@@ -1,5 +1,7 @@
 //! Sends the requests of a round to their nodes, and records what the verdict needs.
 
+mod locks;
+
 use std::{cell::RefCell, time::Duration};
 
 use bytes::Bytes;

@@ -14,11 +14,13 @@ pub enum Check {
     Watches,
     /// Leases end neither early nor late, and take their keys with them.
     Leases,
+    /// Locks and semaphores keep their limit, their tokens grow, and they guard writes.
+    Locks,
 }
 
 impl Check {
     /// All checks.
-    pub const ALL: [Self; 3] = [Self::Linearizability, Self::Watches, Self::Leases];
+    pub const ALL: [Self; 4] = [Self::Linearizability, Self::Watches, Self::Leases, Self::Locks];
 
     /// The name in the output and in metrics.
     #[must_use]
@@ -27,14 +29,16 @@ impl Check {
             Self::Linearizability => "linearizability",
             Self::Watches => "watches",
             Self::Leases => "leases",
+            Self::Locks => "locks",
         }
     }
 
     pub(crate) const fn of(rule: Rule) -> Self {
         match rule {
             Rule::WatchOrder | Rule::WatchComplete | Rule::WatchTruth => Self::Watches,
-            Rule::LeaseTooShort | Rule::LeaseTooLong | Rule::LeaseRevived | Rule::TwoHolders => {
-                Self::Leases
+            Rule::LeaseTooShort | Rule::LeaseTooLong | Rule::LeaseRevived => Self::Leases,
+            Rule::TwoHolders | Rule::GrantTruth | Rule::TokensGrow | Rule::GuardedWrite => {
+                Self::Locks
             }
             _ => Self::Linearizability,
         }

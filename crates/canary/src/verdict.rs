@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use mainstay_checkers::{
     CheckerTolerances, Violation,
     history::{Call, History, Operation, Outcome, Response, WatchMessage},
-    leases, linearizability, revisions, watches,
+    leases, linearizability, locks, revisions, watches,
 };
 
 use self::replicated_clock::ClockReadings;
@@ -66,6 +66,7 @@ pub(crate) fn judge(record: &RoundRecord) -> Verdict {
     violations.extend(watches::check(&history));
     if clocks_agree {
         violations.extend(leases::check(&history, &tolerances, &clock.maybe_stopped_us()));
+        violations.extend(locks::check(&history, &[], &[]));
     }
     if !violations.is_empty() {
         violations.sort();
@@ -77,6 +78,7 @@ pub(crate) fn judge(record: &RoundRecord) -> Verdict {
         Check::Linearizability => is_searched && has_written_and_read(&history, node),
         Check::Watches => has_watched_to_the_end(&history, node),
         Check::Leases => clocks_agree && has_renewed_and_seen_expiry(&history, node),
+        Check::Locks => clocks_agree && has_written_under_a_lock(&history, node),
     };
     let nodes = (0..).zip(&record.nodes).filter(|(_node, seen)| !seen.is_misrouted);
     let passed = nodes.map(|(node, _seen)| {
@@ -132,6 +134,10 @@ fn has_renewed_and_seen_expiry(history: &History, node: u32) -> bool {
             call.key().is_some_and(|key| key == EXPIRING_KEY)
                 && matches!(response, Response::Got { found: None, .. })
         })
+}
+
+fn has_written_under_a_lock(history: &History, node: u32) -> bool {
+    history.lock_holds.iter().any(|hold| hold.client == node && !hold.guarded_writes.is_empty())
 }
 
 fn has_watched_to_the_end(history: &History, node: u32) -> bool {

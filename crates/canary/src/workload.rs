@@ -3,7 +3,7 @@
 //! A lease for the whole round carries its keys, so a canary that is killed leaves none behind.
 //! That lease is never renewed, which makes its remaining time a reading of the replicated clock.
 //! While a watch runs at every node, clients of all nodes compete for two keys, and a second, short
-//! lease is renewed and then left to expire.
+//! lease is renewed and then left to expire. Meanwhile they take a lock and a semaphore in turn.
 
 use std::{cell::Cell, future::pending, time::Duration};
 
@@ -14,7 +14,7 @@ use mainstay_checkers::history::{
 use mainstay_world::{Instant, Rng, random_u64, sleep, timeout};
 
 use crate::{
-    prefix::{END_KEY, EXPIRING_KEY, SHARED_KEYS},
+    prefix::{END_KEY, EXPIRING_KEY, LOCKS, SHARED_KEYS},
     recorder::Recorder,
 };
 
@@ -72,7 +72,7 @@ impl Round<'_> {
             pending().await
         };
         let calling = async {
-            tokio::join!(self.shared_keys(), self.expiring_lease());
+            tokio::join!(self.shared_keys(), self.expiring_lease(), self.locks());
             let end = self.at_any_node(|| self.put(END_KEY, self.lease)).await;
             self.read_clock().await;
             end
@@ -103,6 +103,13 @@ impl Round<'_> {
             join_all(self.nodes.iter().map(|reader| self.recorder.call(*reader, get(key)))).await;
         }
         self.at_any_node(|| delete(key)).await;
+    }
+
+    async fn locks(&self) {
+        for (name, limit) in LOCKS {
+            join_all(self.nodes.iter().map(|node| self.recorder.hold_lock(*node, name, limit)))
+                .await;
+        }
     }
 
     async fn random_calls(&self, node: u32) {

@@ -11,6 +11,7 @@
 //!
 //! All times are those of one clock, and count from the start of the run.
 
+mod locks;
 mod text;
 mod watches;
 
@@ -19,6 +20,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 pub use self::{
+    locks::{LockHold, LockRemoval},
     text::{EscapedBytes, SecondsDisplay},
     watches::{
         EtcdWatchEvent, EtcdWatchMessage, ReceivedStreamMessage, ReceivedWatchMessage, WatchEvent,
@@ -41,6 +43,10 @@ pub struct History {
     pub streamed: Vec<ReceivedStreamMessage>,
     /// All errors returned by the etcd API.
     pub statuses: Vec<GrpcError>,
+    /// The periods in which clients counted on a lock for which they had queued.
+    pub lock_holds: Vec<LockHold>,
+    /// The attempts to take the key of a lock from its client.
+    pub lock_removals: Vec<LockRemoval>,
 }
 
 /// The index of an operation, for recording its response.

@@ -127,11 +127,22 @@ impl<'a> LeaseFacts<'a> {
                     lease.ttl_ms = *ttl_ms;
                     lease.renewals.push(operation);
                 }
+                (Call::LeaseKeepAlive { lease }, Outcome::Unknown) => {
+                    leases.entry(*lease).or_default().renewals.push(operation);
+                }
                 (
                     Call::LeaseKeepAlive { lease },
-                    Outcome::Unknown
-                    | Outcome::Ok { response: Response::LeaseKeptAlive { ttl_ms: Some(_) }, .. },
-                ) => leases.entry(*lease).or_default().renewals.push(operation),
+                    Outcome::Ok {
+                        response: Response::LeaseKeptAlive { ttl_ms: Some(ttl_ms) }, ..
+                    },
+                ) => {
+                    let lease = leases.entry(*lease).or_default();
+                    // The grant is unknown if a failover may have lost it.
+                    if lease.ttl_ms == 0 {
+                        lease.ttl_ms = *ttl_ms;
+                    }
+                    lease.renewals.push(operation);
+                }
                 (Call::LeaseRevoke { lease }, _) => {
                     let revoked_us = &mut leases.entry(*lease).or_default().revoked_us;
                     *revoked_us = Some(revoked_us.unwrap_or(u64::MAX).min(operation.invoked_us));

@@ -1,16 +1,19 @@
 //! Pure functions that find violations of the store's guarantees in what clients saw.
 //!
 //! The simulator and `mainstay canary` both record a [`history`] and give it to these checkers:
-//! [`revisions`] and [`linearizability`] for the calls on keys, [`watches`] and [`leases`]. They
-//! share the table of [`known_writes`], and report each [`Violation`] with its [`Rule`]. Checkers
-//! that need more than the history, such as the state of Raft, are in the simulator.
+//! [`revisions`] and [`linearizability`] for the calls on keys, [`watches`], [`leases`] and
+//! [`locks`]. They share the table of [`known_writes`], and report each [`Violation`] with its
+//! [`Rule`]. [`failovers`] prepares the history of two sites for them. Checkers that need more than
+//! the history, such as the state of Raft, are in the simulator.
 //!
 //! This crate is internal: its interface may change in any version.
 
+pub mod failovers;
 pub mod history;
 pub mod known_writes;
 pub mod leases;
 pub mod linearizability;
+pub mod locks;
 pub mod revisions;
 mod rules;
 // The simulator's tests use it too.

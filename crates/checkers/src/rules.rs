@@ -2,12 +2,12 @@
 
 use std::fmt;
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::history::SecondsDisplay;
 
 /// A violation of a rule.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Violation {
     /// The time of its detection, in microseconds since the start of the run.
     pub at_us: u64,
@@ -32,7 +32,7 @@ impl fmt::Display for Violation {
 macro_rules! rules {
     ($($(#[doc = $doc:literal])+ $rule:ident => $name:literal,)+) => {
         /// The rules. Their names are stable, because reports and regression tests contain them.
-        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
         #[serde(rename_all = "kebab-case")]
         pub enum Rule {
             $($(#[doc = $doc])+ $rule,)+
@@ -110,9 +110,9 @@ rules! {
     ChangeTruth => "change-truth",
     /// A node id that was removed, or whose disk was lost, is never admitted again.
     IdentityReused => "identity-reused",
-    /// The operations on each key are linearizable.
+    /// The calls on each key are linearizable: a read sees every write that ended before it began.
     Linearizable => "linearizable",
-    /// Revisions are unique, increase with time, and each returns the value written at it.
+    /// No response has a lower revision than an earlier one, and each revision has one value.
     Revisions => "revisions",
     /// A request that was refused has no effect.
     RefusedHadNoEffect => "refused-had-no-effect",
@@ -138,11 +138,19 @@ rules! {
     LeaseTooLong => "lease-too-long",
     /// A lease that expired or was revoked is never renewed.
     LeaseRevived => "lease-revived",
-    /// A lock has at most one holder.
+    /// A lock has at most one holder, and a semaphore at most as many as its limit.
     TwoHolders => "two-holders",
+    /// A client that is given a lock held it at some moment of its call.
+    GrantTruth => "grant-truth",
+    /// A later holder of a lock has a higher token.
+    TokensGrow => "tokens-grow",
+    /// A write that a lock guards never lands after one of a later holder.
+    GuardedWrite => "guarded-write",
+    /// A free lock is taken by a waiter in time, also while a node is cut off.
+    FreeLockTaken => "free-lock-taken",
     /// The data of a stale read is not older than the staleness that it reports.
     Staleness => "staleness",
-    /// Every acknowledged write can be read after all faults have ended.
+    /// Every acknowledged write can be read after all faults have ended, or an alarm names it.
     LostWrite => "lost-write",
     /// The cluster accepts writes again soon after the last fault has ended.
     Liveness => "liveness",
@@ -185,6 +193,8 @@ rules! {
     FormatInForce => "format-in-force",
     /// No request is carried out under a permission that was revoked before it began.
     RevokedHolds => "revoked-holds",
+    /// A change of a setting that was acknowledged is in force until that setting is changed again.
+    SettingKept => "setting-kept",
     /// A transfer of leadership reports its true outcome, and a refused one changes nothing.
     TransferTruth => "transfer-truth",
     /// A site serves no write or linearizable read that was sent after the other site opened.
@@ -207,6 +217,14 @@ rules! {
     RequestsBounded => "requests-bounded",
     /// Without the probe, a cluster that gets no requests writes nothing to its disks.
     IdleWritesNothing => "idle-writes-nothing",
+    /// A node calls itself healthy only while it takes writes and knows of no damage.
+    HealthIsTrue => "health-is-true",
+    /// A member that stays down is named by the diagnosis of every other member.
+    FaultIsNamed => "fault-is-named",
+    /// Every value that the scenario bounds is measured, and is within its bound.
+    Expectation => "expectation",
+    /// Every step of the scenario has an effect.
+    StepEffect => "step-effect",
 }
 
 #[cfg(test)]

@@ -44,11 +44,11 @@ use crate::{
             watch::WatchArguments,
         },
         dev::{bench::BenchArguments, local_cluster::DevArguments},
-        etcd::EtcdArguments,
+        etcd::{EtcdArguments, check::CheckEtcdArguments, revert::RevertEtcdArguments},
         man::ManArguments,
         recovery::{
             backup::BackupArguments, dr::DrArguments, import_etcd::ImportEtcdArguments,
-            recover::RecoverArguments, restore::RestoreArguments,
+            lost_writes::LostWritesArguments, recover::RecoverArguments, restore::RestoreArguments,
             restore_keys::RestoreKeysArguments, snapshot::SnapshotArguments,
         },
         serve::ServeArguments,
@@ -67,7 +67,7 @@ pub(crate) const VERSION: &str = if env!("MAINSTAY_COMMIT").is_empty() {
 #[derive(Debug, Parser)]
 #[command(name = "mainstay", version = VERSION, max_term_width = 100)]
 #[command(after_help = "Begin with `mainstay dev`. `mainstay COMMAND --help` has flags and \
-    examples.\nEvery flag is also an environment variable: --data-dir is MAINSTAY_DATA_DIR.\nExit codes: 0 done, 1 failed with no effect, 2 usage, 3 no such key or \
+    examples.\nMost flags are also environment variables: --data-dir is MAINSTAY_DATA_DIR.\nExit codes: 0 done, 1 failed with no effect, 2 usage, 3 no such key or \
     failed compare,\n4 unavailable, 5 outcome unknown, 74 storage failed.")]
 pub(crate) struct Arguments {
     #[command(flatten)]
@@ -84,6 +84,10 @@ pub(crate) enum Command {
     Serve(Box<ServeArguments>),
     /// Run one node with the flags, variables or file of etcd
     Etcd(EtcdArguments),
+    /// Check beside a running etcd whether a node can take its place
+    CheckEtcd(CheckEtcdArguments),
+    /// Give the data directory of a stopped node back to etcd
+    RevertEtcd(RevertEtcdArguments),
     /// Read a key, or all keys with a prefix
     Get(GetArguments),
     /// Write a key
@@ -132,12 +136,14 @@ pub(crate) enum Command {
     Protection(ProtectionArguments),
     /// Diagnose a cluster or a data directory, and recommend actions
     Doctor(DoctorArguments),
-    /// Check linearizability, watches and leases through every node, again and again
+    /// Check linearizability, watches, leases and locks through every node, again and again
     Canary(CanaryArguments),
     /// Verify the memory and files of the members now
     Scrub(ScrubArguments),
     /// Create a new cluster from the surviving data after the loss of a majority
     Recover(RecoverArguments),
+    /// Print the writes that a member has kept and its cluster has lost
+    LostWrites(LostWritesArguments),
     /// Show, list, verify and test the archive of the cluster
     Backup(BackupArguments),
     /// Show a primary site and its standby, switch over, fail over and fail back
@@ -168,14 +174,17 @@ const OF_A_CLUSTER: &[&str] =
     &["endpoints", "output", "timeout", "user", "cacert", "cert", "private_key"];
 
 /// The flags for client commands that some commands do not support, by command name.
-const FOREIGN_FLAGS: [(&str, &[&str]); 9] = [
+const FOREIGN_FLAGS: [(&str, &[&str]); 12] = [
     ("dev", &["endpoints", "output", "timeout", "cacert", "cert", "private_key"]),
     ("serve", OF_A_CLUSTER),
     ("etcd", OF_A_CLUSTER),
+    ("check-etcd", &["endpoints", "timeout", "user"]),
+    ("revert-etcd", &["endpoints", "timeout", "user", "cacert", "cert", "private_key"]),
     ("completion", OF_A_CLUSTER),
     ("config", OF_A_CLUSTER),
     ("man", OF_A_CLUSTER),
     ("tls", OF_A_CLUSTER),
+    ("lost-writes", OF_A_CLUSTER),
     ("recover", &["endpoints", "timeout", "user"]),
     ("restore", &["endpoints", "timeout", "user"]),
 ];
@@ -252,6 +261,7 @@ impl Command {
             | Self::Txn(_)
             | Self::Compact(_)
             | Self::Leader(_)
+            | Self::RevertEtcd(_)
             | Self::ImportEtcd(_) => true,
             Self::Lease(lease) => lease.changes_something(),
             Self::RestoreKeys(restore) => restore.changes_something(),
@@ -267,6 +277,7 @@ impl Command {
             Self::Dev(_)
             | Self::Serve(_)
             | Self::Etcd(_)
+            | Self::CheckEtcd(_)
             | Self::Get(_)
             | Self::Watch(_)
             | Self::Explain(_)
@@ -281,6 +292,7 @@ impl Command {
             | Self::Canary(_)
             | Self::Scrub(_)
             | Self::Recover(_)
+            | Self::LostWrites(_)
             | Self::Restore(_)
             | Self::Snapshot(_)
             | Self::Tls(_)

@@ -17,7 +17,9 @@ use crate::{
         data::{compact, del, explain, get, lease, lock, put, txn, watch},
         dev::{bench, local_cluster},
         etcd, man,
-        recovery::{backup, dr, import_etcd, recover, restore, restore_keys, snapshot},
+        recovery::{
+            backup, dr, import_etcd, lost_writes, recover, restore, restore_keys, snapshot,
+        },
         serve,
     },
     exit::Exit,
@@ -31,9 +33,12 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<Exit> {
         Command::Dev(dev) => on_one_thread(local_cluster::run(dev, cluster.credentials()?)),
         Command::Serve(serve) => serve::run(*serve),
         Command::Etcd(arguments) => etcd::run(&arguments.words, VERSION),
+        Command::CheckEtcd(check) => on_one_thread(etcd::check::run(check, &cluster)),
+        Command::RevertEtcd(revert) => on_one_thread(etcd::revert::run(revert, cluster.output)),
         Command::Completion(completion) => completion::run(&completion, command_line()),
         Command::Config(config) => config::run(&config),
         Command::Man(man) => man::run(&man, command_line()),
+        Command::LostWrites(lost) => on_one_thread(lost_writes::run(lost)),
         Command::Recover(recover) => on_one_thread(recover::run(recover, &cluster)),
         Command::Restore(restore) => on_all_cores(restore::run(restore, cluster.output)),
         Command::RestoreKeys(restore) => {
@@ -84,10 +89,13 @@ async fn run_client(command: Command, cluster: ClusterArguments) -> anyhow::Resu
         Command::Dev(_)
         | Command::Serve(_)
         | Command::Etcd(_)
+        | Command::CheckEtcd(_)
+        | Command::RevertEtcd(_)
         | Command::Completion(_)
         | Command::Config(_)
         | Command::Man(_)
         | Command::Recover(_)
+        | Command::LostWrites(_)
         | Command::Restore(_)
         | Command::RestoreKeys(_)
         | Command::ImportEtcd(_)

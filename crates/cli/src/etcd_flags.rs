@@ -4,7 +4,7 @@
 //! ```text
 //! table         what becomes of each flag: mapped, ignored or refused
 //! command_line  flags and variables  ─┬─> settings ─> translation ─> options
-//! file, yaml    YAML or JSON         ─┘               members
+//! file, yaml    YAML or JSON         ─┘               members, gateway
 //! value         Go's syntax of booleans, numbers and durations
 //! help          the texts of --help and --version
 //! ```
@@ -14,6 +14,7 @@
 
 mod command_line;
 mod file;
+mod gateway;
 pub(crate) mod help;
 mod members;
 mod settings;
@@ -157,10 +158,13 @@ fn resolve(
         }
     }
     let own = Options::from_environment(variables)?;
-    let quota_bytes = given.quota_bytes;
+    let (quota_bytes, request_bytes_max) = (given.quota_bytes, given.store.request_bytes_max);
     let mut config = Config::resolve(given, own.over(own_file), defaults)?;
     // etcd's operators raise the quota by changing the flag and restarting.
     config.enforced_settings.quota_bytes = quota_bytes;
+    // The setting limits each value; etcd's flag limits the whole request.
+    config.etcd_request_bytes_max = request_bytes_max;
+    config.logs_etcd_readiness = true;
     Ok(config)
 }
 

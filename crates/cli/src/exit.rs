@@ -92,6 +92,7 @@ impl Exit {
             (_, "not_found" | "lease_not_found" | "exists" | "lease_exists" | "compare_failed") => {
                 Self::NotHeld
             }
+            (_, "lock_blocked" | "limit_differs") => Self::NotHeld,
             (429 | 503 | 504, _) => Self::Unavailable,
             _ => Self::Failed,
         }

@@ -6,7 +6,7 @@ use mainstay_resilience::RetryBudget;
 use mainstay_world::{Buggify, Instant, Net};
 
 use crate::{
-    credentials::Credentials, endpoint::Endpoint, options::ClientOptions, sabotage::Sabotage,
+    credentials::Credentials, endpoint::Endpoint, options::ClientOptions,
     transport::endpoint_pool::EndpointPool, write_origin::SessionSequencer,
 };
 
@@ -26,7 +26,7 @@ pub(crate) struct ClientState {
     pub(crate) retries: RetryBudget,
     /// A separate retry budget for leases, which other calls cannot use up.
     pub(crate) urgent_retries: RetryBudget,
-    pub(crate) sabotage: Sabotage,
+    pub(crate) buggify: Buggify,
     /// The origin of the time in `retries`.
     pub(crate) started: Instant,
     /// The session for writes without an origin; opened when first needed.
@@ -47,25 +47,25 @@ impl Client {
     #[doc(hidden)]
     #[must_use]
     pub fn simulated(net: Arc<dyn Net>, options: ClientOptions, buggify: Buggify) -> Self {
-        Self::of(net, options, None, Sabotage(buggify))
+        Self::of(net, options, None, buggify)
     }
 
     fn of(
         net: Arc<dyn Net>,
         options: ClientOptions,
         credentials: Option<Credentials>,
-        sabotage: Sabotage,
+        buggify: Buggify,
     ) -> Self {
         assert!(options.connections_max > 0, "a client needs a connection");
         let now = Instant::now();
         Self {
             shared: Arc::new(ClientState {
-                endpoints: EndpointPool::new(Arc::clone(&net), &options, sabotage.clone(), now),
+                endpoints: EndpointPool::new(Arc::clone(&net), &options, buggify.clone(), now),
                 net,
                 credentials,
                 retries: RetryBudget::new(),
                 urgent_retries: RetryBudget::new(),
-                sabotage,
+                buggify,
                 started: now,
                 sequencer: tokio::sync::Mutex::default(),
                 options,
@@ -118,7 +118,7 @@ impl Client {
             Arc::clone(&self.shared.net),
             options,
             self.shared.credentials.clone(),
-            self.shared.sabotage.clone(),
+            self.shared.buggify.clone(),
         )
     }
 
@@ -130,7 +130,7 @@ impl Client {
             Arc::clone(&self.shared.net),
             self.options().clone(),
             credentials,
-            self.shared.sabotage.clone(),
+            self.shared.buggify.clone(),
         )
     }
 }

@@ -7,22 +7,15 @@
 mod checks;
 mod examination;
 mod findings;
+mod older_nodes;
+mod probing;
 
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
-use mainstay_world::{BoxFuture, Instant, spawn, wall_clock_ms, whole_ms};
+use mainstay_world::{BoxFuture, whole_ms};
 
 pub use self::examination::{Examination, examine};
-use crate::{
-    Backup, CallError, Client, Cluster, Endpoint, Failure, FailureDetector, Member, NodeReport,
-};
-
-/// How often the clock of a node is read. The response with the shortest round trip is the most
-/// accurate.
-const CLOCK_SAMPLES: usize = 3;
-
-/// The number of elections that are requested from each node.
-const ELECTIONS_MAX: u32 = 100;
+use crate::{Backup, Client, Cluster, Endpoint, FailureDetector, NodeReport};
 
 /// The severity of a finding.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -155,85 +148,12 @@ impl ClusterProbe {
     /// Judges the responses. [`examine`] also asks for the state of sites, and so judges them better.
     #[must_use]
     pub fn findings(&self) -> Vec<Finding> {
-        examination::judge(
-            self,
-            &BTreeMap::new(),
-            &BTreeMap::new(),
-            &BTreeMap::new(),
-            &BTreeMap::new(),
-        )
-        .2
+        examination::judge(self, &older_nodes::views_of(self)).findings
     }
 }
 
 /// Asks these endpoints, and every member that any of them knows. Each has the timeout of `client`
 /// to respond.
 pub fn probe_cluster(client: &Client, endpoints: Vec<Endpoint>) -> BoxFuture<'_, ClusterProbe> {
-    Box::pin(async move {
-        let mut probes = probe_all(client, endpoints).await;
-        // Members whose address is not among the endpoints.
-        let known: Vec<Member> = probes
-            .iter()
-            .flat_map(|probes| probes.cluster().map(|status| status.members.clone()))
-            .flatten()
-            .collect();
-        let mut more: BTreeMap<String, Endpoint> = BTreeMap::new();
-        for member in known {
-            let responded = probes.iter().any(|probes| probes.id() == Some(member.id));
-            let endpoint = member.client_urls.first().and_then(|url| client.endpoint_of(url));
-            let Some(endpoint) = endpoint else { continue };
-            if !responded && probes.iter().all(|probes| probes.endpoint != endpoint.to_string()) {
-                more.insert(endpoint.to_string(), endpoint);
-            }
-        }
-        probes.extend(probe_all(client, more.into_values().collect()).await);
-        ClusterProbe { probes, now_ms: wall_clock_ms() }
-    })
-}
-
-async fn probe_all(client: &Client, endpoints: Vec<Endpoint>) -> Vec<EndpointProbe> {
-    let probes: Vec<_> = endpoints
-        .into_iter()
-        .map(|endpoint| {
-            let (name, client) = (endpoint.to_string(), client.only(endpoint));
-            (name, spawn(async move { probe_node(&client).await }))
-        })
-        .collect();
-    let mut responses = Vec::new();
-    for (endpoint, task) in probes {
-        let status = task.await.map_err(|error| error.to_string());
-        responses.push(EndpointProbe { endpoint, observation: status.and_then(|status| status) });
-    }
-    responses
-}
-
-/// Queries everything about one node.
-async fn probe_node(client: &Client) -> Result<NodeObservation, String> {
-    let cluster = client.cluster().await.map_err(|error| reason(&error))?.value;
-    let mut clock: Option<ClockOffset> = None;
-    let mut node: Option<NodeReport> = None;
-    for _ in 0..CLOCK_SAMPLES {
-        let (before, started) = (wall_clock_ms(), Instant::now());
-        let report = client.node().await.map_err(|error| reason(&error))?.value;
-        let took = started.elapsed();
-        let found = ClockOffset::of(&report, before, took);
-        if clock.is_none_or(|clock| found.uncertainty_ms < clock.uncertainty_ms) {
-            clock = Some(found);
-        }
-        node = Some(report);
-    }
-    // A node without a cluster has no failure detector.
-    let detector = client.failure_detector(ELECTIONS_MAX).await.ok().map(|response| response.value);
-    let backup = client.backup().await.ok().map(|response| response.value);
-    let (Some(node), Some(clock)) = (node, clock) else {
-        return Err("it sent no measurements".to_owned());
-    };
-    Ok(NodeObservation { cluster, node, clock, detector, backup })
-}
-
-fn reason(error: &CallError) -> String {
-    match &error.failure {
-        Failure::Unreachable { source, .. } => source.to_string(),
-        failure => failure.to_string(),
-    }
+    Box::pin(async move { probing::ask_members(client, endpoints).await.0 })
 }

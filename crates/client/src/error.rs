@@ -104,8 +104,7 @@ pub enum Failure {
     Cancelled {
         /// The node.
         endpoint: Endpoint,
-        /// `slow` if the watcher did not keep up, `shutting_down` if the node is stopping,
-        /// `not_permitted` if the user lost the permission.
+        /// One of the reasons in `docs/reference/http-api.md`, such as `slow` or `no_leader`.
         reason: String,
     },
     /// The response does not belong to this API, or to this version of it.

@@ -5,6 +5,7 @@ pub mod difference;
 pub(crate) mod key_usage;
 pub(crate) mod keys;
 pub(crate) mod lease;
+pub(crate) mod lock;
 pub(crate) mod session;
 pub(crate) mod txn;
 pub(crate) mod watch;

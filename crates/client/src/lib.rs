@@ -46,8 +46,8 @@
 //!
 //! Start reading at [`Client`], then at `retry`. From the top down:
 //!
-//! - [`doctor`] examines a cluster for its [`diagnosis`]; `recipes` has locks, elections and
-//!   self-renewing leases.
+//! - [`doctor`] examines a cluster for its [`diagnosis`]; `recipes` has locks, elections,
+//!   self-renewing leases and the cache of a prefix.
 //! - `kv` and `admin` have the methods of [`Client`]. Each builds a `Call` and decodes its response.
 //! - `retry` executes a call, and decides whether, when and where to send it again.
 //! - `transport` selects an endpoint and exchanges one request with it.
@@ -66,7 +66,6 @@ mod options;
 mod recipes;
 mod response;
 mod retry;
-mod sabotage;
 mod text_encoding;
 mod transport;
 mod write_origin;
@@ -92,25 +91,27 @@ pub use kv::{
 pub use mainstay_api::{
     Alert, AuthChange, AuthChanged, AuthStatus, Autopilot, AutopilotAdvice, AutopilotDecision,
     Backup, BackupPoint, BackupRange, BurnRate, Capacity, CircuitBreaker, Compacted, DamageReport,
-    Deleted, DiskReport, Drill, DrillStarted, Drills, Election, ElectionPhases, ErrorBudget,
+    Deleted, DiskReport, Drill, DrillStarted, Drills, Election, ElectionPhases, ErrorBudget, Fact,
     FailureDetector, Forecast, FormatReport, Health, HealthCheck, HealthMonitor, HeldUpFormat,
     IgnoredHeartbeats, ImportProgress, ImportState, Integrity, KeyAuthor, KeyUse, KeyWatcher,
-    LatencyBudget, LatencyStage, LeaderChange, Lease, LeaseGranted, LimitReport, MemberChange,
-    MemberDamage, MonitorCheck, NewMember, NodeReport, OtherSite, OwnReading, Page, Password,
+    LatencyBudget, LatencyStage, LeaderChange, Lease, LeaseGranted, LimitReport, LockHolder,
+    LockList, LockStatus, MemberChange, MemberDamage, MonitorCheck, NewMember, NodeReport,
+    OptionDifference, OtherSite, OwnReading, Page, PairPlan, PairSite, PairStatus, Password,
     PeerReading, PeerReport, Problem, Protection, ProtectionChange, ReadOnly, Refusals,
-    RefusedRequest, Reliability, RepairEvent, Repairs, Role, Scrubbed, SiteHistoryEvent, SitePlan,
-    SiteRequest, SiteStatus, SlowVoter, Span, StoreReport, TookEffect, TxnResponse, Uptime, User,
-    VerifiedPart, Version, Warnings, Written, error_advice,
+    RefusedRequest, Reliability, RepairEvent, Repairs, Report, Role, Scrubbed, SiteHistoryEvent,
+    SitePlan, SiteRequest, SiteStatus, SlowVoter, Span, StoreReport, TookEffect, TxnResponse,
+    Uptime, User, VerifiedPart, Version, Warnings, WitnessRequest, Written, error_advice,
 };
 pub use mainstay_diagnosis as diagnosis;
 pub use mainstay_kv::{
     Event, EventKind, FOLLOW_FORMAT, IMPORT_FORMAT, Import, ImportedLease, Origin, RevisionChanges,
     auth::{KeyAccess, Permission},
-    command, outcome,
+    command, lock_key, outcome,
     query::{KeyValue, RangeQuery},
 };
 pub use options::ClientOptions;
 pub use recipes::{
+    cache::PrefixCache,
     election::{CampaignRequest, ElectedLeader, ElectionWatch, Leadership},
     lease_keep_alive::LeaseKeepAlive,
     lock::{Lock, LockRequest},

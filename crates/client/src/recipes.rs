@@ -1,6 +1,7 @@
-//! Coordination built on keys, leases and watches: locks, elections, and leases that renew
-//! themselves.
+//! Coordination built on keys, leases and watches: locks, elections, leases that renew themselves,
+//! and a cache of a prefix.
 
+pub(crate) mod cache;
 pub(crate) mod election;
 pub(crate) mod lease_keep_alive;
 pub(crate) mod lock;

@@ -17,7 +17,7 @@ use std::{io, sync::Arc, time::Duration};
 use http::StatusCode;
 use mainstay_api::TookEffect;
 use mainstay_resilience::{Backoff, RetryBudget};
-use mainstay_world::{BoxFuture, Instant, random_u64, sleep};
+use mainstay_world::{BoxFuture, Instant, planted, random_u64, sleep};
 use serde::de::DeserializeOwned;
 
 pub(crate) use self::call::{Call, unsendable};
@@ -46,6 +46,9 @@ struct RetryState {
     started: Instant,
     backoff: Backoff,
 }
+
+/// The least time that must be left for repeating a write that was refused.
+const RESPONSE_TIME_MIN: Duration = Duration::from_millis(200);
 
 impl Client {
     /// Executes the call.
@@ -157,13 +160,17 @@ impl ClientState {
             }
         };
         let request = call.request(self, transport.endpoint(), wait)?;
-        let attempt = transport.circuit.begin(Instant::now());
-        let response = transport.exchange(request, wait, call.is_urgent()).await;
-        if let Some(state) = transport.circuit.end(attempt, response.as_ref().err(), Instant::now())
-        {
-            tracing::debug!(endpoint = %transport.endpoint(), ?state, "the circuit breaker changed");
-        }
-        let response = response?;
+        let response = if call.long_poll.is_zero() {
+            let attempt = transport.circuit.begin(Instant::now());
+            let response = transport.exchange(request, wait, call.is_urgent()).await;
+            let changed = transport.circuit.end(attempt, response.as_ref().err(), Instant::now());
+            if let Some(state) = changed {
+                tracing::debug!(endpoint = %transport.endpoint(), ?state, "the circuit breaker changed");
+            }
+            response?
+        } else {
+            transport.long_poll(request, wait + call.long_poll).await?
+        };
         if response.status.is_success() || call.accepted_status == Some(response.status) {
             return Ok(response);
         }
@@ -193,7 +200,14 @@ impl ClientState {
             RetryDecision::RetryAfter(at_least) => at_least,
         };
         let wait = retry.backoff.wait(random_u64()).max(at_least);
-        (wait < left && !self.is_unreachable_too_long(retry, now)).then_some(wait)
+        // An attempt without the time for a response would turn a refusal into an unknown outcome.
+        let is_refused = !call.is_read() && failure.took_effect() != TookEffect::Unknown;
+        let needed = if is_refused {
+            RESPONSE_TIME_MIN.min(self.options.timeout / 10)
+        } else {
+            Duration::ZERO
+        };
+        (wait + needed < left && !self.is_unreachable_too_long(retry, now)).then_some(wait)
     }
 
     /// Whether no endpoint has been reachable for so long that the call should fail early.
@@ -222,7 +236,9 @@ impl ClientState {
             let now = Instant::now();
             let is_free = retry.attempts == 0 && self.endpoints.preferred(now).circuit.admits(now);
             let pay = || self.budget(call).withdraw(now.since(self.started));
-            if is_free || self.sabotage.may_retry(pay()) {
+            let mut is_allowed = is_free || pay();
+            planted!(self.buggify, FreeRetries, is_allowed = true);
+            if is_allowed {
                 return true;
             }
             let wait = retry.backoff.wait(random_u64());

@@ -155,6 +155,19 @@ impl Transport {
         })
     }
 
+    /// As [`Self::exchange`], on a new connection: one that waits must not hold up other calls.
+    pub(crate) async fn long_poll(
+        &self,
+        request: Request<Full<Bytes>>,
+        wait: Duration,
+    ) -> Result<RawResponse, Failure> {
+        let deadline = Instant::now() + wait;
+        let (head, body) = self.stream(request, wait).await?.into_parts();
+        let body = self.read_body(body, deadline, wait).await?;
+        let endpoint = self.endpoint.clone();
+        Ok(RawResponse { endpoint, status: head.status, headers: head.headers, body })
+    }
+
     /// Reads `body` completely, until `deadline`.
     pub(crate) async fn read_body(
         &self,

@@ -58,6 +58,8 @@ pub enum FileKind {
     EncryptedSavedState,
     /// Values of the store that are not in memory.
     Values,
+    /// New peer addresses of members, which the cluster has not stored yet.
+    AddressChanges,
 }
 
 impl FileKind {
@@ -75,6 +77,7 @@ impl FileKind {
             Self::EncryptedObject => *b"EOBJ",
             Self::EncryptedSavedState => *b"ESAV",
             Self::Values => *b"VALS",
+            Self::AddressChanges => *b"ADDR",
         }
     }
 

@@ -1,58 +1,59 @@
 //! The store as openraft's state machine.
 //!
-//! [`shared_store`] is the store that readers and the applying task share, [`applier`] applies
-//! entries, [`feed`] notifies subscribers, [`snapshot`] writes and reads snapshots, [`replay`]
-//! restores the store at a start. A received snapshot is complete and its hash is checked before it
+//! The [`Applier`] applies entries to the [`SharedStore`], [`snapshot`] writes and reads snapshots, and
+//! [`replay`] restores the store at a start. A received snapshot is complete and its hash is checked before it
 //! is installed, so installing replaces the store in one step.
 //!
 //! This module knows neither peers nor leadership.
 
-mod applier;
-pub(crate) mod auth_revision;
-pub(crate) mod feed;
-pub(crate) mod hash_history;
-pub(crate) mod memory_scrub;
-pub(crate) mod pinned_history;
+mod planted_bugs;
 mod replay;
-pub(crate) mod revision_authors;
-mod sabotage;
-mod scan_throttle;
-mod shared_store;
 mod snapshot;
-mod value_cache;
 
 use std::{collections::VecDeque, io, time::Duration};
 
 use futures_util::{Stream, StreamExt};
-use mainstay_kv::{Command, Envelope, EnvelopeError};
+use mainstay_kv::{Command, Envelope, EnvelopeError, outcome::Applied};
+use mainstay_replica::{
+    applier::{self, Applier, BatchLimits},
+    damage::Damage,
+    shared_store::SharedStore,
+    value_cache::ValueCache,
+    versions::{UnsupportedFormat, Versions},
+};
 use mainstay_storage::Storage;
-use mainstay_world::{Buggify, with_causes};
+use mainstay_world::{Buggify, CrashPoint, EntryMark, NodeEvent, with_causes};
 use openraft::{
-    OptionalSend, Raft, StoredMembership as OpenraftMembership, storage::RaftStateMachine,
+    OptionalSend, Raft, StoredMembership as OpenraftMembership, storage::ApplyResponder,
+    storage::RaftStateMachine,
 };
 use tokio::sync::watch;
 use tracing::{error, info};
 
-use self::{
-    applier::{Applier, BatchLimits, CommittedEntry, Responder, split},
-    sabotage::ApplyPlantedBugs,
-    value_cache::ValueCache,
-};
-use crate::{
-    damage::Damage,
-    raft::{
-        entry::{entry_note, stored_entry},
-        type_config::{
-            Entry, EntryPayload, LogId, SnapshotMeta, StoredMembership, TypeConfig, position,
-        },
+use self::planted_bugs::ApplyPlantedBugs;
+use crate::raft::{
+    entry::{entry_mark, stored_entry},
+    type_config::{
+        Entry, EntryPayload, LogId, SnapshotMeta, StoredMembership, TypeConfig, position,
     },
-    versions::{UnsupportedFormat, Versions},
 };
 
-pub(crate) use self::{
-    shared_store::SharedStore,
-    snapshot::{PendingSnapshot, SnapshotBuilder, SnapshotData, SnapshotHeader, restore},
+pub(crate) use self::snapshot::{
+    PendingSnapshot, SnapshotBuilder, SnapshotData, SnapshotHeader, restore,
 };
+
+/// The handle through which openraft responds to the proposer once an entry is applied.
+type Responder = ApplyResponder<TypeConfig>;
+
+type CommittedEntry = applier::CommittedEntry<Proposer>;
+
+struct Proposer(Responder);
+
+impl applier::Responder for Proposer {
+    fn respond(self, applied: Applied) {
+        self.0.send(applied);
+    }
+}
 
 /// Entries that are read at a time.
 const APPLY_BATCH_MAX: usize = 1024;
@@ -78,7 +79,7 @@ pub(crate) struct StateMachine {
     last_applied: Option<LogId>,
     membership: StoredMembership,
     applier: Applier,
-    sabotage: ApplyPlantedBugs,
+    planted_bugs: ApplyPlantedBugs,
     /// Whether the stored snapshot and log have been applied.
     is_replayed: bool,
 }
@@ -95,7 +96,7 @@ enum ApplyError {
     },
     #[error(
         "entry {index} of the log cannot be read by this program; start this node with the version \
-         of mainstay that the other members run, the data is safe"
+         of mainstay that the other members run"
     )]
     Envelope {
         index: u64,
@@ -112,11 +113,11 @@ impl StateMachine {
         versions: Versions,
         failure: watch::Sender<Option<String>>,
     ) -> Self {
-        let sabotage = ApplyPlantedBugs::new(buggify.clone());
+        let planted_bugs = ApplyPlantedBugs::new(buggify.clone());
         let applier = Applier {
             store: store.clone(),
             buggify: buggify.clone(),
-            limits: sabotage.batch_limits(BatchLimits::default()),
+            limits: planted_bugs.batch_limits(BatchLimits::default()),
             cache: Some(ValueCache::new(store.clone(), storage.clone())),
         };
         Self {
@@ -128,7 +129,7 @@ impl StateMachine {
             last_applied: None,
             membership: OpenraftMembership::default(),
             applier,
-            sabotage,
+            planted_bugs,
             is_replayed: false,
         }
     }
@@ -164,13 +165,12 @@ impl StateMachine {
                 "this standby is being filled; try again when it is done",
             ));
         }
-        let trace_id =
-            SnapshotHeader::new(self.last_applied, &self.membership, self.store.removed());
+        let header = SnapshotHeader::new(self.last_applied, &self.membership, self.store.removed());
         Ok(PendingSnapshot::begin(
             self.store.clone(),
             self.storage.clone(),
             self.buggify.clone(),
-            trace_id,
+            header,
         ))
     }
 
@@ -183,7 +183,7 @@ impl StateMachine {
             .map(|(id, _record)| *id)
             .filter(|id| next.get_node(id).is_none())
             .collect();
-        let gone = self.sabotage.removed(gone);
+        let gone = self.planted_bugs.removed(gone);
         if !gone.is_empty() {
             self.store.note_removed(gone);
         }
@@ -200,7 +200,7 @@ impl StateMachine {
             let next = self.last_applied.as_ref().map_or(0, |last| last.index + 1);
             assert_eq!(entry.log_id.index, next, "openraft applies each entry once and in order");
             assert!(Some(next) <= committed, "entry {next} is applied, {committed:?} is committed");
-            let trace_id = self.trace_id_of(&entry)?;
+            let mark = self.mark_of(&entry)?;
             let envelope = match entry.payload {
                 EntryPayload::Blank => None,
                 EntryPayload::Normal(encoded) => match self.read(&encoded.0, entry.log_id.index) {
@@ -217,13 +217,13 @@ impl StateMachine {
             };
             self.last_applied = Some(entry.log_id);
             commands.push_back(CommittedEntry {
-                log_id: entry.log_id,
+                position: position(&entry.log_id),
                 envelope,
-                responder,
-                trace_id,
+                responder: responder.map(Proposer),
+                mark,
             });
         }
-        self.sabotage.entries(&mut commands);
+        self.planted_bugs.entries(&mut commands);
         self.apply_decoded(commands).await?;
         failed.map_or(Ok(()), Err)
     }
@@ -252,11 +252,11 @@ impl StateMachine {
     }
 
     /// Identifies the entry in a simulation; `None` if nothing is recorded.
-    fn trace_id_of(&self, entry: &Entry) -> io::Result<Option<[u64; 3]>> {
+    fn mark_of(&self, entry: &Entry) -> io::Result<Option<EntryMark>> {
         if !self.buggify.is_watched() {
             return Ok(None);
         }
-        Ok(Some(entry_note(&stored_entry(entry.clone())?)))
+        Ok(Some(entry_mark(&stored_entry(entry.clone())?)))
     }
 }
 
@@ -281,7 +281,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     {
         let mut batches = entries.ready_chunks(APPLY_BATCH_MAX);
         while let Some(batch) = batches.next().await {
-            self.buggify.pause("consensus.before-apply").await;
+            self.buggify.pause(CrashPoint::BeforeApply).await;
             let batch = batch.into_iter().collect::<io::Result<_>>()?;
             self.apply_batch(batch)
                 .await
@@ -322,11 +322,14 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 {
                     self.store.note_old_format(last.index);
                 }
-                self.sabotage.snapshot_restored();
+                self.planted_bugs.snapshot_restored();
                 restored
             }
+            SnapshotData::Unreadable => {
+                return Err(io::Error::other("the newest snapshot cannot be opened"));
+            }
             SnapshotData::Received { store, removed } => {
-                self.sabotage.snapshot_received();
+                self.planted_bugs.snapshot_received();
                 if let Some(last) = &meta.last_log_id {
                     self.storage
                         .purge_for_snapshot(position(last))
@@ -342,12 +345,11 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         self.store.replace_removed(removed);
         if let Some(last) = &self.last_applied {
             self.store.read(|store| self.store.hashes().record(last.index, store, 0));
-            let (sequence, revision, hash) =
-                self.store.read(|store| (store.sequence(), store.revision(), split(store.hash())));
-            // Notes the last index in the snapshot, the store's position and its hash.
-            self.buggify
-                .note("snapshot.installed", || [last.index, sequence, revision, hash[0], hash[1]]);
-            let batch = self.store.publish(last, true);
+            self.buggify.note(|| {
+                let (sequence, hash) = self.store.read(|store| (store.sequence(), store.hash()));
+                NodeEvent::SnapshotInstalled { index: last.index, sequence, hash }
+            });
+            let batch = self.store.publish(*last.leader_id, last.index, true);
             self.store.feed().publish(batch);
         }
         info!(last_index = meta.last_log_id.map(|last| last.index), "a snapshot was installed");
@@ -357,7 +359,6 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     async fn get_current_snapshot(
         &mut self,
     ) -> Result<Option<openraft::alias::SmSnapshotOf<TypeConfig, Self>>, io::Error> {
-        let reader = self.storage.snapshot_reader().await.map_err(io::Error::other)?;
-        reader.map(snapshot::stored_snapshot).transpose()
+        snapshot::newest_snapshot(&self.storage).await
     }
 }

@@ -2,7 +2,40 @@
 
 use std::time::Duration;
 
-use crate::{damage::Damage, status::ReadOnlyReason};
+use mainstay_replica::damage::Damage;
+
+use crate::status::ReadOnlyReason;
+
+/// Why a node gives a peer no copy.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum CopyRefusal {
+    #[error("it is starting")]
+    Starting,
+    #[error("this node has not applied that revision yet")]
+    NotApplied,
+    #[error("{0}")]
+    Damaged(Damage),
+    #[error(transparent)]
+    Untrusted(#[from] mainstay_replica::agreement::UntrustedState),
+    #[error(transparent)]
+    Value(#[from] mainstay_replica::values::load::ValueError),
+    #[error("{}", mainstay_world::with_causes(.0))]
+    Disk(std::io::Error),
+}
+
+/// Why a node has not entered a cluster.
+#[derive(Debug, thiserror::Error)]
+pub enum EnterError {
+    /// Its directory belongs to the cluster with this id.
+    #[error("the directory is in cluster {0}")]
+    OtherCluster(u64),
+    /// The record of its directory cannot be written.
+    #[error("{}", mainstay_world::with_causes(.0))]
+    Record(std::io::Error),
+    /// It has recorded the cluster, and cannot start in it.
+    #[error("{}", mainstay_world::with_causes(.0))]
+    Start(StartError),
+}
 
 /// Why a proposal has no outcome from the store.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -5,7 +5,8 @@
 //! both. [`transfer`] hands leadership to another voter, [`election_timing`] times a campaign,
 //! [`election_history`] records past elections, and [`raft_observer`] follows openraft's metrics.
 //! [`placement`] exchanges [`placement_reports`], and moves the leader as [`slowness`] and
-//! [`preferred_zone`] advise.
+//! [`preferred_zone`] advise. [`option_exchange`] moves it away from a node whose options do not
+//! suffice for the stored rules.
 //!
 //! It does not decide who wins: openraft and the voters do, and no decision made here can make an
 //! election unsafe.
@@ -16,6 +17,7 @@ mod election_timing;
 pub(crate) mod failure_detection;
 pub(crate) mod heartbeats;
 pub(crate) mod local_health;
+pub(crate) mod option_exchange;
 mod partial_partition;
 pub(crate) mod placement;
 pub(crate) mod placement_reports;

@@ -7,20 +7,21 @@
 //!
 //! ```text
 //! node, offline    `Consensus`, the crate's handle; the data directories of stopped nodes
-//! integrity        the comparison of state hashes, and the scrub
-//! repair           what a node does about its damage, and the permit for that
-//! recovery         the start on a damaged log or snapshot
+//! integrity        the comparison of state hashes and logs with other members
+//! repair           what the repair of a node needs: its record, its grant, its handle
+//! startup_repair   the start on a damaged log or snapshot
 //! members          membership changes and autopilot
 //! leadership       failure detection, when to campaign, slow voters, leader transfer
 //! propose, read    the paths of a write and of a linearizable read
 //! log              log retention and disk space
+//! node_handle      the parts of a running node that its tasks share
 //! peer             the peer protocol
 //! apply            the state machine and its snapshots
-//! values           cold values: loading them, moving them out, portable snapshots
 //! raft             openraft's types, runtime and log store
 //! ```
 //!
 //! The single files at the root (`error`, `status`, `quorum` and so on) are in the lowest layer.
+//! The store itself, its cold values and its damage are in `mainstay_replica`, below this crate.
 //!
 //! Start at [`Consensus`] in `node`. A proposal goes from [`Consensus::propose`], on a follower
 //! through `propose::forwarding`, to the leader's `propose::batcher`, and from there to openraft,
@@ -29,12 +30,9 @@
 //! The crate decides nothing about users, requests, HTTP or keys, and uses the wall clock only for
 //! what people read.
 
-mod agreement;
 mod apply;
 mod batch_linger;
-mod damage;
 mod error;
-mod histogram;
 mod integrity;
 mod leader;
 mod leadership;
@@ -42,35 +40,43 @@ mod log;
 mod log_throttle;
 mod members;
 mod node;
+mod node_handle;
 mod offline;
 mod peer;
+mod planted_bugs;
 mod propose;
 mod quorum;
 mod raft;
 mod read;
-mod recovery;
-mod repair;
-mod sabotage;
+pub mod repair;
 mod sample_buffer;
+mod startup_repair;
 mod status;
-mod values;
-mod versions;
 mod write_trace;
 
-pub use agreement::{Confirmation, MemberIntegrity, UntrustedState};
-pub use apply::{
-    feed::{AppliedBatch, ApplyFeed, FeedSubscription},
-    pinned_history::{HistoryError, PinnedKeyHistory},
-    revision_authors::RevisionAuthor,
-};
-pub use damage::{Damage, DamageReports, FileDamage};
-pub use error::{ProposeError, ReadIndexError, RequestRejection, StartError};
-pub use histogram::{DurationCounts, DurationHistogram};
-pub use integrity::scrub::{ScrubFailure, ScrubOptions, ScrubPart, ScrubPass};
+pub use error::{EnterError, ProposeError, ReadIndexError, RequestRejection, StartError};
 pub use leadership::failure_detection::DetectorStatus;
 pub use log::{archive_floor::ArchiveFloor, disk_space::frees_space};
 pub use mainstay_failure_detector::{
     Adaptation, IgnoredCounts, Level, OwnHealth, OwnReading, Reading, Reason,
+};
+pub use mainstay_kv::ArchiveAck;
+pub use mainstay_replica::{
+    agreement::{Confirmation, MemberIntegrity, UntrustedState},
+    damage::{Damage, DamageReports, FileDamage, LostWrites},
+    feed::{AppliedBatch, ApplyFeed, FeedSubscription},
+    histogram::{DurationCounts, DurationHistogram},
+    pinned_history::{HistoryError, PinnedKeyHistory},
+    proposed_options::{LeadObstacle, ProposedOptions, VoterOptions},
+    revision_authors::RevisionAuthor,
+    shared_store::AppliedPosition,
+    values::{
+        load::{ValueError, apply_loading, load_pairs, load_values},
+        mover::{MovableValues, ValueMover},
+        snapshots::PortableSnapshot,
+    },
+    versions::{PeerVersions, UnsupportedFormat, Versions},
+    write_gate::{ARCHIVE_LAG_MAX, RulesInForce, WriteGate, WriteGateConfig, WriteGateState},
 };
 pub use node::{
     Consensus, StatusChanges,
@@ -79,9 +85,10 @@ pub use node::{
     integrity::IntegrityStatus,
     options::{BootstrapMode, Options},
 };
+pub use offline::initial_state::NewClusterError;
 pub use offline::{
     founder::{DirectoryOwner, Founding},
-    new_cluster::{ClusterSeed, NewCluster, NewClusterError},
+    new_cluster::{ClusterSeed, NewCluster},
     stored_state::{OfflineState, OfflineStateError, log_order_key},
 };
 #[cfg(any(test, feature = "fuzzing"))]
@@ -95,30 +102,21 @@ pub use peer::{
     probe::{PeerProbe, probe_peer},
 };
 pub use propose::{
-    format_upgrade::BlockedFormatUpgrade,
+    format_upgrade::{BlockedFormatUpgrade, OtherSiteFormat},
     priority_lanes::ProposeOptions,
-    write_gate::{ARCHIVE_LAG_MAX, ArchiveAck, WriteGate, WriteGateConfig, WriteGateState},
 };
-pub use recovery::{ArchivedEntries, ArchivedLog, RecoveryOptions};
+pub use repair::scrub::{ScrubFailure, ScrubOptions, ScrubPart, ScrubPass};
 pub use repair::{
     events::{RepairEvent, RepairStep, record_repair_event, repair_events},
     mode::RepairMode,
+    record::recorded_loss,
     state::{RepairPhase, RepairStatus},
 };
+pub use startup_repair::{ArchivedEntries, ArchivedLog, StartupRepairOptions};
 pub use status::{
-    AppliedPosition, Counters, MemberRecord, MemberStatus, PeerByteCounts, RaftPosition,
-    ReadOnlyReason, Reservation, Role, Status, peer_address_of,
+    Counters, MemberRecord, MemberStatus, PeerByteCounts, RaftPosition, ReadOnlyReason,
+    Reservation, Role, Status, peer_address_of,
 };
-pub use values::{
-    load::{ValueError, apply_loading, load_pairs, load_values},
-    mover::{MovableValues, ValueMover},
-    snapshots::PortableSnapshot,
-};
-pub use versions::{PeerVersions, UnsupportedFormat, Versions};
 pub use write_trace::{
     SpanContext, StageTimes, TraceSpan, WRITE_STAGES, WriteRecorder, WriteStopwatch,
 };
-
-/// The former name of [`BootstrapMode`].
-#[deprecated(note = "renamed to `BootstrapMode`")]
-pub type Birth = BootstrapMode;

@@ -17,5 +17,6 @@ pub(crate) mod changes;
 pub(crate) mod downtime;
 pub(crate) mod learner_readiness;
 pub(crate) mod recommendations;
+pub(crate) mod relocation;
 pub(crate) mod rules;
 pub(crate) mod secret_distribution;

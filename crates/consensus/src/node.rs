@@ -25,7 +25,7 @@ mod state;
 mod status;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
@@ -35,6 +35,11 @@ use std::{
 
 use bytes::Bytes;
 use mainstay_kv::{Settings, Store};
+use mainstay_replica::{
+    damage::DamageReports, feed::FeedSubscription, pinned_history::PinnedKeyHistory,
+    revision_authors::RevisionAuthor, shared_store::AppliedPosition, value_cache::rewrite_garbage,
+    values::snapshots::own_snapshot_bytes, versions::Versions,
+};
 use mainstay_storage::Storage;
 use mainstay_world::{self as world, BoxFuture, Instant, Listener, World};
 use tokio::sync::watch;
@@ -42,22 +47,25 @@ use tracing::warn;
 
 use self::{options::Options, state::NodeState};
 use crate::{
-    apply::{
-        feed::FeedSubscription, pinned_history::PinnedKeyHistory, revision_authors::RevisionAuthor,
-    },
-    damage::DamageReports,
+    error::EnterError,
     error::{ReadIndexError, RequestRejection, StartError},
     leader::KnownLeader,
     peer::message::ClusterAssignment,
-    propose::format_upgrade::BlockedFormatUpgrade,
+    propose::format_upgrade::{BlockedFormatUpgrade, OtherSiteFormat, format_of_members},
     repair::record::Pending,
-    status::{AppliedPosition, MemberRecord},
-    values::snapshots::own_snapshot_bytes,
-    versions::Versions,
+    status::MemberRecord,
 };
 
 /// The pause before a proposal without a leader is tried again, unless the leader changes sooner.
 const PAUSE: Duration = Duration::from_millis(25);
+
+/// How often a request to free value files copies and takes a snapshot; each round makes room for
+/// the next.
+const RECLAIM_ROUNDS_MAX: usize = 8;
+
+/// The time limit for openraft's end. On a full disk it waits for a write that only the end of the
+/// storage gives up.
+const RAFT_SHUTDOWN_DEADLINE: Duration = Duration::from_secs(5);
 
 /// The time limit for querying the disk's free space.
 const FREE_BYTES_DEADLINE: Duration = Duration::from_secs(1);
@@ -117,11 +125,11 @@ impl Consensus {
         store: Option<Box<Store>>,
     ) -> Result<Self, StartError> {
         let core = NodeState::open(options, world).await?;
-        let birth = core.options().bootstrap.clone();
+        let mode = core.options().bootstrap.clone();
         core.store.preload(store);
         if core.is_in_cluster() {
-            if !birth.founders().is_empty() {
-                bootstrap::check_cluster(&core, birth.founders()).await?;
+            if !mode.founders().is_empty() {
+                bootstrap::check_cluster(&core, mode.founders()).await?;
             }
             damaged_start::start(&core, peer_listener.as_mut()).await?;
         }
@@ -129,10 +137,10 @@ impl Consensus {
             "peer-listener",
             peer_server::accept(Arc::clone(&core), peer_listener),
         );
-        if birth.is_founder(&core.options().name) && !core.is_initialised().await {
+        if mode.is_founder(&core.options().name) && !core.is_initialised().await {
             world::spawn_critical_job(
                 "bootstrap",
-                bootstrap::run(Arc::clone(&core), birth.founders().to_vec()),
+                bootstrap::run(Arc::clone(&core), mode.founders().to_vec()),
             );
         }
         if let Some(Pending::Rejoin(former)) = core.signals.repair.at_start.pending.clone()
@@ -263,10 +271,24 @@ impl Consensus {
         self.core.options().versions
     }
 
-    /// The newest format that this node supports, if it leads and a member blocks the switch to it.
+    /// The newest format that this node supports, if it leads and the switch to it is blocked.
     #[must_use]
     pub fn held_up_format(&self) -> Option<BlockedFormatUpgrade> {
         self.core.running()?.format.held_up()
+    }
+
+    /// The newest format that every member is known to support.
+    #[must_use]
+    pub fn format_of_members(&self) -> u64 {
+        let (newest, present) = (self.versions().formats.1, self.core.store.format().now());
+        self.core.running().map_or(present, |it| format_of_members(&it.peers, newest, present).0)
+    }
+
+    /// Says what the other site can follow, while [`Self::held_up_format`] waits for that.
+    pub fn note_other_site_format(&self, format: OtherSiteFormat) {
+        if let Some(running) = self.core.running() {
+            running.format.note_other_site(format);
+        }
     }
 
     /// The store's position, changed after each applied batch.
@@ -285,8 +307,12 @@ impl Consensus {
     /// nothing when it is in that cluster already.
     ///
     /// # Errors
-    /// A message: the directory is in another cluster, or its disk fails.
-    pub fn enter_cluster(&self, cluster_id: u64, epoch: u64) -> BoxFuture<'_, Result<(), String>> {
+    /// [`EnterError`]: the directory is in another cluster, or its disk fails.
+    pub fn enter_cluster(
+        &self,
+        cluster_id: u64,
+        epoch: u64,
+    ) -> BoxFuture<'_, Result<(), EnterError>> {
         Box::pin(async move {
             let notice = ClusterAssignment { cluster_id, epoch, founders: BTreeMap::new() };
             self.core.enter(&notice).await
@@ -306,6 +332,13 @@ impl Consensus {
     #[must_use]
     pub fn excluded_from_bootstrap(&self) -> watch::Receiver<Option<Vec<String>>> {
         self.core.signals.excluded_from_bootstrap.subscribe()
+    }
+
+    /// The ids that the cluster never admits; `None` until this node has applied anything.
+    #[must_use]
+    pub fn removed_ids(&self) -> Option<BTreeSet<u64>> {
+        let AppliedPosition { sequence, generation, .. } = *self.applied().borrow();
+        (sequence > 0 || generation > 0).then(|| self.core.store.removed())
     }
 
     /// Becomes true when the cluster removed this node.
@@ -349,6 +382,34 @@ impl Consensus {
         })
     }
 
+    /// Frees the garbage in this node's value files now, as far as the disk has room for copies.
+    ///
+    /// # Errors
+    /// The error of the disk, or a value cannot be read. Nothing is lost.
+    pub fn reclaim_value_files(&self) -> BoxFuture<'_, std::io::Result<()>> {
+        Box::pin(async move {
+            let Some(running) = self.core.running() else { return Ok(()) };
+            for _round in 0..RECLAIM_ROUNDS_MAX {
+                let has_copied = rewrite_garbage(&running.store, &running.storage).await?;
+                if running.storage.unused_value_bytes() == 0 {
+                    break;
+                }
+                running.retention.take_snapshot().await?;
+                if !has_copied {
+                    break;
+                }
+            }
+            Ok(())
+        })
+    }
+
+    /// The bytes of this node's value files that no value of its store needs.
+    #[must_use]
+    pub fn value_garbage_bytes(&self) -> u64 {
+        let file_bytes = self.storage().map_or(0, |storage| storage.value_files().stats().bytes);
+        file_bytes.saturating_sub(self.read(Store::cold_value_bytes))
+    }
+
     /// Set once the storage failed for good, with what happened.
     #[must_use]
     pub fn storage_failure(&self) -> watch::Receiver<Option<String>> {
@@ -371,8 +432,10 @@ impl Consensus {
             if let Some(running) = self.core.running() {
                 shutdown::drain_peers(&self.core, &running).await;
                 running.elections.flush_reported();
-                if let Err(error) = running.raft.shutdown().await {
-                    warn!(%error, "consensus did not shut down cleanly");
+                match world::timeout(RAFT_SHUTDOWN_DEADLINE, running.raft.shutdown()).await {
+                    Ok(Ok(())) => {}
+                    Ok(Err(error)) => warn!(%error, "consensus did not shut down cleanly"),
+                    Err(_elapsed) => warn!("consensus waits for the disk, and is not waited for"),
                 }
                 running.storage.shutdown().await;
             }

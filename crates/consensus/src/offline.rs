@@ -4,5 +4,6 @@
 //! directory of a new cluster, and [`founder`] as that of one of several founders.
 
 pub(crate) mod founder;
+pub(crate) mod initial_state;
 pub(crate) mod new_cluster;
 pub(crate) mod stored_state;

@@ -22,6 +22,7 @@
 //! This module transports messages and does not decide what follows from them. It may import
 //! `apply`, whose snapshots it sends.
 
+pub(crate) mod acknowledged;
 pub(crate) mod authentication;
 pub(crate) mod channel;
 pub(crate) mod frame;
@@ -33,6 +34,7 @@ pub(crate) mod leader_call;
 pub(crate) mod link;
 mod log_stream;
 pub(crate) mod message;
+pub(crate) mod moved_members;
 pub(crate) mod peers;
 pub(crate) mod probe;
 pub(crate) mod raft_network;

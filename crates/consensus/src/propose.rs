@@ -2,7 +2,7 @@
 //!
 //! On a follower, [`forwarding`] sends proposals to the leader. There [`batcher`] stamps them with
 //! the [`replicated_clock`] and hands them to openraft, and [`acknowledger`] returns the outcomes
-//! when the [`write_gate`] allows it. Both queues have [`priority_lanes`] and support
+//! when the [`WriteGate`](crate::WriteGate) allows it. Both queues have [`priority_lanes`] and support
 //! [`cancellation`]. [`auto_compaction`] and [`format_upgrade`] propose entries of their own.
 //!
 //! It does not decide who leads; it follows [`KnownLeader`](crate::leader::Leadership).
@@ -15,5 +15,4 @@ pub(crate) mod format_upgrade;
 pub(crate) mod forwarding;
 pub(crate) mod priority_lanes;
 mod replicated_clock;
-mod sabotage;
-pub(crate) mod write_gate;
+mod settings_change;

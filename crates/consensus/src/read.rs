@@ -20,24 +20,21 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::{FutureExt as _, future};
-use mainstay_storage::Storage;
-use mainstay_world::{self as world, Buggify};
+use mainstay_world::{self as world, planted};
 use openraft::{ReadPolicy, async_runtime::WatchReceiver};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tracing::debug;
 
 use crate::{
-    apply::{RaftHandle, SharedStore},
     batch_linger::{BatchLinger, acquire_permit},
     error::{ReadIndexError, RequestRejection},
     leader::KnownLeader,
+    node_handle::NodeHandle,
     peer::{
         leader_call::CalledLeader,
-        link::PeerLinks,
         message::{FollowedLeader, PeerRequest, PeerResponse},
     },
     raft::type_config::StoredMembership,
-    sabotage,
 };
 
 /// Readers that may wait on one node.
@@ -86,13 +83,7 @@ struct PendingLocalRead {
 }
 
 pub(crate) struct ReadTask {
-    pub(crate) raft: RaftHandle,
-    pub(crate) node_id: u64,
-    pub(crate) links: Arc<PeerLinks>,
-    pub(crate) storage: Storage,
-    pub(crate) store: SharedStore,
-    pub(crate) leadership: watch::Receiver<KnownLeader>,
-    pub(crate) buggify: Buggify,
+    pub(crate) node: NodeHandle,
 }
 
 impl ReadQueue {
@@ -118,7 +109,7 @@ impl ReadQueue {
     /// confirm that it leads.
     pub(crate) async fn index(&self) -> Option<u64> {
         // The queue of a node without a leader may be stalled.
-        if !self.task.leadership.borrow().leads {
+        if !self.task.node.leadership.borrow().leads {
             return None;
         }
         let (response, index) = oneshot::channel();
@@ -176,7 +167,7 @@ impl ReadTask {
                 ReadRequest::Follower(follower) => followers.push(follower),
             }
         }
-        let mut leadership = self.leadership.clone();
+        let mut leadership = self.node.leadership.clone();
         loop {
             readers.retain(|reader| !reader.response.is_closed());
             let seen = *leadership.borrow_and_update();
@@ -205,7 +196,7 @@ impl ReadTask {
     }
 
     async fn release_readers(&self, readers: Vec<PendingLocalRead>, index: u64) {
-        let mut applied = self.store.applied_index();
+        let mut applied = self.node.store.applied_index();
         let outcome = match applied.wait_for(|applied| *applied >= index).await {
             Ok(_applied) => Ok(()),
             Err(_ended) => Err(RequestRejection::ShuttingDown.into()),
@@ -213,7 +204,7 @@ impl ReadTask {
         if readers.len() >= PREFETCHED_MIN {
             let keys = readers.iter().filter_map(|reader| reader.key.as_deref());
             let keys: Vec<_> = keys.take(PREFETCHED_MAX).collect();
-            self.store.read(|store| store.prefetch(&keys));
+            self.node.store.read(|store| store.prefetch(&keys));
         }
         for reader in readers {
             let _ = reader.response.send(outcome.clone());
@@ -222,19 +213,21 @@ impl ReadTask {
 
     /// The index from this node as the leader; `None` if its leadership cannot be confirmed.
     async fn index_here(&self) -> Option<u64> {
-        let confirmed = world::timeout(ROUND_DEADLINE, self.confirmed_index());
-        let confirmed = confirmed.map(|index| index.ok().flatten());
-        let applied_index = || *self.store.applied_index().borrow();
-        sabotage::read_index(&self.buggify, applied_index, confirmed).await
+        planted!(
+            self.node.buggify,
+            ReadWithoutIndex,
+            return Some(*self.node.store.applied_index().borrow())
+        );
+        world::timeout(ROUND_DEADLINE, self.confirmed_index()).await.ok().flatten()
     }
 
     /// The index from the leader, if that is another node.
     async fn index_from_leader(&self, seen: KnownLeader) -> Option<u64> {
         let leader = seen.leader?;
-        let link = self.links.find(leader)?;
-        let call = FollowedLeader::of(&self.storage)
+        let link = self.node.peers.links.find(leader)?;
+        let call = FollowedLeader::of(&self.node.storage)
             .map_or(PeerRequest::ReadIndex, PeerRequest::ReadIndexFor);
-        let called = CalledLeader { node: leader, seen, leadership: self.leadership.clone() };
+        let called = CalledLeader { node: leader, seen, leadership: self.node.leadership.clone() };
         // A read index can be requested again, so the response of a deposed leader is not waited
         // for.
         let response =
@@ -253,23 +246,23 @@ impl ReadTask {
     /// the index without a round of openraft's; the follower's request proves that no other leader
     /// existed when it was sent.
     async fn index_for(&self, follower: u64, following: FollowedLeader) -> Option<u64> {
-        if following.leader != self.node_id {
+        if following.leader != self.node.peers.node_id {
             return None;
         }
         let read = self.read(ReadPolicy::LeaseRead).await?;
-        let here = FollowedLeader { term: read.term, leader: self.node_id };
+        let here = FollowedLeader { term: read.term, leader: self.node.peers.node_id };
         let voters = read.membership.get_joint_config();
         (following == here && here.is_quorum_with(follower, voters)).then_some(read.index)
     }
 
     /// The commit index, once a quorum has confirmed that this node still leads.
     async fn confirmed_index(&self) -> Option<u64> {
-        let began = self.links.read_acks.next_number();
+        let began = self.node.peers.links.read_acks.next_number();
         let Some(read) = self.read(ReadPolicy::LeaseRead).await else {
             return self.index_by_heartbeats(began).await;
         };
-        let here = FollowedLeader { term: read.term, leader: self.node_id };
-        let voters = read.membership.voter_ids().filter(|voter| *voter != self.node_id);
+        let here = FollowedLeader { term: read.term, leader: self.node.peers.node_id };
+        let voters = read.membership.voter_ids().filter(|voter| *voter != self.node.peers.node_id);
         let confirmations = future::join_all(voters.map(|voter| self.confirm_with(voter, here)));
         tokio::select! {
             biased;
@@ -293,25 +286,30 @@ impl ReadTask {
 
     /// Asks a voter whether it still follows this leader.
     async fn confirm_with(&self, voter: u64, here: FollowedLeader) {
-        let number = self.links.read_acks.next_number();
-        let Some(link) = self.links.find(voter) else { return };
+        let number = self.node.peers.links.read_acks.next_number();
+        let Some(link) = self.node.peers.links.find(voter) else { return };
         let response = link.control.call(&PeerRequest::Confirm(here), ROUND_DEADLINE).await;
         if matches!(response, Ok(PeerResponse::Confirmed(true))) {
-            self.links.read_acks.acknowledged(voter, here.term, number);
+            self.node.peers.links.read_acks.acknowledged(voter, here.term, number);
         }
     }
 
     /// Returns when a quorum has followed this leader since `began`.
     async fn confirmed(&self, began: u64, read: &UnconfirmedReadIndex) {
         let voters = read.membership.get_joint_config();
-        self.links.read_acks.quorum_since(began, read.term, self.node_id, voters).await;
+        self.node
+            .peers
+            .links
+            .read_acks
+            .quorum_since(began, read.term, self.node.peers.node_id, voters)
+            .await;
     }
 
     /// openraft's commit index, if this node leads.
     async fn read(&self, policy: ReadPolicy) -> Option<UnconfirmedReadIndex> {
-        let applied_index = || *self.store.applied_index().borrow();
+        let applied_index = || *self.node.store.applied_index().borrow();
         let applied = applied_index();
-        let linearizer = match self.raft.get_read_linearizer(policy).await {
+        let linearizer = match self.node.raft.get_read_linearizer(policy).await {
             Ok(linearizer) => linearizer,
             Err(error) => {
                 debug!(%error, "no read index");
@@ -320,10 +318,14 @@ impl ReadTask {
         };
         let read = linearizer.read_log_id();
         assert!(read.index() >= applied, "read index {} is below {applied}", read.index());
+        let mut index = read.index();
+        planted!(self.node.buggify, IndexBeforeFirstEntry, index = applied_index());
         Some(UnconfirmedReadIndex {
             term: **read.committed_leader_id(),
-            index: sabotage::commit_index(&self.buggify, applied_index, read.index()),
-            membership: Arc::clone(&self.raft.server_metrics().borrow_watched().membership_config),
+            index,
+            membership: Arc::clone(
+                &self.node.raft.server_metrics().borrow_watched().membership_config,
+            ),
         })
     }
 }

@@ -1,19 +1,30 @@
-//! Repairs the damage that a node has found in its own state, without an operator (ADR 31).
+//! What a repair needs of consensus (ADR 31). The steps of a running node are in `mainstay_repair`,
+//! which gets a [`RepairHandle`].
 //!
-//! [`policy`] chooses the next step, [`task`] carries it out, and [`files`] and [`values`] need
-//! no restart. A step that takes the node away needs a permit: [`permit`] asks the voters, and
-//! [`permit_rules`] decides. [`rebuild`] gives up a directory that no start can use. [`record`] is
-//! what outlasts a restart, [`state`] what the parts share, and [`events`] what people read.
+//! A step that takes the node away needs a grant: `grant` asks the voters, and `grant_rules`
+//! decides. `rebuild` gives up a directory that no start can use. `record` is what outlasts a
+//! restart, `state` what the parts share, and `events` what people read.
 
 pub(crate) mod events;
-pub(crate) mod files;
+pub(crate) mod grant;
+mod grant_rules;
+pub(crate) mod handle;
 pub(crate) mod known_peers;
+pub mod limit;
 pub(crate) mod mode;
-pub(crate) mod permit;
-mod permit_rules;
-mod policy;
 pub(crate) mod rebuild;
 pub(crate) mod record;
+pub(crate) mod scrub;
 pub(crate) mod state;
-pub(crate) mod task;
 pub(crate) mod values;
+
+pub use self::{
+    grant::GrantDenial,
+    handle::{Members, RepairHandle},
+    rebuild::ensure_room,
+    record::{Action, Attempt, FormerMember, Pending, RepairRecord},
+    scrub::{ScrubRequests, ScrubResults, ScrubState},
+    state::RepairState,
+    values::NotFetched,
+};
+pub use crate::peer::message::RepairGrantKind;

@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use mainstay_failure_detector::IgnoredCounts;
 
 pub use self::member_record::{MemberRecord, Reservation, peer_address_of};
-use crate::{histogram::DurationCounts, versions::PeerVersions};
+use mainstay_replica::{histogram::DurationCounts, versions::PeerVersions};
 
 /// The role of a node in the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -202,17 +202,6 @@ pub struct RaftPosition {
     pub snapshot: Option<u64>,
     /// The last entry that was purged.
     pub purged: Option<u64>,
-}
-
-/// The position of this node's store, for those that wait for changes.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct AppliedPosition {
-    /// The store's sequence.
-    pub sequence: u64,
-    /// The store's revision.
-    pub revision: u64,
-    /// Incremented whenever a snapshot replaced the whole store.
-    pub generation: u64,
 }
 
 /// Bytes exchanged with one member.

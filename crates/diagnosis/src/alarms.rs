@@ -1,7 +1,7 @@
-//! The sentences that a node reports and the diagnosis recognises.
+//! The sentences in which a node reports the alarms of its site.
 //!
-//! The API has them as text, and nodes of earlier releases send the same words. A sentence that is
-//! not recognised is shown as it is, without specific advice.
+//! They are for people. Only those of releases that state no facts are recognised, by `older_nodes`,
+//! as are these words by the commands of such releases; so they stay as they are.
 
 /// The primary has neither a permit nor its archive.
 pub const ROLE_UNPROVEN: &str =
@@ -23,6 +23,10 @@ pub const SEPARATE_ARCHIVES: &str = "the primary cannot read what the standby wr
 /// The loss of a failover has no bound.
 pub const UNARCHIVED_WRITES: &str =
     "the primary has writes that it could not archive, so the standby will not take over";
+
+/// The witness is new, was moved or was put back, and the primary has not reported there since.
+pub const PRIMARY_UNREPORTED: &str = "the witness has no current report of the primary, so the \
+    loss of a failover is unknown and the standby will not take over";
 
 /// The witness has no recent report of a standby.
 pub const NO_STANDBY: &str = "no standby follows this site";

@@ -2,7 +2,11 @@
 
 use std::{fmt, iter};
 
-use crate::deployment::Site;
+use crate::{
+    deployment::Site,
+    state::{Severity, State},
+    table::FactKind,
+};
 
 /// What is the case, the most important condition first.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -20,6 +24,8 @@ pub struct Diagnosis {
 pub struct Condition {
     /// Its kind.
     pub state: State,
+    /// The fact that it is, if its state is [`State::NodeFault`] and this version knows the fact.
+    pub fact: Option<FactKind>,
     /// How urgent it is.
     pub severity: Severity,
     /// The cluster that it is about; `None` for the whole deployment.
@@ -46,95 +52,6 @@ pub struct Advice {
     pub page: Option<String>,
 }
 
-/// How urgent a condition is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Severity {
-    /// Everything that was checked works.
-    Ok,
-    /// Something planned or passing is under way.
-    Notice,
-    /// Clients are served, but somebody has to act.
-    Warning,
-    /// Clients are refused or will be within an hour, or data is in danger.
-    Critical,
-}
-
-/// The kind of a condition. Of two that are equally severe, the earlier one is reported first.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
-pub enum State {
-    /// No node responds.
-    NoResponse,
-    /// The endpoints belong to clusters that are no pair of sites.
-    SeveralClusters,
-    /// The founders of a new cluster wait for each other.
-    Founding,
-    /// A cluster has no leader with a quorum.
-    NoQuorum,
-    /// The primary site is lost, and the standby has not taken over.
-    PrimaryLost,
-    /// Another cluster holds the name of a site.
-    Fenced,
-    /// A cluster has lost entries that it had committed.
-    Forked,
-    /// The stores of the voters differ, and no majority agrees.
-    Disputed,
-    /// A member has stopped trying to repair its damage.
-    RepairGivenUp,
-    /// A member has found damage in its memory or its files.
-    Damaged,
-    /// A member repairs its damage, or waits to.
-    Repairing,
-    /// The store is at its quota, or disks are full.
-    Full,
-    /// The storage of a member failed.
-    StorageFailed,
-    /// The sites are changing roles.
-    ChangingRoles,
-    /// The standby has taken over from a lost primary.
-    FailedOver,
-    /// A site cannot use the witness.
-    WitnessAway,
-    /// The archive cannot be used.
-    ArchiveAway,
-    /// No standby follows the primary.
-    StandbyLost,
-    /// A site raises an alarm that no other condition explains.
-    SiteAlarm,
-    /// A member is down.
-    MemberDown,
-    /// A member runs, but has no contact with the leader.
-    MemberCutOff,
-    /// A new node is replacing a member.
-    Replacing,
-    /// At the present trend, the store reaches its quota.
-    QuotaRunsOut,
-    /// At the present trend, the disk of a member fills up.
-    DiskRunsOut,
-    /// At the present trend, a member reaches its limit of memory.
-    MemoryRunsOut,
-    /// The disk of a voter is much slower than its peers' and than it was.
-    SlowDisk,
-    /// The links of a voter are much slower than its peers' and than they were.
-    SlowLinks,
-    /// A node responds, but is in no cluster.
-    Outsider,
-    /// A client address does not respond.
-    Unreachable,
-    /// A measurement is beyond its threshold.
-    CheckFailed,
-    /// An operator or an import has made the cluster read-only.
-    ReadOnly,
-    /// A member is reserved, or has no vote yet.
-    Joining,
-    /// No voter is in the preferred zone, or the nodes prefer different ones.
-    PreferredZone,
-    /// The nodes that were asked are a sound standby.
-    Standby,
-    /// Nothing is wrong.
-    Healthy,
-}
-
 impl Diagnosis {
     /// All conditions, the main one first.
     pub fn conditions(&self) -> impl Iterator<Item = &Condition> {
@@ -146,6 +63,7 @@ impl Condition {
     pub(crate) fn new(state: State, severity: Severity, headline: impl Into<String>) -> Self {
         Self {
             state,
+            fact: None,
             severity,
             cluster_id: None,
             subject: String::new(),
@@ -179,6 +97,12 @@ impl Condition {
         Self { advice: Some(Advice { text: text.into(), command, page }), ..self }
     }
 
+    /// Its name in JSON: that of its fact, or else of its state.
+    #[must_use]
+    pub fn code(&self) -> &'static str {
+        self.fact.map_or(self.state.as_str(), FactKind::code)
+    }
+
     /// The headline and the consequences in one line.
     #[must_use]
     pub fn description(&self) -> String {
@@ -201,62 +125,5 @@ impl fmt::Display for Advice {
         formatter.write_str(&self.text)?;
         self.command.iter().try_for_each(|command| write!(formatter, " Run `{command}`."))?;
         self.page.iter().try_for_each(|page| write!(formatter, " See {page}"))
-    }
-}
-
-impl Severity {
-    /// The severity in one word.
-    #[must_use]
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Ok => "ok",
-            Self::Notice => "notice",
-            Self::Warning => "warning",
-            Self::Critical => "critical",
-        }
-    }
-}
-
-impl State {
-    /// The name of the state in JSON.
-    #[must_use]
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::NoResponse => "no_response",
-            Self::SeveralClusters => "several_clusters",
-            Self::Founding => "founding",
-            Self::NoQuorum => "no_quorum",
-            Self::PrimaryLost => "primary_lost",
-            Self::Fenced => "fenced",
-            Self::Forked => "forked",
-            Self::Disputed => "disputed",
-            Self::Damaged => "damaged",
-            Self::Repairing => "repairing",
-            Self::RepairGivenUp => "repair_given_up",
-            Self::Full => "full",
-            Self::StorageFailed => "storage_failed",
-            Self::ChangingRoles => "changing_roles",
-            Self::FailedOver => "failed_over",
-            Self::WitnessAway => "witness_away",
-            Self::ArchiveAway => "archive_away",
-            Self::StandbyLost => "standby_lost",
-            Self::SiteAlarm => "site_alarm",
-            Self::MemberDown => "member_down",
-            Self::MemberCutOff => "member_cut_off",
-            Self::Replacing => "replacing",
-            Self::QuotaRunsOut => "quota_runs_out",
-            Self::DiskRunsOut => "disk_runs_out",
-            Self::MemoryRunsOut => "memory_runs_out",
-            Self::SlowDisk => "slow_disk",
-            Self::SlowLinks => "slow_links",
-            Self::Outsider => "outsider",
-            Self::Unreachable => "unreachable",
-            Self::CheckFailed => "check_failed",
-            Self::ReadOnly => "read_only",
-            Self::Joining => "joining",
-            Self::PreferredZone => "preferred_zone",
-            Self::Standby => "standby",
-            Self::Healthy => "healthy",
-        }
     }
 }

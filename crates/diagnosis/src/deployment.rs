@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use mainstay_api::{Backup, Integrity, MemberDamage, ReadOnly, Repairs, SiteStatus, Warnings};
+use mainstay_api::{
+    Backup, Fact, Integrity, MemberDamage, ReadOnly, Repairs, SiteStatus, Warnings,
+};
 
-use crate::view::Unanswered;
+use crate::{table::FactKind, view::Unanswered};
 
 /// Everything that is known about a cluster, or a pair of sites, at one moment.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -56,6 +58,8 @@ pub struct Site {
     pub read_only: Option<ReadOnly>,
     /// Permit, lag, alarms and history, preferably from its leader; `None` without an archive.
     pub status: Option<SiteStatus>,
+    /// The alarms of that status, as facts.
+    pub alarm_facts: Vec<Fact>,
     /// The age of its last report at the witness, as the other site read it.
     pub report_age_ms: Option<u64>,
     /// The URL of its leader in that report.
@@ -123,6 +127,8 @@ pub struct Member {
     pub trouble: Option<String>,
     /// The member of the same name that it replaces.
     pub replaces: Option<u64>,
+    /// The facts that it has stated; empty if it did not respond.
+    pub facts: Vec<Fact>,
 }
 
 /// The role of a member.
@@ -227,6 +233,13 @@ pub struct FailedCheck {
 }
 
 impl Site {
+    /// The mode of failover of a standby that does not take over by itself.
+    #[must_use]
+    pub fn manual_failover(&self) -> Option<&str> {
+        let status = self.status.as_ref().filter(|_status| self.role == SiteRole::Standby)?;
+        Some(status.failover.as_str()).filter(|mode| *mode != "on")
+    }
+
     /// The member with this id.
     #[must_use]
     pub fn member(&self, id: u64) -> Option<&Member> {
@@ -266,6 +279,14 @@ impl Site {
         } else {
             format!("site {}", self.name)
         }
+    }
+}
+
+impl Member {
+    /// Its first fact of this kind.
+    #[must_use]
+    pub fn fact(&self, kind: FactKind) -> Option<&Fact> {
+        self.facts.iter().find(|fact| kind.is(fact))
     }
 }
 

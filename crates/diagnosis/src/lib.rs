@@ -1,26 +1,42 @@
 //! A model of a deployment, and the diagnosis that follows from it.
 //!
-//! `mainstay status`, `doctor` and `health`, the console and the alerts all take the same two steps:
+//! A node states [facts](mainstay_api::Fact) about itself, and one table says what follows from
+//! each kind. Everything that judges a node or a cluster is a view of that:
 //!
-//! 1. [`Deployment::of`] merges what nodes report, their [`NodeView`]s, into one model: sites,
-//!    members, links, witness and archive. An alert has one view, the doctor all that it can get.
-//! 2. [`diagnose`] names each root cause once, with its consequences and the advice.
+//! - [`NodeHealth`] gives the probes and etcd's health service the result for one node.
+//! - [`Deployment::of`] merges what nodes report, their [`NodeView`]s, into one model: sites,
+//!   members, links, witness and archive. [`diagnose`] then names each root cause once, with its
+//!   consequences and the advice, for `mainstay status`, `doctor` and the console.
+//! - [`alert_conditions`] gives the alerts that follow from the view of one node.
 //!
 //! This crate does no I/O. `mainstay_client::doctor::examine` collects the views, and offers this
 //! crate as `mainstay_client::diagnosis`.
+//!
+//! Start reading at `table.rs`.
 
 pub mod alarms;
+mod alerts;
 mod condition;
 mod deployment;
+mod health;
 mod merge;
+mod older_nodes;
+mod rule;
 mod rules;
+mod state;
+mod table;
 pub mod text;
 mod view;
 
-pub use condition::{Advice, Condition, Diagnosis, Severity, State};
+pub use alerts::{AlertCondition, alert_conditions};
+pub use condition::{Advice, Condition, Diagnosis};
 pub use deployment::{
     Archive, Deployment, FailedCheck, Link, Member, MemberRole, MemberState, MissingFounder,
     Outsider, Site, SiteRole, Witness,
 };
+pub use health::NodeHealth;
+pub use mainstay_api::Fact;
 pub use rules::diagnose;
+pub use state::{Severity, State};
+pub use table::FactKind;
 pub use view::{NodeView, Unanswered};

@@ -1,6 +1,6 @@
 //! Merges the views of nodes into the model. Where they differ, the leader's counts.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, iter, time::Duration};
 
 use mainstay_api::{ReadOnly, SiteStatus};
 
@@ -10,6 +10,8 @@ use crate::{
         Archive, Deployment, Link, Member, MemberRole, MemberState, MissingFounder, Outsider, Site,
         SiteRole, Witness,
     },
+    rule::Check,
+    table::FactKind,
     view::{NodeView, Unanswered},
 };
 
@@ -90,7 +92,11 @@ fn site(views: &[&NodeView], unanswered: &[Unanswered]) -> Option<Site> {
     let mut members: Vec<Member> = members.collect();
     members.sort_by(|one, other| (&one.name, one.id).cmp(&(&other.name, other.id)));
     note_replacements(&mut members);
-    let status = best.site.clone().or_else(|| views.iter().find_map(|view| view.site.clone()));
+    let with_status = iter::once(best).chain(views.iter().copied()).find(|it| it.site.is_some());
+    let status = with_status.and_then(|view| view.site.clone());
+    let mut alarm_facts = with_status.map(NodeView::stated_facts).unwrap_or_default();
+    alarm_facts
+        .retain(|fact| FactKind::of(fact).is_some_and(|it| it.rule().check == Some(Check::Site)));
     let own = cluster.members.iter().find(|member| member.id == cluster.node.id)?;
     let backup = best.backup.as_ref().filter(|backup| backup.archive.is_some());
     let read_only =
@@ -109,6 +115,7 @@ fn site(views: &[&NodeView], unanswered: &[Unanswered]) -> Option<Site> {
         members,
         read_only,
         status,
+        alarm_facts,
         repairs: views
             .iter()
             .filter_map(|it| Some((it.cluster.node.id, it.repairs.clone()?)))
@@ -165,6 +172,7 @@ fn member(
         lag: own.map(|own| committed.saturating_sub(own.cluster.node.applied_index)),
         read_only: own.and_then(read_only),
         trouble: own.and_then(|own| own.cluster.node.trouble.clone()),
+        facts: own.map(NodeView::stated_facts).unwrap_or_default(),
         ..Member::default()
     };
     if let Some(own) = own {
@@ -219,8 +227,9 @@ fn links(from: u64, views: &[&NodeView]) -> Vec<Link> {
 }
 
 fn witness(sites: &[Site]) -> Option<Witness> {
-    let mut alarms = sites.iter().flat_map(Site::alarms);
-    let error = alarms.find_map(|alarm| alarm.strip_prefix(alarms::WITNESS_AWAY));
+    let mut facts = sites.iter().flat_map(|site| &site.alarm_facts);
+    let detail = facts.find(|fact| FactKind::WitnessAway.is(fact)).map(|fact| &fact.detail);
+    let error = detail.map(|detail| detail.trim_start_matches(alarms::WITNESS_AWAY));
     let mut statuses = sites.iter().flat_map(|site| &site.status);
     let is_used = statuses.any(|status| status.permit_ms.is_some() || status.other.is_some());
     (is_used || error.is_some()).then(|| Witness { error: error.map(str::to_owned) })
@@ -278,10 +287,7 @@ fn archive(views: &[NodeView]) -> Option<Archive> {
 
 fn outsider(view: &NodeView) -> Outsider {
     let trouble = view.cluster.node.trouble.clone();
-    let list = trouble.as_deref().and_then(|text| text.strip_prefix(alarms::WAITS_FOR_FOUNDERS));
-    let founders = list.into_iter().flat_map(|list| list.split(", ")).filter_map(|entry| {
-        let (name, peer_address) = entry.split_once('=')?;
-        Some(MissingFounder { name: name.to_owned(), peer_address: peer_address.to_owned() })
-    });
+    let missing = view.stated_facts().into_iter().filter(|it| FactKind::FounderMissing.is(it));
+    let founders = missing.map(|it| MissingFounder { name: it.subject, peer_address: it.detail });
     Outsider { endpoint: view.endpoint.clone(), missing_founders: founders.collect(), trouble }
 }

@@ -2,11 +2,14 @@
 //! a cause is listed below it instead of being reported again.
 //!
 //! This file has the rules about the whole deployment, `cluster` those about one cluster and its
-//! members, `integrity` those about damage, `warnings` those about what has not failed yet, and `sites` those about two sites, the
-//! witness and the archive.
+//! members, `integrity` those about damage, `warnings` those about what has not failed yet,
+//! `facts` those that are rows of the table, `options` those about options that differ, and `sites` those about two sites, the witness and the
+//! archive.
 
 mod cluster;
+mod facts;
 mod integrity;
+mod options;
 mod repairs;
 mod sites;
 #[cfg(test)]
@@ -18,9 +21,11 @@ use std::{
     collections::{BTreeMap, BTreeSet},
 };
 
+pub(crate) use self::sites::FAILOVER_SHOWN_MS;
 use crate::{
-    condition::{Advice, Condition, Diagnosis, Severity, State},
+    condition::{Advice, Condition, Diagnosis},
     deployment::{Deployment, FailedCheck, MemberState, Site, SiteRole},
+    state::{Severity, State},
     text::{agree, capitalised, count, duration, list},
 };
 
@@ -34,12 +39,18 @@ pub fn diagnose(deployment: &Deployment) -> Diagnosis {
         conditions.extend(several_clusters(deployment));
         for site in deployment.sites.iter().filter(|site| site.responded()) {
             conditions.extend(cluster::conditions(deployment, site));
+            conditions.extend(options::conditions(site));
             repairs::add(site, &mut conditions);
         }
         conditions.extend(sites::conditions(deployment));
         conditions.extend(outsiders(deployment));
         note_unanswered(deployment, &mut conditions);
     }
+    if conditions.is_empty() {
+        conditions.extend(facts::unexplained_refusals(deployment));
+    }
+    let is_sound = conditions.is_empty();
+    conditions.extend(facts::not_checked(deployment, is_sound));
     let role = conditions.is_empty().then(|| sound(deployment));
     conditions.extend(failed_checks(deployment, &conditions));
     // A standby's role explains its refusals, whatever the measurements say.
@@ -217,15 +228,20 @@ fn sound(deployment: &Deployment) -> Condition {
     let standby = with_role(SiteRole::Standby);
     let serving = deployment.sites.iter().find(|it| it.responded() && it.role != SiteRole::Standby);
     let primary = with_role(SiteRole::Primary);
+    // Both sites know the rule, so the primary can speak for a standby that was not asked.
+    let modes = standby.into_iter().chain(primary).filter_map(|site| site.status.as_ref());
+    let manual = modes.map(|status| status.failover.as_str()).next();
+    let manual = manual.filter(|mode| standby.is_some() && *mode != "on");
+    let but = if manual.is_some() { ", but failover is manual" } else { "" };
     let mut condition = match (serving, standby) {
         (Some(primary), Some(standby)) => {
             let (primary, standby) = (primary.label(), standby.label());
-            let headline = format!("Healthy: {primary} takes writes and {standby} stands by");
+            let headline = format!("Healthy{but}: {primary} takes writes and {standby} stands by");
             Condition::new(State::Healthy, Severity::Ok, headline)
         }
         (None, Some(standby)) => {
             let followed = primary.map_or_else(|| "the archive".to_owned(), Site::label);
-            let headline = format!("Healthy standby: {} follows {followed}", standby.label());
+            let headline = format!("Healthy standby{but}: {} follows {followed}", standby.label());
             let unchecked = "Without a witness, it cannot tell whether the primary runs.";
             Condition::new(State::Standby, Severity::Ok, headline)
                 .with("A standby serves stale reads and watches; writes go to the primary.")
@@ -248,11 +264,29 @@ fn sound(deployment: &Deployment) -> Condition {
         let cluster = if standby.is_some() { site.label() } else { "the cluster".to_owned() };
         condition = condition.with(format!("{leader} leads {cluster}{tolerance}."));
         condition = condition.with_all(warnings::distant_forecasts(site));
+        condition = condition.with_all(repairs::kept_files(site));
+        condition = condition.with_all(facts::remarks(site));
     }
-    let loss = deployment.sites.iter().find_map(|site| site.status.as_ref()?.loss_ms_max);
-    let loss = loss.filter(|_loss| standby.is_some()).map(|loss_ms| match loss_ms {
-        0 => "A failover would lose no acknowledged write.".to_owned(),
-        _ => format!("A failover would lose at most the last {} of writes.", duration(loss_ms)),
+    if let Some(mode) = manual {
+        let advice = if deployment.witness.is_some() {
+            "For automatic failover, set failover = \"on\" at both sites."
+        } else {
+            "For automatic failover, give both sites a witness and failover = \"on\"."
+        };
+        condition = condition
+            .with(format!("The standby does not take over by itself: failover = {mode}."))
+            .with(advice);
+    }
+    // The standby knows best what it can apply.
+    let loss = standby.map(|standby| {
+        let status = standby.status.as_ref().or(primary.and_then(|site| site.status.as_ref()));
+        match status.and_then(|status| status.loss_ms_max) {
+            None => "What a failover would lose is not known.".to_owned(),
+            Some(0) => "A failover would lose no acknowledged write.".to_owned(),
+            Some(ms) => {
+                format!("A failover would lose at most the last {} of writes.", duration(ms))
+            }
+        }
     });
     let checks: BTreeSet<&str> = deployment.failed_checks.iter().map(|it| it.check).collect();
     let checks = (!checks.is_empty())

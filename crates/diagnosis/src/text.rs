@@ -46,6 +46,10 @@ pub fn verified(integrity: &Integrity, part: &str, now_ms: u64) -> String {
     match pass.and_then(|pass| Some((pass.verified_at_ms?, pass.bytes))) {
         _ if integrity.damage.iter().any(|damage| damage.kind == part) => "damaged".to_owned(),
         None => "never".to_owned(),
+        // The store has probably grown since the pass at the node's start.
+        Some((at_ms, 0)) if part == "memory" => {
+            format!("{} ago, when empty", age(now_ms.saturating_sub(at_ms)))
+        }
         Some((_at_ms, 0)) => "empty".to_owned(),
         Some((at_ms, _bytes)) => format!("{} ago", age(now_ms.saturating_sub(at_ms))),
     }

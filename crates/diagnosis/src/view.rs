@@ -1,7 +1,8 @@
 //! The input of the model: what one node reports, and which endpoints did not respond.
 
 use mainstay_api::{
-    Backup, Cluster, FailureDetector, Integrity, PeerReport, Repairs, SiteStatus, Warnings,
+    Backup, Cluster, Fact, FailureDetector, Integrity, PeerReport, Repairs, Report, SiteStatus,
+    Warnings,
 };
 
 /// What one node reports, in the forms of the API.
@@ -26,6 +27,8 @@ pub struct NodeView {
     pub warnings: Option<Warnings>,
     /// Its repairs; `None` if its version makes none.
     pub repairs: Option<Repairs>,
+    /// Its facts; `None` if its version states none.
+    pub facts: Option<Vec<Fact>>,
 }
 
 impl NodeView {
@@ -42,6 +45,24 @@ impl NodeView {
             integrity: None,
             warnings: None,
             repairs: None,
+            facts: None,
+        }
+    }
+
+    /// The view of a node that has sent this report.
+    #[must_use]
+    pub fn of<S>(endpoint: String, report: &Report<S>) -> Self {
+        Self {
+            endpoint,
+            cluster: report.cluster.without_settings(),
+            peers: report.node.peers.clone(),
+            detector: report.detector.clone(),
+            backup: Some(report.backup.clone()),
+            site: report.site.clone(),
+            integrity: Some(report.integrity.clone()),
+            warnings: Some(report.warnings.clone()),
+            repairs: Some(report.repairs.clone()),
+            facts: Some(report.facts.clone()),
         }
     }
 }

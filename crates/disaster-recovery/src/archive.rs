@@ -12,20 +12,20 @@
 //! listing            finds objects
 //! log_copy           finds an entry for a node whose log is damaged
 //! lineage            how chains follow each other; `reports` summarizes them
-//! audit              whether the objects are there that a restore needs
+//! inventory          whether the objects are there that a restore needs
 //! retention          which objects have expired; `cleanup` deletes them
 //! site_record        which cluster archives here as which site
 //! hedging            repeats a slow call
 //! create_only_check  whether the store refuses to overwrite
 //! ```
 
-pub(crate) mod audit;
 pub(crate) mod base;
 pub(crate) mod cleanup;
 pub(crate) mod compression;
 pub(crate) mod create_only_check;
 pub(crate) mod digest;
 pub(crate) mod hedging;
+pub(crate) mod inventory;
 pub(crate) mod lineage;
 pub(crate) mod listing;
 pub(crate) mod log_copy;
@@ -43,7 +43,7 @@ use std::{collections::VecDeque, sync::Arc, time::Duration};
 use bytes::Bytes;
 use mainstay_resilience::Backoff;
 use mainstay_world::{
-    self as world, BoxFuture, Buggify, Instant, ObjectError, ObjectErrorKind, ObjectStore,
+    self as world, BoxFuture, Buggify, Instant, ObjectError, ObjectErrorKind, ObjectStore, planted,
 };
 
 use self::{
@@ -55,7 +55,6 @@ use self::{
     segment::{SEGMENT_BYTES_MAX, Segment},
     tail::ChainTail,
 };
-use crate::sabotage;
 
 /// The time limit for the put of a small object.
 pub(crate) const PUT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -112,6 +111,14 @@ pub enum ArchiveError {
     },
 }
 
+impl ArchiveError {
+    /// Whether the store did not respond. Any other error is the same when the call is repeated: the
+    /// object is missing or damaged, or a key or a permission for it is.
+    pub(crate) fn is_outage(&self) -> bool {
+        matches!(self, Self::Store { source, .. } if source.kind != ObjectErrorKind::Refused)
+    }
+}
+
 impl Archive {
     /// The chain of the cluster `cluster_id` in `store`.
     #[must_use]
@@ -136,6 +143,11 @@ impl Archive {
     /// Another chain in the same store.
     pub(crate) fn sibling(&self, id: u64) -> Self {
         Self { cluster_id: id, names: ObjectNames::new(id), ..self.clone() }
+    }
+
+    /// The place of the base with which this chain begins, if its primary replaced another one.
+    pub(crate) fn initial(&self) -> Self {
+        Self { names: self.names.initial(), ..self.clone() }
     }
 
     /// The cluster whose chain this is.
@@ -238,10 +250,14 @@ impl Archive {
         })
     }
 
-    /// The description of the newest base; `None` if there is no base, or that one cannot be read.
+    /// The description of the newest base; `None` if there is no base, or that one is damaged or
+    /// needs another key.
     pub(crate) async fn newest_base(&self) -> Result<Option<BaseSnapshot>, ArchiveError> {
         let Some(name) = self.bases().await?.pop() else { return Ok(None) };
-        Ok(self.base(&name).await.ok())
+        match self.base(&name).await {
+            Err(error) if error.is_outage() => Err(error),
+            read => Ok(read.ok()),
+        }
     }
 
     /// Reads the content of a base.
@@ -322,9 +338,8 @@ impl Archive {
         let bytes_max = bytes.len() + FRAME_BYTES_MAX;
         match self.create(name, bytes, PUT_TIMEOUT).await {
             Err(error) if error.kind == ObjectErrorKind::AlreadyExists => {
-                if sabotage::trusts_conflict(&self.buggify)
-                    || self.get(name, bytes_max).await?.is_some()
-                {
+                planted!(self.buggify, TrustConflict, return Ok(()));
+                if self.get(name, bytes_max).await?.is_some() {
                     return Ok(());
                 }
                 let why = format!("it reports a conflict for {name}, which does not exist");
@@ -354,7 +369,8 @@ impl Archive {
         deadline: Duration,
         attempt: impl Fn() -> BoxFuture<'a, Result<T, ObjectError>> + Send + Sync,
     ) -> Option<Result<T, ObjectError>> {
-        let delay = if sabotage::waits_for_hanging_call(&self.buggify) { deadline } else { delay };
+        let mut delay = delay;
+        planted!(self.buggify, WaitForHangingCall, delay = deadline);
         Box::pin(self.hedging.call(delay, deadline, attempt)).await
     }
 

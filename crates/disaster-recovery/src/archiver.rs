@@ -6,7 +6,7 @@
 //! ```text
 //! main_loop        follows the end of the chain, and writes the next segment
 //! segment_builder  selects its entries, up to one of the `checkpoints`
-//! maintenance      schedules audits, bases and deletions
+//! maintenance      schedules inventories, bases and deletions
 //! base_writer      uploads a snapshot as a base
 //! shared_state     what the task, its handle and the site's tasks share
 //! status           what the handle reports
@@ -41,11 +41,14 @@ use crate::archive::base::BaseSnapshot;
 /// The usual time between two segments.
 pub const ARCHIVE_INTERVAL_DEFAULT: Duration = Duration::from_secs(1);
 
+/// The longest time between two segments that keeps the loss of a failover within its bound.
+pub const BOUNDED_INTERVAL_MAX: Duration = Duration::from_secs(2);
+
 /// Writes that wait this much longer than the interval raise the alarm.
 const LAG_MAX: Duration = Duration::from_secs(45);
 
-/// How long a request for the status waits for an audit.
-const AUDIT_WAIT_MAX: Duration = Duration::from_millis(1_500);
+/// How long a request for the status waits for an inventory.
+const INVENTORY_WAIT_MAX: Duration = Duration::from_millis(1_500);
 
 /// How long a base waits for the first segment.
 const FIRST_SEGMENT_WAIT_MAX: Duration = Duration::from_secs(10);
@@ -77,7 +80,7 @@ impl Archiver {
     /// What this node knows of the archive.
     #[must_use]
     pub fn status(&self) -> ArchiveStatus {
-        let ArchiverOptions { consensus, interval, .. } = &self.shared.options;
+        let consensus = &self.shared.options.consensus;
         let PublishedArchiverState { mut status, complete, damage, maintenance_error, .. } =
             self.shared.state.borrow().clone();
         let site = consensus.site();
@@ -89,7 +92,7 @@ impl Archiver {
             && consensus.read(Store::sequence) > sequence;
         let lag = if is_waiting { since.elapsed() } else { Duration::ZERO };
         let failure = status.error.take().or(maintenance_error);
-        let late = (lag > LAG_MAX + *interval).then(|| {
+        let late = (lag > LAG_MAX + self.shared.interval()).then(|| {
             let why = failure.as_deref().unwrap_or("the archiver makes no progress");
             format!("writes have not been archived for {} s: {why}", lag.as_secs())
         });
@@ -100,17 +103,17 @@ impl Archiver {
         status
     }
 
-    /// Waits a moment for an audit that begins now, unless the archive is known to fail.
-    pub fn audit(&self) -> BoxFuture<'_, ()> {
+    /// Waits a moment for an inventory that begins now, unless the archive is known to fail.
+    pub fn take_inventory(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let (requested_at, mut state) = (Instant::now(), self.shared.state.subscribe());
-            self.shared.inputs.send_modify(|inputs| inputs.audits += 1);
+            self.shared.inputs.send_modify(|inputs| inputs.inventories += 1);
             let is_done = |state: &PublishedArchiverState| {
-                state.audit_attempted_at >= Some(requested_at)
+                state.inventory_attempted_at >= Some(requested_at)
                     || state.status.error.is_some()
                     || state.status.chain == 0
             };
-            let _slow = world::timeout(AUDIT_WAIT_MAX, state.wait_for(is_done)).await;
+            let _slow = world::timeout(INVENTORY_WAIT_MAX, state.wait_for(is_done)).await;
         })
     }
 
@@ -160,7 +163,7 @@ impl Archiver {
             let _checked_below = world::timeout(FIRST_SEGMENT_WAIT_MAX, has_tail).await;
             let tail = tail_of(&state.borrow()).ok_or(BaseWriteError::NoSegment)?;
             let base = self.shared.write_base(identity, &tail).await?;
-            self.audit().await;
+            self.take_inventory().await;
             Ok(base)
         })
     }

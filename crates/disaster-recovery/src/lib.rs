@@ -13,17 +13,17 @@
 //! takes effect long after its sender has given up.
 //!
 //! ```text
-//! archive        the objects of a chain: formats, names, listing, audit, retention
+//! archive        the objects of a chain: formats, names, listing, inventory, retention
 //! archiver       the task that writes the chain on the leader, and follows it on other nodes
 //! restore        the state at any point of an archive or of a saved file, as a new cluster
 //! quorum_loss    a new cluster from the data directories that are left of a lost majority
 //! sites          a standby site, failover and switchover
+//! pair           the stored rules of the archive and of the two sites
 //! drills         scheduled restores and switchovers
 //! offline_check  verifies the data directory of a stopped node
 //! offline        reads and creates data directories for these offline commands
 //! encryption     encrypts objects and saved snapshots; key files
 //! snapshot_file  the whole state in one file
-//! sabotage       the hooks of the simulator's planted bugs
 //! ```
 //!
 //! The crate serves no requests.
@@ -34,13 +34,15 @@ mod archive;
 mod archiver;
 mod drills;
 mod encryption;
+mod kept_writes;
 mod offline;
 mod offline_check;
+mod pair;
 pub mod quorum_loss;
 mod restore;
-mod sabotage;
 mod sites;
 mod snapshot_file;
+mod write_text;
 
 pub use archive::{
     Archive, ArchiveError, BaseReader,
@@ -54,20 +56,23 @@ pub use archive::{
     segment::{ChainEnd, ChainEndKind, Segment, SegmentContent},
 };
 pub use archiver::{
-    ARCHIVE_INTERVAL_DEFAULT, Archiver, base_writer::BaseWriteError, shared_state::ArchiverOptions,
-    status::ArchiveStatus,
+    ARCHIVE_INTERVAL_DEFAULT, Archiver, BOUNDED_INTERVAL_MAX, base_writer::BaseWriteError,
+    shared_state::ArchiverOptions, status::ArchiveStatus,
 };
 pub use drills::{DrillMonitor, RestoreDrills, run_switchover_drills};
 pub use encryption::{
     CLEAR_ENTRY, DecryptError, Decryptor, ENCRYPTED_HEAD_LEN, ENCRYPTED_SNAPSHOT_MAGIC,
     EncryptedStore, EncryptionKeys, Encryptor, KeyFile, KeyFileError, KeyId, KeyParseError,
 };
+pub use kept_writes::{KeptWrites, KeptWritesError};
 pub use mainstay_consensus::{MemberRecord, NewCluster};
+pub use mainstay_kv::FailoverMode;
 pub use offline::{
     ProgressReporter,
     new_cluster::{NewDirectoryError, check_destination},
 };
 pub use offline_check::{OfflineCheck, OfflineCheckError};
+pub use pair::{PairChange, PairChangeError, PairHandle};
 pub use restore::{
     NearestRestorePoints, ProgressCallback, RestoreFailure, RestoreFailureCause, RestoreProgress,
     RestoreTarget, RestoredState, restore, restore_within,
@@ -81,9 +86,9 @@ pub use restore::{
     verification::{ArchiveVerification, verify},
 };
 pub use sites::{
-    FailoverMode, PERMIT_TTL_DEFAULT, PrimaryPermit, PrimaryPermitChange, RoleChange,
-    RoleChangeError, RoleChangePlan, SiteObservations, SiteReport, Sites, SitesOptions, Witness,
-    WitnessClient, WitnessError, WitnessState,
+    PERMIT_TTL_DEFAULT, PrimaryLease, PrimaryLeaseChange, RoleChange, RoleChangeError,
+    RoleChangePlan, SiteObservations, SiteReport, Sites, SitesOptions, Witness, WitnessError,
+    WitnessState,
 };
 pub use snapshot_file::{
     SNAPSHOT_FILE_MAGIC, SnapshotFileError, SnapshotFileHead, SnapshotFilePart, SnapshotFileReader,

@@ -91,4 +91,27 @@ impl OfflineCheck {
             revision: survivor.store.revision(),
         })
     }
+
+    /// The id of the directory's node, and its state after the last entry. The caller holds the
+    /// lock; cold values are verified when they are read.
+    ///
+    /// # Errors
+    /// As [`Self::of`].
+    pub async fn read_state(
+        path: &Path,
+        progress: &Arc<dyn ProgressReporter>,
+    ) -> Result<(u64, OfflineState), OfflineCheckError> {
+        progress.begin(format!("checking the log of {}", path.display()), readable_bytes(path));
+        let reading = open_directory(path, progress).await?;
+        let state = OfflineState::of(&reading).await;
+        let state =
+            state.map_err(|source| RecoveryError::Unusable { path: path.to_path_buf(), source })?;
+        Ok((reading.directory().node_id, state))
+    }
+
+    /// Whether a file of this name in a data directory belongs to the storage of its node.
+    #[must_use]
+    pub fn is_node_file(name: &str) -> bool {
+        mainstay_storage::is_node_file(name)
+    }
 }

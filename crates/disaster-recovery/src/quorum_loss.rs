@@ -9,26 +9,33 @@
 //! The caller decides what to do about them, and asks the operator.
 //!
 //! [`in_place`] is the same recovery for a node that starts, in its own directory.
+//! [`relocation`] is for members that have only lost each other's addresses.
 
 mod error;
 pub mod in_place;
+pub mod relocation;
 mod report;
 
 use std::{
     collections::BTreeSet,
+    io,
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
 };
 
+use futures_util::future::join_all;
 use mainstay_consensus::{
     ClusterSeed, MemberRecord, NewCluster, OfflineState, PeerProbe, log_order_key, probe_peer,
 };
-use mainstay_kv::{EPOCH_JUMP, HighWaterMarks};
+use mainstay_kv::{EPOCH_JUMP, HighWaterMarks, Store};
 use mainstay_storage::OfflineReader;
-use mainstay_world::{DataDirLock, Net};
+use mainstay_world::{DataDirLock, Net, timeout};
 
-use crate::offline::{ProgressReporter, new_cluster, read_only, readable_bytes};
+use crate::{
+    offline::{ProgressReporter, new_cluster, read_only, readable_bytes},
+    restore::restored_cluster::reached_since,
+};
 
 pub use self::{
     error::RecoveryError,
@@ -128,7 +135,7 @@ impl QuorumRecovery {
             undecided: survivor.last.index.saturating_sub(committed),
             keys: survivor.store.key_count(),
             revision,
-            revision_new: revision + EPOCH_JUMP,
+            revision_new: reachable(&survivor.store).revision + EPOCH_JUMP,
             wall_ms: survivor.store.wall_ms(),
             directories,
         }
@@ -159,6 +166,17 @@ impl QuorumRecovery {
         running_members
     }
 
+    /// The members without a given directory whose peer addresses neither accept nor refuse a
+    /// connection, each as a clause. They are lost, or run where this machine cannot reach them.
+    pub async fn unreachable_members(&self, net: &Arc<dyn Net>) -> Vec<String> {
+        let members = self.report().members.into_iter().filter(|member| !member.is_given);
+        let probes = members.map(|MemberReport { record, .. }| async move {
+            let why = why_unreachable(net, &record.peer_address).await?;
+            Some(format!("{} at {} ({why})", record.name, record.peer_address))
+        });
+        join_all(probes).await.into_iter().flatten().collect()
+    }
+
     /// Writes the new cluster into the directory `into`, which must not exist. The default for
     /// `name` is the node name of the best directory; the caller validates another one.
     ///
@@ -180,10 +198,26 @@ impl QuorumRecovery {
         let name = name.unwrap_or_else(|| directory.name.clone());
 
         let member = MemberRecord { name, ..record };
-        let reached = HighWaterMarks::default();
+        let reached = reachable(&store);
         let seed = ClusterSeed { store, last, term, reached, epoch: directory.epoch, member };
         Ok(new_cluster::create(into, seed, progress).await?)
     }
+}
+
+/// Why it is not known whether something listens at `address`.
+async fn why_unreachable(net: &Arc<dyn Net>, address: &str) -> Option<String> {
+    match timeout(PROBE_TIMEOUT, net.connect(address)).await {
+        Ok(Ok(_stream)) => None,
+        Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => None,
+        Ok(Err(error)) => Some(error.to_string()),
+        Err(_elapsed) => Some("no response".to_owned()),
+    }
+}
+
+/// The highest numbers that the old cluster can have used. Nothing tells how long it went on without
+/// the survivor, so that is taken to be all the time since the survivor's last entry.
+fn reachable(survivor: &Store) -> HighWaterMarks {
+    reached_since(survivor.high_water_marks(), survivor.wall_ms())
 }
 
 /// Summarizes a directory.
@@ -242,4 +276,28 @@ pub(crate) async fn open_directory(
     let reading = OfflineReader::open(disk).await;
     progress.end();
     reading.map_err(|source| RecoveryError::Unreadable { path: path.to_path_buf(), source })
+}
+
+#[cfg(test)]
+mod tests {
+    use mainstay_world::{RealNet, wall_clock_ms};
+
+    use super::*;
+
+    #[test]
+    fn the_revision_jumps_above_all_that_was_written_while_the_survivor_was_down() {
+        let mut survivor = Store::new();
+        survivor.set_wall_ms(wall_clock_ms() - 3_600_000);
+        assert!(reachable(&survivor).revision > 3_600 * 1_000_000);
+    }
+
+    #[tokio::test]
+    async fn only_a_refused_connection_shows_that_a_member_is_stopped() {
+        let net: Arc<dyn Net> = Arc::new(RealNet);
+        let listener = net.bind("127.0.0.1:0").await.expect("binds");
+        let address = listener.local_addr().expect("is bound").to_string();
+        drop(listener);
+        assert_eq!(why_unreachable(&net, &address).await, None);
+        assert!(why_unreachable(&net, "127.0.0.1:no-port").await.is_some());
+    }
 }

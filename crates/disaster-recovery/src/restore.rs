@@ -3,14 +3,16 @@
 //! The newest base before the target is read, and the entries after it are applied with the
 //! ordinary [`Store::apply`]. At every segment that has a state hash, the store must have the same
 //! one, so a restored state is the state that the cluster had. If a base is damaged, the one before
-//! it is used, which only takes longer.
+//! it is used, which only takes longer; before the first base of a chain, the chain before it.
 //!
 //! ```text
 //! source            which archive or saved file a URL or path denotes
+//! history           the chains, and which of them has the target
 //! target            where to stop: never after the requested point
 //! time_search       finds a time among the entries
 //! clock_skew        decides which of their wall times can be trusted
 //! base_selection    which base to start from
+//! role_change       the state with which a later chain began
 //! replay            applies the entries after the base, and compares the state hashes
 //! read_ahead        fetches and decodes the next segments meanwhile
 //! failure           why a point cannot be restored, and which ones can
@@ -26,9 +28,11 @@
 mod base_selection;
 mod clock_skew;
 mod failure;
+mod history;
 mod read_ahead;
 mod replay;
 pub(crate) mod restored_cluster;
+mod role_change;
 pub(crate) mod saved_file;
 pub(crate) mod scratch;
 pub(crate) mod source;
@@ -41,13 +45,17 @@ use mainstay_kv::{HighWaterMarks, Store, StoreRestorer};
 use mainstay_storage::LogPosition;
 use mainstay_world::BoxFuture;
 
-use crate::archive::{Archive, ArchiveError, base::BaseSnapshot, point::RestorePoint};
+use crate::archive::{
+    Archive, ArchiveError, base::BaseSnapshot, lineage::ChainEnding, point::RestorePoint,
+};
 
 pub use failure::{NearestRestorePoints, RestoreFailure, RestoreFailureCause};
 pub use target::RestoreTarget;
 
-use self::{base_selection::BaseSnapshotCandidates, scratch::ValueScratch};
-pub(crate) use replay::SegmentReplay;
+use self::{
+    base_selection::BaseSnapshotCandidates, history::History, replay::SegmentReplay,
+    scratch::ValueScratch,
+};
 
 /// How far a restore has come.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -90,6 +98,11 @@ pub struct RestoredState {
     pub entries: u64,
     /// How often the state hash was compared with a recorded one.
     pub comparisons: u64,
+    /// Whether the target is a time after the last archived entry: only the cluster knows whether
+    /// it had later ones by then.
+    pub is_after_archive: bool,
+    /// Why the archive may go on beyond `newest` and `reached`.
+    pub unreadable: Option<ArchiveError>,
 }
 
 /// Restores the state at `target`, from `archive` or a chain that continues it, in memory.
@@ -115,90 +128,124 @@ pub fn restore_within<'a>(
     on_progress: ProgressCallback<'a>,
 ) -> BoxFuture<'a, Result<RestoredState, RestoreFailure>> {
     Box::pin(async move {
-        let target = time_search::locate(archive, target).await?;
-        let (archive, last) = &archive.follow_ends(|end| target.lies_after(end)).await?;
-        let mut bases = BaseSnapshotCandidates::before(archive, target).await?;
-        let mut base_failure = None;
-        while let Some(base) = bases.next().await {
-            let attempt = match base {
-                Ok(base) => from_base(archive, &base, target, &mut scratch, on_progress).await,
-                Err(failure) => Err(FailedRestoreAttempt { failure, last: None }),
-            };
-            match attempt {
-                // What was written after the change of roles cannot be restored.
-                Ok(restored) if last.cluster_id() != archive.cluster_id() => {
-                    let failure = RestoreFailureCause::NoBaseAfterEnd { wanted: target };
-                    return Err(bases.explain(failure, Some(restored.newest)).await);
-                }
-                Ok(restored) => return time_search::above_later_chains(archive, restored).await,
-                Err(FailedRestoreAttempt { failure, last: None })
-                    if !is_store_failure(&failure) =>
-                {
-                    tracing::warn!(%failure, "a base cannot be used; trying the one before it");
-                    base_failure.get_or_insert(failure);
-                }
-                // A restore from an earlier base would fail in the same way.
-                Err(FailedRestoreAttempt { failure, last }) => {
-                    return Err(bases.explain(failure, last).await);
-                }
-            }
-        }
-        let failure = base_failure.unwrap_or(RestoreFailureCause::NothingBefore { wanted: target });
-        Err(bases.explain(failure, None).await)
+        let history = &History::read(archive).await?;
+        let target = time_search::locate(history, target).await?;
+        let at = history.chain_of(target);
+        let newest = history.newest_points(at).await?;
+        let mut restorer = Restorer { history, scratch: &mut scratch, on_progress };
+        let mut restored = restorer.point(at, target).await?;
+        newest.raise(&mut restored);
+        restored.is_after_archive = target.time().is_some_and(|time| time.first_after.is_none());
+        Ok(restored)
     })
 }
 
-/// A restore that did not reach the target.
-struct FailedRestoreAttempt {
-    failure: RestoreFailureCause,
-    /// The last point that it reached; `None` if the base could not be used.
-    last: Option<RestorePoint>,
+/// Restores points of a history.
+struct Restorer<'a> {
+    history: &'a History,
+    scratch: &'a mut ValueScratch,
+    on_progress: ProgressCallback<'a>,
 }
 
-/// Whether the object store or the local disk failed, as opposed to an object being damaged or missing.
-const fn is_store_failure(failure: &RestoreFailureCause) -> bool {
-    matches!(
-        failure,
-        RestoreFailureCause::Base(ArchiveError::Store { .. }) | RestoreFailureCause::Values(_)
-    )
-}
-
-async fn from_base(
-    archive: &Archive,
-    base: &BaseSnapshot,
-    target: RestoreTarget,
-    scratch: &mut ValueScratch,
-    on_progress: ProgressCallback<'_>,
-) -> Result<RestoredState, FailedRestoreAttempt> {
-    let store = read_base(archive, base, scratch, on_progress).await;
-    let store = store.map_err(|failure| FailedRestoreAttempt { failure, last: None })?;
-    let mut replay = SegmentReplay::begin(store, base, target, scratch);
-    match replay.run(archive, base.next_segment, on_progress).await {
-        Ok(newest) => Ok(replay.finish(base.at, newest)),
-        Err(failure) => Err(FailedRestoreAttempt { failure, last: Some(replay.point()) }),
+impl Restorer<'_> {
+    /// The state at `target` in the chain `at`.
+    fn point(
+        &mut self,
+        at: usize,
+        target: RestoreTarget,
+    ) -> BoxFuture<'_, Result<RestoredState, RestoreFailure>> {
+        Box::pin(async move {
+            let chain = &self.history.chains[at];
+            let mut bases = BaseSnapshotCandidates::before(chain, target).await?;
+            let (start, first) = match self.start(at, target, &mut bases).await {
+                Ok(start) => start,
+                Err(RestoreFailure { failure, nearest }) => {
+                    return Err(bases.explain_start(*failure, nearest.before).await);
+                }
+            };
+            let mut replay = SegmentReplay::begin(start, target, self.scratch);
+            // A restore from an earlier base would fail in the same way.
+            let Err(failure) = replay.run(chain, first, self.on_progress).await else {
+                return Ok(replay.finish());
+            };
+            let mut failure = bases.explain(failure, replay.point()).await;
+            if matches!(*failure.failure, RestoreFailureCause::Skipped { .. }) {
+                let next = self.history.chains.get(at + 1);
+                failure.nearest.after = next.and_then(|next| next.known_opening());
+            }
+            Err(failure)
+        })
     }
-}
 
-pub(crate) async fn read_base(
-    archive: &Archive,
-    base: &BaseSnapshot,
-    scratch: &mut ValueScratch,
-    on_progress: ProgressCallback<'_>,
-) -> Result<Store, RestoreFailureCause> {
-    let of = base.bytes();
-    let mut bytes = 0;
-    let mut reader = archive.read_base(base);
-    let mut restore = StoreRestorer::new();
-    let unusable = |source| RestoreFailureCause::BaseContent { base: base.name, source };
-    while let Some(chunk) = reader.next_chunk().await.map_err(RestoreFailureCause::Base)? {
-        restore.push(&chunk).map_err(unusable)?;
-        scratch.trim(&mut restore).await.map_err(RestoreFailureCause::Values)?;
-        bytes += chunk.len() as u64;
-        on_progress(RestoreProgress::BaseSnapshot { bytes: bytes.min(of), of });
+    /// The nearest state before the target that can be read, and the first segment after it.
+    async fn start(
+        &mut self,
+        at: usize,
+        wanted: RestoreTarget,
+        bases: &mut BaseSnapshotCandidates<'_>,
+    ) -> Result<(RestoredState, u64), RestoreFailure> {
+        let chain = &self.history.chains[at];
+        while let Some(base) = bases.next().await {
+            let read = match base {
+                Ok(base) => {
+                    self.state_of(&chain.archive, &base).await.map(|it| (it, base.next_segment))
+                }
+                Err(error) => Err(RestoreFailureCause::Base(error)),
+            };
+            match read {
+                Ok(start) => return Ok(start),
+                Err(failure) => bases.pass_over(failure)?,
+            }
+        }
+        if let Some(opening) = self.opening(at).await? {
+            return Ok((opening, 1));
+        }
+        let has_expired = !chain.bases.is_empty() && chain.known_opening().is_none();
+        Err(match self.history.chains[..at].last().map(|before| &before.ending) {
+            Some(ChainEnding::Ended(_end, ended_at)) if !has_expired => RestoreFailure {
+                failure: Box::new(RestoreFailureCause::NoBaseAfterEnd { wanted }),
+                nearest: NearestRestorePoints { before: Some(*ended_at), after: None },
+            },
+            _ if chain.bases.is_empty() => {
+                RestoreFailureCause::Empty { location: chain.archive.location().to_owned() }.into()
+            }
+            _ => RestoreFailureCause::NothingBefore { wanted }.into(),
+        })
     }
-    let mut store = restore.finish().map_err(unusable)?;
-    store.set_wall_ms(base.at.wall_ms);
-    Versions::default().check_store(&store).map_err(RestoreFailureCause::Rules)?;
-    let is_same = base.at.state.is_some_and(|state| state.hash == store.hash());
-    if is_same { Ok(store) } else { Err(RestoreFailureCause::OtherBase { base: base.name }) }
+
+    /// Reads a base.
+    async fn state_of(
+        &mut self,
+        archive: &Archive,
+        base: &BaseSnapshot,
+    ) -> Result<RestoredState, RestoreFailureCause> {
+        let (mut bytes, of) = (0, base.bytes());
+        let mut reader = archive.read_base(base);
+        let mut restore = StoreRestorer::new();
+        let unusable = |source| RestoreFailureCause::BaseContent { base: base.name, source };
+        while let Some(chunk) = reader.next_chunk().await.map_err(RestoreFailureCause::Base)? {
+            restore.push(&chunk).map_err(unusable)?;
+            self.scratch.trim(&mut restore).await.map_err(RestoreFailureCause::Values)?;
+            bytes += chunk.len() as u64;
+            (self.on_progress)(RestoreProgress::BaseSnapshot { bytes: bytes.min(of), of });
+        }
+        let mut store = restore.finish().map_err(unusable)?;
+        store.set_wall_ms(base.at.wall_ms);
+        Versions::default().check_store(&store).map_err(RestoreFailureCause::Rules)?;
+        if base.at.state.is_none_or(|state| state.hash != store.hash()) {
+            return Err(RestoreFailureCause::OtherBase { base: base.name });
+        }
+        Ok(RestoredState {
+            reached: store.high_water_marks(),
+            store,
+            last: base.at.position,
+            epoch: base.written_by.epoch,
+            newest: base.at,
+            base: base.at,
+            entries: 0,
+            comparisons: 1,
+            is_after_archive: false,
+            unreadable: None,
+        })
+    }
 }

@@ -7,6 +7,9 @@
 //!
 //! ```text
 //! commands             the changes of roles that operators request, and when they are refused
+//! role_change_error    what the operator is told then
+//! takeover_limit       when an order expires, or a failover is given up
+//! observations         what a node knows of the witness and of the other site
 //! reconciler           the leader's next step in each role
 //! witness              what the sites keep at the witness; `witness_client` calls it
 //! primary_lease        every node renews the permit, or watches it
@@ -23,24 +26,34 @@ mod commands;
 mod failover;
 mod fencing;
 mod lost_writes;
+mod observations;
 mod primary_lease;
 mod primary_replacement;
 mod reconciler;
 mod replication;
+mod role_change_error;
 mod seeding;
 mod shared_store_proof;
+mod takeover_limit;
 mod witness;
 mod witness_client;
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
 
-use mainstay_consensus::{AppliedLogError, Consensus, ProposeError, Role, UnsupportedFormat};
+use futures_util::future::join_all;
+use mainstay_client::Credentials;
+use mainstay_consensus::{
+    AppliedLogError, Consensus, ProposeError, Role, RulesInForce, UnsupportedFormat,
+};
 use mainstay_kv::{
-    Chain, Command, Proposal, Refusal, RestoreError, Site, SiteCommand, SiteEvent, SiteEventKind,
-    SiteRole, Store,
+    Chain, Command, Pair, Proposal, Refusal, RestoreError, Site, SiteCommand, SiteEvent,
+    SiteEventKind, Store,
 };
 use mainstay_storage::Identity;
-use mainstay_world::{self as world, BoxFuture, Buggify, Instant};
+use mainstay_world::{self as world, BoxFuture, Buggify, Instant, Net};
 use tokio::sync::{Notify, watch};
 
 use crate::{
@@ -49,27 +62,19 @@ use crate::{
     archiver::writer_identity::identity,
 };
 
-pub use self::commands::{RoleChange, RoleChangeError, RoleChangePlan};
+use self::witness_client::WitnessClient;
+pub use self::{
+    commands::{RoleChange, RoleChangePlan},
+    observations::SiteObservations,
+    role_change_error::RoleChangeError,
+};
 pub use witness::{
-    PERMIT_TTL_DEFAULT, PrimaryPermit, PrimaryPermitChange, SiteReport, Witness, WitnessError,
+    PERMIT_TTL_DEFAULT, PrimaryLease, PrimaryLeaseChange, SiteReport, Witness, WitnessError,
     WitnessState,
 };
-pub use witness_client::WitnessClient;
 
 /// How long a command of this module may take to be applied.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// What a standby does when the primary's permit has expired.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum FailoverMode {
-    /// Nothing.
-    Off,
-    /// It records that it would take over.
-    #[default]
-    Observe,
-    /// It takes over.
-    On,
-}
 
 /// The dependencies and settings of a site's tasks.
 pub struct SitesOptions {
@@ -77,36 +82,14 @@ pub struct SitesOptions {
     pub consensus: Consensus,
     /// The archive that both sites use.
     pub archiver: Archiver,
-    /// The witness, if there is one.
-    pub witness: Option<Arc<dyn Witness>>,
-    /// Whether a standby takes over by itself.
-    pub failover: FailoverMode,
-    /// The time to live of a permit that this node takes.
-    pub permit_ttl: Duration,
+    /// The network on which the witness is called.
+    pub net: Arc<dyn Net>,
+    /// The user at the witness, if it needs one.
+    pub witness_user: Option<Credentials>,
     /// The chain that a new standby follows; `None` for the only one that has not ended.
     pub first_chain: Option<u64>,
     /// Planted bugs; empty in production.
     pub buggify: Buggify,
-}
-
-/// A node's latest observations of the sites.
-#[derive(Debug, Clone, Default)]
-pub struct SiteObservations {
-    /// The last response of the witness.
-    pub witness: WitnessState,
-    /// Why the last call to the witness failed.
-    pub witness_error: Option<String>,
-    /// On the leader, and on every node of a fenced cluster: why the last step failed.
-    pub error: Option<String>,
-    /// The pair in which another cluster holds the name of this site.
-    pub fenced_by: Option<u64>,
-    /// At a standby: it has not reached a segment that the primary reported seconds ago.
-    pub lags_report: bool,
-    /// On a standby's leader: a reported segment was missing, and no newer proof was read.
-    pub doubts_store: bool,
-    /// On a standby's leader: the token of its newest proof, and when it last read the chain.
-    proof: Option<u64>,
-    followed_at: Option<Instant>,
 }
 
 /// A node's handle to its pair of sites; cheap to clone.
@@ -116,6 +99,8 @@ pub struct Sites {
     observations: Arc<watch::Sender<SiteObservations>>,
     /// Signals news of the witness to the reconciler.
     wake_reconciler: Arc<Notify>,
+    /// The client of the witness that the rules named last.
+    witness: Arc<Mutex<Option<Arc<WitnessClient>>>>,
 }
 
 /// A node and its site at one moment.
@@ -124,8 +109,20 @@ struct SiteView {
     site: Arc<Site>,
     /// The chain of `site`, also if it is the first one.
     chain: Chain,
+    /// The rules in force, which are at least as new as `site`.
+    pair: Arc<Pair>,
+    /// The witness that they name.
+    witness: Option<Arc<dyn Witness>>,
     is_leader: bool,
     term: u64,
+    /// Whether `site` has every change of the terms before `term`.
+    is_caught_up: bool,
+}
+
+impl SiteView {
+    fn permit_ttl(&self) -> Duration {
+        Duration::from_millis(self.pair.rules.permit_ttl_ms)
+    }
 }
 
 /// Why a step failed; it is tried again.
@@ -170,51 +167,22 @@ impl Sites {
             options: Arc::new(options),
             observations: Arc::default(),
             wake_reconciler: Arc::default(),
+            witness: Arc::default(),
         };
         // A cluster without a witness or a name is hardly a site, and does not wait for the check.
-        sites.fence(
-            sites.options.witness.is_some() || !sites.consensus().own_record().site.is_empty(),
-        );
+        let consensus = sites.consensus();
+        sites.fence(consensus.gate().rules().is_paired || !consensus.own_record().site.is_empty());
         let for_task = sites.clone();
         world::spawn_restarted("site", move || reconciler::run(for_task.clone()));
-        if let Some(witness) = sites.options.witness.clone() {
-            let sites = sites.clone();
-            world::spawn_restarted("permit", move || {
-                primary_lease::run(sites.clone(), Arc::clone(&witness))
-            });
-        }
+        let for_task = sites.clone();
+        world::spawn_restarted("permit", move || primary_lease::run(for_task.clone()));
         sites
     }
 
-    /// This node's latest observations.
+    /// The name of this site; may be empty.
     #[must_use]
-    pub fn observations(&self) -> SiteObservations {
-        self.observations.borrow().clone()
-    }
-
-    /// The longest time span of acknowledged writes that a failover would lose now, in milliseconds;
-    /// `None` unless there is a standby for which that was checked.
-    #[must_use]
-    pub fn loss_ms_max(&self) -> Option<u64> {
-        let (view, observations) = (self.view()?, self.observations.borrow());
-        let last =
-            observations.witness.primary.as_ref().filter(|last| last.epoch == view.chain.epoch)?;
-        let is_checked = if view.site.is_primary() {
-            observations.witness.shares_store() == Some(true)
-        } else {
-            view.site.role == SiteRole::Standby
-                && last.has_read(view.identity.cluster_id, Some(self.store()))
-                && observations.error.is_none()
-                && !observations.lags_report
-                && !observations.doubts_store
-        };
-        last.loss_ms_max.filter(|_bound| is_checked && observations.witness_error.is_none())
-    }
-
-    /// Whether a standby takes over by itself.
-    #[must_use]
-    pub fn failover_mode(&self) -> FailoverMode {
-        self.options.failover
+    pub fn name(&self) -> String {
+        self.options.archiver.shared.site_name(self.consensus().status().cluster_id)
     }
 
     /// The node's consensus handle.
@@ -251,19 +219,52 @@ impl Sites {
     /// `None` before the node is in a cluster.
     fn view(&self) -> Option<SiteView> {
         let identity = identity(self.consensus())?;
-        let (site, standing) = (self.consensus().site(), self.consensus().raft_position());
+        let standing = self.consensus().raft_position();
+        let is_caught_up = self.consensus().has_applied_term(standing.term);
+        let site = self.consensus().site();
         let chain = chain_of(&site, identity);
+        let pair = self.consensus().gate().pair();
         Some(SiteView {
             identity,
             site,
             chain,
+            witness: pair.rules.witness.as_ref().map(|it| self.witness_in_use(&it.endpoints)),
+            pair,
             is_leader: standing.role == Role::Leader,
             term: standing.term,
+            is_caught_up,
         })
     }
 
-    /// Waits for `pause`, or until the leader or the role of the site differs from that at `since`,
-    /// or until the task is `woken`.
+    fn witness_in_use(&self, endpoints: &[String]) -> Arc<dyn Witness> {
+        let mut client = self.witness.lock().unwrap_or_else(PoisonError::into_inner);
+        client.take_if(|client| client.endpoints() != endpoints);
+        Arc::clone(client.get_or_insert_with(|| Arc::new(self.witness_at(endpoints)))) as _
+    }
+
+    fn witness_at(&self, endpoints: &[String]) -> WitnessClient {
+        let SitesOptions { net, witness_user, consensus, .. } = &*self.options;
+        WitnessClient::new(Arc::clone(net), endpoints, witness_user.clone(), consensus.clone())
+    }
+
+    /// The cluster id of a witness that is not in use yet, if it responds and is independent.
+    pub(crate) async fn probe_witness(&self, endpoints: &[String]) -> Result<u64, WitnessError> {
+        let home = self.view().map_or(0, |view| view.chain.home);
+        let cluster_id = self.witness_at(endpoints).read(home).await?.cluster_id;
+        let each = endpoints.chunks(1).map(async |one| self.witness_at(one).responder().await);
+        // A node of the witness may be down.
+        for (url, responder) in endpoints.iter().zip(join_all(each).await) {
+            if let Some(other) = responder.ok().filter(|id| *id != cluster_id) {
+                return Err(WitnessError(format!(
+                    "{url} is a node of cluster {other}, and another URL of cluster {cluster_id}"
+                )));
+            }
+        }
+        Ok(cluster_id)
+    }
+
+    /// Waits for `pause`, or until the leader, the role or the rules of the site differ from those at
+    /// `since`, or until the task is `woken`.
     async fn wait(
         &self,
         since: Option<&SiteView>,
@@ -274,9 +275,13 @@ impl Sites {
             (self.consensus().status_changes(), self.consensus().site_changes());
         let has_changed =
             |site: &Arc<Site>| since.is_some_and(|was| was.site.changes != site.changes);
+        let mut rules = self.consensus().gate().rule_changes();
+        let has_other_rules =
+            |rules: &RulesInForce| since.is_some_and(|was| was.pair.version != rules.pair.version);
         tokio::select! {
             biased;
             true = leader.changed() => {}
+            true = async { rules.wait_for(has_other_rules).await.is_ok() } => {}
             true = async { site.wait_for(has_changed).await.is_ok() } => {}
             () = woken => {}
             () = world::sleep(pause) => {}
@@ -284,7 +289,7 @@ impl Sites {
     }
 
     /// The archive of a chain, without retries: a failed call is retried in the next step.
-    fn archive(&self, chain_id: u64) -> Archive {
+    pub(crate) fn archive(&self, chain_id: u64) -> Archive {
         self.options.archiver.shared.archive(chain_id).without_retries()
     }
 
@@ -309,7 +314,7 @@ impl Sites {
             (self.consensus().read(Store::high_water_marks), self.consensus().own_record());
         SiteReport {
             cluster_id: view.identity.cluster_id,
-            site: status.site,
+            site: self.name(),
             endpoint: status.client_urls.into_iter().next().unwrap_or_default(),
             epoch: view.chain.epoch,
             term: view.term,
@@ -317,6 +322,7 @@ impl Sites {
             wall_ms: world::wall_clock_ms(),
             store: Some(self.store()),
             chain: Some(view.chain.id),
+            rules_version: view.pair.gate_version,
             ..SiteReport::default()
         }
     }

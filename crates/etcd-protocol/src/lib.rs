@@ -19,6 +19,7 @@
 )]
 
 pub mod channel;
+pub mod convert;
 pub mod schema;
 
 /// Keys, values and events.

@@ -16,7 +16,11 @@ use std::{
 };
 
 use mainstay_consensus::Consensus;
-use mainstay_etcd_protocol::etcdserverpb::{AlarmMember, AlarmType};
+use mainstay_diagnosis::{Fact, FactKind};
+use mainstay_etcd_protocol::{
+    convert::{ALARM_LEASE_PREFIX, ALARM_PREFIX_SHIFT},
+    etcdserverpb::{AlarmMember, AlarmType},
+};
 use mainstay_kv::Store;
 use mainstay_world::Instant;
 use tonic::Status;
@@ -25,11 +29,6 @@ use crate::error;
 
 /// The interval at which the alarms are read.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-
-/// The first 16 bits of the ids of leases that store alarms. In etcd's signed notation these ids
-/// are negative, and its clients never request negative ones.
-const LEASE_PREFIX: u64 = 0xa1a2;
-const PREFIX_SHIFT: u32 = 48;
 
 /// The kinds of alarms.
 const KINDS: [AlarmType; 2] = [AlarmType::Nospace, AlarmType::Corrupt];
@@ -46,15 +45,12 @@ pub(crate) enum StoreSizeEffect {
     Frees,
 }
 
-/// Whether a lease stores an alarm.
-pub(crate) const fn is_alarm(lease: u64) -> bool {
-    lease >> PREFIX_SHIFT == LEASE_PREFIX
-}
-
 /// The id of the lease that stores an alarm.
 pub(crate) fn lease_of(alarm: &AlarmMember) -> u64 {
-    let member = alarm.member_id << 1 & ((1 << PREFIX_SHIFT) - 1);
-    LEASE_PREFIX << PREFIX_SHIFT | member | u64::from(alarm.alarm() == AlarmType::Corrupt)
+    let member = alarm.member_id << 1 & ((1 << ALARM_PREFIX_SHIFT) - 1);
+    ALARM_LEASE_PREFIX << ALARM_PREFIX_SHIFT
+        | member
+        | u64::from(alarm.alarm() == AlarmType::Corrupt)
 }
 
 /// The alarms that clients have raised.
@@ -106,6 +102,16 @@ impl AlarmGate {
         if is_blocked { Err(error::no_space()) } else { Ok(()) }
     }
 
+    /// A fact for each kind of alarm that blocks writes.
+    pub(crate) fn facts(&self) -> impl Iterator<Item = Fact> {
+        let alarms = [
+            (&self.corrupt, FactKind::CorruptAlarm, "ALARM CORRUPT: a client has raised it"),
+            (&self.no_space, FactKind::NoSpaceAlarm, "ALARM NOSPACE: a client has raised it"),
+        ];
+        let raised = alarms.into_iter().filter(|(is_raised, ..)| is_raised.load(Ordering::Relaxed));
+        raised.map(|(_is_raised, kind, detail)| kind.fact(detail))
+    }
+
     /// Reads the alarms after a change. This node may get the response to a write before it has
     /// applied the write itself.
     pub(crate) async fn catch_up(&self, deadline: Instant) {
@@ -133,6 +139,8 @@ pub(crate) async fn refresh_periodically(gate: Weak<AlarmGate>) {
 
 #[cfg(test)]
 mod tests {
+    use mainstay_etcd_protocol::convert::is_alarm;
+
     use super::*;
     use std::collections::BTreeSet;
 

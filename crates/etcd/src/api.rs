@@ -53,21 +53,35 @@ pub struct EtcdApi {
 impl EtcdApi {
     /// Creates the API on top of `service`; `consensus` serves only to read the alarms. Watchers
     /// that request progress notifications get them every `progress_interval`. The URLs of peers
-    /// begin with `peer_scheme`, `http` or `https`.
+    /// begin with `peer_scheme`, `http` or `https`. `request_bytes_max` lowers the size of a write
+    /// below what the settings allow.
     #[must_use]
     pub fn new(
         service: Service,
         consensus: Consensus,
         progress_interval: Duration,
         peer_scheme: &'static str,
+        request_bytes_max: Option<u64>,
     ) -> Self {
         let gate = Arc::new(AlarmGate::new(consensus));
         let weak = Arc::downgrade(&gate);
         mainstay_world::spawn_restarted("etcd-alarms", move || refresh_periodically(weak.clone()));
-        let state = Arc::new(ApiState::new(service, gate, progress_interval, peer_scheme));
+        let state = Arc::new(ApiState::new(
+            service,
+            gate,
+            progress_interval,
+            peer_scheme,
+            request_bytes_max,
+        ));
         let router = GrpcRouter::new(Arc::clone(&state));
         let gateway = Gateway::new(router.clone());
         Self { state, router, gateway, client_requests: Arc::default() }
+    }
+
+    /// The facts of [`Service::facts`], of the alarms that clients have raised, and of a shutdown.
+    #[must_use]
+    pub fn facts(&self) -> Vec<mainstay_diagnosis::Fact> {
+        self.state.facts()
     }
 
     /// Whether a request belongs to this API, by its content type or its path.
@@ -77,6 +91,12 @@ impl EtcdApi {
         Gateway::matches(path)
             || is_grpc(request)
             || CALLS.iter().any(|call| path.starts_with(call))
+    }
+
+    /// Whether a request for `path` goes to the JSON gateway, whatever its content type is.
+    #[must_use]
+    pub fn is_gateway_path(path: &str) -> bool {
+        Gateway::matches(path)
     }
 
     /// Handles one request of `client`.

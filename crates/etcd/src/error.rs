@@ -152,6 +152,9 @@ pub(crate) fn from_service(error: ServiceError) -> Status {
         ServiceError::OutcomeUnknown { .. } | ServiceError::ReadTimeout => timed_out(),
         // A code that clients do not retry.
         ServiceError::ResponseLost { .. } => Status::data_loss(format!("etcdserver: {error}")),
+        ServiceError::ValueUnreadable(ref value) if value.lost_key.is_some() => {
+            Status::data_loss(format!("etcdserver: {error}"))
+        }
         ServiceError::SnapshotFailed(_) | ServiceError::ValueUnreadable(_) => {
             Status::unavailable(format!("etcdserver: {error}"))
         }

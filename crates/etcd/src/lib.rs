@@ -14,9 +14,6 @@
 //! | `services` | the handlers, one module for each of etcd's services |
 //! | `convert`, `error` | etcd's messages and errors to and from those of the store |
 //! | `alarms` | the alarms that clients raise |
-//! | `db_file` | etcd's database file: written for snapshots, read by [`SavedDatabase`] |
-//! | [`data_dir`] | recognises and converts etcd's data directory |
-//! | [`import`] | a client that copies a running etcd into a cluster |
 //!
 //! Invariants: the API writes to the store only through [`mainstay_service::Service`]. Its one rule
 //! of its own is that a client's alarm blocks writes through this API. Errors have the codes and
@@ -28,27 +25,18 @@
 mod alarms;
 mod api;
 mod convert;
-pub mod data_dir;
-mod db_file;
 mod error;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 mod gateway;
 mod grpc;
-pub mod import;
 mod router;
-mod sabotage;
 mod services;
 mod state;
 mod version;
 
 pub use api::EtcdApi;
-pub use db_file::reader::{
-    SavedDatabase, SavedDatabaseError,
-    users::{SnapshotRole, SnapshotUser, SnapshotUsersAndRoles},
-};
 pub use grpc::fast_path::EtcdResponseBody;
-pub use mainstay_bbolt::FileBytes as DatabaseSource;
 pub use router::CallCounts;
 pub use router::client_versions::ClientRequestCount;
 pub use version::{ETCD_VERSION, STORAGE_VERSION};

@@ -8,5 +8,4 @@ pub(crate) mod kv;
 pub(crate) mod lease;
 pub(crate) mod lock;
 pub(crate) mod maintenance;
-pub(crate) mod wait_queue;
 pub(crate) mod watch;

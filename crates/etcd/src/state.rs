@@ -9,14 +9,15 @@ use std::{
 };
 
 use mainstay_consensus::ReadOnlyReason;
-use mainstay_etcd_protocol::etcdserverpb::ResponseHeader;
+use mainstay_diagnosis::{Fact, FactKind};
+use mainstay_etcd_migration::cluster_id;
+use mainstay_etcd_protocol::{convert::signed, etcdserverpb::ResponseHeader};
 use mainstay_service::{Access, Authorized, RequestContext, Service};
 use tokio::sync::watch;
 use tonic::Status;
 
 use crate::{
     alarms::{AlarmGate, StoreSizeEffect},
-    convert::signed,
     error,
 };
 
@@ -27,6 +28,8 @@ pub(crate) struct ApiState {
     pub(crate) progress_interval: Duration,
     /// The scheme of the URLs of peers.
     pub(crate) peer_scheme: &'static str,
+    /// This node's own limit on the size of a write.
+    pub(crate) request_bytes_max: usize,
     /// The ids of the cluster and of this member; 0 until the cluster exists.
     cluster_id: AtomicU64,
     member_id: AtomicU64,
@@ -40,11 +43,15 @@ impl ApiState {
         alarm_gate: Arc<AlarmGate>,
         progress_interval: Duration,
         peer_scheme: &'static str,
+        request_bytes_max: Option<u64>,
     ) -> Self {
         Self {
             service,
             progress_interval,
             peer_scheme,
+            request_bytes_max: request_bytes_max
+                .and_then(|max| max.try_into().ok())
+                .unwrap_or(usize::MAX),
             cluster_id: AtomicU64::new(0),
             member_id: AtomicU64::new(0),
             stopping: watch::Sender::new(false),
@@ -71,12 +78,24 @@ impl ApiState {
             return (cluster_id, self.member_id.load(Ordering::Acquire));
         }
         let status = self.service.public_status();
-        // Both ids are final once the node is in a cluster.
-        if status.cluster_id != 0 {
-            self.member_id.store(status.node_id, Ordering::Release);
-            self.cluster_id.store(status.cluster_id, Ordering::Release);
-        }
-        (status.cluster_id, status.node_id)
+        let Some(removed) = self.service.removed_ids().filter(|_ids| status.cluster_id != 0) else {
+            return (status.cluster_id, status.node_id);
+        };
+        // Both ids are final once the node has the state of a cluster.
+        let cluster_id = cluster_id::for_clients(status.cluster_id, &removed);
+        self.member_id.store(status.node_id, Ordering::Release);
+        self.cluster_id.store(cluster_id, Ordering::Release);
+        (cluster_id, status.node_id)
+    }
+
+    /// The facts that say what this node can serve.
+    pub(crate) fn facts(&self) -> Vec<Fact> {
+        let mut facts = self.service.facts();
+        facts.extend(self.alarm_gate.facts());
+        facts.extend(
+            self.is_stopping().then(|| FactKind::Stopping.fact("this node is shutting down")),
+        );
+        facts
     }
 
     /// Whether a leader is known.

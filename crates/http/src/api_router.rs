@@ -68,7 +68,7 @@ impl ApiRouter {
             methods = methods.merge(router);
             allow += declaration.method.as_str();
             allow += if declaration.method == Method::GET { ", HEAD, " } else { ", " };
-            self.declarations.push((path.to_owned(), declaration));
+            self.declarations.push((path.replace("{*", "{"), declaration));
         }
         self.router = self.router.route(path, allowing(methods, &(allow + "OPTIONS")));
         self
@@ -95,10 +95,7 @@ impl ApiRouter {
 }
 
 /// Serves `OPTIONS`, and refuses the methods that `methods` lacks.
-pub(crate) fn allowing(
-    methods: MethodRouter<SharedState>,
-    allow: &str,
-) -> MethodRouter<SharedState> {
+pub fn allowing(methods: MethodRouter<SharedState>, allow: &str) -> MethodRouter<SharedState> {
     let allow = HeaderValue::from_str(allow).expect("methods are tokens");
     methods.fallback(async move |method: Method| match method {
         Method::OPTIONS => response::options(HeaderMap::new(), allow).into_response(),

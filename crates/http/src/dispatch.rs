@@ -23,11 +23,11 @@ use mainstay_world::{BoxFuture, Instant};
 use tower::ServiceExt as _;
 
 use crate::{
-    console::{self, Console},
     dry_run,
     extract::{RequestInfo, query},
     fast_path,
     origin_policy::OriginPolicy,
+    port_policy::PortPolicy,
     problem::Problem,
     request_body::RequestBody,
     response::{self, ResponseRevision},
@@ -40,11 +40,26 @@ use crate::{
 const LABELLED_WITH_SLASH: [&str; 6] =
     ["/health", "/health/live", "/health/ready", "/livez", "/readyz", "/version"];
 
+/// The pages for browsers.
+pub struct Pages {
+    /// Their routes.
+    pub router: Router<crate::state::SharedState>,
+    /// Responds to a request that reaches no handler.
+    pub refuse: Refuse,
+}
+
+type Refuse = fn(axum::extract::Request, Problem) -> BoxFuture<'static, axum::response::Response>;
+
+/// Marks a request from whose path the dispatcher has removed a slash.
+#[derive(Clone, Copy)]
+pub struct TrailingSlash;
+
 /// Responds to the requests of a running node.
 pub struct Dispatcher {
     pub(crate) state: Arc<AppState>,
     router: Router,
     web_pages: OriginPolicy,
+    pub(crate) ports: PortPolicy,
     etcd_counts: Arc<RouteCounts>,
     key_counts: Arc<RouteCounts>,
 }
@@ -52,19 +67,26 @@ pub struct Dispatcher {
 impl Dispatcher {
     /// The dispatcher to all routes.
     #[must_use]
-    pub fn new(state: Arc<AppState>, console: Arc<Console>, web_pages: OriginPolicy) -> Arc<Self> {
-        let router = routes::routes(console::routes())
+    pub fn new(
+        state: Arc<AppState>,
+        pages: Pages,
+        web_pages: OriginPolicy,
+        ports: PortPolicy,
+    ) -> Arc<Self> {
+        let Pages { router, refuse } = pages;
+        let router = routes::routes(router)
             .router
-            .fallback(async |request: axum::extract::Request| {
+            .fallback(async move |request: axum::extract::Request| {
                 let problem = Problem::unknown_route(request.uri().path());
-                console::refuse(request, problem).await
+                refuse(request, problem).await
             })
-            .layer(Extension(console))
-            .layer(from_fn(report_matched_path))
+            .layer(from_fn(move |path, request, next| {
+                report_matched_path(refuse, path, request, next)
+            }))
             .with_state(Arc::clone(&state));
         let etcd_counts = state.requests.route("etcd".to_owned());
         let key_counts = state.requests.route(fast_path::PATH.to_owned());
-        Arc::new(Self { state, router, web_pages, etcd_counts, key_counts })
+        Arc::new(Self { state, router, web_pages, ports, etcd_counts, key_counts })
     }
 
     /// Responds to one request of `client`.
@@ -150,7 +172,7 @@ impl Dispatcher {
         let had_slash = remove_trailing_slash(request.uri_mut());
         request.extensions_mut().insert(arrival);
         if had_slash {
-            request.extensions_mut().insert(console::TrailingSlash);
+            request.extensions_mut().insert(TrailingSlash);
         }
         if let Some(problem) = refusal {
             request.extensions_mut().insert(problem);
@@ -176,12 +198,13 @@ impl Dispatcher {
 
 /// The outermost layer: hands the path of the route back with the response.
 async fn report_matched_path(
+    refuse: Refuse,
     path: Option<MatchedPath>,
     mut request: axum::extract::Request,
     next: Next,
 ) -> axum::response::Response {
     let response = match request.extensions_mut().remove::<Problem>() {
-        Some(refusal) => console::refuse(request, refusal).await,
+        Some(refusal) => refuse(request, refusal).await,
         None => next.run(request).await,
     };
     (path.map(Extension), response).into_response()
@@ -206,7 +229,7 @@ fn remove_trailing_slash(uri: &mut Uri) -> bool {
 
 /// The response to `HEAD`: that to `GET` without its body. hyper removes the body with HTTP/1.1,
 /// but not with HTTP/2, where it would be an error (RFC 9110, section 9.3.2).
-fn without_body(mut response: Response<Body>) -> Response<Body> {
+pub(crate) fn without_body(mut response: Response<Body>) -> Response<Body> {
     let has_length =
         !matches!(response.status(), StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED)
             && !response.headers().contains_key(CONTENT_LENGTH);

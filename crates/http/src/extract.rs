@@ -3,7 +3,9 @@
 
 pub(crate) mod context;
 mod json;
+pub(crate) mod lock;
 pub(crate) mod query;
+pub(crate) mod raw_plus;
 
 use std::{marker::PhantomData, net::SocketAddr};
 
@@ -36,7 +38,7 @@ pub(crate) type StoreResult<T> = Result<(ResponseRevision, Json<T>), Problem>;
 
 /// What is known about a request before it is routed; one of its extensions.
 #[derive(Debug, Clone)]
-pub(crate) struct RequestInfo {
+pub struct RequestInfo {
     pub(crate) client: SocketAddr,
     pub(crate) started: Instant,
     /// Whether the node was stopping then.
@@ -45,23 +47,20 @@ pub(crate) struct RequestInfo {
 }
 
 impl RequestInfo {
-    pub(crate) fn of(extensions: &http::Extensions) -> &Self {
+    /// That of the request with these extensions.
+    pub fn of(extensions: &http::Extensions) -> &Self {
         extensions.get().expect("the dispatcher adds it to every request")
     }
 
     /// The context of the request.
-    pub(crate) fn context(
-        &self,
-        priority: Priority,
-        head: &Parts,
-    ) -> Result<RequestContext, Problem> {
+    pub fn context(&self, priority: Priority, head: &Parts) -> Result<RequestContext, Problem> {
         let context = context::read(self.client, self.started, priority, head)?;
         Ok(RequestContext { dry_run: self.dry_run, ..context })
     }
 }
 
 /// The request context. Its priority is that of the route's layer, and urgent without one.
-pub(crate) struct Context(pub(crate) RequestContext);
+pub struct Context(pub RequestContext);
 
 impl<S: Sync> FromRequestParts<S> for Context {
     type Rejection = Problem;
@@ -73,7 +72,7 @@ impl<S: Sync> FromRequestParts<S> for Context {
 }
 
 /// The parameters in the path.
-pub(crate) struct Path<T>(pub(crate) T);
+pub struct Path<T>(pub T);
 
 impl<T: DeserializeOwned + Send, S: Send + Sync> FromRequestParts<S> for Path<T> {
     type Rejection = Problem;
@@ -102,7 +101,7 @@ fn bad_path(rejection: &PathRejection) -> Problem {
 }
 
 /// The query parameters; see [`query`].
-pub(crate) struct Query<T>(pub(crate) T);
+pub struct Query<T>(pub T);
 
 impl<T: DeserializeOwned, S: Sync> FromRequestParts<S> for Query<T> {
     type Rejection = Problem;

@@ -1,7 +1,8 @@
 //! `GET`, `PUT` and `DELETE` of one key, which are nearly all of the traffic.
 //!
 //! An unconditional write is a single command. A conditional one is a transaction that compares and
-//! writes, or reads the key if the condition fails, to report its state.
+//! writes, or reads the key if the condition fails, to report its state. The header
+//! `Mainstay-If-Lock` is a further condition.
 
 mod conditional_requests;
 
@@ -17,7 +18,7 @@ use mainstay_kv::{
     Compare, Delete, KeyRange, KeyValue, Operand, Operation, OperationOutcome, Put, RangeQuery,
     Relation, Txn,
 };
-use mainstay_service::{Access, Consistency, Priority, RequestContext};
+use mainstay_service::{Access, Consistency, LockGuard, Priority, RequestContext};
 use mainstay_world::BoxFuture;
 use serde::Deserialize;
 
@@ -26,6 +27,7 @@ use crate::{
     body_reader::SMALL_BODY_BYTES_MAX,
     extract::{
         RequestInfo,
+        lock::IfLock,
         query::{self, Base64Bytes, percent_decode},
     },
     problem::Problem,
@@ -105,22 +107,19 @@ pub(crate) fn respond<'a>(
     if arrival.is_stopping {
         return Err(Problem::shutting_down());
     }
-    let (head, body) = request.into_parts();
-    let priority = if head.method.is_safe() { Priority::Read } else { Priority::Write };
+    let (mut head, body) = request.into_parts();
+    let (priority, IfLock(guard)) = if head.method.is_safe() {
+        (Priority::Read, IfLock(None))
+    } else {
+        (Priority::Write, IfLock::take(&mut head.headers)?)
+    };
     let context = arrival.context(priority, &head)?;
     let raw_key = head.uri.path().strip_prefix(PREFIX).unwrap_or_default();
     Ok(match head.method {
         Method::PUT => {
             let PutQuery { key_base64, lease } = query::parse(&head)?;
             let key = key(raw_key, key_base64)?;
-            Box::pin(put(
-                state,
-                context,
-                key,
-                lease,
-                WritePrecondition::of_write(&head.headers)?,
-                body,
-            ))
+            Box::pin(put(state, context, key, lease, Conditions::of(&head.headers, guard)?, body))
         }
         Method::GET | Method::HEAD => {
             let GetQuery { key_base64, revision, consistency } = query::parse(&head)?;
@@ -131,7 +130,7 @@ pub(crate) fn respond<'a>(
         Method::DELETE => {
             let DeleteQuery { key_base64 } = query::parse(&head)?;
             let key = key(raw_key, key_base64)?;
-            Box::pin(delete(state, context, key, WritePrecondition::of_write(&head.headers)?))
+            Box::pin(delete(state, context, key, Conditions::of(&head.headers, guard)?))
         }
         Method::OPTIONS => Box::pin(ready(Ok(response::options(state.port.headers.now(), ALLOW)))),
         ref other => return Err(Problem::method_not_allowed(other, ALLOW)),
@@ -206,7 +205,7 @@ async fn put(
     context: RequestContext,
     key: Bytes,
     lease: u64,
-    condition: Option<WritePrecondition>,
+    conditions: Option<Conditions>,
     body: RequestBody,
 ) -> HandlerResult {
     if body.size_hint().upper().is_none_or(|len| len > SMALL_BODY_BYTES_MAX as u64) {
@@ -217,22 +216,15 @@ async fn put(
     let value = state.port.bodies.read(body, usize::try_from(limit).unwrap_or(usize::MAX));
     let value = value.await.map_err(|problem| problem.of_setting("value_bytes_max"))?;
     let put = Put { key, value: Some(value), lease: Some(lease), want_previous: false };
-    let (revision, created, repeated) = match condition {
+    let (revision, created, repeated) = match conditions {
         None => {
             let written = state.service.put(&context, put).await?;
             (written.revision, written.outcome.created, written.repeated)
         }
-        Some(condition) => {
-            let key = put.key.clone();
-            let txn = conditional(condition, key, Operation::Put(put));
-            let written = state.service.txn(&context, Consistency::Linearizable, txn).await?;
-            let created = match single(written.outcome.operations) {
-                Some(OperationOutcome::Put(outcome)) => outcome.created,
-                other => {
-                    return Err(condition_failed(condition, other).repeated(written.repeated));
-                }
-            };
-            (written.revision, created, written.repeated)
+        Some(conditions) => {
+            let writing = conditions.run(state, &context, put.key.clone(), Operation::Put(put));
+            let (revision, outcome, repeated) = Box::pin(writing).await?;
+            (revision, matches!(outcome, OperationOutcome::Put(put) if put.created), repeated)
         }
     };
     let content = Written { revision, created };
@@ -243,29 +235,68 @@ async fn delete(
     state: &AppState,
     context: RequestContext,
     key: Bytes,
-    condition: Option<WritePrecondition>,
+    conditions: Option<Conditions>,
 ) -> HandlerResult {
     let delete = Delete { range: KeyRange::key(key), want_previous: false };
-    let (revision, deleted, repeated) = match condition {
+    let (revision, deleted, repeated) = match conditions {
         None => {
             let written = state.service.delete(&context, delete).await?;
             (written.revision, written.outcome.deleted, written.repeated)
         }
-        Some(condition) => {
+        Some(conditions) => {
             let key = delete.range.start.clone();
-            let txn = conditional(condition, key, Operation::Delete(delete));
-            let written = state.service.txn(&context, Consistency::Linearizable, txn).await?;
-            let deleted = match single(written.outcome.operations) {
-                Some(OperationOutcome::Deleted(outcome)) => outcome.deleted,
-                other => {
-                    return Err(condition_failed(condition, other).repeated(written.repeated));
-                }
-            };
-            (written.revision, deleted, written.repeated)
+            let writing = conditions.run(state, &context, key, Operation::Delete(delete));
+            let (revision, outcome, repeated) = Box::pin(writing).await?;
+            let has_deleted = matches!(outcome, OperationOutcome::Deleted(it) if it.deleted > 0);
+            (revision, has_deleted.into(), repeated)
         }
     };
     let content = Deleted { deleted, revision };
     Ok(response::repeated(response::json(state.port.headers.at(revision), &content), repeated))
+}
+
+/// What has to hold for a write; at least one of the two.
+struct Conditions {
+    of_key: Option<WritePrecondition>,
+    guard: Option<Box<LockGuard>>,
+}
+
+impl Conditions {
+    fn of(headers: &HeaderMap, guard: Option<Box<LockGuard>>) -> Result<Option<Self>, Problem> {
+        let of_key = WritePrecondition::of_write(headers)?;
+        Ok((of_key.is_some() || guard.is_some()).then_some(Self { of_key, guard }))
+    }
+
+    /// Runs `operation` on `key` if they hold. Returns the revision, the outcome, and whether that
+    /// is repeated.
+    async fn run(
+        self,
+        state: &AppState,
+        context: &RequestContext,
+        key: Bytes,
+        operation: Operation,
+    ) -> Result<(u64, OperationOutcome, bool), Problem> {
+        let txn = match self.of_key {
+            Some(condition) => conditional(condition, key, operation),
+            None => Txn { compares: Vec::new(), success: vec![operation], failure: Vec::new() },
+        };
+        let (service, consistency) = (&state.service, Consistency::Linearizable);
+        let mut done = match &self.guard {
+            None => service.txn(context, consistency, txn).await?,
+            Some(guard) => service.guarded_txn(context, consistency, guard, txn).await?,
+        };
+        match (done.outcome.operations.pop(), self.of_key) {
+            (Some(outcome), _) if done.outcome.succeeded => {
+                Ok((done.revision, outcome, done.repeated))
+            }
+            (found, Some(condition)) => {
+                Err(condition_failed(condition, found).repeated(done.repeated))
+            }
+            (_, None) => {
+                Err(Problem::outcome_unknown("the leader returned no outcome of the write"))
+            }
+        }
+    }
 }
 
 /// A transaction that runs `operation` if the condition holds, and otherwise reads the key.
@@ -286,10 +317,6 @@ fn conditional(condition: WritePrecondition, key: Bytes, operation: Operation) -
             ..RangeQuery::new(KeyRange::key(key))
         })],
     }
-}
-
-fn single(mut operations: Vec<OperationOutcome>) -> Option<OperationOutcome> {
-    operations.pop()
 }
 
 /// The error of a failed condition; `found` is the result of the failure branch.

@@ -1,10 +1,10 @@
-//! The client port of a node: connections, the native API, probes, metrics and the console.
+//! The client port of a node: connections, the native API, probes and metrics.
 //!
 //! ```text
 //! server --> dispatch --+--> mainstay_etcd       gRPC and its JSON gateway
 //!                       +--> fast_path           /v1/kv/{key}
 //!                       +--> axum --+--> routes  store, administration, health
-//!                                   +--> console
+//!                                   +--> Pages   of mainstay_console
 //! ```
 //!
 //! axum is called as a tower service, so it owns no socket, task or clock. Handlers take the
@@ -13,19 +13,21 @@
 //! its JSON is defined in `mainstay_api`.
 //!
 //! `server` has the listener and the connections, `probe_listener` the separate port for probes.
+//! `port_policy` says which listener serves what.
 //! This crate makes no decisions about the store: it calls `mainstay_service`.
 //!
 //! Start reading at `dispatch.rs`, then `routes.rs`.
 
 mod api_router;
 mod body_reader;
-mod console;
 mod dispatch;
 mod dry_run;
+mod examiner;
 mod extract;
 mod fast_path;
 pub mod json_writer;
 mod origin_policy;
+mod port_policy;
 mod probe_listener;
 mod problem;
 mod request_body;
@@ -37,9 +39,15 @@ mod server;
 mod site_drain;
 mod state;
 
-pub use console::Console;
-pub use dispatch::Dispatcher;
+pub use api_router::allowing;
+pub use dispatch::{Dispatcher, Pages, TrailingSlash};
+pub use examiner::{Examined, Examiner};
+pub use extract::{Context, Path, Query, RequestInfo, query::percent_decode};
 pub use origin_policy::OriginPolicy;
+pub use port_policy::PortPolicy;
 pub use probe_listener::ProbeListener;
-pub use server::{Server, connection::Connections, starting::reject_while_starting};
-pub use state::{AppState, ArchiveAccess, ClientPortState};
+pub use problem::Problem;
+pub use server::{
+    Server, connection::Connections, http_listener::http_listener, starting::reject_while_starting,
+};
+pub use state::{AppState, ArchiveAccess, ClientPortState, SharedState};

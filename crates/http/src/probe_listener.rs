@@ -22,8 +22,13 @@ use mainstay_world::{BoxFuture, Listener, Stream, restarted, sleep, timeout};
 use tokio::sync::{Mutex, watch};
 
 use crate::{
-    dispatch::Dispatcher, problem::Problem, request_body::RequestBody, response,
-    response_body::Body, server::starting::starting_problem,
+    dispatch::Dispatcher,
+    port_policy::{METRICS, STATUS, is_below},
+    problem::Problem,
+    request_body::RequestBody,
+    response,
+    response_body::Body,
+    server::starting::starting_problem,
 };
 
 /// The most open connections. A further one replaces the oldest, so that silent clients cannot
@@ -41,9 +46,6 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// The routes that need no running node, with those below them.
 const LIVENESS: [&str; 2] = ["/livez", "/health/live"];
-
-/// All routes but `/metrics`, with those below them.
-const STATUS: [&str; 4] = ["/livez", "/readyz", "/health", "/version"];
 
 /// The listener for probes and metrics.
 pub struct ProbeListener {
@@ -136,7 +138,7 @@ impl ProbeListener {
         let refused = |detail| {
             Err(Problem::new(StatusCode::NOT_FOUND, "unknown_route", "Not on this port", detail))
         };
-        let is_metrics = is_below(path, &["/metrics"]);
+        let is_metrics = is_below(path, &METRICS);
         if is_metrics && !self.serves_metrics {
             refused("metrics_access is users, and this port accepts none; ask the client port")
         } else if !is_metrics && !is_below(path, &STATUS) {
@@ -147,12 +149,6 @@ impl ProbeListener {
             Ok(())
         }
     }
-}
-
-/// Whether `path` is one of `routes`, or below one.
-fn is_below(path: &str, routes: &[&str]) -> bool {
-    let mut rests = routes.iter().filter_map(|route| path.strip_prefix(route));
-    rests.any(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
 #[cfg(test)]

@@ -16,24 +16,36 @@ use mainstay_kv::{AuthRefusal, ImportRefusal, QueryError, Refusal};
 use mainstay_monitoring::PlannedRefusal;
 use mainstay_service::{Denied, Limit, ServiceError};
 use mainstay_world::whole_ms;
+use serde::Serialize;
+use serde_json::{Map, Value};
 
 use crate::{json_writer, response, response_body::Body};
 
 /// The response to a failed request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Problem(Box<ProblemDetails>);
+pub struct Problem(Box<ProblemDetails>);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct ProblemDetails {
     document: mainstay_api::Problem,
+    /// Further members of the document.
+    members: Map<String, Value>,
     allow: Option<HeaderValue>,
     /// Whether this repeats the response to an earlier request.
     repeated: bool,
 }
 
+#[derive(Serialize)]
+struct Extended<'a> {
+    #[serde(flatten)]
+    document: &'a mainstay_api::Problem,
+    #[serde(flatten)]
+    members: Map<String, Value>,
+}
+
 impl Problem {
     /// An error without an effect.
-    pub(crate) fn new(
+    pub fn new(
         status: StatusCode,
         code: &'static str,
         title: &'static str,
@@ -54,11 +66,16 @@ impl Problem {
             reason: None,
             compact_revision: None,
         };
-        Self(Box::new(ProblemDetails { document, allow: None, repeated: false }))
+        Self(Box::new(ProblemDetails {
+            document,
+            members: Map::new(),
+            allow: None,
+            repeated: false,
+        }))
     }
 
     /// A malformed request.
-    pub(crate) fn bad_request(code: &'static str, detail: impl Into<String>) -> Self {
+    pub fn bad_request(code: &'static str, detail: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, code, "The request cannot be understood", detail)
     }
 
@@ -85,7 +102,7 @@ impl Problem {
     }
 
     /// A path without a route.
-    pub(crate) fn unknown_route(path: &str) -> Self {
+    pub fn unknown_route(path: &str) -> Self {
         // As from a base URL with a trailing slash.
         let detail = if path.starts_with("//") {
             let plain = format!("/{}", path.trim_matches('/'));
@@ -162,6 +179,20 @@ impl Problem {
         self
     }
 
+    /// Adds the fields of `content` to the document.
+    pub(crate) fn with_members(mut self, content: &impl Serialize) -> Self {
+        if let Ok(Value::Object(members)) = serde_json::to_value(content) {
+            self.0.members = members;
+        }
+        self
+    }
+
+    /// For a request of several steps, of which earlier ones may have taken effect.
+    pub(crate) fn after_earlier_steps(mut self, detail: String) -> Self {
+        (self.0.document.took_effect, self.0.document.detail) = (TookEffect::Unknown, detail);
+        self
+    }
+
     /// Marks the repeated response to an earlier request.
     pub(crate) fn repeated(mut self, repeated: bool) -> Self {
         self.0.repeated = repeated;
@@ -183,18 +214,19 @@ impl Problem {
 
     /// The code by which programs recognise the problem.
     #[cfg(test)]
-    pub(crate) fn code(&self) -> &str {
+    pub fn code(&self) -> &str {
         &self.0.document.code
     }
 
-    pub(crate) fn detail(&self) -> &str {
+    /// Its detail.
+    pub fn detail(&self) -> &str {
         &self.0.document.detail
     }
 
     /// The response, with the common `headers`.
     pub(crate) fn respond(self, mut headers: HeaderMap) -> Response<Body> {
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/problem+json"));
-        let ProblemDetails { document, allow, repeated } = *self.0;
+        let ProblemDetails { document, members, allow, repeated } = *self.0;
         if document.status == StatusCode::UNAUTHORIZED.as_u16() {
             // This header makes browsers prompt for a name and a password.
             headers.insert(WWW_AUTHENTICATE, HeaderValue::from_static("Basic realm=\"mainstay\""));
@@ -206,7 +238,12 @@ impl Problem {
         if let Some(allow) = allow {
             headers.insert(ALLOW, allow);
         }
-        let mut response = Response::new(Body::full(json_writer::to_bytes(&document)));
+        let body = if members.is_empty() {
+            json_writer::to_bytes(&document)
+        } else {
+            json_writer::to_bytes(&Extended { document: &document, members })
+        };
+        let mut response = Response::new(Body::full(body));
         *response.status_mut() =
             StatusCode::from_u16(document.status).expect("it was made from a status code");
         *response.headers_mut() = headers;
@@ -277,9 +314,13 @@ impl From<ServiceError> for Problem {
                 let title = "No snapshot was taken";
                 Self::new(StatusCode::SERVICE_UNAVAILABLE, "snapshot_failed", title, detail)
             }
-            ServiceError::ValueUnreadable(_) => {
+            ServiceError::ValueUnreadable(value) => {
                 let title = "A value cannot be read on this node";
-                Self::new(StatusCode::SERVICE_UNAVAILABLE, "value_unreadable", title, detail)
+                let status = match value.lost_key {
+                    Some(_) => StatusCode::INTERNAL_SERVER_ERROR,
+                    None => StatusCode::SERVICE_UNAVAILABLE,
+                };
+                Self::new(status, "value_unreadable", title, detail)
             }
             ServiceError::ReadTimeout => {
                 let title = "Not answered in time";

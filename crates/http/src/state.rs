@@ -6,13 +6,18 @@ use std::sync::{
 };
 
 use mainstay_consensus::Consensus;
-use mainstay_disaster_recovery::{Archiver, Sites};
+use mainstay_disaster_recovery::{Archiver, PairHandle, Sites};
 use mainstay_etcd::EtcdApi;
 use mainstay_monitoring::{Metrics, MonitoredNode, Reliability, RequestCounters};
-use mainstay_service::{Service, request_limits::BodyBudget};
+use mainstay_service::{
+    Access, Authorized, Denied, Identity, RequestContext, Service, request_limits::BodyBudget,
+};
 use tokio::sync::Notify;
 
-use crate::{body_reader::BodyReader, response_headers::ResponseHeaders, site_drain::SiteDrain};
+use crate::{
+    body_reader::BodyReader, examiner::Examiner, problem::Problem,
+    response_headers::ResponseHeaders, site_drain::SiteDrain,
+};
 
 /// The state that all routes share.
 pub struct AppState {
@@ -30,14 +35,18 @@ pub struct AppState {
     pub reliability: Arc<Reliability>,
     /// The site and its archive, if this node has one.
     pub sites: Option<Sites>,
+    /// The stored rules of the archive and of the pair.
+    pub pair: PairHandle,
     /// How the archive is reached, if this node has one.
     pub archive: Option<ArchiveAccess>,
+    /// Asks the members for their reports, for the doctor and the console.
+    pub examiner: Examiner,
     /// What only the client port needs.
     pub port: ClientPortState,
 }
 
 /// The state as axum passes it to handlers.
-pub(crate) type SharedState = Arc<AppState>;
+pub type SharedState = Arc<AppState>;
 
 /// What another process needs to know to read the archive of a node.
 pub struct ArchiveAccess {
@@ -80,8 +89,39 @@ impl AppState {
         MonitoredNode { reliability, service, consensus, requests, etcd, sites: sites.as_ref() }
     }
 
+    /// Admits every user to the state of the deployment.
+    ///
+    /// # Errors
+    /// The request has no user, although authentication is enabled.
+    pub async fn authorize_viewer<'a>(
+        &'a self,
+        context: &'a RequestContext,
+    ) -> Result<Authorized<'a>, Problem> {
+        // The service would first wait for a leader, which delays the login when there is none.
+        if context.identity == Identity::Anonymous && self.service.is_auth_enabled() {
+            return Err(Denied::NoUser.into());
+        }
+        Ok(self.service.authorize(context, "console", Access::Status).await?)
+    }
+
+    /// Reads the body of a form or another small request.
+    ///
+    /// # Errors
+    /// It is too large, or does not arrive.
+    pub async fn read_small_body(&self, body: axum::body::Body) -> Result<bytes::Bytes, Problem> {
+        self.port.bodies.read(body, crate::body_reader::SMALL_BODY_BYTES_MAX).await
+    }
+
     pub(crate) fn archiver(&self) -> Option<&Archiver> {
         self.sites.as_ref().map(Sites::archiver)
+    }
+
+    /// Adds to `backup` what only the configuration knows.
+    pub(crate) fn add_archive_access(&self, backup: &mut mainstay_api::Backup) {
+        if let Some(archive) = &self.archive {
+            backup.url = Some(archive.url.clone());
+            backup.keys.clone_from(&archive.key_names);
+        }
     }
 
     pub(crate) fn is_stopping(&self) -> bool {

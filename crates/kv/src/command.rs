@@ -1,7 +1,8 @@
 //! The store's commands, as they are sent and as they are stored in the log.
 //!
-//! The order of variants and fields is part of the log's format. New variants are added at the end,
-//! together with the lowest replicated format in which they may be proposed.
+//! The order of variants and fields is part of the log's format. The client exports this module, so
+//! its enums get no variants. A new command is added at the end of [`SiteCommand`] or
+//! [`AuthCommand`], together with the lowest replicated format in which it may be proposed.
 
 pub(crate) mod duplicate_keys;
 pub(crate) mod envelope;
@@ -12,7 +13,13 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use self::import::{Import, split_compaction};
-use crate::{auth::AuthCommand, query::RangeQuery, settings::Settings, site::SiteCommand};
+use crate::{
+    auth::AuthCommand,
+    pair::PAIR_FORMAT,
+    query::RangeQuery,
+    settings::{SettingValues, Settings},
+    site::SiteCommand,
+};
 
 pub use crate::key_range::{KeyRange, RangeEnd};
 
@@ -34,7 +41,7 @@ pub enum Command {
     },
     /// Grants a lease.
     LeaseGrant {
-        /// The requested id, or 0 to derive one from the sequence.
+        /// The requested id, or 0 to derive one from the entry.
         id: u64,
         /// Time to live in milliseconds; raised to the allowed minimum.
         ttl_ms: u64,
@@ -51,7 +58,8 @@ pub enum Command {
     },
     /// Opens a session of numbered writes; its id is the sequence of this command.
     SessionOpen,
-    /// Replaces the replicated settings; only the first settings of a cluster choose the format.
+    /// Replaces all replicated settings; only the first settings of a cluster choose the format.
+    /// [`Settings::change`] makes the command for a change of some.
     Configure(Settings),
     /// At a standby: applies the next envelope of the primary, its source.
     Replicated {
@@ -74,8 +82,8 @@ pub enum Command {
     Import(Import),
     /// Changes users, roles or permissions; needs format 3.
     Auth(AuthCommand),
-    /// Acts on the cluster's role as primary or standby; needs format 3. Boxed: it is rare and
-    /// large.
+    /// Acts on the cluster's role as primary or standby, or changes rules of both sites; needs
+    /// format 3. Boxed: it is rare and large.
     Site(Box<SiteCommand>),
 }
 
@@ -243,6 +251,30 @@ impl Command {
             | Self::Auth(_)
             | Self::Site(_) => None,
         }
+    }
+}
+
+impl Command {
+    /// The command that changes `values` and no other setting.
+    #[must_use]
+    pub fn change_settings(values: SettingValues) -> Self {
+        Self::Site(Box::new(SiteCommand::ChangeSettings(values)))
+    }
+}
+
+impl Settings {
+    /// The entry that changes `values`. Before [`PAIR_FORMAT`] there is only one that replaces all
+    /// settings, so these must be the ones that it will meet.
+    #[must_use]
+    pub fn change(&self, values: SettingValues) -> Command {
+        if self.format >= PAIR_FORMAT {
+            return Command::change_settings(values);
+        }
+        let mut settings = self.clone();
+        for (name, value) in values {
+            settings.replace(&name, value);
+        }
+        Command::Configure(settings)
     }
 }
 

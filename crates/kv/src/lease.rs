@@ -6,6 +6,8 @@
 //!
 //! Deleting the keys of an ended lease is the caller's task, because it needs a revision.
 
+mod lock_keys;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::Bound,
@@ -14,6 +16,7 @@ use std::{
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64;
 
+use self::lock_keys::LockKeys;
 use crate::{
     key::Key,
     outcome::Refusal,
@@ -46,6 +49,7 @@ pub(crate) struct LeaseTable {
     /// (deadline, id) of every lease.
     deadlines: BTreeSet<(u64, u64)>,
     hash: StateHash,
+    pub(crate) locks: LockKeys,
 }
 
 #[derive(Debug)]
@@ -56,16 +60,16 @@ struct Lease {
 }
 
 impl LeaseTable {
-    /// Grants a lease and returns its id; for id 0 it is derived from `sequence`.
+    /// Grants a lease and returns its id; for id 0 it is derived from `seed`.
     pub(crate) fn grant(
         &mut self,
         id: u64,
         ttl_ms: u64,
         clock_ms: u64,
-        sequence: u64,
+        seed: u64,
     ) -> Result<u64, Refusal> {
         self.check_grant(id, ttl_ms)?;
-        let id = if id == 0 { self.free_id(sequence) } else { id };
+        let id = if id == 0 { self.free_id(seed) } else { id };
         self.insert(id, ttl_ms, clock_ms.saturating_add(ttl_ms));
         Ok(id)
     }
@@ -131,6 +135,9 @@ impl LeaseTable {
         let lease = self.leases.remove(&id)?;
         self.deadlines.remove(&(lease.deadline_ms, id));
         self.hash -= row_hash(id, lease.ttl_ms, lease.deadline_ms);
+        for key in &lease.keys {
+            self.locks.detach(key, id);
+        }
         Some(lease.keys)
     }
 
@@ -193,7 +200,9 @@ impl LeaseTable {
 
     /// Attaches a key to a lease; `None` if the lease does not exist.
     pub(crate) fn attach(&mut self, key: Key, id: u64) -> Option<()> {
-        self.leases.get_mut(&id)?.keys.insert(key);
+        let lease = self.leases.get_mut(&id)?;
+        self.locks.attach(&key, id);
+        lease.keys.insert(key);
         Some(())
     }
 
@@ -201,6 +210,7 @@ impl LeaseTable {
     pub(crate) fn detach(&mut self, key: &Key, id: u64) {
         if let Some(lease) = self.leases.get_mut(&id) {
             lease.keys.remove(key);
+            self.locks.detach(key, id);
         }
     }
 
@@ -246,9 +256,9 @@ impl LeaseTable {
     }
 
     /// A free positive 63-bit id, the same on every replica.
-    fn free_id(&self, sequence: u64) -> u64 {
+    fn free_id(&self, seed: u64) -> u64 {
         (0_u64..)
-            .map(|attempt| xxh3_64(&[sequence.to_le_bytes(), attempt.to_le_bytes()].concat()) >> 1)
+            .map(|attempt| xxh3_64(&[seed.to_le_bytes(), attempt.to_le_bytes()].concat()) >> 1)
             .find(|id| *id != 0 && !self.leases.contains_key(id))
             .expect("there are more ids than leases")
     }

@@ -37,7 +37,9 @@
 //! | `index`, `version_log` | what `mvcc` is made of: a trie of keys, and all versions in order |
 //! | `cold` | values that are in a file of the owner, and how reads get them |
 //! | `lease`, `session`, [`auth`] | the other tables; `session` also has the idempotency keys |
+//! | [`lock_key`] | how the keys of locks are named |
 //! | `settings`, `quota`, `site` | limits, used space, and the role as primary or standby |
+//! | `pair` | the stored rules of an archive and of a pair of sites |
 //! | `state_hash` | the hash by which replicas are compared |
 //!
 //! Start reading at `store/apply.rs`, then `mvcc.rs`.
@@ -49,8 +51,11 @@ mod index;
 mod key;
 mod key_range;
 mod lease;
+pub mod lock_key;
+mod losses;
 mod mvcc;
 pub mod outcome;
+mod pair;
 pub mod query;
 mod quota;
 mod session;
@@ -74,11 +79,15 @@ pub use command::import::{FOLLOW_FORMAT, IMPORT_FORMAT, Import, ImportedLease};
 pub use command::{Command, Compare, Delete, Operand, Operation, Put, Relation, Txn};
 pub use key_range::{KeyRange, RangeEnd};
 pub use lease::{LEASE_TTL_MS_MAX, LEASES_MAX, LeaseView};
+pub use losses::RecordedLoss;
 pub use mvcc::changes::{Changes, Event, EventKind, PartlyReadRevision, RevisionChanges};
 pub use mvcc::stored_changes::{StoredChanges, StoredRevision};
 pub use outcome::{
     Applied, DeleteOutcome, ImportRefusal, KeepAlive, OperationOutcome, Outcome, PutOutcome,
     Refusal, TxnOutcome,
+};
+pub use pair::{
+    ArchiveAck, FailoverMode, PAIR_FORMAT, Pair, PairOptions, PairRules, PairSite, PairWitness,
 };
 pub use query::{
     KeyValue, PartialCount, QueryError, RangeOutcome, RangeQuery, SortOrder, SortTarget,
@@ -86,7 +95,7 @@ pub use query::{
 pub use quota::QuotaUsage;
 pub use session::idempotency::IDEMPOTENCY_KEY_LEN_MAX;
 pub use session::{SESSION_BYTES_MAX, SESSION_OUTCOMES_MAX, SESSIONS_MAX};
-pub use settings::{SETTINGS_FORMAT, Settings};
+pub use settings::{SETTINGS_FORMAT, SettingValues, Settings};
 pub use site::high_water_marks::HighWaterMarks;
 pub use site::{
     Chain, PrimaryBaseSnapshot, SITE_FORMAT, Site, SiteChange, SiteCommand, SiteEvent,

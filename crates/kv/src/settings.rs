@@ -4,6 +4,8 @@
 //! configuration only proposes the initial values. Timings are included so that all nodes agree on
 //! them.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use crate::{index::arena::KEY_LEN_MAX, lease::LEASE_TTL_MS_MAX, outcome::Refusal};
@@ -19,7 +21,11 @@ use crate::{index::arena::KEY_LEN_MAX, lease::LEASE_TTL_MS_MAX, outcome::Refusal
 /// | 2 | imports, see [`Command::Import`](crate::Command::Import) |
 /// | 3 | users and roles, see [`auth`](crate::auth); standby sites, see [`Site`](crate::Site) |
 /// | 4 | imports that follow their source, see [`FOLLOW_FORMAT`](crate::FOLLOW_FORMAT); a limit on the values that a transaction compares, see [`COLD_FORMAT`](crate::COLD_FORMAT) |
-pub const SETTINGS_FORMAT: u64 = 4;
+/// | 5 | the rules of a pair, and changes of single settings, see [`PAIR_FORMAT`](crate::PAIR_FORMAT) |
+pub const SETTINGS_FORMAT: u64 = 5;
+
+/// New values of some settings, by the names of their fields; a switch is 0 or 1.
+pub type SettingValues = BTreeMap<String, u64>;
 
 /// The settings of a cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -104,6 +110,46 @@ impl Settings {
     /// `apply` refuses settings above this and the other ceilings, so raising one needs a new
     /// replicated format.
     pub const VALUE_BYTES_MAX: u64 = 2 * 1024 * 1024;
+
+    /// Changes one setting and returns its previous value; `None` if there is no such setting.
+    pub fn replace(&mut self, name: &str, value: u64) -> Option<u64> {
+        let switch = |setting| Some(u64::from(std::mem::replace::<bool>(setting, value != 0)));
+        let number = match name {
+            "quota_bytes" => &mut self.quota_bytes,
+            "quota_warning_percent" => &mut self.quota_warning_percent,
+            "key_bytes_max" => &mut self.key_bytes_max,
+            "value_bytes_max" => &mut self.value_bytes_max,
+            "txn_operations_max" => &mut self.txn_operations_max,
+            "lease_ttl_ms_min" => &mut self.lease_ttl_ms_min,
+            "session_ttl_ms" => &mut self.session_ttl_ms,
+            "idempotency_ttl_ms" => &mut self.idempotency_ttl_ms,
+            "idempotency_share_percent" => &mut self.idempotency_share_percent,
+            "heartbeat_ms" => &mut self.heartbeat_ms,
+            "election_timeout_ms_min" => &mut self.election_timeout_ms_min,
+            "election_timeout_ms_max" => &mut self.election_timeout_ms_max,
+            "compaction_revisions" => &mut self.compaction_revisions,
+            "compaction_age_ms" => &mut self.compaction_age_ms,
+            "learner_stable_ms" => &mut self.learner_stable_ms,
+            "dead_after_ms" => &mut self.dead_after_ms,
+            "autopilot" => return switch(&mut self.autopilot),
+            "read_only" => return switch(&mut self.read_only),
+            _ => return None,
+        };
+        Some(std::mem::replace(number, value))
+    }
+
+    /// These settings with other `values`.
+    ///
+    /// # Errors
+    /// [`Refusal::InvalidSetting`] if a name is unknown, or the result is not valid.
+    pub fn with(&self, values: &SettingValues) -> Result<Self, Refusal> {
+        let mut settings = self.clone();
+        for (name, &value) in values {
+            let unknown = || invalid(name, value, "there is no such setting".to_owned());
+            settings.replace(name, value).ok_or_else(unknown)?;
+        }
+        settings.check().map(|()| settings)
+    }
 
     /// Validates the settings.
     ///

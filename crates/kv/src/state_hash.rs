@@ -51,6 +51,10 @@ pub(crate) enum HashedRowKind {
     Auth = 9,
     /// The owner of a session; only present if it has one.
     SessionOwner = 10,
+    /// The rules of the archive and of the pair; only present while some are stored.
+    Pair = 11,
+    /// The recorded losses of writes; only present if there are any.
+    Losses = 12,
 }
 
 /// The size of the kind and the fields of the largest row.

@@ -27,8 +27,11 @@ use self::site::seeding::IncomingBaseSnapshot;
 use crate::{
     auth::{Auth, AuthTable},
     cold::LoadedValues,
+    key_range::KeyRange,
     lease::LeaseTable,
+    losses::RecordedLoss,
     mvcc::{Keyspace, bulk_delete::BulkDeletes},
+    pair::Pair,
     quota::QuotaUsage,
     session::{SessionTable, idempotency::IdempotencyTable},
     settings::Settings,
@@ -66,6 +69,10 @@ pub struct Store {
     /// The source of the running import, if there is one.
     import_source: Option<u64>,
     site: Arc<Site>,
+    pair: Option<Arc<Pair>>,
+    pair_hash: StateHash,
+    losses: Arc<[RecordedLoss]>,
+    losses_hash: StateHash,
     /// The base that is arriving at a standby.
     fill: Option<Box<IncomingBaseSnapshot>>,
     /// The state that a base replaced, until the owner takes it.
@@ -101,6 +108,10 @@ impl Store {
             wall_ms: 0,
             import_source: None,
             site: Arc::default(),
+            pair: None,
+            pair_hash: StateHash::default(),
+            losses: Arc::default(),
+            losses_hash: StateHash::default(),
             fill: None,
             replaced: None,
             pin: None,
@@ -168,6 +179,8 @@ impl Store {
             .finish();
         sum += import_hash(self.import_source);
         sum += self.settings_hash;
+        sum += self.pair_hash;
+        sum += self.losses_hash;
         sum += self.keyspace.log.hash();
         sum += self.leases.hash();
         sum += self.sessions.hash();
@@ -223,6 +236,18 @@ impl Store {
     #[must_use]
     pub fn lease_count(&self) -> u64 {
         self.leases.count()
+    }
+
+    /// If `range` has the key of a lock or an election: the sequence of the last entry that may have
+    /// deleted such a key, and so made a waiter the holder. Otherwise 0.
+    #[must_use]
+    pub fn lock_release_sequence(&self, range: &KeyRange) -> u64 {
+        let locks = &self.leases.locks;
+        match locks.last_release() {
+            _ if !locks.has_key_in(range) => 0,
+            Some(sequence) if !self.has_deferred_cleanup() => sequence,
+            _ => self.sequence,
+        }
     }
 
     /// The number of sessions, including expired ones not yet removed.

@@ -9,33 +9,14 @@ pub(crate) mod webhooks;
 use std::{sync::Arc, time::Duration};
 
 use mainstay_api::Alert;
+use mainstay_diagnosis::AlertCondition;
 use mainstay_world::{History, Instant};
 
 /// The kind of records in the node's history.
 const KIND: &str = "alerts";
 
-/// How long a condition must hold, unless it says otherwise, and how long it must be absent.
+/// How long a condition must be absent before its alert is resolved.
 const HOLD: Duration = Duration::from_secs(5);
-
-/// Something that is wrong at this moment. Name and subject identify it.
-#[derive(Debug, Clone)]
-pub(crate) struct AlertCondition {
-    name: &'static str,
-    subject: String,
-    summary: String,
-    hold: Duration,
-}
-
-impl AlertCondition {
-    pub(crate) fn new(name: &'static str, subject: &str, summary: String) -> Self {
-        Self { name, subject: subject.to_owned(), summary, hold: HOLD }
-    }
-
-    /// Sets how long it must hold before its alert fires.
-    pub(crate) fn after(self, hold: Duration) -> Self {
-        Self { hold, ..self }
-    }
-}
 
 /// An alert begins to fire, or is resolved.
 #[derive(Debug, Clone, PartialEq, Eq)]

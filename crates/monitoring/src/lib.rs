@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `metrics` | the page that Prometheus scrapes |
 //! | `request_counters` | the atomics that every request updates |
-//! | `health` | the checks behind the health and readiness probes |
+//! | `report` | the node's facts, and its state in the forms of the API |
 //! | `slo` | error and latency budgets |
 //! | `alerts` | the state of alerts, and their webhooks |
 //! | `warnings` | slow voters, and the time until a resource runs out |
@@ -12,7 +12,7 @@
 //! | `outbound` | calls to other systems, behind circuit breakers |
 //! | `history` | the node's local history in sled |
 //! | `reliability` | the state of budgets, alerts and breakers, and its report |
-//! | `monitor` | the background loops that update that state, and the alert rules |
+//! | `monitor` | the background loops that update that state |
 //!
 //! Requests only leave counts here. Nothing in this crate needs a quorum or serves a route.
 //!
@@ -21,7 +21,6 @@
 mod alerts;
 mod config;
 mod drill_log;
-mod health;
 mod history;
 mod member_names;
 mod metrics;
@@ -29,7 +28,7 @@ pub mod monitor;
 mod outbound;
 pub mod process;
 mod reliability_state;
-mod repairs;
+pub mod report;
 mod request_counters;
 mod slo;
 mod traces;
@@ -39,13 +38,14 @@ use std::time::Duration;
 
 pub use config::{ReliabilityConfig, WebhookFormat};
 pub use drill_log::DrillLog;
-pub use health::{NodeHealth, archive_status, integrity_status, site_status};
 pub use history::SledHistory;
 pub use member_names::MemberNames;
 pub use metrics::{ConnectionCounts, Metrics};
 pub use outbound::{BreakerCommand, Dependency, HttpUrl, ReceiverError};
 pub use reliability_state::{MonitoredNode, Reliability};
-pub use repairs::repairs_report;
+pub use report::{
+    archive_status, integrity_status, pair_status, repairs::repairs_report, site_status,
+};
 pub use request_counters::{
     PlannedRefusal, RequestCounters, RequestTotals, RouteCounts, traffic::ClientTraffic,
 };

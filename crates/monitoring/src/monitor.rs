@@ -1,16 +1,14 @@
 //! The loops by which a node observes itself. They share one future, and end when it is dropped;
 //! each is restarted by itself.
 
-mod alert_rules;
 mod headroom;
-mod local_view;
 
 use std::{convert::Infallible, time::Duration};
 
 use futures_util::future::{OptionFuture, join_all};
 use mainstay_api::{Alert, CertificateReport};
-use mainstay_consensus::ReadOnlyReason;
-use mainstay_world::{Instant, restarted, sleep_aligned, sleep_until, wall_clock_ms};
+use mainstay_diagnosis::{FactKind, NodeHealth, NodeView, alert_conditions};
+use mainstay_world::{Instant, NodeEvent, restarted, sleep_aligned, sleep_until, wall_clock_ms};
 use tracing::{info, warn};
 
 use crate::{
@@ -71,13 +69,16 @@ async fn check(node: MonitoredNode<'_>) -> Infallible {
 /// Why a client would not be served now. The read index proves a leader, its quorum, and that this
 /// node applies what is committed.
 async fn failure(node: MonitoredNode<'_>, deadline: Instant) -> Option<String> {
-    use ReadOnlyReason::{DisasterRecovery, Import, Operator};
     if let Err(error) = node.consensus.read_index(deadline).await {
         return Some(format!("a linearizable read failed: {error}"));
     }
-    let reason = node.service.write_mode().reason()?;
-    let is_intended = matches!(reason, Operator | Import | DisasterRecovery);
-    (!is_intended).then(|| format!("writes are refused: {}", reason.why()))
+    let facts = node.service.facts();
+    let has = |kind: FactKind| facts.iter().any(|fact| kind.is(fact));
+    let is_intended = [FactKind::Operator, FactKind::Import, FactKind::SiteClosed].map(has);
+    // The read has just shown a leader, whatever the last heartbeat says.
+    let blocks = |kind: FactKind| kind.blocks_writes() && kind != FactKind::NoLeader;
+    let refusal = facts.iter().find(|fact| FactKind::of(fact).is_some_and(blocks))?;
+    (!is_intended.contains(&true)).then(|| format!("writes are refused: {}", refusal.detail))
 }
 
 fn record(node: MonitoredNode<'_>, event: SloEvent) {
@@ -105,7 +106,7 @@ async fn collect(node: MonitoredNode<'_>, metrics: &Metrics) -> Infallible {
         if let Some(exporter) = &node.reliability.exporter {
             exporter.queue(node.service.take_spans());
         }
-        announce(node, &metrics.certificates());
+        announce(node, metrics.certificates());
         if Instant::now() >= sample_at {
             sample_at = Instant::now() + headroom::SAMPLE_INTERVAL;
             headroom::sample(node).await;
@@ -114,8 +115,15 @@ async fn collect(node: MonitoredNode<'_>, metrics: &Metrics) -> Infallible {
 }
 
 /// Logs the alerts that begin or end, and queues them for the webhooks.
-fn announce(node: MonitoredNode<'_>, certificates: &[CertificateReport]) {
-    let (reliability, conditions) = (node.reliability, alert_rules::evaluate(node, certificates));
+fn announce(node: MonitoredNode<'_>, certificates: Vec<CertificateReport>) {
+    let view = NodeView::of(String::new(), &crate::report::present_state(node, certificates, None));
+    let (reliability, conditions) = (node.reliability, alert_conditions(&view, wall_clock_ms()));
+    reliability.buggify.note(|| {
+        let health = NodeHealth::of(view.stated_facts());
+        let says_healthy = health.takes_writes() && health.report().checks.iter().all(|it| it.ok);
+        let names_lost_member = conditions.iter().any(|it| it.name == "member_lost");
+        NodeEvent::HealthJudged { says_healthy, names_lost_member }
+    });
     let changes = reliability.state().alerts.update(conditions, wall_clock_ms());
     for change in changes {
         let Alert { name, subject, summary, .. } = &change.alert;

@@ -18,7 +18,7 @@ use mainstay_consensus::Consensus;
 use mainstay_disaster_recovery::Sites;
 use mainstay_etcd::EtcdApi;
 use mainstay_service::Service;
-use mainstay_world::{History, TaskSupervisor, World, task_supervisor, wall_clock_ms};
+use mainstay_world::{Buggify, History, TaskSupervisor, World, task_supervisor, wall_clock_ms};
 
 use crate::{
     alerts::{
@@ -44,6 +44,8 @@ pub struct Reliability {
     pub history: Arc<dyn History>,
     /// The background tasks.
     pub tasks: TaskSupervisor,
+    /// Shows a simulation what the node says of its health.
+    pub(crate) buggify: Buggify,
     archive: Option<Arc<Dependency>>,
     pub(crate) webhooks: Vec<Webhook>,
     pub(crate) exporter: Option<TraceExporter>,
@@ -121,6 +123,7 @@ impl Reliability {
             drills,
             history,
             tasks,
+            buggify: world.buggify.clone(),
             archive,
             webhooks,
             exporter,

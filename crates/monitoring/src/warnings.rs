@@ -3,6 +3,7 @@
 //! Consensus judges the voters. The monitor samples the headroom of each resource for [`trend`];
 //! the samples are kept in memory only.
 
+pub(crate) mod option_differences;
 mod trend;
 
 use std::time::Duration;
@@ -81,6 +82,7 @@ pub(crate) fn report(consensus: &Consensus, forecasts: Vec<Forecast>) -> Warning
     let mut warnings = Warnings::default();
     warnings.slow = slow.collect();
     warnings.forecasts = forecasts;
+    warnings.options = option_differences::of(consensus);
     warnings.preferred_zone = consensus.preferred_zone().map(str::to_owned);
     warnings.other_preference =
         others.filter_map(|id| MemberNames::of(&consensus.status()).owned(id)).collect();

@@ -6,7 +6,7 @@
 use std::{io, path::Path, sync::Arc};
 
 use mainstay_consensus::{BootstrapMode, StartError};
-use mainstay_etcd::data_dir::{ConversionError, DataDirKind, inspect};
+use mainstay_etcd_migration::data_dir::{ConversionError, DataDirKind, inspect};
 use mainstay_monitoring::Reliability;
 use mainstay_storage::NodeRecord;
 use mainstay_world::{
@@ -65,7 +65,7 @@ async fn open_all(config: &Config) -> Result<(), RunError> {
         snapshot_disk: disk,
         net: client_net(config, net)?,
         history: Arc::new(MemoryHistory::default()),
-        archive: archive::open_store(config)?,
+        archive: archive::open_store(config, None)?,
         buggify: Buggify::none(),
     };
     Reliability::open(config.name.clone(), config.reliability.clone(), &mut world)?;

@@ -12,9 +12,9 @@
 //! leads. Nothing in this module reads the environment by itself.
 
 mod addresses;
+mod amount;
 mod archive;
 mod choices;
-mod duration;
 mod error;
 mod file;
 mod listen;
@@ -41,6 +41,7 @@ use mainstay_api::SettingsChange;
 use mainstay_consensus::{BootstrapMode, BootstrapPeer, RepairMode, ScrubOptions, Versions};
 use mainstay_kv::Settings;
 pub use mainstay_monitoring::{Percent, ReliabilityConfig};
+pub use mainstay_service::parse_duration;
 use mainstay_service::{Protection, QUOTA_BYTES_MIN};
 
 use addresses::{client_url, host_and_port, is_unspecified, peer};
@@ -51,7 +52,6 @@ pub use choices::{
     AuditDetail, CertAuth, EtcdData, LogFormat, MetricsAccess, Profile, RuntimeKind, TlsMode,
     UnknownChoice,
 };
-pub use duration::parse_duration;
 pub use error::ConfigError;
 pub use listen::{ListenConfig, ListenOptions, ListenUrl};
 pub use options::Options;
@@ -72,6 +72,9 @@ pub const PEER_ADDR_DEFAULT: &str = "127.0.0.1:2380";
 /// etcd's.
 pub const WATCH_PROGRESS_INTERVAL_DEFAULT: Duration = Duration::from_secs(10 * 60);
 const WATCH_PROGRESS_INTERVAL_MS_MIN: u64 = 100;
+
+/// The default and the minimum time between two compactions by revisions.
+const REVISION_COMPACTION_INTERVAL_MS_MIN: u64 = 1_000;
 
 /// How long a node tries to join a cluster: the default and the maximum. To retry for ever, a
 /// supervisor restarts the node.
@@ -94,6 +97,8 @@ pub struct Config {
     pub data_dir: PathBuf,
     /// What to do if it is a data directory of etcd.
     pub etcd_data: EtcdData,
+    /// The directory of etcd's log, if that is not `member/wal` in the data directory.
+    pub etcd_wal_dir: Option<PathBuf>,
     /// The address to listen on for clients, `host:port`; with a list in `listen`, its first.
     pub client_addr: String,
     /// The address to listen on for peers, `host:port`; with a list in `listen`, its first.
@@ -135,6 +140,13 @@ pub struct Config {
     pub quota_bytes: Option<u64>,
     /// The replicated settings that this node puts in force whenever it leads.
     pub enforced_settings: SettingsChange,
+    /// The time between two compactions by `compaction_revisions` while this node leads.
+    pub revision_compaction_interval: Duration,
+    /// The largest write that this node takes over the etcd API, if that is less than the settings
+    /// allow. Only etcd's flags set it.
+    pub etcd_request_bytes_max: Option<u64>,
+    /// Whether the node logs etcd's lines of readiness. Only etcd's flags set it.
+    pub logs_etcd_readiness: bool,
     /// What takes effect only in part, or is unsafe; logged at start.
     pub warnings: Vec<String>,
     /// Whether an idle node checks its disk by writing to it.
@@ -148,6 +160,9 @@ pub struct Config {
     /// The program that runs this node, which restore drills start. Not configurable; without it, as
     /// in simulations, there are no drills.
     pub program: Option<PathBuf>,
+    /// The file through which `mainstay dev` cuts and delays this node's connections. No option sets
+    /// it.
+    pub injected_faults: Option<PathBuf>,
     /// The log filter, in the syntax of `tracing-subscriber`: `info,mainstay_node=debug`.
     pub log: String,
     /// The format of log lines.
@@ -196,31 +211,22 @@ impl Config {
         let (archive, sites) = (ArchiveConfig::of(&options)?, SitesConfig::of(&options)?);
         let name = options.name.unwrap_or_else(|| "node".to_owned());
         check_name("name", &name)?;
-        let zone = options.zone.unwrap_or_default();
-        let preferred_zone = options.preferred_zone.unwrap_or_default();
-        let site = options.site.unwrap_or_default();
-        let cluster_name = options.cluster_name.unwrap_or_default();
-        for (option, value) in [
-            ("zone", &zone),
-            ("preferred_zone", &preferred_zone),
-            ("site", &site),
-            ("cluster_name", &cluster_name),
-        ] {
-            if !value.is_empty() {
-                check_name(option, value)?;
-            }
-        }
+        let zone = optional_name("zone", options.zone)?;
+        let preferred_zone = optional_name("preferred_zone", options.preferred_zone)?;
+        let site = optional_name("site", options.site)?;
+        let cluster_name = optional_name("cluster_name", options.cluster_name)?;
         let (client, peer) = listen.first_sockets(options.client_addr, options.peer_addr)?;
 
         let bootstrap = options.bootstrap.unwrap_or_default();
-        let birth = birth(&name, &bootstrap, join_urls(options.join, &options.security.client)?)?;
+        let mode =
+            bootstrap_mode(&name, &bootstrap, join_urls(options.join, &options.security.client)?)?;
         let advertise_peer_urls = options.advertise_peer_urls.unwrap_or_default();
         let given = reservation::peer_address(&advertise_peer_urls, options.advertise_peer_addr)?;
         // As in etcd, the URLs may differ from the list, which counts only for a new cluster.
-        let founders = if advertise_peer_urls.is_empty() { birth.founders() } else { &[] };
+        let founders = if advertise_peer_urls.is_empty() { mode.founders() } else { &[] };
         let advertise_peer_addr = advertised_peer(&name, founders, given, &peer)?;
         let own = if advertise_peer_addr.is_empty() { &peer.address } else { &advertise_peer_addr };
-        let birth = reservation::birth(birth, options.join_peers.unwrap_or_default(), own)?;
+        let mode = reservation::bootstrap_mode(mode, options.join_peers.unwrap_or_default(), own)?;
         let advertise_client_urls = options.advertise_client_urls.unwrap_or_default();
         let advertise_client_urls = advertise_client_urls
             .iter()
@@ -243,18 +249,24 @@ impl Config {
             options.data_dir.unwrap_or_else(|| PathBuf::from(format!("{name}.mainstay")));
         Options::check_path(&data_dir)
             .map_err(|why| ConfigError::invalid("data_dir", &data_dir.to_string_lossy(), why))?;
-        let config = Self {
+        let mut config = Self {
             data_dir,
             etcd_data: options.etcd_data.unwrap_or_default(),
+            etcd_wal_dir: etcd_wal_dir(options.etcd_wal_dir)?,
             client_addr: client.address,
             peer_addr: peer.address,
             listen,
             enforced_settings,
+            revision_compaction_interval: revision_compaction_interval(
+                options.revision_compaction_interval_ms,
+            )?,
+            etcd_request_bytes_max: None,
+            logs_etcd_readiness: false,
             warnings,
             advertise_client_urls,
             advertise_peer_addr,
             advertise_peer_urls,
-            birth,
+            birth: mode,
             force_new_cluster: options.force_new_cluster.unwrap_or_default(),
             repair: repair_mode(options.repair.as_deref())?,
             scrub: scrub::resolve(options.scrub_bytes_per_second, options.scrub_interval_ms)?,
@@ -272,6 +284,7 @@ impl Config {
             archive,
             sites,
             program: None,
+            injected_faults: None,
             log: log_filter(&options.log.unwrap_or_default())?,
             log_format: options.log_format.unwrap_or_default(),
             audit_log: audit_log(options.audit_log)?,
@@ -287,6 +300,7 @@ impl Config {
             name,
         };
         config.listen.check(&config)?;
+        config.warnings.extend(config.security.unlisted_host(&config.advertise_client_urls));
         Ok(config)
     }
 
@@ -306,6 +320,22 @@ impl Config {
             },
         }
     }
+}
+
+/// A valid name, or the empty string.
+fn optional_name(option: &'static str, given: Option<String>) -> Result<String, ConfigError> {
+    let name = given.unwrap_or_default();
+    if !name.is_empty() {
+        check_name(option, &name)?;
+    }
+    Ok(name)
+}
+
+fn etcd_wal_dir(given: Option<PathBuf>) -> Result<Option<PathBuf>, ConfigError> {
+    let Some(path) = given.filter(|path| !path.as_os_str().is_empty()) else { return Ok(None) };
+    Options::check_path(&path)
+        .map_err(|why| ConfigError::invalid("etcd_wal_dir", &path.to_string_lossy(), why))?;
+    Ok(Some(path))
 }
 
 fn repair_mode(given: Option<&str>) -> Result<RepairMode, ConfigError> {
@@ -331,6 +361,17 @@ fn join_timeout(given: Option<u64>) -> Result<Duration, ConfigError> {
             "join_timeout_ms",
             &ms.to_string(),
             "a node tries to join for at most a day, 86400000; have a supervisor start it again",
+        )),
+    }
+}
+
+fn revision_compaction_interval(given: Option<u64>) -> Result<Duration, ConfigError> {
+    match given.unwrap_or(REVISION_COMPACTION_INTERVAL_MS_MIN) {
+        ms if ms >= REVISION_COMPACTION_INTERVAL_MS_MIN => Ok(Duration::from_millis(ms)),
+        ms => Err(ConfigError::invalid(
+            "revision_compaction_interval_ms",
+            &ms.to_string(),
+            "it is at least a second, 1000",
         )),
     }
 }
@@ -384,7 +425,7 @@ fn join_urls(join: Option<String>, tls: &TlsOptions) -> Result<Option<String>, C
 
 /// How the node finds its cluster: by the bootstrap list, by the URL of a member, by either, or from
 /// its data directory.
-fn birth(
+fn bootstrap_mode(
     name: &str,
     bootstrap: &[String],
     join: Option<String>,

@@ -145,7 +145,7 @@ pub(crate) async fn join(
         let why = match attempt_each(&mut joiners).await {
             Ok(change) => {
                 let entered = consensus.enter_cluster(change.cluster_id, change.epoch).await;
-                entered.map_err(|why| JoinError::Enter { why })?;
+                entered.map_err(|why| JoinError::Enter { why: why.to_string() })?;
                 info!(cluster = %format_args!("{:016x}", change.cluster_id),
                     replaces = change.replaces, "this node is a learner of the cluster");
                 return Ok(());
@@ -206,8 +206,9 @@ async fn attempt_each(joiners: &mut [Joiner]) -> Result<MemberChange, JoinAttemp
 
 /// The user in `join_user_file`, if there is one.
 pub(crate) fn join_user(file: Option<&Path>) -> Result<Option<Credentials>, JoinError> {
-    let read =
-        |path: &Path| read_user(path).map_err(|why| JoinError::User { path: path.into(), why });
+    let read = |path: &Path| {
+        read_user(path).map_err(|why| JoinError::User { path: path.into(), why: why.to_string() })
+    };
     file.map(read).transpose()
 }
 

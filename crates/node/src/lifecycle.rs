@@ -22,11 +22,13 @@ use std::{
 };
 
 use mainstay_consensus::{AppliedPosition, BootstrapMode, Consensus};
-use mainstay_disaster_recovery::Archiver;
-use mainstay_etcd::{EtcdApi, data_dir::DataDirKind};
+use mainstay_console::Console;
+use mainstay_disaster_recovery::{Archiver, PairHandle};
+use mainstay_etcd::EtcdApi;
+use mainstay_etcd_migration::data_dir::DataDirKind;
+use mainstay_fault_injection::FaultInjector;
 use mainstay_http::{
-    AppState, ClientPortState, Connections, Console, Dispatcher, OriginPolicy, Server,
-    reject_while_starting,
+    AppState, ClientPortState, Connections, Dispatcher, Server, reject_while_starting,
 };
 use mainstay_monitoring::{
     Metrics, MonitoredNode, Reliability, SledHistory, VERSION, monitor, record_last_run,
@@ -45,17 +47,16 @@ use tracing::{error, info, warn};
 
 use self::restarts::{KeptSockets, Sockets};
 use crate::{
-    config::value_cache::default_cache_bytes,
-    config::{ArchiveConfig, Config, MetricsAccess, RuntimeKind},
+    config::{ArchiveConfig, Config, MetricsAccess, RuntimeKind, value_cache::default_cache_bytes},
     default_quota::default_quota_bytes,
-    enforced_settings,
+    enforced_settings, etcd_readiness,
     join::{JoinError, claim::claim, join, scale_down},
     listeners::{Listeners, bound_address, probe_listener},
     removed_node::reset_if_removed,
     run_error::RunError,
     sole_member, systemd, ticker,
     tls::{NodeTls, client_net},
-    wiring::{archive, drills, etcd_data, sites},
+    wiring::{archive, drills, etcd_data, proposed_options, sites},
 };
 
 /// The time limit for running requests to finish after the node was told to stop.
@@ -145,6 +146,8 @@ type ConsensusObserver<'a> = Box<dyn FnMut(Option<&Consensus>) + Send + 'a>;
 struct NodeSetup<'a> {
     config: Config,
     tls: NodeTls,
+    /// Only in a development cluster.
+    faults: Option<FaultInjector>,
     storage: StorageOptions,
     observe: ConsensusObserver<'a>,
     shutdown: ShutdownSignal<'a>,
@@ -188,7 +191,12 @@ async fn open_and_run(
         RealDisk::start(&data_dir, name)
             .map_err(|source| RunError::Disk { folder: data_dir.display().to_string(), source })
     };
-    let net: Arc<dyn Net> = Arc::new(RealNet);
+    let faults = config.injected_faults.clone();
+    let faults = faults.map(|path| FaultInjector::follow(path, config.name.clone()));
+    let mut net: Arc<dyn Net> = Arc::new(RealNet);
+    if let Some(faults) = &faults {
+        net = faults.net(net, config.client_addr.clone());
+    }
     let tls = NodeTls::open(&config, &net)?;
     sole_member::force_if_asked(&config, &lock, &net).await?;
     let log_disk: Arc<dyn Disk> = Arc::new(disk("log-disk")?);
@@ -205,7 +213,7 @@ async fn open_and_run(
         snapshot_disk: Arc::new(disk("snapshot-disk")?),
         net: client_net(&config, net)?,
         history: Arc::clone(&history) as _,
-        archive: archive::open_store(&config)?,
+        archive: archive::open_store(&config, faults.as_ref())?,
         buggify: Buggify::none(),
     };
     let listeners = Listeners::bind_with_tls(world.net.as_ref(), &config, &tls).await?;
@@ -221,7 +229,7 @@ async fn open_and_run(
     });
     let mut storage = StorageOptions::default();
     storage.values.cache_bytes = default_cache_bytes(mainstay_world::memory_bytes_max());
-    let setup = NodeSetup { config, tls, storage, observe, shutdown };
+    let setup = NodeSetup { config, tls, faults, storage, observe, shutdown };
     let ended = Box::pin(restarts::run(world, listeners, setup)).await;
     history.close().await;
     ended
@@ -259,7 +267,7 @@ pub fn run_observed<'a>(
     observed(
         world,
         listeners,
-        NodeSetup { config, tls: NodeTls::default(), storage, observe, shutdown },
+        NodeSetup { config, tls: NodeTls::default(), faults: None, storage, observe, shutdown },
     )
 }
 
@@ -306,13 +314,13 @@ async fn start_and_serve(
     kept: &KeptSockets,
     setup: &mut NodeSetup<'_>,
 ) -> Result<RunEnd, RunError> {
-    let NodeSetup { config, tls, storage, observe, shutdown } = setup;
+    let NodeSetup { config, tls, faults, storage, observe, shutdown } = setup;
     let config = &*config;
     let started = Instant::now();
     let reliability =
         Reliability::open(config.name.clone(), config.reliability.clone(), &mut world)?;
     let witness_user = sites::witness_user(config)?;
-    let mut options = consensus_options(config, &sockets, storage.clone());
+    let mut options = consensus_options(config, &world, &sockets, storage.clone());
     let Sockets { mut client, peer, probes } = sockets;
     let probes = probe_listener(probes, config);
     let mut probing = probes.serve();
@@ -320,8 +328,8 @@ async fn start_and_serve(
     let peer_addr = bound_address(&peer, &config.peer_addr);
     let floor = archive::floor(config);
     options.archive_floor = floor.clone();
-    options.recovery.archive = archive::log_copy(&world);
-    let waiting = options.recovery.waiting.subscribe();
+    options.startup_repair.archive = archive::log_copy(&world);
+    let waiting = options.startup_repair.waiting.subscribe();
     probes.explain_with(waiting.clone());
     let consensus = tokio::select! {
         biased;
@@ -342,6 +350,7 @@ async fn start_and_serve(
         consensus.clone(),
         config.watch_progress_interval,
         tls.peer_scheme(),
+        config.etcd_request_bytes_max,
     );
     drills::start(config, sites.as_ref(), &reliability.drills);
     let requests = Arc::default();
@@ -365,18 +374,14 @@ async fn start_and_serve(
         are_metrics_public: config.security.metrics_access == MetricsAccess::All,
         archive: config.archive.as_ref().map(ArchiveConfig::access),
         reliability,
+        examiner: mainstay_http::Examiner::new(Arc::clone(&world.net), &urls),
+        pair: PairHandle::start(consensus.clone(), sites.clone()),
         sites,
     });
-    let console = Console::new(
-        Arc::clone(&node),
-        Arc::clone(&world.net),
-        &urls,
-        config.security.console_administers,
-        config.cluster_name.clone(),
-    );
-    let allowed = &config.security.allowed_hosts;
-    let web_pages = OriginPolicy::new(&config.client_addr, &config.advertise_client_urls, allowed);
-    let dispatcher = Dispatcher::new(Arc::clone(&node), Arc::clone(&console), web_pages);
+    let (administers, name) = (config.security.console_administers, config.cluster_name.clone());
+    let console = Console::new(Arc::clone(&node), administers, name, faults.clone());
+    let (pages, ports) = (config.origin_policy(), config.port_policy());
+    let dispatcher = Dispatcher::new(Arc::clone(&node), console.pages(), pages, ports);
     let server =
         Server::start(Box::new(client), Arc::clone(&dispatcher), connections, consensus.clone());
     probes.attach(dispatcher);
@@ -480,8 +485,9 @@ async fn run_loops(
         biased;
         restarted("scaling-down", || scale_down::run(consensus, &config.birth)),
         restarted("switchover-drills", || drills::run_switchovers(config, node.sites.as_ref(), &node.reliability)),
-        restarted("enforced-settings", || enforced_settings::run(consensus, &config.enforced_settings)),
+        restarted("enforced-settings", || enforced_settings::run(consensus)),
         restarted("sampling", || ticker::run(node, consensus, console)),
+        etcd_readiness::log_when_ready(consensus, config),
         monitor::run(node.observed(consensus), &node.metrics),
     );
     std::future::pending().await
@@ -545,6 +551,7 @@ async fn wait_for_exit(consensus: &Consensus, shutdown: &mut ShutdownSignal<'_>)
 
 fn consensus_options(
     config: &Config,
+    world: &World,
     sockets: &Sockets,
     storage: StorageOptions,
 ) -> mainstay_consensus::Options {
@@ -572,11 +579,20 @@ fn consensus_options(
         version: VERSION.to_owned(),
         bootstrap: config.birth.clone(),
         settings: config.settings(),
-        storage: StorageOptions { probe_interval_max, values, ..storage },
+        storage: StorageOptions {
+            probe_interval_max,
+            values,
+            revision_compaction_interval: config.revision_compaction_interval,
+            ..storage
+        },
         archive_floor: mainstay_consensus::ArchiveFloor::default(),
-        gate: mainstay_consensus::WriteGate::new(config.sites.gate_rules()),
+        gate: mainstay_consensus::WriteGate::new(
+            proposed_options::of(config, world),
+            config.sites.begins_as_standby,
+        ),
         repair: config.repair,
-        recovery: mainstay_consensus::RecoveryOptions::default(),
+        repair_tasks: Some(mainstay_repair::start),
+        startup_repair: mainstay_consensus::StartupRepairOptions::default(),
         scrub: config.scrub,
         versions: config.versions,
     }

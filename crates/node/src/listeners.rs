@@ -3,7 +3,7 @@
 
 use std::io;
 
-use mainstay_http::ProbeListener;
+use mainstay_http::{ProbeListener, http_listener};
 use mainstay_tls::Acceptor;
 use mainstay_world::{Listener, Net, SharedListener, bind_unix_socket, merge_listeners};
 use tracing::info;
@@ -86,11 +86,13 @@ async fn bind_all(
         let acceptor = acceptor.filter(|_acceptor| socket.serves_tls);
         let address = bound_address(listener.as_ref(), &socket.address);
         info!(option = socket.option, url = %ListenUrl::written(&address, acceptor.is_some()), "listening");
-        listeners.push(match acceptor {
+        let listener = match acceptor {
             Some(acceptor) if socket.serves_plain_text => acceptor.wrap_with_plain_text(listener),
             Some(acceptor) => acceptor.wrap(listener),
             None => listener,
-        });
+        };
+        let is_http_only = config.listen.client_http.contains(&socket);
+        listeners.push(if is_http_only { http_listener(listener) } else { listener });
     }
     Ok(merge_listeners(listeners))
 }

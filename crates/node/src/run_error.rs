@@ -18,7 +18,10 @@ pub enum RunError {
     Folder(#[from] DataDirError),
     /// The data directory is etcd's, and is not converted.
     #[error(transparent)]
-    EtcdData(#[from] mainstay_etcd::data_dir::ConversionError),
+    EtcdData(#[from] mainstay_etcd_migration::data_dir::ConversionError),
+    /// etcd cannot be kept out of the data directory.
+    #[error(transparent)]
+    EtcdFence(#[from] mainstay_etcd_migration::data_dir::fence::FenceError),
     /// The disk thread could not be started.
     #[error("the disk thread of {folder} could not be started")]
     Disk {
@@ -89,8 +92,8 @@ pub enum RunError {
     Join(#[from] JoinError),
     /// A critical task has failed, which is a bug. A supervisor should restart the node.
     #[error(
-        "{0}, so the node has ended; acknowledged writes are safe. Start it again, and report this \
-         bug with the log"
+        "{0}, so the node has ended. Keep its data directory, start it again, and report this bug \
+         with the log"
     )]
     Task(TaskFailure),
 }

@@ -4,7 +4,8 @@
 use std::{convert::Infallible, time::Duration};
 
 use mainstay_consensus::Consensus;
-use mainstay_http::{AppState, Console};
+use mainstay_console::Console;
+use mainstay_http::AppState;
 use tracing::{info, warn};
 
 const SECOND: Duration = Duration::from_secs(1);

@@ -4,4 +4,5 @@
 pub(crate) mod archive;
 pub(crate) mod drills;
 pub(crate) mod etcd_data;
+pub(crate) mod proposed_options;
 pub(crate) mod sites;

@@ -3,9 +3,10 @@
 use object_store::azure::{AzureConfigKey as Key, MicrosoftAzureBuilder};
 
 use crate::{
-    cloud_setup::{Bucket, SetupError, check_url, is_complete, is_on, no_retries},
+    cloud_setup::{Bucket, check_url, is_complete, is_on, no_retries},
     environment::Environment,
     location::CloudLocation,
+    setup_error::SetupError,
     transport::HttpTransport,
 };
 
@@ -47,7 +48,7 @@ pub(crate) fn connect(
 
 /// Whether the variables give credentials. A client id alone is none, and no fault either: it
 /// chooses among the identities of the instance.
-fn has_credentials(builder: &MicrosoftAzureBuilder) -> Result<bool, String> {
+fn has_credentials(builder: &MicrosoftAzureBuilder) -> Result<bool, SetupError> {
     let has = |key| builder.get_config_value(&key).is_some();
     let is_anonymous = is_on(builder.get_config_value(&Key::SkipSignature));
     if has(Key::AccessKey) || has(Key::SasKey) || has(Key::Token) || is_anonymous {
@@ -68,17 +69,18 @@ fn has_credentials(builder: &MicrosoftAzureBuilder) -> Result<bool, String> {
 }
 
 /// Checks the settings that become part of a URL.
-fn check_addresses(builder: &MicrosoftAzureBuilder) -> Result<(), String> {
+fn check_addresses(builder: &MicrosoftAzureBuilder) -> Result<(), SetupError> {
     let get = |key| builder.get_config_value(&key);
     if get(Key::AccountName).is_none() && !is_on(get(Key::UseEmulator)) {
-        return Err("it has no account: set AZURE_STORAGE_ACCOUNT_NAME, or add ?account=NAME to \
-                    the URL"
-            .to_owned());
+        return Err(SetupError::NoAccount);
     }
     for (name, key) in [("the account", Key::AccountName), ("AZURE_TENANT_ID", Key::AuthorityId)] {
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
         if !get(key).unwrap_or_default().bytes().all(is_allowed) {
-            return Err(format!("{name} may contain only letters, digits, '-', '.' and '_'"));
+            return Err(SetupError::invalid(
+                name,
+                "may contain only letters, digits, '-', '.' and '_'",
+            ));
         }
     }
     for (name, key) in [

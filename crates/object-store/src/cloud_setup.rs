@@ -1,4 +1,4 @@
-//! What the set-up of the three cloud clients shares: its result, its errors and its checks.
+//! What the set-up of the three cloud clients shares: its result and its checks.
 //!
 //! `object_store` panics on a URL or a header that it cannot build, and uses the identity of the
 //! machine when other credentials are incomplete. So both are checked before it sees them.
@@ -11,6 +11,8 @@ use std::{
 };
 
 use object_store::{ObjectStore, RetryConfig, list::PaginatedListStore};
+
+use crate::setup_error::SetupError;
 
 /// The most bytes that are read of a file with credentials or certificates.
 const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
@@ -35,31 +37,6 @@ impl Bucket {
     }
 }
 
-/// Why a client cannot be set up. Contains no credentials.
-#[derive(Debug)]
-pub(crate) enum SetupError {
-    /// There are none; says where they are looked for.
-    NoCredentials(&'static str),
-    /// Says which setting is wrong.
-    Settings(String),
-}
-
-impl From<String> for SetupError {
-    fn from(why: String) -> Self {
-        Self::Settings(why)
-    }
-}
-
-impl From<object_store::Error> for SetupError {
-    fn from(error: object_store::Error) -> Self {
-        let why = match error {
-            object_store::Error::Generic { source, .. } => source.to_string(),
-            other => other.to_string(),
-        };
-        Self::Settings(why.lines().next().unwrap_or_default().to_owned())
-    }
-}
-
 /// The caller decides what to retry: it has to know the outcome of each attempt.
 pub(crate) fn no_retries() -> RetryConfig {
     RetryConfig { max_retries: 0, ..RetryConfig::default() }
@@ -75,7 +52,7 @@ pub(crate) fn is_on(value: Option<String>) -> bool {
 ///
 /// # Errors
 /// Names the missing ones if only some are set.
-pub(crate) fn is_complete(variables: &[(&str, bool)]) -> Result<bool, String> {
+pub(crate) fn is_complete(variables: &[(&str, bool)]) -> Result<bool, SetupError> {
     let names = |wanted: bool| {
         let names = variables.iter().filter(|(_name, is_set)| *is_set == wanted);
         names.map(|(name, _is_set)| *name).collect::<Vec<_>>().join(" and ")
@@ -84,11 +61,11 @@ pub(crate) fn is_complete(variables: &[(&str, bool)]) -> Result<bool, String> {
     if set.is_empty() || missing.is_empty() {
         return Ok(missing.is_empty());
     }
-    Err(format!("the credentials are incomplete: set {missing}, too, or unset {set}"))
+    Err(SetupError::IncompleteCredentials { set, missing })
 }
 
 /// Checks that requests can be sent to `url`, which is made from the setting `name`.
-pub(crate) fn check_url(name: &str, url: &str) -> Result<(), String> {
+pub(crate) fn check_url(name: &str, url: &str) -> Result<(), SetupError> {
     let is_valid = url.is_ascii()
         && (url.starts_with("http://") || url.starts_with("https://"))
         && url.parse::<http::Uri>().is_ok()
@@ -96,8 +73,10 @@ pub(crate) fn check_url(name: &str, url: &str) -> Result<(), String> {
     if is_valid {
         return Ok(());
     }
-    // The value is left out: a URL may contain a password.
-    Err(format!("{name} does not give a valid http:// or https:// URL; correct its value"))
+    Err(SetupError::invalid(
+        name,
+        "does not give a valid http:// or https:// URL; correct its value",
+    ))
 }
 
 /// The text of a file with credentials or certificates.

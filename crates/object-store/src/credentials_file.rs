@@ -14,6 +14,7 @@ use object_store::{CredentialProvider, aws::AwsCredential};
 use crate::{
     cloud_setup::read_text,
     environment::{Environment, check_value},
+    setup_error::SetupError,
 };
 
 /// Settings of a profile that name credentials which are not in the file.
@@ -34,14 +35,18 @@ impl CredentialsFile {
     ///
     /// # Errors
     /// If the profile is named and missing, or is there and cannot be used.
-    pub(crate) fn find(environment: &Environment) -> Result<Option<Self>, String> {
+    pub(crate) fn find(environment: &Environment) -> Result<Option<Self>, SetupError> {
         let named_file = environment.get("AWS_SHARED_CREDENTIALS_FILE").map(PathBuf::from);
         let named_profile = environment.get("AWS_PROFILE");
         let is_named = named_file.is_some() || named_profile.is_some();
         let in_home = || Some(Path::new(environment.get("HOME")?).join(".aws/credentials"));
         let Some(path) = named_file.or_else(in_home) else {
-            let why = "AWS_PROFILE is set, but neither AWS_SHARED_CREDENTIALS_FILE nor HOME is";
-            return if is_named { Err(why.to_owned()) } else { Ok(None) };
+            let fault = "is set, but neither AWS_SHARED_CREDENTIALS_FILE nor HOME is";
+            return if is_named {
+                Err(SetupError::invalid("AWS_PROFILE", fault))
+            } else {
+                Ok(None)
+            };
         };
         let file = Self { path, profile: named_profile.unwrap_or("default").to_owned() };
         let is_about_credentials =
@@ -53,15 +58,17 @@ impl CredentialsFile {
         Ok(Some(file))
     }
 
-    fn settings(&self) -> Result<Profile, String> {
+    fn settings(&self) -> Result<Profile, SetupError> {
         let text = read_text(&self.path)
-            .map_err(|error| format!("cannot read {}: {error}", self.path.display()))?;
+            .map_err(|error| SetupError::UnreadableProfile { path: self.path.clone(), error })?;
         Ok(profile(&text, &self.profile))
     }
 
-    fn read(&self) -> Result<AwsCredential, String> {
-        credential(self.settings()?).map_err(|why| {
-            format!("in the profile [{}] of {}, {why}", self.profile, self.path.display())
+    fn read(&self) -> Result<AwsCredential, SetupError> {
+        credential(self.settings()?).map_err(|fault| SetupError::Profile {
+            profile: self.profile.clone(),
+            path: self.path.clone(),
+            fault: Box::new(fault),
         })
     }
 }
@@ -102,11 +109,11 @@ fn profile(text: &str, wanted: &str) -> Profile {
     values
 }
 
-fn credential(mut profile: Profile) -> Result<AwsCredential, String> {
+fn credential(mut profile: Profile) -> Result<AwsCredential, SetupError> {
     let unsupported = UNSUPPORTED.iter().find(|name| profile.contains_key(**name));
     let missing = |name| match unsupported {
-        Some(setting) => format!("{setting} is not supported and {name} is missing"),
-        None => format!("{name} is missing"),
+        Some(setting) => SetupError::UnsupportedProfile { setting, name },
+        None => SetupError::invalid(name, "is missing"),
     };
     let mut take = |name: &str| {
         profile.remove(name).map(|value| check_value(name, &value).map(|()| value)).transpose()

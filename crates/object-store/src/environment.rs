@@ -5,6 +5,8 @@
 
 use std::{collections::BTreeMap, str::FromStr};
 
+use crate::setup_error::SetupError;
+
 /// The endings of the variables that hold a path or a document, which may contain anything.
 const FREE_TEXT: [&str; 6] = [
     "_FILE",
@@ -39,7 +41,7 @@ impl Environment {
     ///
     /// # Errors
     /// Names the variable that cannot be sent in a request.
-    pub(crate) fn settings<K: FromStr>(&self, prefix: &str) -> Result<Vec<(K, &str)>, String> {
+    pub(crate) fn settings<K: FromStr>(&self, prefix: &str) -> Result<Vec<(K, &str)>, SetupError> {
         let mut settings = Vec::new();
         for (name, value) in self.0.iter().filter(|(name, _value)| name.starts_with(prefix)) {
             let Ok(key) = name.to_ascii_lowercase().parse() else { continue };
@@ -54,16 +56,16 @@ impl Environment {
 
 /// Checks that the value of the setting `name` can be sent in a header. A secret is only signed
 /// with, so it may have characters outside ASCII.
-pub(crate) fn check_value(name: &str, value: &str) -> Result<(), String> {
+pub(crate) fn check_value(name: &str, value: &str) -> Result<(), SetupError> {
     let is_secret = name.to_ascii_lowercase().contains("secret");
     let fault = if value.contains(char::is_control) {
-        "a line end or another control character"
+        "contains a line end or another control character; correct its value"
     } else if value.contains(char::REPLACEMENT_CHARACTER) || !is_secret && !value.is_ascii() {
-        "a character that is not ASCII"
+        "contains a character that is not ASCII; correct its value"
     } else {
         return Ok(());
     };
-    Err(format!("{name} contains {fault}; correct its value"))
+    Err(SetupError::invalid(name, fault))
 }
 
 impl FromIterator<(String, String)> for Environment {

@@ -5,9 +5,10 @@ use std::path::Path;
 use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey as Key};
 
 use crate::{
-    cloud_setup::{Bucket, SetupError, check_url, is_on, no_retries, read_text},
+    cloud_setup::{Bucket, check_url, is_on, no_retries, read_text},
     environment::Environment,
     location::CloudLocation,
+    setup_error::SetupError,
     transport::HttpTransport,
 };
 
@@ -53,11 +54,11 @@ pub(crate) fn connect(
 
 /// Whether the variables give credentials. The errors of `object_store` about them would repeat the
 /// value of a variable, which may be the key itself.
-fn has_credentials(builder: &GoogleCloudStorageBuilder) -> Result<bool, String> {
+fn has_credentials(builder: &GoogleCloudStorageBuilder) -> Result<bool, SetupError> {
     let get = |key| builder.get_config_value(&key);
-    let file = |name, key| {
+    let file = |name: &str, key| {
         let text = read_text(Path::new(&get(key)?));
-        let text = text.map_err(|error| format!("{name} must name a readable file: {error}"));
+        let text = text.map_err(|error| SetupError::Unreadable { name: name.to_owned(), error });
         Some(text.and_then(|text| check_document(name, &text)))
     };
     let checked = file("GOOGLE_SERVICE_ACCOUNT", Key::ServiceAccount)
@@ -70,15 +71,12 @@ fn has_credentials(builder: &GoogleCloudStorageBuilder) -> Result<bool, String> 
     Ok(checked.transpose()?.is_some())
 }
 
-fn check_document(name: &str, text: &str) -> Result<(), String> {
+fn check_document(name: &str, text: &str) -> Result<(), SetupError> {
     if !text.trim_start().starts_with('{') {
-        return Err(format!("{name} does not give the JSON key of a service account"));
+        return Err(SetupError::invalid(name, "does not give the JSON key of a service account"));
     }
     match UNSUPPORTED.iter().find(|kind| text.contains(&format!("\"{kind}\""))) {
-        Some(kind) => Err(format!(
-            "{name} gives credentials of the type {kind}, which is not supported: use the key of \
-             a service account, or unset it and add ?credentials=instance to the URL"
-        )),
+        Some(kind) => Err(SetupError::UnsupportedCredentials { name: name.to_owned(), kind }),
         None => Ok(()),
     }
 }

@@ -23,6 +23,7 @@ mod listing;
 mod location;
 mod open_error;
 mod s3;
+mod setup_error;
 mod transport;
 
 use std::sync::Arc;
@@ -31,8 +32,9 @@ use mainstay_world::{FileSystemObjectStore, ObjectStore};
 
 use crate::{
     cloud_objects::CloudObjects,
-    cloud_setup::{Bucket, SetupError},
+    cloud_setup::Bucket,
     location::{CloudLocation, CloudProvider},
+    setup_error::SetupError,
 };
 
 pub use environment::Environment;
@@ -70,6 +72,6 @@ fn connect(location: &CloudLocation, environment: &Environment) -> Result<Bucket
     let place = location.display_url();
     connected.map_err(|error| match error {
         SetupError::NoCredentials(remedy) => OpenError::NoCredentials { place, remedy },
-        SetupError::Settings(why) => OpenError::Settings { place, why },
+        other => OpenError::Settings { place, why: other.to_string() },
     })
 }

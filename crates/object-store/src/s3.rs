@@ -5,10 +5,11 @@ use std::{net::IpAddr, path::Path, sync::Arc};
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key, Checksum};
 
 use crate::{
-    cloud_setup::{Bucket, SetupError, check_url, is_complete, is_on, no_retries, read_text},
+    cloud_setup::{Bucket, check_url, is_complete, is_on, no_retries, read_text},
     credentials_file::CredentialsFile,
     environment::Environment,
     location::CloudLocation,
+    setup_error::SetupError,
     transport::HttpTransport,
 };
 
@@ -49,7 +50,7 @@ pub(crate) fn connect(
 fn with_address(
     mut builder: AmazonS3Builder,
     location: &CloudLocation,
-) -> Result<AmazonS3Builder, String> {
+) -> Result<AmazonS3Builder, SetupError> {
     let is_path_style = location.setting("path_style") != Some("false");
     builder = builder
         .with_bucket_name(&location.bucket)
@@ -76,16 +77,16 @@ fn with_address(
 }
 
 /// Checks that the region can be part of the name of one of Amazon's hosts.
-fn check_region(builder: &AmazonS3Builder) -> Result<(), String> {
+fn check_region(builder: &AmazonS3Builder) -> Result<(), SetupError> {
     let region = builder.get_config_value(&Key::Region).unwrap_or_default();
     if region.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-') {
         return Ok(());
     }
-    Err(format!("{region:?} is not the name of a region; write one like eu-west-1"))
+    Err(SetupError::Region(region))
 }
 
 /// The endpoint with the bucket in its host name, unless it names the bucket already.
-fn with_bucket(endpoint: &str, bucket: &str) -> Result<String, String> {
+fn with_bucket(endpoint: &str, bucket: &str) -> Result<String, SetupError> {
     let (scheme, rest) = endpoint.split_once("://").unwrap_or_default();
     let host = rest.split([':', '/']).next().unwrap_or_default();
     if format!("{host}.").starts_with(&format!("{bucket}."))
@@ -94,9 +95,9 @@ fn with_bucket(endpoint: &str, bucket: &str) -> Result<String, String> {
         return Ok(endpoint.to_owned());
     }
     if host.starts_with('[') || host.parse::<IpAddr>().is_ok() {
-        return Err("path_style=false puts the bucket into the host name, but the endpoint is an \
-                    IP address; leave path_style out"
-            .to_owned());
+        let fault = "puts the bucket into the host name, but the endpoint is an IP address; leave \
+                     path_style out";
+        return Err(SetupError::invalid("path_style=false", fault));
     }
     let endpoint = format!("{scheme}://{bucket}.{rest}");
     check_url("the bucket with path_style=false", &endpoint).map(|()| endpoint)
@@ -118,7 +119,7 @@ fn with_credentials(
     }
     let has_role = is_complete(&[keys[0], keys[1], ("AWS_SESSION_TOKEN", has(Key::Token))])
         .and_then(|_no_keys| has_role(&builder, environment));
-    if has_role == Ok(true) {
+    if matches!(has_role, Ok(true)) {
         return Ok(builder);
     }
     if let Some(file) = CredentialsFile::find(environment)? {
@@ -139,7 +140,7 @@ fn with_credentials(
 
 /// Whether the variables give a web identity or the role of a container, in the order in which
 /// `object_store` looks for them.
-fn has_role(builder: &AmazonS3Builder, environment: &Environment) -> Result<bool, String> {
+fn has_role(builder: &AmazonS3Builder, environment: &Environment) -> Result<bool, SetupError> {
     let get = |key| builder.get_config_value(&key);
     if is_complete(&[
         ("AWS_WEB_IDENTITY_TOKEN_FILE", get(Key::WebIdentityTokenFile).is_some()),
@@ -153,7 +154,8 @@ fn has_role(builder: &AmazonS3Builder, environment: &Environment) -> Result<bool
     }
     if let Some(path) = get(Key::ContainerCredentialsRelativeUri) {
         if !path.starts_with('/') || path.parse::<http::Uri>().is_err() {
-            return Err("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI is not the path of a URL".into());
+            let name = "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI";
+            return Err(SetupError::invalid(name, "is not the path of a URL"));
         }
         return Ok(true);
     }
@@ -162,17 +164,17 @@ fn has_role(builder: &AmazonS3Builder, environment: &Environment) -> Result<bool
     let url = get(Key::ContainerCredentialsFullUri);
     let token_file = get(Key::ContainerAuthorizationTokenFile);
     if token_file.is_none() && environment.get("AWS_CONTAINER_AUTHORIZATION_TOKEN").is_some() {
-        return Err(format!(
-            "AWS_CONTAINER_AUTHORIZATION_TOKEN is not supported: write the token to a file, and \
-             name that with {TOKEN_FILE}"
-        ));
+        let fault = "is not supported: write the token to a file, and name that with \
+                     AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE";
+        return Err(SetupError::invalid("AWS_CONTAINER_AUTHORIZATION_TOKEN", fault));
     }
     is_complete(&[(FULL_URI, url.is_some()), (TOKEN_FILE, token_file.is_some())])?;
     let (Some(url), Some(token_file)) = (url, token_file) else { return Ok(false) };
     check_url(FULL_URI, &url)?;
     // The content is sent as a header, untrimmed. A file that is missing may still be mounted.
     if read_text(Path::new(&token_file)).is_ok_and(|token| token.contains(char::is_control)) {
-        return Err(format!("the file that {TOKEN_FILE} names contains a line end; remove it"));
+        let name = format!("the file that {TOKEN_FILE} names");
+        return Err(SetupError::invalid(name, "contains a line end; remove it"));
     }
     Ok(true)
 }
@@ -189,10 +191,12 @@ mod tests {
             ("https://bkt.store.example", "https://bkt.store.example"),
             ("http://127.0.0.1:9000/bkt", "http://127.0.0.1:9000/bkt"),
         ] {
-            assert_eq!(with_bucket(endpoint, "bkt").as_deref(), Ok(expected));
+            assert_eq!(with_bucket(endpoint, "bkt").expect(endpoint), expected);
         }
         for address in ["http://127.0.0.1:9000", "http://[::1]:9000"] {
-            assert!(with_bucket(address, "bkt").expect_err(address).contains("path_style"));
+            assert!(
+                with_bucket(address, "bkt").expect_err(address).to_string().contains("path_style")
+            );
         }
     }
 }

@@ -13,7 +13,10 @@ use object_store::{
     },
 };
 
-use crate::{cloud_setup::read_text, environment::Environment, error_mapping::ErrorResponse};
+use crate::{
+    cloud_setup::read_text, environment::Environment, error_mapping::ErrorResponse,
+    setup_error::SetupError,
+};
 
 /// The longest a connection may take to be established.
 const CONNECT_DEADLINE: Duration = Duration::from_secs(5);
@@ -51,14 +54,15 @@ impl HttpTransport {
         self,
         environment: &Environment,
         prefix: &str,
-    ) -> Result<ClientOptions, String> {
+    ) -> Result<ClientOptions, SetupError> {
         let mut options = ClientOptions::new()
             .with_connect_timeout(CONNECT_DEADLINE)
             .with_timeout(RESPONSE_DEADLINE);
         for (name, key) in VARIABLES {
             let Some(value) = environment.get(&format!("{prefix}{name}")) else { continue };
             if key == ClientConfigKey::ProxyUrl && reqwest::Proxy::all(value).is_err() {
-                return Err(format!("{prefix}{name} is not a URL; write http://HOST:PORT"));
+                let fault = "is not a URL; write http://HOST:PORT";
+                return Err(SetupError::invalid(format!("{prefix}{name}"), fault));
             }
             options = options.with_config(key, value);
         }
@@ -68,10 +72,10 @@ impl HttpTransport {
         let bundle = format!("{prefix}CA_BUNDLE");
         let Some(path) = environment.get(&bundle) else { return Ok(options) };
         let text = read_text(Path::new(path))
-            .map_err(|error| format!("the file that {bundle} names cannot be read: {error}"))?;
+            .map_err(|error| SetupError::Unreadable { name: bundle.clone(), error })?;
         let authorities = Certificate::from_pem_bundle(text.as_bytes()).unwrap_or_default();
         if authorities.is_empty() {
-            return Err(format!("{path}, which {bundle} names, has no certificate in PEM format"));
+            return Err(SetupError::NoCertificate { name: bundle, path: path.to_owned() });
         }
         Ok(authorities.into_iter().fold(options, ClientOptions::with_root_certificate))
     }

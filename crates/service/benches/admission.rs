@@ -124,7 +124,8 @@ async fn open(directory: &Path) -> Outcome<Service> {
         archive_floor: ArchiveFloor::default(),
         scrub: Default::default(),
         repair: mainstay_consensus::RepairMode::On,
-        recovery: mainstay_consensus::RecoveryOptions::default(),
+        repair_tasks: None,
+        startup_repair: mainstay_consensus::StartupRepairOptions::default(),
         gate: WriteGate::default(),
         versions: Versions::default(),
     };

@@ -37,7 +37,7 @@ use mainstay_resilience::{
     AdaptiveLimit, FairQueue, Priority as BucketPriority, TokenBucket, fair_queue::Ticket,
     rollout::Action,
 };
-use mainstay_world::{self as world, Instant};
+use mainstay_world::{self as world, Buggify, Instant, planted};
 use tokio::sync::oneshot;
 
 use self::{
@@ -51,7 +51,6 @@ use self::{
 use crate::{
     auth::authorizer::Caller,
     error::{ServiceError, limit::Limit},
-    sabotage::Sabotage,
 };
 
 pub(crate) use self::{memory::MemorySample, request::AdmissionRequest};
@@ -79,7 +78,7 @@ type Queue = FairQueue<oneshot::Sender<()>>;
 #[derive(Debug)]
 pub(crate) struct AdmissionController {
     in_flight: Arc<InFlightCounters>,
-    sabotage: Sabotage,
+    buggify: Buggify,
     /// The origin of the timestamps that are passed to the resilience patterns.
     started: Instant,
     refusals: TokenBucket,
@@ -126,7 +125,7 @@ enum AdmissionWait {
 }
 
 impl AdmissionController {
-    pub(crate) fn new(in_flight: Arc<InFlightCounters>, sabotage: Sabotage) -> Self {
+    pub(crate) fn new(in_flight: Arc<InFlightCounters>, buggify: Buggify) -> Self {
         let protection = Protection::default();
         let slots = protection.concurrency;
         let state = AdmissionState {
@@ -143,7 +142,7 @@ impl AdmissionController {
         };
         let admission = Self {
             in_flight,
-            sabotage,
+            buggify,
             started: Instant::now(),
             refusals: TokenBucket::new(REFUSALS_PER_SECOND, REFUSALS_PER_SECOND),
             state: Mutex::new(state),
@@ -199,8 +198,8 @@ impl AdmissionController {
     ) -> Result<Option<AdmissionWait>, ServiceError> {
         let mut state = self.state();
         let is_on = |mechanism| state.action(mechanism, request) == Action::Enforce;
-        permit.is_urgent =
-            self.sabotage.is_urgent(request.is_urgent() && is_on(ProtectionMechanism::Lanes));
+        permit.is_urgent = request.is_urgent() && is_on(ProtectionMechanism::Lanes);
+        planted!(self.buggify, OneLane, permit.is_urgent = false);
         permit.may_fall_back =
             request.context.stale_if_error.is_some() && is_on(ProtectionMechanism::Fallback);
         permit.in_flight = Some(self.in_flight.take(request.cost, permit.is_urgent)?);
@@ -387,6 +386,23 @@ impl AdmissionController {
             rates.sweep(now);
         }
         state.resize();
+    }
+
+    /// Why every write that adds data is refused for lack of memory now, if it is.
+    pub(crate) fn memory_refusal(&self) -> Option<String> {
+        let state = self.state();
+        let is_enforced = state.protection.is_on(ProtectionMechanism::Memory);
+        let max = state.memory_bytes_max.filter(|_max| is_enforced)?;
+        let (fixed, fixed_max) = (state.fixed_memory_bytes, max / 100 * FIXED_MEMORY_PERCENT);
+        let used = self.memory_bytes(&state);
+        if fixed > fixed_max {
+            let (fixed, fixed_max) = (ByteSize(fixed), ByteSize(fixed_max));
+            Some(format!("keys and small values take {fixed} of memory, and may take {fixed_max}"))
+        } else {
+            (used >= max / 100 * request::MEMORY_FULL_PERCENT).then(|| {
+                format!("this node uses {} of {} of memory", ByteSize(used), ByteSize(max))
+            })
+        }
     }
 
     /// Records the memory of the store that cannot move to disk.

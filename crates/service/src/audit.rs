@@ -97,7 +97,7 @@ const fn is_write(command: &Command) -> bool {
     match command {
         // An import that follows its source sends these all the time.
         Command::Import(step) => matches!(step, Import::Pairs { .. } | Import::Leases { .. }),
-        other => !matches!(other, Command::Auth(_) | Command::Configure(_)),
+        other => !matches!(other, Command::Auth(_) | Command::Configure(_) | Command::Site(_)),
     }
 }
 
@@ -116,6 +116,7 @@ pub(crate) fn subject(command: &Command) -> String {
         // Secrets have a `Debug` form without their bytes.
         Command::Auth(command) => format!("{command:?}"),
         Command::Configure(settings) => format!("{settings:?}"),
+        Command::Site(command) => format!("{command:?}"),
         Command::Import(step) => import_text(step),
         _ => String::new(),
     };

@@ -12,6 +12,8 @@
 //! | `admission` | in-flight limits, memory, rates and fair queues ([`Protection`]) |
 //! | `read`, `write` | range reads in slices; typed commands, read-only mode |
 //! | `watch` | one hub that dispatches changes to every [`Watch`] and [`WatchSet`] |
+//! | `lock` | the queues of locks, elections and semaphores, and who waits in them |
+//! | `leader_contact` | whether watches and waiters at this node can still learn of changes |
 //! | `audit` | the audit log, and the record of refused requests |
 //! | [`request_limits`] | the limits that apply before a request is decoded |
 //!
@@ -27,14 +29,16 @@ mod audit;
 mod auth;
 mod context;
 mod error;
+mod leader_contact;
+mod lock;
 mod pipeline;
 mod read;
 pub mod request_limits;
 mod response;
-mod sabotage;
 mod service;
 #[cfg(test)]
 mod test_store;
+mod units;
 mod watch;
 mod write;
 
@@ -56,6 +60,8 @@ pub use auth::{
 };
 pub use context::{CertificateUser, ClientApi, Identity, Priority, RequestContext};
 pub use error::{Denied, ServiceError, limit::Limit};
+pub use leader_contact::LeaderContact;
+pub use lock::{LockError, LockGrant, LockGuard, LockLease, LockRequest, LockState, LockWait};
 pub use mainstay_consensus::{StageTimes, TraceSpan, WRITE_STAGES};
 pub use read::{
     PageBounds,
@@ -66,6 +72,7 @@ pub use response::{Consistency, Freshness, ImportState, ReadResult, TxnResult, W
 pub use service::{
     Service, admin::AuditEntry, authorized::Authorized, large_txn::ChunkedTxnResult,
 };
+pub use units::{Unit, parse_duration};
 pub use watch::{
     CancelReason, Watch, WatchMessage, WatchRequest,
     registry::Watcher,

@@ -35,7 +35,6 @@ use crate::{
     context::RequestContext,
     error::{Denied, ServiceError},
     read::fallback::StaleFallback,
-    sabotage::Sabotage,
     write::sampler::WriteSampler,
 };
 
@@ -59,10 +58,9 @@ impl Pipeline {
         world: &World,
         in_flight: Arc<InFlightCounters>,
     ) -> Self {
-        let sabotage = Sabotage(world.buggify.clone());
         Self {
             authorizer: Arc::new(Authorizer::new(consensus.clone(), world.buggify.clone())),
-            admission: AdmissionController::new(Arc::clone(&in_flight), sabotage),
+            admission: AdmissionController::new(Arc::clone(&in_flight), world.buggify.clone()),
             in_flight,
             sampler: WriteSampler::new(Arc::clone(consensus.recorder())),
             consensus,

@@ -215,6 +215,8 @@ impl RangeRead<'_> {
 
 #[cfg(test)]
 mod tests {
+    #![expect(clippy::disallowed_methods, reason = "these stores have no cold values")]
+
     use super::*;
     use bytes::Bytes;
     use mainstay_kv::{SortOrder, SortTarget};

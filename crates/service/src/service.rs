@@ -4,9 +4,11 @@
 pub(crate) mod admin;
 mod auth;
 pub(crate) mod authorized;
+mod facts;
 mod kv;
 pub(crate) mod large_txn;
 mod lease;
+mod lock;
 mod status;
 mod watch;
 
@@ -26,6 +28,8 @@ use crate::{
     auth::{authorizer::detect_cut_off, rules::Access},
     context::RequestContext,
     error::ServiceError,
+    leader_contact::ContactMonitor,
+    lock::shared::SharedQueues,
     pipeline::{Pipeline, keep_alive::KeepAliveBatcher, load_sampler::sample_load},
     request_limits::BodyBudget,
     watch::{hub::WatchHub, permit::wake_watches, slices::SliceQueue},
@@ -39,6 +43,8 @@ struct ServiceState {
     pipeline: Arc<Pipeline>,
     keep_alives: KeepAliveBatcher,
     hub: Arc<WatchHub>,
+    contact: Arc<ContactMonitor>,
+    locks: Arc<SharedQueues>,
     body_budget: BodyBudget,
     applied: Receiver<AppliedPosition>,
 }
@@ -70,6 +76,8 @@ impl Service {
         mainstay_world::spawn_restarted("admission", move || sample_load(weak.clone()));
         Self(Arc::new(ServiceState {
             applied: pipeline.consensus.applied(),
+            contact: ContactMonitor::start(pipeline.consensus.clone()),
+            locks: SharedQueues::new(pipeline.consensus.clone(), Arc::clone(&hub)),
             pipeline,
             keep_alives,
             hub,
@@ -119,7 +127,7 @@ impl Service {
     /// The faults that a simulation injects; none in production.
     #[must_use]
     pub fn buggify(&self) -> &Buggify {
-        &self.0.hub.sabotage().0
+        self.0.hub.buggify()
     }
 
     /// Must stay private: other crates reach it through [`Authorized`].

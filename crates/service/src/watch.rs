@@ -17,6 +17,7 @@ pub(crate) mod hub;
 mod inbox;
 mod index;
 mod interval_tree;
+mod memory;
 pub(crate) mod permit;
 mod queue;
 pub(crate) mod registry;
@@ -94,6 +95,10 @@ pub enum CancelReason {
     NotPermitted,
     /// A cold value of the next changes cannot be read on this node.
     ValueUnreadable,
+    /// The previous values of the next revision exceed the memory that all watches have.
+    TooLarge,
+    /// Other watches held the memory for the next changes for too long.
+    NoMemory,
 }
 
 impl CancelReason {
@@ -106,6 +111,8 @@ impl CancelReason {
             Self::StoreReplaced => "store_replaced",
             Self::NotPermitted => "not_permitted",
             Self::ValueUnreadable => "value_unreadable",
+            Self::TooLarge => "too_large",
+            Self::NoMemory => "no_memory",
         }
     }
 }

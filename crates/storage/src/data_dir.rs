@@ -2,6 +2,7 @@
 //! has (`inventory`), their verification (`scan`), their repair (`damaged`, `evidence`), and reading
 //! them without a node (`offline_reader`).
 
+pub(crate) mod address_changes;
 pub(crate) mod damaged;
 pub(crate) mod evidence;
 pub(crate) mod inventory;

@@ -35,26 +35,27 @@ mod entry;
 mod error;
 mod identity;
 mod options;
-mod sabotage;
 mod snapshot;
 mod storage;
 mod values;
 mod vote;
 mod wal;
 
+pub use data_dir::address_changes::{AddressChange, FILE_NAME as ADDRESS_CHANGES_FILE};
 pub use data_dir::damaged::{DamagedDirectory, SurveyOptions};
 pub use data_dir::evidence::set_aside;
-pub use data_dir::evidence::{keep_copy, keep_first_copy};
+pub use data_dir::evidence::{count_kept_files, keep_copy, keep_first_copy, trim_kept_files};
 pub use data_dir::inventory::{is_node_file, remove_unrecorded_files};
 pub use data_dir::inventory::{is_snapshot_file, is_state_file};
 pub use data_dir::node_record::FILE_NAME as NODE_RECORD_FILE;
 pub use data_dir::node_record::{NODE_NAME_BYTES_MAX, NodeRecord, NodeRecordError};
 pub use data_dir::offline_reader::{OfflineReadError, OfflineReader};
-pub use data_dir::peer_secret::PeerSecret;
+pub use data_dir::peer_secret::{FILE_NAME as PEER_SECRET_FILE, PeerSecret};
 pub use data_dir::repair_record::{
     REPAIR_RECORD_BYTES_MAX, load_repair_record, save_repair_record,
 };
 pub use entry::{LogEntry, LogPosition};
+pub use error::action::FileAction;
 pub use error::corruption::Corruption;
 pub use error::damaged_range::DamagedRange;
 pub use error::failure::{FreeSpaceState, StorageFailure};
@@ -66,13 +67,14 @@ pub use snapshot::format::{SNAPSHOT_CHUNK_BYTES_MAX, SNAPSHOT_META_BYTES_MAX};
 pub use snapshot::reader::{SnapshotReadError, SnapshotReader};
 pub use snapshot::target::SnapshotTarget;
 pub use snapshot::writer::SnapshotWriter;
+pub use storage::missing_files::MissingFile;
 pub use storage::open::RecoveredState;
 pub use storage::replace::SnapshotPin;
 pub use storage::scrub::{FileScrub, FileScrubError, ScrubbedFiles};
 pub use storage::{ENTRY_BYTES_MAX, Storage, SyncProgress};
 pub use values::{
-    ValueExtent, ValueFile, ValueFileStats, ValueFiles, value_file_id, value_file_name,
-    writer::ValueWriter,
+    DeviceReader, ValueExtent, ValueFile, ValueFileStats, ValueFiles, value_file_id,
+    value_file_name, writer::ValueWriter,
 };
 pub use vote::Vote;
 pub use wal::known_terms::{KnownTerms, TermSpan};

@@ -43,6 +43,9 @@ pub struct StorageOptions {
     pub log_bytes_min: u64,
     /// A snapshot is synced whenever this many more bytes were written.
     pub snapshot_sync_bytes: u64,
+    /// The time between two compactions of the store by a number of revisions, for the component
+    /// that proposes them.
+    pub revision_compaction_interval: Duration,
     /// For the component that moves values into value files; storage does not use them.
     pub values: ValueOptions,
 }
@@ -73,6 +76,7 @@ impl Default for StorageOptions {
             batch_bytes_max: 2 * 1024 * 1024,
             cache_bytes: 16 * 1024 * 1024,
             copy_bytes_max: 8 * MIB,
+            revision_compaction_interval: Duration::from_secs(1),
             probe_interval: Duration::from_secs(1),
             probe_interval_max: Some(Duration::from_secs(30)),
             failure_report_delay: Duration::from_millis(200),

@@ -27,6 +27,7 @@ use self::format::{
 };
 use crate::{
     entry::LogPosition,
+    error::action::FileAction,
     error::{
         corruption::{CorruptionKind, SnapshotFormatError},
         open::OpenError,
@@ -145,10 +146,10 @@ pub(crate) async fn read_snapshot(
             fault => OpenError::damaged(name, offset, CorruptionKind::Snapshot(fault)),
         }
     };
-    let file = disk.open(name).await.map_err(failed("open"))?;
-    let bytes = disk.length(file).await.map_err(failed("measure"))?;
+    let file = disk.open(name).await.map_err(failed(FileAction::Open))?;
+    let bytes = disk.length(file).await.map_err(failed(FileAction::Measure))?;
     let front_len = FILE_HEADER_LEN + SNAPSHOT_RECORD_LEN;
-    let front = disk.read_at(file, 0, front_len).await.map_err(failed("read"))?;
+    let front = disk.read_at(file, 0, front_len).await.map_err(failed(FileAction::Read))?;
     identity
         .check(&front, FileKind::Snapshot, SNAPSHOT_FORMAT)
         .map_err(SnapshotFormatError::from)
@@ -156,20 +157,21 @@ pub(crate) async fn read_snapshot(
     let (header, record) = front.split_at(FILE_HEADER_LEN);
     let record = RecordHeader::read(record).map_err(damaged(header.len() as u64))?;
     let body = disk.read_at(file, front_len as u64, record.body_len).await;
-    let body = body.map_err(failed("read"))?;
+    let body = body.map_err(failed(FileAction::Read))?;
     let head =
         read_head(record, chain_seed(header), &body).map_err(damaged(header.len() as u64))?;
     let end_at = bytes.saturating_sub(SNAPSHOT_END_LEN as u64);
-    let end = disk.read_at(file, end_at, SNAPSHOT_END_LEN).await.map_err(failed("read"))?;
+    let end =
+        disk.read_at(file, end_at, SNAPSHOT_END_LEN).await.map_err(failed(FileAction::Read))?;
     let end = read_end(&end).map_err(damaged(end_at))?;
     let mut listed = Vec::new();
     if end.value_files > 0 {
         let len = value_list_len(end.value_files as usize);
         let list_at = end_at.saturating_sub(len as u64);
-        let list = disk.read_at(file, list_at, len).await.map_err(failed("read"))?;
+        let list = disk.read_at(file, list_at, len).await.map_err(failed(FileAction::Read))?;
         listed = read_value_list(&list).map_err(damaged(list_at))?;
     }
-    disk.close(file).await.map_err(failed("close"))?;
+    disk.close(file).await.map_err(failed(FileAction::Close))?;
     let info = SnapshotInfo { last: head.last, meta: head.meta, bytes, file_name: name.to_owned() };
     let mut file = SnapshotFile::new(info, number, Arc::clone(disk));
     file.listed = listed;

@@ -1,5 +1,6 @@
 //! The handle that the layers above use for the log, the vote and the snapshots.
 
+pub(crate) mod missing_files;
 pub(crate) mod open;
 pub(crate) mod replace;
 pub(crate) mod scrub;
@@ -340,10 +341,20 @@ impl Storage {
     /// The bytes of the value files that only the newest snapshot needs: the next one frees them.
     #[must_use]
     pub fn unused_value_bytes(&self) -> u64 {
+        self.unused_value_lengths().iter().sum()
+    }
+
+    /// The number of those files.
+    #[must_use]
+    pub fn unused_value_files(&self) -> usize {
+        self.unused_value_lengths().len()
+    }
+
+    fn unused_value_lengths(&self) -> Vec<u64> {
         let snapshot = self.shared().snapshots.state().current.clone();
         let files = snapshot.iter().flat_map(|snapshot| &snapshot.value_files);
         let unused = files.filter(|file| file.live_bytes() == 0 && !file.is_being_written());
-        unused.map(|file| file.bytes()).sum()
+        unused.map(|file| file.bytes()).collect()
     }
 
     /// The log that causes no snapshot of `state_bytes`.

@@ -7,10 +7,14 @@
 //! A file is removed when the last reference to it is dropped: that of a [`ValueExtent`], of its
 //! writer, or of a snapshot that was replaced. The file of a snapshot that may be the newest one on
 //! disk is never removed. What a crash leaves unreferenced is removed at the next start.
+//!
+//! Files stay open up to a limit. Beyond it, the one that was read longest ago is closed, and opened
+//! again by its name for its next read.
 
 pub(crate) mod writer;
 
 use std::{
+    cmp::Reverse,
     collections::BTreeMap,
     fmt, io,
     sync::{
@@ -28,6 +32,7 @@ use mainstay_world::{Disk, FileId};
 use tokio::sync::Semaphore;
 
 use crate::{
+    error::action::FileAction,
     error::{corruption::CorruptionKind, open::OpenError},
     identity::Identity,
 };
@@ -39,6 +44,9 @@ const VALUES_FORMAT: u16 = 1;
 
 /// The reads that wait for the disk at the same time, each on a thread.
 const DISK_READS_MAX: usize = 16;
+
+/// The keys of lost values that a file remembers.
+const LOST_KEYS_MAX: usize = 1_000;
 
 type OnUnreadable = Box<dyn Fn(&str, u64) + Send + Sync>;
 
@@ -55,23 +63,43 @@ struct Shared {
     /// Set when the directory may have another owner: no file is created or removed any more.
     is_closed: AtomicBool,
     disk_reads: Semaphore,
+    open_files_max: AtomicU64,
+    /// Counts the uses of descriptors, to order the files by their last one.
+    uses: AtomicU64,
     on_unreadable: OnceLock<OnUnreadable>,
     cached_reads_total: AtomicU64,
     disk_reads_total: AtomicU64,
 }
 
-/// One open value file.
+/// One value file.
 pub struct ValueFile {
     shared: Arc<Shared>,
     id: u64,
-    handle: FileId,
+    /// `None` while the file is closed. A read or a writer keeps its own reference.
+    descriptor: Mutex<Option<Arc<Descriptor>>>,
+    last_use: AtomicU64,
     /// The durable length.
     bytes: AtomicU64,
+    /// What an earlier process wrote after its last snapshot, and may not have synced.
+    unsynced_bytes: AtomicU64,
     /// The sum of its extents.
     live_bytes: AtomicU64,
     /// The snapshots that refer to it and may be the newest one on disk, or still have a reader.
     snapshots: AtomicU64,
     is_being_written: AtomicBool,
+    is_retired: AtomicBool,
+    /// By offset.
+    lost_keys: Mutex<BTreeMap<u64, Bytes>>,
+}
+
+/// A value file that is open for reads past the page cache.
+#[derive(Debug)]
+pub struct DeviceReader(Descriptor);
+
+/// An open file, which is closed when this is dropped.
+struct Descriptor {
+    disk: Arc<dyn Disk>,
+    handle: FileId,
 }
 
 /// Bytes of a value file that are in use; the file exists as long as this does.
@@ -118,6 +146,8 @@ impl ValueFiles {
             next_id: AtomicU64::new(next_id),
             is_closed: AtomicBool::new(false),
             disk_reads: Semaphore::new(DISK_READS_MAX),
+            open_files_max: AtomicU64::new(mainstay_world::open_value_files_max()),
+            uses: AtomicU64::new(0),
             on_unreadable: OnceLock::new(),
             cached_reads_total: AtomicU64::new(0),
             disk_reads_total: AtomicU64::new(0),
@@ -137,10 +167,10 @@ impl ValueFiles {
         let (disk, name) = (&self.0.disk, value_file_name(id));
         let handle = disk.open(&name).await.map_err(|source| match source.kind() {
             io::ErrorKind::NotFound => OpenError::damaged(&name, 0, CorruptionKind::ValuesMissing),
-            _ => OpenError::file("open", &name, source),
+            _ => OpenError::file(FileAction::Open, &name, source),
         })?;
-        let file = self.register(id, handle, 1);
-        let failed = |source| OpenError::file("read", &name, source);
+        let (file, _descriptor) = self.register(id, handle, 1);
+        let failed = |source| OpenError::file(FileAction::Read, &name, source);
         let found = disk.length(handle).await.map_err(failed)?;
         if found < len {
             return Err(OpenError::damaged(&name, found, CorruptionKind::ValuesShort { len }));
@@ -152,27 +182,50 @@ impl ValueFiles {
             return Err(OpenError::foreign(&name, source));
         }
         file.bytes.store(found, Relaxed);
+        file.unsynced_bytes.store(found - len, Relaxed);
         Ok(file)
     }
 
-    fn register(&self, id: u64, handle: FileId, snapshots: u64) -> Arc<ValueFile> {
+    fn register(
+        &self,
+        id: u64,
+        handle: FileId,
+        snapshots: u64,
+    ) -> (Arc<ValueFile>, Arc<Descriptor>) {
         let file = Arc::new(ValueFile {
             shared: Arc::clone(&self.0),
             id,
-            handle,
+            descriptor: Mutex::default(),
+            last_use: AtomicU64::new(0),
             bytes: AtomicU64::new(0),
+            unsynced_bytes: AtomicU64::new(0),
             live_bytes: AtomicU64::new(0),
             snapshots: AtomicU64::new(snapshots),
             is_being_written: AtomicBool::new(false),
+            is_retired: AtomicBool::new(false),
+            lost_keys: Mutex::default(),
         });
         self.0.files().insert(id, Arc::downgrade(&file));
-        file
+        let descriptor = file.keep_open(handle);
+        (file, descriptor)
+    }
+
+    /// Sets how many files stay open; the default follows the limit of the process.
+    pub fn limit_open_files(&self, count: u64) {
+        self.0.open_files_max.store(count, Relaxed);
+        self.0.close_beyond_limit();
+    }
+
+    /// The number of files that are kept open.
+    #[must_use]
+    pub fn open_files(&self) -> usize {
+        self.all().iter().filter(|file| file.lock_descriptor().is_some()).count()
     }
 
     /// The files, by id.
     #[must_use]
     pub fn all(&self) -> Vec<Arc<ValueFile>> {
-        self.0.files().values().filter_map(Weak::upgrade).collect()
+        self.0.all()
     }
 
     /// Whether `file` is one of these.
@@ -214,6 +267,22 @@ impl ValueFiles {
 }
 
 impl Shared {
+    fn all(&self) -> Vec<Arc<ValueFile>> {
+        self.files().values().filter_map(Weak::upgrade).collect()
+    }
+
+    fn close_beyond_limit(&self) {
+        let limit = usize::try_from(self.open_files_max.load(Relaxed)).unwrap_or(usize::MAX);
+        if self.files().len() <= limit {
+            return;
+        }
+        let mut open = self.all();
+        // A retired file may have lost its name, so that its descriptor is the only way to it.
+        open.retain(|file| !file.is_retired() && file.lock_descriptor().is_some());
+        open.sort_by_cached_key(|file| Reverse(file.last_use.load(Relaxed)));
+        open.iter().skip(limit).for_each(|file| *file.lock_descriptor() = None);
+    }
+
     fn files(&self) -> MutexGuard<'_, BTreeMap<u64, Weak<ValueFile>>> {
         self.files.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -230,6 +299,11 @@ impl ValueFile {
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.bytes.load(Relaxed)
+    }
+
+    /// The length that a loss of power cannot shorten.
+    pub(crate) fn durable_bytes(&self) -> u64 {
+        self.bytes() - self.unsynced_bytes.load(Relaxed)
     }
 
     /// The bytes of its extents.
@@ -256,7 +330,7 @@ impl ValueFile {
     /// Reads without blocking, if the bytes are in the page cache. They are not verified.
     #[must_use]
     pub fn read_cached(&self, offset: u64, len: usize) -> Option<Bytes> {
-        let read = self.shared.disk.read_cached(self.handle, offset, len)?;
+        let read = self.shared.disk.read_cached(self.descriptor()?.handle, offset, len)?;
         self.shared.cached_reads_total.fetch_add(1, Relaxed);
         Some(read)
     }
@@ -268,14 +342,68 @@ impl ValueFile {
     pub async fn read(&self, offset: u64, len: usize) -> io::Result<Bytes> {
         let _permit = self.shared.disk_reads.acquire().await;
         self.shared.disk_reads_total.fetch_add(1, Relaxed);
-        self.shared.disk.read_unordered(self.handle, offset, len).await
+        let disk = &self.shared.disk;
+        let descriptor = match self.descriptor() {
+            Some(descriptor) => descriptor,
+            None => self.keep_open(disk.open(&value_file_name(self.id)).await?),
+        };
+        disk.read_unordered(descriptor.handle, offset, len).await
     }
 
-    /// Drops `len` bytes at `offset` from the page cache, so that the next read reaches the device.
-    pub async fn drop_cached(&self, offset: u64, len: u64) {
-        self.shared.disk.drop_cached(self.handle, offset, len);
-        // Calls are executed in order, so this returns after it.
-        drop(self.shared.disk.length(self.handle).await);
+    /// Its descriptor for one use, if it is open.
+    fn descriptor(&self) -> Option<Arc<Descriptor>> {
+        self.last_use.store(self.shared.uses.fetch_add(1, Relaxed), Relaxed);
+        self.lock_descriptor().clone()
+    }
+
+    /// Makes `handle` its descriptor, and closes another file if too many are open then.
+    fn keep_open(&self, handle: FileId) -> Arc<Descriptor> {
+        let descriptor = Arc::new(Descriptor { disk: Arc::clone(&self.shared.disk), handle });
+        *self.lock_descriptor() = Some(Arc::clone(&descriptor));
+        self.last_use.store(self.shared.uses.fetch_add(1, Relaxed), Relaxed);
+        self.shared.close_beyond_limit();
+        descriptor
+    }
+
+    fn lock_descriptor(&self) -> MutexGuard<'_, Option<Arc<Descriptor>>> {
+        self.descriptor.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Opens the file again by its name, as a start would, for reads from the device.
+    ///
+    /// # Errors
+    /// The error of the disk.
+    pub async fn open_on_device(&self) -> io::Result<DeviceReader> {
+        let disk = Arc::clone(&self.shared.disk);
+        let handle = disk.open(&value_file_name(self.id)).await?;
+        disk.bypass_cache(handle);
+        Ok(DeviceReader(Descriptor { disk, handle }))
+    }
+
+    /// Ends the writes to a file that is damaged or has lost its name, and whose values are moved.
+    pub fn retire(&self) {
+        self.is_retired.store(true, Relaxed);
+    }
+
+    /// Whether [`Self::retire`] was called.
+    #[must_use]
+    pub fn is_retired(&self) -> bool {
+        self.is_retired.load(Relaxed)
+    }
+
+    /// Notes that no copy of the value at `offset` was found, and whose it is. The first thousand
+    /// are remembered.
+    pub fn note_lost(&self, offset: u64, key: Bytes) {
+        let mut lost_keys = self.lost_keys.lock().unwrap_or_else(PoisonError::into_inner);
+        if lost_keys.len() < LOST_KEYS_MAX {
+            lost_keys.insert(offset, key);
+        }
+    }
+
+    /// The key that [`Self::note_lost`] was given for `offset`.
+    #[must_use]
+    pub fn lost_key(&self, offset: u64) -> Option<Bytes> {
+        self.lost_keys.lock().unwrap_or_else(PoisonError::into_inner).get(&offset).cloned()
     }
 
     /// Tells the owner of the directory that the value at `offset` is lost.
@@ -292,7 +420,10 @@ impl ValueFile {
 
     /// Ends that, after a newer snapshot is durable.
     pub(crate) fn unpin(&self) {
-        self.snapshots.fetch_sub(1, SeqCst);
+        assert!(
+            self.snapshots.fetch_sub(1, SeqCst) > 0,
+            "a snapshot unpins only what it has pinned"
+        );
     }
 }
 
@@ -300,11 +431,34 @@ impl Drop for ValueFile {
     fn drop(&mut self) {
         let shared = &self.shared;
         shared.files().remove(&self.id);
-        // The calls submit both operations; a file that remains is removed at the next start.
-        drop(shared.disk.close(self.handle));
-        if *self.snapshots.get_mut() == 0 && !shared.is_closed.load(SeqCst) {
+        assert_eq!(self.live_bytes(), 0, "a file outlives its values");
+        *self.lock_descriptor() = None;
+        if self.snapshots.load(SeqCst) == 0 && !shared.is_closed.load(SeqCst) {
+            // The call submits the operation; a file that remains is removed at the next start.
             drop(shared.disk.remove(&value_file_name(self.id)));
         }
+    }
+}
+
+impl DeviceReader {
+    /// Reads up to `len` bytes. They are not verified.
+    ///
+    /// # Errors
+    /// The error of the disk.
+    pub async fn read(&self, offset: u64, len: usize) -> io::Result<Bytes> {
+        self.0.disk.read_at(self.0.handle, offset, len).await
+    }
+}
+
+impl Drop for Descriptor {
+    fn drop(&mut self) {
+        drop(self.disk.close(self.handle));
+    }
+}
+
+impl fmt::Debug for Descriptor {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_tuple("Descriptor").field(&self.handle).finish()
     }
 }
 

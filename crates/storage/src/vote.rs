@@ -4,10 +4,10 @@
 //! that it can be read at start without a replay. It costs a sync of its own, which is acceptable
 //! for elections.
 //!
-//! The file has two slots, a page apart. A new vote is written to the first slot and synced, and is
-//! then durable. After that it is copied to the second slot, so that damage to either slot is
-//! tolerated. The next vote is written only after both slots are synced, so a torn write damages
-//! one slot while the other still holds the previous vote. Layout, little endian:
+//! The file has two slots, a page apart. No write goes to the slot with the newest synced record,
+//! so a torn write leaves that record. A new vote is written to one slot and synced, and is then
+//! durable. After that it is copied to the other, so that damage to either slot is tolerated.
+//! Layout, little endian:
 //! ```text
 //! 0     file header, kind "VOTE"      64 bytes, then zeros up to 508
 //! 508   CRC32C of bytes 0..508        u32; the seed of the slots' checksums
@@ -19,7 +19,8 @@
 //! format, and the checksum covers the whole slot except itself.
 //!
 //! The record also contains the number of a log frame that was synced before. It is one of the
-//! proofs by which a start distinguishes damage from a torn write.
+//! proofs by which a start distinguishes damage from a torn write. Between votes that number is
+//! updated in one slot alone, which leaves the other with the same vote.
 
 use std::{io, sync::Arc};
 
@@ -56,8 +57,13 @@ pub(crate) struct VoteRecord {
     pub(crate) synced_frame: u64,
 }
 
+impl VoteRecord {
+    /// That of a node which has neither voted nor a log.
+    pub(crate) const NONE: Self = Self { number: 0, vote: None, synced_frame: 0 };
+}
+
 /// The newest vote file format that this program can read; it writes this format.
-const VOTE_FORMAT: u16 = 1;
+pub(crate) const VOTE_FORMAT: u16 = 1;
 const PREFIX: &str = "vote-";
 const CHECKSUM_AT: usize = SECTOR_LEN - 4;
 const SLOT_HEADER_LEN: usize = 8;
@@ -118,8 +124,7 @@ pub(crate) fn read_damaged_vote_file(
         Ok(record) => Ok((record, true)),
         Err(VoteFileError::Foreign(source)) if !source.is_damage() => Err(source.into()),
         Err(_damaged) => {
-            let any = VoteRecord { number: 0, vote: None, synced_frame: 0 };
-            Ok((read_slots(file, vote_file_bytes(identity, &any).1)?, false))
+            Ok((read_slots(file, vote_file_bytes(identity, &VoteRecord::NONE).1)?, false))
         }
     }
 }
@@ -180,6 +185,8 @@ pub(crate) struct VoteFile {
     number: u64,
     /// The number of the newest record that is durable; at most `number`.
     synced_number: u64,
+    /// The slot that is written next; the other one has the newest synced record.
+    next_slot: usize,
 }
 
 impl VoteFile {
@@ -208,6 +215,7 @@ impl VoteFile {
             seed,
             number: record.number,
             synced_number: record.number,
+            next_slot: 0,
         };
         if let Err(error) = written {
             drop(disk.remove(&temporary));
@@ -215,6 +223,10 @@ impl VoteFile {
             return Err(error);
         }
         Ok(created)
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        &self.name
     }
 
     /// Closes the file.
@@ -234,35 +246,34 @@ impl VoteFile {
         vote_number(&self.name).map_or(1, |number| number + 1)
     }
 
-    /// The record for the next vote.
-    pub(crate) fn next_record(&mut self, vote: Vote, synced_frame: u64) -> VoteRecord {
+    /// The next record.
+    pub(crate) fn next_record(&mut self, vote: Option<Vote>, synced_frame: u64) -> VoteRecord {
         self.number += 1;
-        VoteRecord { number: self.number, vote: Some(vote), synced_frame }
+        VoteRecord { number: self.number, vote, synced_frame }
     }
 
-    /// Writes a vote to the first slot; it is durable when this returns.
+    /// Writes a record to one slot; it is durable when this returns. A second call copies it.
     pub(crate) async fn save(&mut self, record: &VoteRecord) -> Result<(), StorageFailure> {
-        self.write(0, record).await?;
+        let offset = SLOTS_AT[self.next_slot];
+        let written = self.disk.write_at(self.file, offset, slot_bytes(record, self.seed));
+        let synced = self.disk.sync_data(self.file).await;
+        written.await.map_err(|error| StorageFailure::write(&self.name, offset, error))?;
+        synced.map_err(|error| StorageFailure::sync(&self.name, error))?;
         self.synced_number = record.number;
+        self.next_slot = 1 - self.next_slot;
         Ok(())
+    }
+
+    /// Writes a record with an unchanged vote to one slot, without a sync.
+    pub(crate) async fn update(&mut self, record: &VoteRecord) -> Result<(), StorageFailure> {
+        let offset = SLOTS_AT[self.next_slot];
+        let written = self.disk.write_at(self.file, offset, slot_bytes(record, self.seed));
+        written.await.map_err(|error| StorageFailure::write(&self.name, offset, error))
     }
 
     /// Whether `record` was written to this file and synced.
     pub(crate) const fn is_synced(&self, record: &VoteRecord) -> bool {
         self.synced_number == record.number
-    }
-
-    /// Copies the saved vote into the second slot.
-    pub(crate) async fn copy(&mut self, record: &VoteRecord) -> Result<(), StorageFailure> {
-        self.write(1, record).await
-    }
-
-    async fn write(&self, slot: usize, record: &VoteRecord) -> Result<(), StorageFailure> {
-        let offset = SLOTS_AT[slot];
-        let written = self.disk.write_at(self.file, offset, slot_bytes(record, self.seed));
-        let synced = self.disk.sync_data(self.file).await;
-        written.await.map_err(|error| StorageFailure::write(&self.name, offset, error))?;
-        synced.map_err(|error| StorageFailure::sync(&self.name, error))
     }
 }
 

@@ -44,7 +44,6 @@ use crate::{
     error::failure::{FreeSpaceState, StorageFailure},
     identity::Identity,
     options::StorageOptions,
-    sabotage,
     snapshot::store::SnapshotStore,
     values::ValueFiles,
     vote::Vote,
@@ -90,6 +89,8 @@ pub(crate) struct WalState {
     pub(crate) committed: Option<LogPosition>,
     /// The durable vote; its term only grows.
     pub(crate) vote: Option<Vote>,
+    /// The name of the file with the vote.
+    pub(crate) vote_file_name: String,
     /// The segments on disk, oldest first; the last one is the active segment.
     pub(crate) segments: VecDeque<SegmentInfo>,
     pub(crate) spare: Option<SpareSegment>,
@@ -155,7 +156,7 @@ impl WalShared {
 
     /// Syncs the directory.
     pub(crate) async fn sync_directory(&self, disk: &Arc<dyn Disk>) -> std::io::Result<()> {
-        sabotage::sync_directory(&self.buggify, disk).await
+        crate::disk::sync_directory(&self.buggify, disk).await
     }
 }
 

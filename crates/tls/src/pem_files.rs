@@ -88,6 +88,15 @@ impl Files {
         Ok(Some(Arc::new(identity.into())))
     }
 
+    /// The certificate of this end with its chain, if a file names it.
+    pub(crate) fn chain(
+        &self,
+        contents: &PemContents,
+    ) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+        let certificate = self.certificate.as_deref().zip(contents.certificate.as_deref());
+        certificate.map_or(Ok(Vec::new()), |certificate| all(certificate, "certificate"))
+    }
+
     /// The trusted authorities, if a file names them.
     pub(crate) fn authorities(
         &self,

@@ -90,6 +90,14 @@ impl SigningKey {
         self.method
     }
 
+    /// A few digits of the public key, by which people can tell keys apart.
+    #[must_use]
+    pub fn fingerprint(&self) -> String {
+        // Both ends of an RSA key are the same in most keys.
+        let middle = self.public.iter().skip(self.public.len() / 2);
+        middle.take(4).map(|byte| format!("{byte:02x}")).collect()
+    }
+
     /// The signature of `message`; `None` if the system provides no entropy.
     #[must_use]
     pub fn sign(&self, message: &[u8]) -> Option<Vec<u8>> {

@@ -6,24 +6,72 @@
 //! cargo feature, because features are unified across a workspace and would reach the released
 //! binary.
 
+/// Declares an enum whose variants have names for the command line and for reports.
+macro_rules! named {
+    ($(#[$doc:meta])+ $kind:ident { $($variant:ident $name:literal,)+ }) => {
+        $(#[$doc])+
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum $kind {
+            $(#[doc = concat!("`", $name, "`")] $variant,)+
+        }
+
+        impl $kind {
+            /// All of them.
+            pub const ALL: &[Self] = &[$(Self::$variant,)+];
+
+            /// Its name.
+            #[must_use]
+            pub const fn name(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $name,)+
+                }
+            }
+        }
+    };
+}
+
+mod bug;
+mod event;
+mod point;
+
 use std::{sync::Arc, time::Duration};
+
+pub use self::{
+    bug::Bug,
+    event::{EntryMark, MemberSets, NodeEvent},
+    point::CrashPoint,
+};
+
+/// A fault that makes the store of one node wrong.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum StoreFault {
+    /// An entry is applied with a wall time that is so many days later, which only the hash shows.
+    WrongTime,
+    /// A put is applied with this number as its value.
+    WrongValue,
+    /// A bit of the store flips.
+    FlippedBit,
+}
 
 /// Decides which planted bugs are active and where tasks are delayed.
 pub trait BugInjector: Send + Sync {
     /// Whether this bug is active.
-    fn is_planted(&self, bug: &'static str) -> bool;
+    fn is_planted(&self, _bug: Bug) -> bool {
+        false
+    }
 
-    /// How long to delay a task at `site`, if at all.
-    fn delay(&self, site: &'static str) -> Option<Duration>;
-
-    /// Takes the pending fault of this name, which strikes once; its parameter.
-    fn take_fault(&self, _fault: &'static str) -> Option<u64> {
+    /// How long to delay a task at `point`, if at all.
+    fn delay(&self, _point: CrashPoint) -> Option<Duration> {
         None
     }
 
-    /// Receives an event: the node has just done `step`. The meaning of the numbers is documented
-    /// where the event is recorded. For checkers that observe a run.
-    fn note(&self, _step: &'static str, _numbers: &[u64]) {}
+    /// Takes the pending fault of this kind, which strikes once; its parameter.
+    fn take_fault(&self, _fault: StoreFault) -> Option<u64> {
+        None
+    }
+
+    /// Receives an event, for checkers that observe a run.
+    fn note(&self, _event: NodeEvent) {}
 }
 
 /// An optional [`BugInjector`].
@@ -37,23 +85,23 @@ impl Buggify {
         Self(None)
     }
 
-    /// Uses the given saboteur; only for simulations and tests.
+    /// Uses the given injector; only for simulations and tests.
     #[must_use]
-    pub fn with(saboteur: Arc<dyn BugInjector>) -> Self {
-        Self(Some(saboteur))
+    pub fn with(injector: Arc<dyn BugInjector>) -> Self {
+        Self(Some(injector))
     }
 
     /// Whether this bug is active.
     #[must_use]
     #[inline]
-    pub fn is_planted(&self, bug: &'static str) -> bool {
-        self.0.as_ref().is_some_and(|saboteur| saboteur.is_planted(bug))
+    pub fn is_planted(&self, bug: Bug) -> bool {
+        self.0.as_ref().is_some_and(|injector| injector.is_planted(bug))
     }
 
-    /// Takes the pending fault of this name, which strikes once; its parameter.
+    /// Takes the pending fault of this kind, which strikes once; its parameter.
     #[must_use]
     #[inline]
-    pub fn take_fault(&self, fault: &'static str) -> Option<u64> {
+    pub fn take_fault(&self, fault: StoreFault) -> Option<u64> {
         self.0.as_ref()?.take_fault(fault)
     }
 
@@ -64,27 +112,18 @@ impl Buggify {
         self.0.is_some()
     }
 
-    /// Reports to the observer that the node has just done `step`. The numbers are computed only if
-    /// there is an observer.
+    /// Reports an event, which is only computed if there is an observer.
     #[inline]
-    pub fn note<const N: usize>(&self, step: &'static str, numbers: impl FnOnce() -> [u64; N]) {
-        if let Some(saboteur) = &self.0 {
-            saboteur.note(step, &numbers());
+    pub fn note(&self, event: impl FnOnce() -> NodeEvent) {
+        if let Some(injector) = &self.0 {
+            injector.note(event());
         }
     }
 
-    /// As [`Self::note`], for a variable number of numbers.
+    /// Delays the calling task if the injector wants that at `point`.
     #[inline]
-    pub fn note_all(&self, step: &'static str, numbers: impl FnOnce() -> Vec<u64>) {
-        if let Some(saboteur) = &self.0 {
-            saboteur.note(step, &numbers());
-        }
-    }
-
-    /// Delays the calling task if the saboteur wants that at `site`.
-    #[inline]
-    pub async fn pause(&self, site: &'static str) {
-        if let Some(delay) = self.0.as_ref().and_then(|saboteur| saboteur.delay(site)) {
+    pub async fn pause(&self, point: CrashPoint) {
+        if let Some(delay) = self.0.as_ref().and_then(|injector| injector.delay(point)) {
             crate::sleep(delay).await;
         }
     }
@@ -103,24 +142,20 @@ mod tests {
     struct OneBug;
 
     impl BugInjector for OneBug {
-        fn is_planted(&self, bug: &'static str) -> bool {
-            bug == "ack-before-sync"
-        }
-
-        fn delay(&self, _site: &'static str) -> Option<Duration> {
-            None
+        fn is_planted(&self, bug: Bug) -> bool {
+            bug == Bug::AckBeforeSync
         }
     }
 
     #[test]
     fn production_has_no_bugs() {
-        assert!(!Buggify::none().is_planted("ack-before-sync"));
+        assert!(!Buggify::none().is_planted(Bug::AckBeforeSync));
     }
 
     #[test]
-    fn a_saboteur_plants_by_name() {
+    fn an_injector_plants_only_its_bug() {
         let buggify = Buggify::with(Arc::new(OneBug));
-        assert!(buggify.is_planted("ack-before-sync"));
-        assert!(!buggify.is_planted("forget-vote"));
+        assert!(buggify.is_planted(Bug::AckBeforeSync));
+        assert!(!buggify.is_planted(Bug::ForgetVote));
     }
 }

@@ -48,9 +48,9 @@ pub trait Disk: Send + Sync + 'static {
     /// Reads up to `len` bytes from `offset`; fewer only at the end of the file.
     fn read_at(&self, file: FileId, offset: u64, len: usize) -> DiskFuture<Bytes>;
 
-    /// Drops `len` bytes from `offset` from the page cache, as far as that is possible, so that the
-    /// next read of them reaches the device. Nothing waits for it, and it cannot fail.
-    fn drop_cached(&self, _file: FileId, _offset: u64, _len: u64) {}
+    /// Makes [`Self::read_at`] of this open file reach the device, if the file system has direct
+    /// I/O. The file must only be read from then on. Nothing waits for it, and it cannot fail.
+    fn bypass_cache(&self, _file: FileId) {}
 
     /// As [`Self::read_at`], for data whose write has returned: the read need not wait for earlier
     /// calls.

@@ -37,7 +37,9 @@ mod task_supervisor;
 
 use std::sync::Arc;
 
-pub use buggify::{BugInjector, Buggify};
+pub use buggify::{
+    Bug, BugInjector, Buggify, CrashPoint, EntryMark, MemberSets, NodeEvent, StoreFault,
+};
 pub use clock::{
     ALIGNMENT, Elapsed, Instant, aligned, sleep, sleep_aligned, sleep_until, timeout,
     true_duration, wall_clock_ms, wall_clock_ns,
@@ -61,7 +63,8 @@ pub use object_store::file_system::FileSystemObjectStore;
 pub use object_store::memory::MemoryObjectStore;
 pub use object_store::{OBJECT_PAGE_MAX, ObjectEntry, ObjectError, ObjectErrorKind, ObjectStore};
 pub use process_limits::{
-    address_space_max, lower_priority, memory_bytes_max, memory_bytes_used, raise_open_files_limit,
+    address_space_max, lower_priority, memory_bytes_max, memory_bytes_used, open_value_files_max,
+    raise_open_files_limit,
 };
 pub use rng::Rng;
 pub use scope::task_group::TaskGroup;

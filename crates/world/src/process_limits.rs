@@ -14,7 +14,7 @@ const OPEN_FILES_WANTED: u64 = 1 << 20;
 /// streams, and connections that are accepted only to be refused.
 const OPEN_FILES_RESERVED: u64 = 128;
 
-/// This part of a high limit is reserved instead, since every value file stays open.
+/// This part of a high limit is reserved instead, so that value files can stay open.
 const OPEN_FILES_RESERVED_PART: u64 = 16;
 
 /// Raises the soft limit of open files towards the hard limit. Returns the resulting limit.
@@ -35,6 +35,16 @@ pub(crate) fn open_files_max() -> u64 {
 /// The limit of client connections that leaves enough descriptors for the node itself.
 pub(crate) fn connections_max() -> usize {
     usize::try_from(left_for_clients(open_files_max())).unwrap_or(usize::MAX)
+}
+
+/// The number of value files that may stay open: half of the descriptors that clients leave.
+#[must_use]
+pub fn open_value_files_max() -> u64 {
+    if is_simulated() {
+        return u64::MAX;
+    }
+    let open_files = open_files_max();
+    (open_files - left_for_clients(open_files)) / 2
 }
 
 const fn left_for_clients(open_files: u64) -> u64 {

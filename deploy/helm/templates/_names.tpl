@@ -18,6 +18,12 @@ metadata:
   labels: {{ merge (include "mainstay.selector" $root | fromJson) (index . 2) | toJson }}
 {{- end }}
 
+{{/* The label `job` of the pods, which differs between releases. A label has at most 63 characters. */}}
+{{- define "mainstay.job" -}}
+{{- $job := printf "%s.%s" (include "mainstay.name" .) .Release.Namespace -}}
+{{- if gt (len $job) 63 }}{{ trunc 55 $job }}{{ sha256sum $job | trunc 8 }}{{ else }}{{ $job }}{{ end }}
+{{- end }}
+
 {{/* The domain below which each node has its name. */}}
 {{- define "mainstay.domain" -}}
 {{ include "mainstay.name" . }}-nodes.{{ .Release.Namespace }}.svc

@@ -63,13 +63,14 @@ object {options, secrets}.
 {{- end }}
 
 {{- with .Values.site }}
+{{- $failover := include "mainstay.onOrOff" .failover }}
 {{- if or .name .standby .witness }}
 {{- $_ := set $options "site" (required "a standby and a witness need site.name" .name) }}
 {{- end }}
 {{- if .witness }}
 {{- $_ := set $options "witness" .witness }}
-{{- $_ := set $options "failover" .failover }}
-{{- else if or .witnessSecret (eq .failover "on") }}
+{{- $_ := set $options "failover" $failover }}
+{{- else if or .witnessSecret (eq $failover "on") }}
 {{- fail "site.failover and site.witnessSecret need site.witness" }}
 {{- end }}
 {{- if .witnessSecret }}
@@ -82,6 +83,11 @@ object {options, secrets}.
 {{- if or (hasKey $options $option) (eq $option "name") }}
 {{- fail (printf "config.%s cannot be set, because the chart sets that option" $option) }}
 {{- end }}
+{{- if has $option (list "repair" "failover" "archive_drills" "switchover_drills" "log" "tls_mode" "peer_tls_mode") }}
+{{- $value = include "mainstay.onOrOff" $value }}
+{{- else if kindIs "map" $value }}
+{{- $value = include "mainstay.settings" (list "" $value) | trimSuffix "," }}
+{{- end }}
 {{- $_ := set $options $option $value }}
 {{- end }}
 {{- dict "options" $options "secrets" $secrets | toJson }}
@@ -90,4 +96,21 @@ object {options, secrets}.
 {{/* An option as the value of its variable. JSON keeps large numbers out of the form 1e+09. */}}
 {{- define "mainstay.variable" -}}
 {{- if kindIs "slice" . }}{{ join "," . }}{{ else if kindIs "string" . }}{{ . }}{{ else }}{{ toJson . }}{{ end }}
+{{- end }}
+
+{{/* YAML reads on and off without quotes as true and false. */}}
+{{- define "mainstay.onOrOff" -}}
+{{- if kindIs "bool" . }}{{ ternary "on" "off" . }}{{ else }}{{ include "mainstay.variable" . }}{{ end }}
+{{- end }}
+
+{{/* A table as KEY=VALUE with a comma after each; nested keys are joined by dots: (list PREFIX TABLE). */}}
+{{- define "mainstay.settings" -}}
+{{- $prefix := index . 0 }}
+{{- range $key, $value := index . 1 }}
+{{- if kindIs "map" $value }}
+{{- include "mainstay.settings" (list (print $prefix $key ".") $value) }}
+{{- else }}
+{{- print $prefix $key "=" (include "mainstay.onOrOff" $value) "," }}
+{{- end }}
+{{- end }}
 {{- end }}

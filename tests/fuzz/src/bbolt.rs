@@ -2,8 +2,7 @@
 
 use std::io::{self, Read as _};
 
-use mainstay_bbolt::{FileBytes, FileLayoutPlanner, FileReader, FileWriter};
-use mainstay_etcd::SavedDatabase;
+use mainstay_etcd_migration::{bbolt::{FileBytes, FileLayoutPlanner, FileReader, FileWriter}, SavedDatabase};
 
 struct Memory<'a>(&'a [u8]);
 

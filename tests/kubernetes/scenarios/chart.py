@@ -2,18 +2,22 @@
 
 import json
 import shutil
-from collections.abc import Callable
 
 from control_plane import NAMESPACE, ApiServer
 from kubeadm import Kubeadm, Store
 from kubelet import Kubelet
-from sandbox import REPOSITORY, Failure, Process, Sandbox, expect, passed, until
+from sandbox import REPOSITORY, Process, Sandbox, expect, passed, until
+from scenarios.chart_quorum import (
+    CHART,
+    STATEFUL_SETS,
+    check_rendered_release,
+    check_upgrades,
+    expect_refusal,
+)
 from server import Json, encoded
 from sizes import Sizes
 
 DEPLOY = REPOSITORY / "deploy"
-CHART = DEPLOY / "helm"
-STATEFUL_SETS = "/apis/apps/v1/namespaces/default/statefulsets"
 # Characters that YAML, Helm or Kubernetes could take for their own.
 PASSWORD = 'a:"b $(HOME) {{c}}'
 
@@ -38,24 +42,15 @@ def manifests(sandbox: Sandbox, _sizes: Sizes) -> None:
 
 
 def check_manifests(server: ApiServer) -> None:
+    check_rendered_release(server)
     _check_defaults(server)
     _check_policy(server)
     for value, message in MISTAKES.items():
         upgrade = ("helm", "upgrade", "mainstay", CHART, "--dry-run=server", "--set", value)
-        _expect_refusal(lambda: server.run(*upgrade), message)
+        expect_refusal(lambda: server.run(*upgrade), message)
     passed(f"the chart refuses {len(MISTAKES)} mistakes in its values")
+    check_upgrades(server, "mainstay")
     _check_two_sites(server)
-
-
-def _expect_refusal(action: Callable[[], object], message: str) -> bool:
-    try:
-        action()
-    except Failure as refusal:
-        # The first line repeats the command.
-        said = str(refusal).split("\n", 1)[-1]
-        expect(message in said, f"the refusal does not say {message!r}: {refusal}")
-        return True
-    raise Failure(f"what should be refused with {message!r} was accepted")
 
 
 def _check_defaults(server: ApiServer) -> None:
@@ -88,6 +83,8 @@ def _comparable(value: Json, field: str = "") -> Json:
     if isinstance(value, list):
         ordered = sorted(value, key=lambda one: one["name"]) if field == "env" else value
         return [_comparable(one) for one in ordered]
+    if field == "job":
+        return value.removesuffix(".default")
     return value.replace(".default.svc", "").replace(", ", ",") if isinstance(value, str) else value
 
 
@@ -106,7 +103,7 @@ def _check_policy(server: ApiServer) -> None:
         # A new policy takes a moment to come into force.
         until(
             message,
-            lambda: _expect_refusal(
+            lambda: expect_refusal(
                 lambda: server.api.call(f"{STATEFUL_SETS}?dryRun=All", body), message
             ),
         )
@@ -172,7 +169,7 @@ def _check_two_sites(server: ApiServer) -> None:
         },
         {"name": "reader", "permissions": [{"prefix": "", "access": "read"}]},
     ]
-    pair = {"witness": ["http://witness.default.svc:2379"], "failover": "off"}
+    pair = {"witness": ["http://witness.default.svc:2379"], "failover": False}
     shared = {
         "archive": {
             "url": "/archive",
@@ -181,7 +178,11 @@ def _check_two_sites(server: ApiServer) -> None:
         },
         "extraVolumes": [{"name": "shared", "persistentVolumeClaim": {"claimName": "archive"}}],
         "extraVolumeMounts": [{"name": "shared", "mountPath": "/archive"}],
-        "config": {"quota_bytes": 1 << 30},
+        "config": {
+            "quota_bytes": 1 << 30,
+            "archive_drills": False,  # as YAML reads `off`
+            "protection": {"client_rate": 10_000_000, "prefix_rate": {"app/": 100_000}},
+        },
     }
     releases: dict[str, Json] = {
         "witness": {"replicaCount": 1, "site": {"name": "c"}, "podAntiAffinityPreset": "soft"},
@@ -240,10 +241,10 @@ def _check_two_sites(server: ApiServer) -> None:
     as_app = f"--user=app:{PASSWORD}"
     as_reader = (f"--cert={sandbox.root}/tls/client.crt", f"--key={sandbox.root}/tls/client.key")
     mainstay("primary-1", as_app, "put", "app/key", "kept")
-    _expect_refusal(
+    expect_refusal(
         lambda: mainstay("primary-1", as_app, "put", "other", "x"), "lacks the permission"
     )
-    _expect_refusal(lambda: mainstay("primary-1", "get", "app/key"), "needs a user")
+    expect_refusal(lambda: mainstay("primary-1", "get", "app/key"), "needs a user")
     read = ("get", "app/key", "--consistency=stale")
     until("the key at the standby", lambda: "kept" in mainstay("standby-0", *as_reader, *read))
     passed("a primary, a standby and a witness of the chart run with TLS, users and an archive")

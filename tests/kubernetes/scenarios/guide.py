@@ -18,7 +18,7 @@ PAGE = REPOSITORY / "docs/guides/replacing-etcd.md"
 
 
 def guide(sandbox: Sandbox, _sizes: Sizes) -> None:
-    """The steps of replacing-etcd.md for kubeadm, Debian's package and Patroni."""
+    """The steps of replacing-etcd.md for kubeadm, Debian's package, Patroni and the way back."""
     _kubeadm(sandbox)
     _debian_with_patroni(sandbox)
 
@@ -45,8 +45,21 @@ def _repeat(shell: Callable[[str], str], block: str) -> list[str]:
     return [until(command, lambda: shell(command)) for command in block.splitlines()]
 
 
+def _way_back() -> list[str]:
+    return _blocks("The way back", "sh", "sh", "sh", "sh")
+
+
+def _on(machine: DebianMachine, shell: Callable[[str], str], block: str) -> None:
+    for command in block.splitlines():
+        if command.startswith("systemctl "):
+            machine.systemctl(command.removeprefix("systemctl "))
+        else:
+            shell(command)
+
+
 def _kubeadm(sandbox: Sandbox) -> None:
-    change, verify, configuration = _blocks("kubeadm", "sh", "sh until", "yaml")
+    check, change, verify, configuration = _blocks("kubeadm", "sh", "sh", "sh until", "yaml")
+    _stop, _keep, discard, _start = _way_back()
     etcd = real_etcd()
     kubeadm = Kubeadm(sandbox, etcd)
     (member,) = Store(kubeadm, 1).start(etcd).members
@@ -55,8 +68,16 @@ def _kubeadm(sandbox: Sandbox) -> None:
     before = member.client.call("/v3/kv/range", key)
 
     shell = _shell(
-        sandbox, {"/etc/kubernetes": member.directory, "http://127.0.0.1:2381": member.probes.url}
+        sandbox,
+        {
+            "/etc/kubernetes/pki": kubeadm.pki,
+            "/etc/kubernetes": member.directory,
+            "/var/lib/etcd/default": member.data,
+            "http://127.0.0.1:2381": member.probes.url,
+        },
     )
+    findings = shell(check)
+    expect(findings.count("ok\tcertificates") == 2, f"the check tries no certificates: {findings}")
     shell(change)
     image = member.image()
     expect(image.endswith("/mainstay/etcd:0.1.0"), f"the manifest has the image {image}")
@@ -66,6 +87,7 @@ def _kubeadm(sandbox: Sandbox) -> None:
     expect(member.client.call("/v3/kv/range", key)["kvs"] == before["kvs"], "the key has changed")
 
     # What `kubeadm upgrade` does with the recorded image, whose tag selects the flags.
+    image_of_etcd = kubeadm.image
     kubeadm.image = dict(re.findall(r"(image\w+): ([^\s,}]+)", configuration))
     member.write_manifest({})
     expect(member.image() == image, f"kubeadm would use the image {member.image()}")
@@ -75,15 +97,30 @@ def _kubeadm(sandbox: Sandbox) -> None:
     expect(member.client.call("/v3/kv/range", key)["kvs"] == before["kvs"], "the key has changed")
     passed("kubeadm: the image is changed and recorded, and the data stays")
 
+    member.client.call("/v3/kv/put", key | {"value": encoded("later")})
+    member.process.stop()
+    kubeadm.image = image_of_etcd
+    member.write_manifest({})
+    member.start(etcd)
+    until("etcd to fail", lambda: not member.process.is_running())
+    expect("not a directory" in member.process.log.read_text(), "etcd has not met the fence")
+    shell(discard)
+    member.start(etcd)
+    member.wait_until_ready("/health")
+    expect(member.client.call("/v3/kv/range", key)["kvs"] == before["kvs"], "the key has changed")
+    passed("kubeadm: a returning etcd fails, and starts once the later writes are discarded")
+
 
 def _debian_with_patroni(sandbox: Sandbox) -> None:
-    change, verify = _blocks("Debian's package", "sh", "sh until")
+    check, change, verify = _blocks("Debian's package", "sh", "sh", "sh until")
     uses_v3, shows_leader = _blocks("Patroni", "sh", "sh until")
     machines = [DebianMachine(sandbox, f"db{number}", real_etcd()) for number in (1, 2, 3)]
     for machine in machines:
         machine.variables["ETCD_INITIAL_CLUSTER"] = ",".join(
             f"{one.name}={one.peer_url}" for one in machines
         )
+        defaults = (f"{name}='{value}'\n" for name, value in machine.variables.items())
+        (machine.units / "default").write_text("".join(defaults))
         machine.start()
     for machine in machines:
         machine.wait_until_started()
@@ -92,6 +129,9 @@ def _debian_with_patroni(sandbox: Sandbox) -> None:
             sandbox,
             {
                 "/etc/systemd/system": machine.units,
+                "/etc/default/etcd": machine.units / "default",
+                "/var/lib/etcd/default": machine.variables["ETCD_DATA_DIR"],
+                "runuser -u etcd -- ": "",
                 "/usr/bin/mainstay": sandbox.mainstay,
                 "http://127.0.0.1:2379": machine.client.url,
             },
@@ -102,12 +142,10 @@ def _debian_with_patroni(sandbox: Sandbox) -> None:
     expect(_claim_leader(machines[0].client, "CREATE", "db1", lease), "the leader key is taken")
     expect(shells[0](uses_v3) == "db1\n", "the leader is not printed")
 
+    for shell in shells:
+        until("the check", lambda: "all 3 are in reach" in shell(check))
     for machine, shell in zip(machines, shells):
-        for command in change.splitlines():
-            if command.startswith("systemctl "):
-                machine.systemctl(command.removeprefix("systemctl "))
-            else:
-                shell(command)
+        _on(machine, shell, change)
     for machine, shell in zip(machines, shells):
         machine.wait_until_started()
         _repeat(shell, verify)
@@ -124,6 +162,19 @@ def _debian_with_patroni(sandbox: Sandbox) -> None:
     until("the leader to keep its key", lambda: _claim_leader(client, "VALUE", "db1", lease))
     expect(not _claim_leader(client, "CREATE", "db2", lease), "a second leader took the key")
     passed("Patroni: the leader keeps its key and its lease")
+
+    stop, keep, _discard, start = _way_back()
+    leader = {"key": encoded("/service/demo/leader")}
+    # A linearizable read also makes each member apply the last write.
+    latest = [machine.client.call("/v3/kv/range", leader)["kvs"] for machine in machines]
+    for block in (stop, keep, start):
+        for machine, shell in zip(machines, shells):
+            _on(machine, shell, block)
+    for machine, pairs in zip(machines, latest):
+        expect("mainstay" not in until("etcd", lambda: machine.client.call("/version")), "no etcd")
+        found = until("the key", lambda: machine.client.call("/v3/kv/range", leader))
+        expect(found["kvs"] == pairs, f"{machine.name} lacks the later writes: {found}")
+    passed("the way back: three members of etcd have the later writes")
 
 
 def _claim_leader(member: Server, target: str, name: str, lease: str) -> bool:

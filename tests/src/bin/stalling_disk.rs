@@ -5,7 +5,7 @@
 //! fault, and in a history that is not stored.
 //! It accepts `serve` and the options of `mainstay serve`, each with a
 //! value. Used by tests and the scripts
-//! `bench-failover.sh` and `bench-repair.sh`.
+//! `bench.sh failover` and `bench.sh repair`.
 
 use std::{
     process::ExitCode,
@@ -13,14 +13,13 @@ use std::{
         Arc,
         atomic::{AtomicBool, Ordering},
     },
-    time::Duration,
 };
 
 use anyhow::{Context as _, bail};
 use mainstay_node::{Config, Listeners, Options};
 use mainstay_world::{
     BugInjector, Buggify, DataDirLock, Disk, DiskCall, DiskInterposer, DiskIntervention,
-    InterposedDisk, MemoryHistory, RealDisk, RealNet, Scope, World, spawn,
+    InterposedDisk, MemoryHistory, RealDisk, RealNet, Scope, StoreFault, World, spawn,
 };
 use tokio::{
     signal::unix::{Signal, SignalKind, signal},
@@ -114,15 +113,7 @@ impl DiskInterposer for Stall {
 struct WrongValue(AtomicBool);
 
 impl BugInjector for WrongValue {
-    fn is_planted(&self, _bug: &'static str) -> bool {
-        false
-    }
-
-    fn delay(&self, _site: &'static str) -> Option<Duration> {
-        None
-    }
-
-    fn take_fault(&self, fault: &'static str) -> Option<u64> {
-        (fault == "wrong-value" && self.0.swap(false, Ordering::Relaxed)).then_some(666)
+    fn take_fault(&self, fault: StoreFault) -> Option<u64> {
+        (fault == StoreFault::WrongValue && self.0.swap(false, Ordering::Relaxed)).then_some(666)
     }
 }

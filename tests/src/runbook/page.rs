@@ -15,6 +15,10 @@ pub struct CommandBlock {
     pub exits: Vec<i32>,
     /// Whether each command is repeated until it succeeds.
     pub until: bool,
+    /// The block of text after it, in which the page shows what the commands print.
+    pub shown: String,
+    /// Words that its last command must print; a test chooses them, since the rest varies.
+    pub prints: Vec<String>,
 }
 
 /// A page of the runbook.
@@ -26,6 +30,8 @@ pub struct RunbookPage {
     pub sections: Vec<String>,
     /// Its blocks of commands, in order.
     pub steps: Vec<CommandBlock>,
+    /// Its configuration files, by the name in the comment on their first line.
+    pub files: Vec<(String, String)>,
 }
 
 impl RunbookPage {
@@ -43,7 +49,12 @@ impl RunbookPage {
     }
 
     fn parse(name: &str, text: &str) -> Self {
-        let mut page = Self { name: name.to_owned(), sections: Vec::new(), steps: Vec::new() };
+        let mut page = Self {
+            name: name.to_owned(),
+            sections: Vec::new(),
+            steps: Vec::new(),
+            files: Vec::new(),
+        };
         let mut lines = text.lines().enumerate();
         while let Some((at, line)) = lines.next() {
             if let Some(section) = line.strip_prefix("## ") {
@@ -52,6 +63,14 @@ impl RunbookPage {
             let Some(info) = line.strip_prefix("```") else { continue };
             let block = lines.by_ref().map(|(_, line)| line).take_while(|line| *line != "```");
             let block: Vec<&str> = block.collect();
+            let file = block.first().and_then(|line| line.strip_prefix("# "));
+            match (info, file, page.steps.last_mut()) {
+                ("toml", Some(file), _) if file.ends_with(".toml") => {
+                    page.files.push((file.to_owned(), block.join("\n")));
+                }
+                ("text", _, Some(step)) => step.shown = block.join("\n"),
+                _other => {}
+            }
             if info != "sh" && !info.starts_with("sh ") {
                 continue;
             }
@@ -61,6 +80,8 @@ impl RunbookPage {
                 commands: commands(&block),
                 exits: vec![0],
                 until: false,
+                shown: String::new(),
+                prints: Vec::new(),
             };
             for word in info.split_whitespace().skip(1) {
                 match word.strip_prefix("exit=") {
@@ -72,6 +93,15 @@ impl RunbookPage {
             page.steps.push(step);
         }
         page
+    }
+}
+
+impl CommandBlock {
+    /// Whether `output` has all of [`Self::prints`], however its columns are spaced.
+    #[must_use]
+    pub fn is_printed_in(&self, output: &str) -> bool {
+        let output = output.split_whitespace().collect::<Vec<_>>().join(" ");
+        self.prints.iter().all(|words| output.contains(words))
     }
 }
 

@@ -4,7 +4,11 @@
 //! `/etc/mainstay` and `/var/lib/mainstay` are replaced, and `systemctl` starts and stops real
 //! processes of the program under test.
 
-use std::{collections::BTreeMap, fs, path::PathBuf};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+    path::PathBuf,
+};
 
 use tempfile::TempDir;
 
@@ -84,7 +88,7 @@ impl RunbookRunner {
         Self::set_up(program, options, true).await
     }
 
-    /// A machine without nodes, for pages that begin with `mainstay dev`. Its ports are replaced by
+    /// A machine without nodes, for pages that start their own on loopback. Its ports are replaced by
     /// free ones.
     pub async fn for_dev(program: &str) -> Self {
         let permit = cluster_permit().await;
@@ -104,7 +108,20 @@ impl RunbookRunner {
         }
     }
 
+    /// The files of a cluster of three nodes that have never been started.
+    pub async fn before_the_first_start(program: &str) -> Self {
+        Self::write_files(program, [""; 3], false).await
+    }
+
     async fn set_up(program: &str, options: [&str; 3], are_sites: bool) -> Self {
+        let mut runner = Self::write_files(program, options, are_sites).await;
+        for name in NODES {
+            runner.start(name);
+        }
+        runner
+    }
+
+    async fn write_files(program: &str, options: [&str; 3], are_sites: bool) -> Self {
         let permit = cluster_permit().await;
         let directory = working_directory(program);
         let (etc, data) = (directory.path().join("etc"), directory.path().join("data"));
@@ -139,7 +156,7 @@ impl RunbookRunner {
             let list = format!("bootstrap = [{}]\n{text}{options}", founders.join(", "));
             fs::write(&file, list).expect("the directory is ours");
         }
-        let mut runner = Self {
+        Self {
             program: PathBuf::from(program),
             shell: CommandLine::new("/bin/sh"),
             processes: BTreeMap::new(),
@@ -149,11 +166,7 @@ impl RunbookRunner {
             endpoints: NODES.len() - usize::from(are_sites),
             directory,
             _permit: permit,
-        };
-        for name in NODES {
-            runner.start(name);
         }
-        runner
     }
 
     /// Creates a client for a node.
@@ -198,6 +211,9 @@ impl RunbookRunner {
     /// If a command does not end with the expected exit code.
     pub async fn follow(&mut self, page: &RunbookPage) {
         self.exports.clear();
+        for (name, text) in &page.files {
+            fs::write(self.file(name), self.replaced(text)).expect("the directory is ours");
+        }
         for step in &page.steps {
             self.take(page, step).await;
         }
@@ -206,16 +222,23 @@ impl RunbookRunner {
     async fn take(&mut self, page: &RunbookPage, step: &CommandBlock) {
         for command in &step.commands {
             let what = format!("{}, line {}: {command}", page.name, step.line);
+            let is_right = |finished: &CommandOutput| {
+                step.exits.contains(&finished.exit)
+                    && (step.commands.last() != Some(command)
+                        || step.is_printed_in(&finished.stdout))
+            };
             if let Some(args) = command.strip_prefix("systemctl ") {
                 self.systemctl(&what, args).await;
             } else if let Some(flags) = command.strip_prefix("mainstay dev --sites") {
                 self.start_dev(flags.trim()).await;
+            } else if let Some((program, pid_file)) = command.split_once(" & echo $! > ") {
+                self.start_in_background(program, pid_file);
             } else if command.starts_with("export ") {
                 self.exports += &format!("{command}\n");
             } else if step.until {
                 until(&what, async || {
                     let finished = self.run(command).await;
-                    if step.exits.contains(&finished.exit) {
+                    if is_right(&finished) {
                         return Ok(());
                     }
                     Err(format!("{}: {}{}", finished.exit, finished.stdout, finished.stderr))
@@ -224,10 +247,10 @@ impl RunbookRunner {
             } else {
                 let finished = self.run(command).await;
                 let CommandOutput { exit, stdout, stderr } = &finished;
-                let wanted = &step.exits;
+                let CommandBlock { exits, prints, .. } = step;
                 assert!(
-                    wanted.contains(exit),
-                    "{what}\nended with {exit}, not {wanted:?}\n{stdout}\n{stderr}"
+                    is_right(&finished),
+                    "{what}\nended with {exit}; wanted are {exits:?} and {prints:?}\n{stdout}\n{stderr}"
                 );
             }
         }
@@ -235,23 +258,37 @@ impl RunbookRunner {
 
     /// Runs a command in a shell after the replacements.
     pub async fn run(&self, command: &str) -> CommandOutput {
-        let mut command = format!("{}{command}", self.exports);
-        for (there, here) in &self.replacements {
-            command = command.replace(there, here);
-        }
+        self.shell.run(&["-euc", &self.script(command)]).await
+    }
+
+    fn replaced(&self, text: &str) -> String {
+        let replacements = self.replacements.iter();
+        replacements.fold(text.to_owned(), |text, (there, here)| text.replace(there, here))
+    }
+
+    /// The script that runs `command` in the directory and with the variables of the page.
+    fn script(&self, command: &str) -> String {
+        let command = self.replaced(&format!("{}{command}", self.exports));
         let endpoints: Vec<_> = self
             .ports
             .values()
             .take(self.endpoints)
             .map(|port| format!("127.0.0.1:{port}"))
             .collect();
-        let script = format!(
+        format!(
             "cd '{}'\nexport CURL_HOME=. PATH='{}':\"$PATH\" MAINSTAY_ENDPOINTS={}\n{command}",
             self.directory.path().display(),
             self.directory.path().join("bin").display(),
             endpoints.join(",")
-        );
-        self.shell.run(&["-euc", &script]).await
+        )
+    }
+
+    /// Does what `PROGRAM & echo $! > FILE` does, with a process that ends with the test.
+    fn start_in_background(&mut self, program: &str, pid_file: &str) {
+        let process = self.shell.start(&["-euc", &self.script(&format!("exec {program}"))]);
+        fs::write(self.file(pid_file), format!("{}\n", process.id()))
+            .expect("the directory is ours");
+        self.processes.insert(pid_file.trim_end_matches(".pid").to_owned(), process);
     }
 
     /// Starts `mainstay dev` in the background, and waits until it invites the user to go on.
@@ -311,7 +348,7 @@ impl RunbookRunner {
 impl Drop for RunbookRunner {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            for name in self.ports.keys() {
+            for name in BTreeSet::from_iter(self.ports.keys().chain(self.processes.keys())) {
                 print_end_of(&self.log(name));
             }
         }

@@ -8,6 +8,8 @@ pub(crate) mod invalid_requests;
 pub(crate) mod large_responses;
 pub(crate) mod leases;
 pub(crate) mod listeners;
+pub(crate) mod locks;
+mod plus_in_queries;
 pub(crate) mod reads;
 pub(crate) mod resource_limits;
 pub(crate) mod watches;

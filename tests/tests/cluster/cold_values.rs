@@ -162,7 +162,7 @@ async fn nodes_that_each_lose_another_value_get_it_from_the_others_without_a_res
             client.post("/v1/scrub", &json!({})).response().await;
             let events = client.request("GET", "/v1/repairs").response().await.text();
             assert!(!events.contains("restarting"), "{events}");
-            if events.contains("needs no damaged value") { Ok(()) } else { Err(events) }
+            if events.contains("needs no value of") { Ok(()) } else { Err(events) }
         })
         .await;
         assert_values(client, KEYS, 1).await;

@@ -2,9 +2,12 @@
 
 pub(crate) mod archive;
 pub(crate) mod encryption;
+pub(crate) mod failover_safety;
 pub(crate) mod force_new_cluster;
+pub(crate) mod pair_rules;
 pub(crate) mod point_in_time;
 pub(crate) mod quorum_loss;
+pub(crate) mod restore_across_roles;
 pub(crate) mod site_clients;
 pub(crate) mod sites;
 pub(crate) mod snapshot_restore;

@@ -11,10 +11,11 @@ use std::{
     time::Duration,
 };
 
-use mainstay_tests::{Client, Signal, base64, cluster_permit, http_client, until};
+use mainstay_tests::{Client, CommandLine, Signal, base64, cluster_permit, http_client, until};
 use serde_json::{Value, json};
 
 use self::member::{Member, etcd_cluster, number, try_call};
+use crate::PROGRAM;
 
 /// The events from `revision` on that a watch gets in its first message.
 async fn events(client: &Client, revision: u64) -> Result<Vec<Value>, String> {
@@ -89,6 +90,7 @@ async fn one_member_keeps_its_history_leases_users_and_ids_and_etcds_files_stay(
             .expect("is there");
         member.stop(signal).await;
     }
+    member.remove_fence();
     assert_eq!(member.etcd_files(), files);
 
     // The way back before any write, and then forward again with users.
@@ -119,6 +121,34 @@ async fn one_member_keeps_its_history_leases_users_and_ids_and_etcds_files_stay(
 }
 
 #[tokio::test]
+async fn each_conversion_of_one_directory_has_an_archive_of_its_own_and_shows_etcds_ids() {
+    let _permit = cluster_permit().await;
+    let Some(mut members) = etcd_cluster(1).await else { return };
+    let (member, commands) = (&mut members[0], CommandLine::new(PROGRAM));
+    let (archive, identity) = (member.path("archive"), member.identity().await);
+    member.options = vec!["--archive".to_owned(), archive.clone()];
+    member.stop(Signal::Terminate).await;
+    let mut clusters = Vec::new();
+    for keys in [3, 1] {
+        member.remove_mainstays_files();
+        member.start_mainstay();
+        member.serves().await;
+        assert_eq!(member.identity().await, identity);
+        for key in 0..keys {
+            member.put(&key.to_string(), "").await;
+        }
+        let status = ["backup", "status", "--endpoints", member.client.url(), "-ojson"];
+        let id = commands.run(&status).await.expect_exit(0).json()["cluster_id"].take();
+        clusters.push((number(&id).to_string(), keys.to_string()));
+        member.stop(Signal::Terminate).await;
+    }
+    for (id, keys) in clusters {
+        let restore = ["restore", "--from", &archive, "--cluster", &id, "--dry-run", "-ojson"];
+        assert_eq!(commands.run(&restore).await.expect_exit(0).json()["keys"], keys);
+    }
+}
+
+#[tokio::test]
 async fn later_writes_go_back_to_etcd_in_a_snapshot_and_the_restored_directory_converts_too() {
     let _permit = cluster_permit().await;
     let Some(mut members) = etcd_cluster(1).await else { return };
@@ -146,7 +176,7 @@ async fn later_writes_go_back_to_etcd_in_a_snapshot_and_the_restored_directory_c
 }
 
 #[tokio::test]
-async fn a_directory_that_is_in_use_behind_its_log_or_damaged_is_refused() {
+async fn a_directory_that_is_in_use_or_damaged_is_refused() {
     let _permit = cluster_permit().await;
     let Some(mut members) = etcd_cluster(1).await else { return };
     let member = &mut members[0];
@@ -163,7 +193,6 @@ async fn a_directory_that_is_in_use_behind_its_log_or_damaged_is_refused() {
     member.serves().await;
     member.put("acknowledged", "only in the log").await;
     member.stop(Signal::Kill).await;
-    member.assert_refused("convert", "is ahead of the databases").await;
     member.start_etcd(&[]);
     member.serves().await;
     let pairs = member.pairs(0).await;

@@ -1,6 +1,7 @@
 //! Tests in which nodes are killed, stalled or restarted under load.
 
 pub(crate) mod damage;
+pub(crate) mod damaged_files;
 pub(crate) mod damaged_logs;
 pub(crate) mod full_disk;
 pub(crate) mod grpc_restart;

@@ -1,6 +1,8 @@
-//! Runs the examples of the tutorial and of the HTTP API's reference as they stand.
+//! Runs the examples of the tutorial, the guides and the HTTP API's reference as they stand.
 
-use mainstay_tests::{Cluster, CommandLine, RunbookPage, RunbookRunner, find_program, or_skip};
+use mainstay_tests::{
+    Cluster, CommandLine, RunbookPage, RunbookRunner, find_program, or_skip, until,
+};
 
 use crate::PROGRAM;
 
@@ -12,16 +14,100 @@ async fn follow(page: &RunbookPage) -> RunbookRunner {
     runner
 }
 
+/// A guide whose commands must print exactly what it shows, unless they are meant to fail.
+fn guide(name: &str) -> RunbookPage {
+    let mut page = RunbookPage::read(&format!("../guides/{name}"));
+    for step in page.steps.iter_mut().filter(|step| step.exits != [1]) {
+        step.prints = vec![step.shown.split_whitespace().collect::<Vec<_>>().join(" ")];
+    }
+    page
+}
+
+#[tokio::test]
+#[ignore = "second tier: runbook"]
+async fn the_guide_to_transactions_and_watches_prints_what_it_shows() {
+    let page = guide("transactions-and-watches.md");
+    let mut runner = RunbookRunner::before_the_first_start(PROGRAM).await;
+    for name in ["n1", "n2", "n3"] {
+        runner.start(name);
+    }
+    // A write would change the revisions that the page shows.
+    until("a cluster that serves", async || {
+        let read = runner.run("mainstay get shop/ --prefix").await;
+        if read.stderr.contains("error") { Err(read.stderr) } else { Ok(()) }
+    })
+    .await;
+    // A follower may acknowledge a write before it has applied it; a read there waits for that.
+    runner.replace("mainstay watch", "mainstay get shop/stock > /dev/null; mainstay watch");
+    runner.follow(&page).await;
+    let last = page.steps.last().expect("there are steps");
+    let refused = runner.run(&last.commands[0]).await;
+    assert!(refused.stderr.starts_with(&last.shown), "{}", refused.stderr);
+}
+
+#[tokio::test]
+#[ignore = "second tier: runbook"]
+async fn the_guide_to_production_leads_from_nothing_to_a_cluster_with_tls_and_users() {
+    let Some(_curl) = or_skip(find_program("MAINSTAY_TEST_CURL", "curl")) else { return };
+    let mut page = guide("production.md");
+    let (_path, file) = page.files.pop().expect("it shows the file of n1");
+    let (own, common) = file.split_once("\n\n").expect("it has a first block");
+    for node in 1..=3 {
+        let own = own.replace("n1", &format!("n{node}"));
+        let own = own.replace("10.0.0.1", &format!("10.0.0.{node}"));
+        page.files.push((format!("etc/n{node}.toml"), format!("{own}\n{common}\n")));
+    }
+    let mut runner = RunbookRunner::before_the_first_start(PROGRAM).await;
+    std::os::unix::fs::symlink(runner.file("tls"), runner.file("etc/tls")).expect("is linked");
+    runner.follow(&page).await;
+    assert_eq!(runner.run("mainstay get shop/stock").await.stdout, "9\n");
+}
+
+#[tokio::test]
+#[ignore = "second tier: runbook"]
+async fn the_guide_to_overload_sets_a_limit_on_every_node() {
+    let mut runner = RunbookRunner::three(PROGRAM, "").await;
+    runner.follow(&RunbookPage::read("../guides/protection.md")).await;
+    let settings = runner.client("n3").request("GET", "/v1/protection").response().await.text();
+    assert!(settings.contains("2000") && settings.contains("apiserver"), "{settings}");
+}
+
 #[tokio::test]
 #[ignore = "second tier: runbook"]
 async fn the_tutorial_works_from_the_first_write_to_the_return_of_a_lost_site() {
     let Some(_curl) = or_skip(find_program("MAINSTAY_TEST_CURL", "curl")) else { return };
     let mut page = RunbookPage::read("../tutorial.md");
     // The tests of `chaos` run this section.
-    page.steps.retain(|step| step.section != "7. Replay a failure");
+    page.steps.retain(|step| step.section != "7. Simulate a failure");
     let runner = follow(&page).await;
     assert_eq!(runner.run("mainstay get app/colour").await.stdout, "red\n");
     assert_eq!(runner.run("mainstay get app/size").await.stdout, "large\n");
+}
+
+#[tokio::test]
+#[ignore = "second tier: runbook"]
+async fn the_guide_to_sites_leads_from_nothing_to_a_drill_a_failover_and_back() {
+    let mut page = RunbookPage::read("../guides/sites.md");
+    page.steps.retain(|step| step.section == "From nothing to a first drill");
+    let stable: [&[&str]; 6] = [
+        &["a primary", "b standby"],
+        &["greeting hello"],
+        &["epoch 3", "loses no acknowledged write"],
+        &["b switchover_drill", "a switchover"],
+        &["b primary"],
+        &["greeting again"],
+    ];
+    let shown: Vec<_> = page.steps.iter_mut().filter(|step| !step.shown.is_empty()).collect();
+    assert_eq!(shown.len(), stable.len());
+    for (step, words) in shown.into_iter().zip(stable) {
+        step.prints = words.iter().map(|words| (*words).to_owned()).collect();
+        assert!(step.is_printed_in(&step.shown), "line {} shows something else", step.line);
+    }
+    // The page shows what a terminal gets.
+    page.steps[0].commands.push("export MAINSTAY_OUTPUT=table".to_owned());
+    let mut runner = RunbookRunner::for_dev(PROGRAM).await;
+    runner.replace("/tmp/first-drill", &runner.file("").display().to_string());
+    runner.follow(&page).await;
 }
 
 #[tokio::test]
@@ -30,6 +116,34 @@ async fn the_examples_of_the_http_api_work() {
     let Some(_curl) = or_skip(find_program("MAINSTAY_TEST_CURL", "curl")) else { return };
     let runner = follow(&RunbookPage::read("../reference/http-api.md")).await;
     runner.run("mainstay snapshot status today.snapshot").await.expect_exit(0);
+}
+
+#[tokio::test]
+#[ignore = "second tier: runbook"]
+async fn the_examples_of_the_guide_to_locks_work() {
+    const GUIDE: &str = include_str!("../../../docs/guides/locks.md");
+    let Some(_curl) = or_skip(find_program("MAINSTAY_TEST_CURL", "curl")) else { return };
+    let Some(_python) = or_skip(find_program("MAINSTAY_TEST_PYTHON", "python3")) else { return };
+    let block = |language: &str| {
+        let (_before, rest) = GUIDE.split_once(&format!("```{language}\n")).expect("is there");
+        rest.split_once("```").expect("it ends").0
+    };
+    let mut runner = RunbookRunner::three(PROGRAM, "").await;
+    let url = runner.client("n1").url().to_owned();
+    runner.replace("http://127.0.0.1:2379", &url);
+    runner.follow(&RunbookPage::read("../guides/locks.md")).await;
+
+    let program = runner.file("example.py");
+    std::fs::write(&program, block("python").replace("http://127.0.0.1:2379", &url))
+        .expect("writes");
+    let printed = runner.run(&format!("python3 {}", program.display())).await;
+    let wanted = "leader: b'10.0.0.1:7000'\n\
+        services: {b'services/web-1': b'10.0.0.1:80'} configuration: {b'config/schema': b'7'}\n";
+    assert_eq!(printed.expect_exit(0).stdout, wanted);
+
+    // The tests of the Rust client run this example.
+    let example = include_str!("../../../crates/client/examples/discovery.rs");
+    assert!(example.replace("\n    ", "\n").contains(block("rust")));
 }
 
 #[tokio::test]

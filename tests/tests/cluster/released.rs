@@ -6,6 +6,8 @@
 //! responses before that. From a247ec8 on it also has their archive and a saved snapshot; from
 //! 3b38199 on, the archive is encrypted with `archive.key`, and large values are recorded by digest.
 
+mod etcd;
+
 use std::{
     fs::{self, File},
     io::{Read as _, Write as _},
@@ -36,6 +38,10 @@ pub(crate) const FORMAT_3: &[u8] = include_bytes!("released/format-3.tar.gz");
 /// An example of format 4: a node that follows an etcd, and its archive. The copy is at revision 3;
 /// then come a put, a deletion, two more puts and a compaction to revision 4.
 const FORMAT_4: &[u8] = include_bytes!("released/format-4.tar.gz");
+
+/// An example of format 5: the primary of a pair, and its archive. Its snapshot has rules; its log
+/// then changes a setting, and the address of the witness.
+const FORMAT_5: &[u8] = include_bytes!("released/format-5.tar.gz");
 
 /// The peer ports of the released clusters. They are stored in the data, so they must be the same,
 /// and `free_port` does not hand them out.
@@ -351,5 +357,31 @@ async fn the_stored_example_of_format_4_opens_with_the_history_that_it_followed(
     }
     let compacted = json!({ "key": "AA==", "revision": "3" });
     client.post("/v3/kv/range", &compacted).response().await.expect_status(400);
+    client.put("mine", "v").response().await.expect_problem(503, "read_only");
+}
+
+#[tokio::test]
+async fn the_stored_example_of_format_5_opens_with_the_rules_of_its_pair() {
+    let mut cluster = Cluster::planned(PROGRAM, 1).await;
+    unpack(FORMAT_5, cluster.directory());
+    let archive = cluster.directory().join("archive").display().to_string();
+    let restore = ["restore", "--from", &archive, "--dry-run", "--output", "json"];
+    let restored = CommandLine::new(PROGRAM).run(&restore).await.expect_exit(0).json();
+    assert_eq!([&restored["revision"], &restored["keys"]], ["3", "2"]);
+
+    cluster[0].plan.bootstrap = String::new();
+    cluster.start_all();
+    cluster[0].wait_until_started().await;
+    let client = cluster[0].client();
+    until("the end of the log", async || {
+        let response = client.request("GET", "/v1/dr/pair").send().await;
+        let rules = response.map_err(|error| error.to_string())?.json();
+        let found = ["witness", "archive_ack", "archive_days"].map(|rule| rules[rule].clone());
+        let wanted = [json!(["http://localhost:13020"]), json!("after"), json!(30)];
+        (found == wanted).then_some(()).ok_or(rules.to_string())
+    })
+    .await;
+    let status = client.request("GET", "/v1/cluster").response().await.json();
+    assert_eq!(status["settings"]["txn_operations_max"], "77");
     client.put("mine", "v").response().await.expect_problem(503, "read_only");
 }

@@ -2,6 +2,7 @@
 //! state.
 
 mod damaged_data;
+mod new_addresses;
 mod security;
 
 use std::{collections::BTreeSet, fs};
@@ -16,7 +17,7 @@ use crate::PROGRAM;
 const ARCHIVED: &str = "archive = \"/var/lib/mainstay/archive\"\n";
 
 /// The pages that are tested below, or with the sites.
-const TESTED: [&str; 22] = [
+const TESTED: [&str; 25] = [
     "archive-unreachable.md",
     "damaged-data.md",
     "deleted-keys.md",
@@ -30,6 +31,9 @@ const TESTED: [&str; 22] = [
     "lost-root-password.md",
     "lost-site.md",
     "lost-witness.md",
+    "lost-writes.md",
+    "moving-the-witness.md",
+    "new-addresses.md",
     "restored-cluster.md",
     "rolling-upgrade.md",
     "rotating-authority.md",

@@ -3,12 +3,17 @@
 
 use std::{sync::Arc, time::Duration};
 
-use mainstay_client::{Client, ClientOptions, Endpoint, LockRequest, PutRequest, QueueError};
-use mainstay_tests::{Cluster, until};
+use mainstay_client::{
+    Client, ClientOptions, Condition, DeleteRequest, Endpoint, LockRequest, PutRequest, QueueError,
+};
+use mainstay_tests::{Cluster, WAIT_TIMEOUT, until};
 use mainstay_world::RealNet;
 
 use crate::PROGRAM;
 
+#[path = "../../../crates/client/examples/discovery.rs"]
+#[expect(dead_code, reason = "its main is for people")]
+mod discovery;
 #[path = "../../../crates/client/examples/election.rs"]
 #[expect(dead_code, reason = "its main is for people")]
 mod election;
@@ -38,6 +43,70 @@ async fn the_examples_run() {
     lock::run(endpoints(&cluster)).await.expect("lock");
     election::run(endpoints(&cluster)).await.expect("election");
     registration::run(endpoints(&cluster)).await.expect("registration");
+    discovery::run(endpoints(&cluster)).await.expect("discovery");
+}
+
+#[tokio::test]
+async fn a_holder_learns_that_its_key_was_deleted_and_a_free_lock_needs_no_patience() {
+    let cluster = Cluster::one(PROGRAM).await;
+    let client = client(endpoints(&cluster));
+    let (ttl, patience) = (Duration::from_secs(600), Some(Duration::ZERO));
+    let request = LockRequest { ttl, patience, ..LockRequest::new("jobs") };
+    let lock = client.lock(request.clone()).await.expect("it is free");
+    assert!(matches!(client.lock(request.clone()).await, Err(QueueError::Taken { .. })));
+    let refused = client.semaphore(request, 2).await;
+    assert!(matches!(refused, Err(QueueError::Call(it)) if it.code() == Some("limit_differs")));
+    let create = PutRequest { condition: Some(Condition::Absent), ..PutRequest::new("k", "") };
+    lock.put(create.clone()).await.expect("is created");
+    let again = lock.put(create).await;
+    assert!(matches!(again, Err(QueueError::Call(it)) if it.code() == Some("exists")));
+
+    assert!(lock.is_sure());
+    client.delete(DeleteRequest::new(lock.key().clone())).await.expect("is deleted");
+    tokio::time::timeout(WAIT_TIMEOUT, lock.lost()).await.expect("it is told");
+    assert!(!lock.is_sure());
+}
+
+/// No route serves the empty name, so the client does what it does at a node of an older release.
+#[tokio::test]
+async fn without_the_routes_of_locks_a_waiter_still_holds_only_after_the_holder() {
+    let cluster = Cluster::one(PROGRAM).await;
+    let client = client(endpoints(&cluster));
+    let request = LockRequest { ttl: Duration::from_secs(600), ..LockRequest::new("") };
+    let first = client.lock(request.clone()).await.expect("it is free");
+    let impatient = LockRequest { patience: Some(Duration::ZERO), ..request.clone() };
+    assert!(matches!(client.lock(impatient).await, Err(QueueError::Taken { .. })));
+    let token = first.fencing_token();
+    let release = async {
+        until("a waiter", async || {
+            let page =
+                cluster[0].client().request("GET", "/v1/kv?prefix=/").response().await.json();
+            if page["pairs"][1].is_object() { Ok(()) } else { Err(page.to_string()) }
+        })
+        .await;
+        first.release().await.expect("is released");
+    };
+    let (second, ()) = tokio::join!(client.lock(request), release);
+    assert!(second.expect("it is handed over").fencing_token() > token);
+}
+
+#[tokio::test]
+async fn a_cache_says_that_it_is_not_current_during_an_outage_and_catches_up() {
+    let mut cluster = Cluster::one(PROGRAM).await;
+    let client = client(endpoints(&cluster));
+    client.put(PutRequest::new("c/old", "1")).await.expect("is written");
+    let cache = client.cache("c/").await.expect("is read");
+    assert!(cache.is_current() && cache.get("c/old").is_some());
+    cluster[0].kill().await;
+    until("the outage", async || (!cache.is_current()).then_some(()).ok_or("is current")).await;
+    cluster.start(0);
+    cluster.serves().await;
+    cluster[0].client().delete("c/old").response().await.expect_status(200);
+    let revision = cluster[0].client().put("c/new", "2").response().await.revision();
+    until("the changes", async || (cache.revision() >= revision).then_some(()).ok_or("behind"))
+        .await;
+    let keys: Vec<_> = cache.pairs().into_iter().map(|pair| pair.key).collect();
+    assert!(cache.is_current() && keys == ["c/new"], "{keys:?}");
 }
 
 #[tokio::test]

@@ -31,6 +31,12 @@ impl Difference {
 
 /// All differences.
 pub(crate) const DIFFERENCES: &[Difference] = &[
+    always(
+        "a-lock-that-is-asked-for-twice",
+        "revision:1001",
+        "revision:1002",
+        "writes the key again",
+    ),
     before(3, 5, "leases-over-json", "= 412 ", "= 400 ", "was HTTP status 412"),
     before(3, 5, "members-over-json", "= 412 ", "= 400 ", "was HTTP status 412"),
     before(

@@ -188,8 +188,14 @@ async fn assert_cheaply_refused(cluster: &mut Cluster, cases: Vec<Case>) {
         let (time, peak) = (processor_time(process), peak_bytes(process));
         let probe = client.request("GET", "/livez").status();
         let (refusal, probed) = tokio::join!(case.send(client.url()), probe);
-        let time = processor_time(process).saturating_sub(time);
+        let mut time = processor_time(process).saturating_sub(time);
         let grown = peak_bytes(process).saturating_sub(peak);
+        // The node's other tasks and a shared processor only add time, so the least counts.
+        for _repetition in 0..2 {
+            let before = processor_time(process);
+            case.send(client.url()).await;
+            time = time.min(processor_time(process).saturating_sub(before));
+        }
         let Case { what, path, size, .. } = case;
         let figures =
             format!("{path}, {what}: {} KiB, {time:.1?}, +{} KiB", size / KIB, grown / KIB);

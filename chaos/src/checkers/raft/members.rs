@@ -24,7 +24,7 @@ const LEARNS_AT_LEAST_US: u64 = 8_500_000;
 pub(super) type EntryId = (u64, u64);
 
 /// Checks changes of membership against the known configurations, votes and lost disks.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct MembershipChecker {
     /// The configurations by the index and term of their entries.
     configurations: BTreeMap<EntryId, MembershipConfig>,
@@ -49,6 +49,14 @@ impl MembershipChecker {
     /// Records the configuration in the entry `entry`.
     pub(super) fn add_configuration(&mut self, entry: EntryId, configuration: MembershipConfig) {
         self.configurations.insert(entry, configuration);
+    }
+
+    /// Records the configuration of a cluster that begins after `entry` with one voter.
+    pub(super) fn begin_with(&mut self, entry: EntryId, voter: u64) {
+        let (learners, reserved) = Default::default();
+        let voters = vec![BTreeSet::from([voter])];
+        self.add_configuration(entry, MembershipConfig { voters, learners, reserved });
+        self.commit(entry);
     }
 
     pub(super) fn at(&self, entry: EntryId) -> Option<&MembershipConfig> {

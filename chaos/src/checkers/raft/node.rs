@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// The known state of one node.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct RaftNodeChecker {
     /// The node id in its data directory.
     pub(super) identity: Option<u64>,

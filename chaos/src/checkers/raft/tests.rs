@@ -165,6 +165,23 @@ fn a_truncated_committed_entry_is_found() {
 }
 
 #[test]
+fn a_log_that_differs_at_a_committed_entry_may_be_replaced_whole() {
+    let mut fixture = Fixture::settled();
+    let mut entries: Vec<_> = (0..5).map(|index| mark(index, 1)).collect();
+    fixture.replicated(&[0], &entries[4..]);
+    entries[4] = mark(4, 2);
+    for voter in [1, 2] {
+        let vote = Vote { term: 2, voted_for: Some(1) };
+        fixture.record_event(voter, RaftNodeEvent::VoteSaved(vote));
+    }
+    fixture.replicated(&[1], &entries[4..]);
+    fixture.replicated(&[2], &entries);
+    fixture.observe_state(1, state(Role::Leader, 2, 4));
+    fixture.record_event(0, RaftNodeEvent::Truncated { from: 3 });
+    assert_eq!(fixture.rules(), []);
+}
+
+#[test]
 fn two_leaders_of_a_term_are_found() {
     let mut fixture = Fixture::settled();
     fixture.record_event(1, RaftNodeEvent::Appended(vec![mark(4, 1)]));

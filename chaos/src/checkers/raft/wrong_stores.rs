@@ -6,10 +6,10 @@
 use std::collections::BTreeMap;
 
 /// The wrong stores, by node.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct WrongStores(BTreeMap<u32, WrongStore>);
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct WrongStore {
     /// The first entry after which its hash may be wrong.
     from: u64,

@@ -69,6 +69,13 @@ impl Directory {
         true
     }
 
+    /// Removes a name for good, as another process would. The other changes are persisted first.
+    pub(super) fn delete(&mut self, name: &str) {
+        self.sync(u64::MAX);
+        self.shown.remove(name);
+        self.durable.remove(name);
+    }
+
     /// Persists every change up to `number`.
     pub(super) fn sync(&mut self, number: u64) {
         let covered = self.pending.partition_point(|(made, _change)| *made <= number);

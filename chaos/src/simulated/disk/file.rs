@@ -162,6 +162,11 @@ impl File {
         }
     }
 
+    /// Replaces the content, on the disk and in the cache.
+    pub(super) fn overwrite(&mut self, content: &[u8]) {
+        *self = Self { durable: content.to_vec(), cache: content.to_vec(), ..Self::default() };
+    }
+
     /// Flips a bit of the durable content and of the cache, so that reads see it.
     pub(super) fn flip_bit(&mut self, offset: u64, bit: u8) {
         for copy in [&mut self.durable, &mut self.cache] {

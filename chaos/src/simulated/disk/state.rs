@@ -51,6 +51,14 @@ pub struct DiskImage {
     next_number: u64,
 }
 
+impl DiskImage {
+    /// The synced content of a file.
+    #[must_use]
+    pub fn synced_file(&self, name: &str) -> Option<Bytes> {
+        Some(Bytes::copy_from_slice(self.files.get(&self.names.find(name)?)?.durable()))
+    }
+}
+
 /// The files and the directory of a disk, with their unsynced changes.
 pub(super) struct DiskState {
     files: BTreeMap<Inode, File>,
@@ -190,6 +198,18 @@ impl DiskState {
             && let Some(file) = self.files.get_mut(&inode)
         {
             file.damage(damage, place.offset, &mut self.rng);
+        }
+    }
+
+    pub(super) fn replace(&mut self, name: &str, content: Option<&[u8]>) {
+        let Some(file) = self.names.find(name).and_then(|inode| self.files.get_mut(&inode)) else {
+            return;
+        };
+        let len = content.map_or(0, <[u8]>::len) as u64;
+        self.used_bytes = self.used_bytes.saturating_sub(file.len()) + len;
+        match content {
+            Some(content) => file.overwrite(content),
+            None => self.names.delete(name),
         }
     }
 
@@ -333,6 +353,10 @@ impl DiskState {
 
     pub(super) const fn free_bytes(&self) -> u64 {
         self.faults.capacity_bytes.saturating_sub(self.used_bytes)
+    }
+
+    pub(super) const fn used_bytes(&self) -> u64 {
+        self.used_bytes
     }
 
     fn take_space(&mut self, inode: Inode, end: u64) -> io::Result<()> {

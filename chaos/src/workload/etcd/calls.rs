@@ -60,7 +60,7 @@ impl EtcdCalls {
     }
 
     /// Creates a separate connection to the node.
-    pub(super) fn new_channel(&self, node: u32) -> Channel {
+    pub(in crate::workload) fn new_channel(&self, node: u32) -> Channel {
         Channel::new(Arc::clone(&self.net), node)
     }
 

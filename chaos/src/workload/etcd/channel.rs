@@ -29,14 +29,14 @@ const WINDOW_BYTES: u32 = 65_535;
 /// A call without a response.
 #[derive(Debug, thiserror::Error)]
 #[error("no answer")]
-pub(super) struct NoResponse {
+pub(in crate::workload) struct NoResponse {
     /// Whether the request may have been sent.
-    pub(super) sent: bool,
+    pub(in crate::workload) sent: bool,
 }
 
 /// The channel to one node. Clones share the connection.
 #[derive(Clone)]
-pub(super) struct Channel {
+pub(in crate::workload) struct Channel {
     net: Arc<dyn Net>,
     node: u32,
     open: Arc<Mutex<Option<SendRequest<Body>>>>,
@@ -44,18 +44,18 @@ pub(super) struct Channel {
 
 impl Channel {
     /// Creates a channel to a node without connecting.
-    pub(super) fn new(net: Arc<dyn Net>, node: u32) -> Self {
+    pub(in crate::workload) fn new(net: Arc<dyn Net>, node: u32) -> Self {
         Self { net, node, open: Arc::default() }
     }
 
     /// The origin of requests to the node.
-    pub(super) fn origin(&self) -> http::Uri {
+    pub(in crate::workload) fn origin(&self) -> http::Uri {
         let origin = format!("http://{}", client_address(self.node));
         origin.parse().expect("a simulated address is well formed")
     }
 
     /// Drops the connection, which may be blocked.
-    pub(super) fn forget(&self) {
+    pub(in crate::workload) fn forget(&self) {
         *self.open() = None;
     }
 
@@ -82,7 +82,8 @@ impl Channel {
         Ok(sender)
     }
 
-    async fn send(
+    /// Sends one request, of gRPC or not.
+    pub(in crate::workload) async fn send(
         self,
         request: http::Request<Body>,
     ) -> Result<http::Response<Incoming>, NoResponse> {

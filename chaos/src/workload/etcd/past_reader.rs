@@ -7,17 +7,17 @@ use mainstay_world as world;
 
 use crate::{
     history::{Call, Consistency},
-    workload::{ClientControl, recording_client::RecordingClient},
+    workload::{ClientControl, Workload, recording_client::RecordingClient},
 };
 
 /// Reads until the clients are stopped.
 pub(in crate::workload) async fn run(
     mut caller: RecordingClient,
-    keys: u64,
+    workload: Workload,
     control: ClientControl,
 ) {
     while !control.is_stopped() {
-        let ms = caller.rng.between(20..=120);
+        let ms = caller.rng.between(workload.past_think_ms.clone());
         world::sleep(Duration::from_millis(ms)).await;
         let (compacted, newest) = {
             let record = caller.record.lock();
@@ -30,7 +30,7 @@ pub(in crate::workload) async fn run(
             _ => caller.rng.between(compacted.min(newest)..=newest),
         };
         if revision > 0 {
-            let key = Bytes::from(format!("k/{}", caller.rng.below(keys)));
+            let key = Bytes::from(format!("k/{}", caller.rng.below(workload.keys)));
             caller.call(Call::Get { key, consistency: Consistency::Past(revision) }).await;
         }
     }

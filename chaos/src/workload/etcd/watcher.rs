@@ -11,7 +11,7 @@ use super::calls::note_status;
 use crate::workload::{
     ClientControl,
     etcd::watch_stream::{MainWatchUpdate, WatchOptions, WatchStream},
-    recording_client::RecordingClient,
+    recording_client::{QUIET_POLL_INTERVAL, RecordingClient},
 };
 
 /// The watched prefix: the keys of the workers and the lock.
@@ -43,6 +43,10 @@ pub(in crate::workload) async fn run(
     let watcher = caller.record.lock().history.watch_opened(Bytes::from_static(PREFIX), 1);
     let mut position = WatchPosition { watcher, next: 1, read_pause_ms };
     while !control.is_stopped() {
+        if caller.avoids_stale_data() {
+            world::sleep(QUIET_POLL_INTERVAL).await;
+            continue;
+        }
         let ended = Box::pin(watch(&mut caller, &mut position, &control)).await;
         if let Err(status) = ended {
             note_status(&caller.record, caller.node(), &status);
@@ -68,7 +72,7 @@ async fn watch(
     let watch_options = watch_options(caller);
     stream.resume(position.watcher, PREFIX, position.next, watch_options);
     let mut heard = Instant::now();
-    while !control.is_stopped() {
+    while !control.is_stopped() && !caller.avoids_stale_data() {
         let ms = caller.rng.between(30..=300);
         let update = tokio::select! {
             biased;

@@ -174,7 +174,7 @@ pub struct Election {
         feature = "schema",
         schemars(extend("enum" = [
             "no_leader", "silence", "lease_expired", "stall", "storage_failed", "lag", "no_quorum",
-            "operator", "shutdown", "disk_full", "unheard", "damaged", "slow_disk", "slow_links",
+            "operator", "shutdown", "disk_full", "unheard", "damaged", "options", "slow_disk", "slow_links",
             "preferred_zone", "untold",
         ]))
     )]

@@ -1,5 +1,7 @@
 //! The replicated settings, which hold for all nodes of a cluster.
 
+use std::collections::BTreeMap;
+
 use mainstay_kv::Settings;
 use serde::{Deserialize, Serialize};
 
@@ -111,35 +113,59 @@ pub struct SettingsChange {
 impl SettingsChange {
     /// Changes the given settings.
     pub fn apply(&self, settings: &mut Settings) {
-        fn change<T: Copy>(setting: &mut T, wanted: Option<T>) {
-            if let Some(wanted) = wanted {
-                *setting = wanted;
-            }
+        for (name, value) in self.values() {
+            settings.replace(&name, value);
         }
-        change(&mut settings.quota_bytes, self.quota_bytes);
-        change(&mut settings.quota_warning_percent, self.quota_warning_percent);
-        change(&mut settings.key_bytes_max, self.key_bytes_max);
-        change(&mut settings.value_bytes_max, self.value_bytes_max);
-        change(&mut settings.txn_operations_max, self.txn_operations_max);
-        change(&mut settings.lease_ttl_ms_min, self.lease_ttl_ms_min);
-        change(&mut settings.session_ttl_ms, self.session_ttl_ms);
-        change(&mut settings.idempotency_ttl_ms, self.idempotency_ttl_ms);
-        change(&mut settings.idempotency_share_percent, self.idempotency_share_percent);
-        change(&mut settings.heartbeat_ms, self.heartbeat_ms);
-        change(&mut settings.election_timeout_ms_min, self.election_timeout_ms_min);
-        change(&mut settings.election_timeout_ms_max, self.election_timeout_ms_max);
-        change(&mut settings.compaction_revisions, self.compaction_revisions);
-        change(&mut settings.compaction_age_ms, self.compaction_age_ms);
-        change(&mut settings.autopilot, self.autopilot);
-        change(&mut settings.learner_stable_ms, self.learner_stable_ms);
-        change(&mut settings.dead_after_ms, self.dead_after_ms);
-        change(&mut settings.read_only, self.read_only);
+    }
+
+    /// The given settings by name; a switch is 0 or 1.
+    #[must_use]
+    pub fn values(&self) -> BTreeMap<String, u64> {
+        let values = [
+            ("quota_bytes", self.quota_bytes),
+            ("quota_warning_percent", self.quota_warning_percent),
+            ("key_bytes_max", self.key_bytes_max),
+            ("value_bytes_max", self.value_bytes_max),
+            ("txn_operations_max", self.txn_operations_max),
+            ("lease_ttl_ms_min", self.lease_ttl_ms_min),
+            ("session_ttl_ms", self.session_ttl_ms),
+            ("idempotency_ttl_ms", self.idempotency_ttl_ms),
+            ("idempotency_share_percent", self.idempotency_share_percent),
+            ("heartbeat_ms", self.heartbeat_ms),
+            ("election_timeout_ms_min", self.election_timeout_ms_min),
+            ("election_timeout_ms_max", self.election_timeout_ms_max),
+            ("compaction_revisions", self.compaction_revisions),
+            ("compaction_age_ms", self.compaction_age_ms),
+            ("autopilot", self.autopilot.map(u64::from)),
+            ("learner_stable_ms", self.learner_stable_ms),
+            ("dead_after_ms", self.dead_after_ms),
+            ("read_only", self.read_only.map(u64::from)),
+        ];
+        values.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_change_reaches_every_setting_but_the_format() {
+        let mut all = serde_json::to_value(AllSettings(Settings::default())).expect("is written");
+        let fields = all.as_object_mut().expect("is an object");
+        for (number, (name, value)) in (1_000_u64..).zip(fields.iter_mut()) {
+            *value = match value.as_bool() {
+                Some(switch) => (!switch).into(),
+                None if name == "format" => continue,
+                None => number.into(),
+            };
+        }
+        let wanted: AllSettings = serde_json::from_value(all.clone()).expect("is read");
+        all.as_object_mut().expect("is an object").remove("format");
+        let mut settings = Settings::default();
+        serde_json::from_value::<SettingsChange>(all).expect("is read").apply(&mut settings);
+        assert_eq!(settings, wanted.0);
+    }
 
     #[test]
     fn a_change_leaves_the_other_settings() {

@@ -27,14 +27,14 @@ pub struct Backup {
     pub cluster_id: u64,
     /// Whether this node writes the archive. The others look there every few seconds.
     pub archives: bool,
-    /// The oldest point from which on every point can be restored, by the last audit.
+    /// The oldest point from which on every point can be restored, by the last inventory.
     pub oldest: Option<BackupPoint>,
     /// The newest point that can be restored.
     pub newest: Option<BackupPoint>,
     /// The points from before each change of roles that can be restored, the oldest first.
     #[serde(default)]
     pub earlier: Vec<BackupRange>,
-    /// The time since the last audit of the archive's objects; `None` before the first one.
+    /// The time since the last inventory of the archive's objects; `None` before the first one.
     #[serde(default)]
     pub audit_age_ms: Option<u64>,
     /// The newest base.

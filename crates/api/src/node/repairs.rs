@@ -9,10 +9,13 @@ use serde::{Deserialize, Serialize};
 pub struct Repairs {
     /// The option `repair`: `off`, `observe` or `on`.
     pub mode: String,
-    /// `idle`, `observing`, `waiting`, `running` or `gave_up`.
+    /// `idle`, `observing`, `waiting`, `running`, `gave_up` or `lost_writes`.
     pub phase: String,
     /// What the node is doing and why; empty while idle.
     pub detail: String,
+    /// The number of damaged files that are kept in its data directory.
+    #[serde(default)]
+    pub kept_files: u32,
     /// From its local history, newest first.
     pub events: Vec<RepairEvent>,
 }

@@ -1,4 +1,4 @@
-//! What a node sees coming: slow voters, and resources that run out.
+//! What a node sees coming: slow voters, resources that run out, and options that differ.
 
 use serde::{Deserialize, Serialize};
 
@@ -17,6 +17,26 @@ pub struct Warnings {
     pub preferred_zone: Option<String>,
     /// The names of the voters whose preferred zone differs from this node's.
     pub other_preference: Vec<String>,
+    /// The options of this node that differ from what is in force.
+    #[serde(default)]
+    pub options: Vec<OptionDifference>,
+}
+
+/// An option of a node that differs from a replicated rule, or from that of another voter.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct OptionDifference {
+    /// The name of the option, or of the setting that it proposes.
+    pub option: String,
+    /// Its value on this node; `None` if it is not given.
+    pub own: Option<String>,
+    /// The value that counts; `None` if there is none.
+    pub in_force: Option<String>,
+    /// Whether the node leads only if no other can, because of it.
+    pub prevents_leading: bool,
+    /// How to change the rule, as a sentence.
+    pub remedy: String,
 }
 
 /// A slow part of a voter. Times are medians in milliseconds.

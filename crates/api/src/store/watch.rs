@@ -103,6 +103,33 @@ pub struct Progress {
     pub revision: u64,
 }
 
+/// As [`Progress`], with whether that may be far from the present.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct WatchProgress {
+    /// The revision.
+    #[serde(with = "As::<Decimal>")]
+    pub revision: u64,
+    /// Whether the node has no contact to a leader, and so may lack changes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stale: bool,
+}
+
+/// A part of the state with which a watch begins.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct InitialState {
+    /// The revision of the whole state.
+    #[serde(with = "As::<Decimal>")]
+    pub revision: u64,
+    /// A put for each key.
+    pub events: Vec<EventForm>,
+    /// Whether another part follows.
+    pub more: bool,
+}
+
 /// The start of the watch is compacted; the stream ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
@@ -116,8 +143,7 @@ pub struct StartCompacted {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Cancelled {
-    /// `slow`, `shutting_down`, `store_replaced`, `value_unreadable`, or `not_permitted` if the user
-    /// lost the permission.
+    /// Why, in one of the words that `docs/reference/http-api.md` explains.
     pub reason: String,
     /// The revision at which a new watch continues.
     #[serde(default, with = "As::<Decimal>")]

@@ -16,10 +16,7 @@ use mainstay_etcd_protocol::{
 use mainstay_world::timeout;
 use tonic::{Code, Response, Status};
 
-use crate::{
-    etcd::{Connection, describe},
-    plan::LoadPlan,
-};
+use crate::{etcd::Connection, failure::Failure, plan::LoadPlan};
 
 /// What the generator remembers of a stored object; all zero if it does not exist.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -40,8 +37,7 @@ pub(super) enum Update {
     Conflict(Stored),
 }
 
-/// A connection that moves to the next endpoint after a failure. Clones share it until then. An
-/// error is a short text, by which failures are counted.
+/// A connection that moves to the next endpoint after a failure. Clones share it until then.
 #[derive(Clone)]
 pub(super) struct Link {
     index: usize,
@@ -63,7 +59,7 @@ impl Link {
         key: String,
         known: Stored,
         value: Vec<u8>,
-    ) -> Result<Update, String> {
+    ) -> Result<Update, Failure> {
         let key = Bytes::from(key);
         let compare = Compare {
             result: CompareResult::Equal.into(),
@@ -84,7 +80,7 @@ impl Link {
             Some(response_op::Response::ResponseRange(found)) => {
                 Ok(Update::Conflict(found.kvs.first().map(Stored::of).unwrap_or_default()))
             }
-            _ => Err("a failed comparison came without the key".to_owned()),
+            _ => Err(Failure::KeyMissing),
         }
     }
 
@@ -93,7 +89,7 @@ impl Link {
         &mut self,
         plan: &LoadPlan,
         objects: Vec<(String, Vec<u8>)>,
-    ) -> Result<i64, String> {
+    ) -> Result<i64, Failure> {
         let success = objects.into_iter().map(|(key, value)| put(key.into(), value)).collect();
         let response = self.txn(plan, TxnRequest { success, ..TxnRequest::default() }).await?;
         Ok(revision(response.header.as_ref()))
@@ -105,7 +101,7 @@ impl Link {
         &mut self,
         plan: &LoadPlan,
         list: &mut RangeRequest,
-    ) -> Result<RangeResponse, String> {
+    ) -> Result<RangeResponse, Failure> {
         let request = list.clone();
         let page = self.call(plan, |mut kv| async move { kv.range(request).await }).await?;
         if list.revision == 0 {
@@ -118,7 +114,7 @@ impl Link {
     }
 
     /// Compacts the store, unless that was done already.
-    pub(super) async fn compact(&mut self, plan: &LoadPlan, revision: i64) -> Result<(), String> {
+    pub(super) async fn compact(&mut self, plan: &LoadPlan, revision: i64) -> Result<(), Failure> {
         self.call(plan, |mut kv| async move {
             match kv.compact(CompactionRequest { revision, physical: false }).await {
                 Err(status) if status.code() != Code::OutOfRange => Err(status),
@@ -128,7 +124,7 @@ impl Link {
         .await
     }
 
-    async fn txn(&mut self, plan: &LoadPlan, request: TxnRequest) -> Result<TxnResponse, String> {
+    async fn txn(&mut self, plan: &LoadPlan, request: TxnRequest) -> Result<TxnResponse, Failure> {
         self.call(plan, |mut kv| async move { kv.txn(request).await }).await
     }
 
@@ -136,17 +132,15 @@ impl Link {
         &mut self,
         plan: &LoadPlan,
         call: impl FnOnce(KvClient<Channel>) -> F,
-    ) -> Result<T, String> {
+    ) -> Result<T, Failure> {
         if self.kv.is_none() {
             *self = Self::open(plan, self.index).await;
         }
         let outcome = match self.kv.clone() {
-            None => Err("no connection".to_owned()),
+            None => Err(Failure::NoConnection),
             Some(kv) => match timeout(plan.timeout, Box::pin(call(kv))).await {
-                Ok(response) => {
-                    response.map(Response::into_inner).map_err(|status| describe(&status))
-                }
-                Err(_elapsed) => Err(format!("no answer within {} ms", plan.timeout.as_millis())),
+                Ok(response) => response.map(Response::into_inner).map_err(Failure::from),
+                Err(_elapsed) => Err(Failure::TimedOut(plan.timeout)),
             },
         };
         if outcome.is_err() {

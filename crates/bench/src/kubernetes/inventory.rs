@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context as _, anyhow, bail};
+use anyhow::{Context as _, bail};
 use futures_util::future::try_join_all;
 use mainstay_world::{Instant, sleep};
 
@@ -58,7 +58,7 @@ impl Table {
     async fn read(&self, plan: &LoadPlan, link: &mut Link, prefix: &str) -> anyhow::Result<i64> {
         let mut list = list(prefix, PAGE_KEYS, true);
         loop {
-            let page = link.page(plan, &mut list).await.map_err(|why| anyhow!(why));
+            let page = link.page(plan, &mut list).await;
             let page = page.with_context(|| format!("list {prefix}"))?;
             for pair in &page.kvs {
                 if let Some(number) = number_of(&pair.key) {

@@ -33,7 +33,7 @@ pub async fn measure_fan_out(plan: &LoadPlan) -> anyhow::Result<Value> {
         let keys = written..reached.min(written + TXN_PUTS);
         written = keys.end;
         let put = writer.put_all(keys, &Bytes::new()).await;
-        put.map_err(anyhow::Error::msg).context("write the watched keys")?;
+        put.context("write the watched keys")?;
     }
 
     let began = Instant::now();
@@ -48,7 +48,7 @@ pub async fn measure_fan_out(plan: &LoadPlan) -> anyhow::Result<Value> {
         } else {
             writer.put(0, value(plan.value_size).into()).await
         };
-        changed.map_err(anyhow::Error::msg).context("make the change")
+        changed.context("make the change")
     };
     let arrivals =
         try_join_all(streams.iter_mut().map(|(stream, events)| receive(stream, *events)));

@@ -2,7 +2,7 @@
 
 use mainstay_checkers::{
     Rule,
-    history::ReceivedWatchMessage,
+    history::{LockHold, ReceivedWatchMessage},
     test_histories::{
         TimedCall, bytes, created, found, get, granted, history, kept_alive, leased, nothing, ok,
         watch,
@@ -75,7 +75,13 @@ fn passed(record: &RoundRecord) -> Vec<Check> {
 fn a_sound_round_passes_only_through_the_nodes_that_took_part() {
     let mut record = expired_after(2_100, 2_100);
     record.nodes.push(NodeRecord::default());
+    assert_eq!(passed(&record), Check::ALL[..3]);
+    let hold = LockHold { limit: 1, until_us: MS, guarded_writes: vec![9], ..LockHold::default() };
+    record.history.lock_holds.push(hold.clone());
     assert_eq!(passed(&record), Check::ALL);
+    record.history.lock_holds.push(hold);
+    assert_eq!(rules(&record), [Rule::TwoHolders]);
+    record.history.lock_holds.pop();
     assert_eq!(judge(&record).passed[&1], []);
     record.nodes[0].is_misrouted = true;
     assert_eq!(passed(&record), []);

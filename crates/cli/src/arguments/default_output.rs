@@ -5,7 +5,8 @@ use clap::{ArgMatches, parser::ValueSource};
 use crate::output::Output;
 
 /// The commands that print a table on a terminal. The others print a value or a sentence.
-const WITH_TABLES: [&str; 24] = [
+const WITH_TABLES: [&str; 25] = [
+    "check-etcd",
     "canary",
     "scrub",
     "status",

@@ -340,11 +340,14 @@ fn an_invalid_command_line_is_a_usage_error() {
 }
 
 /// Flags without an environment variable: those that widen a delete, since a forgotten variable
-/// would delete too much; those that determine what a recovery does and on which directory; those
+/// would delete too much; those that would make a lock none; those that determine what a recovery does and on which directory; those
 /// that determine the kind of a membership change or of an import; those of a restore. The flags of
 /// `serve` are missing too, because the node reads their variables itself.
 const NOT_IN_ENVIRONMENT: &[&str] = &[
     "canary --prefix",
+    "lock --list",
+    "lock --limit",
+    "elect --limit",
     "del --prefix",
     "del --all",
     "doctor --data-dir",
@@ -358,6 +361,7 @@ const NOT_IN_ENVIRONMENT: &[&str] = &[
     "recover --data-dir",
     "recover --into",
     "recover --name",
+    "recover --new-addresses",
     "recover --dry-run",
     "recover --yes",
     "recover --force",
@@ -367,6 +371,12 @@ const NOT_IN_ENVIRONMENT: &[&str] = &[
     "failover --yes",
     "failback --dry-run",
     "drill --dry-run",
+    "cancel --dry-run",
+    "apply --dry-run",
+    "move-witness --dry-run",
+    "leave --dry-run",
+    "leave --force",
+    "leave --yes",
     "add --dry-run",
     "add --no-password",
     "grant-permission --prefix",
@@ -383,6 +393,12 @@ const NOT_IN_ENVIRONMENT: &[&str] = &[
     "import-etcd --switch",
     "import-etcd --fence",
     "import-etcd --quiet-for",
+    "lost-writes --data-dir",
+    "dev --scenario",
+    "dev --seed",
+    "partition --clients",
+    "delay --clients",
+    "delay --by",
     "restore --from",
     "restore --cluster",
     "restore --revision",

@@ -1,7 +1,10 @@
 //! `mainstay etcd`, and the program under the name `etcd`: runs one node, configured as etcd is.
 //!
 //! The flags have Go's syntax, so they are not parsed by clap but by `etcd_flags`. The node then
-//! runs as with `serve`.
+//! runs as with `serve`. The commands for before and after that are its children.
+
+pub(crate) mod check;
+pub(crate) mod revert;
 
 use std::{env, ffi::OsString, path::Path};
 

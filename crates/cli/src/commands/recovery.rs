@@ -3,6 +3,7 @@
 pub(crate) mod backup;
 pub(crate) mod dr;
 pub(crate) mod import_etcd;
+pub(crate) mod lost_writes;
 pub(crate) mod recover;
 pub(crate) mod restore;
 pub(crate) mod restore_keys;

@@ -32,6 +32,9 @@ pub(crate) struct ServeArguments {
     /// A TOML file with options
     #[arg(long, env = "MAINSTAY_CONFIG", value_name = "FILE")]
     config: Option<PathBuf>,
+    /// The file of faults of the `mainstay dev` that has started this node
+    #[arg(long, hide = true, value_name = "FILE")]
+    injected_faults: Option<PathBuf>,
     #[command(flatten)]
     options: OptionFlags,
 }
@@ -73,7 +76,7 @@ pub(crate) fn run_node(config: Config) -> anyhow::Result<Exit> {
         }
         ExitReason::StorageFailed { why } => {
             note(&format!(
-                "error: the storage failed: {why}; acknowledged writes are safe on the other nodes, start this one again"
+                "error: the storage failed: {why}; keep its data directory, and start this node again"
             ));
             Ok(Exit::StorageFailed)
         }
@@ -84,7 +87,8 @@ fn resolve(
     arguments: ServeArguments,
     variables: impl Iterator<Item = (OsString, OsString)>,
 ) -> Result<Config, ConfigError> {
-    configuration(arguments.options.into(), arguments.config.as_deref(), variables)
+    let config = configuration(arguments.options.into(), arguments.config.as_deref(), variables)?;
+    Ok(Config { injected_faults: arguments.injected_faults, ..config })
 }
 
 /// Merges the three sources of options.

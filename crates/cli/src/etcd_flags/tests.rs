@@ -91,6 +91,13 @@ fn a_member_of_an_existing_cluster_joins_through_the_others_and_founds_none() {
 }
 
 #[test]
+fn the_log_of_etcd_is_looked_for_where_its_flag_says() {
+    assert_eq!(config("--wal-dir /wal", &[]).etcd_wal_dir, Some("/wal".into()));
+    assert_eq!(config("", &[("ETCD_WAL_DIR", "wal")]).etcd_wal_dir, Some("wal".into()));
+    assert_eq!(config("--wal-dir=", &[]).etcd_wal_dir, None);
+}
+
+#[test]
 fn limits_and_timings_are_mapped() {
     let config = config(
         "--quota-backend-bytes 0x2000000 --max-request-bytes=1000 --max-txn-ops 512 \
@@ -122,6 +129,52 @@ fn an_authority_makes_certificates_required_and_only_client_cert_auth_makes_them
 fn the_wildcard_of_cors_does_not_let_every_web_page_write() {
     let config = config("--cors *,https://ui.example:8443 --host-whitelist *,etcd.example", &[]);
     assert_eq!(config.security.allowed_hosts, ["ui.example:8443", "etcd.example"]);
+    assert_eq!(config.security.cors_origins, ["https://ui.example:8443"]);
+    assert!(config.security.host_whitelist.is_empty(), "`*` admits every host");
+    assert!(config.warnings.concat().contains("no web page by *"), "{:?}", config.warnings);
+}
+
+#[test]
+fn a_whitelist_without_the_advertised_host_gets_a_warning() {
+    let warnings = |hosts| config(&format!("--host-whitelist {hosts}"), &[]).warnings.concat();
+    assert!(warnings("etcd.example").contains("lacks the host of http://localhost:2379"));
+    assert_eq!(warnings("etcd.example,localhost"), "");
+}
+
+#[test]
+fn a_plain_port_beside_certificates_has_no_gateway_unless_that_of_etcd_certainly_works() {
+    let plain = "--listen-client-http-urls http://localhost:2";
+    assert!(config(plain, &[]).listen.has_gateway);
+    let unverified = config(&format!("{TLS} {plain}"), &[]);
+    assert!(!unverified.listen.has_gateway);
+    assert!(unverified.warnings.concat().contains("give client-cert-file"));
+    let file = "listen-client-urls: https://localhost:1\nlisten-client-http-urls: http://localhost:2\n\
+        client-transport-security: {cert-file: c, key-file: k, trusted-ca-file: ca}";
+    let of_file = with_file(file, |line| config(line, &[]));
+    assert!(!of_file.listen.has_gateway);
+    assert!(of_file.warnings.concat().contains("set that key to true"));
+}
+
+#[test]
+fn compaction_by_revisions_has_the_pace_of_etcd_and_takes_a_duration_as_etcd_does() {
+    let line = "--auto-compaction-mode revision --auto-compaction-retention";
+    let counted = config(&format!("{line} 1000"), &[]);
+    assert_eq!(counted.revision_compaction_interval, Duration::from_secs(300));
+    assert_eq!((counted.settings().compaction_revisions, counted.warnings), (1_000, vec![]));
+    let timed = config(&format!("{line} 5m"), &[]);
+    assert_eq!(timed.settings().compaction_revisions, 300_000_000_000);
+    assert!(timed.settings().check().is_ok() && timed.warnings.concat().contains("periodic"));
+    let faster = config("", &[("MAINSTAY_REVISION_COMPACTION_INTERVAL_MS", "10s")]);
+    assert_eq!(faster.revision_compaction_interval, Duration::from_secs(10));
+}
+
+#[test]
+fn the_defaults_of_refused_flags_may_be_written_out() {
+    config(
+        "--discovery-insecure-transport=true --discovery-insecure-skip-tls-verify=false \
+         --discovery= --auto-tls=false --bcrypt-cost=10 --proxy=off --client-cert-allowed-hostname=",
+        &[],
+    );
 }
 
 #[test]
@@ -157,6 +210,9 @@ fn bad_input_is_named_with_the_way_on() {
         ("--initial-advertise-peer-urls https://a:1", "none of listen-peer-urls"),
         ("--initial-cluster-state old", "new or existing"),
         ("--listen-metrics-urls https://localhost:1", "--listen-metrics-urls: "),
+        ("--listen-client-http-urls http://localhost:2379", "another listener on that address"),
+        ("--listen-client-http-urls https://localhost:1", "--listen-client-http-urls: "),
+        ("--cors https://ui.example/page", "--cors: "),
         ("--auth-token oauth", "--auth-token: "),
         ("--config-file /dev/null/etcd.yaml", "cannot be read"),
     ] {

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use mainstay_node::{CertAuth, EtcdData, LogFormat, Options, Profile, SecurityOptions, TlsOptions};
 use mainstay_world::whole_ms;
 
-use super::{members, settings::Settings};
+use super::{gateway, members, settings::Settings, value};
 use crate::exit::UsageError;
 
 /// etcd's defaults.
@@ -15,6 +15,7 @@ const NAME_DEFAULT: &str = "default";
 const CLIENT_URL_DEFAULT: &str = "http://localhost:2379";
 const ELECTION_TIMEOUT_MS_DEFAULT: i128 = 1_000;
 const QUOTA_BYTES_DEFAULT: u64 = 2 * 1024 * 1024 * 1024;
+const REVISION_COMPACTION_INTERVAL_MS: u64 = 5 * 60 * 1_000;
 const TOKEN_TTL_SECONDS_DEFAULT: i128 = 300;
 
 /// The lowest values that a node accepts. etcd accepts lower ones, and raises the second itself.
@@ -46,6 +47,7 @@ pub(super) fn translate(
     let progress_interval = settings.take_duration("watch-progress-notify-interval");
     let mut given = Options {
         data_dir: Some(data_dir.into()),
+        etcd_wal_dir: settings.take_text("wal-dir").map(PathBuf::from),
         force_new_cluster: settings.take_bool("force-new-cluster").then_some(true),
         profile: election_timeout_ms
             .map(|ms| if ms > ELECTION_TIMEOUT_MS_DEFAULT { Profile::Wan } else { Profile::Lan }),
@@ -55,20 +57,21 @@ pub(super) fn translate(
             .map(|interval| whole_ms(interval).max(WATCH_PROGRESS_INTERVAL_MS_MIN)),
         log: log_level(settings)?,
         log_format: log_format(settings)?,
-        security: security(settings),
+        security: security(settings, warnings),
         ..Options::default()
     };
-    given.store.auto_compaction_mode = settings.take_text("auto-compaction-mode");
-    given.store.auto_compaction_retention = settings.take_text("auto-compaction-retention");
+    compaction(settings, &mut given, warnings);
     given.store.request_bytes_max = positive(settings.take_number("max-request-bytes"));
     given.store.txn_operations_max = positive(settings.take_number("max-txn-ops"));
     client_urls(settings, is_from_file, &mut given)?;
+    gateway::translate(settings, is_from_file, &mut given, warnings);
     members::translate(settings, &name, &mut given, warnings)?;
     given.name = Some(name);
 
     let mut defaults = Options {
         etcd_data: Some(EtcdData::Convert),
         quota_bytes: Some(QUOTA_BYTES_DEFAULT),
+        revision_compaction_interval_ms: Some(REVISION_COMPACTION_INTERVAL_MS),
         log_format: Some(LogFormat::Json),
         ..Options::default()
     };
@@ -86,6 +89,26 @@ fn quota_bytes(given: i128) -> Option<u64> {
         Ok(bytes) => Some(bytes.max(QUOTA_BYTES_MIN)),
         Err(_negative) => Some(QUOTA_BYTES_UNLIMITED),
     }
+}
+
+/// In the mode `revision`, etcd takes the nanoseconds of a duration for a number of revisions.
+fn compaction(settings: &mut Settings, options: &mut Options, warnings: &mut Vec<String>) {
+    let mode = settings.take_text("auto-compaction-mode");
+    let mut retention = settings.take_text("auto-compaction-retention");
+    if mode.as_deref().map(str::trim) == Some("revision")
+        && let Some(text) = &mut retention
+        && text.trim() != "0"
+        && let Some(time) = value::duration(text.trim())
+    {
+        let revisions = u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
+        warnings.push(format!(
+            "as in etcd, auto-compaction-retention {text} counts as {revisions} in the mode \
+             revision; write a number of revisions, or use the mode periodic"
+        ));
+        *text = revisions.to_string();
+    }
+    options.store.auto_compaction_mode = mode;
+    options.store.auto_compaction_retention = retention;
 }
 
 fn log_level(settings: &mut Settings) -> Result<Option<String>, UsageError> {
@@ -127,10 +150,9 @@ fn client_urls(
         return Err(UsageError(why.to_owned()));
     }
     let default = || vec![CLIENT_URL_DEFAULT.to_owned()];
-    let mut listen = listen.unwrap_or_else(default);
-    listen.extend(urls("listen-client-http-urls").unwrap_or_default());
     options.advertise_client_urls = Some(advertised.unwrap_or_else(default));
-    options.listen.listen_client_urls = Some(listen);
+    options.listen.listen_client_urls = Some(listen.unwrap_or_else(default));
+    options.listen.listen_client_http_urls = urls("listen-client-http-urls");
     options.listen.listen_metrics_urls = urls("listen-metrics-urls");
     Ok(())
 }
@@ -145,14 +167,13 @@ fn with_slashes(url: String) -> String {
     }
 }
 
-fn security(settings: &mut Settings) -> SecurityOptions {
-    for satisfied in ["peer-skip-client-san-verification", "client-cert-file", "client-key-file"] {
-        settings.take(satisfied);
-    }
+fn security(settings: &mut Settings, warnings: &mut Vec<String>) -> SecurityOptions {
+    settings.take("peer-skip-client-san-verification");
     let client = tls(settings, "", "client-crl-file");
     let (token, ttl) = (settings.take_text("auth-token"), settings.take_number("auth-token-ttl"));
     SecurityOptions {
-        allowed_hosts: allowed_hosts(settings),
+        host_whitelist: settings.take_list("host-whitelist"),
+        cors_origins: cors_origins(settings, warnings),
         auth_token: (token.is_some() || ttl.is_some()).then(|| auth_token(token.as_deref(), ttl)),
         client_cert_login: client.trusted_ca_file.as_ref().map(|_file| client.cert_auth.is_some()),
         client,
@@ -194,11 +215,16 @@ fn auth_token(token: Option<&str>, ttl_seconds: Option<i128>) -> String {
     format!("{token},ttl={}s", ttl_seconds.unwrap_or(TOKEN_TTL_SECONDS_DEFAULT))
 }
 
-/// The hosts of `cors` and `host-whitelist`. `*`, etcd's default, would let every web page write.
-fn allowed_hosts(settings: &mut Settings) -> Option<Vec<String>> {
-    let lists = ["cors", "host-whitelist"].map(|name| settings.take_list(name));
-    let named = lists.iter().flatten().flatten();
-    let hosts = named.map(|origin| origin.split_once("://").map_or(origin.as_str(), |url| url.1));
-    let hosts = hosts.map(|host| host.trim_end_matches('/')).filter(|host| *host != "*");
-    Some(hosts.map(str::to_owned).collect()).filter(|hosts: &Vec<_>| !hosts.is_empty())
+/// The origins of `cors`, without `*`: etcd's default would let every web page read and write.
+fn cors_origins(settings: &mut Settings, warnings: &mut Vec<String>) -> Option<Vec<String>> {
+    let (wildcards, origins): (Vec<_>, Vec<_>) =
+        settings.take_list("cors")?.into_iter().partition(|origin| origin.contains('*'));
+    if !wildcards.is_empty() {
+        let wildcards = wildcards.join(", ");
+        warnings.push(format!("cors admits no web page by {wildcards}; list the origins"));
+    }
+    // etcd wants a scheme, but released versions took a host alone.
+    let with_scheme =
+        |origin: String| if origin.contains("://") { origin } else { format!("http://{origin}") };
+    (!origins.is_empty()).then(|| origins.into_iter().map(with_scheme).collect())
 }

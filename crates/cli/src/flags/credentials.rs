@@ -7,12 +7,17 @@
 use std::{
     convert::Infallible,
     fmt,
-    io::{self, BufRead as _, IsTerminal as _},
+    io::{self, BufRead as _, IsTerminal as _, Read as _},
     str::FromStr,
 };
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 use mainstay_client::Credentials;
+
+use crate::exit::UsageError;
+
+/// The most that is read of a line; nodes refuse far shorter passwords.
+const LINE_BYTES_MAX: u64 = 64 * 1024;
 
 /// A user with an optional password, written `NAME` or `NAME:PASSWORD`.
 #[derive(Clone, PartialEq, Eq)]
@@ -41,6 +46,23 @@ impl UserArgument {
         Ok(Credentials::new(&self.name, &self.password("Password of")?))
     }
 
+    /// A password to set. Empty input is refused, because an unset variable or a missing secret
+    /// looks the same; only `NAME:` sets an empty password.
+    pub(crate) fn new_password(&self) -> anyhow::Result<String> {
+        let password = self.password("New password of")?;
+        // Editors on Windows begin even an empty file with a byte-order mark.
+        let is_blank = password.trim_start_matches('\u{feff}').trim().is_empty();
+        ensure!(
+            self.password.is_some() || !is_blank,
+            UsageError(format!(
+                "the input has no password for {:?}, so nothing was changed; type one, or give it \
+                 as a line of standard input",
+                self.name
+            ))
+        );
+        Ok(password)
+    }
+
     /// The password; asks for it if it was not given.
     pub(crate) fn password(&self, question: &str) -> anyhow::Result<String> {
         match &self.password {
@@ -55,7 +77,8 @@ fn ask(question: &str) -> anyhow::Result<String> {
         return rpassword::prompt_password(question).context("read a password from the terminal");
     }
     let mut line = String::new();
-    io::stdin().lock().read_line(&mut line).context("read a password from standard input")?;
+    let mut input = io::stdin().lock().take(LINE_BYTES_MAX);
+    input.read_line(&mut line).context("read a password from standard input")?;
     Ok(line.trim_end_matches(['\r', '\n']).to_owned())
 }
 

@@ -47,26 +47,8 @@ fn parse(
 
 /// A duration of one or more parts, such as `1h 30m`, in milliseconds.
 fn span_ms(text: &str) -> Option<i64> {
-    let text: String = text.chars().filter(|character| !character.is_whitespace()).collect();
-    let mut rest = text.as_str();
-    let mut sum = 0_i64;
-    while !rest.is_empty() {
-        let digits = rest.bytes().take_while(u8::is_ascii_digit).count();
-        let (number, unit) = rest.split_at(digits);
-        let letters = unit.bytes().take_while(u8::is_ascii_alphabetic).count();
-        let (unit, behind) = unit.split_at(letters);
-        let unit_ms = match unit {
-            "ms" => 1,
-            "s" => 1_000,
-            "m" | "min" => 60_000,
-            "h" => 3_600_000,
-            "d" => 86_400_000,
-            _ => return None,
-        };
-        sum = sum.checked_add(number.parse::<i64>().ok()?.checked_mul(unit_ms)?)?;
-        rest = behind;
-    }
-    (sum > 0).then_some(sum)
+    let span = mainstay_node::parse_duration(text)?;
+    i64::try_from(span.as_millis()).ok().filter(|ms| *ms > 0)
 }
 
 /// Parses a date with a time; `None` if it is something else.
@@ -171,6 +153,9 @@ mod tests {
             ("10m ago", 600_000),
             ("1h 30m ago", 5_400_000),
             ("2d ago", 172_800_000),
+            ("1.5h ago", 5_400_000),
+            ("10 min ago", 600_000),
+            ("2 days 1 hour ago", 176_400_000),
         ] {
             assert_eq!(read(text), Ok(now - ago_ms), "{text}");
         }

@@ -4,7 +4,8 @@
 use std::{fmt::Write as _, io::ErrorKind};
 
 use mainstay_client::{
-    CallError, Failure, ReadOnly, TookEffect, WatchError, error_advice::for_command_line,
+    CallError, Failure, QueueError, ReadOnly, TookEffect, WatchError,
+    error_advice::for_command_line,
 };
 use serde::Serialize;
 
@@ -78,6 +79,10 @@ impl ErrorReport {
             (None, None) if error.is::<ResultNotPrinted>() => {
                 Some("do not repeat it; look at what is there now instead".to_owned())
             }
+            (None, None) if matches!(error.downcast_ref(), Some(QueueError::Taken { .. })) => Some(
+                "`mainstay lock --list` shows who holds it, and --wait sets how long to wait"
+                    .to_owned(),
+            ),
             (None, None) => {
                 error.is::<UsageError>().then(|| "see --help of the command".to_owned())
             }

@@ -150,7 +150,7 @@ fn push_bytes(text: &mut String, bytes: &[u8]) {
 /// Parses `500ms`, `10s` or `1h30m`; a number without a unit is in seconds.
 pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
     let text = text.trim();
-    let unit = if text.bytes().all(|byte| byte.is_ascii_digit()) { "s" } else { "" };
+    let unit = if text.parse::<u64>().is_ok() { "s" } else { "" };
     mainstay_node::parse_duration(&format!("{text}{unit}"))
         .ok_or_else(|| format!("'{text}' is not a duration; write 500ms, 10s, 2m or 1h30m"))
 }

@@ -1,6 +1,9 @@
 //! The measurements of a node: disk, store and connections.
 
-use mainstay_api::NodeReport;
+use std::collections::BTreeMap;
+
+use mainstay_api::{NodeReport, Report};
+use serde_json::Value;
 
 use crate::{client::Client, error::CallError, response::Response, retry::Call};
 
@@ -11,5 +14,15 @@ impl Client {
     /// [`CallError`].
     pub async fn node(&self) -> Result<Response<NodeReport>, CallError> {
         self.call_json(&Call::read("/v1/node".to_owned())).await
+    }
+
+    /// All that the responding node says about itself, with settings that this client may not know.
+    ///
+    /// # Errors
+    /// [`CallError`]; with the status 404 if the node's version has no such report.
+    pub async fn report(
+        &self,
+    ) -> Result<Response<Report<Option<BTreeMap<String, Value>>>>, CallError> {
+        self.call_json(&Call::read("/v1/node/report".to_owned())).await
     }
 }

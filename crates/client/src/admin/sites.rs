@@ -3,8 +3,11 @@
 use std::time::Duration;
 
 use http::Method;
-use mainstay_api::{Cluster, SitePlan, SiteRequest, SiteStatus};
+use mainstay_api::{
+    Cluster, PairPlan, PairStatus, SitePlan, SiteRequest, SiteStatus, WitnessRequest,
+};
 use mainstay_world::Instant;
+use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{client::Client, error::CallError, json::to_bytes, response::Response, retry::Call};
 
@@ -66,7 +69,58 @@ impl Client {
             SiteCommand::Failback => "/v1/dr/failback",
             SiteCommand::Drill => "/v1/dr/drill",
         };
-        let call = Call::write(Method::POST, path.to_owned()).json(to_bytes(&request));
+        self.order(path, &request).await
+    }
+
+    /// Cancels a failover that an operator has ordered at the responding site.
+    ///
+    /// # Errors
+    /// As [`Self::order_site`].
+    pub async fn cancel_failover(&self, dry_run: bool) -> Result<Response<PairPlan>, CallError> {
+        self.order("/v1/dr/cancel", &SiteRequest { dry_run, force: false }).await
+    }
+
+    /// The rules of the archive and of the pair of sites, as the responding node has them.
+    ///
+    /// # Errors
+    /// [`CallError`].
+    pub async fn pair(&self) -> Result<Response<PairStatus>, CallError> {
+        self.call_json(&Call::read("/v1/dr/pair".to_owned())).await
+    }
+
+    /// At the primary: makes the options on which all its voters agree the rules of the pair.
+    ///
+    /// # Errors
+    /// As [`Self::order_site`].
+    pub async fn apply_pair_options(&self, dry_run: bool) -> Result<Response<PairPlan>, CallError> {
+        self.order("/v1/dr/pair/apply", &SiteRequest { dry_run, force: false }).await
+    }
+
+    /// At the primary: makes both sites use another witness.
+    ///
+    /// # Errors
+    /// As [`Self::order_site`].
+    pub async fn move_witness(
+        &self,
+        request: &WitnessRequest,
+    ) -> Result<Response<PairPlan>, CallError> {
+        self.order("/v1/dr/pair/witness", request).await
+    }
+
+    /// At the primary: dissolves the pair; with `force`, although the standby cannot learn of it.
+    ///
+    /// # Errors
+    /// As [`Self::order_site`].
+    pub async fn leave_pair(&self, request: SiteRequest) -> Result<Response<PairPlan>, CallError> {
+        self.order("/v1/dr/pair/leave", &request).await
+    }
+
+    async fn order<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        request: &(impl Serialize + Sync),
+    ) -> Result<Response<T>, CallError> {
+        let call = Call::write(Method::POST, path.to_owned()).json(to_bytes(request));
         self.call_json_until(&call, Instant::now() + ORDER_TIME_MAX).await
     }
 }

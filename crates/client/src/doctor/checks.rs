@@ -209,7 +209,11 @@ fn sync(status: &NodeObservation) -> Finding {
         return Finding::ok("sync", &name(status), "nothing was synced yet".to_owned());
     };
     let found = format!("a sync takes up to {p99_ms:.1} ms (p99 of the last 1,000)");
-    if p99_ms >= SYNC_MS_FAIL {
+    if p99_ms >= SYNC_MS_WARN && scheduling_lag_ms(status) >= SCHEDULING_MS_WARN {
+        let remedy =
+            "that includes the wait for a processor; check the disk once they are less busy";
+        Finding::warn("sync", &name(status), found, remedy)
+    } else if p99_ms >= SYNC_MS_FAIL {
         Finding::fail("sync", &name(status), found, remedy)
     } else if p99_ms >= SYNC_MS_WARN {
         Finding::warn("sync", &name(status), found, remedy)
@@ -253,8 +257,12 @@ fn quota(status: &NodeObservation) -> Finding {
     }
 }
 
+fn scheduling_lag_ms(status: &NodeObservation) -> f64 {
+    status.detector.as_ref().map_or(0.0, |detector| detector.node.scheduling_lag_ms)
+}
+
 fn scheduling(status: &NodeObservation) -> Finding {
-    let late_ms = status.detector.as_ref().map_or(0.0, |detector| detector.node.scheduling_lag_ms);
+    let late_ms = scheduling_lag_ms(status);
     let found = format!("its timers are {late_ms:.1} ms late");
     let remedy = "the machine is too busy: give the node processors of its own";
     if late_ms >= SCHEDULING_MS_FAIL {
@@ -274,7 +282,7 @@ fn round_trips(status: &NodeObservation, nodes: &[&NodeObservation], site: &Site
         let to = peer.name.clone().unwrap_or_else(|| peer.id.to_string());
         if !peer.healthy {
             let is_up = |id| site.member(id).is_some_and(|it| it.state == MemberState::Up);
-            if !is_up(peer.id) || !is_up(status.node.id) {
+            if site.leader.is_some() && !(is_up(peer.id) && is_up(status.node.id)) {
                 // The diagnosis has a condition for that member.
                 continue;
             }

@@ -3,16 +3,10 @@
 use std::collections::BTreeMap;
 
 use mainstay_diagnosis::{Deployment, Diagnosis, FailedCheck, NodeView, Unanswered, diagnose};
-use mainstay_world::{BoxFuture, spawn};
+use mainstay_world::BoxFuture;
 
-use super::{ClusterProbe, Finding, NodeObservation, Verdict, checks, findings, probe_cluster};
-use crate::{
-    CallError, Client, Cluster, Endpoint, Integrity, Member, Repairs, Response, SiteStatus,
-    Warnings,
-};
-
-/// The number of repair events that are requested from each node.
-const REPAIR_EVENTS_MAX: u32 = 50;
+use super::{ClusterProbe, Finding, Verdict, checks, findings, older_nodes, probing};
+use crate::{Client, Endpoint, Integrity, Repairs, SiteStatus, Warnings};
 
 /// The state of a deployment, from the responses to the diagnosis.
 #[derive(Debug)]
@@ -35,47 +29,9 @@ pub struct Examination {
 /// its report at the witness, which has an endpoint for the next examination.
 pub fn examine(client: &Client, endpoints: Vec<Endpoint>) -> BoxFuture<'_, Examination> {
     Box::pin(async move {
-        let probe = probe_cluster(client, endpoints).await;
-        let calls = probe.probes.iter().filter_map(|asked| {
-            // A node without an archive has no site.
-            asked.observation.as_ref().ok()?.backup.as_ref()?.archive.as_ref()?;
-            let (node, name) = (client.only(asked.endpoint.parse().ok()?), asked.endpoint.clone());
-            Some(spawn(async move { Some((name, node.site().await.ok()?.value)) }))
-        });
-        let calls: Vec<_> = calls.collect();
-        let warnings = of_each(client, &probe, |node| async move { node.warnings().await }).await;
-        let integrity = of_each(client, &probe, |node| async move { node.integrity().await }).await;
-        let repairs = |node: Client| async move { node.repairs(REPAIR_EVENTS_MAX).await };
-        let repairs = of_each(client, &probe, repairs).await;
-        let mut sites = BTreeMap::new();
-        for call in calls {
-            sites.extend(call.await.ok().flatten());
-        }
-        Examination::of(probe, &sites, &warnings, &integrity, &repairs)
+        let (probe, views) = probing::ask_members(client, endpoints).await;
+        Examination::of_views(probe, &views)
     })
-}
-
-/// The responses to a call that earlier releases lack, from the nodes that have responded before, by
-/// endpoint.
-async fn of_each<T: Send + 'static, F>(
-    client: &Client,
-    probe: &ClusterProbe,
-    call: impl Fn(Client) -> F,
-) -> BTreeMap<String, T>
-where
-    F: Future<Output = Result<Response<T>, CallError>> + Send + 'static,
-{
-    let mut calls = Vec::new();
-    for asked in probe.probes.iter().filter(|asked| asked.observation.is_ok()) {
-        let Ok(endpoint) = asked.endpoint.parse() else { continue };
-        let (name, response) = (asked.endpoint.clone(), call(client.only(endpoint)));
-        calls.push(spawn(async move { Some((name, response.await.ok()?.value)) }));
-    }
-    let mut responses = BTreeMap::new();
-    for call in calls {
-        responses.extend(call.await.ok().flatten());
-    }
-    responses
 }
 
 impl Examination {
@@ -88,40 +44,41 @@ impl Examination {
         integrity: &BTreeMap<String, Integrity>,
         repairs: &BTreeMap<String, Repairs>,
     ) -> Self {
-        let (deployment, diagnosis, findings) = judge(&probe, sites, warnings, integrity, repairs);
+        let mut views = older_nodes::views_of(&probe);
+        for view in &mut views {
+            view.site = sites.get(&view.endpoint).cloned();
+            view.warnings = warnings.get(&view.endpoint).cloned();
+            view.integrity = integrity.get(&view.endpoint).cloned();
+            view.repairs = repairs.get(&view.endpoint).cloned();
+        }
+        Self::of_views(probe, &views)
+    }
+
+    fn of_views(probe: ClusterProbe, views: &[NodeView]) -> Self {
+        let Judgement { deployment, diagnosis, findings } = judge(&probe, views);
         Self { probe, deployment, diagnosis, findings }
     }
 }
 
-pub(super) fn judge(
-    probe: &ClusterProbe,
-    sites: &BTreeMap<String, SiteStatus>,
-    warnings: &BTreeMap<String, Warnings>,
-    integrity: &BTreeMap<String, Integrity>,
-    repairs: &BTreeMap<String, Repairs>,
-) -> (Deployment, Diagnosis, Vec<Finding>) {
-    let (mut views, mut unanswered) = (Vec::new(), Vec::new());
-    for asked in &probe.probes {
-        let endpoint = asked.endpoint.clone();
-        match &asked.observation {
-            Ok(observed) => {
-                let mut view = view(endpoint, observed, sites.get(&asked.endpoint));
-                view.warnings = warnings.get(&asked.endpoint).cloned();
-                view.integrity = integrity.get(&asked.endpoint).cloned();
-                view.repairs = repairs.get(&asked.endpoint).cloned();
-                views.push(view);
-            }
-            Err(error) => unanswered.push(Unanswered { endpoint, error: error.clone() }),
-        }
-    }
-    let mut deployment = Deployment::of(&views, &unanswered, probe.now_ms);
+pub(super) struct Judgement {
+    deployment: Deployment,
+    diagnosis: Diagnosis,
+    pub(super) findings: Vec<Finding>,
+}
+
+pub(super) fn judge(probe: &ClusterProbe, views: &[NodeView]) -> Judgement {
+    let unanswered = probe.probes.iter().filter_map(|asked| {
+        let error = asked.observation.as_ref().err()?.clone();
+        Some(Unanswered { endpoint: asked.endpoint.clone(), error })
+    });
+    let mut deployment = Deployment::of(views, &unanswered.collect::<Vec<_>>(), probe.now_ms);
     let measured = checks::measure(probe, &deployment);
     let failed = measured.iter().filter(|finding| finding.verdict != Verdict::Ok);
     deployment.failed_checks = failed.map(failed_check).collect();
     let diagnosis = diagnose(&deployment);
     let mut findings = findings::of_state(probe, &deployment, &diagnosis);
     findings.extend(measured);
-    (deployment, diagnosis, findings)
+    Judgement { deployment, diagnosis, findings }
 }
 
 fn failed_check(finding: &Finding) -> FailedCheck {
@@ -131,50 +88,5 @@ fn failed_check(finding: &Finding) -> FailedCheck {
         is_serious: finding.verdict == Verdict::Fail,
         found: finding.found.clone(),
         remedy: finding.remedy.clone(),
-    }
-}
-
-fn view(endpoint: String, observed: &NodeObservation, site: Option<&SiteStatus>) -> NodeView {
-    let mut view = NodeView::new(endpoint, api_cluster(&observed.cluster));
-    view.peers.clone_from(&observed.node.peers);
-    view.detector.clone_from(&observed.detector);
-    view.backup.clone_from(&observed.backup);
-    view.site = site.cloned();
-    view
-}
-
-/// The cluster in the form of the API, without the fields that the client does not keep.
-fn api_cluster(cluster: &Cluster) -> mainstay_api::Cluster<()> {
-    let member = |member: Member| mainstay_api::Member {
-        id: member.id,
-        name: member.name,
-        role: member.role,
-        voter: member.voter,
-        peer_address: member.peer_address,
-        client_urls: member.client_urls,
-        zone: member.zone,
-        site: String::new(),
-        version: String::new(),
-        healthy: member.healthy,
-    };
-    let node = cluster.node.clone();
-    mainstay_api::Cluster {
-        cluster_id: cluster.cluster_id,
-        epoch: cluster.epoch,
-        term: cluster.term,
-        leader: cluster.leader,
-        revision: cluster.revision,
-        failures_tolerated: cluster.failures_tolerated,
-        settings: (),
-        members: cluster.members.iter().cloned().map(member).collect(),
-        node: mainstay_api::NodeState {
-            id: node.id,
-            revision: node.revision,
-            committed_index: node.committed_index,
-            applied_index: node.applied_index,
-            read_only: node.read_only,
-            trouble: node.trouble,
-            ..mainstay_api::NodeState::default()
-        },
     }
 }

@@ -2,12 +2,13 @@
 //! that is as it should be.
 
 use mainstay_diagnosis::{
-    Condition, Deployment, Diagnosis, MemberState, Severity, Site, SiteRole, State,
+    Condition, Deployment, Diagnosis, FactKind, MemberState, Severity, Site, SiteRole, State,
     text::{self, count},
 };
 
 use super::{ClusterProbe, Finding, Verdict, checks};
 
+const BRING_BACK: &str = "bring the missing voters back; docs/runbook/lost-node.md";
 const START_IT: &str = "start the node, or correct the address; docs/runbook/lost-node.md";
 
 /// The findings of the checks that follow from the diagnosis, such as `reach` and `quorum`.
@@ -20,6 +21,7 @@ pub(super) fn of_state(
     findings.extend(reach(probe, deployment, diagnosis));
     for site in deployment.sites.iter().filter(|site| site.responded()) {
         findings.extend(of_site(deployment, site, diagnosis));
+        findings.extend(history(deployment, site));
         findings.extend(verified(site, deployment.now_ms));
     }
     findings
@@ -41,10 +43,18 @@ fn of_condition(condition: &Condition) -> Option<Finding> {
         State::Full | State::StorageFailed | State::MemberCutOff => ("serving", Verdict::Fail),
         State::SlowDisk | State::SlowLinks => ("slow", by_severity),
         State::QuotaRunsOut | State::DiskRunsOut | State::MemoryRunsOut => ("trend", by_severity),
-        State::Repairing | State::RepairGivenUp => ("repair", by_severity),
+        State::Repairing | State::RepairGivenUp | State::LostWrites => ("repair", by_severity),
         State::PreferredZone => ("zone", by_severity),
+        State::OptionsDiffer => ("options", by_severity),
         State::Damaged | State::Disputed => ("integrity", Verdict::Fail),
         State::ReadOnly => ("serving", by_severity),
+        State::NodeFault => match condition.fact {
+            Some(kind) if kind.blocks_writes() => ("serving", by_severity),
+            kind => (kind.and_then(FactKind::check).unwrap_or("node"), by_severity),
+        },
+        // `reach` has the members that were not asked.
+        State::Unknown if condition.severity == Severity::Notice => return None,
+        State::Unknown => ("reach", Verdict::Fail),
         _ => ("site", by_severity),
     };
     Some(Finding {
@@ -86,6 +96,15 @@ fn reach(probe: &ClusterProbe, deployment: &Deployment, diagnosis: &Diagnosis) -
     findings
 }
 
+/// History that nothing compacts. It is only a remark in the diagnosis, since the cluster works.
+fn history(deployment: &Deployment, site: &Site) -> Option<Finding> {
+    let mut facts = site.members.iter().flat_map(|member| &member.facts);
+    let found = facts.find(|fact| FactKind::HistoryGrows.is(fact))?.detail.clone();
+    let remedy = "set auto_compaction_retention, such as 1h, unless a client compacts regularly; \
+                  docs/reference/configuration.md";
+    Some(Finding::warn("history", &checks::subject(deployment, site), found, remedy))
+}
+
 /// What each member without damage has verified.
 fn verified(site: &Site, now_ms: u64) -> impl Iterator<Item = Finding> {
     site.members.iter().filter_map(move |member| {
@@ -101,7 +120,21 @@ fn verified(site: &Site, now_ms: u64) -> impl Iterator<Item = Finding> {
     })
 }
 
-/// What is as it should be in one cluster. A part that a condition is about is left out.
+/// The fault tolerance of a cluster that has a leader.
+fn quorum(site: &Site, subject: &str) -> Finding {
+    let (voters, tolerated) = (site.voters().count(), site.failures_tolerated.max(0));
+    let found = format!("{}; failures tolerated now: {tolerated}", count(voters, "voter"));
+    if site.voters().any(|voter| matches!(voter.state, MemberState::Down | MemberState::CutOff)) {
+        Finding::warn("quorum", subject, found, BRING_BACK)
+    } else if tolerated > 0 {
+        Finding::ok("quorum", subject, found)
+    } else {
+        let remedy = "run three sound voters to tolerate a failure; docs/guides/membership.md";
+        Finding::warn("quorum", subject, found, remedy)
+    }
+}
+
+/// The rows that every cluster has, whatever its conditions are: monitors select them by their check.
 fn of_site(deployment: &Deployment, site: &Site, diagnosis: &Diagnosis) -> Vec<Finding> {
     let subject = checks::subject(deployment, site);
     let conditions = || diagnosis.conditions().filter(|it| it.cluster_id == Some(site.cluster_id));
@@ -110,19 +143,19 @@ fn of_site(deployment: &Deployment, site: &Site, diagnosis: &Diagnosis) -> Vec<F
         let found = format!("{} in epoch {}", site.cluster_id, site.epoch);
         findings.push(Finding::ok("cluster", &subject, found));
     }
+    let has_condition = |name: &str| conditions().any(|condition| condition.subject == name);
     if site.leader.is_none() {
+        let refusing = site.members.iter().filter(|it| it.responded && !has_condition(&it.name));
+        findings.extend(refusing.map(|member| {
+            let found = "refuses writes, because there is no quorum".to_owned();
+            Finding::fail("serving", &member.name, found, BRING_BACK)
+        }));
         return findings;
     }
-    let has_condition = |name: &str| conditions().any(|condition| condition.subject == name);
-    if !site.voters().any(|voter| has_condition(&voter.name)) {
-        let (voters, tolerated) = (site.voters().count(), site.failures_tolerated.max(0));
-        let found = format!("{}; failures tolerated now: {tolerated}", count(voters, "voter"));
-        findings.push(if tolerated > 0 {
-            Finding::ok("quorum", &subject, found)
-        } else {
-            let remedy = "run three voters to tolerate a failure; docs/guides/membership.md";
-            Finding::warn("quorum", &subject, found, remedy)
-        });
+    findings.push(quorum(site, &subject));
+    if let Some(mode) = site.manual_failover() {
+        let found = format!("does not take over by itself: failover = {mode}");
+        findings.push(Finding::ok("failover", &subject, found));
     }
     let found = match site.role {
         SiteRole::Standby => "serves stale reads, as a standby does",

@@ -2,7 +2,7 @@
 //!
 //! A watch reads from its connection only while [`Watch::next`] is running. So a slow caller causes
 //! backpressure at the node, which eventually cancels the watch, instead of using memory here. If
-//! the connection is closed or silent for too long, the watch resumes at the next endpoint after
+//! the connection is closed or silent for too long, or the node has lost its leader, it resumes at the next endpoint after
 //! the last revision it saw. A watch without a start revision first reads the present revision, so
 //! that it can always resume.
 
@@ -12,8 +12,8 @@ use bytes::Bytes;
 use http::{HeaderName, HeaderValue, StatusCode, header::ACCEPT};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
-use mainstay_api::{Cancelled, Change, StartCompacted, TookEffect};
-use mainstay_kv::RevisionChanges;
+use mainstay_api::{Cancelled, Change, InitialState, StartCompacted, TookEffect};
+use mainstay_kv::{Event, RevisionChanges};
 use mainstay_resilience::Backoff;
 use mainstay_world::{Instant, random_u64, sleep, timeout, whole_ms};
 
@@ -21,7 +21,7 @@ use crate::{
     client::Client,
     endpoint::Endpoint,
     error::{CallError, Failure},
-    kv::keys::{GetRequest, QueryBuilder},
+    kv::keys::{Consistency, GetRequest, QueryBuilder},
     retry::{Call, refusal},
     transport::{
         Transport,
@@ -34,6 +34,15 @@ use crate::{
 const SILENT_INTERVALS: u32 = 3;
 
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
+
+/// Why a message of the stream cannot be read.
+#[derive(Debug, thiserror::Error)]
+enum UnreadableMessage {
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+    #[error("the id '{0}' is no revision")]
+    Id(String),
+}
 
 /// The parameters of a watch.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -92,6 +101,9 @@ pub struct Watch {
     next_revision: u64,
     /// Whether a message was received before, so that the watch resumes by event id.
     resumes: bool,
+    /// The part of the present state that has arrived, until all of it is reported.
+    initial: Option<Vec<Event>>,
+    consistency: Consistency,
     /// The node that serves the watch.
     node: Arc<Transport>,
     stream: Option<WatchStream>,
@@ -110,6 +122,8 @@ struct WatchStream {
 enum WatchStep {
     /// A message for the caller.
     Told(WatchMessage),
+    /// A part of the state with which the watch begins.
+    Initial(InitialState),
     /// Nothing to report.
     Nothing,
     /// The stream ended; resume at another endpoint.
@@ -143,17 +157,30 @@ impl Client {
             Some(revision) => revision,
             None => self.present_revision(&request).await? + 1,
         };
+        Ok(self.watch_from(request, next_revision))
+    }
+
+    /// Starts a watch whose first message is the present state: a [`WatchMessage::Change`] with a
+    /// put for each key, or none. The request's start revision is ignored.
+    #[must_use]
+    pub fn watch_with_state(&self, request: WatchRequest) -> Watch {
+        Watch { initial: Some(Vec::new()), ..self.watch_from(request, 0) }
+    }
+
+    fn watch_from(&self, request: WatchRequest, next_revision: u64) -> Watch {
         let options = self.options();
-        Ok(Watch {
+        Watch {
             node: self.shared.endpoints.preferred(Instant::now()),
             client: self.clone(),
             request,
             next_revision,
             resumes: false,
+            initial: None,
+            consistency: Consistency::Linearizable,
             stream: None,
             disconnected_since: None,
             backoff: Backoff::new(options.backoff, options.backoff_max),
-        })
+        }
     }
 
     /// A revision that includes every write acknowledged so far.
@@ -171,39 +198,68 @@ impl Watch {
         self.next_revision
     }
 
+    /// Lets the watch stay at a node that has lost its leader, where it may miss changes for as long
+    /// as that lasts.
+    #[must_use]
+    pub const fn allowing_stale(mut self) -> Self {
+        self.consistency = Consistency::Stale;
+        self
+    }
+
+    /// Whether its last message came over a connection that is still open.
+    pub(crate) const fn is_connected(&self) -> bool {
+        self.stream.is_some() && self.disconnected_since.is_none()
+    }
+
     /// Waits for the next message. The future can be dropped without losing messages.
     ///
     /// # Errors
     /// [`WatchError`]. After [`WatchError::Ended`], another call tries to resume the watch.
     pub async fn next(&mut self) -> Result<WatchMessage, WatchError> {
         loop {
-            let step = match &mut self.stream {
-                None => match self.connect().await {
-                    Ok(()) => WatchStep::Nothing,
-                    Err(failure) => self.after_refusal(failure)?,
-                },
-                Some(stream) => {
-                    let silence = self.client.options().watch_silence_max;
-                    stream.read(self.node.endpoint(), silence).await
-                }
-            };
-            match step {
-                WatchStep::Told(message) => {
-                    self.disconnected_since = None;
-                    let options = self.client.options();
-                    self.backoff = Backoff::new(options.backoff, options.backoff_max);
-                    if self.advance(&message) {
-                        return Ok(message);
-                    }
-                }
-                WatchStep::Nothing => {}
-                WatchStep::Interrupted(failure) => self.interrupt(failure).await?,
-                WatchStep::Over(error) => {
-                    self.stream = None;
-                    return Err(error);
-                }
+            if let Some(message) = self.step().await? {
+                return Ok(message);
             }
         }
+    }
+
+    /// Connects, or reads some bytes or a message.
+    pub(crate) async fn step(&mut self) -> Result<Option<WatchMessage>, WatchError> {
+        let step = match &mut self.stream {
+            None => match self.connect().await {
+                Ok(()) => WatchStep::Nothing,
+                Err(failure) => self.after_refusal(failure)?,
+            },
+            Some(stream) => {
+                let silence = self.client.options().watch_silence_max;
+                stream.read(self.node.endpoint(), silence).await
+            }
+        };
+        let message = match step {
+            WatchStep::Told(message) => message,
+            WatchStep::Initial(InitialState { revision, events, more, .. }) => {
+                self.initial.get_or_insert_default().extend(events.into_iter().map(Event::from));
+                let Some(events) = self.initial.take_if(|_events| !more) else { return Ok(None) };
+                WatchMessage::Change(RevisionChanges { revision, events })
+            }
+            WatchStep::Nothing => return Ok(None),
+            // Every node would say the same.
+            WatchStep::Interrupted(Failure::Cancelled { endpoint, reason })
+                if reason == "too_large" =>
+            {
+                self.stream = None;
+                return Err(self.ended(Failure::Cancelled { endpoint, reason }));
+            }
+            WatchStep::Interrupted(failure) => return self.interrupt(failure).await.map(|()| None),
+            WatchStep::Over(error) => {
+                self.stream = None;
+                return Err(error);
+            }
+        };
+        self.disconnected_since = None;
+        let options = self.client.options();
+        self.backoff = Backoff::new(options.backoff, options.backoff_max);
+        Ok(self.advance(&message).then_some(message))
     }
 
     /// Updates the position of the watch; returns false if the message is a duplicate.
@@ -233,6 +289,8 @@ impl Watch {
             return Err(refusal(transport.endpoint(), head.status, &body));
         }
         self.client.shared.endpoints.responded(transport.endpoint(), term(&head.headers));
+        // A state that was cut off starts again, at another revision.
+        self.initial.iter_mut().for_each(Vec::clear);
         self.stream = Some(WatchStream { body, parser });
         Ok(())
     }
@@ -245,7 +303,9 @@ impl Watch {
         query.flag("previous", self.request.previous);
         let progress = self.client.options().watch_silence_max / SILENT_INTERVALS;
         query.number("progress_ms", whole_ms(progress));
-        if !self.resumes {
+        query.consistency(self.consistency);
+        query.flag("initial", self.initial.is_some());
+        if !self.resumes && self.initial.is_none() {
             query.number("from_revision", self.next_revision);
         }
         let call = Call::read(path).header(ACCEPT, HeaderValue::from_static("text/event-stream"));
@@ -307,7 +367,10 @@ impl WatchStream {
             WatchStep::Interrupted(Failure::Malformed { endpoint: endpoint(), what })
         };
         match self.parser.next_message() {
-            Ok(Some(message)) => return interpret(&message, endpoint).unwrap_or_else(malformed),
+            Ok(Some(message)) => {
+                return interpret(&message, endpoint)
+                    .unwrap_or_else(|why| malformed(why.to_string()));
+            }
             Ok(None) => {}
             Err(error) => return malformed(error.to_string()),
         }
@@ -330,26 +393,28 @@ impl WatchStream {
 }
 
 /// Interprets a message; the error describes what is wrong with it.
-fn interpret(message: &SseMessage, endpoint: impl Fn() -> Endpoint) -> Result<WatchStep, String> {
-    let text = |error: serde_json::Error| error.to_string();
+fn interpret(
+    message: &SseMessage,
+    endpoint: impl Fn() -> Endpoint,
+) -> Result<WatchStep, UnreadableMessage> {
     match message.event.as_str() {
         "change" => {
-            let change: Change = serde_json::from_str(&message.data).map_err(text)?;
+            let change: Change = serde_json::from_str(&message.data)?;
             Ok(WatchStep::Told(WatchMessage::Change(RevisionChanges::from(change))))
         }
+        "initial" => Ok(WatchStep::Initial(serde_json::from_str(&message.data)?)),
         "progress" => {
             let id = &message.id;
-            let revision =
-                id.parse().map_err(|_not_a_number| format!("the id '{id}' is no revision"))?;
+            let revision = id.parse().map_err(|_not_a_number| UnreadableMessage::Id(id.clone()))?;
             Ok(WatchStep::Told(WatchMessage::Progress { revision }))
         }
         "compacted" => {
-            let compacted: StartCompacted = serde_json::from_str(&message.data).map_err(text)?;
+            let compacted: StartCompacted = serde_json::from_str(&message.data)?;
             let compact_revision = compacted.compact_revision;
             Ok(WatchStep::Over(WatchError::Compacted { compact_revision }))
         }
         "cancelled" => {
-            let cancelled: Cancelled = serde_json::from_str(&message.data).map_err(text)?;
+            let cancelled: Cancelled = serde_json::from_str(&message.data)?;
             if cancelled.reason == "store_replaced" {
                 return Ok(WatchStep::Over(WatchError::StoreReplaced));
             }

@@ -7,16 +7,18 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use mainstay_kv::command::Compare;
+use mainstay_kv::{command::Compare, lock_key};
 
 use crate::{
     client::Client,
     error::CallError,
     kv::{
-        keys::{PageRequest, PutRequest},
+        keys::PutRequest,
         watch::{Watch, WatchError, WatchMessage, WatchRequest},
     },
-    recipes::wait_queue::{DEFAULT_TTL, OutageBackoff, QueueError, WaitQueueEntry, prefix},
+    recipes::wait_queue::{
+        DEFAULT_TTL, OutageBackoff, QueueError, QueueRequest, WaitQueueEntry, older_nodes,
+    },
 };
 
 /// The parameters of a candidate.
@@ -73,9 +75,22 @@ impl Client {
     /// # Errors
     /// As [`Client::lock`].
     pub async fn campaign(&self, request: CampaignRequest) -> Result<Leadership, QueueError> {
+        self.campaign_for_one_of(request, 1).await
+    }
+
+    /// As [`Client::campaign`], in an election of up to `limit` programs at a time.
+    /// [`Client::lock_status`] lists them all.
+    ///
+    /// # Errors
+    /// As [`Client::semaphore`].
+    pub async fn campaign_for_one_of(
+        &self,
+        request: CampaignRequest,
+        limit: u32,
+    ) -> Result<Leadership, QueueError> {
         let CampaignRequest { election, value, ttl, patience } = request;
-        let entry = WaitQueueEntry::acquire(self, &election, value, ttl, patience).await?;
-        Ok(Leadership { entry })
+        let request = QueueRequest { name: election, limit, value, ttl, patience };
+        Ok(Leadership { entry: WaitQueueEntry::acquire(self, &request).await? })
     }
 
     /// The elected program at present, if there is one.
@@ -101,19 +116,19 @@ impl Client {
         &self,
         election: &Bytes,
     ) -> Result<(Option<ElectedLeader>, u64), CallError> {
-        let request = PageRequest { prefix: prefix(election), ..PageRequest::default() };
-        let mut pages = self.pages(request);
-        let (mut first, mut revision) = (None::<ElectedLeader>, 0);
-        while let Some(page) = pages.next().await? {
-            revision = page.revision;
-            for pair in page.pairs {
-                if first.as_ref().is_none_or(|first| pair.create_revision < first.fencing_token) {
-                    let fencing_token = pair.create_revision;
-                    first = Some(ElectedLeader { value: pair.value, key: pair.key, fencing_token });
-                }
+        let leader = |value, key, fencing_token| ElectedLeader { value, key, fencing_token };
+        match self.lock_status(election).await {
+            Ok(status) => {
+                let first = status.value.holders.into_iter().next();
+                Ok((first.map(|it| leader(it.value, it.key, it.token)), status.value.revision))
             }
+            Err(error) if older_nodes::lacks_route(&error) => {
+                let (keys, revision) = older_nodes::read(self, election, false).await?;
+                let first = keys.into_iter().next().filter(|first| first.lease != 0);
+                Ok((first.map(|it| leader(it.value, it.key, it.create_revision)), revision))
+            }
+            Err(error) => Err(error),
         }
-        Ok((first, revision))
     }
 }
 
@@ -134,12 +149,12 @@ impl Leadership {
     /// Whether this program is certainly still elected.
     #[must_use]
     pub fn is_sure(&self) -> bool {
-        self.entry.lease().is_sure()
+        self.entry.is_sure()
     }
 
     /// Returns when another program may be elected; stop working then.
     pub async fn lost(&self) {
-        self.entry.lease().lost().await;
+        self.entry.lost().await;
     }
 
     /// A compare for transactions that holds only while this program is elected.
@@ -148,14 +163,13 @@ impl Leadership {
         self.entry.is_kept()
     }
 
-    /// Writes a key if this program is still elected; returns the revision of the write. The
-    /// request's condition and origin are ignored.
+    /// Writes a key if this program is still elected; returns the revision of the write.
     ///
     /// # Errors
     /// [`QueueError::Lost`] if this program is no longer elected; nothing was written then.
     /// Otherwise as [`Client::put`].
     pub async fn put(&self, request: PutRequest) -> Result<u64, QueueError> {
-        self.entry.put(request.key, request.value, request.lease).await
+        self.entry.put(request).await
     }
 
     /// Publishes a new value.
@@ -164,7 +178,10 @@ impl Leadership {
     /// As [`Leadership::put`].
     pub async fn proclaim(&self, value: impl Into<Bytes>) -> Result<(), QueueError> {
         let (key, lease) = (self.entry.key().clone(), self.entry.lease().id());
-        self.entry.put(key, value.into(), lease).await.map(|_revision| ())
+        self.entry
+            .put(PutRequest { lease, ..PutRequest::new(key, value) })
+            .await
+            .map(|_revision| ())
     }
 
     /// Resigns, so that the next candidate is elected.
@@ -198,7 +215,7 @@ impl ElectionWatch {
             // Without the watch, the next call reads again and does not wait for another change.
             let (now, revision) = read.inspect_err(|_error| self.watch = None)?;
             if self.watch.is_none() {
-                let request = WatchRequest::prefix(prefix(&self.election));
+                let request = WatchRequest::prefix(lock_key::prefix(&self.election));
                 let from_revision = Some(revision + 1);
                 let request = WatchRequest { from_revision, ..request };
                 self.watch = Some(self.client.watch(request).await?);

@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-use mainstay_world::{Instant, sleep, sleep_until, spawn, whole_ms};
+use mainstay_world::{Instant, random_u64, sleep, sleep_until, spawn, whole_ms};
 use tokio::sync::watch;
 
 use crate::{client::Client, error::CallError, response::Response};
@@ -54,7 +54,10 @@ impl Client {
     pub async fn keep_lease(&self, ttl: Duration) -> Result<LeaseKeepAlive, CallError> {
         let requested_at = Instant::now();
         let ttl_ms = whole_ms(ttl).max(1);
-        let Response { value: granted, header } = self.lease_grant(ttl_ms, 0).await?;
+        // Clusters of earlier releases all choose the same ids, so after a wipe this would renew
+        // the lease of another program.
+        let id = random_u64() >> 1;
+        let Response { value: granted, header } = self.lease_grant(ttl_ms, id).await?;
         let (renewed_by, cluster_id) = watch::channel(header.cluster_id);
         let ttl = Duration::from_millis(granted.ttl_ms);
         let (publisher, liveness) =

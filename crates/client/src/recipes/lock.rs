@@ -1,4 +1,4 @@
-//! Locks: one holder at a time, in the order of requests, each with a fencing token.
+//! Locks and semaphores: holders in the order of their requests, each with a fencing token.
 //!
 //! A lock is held while its lease is alive, and a program cannot be sure of that by itself, because
 //! it may have been paused. There are three levels of protection, from weak to strong: stop working
@@ -15,7 +15,7 @@ use crate::{
     client::Client,
     error::CallError,
     kv::keys::PutRequest,
-    recipes::wait_queue::{DEFAULT_TTL, QueueError, WaitQueueEntry},
+    recipes::wait_queue::{DEFAULT_TTL, QueueError, QueueRequest, WaitQueueEntry},
 };
 
 /// The parameters for acquiring a lock.
@@ -50,12 +50,21 @@ impl Client {
     /// # Errors
     /// [`QueueError::Taken`] after the time limit, [`QueueError::Lost`] if the lease was revoked
     /// while waiting or an outage outlasted
-    /// [`watch_patience`](crate::ClientOptions::watch_patience), or the error of a request. After
-    /// an error, the program neither holds the lock nor waits for it.
+    /// [`watch_patience`](crate::ClientOptions::watch_patience), or the error of a request: the
+    /// code `lock_blocked` for a key without a lease below the name, and `limit_differs` for a
+    /// semaphore. After an error, the program neither holds the lock nor waits for it.
     pub async fn lock(&self, request: LockRequest) -> Result<Lock, QueueError> {
+        self.semaphore(request, 1).await
+    }
+
+    /// As [`Client::lock`], for a lock that up to `limit` programs hold at a time; at most 1,000.
+    ///
+    /// # Errors
+    /// As [`Client::lock`]; the code is `limit_differs` if the holders have another limit.
+    pub async fn semaphore(&self, request: LockRequest, limit: u32) -> Result<Lock, QueueError> {
         let LockRequest { name, ttl, patience } = request;
-        let entry = WaitQueueEntry::acquire(self, &name, Bytes::new(), ttl, patience).await?;
-        Ok(Lock { entry })
+        let request = QueueRequest { name, limit, value: Bytes::new(), ttl, patience };
+        Ok(Lock { entry: WaitQueueEntry::acquire(self, &request).await? })
     }
 }
 
@@ -82,12 +91,13 @@ impl Lock {
     /// Whether the lock is certainly still held.
     #[must_use]
     pub fn is_sure(&self) -> bool {
-        self.entry.lease().is_sure()
+        self.entry.is_sure()
     }
 
-    /// Returns when another program may hold the lock; stop working then.
+    /// Returns when another program may hold the lock, because its key was deleted or its lease
+    /// may have ended; stop working then.
     pub async fn lost(&self) {
-        self.entry.lease().lost().await;
+        self.entry.lost().await;
     }
 
     /// A compare for transactions that holds only while the lock is held.
@@ -96,14 +106,13 @@ impl Lock {
         self.entry.is_kept()
     }
 
-    /// Writes a key if the lock is still held; returns the revision of the write. The request's
-    /// condition and origin are ignored.
+    /// Writes a key if the lock is still held; returns the revision of the write.
     ///
     /// # Errors
     /// [`QueueError::Lost`] if the lock has ended; nothing was written then. Otherwise as
     /// [`Client::put`].
     pub async fn put(&self, request: PutRequest) -> Result<u64, QueueError> {
-        self.entry.put(request.key, request.value, request.lease).await
+        self.entry.put(request).await
     }
 
     /// Releases the lock, so that the next waiting program gets it.

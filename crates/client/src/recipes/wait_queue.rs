@@ -1,11 +1,10 @@
 //! The queue of programs that implements locks and elections.
 //!
-//! Each program writes a key under the queue's name, attached to a lease that it keeps alive. The
-//! key with the lowest create revision is first. Every other program watches only the key directly
-//! before its own, so one departure wakes one program. If a program dies, its key is deleted when
-//! its lease ends. The create revision of the key is the *fencing token*: later holders have higher
-//! ones, so an external store that remembers the highest token can refuse a program that does not
-//! know yet that it has lost its place.
+//! Each program writes a key under the queue's name, attached to a lease that it keeps alive, and
+//! asks a node to respond when that key holds. From then on it watches the key. If a program dies,
+//! its key is deleted when its lease ends. The create revision of the key is the *fencing token*:
+//! later holders have higher ones, so an external store that remembers the highest token can refuse
+//! a program that does not know yet that it has lost its place.
 //!
 //! A program that waits endangers nobody, so it waits through an outage, such as a failover of
 //! sites, for as long as a watch does. It becomes first only while its lease is certainly alive.
@@ -13,25 +12,31 @@
 //! The keys have the same form as in etcd's recipes (`name/lease-in-hex`), so clients of both can
 //! share a queue.
 
+mod deletion;
+pub(crate) mod older_nodes;
+
 use std::time::Duration;
 
 use bytes::Bytes;
+use mainstay_api::{Problem, TookEffect};
 use mainstay_kv::{
-    EventKind,
+    OperationOutcome,
     command::{Compare, KeyRange, Operand, Operation, Put, Relation, Txn},
-    query::KeyValue,
+    lock_key,
 };
 use mainstay_world::{Instant, sleep, spawn, timeout};
 
+use self::deletion::KeyDeletion;
 use crate::{
     client::Client,
-    error::CallError,
+    error::{CallError, Failure},
     kv::{
-        keys::{Condition, PageRequest, PutRequest},
+        keys::{Condition, PutRequest},
         txn::TxnRequest,
-        watch::{WatchError, WatchMessage, WatchRequest},
+        watch::WatchError,
     },
     recipes::lease_keep_alive::LeaseKeepAlive,
+    retry::unsendable,
 };
 
 /// The default time to live of a place.
@@ -52,9 +57,21 @@ pub enum QueueError {
     /// A request failed.
     #[error(transparent)]
     Call(#[from] CallError),
-    /// The watch on the previous program's key failed.
+    /// A watch failed.
     #[error(transparent)]
     Watch(#[from] WatchError),
+}
+
+/// What a program asks of a queue.
+#[derive(Debug, Clone)]
+pub(crate) struct QueueRequest {
+    pub(crate) name: Bytes,
+    /// The most holders.
+    pub(crate) limit: u32,
+    pub(crate) value: Bytes,
+    pub(crate) ttl: Duration,
+    /// How long it waits for others; `None` for no limit.
+    pub(crate) patience: Option<Duration>,
 }
 
 /// A place in the queue; dropping it leaves the queue.
@@ -62,76 +79,65 @@ pub enum QueueError {
 pub(crate) struct WaitQueueEntry {
     /// `None` once the program has left the queue.
     lease: Option<LeaseKeepAlive>,
-    prefix: Bytes,
     key: Bytes,
     token: u64,
+    /// `None` until the place holds.
+    deletion: Option<KeyDeletion>,
 }
 
 impl WaitQueueEntry {
-    /// Joins the queue `name`, publishing `value`, and waits to be first, for at most `patience`
-    /// (`None`: no limit).
+    /// Joins the queue and waits until the place holds. After an error it is given back.
     pub(crate) async fn acquire(
         client: &Client,
-        name: &Bytes,
-        value: Bytes,
-        ttl: Duration,
-        patience: Option<Duration>,
+        request: &QueueRequest,
     ) -> Result<Self, QueueError> {
-        let mut entry = Self::join(client, name, value.clone(), ttl).await?;
-        let result = match patience {
-            Some(patience) => timeout(patience, entry.wait_or_rejoin(name, &value, ttl))
-                .await
-                .unwrap_or(Err(QueueError::Taken { waited: patience })),
-            None => entry.wait_or_rejoin(name, &value, ttl).await,
-        };
-        match result {
-            Ok(()) => Ok(entry),
-            Err(error) => {
-                // Leave the queue, so that others do not wait for this program.
-                entry.leave_in_background();
-                Err(error)
-            }
+        if !(1..=lock_key::LIMIT_MAX).contains(&request.limit) {
+            return Err(unsendable("the limit of a lock is 1 to 1000").into());
         }
+        let mut entry = Self::join(client, request).await?;
+        // The time limit is for waiting, so even a limit of zero gets a free lock.
+        let first = entry.look(request, Duration::ZERO).await;
+        let revision = match (first, request.patience) {
+            (Ok(Some(revision)), _) if entry.lease().is_sure() => revision,
+            (Err(QueueError::Call(error)), patience)
+                if patience == Some(Duration::ZERO) || !is_transient(&error) =>
+            {
+                return Err(error.into());
+            }
+            (_, Some(waited)) => timeout(waited, Box::pin(entry.wait_or_rejoin(request)))
+                .await
+                .unwrap_or(Err(QueueError::Taken { waited }))?,
+            (_, None) => Box::pin(entry.wait_or_rejoin(request)).await?,
+        };
+        entry.deletion = Some(KeyDeletion::watch(client, entry.key.clone(), entry.token, revision));
+        Ok(entry)
     }
 
-    async fn join(
-        client: &Client,
-        name: &Bytes,
-        value: Bytes,
-        ttl: Duration,
-    ) -> Result<Self, QueueError> {
-        let lease = client.keep_lease(ttl).await?;
-        let prefix = prefix(name);
-        let mut key = prefix.to_vec();
-        key.extend_from_slice(format!("{:x}", lease.id()).as_bytes());
-        let key = Bytes::from(key);
-        let mut entry = Self { lease: Some(lease), prefix, key, token: 0 };
+    async fn join(client: &Client, request: &QueueRequest) -> Result<Self, QueueError> {
+        let lease = client.keep_lease(request.ttl).await?;
+        let key = lock_key::of(&request.name, request.limit, lease.id());
+        let mut entry = Self { lease: Some(lease), key, token: 0, deletion: None };
         let request = PutRequest {
             lease: entry.lease().id(),
             condition: Some(Condition::Absent),
-            ..PutRequest::new(entry.key.clone(), value)
+            ..PutRequest::new(entry.key.clone(), request.value.clone())
         };
         entry.token = client.put(request).await?.value.revision;
         Ok(entry)
     }
 
-    /// Waits until this place is first. If its lease expires in an outage, a new place at the end of
-    /// the queue replaces it.
-    async fn wait_or_rejoin(
-        &mut self,
-        name: &Bytes,
-        value: &Bytes,
-        ttl: Duration,
-    ) -> Result<(), QueueError> {
+    /// Waits until this place holds; returns a revision at which it did. If its lease expires in an
+    /// outage, a new place at the end of the queue replaces it.
+    async fn wait_or_rejoin(&mut self, request: &QueueRequest) -> Result<u64, QueueError> {
         let client = self.lease().client().clone();
         loop {
-            match self.wait_until_first().await {
+            match self.wait_until_holding(request).await {
                 Err(QueueError::Lost) if self.lease().has_expired() => {}
                 result => return result,
             }
             let mut outage = OutageBackoff::new(&client);
             *self = loop {
-                match Self::join(&client, name, value.clone(), ttl).await {
+                match Self::join(&client, request).await {
                     Err(QueueError::Call(error)) => outage.wait_after(error).await?,
                     joined => break joined?,
                 }
@@ -139,45 +145,67 @@ impl WaitQueueEntry {
         }
     }
 
-    async fn wait_until_first(&self) -> Result<(), QueueError> {
+    async fn wait_until_holding(&self, request: &QueueRequest) -> Result<u64, QueueError> {
         let lease = self.lease();
-        let client = lease.client();
-        let mut outage = OutageBackoff::new(client);
+        let options = lease.client().options();
+        let mut outage = OutageBackoff::new(lease.client());
         loop {
-            if timeout(client.options().watch_patience, lease.wait_until_alive()).await != Ok(true)
-            {
+            if timeout(options.watch_patience, lease.wait_until_alive()).await != Ok(true) {
                 return Err(QueueError::Lost);
             }
-            let primary_changed = lease.primary_changed();
-            let (waiting, revision) = match read_queue(client, &self.prefix).await {
-                Ok(read) => read,
-                Err(error) => {
-                    outage.wait_after(error).await?;
-                    continue;
-                }
+            let looked = tokio::select! {
+                biased;
+                // A node that hangs is noticed as soon as by a watch.
+                looked = self.look(request, options.watch_silence_max / 3 * 2) => looked,
+                () = lease.lost() => continue,
+                // The node may belong to a former primary that is cut off and hears of nothing.
+                () = lease.primary_changed() => continue,
             };
-            outage = OutageBackoff::new(client);
-            if !lease.is_sure() {
-                continue;
-            }
-            if !waiting.iter().any(|pair| self.is_own(pair)) {
-                return Err(QueueError::Lost);
-            }
-            let before = waiting.into_iter().filter(|pair| pair.create_revision < self.token);
-            let Some(before) = before.max_by_key(|pair| pair.create_revision) else {
-                return Ok(());
-            };
-            tokio::select! {
-                gone = wait_for_deletion(client, before.key, revision + 1) => gone?,
-                () = lease.lost() => {}
-                // The watch may be at a former primary that is cut off and hears of nothing.
-                () = primary_changed => {}
+            match looked {
+                Err(QueueError::Call(error)) => outage.wait_after(error).await?,
+                // Whether it expired or was revoked is known after the next renewal.
+                Ok(Some(_)) | Err(QueueError::Lost) if !lease.is_sure() => {}
+                Ok(Some(revision)) => return Ok(revision),
+                Ok(None) => outage = OutageBackoff::new(lease.client()),
+                Err(error) => return Err(error),
             }
         }
     }
 
-    fn is_own(&self, pair: &KeyValue) -> bool {
-        pair.key == self.key && pair.create_revision == self.token
+    /// A revision at which this place holds; `None` if it does not within `wait`. Without a wait,
+    /// the limit is checked too: later, a holder with another one only makes it wait longer.
+    async fn look(
+        &self,
+        request: &QueueRequest,
+        wait: Duration,
+    ) -> Result<Option<u64>, QueueError> {
+        let (client, limit) = (self.lease().client(), wait.is_zero().then_some(request.limit));
+        match client.lock_status_for(&request.name, self.token, limit, wait).await {
+            Ok(status) => {
+                let holds = status.holders.iter().any(|holder| holder.token == self.token);
+                Ok(holds.then_some(status.revision))
+            }
+            Err(error) if error.code() == Some("lock_lost") => Err(QueueError::Lost),
+            Err(error) if older_nodes::lacks_route(&error) => {
+                Box::pin(older_nodes::look(client, &request.name, self.token, wait)).await
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Whether the place certainly still holds, as far as this program can know.
+    pub(crate) fn is_sure(&self) -> bool {
+        self.lease().is_sure() && self.deletion.as_ref().is_some_and(|it| !it.has_happened())
+    }
+
+    /// Returns when the key was deleted, or its lease may have ended.
+    pub(crate) async fn lost(&self) {
+        let Some(deletion) = &self.deletion else { return };
+        tokio::select! {
+            biased;
+            () = self.lease().lost() => {}
+            () = deletion.happened() => {}
+        }
     }
 
     pub(crate) fn lease(&self) -> &LeaseKeepAlive {
@@ -203,20 +231,28 @@ impl WaitQueueEntry {
     }
 
     /// Writes a key unless the place is lost; returns the store's revision.
-    pub(crate) async fn put(
-        &self,
-        key: Bytes,
-        value: Bytes,
-        lease: u64,
-    ) -> Result<u64, QueueError> {
+    pub(crate) async fn put(&self, request: PutRequest) -> Result<u64, QueueError> {
+        let PutRequest { key, value, lease, condition, origin } = request;
+        let compare = condition.map(|condition| Compare {
+            range: KeyRange::key(key.clone()),
+            relation: Relation::Equal,
+            operand: match condition {
+                Condition::ModRevision(revision) => Operand::ModRevision(revision.cast_signed()),
+                Condition::Absent => Operand::Version(0),
+            },
+        });
         let put = Put { key, value: Some(value), lease: Some(lease), want_previous: false };
-        let txn = Txn {
-            compares: vec![self.is_kept()],
-            success: vec![Operation::Put(put)],
-            failure: Vec::new(),
-        };
-        let response = self.lease().client().txn(TxnRequest::new(txn)).await?.value;
-        if response.outcome.succeeded { Ok(response.revision) } else { Err(QueueError::Lost) }
+        let only_if =
+            |compares, operation| Txn { compares, success: vec![operation], failure: Vec::new() };
+        let conditional = only_if(compare.into_iter().collect(), Operation::Put(put));
+        let txn = only_if(vec![self.is_kept()], Operation::Txn(conditional));
+        let request = TxnRequest { origin, ..TxnRequest::new(txn) };
+        let response = self.lease().client().txn(request).await?.value;
+        match response.outcome.operations.first() {
+            Some(OperationOutcome::Txn(written)) if written.succeeded => Ok(response.revision),
+            Some(_) => Err(condition_failed(condition).into()),
+            None => Err(QueueError::Lost),
+        }
     }
 
     /// Leaves the queue.
@@ -226,8 +262,10 @@ impl WaitQueueEntry {
             None => Ok(()),
         }
     }
+}
 
-    fn leave_in_background(&mut self) {
+impl Drop for WaitQueueEntry {
+    fn drop(&mut self) {
         let Some(lease) = self.lease.take() else { return };
         // Without a runtime, the lease cannot be revoked and expires with its time to live.
         if tokio::runtime::Handle::try_current().is_ok() {
@@ -240,9 +278,27 @@ impl WaitQueueEntry {
     }
 }
 
-impl Drop for WaitQueueEntry {
-    fn drop(&mut self) {
-        self.leave_in_background();
+/// The error that [`Client::put`] gives for a condition that does not hold.
+fn condition_failed(condition: Option<Condition>) -> CallError {
+    let (status, code) = if condition == Some(Condition::Absent) {
+        (409, "exists")
+    } else {
+        (412, "compare_failed")
+    };
+    let problem = Problem {
+        title: "The condition does not hold".to_owned(),
+        status,
+        detail: String::new(),
+        code: code.to_owned(),
+        took_effect: TookEffect::No,
+        retry_after_ms: None,
+        reason: None,
+        compact_revision: None,
+    };
+    CallError {
+        took_effect: TookEffect::No,
+        attempts: 1,
+        failure: Failure::Refused(Box::new(problem)),
     }
 }
 
@@ -263,12 +319,8 @@ impl<'a> OutageBackoff<'a> {
     /// `error`, if it will not pass or the outage has lasted longer than a watch waits.
     pub(crate) async fn wait_after(&mut self, error: CallError) -> Result<(), CallError> {
         let options = self.client.options();
-        // A failover compacts the revision at which the first pages were read.
-        let is_transient = error.problem().is_none_or(|problem| {
-            problem.status >= 500 || problem.status == 429 || problem.compact_revision.is_some()
-        });
         let lasted = self.since.get_or_insert_with(Instant::now).elapsed();
-        if !is_transient || lasted > options.watch_patience {
+        if !is_transient(&error) || lasted > options.watch_patience {
             return Err(error);
         }
         sleep(options.backoff_max).await;
@@ -276,56 +328,9 @@ impl<'a> OutageBackoff<'a> {
     }
 }
 
-/// The prefix of the keys of the queue `name`.
-pub(crate) fn prefix(name: &Bytes) -> Bytes {
-    let mut prefix = name.to_vec();
-    prefix.push(b'/');
-    Bytes::from(prefix)
-}
-
-/// All keys of the queue without values, and the revision at which they were read.
-async fn read_queue(client: &Client, prefix: &Bytes) -> Result<(Vec<KeyValue>, u64), CallError> {
-    let request = PageRequest { prefix: prefix.clone(), keys_only: true, ..PageRequest::default() };
-    let mut pages = client.pages(request);
-    let (mut pairs, mut revision) = (Vec::new(), 0);
-    while let Some(page) = pages.next().await? {
-        revision = page.revision;
-        pairs.extend(page.pairs);
-    }
-    Ok((pairs, revision))
-}
-
-/// Waits until `key` is deleted at `from_revision` or later. It also returns if that revision was
-/// compacted; the caller then reads the queue again.
-async fn wait_for_deletion(
-    client: &Client,
-    key: Bytes,
-    from_revision: u64,
-) -> Result<(), QueueError> {
-    let request = WatchRequest { from_revision: Some(from_revision), ..WatchRequest::key(key) };
-    let mut watch = client.watch(request).await?;
-    loop {
-        match watch.next().await {
-            Ok(WatchMessage::Change(change)) => {
-                if change.events.iter().any(|event| event.kind == EventKind::Delete) {
-                    return Ok(());
-                }
-            }
-            Ok(WatchMessage::Progress { .. }) => {}
-            Err(WatchError::Compacted { .. } | WatchError::StoreReplaced) => return Ok(()),
-            Err(error) => return Err(error.into()),
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn queues_whose_names_share_a_prefix_have_separate_keys() {
-        let jobs = prefix(&Bytes::from_static(b"jobs"));
-        assert!(prefix(&Bytes::from_static(b"jobs")).starts_with(&jobs));
-        assert!(!prefix(&Bytes::from_static(b"jobs-2")).starts_with(&jobs));
-    }
+fn is_transient(error: &CallError) -> bool {
+    // A failover compacts the revision at which the first pages were read.
+    error.problem().is_none_or(|problem| {
+        problem.status >= 500 || problem.status == 429 || problem.compact_revision.is_some()
+    })
 }

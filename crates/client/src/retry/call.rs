@@ -39,6 +39,8 @@ pub(crate) struct Call {
     pub(super) idempotency: Idempotency,
     /// A status that is treated as a result, although it is not a success.
     pub(super) accepted_status: Option<StatusCode>,
+    /// For how long the node may wait before it responds.
+    pub(super) long_poll: Duration,
 }
 
 /// The effect of sending the request again.
@@ -69,6 +71,7 @@ impl Call {
             body: Bytes::new(),
             idempotency,
             accepted_status: None,
+            long_poll: Duration::ZERO,
         }
     }
 
@@ -86,6 +89,12 @@ impl Call {
 
     pub(crate) const fn accepting(mut self, status: StatusCode) -> Self {
         self.accepted_status = Some(status);
+        self
+    }
+
+    /// Marks a read that the node holds back for up to `wait`. It gets a connection of its own.
+    pub(crate) const fn long_polling(mut self, wait: Duration) -> Self {
+        self.long_poll = wait;
         self
     }
 

@@ -10,9 +10,9 @@ use mainstay_resilience::{
     Breaker,
     breaker::{BreakerSettings, Permit, State},
 };
-use mainstay_world::Instant;
+use mainstay_world::{Buggify, Instant, planted};
 
-use crate::{error::Failure, sabotage::Sabotage};
+use crate::error::Failure;
 
 /// A node is back within seconds and a probe is cheap, so the breaker opens early and briefly.
 const SETTINGS: BreakerSettings =
@@ -23,7 +23,7 @@ const SETTINGS: BreakerSettings =
 pub(crate) struct EndpointBreaker {
     breaker: Breaker,
     created: Instant,
-    sabotage: Sabotage,
+    buggify: Buggify,
 }
 
 /// An attempt whose result the breaker awaits.
@@ -34,8 +34,8 @@ pub(crate) struct BreakerAttempt {
 }
 
 impl EndpointBreaker {
-    pub(crate) fn new(sabotage: Sabotage) -> Self {
-        Self { breaker: Breaker::new(SETTINGS), created: Instant::now(), sabotage }
+    pub(crate) fn new(buggify: Buggify) -> Self {
+        Self { breaker: Breaker::new(SETTINGS), created: Instant::now(), buggify }
     }
 
     /// Whether the breaker is closed, or a probe is due.
@@ -68,7 +68,8 @@ impl EndpointBreaker {
     }
 
     fn time(&self, now: Instant) -> Duration {
-        self.sabotage.breaker_time(now.since(self.created))
+        planted!(self.buggify, BreakerStaysOpen, return Duration::ZERO);
+        now.since(self.created)
     }
 }
 
@@ -78,7 +79,7 @@ mod tests {
 
     #[test]
     fn three_timeouts_open_the_breaker_and_one_slow_response_closes_it() {
-        let (circuit, now) = (EndpointBreaker::new(Sabotage::default()), Instant::now());
+        let (circuit, now) = (EndpointBreaker::new(Buggify::none()), Instant::now());
         let (endpoint, waited) = (|| "127.0.0.1:1".parse().expect("an endpoint"), Duration::ZERO);
         let fail = |failure| circuit.end(circuit.begin(now), Some(&failure), now);
         let from_before = circuit.begin(now);

@@ -16,13 +16,12 @@ use std::{
     time::Duration,
 };
 
-use mainstay_world::{Instant, Net};
+use mainstay_world::{Buggify, Instant, Net};
 
 use crate::{
     cluster::Cluster,
     endpoint::Endpoint,
     options::ClientOptions,
-    sabotage::Sabotage,
     transport::{Transport, circuit_breaker::EndpointBreaker},
 };
 
@@ -53,7 +52,7 @@ struct TransportFactory {
     net: Arc<dyn Net>,
     connect_timeout: Duration,
     connections_max: usize,
-    sabotage: Sabotage,
+    buggify: Buggify,
 }
 
 /// The part of the pool that changes.
@@ -82,14 +81,14 @@ impl EndpointPool {
     pub(crate) fn new(
         net: Arc<dyn Net>,
         options: &ClientOptions,
-        sabotage: Sabotage,
+        buggify: Buggify,
         now: Instant,
     ) -> Self {
         let factory = TransportFactory {
             net,
             connect_timeout: options.connect_timeout,
             connections_max: options.connections_max,
-            sabotage,
+            buggify,
         };
         let mut nodes: Vec<PooledEndpoint> = Vec::new();
         for endpoint in &options.endpoints {
@@ -302,7 +301,7 @@ impl TransportFactory {
             endpoint.clone(),
             self.connect_timeout,
             self.connections_max,
-            EndpointBreaker::new(self.sabotage.clone()),
+            EndpointBreaker::new(self.buggify.clone()),
         );
         PooledEndpoint { transport: Arc::new(transport), avoided_until: None }
     }
@@ -320,7 +319,7 @@ mod tests {
 
     fn endpoints(ports: &[u16], now: Instant) -> EndpointPool {
         let options = ClientOptions::new(ports.iter().map(|port| endpoint(*port)).collect());
-        EndpointPool::new(Arc::new(RealNet), &options, Sabotage::default(), now)
+        EndpointPool::new(Arc::new(RealNet), &options, Buggify::none(), now)
     }
 
     /// A cluster with these members, given as (id, port).
@@ -385,7 +384,7 @@ mod tests {
         let now = Instant::now();
         let secured = |port| endpoint(port).with_tls();
         let options = ClientOptions::new(vec![secured(1)]);
-        let known = EndpointPool::new(Arc::new(RealNet), &options, Sabotage::default(), now);
+        let known = EndpointPool::new(Arc::new(RealNet), &options, Buggify::none(), now);
         known.refreshed(Some(&cluster(3, Some(2), &[(1, 1), (2, 2)])), now);
         assert_eq!(known.all(), [secured(1), secured(2)]);
         assert_eq!(asked(&known, now), secured(2));
@@ -452,7 +451,7 @@ mod tests {
     fn a_client_without_discovery_never_refreshes_the_members() {
         let now = Instant::now();
         let options = ClientOptions { discover: false, ..ClientOptions::new(vec![endpoint(1)]) };
-        let known = EndpointPool::new(Arc::new(RealNet), &options, Sabotage::default(), now);
+        let known = EndpointPool::new(Arc::new(RealNet), &options, Buggify::none(), now);
         assert!(!known.is_refresh_due(now + Duration::from_secs(3_600)));
     }
 }

@@ -7,6 +7,7 @@
 mod calls;
 mod leader_changes;
 mod limits;
+mod older_nodes;
 mod released_api;
 mod scripted_node;
 mod sessions_and_discovery;

@@ -9,15 +9,17 @@ use std::io;
 
 use futures_util::stream;
 use mainstay_kv::RestoreError;
+use mainstay_replica::{
+    damage::{Damage, FileDamage},
+    values::load::ValueError,
+};
 use mainstay_storage::{LogEntry, SnapshotReadError};
 use openraft::storage::RaftStateMachine;
 use tracing::info;
 
 use crate::{
     apply::{StateMachine, snapshot::stored_snapshot},
-    damage::{Damage, FileDamage},
     raft::entry::entry_of,
-    values::load::ValueError,
 };
 
 /// Bytes of entries that are read at a time.
@@ -108,7 +110,7 @@ mod tests {
     use tokio::sync::{oneshot, watch};
 
     use super::*;
-    use crate::{apply::SharedStore, versions::Versions};
+    use mainstay_replica::{shared_store::SharedStore, versions::Versions};
 
     const ENTRIES: u64 = 20_000;
     /// Entries of one batch, which is one frame of the log.
@@ -167,7 +169,8 @@ mod tests {
         let storage = open(&disk).await;
         let committed = storage.committed().expect("it was noted").index;
         let reads_before = reads.0.load(Ordering::Relaxed);
-        let (store, failure) = (SharedStore::new(), watch::Sender::new(None));
+        let (store, failure) =
+            (SharedStore::new(crate::WriteGate::default()), watch::Sender::new(None));
         let versions = Versions::default();
         let mut machine =
             StateMachine::new(store.clone(), storage, Buggify::none(), versions, failure);

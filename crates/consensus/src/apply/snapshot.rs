@@ -11,25 +11,26 @@ use std::{collections::BTreeSet, io};
 
 use bytes::Bytes;
 use mainstay_kv::{Scrub, Store};
-use mainstay_storage::{LogPosition, SnapshotReader, Storage};
-use mainstay_world::Buggify;
-use openraft::RaftSnapshotBuilder;
-use serde::{Deserialize, Serialize};
-use tracing::debug;
-
-use crate::{
-    apply::{memory_scrub::MemoryScrub, scan_throttle::ScanThrottle, shared_store::SharedStore},
+use mainstay_replica::{
     damage::Damage,
-    raft::{
-        encoding,
-        type_config::{LogId, SnapshotMeta, StoredMembership, TypeConfig},
-    },
-    sabotage,
+    memory_scrub::MemoryScrub,
+    scan_throttle::ScanThrottle,
+    shared_store::SharedStore,
     values::{
         mover::ValueMover,
         snapshots::{SNAPSHOT_CHUNK_BYTES, read_store, write_chunk},
     },
     versions::Versions,
+};
+use mainstay_storage::{LogPosition, SnapshotReader, Storage};
+use mainstay_world::{Buggify, CrashPoint, NodeEvent, planted};
+use openraft::RaftSnapshotBuilder;
+use serde::{Deserialize, Serialize};
+use tracing::debug;
+
+use crate::raft::{
+    encoding,
+    type_config::{LogId, SnapshotMeta, StoredMembership, TypeConfig},
 };
 
 /// The largest meta record of a snapshot in bytes.
@@ -42,6 +43,8 @@ const SNAPSHOT_HEADER_FORMAT: u16 = 1;
 pub(crate) enum SnapshotData {
     /// A file of this node.
     Stored(SnapshotReader),
+    /// A file of this node that cannot be opened now. openraft would stop for good on an error.
+    Unreadable,
     /// Received from the leader, restored and checked; its file is in place already.
     Received {
         /// The store.
@@ -156,7 +159,7 @@ impl PendingSnapshot {
             bytes += chunk.len();
             let cold = self.walk.as_ref().map_or(&[][..], |walk| walk.cold_values());
             write_chunk(&mut writer, self.storage.value_files(), chunk, cold).await?;
-            self.buggify.pause("consensus.snapshot-chunk").await;
+            self.buggify.pause(CrashPoint::SnapshotChunkEncoded).await;
             // A chunk of references to cold values is a fraction of the work of a full one.
             if bytes - paused_at >= SNAPSHOT_CHUNK_BYTES / 2 {
                 paused_at = bytes;
@@ -170,8 +173,7 @@ impl PendingSnapshot {
         self.verify(index).await?;
         writer.finish().await?;
         debug!(bytes, "a snapshot was taken");
-        // Notes the last index in it.
-        self.buggify.note("snapshot.saved", || [index]);
+        self.buggify.note(|| NodeEvent::SnapshotSaved { index });
         Ok(index)
     }
 
@@ -184,8 +186,8 @@ impl PendingSnapshot {
         // Damage is reported, and then fails the confirmation.
         let _sound =
             MemoryScrub::new(self.store.clone(), Scrub::begin_without_versions).run().await;
-        let confirmed = sabotage::confirm(&self.buggify, self.store.confirm(index)).await;
-        confirmed.map_err(io::Error::other)
+        planted!(self.buggify, SnapshotFromDamagedLeader, return Ok(()));
+        self.store.confirm(index).await.map_err(io::Error::other)
     }
 }
 
@@ -216,9 +218,22 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     async fn build_snapshot(
         &mut self,
     ) -> Result<openraft::alias::SnapshotOf<TypeConfig, SnapshotData>, io::Error> {
-        let reader = self.storage.snapshot_reader().await.map_err(io::Error::other)?;
-        let reader = reader.ok_or_else(|| io::Error::other("there is no snapshot yet"))?;
-        stored_snapshot(reader)
+        let newest = newest_snapshot(&self.storage).await?;
+        newest.ok_or_else(|| io::Error::other("there is no snapshot yet"))
+    }
+}
+
+/// The newest snapshot of `storage` in openraft's form. The scrub finds out why it cannot be opened.
+pub(super) async fn newest_snapshot(
+    storage: &Storage,
+) -> io::Result<Option<openraft::alias::SnapshotOf<TypeConfig, SnapshotData>>> {
+    let Some(info) = storage.snapshot() else { return Ok(None) };
+    match storage.snapshot_reader().await {
+        Ok(reader) => reader.map(stored_snapshot).transpose(),
+        Err(_unreadable) => {
+            let meta = SnapshotHeader::from_bytes(&info.meta)?.into_meta();
+            Ok(Some(openraft::Snapshot { meta, snapshot: SnapshotData::Unreadable }))
+        }
     }
 }
 

@@ -14,13 +14,17 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use mainstay_world::{self as world, Buggify, Instant};
+use mainstay_replica::{
+    agreement::{Confirmation, MemberIntegrity},
+    damage::Damage,
+    hash_history::HashCheckpoint,
+    shared_store::SharedStore,
+    versions::COMPARISONS_SINCE,
+};
+use mainstay_world::{self as world, Buggify, Instant, planted};
 use tracing::{error, info};
 
 use crate::{
-    agreement::{Confirmation, MemberIntegrity},
-    apply::{SharedStore, hash_history::HashCheckpoint},
-    damage::Damage,
     integrity::{
         DamageReporter,
         verdict::{Verdict, decisive, judge},
@@ -30,9 +34,7 @@ use crate::{
         peers::Peers,
     },
     quorum::has_quorum,
-    sabotage,
     status::ReadOnlyReason,
-    versions::COMPARISONS_SINCE,
 };
 
 /// The time that the others get to apply what this node has applied; it also bounds the rate.
@@ -88,7 +90,8 @@ pub(crate) fn respond(
     let history = store.hashes();
     let newest = history.newest();
     let hash_at = |index: &u64| {
-        sabotage::compared_hash(buggify, history.hash_at(*index), newest.map(|it| it.hash))
+        planted!(buggify, CompareUnequalSequences, return newest.map(|it| it.hash));
+        history.hash_at(*index)
     };
     let hashes = request.indexes.iter().take(CHECKPOINTS_MAX).map(hash_at).collect();
     HashResponse { hashes, applied_index: newest.map_or(0, |newest| newest.index), integrity }
@@ -181,14 +184,16 @@ impl ComparisonTask {
         }
         // A voter that needs a snapshot itself cannot confirm one.
         let purged = self.reporter.storage.purged().map_or(0, |purged| purged.index);
-        let has_witness = responses.values().any(|response| {
+        let has_confirmer = responses.values().any(|response| {
             let can_tell = self.lagging.contains(&response.applied_index)
                 || response.hashes.iter().any(Option::is_some);
             can_tell && response.applied_index >= purged
         });
-        let is_unwitnessed = !has_witness && (!may_judge || !question.checkpoints.is_empty());
+        let lacks_confirmer = !has_confirmer && (!may_judge || !question.checkpoints.is_empty());
         store.agreement().state.send_modify(|state| {
-            state.unwitnessed_at = is_unwitnessed.then_some(asked_at);
+            state.no_confirmer_at = lacks_confirmer.then_some(asked_at);
+            state.awaits_confirmation =
+                lacks_confirmer && may_judge && others.iter().any(|id| is_voter(voters, *id));
             state.members.retain(|id, _integrity| others.contains(id));
         });
         let own = store.agreement().own_integrity(store.damage());
@@ -279,7 +284,7 @@ impl ComparisonTask {
         }
         agreement.state.send_modify(|state| {
             state.is_contested = self.contested.is_some();
-            state.seconded_index = state.seconded_index.max(seconded);
+            state.matching_index = state.matching_index.max(seconded);
             let wall_ms = world::wall_clock_ms();
             let confirmed = confirmed.map(|sequence| Confirmation { sequence, wall_ms });
             state.confirmed = confirmed.or(state.confirmed);

@@ -22,23 +22,19 @@ use std::{
 };
 
 use mainstay_failure_detector::Level;
-use mainstay_storage::Storage;
-use mainstay_world::{self as world, ALIGNMENT, Buggify, Instant, aligned};
+use mainstay_world::{self as world, ALIGNMENT, Instant, aligned, planted};
 use tokio::sync::watch;
 use tracing::{info, warn};
 
 use crate::{
-    apply::{RaftHandle, SharedStore},
+    apply::RaftHandle,
     leader::KnownLeader,
     leadership::{
         election_history::ElectionHistory, election_timing::CampaignPhaseTimes,
         failure_detection::PeerMonitor, local_health::LocalHealth, transfer::LeaderTransfer,
     },
-    peer::{
-        message::{Election, ElectionCause, ElectionPhases, HandOverError},
-        peers::Peers,
-    },
-    sabotage,
+    node_handle::NodeHandle,
+    peer::message::{Election, ElectionCause, ElectionPhases, HandOverError},
     status::Role,
 };
 
@@ -79,15 +75,10 @@ const HAND_OVER_DEADLINE: Duration = Duration::from_secs(2);
 const SETTLED_AFTER: Duration = Duration::from_secs(3);
 
 pub(crate) struct CampaignTask {
-    pub(crate) peers: Peers,
-    pub(crate) raft: RaftHandle,
-    pub(crate) storage: Storage,
-    pub(crate) store: SharedStore,
+    pub(crate) node: NodeHandle,
     pub(crate) local_health: LocalHealth,
     pub(crate) detector: PeerMonitor,
     pub(crate) elections: ElectionHistory,
-    pub(crate) leadership: watch::Receiver<KnownLeader>,
-    pub(crate) buggify: Buggify,
     pub(crate) transfer: LeaderTransfer,
     pub(crate) lease: Duration,
     /// The time that a candidate has before it campaigns again.
@@ -105,6 +96,8 @@ struct CampaignLoop {
     /// The latest known leader, role and term, and since when.
     seen: KnownLeader,
     seen_at: Instant,
+    /// The last node that was seen leading; it outlasts the terms of candidates that did not win.
+    last_leader: Option<u64>,
     /// Since when there is reason to campaign.
     due_since: Option<Instant>,
     next_pre_vote: Instant,
@@ -135,14 +128,15 @@ impl Drop for EnableElectionTimerOnDrop {
 impl CampaignTask {
     /// Runs the periodic checks until the node stops.
     pub(crate) async fn run(self) {
-        let _timer_guard = EnableElectionTimerOnDrop(self.raft.clone());
+        let _timer_guard = EnableElectionTimerOnDrop(self.node.raft.clone());
         let now = Instant::now();
-        let seen = *self.leadership.borrow();
+        let seen = *self.node.leadership.borrow();
         let campaigns = CampaignLoop {
             task: self,
             timer: None,
             seen,
             seen_at: now,
+            last_leader: seen.leader,
             due_since: None,
             next_pre_vote: now,
             requested: 0,
@@ -156,9 +150,9 @@ impl CampaignTask {
 
 impl CampaignLoop {
     async fn run(mut self) {
-        let mut leadership = self.task.leadership.clone();
-        let mut applied = self.task.store.applied_index();
-        let mut failure = self.task.storage.failure();
+        let mut leadership = self.task.node.leadership.clone();
+        let mut applied = self.task.node.store.applied_index();
+        let mut failure = self.task.node.storage.failure();
         let mut planned = Instant::now();
         self.follow(*leadership.borrow_and_update());
         loop {
@@ -211,6 +205,7 @@ impl CampaignLoop {
         if (next.term, next.leader, next.role) != (before.term, before.leader, before.role) {
             self.seen_at = now;
             self.seen = next;
+            self.last_leader = next.leader.or(self.last_leader);
             self.due_since = None;
         }
         if next.role == Role::Candidate {
@@ -252,7 +247,7 @@ impl CampaignLoop {
             self.campaign = None;
             return;
         }
-        if self.task.store.applied_term() != term {
+        if self.task.node.store.applied_term() != term {
             return;
         }
         self.campaign = None;
@@ -291,7 +286,7 @@ impl CampaignLoop {
         Election {
             wall_ms: world::wall_clock_ms(),
             term,
-            leader: self.task.peers.node_id,
+            leader: self.task.node.peers.node_id,
             previous: campaign.previous,
             cause: campaign.cause,
             phases: campaign.times.phases(ready),
@@ -307,9 +302,13 @@ impl CampaignLoop {
 
     /// Campaigns if there is reason to; returns the time until the next check.
     async fn decide(&mut self, now: Instant) -> Duration {
+        if self.task.node.store.damage().loss().is_some() {
+            self.set_timer(false);
+            return ALIGNMENT;
+        }
         let seen = self.seen;
-        let voters: Vec<u64> = self.task.peers.membership.borrow().voter_ids().collect();
-        if !voters.contains(&self.task.peers.node_id) || seen.alone {
+        let voters: Vec<u64> = self.task.node.peers.membership.borrow().voter_ids().collect();
+        if !voters.contains(&self.task.node.peers.node_id) || seen.alone {
             self.set_timer(true);
             return ALIGNMENT;
         }
@@ -322,14 +321,20 @@ impl CampaignLoop {
         let silence = now.since(heard);
         let is_over = silence >= VETO_MAX.max(2 * self.task.lease);
         let is_vetoed = self.is_vetoed() && !is_over;
-        let is_sound = self.task.store.damage().of_store().is_none();
+        let is_sound = self.task.node.store.damage().of_store().is_none();
         let is_healthy = self.task.local_health.is_healthy() && is_sound || is_over;
         self.set_timer(!is_vetoed && is_healthy);
         let candidate = seen.role == Role::Candidate;
         let timeout =
             if candidate || seen.leader.is_none() { self.task.candidacy } else { self.task.lease };
-        let trigger = self.task.raft.trigger();
-        sabotage::campaign(&self.task.buggify, silence, TICK, trigger.elect(false)).await;
+        let trigger = self.task.node.raft.trigger();
+        planted!(
+            self.task.node.buggify,
+            CampaignInHaste,
+            if silence > TICK {
+                drop(trigger.elect(false).await);
+            }
+        );
         if is_vetoed || !is_healthy || silence < timeout {
             self.due_since = None;
             return timeout.saturating_sub(silence).max(Duration::from_millis(1));
@@ -346,7 +351,7 @@ impl CampaignLoop {
 
     async fn request_pre_vote(&mut self, now: Instant, silence: Duration, rank: u32) {
         let cause = self.cause();
-        let previous = self.other_leader();
+        let previous = self.previous_leader();
         let campaign = self.campaign.get_or_insert_with(|| {
             info!(term = self.seen.term, %cause, silence_ms = silence.as_millis(), rank,
                 "asking for an election");
@@ -360,21 +365,26 @@ impl CampaignLoop {
         let pause = (CAMPAIGN_PAUSE + RANK_DELAY * rank) * (1 + self.requested / 8);
         self.next_pre_vote = now + pause.min(CAMPAIGN_PAUSE_MAX) + round_trip;
         // If openraft has stopped, that is reported elsewhere.
-        let _ = self.task.raft.trigger().elect(true).await;
+        let _ = self.task.node.raft.trigger().elect(true).await;
     }
 
     /// The leader, if one is known and it is not this node.
     fn other_leader(&self) -> Option<u64> {
-        self.seen.leader.filter(|leader| *leader != self.task.peers.node_id)
+        self.seen.leader.filter(|leader| *leader != self.task.node.peers.node_id)
+    }
+
+    /// The leader that a campaign would replace, also after a split vote; never this node.
+    fn previous_leader(&self) -> Option<u64> {
+        self.last_leader.filter(|leader| *leader != self.task.node.peers.node_id)
     }
 
     /// The cause of a campaign that begins now.
     fn cause(&self) -> ElectionCause {
-        let Some(leader) = self.other_leader() else { return ElectionCause::NoLeader };
+        let Some(leader) = self.previous_leader() else { return ElectionCause::NoLeader };
         let reading = self.task.detector.reading(leader);
         match reading.and_then(|reading| Some((reading.phi?, reading.suspect_threshold))) {
             Some((phi, threshold)) if phi >= threshold => ElectionCause::Silence { phi, threshold },
-            _ if self.denies(leader) => ElectionCause::NoLeader,
+            _ if self.seen.leader.is_none() || self.denies(leader) => ElectionCause::NoLeader,
             _ => ElectionCause::LeaseExpired,
         }
     }
@@ -398,13 +408,14 @@ impl CampaignLoop {
     }
 
     /// How many voters should campaign before this one: living ones with a longer log, then those
-    /// with space on their disks, then those that are not slow, then those with a smaller id (after
-    /// ESCAPE, Zhang and Jacobsen 2022).
+    /// that can follow the stored rules, those with space on their disks, those that are not slow,
+    /// and those with a smaller id (after ESCAPE, Zhang and Jacobsen 2022).
     fn rank(&self, voters: &[u64]) -> u32 {
-        let own = self.task.storage.last().map_or((0, 0), |last| (last.term, last.index));
-        let (id, reports) = (self.task.peers.node_id, self.task.detector.placement_reports());
+        let own = self.task.node.storage.last().map_or((0, 0), |last| (last.term, last.index));
+        let (id, reports) = (self.task.node.peers.node_id, self.task.detector.placement_reports());
         let is_slow = reports.is_slow(id);
-        let own = (own, !self.task.local_health.is_disk_nearly_full(), !is_slow, Reverse(id));
+        let has_space = !self.task.local_health.is_disk_nearly_full();
+        let own = (own, self.task.transfer.can_follow_rules(id), has_space, !is_slow, Reverse(id));
         let before =
             self.task.detector.all_peer_health().into_iter().filter(|(peer, peer_health)| {
                 voters.contains(peer)
@@ -412,6 +423,7 @@ impl CampaignLoop {
                     && self.task.detector.level(*peer) == Some(Level::Alive)
                     && (
                         peer_health.last,
+                        self.task.transfer.can_follow_rules(*peer),
                         !peer_health.faults.disk_pressure.is_nearly_full,
                         !reports.is_slow(*peer),
                         Reverse(*peer),
@@ -422,22 +434,23 @@ impl CampaignLoop {
     }
 
     fn round_trip_max(&self) -> Duration {
-        let links = self.task.peers.links.all();
+        let links = self.task.node.peers.links.all();
         let longest = links.iter().filter(|link| link.is_healthy());
         longest.map(|link| link.last_heartbeat().round_trip).max().unwrap_or_default()
     }
 
     fn set_timer(&mut self, on: bool) {
         if self.timer != Some(on) {
-            self.task.raft.runtime_config().elect(on);
-            self.task.raft.runtime_config().tick(on);
+            self.task.node.raft.runtime_config().elect(on);
+            self.task.node.raft.runtime_config().tick(on);
             self.timer = Some(on);
         }
     }
 
     /// Hands over if this leader cannot write.
     fn lead(&mut self, now: Instant, failed: bool) {
-        let damaged = self.task.store.damage().of_store().map(|_damage| ElectionCause::Damaged);
+        let damaged =
+            self.task.node.store.damage().of_store().map(|_damage| ElectionCause::Damaged);
         if damaged.is_some() {
             // It serves nothing, and no damaged voter takes over, so leadership cannot circulate.
             self.hand_over_after = self.hand_over_after.min(now + HAND_OVER_RETRY);
@@ -446,7 +459,8 @@ impl CampaignLoop {
             return;
         }
         let fault = damaged.or_else(|| self.task.local_health.fault(failed, self.seen.alone));
-        let Some(cause) = sabotage::fault(&self.task.buggify, fault) else { return };
+        let Some(cause) = fault else { return };
+        planted!(self.task.node.buggify, KeepTitle, return);
         if !self.task.transfer.has_candidate(cause) {
             self.hand_over_after = now + CANDIDATE_RETRY;
             return;

@@ -294,6 +294,7 @@ mod tests {
             ElectionCause::SlowLinks,
             ElectionCause::PreferredZone,
             ElectionCause::Damaged,
+            ElectionCause::Options,
         ];
         assert_eq!(causes.map(|cause| cause.as_str()), ElectionCause::WORDS);
         assert_eq!(
@@ -303,7 +304,9 @@ mod tests {
         // A peer of an older version could not decode the newest cause.
         assert_eq!(ElectionCause::DiskFull.for_peer(2), ElectionCause::Untold);
         assert_eq!(ElectionCause::DiskFull.for_peer(3), ElectionCause::DiskFull);
-        for cause in &causes[12..] {
+        let options = [4, 5].map(|protocol| ElectionCause::Options.for_peer(protocol));
+        assert_eq!(options, [ElectionCause::Untold, ElectionCause::Options]);
+        for cause in &causes[12..16] {
             assert_eq!((cause.for_peer(3), cause.for_peer(4)), (ElectionCause::Untold, *cause));
         }
     }

@@ -12,16 +12,15 @@ use std::{sync::Arc, time::Duration};
 
 use futures_util::FutureExt as _;
 use mainstay_failure_detector::Level;
-use mainstay_storage::Storage;
+use mainstay_replica::versions::FAULT_REPORTS_SINCE;
 use mainstay_world::{self as world, Instant, whole_ms};
 use openraft::{ServerState, async_runtime::WatchReceiver as _};
-use tokio::sync::watch;
 
 use crate::{
-    apply::RaftHandle,
     leader::KnownLeader,
     leadership::{election_history::ElectionHistory, failure_detection::PeerMonitor},
     log::disk_space::DiskSpace,
+    node_handle::NodeHandle,
     peer::{
         message::{
             DiskPressure, Election, FaultReport, HeartbeatRequest, PeerRequest, PeerResponse,
@@ -29,7 +28,6 @@ use crate::{
         peers::Peers,
     },
     quorum::has_quorum,
-    versions::FAULT_REPORTS_SINCE,
 };
 
 /// The time limit for the response to a heartbeat.
@@ -39,26 +37,23 @@ const RESPONSE_DEADLINE: Duration = Duration::from_millis(500);
 const REPORT_FOR: Duration = Duration::from_secs(2);
 
 pub(crate) struct HeartbeatTask {
-    pub(crate) peers: Peers,
-    pub(crate) raft: RaftHandle,
-    pub(crate) storage: Storage,
+    pub(crate) node: NodeHandle,
     pub(crate) disk_space: DiskSpace,
     pub(crate) detector: PeerMonitor,
     pub(crate) elections: ElectionHistory,
-    pub(crate) leadership: watch::Receiver<KnownLeader>,
     pub(crate) period: Duration,
 }
 
 impl HeartbeatTask {
     /// Sends heartbeats for as long as the node can vote.
     pub(crate) async fn run(self) {
-        let failure = self.storage.failure();
-        let server = self.raft.server_metrics();
+        let failure = self.node.storage.failure();
+        let server = self.node.raft.server_metrics();
         let mut sequence = 0;
         let mut won: Option<(u64, Instant)> = None;
         let mut next = Instant::now();
         while failure.borrow().is_none() {
-            let leadership = *self.leadership.borrow();
+            let leadership = *self.node.leadership.borrow();
             // Reported by the winner even if it has lost leadership since: no other node knows the
             // cause.
             let newest = self.elections.newest_won();
@@ -73,12 +68,12 @@ impl HeartbeatTask {
             sequence += 1;
             let faults = FaultReport {
                 disk_pressure: self.disk_pressure(leadership),
-                unheard: self.peers.unheard_voters(),
+                unheard: self.node.peers.unheard_voters(),
             };
             self.beat(self.heartbeat(sequence, leadership, reported), faults);
             if server.borrow_watched().state == ServerState::Leader {
                 // Skipped if openraft's queue is full: the heartbeats above must not wait for it.
-                let _queued = self.raft.trigger().heartbeat().now_or_never();
+                let _queued = self.node.raft.trigger().heartbeat().now_or_never();
             }
             // Keeps the period on average, without catching up after a pause.
             next = world::aligned((next + self.period).max(Instant::now()), self.period);
@@ -92,7 +87,7 @@ impl HeartbeatTask {
         leadership: KnownLeader,
         election: Option<Election>,
     ) -> HeartbeatRequest {
-        let metrics = self.raft.data_metrics();
+        let metrics = self.node.raft.data_metrics();
         let last = metrics
             .borrow_watched()
             .last_log
@@ -102,7 +97,7 @@ impl HeartbeatTask {
             incarnation: self.detector.incarnation(),
             sequence,
             period_ms: whole_ms(self.period),
-            oldest_sync_ms: self.storage.progress().oldest_unfinished.map_or(0, whole_ms),
+            oldest_sync_ms: self.node.storage.progress().oldest_unfinished.map_or(0, whole_ms),
             lag_ms: whole_ms(self.detector.own_health().scheduling_lag),
             term: leadership.term,
             leads: leadership.leads,
@@ -113,7 +108,8 @@ impl HeartbeatTask {
 
     /// Checks the space on this node's disk, and on those of the others as they report it.
     fn disk_pressure(&self, leadership: KnownLeader) -> DiskPressure {
-        let Self { peers: Peers { node_id, membership, .. }, disk_space, detector, .. } = self;
+        let Self { node, disk_space, detector, .. } = self;
+        let Peers { node_id, membership, .. } = &node.peers;
         let is_own_nearly_full = disk_space.is_nearly_full();
         let is_nearly_full = |id| {
             if id == *node_id {
@@ -134,11 +130,11 @@ impl HeartbeatTask {
     }
 
     fn beat(&self, beat: HeartbeatRequest, faults: FaultReport) {
-        let links = self.peers.links.all();
+        let links = self.node.peers.links.all();
         self.detector.count_sent(links.len());
         for link in links {
             let mut beat = beat.clone();
-            let protocol = self.peers.links.peer_versions().protocol(link.node_id);
+            let protocol = self.node.peers.links.peer_versions().protocol(link.node_id);
             if let Some(election) = &mut beat.election {
                 election.cause = election.cause.for_peer(protocol);
             }

@@ -6,19 +6,18 @@
 use std::{sync::Arc, time::Duration};
 
 use mainstay_failure_detector::OwnHealth;
-use mainstay_storage::Storage;
+use mainstay_replica::versions::FAULT_REPORTS_SINCE;
 use mainstay_world::{Instant, whole_ms};
 use openraft::async_runtime::WatchReceiver as _;
 
 use crate::{
-    apply::RaftHandle,
     leadership::{
         failure_detection::{PeerMonitor, STALL_BUDGET_MIN, stall_budget},
         partial_partition::PartialPartitionDetector,
     },
     log::disk_space::DiskSpace,
-    peer::{message::ElectionCause, peers::Peers},
-    versions::FAULT_REPORTS_SINCE,
+    node_handle::NodeHandle,
+    peer::message::ElectionCause,
 };
 
 /// A node whose timers are delayed by more than this does not campaign.
@@ -32,9 +31,7 @@ const LAG_AT_REST: Duration = Duration::from_millis(10);
 
 /// The facts about this node's own state.
 pub(crate) struct LocalHealth {
-    peers: Peers,
-    raft: RaftHandle,
-    storage: Storage,
+    node: NodeHandle,
     disk_space: DiskSpace,
     detector: PeerMonitor,
     lease: Duration,
@@ -45,16 +42,14 @@ pub(crate) struct LocalHealth {
 
 impl LocalHealth {
     pub(crate) fn new(
-        peers: Peers,
-        raft: RaftHandle,
-        storage: Storage,
+        node: NodeHandle,
         disk_space: DiskSpace,
         detector: PeerMonitor,
         lease: Duration,
     ) -> Self {
         let (lag, origin, partition) =
             (TimerLag::default(), Instant::now(), PartialPartitionDetector::new(lease));
-        Self { peers, raft, storage, disk_space, detector, lease, lag, origin, partition }
+        Self { node, disk_space, detector, lease, lag, origin, partition }
     }
 
     /// Whether this node's disk is nearly full.
@@ -75,14 +70,14 @@ impl LocalHealth {
 
     /// Whether no write waits for the disk, and timers fire on time.
     pub(crate) fn is_at_rest(&self) -> bool {
-        self.lag.recent < LAG_AT_REST && self.storage.progress().oldest_unfinished.is_none()
+        self.lag.recent < LAG_AT_REST && self.node.storage.progress().oldest_unfinished.is_none()
     }
 
     /// Whether it may campaign.
     pub(crate) fn is_healthy(&self) -> bool {
         let oldest = self.oldest_sync();
         // Compared with the minimum first, since the budget itself is costly to compute.
-        let slow = oldest * 2 >= STALL_BUDGET_MIN && oldest * 2 >= stall_budget(&self.storage);
+        let slow = oldest * 2 >= STALL_BUDGET_MIN && oldest * 2 >= stall_budget(&self.node.storage);
         !slow && self.lag.recent < LAG_UNHEALTHY
     }
 
@@ -93,7 +88,7 @@ impl LocalHealth {
         }
         let oldest = self.oldest_sync();
         if oldest >= STALL_BUDGET_MIN {
-            let budget = stall_budget(&self.storage);
+            let budget = stall_budget(&self.node.storage);
             if oldest >= budget {
                 return Some(ElectionCause::Stall {
                     oldest_sync_ms: whole_ms(oldest),
@@ -106,7 +101,7 @@ impl LocalHealth {
         }
         // Followers may still hear it and not replace it, while their responses arrive too late for
         // it to commit anything.
-        let metrics = self.raft.data_metrics();
+        let metrics = self.node.raft.data_metrics();
         let acked = metrics.borrow_watched().last_quorum_acked.map(|acked| acked.0);
         let quorum_age = acked.map_or(Duration::ZERO, |acked| acked.elapsed());
         if !alone && quorum_age >= 2 * self.lease {
@@ -115,13 +110,13 @@ impl LocalHealth {
         if self.disk_space.is_nearly_full() {
             return Some(ElectionCause::DiskFull);
         }
-        let voters = self.peers.unheard_voters();
+        let voters = self.node.peers.unheard_voters();
         let others = self.detector.all_peer_health();
-        let membership = Arc::clone(&self.peers.membership.borrow());
+        let membership = Arc::clone(&self.node.peers.membership.borrow());
         // Older versions do not report whom they hear.
         let reports = |id| {
             membership.voter_ids().any(|voter| voter == id)
-                && self.peers.links.peer_versions().speaks(id, FAULT_REPORTS_SINCE)
+                && self.node.peers.links.peer_versions().speaks(id, FAULT_REPORTS_SINCE)
         };
         let by_others = others
             .iter()
@@ -132,7 +127,7 @@ impl LocalHealth {
     }
 
     fn oldest_sync(&self) -> Duration {
-        self.storage.progress().oldest_unfinished.unwrap_or_default()
+        self.node.storage.progress().oldest_unfinished.unwrap_or_default()
     }
 }
 

@@ -10,13 +10,11 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
-use mainstay_storage::Storage;
-use mainstay_world::{self as world, Buggify, Instant};
-use tokio::sync::watch;
+use mainstay_replica::{damage::DamageReports, versions::PLACEMENT_SINCE};
+use mainstay_world::{self as world, Instant, NodeEvent};
 use tracing::{info, warn};
 
 use crate::{
-    damage::DamageReports,
     leader::KnownLeader,
     leadership::{
         election_history::ElectionHistory,
@@ -25,11 +23,8 @@ use crate::{
         slowness::{INTERVAL, IntervalSamples, SlownessDetector},
         transfer::LeaderTransfer,
     },
-    peer::{
-        message::{ElectionCause, PeerRequest, PlacementReport, SlowPart, Slowness},
-        peers::Peers,
-    },
-    versions::PLACEMENT_SINCE,
+    node_handle::NodeHandle,
+    peer::message::{ElectionCause, PeerRequest, PlacementReport, SlowPart, Slowness},
 };
 
 /// The time limit for the response to a report.
@@ -49,14 +44,11 @@ const SLOW_RETRY: Duration = Duration::from_secs(15);
 const OPERATOR_HOLD: Duration = Duration::from_secs(15 * 60);
 
 pub(crate) struct PlacementTask {
-    pub(crate) peers: Peers,
-    pub(crate) storage: Storage,
+    pub(crate) node: NodeHandle,
     pub(crate) damage: DamageReports,
     pub(crate) detector: PeerMonitor,
     pub(crate) elections: ElectionHistory,
-    pub(crate) leadership: watch::Receiver<KnownLeader>,
     pub(crate) transfer: LeaderTransfer,
-    pub(crate) buggify: Buggify,
     /// The zone in which this node wants the leader, or empty.
     pub(crate) preferred_zone: String,
 }
@@ -78,7 +70,7 @@ impl PlacementTask {
     /// Runs until the node stops.
     pub(crate) async fn run(self) {
         let now = Instant::now();
-        let mut leadership = self.leadership.clone();
+        let mut leadership = self.node.leadership.clone();
         let mut placement = PlacementLoop {
             task: self,
             origin: now,
@@ -113,20 +105,28 @@ impl PlacementLoop {
         if seen.term != self.term.0 {
             self.term = (seen.term, Instant::now());
         }
-        if let Some(leader) = seen.leader {
+        // A founder learns of its leader before it has the members, and so their zones.
+        let is_known = |id: &u64| self.task.node.peers.membership.borrow().get_node(id).is_some();
+        if let Some(leader) = seen.leader.filter(is_known) {
             self.zone.follow_leader(self.origin.elapsed(), self.is_in_preferred_zone(leader));
         }
     }
 
     fn is_in_preferred_zone(&self, id: u64) -> bool {
         let zone = &self.task.preferred_zone;
-        let membership = self.task.peers.membership.borrow();
+        let membership = self.task.node.peers.membership.borrow();
         !zone.is_empty() && membership.get_node(&id).is_some_and(|record| record.zone == *zone)
     }
 
     /// Ends an interval, and returns this node's report.
     fn measure(&mut self) -> PlacementReport {
-        let PlacementTask { peers, storage, damage, detector, preferred_zone, .. } = &self.task;
+        let PlacementTask {
+            node: NodeHandle { peers, storage, .. },
+            damage,
+            detector,
+            preferred_zone,
+            ..
+        } = &self.task;
         let membership = Arc::clone(&peers.membership.borrow());
         let is_voter = |id| membership.voter_ids().any(|voter| voter == id);
         let links = peers.links.all().into_iter().filter(|link| is_voter(link.node_id));
@@ -151,7 +151,7 @@ impl PlacementLoop {
     }
 
     async fn send(&self, report: PlacementReport) {
-        let (links, call) = (&self.task.peers.links, PeerRequest::Placement(report));
+        let (links, call) = (&self.task.node.peers.links, PeerRequest::Placement(report));
         let mut peers = links.all();
         peers.retain(|link| links.peer_versions().speaks(link.node_id, PLACEMENT_SINCE));
         // The next report replaces one that is lost.
@@ -173,7 +173,7 @@ impl PlacementLoop {
         } else if let Some(to) = chosen
             && (cause != ElectionCause::Operator || led_for >= OPERATOR_HOLD)
         {
-            self.task.buggify.note("leadership.returns", || [to]);
+            self.task.node.buggify.note(|| NodeEvent::LeadershipReturns { to });
             if !self.hand_over(Some(to), ElectionCause::PreferredZone).await {
                 self.zone.back_off(self.origin.elapsed());
             }
@@ -201,7 +201,13 @@ impl PlacementLoop {
 
     /// The voters of the preferred zone that could take over from this leader outside of it.
     fn ready_in_zone(&self) -> Vec<(u64, Continuity)> {
-        let PlacementTask { peers, detector, transfer, preferred_zone, .. } = &self.task;
+        let PlacementTask {
+            node: NodeHandle { peers, .. },
+            detector,
+            transfer,
+            preferred_zone,
+            ..
+        } = &self.task;
         if preferred_zone.is_empty() || self.is_in_preferred_zone(peers.node_id) {
             return Vec::new();
         }

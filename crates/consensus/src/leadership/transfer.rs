@@ -16,26 +16,25 @@ use std::{
 };
 
 use mainstay_failure_detector::Level;
-use mainstay_storage::Storage;
-use mainstay_world::{self as world, Buggify, Instant};
+use mainstay_world::{self as world, Instant, planted};
 use openraft::async_runtime::WatchReceiver as _;
-use tokio::sync::{Mutex as AsyncMutex, watch};
+use tokio::sync::Mutex as AsyncMutex;
 use tracing::{info, warn};
 
 use crate::{
-    apply::RaftHandle,
-    leader::KnownLeader,
-    leadership::failure_detection::{PeerHealth, PeerMonitor, stall_budget},
+    leadership::{
+        failure_detection::{PeerHealth, PeerMonitor, stall_budget},
+        option_exchange::KnownOptions,
+    },
     log::disk_space::DiskSpace,
+    node_handle::NodeHandle,
     peer::{
         message::{
             CompletedLeaderTransfer, ElectionCause, HandOverError, PeerRequest, PeerResponse,
         },
-        peers::Peers,
         raft_network::TransferCause,
     },
     propose::batcher::ProposalQueue,
-    sabotage,
 };
 
 /// The longest time for which proposals are held while the target catches up.
@@ -44,21 +43,29 @@ pub(crate) const HELD_MAX: Duration = Duration::from_millis(100);
 /// A voter that is behind by more entries than this is refused without waiting.
 const LAG_ENTRIES_MAX: u64 = 10_000;
 
+/// Why a voter is not fit to lead.
+#[derive(Debug, thiserror::Error)]
+enum Unfit {
+    #[error("it is not heard")]
+    NotHeard,
+    #[error("it has not said how it is")]
+    NoReport,
+    #[error("its disk is slow, its oldest sync is {ms} ms old")]
+    SlowDisk { ms: u128 },
+}
+
 /// Transfers leadership; shared by all tasks that may need to.
 #[derive(Clone)]
 pub(crate) struct LeaderTransfer(Arc<LeaderTransferState>);
 
 /// The dependencies of a hand-over.
 pub(crate) struct LeaderTransferContext {
-    pub(crate) peers: Peers,
-    pub(crate) raft: RaftHandle,
-    pub(crate) storage: Storage,
+    pub(crate) node: NodeHandle,
     pub(crate) disk_space: DiskSpace,
     pub(crate) detector: PeerMonitor,
-    pub(crate) leadership: watch::Receiver<KnownLeader>,
     pub(crate) proposals: ProposalQueue,
     pub(crate) cause: TransferCause,
-    pub(crate) buggify: Buggify,
+    pub(crate) options: KnownOptions,
 }
 
 struct LeaderTransferState {
@@ -110,12 +117,13 @@ impl LeaderTransfer {
     /// The voter that would take over now. Only the leader knows how far the others lag, so a
     /// follower checks the rest.
     pub(crate) async fn dry_run(&self, to: Option<u64>, leader: u64) -> Result<u64, HandOverError> {
-        let peers = &self.0.context.peers;
+        let peers = &self.0.context.node.peers;
         let voters: Vec<_> = peers.membership.borrow().voter_ids().collect();
         let check = |id| async move {
-            self.check_speed(id)?;
+            self.check_stays(id)?;
             if id != peers.node_id {
-                self.health(id).map_err(|why| HandOverError::NotHealthy { id, why })?;
+                self.health(id)
+                    .map_err(|why| HandOverError::NotHealthy { id, why: why.to_string() })?;
                 self.ping(id).await?;
             }
             Ok(id)
@@ -145,14 +153,14 @@ impl LeaderTransfer {
         let context = &self.0.context;
         let _guard = self.0.lock.try_lock().map_err(|_taken| HandOverError::Busy)?;
         let start = Instant::now();
-        let before = *context.leadership.borrow();
+        let before = *context.node.leadership.borrow();
         if !before.leads {
             return Err(HandOverError::NoLeader);
         }
         let wanted = match to {
             Some(id) => {
                 let id = self.check(id)?;
-                sabotage::check_target(&context.buggify, self.ping(id)).await?;
+                self.ping(id).await?;
                 id
             }
             None => self.best_responsive_candidate(cause).await?,
@@ -162,20 +170,19 @@ impl LeaderTransfer {
         let Ok(held) = world::timeout(HELD_MAX, context.proposals.hold()).await else {
             return Err(HandOverError::Lagging { id: wanted, behind: self.behind(wanted) });
         };
-        let caught_up = self.caught_up(wanted, held_until);
-        sabotage::check_target(&context.buggify, caught_up).await?;
+        self.caught_up(wanted, held_until).await?;
         *context.cause.lock().unwrap_or_else(PoisonError::into_inner) = cause;
-        if context.raft.trigger().transfer_leader(wanted).await.is_err() {
+        if context.node.raft.trigger().transfer_leader(wanted).await.is_err() {
             return Err(HandOverError::ShuttingDown);
         }
-        let mut leadership = context.leadership.clone();
+        let mut leadership = context.node.leadership.clone();
         let left = deadline.since(Instant::now());
         let next = leadership.wait_for(|now| now.term > before.term && now.leader.is_some());
         let next = world::timeout(left, next).await;
         drop(held);
         match next {
             Ok(Ok(next)) => Ok(CompletedLeaderTransfer {
-                from: context.peers.node_id,
+                from: context.node.peers.node_id,
                 wanted,
                 leader: next.leader.unwrap_or(wanted),
                 term: next.term,
@@ -188,8 +195,8 @@ impl LeaderTransfer {
     /// Checks the target that an operator requested.
     fn check(&self, id: u64) -> Result<u64, HandOverError> {
         let context = &self.0.context;
-        let membership = Arc::clone(&context.peers.membership.borrow());
-        if id == context.peers.node_id {
+        let membership = Arc::clone(&context.node.peers.membership.borrow());
+        if id == context.node.peers.node_id {
             return Err(HandOverError::AlreadyLeads { id });
         }
         if membership.get_node(&id).is_none() {
@@ -198,25 +205,35 @@ impl LeaderTransfer {
         if !membership.voter_ids().any(|voter| voter == id) {
             return Err(HandOverError::NotAVoter { id });
         }
-        let peer_health = self.health(id).map_err(|why| HandOverError::NotHealthy { id, why })?;
+        let peer_health = self
+            .health(id)
+            .map_err(|why| HandOverError::NotHealthy { id, why: why.to_string() })?;
         if peer_health.faults.disk_pressure.is_nearly_full && !context.disk_space.is_nearly_full() {
             let why = "its disk is nearly full".to_owned();
             return Err(HandOverError::NotHealthy { id, why });
         }
-        self.check_speed(id)?;
+        self.check_stays(id)?;
         match self.behind(id) {
             behind if behind > LAG_ENTRIES_MAX => Err(HandOverError::Lagging { id, behind }),
             _ => Ok(id),
         }
     }
 
-    /// Refuses a slow target, which would hand over again.
-    fn check_speed(&self, id: u64) -> Result<(), HandOverError> {
-        if self.0.context.detector.placement_reports().is_slow(id) {
-            let why = "its disk or its links have become much slower than its peers'".to_owned();
-            return Err(HandOverError::NotHealthy { id, why });
-        }
-        Ok(())
+    /// Refuses a target that would hand over again.
+    fn check_stays(&self, id: u64) -> Result<(), HandOverError> {
+        let why = if self.0.context.detector.placement_reports().is_slow(id) {
+            "its disk or its links have become much slower than its peers'"
+        } else if !self.can_follow_rules(id) {
+            "its options do not suffice for the archive in use, see mainstay dr pair"
+        } else {
+            return Ok(());
+        };
+        Err(HandOverError::NotHealthy { id, why: why.to_owned() })
+    }
+
+    /// Whether nothing is known that keeps a voter from following the stored rules.
+    pub(crate) fn can_follow_rules(&self, id: u64) -> bool {
+        self.0.context.options.obstacle(id).is_none()
     }
 
     /// The most suitable voter that responds now; one that is stopping does not.
@@ -229,33 +246,38 @@ impl LeaderTransfer {
         Err(HandOverError::NoCandidate)
     }
 
-    /// The healthy voters: first those with space on their disks, then those that are not slow,
-    /// then those with the longest log, then those with the fastest disk. Voters with the same fault
-    /// as this leader are left out, and if the hand-over can wait, those with any fault.
+    /// The healthy voters: first those that can follow the stored rules, then those with space on
+    /// their disks, those that are not slow, with the longest log, and with the fastest disk.
+    /// Voters with the same fault as this leader are left out, and if the hand-over can wait, those
+    /// with any fault.
     pub(crate) fn candidates(&self, cause: ElectionCause) -> Vec<u64> {
         let context = &self.0.context;
-        let membership = Arc::clone(&context.peers.membership.borrow());
+        let membership = Arc::clone(&context.node.peers.membership.borrow());
         let mut voters: Vec<_> = membership
             .voter_ids()
-            .filter(|id| *id != context.peers.node_id)
+            .filter(|id| *id != context.node.peers.node_id)
             .filter_map(|id| {
                 let peer_health = self.health(id).ok()?;
                 let behind = self.behind(id);
                 let is_nearly_full = peer_health.faults.disk_pressure.is_nearly_full;
                 let is_slow = context.detector.placement_reports().is_slow(id);
+                let is_unable = !self.can_follow_rules(id);
                 let helps = match cause {
+                    ElectionCause::Options => !is_unable && context.options.of(id).is_some(),
+                    ElectionCause::Operator => !is_unable,
                     ElectionCause::DiskFull => !is_nearly_full,
                     ElectionCause::Unheard { voters } => peer_health.faults.unheard < voters,
                     ElectionCause::SlowDisk
                     | ElectionCause::SlowLinks
                     | ElectionCause::PreferredZone => {
                         let hears_as_many =
-                            peer_health.faults.unheard <= context.peers.unheard_voters();
-                        !is_nearly_full && !is_slow && hears_as_many
+                            peer_health.faults.unheard <= context.node.peers.unheard_voters();
+                        !is_unable && !is_nearly_full && !is_slow && hears_as_many
                     }
                     _ => true,
                 };
                 (helps && behind <= LAG_ENTRIES_MAX).then_some((
+                    is_unable,
                     is_nearly_full,
                     is_slow,
                     behind,
@@ -269,25 +291,26 @@ impl LeaderTransfer {
     }
 
     /// The newest heartbeat of a healthy peer, or why it is not healthy.
-    fn health(&self, id: u64) -> Result<PeerHealth, String> {
+    fn health(&self, id: u64) -> Result<PeerHealth, Unfit> {
         let context = &self.0.context;
         if context.detector.level(id) != Some(Level::Alive) {
-            return Err("it is not heard".to_owned());
+            return Err(Unfit::NotHeard);
         }
         let peer_health = context.detector.peer_health(id).filter(PeerHealth::is_recent);
-        let peer_health = peer_health.ok_or_else(|| "it has not said how it is".to_owned())?;
-        let budget = stall_budget(&context.storage);
+        let peer_health = peer_health.ok_or(Unfit::NoReport)?;
+        let budget = stall_budget(&context.node.storage);
         if peer_health.oldest_sync * 2 >= budget {
             let ms = peer_health.oldest_sync.as_millis();
-            return Err(format!("its disk is slow, its oldest sync is {ms} ms old"));
+            return Err(Unfit::SlowDisk { ms });
         }
         Ok(peer_health)
     }
 
     /// Checks that the target responds now: its last heartbeat may be 200 ms old.
     async fn ping(&self, id: u64) -> Result<(), HandOverError> {
+        planted!(self.0.context.node.buggify, TransferUnchecked, return Ok(()));
         let silent = |why: String| HandOverError::NotHealthy { id, why };
-        let link = self.0.context.peers.links.find(id);
+        let link = self.0.context.node.peers.links.find(id);
         let link = link.ok_or_else(|| silent("there is no connection to it".to_owned()))?;
         match link.control.call(&PeerRequest::Ping, HELD_MAX).await {
             Ok(PeerResponse::Heartbeat(_pong)) => Ok(()),
@@ -298,7 +321,7 @@ impl LeaderTransfer {
 
     /// The number of entries of this leader's log that a peer may lack.
     fn behind(&self, id: u64) -> u64 {
-        let metrics = self.0.context.raft.data_metrics();
+        let metrics = self.0.context.node.raft.data_metrics();
         let metrics = metrics.borrow_watched();
         let next = |id: Option<u64>| id.map_or(0, |index| index + 1);
         let last = next(metrics.last_log.as_ref().map(|last| last.index));
@@ -309,7 +332,8 @@ impl LeaderTransfer {
 
     /// Waits until the target has the whole log.
     async fn caught_up(&self, id: u64, until: Instant) -> Result<(), HandOverError> {
-        let mut metrics = self.0.context.raft.data_metrics();
+        planted!(self.0.context.node.buggify, TransferUnchecked, return Ok(()));
+        let mut metrics = self.0.context.node.raft.data_metrics();
         let caught_up = async {
             while self.behind(id) > 0 {
                 if metrics.changed().await.is_err() {

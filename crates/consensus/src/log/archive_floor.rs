@@ -18,18 +18,31 @@ struct ArchiveFloorState {
     bytes_max: u64,
     /// The last entry that is known to be in the archive.
     archived: AtomicU64,
+    /// The last entry that is to be purged soon.
+    awaited: AtomicU64,
 }
 
 impl ArchiveFloor {
     /// Keeps all entries after those in the archive, as long as they take at most `bytes_max`.
     #[must_use]
     pub fn new(bytes_max: u64) -> Self {
-        Self(Arc::new(ArchiveFloorState { bytes_max, archived: AtomicU64::new(0) }))
+        Self(Arc::new(ArchiveFloorState { bytes_max, ..ArchiveFloorState::default() }))
     }
 
     /// Notes that the archive has everything up to `index`.
     pub fn note_archived(&self, index: u64) {
         self.0.archived.fetch_max(index, Ordering::Relaxed);
+    }
+
+    /// Asks for the entries up to `index` to be archived without a delay.
+    pub(crate) fn hurry(&self, index: u64) {
+        self.0.awaited.fetch_max(index, Ordering::Relaxed);
+    }
+
+    /// Whether a repair waits for entries to be archived.
+    #[must_use]
+    pub fn is_awaited(&self) -> bool {
+        self.0.awaited.load(Ordering::Relaxed) > self.0.archived.load(Ordering::Relaxed)
     }
 
     /// The bytes of log that are kept at most.

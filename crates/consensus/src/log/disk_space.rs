@@ -85,6 +85,11 @@ impl DiskSpace {
         *self.0.space.borrow() != FreeSpaceState::Ok
     }
 
+    /// Whether no more log may be written until a snapshot covers some.
+    pub(crate) fn is_exhausted(&self) -> bool {
+        self.is_nearly_full() && self.reserve(true) == DiskReserveState::Exhausted
+    }
+
     /// What is accepted if this node leads, as of the last check.
     pub(crate) fn write_policy(&self) -> watch::Receiver<LowDiskWritePolicy> {
         self.0.write_policy.subscribe()

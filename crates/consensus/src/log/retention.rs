@@ -11,7 +11,8 @@
 //!
 //! While the disk is nearly full, a snapshot is taken as soon as it would free enough space,
 //! because much of the log is not covered or the state has shrunk, and the log that it covers is
-//! purged.
+//! purged. A member whose own disk is nearly full may have no room for the entries that lead to a
+//! smaller store, so it is made to get that store as a snapshot.
 //!
 //! When a newer format comes into force, a snapshot is taken in any case and the entries before it
 //! are purged: the next release supports only the new format and must neither find older entries in
@@ -26,18 +27,15 @@ use std::{
     time::Duration,
 };
 
-use mainstay_storage::Storage;
-use mainstay_world::{self as world, Buggify, with_causes};
+use mainstay_replica::values::snapshots::own_snapshot_bytes;
+use mainstay_world::{self as world, planted, with_causes};
 use openraft::async_runtime::WatchReceiver as _;
 use tokio::sync::Mutex;
 use tracing::{info, warn};
 
 use crate::{
-    apply::{RaftHandle, SharedStore},
     log::{archive_floor::ArchiveFloor, disk_space::DiskSpace},
-    peer::link::PeerLinks,
-    sabotage,
-    values::snapshots::own_snapshot_bytes,
+    node_handle::NodeHandle,
 };
 
 /// How often the policy is checked.
@@ -59,17 +57,21 @@ const ENTRIES_MIN: u64 = 2_000_000;
 /// the state; and this much log is kept for a member that responds and is behind.
 const SHORT_BYTES_MIN: u64 = 4 * 1024 * 1024;
 
+/// While no voter can confirm the state, the log may grow to this many times its usual size.
+const UNCONFIRMED_FACTOR: u64 = 4;
+
+/// A snapshot is due when this many value files are open only for the last one.
+const UNUSED_FILES_MAX: usize = 16;
+
 /// The longest wait until openraft reports the snapshot.
 const NOTICE_DEADLINE: Duration = Duration::from_secs(30);
 
 /// The policy's dependencies.
 pub(crate) struct RetentionTask {
-    pub(crate) raft: RaftHandle,
-    pub(crate) storage: Storage,
-    pub(crate) store: SharedStore,
-    pub(crate) links: Arc<PeerLinks>,
+    pub(crate) node: NodeHandle,
     pub(crate) disk_space: DiskSpace,
-    pub(crate) buggify: Buggify,
+    /// Whether the member with this id reports that its disk is nearly full.
+    pub(crate) is_member_full: Box<dyn Fn(u64) -> bool + Send + Sync>,
     /// Log up to this size is always kept.
     pub(crate) log_bytes_min: u64,
     /// What is kept because the archive does not have it yet.
@@ -88,7 +90,7 @@ pub(crate) struct LogRetention {
 impl LogRetention {
     /// Starts the policy.
     pub(crate) fn start(task: RetentionTask) -> Arc<Self> {
-        let snapshot_bytes = task.storage.snapshot().map_or(0, |info| info.bytes);
+        let snapshot_bytes = task.node.storage.snapshot().map_or(0, |info| info.bytes);
         let snapshot_state_bytes = AtomicU64::new(snapshot_bytes);
         let retention =
             Arc::new(Self { task, snapshot_state_bytes, one_at_a_time: Mutex::default() });
@@ -98,16 +100,40 @@ impl LogRetention {
 
     /// Runs the periodic checks until the node stops.
     async fn run(self: Arc<Self>) {
+        // The largest size of the store since a member is full, and the end of the log a check ago.
+        let (mut largest, mut earlier_end) = (0, 0);
         loop {
             world::sleep_aligned(INTERVAL).await;
-            if self.is_snapshot_due()
+            if self.task.node.store.damage().loss().is_some() {
+                continue;
+            }
+            let bytes = self.task.node.store.read(|store| store.space().bytes);
+            let matched = self.matched_by_full_members();
+            largest = matched.map_or(0, |_index| largest.max(bytes));
+            let has_shrunk =
+                matched.is_some_and(|index| index < earlier_end) && frees_enough(0, largest, bytes);
+            earlier_end = self.task.node.storage.last().map_or(0, |last| last.index);
+            if (has_shrunk || self.is_snapshot_due())
                 && let Err(error) = self.take_snapshot().await
             {
                 warn!(error = %with_causes(&error), "no snapshot could be taken; the log is kept");
                 world::sleep(PAUSE_AFTER_FAILURE).await;
             }
-            self.purge().await;
+            self.purge(has_shrunk).await;
+            if has_shrunk {
+                largest = bytes;
+            }
         }
+    }
+
+    /// The last entry that all members with a nearly full disk have; `None` unless this node leads
+    /// such a member.
+    fn matched_by_full_members(&self) -> Option<u64> {
+        let metrics = self.task.node.raft.data_metrics();
+        let replication = metrics.borrow_watched().replication.clone();
+        let full =
+            replication.into_iter().flatten().filter(|(id, _)| (self.task.is_member_full)(*id));
+        full.map(|(_id, matched)| matched.map_or(0, |it| it.index)).min()
     }
 
     /// Takes a snapshot of everything applied; its last log index.
@@ -116,9 +142,10 @@ impl LogRetention {
     /// The error of the disk, or the node is stopping.
     pub(crate) async fn take_snapshot(&self) -> io::Result<u64> {
         let _guard = self.one_at_a_time.lock().await;
-        let state_bytes = self.task.store.read(own_snapshot_bytes);
+        let state_bytes = self.task.node.store.read(own_snapshot_bytes);
         let work = self
             .task
+            .node
             .raft
             .with_state_machine(|machine| {
                 let work = machine.begin_snapshot();
@@ -128,8 +155,8 @@ impl LogRetention {
             .map_err(io::Error::other)?;
         let index = work?.write().await?;
         self.snapshot_state_bytes.store(state_bytes, Ordering::Relaxed);
-        self.task.raft.trigger().snapshot().await.map_err(io::Error::other)?;
-        let mut metrics = self.task.raft.data_metrics();
+        self.task.node.raft.trigger().snapshot().await.map_err(io::Error::other)?;
+        let mut metrics = self.task.node.raft.data_metrics();
         let noticed = world::timeout(NOTICE_DEADLINE, async {
             // openraft does not report a snapshot that covers no entry.
             while metrics.borrow_watched().snapshot.map_or(0, |last| last.index) < index {
@@ -146,27 +173,41 @@ impl LogRetention {
     }
 
     fn is_snapshot_due(&self) -> bool {
-        if self.task.store.read(|store| store.fill_progress().is_some()) {
+        if self.task.node.store.read(|store| store.fill_progress().is_some()) {
             return false;
         }
-        let since =
-            self.task.storage.snapshot().and_then(|info| info.last).map_or(0, |last| last.index);
+        let since = self
+            .task
+            .node
+            .storage
+            .snapshot()
+            .and_then(|info| info.last)
+            .map_or(0, |last| last.index);
         let (state_bytes, versions) =
-            self.task.store.read(|store| (own_snapshot_bytes(store), store.version_count()));
+            self.task.node.store.read(|store| (own_snapshot_bytes(store), store.version_count()));
         let log_bytes =
-            self.task.storage.bytes_since(since) + self.unused_bytes(since, state_bytes);
-        let entries = self.task.storage.last().map_or(0, |last| last.index.saturating_sub(since));
+            self.task.node.storage.bytes_since(since) + self.unused_bytes(since, state_bytes);
+        let entries =
+            self.task.node.storage.last().map_or(0, |last| last.index.saturating_sub(since));
         let before = self.snapshot_state_bytes.load(Ordering::Relaxed);
-        since < self.task.store.old_format_upto()
-            || log_bytes > self.task.storage.log_bytes_between_snapshots(state_bytes)
-            || entries > ENTRIES_MIN.max(versions)
+        // The snapshot of a wrong store would outlast a restart, and be sent to others.
+        let factor = if self.task.node.store.agreement().awaits_confirmation() {
+            UNCONFIRMED_FACTOR
+        } else {
+            1
+        };
+        since < self.task.node.store.old_format_upto()
+            || log_bytes / factor > self.task.node.storage.log_bytes_between_snapshots(state_bytes)
+            || entries / factor > ENTRIES_MIN.max(versions)
+            || self.unused_bytes(since, state_bytes) > 0
+                && self.task.node.storage.unused_value_files() >= UNUSED_FILES_MAX
             || self.task.disk_space.is_nearly_full() && frees_enough(log_bytes, before, state_bytes)
     }
 
     /// What a snapshot would free besides log: unused value files, and a last snapshot that is much
     /// larger because its values have been moved out since.
     fn unused_bytes(&self, since: u64, state_bytes: u64) -> u64 {
-        let RetentionTask { store, storage, .. } = &self.task;
+        let NodeHandle { store, storage, .. } = &self.task.node;
         // The last snapshot was received and not installed; no own one can replace it yet.
         if *store.applied_index().borrow() < since {
             return 0;
@@ -179,13 +220,13 @@ impl LogRetention {
     /// The last entry that every responding member has, or will have once the snapshot in flight to
     /// it is installed; `None` if there is no such member.
     pub(crate) fn needed(&self) -> Option<u64> {
-        let metrics = self.task.raft.data_metrics();
+        let metrics = self.task.node.raft.data_metrics();
         let metrics = metrics.borrow_watched();
         let matched = metrics.replication.iter().flatten().filter_map(|(id, matched)| {
-            let responds = self.task.links.is_healthy(*id);
+            let responds = self.task.node.peers.links.is_healthy(*id);
             matched.as_ref().filter(|_matched| responds).map(|matched| matched.index)
         });
-        matched.chain(self.task.links.snapshots_in_flight()).min()
+        matched.chain(self.task.node.peers.links.snapshots_in_flight()).min()
     }
 
     /// Entries up to this index are never kept for the archive: they exceed its byte limit.
@@ -193,39 +234,53 @@ impl LogRetention {
         let kept = self.task.archive_floor.bytes_max();
         let kept =
             if self.task.disk_space.is_nearly_full() { kept.min(SHORT_BYTES_MIN) } else { kept };
-        self.task.storage.index_at_bytes_from_end(kept).unwrap_or(0)
+        self.task.node.storage.index_at_bytes_from_end(kept).unwrap_or(0)
     }
 
-    async fn purge(&self) {
+    async fn purge(&self, keeps_nothing: bool) {
         let (state_bytes, sent_bytes) =
-            self.task.store.read(|store| (own_snapshot_bytes(store), store.space().bytes));
-        let (keep, keep_for_peers) = if self.task.disk_space.is_nearly_full() {
+            self.task.node.store.read(|store| (own_snapshot_bytes(store), store.space().bytes));
+        let (keep, keep_for_peers) = if keeps_nothing {
+            (0, 0)
+        } else if self.task.disk_space.is_nearly_full() {
             (0, SHORT_BYTES_MIN)
         } else {
             let keep = self.task.log_bytes_min.max(state_bytes / 2);
             // A member that is further behind is sent the cold values, too.
             (keep, keep.max(sent_bytes / 2).saturating_mul(KEPT_FOR_PEERS))
         };
-        let Some(snapshot) = self.task.storage.snapshot().and_then(|info| info.last) else {
+        let Some(snapshot) = self.task.node.storage.snapshot().and_then(|info| info.last) else {
             return;
         };
-        let by_size = self.task.storage.index_at_bytes_from_end(keep).unwrap_or(0);
-        let upto = by_size.max(self.task.store.old_format_upto());
-        let longest = self.task.storage.index_at_bytes_from_end(keep_for_peers);
-        let longest = sabotage::oldest_kept(&self.task.buggify, longest);
+        // openraft ignores a received snapshot whose entries it has, but the file is the newest.
+        let is_applied = *self.task.node.store.applied_index().borrow() >= snapshot.index;
+        if is_applied && self.snapshot_known_to_raft() < snapshot.index {
+            let _ = self.task.node.raft.trigger().snapshot().await;
+        }
+        let by_size = self.task.node.storage.index_at_bytes_from_end(keep).unwrap_or(0);
+        let upto = by_size.max(self.task.node.store.old_format_upto());
+        let mut longest = self.task.node.storage.index_at_bytes_from_end(keep_for_peers);
+        planted!(self.task.node.buggify, KeepLogForSlowMember, longest = None);
         let upto = purge_upto(upto.min(snapshot.index), self.needed(), longest.unwrap_or(0));
         let upto = purge_upto(upto, self.task.archive_floor.archived(), self.longest_for_archive());
         self.purge_now(upto).await;
     }
 
+    fn snapshot_known_to_raft(&self) -> u64 {
+        self.task.node.raft.data_metrics().borrow_watched().snapshot.map_or(0, |last| last.index)
+    }
+
     /// Purges the log up to an entry that a snapshot covers, whoever still needs it.
     pub(crate) async fn purge_now(&self, upto: u64) {
-        let purged = self.task.storage.purged().map_or(0, |purged| purged.index);
+        // openraft purges no further. It would go on sending the entries in between, on streams that
+        // are ended at once, and so replicate nothing.
+        let upto = upto.min(self.snapshot_known_to_raft());
+        let purged = self.task.node.storage.purged().map_or(0, |purged| purged.index);
         if upto > purged {
             // If openraft has stopped, that is reported elsewhere.
-            let _ = self.task.raft.trigger().purge_log(upto).await;
+            let _ = self.task.node.raft.trigger().purge_log(upto).await;
             // openraft waits for the streams that may still send these entries.
-            self.task.links.force_purge(upto);
+            self.task.node.peers.links.force_purge(upto);
         }
     }
 }

@@ -15,28 +15,22 @@ use std::{
 };
 
 use mainstay_failure_detector::Level;
-use mainstay_storage::Storage;
-use mainstay_world::{self as world, Buggify, Instant};
+use mainstay_world::{self as world, Instant, planted};
 use openraft::async_runtime::WatchReceiver as _;
-use tokio::sync::watch;
 
 use crate::{
-    apply::{RaftHandle, SharedStore},
     leader::KnownLeader,
     leadership::failure_detection::{PeerHealth, PeerMonitor, stall_budget},
     members::{
         autopilot_history::AutopilotHistory, changes::MembershipChanger,
         learner_readiness::LearnerSample, recommendations::advise,
     },
-    peer::{
-        message::{
-            AutopilotAction, DowntimeReport, MemberOperation, MemberRequest, PeerRequest,
-            Recommendation,
-        },
-        peers::Peers,
+    node_handle::NodeHandle,
+    peer::message::{
+        AutopilotAction, DowntimeReport, MemberOperation, MemberRequest, PeerRequest,
+        Recommendation,
     },
     quorum::has_quorum,
-    sabotage,
 };
 
 /// How often learners are checked.
@@ -55,13 +49,8 @@ const REPORT_DEADLINE: Duration = Duration::from_millis(500);
 const REMINDERS_MAX: u32 = 5;
 
 pub(crate) struct Autopilot {
-    pub(crate) peers: Peers,
-    pub(crate) raft: RaftHandle,
-    pub(crate) storage: Storage,
-    pub(crate) store: SharedStore,
+    pub(crate) node: NodeHandle,
     pub(crate) detector: PeerMonitor,
-    pub(crate) leadership: watch::Receiver<KnownLeader>,
-    pub(crate) buggify: Buggify,
     pub(crate) changes: MembershipChanger,
     pub(crate) record: AutopilotHistory,
 }
@@ -69,7 +58,7 @@ pub(crate) struct Autopilot {
 impl Autopilot {
     /// Runs the periodic checks until the node stops.
     pub(crate) async fn run(self) {
-        let mut leadership = self.leadership.clone();
+        let mut leadership = self.node.leadership.clone();
         let mut next_advice = Instant::now();
         let mut led = None;
         loop {
@@ -98,7 +87,7 @@ impl Autopilot {
 
     /// Checks all members, and makes the most urgent change.
     async fn work(&self, term: u64) {
-        let membership = self.peers.membership.borrow().clone();
+        let membership = self.node.peers.membership.borrow().clone();
         if membership.get_joint_config().len() > 1 {
             return self.complete(term).await;
         }
@@ -111,7 +100,7 @@ impl Autopilot {
         let silent: BTreeSet<u64> = silent.map(|(id, _member)| *id).collect();
         let has_quorum = has_quorum(&check.view.voters, |id| !silent.contains(&id));
         let silence = self.note_silent(term, silent, has_quorum);
-        let (enabled, dead_after_ms) = self.store.read(|store| {
+        let (enabled, dead_after_ms) = self.node.store.read(|store| {
             let settings = store.settings();
             (settings.autopilot, settings.dead_after_ms)
         });
@@ -146,13 +135,16 @@ impl Autopilot {
 
     /// Continues from what the previous leader reported.
     fn take_over(&self) {
-        let heard = |id| sabotage::last_heard(&self.buggify, self.heard(id));
+        let heard = |id| {
+            planted!(self.node.buggify, CountSilenceAnew, return Some(Duration::MAX));
+            self.heard(id)
+        };
         self.record.downtimes(|downtimes, now| downtimes.take_over(now, heard));
     }
 
     /// Reminds a new leader, which may have just started, of what the previous one reported.
     fn remind(&self, now: KnownLeader) {
-        let Some(link) = now.leader.and_then(|leader| self.peers.links.find(leader)) else {
+        let Some(link) = now.leader.and_then(|leader| self.node.peers.links.find(leader)) else {
             return;
         };
         let reminder = self
@@ -181,7 +173,11 @@ impl Autopilot {
     ) -> BTreeMap<u64, Duration> {
         let (was_known, report, durations) = self.record.downtimes(|downtimes, now| {
             let was_known = !downtimes.durations().is_empty();
-            sabotage::remember_silent(&self.buggify, &mut silent, downtimes.durations());
+            planted!(
+                self.node.buggify,
+                RememberSilence,
+                silent.extend(downtimes.durations().keys())
+            );
             downtimes.check(now, term, &silent, has_quorum);
             (was_known, downtimes.report(term), downtimes.durations().clone())
         });
@@ -192,7 +188,7 @@ impl Autopilot {
     }
 
     fn broadcast(&self, silent: &BTreeSet<u64>, report: &DowntimeReport) {
-        for link in self.peers.links.all() {
+        for link in self.node.peers.links.all() {
             if silent.contains(&link.node_id) {
                 continue;
             }
@@ -206,21 +202,21 @@ impl Autopilot {
 
     /// Whether there is a learner, or a member that does not respond.
     fn needs_check(&self) -> bool {
-        let heard = |id: u64| id == self.peers.node_id || self.peers.links.is_healthy(id);
+        let heard = |id: u64| id == self.node.peers.node_id || self.node.peers.links.is_healthy(id);
         let ids: Vec<u64> =
-            self.peers.membership.borrow().nodes().map(|(id, _record)| *id).collect();
+            self.node.peers.membership.borrow().nodes().map(|(id, _record)| *id).collect();
         !self.learners().is_empty() || ids.into_iter().any(|id| !heard(id))
     }
 
     /// Completes a change that a former leader left unfinished.
     async fn complete(&self, term: u64) {
+        planted!(self.node.buggify, LeaveHalfDone, return);
         // If a change is in progress, its task completes it.
-        let guard = sabotage::lock_to_complete(&self.buggify, self.changes.try_lock());
-        let Some(guard) = guard else { return };
+        let Some(guard) = self.changes.try_lock() else { return };
         let outcome = self.changes.complete(&guard).await;
         let advice = Recommendation {
             action: AutopilotAction::Complete,
-            id: self.peers.node_id,
+            id: self.node.peers.node_id,
             name: String::new(),
             replaces: None,
             why: "a former leader left a change of voters half done".to_owned(),
@@ -230,7 +226,7 @@ impl Autopilot {
 
     /// Members without a vote.
     fn learners(&self) -> Vec<u64> {
-        let membership = self.peers.membership.borrow();
+        let membership = self.node.peers.membership.borrow();
         let voters: BTreeSet<u64> = membership.voter_ids().collect();
         let ids = membership.nodes().map(|(id, _record)| *id);
         ids.filter(|id| !voters.contains(id)).collect()
@@ -242,7 +238,7 @@ impl Autopilot {
         let checks: Vec<LearnerSample>;
         let end;
         {
-            let metrics = self.raft.data_metrics();
+            let metrics = self.node.raft.data_metrics();
             let metrics = metrics.borrow_watched();
             end = metrics.last_log.as_ref().map_or(0, |last| last.index);
             let matched = |id: u64| {
@@ -268,7 +264,7 @@ impl Autopilot {
         let Some(peer_health) = peer_health else {
             return Some("it has not said how it is".to_owned());
         };
-        let budget = stall_budget(&self.storage);
+        let budget = stall_budget(&self.node.storage);
         (peer_health.oldest_sync >= budget).then(|| {
             let (oldest, budget) = (peer_health.oldest_sync.as_millis(), budget.as_millis());
             format!("its disk hangs: its oldest sync is {oldest} ms old, and {budget} is allowed")

@@ -15,19 +15,16 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use mainstay_storage::Storage;
-use mainstay_world::{self as world, Buggify, Instant};
+use mainstay_world::{self as world, Instant, planted};
 use openraft::{
     ChangeMembers,
     errors::{ClientWriteError, RaftError},
     raft::Precondition,
 };
-use tokio::sync::{Mutex as AsyncMutex, MutexGuard as AsyncMutexGuard, watch};
+use tokio::sync::{Mutex as AsyncMutex, MutexGuard as AsyncMutexGuard};
 use tracing::{info, warn};
 
 use crate::{
-    apply::{RaftHandle, SharedStore},
-    leader::KnownLeader,
     leadership::transfer::LeaderTransfer,
     members::{
         learner_readiness::LearnerReadiness,
@@ -37,6 +34,7 @@ use crate::{
             reservations::{claimable, reserved},
         },
     },
+    node_handle::NodeHandle,
     peer::{
         channel::RpcFailure,
         handshake::LocalIdentity,
@@ -44,10 +42,9 @@ use crate::{
             BootstrapState, ClusterAssignment, ElectionCause, MemberChange, MemberChangeKind,
             MemberOperation, MemberRequest, MembershipError, PeerRequest, PeerResponse,
         },
-        peers::Peers,
     },
+    planted_bugs,
     raft::type_config::{StoredMembership, TypeConfig},
-    sabotage,
     status::{MemberRecord, Reservation},
 };
 
@@ -70,14 +67,9 @@ pub(crate) struct MembershipChanger(Arc<MembershipChangerState>);
 
 /// The dependencies of a membership change.
 pub(crate) struct MembershipChangeContext {
-    pub(crate) peers: Peers,
-    pub(crate) raft: RaftHandle,
-    pub(crate) storage: Storage,
-    pub(crate) store: SharedStore,
-    pub(crate) leadership: watch::Receiver<KnownLeader>,
+    pub(crate) node: NodeHandle,
     pub(crate) transfer: LeaderTransfer,
     pub(crate) local_identity: Arc<LocalIdentity>,
-    pub(crate) buggify: Buggify,
 }
 
 struct MembershipChangerState {
@@ -125,11 +117,11 @@ impl MembershipChanger {
     /// Why a learner cannot be promoted yet, as a clause. With `at_once` it need not have kept up
     /// for any time.
     fn not_ready_reason(&self, id: u64, at_once: bool) -> Option<String> {
-        let stable_ms = if at_once { 0 } else { self.0.context.store.settings().learner_stable_ms };
+        let stable_ms =
+            if at_once { 0 } else { self.0.context.node.store.settings().learner_stable_ms };
         let stable = Duration::from_millis(stable_ms);
-        let not_ready_reason =
-            self.readiness(|readiness, now| readiness.not_ready_reason(id, now, stable));
-        sabotage::not_ready_reason(&self.0.context.buggify, not_ready_reason)
+        planted!(self.0.context.node.buggify, PromoteUnready, return None);
+        self.readiness(|readiness, now| readiness.not_ready_reason(id, now, stable))
     }
 
     /// Makes the requested change, or returns what it would do.
@@ -147,11 +139,20 @@ impl MembershipChanger {
         let guard = self.try_lock().ok_or(MembershipError::Busy)?;
         let at_once = matches!(request.operation, MemberOperation::PromoteCaughtUp { .. });
         let mut check = self.check_promoting(at_once).await?;
-        if let ChangeRequest::Claim(_) = requested {
-            let records = check.view.members.values_mut().map(|member| &mut member.record);
-            sabotage::forget_claims(&self.0.context.buggify, records);
+        if let ChangeRequest::Describe(record) = &requested {
+            self.release_former_addresses(&mut check.view, record.directory_id);
         }
-        let force = sabotage::force(&self.0.context.buggify, request.force);
+        let (buggify, mut force) = (&self.0.context.node.buggify, request.force);
+        planted!(buggify, AlwaysForce, force = true);
+        planted!(
+            buggify,
+            ClaimTwice,
+            if let ChangeRequest::Claim(_) = requested {
+                planted_bugs::forget_claims(
+                    check.view.members.values_mut().map(|it| &mut it.record),
+                );
+            }
+        );
         let decision = decide(&check.view, &requested, force)?;
         assert!(decision.after >= 0, "{decision:?} leaves no quorum");
         let mut change = self.describe(&check.view, &requested, &decision);
@@ -168,6 +169,19 @@ impl MembershipChanger {
                 "the members were changed");
         }
         Ok(change)
+    }
+
+    /// Shows the members other than `except` at the addresses to which they are known to have moved.
+    /// Otherwise, of two that have swapped their addresses, each would wait for the other.
+    fn release_former_addresses(&self, view: &mut ClusterView, except: u64) {
+        let moved = &self.0.context.local_identity.moved;
+        let others = view.members.iter_mut().filter(|(id, _member)| **id != except);
+        for (id, MemberView { record, .. }) in others {
+            if let Some(address) = moved.new_address(*id, &record.peer_address) {
+                record.peer_address = address;
+                record.peer_urls.clear();
+            }
+        }
     }
 
     /// Resolves the request; a node that is to be added is asked for its identity.
@@ -231,9 +245,13 @@ impl MembershipChanger {
 
     /// Refuses a claim before its address is dialled: only recorded addresses are.
     fn check_claim(&self, address: &str, directory: u64) -> Result<(), MembershipError> {
-        let membership = Arc::clone(&self.0.context.peers.membership.borrow());
+        let membership = Arc::clone(&self.0.context.node.peers.membership.borrow());
         let mut records: Vec<_> = membership.nodes().map(|(_id, record)| record.clone()).collect();
-        sabotage::forget_claims(&self.0.context.buggify, records.iter_mut());
+        planted!(
+            self.0.context.node.buggify,
+            ClaimTwice,
+            planted_bugs::forget_claims(records.iter_mut())
+        );
         let is_voter = |id| membership.voter_ids().any(|voter| voter == id);
         claimable(records.iter(), is_voter, address, directory).map(drop)
     }
@@ -263,8 +281,8 @@ impl MembershipChanger {
     /// This node, if the address is its own: it does not connect to itself.
     fn itself_at(&self, address: &str) -> Option<JoiningNode> {
         let local_identity = &self.0.context.local_identity;
-        let membership = Arc::clone(&self.0.context.peers.membership.borrow());
-        let record = membership.get_node(&self.0.context.peers.node_id)?;
+        let membership = Arc::clone(&self.0.context.node.peers.membership.borrow());
+        let record = membership.get_node(&self.0.context.node.peers.node_id)?;
         (record.peer_address == address).then(|| JoiningNode {
             record: record.clone(),
             cluster_id: local_identity.cluster_id,
@@ -275,7 +293,7 @@ impl MembershipChanger {
     async fn query_node(&self, address: &str) -> Result<JoiningNode, MembershipError> {
         let unreachable =
             |why: String| MembershipError::Unreachable { address: address.to_owned(), why };
-        let (channel, peer_versions) = self.0.context.peers.links.channel_to(address);
+        let (channel, peer_versions) = self.0.context.node.peers.links.channel_to(address);
         let response = channel.call(&PeerRequest::BootstrapQuery, IDENTIFY_DEADLINE).await;
         if let Some(why) = peer_versions.incompatibility() {
             let address = address.to_owned();
@@ -299,12 +317,12 @@ impl MembershipChanger {
     /// The same; with `at_once`, every learner that has caught up counts as ready.
     async fn check_promoting(&self, at_once: bool) -> Result<MembershipPrecheck, MembershipError> {
         let context = &self.0.context;
-        let leadership = *context.leadership.borrow();
+        let leadership = *context.node.leadership.borrow();
         // The ids of removed nodes are complete once an entry of this term is applied.
-        if !leadership.leads || context.store.applied_term() != leadership.term {
+        if !leadership.leads || context.node.store.applied_term() != leadership.term {
             return Err(MembershipError::NoLeader);
         }
-        let membership = Arc::clone(&context.peers.membership.borrow());
+        let membership = Arc::clone(&context.node.peers.membership.borrow());
         let pings = membership.nodes().map(|(id, _record)| self.responds(*id));
         let responds: BTreeMap<u64, bool> = join_all(pings).await.into_iter().collect();
         let voters = membership.get_joint_config().clone();
@@ -319,11 +337,11 @@ impl MembershipChanger {
         let members = membership.nodes().map(member).collect();
         let view = ClusterView {
             cluster_id: self.0.context.local_identity.cluster_id,
-            format: context.store.read(|store| store.settings().format),
-            leader: context.peers.node_id,
+            format: context.node.store.read(|store| store.settings().format),
+            leader: context.node.peers.node_id,
             voters,
             members,
-            removed: context.store.removed(),
+            removed: context.node.store.removed(),
         };
         Ok(MembershipPrecheck { view, membership })
     }
@@ -331,10 +349,10 @@ impl MembershipChanger {
     /// Whether a member responds now.
     async fn responds(&self, id: u64) -> (u64, bool) {
         let context = &self.0.context;
-        if id == context.peers.node_id {
-            return (id, context.storage.failure().borrow().is_none());
+        if id == context.node.peers.node_id {
+            return (id, context.node.storage.failure().borrow().is_none());
         }
-        let Some(link) = context.peers.links.find(id) else { return (id, false) };
+        let Some(link) = context.node.peers.links.find(id) else { return (id, false) };
         let response = link.control.call(&PeerRequest::Ping, PING_DEADLINE).await;
         (id, matches!(response, Ok(PeerResponse::Heartbeat(_))))
     }
@@ -412,8 +430,7 @@ impl MembershipChanger {
                 ChangeMembers::SetNodes(BTreeMap::from([(record.directory_id, record.clone())]))
             }
         };
-        let proposed = self.propose(guard, &check.membership, change);
-        sabotage::acknowledge(&self.0.context.buggify, proposed).await?;
+        self.propose(guard, &check.membership, change).await?;
         if let MembershipPlan::Add { record, .. } = plan
             && !record.is_unclaimed()
         {
@@ -443,7 +460,7 @@ impl MembershipChanger {
         &self,
         guard: &MembershipChangeGuard<'_>,
     ) -> Result<(), MembershipError> {
-        let membership = Arc::clone(&self.0.context.peers.membership.borrow());
+        let membership = Arc::clone(&self.0.context.node.peers.membership.borrow());
         let nothing = ChangeMembers::AddVoterIds(BTreeSet::new());
         self.propose(guard, &membership, nothing).await
     }
@@ -458,18 +475,23 @@ impl MembershipChanger {
         let before = *membership.log_id();
         let unchanged =
             Precondition::<TypeConfig>::LastMembershipLogId { last_membership_log_id: before };
-        let raft = context.raft.clone();
-        sabotage::replace_voters(&context.buggify, &raft, membership, &change).await;
+        let raft = context.node.raft.clone();
+        planted!(
+            context.node.buggify,
+            ChangeWithoutJoint,
+            planted_bugs::replace_voters(&raft, membership, &change).await
+        );
         // Runs on if the caller stops waiting, so that the leader completes the second step.
         let changing = world::spawn_critical_job("member-change", async move {
             raft.change_membership_if(change, false, [unchanged]).await
         });
+        planted!(context.node.buggify, AnswerBeforeChange, return Ok(()));
         let Ok(Ok(outcome)) = world::timeout(CHANGE_DEADLINE, changing).await else {
             return Err(MembershipError::OutcomeUnknown);
         };
         let Err(error) = outcome else { return Ok(()) };
         warn!(%error, "a change of members failed");
-        let is_untouched = *context.peers.membership.borrow().log_id() == before;
+        let is_untouched = *context.node.peers.membership.borrow().log_id() == before;
         Err(match error {
             RaftError::APIError(ClientWriteError::ForwardToLeader(_)) if is_untouched => {
                 MembershipError::NoLeader
@@ -486,7 +508,8 @@ impl MembershipChanger {
     /// Tells a new member which cluster it is in, until it has confirmed that.
     fn send_assignment(&self, record: MemberRecord) {
         let LocalIdentity { cluster_id, epoch, .. } = *self.0.context.local_identity;
-        let (channel, _announced) = self.0.context.peers.links.channel_to(&record.peer_address);
+        let (channel, _announced) =
+            self.0.context.node.peers.links.channel_to(&record.peer_address);
         let founders = BTreeMap::from([(record.directory_id, record)]);
         let notice = ClusterAssignment { cluster_id, epoch, founders };
         world::spawn(async move {

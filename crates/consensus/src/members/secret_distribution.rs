@@ -8,18 +8,16 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use futures_util::future::join_all;
+use mainstay_replica::versions::PROOFS_SINCE;
 use mainstay_world as world;
-use tokio::sync::watch;
 use tracing::{info, warn};
 
 use crate::{
-    leader::KnownLeader,
+    node_handle::NodeHandle,
     peer::{
         message::{ClusterSecretRequest, ClusterSecretResponse, PeerRequest, PeerResponse},
-        peers::Peers,
         secret::{ClusterSecret, SecretBytes},
     },
-    versions::PROOFS_SINCE,
 };
 
 /// How often the leader checks.
@@ -33,8 +31,7 @@ const AFTER_FAILURE: Duration = Duration::from_secs(1);
 const CALL_DEADLINE: Duration = Duration::from_secs(2);
 
 pub(crate) struct SecretDistributor {
-    pub(crate) peers: Peers,
-    pub(crate) leadership: watch::Receiver<KnownLeader>,
+    pub(crate) node: NodeHandle,
     pub(crate) secret: ClusterSecret,
 }
 
@@ -44,7 +41,7 @@ impl SecretDistributor {
         let (mut term, mut informed) = (0, BTreeSet::new());
         loop {
             world::sleep_aligned(INTERVAL).await;
-            let leadership = *self.leadership.borrow();
+            let leadership = *self.node.leadership.borrow();
             if !leadership.leads {
                 continue;
             }
@@ -65,15 +62,15 @@ impl SecretDistributor {
 
     /// The other members, voters and learners, without reservations that no node has claimed.
     fn others(&self) -> BTreeSet<u64> {
-        let membership = self.peers.membership.borrow();
+        let membership = self.node.peers.membership.borrow();
         let started = membership.nodes().filter(|(_id, record)| !record.is_unclaimed());
-        started.map(|(id, _record)| *id).filter(|id| *id != self.peers.node_id).collect()
+        started.map(|(id, _record)| *id).filter(|id| *id != self.node.peers.node_id).collect()
     }
 
     /// The other members, if all of them respond and can prove that they know a secret.
     fn able_others(&self) -> Option<BTreeSet<u64>> {
         let others = self.others();
-        let links = &self.peers.links;
+        let links = &self.node.peers.links;
         let can_prove =
             |id: &u64| links.is_healthy(*id) && links.peer_versions().speaks(*id, PROOFS_SINCE);
         others.iter().all(can_prove).then_some(others)
@@ -111,7 +108,7 @@ impl SecretDistributor {
             return;
         };
         for id in self.others().difference(&informed.clone()).copied() {
-            if !self.peers.links.is_healthy(id) {
+            if !self.node.peers.links.is_healthy(id) {
                 continue;
             }
             let mut response = self.call(id, ClusterSecretRequest::Enforce { fingerprint }).await;
@@ -138,7 +135,7 @@ impl SecretDistributor {
     }
 
     async fn call(&self, id: u64, call: ClusterSecretRequest) -> Option<ClusterSecretResponse> {
-        let link = self.peers.links.find(id)?;
+        let link = self.node.peers.links.find(id)?;
         match link.control.call(&PeerRequest::Secret(call), CALL_DEADLINE).await {
             Ok(PeerResponse::Secret(response)) => Some(response),
             Ok(_) | Err(_) => None,

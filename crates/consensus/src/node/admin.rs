@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use mainstay_replica::versions::RESERVATIONS_FORMAT;
 use mainstay_world::{self as world, BoxFuture, Instant};
 
 use crate::{
@@ -17,7 +18,6 @@ use crate::{
             MemberRequest, MembershipError, PeerRequest, PeerResponse,
         },
     },
-    versions::RESERVATIONS_FORMAT,
 };
 
 /// After the leader was deposed, its response is awaited for this long.

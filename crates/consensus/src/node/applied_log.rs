@@ -7,9 +7,9 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use mainstay_storage::{LogEntry, LogPosition, ReadError};
-use mainstay_world::BoxFuture;
+use mainstay_world::{BoxFuture, planted};
 
-use crate::{node::Consensus, raft::entry::is_envelope, sabotage};
+use crate::{node::Consensus, raft::entry::is_envelope};
 
 /// Why applied entries cannot be returned.
 #[derive(Debug, thiserror::Error)]
@@ -42,15 +42,18 @@ impl Consensus {
         Box::pin(async move {
             let running = self.core.running().ok_or(AppliedLogError::NotReady)?;
             let applied = *running.store.applied_index().borrow();
-            let buggify = &self.core.world().buggify;
-            let end = sabotage::end_of_readable(buggify, range.end.min(applied + 1));
+            let mut end = range.end.min(applied + 1);
+            planted!(self.core.world().buggify, ArchiveUncommitted, end = u64::MAX);
             if range.start >= end {
                 return Ok(Vec::new());
             }
-            match running.storage.read(range.start..end, bytes_max).await {
+            match running.storage.try_read(range.start..end, bytes_max).await {
                 Ok(entries) => Ok(entries.into_iter().map(without_membership).collect()),
                 Err(ReadError::Purged { purged, .. }) => Err(AppliedLogError::Purged { purged }),
-                Err(error) => Err(AppliedLogError::Read(error)),
+                Err(error) => {
+                    running.store.damage().report_read(&error);
+                    Err(AppliedLogError::Read(error))
+                }
             }
         })
     }

@@ -12,33 +12,26 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
-use mainstay_world as world;
-
+use mainstay_replica::versions::VersionRange;
+use mainstay_world::{self as world, planted};
 use tracing::{debug, info, warn};
 
 use crate::{
+    error::EnterError,
     error::StartError,
     node::{options::BootstrapMode, state::NodeState},
     peer::{
         channel::{Dialer, RpcChannel},
         message::{BootstrapPeer, BootstrapState, ClusterAssignment, PeerRequest, PeerResponse},
     },
-    sabotage,
-    versions::VersionRange,
 };
 
 /// The interval at which peers are asked during the creation of a cluster.
 const INTERVAL: Duration = Duration::from_millis(50);
 
-/// The longest wait for one response.
-const CALL_DEADLINE: Duration = Duration::from_millis(500);
-
 /// The number of checks that find an existing cluster before this node reports that it is not a
 /// member.
 const CHECKS_BEFORE_REPORT: u32 = 20;
-
-/// How the reason of a founder begins while others are missing.
-const WAITS_FOR_FOUNDERS: &str = "this node waits for founders that do not respond: ";
 
 /// Founders that start within this time of each other are not reported as missing.
 const WAIT_BEFORE_REPORT: Duration = Duration::from_secs(1);
@@ -52,7 +45,7 @@ pub(crate) async fn check_cluster(
     list: &[BootstrapPeer],
 ) -> Result<(), StartError> {
     let directory = core.local_identity().cluster_id;
-    let responses = query_all(&channels(core, list)).await;
+    let responses = query_all(core, &channels(core, list)).await;
     if responses.iter().any(|state| state.cluster_id == directory) {
         return Ok(());
     }
@@ -73,10 +66,10 @@ pub(crate) async fn run(core: Arc<NodeState>, list: Vec<BootstrapPeer>) {
     let others = channels(&core, &list);
     let (mut checks, started) = (0, world::Instant::now());
     while !core.is_initialised().await {
-        let responses = query_all(&others).await;
+        let responses = query_all(&core, &others).await;
         if let Some(member) = responses.iter().find(|state| belongs_elsewhere(&core, state)) {
             checks += 1;
-            sabotage::enter_uninvited(&core.world().buggify, enter(&core, member)).await;
+            planted!(core.world().buggify, ReuseWipedId, drop(enter(&core, member).await));
             let joins = matches!(core.options().bootstrap, BootstrapMode::BootstrapOrJoin(..));
             if joins {
                 // A cluster is initialised only after all founders have stored its id. So this
@@ -110,7 +103,7 @@ pub(crate) async fn run(core: Arc<NodeState>, list: Vec<BootstrapPeer>) {
 }
 
 /// Enters the cluster of `member`, which a new directory must never do by itself.
-async fn enter(core: &Arc<NodeState>, member: &BootstrapState) -> Result<(), String> {
+async fn enter(core: &Arc<NodeState>, member: &BootstrapState) -> Result<(), EnterError> {
     let (cluster_id, founders) = (member.cluster_id, BTreeMap::new());
     core.enter(&ClusterAssignment { cluster_id, epoch: 1, founders }).await
 }
@@ -128,22 +121,25 @@ fn report_new_directory(core: &NodeState, peer: &BootstrapState) {
     ));
 }
 
-/// Names the founders that do not respond. The diagnosis reads them from this sentence.
+/// Names the founders that do not respond.
 fn report_missing(core: &NodeState, list: &[BootstrapPeer], responses: &[BootstrapState]) {
     let responds = |name: &String| {
         *name == core.options().name || responses.iter().any(|state| state.record.name == *name)
     };
-    let missing = list.iter().filter(|peer| !responds(&peer.name));
-    let missing: Vec<_> = missing.map(|it| format!("{}={}", it.name, it.peer_address)).collect();
+    let missing: Vec<_> = list.iter().filter(|peer| !responds(&peer.name)).cloned().collect();
     // Entering the cluster has cleared the reason, and nothing would clear it again.
     if core.running().is_some() {
         return;
     }
     if !missing.is_empty() {
-        let missing = missing.join(", ");
-        core.set_unavailable_reason(&format!("{WAITS_FOR_FOUNDERS}{missing}"));
+        let each = missing.iter().map(|it| format!("{}={}", it.name, it.peer_address));
+        let each = each.collect::<Vec<_>>().join(", ");
+        core.set_trouble(
+            &format!("this node waits for founders that do not respond: {each}"),
+            missing,
+        );
     } else {
-        let is_outdated = |reason: &mut Arc<str>| reason.starts_with(WAITS_FOR_FOUNDERS);
+        let is_outdated = |it: &mut super::signals::Trouble| !it.missing_founders.is_empty();
         core.signals.trouble.send_if_modified(|reason| reason.take_if(is_outdated).is_some());
     }
 }
@@ -194,12 +190,12 @@ async fn found(core: &Arc<NodeState>, others: &[RpcChannel], responses: &[Bootst
     };
     let notice = ClusterAssignment { cluster_id, epoch: 1, founders };
     if let Err(error) = core.enter(&notice).await {
-        core.set_unavailable_reason(&error);
+        core.set_unavailable_reason(&error.to_string());
         return;
     }
     for other in others {
         let response =
-            other.call(&PeerRequest::ClusterAssignment(notice.clone()), CALL_DEADLINE).await;
+            other.call(&PeerRequest::ClusterAssignment(notice.clone()), call_deadline(core)).await;
         match response {
             Ok(PeerResponse::Bootstrap(state)) if state.cluster_id == cluster_id => {}
             Ok(_) | Err(_) => {
@@ -218,10 +214,15 @@ async fn found(core: &Arc<NodeState>, others: &[RpcChannel], responses: &[Bootst
     }
 }
 
+/// The time limit of a call to another founder, which includes connecting.
+fn call_deadline(core: &NodeState) -> Duration {
+    2 * core.options().dial_deadline()
+}
+
 /// The responses of the peers that respond, in order.
-async fn query_all(others: &[RpcChannel]) -> Vec<BootstrapState> {
+async fn query_all(core: &NodeState, others: &[RpcChannel]) -> Vec<BootstrapState> {
     let queries =
-        others.iter().map(|other| other.call(&PeerRequest::BootstrapQuery, CALL_DEADLINE));
+        others.iter().map(|other| other.call(&PeerRequest::BootstrapQuery, call_deadline(core)));
     let responses = join_all(queries).await.into_iter();
     responses
         .filter_map(|response| match response {
@@ -236,5 +237,5 @@ fn channels(core: &NodeState, list: &[BootstrapPeer]) -> Vec<RpcChannel> {
     let others = list.iter().filter(|peer| peer.name != own.name);
     let dialers =
         others.map(|peer| Dialer::for_bootstrap(&core.world().net, &peer.peer_address, &own));
-    dialers.map(|dialer| RpcChannel::start(dialer, CALL_DEADLINE, 1)).collect()
+    dialers.map(|dialer| RpcChannel::start(dialer, call_deadline(core), 1)).collect()
 }

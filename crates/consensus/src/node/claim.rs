@@ -6,6 +6,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use mainstay_replica::versions::CLAIMS_SINCE;
 use mainstay_world::{BoxFuture, Instant};
 
 use crate::{
@@ -17,7 +18,6 @@ use crate::{
             PeerRequest, PeerResponse,
         },
     },
-    versions::CLAIMS_SINCE,
 };
 
 /// The time limit for connecting to a member, and for its description of itself.
@@ -59,7 +59,10 @@ impl Consensus {
             }
             let MemberChange { id, cluster_id, epoch, .. } = request(&self.core, through).await?;
             let notice = ClusterAssignment { cluster_id, epoch, founders: BTreeMap::new() };
-            self.core.enter_as(Some(id), &notice).await.map_err(ClaimError::Enter)
+            self.core
+                .enter_as(Some(id), &notice)
+                .await
+                .map_err(|error| ClaimError::Enter(error.to_string()))
         })
     }
 }

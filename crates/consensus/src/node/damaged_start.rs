@@ -1,27 +1,33 @@
 //! Starts Raft on the directory of a member, after repairing what is damaged in it.
 //!
 //! The peer port is served early only while the node depends on its peers; see
-//! [`recovery`](crate::recovery).
+//! [`startup_repair`](crate::startup_repair).
 
 use std::{sync::Arc, time::Duration};
 
+use mainstay_replica::{damage::Damage, versions::COPIES_SINCE};
 use mainstay_storage::{
-    DamagedDirectory, OpenError, SurveyOptions, keep_first_copy, value_file_id,
+    DamagedDirectory, FileAction, OpenError, SurveyOptions, keep_first_copy, value_file_id,
 };
 use mainstay_world::{self as world, Listener, with_causes};
 
 use crate::{
-    damage::Damage,
     error::StartError,
+    members::relocation,
     node::{options::BootstrapMode, peer_server, state::NodeState},
     peer::message::{PeerRequest, PeerResponse},
     raft::entry::is_membership,
-    recovery::{contacts::Contacts, rebuild::Rebuild, serve::StartingLog, torn_tail},
     repair::{
         events::{RepairStep, record_repair_event},
+        known_peers,
         mode::RepairMode,
     },
-    versions::RECOVERY_SINCE,
+    startup_repair::{
+        contacts::Contacts,
+        log_repair::LogRepair,
+        serve::{StartingLog, is_sole_member},
+        torn_tail,
+    },
 };
 
 /// How often a start is tried. Damage to a snapshot's content shows only after the log is repaired,
@@ -39,8 +45,11 @@ pub(super) async fn start(
     listener: &mut dyn Listener,
 ) -> Result<(), StartError> {
     let _entering = core.entering.lock().await;
+    let (own, address) = (core.local_identity(), &core.options().peer_address);
+    let loaded = Box::pin(relocation::load(core.world(), &own, core.storage_identity(), address));
+    loaded.await.map_err(|refusal| StartError::Preparation(Box::new(refusal)))?;
     let started = start_with_repairs(core, listener).await;
-    core.options().recovery.waiting.send_replace(None);
+    core.options().startup_repair.waiting.send_replace(None);
     if matches!(started, Err(StartError::Removed)) {
         core.note_removal().await;
     }
@@ -56,9 +65,9 @@ pub(super) async fn respond(
     let own = core.local_identity();
     match (peer.and(core.offered_log.get()), call) {
         (None, _) => PeerResponse::Refused("this node is not in a cluster yet".to_owned()),
-        (Some(log), PeerRequest::Recovery(request)) => {
+        (Some(log), PeerRequest::Copies(request)) => {
             let response = log.respond(own.node_id, core.store.damage(), request).await;
-            response.map_or_else(PeerResponse::Refused, PeerResponse::Recovery)
+            response.map_or_else(|why| PeerResponse::Refused(why.to_string()), PeerResponse::Copies)
         }
         // A node that has lost the secret, too, gets nothing from its peers without it.
         (Some(_), PeerRequest::Secret(call)) => PeerResponse::Secret(own.secret.handle(call).await),
@@ -97,18 +106,43 @@ async fn start_with_repairs(
             storage: options.storage.clone(),
             buggify: world.buggify.clone(),
             unusable_snapshot: failed_before.filter(|name| Some(name) == snapshot.as_ref()),
+            ignores_lost_vote: false,
             is_notable: is_membership,
         };
         failed_before = snapshot;
-        let surveyed = DamagedDirectory::survey(Arc::clone(&world.snapshot_disk), survey);
-        let directory = Arc::new(Box::pin(surveyed).await?);
+        let directory = Arc::new(Box::pin(survey_directory(core, survey)).await?);
         if directory.is_sound() {
             continue;
         }
         was_torn |= directory.has_torn_tail();
-        let rebuild = Rebuild::new(world, &options.recovery, &directory, contacts(core));
+        let repair = LogRepair::new(world, &options.startup_repair, &directory, contacts(core));
         let log = StartingLog::Damaged(Arc::clone(&directory));
-        while_serving(core, listener, log, Box::pin(rebuild.run())).await?;
+        while_serving(core, listener, log, Box::pin(repair.run())).await?;
+    }
+}
+
+/// A member that has lost its vote cannot know what it has promised, unless it is the only one: it
+/// has then voted for nobody else.
+async fn survey_directory(
+    core: &NodeState,
+    options: SurveyOptions,
+) -> Result<DamagedDirectory, OpenError> {
+    let survey =
+        |options| DamagedDirectory::survey(Arc::clone(&core.world().snapshot_disk), options);
+    let error = match survey(options.clone()).await {
+        Err(error)
+            if error.is_damage() && known_peers::load(core.world().history.as_ref()).is_empty() =>
+        {
+            error
+        }
+        surveyed => return surveyed,
+    };
+    let own = options.identity.node_id;
+    match survey(SurveyOptions { ignores_lost_vote: true, ..options }).await {
+        Ok(directory) if directory.is_log_usable() && is_sole_member(own, &directory) => {
+            Ok(directory)
+        }
+        Ok(_) | Err(_) => Err(error),
     }
 }
 
@@ -141,11 +175,13 @@ async fn attempt(
 /// Keeps a copy of the value file that has failed the start, if one has: it is removed once a
 /// snapshot from a peer has taken the place of the one that refers to it.
 async fn keep_value_file(core: &NodeState, error: &StartError) -> Result<(), OpenError> {
-    let reported = core.store.damage().all().into_iter().find_map(|report| {
-        let Damage::Value(place) = &report else { return None };
-        core.store.damage().resolve(&report);
-        Some(place.file.clone())
-    });
+    let mut reported = None;
+    for report in core.store.damage().all() {
+        if let Damage::Value(place) = &report {
+            reported.get_or_insert_with(|| place.file.clone());
+            core.store.damage().resolve(&report);
+        }
+    }
     let file = match error {
         StartError::Storage(OpenError::Damaged { file, .. } | OpenError::File { file, .. }) => {
             Some(file.clone())
@@ -154,12 +190,14 @@ async fn keep_value_file(core: &NodeState, error: &StartError) -> Result<(), Ope
     };
     let Some(file) = file.filter(|file| value_file_id(file).is_some()) else { return Ok(()) };
     let kept = keep_first_copy(&core.world().snapshot_disk, &file).await;
-    kept.map(drop).map_err(|source| OpenError::File { action: "copy", file, source })
+    kept.map(drop).map_err(|source| OpenError::File { action: FileAction::Copy, file, source })
 }
 
 fn repairs(core: &NodeState) -> bool {
     let options = core.options();
-    options.repair == RepairMode::On && options.versions.protocols.1 >= RECOVERY_SINCE
+    options.repair == RepairMode::On
+        && options.versions.protocols.1 >= COPIES_SINCE
+        && core.store.damage().loss().is_none()
 }
 
 fn contacts(core: &NodeState) -> Contacts {
@@ -169,6 +207,7 @@ fn contacts(core: &NodeState) -> Contacts {
     if let BootstrapMode::Claim(addresses) = &options.bootstrap {
         configured.extend(addresses.iter().cloned());
     }
+    configured.extend(core.local_identity().moved.all().into_iter().map(|change| change.to));
     Contacts::new(core.world(), core.local_identity(), &options.peer_address, &configured)
 }
 

@@ -2,14 +2,16 @@
 
 use std::collections::BTreeMap;
 
+use mainstay_replica::{
+    agreement::{Confirmation, MemberIntegrity, UntrustedState},
+    damage::Damage,
+};
 use mainstay_world::BoxFuture;
 
 use crate::{
-    agreement::{Confirmation, MemberIntegrity, UntrustedState},
-    damage::Damage,
     error::RequestRejection,
-    integrity::scrub::{ScrubFailure, ScrubPart, ScrubPass},
     node::Consensus,
+    repair::scrub::{ScrubPart, ScrubPass, ScrubResults},
 };
 
 /// What a node knows about the soundness of its state.
@@ -58,7 +60,7 @@ impl Consensus {
         let members = others.chain([own]);
         status.members = members.filter(|(_id, it)| *it != MemberIntegrity::default()).collect();
         (status.confirmed, status.disputed_sequence) = (state.confirmed, state.disputed_sequence);
-        status.verified = running.scrubber.verified();
+        status.verified = running.scrub.verified();
         status
     }
 
@@ -66,14 +68,10 @@ impl Consensus {
     ///
     /// # Errors
     /// [`RequestRejection::NotReady`].
-    #[expect(clippy::type_complexity, reason = "a result for each part")]
-    pub fn scrub(
-        &self,
-    ) -> BoxFuture<'_, Result<Vec<(ScrubPart, Result<ScrubPass, ScrubFailure>)>, RequestRejection>>
-    {
+    pub fn scrub(&self) -> BoxFuture<'_, Result<ScrubResults, RequestRejection>> {
         Box::pin(async move {
             let running = self.core.running().ok_or(RequestRejection::NotReady)?;
-            Ok(running.scrubber.run_now().await)
+            running.scrub.request().await.ok_or(RequestRejection::NotReady)
         })
     }
 

@@ -6,13 +6,13 @@
 
 use std::{sync::Arc, time::Duration};
 
+use mainstay_replica::versions::RESERVATIONS_FORMAT;
 use mainstay_world::{self as world, Instant};
 use tracing::{info, warn};
 
 use crate::{
     node::Consensus,
     peer::message::{MemberOperation, MemberRequest},
-    versions::RESERVATIONS_FORMAT,
 };
 
 /// The time limit of one attempt.

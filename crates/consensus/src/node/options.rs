@@ -1,12 +1,15 @@
 //! The options with which a node is started.
 
 use mainstay_kv::Settings;
+use mainstay_replica::{versions::Versions, write_gate::WriteGate};
 use mainstay_storage::StorageOptions;
 
 use crate::{
-    integrity::scrub::ScrubOptions, log::archive_floor::ArchiveFloor, peer::message::BootstrapPeer,
-    propose::write_gate::WriteGate, recovery::RecoveryOptions, repair::mode::RepairMode,
-    versions::Versions,
+    log::archive_floor::ArchiveFloor,
+    peer::message::BootstrapPeer,
+    repair::{RepairHandle, mode::RepairMode},
+    repair::{ScrubRequests, scrub::ScrubOptions},
+    startup_repair::StartupRepairOptions,
 };
 
 /// The options with which a node is started.
@@ -38,12 +41,14 @@ pub struct Options {
     pub scrub: ScrubOptions,
     /// What the archive needs of the log.
     pub archive_floor: ArchiveFloor,
-    /// Decides whether the site may write.
+    /// Decides whether the site may write; it has the options that propose replicated rules.
     pub gate: WriteGate,
     /// What the node does about damage to its own state.
     pub repair: RepairMode,
+    /// Starts the tasks that scrub and repair the running node; without them, neither happens.
+    pub repair_tasks: Option<fn(RepairHandle, ScrubRequests)>,
     /// What a start on damaged files needs.
-    pub recovery: RecoveryOptions,
+    pub startup_repair: StartupRepairOptions,
     /// Supported protocols and formats; only tests change them.
     pub versions: Versions,
 }
@@ -90,5 +95,13 @@ impl BootstrapMode {
     #[must_use]
     pub fn is_founder(&self, name: &str) -> bool {
         self.founders().iter().any(|founder| founder.name == name)
+    }
+}
+
+impl Options {
+    /// The time limit for connecting to a member. TCP, TLS and the greeting take up to four round
+    /// trips, and a round trip may take most of a heartbeat interval.
+    pub(crate) fn dial_deadline(&self) -> std::time::Duration {
+        std::time::Duration::from_millis(self.settings.heartbeat_ms.saturating_mul(5).max(250))
     }
 }

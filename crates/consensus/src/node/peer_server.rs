@@ -8,7 +8,7 @@ use std::{convert::Infallible, net::SocketAddr, sync::Arc, time::Duration};
 
 use bytes::Buf;
 use futures_util::{StreamExt, stream};
-use mainstay_world::{self as world, Listener, Stream, with_causes};
+use mainstay_world::{self as world, CrashPoint, Listener, Stream, with_causes};
 use openraft::raft::AppendEntriesRequest;
 use tokio::sync::{Semaphore, mpsc};
 use tracing::{debug, warn};
@@ -45,6 +45,9 @@ const APPENDS_MAX: usize = 64;
 
 /// A connection without any traffic for this long is closed; heartbeats are far more frequent.
 const IDLE_DEADLINE: Duration = Duration::from_secs(300);
+
+/// Why a node that has proven a loss refuses Raft's calls.
+pub(super) const KEEPS_LOST_WRITES: &str = "this node keeps writes that its cluster has lost";
 
 /// Accepts peers until the task is dropped.
 pub(crate) async fn accept(core: Arc<NodeState>, mut listener: Box<dyn Listener>) {
@@ -241,8 +244,17 @@ async fn handle(core: &Arc<NodeState>, peer: Option<u64>, call: PeerRequest) -> 
         PeerRequest::Ping if core.store.damage().of_store().is_some() => {
             return PeerResponse::Refused("this node's store is damaged".to_owned());
         }
+        PeerRequest::Vote(_)
+        | PeerRequest::PreVote(_)
+        | PeerRequest::TransferLeader(..)
+        | PeerRequest::Copies(_)
+        | PeerRequest::Repair(_)
+            if core.store.damage().loss().is_some() =>
+        {
+            return PeerResponse::Refused(KEEPS_LOST_WRITES.to_owned());
+        }
         PeerRequest::TransferLeader(..) => {
-            core.world().buggify.pause("consensus.before-takeover").await
+            core.world().buggify.pause(CrashPoint::BeforeTakeover).await
         }
         _ => {}
     }
@@ -289,6 +301,9 @@ async fn serve_log(
                     return Err(malformed());
                 }
                 let request = take_append(frame.body).map_err(FrameError::from)?;
+                if !running.admits(&request).await {
+                    return Ok(());
+                }
                 running.note_append(peer, &request.vote);
                 // There is capacity: only this task sends.
                 if requests.try_send(request).is_err() {
@@ -314,6 +329,11 @@ async fn serve_snapshot(
         let Some(begin) = snapshot_stream::receive_begin(&mut reader).await? else {
             return Ok(None);
         };
+        let leader = crate::raft::type_config::Vote::from(begin.vote).leader_id;
+        let last = begin.header.last_position().into_iter();
+        if !running.loss_detector.admits_positions(leader.term, leader.voted_for, last) {
+            return Err(std::io::Error::other(KEEPS_LOST_WRITES));
+        }
         let target = running.storage.snapshot_target();
         let received = snapshot_stream::receive(&mut reader, &mut writer, target, begin);
         received.await.map(Some)

@@ -15,7 +15,8 @@ use std::{
 use bytes::Bytes;
 use mainstay_codec::EncodeError;
 use mainstay_kv::{Command, ENVELOPE_BYTES_MAX, Proposal, Refusal, outcome::Applied};
-use mainstay_world::{self as world, Instant, with_causes};
+use mainstay_replica::values::load::{ValueError, load_values};
+use mainstay_world::{self as world, Instant, NodeEvent, with_causes};
 
 use crate::{
     error::{ProposeError, RequestRejection},
@@ -23,7 +24,6 @@ use crate::{
     peer::message::ProposalFailure,
     propose::priority_lanes::ProposeOptions,
     status::ReadOnlyReason,
-    values::load::{ValueError, load_values},
     write_trace::WriteRecorder,
 };
 
@@ -132,7 +132,7 @@ impl Consensus {
                     running.proposals.submit_as(body.clone(), handling.clone())
                 }
                 Some(_) => {
-                    self.core.world().buggify.note("proposal.forwarded", || []);
+                    self.core.world().buggify.note(|| NodeEvent::ProposalForwarded);
                     running.forwarding.submit(body.clone(), handling.clone())
                 }
                 None => Err(ProposalFailure::NotLeader),

@@ -1,10 +1,10 @@
 //! Starts openraft and all tasks of a node that is in a cluster.
 //!
-//! Each task is given only the handles that it uses. All are critical: a failure ends the node.
-//! Those that return when the storage has failed are jobs.
+//! Each task gets the [`NodeHandle`], and the few parts that are its own. All are critical: a
+//! failure ends the node. Those that return when the storage has failed are jobs.
 
+mod copy_requests;
 mod peer_requests;
-mod recovery_requests;
 mod repair_tasks;
 
 use std::{
@@ -13,15 +13,16 @@ use std::{
 };
 
 use mainstay_kv::Settings;
+use mainstay_replica::shared_store::SharedStore;
 use mainstay_storage::Storage;
 use mainstay_world::{self as world, Buggify, World};
 use openraft::{Config, Raft, SnapshotPolicy};
 use tokio::sync::{Semaphore, watch};
 
 use crate::{
-    apply::{RaftHandle, SharedStore, StateMachine},
+    apply::{RaftHandle, StateMachine},
     error::StartError,
-    integrity::{DamageReporter, comparison::ComparisonTask, scrub::Scrubber},
+    integrity::{DamageReporter, comparison::ComparisonTask, loss::LossDetector},
     leader::KnownLeader,
     leadership::{
         campaign::CampaignTask,
@@ -29,6 +30,7 @@ use crate::{
         failure_detection::PeerMonitor,
         heartbeats::HeartbeatTask,
         local_health::LocalHealth,
+        option_exchange::{KnownOptions, OptionExchangeTask},
         placement::PlacementTask,
         raft_observer,
         transfer::{LeaderTransfer, LeaderTransferContext},
@@ -44,7 +46,9 @@ use crate::{
         secret_distribution::SecretDistributor,
     },
     node::{options::Options, signals::NodeWatchSenders},
+    node_handle::NodeHandle,
     peer::{
+        acknowledged::Acknowledged,
         handshake::LocalIdentity,
         link::PeerLinks,
         message::ElectionCause,
@@ -60,12 +64,13 @@ use crate::{
     },
     raft::log_store::LogStore,
     read::{ReadQueue, ReadTask},
-    repair::permit::Permits,
+    repair::{
+        events::{RepairStep, record_repair_event},
+        grant::RepairGrants,
+        scrub::ScrubState,
+    },
     write_trace::WriteRecorder,
 };
-
-/// The time limit for connecting to a member.
-const DIAL_DEADLINE: Duration = Duration::from_millis(250);
 
 /// The state of a node in a cluster.
 pub(crate) struct RaftNode {
@@ -90,8 +95,10 @@ pub(crate) struct RaftNode {
     pub(crate) format: FormatUpgradeStatus,
     pub(crate) disk_space: DiskSpace,
     pub(crate) secret: ClusterSecret,
-    pub(crate) scrubber: Arc<Scrubber>,
-    pub(crate) permits: Permits,
+    pub(crate) scrub: Arc<ScrubState>,
+    pub(crate) loss_detector: Arc<LossDetector>,
+    pub(crate) grants: RepairGrants,
+    pub(crate) options: KnownOptions,
     pub(crate) buggify: Buggify,
 }
 
@@ -103,14 +110,11 @@ struct TaskSpawner<'a> {
     local_identity: Arc<LocalIdentity>,
     cause: TransferCause,
     lease: Duration,
-    peers: Peers,
-    raft: RaftHandle,
-    storage: Storage,
-    store: SharedStore,
-    leadership: watch::Receiver<KnownLeader>,
+    node: NodeHandle,
     detector: PeerMonitor,
     elections: ElectionHistory,
     disk_space: DiskSpace,
+    known_options: KnownOptions,
 }
 
 impl RaftNode {
@@ -136,22 +140,15 @@ impl RaftNode {
         let campaigns = wiring.campaign(&transfer);
         wiring.heartbeats();
         wiring.placement(&transfer);
+        wiring.option_exchange(&transfer);
         let format = wiring.format(&proposals);
         let forwarding = wiring.forwarding();
         let secret = wiring.secret();
-        let scrubber = wiring.integrity(&proposals);
-        let permits = wiring.repair(&reads, &retention);
-        let TaskSpawner {
-            peers,
-            raft,
-            storage,
-            store,
-            leadership,
-            detector,
-            elections,
-            disk_space,
-            ..
-        } = wiring;
+        let reporter = wiring.comparison(&proposals);
+        let loss_detector = wiring.loss_detector();
+        let (grants, scrub) = wiring.repair(&reads, &retention, &loss_detector, reporter);
+        let TaskSpawner { node, detector, elections, disk_space, known_options, .. } = wiring;
+        let NodeHandle { peers, raft, storage, store, leadership, buggify } = node;
         Ok(Arc::new(Self {
             peers,
             raft,
@@ -174,9 +171,11 @@ impl RaftNode {
             format,
             disk_space,
             secret,
-            scrubber,
-            permits,
-            buggify: world.buggify.clone(),
+            scrub,
+            loss_detector,
+            grants,
+            options: known_options,
+            buggify,
         }))
     }
 }
@@ -193,13 +192,18 @@ impl<'a> TaskSpawner<'a> {
     ) -> Result<Self, StartError> {
         let lease = Duration::from_millis(options.settings.election_timeout_ms_max);
         let node_id = local_identity.node_id;
-        let dial_deadline = DIAL_DEADLINE.min(lease);
         let (net, own) = (Arc::clone(&world.net), Arc::clone(&local_identity));
-        let links = Arc::new(PeerLinks::new(net, own, dial_deadline));
+        let links = Arc::new(PeerLinks::new(net, own, options.dial_deadline().min(lease)));
         let cause: TransferCause = Arc::new(Mutex::new(ElectionCause::Operator));
         let network = PeerNetworkFactory {
             links: Arc::clone(&links),
             store: store.clone(),
+            storage: storage.clone(),
+            acknowledged: Acknowledged::default(),
+            report_reversion: {
+                let history = Arc::clone(&world.history);
+                Arc::new(move |text| record_repair_event(history.as_ref(), RepairStep::Found, text))
+            },
             buggify: world.buggify.clone(),
             recorder: Arc::clone(&signals.recorder),
             response_deadline: (2 * lease).max(Duration::from_millis(500)),
@@ -238,19 +242,30 @@ impl<'a> TaskSpawner<'a> {
                 raft_observer::note_end(&ended, &failure);
             }
         });
+        let peers = Peers { node_id, links, membership: signals.membership.subscribe() };
         Ok(Self {
+            known_options: KnownOptions {
+                own: Arc::clone(options.gate.options()),
+                of_peers: Arc::default(),
+                peers: peers.clone(),
+                detector: detector.clone(),
+                store: store.clone(),
+            },
             options,
             world,
             signals,
             local_identity,
             cause,
             lease,
-            peers: Peers { node_id, links, membership: signals.membership.subscribe() },
-            raft,
             disk_space: DiskSpace::new(storage.clone()),
-            storage,
-            store,
-            leadership: signals.leadership.subscribe(),
+            node: NodeHandle {
+                raft,
+                storage,
+                store,
+                peers,
+                leadership: signals.leadership.subscribe(),
+                buggify: world.buggify.clone(),
+            },
             detector,
             elections: ElectionHistory::new(Arc::clone(&world.history)),
         })
@@ -258,9 +273,7 @@ impl<'a> TaskSpawner<'a> {
 
     fn proposals(&self, counters: Arc<BatchCounters>) -> ProposalQueue {
         let task = BatchingTask {
-            raft: self.raft.clone(),
-            store: self.store.clone(),
-            leadership: self.leadership.clone(),
+            node: self.node.clone(),
             epoch: self.local_identity.epoch,
             lease: self.lease,
             gate: self.options.gate.clone(),
@@ -270,31 +283,23 @@ impl<'a> TaskSpawner<'a> {
                 ..self.options.settings.clone()
             },
             counters,
-            buggify: self.world.buggify.clone(),
         };
         task.start(self.disk_space.write_policy())
     }
 
     fn reads(&self) -> ReadQueue {
-        ReadQueue::start(ReadTask {
-            raft: self.raft.clone(),
-            node_id: self.peers.node_id,
-            links: Arc::clone(&self.peers.links),
-            storage: self.storage.clone(),
-            store: self.store.clone(),
-            leadership: self.leadership.clone(),
-            buggify: self.world.buggify.clone(),
-        })
+        ReadQueue::start(ReadTask { node: self.node.clone() })
     }
 
     fn retention(&self) -> Arc<LogRetention> {
+        let detector = self.detector.clone();
+        let is_member_full = move |id| {
+            detector.peer_health(id).is_some_and(|it| it.faults.disk_pressure.is_nearly_full)
+        };
         LogRetention::start(RetentionTask {
-            raft: self.raft.clone(),
-            storage: self.storage.clone(),
-            store: self.store.clone(),
-            links: Arc::clone(&self.peers.links),
+            node: self.node.clone(),
             disk_space: self.disk_space.clone(),
-            buggify: self.world.buggify.clone(),
+            is_member_full: Box::new(is_member_full),
             log_bytes_min: self.options.storage.log_bytes_min,
             archive_floor: self.options.archive_floor.clone(),
         })
@@ -302,50 +307,37 @@ impl<'a> TaskSpawner<'a> {
 
     fn compact(&self, proposals: &ProposalQueue) {
         let task = AutoCompaction {
-            leadership: self.leadership.clone(),
-            store: self.store.clone(),
+            node: self.node.clone(),
             proposals: proposals.clone(),
+            revision_interval: self.options.storage.revision_compaction_interval,
         };
         world::spawn_critical("compaction", task.run());
     }
 
     fn transfer(&self, proposals: &ProposalQueue) -> LeaderTransfer {
         LeaderTransfer::new(LeaderTransferContext {
-            peers: self.peers.clone(),
-            raft: self.raft.clone(),
-            storage: self.storage.clone(),
+            node: self.node.clone(),
             disk_space: self.disk_space.clone(),
             detector: self.detector.clone(),
-            leadership: self.leadership.clone(),
             proposals: proposals.clone(),
             cause: Arc::clone(&self.cause),
-            buggify: self.world.buggify.clone(),
+            options: self.known_options.clone(),
         })
     }
 
     fn member_changes(&self, transfer: &LeaderTransfer) -> MembershipChanger {
         MembershipChanger::new(MembershipChangeContext {
-            peers: self.peers.clone(),
-            raft: self.raft.clone(),
-            storage: self.storage.clone(),
-            store: self.store.clone(),
-            leadership: self.leadership.clone(),
+            node: self.node.clone(),
             transfer: transfer.clone(),
             local_identity: Arc::clone(&self.local_identity),
-            buggify: self.world.buggify.clone(),
         })
     }
 
     fn autopilot(&self, changes: &MembershipChanger) -> AutopilotHistory {
         let record = AutopilotHistory::new(Arc::clone(&self.world.history));
         let task = Autopilot {
-            peers: self.peers.clone(),
-            raft: self.raft.clone(),
-            storage: self.storage.clone(),
-            store: self.store.clone(),
+            node: self.node.clone(),
             detector: self.detector.clone(),
-            leadership: self.leadership.clone(),
-            buggify: self.world.buggify.clone(),
             changes: changes.clone(),
             record: record.clone(),
         };
@@ -357,22 +349,15 @@ impl<'a> TaskSpawner<'a> {
     fn campaign(&self, transfer: &LeaderTransfer) -> Arc<AtomicU64> {
         let campaigns = Arc::new(AtomicU64::new(0));
         let task = CampaignTask {
-            peers: self.peers.clone(),
-            raft: self.raft.clone(),
-            storage: self.storage.clone(),
-            store: self.store.clone(),
+            node: self.node.clone(),
             local_health: LocalHealth::new(
-                self.peers.clone(),
-                self.raft.clone(),
-                self.storage.clone(),
+                self.node.clone(),
                 self.disk_space.clone(),
                 self.detector.clone(),
                 self.lease,
             ),
             detector: self.detector.clone(),
             elections: self.elections.clone(),
-            leadership: self.leadership.clone(),
-            buggify: self.world.buggify.clone(),
             transfer: transfer.clone(),
             lease: self.lease,
             candidacy: Duration::from_millis(self.options.settings.election_timeout_ms_min),
@@ -385,13 +370,10 @@ impl<'a> TaskSpawner<'a> {
 
     fn heartbeats(&self) {
         let task = HeartbeatTask {
-            peers: self.peers.clone(),
-            raft: self.raft.clone(),
-            storage: self.storage.clone(),
+            node: self.node.clone(),
             disk_space: self.disk_space.clone(),
             detector: self.detector.clone(),
             elections: self.elections.clone(),
-            leadership: self.leadership.clone(),
             period: Duration::from_millis(self.options.settings.heartbeat_ms),
         };
         world::spawn_critical_job("heartbeats", task.run());
@@ -399,27 +381,32 @@ impl<'a> TaskSpawner<'a> {
 
     fn placement(&self, transfer: &LeaderTransfer) {
         let task = PlacementTask {
-            peers: self.peers.clone(),
-            storage: self.storage.clone(),
-            damage: self.store.damage().clone(),
+            node: self.node.clone(),
+            damage: self.node.store.damage().clone(),
             detector: self.detector.clone(),
             elections: self.elections.clone(),
-            leadership: self.leadership.clone(),
             transfer: transfer.clone(),
-            buggify: self.world.buggify.clone(),
             preferred_zone: self.options.preferred_zone.clone(),
         };
         world::spawn_critical("placement", task.run());
     }
 
+    fn option_exchange(&self, transfer: &LeaderTransfer) {
+        let task = OptionExchangeTask {
+            options: self.known_options.clone(),
+            elections: self.elections.clone(),
+            leadership: self.node.leadership.clone(),
+            transfer: transfer.clone(),
+        };
+        world::spawn_critical("options", task.run());
+    }
+
     fn format(&self, proposals: &ProposalQueue) -> FormatUpgradeStatus {
-        let record = FormatUpgradeStatus::default();
+        let (record, options) = (FormatUpgradeStatus::default(), self.known_options.clone());
         let task = FormatUpgradeTask {
-            peers: self.peers.clone(),
-            store: self.store.clone(),
-            leadership: self.leadership.clone(),
-            buggify: self.world.buggify.clone(),
+            node: self.node.clone(),
             own: self.options.versions,
+            voter_options: Box::new(move || options.of_voters()),
             proposals: proposals.clone(),
             record: record.clone(),
         };
@@ -430,30 +417,23 @@ impl<'a> TaskSpawner<'a> {
     /// Starts the task by which the members agree on the secret of the cluster.
     fn secret(&self) -> ClusterSecret {
         let secret = self.local_identity.secret.clone();
-        let task = SecretDistributor {
-            peers: self.peers.clone(),
-            leadership: self.leadership.clone(),
-            secret: secret.clone(),
-        };
+        let task = SecretDistributor { node: self.node.clone(), secret: secret.clone() };
         world::spawn_critical("peer-secret", task.run());
         secret
     }
 
-    /// Starts the tasks that find damage.
-    fn integrity(&self, proposals: &ProposalQueue) -> Arc<Scrubber> {
-        let (store, storage) = (self.store.clone(), self.storage.clone());
+    /// Starts the task that compares the store with those of the other members.
+    fn comparison(&self, proposals: &ProposalQueue) -> DamageReporter {
+        let NodeHandle { store, storage, peers, .. } = self.node.clone();
         let reporter = DamageReporter { store, storage, proposals: proposals.clone() };
-        let task = ComparisonTask::new(self.peers.clone(), reporter.clone());
-        world::spawn_critical_job("comparison", task.run());
-        Scrubber::start(reporter, self.options.scrub)
+        world::spawn_critical_job("comparison", ComparisonTask::new(peers, reporter.clone()).run());
+        reporter
     }
 
     fn forwarding(&self) -> ProposalForwarder {
         ProposalForwarder::start(ForwardingTask {
-            links: Arc::clone(&self.peers.links),
-            leadership: self.leadership.clone(),
+            node: self.node.clone(),
             deposed_grace: self.lease,
-            buggify: self.world.buggify.clone(),
         })
     }
 }

@@ -3,6 +3,7 @@
 
 use std::{collections::BTreeMap, future::pending, sync::Arc, time::Duration};
 
+use mainstay_replica::versions::ActiveFormatVersion;
 use mainstay_storage::NodeRecord;
 use mainstay_world::{self as world, BoxFuture, World};
 
@@ -18,11 +19,10 @@ use crate::{
         events::{RepairEvent, RepairStep, event_count, repair_events},
         known_peers,
         mode::RepairMode,
-        rebuild::{DirectoryRebuild, FormerCaller, PAUSE},
+        rebuild::{DirectoryRebuild, FormerCaller, PAUSE, RejoinError},
         record::{FormerMember, Pending},
         state::{RepairPhase, RepairStatus},
     },
-    versions::ActiveFormatVersion,
 };
 
 impl Consensus {
@@ -36,6 +36,18 @@ impl Consensus {
     #[must_use]
     pub fn repair_status(&self) -> RepairStatus {
         self.core.signals.repair.status()
+    }
+
+    /// The members that have asked to leave for a repair within `period`, and were not refused.
+    #[must_use]
+    pub fn members_leaving_for_repair(&self, period: Duration) -> Vec<u64> {
+        self.core.signals.repair.applicants_within(period)
+    }
+
+    /// The number of damaged files that are kept in the data directory.
+    #[must_use]
+    pub fn kept_files(&self) -> usize {
+        self.core.signals.repair.kept_files.load(std::sync::atomic::Ordering::Relaxed)
     }
 
     /// The newest steps of this node's repairs, at most `limit`, newest first.
@@ -66,7 +78,7 @@ impl Consensus {
         matches!(self.core.signals.repair.at_start.pending, Some(Pending::Rejoin(_)))
     }
 
-    /// After a start has failed with `error`: asks the leader, for at most `patience`, for a permit
+    /// After a start has failed with `error`: asks the leader, for at most `patience`, for a grant
     /// to set the files aside and join as a new member. Returns whether the next start does that;
     /// otherwise nothing was changed. All tasks of the failed start must have ended.
     pub fn rebuild_directory<'a>(
@@ -105,7 +117,7 @@ pub(super) async fn rejoin(core: Arc<NodeState>, former: FormerMember) {
         match try_rejoin(&core, &former).await {
             Ok(()) => return,
             Err(_) if core.is_in_cluster() => return,
-            Err((why, true)) => {
+            Err(why @ RejoinError::Removed) => {
                 let address = &core.options().peer_address;
                 let text = format!(
                     "this node does not join again by itself, since {why}; to add it: mainstay \
@@ -114,7 +126,7 @@ pub(super) async fn rejoin(core: Arc<NodeState>, former: FormerMember) {
                 core.set_unavailable_reason(&text);
                 return state.enter(RepairPhase::GaveUp, RepairStep::GaveUp, &text);
             }
-            Err((why, false)) => {
+            Err(why) => {
                 let text = format!("this node could not join its cluster again yet: {why}");
                 core.set_unavailable_reason(&text);
                 state.enter(RepairPhase::Waiting, RepairStep::Waiting, &text);
@@ -124,13 +136,13 @@ pub(super) async fn rejoin(core: Arc<NodeState>, former: FormerMember) {
     }
 }
 
-/// An error has the reason, and whether that is final.
-async fn try_rejoin(core: &Arc<NodeState>, former: &FormerMember) -> Result<(), (String, bool)> {
+async fn try_rejoin(core: &Arc<NodeState>, former: &FormerMember) -> Result<(), RejoinError> {
     let own = core.local_identity();
-    let caller =
-        FormerCaller::open(core.world(), &own, former).await.map_err(|why| (why, false))?;
+    let caller = FormerCaller::open(core.world(), &own, former)
+        .await
+        .map_err(|error| RejoinError::Directory(error.to_string()))?;
     let added = caller.ask_to_add(&former.peers, &core.options().peer_address, own.node_id).await;
     let MemberChange { cluster_id, epoch, .. } = added?;
     let notice = ClusterAssignment { cluster_id, epoch, founders: BTreeMap::new() };
-    core.enter(&notice).await.map_err(|why| (why, false))
+    core.enter(&notice).await.map_err(|error| RejoinError::Directory(error.to_string()))
 }

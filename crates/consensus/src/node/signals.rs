@@ -5,16 +5,25 @@ use std::sync::Arc;
 use tokio::sync::watch;
 
 use crate::{
-    leader::KnownLeader, raft::type_config::StoredMembership, repair::state::RepairState,
-    write_trace::WriteRecorder,
+    leader::KnownLeader, peer::message::BootstrapPeer, raft::type_config::StoredMembership,
+    repair::state::RepairState, write_trace::WriteRecorder,
 };
+
+/// What prevents a node from taking part in a cluster.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Trouble {
+    /// The reason, as a sentence.
+    pub(crate) text: Arc<str>,
+    /// The founders that it waits for, if that is the reason.
+    pub(crate) missing_founders: Vec<BootstrapPeer>,
+}
 
 /// The senders; readers subscribe.
 pub(crate) struct NodeWatchSenders {
     pub(crate) leadership: watch::Sender<KnownLeader>,
     pub(crate) membership: watch::Sender<Arc<StoredMembership>>,
-    /// What prevents the node from taking part, as a sentence.
-    pub(crate) trouble: watch::Sender<Option<Arc<str>>>,
+    /// What prevents the node from taking part.
+    pub(crate) trouble: watch::Sender<Option<Trouble>>,
     /// The client URLs of the other founders, if they are in a running cluster without this node.
     pub(crate) excluded_from_bootstrap: watch::Sender<Option<Vec<String>>>,
     /// Set when the storage has failed for good, to the reason.

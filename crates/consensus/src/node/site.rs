@@ -1,19 +1,20 @@
 //! The site as requests see it: whether it is open, and whether what they read or wrote still holds
-//! if another site has taken over. The rules are in `propose::write_gate`.
+//! if another site has taken over. The rules are in `write_gate`.
 
 use std::{sync::Arc, time::Duration};
 
-use mainstay_kv::{Command, Proposal, Site, SiteCommand, SiteRole, Store};
+use mainstay_kv::{ArchiveAck, Command, Proposal, Site, SiteCommand, SiteRole, Store};
+use mainstay_replica::{
+    proposed_options::{LeadObstacle, VoterOptions},
+    write_gate::WriteGate,
+};
 use mainstay_world::{self as world, BoxFuture, Instant};
 use tokio::sync::watch;
 
 use crate::{
     error::{ProposeError, ReadIndexError, RequestRejection},
     node::Consensus,
-    propose::{
-        priority_lanes::ProposeOptions,
-        write_gate::{ArchiveAck, WriteGate},
-    },
+    propose::priority_lanes::ProposeOptions,
 };
 
 impl Consensus {
@@ -35,6 +36,25 @@ impl Consensus {
         &self.core.options().gate
     }
 
+    /// Whether this node has applied an entry of `term`, and so everything of earlier terms.
+    #[must_use]
+    pub fn has_applied_term(&self, term: u64) -> bool {
+        self.core.store.applied_term() >= term
+    }
+
+    /// The options of all voters, as far as this node knows them.
+    #[must_use]
+    pub fn voter_options(&self) -> VoterOptions {
+        self.core.running().map(|running| running.options.of_voters()).unwrap_or_default()
+    }
+
+    /// Why this node leads only if no other voter can.
+    #[must_use]
+    pub fn lead_obstacle(&self) -> Option<LeadObstacle> {
+        let running = self.core.running()?;
+        running.options.obstacle(running.peers.node_id)
+    }
+
     /// Whether the site takes writes, as far as this node knows.
     #[must_use]
     pub fn is_site_open(&self) -> bool {
@@ -46,7 +66,7 @@ impl Consensus {
     pub fn is_site_paired(&self) -> bool {
         let (site, rules) = (self.site(), self.gate().rules());
         let facts = self.gate().facts(site.chain.epoch);
-        rules.has_witness
+        rules.is_paired
             || rules.begins_as_standby
             || site.opened_at.is_some()
             || facts.has_ended
@@ -71,13 +91,26 @@ impl Consensus {
     }
 
     /// Returns when it is certain that no other site had taken over when a read was made, which a
-    /// read index alone does not prove. With the permit, that is at once.
+    /// read index alone does not prove. With the permit, that is at once, unless the read may tell a
+    /// waiter that it has a lock by a deletion that a failover would undo: `lock_release` is the
+    /// [`Store::lock_release_sequence`] of what was read.
     ///
     /// # Errors
     /// [`ReadIndexError`]; the result of the read must not be used.
-    pub async fn confirm_read(&self, epoch: u64, deadline: Instant) -> Result<(), ReadIndexError> {
+    pub async fn confirm_read(
+        &self,
+        epoch: u64,
+        lock_release: impl FnOnce(&Store) -> u64,
+        deadline: Instant,
+    ) -> Result<(), ReadIndexError> {
         let (rules, facts) = (self.gate().rules(), self.gate().facts(epoch));
-        let sequence = if rules.ack == ArchiveAck::After { self.read(Store::sequence) } else { 0 };
+        let sequence = if rules.ack == ArchiveAck::After {
+            self.read(Store::sequence)
+        } else if rules.guards_locks() {
+            self.read(lock_release)
+        } else {
+            0
+        };
         if rules.may_read(&facts, sequence, Instant::now()) {
             return Ok(());
         }
@@ -101,11 +134,8 @@ impl Consensus {
             let applied = self
                 .try_propose(&Proposal::by_system(command), &ProposeOptions::default(), deadline)
                 .await?;
-            if self.gate().rules().ack == ArchiveAck::After {
-                // Later reads of this state then need no barrier.
-                let sequence = applied.sequence;
-                self.gate().note(epoch, |facts| facts.archived = facts.archived.max(sequence));
-            }
+            // Later reads of this state then need no barrier.
+            self.gate().note(epoch, |facts| facts.kept = facts.kept.max(applied.sequence));
             Ok(())
         })
     }
@@ -119,7 +149,9 @@ impl Consensus {
             let reported_ms = self.gate().facts(site.chain.epoch).current_as_of_ms;
             return age([reported_ms, self.read(Store::wall_ms)], world::wall_clock_ms());
         }
-        self.staleness().filter(|_staleness| self.is_site_open())
+        let facts = self.gate().facts(site.chain.epoch);
+        let unconfirmed = self.gate().rules().time_unconfirmed(&facts, Instant::now())?;
+        Some(self.staleness().filter(|_staleness| self.is_site_open())?.max(unconfirmed))
     }
 }
 

@@ -6,14 +6,16 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 
+use mainstay_replica::{shared_store::SharedStore, versions::ActiveFormatVersion};
 use mainstay_storage::{Identity, NodeRecord, Storage};
-use mainstay_world::{self as world, World, with_causes};
+use mainstay_world::{self as world, NodeEvent, World, planted, with_causes};
 use tracing::{error, info, warn};
 
 use crate::{
-    apply::SharedStore,
+    error::EnterError,
     error::StartError,
     log_throttle::LogThrottle,
+    members::relocation,
     node::{
         options::{BootstrapMode, Options},
         raft_node::RaftNode,
@@ -22,14 +24,13 @@ use crate::{
     peer::{
         handshake::LocalIdentity,
         in_flight::InFlightRequests,
-        message::{BootstrapState, ClusterAssignment, PeerResponse},
+        message::{BootstrapPeer, BootstrapState, ClusterAssignment, PeerResponse},
         secret::ClusterSecret,
     },
-    recovery::serve::OfferedLog,
+    planted_bugs,
     repair::{rebuild, record::Pending, state::RepairState},
-    sabotage,
+    startup_repair::serve::OfferedLog,
     status::MemberRecord,
-    versions::ActiveFormatVersion,
 };
 
 /// What a node has from its start: its options, identity and store.
@@ -57,8 +58,10 @@ impl NodeState {
             // Whatever the options say, it founds no cluster.
             options.bootstrap = BootstrapMode::Claim(former.peers.clone());
         }
+        let lost = repairs.loss();
         let signals = NodeWatchSenders::new(RepairState::new(Arc::clone(&world.history), repairs));
-        let directory = match NodeRecord::load(&world.log_disk).await? {
+        let directory = match rebuild::load_directory(&world, options.repair, &options.name).await?
+        {
             Some(directory) if directory.name != options.name => {
                 return Err(StartError::OtherNode {
                     directory: directory.name,
@@ -72,7 +75,10 @@ impl NodeState {
             }
             None => new_directory(&options, &world).await?,
         };
-        let store = SharedStore::new();
+        let store = SharedStore::new(options.gate.clone());
+        if let Some(lost) = lost {
+            store.damage().report_loss(lost);
+        }
         let local_identity = local_identity(&options, &directory, store.format());
         Ok(Arc::new(Self {
             options,
@@ -135,13 +141,13 @@ impl NodeState {
     }
 
     pub(crate) fn set_unavailable_reason(&self, text: &str) {
-        let changed = self.signals.trouble.send_if_modified(|trouble| {
-            let new = trouble.as_deref() != Some(text);
-            if new {
-                *trouble = Some(text.into());
-            }
-            new
-        });
+        self.set_trouble(text, Vec::new());
+    }
+
+    pub(super) fn set_trouble(&self, text: &str, missing_founders: Vec<BootstrapPeer>) {
+        let new = Some(super::signals::Trouble { text: text.into(), missing_founders });
+        let changed = (self.signals.trouble)
+            .send_if_modified(|trouble| std::mem::replace(trouble, new.clone()) != new);
         // Two causes can alternate, so each is logged only once a minute.
         if changed && self.log_throttle.should_log(0, text.to_owned()) {
             warn!("{text}");
@@ -205,13 +211,16 @@ impl NodeState {
         }
         match self.enter(&notice).await {
             Ok(()) => PeerResponse::Bootstrap(self.bootstrap_state()),
-            Err(why) => PeerResponse::Refused(why),
+            Err(why) => PeerResponse::Refused(why.to_string()),
         }
     }
 
     /// Stores the cluster in the directory and starts consensus. Does nothing if that was done
     /// already.
-    pub(crate) async fn enter(self: &Arc<Self>, notice: &ClusterAssignment) -> Result<(), String> {
+    pub(crate) async fn enter(
+        self: &Arc<Self>,
+        notice: &ClusterAssignment,
+    ) -> Result<(), EnterError> {
         self.enter_as(None, notice).await
     }
 
@@ -220,17 +229,18 @@ impl NodeState {
         self: &Arc<Self>,
         claimed: Option<u64>,
         notice: &ClusterAssignment,
-    ) -> Result<(), String> {
+    ) -> Result<(), EnterError> {
         let _guard = self.entering.lock().await;
         let directory = self.directory().clone();
         if directory.cluster_id != 0 && directory.cluster_id != notice.cluster_id {
-            return Err(format!("the directory is in cluster {}", directory.cluster_id));
+            return Err(EnterError::OtherCluster(directory.cluster_id));
         }
         if directory.cluster_id == 0 {
             let ClusterAssignment { cluster_id, epoch, .. } = *notice;
             let node_id = claimed.unwrap_or(directory.node_id);
             let directory = NodeRecord { node_id, cluster_id, epoch, ..directory };
-            directory.save(&self.world.log_disk).await.map_err(|error| with_causes(&error))?;
+            let saved = directory.save_as_member(&self.world.log_disk).await;
+            saved.map_err(EnterError::Record)?;
             *self.local_identity.write().unwrap_or_else(PoisonError::into_inner) =
                 Arc::new(local_identity(&self.options, &directory, self.store.format()));
             *self.directory() = directory;
@@ -239,7 +249,7 @@ impl NodeState {
             return Ok(());
         }
         let started = async { self.start_raft_on(self.open_storage().await?.0).await };
-        started.await.map_err(|error| with_causes(&error))
+        started.await.map_err(EnterError::Start)
     }
 
     /// The owner of the files.
@@ -254,6 +264,7 @@ impl NodeState {
         let world = &self.world;
         let secret = &local_identity.secret;
         secret.open(&world.log_disk, identity).await.map_err(StartError::DirectoryWrite)?;
+        NodeRecord::require_vote(&world.log_disk).await?;
         let (storage, recovered) = Storage::open(
             Arc::clone(&world.log_disk),
             Arc::clone(&world.snapshot_disk),
@@ -279,7 +290,7 @@ impl NodeState {
                 offset = tail.offset,
                 "the log ended in a torn write, which was cut"
             );
-            world.buggify.note("storage.torn-tail", || []);
+            world.buggify.note(|| NodeEvent::TornTail);
         }
         Ok((storage, recovered.torn_tail.is_some()))
     }
@@ -305,6 +316,7 @@ impl NodeState {
         })?;
         self.watch_storage(&running);
         self.watch_removal(&running);
+        self.watch_new_addresses(&running);
         assert!(self.running.set(running).is_ok(), "a node takes part once");
         self.signals.trouble.send_replace(None);
         Ok(())
@@ -341,19 +353,27 @@ impl NodeState {
         });
     }
 
+    /// Forgets the new addresses of members, if there are any, when the cluster has stored them.
+    fn watch_new_addresses(&self, running: &RaftNode) {
+        let moved = self.local_identity().moved.clone();
+        if !moved.all().is_empty() {
+            let (peers, store) = (running.peers.clone(), self.store.clone());
+            let (disk, identity) = (Arc::clone(&self.world.log_disk), self.storage_identity());
+            let task = relocation::forget_when_stored(moved, peers, store, disk, identity);
+            world::spawn_critical_job("new-addresses", task);
+        }
+    }
+
     fn directory(&self) -> MutexGuard<'_, NodeRecord> {
         self.directory.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 async fn new_directory(options: &Options, world: &World) -> Result<NodeRecord, StartError> {
-    let directory = NodeRecord {
-        node_id: sabotage::directory_id(&world.buggify, world::random_u64().max(1), &options.name),
-        cluster_id: 0,
-        epoch: 0,
-        name: options.name.clone(),
-        removed: false,
-    };
+    let mut node_id = world::random_u64().max(1);
+    planted!(world.buggify, ReuseWipedId, node_id = planted_bugs::id_of_name(&options.name));
+    let directory =
+        NodeRecord { node_id, cluster_id: 0, epoch: 0, name: options.name.clone(), removed: false };
     directory.save(&world.log_disk).await.map_err(StartError::DirectoryWrite)?;
     info!(node = directory.node_id, name = %directory.name, "the data directory is new");
     Ok(directory)
@@ -375,5 +395,6 @@ pub(super) fn local_identity(
         election_timeout_ms_min: options.settings.election_timeout_ms_min,
         election_timeout_ms_max: options.settings.election_timeout_ms_max,
         secret: ClusterSecret::default(),
+        moved: Default::default(),
     }
 }

@@ -13,7 +13,7 @@ use crate::{
     leadership::failure_detection::{self, DetectorStatus},
     log::disk_space::LowDiskWritePolicy,
     node::{Consensus, raft_node::RaftNode},
-    peer::message::Election,
+    peer::message::{BootstrapPeer, Election, HeartbeatResponse},
     quorum::failures_tolerated,
     raft::type_config::LogId,
     status::{Counters, MemberStatus, RaftPosition, ReadOnlyReason, Status},
@@ -31,8 +31,14 @@ impl Consensus {
         let running = self.core.running();
         let members = self.members(local_identity.node_id, running.as_deref());
         let voters = self.core.signals.membership.borrow().get_joint_config().clone();
-        let failures_tolerated =
-            failures_tolerated(&voters, |id| members.get(&id).is_some_and(|member| member.healthy));
+        // A voter with a damaged store leaves for its repair, or keeps lost writes and does not vote.
+        let is_damaged = |id| {
+            let is_own = id == local_identity.node_id && self.damage().of_store().is_some();
+            is_own || self.core.store.agreement().is_damaged_at(id)
+        };
+        let failures_tolerated = failures_tolerated(&voters, |id| {
+            members.get(&id).is_some_and(|member| member.healthy) && !is_damaged(id)
+        });
         let mut status = Status {
             cluster_id: local_identity.cluster_id,
             epoch: local_identity.epoch,
@@ -54,7 +60,7 @@ impl Consensus {
                 .is_some_and(|running| running.disk_space.is_nearly_full()),
             read_only: self.read_only(leadership, running.as_deref()),
             leader_changes: leadership.changes,
-            unavailable_reason: self.core.signals.trouble.borrow().clone(),
+            unavailable_reason: self.core.signals.trouble.borrow().clone().map(|it| it.text),
         };
         if let Some(damage) = self.damage().of_store() {
             status.unavailable_reason.get_or_insert_with(|| damage.to_string().into());
@@ -105,8 +111,10 @@ impl Consensus {
             let metrics = running.raft.data_metrics();
             let metrics = metrics.borrow_watched();
             let index = |id: &Option<LogId>| id.as_ref().map(|id| id.index);
-            raft_position.last = running.storage.last().map(|last| last.index);
             raft_position.committed = index(&metrics.local_committed);
+            // A follower knows a new entry as committed while its append still waits for a vote's sync.
+            let accepted = index(&metrics.last_log).min(raft_position.committed);
+            raft_position.last = running.storage.last().map(|last| last.index).max(accepted);
             raft_position.applied = index(&metrics.last_applied);
             raft_position.snapshot =
                 running.storage.snapshot().and_then(|info| info.last).map(|last| last.index);
@@ -129,8 +137,8 @@ impl Consensus {
             // Entries that earlier leaders committed are applied here once an entry of this term
             // is.
             let has_all = self.core.store.applied_term() == leadership.term;
-            let age_ms = running.pong().quorum_age_ms.filter(|_age| has_all);
-            return age_ms.map(Duration::from_millis);
+            let applied = *self.core.store.applied_index().borrow();
+            return leader_staleness(&running.pong(), applied).filter(|_age| has_all);
         }
         let last_heartbeat = running.peers.links.find(leadership.leader?)?.last_heartbeat();
         let (sent_at, pong) = (last_heartbeat.sent_at?, last_heartbeat.pong?);
@@ -139,6 +147,12 @@ impl Consensus {
             return None;
         }
         Some(sent_at.elapsed() + Duration::from_millis(pong.quorum_age_ms?))
+    }
+
+    /// The founders that this node waits for.
+    #[must_use]
+    pub fn missing_founders(&self) -> Vec<BootstrapPeer> {
+        self.core.signals.trouble.borrow().clone().map(|it| it.missing_founders).unwrap_or_default()
     }
 
     /// Counters for metrics.
@@ -262,6 +276,13 @@ impl Consensus {
     }
 }
 
+/// The staleness of a leader that has applied up to `applied`. One whose disk hangs commits through
+/// the others, which then serve entries that it applies only after its own sync.
+fn leader_staleness(own: &HeartbeatResponse, applied: u64) -> Option<Duration> {
+    let waiting_ms = own.oldest_sync_ms.filter(|_ms| own.committed_index > applied);
+    Some(Duration::from_millis(own.quorum_age_ms?.max(waiting_ms.unwrap_or(0))))
+}
+
 /// Why this node knows of no leader with a quorum. `voters` are all voters, and whether each
 /// responds; one that does not may be down or cut off.
 fn isolation(voters: impl Iterator<Item = (u64, bool)>, own: u64) -> Option<String> {
@@ -324,5 +345,19 @@ mod tests {
         assert!(enough.contains("no leader with a quorum"), "{enough}");
         // A learner has no vote to add.
         assert!(cause(&[(2, true), (3, false), (4, false)]).contains("only 1 of the 3"));
+    }
+
+    #[test]
+    fn a_leader_that_waits_for_its_disk_is_as_stale_as_its_oldest_sync() {
+        let own = HeartbeatResponse {
+            term: 2,
+            leads: true,
+            committed_index: 9,
+            quorum_age_ms: Some(20),
+            oldest_sync_ms: Some(500),
+        };
+        assert_eq!(leader_staleness(&own, 8), Some(Duration::from_millis(500)));
+        assert_eq!(leader_staleness(&own, 9), Some(Duration::from_millis(20)));
+        assert_eq!(leader_staleness(&HeartbeatResponse { quorum_age_ms: None, ..own }, 9), None);
     }
 }

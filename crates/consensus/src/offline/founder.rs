@@ -13,18 +13,15 @@ use std::{
 };
 
 use mainstay_kv::Store;
+use mainstay_replica::values::mover::ValueMover;
 use mainstay_storage::{
-    Identity, LogPosition, NodeRecord, NodeRecordError, Storage, StorageOptions, Vote,
-    remove_unrecorded_files,
+    Identity, LogPosition, NodeRecord, NodeRecordError, StorageOptions, remove_unrecorded_files,
 };
 use mainstay_world::{BoxFuture, Buggify, Disk};
-use openraft::Membership;
 use serde::Serialize;
 
 use crate::{
-    apply::SnapshotHeader,
-    offline::new_cluster::{NewClusterError, write_snapshot},
-    raft::type_config::{StoredMembership, log_id},
+    offline::initial_state::{InitialState, NewClusterError},
     status::MemberRecord,
 };
 
@@ -84,36 +81,37 @@ impl Founding {
     /// Writes snapshot, log and vote of the founder `node_id`, in the place of those of an earlier
     /// attempt. Starts tasks in the caller's scope, which have ended on return.
     ///
+    /// `build` makes the store, which is returned, and may move its values into the directory.
+    ///
     /// # Errors
     /// [`NewClusterError`], also if the directory has a record.
     pub fn write<'a>(
         &'a self,
         disk: &'a Arc<dyn Disk>,
         node_id: u64,
-        store: &'a mut Store,
-    ) -> BoxFuture<'a, Result<(), NewClusterError>> {
+        build: impl FnOnce(ValueMover) -> BoxFuture<'a, io::Result<Store>> + Send + 'a,
+    ) -> BoxFuture<'a, Result<Store, NewClusterError>> {
         Box::pin(async move {
-            let failed = |what| move |source| NewClusterError::Write { what, source };
-            let members = Membership::new(vec![self.voters.clone()], self.members.clone());
-            let members = members.map_err(io::Error::other).map_err(failed("membership"))?;
-            let last = LogPosition { term: self.term, index: self.index };
-            let members = StoredMembership::new(Some(log_id(last)), members);
-            let header = SnapshotHeader::new(Some(log_id(last)), &members, self.removed.clone());
-            remove_unrecorded_files(disk).await.map_err(failed("directory"))?;
-
-            let identity = Identity { cluster_id: self.cluster_id, node_id, epoch: FIRST_EPOCH };
+            let removed = remove_unrecorded_files(disk).await;
+            removed.map_err(|source| NewClusterError::Write { what: "directory", source })?;
+            let state = InitialState {
+                identity: Identity { cluster_id: self.cluster_id, node_id, epoch: FIRST_EPOCH },
+                last: LogPosition { term: self.term, index: self.index },
+                term: self.term,
+                members: self.members.clone(),
+                voters: self.voters.clone(),
+                removed: self.removed.clone(),
+            };
             let options =
                 StorageOptions { snapshot_sync_bytes: SNAPSHOT_SYNC_BYTES, ..Default::default() };
-            let (log, side) = (Arc::clone(disk), Arc::clone(disk));
-            let (storage, _new) =
-                Storage::open(log, side, identity, options, Buggify::none()).await?;
+            let storage = state.open(disk, options, Buggify::none()).await?;
+            let target = storage.snapshot_target();
             let written = async {
-                let written = write_snapshot(&storage, store, last, &header, &|_bytes| ()).await;
-                written.map_err(failed("snapshot"))?;
-                storage.purge_for_snapshot(last).await?;
-                storage.save_vote(Vote { term: self.term, node_id, committed: false }).await?;
-                storage.save_committed(last);
-                Ok(())
+                let built = build(ValueMover::new(target.value_files, target.value_options)).await;
+                let mut store =
+                    built.map_err(|source| NewClusterError::Write { what: "values", source })?;
+                state.write_to(&storage, &mut store, &|_bytes| ()).await?;
+                Ok(store)
             };
             let written = written.await;
             storage.close().await;

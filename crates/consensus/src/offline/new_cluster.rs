@@ -1,9 +1,5 @@
 //! Writes a new cluster with the content of one store into an empty data directory.
 //!
-//! The result is a directory as a stopped node leaves it: a snapshot of the store, a log that begins
-//! after it, a vote, and last the record that makes it a data directory. Without that record the
-//! directory is refused by every start, so an unfinished one is never taken for a cluster.
-//!
 //! The new cluster cannot be mistaken for the old one: it has a new cluster id and a higher epoch,
 //! node and directory are new, and term, revision and sequence have jumped above every value that
 //! the old cluster can have used. Its one member is the new node; others join.
@@ -12,23 +8,16 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    io,
     sync::Arc,
 };
 
 use mainstay_kv::{EPOCH_JUMP, HighWaterMarks, Store};
-use mainstay_storage::{
-    Identity, LogPosition, NodeRecord, OpenError, Storage, StorageFailure, StorageOptions, Vote,
-};
-use mainstay_world::{self as world, BoxFuture, Buggify, Disk};
-use openraft::Membership;
+use mainstay_storage::{Identity, LogPosition, NodeRecord, StorageOptions};
+use mainstay_world::{self as world, BoxFuture, Buggify, Disk, planted};
 
 use crate::{
-    apply::SnapshotHeader,
-    raft::type_config::{StoredMembership, log_id},
-    sabotage,
+    offline::initial_state::{InitialState, NewClusterError},
     status::MemberRecord,
-    values::snapshots::write_store,
 };
 
 /// What a new cluster is made of.
@@ -66,26 +55,6 @@ pub struct NewCluster {
     pub hash: u128,
 }
 
-/// A new cluster that could not be written. The directory holds no cluster; remove it and try again.
-#[derive(Debug, thiserror::Error)]
-pub enum NewClusterError {
-    /// The new log cannot be made.
-    #[error("the new log cannot be made")]
-    Open(#[from] OpenError),
-    /// The snapshot or the record of the directory cannot be written.
-    #[error("the {what} cannot be written")]
-    Write {
-        /// What was being written.
-        what: &'static str,
-        /// The error of the disk.
-        #[source]
-        source: io::Error,
-    },
-    /// The storage failed while the cluster was being written.
-    #[error("the new directory cannot be written")]
-    Storage(#[from] StorageFailure),
-}
-
 impl NewCluster {
     /// Writes the directory on `disk`, which must be empty. `on_written` is notified of the store's
     /// bytes as they are written.
@@ -103,7 +72,8 @@ impl NewCluster {
     ) -> BoxFuture<'a, Result<Self, NewClusterError>> {
         Box::pin(async move {
             let ClusterSeed { mut store, last, term, reached, epoch, member } = seed;
-            if sabotage::begins_epoch(&buggify) {
+            'jump: {
+                planted!(buggify, RestoreWithoutJump, break 'jump);
                 store.begin_epoch(reached);
             }
             let identity = Identity {
@@ -119,18 +89,17 @@ impl NewCluster {
                 revision: store.revision(),
                 hash: store.hash(),
             };
-            let (log, side) = (Arc::clone(disk), Arc::clone(disk));
-            let (storage, _new) = Storage::open(log, side, identity, options, buggify).await?;
             let member = MemberRecord { directory_id: identity.node_id, ..member };
-            let header = sole_member(last, identity.node_id, member);
-            let written = write_snapshot(&storage, &mut store, last, &header, on_written).await;
-            written.map_err(|source| NewClusterError::Write { what: "snapshot", source })?;
-            storage.purge_for_snapshot(last).await?;
-            let term = term.max(last.term).saturating_add(EPOCH_JUMP);
-            let vote = Vote { term, node_id: identity.node_id, committed: false };
-            storage.save_vote(vote).await?;
-            storage.save_committed(last);
-            storage.close().await;
+            let state = InitialState {
+                identity,
+                last,
+                term: term.max(last.term).saturating_add(EPOCH_JUMP),
+                members: BTreeMap::from([(identity.node_id, member)]),
+                voters: BTreeSet::from([identity.node_id]),
+                // Ids of the old cluster mean nothing in the new one.
+                removed: BTreeSet::new(),
+            };
+            state.write(disk, &mut store, options, buggify, on_written).await?;
             let directory = NodeRecord {
                 node_id: identity.node_id,
                 cluster_id: identity.cluster_id,
@@ -143,31 +112,4 @@ impl NewCluster {
             Ok(new)
         })
     }
-}
-
-/// The snapshot's metadata: its position, and a membership of one.
-fn sole_member(last: LogPosition, node_id: u64, member: MemberRecord) -> SnapshotHeader {
-    let members = BTreeMap::from([(node_id, member)]);
-    let voters = vec![members.keys().copied().collect()];
-    let membership = Membership::new(voters, members).expect("the one voter is a member");
-    let last = log_id(last);
-    let membership = StoredMembership::new(Some(last), membership);
-    // Ids of the old cluster mean nothing in the new one.
-    SnapshotHeader::new(Some(last), &membership, BTreeSet::new())
-}
-
-pub(super) async fn write_snapshot(
-    storage: &Storage,
-    store: &mut Store,
-    last: LogPosition,
-    header: &SnapshotHeader,
-    on_written: &(dyn Fn(u64) + Sync),
-) -> io::Result<()> {
-    Box::pin(write_store(
-        &storage.snapshot_target(),
-        store,
-        (Some(last), header.to_bytes()?),
-        on_written,
-    ))
-    .await
 }

@@ -17,6 +17,10 @@ use std::{
 };
 
 use mainstay_kv::{Envelope, EnvelopeError, MissingValues, Store, StoredValue, ValueBatch};
+use mainstay_replica::{
+    values::load::{ValueError, apply_loading, load_values},
+    versions::{UnsupportedFormat, Versions},
+};
 use mainstay_storage::{LogEntry, LogPosition, OfflineReader, ReadError, SnapshotReadError};
 use mainstay_world::BoxFuture;
 
@@ -28,8 +32,6 @@ use crate::{
         type_config::{EntryPayload, StoredMembership},
     },
     status::MemberRecord,
-    values::load::{ValueError, apply_loading, load_values},
-    versions::{UnsupportedFormat, Versions},
 };
 
 /// The bytes of cold values that are verified at a time.

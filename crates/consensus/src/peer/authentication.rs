@@ -10,12 +10,11 @@
 //! proof protects against everybody who can reach the port, but not against somebody who controls
 //! the network in between: only TLS does.
 
-use crate::{
-    peer::{
-        frame::{FrameReader, FrameWriter},
-        handshake::{ConnectionKind, HandshakeError, HandshakeRefusal, Hello, LocalIdentity},
-    },
-    versions::PROOFS_SINCE,
+use mainstay_replica::versions::PROOFS_SINCE;
+
+use crate::peer::{
+    frame::{FrameReader, FrameWriter},
+    handshake::{ConnectionKind, HandshakeError, HandshakeRefusal, Hello, LocalIdentity},
 };
 
 /// Frame kind of the challenge.

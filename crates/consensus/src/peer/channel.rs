@@ -14,19 +14,17 @@ use std::{
 };
 
 use bytes::Buf;
+use mainstay_replica::versions::PeerVersionTable;
 use mainstay_world::{self as world, Instant, Net, with_causes};
 use tokio::sync::{mpsc, oneshot, watch};
 use tracing::{debug, warn};
 
-use crate::{
-    peer::{
-        authentication,
-        frame::{Frame, FrameError, FrameReader, FrameWriter, split},
-        handshake::{ConnectionKind, HandshakeError, HandshakeRefusal, LocalIdentity, connect},
-        message::{PeerRequest, PeerResponse, REQUEST, RESPONSE},
-        traffic::PeerTrafficCounters,
-    },
-    versions::PeerVersionTable,
+use crate::peer::{
+    authentication,
+    frame::{Frame, FrameError, FrameReader, FrameWriter, split},
+    handshake::{ConnectionKind, HandshakeError, HandshakeRefusal, LocalIdentity, connect},
+    message::{PeerRequest, PeerResponse, REQUEST, RESPONSE},
+    traffic::PeerTrafficCounters,
 };
 
 /// The number of calls that may wait to be written.

@@ -19,14 +19,13 @@
 
 mod error;
 
+use mainstay_replica::versions::{ActiveFormatVersion, PeerVersions, Versions, holds};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use crate::{
-    peer::{
-        frame::{FrameReader, FrameWriter},
-        secret::ClusterSecret,
-    },
-    versions::{ActiveFormatVersion, PeerVersions, Versions, holds},
+use crate::peer::{
+    frame::{FrameReader, FrameWriter},
+    moved_members::MovedMembers,
+    secret::ClusterSecret,
 };
 
 pub(crate) use self::error::{HandshakeError, HandshakeRefusal};
@@ -104,6 +103,8 @@ pub(crate) struct LocalIdentity {
     pub(crate) election_timeout_ms_max: u64,
     /// The secret that the members of its cluster prove knowledge of.
     pub(crate) secret: ClusterSecret,
+    /// Where it dials the members that have moved.
+    pub(crate) moved: MovedMembers,
 }
 
 impl Hello {
@@ -351,7 +352,7 @@ mod tests {
         assert!(refusal.to_string().contains("peer protocol 1 only"), "{refusal}");
         let read = read::<Hello>(ours.versions.protocols, &header((1, 1)));
         let error = read.expect_err("there is no common protocol").to_string();
-        assert!(error.contains("speaks peer protocol 1 only, this node 2 to 4"), "{error}");
+        assert!(error.contains("speaks peer protocol 1 only, this node 2 to 5"), "{error}");
     }
 
     #[test]

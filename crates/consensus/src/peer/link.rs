@@ -10,11 +10,14 @@ use std::{
     time::Duration,
 };
 
+use mainstay_replica::{
+    histogram::{DurationCounts, DurationHistogram},
+    versions::PeerVersionTable,
+};
 use mainstay_world::{Instant, Net};
 use tokio::sync::watch;
 
 use crate::{
-    histogram::{DurationCounts, DurationHistogram},
     peer::{
         channel::{Dialer, RpcChannel},
         handshake::{ConnectionKind, LocalIdentity},
@@ -24,7 +27,6 @@ use crate::{
     },
     sample_buffer::SampleBuffer,
     status::MemberRecord,
-    versions::PeerVersionTable,
 };
 
 /// A peer that responded to a ping within this time is healthy.
@@ -212,15 +214,17 @@ impl PeerLinks {
 
     /// The link to a member; created if there is none or its address changed.
     pub(crate) fn to(&self, node_id: u64, record: &MemberRecord) -> PeerLink {
+        let moved = self.local_identity.moved.new_address(node_id, &record.peer_address);
+        let address = moved.as_ref().unwrap_or(&record.peer_address);
         let mut links = self.lock();
-        if let Some((address, link)) = links.get(&node_id)
-            && *address == record.peer_address
+        if let Some((dialled, link)) = links.get(&node_id)
+            && dialled == address
         {
             return link.clone();
         }
         let route = |kind| Dialer {
             net: Arc::clone(&self.net),
-            address: record.peer_address.clone(),
+            address: address.clone(),
             local_identity: Arc::clone(&self.local_identity),
             expected: Some(node_id),
             kind,
@@ -239,7 +243,7 @@ impl PeerLinks {
             round_trips: Arc::default(),
             round_trip_samples: Arc::default(),
         };
-        links.insert(node_id, (record.peer_address.clone(), link.clone()));
+        links.insert(node_id, (address.clone(), link.clone()));
         link
     }
 

@@ -8,6 +8,7 @@
 mod append;
 mod autopilot;
 mod bootstrap;
+mod copies;
 mod hashes;
 mod heartbeat;
 mod leader_change;
@@ -16,29 +17,29 @@ mod members;
 mod membership_error;
 mod placement;
 mod raft;
-mod recovery;
 mod repair;
 mod secret;
 
 use std::{collections::BTreeSet, time::Duration};
 
 use bytes::Bytes;
-use mainstay_kv::outcome::Applied;
+use mainstay_kv::{RecordedLoss, outcome::Applied};
 use mainstay_storage::Storage;
 use serde::{Deserialize, Serialize};
 
+pub use self::repair::RepairGrantKind;
 pub(crate) use self::{
     append::{AppendOutcome, put_append, put_append_outcome, take_append, take_append_outcome},
     autopilot::DowntimeReport,
     bootstrap::{BootstrapState, ClusterAssignment},
+    copies::{CopyRequest, CopyResponse, KnownMembers, LogOutline, NodePhase},
     hashes::{HashRequest, HashResponse},
     heartbeat::{DiskPressure, FaultReport, HeartbeatRequest},
     placement::PlacementReport,
     raft::{
         AppendRequest, AppendResponse, TransferError, TransferRequest, VoteRequest, VoteResponse,
     },
-    recovery::{KnownMembers, LogOutline, NodePhase, RecoveryRequest, RecoveryResponse},
-    repair::{Application, PermitKind, RepairRequest, RepairResponse, VoterReport},
+    repair::{Application, RepairRequest, RepairResponse, VoterReport},
     secret::{ClusterSecretRequest, ClusterSecretResponse},
 };
 pub use self::{
@@ -54,11 +55,14 @@ use crate::{
     error::{ProposeError, RequestRejection},
     quorum::has_quorum,
     status::ReadOnlyReason,
-    versions::{
-        CLAIMS_SINCE, COMPARISONS_SINCE, FAULT_REPORTS_SINCE, FORWARD_OPTIONS_SINCE,
-        PLACEMENT_SINCE, PROOFS_SINCE, RECOVERY_SINCE, REPAIRS_SINCE,
-    },
     write_trace::SpanContext,
+};
+use mainstay_replica::{
+    proposed_options::ProposedOptions,
+    versions::{
+        CLAIMS_SINCE, COMPARISONS_SINCE, COPIES_SINCE, FAULT_REPORTS_SINCE, FORWARD_OPTIONS_SINCE,
+        LOSS_RECORDS_SINCE, OPTIONS_SINCE, PLACEMENT_SINCE, PROOFS_SINCE, REPAIRS_SINCE,
+    },
 };
 
 /// Frame kind of a call on a control or forward connection.
@@ -128,10 +132,15 @@ pub(crate) enum PeerRequest {
     Placement(PlacementReport),
     /// Asks for state hashes, and reports damage.
     Hashes(HashRequest),
-    /// A step towards the permit for a repair.
+    /// A step towards the grant for a repair.
     Repair(RepairRequest),
     /// A node that starts with a damaged log or snapshot asks for what it has lost.
-    Recovery(RecoveryRequest),
+    Copies(CopyRequest),
+    /// Asks for the options that propose replicated rules.
+    Options,
+    /// A member has acknowledged writes that the leader lacks. The response is that to
+    /// [`Self::Forward`], or a refusal while the format in force has no entry for it.
+    RecordLoss(RecordedLoss),
 }
 
 /// What the leader is told about a batch of forwarded proposals.
@@ -155,7 +164,9 @@ impl PeerRequest {
             Self::Hashes(_) => COMPARISONS_SINCE,
             Self::Placement(_) => PLACEMENT_SINCE,
             Self::Repair(_) => REPAIRS_SINCE,
-            Self::Recovery(_) => RECOVERY_SINCE,
+            Self::Copies(_) => COPIES_SINCE,
+            Self::Options => OPTIONS_SINCE,
+            Self::RecordLoss(_) => LOSS_RECORDS_SINCE,
             _ => 0,
         }
     }
@@ -199,8 +210,10 @@ pub(crate) enum PeerResponse {
     Hashes(HashResponse),
     /// To [`PeerRequest::Repair`].
     Repair(RepairResponse),
-    /// To [`PeerRequest::Recovery`].
-    Recovery(RecoveryResponse),
+    /// To [`PeerRequest::Copies`].
+    Copies(CopyResponse),
+    /// To [`PeerRequest::Options`], with the incarnation of the node's heartbeats.
+    Options { incarnation: u64, options: Box<ProposedOptions> },
 }
 
 /// A node's state, as the response to a ping or a heartbeat.

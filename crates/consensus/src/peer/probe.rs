@@ -6,15 +6,13 @@
 
 use std::{sync::Arc, time::Duration};
 
+use mainstay_replica::versions::{ActiveFormatVersion, Versions};
 use mainstay_world::{self as world, BoxFuture, Net};
 
-use crate::{
-    peer::{
-        frame::split,
-        handshake::{self, ConnectionKind, LocalIdentity},
-        secret::ClusterSecret,
-    },
-    versions::{ActiveFormatVersion, Versions},
+use crate::peer::{
+    frame::split,
+    handshake::{self, ConnectionKind, LocalIdentity},
+    secret::ClusterSecret,
 };
 
 /// What was found at a peer address.
@@ -59,6 +57,7 @@ pub fn probe_peer<'a>(
             election_timeout_ms_min: 0,
             election_timeout_ms_max: 0,
             secret: ClusterSecret::default(),
+            moved: Default::default(),
         };
         let (mut reader, mut writer) = split(stream);
         let hello = local_identity.hello(ConnectionKind::Control);

@@ -5,27 +5,31 @@
 #![expect(clippy::result_large_err, reason = "the error type is openraft's")]
 
 use std::{
-    future::Future,
+    future::{Future, ready},
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
 
 use futures_util::{Stream, StreamExt};
-use mainstay_world::Buggify;
+use mainstay_replica::shared_store::SharedStore;
+use mainstay_storage::Storage;
+use mainstay_world::{Buggify, planted};
 use openraft::{
     OptionalSend, RaftNetworkFactory, RaftNetworkV2,
     base::{BoxFuture, BoxStream},
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable},
     network::{RPCOption, stream_append_sequential},
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-        TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError,
+        StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse, VoteRequest,
+        VoteResponse,
     },
 };
 
 use crate::{
-    apply::{SharedStore, SnapshotData},
+    apply::SnapshotData,
     peer::{
+        acknowledged::{Acknowledged, FollowerLog},
         channel::RpcFailure,
         handshake::ConnectionKind,
         link::{PeerLink, PeerLinks},
@@ -34,7 +38,6 @@ use crate::{
         snapshot_stream::{self, SnapshotSendError},
     },
     raft::type_config::{RpcError, TypeConfig, Vote},
-    sabotage,
     status::MemberRecord,
     write_trace::{LogTraceEvent, WriteRecorder},
 };
@@ -46,6 +49,9 @@ pub(crate) type TransferCause = Arc<Mutex<ElectionCause>>;
 pub(crate) struct PeerNetworkFactory {
     pub(crate) links: Arc<PeerLinks>,
     pub(crate) store: SharedStore,
+    pub(crate) storage: Storage,
+    pub(crate) acknowledged: Acknowledged,
+    pub(crate) report_reversion: ReportReversion,
     pub(crate) buggify: Buggify,
     pub(crate) recorder: Arc<WriteRecorder>,
     /// The longest wait for the response to one append; after it the stream is dropped.
@@ -77,6 +83,13 @@ impl PeerNetworkFactory {
             link: self.links.to(target, node),
             links: Arc::clone(&self.links),
             store: self.store.clone(),
+            storage: self.storage.clone(),
+            follower: Follower {
+                id: target,
+                name: node.name.clone(),
+                acknowledged: self.acknowledged.clone(),
+                report_reversion: Arc::clone(&self.report_reversion),
+            },
             buggify: self.buggify.clone(),
             recorder: Arc::clone(&self.recorder),
             dial_deadline: self.links.dial_deadline(),
@@ -103,6 +116,8 @@ pub(crate) struct PeerNetwork {
     link: PeerLink,
     links: Arc<PeerLinks>,
     store: SharedStore,
+    storage: Storage,
+    follower: Follower,
     buggify: Buggify,
     recorder: Arc<WriteRecorder>,
     dial_deadline: Duration,
@@ -110,6 +125,42 @@ pub(crate) struct PeerNetwork {
     cause: TransferCause,
     purpose: RaftConnectionPurpose,
     connection: Option<IdleReplicationConnection>,
+}
+
+/// Tells the operator, in the given words, that the log of a member has gone back.
+type ReportReversion = Arc<dyn Fn(&str) + Send + Sync>;
+
+/// The member, as far as its acknowledgements are concerned.
+struct Follower {
+    id: u64,
+    name: String,
+    acknowledged: Acknowledged,
+    report_reversion: ReportReversion,
+}
+
+impl Follower {
+    /// Notes that it lacks the entry `index`, and reports that if it had acknowledged the entry.
+    fn note_conflict(&self, before: FollowerLog, term: u64, index: u64) {
+        if let Some(had) = self.acknowledged.note_conflict(self.id, before, term, index) {
+            let text = format!(
+                "{} had acknowledged the log up to index {had}, and lacks entry {index} now: its \
+                 disk has lost writes or was put back. It is sent the entries again",
+                self.name
+            );
+            (self.report_reversion)(&text);
+        }
+    }
+}
+
+/// The term of a node's durable vote.
+fn term_of(storage: &Storage) -> u64 {
+    storage.vote().map_or(0, |vote| vote.term)
+}
+
+/// Whether `request` was made before this node entered a later term. On several threads, openraft
+/// may put the commit index of that term into it otherwise (ADR 1).
+fn is_current(request: &AppendEntriesRequest<TypeConfig>, own_term: u64) -> bool {
+    own_term <= request.vote.leader_id.term
 }
 
 impl PeerNetwork {
@@ -133,7 +184,12 @@ impl PeerNetwork {
             Ok(_) => Err(unexpected_response()),
             Err(error) => Err(error),
         };
-        sabotage::vote_response(&self.buggify, &rpc, response)
+        planted!(
+            self.buggify,
+            CountVoteTwice,
+            return Ok(VoteResponse::new(rpc.vote, rpc.last_log_id, true))
+        );
+        response
     }
 }
 
@@ -146,8 +202,15 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
         let (term, number) = (rpc.vote.leader_id.term, self.links.read_acks.next_number());
+        if !is_current(&rpc, term_of(&self.storage)) {
+            return Err(RPCError::Network(network_error("this node is in a later term")));
+        }
+        let (before, previous) = (self.follower.acknowledged.of(self.follower.id), rpc.prev_log_id);
         match self.call(PeerRequest::Append(rpc.into()), &option).await? {
             PeerResponse::Append(response) => {
+                if let (AppendResponse::Conflict, Some(previous)) = (&response, previous) {
+                    self.follower.note_conflict(before, term, previous.index);
+                }
                 if !matches!(response, AppendResponse::HigherVote(_)) {
                     self.links.read_acks.acknowledged(self.link.node_id, term, number);
                 }
@@ -178,14 +241,27 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
                 response_deadline: self.response_deadline,
                 force_purge: self.links.forced_purges(),
             };
+            let (storage, follower) = (self.storage.clone(), &self.follower);
+            let (term, before) = (term_of(&storage), follower.acknowledged.of(follower.id));
+            let input = input.take_while(move |it| ready(is_current(it, term_of(&storage))));
             let responses = log_stream::run(&mut self.connection, &route, options, input)
                 .await
                 .map_err(stream_error)?;
             let (recorder, synced) = (&self.recorder, LogTraceEvent::SyncedBy(self.link.node_id));
-            let responses = responses.inspect(move |response| {
-                if let Ok(Ok(Some(last))) = response {
-                    recorder.reached(synced, last.index);
+            let responses = responses.map(move |response| {
+                match &response {
+                    Ok(Ok(Some(last))) => {
+                        if !follower.acknowledged.note(follower.id, before, term, last.index) {
+                            return Err(LogStreamError::Broken("its log went back".to_owned()));
+                        }
+                        recorder.reached(synced, last.index);
+                    }
+                    Ok(Err(StreamAppendError::Conflict(at))) => {
+                        follower.note_conflict(before, term, at.index);
+                    }
+                    Ok(_) | Err(_) => {}
                 }
+                response
             });
             let responses: BoxStream<'s, _> =
                 Box::pin(responses.map(|response| response.map_err(stream_error)));
@@ -217,14 +293,18 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let SnapshotData::Stored(file) = snapshot.snapshot else {
-            return Err(network_error("a received snapshot cannot be passed on").into());
+            return Err(unreachable_peer("the snapshot cannot be opened").into());
         };
         let route = self.link().route(ConnectionKind::Snapshot);
         let last = snapshot.meta.last_log_id.as_ref().map_or(0, |last| last.index);
         let _in_flight = self.links.snapshot_begins(self.link.node_id, last);
+        let confirmation = async {
+            planted!(self.buggify, SnapshotFromDamagedLeader, return Ok(()));
+            self.store.confirm(last).await
+        };
         let sending = async {
             // A wrong state would otherwise spread, and could become the majority's.
-            sabotage::confirm(&self.buggify, self.store.confirm(last)).await?;
+            confirmation.await?;
             snapshot_stream::send(&route, self.dial_deadline, vote, file).await
         };
         tokio::select! {
@@ -286,4 +366,17 @@ fn network_error(error: impl ToString) -> NetworkError<TypeConfig> {
 
 fn unreachable_peer(error: impl ToString) -> Unreachable<TypeConfig> {
     Unreachable::from_string(error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_append_is_not_sent_once_its_node_is_in_a_later_term() {
+        let vote = Vote::new_committed(4, 1);
+        let request =
+            AppendEntriesRequest { vote, prev_log_id: None, entries: vec![], leader_commit: None };
+        assert!(is_current(&request, 4) && !is_current(&request, 5));
+    }
 }

@@ -11,7 +11,7 @@ use std::{
 
 use hmac::{Hmac, Mac};
 use mainstay_storage::{Identity, PeerSecret};
-use mainstay_world::Disk;
+use mainstay_world::{Disk, ErrorClass};
 use serde::{Deserialize, Serialize};
 use sha2::Sha256;
 use tokio::sync::Mutex as AsyncMutex;
@@ -96,6 +96,32 @@ impl ClusterSecret {
             warn!(%error, "the secret of the cluster could not be stored");
             ClusterSecretResponse::Accepted(false)
         })
+    }
+
+    /// Whether the file does not have what was stored in it.
+    pub(crate) async fn is_file_damaged(&self) -> bool {
+        let _guard = self.0.write_lock.lock().await;
+        let record = *self.record();
+        let Some((disk, identity)) = self.0.location.get().filter(|_| record.in_force) else {
+            return false;
+        };
+        // One failed read is no damage.
+        for _attempt in 0..3 {
+            match PeerSecret::load(disk, identity).await {
+                Ok(stored) => return stored.is_none_or(|it| it.accepted != record.accepted),
+                Err(error) if ErrorClass::of(&error) != ErrorClass::Permanent => return false,
+                Err(_unreadable) => {}
+            }
+        }
+        true
+    }
+
+    /// Writes the file again from memory.
+    pub(crate) async fn rewrite_file(&self) -> io::Result<()> {
+        let _guard = self.0.write_lock.lock().await;
+        let (disk, identity) = self.0.location.get().ok_or(io::ErrorKind::NotFound)?;
+        let record = *self.record();
+        record.save(disk, identity).await
     }
 
     async fn change<T>(&self, change: impl FnOnce(&mut PeerSecret) -> T) -> io::Result<T> {

@@ -10,13 +10,16 @@ use std::{collections::BTreeSet, future::Future, io, pin::pin, time::Duration};
 
 use bytes::BufMut;
 use mainstay_kv::Store;
+use mainstay_replica::{
+    agreement::UntrustedState,
+    values::snapshots::{IncomingSnapshot, PortableSnapshot},
+};
 use mainstay_storage::{SnapshotReadError, SnapshotReader, SnapshotTarget};
 use mainstay_world::{self as world, Instant};
 use openraft::raft::SnapshotResponse;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    agreement::UntrustedState,
     apply::SnapshotHeader,
     peer::{
         channel::Dialer,
@@ -27,7 +30,6 @@ use crate::{
         encoding,
         type_config::{SnapshotMeta, TypeConfig, Vote},
     },
-    values::snapshots::{IncomingSnapshot, PortableSnapshot},
 };
 
 /// Chunks in flight before the sender waits for a response.

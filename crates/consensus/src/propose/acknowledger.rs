@@ -3,18 +3,14 @@
 use std::time::Duration;
 
 use mainstay_kv::{Applied, Outcome};
-use mainstay_world::{self as world, Buggify, Instant};
+use mainstay_replica::{
+    damage::DamageReports,
+    write_gate::{PendingWriteAck, WriteGate},
+};
+use mainstay_world::{self as world, Buggify, Instant, planted};
 use tokio::sync::OwnedSemaphorePermit;
 
-use crate::{
-    damage::DamageReports,
-    peer::message::ProposalFailure,
-    propose::{
-        batcher::OutcomeSender,
-        sabotage,
-        write_gate::{PendingWriteAck, WriteGate},
-    },
-};
+use crate::{peer::message::ProposalFailure, propose::batcher::OutcomeSender};
 
 /// How long an outcome waits for the chain before it counts as unknown.
 const HOLD_MAX: Duration = Duration::from_secs(6);
@@ -84,11 +80,24 @@ impl PendingBatchAcks {
     }
 
     fn allows(&self, applied: &Applied) -> bool {
-        let Some((gate, epoch)) = &self.gate else { return true };
+        let Some((gate, epoch)) = &self.gate else {
+            let is_write = matches!(
+                applied.result,
+                Ok(Outcome::Put(_) | Outcome::Deleted(_) | Outcome::Txn(_) | Outcome::Barrier)
+            );
+            assert!(!is_write, "no write of a client passes a closed gate");
+            return true;
+        };
         let is_barrier = matches!(applied.result, Ok(Outcome::Barrier));
         let mut entry = PendingWriteAck { term: self.term, sequence: applied.sequence, is_barrier };
         let (mut rules, mut facts) = (gate.rules(), gate.facts(*epoch));
-        sabotage::acknowledgement(&self.buggify, &mut rules, &mut facts, &mut entry);
+        planted!(self.buggify, AckBeforeArchive, rules.ack = mainstay_kv::ArchiveAck::Before);
+        planted!(
+            self.buggify,
+            LagUnbounded,
+            facts.archived_until = Some((entry.term, Instant::now()))
+        );
+        planted!(self.buggify, LockBeforeArchive, entry.is_barrier = false);
         rules.may_acknowledge(&facts, entry, Instant::now())
     }
 }

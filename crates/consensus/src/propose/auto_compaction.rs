@@ -7,16 +7,16 @@
 //! revisions stay for their full age once more, never shorter.
 //!
 //! A compaction is proposed only when it frees a tenth of what is kept; otherwise every write would
-//! cause another entry.
+//! cause another entry. A node may also pause between compactions by the number of revisions, as
+//! etcd does: under load that number is a history of seconds, too short for a paged list.
 
 use std::{collections::VecDeque, time::Duration};
 
 use mainstay_kv::{Proposal, Settings, command::Command};
 use mainstay_world::{self as world, Instant};
-use tokio::sync::watch;
 use tracing::{debug, info};
 
-use crate::{apply::SharedStore, leader::KnownLeader, propose::batcher::ProposalQueue};
+use crate::{node_handle::NodeHandle, propose::batcher::ProposalQueue};
 
 /// How often the task checks.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -28,26 +28,31 @@ const NOTES_MAX: usize = 16;
 const DEADLINE: Duration = Duration::from_secs(10);
 
 pub(crate) struct AutoCompaction {
-    pub(crate) leadership: watch::Receiver<KnownLeader>,
-    pub(crate) store: SharedStore,
+    pub(crate) node: NodeHandle,
     pub(crate) proposals: ProposalQueue,
+    /// The time between two compactions by the number of revisions.
+    pub(crate) revision_interval: Duration,
 }
 
 impl AutoCompaction {
     /// Runs the periodic checks until the node stops.
     pub(crate) async fn run(self) {
         let mut ages = RevisionsByTime::default();
+        let mut pace = Pace::default();
         loop {
             world::sleep_aligned(INTERVAL).await;
-            let (settings, revision, compacted, importing) = self.store.read(|store| {
+            let (mut settings, revision, compacted, importing) = self.node.store.read(|store| {
                 let importing = store.import_source().is_some();
                 (store.settings().clone(), store.revision(), store.compact_revision(), importing)
             });
+            if !pace.is_due(self.revision_interval) {
+                settings.compaction_revisions = 0;
+            }
             let age = Duration::from_millis(settings.compaction_age_ms);
             let now = Instant::now();
             ages.note(now, revision, age);
             // A cluster that an operator made read-only keeps its history as well.
-            if !self.leadership.borrow().leads || settings.read_only || importing {
+            if !self.node.leadership.borrow().leads || settings.read_only || importing {
                 continue;
             }
             let aged = ages.older_than(now, age);
@@ -79,6 +84,23 @@ fn target(settings: &Settings, revision: u64, compacted: u64, aged: Option<u64>)
     let surplus = if kept > 0 { revision.saturating_sub(kept) } else { 0 };
     let surplus = Some(surplus).filter(|upto| *upto >= compacted.saturating_add(kept.div_ceil(10)));
     surplus.max(aged).filter(|upto| *upto > compacted)
+}
+
+/// Picks one check in each interval. It counts checks, so that an early wake-up skips none.
+#[derive(Debug, Default)]
+struct Pace {
+    waited: Duration,
+}
+
+impl Pace {
+    fn is_due(&mut self, interval: Duration) -> bool {
+        self.waited += INTERVAL;
+        let is_due = self.waited >= interval;
+        if is_due {
+            self.waited = Duration::ZERO;
+        }
+        is_due
+    }
 }
 
 /// The newest revision at several points in time.
@@ -139,6 +161,16 @@ mod tests {
             let found = target(&keeping(100), revision, compacted, None);
             assert_eq!(found, expected, "at revision {revision}, compacted to {compacted}");
         }
+    }
+
+    #[test]
+    fn revisions_are_counted_at_the_end_of_each_interval_and_by_default_at_every_check() {
+        let due = |seconds| {
+            let mut pace = Pace::default();
+            (1..=900).filter(|_check| pace.is_due(Duration::from_secs(seconds))).collect::<Vec<_>>()
+        };
+        assert_eq!(due(300), [300, 600, 900]);
+        assert_eq!(due(1).len(), 900);
     }
 
     #[test]

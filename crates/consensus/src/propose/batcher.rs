@@ -21,26 +21,26 @@ use std::{
 use bytes::Bytes;
 use futures_util::TryStreamExt;
 use mainstay_kv::{ClockStamp, Envelope, Proposal, Settings, command::Command, outcome::Applied};
-use mainstay_world::{self as world, Buggify, Instant};
+use mainstay_replica::write_gate::{WriteGate, passes_closed_gate};
+use mainstay_world::{self as world, CrashPoint, Instant, planted};
 use openraft::{async_runtime::WatchReceiver as _, errors::ClientWriteError};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 use tracing::{debug, warn};
 
 use crate::{
-    apply::{RaftHandle, SharedStore},
+    apply::RaftHandle,
     batch_linger::{BatchLinger, acquire_permit},
-    leader::KnownLeader,
     log::disk_space::{LowDiskWritePolicy, is_allowed_on_full_disk},
+    node_handle::NodeHandle,
     peer::message::ProposalFailure,
     propose::{
         acknowledger::PendingBatchAcks,
         cancellation::CancelToken,
         priority_lanes::{PriorityLanes, ProposeOptions, QueueDelay},
         replicated_clock::ReplicatedClock,
-        write_gate::{WriteGate, passes_closed_gate},
+        settings_change,
     },
     raft::type_config::EncodedCommand,
-    sabotage,
     write_trace::WriteStage,
 };
 
@@ -175,15 +175,12 @@ impl BatchCounters {
 }
 
 pub(crate) struct BatchingTask {
-    pub(crate) raft: RaftHandle,
-    pub(crate) store: SharedStore,
-    pub(crate) leadership: watch::Receiver<KnownLeader>,
+    pub(crate) node: NodeHandle,
     pub(crate) epoch: u64,
     pub(crate) lease: Duration,
     pub(crate) gate: WriteGate,
     pub(crate) first_settings: Settings,
     pub(crate) counters: Arc<BatchCounters>,
-    pub(crate) buggify: Buggify,
 }
 
 impl BatchingTask {
@@ -275,8 +272,41 @@ impl Batcher {
         let permit = acquire_permit(&self.permits, BATCHES_MAX, GATHERING_MAX).await;
         let may_wait = |one: &PendingProposal| one.handling.may_linger(&one.body);
         let batch = self.linger.start(first, &mut self.waiting.ordinary, may_wait).await;
-        self.task.buggify.pause("consensus.before-batch").await;
+        self.task.node.buggify.pause(CrashPoint::BeforeBatch).await;
         let mut batch = self.gather(batch);
+        let store = &self.task.node.store;
+        let changes: Vec<_> =
+            batch.extract_if(.., |it| settings_change::needs_merge(store, &it.body)).collect();
+        self.propose(batch, permit).await;
+        for change in changes {
+            // With nothing in flight, the store has the settings that the change will meet.
+            let all = Arc::clone(&self.permits).acquire_many_owned(BATCHES_MAX).await;
+            let all = all.expect("the semaphore is never closed");
+            if let Some(change) = self.merged(change).await {
+                self.propose(vec![change], all).await;
+            }
+        }
+    }
+
+    /// Merges a change with the present settings; refuses it if this node may not propose.
+    async fn merged(&mut self, mut change: PendingProposal) -> Option<PendingProposal> {
+        let merged = self.ready_to_stamp().await.then(|| {
+            self.task.node.store.read(|store| {
+                let is_new = store.sequence() == 0;
+                let current = if is_new { &self.task.first_settings } else { store.settings() };
+                settings_change::merge(current, &change.body)
+            })
+        });
+        let Some(body) = merged.flatten() else {
+            let _ = change.reply.send(Err(ProposalFailure::NotLeader));
+            return None;
+        };
+        change.body = body;
+        Some(change)
+    }
+
+    /// Sends the proposals of `batch` that may be appended, and refuses the others.
+    async fn propose(&mut self, mut batch: Vec<PendingProposal>, permit: OwnedSemaphorePermit) {
         if !self.ready_to_stamp().await {
             for waiting in batch {
                 let _ = waiting.reply.send(Err(ProposalFailure::NotLeader));
@@ -304,10 +334,11 @@ impl Batcher {
 
     /// The epoch of the site, if the write gate is open.
     fn open_epoch(&self) -> Option<u64> {
-        let BatchingTask { gate, store, buggify, .. } = &self.task;
+        let BatchingTask { gate, node: NodeHandle { store, buggify, .. }, .. } = &self.task;
         let site = store.site();
-        let is_open = gate.is_open(&site, store.format().now());
-        super::sabotage::is_open(buggify, is_open, &site).then_some(site.chain.epoch)
+        let mut is_open = gate.is_open(&site, store.format().now());
+        planted!(buggify, ClosedSiteTicks, is_open |= site.is_primary() && site.changes > 0);
+        is_open.then_some(site.chain.epoch)
     }
 
     /// Fills a batch from the lanes.
@@ -334,7 +365,7 @@ impl Batcher {
     /// The settings, if this cluster has none yet: they are its first entry.
     fn first_settings(&mut self) -> Option<Command> {
         let term = self.clock.as_ref()?.term();
-        let is_new = self.task.store.read(|store| store.sequence() == 0);
+        let is_new = self.task.node.store.read(|store| store.sequence() == 0);
         (is_new && self.settings_sent.replace(term) != Some(term))
             .then(|| Command::Configure(self.task.first_settings.clone()))
     }
@@ -359,10 +390,10 @@ impl Batcher {
             .unzip();
         self.task.counters.record(envelopes.len());
         let gate = open_epoch.map(|epoch| (self.task.gate.clone(), epoch));
-        let damage = self.task.store.damage().clone();
+        let damage = self.task.node.store.damage().clone();
         let acknowledger =
-            PendingBatchAcks::new(gate, stamp.term, damage, self.task.buggify.clone());
-        let writing = write(self.task.raft.clone(), envelopes, replies, permit, acknowledger);
+            PendingBatchAcks::new(gate, stamp.term, damage, self.task.node.buggify.clone());
+        let writing = write(self.task.node.raft.clone(), envelopes, replies, permit, acknowledger);
         world::spawn_critical_job("proposals", writing);
     }
 
@@ -373,7 +404,7 @@ impl Batcher {
         }
         let Some(clock) = &self.clock else { return };
         let time_ms = clock.time_ms();
-        let due = self.task.store.read(|store| {
+        let due = self.task.node.store.read(|store| {
             let due = store.next_deadline_ms().is_some_and(|deadline| deadline <= time_ms);
             let behind = Duration::from_millis(time_ms.saturating_sub(store.clock_ms()));
             let lagging = store.lease_count() > 0 && behind >= CLOCK_LAG_MAX;
@@ -392,19 +423,19 @@ impl Batcher {
     /// Waits until this leader has applied an entry of its own term, which the clock requires;
     /// `false` if this node does not lead, has no quorum, or cannot trust its store.
     async fn ready_to_stamp(&mut self) -> bool {
-        let mut applied = self.task.store.applied_index();
+        let mut applied = self.task.node.store.applied_index();
         let give_up = Instant::now() + self.task.lease;
         loop {
             if self.read_clock() {
                 return true;
             }
-            let leadership = *self.task.leadership.borrow_and_update();
-            if !leadership.leads || !self.task.store.is_trusted() {
+            let leadership = *self.task.node.leadership.borrow_and_update();
+            if !leadership.leads || !self.task.node.store.is_trusted() {
                 return false;
             }
             tokio::select! {
                 changed = applied.changed() => if changed.is_err() { return false },
-                changed = self.task.leadership.changed() => if changed.is_err() { return false },
+                changed = self.task.node.leadership.changed() => if changed.is_err() { return false },
                 () = world::sleep_until(give_up) => return false,
             }
         }
@@ -412,18 +443,18 @@ impl Batcher {
 
     /// Advances the clock to now; `false` if this node does not lead or may not stamp yet.
     fn read_clock(&mut self) -> bool {
-        let leadership = *self.task.leadership.borrow();
+        let leadership = *self.task.node.leadership.borrow();
         // Like an outage, the time in which nothing is proposed lets no lease expire.
-        if !leadership.leads || !self.task.store.is_trusted() {
+        if !leadership.leads || !self.task.node.store.is_trusted() {
             self.clock = None;
             return false;
         }
-        if self.task.store.applied_term() != leadership.term {
+        if self.task.node.store.applied_term() != leadership.term {
             return false;
         }
         let now = Instant::now();
         let is_open = self.open_epoch().is_some();
-        if !self.task.store.site().is_primary() {
+        if !self.task.node.store.site().is_primary() {
             // The primary's entries move the store's clock; this one starts there when the site
             // opens.
             self.clock = None;
@@ -431,13 +462,17 @@ impl Batcher {
         let clock = match &mut self.clock {
             Some(clock) if clock.term() == leadership.term => clock,
             clock => {
-                let base_ms = self.task.store.read(|store| store.clock_ms());
-                let base_ms = sabotage::clock_base_ms(&self.task.buggify, base_ms);
+                let mut base_ms = self.task.node.store.read(|store| store.clock_ms());
+                planted!(
+                    self.task.node.buggify,
+                    LeaseOnLocalClock,
+                    base_ms = base_ms.max(world::wall_clock_ms())
+                );
                 debug!(term = leadership.term, base_ms, "this leader takes over the clock");
                 clock.insert(ReplicatedClock::take_over(leadership.term, base_ms, now))
             }
         };
-        let acked = self.task.raft.data_metrics().borrow_watched().last_quorum_acked;
+        let acked = self.task.node.raft.data_metrics().borrow_watched().last_quorum_acked;
         let acked = if leadership.alone { Some(now) } else { acked.map(|at| at.0) };
         // The clock stands still while keep-alives are refused, so that no lease expires meanwhile.
         let takes_renewals = is_open

@@ -1,29 +1,28 @@
-//! Raises the replicated format once every member supports it.
+//! Raises the replicated format once every member, and the other site, supports it.
 //!
 //! The leader checks periodically. When all members respond, learners included, and each has
 //! announced support for a newer format than the one in force, the newest common format is proposed
 //! as an entry, so that every replica switches at the same log index. There is no way back, so a
 //! member that is away blocks the change; which members do is reported.
+//!
+//! A standby stops following at a format that it does not know. So a cluster that may have one waits
+//! until disaster recovery has found out what the other site supports.
 
 use std::{
     collections::BTreeSet,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
-use mainstay_kv::{Command, Proposal};
-use mainstay_world::{self as world, Buggify, Instant};
-use tokio::sync::watch;
+use mainstay_kv::{COLD_FORMAT, Command, Proposal, SITE_FORMAT};
+use mainstay_replica::{
+    proposed_options::VoterOptions,
+    versions::{OPTIONS_SINCE, PeerVersions, Versions},
+};
+use mainstay_world::{self as world, Instant, planted};
 use tracing::{info, warn};
 
-use crate::{
-    apply::SharedStore,
-    leader::KnownLeader,
-    peer::peers::Peers,
-    propose::batcher::ProposalQueue,
-    sabotage,
-    versions::{PeerVersions, Versions},
-};
+use crate::{node_handle::NodeHandle, peer::peers::Peers, propose::batcher::ProposalQueue};
 
 /// How often the leader checks.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -41,34 +40,78 @@ pub struct BlockedFormatUpgrade {
     pub since: Duration,
     /// The members that hold it up.
     pub by: BTreeSet<u64>,
+    /// What is known of the other site, if that holds it up.
+    pub other_site: Option<OtherSiteFormat>,
 }
 
-/// Which members hold the newest format up; `None` on a node that does not lead.
+/// What a primary knows of the formats that its standby can follow.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub enum OtherSiteFormat {
+    /// It was not looked up yet.
+    #[default]
+    Unchecked,
+    /// It could not be looked up, for this reason.
+    Unknown(String),
+    /// There is no other site.
+    Absent,
+    /// It has shown that it follows formats up to this one; 0 if it has shown none.
+    Supports(u64),
+}
+
+/// What holds the newest format up; clones share it.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct FormatUpgradeStatus(Arc<Mutex<Option<(Instant, BlockedFormatUpgrade)>>>);
+pub(crate) struct FormatUpgradeStatus(Arc<Mutex<FormatUpgradeState>>);
+
+#[derive(Debug, Default)]
+struct FormatUpgradeState {
+    /// `None` on a node that does not lead.
+    held_up: Option<(Instant, BlockedFormatUpgrade)>,
+    other_site: OtherSiteFormat,
+}
 
 impl FormatUpgradeStatus {
     pub(crate) fn held_up(&self) -> Option<BlockedFormatUpgrade> {
-        let held = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        held.as_ref()
-            .map(|(since, held)| BlockedFormatUpgrade { since: since.elapsed(), ..held.clone() })
+        let state = self.lock();
+        let (since, held) = state.held_up.as_ref()?;
+        Some(BlockedFormatUpgrade { since: since.elapsed(), ..held.clone() })
     }
 
-    /// Records the members that hold the format up; none if it is not held up.
-    fn set(&self, format: u64, by: BTreeSet<u64>) {
-        let mut held = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let since = held.as_ref().map_or_else(Instant::now, |(since, _held)| *since);
-        let now = BlockedFormatUpgrade { format, since: Duration::ZERO, by };
-        *held = (!now.by.is_empty()).then_some((since, now));
+    pub(crate) fn note_other_site(&self, format: OtherSiteFormat) {
+        self.lock().other_site = format;
+    }
+
+    fn set(&self, held: Option<BlockedFormatUpgrade>) {
+        let mut state = self.lock();
+        let since = state.held_up.as_ref().map_or_else(Instant::now, |(since, _held)| *since);
+        // The other site is looked up only while nothing else holds the format up.
+        if held.as_ref().is_none_or(|held| !held.by.is_empty()) {
+            state.other_site = OtherSiteFormat::Unchecked;
+        }
+        state.held_up = held.map(|held| (since, held));
+    }
+
+    fn lock(&self) -> MutexGuard<'_, FormatUpgradeState> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
+/// The newest format up to `newest` that all members support, or `present` if one does not respond;
+/// and the members that do not support `newest`.
+pub(crate) fn format_of_members(peers: &Peers, newest: u64, present: u64) -> (u64, BTreeSet<u64>) {
+    let peer_versions = peers.links.peer_versions().all();
+    let membership = peers.membership.borrow();
+    let others = membership.nodes().map(|(id, _record)| *id);
+    let versions = others.filter(|id| *id != peers.node_id).map(|id| {
+        let is_heard = peers.links.is_healthy(id);
+        (id, peer_versions.get(&id).copied().filter(|_versions| is_heard))
+    });
+    common_format(newest, present, versions)
+}
+
 pub(crate) struct FormatUpgradeTask {
-    pub(crate) peers: Peers,
-    pub(crate) store: SharedStore,
-    pub(crate) leadership: watch::Receiver<KnownLeader>,
-    pub(crate) buggify: Buggify,
+    pub(crate) node: NodeHandle,
     pub(crate) own: Versions,
+    pub(crate) voter_options: Box<dyn Fn() -> VoterOptions + Send + Sync>,
     pub(crate) proposals: ProposalQueue,
     pub(crate) record: FormatUpgradeStatus,
 }
@@ -80,21 +123,22 @@ impl FormatUpgradeTask {
         let mut warned_at = Instant::now();
         loop {
             world::sleep_aligned(INTERVAL).await;
-            let leadership = *self.leadership.borrow();
+            let leadership = *self.node.leadership.borrow();
             // The active format is known for certain once an entry of this term is applied.
-            let knows = self.store.applied_term() == leadership.term && self.present() > 0;
-            let may_raise = self.present() < self.own.formats.1 && self.store.site().is_primary();
+            let knows = self.node.store.applied_term() == leadership.term && self.present() > 0;
+            let may_raise =
+                self.present() < self.own.formats.1 && self.node.store.site().is_primary();
             if !leadership.leads || !knows || !may_raise {
-                self.record.set(0, BTreeSet::new());
+                self.record.set(None);
                 warned_at = Instant::now();
                 continue;
             }
-            let (newest, held_up_by) = self.check();
-            self.record.set(self.own.formats.1, held_up_by.clone());
-            if warned_at.elapsed() >= WARNING_INTERVAL && !held_up_by.is_empty() {
+            let (newest, held) = self.check();
+            if warned_at.elapsed() >= WARNING_INTERVAL && !held.by.is_empty() {
                 warned_at = Instant::now();
-                self.warn(&held_up_by);
+                self.warn(&held.by);
             }
+            self.record.set(Some(held).filter(|_held| newest < self.own.formats.1));
             if newest > self.present() {
                 self.raise(newest).await;
             }
@@ -103,7 +147,7 @@ impl FormatUpgradeTask {
 
     /// The format in force; 0 while the store is empty.
     fn present(&self) -> u64 {
-        self.store.format().now()
+        self.node.store.format().now()
     }
 
     async fn raise(&self, format: u64) {
@@ -120,27 +164,54 @@ impl FormatUpgradeTask {
         }
     }
 
-    /// The newest format that this node and all members that respond support, but not below the
-    /// present one if a member does not respond; and the members that do not support the newest of
-    /// all.
-    fn check(&self) -> (u64, BTreeSet<u64>) {
-        let peer_versions = self.peers.links.peer_versions().all();
-        let membership = self.peers.membership.borrow();
-        let others = membership.nodes().map(|(id, _record)| *id);
-        let versions = others.filter(|id| *id != self.peers.node_id).map(|id| {
-            let is_heard = self.peers.links.is_healthy(id);
-            (id, peer_versions.get(&id).copied().filter(|_versions| is_heard))
+    /// The format that may be put in force, and what keeps it below the newest one.
+    fn check(&self) -> (u64, BlockedFormatUpgrade) {
+        let (format, present) = (self.own.formats.1, self.present());
+        let (mut of_members, mut by) = format_of_members(&self.node.peers, format, present);
+        planted!(self.node.buggify, RaiseFormatEarly, (of_members, by) = (format, BTreeSet::new()));
+        let short_of_memory = self.short_of_memory();
+        if !short_of_memory.is_empty() {
+            of_members = of_members.min(COLD_FORMAT - 1);
+            by.extend(short_of_memory);
+        }
+        let other_site = self.may_have_standby().then(|| self.record.lock().other_site.clone());
+        let limit = match other_site {
+            None | Some(OtherSiteFormat::Absent) => format,
+            Some(OtherSiteFormat::Supports(limit)) => limit,
+            Some(OtherSiteFormat::Unchecked | OtherSiteFormat::Unknown(_)) => present,
+        };
+        let other_site = other_site.filter(|_known| limit < format && by.is_empty());
+        let held = BlockedFormatUpgrade { format, since: Duration::ZERO, by, other_site };
+        (of_members.min(limit), held)
+    }
+
+    /// The voters that would refuse writes under the limit of memory that comes with cold values,
+    /// or whose limit is not known yet.
+    fn short_of_memory(&self) -> Vec<u64> {
+        if self.present() >= COLD_FORMAT {
+            return Vec::new();
+        }
+        let needed = self.node.store.read(mainstay_kv::Store::fixed_memory_bytes_once_movable);
+        let voters = (self.voter_options)();
+        let short = voters.0.iter().filter(|(id, options)| match options {
+            Some(options) => options.fixed_memory_bytes_max.is_some_and(|max| needed > max),
+            None => self.node.peers.links.peer_versions().speaks(**id, OPTIONS_SINCE),
         });
-        let newest = self.own.formats.1;
-        sabotage::common_format(
-            &self.buggify,
-            newest,
-            common_format(newest, self.present(), versions),
-        )
+        short.map(|(id, _options)| *id).collect()
+    }
+
+    fn may_have_standby(&self) -> bool {
+        let voters = (self.voter_options)();
+        // A voter whose options are not known yet may have an archive.
+        let has_archive = voters.0.iter().any(|(id, options)| match options {
+            Some(options) => options.pair.archive.is_some(),
+            None => self.node.peers.links.peer_versions().speaks(*id, OPTIONS_SINCE),
+        });
+        self.present() >= SITE_FORMAT && (has_archive || self.node.store.site().chain.id != 0)
     }
 
     fn warn(&self, held_up_by: &BTreeSet<u64>) {
-        let membership = self.peers.membership.borrow();
+        let membership = self.node.peers.membership.borrow();
         let name = |id: &u64| membership.get_node(id).map_or_else(String::new, |r| r.name.clone());
         let names: Vec<String> = held_up_by.iter().map(name).collect();
         warn!(
@@ -148,7 +219,7 @@ impl FormatUpgradeTask {
             in_force = self.present(),
             held_up_by = names.join(", "),
             "a newer format cannot come into force: start these members with the version that \
-             this node runs, or remove them"
+             this node runs and with enough memory for the store, or remove them"
         );
     }
 }

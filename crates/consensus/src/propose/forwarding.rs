@@ -13,26 +13,26 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::{FutureExt as _, future::join};
-use mainstay_world::{self as world, Buggify, Instant};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
+use mainstay_replica::versions::{FORWARD_OPTIONS_SINCE, SETTINGS_CHANGES_SINCE};
+use mainstay_world::{self as world, Instant, planted};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tracing::debug;
 
 use crate::{
     batch_linger::BatchLinger,
-    leader::KnownLeader,
+    node_handle::NodeHandle,
     peer::{
         channel::RpcFailure,
         leader_call::CalledLeader,
-        link::PeerLinks,
         message::{ForwardOptions, PeerRequest, PeerResponse, ProposalFailure},
     },
+    planted_bugs,
     propose::{
         batcher::{OutcomeSender, QueuedProposal},
         cancellation::CancelToken,
         priority_lanes::{PriorityLanes, ProposeOptions, QueueDelay},
+        settings_change,
     },
-    sabotage,
-    versions::FORWARD_OPTIONS_SINCE,
     write_trace::WriteStage,
 };
 
@@ -67,11 +67,9 @@ pub(crate) struct ProposalForwarder {
 }
 
 pub(crate) struct ForwardingTask {
-    pub(crate) links: Arc<PeerLinks>,
-    pub(crate) leadership: watch::Receiver<KnownLeader>,
+    pub(crate) node: NodeHandle,
     /// How long to wait for a deposed leader to report the outcome of a batch.
     pub(crate) deposed_grace: Duration,
-    pub(crate) buggify: Buggify,
 }
 
 impl ProposalForwarder {
@@ -151,24 +149,41 @@ impl ForwardingTask {
     /// known to lead no more.
     async fn send_to_leader(
         &self,
-        bodies: Vec<Bytes>,
+        mut bodies: Vec<Bytes>,
         forward_options: ForwardOptions,
         permit: OwnedSemaphorePermit,
     ) -> Result<PeerResponse, RpcFailure> {
-        let seen = *self.leadership.borrow();
-        let Some(link) = seen.leader.and_then(|leader| self.links.find(leader)) else {
+        let seen = *self.node.leadership.borrow();
+        let Some(link) = seen.leader.and_then(|leader| self.node.peers.links.find(leader)) else {
             return Err(RpcFailure::NotSent("there is no leader".into()));
         };
+        if !self.node.peers.links.peer_versions().speaks(link.node_id, SETTINGS_CHANGES_SINCE) {
+            for body in &mut bodies {
+                if settings_change::needs_merge(&self.node.store, body) {
+                    let merged =
+                        self.node.store.read(|it| settings_change::merge(it.settings(), body));
+                    *body = merged.ok_or(RpcFailure::NotSent("it cannot be encoded".into()))?;
+                }
+            }
+        }
         let has_options = forward_options != ForwardOptions::default()
-            && self.links.peer_versions().speaks(link.node_id, FORWARD_OPTIONS_SINCE);
+            && self.node.peers.links.peer_versions().speaks(link.node_id, FORWARD_OPTIONS_SINCE);
         let call = if has_options {
             PeerRequest::ForwardWithOptions(bodies, forward_options)
         } else {
             PeerRequest::Forward(bodies)
         };
         let response = link.forward.call(&call, BATCH_DEADLINE);
-        let called = CalledLeader { node: link.node_id, seen, leadership: self.leadership.clone() };
-        let release = || sabotage::release(&self.buggify, permit, BATCH_DEADLINE);
+        let called =
+            CalledLeader { node: link.node_id, seen, leadership: self.node.leadership.clone() };
+        let release = || {
+            planted!(
+                self.node.buggify,
+                WaitForDeposedLeader,
+                return planted_bugs::keep(permit, BATCH_DEADLINE)
+            );
+            drop(permit);
+        };
         called.response(response, self.deposed_grace, release).await
     }
 }

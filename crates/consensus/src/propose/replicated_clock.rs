@@ -46,6 +46,8 @@ impl ReplicatedClock {
         self.count(self.seen_until, self.covered_until.min(now));
         self.count(quorum_acked.max(self.seen_until), (quorum_acked + lease).min(now));
         self.covered_until = self.covered_until.max(quorum_acked + lease);
+        // Time that is not counted now must not be counted later: entries are stamped meanwhile.
+        self.seen_until = self.seen_until.max(quorum_acked.min(now));
     }
 
     fn count(&mut self, from: Instant, until: Instant) {
@@ -98,6 +100,7 @@ mod tests {
     async fn an_outage_is_not_counted_when_the_quorum_comes_back() {
         let start = Instant::now();
         let mut clock = ReplicatedClock::take_over(1, 0, start);
+        clock.observe(start, start, LEASE);
         clock.observe(start + ms(100), start + ms(100), LEASE);
         for step in 1..=100 {
             clock.observe(start + ms(100 + 50 * step), start + ms(100), LEASE);
@@ -110,6 +113,17 @@ mod tests {
         let back = start + ms(6_000);
         clock.observe(back + ms(20), back, LEASE);
         assert_eq!(clock.time_ms(), 420, "the outage was counted");
+    }
+
+    #[tokio::test]
+    async fn a_pause_is_not_counted_after_entries_were_stamped_without_it() {
+        let start = Instant::now();
+        let mut clock = ReplicatedClock::take_over(1, 0, start);
+        let back = start + ms(5_000);
+        clock.observe(back, back, LEASE);
+        assert_eq!(clock.time_ms(), 0);
+        clock.observe(back + ms(50), back + ms(50), LEASE);
+        assert_eq!(clock.time_ms(), 50, "a lease that was just granted would end early");
     }
 
     #[tokio::test]

@@ -14,6 +14,7 @@ use std::io;
 
 use bytes::{Bytes, BytesMut};
 use mainstay_storage::{LogEntry, LogPosition};
+use mainstay_world::EntryMark;
 use openraft::entry::RaftEntry;
 
 use crate::raft::{
@@ -28,9 +29,9 @@ const MEMBERSHIP_BYTES_MAX: usize = 1024 * 1024;
 const MEMBERSHIP_TAG: [u8; 2] = [0xff, 0xff];
 
 /// Index, term and checksum of the payload, by which a simulation identifies an entry.
-pub(crate) fn entry_note(entry: &LogEntry) -> [u64; 3] {
+pub(crate) fn entry_mark(entry: &LogEntry) -> EntryMark {
     let checksum = mainstay_codec::checksum(0, &entry.payload);
-    [entry.index, entry.term, u64::from(checksum)]
+    EntryMark { index: entry.index, term: entry.term, checksum }
 }
 
 /// An entry in the form that storage keeps and peers send.

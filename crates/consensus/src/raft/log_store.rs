@@ -12,17 +12,17 @@ use std::{
 };
 
 use futures_util::{Stream, stream};
+use mainstay_replica::damage::DamageReports;
 use mainstay_storage::{LogPosition, ReadError, Storage, StorageFailure};
-use mainstay_world::{Buggify, ErrorClass};
+use mainstay_world::{Buggify, MemberSets, NodeEvent};
 use openraft::{
     LogState, Membership, OptionalSend, RaftLogReader,
     storage::{IOFlushed, RaftLogStorage},
 };
 
 use crate::{
-    damage::{Damage, DamageReports, FileDamage},
     raft::{
-        entry::{entry_note, entry_of, stored_entry},
+        entry::{entry_mark, entry_of, stored_entry},
         type_config::{
             Entry, EntryPayload, LogId, TypeConfig, Vote, log_id, position, stored_vote, vote,
         },
@@ -60,11 +60,7 @@ impl LogStore {
 
     /// openraft ends on this error; if it is reported as damage, the node then starts again.
     fn read_failed(&self, error: ReadError) -> io::Error {
-        if let ReadError::Read { file, offset, source } = &error
-            && ErrorClass::of(source) == ErrorClass::Permanent
-        {
-            self.damage.report(Damage::Log(FileDamage { file: file.clone(), offset: *offset }));
-        }
+        self.damage.report_read(&error);
         io::Error::other(error)
     }
 
@@ -112,13 +108,15 @@ impl RaftLogReader<TypeConfig> for LogStore {
         start: u64,
         end: u64,
     ) -> Result<Vec<Entry>, io::Error> {
-        match self.storage.read(start..end, REPLICATION_BYTES_MAX).await {
+        match self.storage.try_read(start..end, REPLICATION_BYTES_MAX).await {
             Ok(stored) => stored.into_iter().map(entry_of).collect(),
-            // This node has stopped leading, or is sending the member a snapshot, and the
-            // replication stream has not been told yet. openraft would stop for good on an error;
-            // on an empty result it asks again.
-            Err(ReadError::Purged { .. }) => Ok(Vec::new()),
-            Err(error) => Err(self.read_failed(error)),
+            // The entries were purged before the replication stream was told, or they are damaged
+            // and their repair will purge them. openraft would stop for good on an error; on an
+            // empty result it asks again.
+            Err(error) => {
+                self.damage.report_read(&error);
+                Ok(Vec::new())
+            }
         }
     }
 
@@ -172,9 +170,11 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         }
         self.storage.save_vote(vote).await.map_err(failure)?;
         assert_eq!(self.storage.vote(), Some(vote), "a vote is durable before it is granted");
-        // Notes term, candidate, and whether a quorum is known to have voted so.
-        self.buggify
-            .note("log.vote-saved", || [vote.term, vote.node_id, u64::from(vote.committed)]);
+        self.buggify.note(|| NodeEvent::VoteSaved {
+            term: vote.term,
+            candidate: vote.node_id,
+            is_committed: vote.committed,
+        });
         Ok(())
     }
 
@@ -203,23 +203,26 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     {
         let note_membership = |entry: &Entry| {
             if let EntryPayload::Membership(membership) = &entry.payload {
-                let position = position(&entry.log_id);
-                self.buggify.note_all("log.membership", || membership_note(position, membership));
+                let LogPosition { index, term } = position(&entry.log_id);
+                self.buggify.note(|| NodeEvent::MembershipAppended {
+                    index,
+                    term,
+                    members: member_sets(membership),
+                });
             }
         };
         let entries = entries.into_iter().inspect(note_membership).map(stored_entry);
         let entries = entries.collect::<io::Result<Vec<_>>>()?;
         let last = entries.last().map_or(0, |entry| entry.index);
         for entry in &entries {
-            self.buggify.note("log.appended", || entry_note(entry));
+            self.buggify.note(|| NodeEvent::Appended(entry_mark(entry)));
         }
         let (buggify, recorder) = (self.buggify.clone(), Arc::clone(&self.recorder));
         self.storage.append(
             entries,
             Box::new(move |outcome| {
                 if outcome.is_ok() {
-                    // Notes the last index that openraft may treat as durable.
-                    buggify.note("log.flushed", || [last]);
+                    buggify.note(|| NodeEvent::Flushed { through: last });
                     recorder.reached(LogTraceEvent::Synced, last);
                 }
                 callback.io_completed(outcome.map_err(failure));
@@ -229,16 +232,15 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> Result<(), io::Error> {
-        // Notes the first index that is truncated.
-        self.buggify.note("log.truncated", || [last.as_ref().map_or(0, |last| last.index + 1)]);
+        self.buggify
+            .note(|| NodeEvent::Truncated { from: last.as_ref().map_or(0, |last| last.index + 1) });
         let (last, committed) = (last.map(|last| last.index), self.committed_index());
         assert!(committed <= last, "the log is cut after {last:?}, {committed:?} is committed");
         self.storage.truncate_after(last).await.map_err(failure)
     }
 
     async fn purge(&mut self, upto: LogId) -> Result<(), io::Error> {
-        // Notes the last index that is purged.
-        self.buggify.note("log.purged", || [upto.index]);
+        self.buggify.note(|| NodeEvent::Purged { through: upto.index });
         self.storage.purge(position(&upto));
         Ok(())
     }
@@ -273,19 +275,13 @@ impl EntryStream {
     }
 }
 
-/// Index, term, the number of voter sets, then for each of them, for the learners and for the
-/// members with a reservation, the number of members and their ids.
-fn membership_note(position: LogPosition, membership: &Membership<u64, MemberRecord>) -> Vec<u64> {
-    let sets = membership.get_joint_config();
-    let mut numbers = vec![position.index, position.term, sets.len() as u64];
-    let learners = membership.learner_ids().collect();
+fn member_sets(membership: &Membership<u64, MemberRecord>) -> MemberSets {
     let reserved = membership.nodes().filter(|(_id, record)| record.reservation.is_some());
-    let reserved = reserved.map(|(id, _record)| *id).collect();
-    for set in sets.iter().chain([&learners, &reserved]) {
-        numbers.push(set.len() as u64);
-        numbers.extend(set);
+    MemberSets {
+        voters: membership.get_joint_config().clone(),
+        learners: membership.learner_ids().collect(),
+        reserved: reserved.map(|(id, _record)| *id).collect(),
     }
-    numbers
 }
 
 fn bounds(range: &impl RangeBounds<u64>) -> (u64, u64) {

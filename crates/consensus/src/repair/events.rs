@@ -25,7 +25,7 @@ pub enum RepairStep {
     Found,
     /// The option is `observe`: this would be done.
     Observed,
-    /// The next step waits for something, such as a permit or a peer.
+    /// The next step waits for something, such as a grant or a peer.
     Waiting,
     /// A damaged file was kept under another name.
     Kept,

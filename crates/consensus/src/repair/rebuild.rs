@@ -2,17 +2,18 @@
 //! gives up a directory that no start can use and joins as a new member, as after a lost disk.
 //!
 //! The node still has the secret of its cluster, and uses it under its former id to ask for the
-//! permit and to be added, so it needs no user. The record of the repair is stored first: from then
+//! grant and to be added, so it needs no user. The record of the repair is stored first: from then
 //! on every start continues the repair, and none founds a cluster.
 
 use std::{io, sync::Arc, time::Duration};
 
 use mainstay_codec::FileHeaderError;
+use mainstay_replica::versions::REPAIRS_SINCE;
 use mainstay_storage::{
-    ForeignFileError, Identity, NODE_RECORD_FILE, NodeRecord, NodeRecordError, OpenError,
-    PeerSecret, is_snapshot_file, is_state_file, keep_copy, set_aside,
+    FileAction, ForeignFileError, Identity, NODE_RECORD_FILE, NodeRecord, NodeRecordError,
+    OpenError, PeerSecret, is_snapshot_file, is_state_file, keep_copy, set_aside,
 };
-use mainstay_world::{self as world, Disk, Instant, World, with_causes};
+use mainstay_world::{self as world, CrashPoint, Disk, Instant, NodeEvent, World};
 
 use crate::{
     error::StartError,
@@ -21,17 +22,16 @@ use crate::{
         handshake::{ConnectionKind, LocalIdentity},
         message::{
             BootstrapState, MemberChange, MemberOperation, MemberRequest, MembershipError,
-            PeerRequest, PeerResponse, PermitKind, RepairRequest, RepairResponse,
+            PeerRequest, PeerResponse, RepairGrantKind, RepairRequest, RepairResponse,
         },
     },
     repair::{
         events::{RepairStep, record_repair_event},
+        grant::GRANT_DEADLINE,
+        limit::{RUNBOOK, exhausted},
         mode::RepairMode,
-        permit::PERMIT_DEADLINE,
-        policy::{RUNBOOK, exhausted},
         record::{Action, FormerMember, Pending, RepairRecord},
     },
-    versions::REPAIRS_SINCE,
 };
 
 /// The time limit for connecting to a member, and for its description of itself.
@@ -48,6 +48,25 @@ const READS_MAX: usize = 3;
 
 /// The bytes that are read of it: more than the vote and the record have.
 const SMALL_FILE_BYTES: usize = 16 * 1024;
+
+/// Why a node does not give up its directory, as a clause.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RebuildError {
+    #[error("it knows no other member")]
+    NoPeers,
+    #[error("it keeps writes that its cluster has lost")]
+    KeepsLostWrites,
+    #[error("{tried}")]
+    Exhausted { tried: String },
+    #[error("it has lost the file secret, by which it proves who it was")]
+    SecretLost,
+    #[error("{REMOVED}")]
+    Removed,
+    #[error("it got no grant in {seconds} s: {why}")]
+    NoGrant { seconds: u64, why: String },
+    #[error("{}", mainstay_world::with_causes(.0))]
+    Disk(#[from] io::Error),
+}
 
 impl StartError {
     /// Whether the files of the directory may be damaged or incomplete. Files of another node or of
@@ -74,11 +93,28 @@ impl StartError {
 
     fn unreadable_file(&self) -> Option<&str> {
         match self {
-            Self::Directory(NodeRecordError::Read { action: "read", .. }) => Some(NODE_RECORD_FILE),
-            Self::Storage(OpenError::File { action: "read", file, .. }) => Some(file),
+            Self::Directory(NodeRecordError::Read { action: FileAction::Read, .. }) => {
+                Some(NODE_RECORD_FILE)
+            }
+            Self::Storage(OpenError::File { action: FileAction::Read, file, .. }) => Some(file),
             _ => None,
         }
     }
+}
+
+/// Why a node has not joined its cluster again.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RejoinError {
+    /// This is final; the others may pass.
+    #[error("{REMOVED}")]
+    Removed,
+    #[error("no leader responds")]
+    NoLeader,
+    #[error("{0}")]
+    Refused(MembershipError),
+    /// Its own files cannot be read or written.
+    #[error("{0}")]
+    Directory(String),
 }
 
 /// A node whose start has failed.
@@ -89,12 +125,12 @@ pub(crate) struct DirectoryRebuild<'a> {
     pub(crate) local_identity: LocalIdentity,
     /// The peer addresses at which members may be.
     pub(crate) peers: Vec<String>,
-    /// How long to wait for a permit.
+    /// How long to wait for a grant.
     pub(crate) patience: Duration,
 }
 
 impl DirectoryRebuild<'_> {
-    /// Asks for a permit to give up the directory; returns whether the next start does that.
+    /// Asks for a grant to give up the directory; returns whether the next start does that.
     pub(crate) async fn begin(&self, error: &StartError) -> bool {
         if self.mode == RepairMode::Off || !self.is_damage(error).await {
             return false;
@@ -105,14 +141,14 @@ impl DirectoryRebuild<'_> {
         if self.mode == RepairMode::Observe {
             let text = format!(
                 "{damage}; if its files cannot be repaired, with repair = on it would ask for a \
-                 permit to {what}"
+                 grant to {what}"
             );
             self.event(RepairStep::Observed, &text);
             return false;
         }
         let outcome = self.try_begin(&damage).await;
         if let Err(why) = &outcome {
-            self.world.buggify.note("repair.released", || []);
+            self.world.buggify.note(|| NodeEvent::RepairGrantReleased);
             let text = format!("{damage}, and this node cannot {what}: {why}; see {RUNBOOK}");
             self.event(RepairStep::GaveUp, &text);
         }
@@ -132,51 +168,54 @@ impl DirectoryRebuild<'_> {
         failures == READS_MAX
     }
 
-    async fn try_begin(&self, damage: &str) -> Result<(), String> {
+    async fn try_begin(&self, damage: &str) -> Result<(), RebuildError> {
         let disk = &self.world.log_disk;
-        let failed = |error: io::Error| with_causes(&error);
         if self.peers.is_empty() {
-            return Err("it knows no other member".to_owned());
+            return Err(RebuildError::NoPeers);
         }
         let mut record = RepairRecord::load(disk).await.unwrap_or_default();
-        if let Some(tried) = exhausted(Action::Rebuild, &record.attempts, world::wall_clock_ms()) {
-            return Err(tried);
+        if record.loss().is_some() {
+            return Err(RebuildError::KeepsLostWrites);
+        }
+        let now_ms = world::wall_clock_ms();
+        if let Some(tried) = exhausted(Action::Rebuild, damage, &record.attempts, now_ms) {
+            return Err(RebuildError::Exhausted { tried });
         }
         let Identity { cluster_id, epoch, node_id } = owner(disk).await?;
         let mut former = FormerMember { cluster_id, epoch, node_id, peers: self.peers.clone() };
-        ensure_room(disk, largest_file_bytes(disk).await.map_err(failed)?).await.map_err(failed)?;
-        former.peers = self.acquire_permit(&former).await?;
-        self.world.buggify.note("repair.permitted", || [1]);
+        ensure_room(disk, largest_file_bytes(disk).await?).await?;
+        former.peers = self.acquire_grant(&former).await?;
+        self.world.buggify.note(|| NodeEvent::RepairGranted { is_voter: true });
         record.add(Action::Rebuild, damage);
         record.pending = Some(Pending::SetDirectoryAside(former));
-        record.save(disk).await.map_err(failed)?;
-        self.world.buggify.note("repair.began", || [Action::Rebuild as u64]);
+        record.save(disk).await?;
+        self.world.buggify.note(|| NodeEvent::RepairBegan { what: Action::Rebuild.description() });
         Ok(())
     }
 
     /// Returns the peer addresses of the other members, as the leader knows them.
-    async fn acquire_permit(&self, former: &FormerMember) -> Result<Vec<String>, String> {
+    async fn acquire_grant(&self, former: &FormerMember) -> Result<Vec<String>, RebuildError> {
         let caller = FormerCaller::open(self.world, &self.local_identity, former).await?;
         let name = self.local_identity.name.clone();
         let request =
-            PeerRequest::Repair(RepairRequest::Permit { kind: PermitKind::Rebuild, name });
+            PeerRequest::Repair(RepairRequest::Grant { kind: RepairGrantKind::Rebuild, name });
         let (started, mut reported) = (Instant::now(), Vec::new());
         loop {
-            let mut why = "no leader responds that can grant it".to_owned();
+            let mut why = "no leader responds that can give it".to_owned();
             for address in &former.peers {
-                match caller.call(address, &request, PERMIT_DEADLINE).await {
+                match caller.call(address, &request, GRANT_DEADLINE).await {
                     Ok(PeerResponse::Repair(RepairResponse::Granted(peers))) => return Ok(peers),
                     Ok(PeerResponse::Repair(RepairResponse::Denied(denial))) => why = denial,
-                    Err(RpcFailure::Removed) => return Err(REMOVED.to_owned()),
+                    Err(RpcFailure::Removed) => return Err(RebuildError::Removed),
                     Ok(_) | Err(_) => {}
                 }
             }
             if started.elapsed() >= self.patience {
-                return Err(format!("it got no permit in {} s: {why}", self.patience.as_secs()));
+                return Err(RebuildError::NoGrant { seconds: self.patience.as_secs(), why });
             }
             if !reported.contains(&why) {
                 let what = Action::Rebuild.description();
-                let text = format!("this node waits for a permit to {what}: {why}");
+                let text = format!("this node waits for a grant to {what}: {why}");
                 self.event(RepairStep::Waiting, &text);
                 reported.push(why);
             }
@@ -201,8 +240,8 @@ fn summary(error: &StartError) -> String {
 }
 
 /// Whose directory it is, by its record or else by the file of the secret.
-async fn owner(disk: &Arc<dyn Disk>) -> Result<Identity, String> {
-    let of_secret = PeerSecret::owner(disk).await.map_err(|error| with_causes(&error))?;
+async fn owner(disk: &Arc<dyn Disk>) -> Result<Identity, RebuildError> {
+    let of_secret = PeerSecret::owner(disk).await.map_err(io::Error::other)?;
     let of_record = NodeRecord::load(disk).await.ok().flatten();
     let of_record = of_record.map(|it| Identity {
         cluster_id: it.cluster_id,
@@ -211,7 +250,7 @@ async fn owner(disk: &Arc<dyn Disk>) -> Result<Identity, String> {
     });
     of_secret
         .filter(|identity| of_record.is_none_or(|recorded| recorded == *identity))
-        .ok_or_else(|| "it has lost the file secret, by which it proves who it was".to_owned())
+        .ok_or(RebuildError::SecretLost)
 }
 
 async fn largest_file_bytes(disk: &Arc<dyn Disk>) -> io::Result<u64> {
@@ -226,7 +265,10 @@ async fn largest_file_bytes(disk: &Arc<dyn Disk>) -> io::Result<u64> {
 }
 
 /// Fails unless a file of `bytes` can be written again, and replaced once, while it is kept.
-pub(super) async fn ensure_room(disk: &Arc<dyn Disk>, bytes: u64) -> io::Result<()> {
+///
+/// # Errors
+/// There is no room.
+pub async fn ensure_room(disk: &Arc<dyn Disk>, bytes: u64) -> io::Result<()> {
     let needed = bytes.saturating_mul(2);
     if disk.free_bytes().await? < needed {
         let why = format!("keeping the damaged files takes {needed} free bytes; make room");
@@ -246,43 +288,43 @@ impl FormerCaller {
         world: &World,
         own: &LocalIdentity,
         former: &FormerMember,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, RebuildError> {
         let FormerMember { cluster_id, epoch, node_id, .. } = *former;
         let own =
             LocalIdentity { cluster_id, epoch, node_id, secret: Default::default(), ..own.clone() };
         let opened =
             own.secret.open(&world.log_disk, Identity { cluster_id, node_id, epoch }).await;
-        opened.map_err(|error| with_causes(&error))?;
+        opened.map_err(io::Error::other)?;
         Ok(Self { world: world.clone(), local_identity: Arc::new(own) })
     }
 
     /// Asks the members to add the node with the new `id` at `peer_address`.
     ///
     /// # Errors
-    /// Why none did, and whether that is final.
+    /// Why none did.
     pub(crate) async fn ask_to_add(
         &self,
         peers: &[String],
         peer_address: &str,
         id: u64,
-    ) -> Result<MemberChange, (String, bool)> {
+    ) -> Result<MemberChange, RejoinError> {
         let operation =
             MemberOperation::Add { peer_address: peer_address.to_owned(), id: Some(id) };
         let request =
             PeerRequest::ChangeMembers(MemberRequest { operation, force: false, dry_run: false });
-        let mut why = "no leader responds".to_owned();
+        let mut error = RejoinError::NoLeader;
         for address in peers {
             match self.call(address, &request, ADD_DEADLINE).await {
                 Ok(PeerResponse::MembersChanged(outcome)) => match *outcome {
                     Ok(change) => return Ok(change),
                     Err(MembershipError::NoLeader) => {}
-                    Err(refusal) => why = refusal.to_string(),
+                    Err(refusal) => error = RejoinError::Refused(refusal),
                 },
-                Err(RpcFailure::Removed) => return Err((REMOVED.to_owned(), true)),
+                Err(RpcFailure::Removed) => return Err(RejoinError::Removed),
                 Ok(_) | Err(_) => {}
             }
         }
-        Err((why, false))
+        Err(error)
     }
 
     async fn call(
@@ -309,6 +351,35 @@ impl FormerCaller {
             Err(failure) => Err(failure),
         }
     }
+}
+
+/// Reads the record of the directory. One that is damaged or missing is derived from the other
+/// files, if they prove it.
+pub(crate) async fn load_directory(
+    world: &World,
+    mode: RepairMode,
+    name: &str,
+) -> Result<Option<NodeRecord>, StartError> {
+    let disk = &world.log_disk;
+    let error = match NodeRecord::load(disk).await.map_err(StartError::from) {
+        Err(error) if mode == RepairMode::On && error.may_be_damage() => error,
+        loaded => return loaded,
+    };
+    // One failed read is no damage.
+    if let Ok(directory) = NodeRecord::load(disk).await {
+        return Ok(directory);
+    }
+    let Ok(Some(directory)) = NodeRecord::derive(disk, name).await else { return Err(error) };
+    let event = |step, text: &str| record_repair_event(world.history.as_ref(), step, text);
+    event(RepairStep::Found, &format!("at the start, {}", summary(&error)));
+    match keep_copy(disk, NODE_RECORD_FILE).await {
+        Ok(kept) => event(RepairStep::Kept, &format!("{NODE_RECORD_FILE} is kept as {kept}")),
+        Err(missing) if missing.kind() == io::ErrorKind::NotFound => {}
+        Err(failure) => return Err(StartError::DirectoryWrite(failure)),
+    }
+    directory.save(disk).await.map_err(StartError::DirectoryWrite)?;
+    event(RepairStep::Repaired, &format!("{NODE_RECORD_FILE} was written again from the vote"));
+    Ok(NodeRecord::load(disk).await?)
 }
 
 /// Reads the record of repairs, and sets files aside if it says so. Each step can be repeated.
@@ -364,7 +435,7 @@ pub(crate) async fn resume(
 /// with it.
 async fn set_directory_aside(world: &World, name: &str) -> io::Result<()> {
     let disk = &world.log_disk;
-    world.buggify.note("repair.directory-given-up", || []);
+    world.buggify.note(|| NodeEvent::DirectoryGivenUp);
     match keep_copy(disk, NODE_RECORD_FILE).await {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         Ok(_) | Err(_) => {}
@@ -377,7 +448,7 @@ async fn set_directory_aside(world: &World, name: &str) -> io::Result<()> {
 async fn set_files_aside(world: &World, is_meant: fn(&str) -> bool) -> io::Result<()> {
     let mut kept = Vec::new();
     for name in world.log_disk.list().await?.iter().filter(|name| is_meant(name)) {
-        world.buggify.pause("repair.before-set-aside").await;
+        world.buggify.pause(CrashPoint::BeforeSetAside).await;
         kept.push(set_aside(&world.log_disk, name).await?);
     }
     if !kept.is_empty() {

@@ -4,6 +4,7 @@
 
 use std::{io, sync::Arc};
 
+use mainstay_replica::damage::LostWrites;
 use mainstay_storage::{REPAIR_RECORD_BYTES_MAX, load_repair_record, save_repair_record};
 use mainstay_world::{self as world, Disk};
 use serde::{Deserialize, Serialize};
@@ -16,40 +17,48 @@ const DAMAGE_CHARS_MAX: usize = 300;
 
 /// The content of the file `repairs`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct RepairRecord {
+pub struct RepairRecord {
     /// Oldest first.
-    pub(crate) attempts: Vec<Attempt>,
-    pub(crate) pending: Option<Pending>,
+    pub attempts: Vec<Attempt>,
+    /// The step that the next start goes on with.
+    pub pending: Option<Pending>,
 }
 
 /// A repair that was begun.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Attempt {
+pub struct Attempt {
     /// When, in milliseconds since 1970.
-    pub(crate) wall_ms: u64,
-    pub(crate) action: Action,
+    pub wall_ms: u64,
+    /// What was tried.
+    pub action: Action,
     /// What was wrong, for people.
-    pub(crate) damage: String,
+    pub damage: String,
 }
 
 /// A way to repair damage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Action {
+pub enum Action {
+    /// Writes a new snapshot from verified memory.
     RewriteSnapshot,
+    /// Takes a snapshot, and purges the damaged segment.
     PurgeLog,
+    /// Writes a small file again from memory.
     RewriteSmallFile,
     /// A restart, whose start repairs files from the copies of others.
     Restart,
     /// A restart for the sake of the store in memory.
     Reload,
+    /// Sets the snapshot aside, and gets the state from a peer.
     ReplaceState,
+    /// Sets all files aside, and joins as a new member.
     Rebuild,
+    /// Fetches damaged values from another member.
     FetchValues,
 }
 
 /// What is left to do of a repair that takes the node away.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Pending {
+pub enum Pending {
     /// To catch up with the cluster.
     CatchUp,
     /// Before that, to set the snapshot aside.
@@ -58,21 +67,26 @@ pub(crate) enum Pending {
     SetDirectoryAside(FormerMember),
     /// To take the place of this member.
     Rejoin(FormerMember),
+    /// Nothing, ever: the files have writes that the cluster has lost.
+    KeepLostWrites(LostWrites),
 }
 
 /// The member whose directory is given up.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct FormerMember {
-    pub(crate) cluster_id: u64,
-    pub(crate) epoch: u64,
-    pub(crate) node_id: u64,
+pub struct FormerMember {
+    /// Its cluster.
+    pub cluster_id: u64,
+    /// The epoch of that cluster.
+    pub epoch: u64,
+    /// Its node id.
+    pub node_id: u64,
     /// The peer addresses of the other members.
-    pub(crate) peers: Vec<String>,
+    pub peers: Vec<String>,
 }
 
 impl Action {
     /// What the node does, as an infinitive.
-    pub(crate) const fn description(self) -> &'static str {
+    pub const fn description(self) -> &'static str {
         match self {
             Self::RewriteSnapshot => "write a new snapshot from verified memory",
             Self::PurgeLog => "take a snapshot of verified memory and purge the segment",
@@ -86,7 +100,7 @@ impl Action {
     }
 
     /// Whether the node stops for it.
-    pub(crate) const fn stops_the_node(self) -> bool {
+    pub const fn stops_the_node(self) -> bool {
         !matches!(
             self,
             Self::RewriteSnapshot | Self::PurgeLog | Self::RewriteSmallFile | Self::FetchValues
@@ -94,20 +108,33 @@ impl Action {
     }
 }
 
+/// The lost writes that the node of the data directory on `disk` has reported, if any.
+///
+/// # Errors
+/// The file `repairs` cannot be read.
+pub async fn recorded_loss(disk: &Arc<dyn Disk>) -> io::Result<Option<LostWrites>> {
+    Ok(RepairRecord::load(disk).await?.loss())
+}
+
 impl RepairRecord {
     /// Reads the record; an empty one if there is none.
-    pub(crate) async fn load(disk: &Arc<dyn Disk>) -> io::Result<Self> {
+    pub async fn load(disk: &Arc<dyn Disk>) -> io::Result<Self> {
         let Some(bytes) = load_repair_record(disk).await? else { return Ok(Self::default()) };
         mainstay_codec::decode(&bytes, REPAIR_RECORD_BYTES_MAX).map_err(io::Error::other)
     }
 
     /// Writes the record; it is durable when this returns.
-    pub(crate) async fn save(&self, disk: &Arc<dyn Disk>) -> io::Result<()> {
+    pub async fn save(&self, disk: &Arc<dyn Disk>) -> io::Result<()> {
         save_repair_record(disk, &mainstay_codec::encode(self).map_err(io::Error::other)?).await
     }
 
+    /// The lost writes that this node keeps, if it does.
+    pub const fn loss(&self) -> Option<LostWrites> {
+        if let Some(Pending::KeepLostWrites(lost)) = self.pending { Some(lost) } else { None }
+    }
+
     /// Adds an attempt that begins now.
-    pub(crate) fn add(&mut self, action: Action, damage: &str) {
+    pub fn add(&mut self, action: Action, damage: &str) {
         let damage = damage.chars().take(DAMAGE_CHARS_MAX).collect();
         self.attempts.push(Attempt { wall_ms: world::wall_clock_ms(), action, damage });
         self.attempts.drain(..self.attempts.len().saturating_sub(ATTEMPTS_MAX));

@@ -1,104 +1,66 @@
-//! Replaces damaged cold values by the copies of other members, while the node goes on voting.
-//!
-//! A copy is accepted only if it has the digest that this node's store has kept, so it does not
-//! matter whether its sender is sound. It becomes a value in memory, and is moved out like any other.
+//! Asks the members for their copies of a cold value, and sends this node's.
 
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use mainstay_kv::{
-    ColdValue, LoadedValues, MissingValues, StoredValue, ValueBatch, ValueReference,
+use mainstay_kv::{LoadedValues, MissingValues, StoredValue, ValueReference};
+use mainstay_replica::{
+    shared_store::SharedStore, values::load::load_values, versions::COPIES_SINCE,
 };
-use mainstay_storage::value_file_id;
 
 use crate::{
-    apply::SharedStore,
+    error::CopyRefusal,
     peer::{
-        message::{PeerRequest, PeerResponse, RecoveryRequest, RecoveryResponse},
+        channel::RpcFailure,
+        message::{CopyRequest, CopyResponse, PeerRequest, PeerResponse},
         peers::Peers,
     },
-    values::load::{load_values, verify_on_disk},
-    versions::RECOVERY_SINCE,
 };
-
-/// The bytes that are verified at a time.
-const SLICE_BYTES: usize = 1024 * 1024;
 
 /// The time limit for one value from one member.
 const FETCH_DEADLINE: Duration = Duration::from_secs(5);
 
-/// A damaged value that no member has sent.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("no other member has sent a sound copy of the value of revision {revision}")]
-pub(super) struct NoCopy {
-    revision: u64,
+/// No member has sent a sound copy of a value.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct NotFetched {
     /// Whether one of them has compacted it.
-    pub(super) is_compacted: bool,
+    pub is_compacted: bool,
+    /// Whether a voter that may have a copy could not be asked.
+    pub is_uncertain: bool,
 }
 
-/// Verifies the store's values in `file`, and fetches the damaged ones.
-///
-/// # Errors
-/// [`NoCopy`] for the first that stays damaged; the others are replaced nevertheless.
-pub(super) async fn fetch_damaged(
-    store: &SharedStore,
-    peers: &Peers,
-    file: &str,
-) -> Result<(), NoCopy> {
-    let id = value_file_id(file);
-    let is_in_file = |cold: &ColdValue| Some(cold.reference().file) == id;
-    let (mut batch, mut result) = (ValueBatch::default(), Ok(()));
-    while !batch.is_at_end() {
-        batch.clear();
-        while store.read(|store| store.collect_cold(&mut batch, SLICE_BYTES, is_in_file)) {
-            tokio::task::yield_now().await;
-        }
-        let all: MissingValues = batch.values().filter_map(StoredValue::as_cold).collect();
-        if verify_on_disk(&all).await.is_ok() {
-            continue;
-        }
-        let mut values: Vec<StoredValue> = batch.values().cloned().collect();
-        for (index, value) in values.iter_mut().enumerate() {
-            let position = store.read(|store| store.position_in(&batch, index));
-            let Some((cold, position)) = value.as_cold().zip(position) else { continue };
-            if verify_on_disk(&MissingValues::from_iter([cold])).await.is_err() {
-                match fetch(peers, position, *cold.reference()).await {
-                    Ok(bytes) => *value = StoredValue::InMemory(bytes),
-                    Err(no_copy) => result = result.and(Err(no_copy)),
-                }
-            }
-        }
-        store.replace_values(&batch, &values);
-    }
-    result
-}
-
-async fn fetch(
+pub(super) async fn fetch(
     peers: &Peers,
     (revision, sub_revision): (u64, u32),
     reference: ValueReference,
-) -> Result<Bytes, NoCopy> {
-    let request = PeerRequest::Recovery(RecoveryRequest::Value { revision, sub_revision });
+) -> Result<Bytes, NotFetched> {
+    let request = PeerRequest::Copies(CopyRequest::Value { revision, sub_revision });
     let membership = Arc::clone(&peers.membership.borrow());
     let members: Vec<u64> = membership.nodes().map(|(id, _record)| *id).collect();
-    let mut is_compacted = false;
+    let (mut is_compacted, mut unasked) = (false, membership.voter_ids().collect::<Vec<_>>());
+    unasked.retain(|voter| *voter != peers.node_id);
+    // The protocol carries a refusal as its text.
+    let temporary = [CopyRefusal::Starting, CopyRefusal::NotApplied].map(|it| it.to_string());
     for id in members {
         let can_send = id != peers.node_id
             && peers.links.is_healthy(id)
-            && peers.links.peer_versions().speaks(id, RECOVERY_SINCE);
+            && peers.links.peer_versions().speaks(id, COPIES_SINCE);
         let Some(link) = peers.links.find(id).filter(|_| can_send) else { continue };
-        if let Ok(PeerResponse::Recovery(RecoveryResponse::Value(value))) =
-            link.forward.call(&request, FETCH_DEADLINE).await
-        {
-            is_compacted |= value.is_none();
-            if let Some(bytes) =
-                value.filter(|it| LoadedValues::new().insert(&reference, it.clone()))
-            {
-                return Ok(bytes);
+        match link.forward.call(&request, FETCH_DEADLINE).await {
+            Ok(PeerResponse::Copies(CopyResponse::Value(value))) => {
+                is_compacted |= value.is_none();
+                if let Some(bytes) =
+                    value.filter(|it| LoadedValues::new().insert(&reference, it.clone()))
+                {
+                    return Ok(bytes);
+                }
             }
+            Err(RpcFailure::Refused(why)) if !temporary.contains(&why) => {}
+            Ok(_) | Err(_) => continue,
         }
+        unasked.retain(|voter| *voter != id);
     }
-    Err(NoCopy { revision, is_compacted })
+    Err(NotFetched { is_compacted, is_uncertain: !unasked.is_empty() })
 }
 
 /// This node's value at `position`, for another member; `None` if it was compacted.
@@ -108,14 +70,14 @@ async fn fetch(
 pub(crate) async fn serve(
     store: &SharedStore,
     position: (u64, u32),
-) -> Result<Option<Bytes>, String> {
+) -> Result<Option<Bytes>, CopyRefusal> {
     match store.read(|store| (store.value_at(position), store.revision())) {
         (Some(StoredValue::InMemory(bytes)), _) => Ok(Some(bytes)),
         (Some(StoredValue::Cold(cold)), _) => {
             let loaded = load_values(&MissingValues::from_iter([&cold])).await;
-            Ok(loaded.map_err(|error| error.to_string())?.get(cold.reference()).cloned())
+            Ok(loaded?.get(cold.reference()).cloned())
         }
         (None, revision) if revision >= position.0 => Ok(None),
-        (None, _) => Err("this node has not applied that revision yet".to_owned()),
+        (None, _) => Err(CopyRefusal::NotApplied),
     }
 }

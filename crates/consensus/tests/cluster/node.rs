@@ -63,11 +63,11 @@ impl Node {
         Self::start_as(directory, own, BootstrapMode::Bootstrap(list.to_vec()), steady())
     }
 
-    /// Starts a node on `directory` that finds its cluster by `birth`, as the program of `versions`.
+    /// Starts a node on `directory` that finds its cluster by `mode`, as the program of `versions`.
     pub(crate) fn start_as(
         directory: &Path,
         own: &BootstrapPeer,
-        birth: BootstrapMode,
+        mode: BootstrapMode,
         versions: Versions,
     ) -> Result<Self, StartError> {
         let runtime =
@@ -82,13 +82,14 @@ impl Node {
             site: String::new(),
             peer_urls: Vec::new(),
             version: "0.0.0".to_owned(),
-            bootstrap: birth,
+            bootstrap: mode,
             settings: Settings::default(),
             storage: small_logs(),
             archive_floor: ArchiveFloor::default(),
             scrub: Default::default(),
             repair: mainstay_consensus::RepairMode::On,
-            recovery: mainstay_consensus::RecoveryOptions::default(),
+            repair_tasks: None,
+            startup_repair: mainstay_consensus::StartupRepairOptions::default(),
             gate: WriteGate::default(),
             versions,
         };
@@ -206,8 +207,8 @@ impl Cluster {
         let peer_address = format!("127.0.0.1:{port}");
         let own = BootstrapPeer { name: name.to_owned(), peer_address };
         let directory = tempfile::tempdir().expect("a directory");
-        let birth = BootstrapMode::Join("http://nowhere:1".to_owned());
-        let node = Node::start_as(directory.path(), &own, birth, versions);
+        let mode = BootstrapMode::Join("http://nowhere:1".to_owned());
+        let node = Node::start_as(directory.path(), &own, mode, versions);
         self.directories.push(directory);
         self.list.push(own);
         self.nodes.push(Some(node.expect("the node starts")));
@@ -227,8 +228,8 @@ impl Cluster {
 
     /// Starts node `at` on its directory, if it can.
     pub(crate) fn try_start(&self, at: usize) -> Result<Node, StartError> {
-        let birth = BootstrapMode::Bootstrap(self.list.clone());
-        Node::start_as(self.directories[at].path(), &self.list[at], birth, self.versions[at])
+        let mode = BootstrapMode::Bootstrap(self.list.clone());
+        Node::start_as(self.directories[at].path(), &self.list[at], mode, self.versions[at])
     }
 
     /// Kills node `at`.

@@ -51,7 +51,8 @@ fn options(name: &str) -> Options {
         archive_floor: ArchiveFloor::default(),
         scrub: Default::default(),
         repair: mainstay_consensus::RepairMode::On,
-        recovery: mainstay_consensus::RecoveryOptions::default(),
+        repair_tasks: None,
+        startup_repair: mainstay_consensus::StartupRepairOptions::default(),
         gate: WriteGate::default(),
         versions: Versions::default(),
     }

@@ -123,6 +123,30 @@ fn a_rolling_upgrade_switches_to_the_new_format_when_the_last_node_supports_it()
     assert_eq!(format_at(&cluster, 2), 2, "the others cannot follow further");
 }
 
+#[test]
+fn changes_of_different_settings_at_once_are_all_kept_under_an_old_format() {
+    let old_format = Versions { formats: (1, 4), ..Versions::default() };
+    let cluster = Cluster::of(3, old_format);
+    cluster.leader();
+    let names = ["quota_bytes", "session_ttl_ms", "compaction_revisions"];
+    for value in 1_000_000..1_000_020 {
+        let changes =
+            names.iter().enumerate().map(|(at, name)| {
+                let values = [((*name).to_owned(), value)].into();
+                let (node, change) = (cluster.node(at), Command::change_settings(values));
+                async move {
+                    node.propose(&Proposal::unattributed(change), Instant::now() + DEADLINE).await
+                }
+            });
+        for applied in block_on(futures_util::future::join_all(changes)) {
+            applied.expect("is taken").result.expect("is valid");
+        }
+        block_on(cluster.node(0).read_index(Instant::now() + DEADLINE)).expect("has a leader");
+        let kept = cluster.node(0).settings();
+        assert_eq!([kept.quota_bytes, kept.session_ttl_ms, kept.compaction_revisions], [value; 3]);
+    }
+}
+
 /// Starts node `at`, which must fail at or after its start; returns its error message.
 fn why_it_stops(cluster: &Cluster, at: usize) -> String {
     match cluster.try_start(at) {

@@ -3,8 +3,10 @@
 use mainstay_api::ReadOnly;
 
 use crate::{
-    condition::{Condition, Severity, State},
+    condition::Condition,
     deployment::{Deployment, Member, MemberRole, MemberState, Site, SiteRole},
+    state::{Severity, State},
+    table::FactKind,
     text::{age, agree, count, list},
 };
 
@@ -21,6 +23,7 @@ pub(super) fn conditions(deployment: &Deployment, site: &Site) -> Vec<Condition>
         conditions.extend(read_only(site));
     }
     conditions.extend(super::integrity::conditions(site));
+    conditions.extend(super::facts::conditions(site));
     conditions.extend(super::warnings::conditions(site));
     let has_neighbour = deployment.sites.len() > 1 || site.role != SiteRole::Single;
     let at_site = |mut condition: Condition| {
@@ -43,6 +46,9 @@ fn no_quorum(deployment: &Deployment, site: &Site) -> Condition {
     let (running, needed) = (voters - missing.len(), voters / 2 + 1);
     let refused = "Writes and linearizable reads are refused. Stale reads (--consistency stale) \
                    and watches still work.";
+    if let Some(moved) = moved(site) {
+        return moved.with(refused);
+    }
     if running >= needed {
         let troubles = site.members.iter().filter_map(|member| {
             Some(format!("{} reports: {}.", member.name, member.trouble.as_ref()?))
@@ -64,8 +70,8 @@ fn no_quorum(deployment: &Deployment, site: &Site) -> Condition {
     let headline = if were_asked {
         format!("No quorum: {who} {} down", agree(number, "is", "are"))
     } else {
-        let witnesses = names(site.members.iter().filter(|member| member.responded));
-        format!("No quorum: {witnesses} cannot reach {who}")
+        let responding = names(site.members.iter().filter(|member| member.responded));
+        format!("No quorum: {responding} cannot reach {who}")
     };
     let has_standby = site.role == SiteRole::Primary
         && deployment.sites.iter().any(|other| other.role == SiteRole::Standby && !other.is_lost);
@@ -90,6 +96,41 @@ fn no_quorum(deployment: &Deployment, site: &Site) -> Condition {
             command,
             page,
         )
+}
+
+/// No quorum, because members run at other peer addresses than those that the others dial.
+fn moved(site: &Site) -> Option<Condition> {
+    let moved = || site.members.iter().filter(|it| it.fact(FactKind::PeerAddressChanged).is_some());
+    let evidence = moved().filter_map(|member| {
+        let fact = member.fact(FactKind::PeerAddressChanged)?;
+        Some(format!("{} reports: {}.", member.name, fact.detail))
+    });
+    let (number, who) = (moved().count(), names(moved()));
+    let headline = format!("No quorum: {who} {} moved", agree(number, "has", "have"));
+    (number > 0).then(|| {
+        Condition::new(State::NoQuorum, Severity::Critical, headline)
+            .with_all(evidence)
+            .with("The nodes dial the stored addresses; a changed bootstrap list is ignored.")
+            .advise(
+                "Stop the nodes, give each data directory the new addresses of all members, and \
+                 start all of them. That keeps the cluster, its ids and all writes.",
+                "mainstay recover --data-dir DIR --new-addresses NAME=HOST:PORT,...",
+                "runbook/new-addresses.md",
+            )
+    })
+}
+
+/// Advice for a member that is away, if it has just asked to leave for a repair.
+fn unless_repairing(condition: Condition, site: &Site, member: &Member) -> Condition {
+    let (id, mut facts) = (member.id.to_string(), site.members.iter().flat_map(|it| &it.facts));
+    if !facts.any(|fact| FactKind::AwayForRepair.is(fact) && fact.subject == id) {
+        return condition;
+    }
+    condition.with("It has just been allowed to leave for a repair, which starts it again.").advise(
+        "Wait: it returns by itself. If it is still away in a minute, read its log.",
+        "mainstay repairs",
+        "runbook/damaged-data.md",
+    )
 }
 
 fn of_member(deployment: &Deployment, site: &Site, member: &Member) -> Option<Condition> {
@@ -152,7 +193,8 @@ fn of_member(deployment: &Deployment, site: &Site, member: &Member) -> Option<Co
                 ),
         },
     };
-    Some(condition.about(name))
+    let is_away = matches!(member.state, MemberState::Down | MemberState::Unreachable);
+    Some(if is_away { unless_repairing(condition, site, member) } else { condition }.about(name))
 }
 
 fn is_voter(member: &Member) -> bool {
@@ -200,8 +242,8 @@ fn down(deployment: &Deployment, site: &Site, member: &Member) -> Condition {
                 WIPED_NODE,
             );
     }
-    let witnesses: Vec<&Member> = site.members.iter().filter(|it| it.responded).collect();
-    let headline = match witnesses[..] {
+    let responding: Vec<&Member> = site.members.iter().filter(|it| it.responded).collect();
+    let headline = match responding[..] {
         [only] if member.error.is_none() => format!("{} cannot reach {name}", only.name),
         _ => format!("{name} is down"),
     };

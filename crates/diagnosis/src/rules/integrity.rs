@@ -1,8 +1,9 @@
 //! The rules about damage, and about voters whose stores differ.
 
 use crate::{
-    condition::{Condition, Severity, State},
+    condition::Condition,
     deployment::{Member, Site},
+    state::{Severity, State},
     text::list,
 };
 
@@ -20,7 +21,8 @@ fn damaged(site: &Site, member: &Member) -> Option<Condition> {
                            been wrong.";
         (Severity::Critical, format!("The store of {name} is damaged"), consequence)
     } else {
-        let consequence = "Its store is not affected, but it cannot start from this file.";
+        let consequence =
+            "Its store is not affected, but the file is needed for a start or a read.";
         (Severity::Warning, format!("A file of {name} is damaged"), consequence)
     };
     let condition = Condition::new(State::Damaged, severity, headline).about(name);

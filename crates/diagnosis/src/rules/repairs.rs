@@ -1,11 +1,17 @@
 //! The rules about repairs that are in progress or were given up.
 
+use mainstay_api::Fact;
+
 use crate::{
-    condition::{Condition, Severity, State},
+    condition::Condition,
     deployment::Site,
+    state::{Severity, State},
+    table::FactKind,
+    text::count,
 };
 
 const PAGE: &str = "runbook/damaged-data.md";
+const LOST_WRITES_PAGE: &str = "runbook/lost-writes.md";
 
 /// Adds the repairs of the members to `conditions`. A repair takes the place of the condition of its
 /// damage, and keeps that one's consequences.
@@ -39,6 +45,7 @@ pub(super) fn add(site: &Site, conditions: &mut Vec<Condition>) {
                     PAGE,
                 )
             }
+            "lost_writes" => lost_writes(name),
             _ => continue,
         };
         // The member that it replaces has the condition.
@@ -51,8 +58,38 @@ pub(super) fn add(site: &Site, conditions: &mut Vec<Condition>) {
         {
             let damage = conditions.remove(at);
             condition.severity = condition.severity.max(damage.severity);
-            condition = condition.with_all(damage.consequences);
+            // A member that keeps lost writes does not vote, unlike one with other damage.
+            if condition.state != State::LostWrites {
+                condition = condition.with_all(damage.consequences);
+            }
         }
         conditions.push(condition.about(name).at(site));
     }
+    let facts = site.members.iter().flat_map(|member| &member.facts);
+    for Fact { subject: name, detail, .. } in facts.filter(|fact| FactKind::LostWrites.is(fact)) {
+        if !conditions.iter().any(|it| it.state == State::LostWrites && it.subject == *name) {
+            let condition = lost_writes(name).with(format!("It has reported: {detail}."));
+            conditions.push(condition.about(name).at(site));
+        }
+    }
+}
+
+fn lost_writes(holder: &str) -> Condition {
+    let headline = format!("Acknowledged writes are lost, and {holder} has them");
+    Condition::new(State::LostWrites, Severity::Critical, headline).advise(
+        "Keep its data directory, which may be the only copy, and list them.",
+        "mainstay lost-writes --data-dir DIR",
+        LOST_WRITES_PAGE,
+    )
+}
+
+/// A sentence for each member that keeps damaged files.
+pub(super) fn kept_files(site: &Site) -> impl Iterator<Item = String> {
+    site.repairs.iter().filter(|(_id, repairs)| repairs.kept_files > 0).filter_map(
+        |(id, repairs)| {
+            let (name, files) =
+                (&site.member(*id)?.name, count(repairs.kept_files, "damaged file"));
+            Some(format!("{name} keeps {files} from earlier repairs; see docs/{PAGE}."))
+        },
+    )
 }

@@ -3,17 +3,18 @@
 //! One cause raises several alarms, at both sites. Each rule takes the alarms that its cause
 //! explains, and only what is left over is reported by itself.
 
-use mainstay_api::{ReadOnly, SiteHistoryEvent};
+use mainstay_api::{Fact, ReadOnly, SiteHistoryEvent};
 
 use crate::{
-    alarms,
-    condition::{Condition, Severity, State},
+    condition::Condition,
     deployment::{Deployment, Site, SiteRole},
+    state::{Severity, State},
+    table::FactKind,
     text::{self, capitalised, duration},
 };
 
 /// For how long a failover is reported although a standby follows again.
-const FAILOVER_SHOWN_MS: u64 = 10 * 60 * 1_000;
+pub(crate) const FAILOVER_SHOWN_MS: u64 = 10 * 60 * 1_000;
 
 /// Writes that have waited this long for the archive are in danger.
 const ARCHIVE_LAG_MS_CRITICAL: f64 = 60_000.0;
@@ -26,13 +27,13 @@ const SITE_STATUS: &str = "mainstay dr status";
 struct SiteRules<'a> {
     deployment: &'a Deployment,
     /// The alarms that no rule has explained yet.
-    alarms: Vec<(&'a Site, &'a str)>,
+    alarms: Vec<(&'a Site, &'a Fact)>,
 }
 
 pub(super) fn conditions(deployment: &Deployment) -> Vec<Condition> {
     // A site without a quorum raises alarms only because of that.
     let led = || deployment.sites.iter().filter(|site| site.leader.is_some());
-    let alarms = led().flat_map(|site| site.alarms().iter().map(move |it| (site, it.as_str())));
+    let alarms = led().flat_map(|site| site.alarm_facts.iter().map(move |it| (site, it)));
     let mut rules = SiteRules { deployment, alarms: alarms.collect() };
     let mut conditions: Vec<_> = led().filter_map(|site| rules.of_role(site)).collect();
     let fork = rules.forked();
@@ -50,8 +51,8 @@ pub(super) fn conditions(deployment: &Deployment) -> Vec<Condition> {
     conditions
 }
 
-fn reported((site, alarm): (&Site, &str)) -> String {
-    format!("{} reports: {alarm}.", capitalised(&site.label()))
+fn reported((site, alarm): (&Site, &Fact)) -> String {
+    format!("{} reports: {}.", capitalised(&site.label()), alarm.detail)
 }
 
 /// Whether a site that should take writes refuses them.
@@ -60,16 +61,24 @@ fn is_closed_primary(site: &Site) -> bool {
         && site.read_only == Some(ReadOnly::DisasterRecovery)
 }
 
+fn lacks_archive(site: &Site) -> bool {
+    site.warnings.values().flat_map(|warnings| &warnings.options).any(|it| it.prevents_leading)
+}
+
 impl<'a> SiteRules<'a> {
     /// Removes the alarms that a rule explains, and returns each text once.
-    fn take(&mut self, is_explained: impl Fn(&Site, &str) -> bool) -> Vec<(&'a Site, &'a str)> {
-        let mut taken: Vec<(&Site, &str)> = Vec::new();
+    fn take(&mut self, is_explained: impl Fn(&Site, &Fact) -> bool) -> Vec<(&'a Site, &'a Fact)> {
+        let mut taken: Vec<(&Site, &Fact)> = Vec::new();
         for (site, alarm) in self.alarms.extract_if(.., |(site, alarm)| is_explained(site, alarm)) {
             if taken.iter().all(|(_site, known)| *known != alarm) {
                 taken.push((site, alarm));
             }
         }
         taken
+    }
+
+    fn take_kind(&mut self, kind: FactKind) -> Vec<(&'a Site, &'a Fact)> {
+        self.take(|_site, alarm| kind.is(alarm))
     }
 
     fn with_role(&self, role: SiteRole) -> Option<&'a Site> {
@@ -96,21 +105,22 @@ impl<'a> SiteRules<'a> {
                     )
             }
             SiteRole::TakingOver => {
-                self.take(|_site, alarm| alarm == alarms::PERMIT_EXPIRED);
+                self.take_kind(FactKind::PermitExpired);
                 changing(Severity::Warning, "is taking over as the primary")
                     .with("Writes are refused until it has applied the rest of the archive.")
                     .advise(wait, SITE_STATUS, "runbook/lost-site.md")
             }
             SiteRole::Closed => changing(Severity::Notice, "is handing over to the standby")
-                .with("Writes pause until the other site has taken over.")
+                .with("It takes no writes; the other site does as soon as it has taken over.")
                 .advise(wait, SITE_STATUS, "guides/sites.md"),
             SiteRole::Filling => {
-                self.take(|_site, alarm| alarm == alarms::NO_STANDBY);
+                self.take_kind(FactKind::NoStandby);
                 changing(Severity::Notice, "is loading the primary's data to become the standby")
                     .with("It cannot take over until it is done.")
                     .advise(wait, SITE_STATUS, "guides/sites.md")
             }
-            SiteRole::Standby if site.status.is_none() => {
+            // A site that is closed for want of its archive has a condition for that.
+            SiteRole::Standby if site.status.is_none() && !lacks_archive(site) => {
                 let headline = format!("{label} takes no writes: it is a standby, or closed");
                 Condition::new(State::SiteAlarm, Severity::Warning, headline).advise(
                     "Ask it for its role.",
@@ -124,7 +134,7 @@ impl<'a> SiteRules<'a> {
     }
 
     fn forked(&mut self) -> Option<Condition> {
-        let (site, _alarm) = self.take(|_site, alarm| alarm.starts_with(alarms::FORKED)).pop()?;
+        let (site, _alarm) = self.take_kind(FactKind::Forked).pop()?;
         let headline =
             format!("{} has lost entries that it had committed", capitalised(&site.label()));
         let condition = Condition::new(State::Forked, Severity::Critical, headline)
@@ -141,10 +151,10 @@ impl<'a> SiteRules<'a> {
 
     fn witness_away(&mut self) -> Option<Condition> {
         let error = self.deployment.witness.as_ref()?.error.as_ref()?;
-        self.take(|_site, alarm| {
-            alarm.starts_with(alarms::WITNESS_AWAY)
-                || [alarms::NO_PERMIT, alarms::ROLE_UNPROVEN].contains(&alarm)
-        });
+        for kind in [FactKind::WitnessAway, FactKind::NoPermit, FactKind::RoleUnproven] {
+            self.take_kind(kind);
+        }
+        let failed_steps = self.take_kind(FactKind::SiteError);
         let (severity, writes) = if self.deployment.sites.iter().any(is_closed_primary) {
             (Severity::Critical, "The primary cannot prove its role, and refuses writes.")
         } else {
@@ -152,6 +162,7 @@ impl<'a> SiteRules<'a> {
         };
         let condition = Condition::new(State::WitnessAway, severity, "The witness cannot be used")
             .with(format!("The error is: {error}."))
+            .with_all(failed_steps.into_iter().map(reported))
             .with(writes)
             .with("There is no automatic failover and no switchover.");
         Some(condition.advise(
@@ -169,15 +180,16 @@ impl<'a> SiteRules<'a> {
         if let Some(primary) = primary.filter(|site| site.responded()) {
             // Its own conditions say why its permit has expired.
             if primary.leader.is_none() || primary.role != SiteRole::Primary {
-                self.take(|_site, alarm| alarm == alarms::PERMIT_EXPIRED);
+                self.take_kind(FactKind::PermitExpired);
             }
             return None;
         }
-        let has_expired = !self.take(|_site, alarm| alarm == alarms::PERMIT_EXPIRED).is_empty();
+        let has_expired = !self.take_kind(FactKind::PermitExpired).is_empty();
         let is_unanswered = primary.is_none() && !self.deployment.unanswered.is_empty();
         if !(has_expired || is_unanswered || primary.is_some_and(|site| site.is_lost)) {
             return self.primary_silent(primary?);
         }
+        self.take_kind(FactKind::PrimaryUnreported);
         let headline = match primary {
             Some(primary) => format!("The primary, {}, is lost", primary.label()),
             None => "No primary responds".to_owned(),
@@ -221,11 +233,11 @@ impl<'a> SiteRules<'a> {
         let is_recent = age_ms < FAILOVER_SHOWN_MS;
         // A standby that has followed since, and is lost now, is another incident.
         let is_alone = self.deployment.sites.len() == 1
-            && primary.alarms().iter().any(|alarm| alarm == alarms::NO_STANDBY);
+            && primary.alarm_facts.iter().any(|alarm| FactKind::NoStandby.is(alarm));
         if !is_recent && !is_alone {
             return None;
         }
-        self.take(|_site, alarm| alarm == alarms::NO_STANDBY);
+        self.take_kind(FactKind::NoStandby);
         let headline = format!("Failover: {} took over {} ago", primary.label(), text::age(age_ms));
         let pause =
             event.rto_ms.map(|ms| format!("Writes work again, after a pause of {}.", duration(ms)));
@@ -241,8 +253,12 @@ impl<'a> SiteRules<'a> {
             (
                 Severity::Warning,
                 format!("{headline}, and has no standby"),
-                "The last writes of the lost site may be missing; they are listed when it is back. \
-                 Until then, the loss of this site would need a restore.",
+                if event.rpo_ms == Some(0) {
+                    "Until the other site is back, the loss of this one would need a restore."
+                } else {
+                    "The last writes of the lost site may be missing; they are listed when it is \
+                     back. Until then, the loss of this site would need a restore."
+                },
                 "Start the nodes of the lost site: it becomes the standby by itself.",
             )
         };
@@ -260,7 +276,9 @@ impl<'a> SiteRules<'a> {
         // Everything else that two sites exchange passes through the archive.
         self.take(|_site, _alarm| true);
         let sites = &self.deployment.sites;
-        let is_closed = sites.iter().any(is_closed_primary);
+        let is_closed = sites.iter().any(is_closed_primary)
+            || sites.iter().any(|site| site.role == SiteRole::Closed)
+                && self.with_role(SiteRole::Primary).is_none_or(|site| !site.responded());
         let is_urgent = is_closed || archive.status.lag_ms > ARCHIVE_LAG_MS_CRITICAL;
         let severity = if is_urgent { Severity::Critical } else { Severity::Warning };
         let mut condition = Condition::new(State::ArchiveAway, severity, "The archive is failing")
@@ -282,8 +300,8 @@ impl<'a> SiteRules<'a> {
     fn standby_lost(&mut self) -> Option<Condition> {
         let primary = self.with_role(SiteRole::Primary).filter(|site| site.responded())?;
         let standby = self.with_role(SiteRole::Standby);
-        let has_alarm = !self.take(|_site, alarm| alarm == alarms::NO_STANDBY).is_empty();
-        let is_separate = self.alarms.iter().any(|(_site, it)| *it == alarms::SEPARATE_ARCHIVES);
+        let has_alarm = !self.take_kind(FactKind::NoStandby).is_empty();
+        let is_separate = self.alarms.iter().any(|(_site, it)| FactKind::SeparateArchives.is(it));
         let lacks_quorum = standby.is_some_and(|site| site.responded() && site.leader.is_none());
         if is_separate || lacks_quorum || !(has_alarm || standby.is_some_and(|it| it.is_lost)) {
             return None;
@@ -306,18 +324,23 @@ impl<'a> SiteRules<'a> {
 
     fn unexplained(&mut self) -> Option<Condition> {
         let alarms = self.take(|_site, _alarm| true);
-        let has = |wanted| alarms.iter().any(|(_site, alarm)| *alarm == wanted);
+        let has = |kind: FactKind| alarms.iter().any(|(_site, alarm)| kind.is(alarm));
         let closed = self.deployment.sites.iter().find(|site| is_closed_primary(site));
         let closed = closed.filter(|site| site.leader.is_some());
         let site = closed.or(alarms.first().map(|(site, _alarm)| *site))?;
         let label = capitalised(&site.label());
-        let (headline, page) = if has(alarms::SEPARATE_ARCHIVES) {
+        let (headline, page) = if has(FactKind::SeparateArchives) {
             ("The sites use different archives".to_owned(), "runbook/separate-archives.md")
         } else if closed.is_some() {
             (format!("{label} cannot prove that it is the primary"), "guides/sites.md")
-        } else if has(alarms::UNARCHIVED_WRITES) || has(alarms::PRIMARY_YIELDS) {
+        } else if has(FactKind::UnarchivedWrites) || has(FactKind::PrimaryYields) {
             ("The primary cannot use the archive".to_owned(), "runbook/sites-without-archive.md")
-        } else if has(alarms::STANDBY_BEHIND) {
+        } else if has(FactKind::PrimaryUnreported) {
+            (
+                "The witness knows nothing current of the primary".to_owned(),
+                "runbook/lost-witness.md",
+            )
+        } else if has(FactKind::StandbyBehind) {
             ("The standby falls behind".to_owned(), "guides/sites.md")
         } else {
             (format!("{label} raises an alarm"), "guides/sites.md")

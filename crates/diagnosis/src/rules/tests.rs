@@ -266,9 +266,13 @@ fn a_reserved_member_is_awaited_and_not_reported_as_down() {
 #[test]
 fn a_sound_pair_is_healthy_from_either_site_and_from_both() {
     let (primary, standby) = (site("a", "primary", |_| {}), site("b", "standby", |_| {}));
-    let headline = "Healthy: site a takes writes and site b stands by";
+    let headline = "Healthy, but failover is manual: site a takes writes and site b stands by";
     only(&model(&primary, &[]), Severity::Ok, headline);
-    let found = only(&model(&standby, &[]), Severity::Ok, "Healthy standby: site b follows site a");
+    let found = only(
+        &model(&standby, &[]),
+        Severity::Ok,
+        "Healthy standby, but failover is manual: site b follows site a",
+    );
     assert_says(&found, &["writes go to the primary", "at most the last 5 s"]);
     only(&model(&[primary, standby].concat(), &[]), Severity::Ok, headline);
 }
@@ -320,7 +324,7 @@ fn a_failover_is_a_warning_until_a_standby_follows() {
     only(&model(&took_over(18_000_000, true), &[]), Severity::Warning, headline);
     let headline = "Failover: site b took over 60 s ago";
     only(&model(&took_over(60_000, false), &[]), Severity::Notice, headline);
-    let headline = "Healthy: site b takes writes and site a stands by";
+    let headline = "Healthy, but failover is manual: site b takes writes and site a stands by";
     only(&model(&took_over(18_000_000, false), &[]), Severity::Ok, headline);
 }
 
@@ -435,6 +439,7 @@ fn a_repair_is_reported_while_it_runs_or_waits_and_when_it_is_given_up() {
         ("running", State::Repairing, "n2 is repairing itself"),
         ("waiting", State::Repairing, "n2 waits to repair itself"),
         ("gave_up", State::RepairGivenUp, "n2 has given up repairing itself"),
+        ("lost_writes", State::LostWrites, "Acknowledged writes are lost, and n2 has them"),
     ] {
         let mut views = cluster(1);
         let repairs = views[1].repairs.insert(mainstay_api::Repairs::default());
@@ -443,4 +448,109 @@ fn a_repair_is_reported_while_it_runs_or_waits_and_when_it_is_given_up() {
         assert_eq!((main.state, main.headline.as_str()), (state, headline));
         assert_eq!(main.description().contains("reports: folder is damaged"), phase != "idle");
     }
+}
+
+#[test]
+fn a_loss_that_the_cluster_has_recorded_is_reported_without_its_holder() {
+    let fact = crate::FactKind::LostWrites.fact("revisions 3 to 9").about("n2");
+    let main = diagnose(&Deployment::of(&stating(cluster(1), 1, &fact), &[], NOW_MS)).main;
+    assert_eq!(main.headline, "Acknowledged writes are lost, and n2 has them");
+    assert!(main.description().contains("revisions 3 to 9"));
+}
+
+#[test]
+fn the_files_that_a_repair_has_kept_are_mentioned() {
+    let mut views = cluster(1);
+    views[1].repairs.insert(mainstay_api::Repairs::default()).kept_files = 2;
+    let found = only(&model(&views, &[]), Severity::Ok, "Healthy: all 3 members are up");
+    assert_says(&found, &["n2 keeps 2 damaged files"]);
+}
+
+#[test]
+fn a_standby_that_does_not_take_over_by_itself_is_not_plainly_healthy() {
+    for (mode, is_manual) in [("observe", true), ("off", true), ("on", false)] {
+        let with_mode = |status: &mut SiteStatus| mode.clone_into(&mut status.failover);
+        let (a, b) = (site("a", "primary", with_mode), site("b", "standby", with_mode));
+        for views in [[&a[..], &b[..]].concat(), a.clone(), b.clone()] {
+            let main = diagnose(&Deployment::of(&views, &[], NOW_MS)).main;
+            assert_eq!(main.headline.contains("but failover is manual"), is_manual, "{main}");
+            assert_eq!(main.to_string().contains("failover = \"on\""), is_manual, "{main}");
+        }
+    }
+}
+
+#[test]
+fn a_member_whose_options_differ_is_named_with_the_option_and_the_remedy() {
+    for (prevents_leading, severity) in [(false, Severity::Notice), (true, Severity::Warning)] {
+        let mut difference = mainstay_api::OptionDifference::default();
+        (difference.option, difference.remedy) = ("archive".to_owned(), "Do this.".to_owned());
+        (difference.in_force, difference.prevents_leading) =
+            (Some("/a".to_owned()), prevents_leading);
+        let mut views = cluster(1);
+        views[2].warnings.get_or_insert_default().options.push(difference);
+        let main = diagnose(&Deployment::of(&views, &[], NOW_MS)).main;
+        assert_eq!((main.state, main.severity), (State::OptionsDiffer, severity));
+        let text = main.to_string();
+        assert!(
+            text.contains("n3 has no archive; in force is /a.") && text.contains("Do this."),
+            "{text}"
+        );
+    }
+}
+
+fn stating(views: Vec<NodeView>, id: u64, fact: &crate::Fact) -> Vec<NodeView> {
+    changed(views, |view| {
+        let own = (view.cluster.node.id == id).then(|| fact.clone());
+        view.facts = Some(own.into_iter().collect());
+    })
+}
+
+#[test]
+fn a_node_at_its_memory_limit_is_critical_and_raises_an_alert() {
+    let views = stating(cluster(1), 2, &crate::FactKind::Memory.fact("it is short of memory"));
+    let headline = "n2 refuses writes for lack of memory";
+    assert_eq!(only(&model(&views, &[]), Severity::Critical, headline).code(), "memory");
+    let alerts = crate::alert_conditions(&views[1], NOW_MS);
+    let alerts: Vec<_> = alerts.iter().map(|it| (it.name, it.subject.as_str())).collect();
+    assert_eq!(alerts, [("read_only", "memory")]);
+}
+
+#[test]
+fn no_fact_that_refuses_writes_leaves_a_cluster_healthy() {
+    for kind in crate::FactKind::ALL.iter().filter(|kind| kind.blocks_writes()) {
+        let main = diagnose(&model(&stating(cluster(1), 2, &kind.fact("why")), &[])).main;
+        assert!(main.severity > Severity::Ok, "{kind:?}: {main}");
+        let page = main.advice.and_then(|advice| advice.page).expect("has a page");
+        assert!(Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(page).is_file());
+    }
+}
+
+#[test]
+fn a_fact_of_a_later_version_is_a_warning() {
+    let views = stating(cluster(1), 3, &crate::Fact::new("flooded", "water"));
+    only(&model(&views, &[]), Severity::Warning, "n3 reports the condition \"flooded\"");
+}
+
+#[test]
+fn what_was_not_checked_is_unknown() {
+    only(&model(&cluster(1)[..1], &[]), Severity::Notice, "Unknown: n2 and n3 were not checked");
+    let failed = crate::FactKind::NotChecked.fact("status 503").about("integrity");
+    let views = stating(cluster(1), 2, &failed);
+    only(&model(&views, &[]), Severity::Warning, "Unknown: integrity could not be checked");
+}
+
+#[test]
+fn nodes_that_have_moved_together_are_not_blamed_on_the_network() {
+    let moved = crate::FactKind::PeerAddressChanged.fact("its cluster knows it at n1:2380");
+    let views = refusing(without(stating(cluster(1), 1, &moved), &[2, 3]), "no_quorum");
+    let found = only(&model(&views, &[]), Severity::Critical, "No quorum: n1 has moved");
+    assert!(found.to_string().contains("n1:2380") && !found.to_string().contains("network"));
+}
+
+#[test]
+fn a_member_that_is_away_for_a_repair_is_waited_for() {
+    let away = crate::FactKind::AwayForRepair.fact("n3 may leave").about("3");
+    let views = without(stating(cluster(1), 1, &away), &[3]);
+    let found = only(&model(&views, &[3]), Severity::Warning, "n3 is down");
+    assert!(found.advice.expect("has advice").text.starts_with("Wait"));
 }

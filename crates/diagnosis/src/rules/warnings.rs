@@ -4,8 +4,9 @@
 use mainstay_api::{Forecast, ReadOnly, SlowVoter};
 
 use crate::{
-    condition::{Condition, Severity, State},
+    condition::Condition,
     deployment::{Member, MemberState, Site},
+    state::{Severity, State},
     text::{agree, capitalised, duration, list, size},
 };
 

@@ -8,6 +8,8 @@ use tracing::info;
 use crate::{
     Archive, ArchiveError,
     archive::{
+        base::BaseSnapshot,
+        inventory::usable,
         object_names::BaseSnapshotName,
         retention::{ExpiredObjects, RetentionRule, age_ms},
     },
@@ -37,18 +39,36 @@ pub(crate) async fn clean_up(
     newest: u64,
 ) -> Result<DeletedObjectCounts, ArchiveError> {
     let bases = archive.bases().await?;
-    let ExpiredObjects { bases: expired, oldest_needed } = rule.expired(&bases, now_ms);
     let mut done = DeletedObjectCounts::default();
-    for base in &expired {
-        delete_base(archive, base).await?;
-        done.bases += 1;
-    }
-    if let Some(needed) = oldest_needed {
-        let end = archive.base(&needed).await?.next_segment.min(newest);
-        done.segments = delete_segments(archive, end).await?;
+    if let Some((expired, needed)) = expired_before(archive, rule, bases.clone(), now_ms).await? {
+        for base in &expired {
+            delete_base(archive, base).await?;
+            done.bases += 1;
+        }
+        done.segments = delete_segments(archive, needed.next_segment.min(newest)).await?;
+        delete_initial(archive).await?;
     }
     delete_unfinished(archive, &bases, now_ms).await?;
     Ok(done)
+}
+
+/// The expired ones of `bases`, and the base from which the oldest retained point is restored. One
+/// that is damaged or lacks a part is passed over, so that what can stand in for it is kept.
+async fn expired_before(
+    archive: &Archive,
+    rule: RetentionRule,
+    mut bases: Vec<BaseSnapshotName>,
+    now_ms: u64,
+) -> Result<Option<(Vec<BaseSnapshotName>, BaseSnapshot)>, ArchiveError> {
+    loop {
+        let ExpiredObjects { bases: expired, oldest_needed } = rule.expired(&bases, now_ms);
+        let Some(name) = oldest_needed else { return Ok(None) };
+        match usable(archive, &name, 1).await {
+            Ok(needed) => return Ok(Some((expired, needed))),
+            Err(error @ ArchiveError::Store { .. }) => return Err(error),
+            Err(_damaged) => bases.retain(|base| *base != name),
+        }
+    }
 }
 
 /// Cleans up a chain that has ended. Once its end is older than the retention of daily bases, only
@@ -69,6 +89,7 @@ pub(crate) async fn clean_up_ended(
     let Some((_end, newest)) = ended else { return Ok(()) };
     clean_up(archive, rule, now_ms, newest).await?;
     if age_days >= rule.every_point_days {
+        delete_initial(archive).await?;
         delete_segments(archive, newest).await?;
     }
     if age_days >= rule.every_point_days.max(rule.daily_base_days) {
@@ -83,6 +104,14 @@ async fn delete_base(archive: &Archive, base: &BaseSnapshotName) -> Result<(), A
     info!(%base, "a base of the archive has reached its age and is deleted");
     archive.delete(&archive.names().base(base)).await?;
     delete_parts(archive, base).await
+}
+
+/// Deletes the initial base of a chain, if it has one. Its description sorts before its parts.
+async fn delete_initial(archive: &Archive) -> Result<(), ArchiveError> {
+    for name in archive.list_all(&archive.names().initial().directory()).await? {
+        archive.delete(&name).await?;
+    }
+    Ok(())
 }
 
 /// Deletes the segments before `end`.
@@ -137,7 +166,8 @@ mod tests {
 
     use super::*;
     use crate::archive::{
-        base::{BaseSnapshot, BaseSnapshotPart},
+        base::BaseSnapshotPart,
+        inventory::ChainInventory,
         point::{RestorePoint, StoreFingerprint},
         segment::{ChainEnd, Segment, SegmentContent},
         tail::ChainTail,
@@ -152,7 +182,10 @@ mod tests {
     }
 
     async fn add_base(archive: &Archive, day: u64, next_segment: u64) {
-        let at = point(next_segment, day);
+        add_base_at(archive, point(next_segment, day), next_segment).await;
+    }
+
+    async fn add_base_at(archive: &Archive, at: RestorePoint, next_segment: u64) {
         let name = BaseSnapshotName { index: at.position.index, wall_ms: at.wall_ms, upload: 7 };
         let (part, bytes) = BaseSnapshotPart::pack(b"content");
         let base =
@@ -214,6 +247,40 @@ mod tests {
         clean_up(&archive, rule, now * 100, 50).await.expect("it cleans up");
         let (last, _digest) = archive.segment(50).await.expect("reads").expect("it is kept");
         assert!(last.end().is_some());
+    }
+
+    #[tokio::test]
+    async fn what_can_stand_in_for_a_damaged_base_is_kept() {
+        let (_store, archive) = chain(50).await;
+        let damaged = archive.bases().await.expect("lists")[42];
+        archive.delete(&archive.names().part(&damaged, 0)).await.expect("is there");
+        let rule = RetentionRule { every_point_days: 7, daily_base_days: 7 };
+        clean_up(&archive, rule, 50 * DAY_MS, 50).await.expect("it cleans up");
+        assert_eq!(archive.bases().await.expect("lists")[0].wall_ms, 42 * DAY_MS);
+        assert_eq!(archive.segments_after(0).await.expect("lists")[0], 42);
+    }
+
+    #[tokio::test]
+    async fn the_initial_base_expires_with_the_first_segments() {
+        let (_store, archive) = chain(9).await;
+        add_base(&archive.initial(), 0, 1).await;
+        for (day, left) in [(7, 1), (9, 0)] {
+            clean_up(&archive, RetentionRule::default(), day * DAY_MS, 9).await.expect("cleans up");
+            assert_eq!(archive.initial().bases().await.expect("lists").len(), left);
+        }
+    }
+
+    #[tokio::test]
+    async fn an_inventory_does_not_call_the_points_of_a_gap_restorable() {
+        let archive = Archive::new(Arc::new(MemoryObjectStore::default()), 1);
+        add_base_at(&archive, point(1, 1), 1).await;
+        add_base_at(&archive, point(5, 2), 1).await;
+        let entry = LogEntry { index: 6, term: 1, payload: Bytes::from_static(b"x") };
+        let segment = ChainTail::next(None, WRITTEN_BY, point(5, 2), point(6, 2), vec![entry]);
+        let written = archive.create_segment(segment.clone().into(), Duration::from_secs(1)).await;
+        let tail = ChainTail::of(&segment, written.expect("is written").expect("is free"));
+        let inventory = ChainInventory::full(&archive, &tail).await.expect("it lists");
+        assert_eq!(inventory.bases.map(|(oldest, _newest)| oldest.at), Some(point(5, 2)));
     }
 
     #[tokio::test]

@@ -11,11 +11,30 @@ use mainstay_world::{BoxFuture, ObjectStore};
 
 use crate::{
     Archive, ArchiveError,
-    archive::{object_names::BaseSnapshotName, point::RestorePoint, segment::ChainEnd},
+    archive::{
+        object_names::BaseSnapshotName, point::RestorePoint, segment::ChainEnd,
+        site_record::SiteRecord,
+    },
 };
 
 /// More commands than a cluster applies in a millisecond.
 const COMMANDS_PER_MS_MAX: u64 = 1_000;
+
+/// By how much a change of roles raises the epoch: by two in a replacement.
+const EPOCH_STEPS: [u64; 2] = [1, 2];
+
+/// Whether a chain has ended.
+#[derive(Debug, Clone)]
+pub(crate) enum ChainEnding {
+    /// It has no segment.
+    Empty,
+    /// Its newest segment, of this number and epoch, is not an END.
+    Open { number: u64, epoch: u64 },
+    /// It has this END, at this point.
+    Ended(ChainEnd, RestorePoint),
+    /// Its newest segment cannot be read, so other chains may follow.
+    Unknown(ArchiveError),
+}
 
 /// The chain that a site writes or follows.
 pub(crate) const fn chain_of(site: &Site, own: Identity) -> Chain {
@@ -32,7 +51,12 @@ pub(crate) fn chain_after(chain: Chain, end: &ChainEnd) -> Chain {
 }
 
 fn next_id(end: &ChainEnd) -> u64 {
-    xxhash_rust::xxh3::xxh3_64_with_seed(&end.successor.to_le_bytes(), end.successor_epoch).max(1)
+    chain_id(end.successor, end.successor_epoch)
+}
+
+/// The id of the chain that a cluster begins by taking over in `epoch`.
+fn chain_id(cluster_id: u64, epoch: u64) -> u64 {
+    xxhash_rust::xxh3::xxh3_64_with_seed(&cluster_id.to_le_bytes(), epoch).max(1)
 }
 
 /// The highest numbers that a cluster can have used `elapsed_ms` after it had `reached`.
@@ -75,7 +99,7 @@ pub(crate) async fn open_chains(store: &Arc<dyn ObjectStore>) -> Result<Vec<u64>
 }
 
 impl Archive {
-    /// The first chain of each history in `store`: those that continue no other.
+    /// The first chain of each history in `store`: those that are not known to continue another.
     ///
     /// # Errors
     /// [`ArchiveError`].
@@ -83,10 +107,15 @@ impl Archive {
         store: Arc<dyn ObjectStore>,
     ) -> BoxFuture<'static, Result<Vec<u64>, ArchiveError>> {
         Box::pin(async move {
-            let chains = list(&store).await?;
-            let ends = chains.iter().filter_map(|(_id, end)| end.as_ref());
-            let later: Vec<u64> = ends.map(|(end, _at)| next_id(end)).collect();
-            Ok(chains.iter().map(|(id, _end)| *id).filter(|id| !later.contains(id)).collect())
+            let (mut ids, mut later) = (Self::clusters(Arc::clone(&store)).await?, Vec::new());
+            for id in &ids {
+                let ending = Self::new(Arc::clone(&store), *id).ending().await?;
+                if let ChainEnding::Ended(end, _at) = ending {
+                    later.push(next_id(&end));
+                }
+            }
+            ids.retain(|id| !later.contains(id));
+            Ok(ids)
         })
     }
 
@@ -108,32 +137,80 @@ impl Archive {
         })
     }
 
-    /// Follows each END at a point for which `passes` holds. Returns the last chain on that way that
-    /// has a base, and the last one of all.
-    pub(crate) async fn follow_ends(
-        &self,
-        passes: impl Fn(&RestorePoint) -> bool,
-    ) -> Result<(Self, Self), ArchiveError> {
-        let (mut found, mut chain, mut epoch) = (self.clone(), self.clone(), 0);
-        while let Some((end, at)) = chain.end().await?
-            && end.successor_epoch > epoch
-            && passes(&at)
-        {
-            (chain, epoch) = (self.sibling(next_id(&end)), end.successor_epoch);
-            if !chain.usable_bases().await?.is_empty() {
-                found = chain.clone();
+    /// As [`Self::history`], with the ending of each chain. That of the last one says whether the
+    /// history is known to be complete.
+    pub(crate) async fn endings(&self) -> Result<Vec<(Self, ChainEnding)>, ArchiveError> {
+        let (mut chains, mut chain, mut epoch) = (Vec::new(), self.clone(), 0);
+        loop {
+            let ending = match chain.ending().await? {
+                ChainEnding::Ended(end, at) if end.successor_epoch > epoch => {
+                    epoch = end.successor_epoch;
+                    let next = self.sibling(next_id(&end));
+                    chains.push((std::mem::replace(&mut chain, next), ChainEnding::Ended(end, at)));
+                    continue;
+                }
+                ChainEnding::Open { number, epoch } if self.has_chain_after(epoch).await? => {
+                    let name = chain.names().segment(number + 1);
+                    ChainEnding::Unknown(ArchiveError::Missing { name })
+                }
+                ending => ending,
+            };
+            chains.push((chain, ending));
+            return Ok(chains);
+        }
+    }
+
+    /// Whether a site of the pair that began with this chain has written the chain after `epoch`.
+    pub(crate) async fn has_chain_after(&self, epoch: u64) -> Result<bool, ArchiveError> {
+        let records = SiteRecord::list(self, self.cluster_id()).await?;
+        for record in records.iter().filter(|record| record.is_paired) {
+            for step in EPOCH_STEPS {
+                let next = self.sibling(chain_id(record.cluster_id, epoch.saturating_add(step)));
+                if !next.segments_after(0).await?.is_empty() {
+                    return Ok(true);
+                }
             }
         }
-        Ok((found, chain))
+        Ok(false)
+    }
+
+    /// Checks that no chain can follow those of [`Self::history`].
+    ///
+    /// # Errors
+    /// [`ArchiveError`]: the segment that would tell is missing or cannot be read.
+    pub fn check_history_is_complete(&self) -> BoxFuture<'_, Result<(), ArchiveError>> {
+        Box::pin(async move {
+            match self.endings().await?.pop() {
+                Some((_chain, ChainEnding::Unknown(error))) => Err(error),
+                _known => Ok(()),
+            }
+        })
+    }
+
+    /// Whether this chain has ended; an error only if the store does not respond.
+    pub(crate) async fn ending(&self) -> Result<ChainEnding, ArchiveError> {
+        let read = async {
+            let Some(number) = self.newest_segment(0).await? else { return Ok(ChainEnding::Empty) };
+            let missing = || ArchiveError::Missing { name: self.names().segment(number) };
+            let (segment, _digest) = self.segment(number).await?.ok_or_else(missing)?;
+            Ok::<_, ArchiveError>(match segment.end() {
+                Some(end) => ChainEnding::Ended(end.clone(), segment.to),
+                None => ChainEnding::Open { number, epoch: segment.written_by.epoch },
+            })
+        };
+        match read.await {
+            Err(error) if !error.is_outage() => Ok(ChainEnding::Unknown(error)),
+            read => read,
+        }
     }
 
     /// The END of this chain and its point; `None` if the newest segment is not an END, or is
-    /// damaged.
+    /// damaged. [`Self::ending`] tells these apart.
     pub(crate) async fn end(&self) -> Result<Option<(ChainEnd, RestorePoint)>, ArchiveError> {
-        match self.tail(0).await {
-            Ok(tail) => Ok(tail.and_then(|tail| Some((tail.end?, tail.to)))),
-            Err(error @ ArchiveError::Store { .. }) => Err(error),
-            Err(_damaged) => Ok(None),
+        match self.ending().await? {
+            ChainEnding::Ended(end, at) => Ok(Some((end, at))),
+            ChainEnding::Unknown(error @ ArchiveError::Store { .. }) => Err(error),
+            ChainEnding::Empty | ChainEnding::Open { .. } | ChainEnding::Unknown(_) => Ok(None),
         }
     }
 

@@ -5,12 +5,11 @@
 
 use std::sync::Arc;
 
-use mainstay_world::{BoxFuture, OBJECT_PAGE_MAX, ObjectStore};
+use mainstay_world::{BoxFuture, OBJECT_PAGE_MAX, ObjectStore, planted};
 
 use crate::{
     Archive, ArchiveError,
     archive::object_names::{BaseSnapshotName, SEGMENT_NUMBER_MAX, belongs_to_pair, cluster_of},
-    sabotage,
 };
 
 const PAGE: u64 = OBJECT_PAGE_MAX as u64;
@@ -40,8 +39,9 @@ impl Archive {
     pub fn newest_segment(&self, known: u64) -> BoxFuture<'_, Result<Option<u64>, ArchiveError>> {
         Box::pin(async move {
             let mut newest = self.newest_listed(known).await?;
+            planted!(self.buggify(), TrustListing, return Ok((newest > known).then_some(newest)));
             let mut step = 1;
-            while newest < SEGMENT_NUMBER_MAX && !sabotage::trusts_listing(self.buggify()) {
+            while newest < SEGMENT_NUMBER_MAX {
                 if self.fetch_segment(SEGMENT_NUMBER_MAX.min(newest + step)).await?.is_some() {
                     (newest, step) = (SEGMENT_NUMBER_MAX.min(newest + step), 2 * step);
                 } else if step == 1 {

@@ -39,9 +39,12 @@ impl ArchivedLog for ArchivedLogCopy {
         &self,
         cluster_id: u64,
         index: u64,
-    ) -> BoxFuture<'_, Result<Option<ArchivedEntries>, String>> {
+    ) -> BoxFuture<'_, std::io::Result<Option<ArchivedEntries>>> {
         Box::pin(async move {
-            let found = self.find(cluster_id, index).await.map_err(|error| with_causes(&error))?;
+            let found = self
+                .find(cluster_id, index)
+                .await
+                .map_err(|error| std::io::Error::other(with_causes(&error)))?;
             Ok(found.map(|segment| ArchivedEntries {
                 before: segment.from.position,
                 entries: segment.entries().to_vec(),

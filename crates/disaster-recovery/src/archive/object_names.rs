@@ -4,6 +4,7 @@
 //! 00c0ffee00c0ffee/segments/00000012/3456      segment 123456 of that cluster
 //! 00c0ffee00c0ffee/bases/<base>                what a base consists of
 //! 00c0ffee00c0ffee/parts/<base>/000007         its content
+//! 00c0ffee00c0ffee/initial/...                 a base of the state that replaced a primary
 //! 00c0ffee00c0ffee/lost-writes/<entries>.txt   what the cluster applied behind END
 //! 00c0ffee00c0ffee/sites/<record>              a cluster of the pair that began with this chain
 //! 00c0ffee00c0ffee/standby/<random>            what the standby wrote for the primary to read
@@ -65,6 +66,15 @@ pub(crate) struct ObjectNames {
 impl ObjectNames {
     pub(crate) fn new(cluster_id: u64) -> Self {
         Self { cluster: format!("{cluster_id:016x}") }
+    }
+
+    /// The names of the chain's initial base, which no listing of its bases finds.
+    pub(crate) fn initial(&self) -> Self {
+        Self { cluster: format!("{}/initial", self.cluster) }
+    }
+
+    pub(crate) fn directory(&self) -> String {
+        format!("{}/", self.cluster)
     }
 
     pub(crate) fn segments(&self) -> String {

@@ -9,6 +9,8 @@
 //! difference of two times but the sum of the steps from base to base, in which a jump does not
 //! count; see [`age_ms`].
 
+use mainstay_kv::PairRules;
+
 use crate::archive::object_names::BaseSnapshotName;
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
@@ -31,7 +33,10 @@ pub struct RetentionRule {
 
 impl Default for RetentionRule {
     fn default() -> Self {
-        Self { every_point_days: 7, daily_base_days: 30 }
+        Self {
+            every_point_days: PairRules::ARCHIVE_DAYS_DEFAULT,
+            daily_base_days: PairRules::ARCHIVE_DAILY_DAYS_DEFAULT,
+        }
     }
 }
 

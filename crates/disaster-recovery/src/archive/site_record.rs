@@ -22,6 +22,46 @@ pub(crate) struct SiteRecord {
     pub(crate) is_paired: bool,
 }
 
+/// An object whose name says that all members of a standby can follow a format that is not in force
+/// yet. Earlier releases ignore it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct FormatRecord {
+    pub(crate) home: u64,
+    pub(crate) cluster_id: u64,
+    pub(crate) format: u64,
+}
+
+impl FormatRecord {
+    fn name(&self) -> String {
+        let directory = ObjectNames::new(self.home).site_records();
+        format!("{directory}{:016x}-format-{}", self.cluster_id, self.format)
+    }
+
+    fn parse(home: u64, name: &str) -> Option<Self> {
+        let (cluster_id, format) = name.rsplit('/').next()?.split_once("-format-")?;
+        let cluster_id = u64::from_str_radix(cluster_id, 16).ok()?;
+        let record = Self { home, cluster_id, format: format.parse().ok()? };
+        (record.name() == name).then_some(record)
+    }
+
+    /// Creates it, unless it exists.
+    pub(crate) async fn write(&self, archive: &Archive) -> Result<(), ArchiveError> {
+        let text = format!("cluster {} can follow format {}\n", self.cluster_id, self.format);
+        archive.create_once(&self.name(), text.into()).await
+    }
+}
+
+/// The records of both kinds of the pair `home`.
+pub(crate) async fn list_records(
+    archive: &Archive,
+    home: u64,
+) -> Result<(Vec<SiteRecord>, Vec<FormatRecord>), ArchiveError> {
+    let names = archive.list_all(&ObjectNames::new(home).site_records()).await?;
+    let sites = names.iter().filter_map(|name| SiteRecord::parse(home, name));
+    let formats = names.iter().filter_map(|name| FormatRecord::parse(home, name));
+    Ok((sites.collect(), formats.collect()))
+}
+
 /// Identifies a text in a name or a report.
 pub(crate) fn fingerprint(text: &str) -> u64 {
     xxh3_64(text.as_bytes())
@@ -57,8 +97,7 @@ impl SiteRecord {
 
     /// The records of the pair `home`.
     pub(crate) async fn list(archive: &Archive, home: u64) -> Result<Vec<Self>, ArchiveError> {
-        let names = archive.list_all(&ObjectNames::new(home).site_records()).await?;
-        Ok(names.iter().filter_map(|name| Self::parse(home, name)).collect())
+        Ok(list_records(archive, home).await?.0)
     }
 }
 
@@ -76,6 +115,8 @@ mod tests {
             record.name(),
             "0000000000000001/sites/0000000000000002-e6c632b61e964e1f-0000000000000004-paired"
         );
+        let record = FormatRecord { home: 1, cluster_id: 2, format: 5 };
+        assert_eq!(record.name(), "0000000000000001/sites/0000000000000002-format-5");
     }
 
     proptest! {
@@ -88,6 +129,10 @@ mod tests {
             prop_assert_eq!(SiteRecord::parse(home, &record.name()), Some(record));
             prop_assert_eq!(SiteRecord::parse(home, &(record.name() + &suffix)), None);
             prop_assert_eq!(SiteRecord::parse(home, &suffix), None);
+            let format = FormatRecord { home, cluster_id, format: site };
+            prop_assert_eq!(FormatRecord::parse(home, &format.name()), Some(format));
+            prop_assert_eq!(FormatRecord::parse(home, &record.name()), None);
+            prop_assert_eq!(SiteRecord::parse(home, &format.name()), None);
         }
     }
 }

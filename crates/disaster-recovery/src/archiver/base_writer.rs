@@ -11,7 +11,7 @@ use mainstay_resilience::Backoff;
 use mainstay_storage::{Identity, LogPosition, SnapshotReadError};
 use mainstay_world::{self as world, BoxFuture, Instant};
 use tokio::sync::Mutex;
-use tracing::info;
+use tracing::{info, warn};
 
 use crate::{
     Archive, ArchiveError,
@@ -97,6 +97,28 @@ impl BaseSnapshotWriter {
                 "a base was archived"
             );
             Ok(base)
+        })
+    }
+
+    /// Takes a snapshot of a closed site that is about to replace the primary. The result uploads it
+    /// as the initial base of the chain of `archive`, for the points before its first ordinary base.
+    pub(crate) async fn prepare_initial(
+        &self,
+        archive: &Archive,
+        written_by: Identity,
+    ) -> BoxFuture<'static, ()> {
+        let (archive, reader) = (archive.initial(), self.snapshot().await);
+        let wall_ms = self.consensus.read(mainstay_kv::Store::wall_ms);
+        let upload = async move {
+            let reader = reader?;
+            let last = reader.info().last.ok_or(BaseWriteError::Behind)?;
+            BaseSnapshotUpload { archive, reader, last, wall_ms }.run(written_by, 1).await
+        };
+        Box::pin(async move {
+            if let Err(error) = upload.await {
+                let why = world::with_causes(&error);
+                warn!(%why, "the points between the replacement and its first base cannot be restored");
+            }
         })
     }
 

@@ -41,7 +41,7 @@ use tracing::{info, warn};
 use self::state::{ArchiveStallTimer, BucketRegistration, ChainState};
 use crate::{
     Archive, ArchiveError,
-    archive::point::RestorePoint,
+    archive::{point::RestorePoint, site_record::SiteRecord},
     archiver::{
         base_writer::BaseWriteError,
         checkpoints::StateHashCheckpoints,
@@ -84,7 +84,8 @@ enum ArchivingError {
     Conflict { number: u64 },
     #[error(
         "the archive is new or has lost objects, and is not used before the witness knows that; \
-         bring the witness back"
+         bring the witness back, or if it is lost, go back to the earlier archive and move the witness \
+         first"
     )]
     Unreported,
     /// Not a fault of the archive, and not reported as one.
@@ -104,6 +105,8 @@ pub(crate) struct ArchiverLoop {
     is_leader: bool,
     /// Whether the store is known to support create-only puts.
     is_store_checked: bool,
+    /// The record to which the registration of the chain refers.
+    record: Option<SiteRecord>,
     chain: TrackedChain,
 }
 
@@ -147,6 +150,7 @@ impl ArchiverLoop {
             inputs: ArchiverInputs::default(),
             is_leader: false,
             is_store_checked: false,
+            record: None,
             chain: TrackedChain::new(&shared, 0, None),
             shared,
         }
@@ -195,12 +199,17 @@ impl ArchiverLoop {
         self.publish(|state| state.has_stopped = true);
     }
 
-    /// Returns when the role of the site has changed, or an acknowledgement waits for this node.
+    /// Returns when the role or the rules of the site have changed, or an acknowledgement waits for
+    /// this node.
     async fn woken(&self) {
         let (mut site, mut gate) = (self.consensus.site_changes(), self.consensus.gate().changes());
-        let can_write = self.is_leader && self.chain.registration.allows_writing();
+        let mut rules = self.consensus.gate().rule_changes();
+        let can_write = self.is_leader
+            && self.chain.registration.allows_writing()
+            && rules.borrow().gate.obstacle.is_none();
         tokio::select! {
             biased;
+            _changed = rules.changed() => {}
             _changed = site.wait_for(|site| site.changes != self.site.changes) => {}
             _awaited = gate.wait_for(WriteGateState::is_awaited), if can_write => {}
         }
@@ -243,14 +252,19 @@ impl ArchiverLoop {
         if let Some(newest) = self.checkpoints.newest().filter(|_newest| !self.is_own_chain()) {
             self.shared.options.floor.note_archived(newest.position.index);
         }
+        // The record names the site, and says whether it is one of a pair; the rules change both.
+        let record = Some(self.site_record());
+        if std::mem::replace(&mut self.record, record) != record {
+            self.chain.registration = BucketRegistration::Unchecked;
+        }
         let is_leader = self.consensus.raft_position().role == Role::Leader && self.is_own_chain();
         let inputs = *self.shared.inputs.borrow();
         if is_leader != self.is_leader {
             // A new leader searches for the end of the chain, and a deposed one stops writing.
             self.force_search();
             self.chain.state.cancel_restart();
-        } else if inputs.audits != self.inputs.audits {
-            self.chain.maintenance.audit_soon();
+        } else if inputs.inventories != self.inputs.inventories {
+            self.chain.maintenance.inventory_soon();
         }
         (self.is_leader, self.inputs) = (is_leader, inputs);
         self.publish(|state| state.status.archives = is_leader);
@@ -271,16 +285,21 @@ impl ArchiverLoop {
 
     /// Does what is due; returns the time until the next step.
     async fn step(&mut self) -> Result<Duration, ArchivingError> {
-        let (started, audits) = (Instant::now(), self.inputs.audits);
+        let (started, inventories) = (Instant::now(), self.inputs.inventories);
         let Some(identity) = self.refresh() else { return Ok(PAUSE_MIN) };
         self.update_gate(|facts| facts.stalled_since = facts.stalled_since.or(Some(started)));
+        if self.consensus.gate().rules().obstacle.is_some() {
+            // This node's store or keys are not those in use, which its warnings say.
+            self.force_search();
+            return Ok(STEP_INTERVAL_MAX);
+        }
         // A failed call is retried in the next step.
         let archive = self.shared.archive(identity.cluster_id).without_retries();
         if self.facts().is_forked && self.is_own_chain() && !self.has_ended() {
             return self.poll_for_end(&archive).await.map(|()| STEP_INTERVAL_MAX);
         }
-        let is_audit_requested = self.inputs.audits != audits;
-        if is_audit_requested || self.is_poll_due() {
+        let is_inventory_requested = self.inputs.inventories != inventories;
+        if is_inventory_requested || self.is_poll_due() {
             self.poll_tail(&archive).await?;
             self.record_poll(started);
         }
@@ -312,14 +331,14 @@ impl ArchiverLoop {
         matches!(self.chain.state, ChainState::Ended { .. })
     }
 
-    /// Acts on the result of an audit, and starts the maintenance that is due.
+    /// Acts on the result of an inventory, and starts the maintenance that is due.
     async fn maintain(
         &mut self,
         archive: &Archive,
         written_by: Identity,
     ) -> Result<(), ArchivingError> {
-        if let Some(audit) = self.chain.maintenance.collect().await {
-            if audit.lacks_tail {
+        if let Some(inventory) = self.chain.maintenance.collect().await {
+            if inventory.lacks_tail {
                 self.chain.polled_at = None;
             }
             self.check_record(archive).await?;
@@ -337,7 +356,7 @@ impl ArchiverLoop {
                 earlier_chains,
             });
         } else if let Some(at) = self.chain.polled_at {
-            self.publish(|state| state.audit_attempted_at = Some(at));
+            self.publish(|state| state.inventory_attempted_at = Some(at));
         }
         Ok(())
     }

@@ -1,37 +1,38 @@
-//! The work beside the chain: audits, bases and the deletion of expired objects, each in a task of
-//! its own so that none delays segments or another.
+//! The work beside the chain: inventories, bases and the deletion of expired objects, each in a
+//! task of its own so that none delays segments or another.
 //!
-//! The leader audits often enough to notice a lost object within a minute, and repairs that with a
-//! new base. The other nodes audit when they are asked for their status.
+//! The leader takes an inventory often enough to notice a lost object within a minute, and repairs
+//! that with a new base. The other nodes take one when they are asked for their status.
 
 use std::{sync::Arc, time::Duration};
 
+use mainstay_kv::PairRules;
 use mainstay_storage::Identity;
-use mainstay_world::{self as world, Instant, JoinHandle, with_causes};
+use mainstay_world::{self as world, Instant, JoinHandle, planted, with_causes};
 use tracing::warn;
 
 use crate::{
     Archive, ArchiveError,
     archive::{
-        audit::ChainAudit,
         base::BaseSnapshot,
         cleanup::{clean_up, clean_up_ended},
+        inventory::ChainInventory,
         object_names::BaseSnapshotName,
         point::RestorePoint,
+        retention::RetentionRule,
         tail::ChainTail,
     },
     archiver::{base_writer::BaseWriteError, shared_state::ArchiverShared},
-    sabotage,
 };
 
-/// The time between two audits of the leader.
-const AUDIT_INTERVAL: Duration = Duration::from_secs(45);
+/// The time between two inventories of the leader.
+const INVENTORY_INTERVAL: Duration = Duration::from_secs(45);
 
-/// The time until the next attempt after a failed one, and between audits that find no way to
+/// The time until the next attempt after a failed one, and between inventories that find no way to
 /// restore the newest point.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The time between two full audits of a node, and between two deletions.
+/// The time between two full inventories of a node, and between two deletions.
 const ROUND_INTERVAL: Duration = Duration::from_secs(6 * 60 * 60);
 
 /// The age at which a base is followed by another one, if anything was written.
@@ -51,13 +52,13 @@ const BASE_UNIT_BYTES: u64 = 1024 * 1024 * 1024;
 /// The segments that fit into one listing, with a margin.
 const FEW_SEGMENTS: u64 = 900;
 
-/// After this time without a segment, a base is written if that makes audits cheaper.
+/// After this time without a segment, a base is written if that makes inventories cheaper.
 const IDLE_AFTER: Duration = Duration::from_secs(60 * 60);
 
-/// The restorable points of the earlier chains, if they were audited.
+/// The restorable points of the earlier chains, if their inventory was taken.
 type EarlierRanges = Option<Vec<[RestorePoint; 2]>>;
 
-type AuditTask = JoinHandle<Result<(ChainAudit, EarlierRanges), ArchiveError>>;
+type InventoryTask = JoinHandle<Result<(ChainInventory, EarlierRanges), ArchiveError>>;
 
 /// The chain as the archiver loop knows it in one step.
 pub(crate) struct MaintenanceContext<'a> {
@@ -71,16 +72,16 @@ pub(crate) struct MaintenanceContext<'a> {
 /// The maintenance of one chain.
 pub(crate) struct ChainMaintenance {
     shared: Arc<ArchiverShared>,
-    auditing: Option<(Instant, AuditTask)>,
+    inventory_task: Option<(Instant, InventoryTask)>,
     writing: Option<JoinHandle<Result<BaseSnapshot, BaseWriteError>>>,
     cleaning: Option<JoinHandle<()>>,
-    audit: Option<ChainAudit>,
+    inventory: Option<ChainInventory>,
     /// When each is due; `None` for at once.
-    audit_at: Option<Instant>,
-    full_audit_at: Option<Instant>,
+    inventory_at: Option<Instant>,
+    full_inventory_at: Option<Instant>,
     base_at: Option<Instant>,
     cleaning_at: Option<Instant>,
-    /// Whether the next audit is to look for other bases than those that it knows.
+    /// Whether the next inventory is to look for other bases than those that it knows.
     lists_bases: bool,
     /// Whether the segments after the newest base do not continue each other.
     is_broken: bool,
@@ -104,12 +105,12 @@ impl ChainMaintenance {
     pub(crate) fn new(shared: Arc<ArchiverShared>) -> Self {
         Self {
             shared,
-            auditing: None,
+            inventory_task: None,
             writing: None,
             cleaning: None,
-            audit: None,
-            audit_at: None,
-            full_audit_at: None,
+            inventory: None,
+            inventory_at: None,
+            full_inventory_at: None,
             base_at: None,
             cleaning_at: None,
             lists_bases: false,
@@ -118,9 +119,9 @@ impl ChainMaintenance {
         }
     }
 
-    /// Makes an audit due that also finds new bases.
-    pub(crate) const fn audit_soon(&mut self) {
-        (self.audit_at, self.lists_bases) = (None, true);
+    /// Makes an inventory due that also finds new bases.
+    pub(crate) const fn inventory_soon(&mut self) {
+        (self.inventory_at, self.lists_bases) = (None, true);
     }
 
     /// Notes that the chain has a new segment.
@@ -133,13 +134,13 @@ impl ChainMaintenance {
         self.is_broken = true;
     }
 
-    /// Whether an audit or a base is under way or due at once.
+    /// Whether an inventory or a base is under way or due at once.
     pub(crate) const fn is_busy(&self) -> bool {
-        self.auditing.is_some() || self.writing.is_some() || self.audit_at.is_none()
+        self.inventory_task.is_some() || self.writing.is_some() || self.inventory_at.is_none()
     }
 
-    /// Publishes the results of tasks that have ended; returns an audit that is new.
-    pub(crate) async fn collect(&mut self) -> Option<&ChainAudit> {
+    /// Publishes the results of tasks that have ended; returns an inventory that is new.
+    pub(crate) async fn collect(&mut self) -> Option<&ChainInventory> {
         if let Some(task) = self.cleaning.take_if(|task| task.is_finished()) {
             join(task).await;
         }
@@ -148,48 +149,52 @@ impl ChainMaintenance {
                 Ok(_base) => self.is_broken = false,
                 Err(error) => self.record_failure(&error),
             }
-            // The next base waits for an audit that knows this one.
-            (self.auditing, self.base_at) = (None, Some(Instant::now() + RETRY_INTERVAL));
-            self.audit_soon();
+            // The next base waits for an inventory that knows this one.
+            (self.inventory_task, self.base_at) = (None, Some(Instant::now() + RETRY_INTERVAL));
+            self.inventory_soon();
         }
-        let (began, task) = self.auditing.take_if(|(_began, task)| task.is_finished())?;
+        let (began, task) = self.inventory_task.take_if(|(_began, task)| task.is_finished())?;
         match join(task).await? {
-            Ok((audit, earlier)) => {
-                self.publish(&audit, earlier, began);
-                Some(self.audit.insert(audit))
+            Ok((inventory, earlier)) => {
+                self.publish(&inventory, earlier, began);
+                Some(self.inventory.insert(inventory))
             }
             Err(error) => {
                 self.record_failure(&error);
-                self.shared.state.send_modify(|state| state.audit_attempted_at = Some(began));
-                (self.audit_at, self.lists_bases) = (Some(Instant::now() + RETRY_INTERVAL), true);
+                self.shared.state.send_modify(|state| state.inventory_attempted_at = Some(began));
+                (self.inventory_at, self.lists_bases) =
+                    (Some(Instant::now() + RETRY_INTERVAL), true);
                 None
             }
         }
     }
 
-    fn publish(&mut self, audit: &ChainAudit, earlier: EarlierRanges, began: Instant) {
+    fn publish(&mut self, inventory: &ChainInventory, earlier: EarlierRanges, began: Instant) {
         if earlier.is_some() {
-            self.full_audit_at = Some(began + ROUND_INTERVAL);
+            self.full_inventory_at = Some(began + ROUND_INTERVAL);
         }
-        if audit.bases.is_none() {
-            self.audit_at = self.audit_at.min(Some(began + RETRY_INTERVAL));
+        if inventory.bases.is_none() {
+            self.inventory_at = self.inventory_at.min(Some(began + RETRY_INTERVAL));
         }
         self.shared.state.send_modify(|state| {
             let was_restorable = state.status.oldest.is_some() || state.damage.is_some();
-            let why = match (&audit.bases, &audit.damage) {
+            let why = match (&inventory.bases, &inventory.damage) {
                 (None, Some(damage)) => Some(with_causes(damage)),
                 (None, None) if was_restorable => Some("its bases are gone".to_owned()),
                 _ => None,
             };
             state.set_damage(why);
-            state.status.oldest = audit.bases.as_ref().map(|(oldest, _newest)| oldest.at);
-            state.status.newest_base = audit.bases.as_ref().map(|(_oldest, newest)| newest.at);
+            state.status.oldest = inventory.bases.as_ref().map(|(oldest, _newest)| oldest.at);
+            state.status.newest_base = inventory.bases.as_ref().map(|(_oldest, newest)| newest.at);
             if let Some(earlier) = earlier {
                 state.status.earlier = earlier;
             }
             // While a base is wanted, the failure of the last one still matters.
-            state.maintenance_error.take_if(|_why| audit.bases.is_some() && is_due(self.base_at));
-            (state.audit_attempted_at, state.status.audited_at) = (Some(began), Some(began));
+            state
+                .maintenance_error
+                .take_if(|_why| inventory.bases.is_some() && is_due(self.base_at));
+            (state.inventory_attempted_at, state.status.inventory_taken_at) =
+                (Some(began), Some(began));
         });
     }
 
@@ -206,21 +211,27 @@ impl ChainMaintenance {
 
     /// Starts what is due.
     pub(crate) fn start(&mut self, context: &MaintenanceContext<'_>) {
-        let is_skipped = self.audit.is_some()
-            && !self.lists_bases
-            && sabotage::audits_once(&self.shared.options.buggify);
-        if is_due(self.audit_at) && self.auditing.is_none() && !is_skipped {
-            self.start_audit(context);
+        let mut starts_inventory = is_due(self.inventory_at) && self.inventory_task.is_none();
+        planted!(
+            self.shared.options.buggify,
+            AuditOnce,
+            starts_inventory &= self.inventory.is_none() || self.lists_bases
+        );
+        if starts_inventory {
+            self.start_inventory(context);
         }
-        let Some(audit) = self.audit.as_ref().filter(|_audit| context.may_write) else { return };
-        let is_current = self.auditing.is_none() && !self.lists_bases && self.writing.is_none();
+        let Some(inventory) = self.inventory.as_ref().filter(|_inventory| context.may_write) else {
+            return;
+        };
+        let is_current =
+            self.inventory_task.is_none() && !self.lists_bases && self.writing.is_none();
         if is_current
             && is_due(self.base_at)
-            && (self.is_broken || needs_base(audit, context.tail, self.grown_at.elapsed()))
+            && (self.is_broken || needs_base(inventory, context.tail, self.grown_at.elapsed()))
         {
             self.writing =
                 Some(world::spawn(self.shared.write_base(context.written_by, context.tail)));
-        } else if let Some(oldest) = audit.bases.as_ref().map(|(oldest, _newest)| oldest.name)
+        } else if let Some(oldest) = inventory.bases.as_ref().map(|(oldest, _newest)| oldest.name)
             && is_due(self.cleaning_at)
             && self.cleaning.is_none()
         {
@@ -229,30 +240,31 @@ impl ChainMaintenance {
         }
     }
 
-    fn start_audit(&mut self, context: &MaintenanceContext<'_>) {
+    fn start_inventory(&mut self, context: &MaintenanceContext<'_>) {
         let (began, tail) = (Instant::now(), context.tail.clone());
-        self.audit_at =
-            Some(began + if context.may_write { AUDIT_INTERVAL } else { ROUND_INTERVAL });
+        self.inventory_at =
+            Some(began + if context.may_write { INVENTORY_INTERVAL } else { ROUND_INTERVAL });
         let archive = self.shared.archive(context.written_by.cluster_id).without_retries();
-        let earlier_chains = is_due(self.full_audit_at).then(|| context.earlier_chains.to_vec());
+        let earlier_chains =
+            is_due(self.full_inventory_at).then(|| context.earlier_chains.to_vec());
         let lists_bases = std::mem::take(&mut self.lists_bases);
-        let last = self.audit.clone().filter(|_last| earlier_chains.is_none());
-        let auditing = async move {
-            let audit = match last {
+        let last = self.inventory.clone().filter(|_last| earlier_chains.is_none());
+        let inventory_task = async move {
+            let inventory = match last {
                 Some(last) if !lists_bases => last.repeat(&archive, &tail).await?,
                 Some(last) if tail.number - tail.unbroken_since > FEW_SEGMENTS => {
                     last.with_newest_base(&archive).await?.repeat(&archive, &tail).await?
                 }
-                _ => ChainAudit::full(&archive, &tail).await?,
+                _ => ChainInventory::full(&archive, &tail).await?,
             };
-            let Some(ids) = earlier_chains else { return Ok((audit, None)) };
+            let Some(ids) = earlier_chains else { return Ok((inventory, None)) };
             let mut earlier = Vec::new();
             for chain in chains_before(&archive, &ids).await? {
-                earlier.extend(ChainAudit::of_ended(&chain).await?);
+                earlier.extend(ChainInventory::of_ended(&chain).await?);
             }
-            Ok((audit, Some(earlier)))
+            Ok((inventory, Some(earlier)))
         };
-        self.auditing = Some((began, world::spawn(auditing)));
+        self.inventory_task = Some((began, world::spawn(inventory_task)));
     }
 
     fn start_cleaning(&mut self, context: &MaintenanceContext<'_>, oldest: BaseSnapshotName) {
@@ -264,12 +276,23 @@ impl ChainMaintenance {
         let archive = shared.archive(context.written_by.cluster_id);
         let earlier_chains = context.earlier_chains.to_vec();
         let cleaning = async move {
-            let rule = shared.options.retention;
+            // A new leader may not have applied the last change of the rules yet.
+            let consensus = &shared.options.consensus;
+            if consensus.read_index(Instant::now() + RETRY_INTERVAL).await.is_err() {
+                return Ok(());
+            }
+            let PairRules { archive_days, archive_daily_days, .. } = consensus.gate().pair().rules;
+            let rule = RetentionRule {
+                every_point_days: archive_days,
+                daily_base_days: archive_daily_days,
+            };
             // A wrong clock must not delete anything: the archive's own time counts, too.
             let now_ms = world::wall_clock_ms().min(tail.to.wall_ms);
-            if sabotage::deletes_needed_base(&shared.options.buggify) {
-                archive.delete(&archive.names().base(&oldest)).await?;
-            }
+            planted!(
+                shared.options.buggify,
+                ArchiveDeleteNeededBase,
+                archive.delete(&archive.names().base(&oldest)).await?
+            );
             clean_up(&archive, rule, now_ms, tail.number).await?;
             let mut later = archive.bases().await?;
             for chain in chains_before(&archive, &earlier_chains).await?.iter().rev() {
@@ -299,8 +322,8 @@ async fn chains_before(archive: &Archive, ids: &[u64]) -> Result<Vec<Archive>, A
     Ok(chains)
 }
 
-fn needs_base(audit: &ChainAudit, tail: &ChainTail, idle: Duration) -> bool {
-    let (Some((_oldest, base)), None) = (&audit.bases, &audit.damage) else { return true };
+fn needs_base(inventory: &ChainInventory, tail: &ChainTail, idle: Duration) -> bool {
+    let (Some((_oldest, base)), None) = (&inventory.bases, &inventory.damage) else { return true };
     let ChainTail { to, number, .. } = tail;
     let commands = to.sequence.saturating_sub(base.at.sequence);
     let segments = number.saturating_sub(base.next_segment);

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use mainstay_consensus::{ArchiveFloor, Consensus};
-use mainstay_kv::Site;
+use mainstay_kv::{ArchiveAck, Site};
 use mainstay_storage::Identity;
 use mainstay_world::{BoxFuture, Buggify, Instant, ObjectStore};
 use tokio::sync::watch;
@@ -14,11 +14,11 @@ use crate::{
     archive::{
         base::BaseSnapshot,
         lineage::chain_of,
-        retention::RetentionRule,
         site_record::{SiteRecord, fingerprint},
         tail::ChainTail,
     },
     archiver::{
+        BOUNDED_INTERVAL_MAX,
         base_writer::{BaseSnapshotWriter, BaseWriteError},
         status::ArchiveStatus,
     },
@@ -40,8 +40,6 @@ pub struct ArchiverOptions {
     /// The floor that `consensus` was started with. At a primary, it never passes the newest
     /// segment.
     pub floor: ArchiveFloor,
-    /// How long archived objects are kept.
-    pub retention: RetentionRule,
     /// The time between two segments for which no acknowledgement waits.
     pub interval: Duration,
     /// Planted bugs; empty in production.
@@ -65,10 +63,10 @@ pub(crate) struct PublishedArchiverState {
     pub(crate) complete: Option<(u64, Instant)>,
     /// Why the newest point cannot be restored.
     pub(crate) damage: Option<String>,
-    /// Why the last audit or base failed.
+    /// Why the last inventory or base failed.
     pub(crate) maintenance_error: Option<String>,
-    /// When the last audit began, successful or not.
-    pub(crate) audit_attempted_at: Option<Instant>,
+    /// When the last inventory began, successful or not.
+    pub(crate) inventory_attempted_at: Option<Instant>,
     pub(crate) has_stopped: bool,
 }
 
@@ -104,8 +102,8 @@ pub(crate) struct ArchiverInputs {
     pub(crate) is_other_store: bool,
     /// The last [`PublishedArchiverState::store_change`] that the witness has learnt.
     pub(crate) reported_change: Option<u64>,
-    /// The number of audits that were requested.
-    pub(crate) audits: u64,
+    /// The number of inventories that were requested.
+    pub(crate) inventories: u64,
     pub(crate) is_stopping: bool,
 }
 
@@ -137,13 +135,28 @@ impl ArchiverShared {
         self.bases.write(archive, written_by, tail.number + 1, Some(tail.to.position))
     }
 
+    /// The stored name of this site, or else this node's option.
+    pub(crate) fn site_name(&self, cluster_id: u64) -> String {
+        let consensus = &self.options.consensus;
+        let stored = consensus.gate().pair().rules.site_name(cluster_id).map(str::to_owned);
+        stored.filter(|name| !name.is_empty()).unwrap_or_else(|| consensus.own_record().site)
+    }
+
+    /// The time between two segments: this node's option, unless the rules bound the loss.
+    pub(crate) fn interval(&self) -> Duration {
+        let rules = self.options.consensus.gate().rules();
+        let is_bounded = rules.has_witness || rules.ack == ArchiveAck::Bounded;
+        let interval = self.options.interval;
+        if is_bounded { interval.min(BOUNDED_INTERVAL_MAX) } else { interval }
+    }
+
     /// The record of the cluster `own` in this store.
     pub(crate) fn site_record(&self, site: &Site, own: Identity) -> SiteRecord {
         let ArchiverOptions { consensus, store, .. } = &self.options;
         SiteRecord {
             home: chain_of(site, own).home,
             cluster_id: own.cluster_id,
-            site: fingerprint(&consensus.own_record().site),
+            site: fingerprint(&self.site_name(own.cluster_id)),
             store: fingerprint(store.location()),
             is_paired: site.chain.id != 0 || consensus.gate().rules().has_witness,
         }

@@ -17,12 +17,12 @@ pub struct ArchiveStatus {
     pub newest_segment: u64,
     /// Where the newest segment ends.
     pub newest: Option<RestorePoint>,
-    /// The last audit found the objects for every point from here to the newest one.
+    /// The last inventory found the objects for every point from here to the newest one.
     pub oldest: Option<RestorePoint>,
     /// The point of the newest base.
     pub newest_base: Option<RestorePoint>,
-    /// When the last audit began that came to an end.
-    pub audited_at: Option<Instant>,
+    /// When the last inventory began that came to an end.
+    pub inventory_taken_at: Option<Instant>,
     /// The first and the last point that can be restored of each earlier chain, the oldest first.
     pub earlier: Vec<[RestorePoint; 2]>,
     /// How long the oldest write that is missing in the archive has been waiting. A node that does

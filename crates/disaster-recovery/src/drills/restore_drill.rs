@@ -85,7 +85,7 @@ impl RestoreDrills {
     /// Restores the newest point and a random one.
     async fn drill(&self) {
         self.monitor.set_running(true);
-        self.sites.archiver().audit().await;
+        self.sites.archiver().take_inventory().await;
         for (point, revision) in [("newest", None), ("random", self.random_revision())] {
             if point == "random" && revision.is_none() {
                 continue;
@@ -93,7 +93,7 @@ impl RestoreDrills {
             let lag_ms = self.standby_lag_ms();
             let started_ms = wall_clock_ms();
             let drill = Drill { started_ms, point: point.to_owned(), ..Drill::default() };
-            let drill = match self.resource_shortage() {
+            let drill = match self.fork().or_else(|| self.resource_shortage()) {
                 Some(why) => Drill { error: Some(why), ..drill },
                 None => self.restore(drill, revision).await,
             };
@@ -136,13 +136,23 @@ impl RestoreDrills {
         process.run(drill, written).await
     }
 
+    /// Why a restore would not be one of this cluster.
+    fn fork(&self) -> Option<String> {
+        let consensus = self.sites.consensus();
+        consensus.gate().facts(consensus.site().chain.epoch).is_forked.then(|| {
+            "the archive holds another history than this cluster's; see mainstay backup status"
+                .to_owned()
+        })
+    }
+
     /// Why a restore would take memory or disk space from the node.
     fn resource_shortage(&self) -> Option<String> {
         let (bytes, fixed) =
             self.sites.consensus().read(|store| (store.space().bytes, store.fixed_memory_bytes()));
-        let memory = memory_bytes_max().zip(self.monitor.resident_bytes());
-        let memory = memory.map(|(most, own)| most.saturating_sub(own));
         let needed = fixed + fixed / 4 + CACHE_BYTES + MEMORY_BESIDE;
+        // The node holds the same state.
+        let own = self.monitor.resident_bytes().unwrap_or(needed);
+        let memory = memory_bytes_max().map(|most| most.saturating_sub(own));
         if let Some(left) = memory.filter(|left| *left < needed) {
             return Some(format!(
                 "the restore needs {} MiB of memory and {} MiB are left beside this node",
@@ -152,10 +162,12 @@ impl RestoreDrills {
         }
         let directory = self.scratch.parent().unwrap_or(&self.scratch);
         // The temporary values and the new directory, and as much again for the node.
-        let free = free_bytes(directory).ok().filter(|free| *free < bytes.saturating_mul(3));
-        free.map(|free| {
-            format!("{} MiB are free on the disk, which the node itself may need", free >> 20)
-        })
+        match free_bytes(directory) {
+            Ok(free) => (free < bytes.saturating_mul(3)).then(|| {
+                format!("{} MiB are free on the disk, which the node itself may need", free >> 20)
+            }),
+            Err(error) => Some(format!("the free space on the disk cannot be read: {error}")),
+        }
     }
 
     /// A revision that the archive can restore, before the newest; `None` if there is none, or this

@@ -15,6 +15,25 @@ const RESTORE_MAX: Duration = Duration::from_secs(4 * 3_600);
 /// The part of an error that is kept.
 const ERROR_BYTES_MAX: usize = 2_000;
 
+/// Why a drill has failed.
+#[derive(Debug, thiserror::Error)]
+enum DrillFailure {
+    #[error("{} cannot be made: {}", .0.display(), .1)]
+    Scratch(std::path::PathBuf, std::io::Error),
+    #[error("the restore cannot be started: {0}")]
+    NotStarted(std::io::Error),
+    #[error("the restore did not end within {} s", RESTORE_MAX.as_secs())]
+    Timeout,
+    #[error("{message}")]
+    Restore { message: String },
+    #[error("the report of the restore cannot be read: {0}")]
+    Report(#[from] serde_json::Error),
+    #[error("the report of the restore has no number at {0}")]
+    NoNumber(&'static str),
+    #[error("the point was restored, but {why}")]
+    Unreadable { why: String },
+}
+
 /// A restore to try.
 pub(super) struct RestoreProcess<'a> {
     pub(super) program: &'a Path,
@@ -33,21 +52,20 @@ impl RestoreProcess<'_> {
     pub(super) async fn run(&self, drill: Drill, written: (u64, u64)) -> Drill {
         let began = Instant::now();
         let restored = mainstay_world::timeout(RESTORE_MAX, self.restore()).await;
-        let restored = restored.unwrap_or_else(|_elapsed| {
-            Err(format!("the restore did not end within {} s", RESTORE_MAX.as_secs()))
-        });
+        let restored = restored.unwrap_or(Err(DrillFailure::Timeout));
         let restore_ms = whole_ms(began.elapsed());
-        match restored {
-            Ok(document) => Drill { restore_ms, ..completed(drill, &document, written) },
-            Err(error) => Drill { restore_ms, error: Some(error), ..drill },
+        let drill = Drill { restore_ms, ..drill };
+        match restored.and_then(|document| completed(drill.clone(), &document, written)) {
+            Ok(drill) => drill,
+            Err(error) => Drill { error: Some(error.to_string()), ..drill },
         }
     }
 
     /// The report of the restore as JSON.
-    async fn restore(&self) -> Result<Value, String> {
+    async fn restore(&self) -> Result<Value, DrillFailure> {
         // The restore keeps its temporary files in the nearest directory that exists.
         let made = DirBuilder::new().recursive(true).mode(0o700).create(self.scratch);
-        made.map_err(|error| format!("{} cannot be made: {error}", self.scratch.display()))?;
+        made.map_err(|error| DrillFailure::Scratch(self.scratch.to_path_buf(), error))?;
         let mut command = Command::new(self.program);
         command
             .args(["restore", "--low-priority", "--yes", "--output", "json", "--name", "drill"])
@@ -62,27 +80,35 @@ impl RestoreProcess<'_> {
             command.args(["--revision", &revision.to_string()]);
         }
         let ended = command.output().await;
-        let ended = ended.map_err(|error| format!("the restore cannot be started: {error}"))?;
+        let ended = ended.map_err(DrillFailure::NotStarted)?;
         if !ended.status.success() {
             let stderr = String::from_utf8_lossy(&ended.stderr);
-            return Err(error_of(&stderr));
+            return Err(DrillFailure::Restore { message: error_of(&stderr) });
         }
-        serde_json::from_slice(&ended.stdout)
-            .map_err(|error| format!("the report of the restore cannot be read: {error}"))
+        Ok(serde_json::from_slice(&ended.stdout)?)
     }
 }
 
-fn completed(drill: Drill, document: &Value, written: (u64, u64)) -> Drill {
-    let number = |value: &Value| value.as_str().and_then(|text| text.parse().ok()).unwrap_or(0);
-    let newest = &document["newest"];
-    let (revision, wall_ms): (u64, u64) = (number(&newest["revision"]), number(&newest["wall_ms"]));
-    let is_behind = revision < written.0 && wall_ms < written.1;
-    Drill {
-        revision: number(&document["revision"]),
-        hashes_compared: number(&document["hashes_compared"]),
-        lost_ms: if is_behind { wall_clock_ms().saturating_sub(wall_ms) } else { 0 },
-        ..drill
+/// Adds the results in the report of a restore to `drill`.
+fn completed(drill: Drill, document: &Value, written: (u64, u64)) -> Result<Drill, DrillFailure> {
+    let number = |field: &'static str| {
+        let text = document.pointer(field).and_then(Value::as_str);
+        let number = text.and_then(|text| text.parse::<u64>().ok());
+        number.ok_or(DrillFailure::NoNumber(field))
+    };
+    if let Some(why) = document["unreadable"].as_str() {
+        return Err(DrillFailure::Unreadable { why: why.to_owned() });
     }
+    let (revision, wall_ms) = (number("/newest/revision")?, number("/newest/wall_ms")?);
+    // The revision is 0 if the archive does not know it.
+    let is_behind = if revision == 0 { wall_ms < written.1 } else { revision < written.0 };
+    Ok(Drill {
+        revision: number("/revision")?,
+        hashes_compared: number("/hashes_compared")?,
+        // A clock that was set back does not undo a loss.
+        lost_ms: if is_behind { wall_clock_ms().saturating_sub(wall_ms).max(1) } else { 0 },
+        ..drill
+    })
 }
 
 /// The error in what the program wrote to standard error.
@@ -108,11 +134,26 @@ mod tests {
             let newest = json!({ "revision": revision, "wall_ms": wall_ms });
             json!({ "revision": "7", "hashes_compared": "3", "newest": newest })
         };
-        let lost = |document, written| completed(Drill::default(), &document, written).lost_ms;
+        let drill = |document, written| {
+            completed(Drill::default(), &document, written).expect("the report is complete")
+        };
+        let lost = |document, written| drill(document, written).lost_ms;
         assert_eq!(lost(document("9", 60_000), (9, now_ms - 60_000)), 0, "nothing came after it");
         assert!(lost(document("8", 60_000), (9, now_ms)) >= 60_000);
-        let drill = completed(Drill::default(), &document("9", 0), (9, now_ms));
+        assert!(lost(document("8", 0), (9, now_ms - 60_000)) > 0, "the clock was set back");
+        let drill = drill(document("9", 0), (9, now_ms));
         assert_eq!((drill.revision, drill.hashes_compared), (7, 3));
+    }
+
+    #[test]
+    fn a_report_that_does_not_show_the_newest_point_fails_the_drill() {
+        let newest = json!({ "revision": "7", "wall_ms": "1" });
+        for document in [
+            json!({ "revision": "7", "hashes_compared": "3" }),
+            json!({ "revision": "7", "hashes_compared": "3", "newest": newest, "unreadable": "x" }),
+        ] {
+            assert!(completed(Drill::default(), &document, (7, 1)).is_err(), "{document}");
+        }
     }
 
     #[test]

@@ -20,6 +20,15 @@ const BUDGET_LEFT_MIN: f64 = 25.0;
 /// it the primary may only be due at this moment.
 const SETTLING_MS: u64 = 30_000;
 
+/// Why a drill has not changed the roles.
+#[derive(Debug, thiserror::Error)]
+enum SwitchError {
+    #[error("postponed to its next time: {percent:.0} % of the error budget are left")]
+    Postponed { percent: f64 },
+    #[error(transparent)]
+    Refused(#[from] crate::sites::RoleChangeError),
+}
+
 /// Switches over and back on `schedule`, whenever this node leads the primary. `budget_left` returns
 /// what is left of the error budget, in per cent.
 pub async fn run_switchover_drills(
@@ -37,19 +46,16 @@ pub async fn run_switchover_drills(
             && sites.consensus().raft_position().role == Role::Leader
             && let Err(why) = switch(sites, budget_left()).await
         {
-            warn!(why, "a switchover drill was missed");
-            sites.record(sites.event(SiteEventKind::DrillMissed, why)).await;
+            warn!(%why, "a switchover drill was missed");
+            sites.record(sites.event(SiteEventKind::DrillMissed, why.to_string())).await;
         }
     }
 }
 
-async fn switch(sites: &Sites, budget_left: f64) -> Result<(), String> {
+async fn switch(sites: &Sites, budget_left: f64) -> Result<(), SwitchError> {
     if budget_left < BUDGET_LEFT_MIN {
-        let percent = budget_left.max(0.0);
-        return Err(format!(
-            "postponed to its next time: {percent:.0} % of the error budget are left"
-        ));
+        return Err(SwitchError::Postponed { percent: budget_left.max(0.0) });
     }
-    let plan = sites.plan(RoleChange::Drill).await.map_err(|why| why.to_string())?;
-    sites.execute(&plan).await.map_err(|why| why.to_string())
+    let plan = sites.plan(RoleChange::Drill).await?;
+    Ok(sites.execute(&plan).await?)
 }

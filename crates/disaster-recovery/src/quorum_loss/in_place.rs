@@ -19,6 +19,7 @@ use std::{
     sync::Arc,
 };
 
+use futures_util::future::join;
 use mainstay_consensus::NewCluster;
 use mainstay_storage::is_node_file;
 use mainstay_world::{DataDirLock, Net};
@@ -95,7 +96,7 @@ pub fn resume(data_dir: &Path, _lock: &DataDirLock) -> Result<(), ForceError> {
 /// [`ForceError::Files`].
 pub fn rearm(data_dir: &Path, _lock: &DataDirLock) -> Result<(), ForceError> {
     let marker = data_dir.join(MARKER);
-    if !marker.exists() {
+    if !marker.try_exists().map_err(in_directory(data_dir))? {
         return Ok(());
     }
     fs::remove_file(&marker).and_then(|()| sync_parent(&marker)).map_err(in_directory(data_dir))
@@ -114,7 +115,7 @@ pub async fn force(
     net: &Arc<dyn Net>,
 ) -> Result<(), ForceError> {
     let marker = data_dir.join(MARKER);
-    if marker.exists() {
+    if marker.try_exists().map_err(in_directory(data_dir))? {
         warn!(
             marker = %marker.display(),
             "force_new_cluster has no effect, because an earlier start has used it: remove the \
@@ -127,13 +128,19 @@ pub async fn force(
         info!("force_new_cluster has nothing to do: this node knows no other member");
         return mark(data_dir).map_err(in_directory(data_dir));
     };
-    let running = recovery.running_members(net).await;
+    let (running, unreachable) =
+        join(recovery.running_members(net), recovery.unreachable_members(net)).await;
     // A proxy may accept connections at this node's own address.
     let running = running.iter().filter(|member| member.name != name);
     let running: Vec<_> =
         running.map(|member| format!("{} answers at {}", member.name, member.address)).collect();
     if !running.is_empty() {
         return Err(ForceError::MembersRun { members: running.join(", ") });
+    }
+    for member in unreachable {
+        warn!(
+            "force_new_cluster cannot tell whether {member} still runs: make sure that it is stopped"
+        );
     }
     let old = recovery.report();
     let new = recovery.create_cluster(&data_dir.join(WRITTEN), None, &progress).await?;
@@ -156,7 +163,7 @@ async fn survey(
     name: &str,
     progress: &Arc<dyn ProgressReporter>,
 ) -> Result<Option<QuorumRecovery>, ForceError> {
-    if !data_dir.join(RECORD).exists() {
+    if !data_dir.join(RECORD).try_exists().map_err(in_directory(data_dir))? {
         return Ok(None);
     }
     let reading = open_directory(data_dir, progress).await?;
@@ -176,7 +183,7 @@ async fn survey(
 /// Does what remains of the exchange, if one has begun.
 fn exchange(data_dir: &Path) -> io::Result<()> {
     let (written, moving) = (data_dir.join(WRITTEN), data_dir.join(MOVING));
-    if written.exists() {
+    if written.try_exists()? {
         let before = before_directory(data_dir)?;
         fs::DirBuilder::new().recursive(true).mode(0o700).create(&before)?;
         sync_parent(&before)?;
@@ -185,7 +192,7 @@ fn exchange(data_dir: &Path) -> io::Result<()> {
         sync_parent(&moving)?;
         info!("the node's earlier files stay in {BEFORE}* until you delete them");
     }
-    if moving.exists() {
+    if moving.try_exists()? {
         move_node_files(&moving, data_dir)?;
         mark(data_dir)?;
         fs::remove_dir_all(&moving)?;
@@ -196,9 +203,12 @@ fn exchange(data_dir: &Path) -> io::Result<()> {
 
 /// The first directory for earlier files without a complete set of them.
 fn before_directory(data_dir: &Path) -> io::Result<PathBuf> {
-    let mut paths = (1..=BEFORE_MAX).map(|number| data_dir.join(format!("{BEFORE}{number}")));
-    let free = paths.find(|path| !path.join(RECORD).exists());
-    free.ok_or_else(|| io::Error::other(format!("there are too many directories {BEFORE}*")))
+    for path in (1..=BEFORE_MAX).map(|number| data_dir.join(format!("{BEFORE}{number}"))) {
+        if !path.join(RECORD).try_exists()? {
+            return Ok(path);
+        }
+    }
+    Err(io::Error::other(format!("there are too many directories {BEFORE}*")))
 }
 
 /// Moves the files of a node durably, the record last.

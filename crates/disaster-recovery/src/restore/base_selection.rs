@@ -3,7 +3,7 @@
 //! Revision and sequence are in the bases themselves, so a base is found by a binary search. The
 //! times in their names may be wrong, and count only where the entries are gone.
 
-use mainstay_storage::LogPosition;
+use mainstay_world::with_causes;
 
 use crate::{
     archive::{
@@ -14,6 +14,7 @@ use crate::{
         RestoreTarget,
         clock_skew::GAP_MS_MAX,
         failure::{NearestRestorePoints, RestoreFailure, RestoreFailureCause},
+        history::{HistoryChain, readable},
         target::LocatedTime,
     },
 };
@@ -26,25 +27,21 @@ pub(super) struct BaseSnapshotCandidates<'a> {
     left: usize,
     /// How many of them are at or before the target.
     before_target: usize,
+    /// Why the first base that was passed over cannot be used.
+    passed_over: Option<RestoreFailureCause>,
+    /// Why a base was left out whose point is not known.
+    left_out: Option<ArchiveError>,
 }
 
 impl<'a> BaseSnapshotCandidates<'a> {
     /// The bases at or before `target`.
     pub(super) async fn before(
-        archive: &'a Archive,
+        chain: &'a HistoryChain,
         target: RestoreTarget,
-    ) -> Result<Self, RestoreFailure> {
-        let alone = |failure| RestoreFailure {
-            failure: Box::new(failure),
-            nearest: NearestRestorePoints::default(),
-        };
-        let names = archive.usable_bases().await.map_err(|error| alone(error.into()))?;
-        if names.is_empty() {
-            return Err(alone(RestoreFailureCause::Empty {
-                location: archive.location().to_owned(),
-            }));
-        }
-        let mut bases = Self { archive, names, left: 0, before_target: 0 };
+    ) -> Result<Self, ArchiveError> {
+        let (archive, names) = (&chain.archive, chain.bases.clone());
+        let mut bases =
+            Self { archive, names, left: 0, before_target: 0, passed_over: None, left_out: None };
         let count = match (target, target.time()) {
             (_, Some(time)) => bases.up_to_time(time).await,
             (RestoreTarget::Revision(wanted), None) => {
@@ -52,39 +49,71 @@ impl<'a> BaseSnapshotCandidates<'a> {
             }
             (_newest, None) => Ok(bases.names.len()),
         };
-        bases.left = count.map_err(alone)?;
+        bases.left = count?;
         bases.before_target = bases.left;
         Ok(bases)
     }
 
     /// The next base to try; `None` if there is none left.
-    pub(super) async fn next(&mut self) -> Option<Result<BaseSnapshot, RestoreFailureCause>> {
+    pub(super) async fn next(&mut self) -> Option<Result<BaseSnapshot, ArchiveError>> {
         self.left = self.left.checked_sub(1)?;
-        Some(self.archive.base(&self.names[self.left]).await.map_err(RestoreFailureCause::Base))
+        Some(self.archive.base(&self.names[self.left]).await)
     }
 
-    /// Adds the nearest points that can be restored; `last` is the last one that was reached.
-    pub(super) async fn explain(
-        &self,
+    /// Notes why a base cannot be used; an error if an earlier one would fail in the same way.
+    pub(super) fn pass_over(
+        &mut self,
         failure: RestoreFailureCause,
-        last: Option<RestorePoint>,
+    ) -> Result<(), RestoreFailureCause> {
+        if failure.is_outage() {
+            return Err(failure);
+        }
+        tracing::warn!(%failure, "a base cannot be used; trying the one before it");
+        self.passed_over.get_or_insert(failure);
+        Ok(())
+    }
+
+    /// The failure of a restore that found no state to start from. A base that was passed over may
+    /// have been one.
+    pub(super) async fn explain_start(
+        &mut self,
+        failure: RestoreFailureCause,
+        before: Option<RestorePoint>,
     ) -> RestoreFailure {
-        let behind = match (&failure, last) {
-            // No point follows the newest one.
-            (RestoreFailureCause::NothingThatFar { .. }, _) => None,
-            (_, Some(last)) => self.names.iter().find(|base| base.index > last.position.index),
-            (_, None) => self.names.get(self.before_target),
-        };
-        let after = match behind {
-            Some(base) => Some(self.point_of(base).await),
-            None => None,
-        };
-        let nearest = NearestRestorePoints { before: last, after };
-        RestoreFailure { failure: Box::new(failure), nearest }
+        let passed_over = self.unused().filter(|_cause| !failure.is_outage());
+        let after = self.point_of(self.names.get(self.before_target)).await;
+        let failure = Box::new(passed_over.unwrap_or(failure));
+        RestoreFailure { failure, nearest: NearestRestorePoints { before, after } }
+    }
+
+    /// The failure of a restore that has reached `last`.
+    pub(super) async fn explain(
+        &mut self,
+        failure: RestoreFailureCause,
+        last: RestorePoint,
+    ) -> RestoreFailure {
+        let is_later = |base: &&BaseSnapshotName| base.index > last.position.index;
+        let after = self.point_of(self.names[self.before_target..].iter().find(is_later)).await;
+        // A base that could not be used may have made up for these failures.
+        let failure = Box::new(match (failure, self.unused()) {
+            (RestoreFailureCause::NotArchived { .. }, Some(base)) => base,
+            (RestoreFailureCause::Archive(source @ ArchiveError::Store { .. }), Some(base))
+                if !source.is_outage() =>
+            {
+                RestoreFailureCause::NeitherBaseNorSegment { base: with_causes(&base), source }
+            }
+            (failure, _base) => failure,
+        });
+        RestoreFailure { failure, nearest: NearestRestorePoints { before: Some(last), after } }
+    }
+
+    /// Why a base that may be at or before the target was not used.
+    fn unused(&mut self) -> Option<RestoreFailureCause> {
+        self.passed_over.take().or_else(|| self.left_out.take().map(RestoreFailureCause::Base))
     }
 
     /// The number of bases that are at or before a time.
-    async fn up_to_time(&mut self, time: LocatedTime) -> Result<usize, RestoreFailureCause> {
+    async fn up_to_time(&mut self, time: LocatedTime) -> Result<usize, ArchiveError> {
         let before = self.count(|at| at.sequence <= time.last_before).await?;
         if time.excludes(time.last_before.saturating_add(1)) {
             return Ok(before);
@@ -106,15 +135,15 @@ impl<'a> BaseSnapshotCandidates<'a> {
     async fn count(
         &mut self,
         is_early: impl Fn(&RestorePoint) -> bool,
-    ) -> Result<usize, RestoreFailureCause> {
+    ) -> Result<usize, ArchiveError> {
         let (mut low, mut high) = (0, self.names.len());
         while low < high {
             let middle = low.midpoint(high);
-            match self.archive.base(&self.names[middle]).await {
+            match readable(self.archive.base(&self.names[middle]).await)? {
                 Ok(base) if is_early(&base.at) => low = middle + 1,
                 Ok(_later) => high = middle,
-                Err(error @ ArchiveError::Store { .. }) => return Err(error.into()),
-                Err(_damaged) => {
+                Err(error) => {
+                    self.left_out.get_or_insert(error);
                     self.names.remove(middle);
                     high -= 1;
                 }
@@ -123,16 +152,8 @@ impl<'a> BaseSnapshotCandidates<'a> {
         Ok(low)
     }
 
-    async fn point_of(&self, name: &BaseSnapshotName) -> RestorePoint {
-        match self.archive.base(name).await {
-            Ok(base) => base.at,
-            // Fall back to the index and time in its name.
-            Err(_unreadable) => RestorePoint {
-                position: LogPosition { index: name.index, term: 0 },
-                sequence: 0,
-                wall_ms: name.wall_ms,
-                state: None,
-            },
-        }
+    /// The point of a base, if that can be read.
+    async fn point_of(&self, name: Option<&BaseSnapshotName>) -> Option<RestorePoint> {
+        self.archive.base(name?).await.ok().map(|base| base.at)
     }
 }

@@ -60,8 +60,30 @@ pub enum RestoreFailureCause {
         /// The point.
         wanted: RestoreTarget,
     },
-    /// The point lies in a later chain, which has no base.
-    #[error("{wanted} lies after a change of roles, and the new primary has archived no base")]
+    /// The point lies between the newest segment and a later base.
+    #[error(
+        "{wanted} lies after the newest segment of the archive and before a later base: the \
+         entries between are not archived yet, or were lost in an outage"
+    )]
+    NotArchived {
+        /// The point.
+        wanted: RestoreTarget,
+    },
+    /// The revision lies between two chains.
+    #[error(
+        "{wanted} lies between the last revision before a change of roles and the first one after \
+         it; if a client has seen it, that write is not in the archive: see mainstay backup \
+         lost-writes"
+    )]
+    Skipped {
+        /// The point.
+        wanted: RestoreTarget,
+    },
+    /// The point lies in a later chain, and no state before it is archived.
+    #[error(
+        "{wanted} lies after a change of roles, and the new primary has archived no state up to \
+         that point"
+    )]
     NoBaseAfterEnd {
         /// The point.
         wanted: RestoreTarget,
@@ -75,6 +97,15 @@ pub enum RestoreFailureCause {
     /// A base cannot be read.
     #[error(transparent)]
     Base(ArchiveError),
+    /// A segment is refused, and so is a later base, perhaps for the lack of another key.
+    #[error("a segment cannot be read, nor can a later base ({base})")]
+    NeitherBaseNorSegment {
+        /// Why the base cannot be read.
+        base: String,
+        /// Why the segment cannot be read.
+        #[source]
+        source: ArchiveError,
+    },
     /// A base does not contain a store.
     #[error("the base {base} of the archive cannot be used: {source}")]
     BaseContent {
@@ -135,11 +166,25 @@ pub enum RestoreFailureCause {
 
 impl From<ArchiveError> for RestoreFailure {
     fn from(error: ArchiveError) -> Self {
-        Self { failure: Box::new(error.into()), nearest: NearestRestorePoints::default() }
+        RestoreFailureCause::from(error).into()
+    }
+}
+
+impl From<RestoreFailureCause> for RestoreFailure {
+    fn from(failure: RestoreFailureCause) -> Self {
+        Self { failure: Box::new(failure), nearest: NearestRestorePoints::default() }
     }
 }
 
 impl RestoreFailureCause {
+    /// Whether the object store or the local disk has failed, which says nothing about any object.
+    pub(super) fn is_outage(&self) -> bool {
+        match self {
+            Self::Archive(error) | Self::Base(error) => error.is_outage(),
+            other => matches!(other, Self::Values(_)),
+        }
+    }
+
     /// Whether entries were applied that do not belong to the cluster's state.
     pub(super) const fn corrupts_store(&self) -> bool {
         matches!(self, Self::Diverged { .. } | Self::Rules(_) | Self::Values(_))
@@ -156,7 +201,7 @@ impl std::fmt::Display for NearestRestorePoints {
             format!("{revision} of {}", time_text(point.wall_ms))
         };
         match (&self.before, &self.after) {
-            (None, None) => formatter.write_str("nothing can be restored from it now"),
+            (None, None) => formatter.write_str("no point is known that can be restored now"),
             (Some(point), None) | (None, Some(point)) => {
                 write!(formatter, "the nearest point that can be restored is {}", text(point))
             }

@@ -3,97 +3,57 @@
 use std::io;
 
 use mainstay_consensus::{Versions, apply_loading};
-use mainstay_kv::{Command, Envelope, HighWaterMarks, Proposal, Store};
-use mainstay_storage::LogPosition;
+use mainstay_kv::{Command, Envelope, Proposal};
+use mainstay_world::planted;
 
 use crate::{
     archive::{
-        Archive, ArchiveError,
-        base::BaseSnapshot,
+        Archive,
+        lineage::ChainEnding,
         point::{RestorePoint, StoreFingerprint},
         site_record::SiteRecord,
     },
     restore::{
         ProgressCallback, RestoreFailureCause, RestoreProgress, RestoreTarget, RestoredState,
+        history::HistoryChain,
         read_ahead::{DecodedEntry, DecodedSegment, SegmentReadAhead},
         scratch::ValueScratch,
         target::ReplayAction,
     },
-    sabotage,
 };
-
-/// How many of the last segments may be damaged.
-const NEWEST_TRIED_MAX: usize = 100;
 
 /// The number of entries whose keys are prefetched together before they are applied.
 const LOOK_AHEAD: usize = 1_000;
 
 /// A restore under way.
-pub(crate) struct SegmentReplay<'a> {
-    store: Store,
+pub(super) struct SegmentReplay<'a> {
+    state: RestoredState,
     scratch: &'a mut ValueScratch,
-    last: LogPosition,
-    /// The epoch of the base.
-    epoch: u64,
-    /// The end of the last segment, or the base.
+    /// The end of the last segment, or the start.
     point: RestorePoint,
     target: RestoreTarget,
     versions: Versions,
-    entries: u64,
-    comparisons: u64,
 }
 
-/// The newest point of an archive, and the epoch in which it was written.
-pub(super) struct NewestRestorePoint {
-    point: RestorePoint,
-    epoch: u64,
-}
-
-impl NewestRestorePoint {
-    /// Finds the newest point in the segments from `first` to `last`. Damaged ones are skipped,
-    /// because damage after the target does not matter.
-    async fn find(
-        archive: &Archive,
-        (first, last): (u64, u64),
-    ) -> Result<Self, RestoreFailureCause> {
-        let mut failure = None;
-        for number in (first..=last).rev().take(NEWEST_TRIED_MAX) {
-            match archive.segment(number).await {
-                Ok(Some((newest, _digest))) => {
-                    return Ok(Self { point: newest.to, epoch: newest.written_by.epoch });
-                }
-                Err(error @ ArchiveError::Store { .. }) => return Err(error.into()),
-                Ok(None) => {
-                    failure.get_or_insert(RestoreFailureCause::MissingSegment { segment: number });
-                }
-                Err(damaged) => {
-                    failure.get_or_insert(damaged.into());
-                }
-            }
-        }
-        Err(failure.unwrap_or(RestoreFailureCause::MissingSegment { segment: last }))
+/// The point of a restored state.
+fn point_of(state: &RestoredState) -> RestorePoint {
+    let store = &state.store;
+    RestorePoint {
+        position: state.last,
+        sequence: store.sequence(),
+        wall_ms: store.wall_ms(),
+        state: Some(StoreFingerprint { revision: store.revision(), hash: store.hash() }),
     }
 }
 
 impl<'a> SegmentReplay<'a> {
-    /// Begins with the store of a base.
-    pub(crate) fn begin(
-        store: Store,
-        base: &BaseSnapshot,
+    /// Begins with the state of a base, or that with which a chain began.
+    pub(super) fn begin(
+        state: RestoredState,
         target: RestoreTarget,
         scratch: &'a mut ValueScratch,
     ) -> Self {
-        Self {
-            store,
-            scratch,
-            last: base.at.position,
-            epoch: base.written_by.epoch,
-            point: base.at,
-            target,
-            versions: Versions::default(),
-            entries: 0,
-            comparisons: 1,
-        }
+        Self { point: point_of(&state), state, scratch, target, versions: Versions::default() }
     }
 
     /// The last point whose state is known to be the cluster's.
@@ -101,36 +61,35 @@ impl<'a> SegmentReplay<'a> {
         self.point
     }
 
-    /// Applies the segments from `first` on up to the target; returns the newest point of the
-    /// archive.
+    /// Applies the segments of `chain` from `first` on up to the target.
     pub(super) async fn run(
         &mut self,
-        archive: &Archive,
+        chain: &HistoryChain,
         first: u64,
         on_progress: ProgressCallback<'_>,
-    ) -> Result<Option<NewestRestorePoint>, RestoreFailureCause> {
-        let Some((first, last)) = self.segments_after_base(archive, first).await? else {
-            return self.end().map(|()| None);
-        };
-        let newest = NewestRestorePoint::find(archive, (first, last)).await?;
-        if self.target.is_met_by(&self.store) {
-            return Ok(Some(newest));
+    ) -> Result<(), RestoreFailureCause> {
+        if self.target.is_met_by(&self.state.store) {
+            return Ok(());
         }
-        let is_reached = match self.segments(archive, (first, last), on_progress).await {
-            // Segments after a point may be damaged or deleted. The point itself can still be
-            // restored, also by its time, which an earlier error may have suggested.
-            Err(failure) if self.is_at_target() && !failure.corrupts_store() => true,
-            is_reached => is_reached?,
-        };
-        if !is_reached {
-            self.end()?;
+        if let Some(numbers) = self.segments_after_base(&chain.archive, first).await? {
+            match self.segments(&chain.archive, numbers, on_progress).await {
+                Ok(true) => return Ok(()),
+                Ok(false) => {}
+                // Segments after a point may be damaged or deleted. The point itself can still be
+                // restored, also by its time, which an earlier error may have suggested.
+                Err(failure)
+                    if self.is_at_target() && !failure.corrupts_store() && !failure.is_outage() =>
+                {
+                    return Ok(());
+                }
+                Err(failure) => return Err(failure),
+            }
         }
-        Ok(Some(newest))
+        self.end(chain).await
     }
 
-    /// The first and the last segment to apply; `None` if the base is known to be the newest point,
-    /// or is the target.
-    async fn segments_after_base(
+    /// The first and the last segment to apply; `None` if no segment is known to follow the base.
+    pub(super) async fn segments_after_base(
         &self,
         archive: &Archive,
         first: u64,
@@ -139,13 +98,10 @@ impl<'a> SegmentReplay<'a> {
         if let Some(last) = archive.newest_segment(before).await? {
             return Ok(Some((first, last)));
         }
-        if self.target.is_met_by(&self.store) {
-            return Ok(None);
-        }
         // Retention never deletes the newest segment, and a site's record follows the first one.
         let is_the_end = match archive.tail(0).await? {
             // Earlier versions begin at 1 again when all segments are gone.
-            Some(tail) if tail.to.position.index > self.last.index => {
+            Some(tail) if tail.to.position.index > self.state.last.index => {
                 return Ok(Some((tail.unbroken_since, tail.number)));
             }
             Some(tail) => tail.number == before,
@@ -153,16 +109,13 @@ impl<'a> SegmentReplay<'a> {
                 before == 0 && SiteRecord::list(archive, archive.cluster_id()).await?.is_empty()
             }
         };
-        if is_the_end || sabotage::assumes_the_end(archive.buggify()) {
-            Ok(None)
-        } else {
-            Err(RestoreFailureCause::EndUnknown)
-        }
+        planted!(archive.buggify(), RestoreAssumesEnd, return Ok(None));
+        if is_the_end { Ok(None) } else { Err(RestoreFailureCause::EndUnknown) }
     }
 
     /// Applies the segments between two numbers, both included, up to the target; returns
     /// whether that is reached.
-    pub(crate) async fn segments(
+    pub(super) async fn segments(
         &mut self,
         archive: &Archive,
         (first, last): (u64, u64),
@@ -173,7 +126,7 @@ impl<'a> SegmentReplay<'a> {
         let mut count = 0;
         while let Some(segment) = read_ahead.next().await? {
             let is_reached = self.segment(segment).await?;
-            self.scratch.trim(&mut self.store).await.map_err(RestoreFailureCause::Values)?;
+            self.scratch.trim(&mut self.state.store).await.map_err(RestoreFailureCause::Values)?;
             count += 1;
             on_progress(RestoreProgress::Segments { count, of });
             if is_reached {
@@ -183,45 +136,50 @@ impl<'a> SegmentReplay<'a> {
         Ok(false)
     }
 
-    /// How often the state hash was compared.
-    pub(crate) const fn comparisons(&self) -> u64 {
-        self.comparisons
-    }
-
     fn is_at_target(&self) -> bool {
         self.target.is_the_time_of(self.point.sequence, self.point.wall_ms)
     }
 
-    /// Whether the target is reached with the last entry of the archive.
-    fn end(&self) -> Result<(), RestoreFailureCause> {
-        if self.target.is_reached_at_the_end(&self.store) {
-            Ok(())
-        } else {
-            Err(RestoreFailureCause::NothingThatFar { wanted: self.target })
+    /// Checks that the target is reached with the last entry of `chain`.
+    async fn end(&self, chain: &HistoryChain) -> Result<(), RestoreFailureCause> {
+        let (store, wanted) = (&self.state.store, self.target);
+        if wanted.is_the_time_of(store.sequence(), store.wall_ms()) {
+            return Ok(());
+        }
+        if let Some(name) = chain.bases.last().filter(|base| base.index > self.state.last.index) {
+            let base = chain.archive.base(name).await.map_err(RestoreFailureCause::Base)?;
+            if base.at.sequence > store.sequence() {
+                return Err(RestoreFailureCause::NotArchived { wanted });
+            }
+        }
+        let end = match &chain.ending {
+            ChainEnding::Unknown(error) => return Err(error.clone().into()),
+            ChainEnding::Ended(_end, at) => Some(at),
+            ChainEnding::Empty | ChainEnding::Open { .. } => None,
+        };
+        match (wanted, end) {
+            _ if wanted.is_reached_at_the_end(store, end) => Ok(()),
+            (RestoreTarget::Revision(_), Some(_end)) => {
+                Err(RestoreFailureCause::Skipped { wanted })
+            }
+            _ => Err(RestoreFailureCause::NothingThatFar { wanted }),
         }
     }
 
-    /// The restored state; `newest` is what [`Self::run`] returned.
-    pub(super) fn finish(
-        self,
-        base: RestorePoint,
-        newest: Option<NewestRestorePoint>,
-    ) -> RestoredState {
-        let newest = newest.unwrap_or(NewestRestorePoint { point: base, epoch: self.epoch });
-        let reached = self.reached(&newest.point);
-        let Self { store, last, entries, comparisons, .. } = self;
-        let NewestRestorePoint { point: newest, epoch } = newest;
-        RestoredState { store, last, epoch, reached, newest, base, entries, comparisons }
+    /// The restored state, as if nothing followed it.
+    pub(super) fn finish(self) -> RestoredState {
+        let (newest, reached) = (point_of(&self.state), self.state.store.high_water_marks());
+        RestoredState { newest, reached, ..self.state }
     }
 
     /// Applies the entries of a segment up to the target; returns whether that is reached.
     async fn segment(&mut self, segment: DecodedSegment) -> Result<bool, RestoreFailureCause> {
         let DecodedSegment { number, from, to, entries } = segment;
-        if from.position.index > self.last.index {
-            return Err(RestoreFailureCause::Gap { segment: number, last: self.last });
+        if from.position.index > self.state.last.index {
+            return Err(RestoreFailureCause::Gap { segment: number, last: self.state.last });
         }
         // The first segment may begin before the base.
-        let known = entries.partition_point(|entry| entry.position.index <= self.last.index);
+        let known = entries.partition_point(|entry| entry.position.index <= self.state.last.index);
         let mut entries = entries.into_iter().skip(known).peekable();
         if entries.peek().is_none() {
             return Ok(false);
@@ -230,22 +188,25 @@ impl<'a> SegmentReplay<'a> {
         while entries.peek().is_some() {
             let batch: Vec<DecodedEntry> = entries.by_ref().take(LOOK_AHEAD).collect();
             let commands = batch.iter().filter_map(|entry| entry.envelope.as_ref());
-            self.store.read_ahead(commands.map(|envelope| &envelope.proposal.command));
+            self.state.store.read_ahead(commands.map(|envelope| &envelope.proposal.command));
             for entry in batch {
                 if !self.entry(entry, whole).await? {
                     return Ok(true);
                 }
             }
         }
-        let state = StoreFingerprint { revision: self.store.revision(), hash: self.store.hash() };
+        let state = StoreFingerprint {
+            revision: self.state.store.revision(),
+            hash: self.state.store.hash(),
+        };
         if let Some(recorded) = to.state {
             if recorded != state {
                 return Err(RestoreFailureCause::Diverged { segment: number });
             }
-            self.comparisons += 1;
+            self.state.comparisons += 1;
         }
         self.point = RestorePoint { state: Some(state), ..to };
-        Ok(self.target.is_met_by(&self.store))
+        Ok(self.target.is_met_by(&self.state.store))
     }
 
     /// Applies an entry, unless it lies after the target; returns whether it was applied.
@@ -256,11 +217,11 @@ impl<'a> SegmentReplay<'a> {
     ) -> Result<bool, RestoreFailureCause> {
         let DecodedEntry { position, envelope } = entry;
         let Some(envelope) = envelope else {
-            self.last = position;
+            self.state.last = position;
             return Ok(true);
         };
         if !whole {
-            match self.target.step(&self.store, &envelope, position.term) {
+            match self.target.step(&self.state.store, &envelope, position.term) {
                 ReplayAction::Apply => {}
                 ReplayAction::Stop => return Ok(false),
                 ReplayAction::Unknown => {
@@ -269,34 +230,19 @@ impl<'a> SegmentReplay<'a> {
                 ReplayAction::EndLeases => {
                     // The leases that end with this entry, without its command.
                     let proposal = Proposal::by_system(Command::Tick);
-                    self.store.apply(Envelope { proposal, ..envelope }, position.term);
+                    self.state.store.apply(Envelope { proposal, ..envelope }, position.term);
                     return Ok(false);
                 }
             }
         }
-        let is_empty = || self.store.sequence() == 0;
+        let is_empty = || self.state.store.sequence() == 0;
         self.versions
             .check_command(&envelope.proposal.command, is_empty)
             .map_err(RestoreFailureCause::Rules)?;
-        let applied = apply_loading(&mut self.store, envelope, position.term).await;
+        let applied = apply_loading(&mut self.state.store, envelope, position.term).await;
         applied.map_err(|lost| RestoreFailureCause::Values(io::Error::other(lost)))?;
-        self.last = position;
-        self.entries += 1;
+        self.state.last = position;
+        self.state.entries += 1;
         Ok(true)
-    }
-
-    /// The highest numbers that the cluster can have used up to `newest`.
-    fn reached(&self, newest: &RestorePoint) -> HighWaterMarks {
-        let own = self.store.high_water_marks();
-        let revision = newest.state.map_or_else(
-            || {
-                // The revision is unknown, so use an upper bound: each entry adds one revision, and
-                // one for each lease that ends, which was granted by an entry or is in the store.
-                let entries = newest.sequence.saturating_sub(own.sequence);
-                own.revision.saturating_add(2 * entries).saturating_add(self.store.lease_count())
-            },
-            |state| state.revision,
-        );
-        own.max(HighWaterMarks { sequence: newest.sequence, revision })
     }
 }

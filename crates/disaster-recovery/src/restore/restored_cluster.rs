@@ -17,7 +17,7 @@ use std::{
 use mainstay_consensus::{ClusterSeed, MemberRecord, NewCluster, load_pairs};
 use mainstay_kv::{EPOCH_JUMP, HighWaterMarks, KeyValue, RangeQuery, Store};
 use mainstay_storage::LogPosition;
-use mainstay_world::{Scope, wall_clock_ms};
+use mainstay_world::{Scope, wall_clock_ms, with_causes};
 
 use super::{
     RestoreFailure, RestoreProgress, RestoreTarget, RestoredState, restore_within,
@@ -68,6 +68,14 @@ pub struct RestoreSummary {
     pub keys: u64,
     /// Leases in the store.
     pub leases: u64,
+    /// Users in the store.
+    pub users: u64,
+    /// Whether authentication is enabled in it.
+    pub has_authentication: bool,
+    /// Whether the wanted time lies after the last archived entry.
+    pub is_after_archive: bool,
+    /// Why the archive may go on beyond its newest known point.
+    pub unreadable: Option<String>,
     /// The lowest revision at which the new cluster begins.
     pub revision_new: u64,
     /// The users, roles and permissions of etcd that are left out, as clauses.
@@ -123,8 +131,9 @@ impl RestoredCluster {
         let restored =
             Scope::production().run(restore_within(archive, target, scratch, &on_progress)).await;
         progress.end();
+        let restored = restored?;
         let RestoredState { store, last, epoch, reached, newest, entries, comparisons, .. } =
-            restored?;
+            restored;
         let kind = RestoreSourceKind::Archive {
             newest_revision: newest.state.map_or(0, |state| state.revision),
             newest_wall_ms: newest.wall_ms,
@@ -134,7 +143,10 @@ impl RestoredCluster {
         let from = archive.location().to_owned();
         let origin = RestoreOrigin { from, kind, cluster_id: archive.cluster_id(), epoch };
         let reached = reached_since(reached, newest.wall_ms);
-        Ok(Self::new(store, last, newest.position.term, reached, origin))
+        let mut restoration = Self::new(store, last, newest.position.term, reached, origin);
+        restoration.summary.is_after_archive = restored.is_after_archive;
+        restoration.summary.unreadable = restored.unreadable.map(|error| with_causes(&error));
+        Ok(restoration)
     }
 
     /// Restores a snapshot that was saved to a file, by this program or by etcd.
@@ -176,6 +188,10 @@ impl RestoredCluster {
             wall_ms: store.wall_ms(),
             keys: store.key_count(),
             leases: store.lease_count(),
+            users: store.auth().users().count() as u64,
+            has_authentication: store.auth().is_enabled(),
+            is_after_archive: false,
+            unreadable: None,
             revision_new: store.high_water_marks().max(reached).revision + EPOCH_JUMP,
             omitted: Vec::new(),
         };
@@ -226,7 +242,7 @@ struct RestoreOrigin {
 }
 
 /// The highest numbers that any cluster that continued from this state can have used.
-fn reached_since(reached: HighWaterMarks, wall_ms: u64) -> HighWaterMarks {
+pub(crate) fn reached_since(reached: HighWaterMarks, wall_ms: u64) -> HighWaterMarks {
     let age_ms = match wall_ms {
         0 => UNKNOWN_ELAPSED_MS,
         wall_ms => elapsed_at_most(wall_ms, wall_clock_ms()),

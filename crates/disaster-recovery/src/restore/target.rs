@@ -9,7 +9,7 @@ use std::fmt;
 use mainstay_kv::{Command, Envelope, Import, Store};
 
 use crate::{
-    archive::point::RestorePoint,
+    archive::{point::RestorePoint, segment::ChainEnd},
     restore::{clock_skew::WallAndReplicatedTime, failure::time_text},
 };
 
@@ -95,16 +95,35 @@ impl RestoreTarget {
         }
     }
 
-    /// Whether the target is in a chain after the one that ends at `end`.
-    pub(crate) fn lies_after(self, end: &RestorePoint) -> bool {
-        match self {
-            Self::Newest => true,
-            Self::Revision(wanted) => end.state.is_some_and(|state| wanted > state.revision),
-            Self::Time(wanted) => wanted > end.wall_ms,
-            Self::Located(time) => {
-                time.last_before > end.sequence
-                    || !time.excludes(end.sequence.saturating_add(1)) && time.wall_ms != end.wall_ms
+    /// The state at `point`, by its sequence.
+    pub(super) const fn exactly(point: &RestorePoint) -> Self {
+        let RestorePoint { sequence, wall_ms, .. } = *point;
+        let first_after = Some(sequence.saturating_add(1));
+        Self::Located(LocatedTime { wall_ms, last_before: sequence, first_after })
+    }
+
+    /// Whether the target is in a chain after the one that has its `end` at the point `at`. The
+    /// next chain begins at `opening`, if that is known.
+    ///
+    /// Between the two may lie writes that a forced failover gave up; they are in the ended chain.
+    pub(super) fn lies_after(
+        self,
+        end: &ChainEnd,
+        at: &RestorePoint,
+        opening: Option<&RestorePoint>,
+    ) -> bool {
+        let revision = |point: &RestorePoint| point.state.map(|state| state.revision);
+        match (self, self.time()) {
+            (_, Some(time)) => {
+                let is_after_end = time.wall_ms >= end.wall_ms && time.wall_ms > at.wall_ms;
+                time.last_before > opening.unwrap_or(at).sequence
+                    || is_after_end && !time.excludes(at.sequence.saturating_add(1))
             }
+            (Self::Revision(wanted), None) => {
+                revision(at).is_none_or(|last| wanted > last)
+                    && opening.and_then(revision).is_none_or(|first| wanted >= first)
+            }
+            (_newest, None) => true,
         }
     }
 
@@ -154,15 +173,14 @@ impl RestoreTarget {
         self.time().is_some_and(|time| time.wall_ms == wall_ms && sequence >= time.last_before)
     }
 
-    /// Whether the point is reached when there are no more entries.
-    pub(super) fn is_reached_at_the_end(self, store: &Store) -> bool {
+    /// Whether the point is reached when a chain has no more entries; `end` is the point of its END.
+    pub(super) fn is_reached_at_the_end(self, store: &Store, end: Option<&RestorePoint>) -> bool {
         // Nothing was written since the newest entry, as far as the archive knows.
-        let is_newest =
-            |time: LocatedTime| time.first_after.is_none() && store.sequence() >= time.last_before;
-        self == Self::Newest
-            || self.is_met_by(store)
-            || self.is_the_time_of(store.sequence(), store.wall_ms())
-            || self.time().is_some_and(is_newest)
+        let is_last = |time: LocatedTime| {
+            store.sequence() >= time.last_before
+                && end.map_or(time.first_after.is_none(), |end| store.sequence() >= end.sequence)
+        };
+        self == Self::Newest || self.time().is_some_and(is_last)
     }
 }
 

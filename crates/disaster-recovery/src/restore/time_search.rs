@@ -5,19 +5,20 @@
 //! readings is open: at the target time, and at each step of the clock. That reads about 50 segments
 //! however long the archive is, and 15 more for each step.
 //!
-//! Missing and damaged segments are left out here; the replay reports those that it needs.
+//! Segments that are missing or cannot be read are left out here; the replay reports those that it needs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::try_join_all;
-use mainstay_kv::{Envelope, HighWaterMarks};
+use mainstay_kv::Envelope;
 use mainstay_world as world;
 
 use crate::{
     archive::{Archive, ArchiveError, point::RestorePoint, segment::Segment},
     restore::{
-        NearestRestorePoints, RestoreFailure, RestoreFailureCause, RestoreTarget, RestoredState,
+        NearestRestorePoints, RestoreFailure, RestoreFailureCause, RestoreTarget,
         clock_skew::{ClockReading, TimeBounds, WallAndReplicatedTime, locate_in_readings},
+        history::{History, readable},
         target::LocatedTime,
     },
 };
@@ -43,19 +44,18 @@ struct SegmentTimeSummary {
 
 struct PointInTimeSearch {
     chains: Vec<Archive>,
-    /// `None` for a segment that is missing or damaged.
+    /// `None` for a segment that is missing or cannot be read.
     samples: BTreeMap<SegmentKey, Option<SegmentTimeSummary>>,
 }
 
-/// Finds a time among the entries of `archive` and the chains that continue it. Other targets are
-/// returned as they are.
+/// Finds a time among the entries of `history`. Other targets are returned as they are.
 pub(super) async fn locate(
-    archive: &Archive,
+    history: &History,
     target: RestoreTarget,
 ) -> Result<RestoreTarget, RestoreFailure> {
     let RestoreTarget::Time(wall_ms) = target else { return Ok(target) };
-    let mut search =
-        PointInTimeSearch { chains: archive.history().await?, samples: BTreeMap::new() };
+    let chains = history.chains.iter().map(|chain| chain.archive.clone()).collect();
+    let mut search = PointInTimeSearch { chains, samples: BTreeMap::new() };
     let mut keys = search.spread().await?;
     // Every round halves the distances between the segments that matter.
     loop {
@@ -74,41 +74,6 @@ pub(super) async fn locate(
         }
         let failure = Box::new(RestoreFailureCause::UnknownTime { wanted: target });
         return Err(RestoreFailure { failure, nearest: search.around(last_before, first_after) });
-    }
-}
-
-/// Raises the highest numbers of a state from `archive` to those of the chains that continue it. How
-/// far their revisions jumped depended on clocks, so it cannot be estimated from the time.
-pub(super) async fn above_later_chains(
-    archive: &Archive,
-    mut restored: RestoredState,
-) -> Result<RestoredState, RestoreFailure> {
-    for chain in archive.history().await?.iter().skip(1).rev() {
-        let mut points = Vec::new();
-        if let Some(name) = chain.bases().await?.last() {
-            points.extend(readable(chain.base(name).await)?.map(|base| base.at));
-        }
-        if let Some(number) = chain.newest_segment(0).await? {
-            let newest = readable(chain.segment(number).await)?.flatten();
-            points.extend(newest.map(|(segment, _digest)| segment.to));
-        }
-        for point in &points {
-            let revision = point.state.map_or(0, |state| state.revision);
-            restored.reached =
-                restored.reached.max(HighWaterMarks { sequence: point.sequence, revision });
-        }
-        if points.iter().any(|point| point.state.is_some()) {
-            break;
-        }
-    }
-    Ok(restored)
-}
-
-/// `None` for a missing or damaged object; an error only if the store itself fails.
-fn readable<T>(read: Result<T, ArchiveError>) -> Result<Option<T>, ArchiveError> {
-    match read {
-        Err(error @ ArchiveError::Store { .. }) => Err(error),
-        read => Ok(read.ok()),
     }
 }
 
@@ -178,7 +143,7 @@ impl PointInTimeSearch {
 
 impl SegmentTimeSummary {
     async fn read(chain: &Archive, number: u64) -> Result<Option<Self>, ArchiveError> {
-        let found = readable(chain.segment(number).await)?.flatten();
+        let found = readable(chain.segment(number).await)?.ok().flatten();
         Ok(found.map(|(segment, _digest)| Self::of(&segment)))
     }
 

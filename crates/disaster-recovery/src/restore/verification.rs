@@ -2,17 +2,18 @@
 //!
 //! Every base is read into a store, and the segments between it and the next base are applied to it
 //! and compared with their state hashes. So each object is read once, and there is one store at a time,
-//! whose large values are in temporary files.
+//! whose large values are in temporary files. The segments before the first base of a later chain
+//! are applied to the state with which that chain began.
 //! A damaged or missing object does not end the verification: all are reported. A store that
 //! refuses, or a missing key, does, because it says nothing about the objects.
 
 use mainstay_world::{BoxFuture, with_causes};
 
 use crate::{
-    archive::{Archive, ArchiveError, base::BaseSnapshot},
+    archive::{Archive, ArchiveError, base::BaseSnapshot, lineage::ChainEnding},
     restore::{
-        ProgressCallback, RestoreFailureCause, RestoreTarget, SegmentReplay, read_base,
-        scratch::ValueScratch,
+        ProgressCallback, RestoreFailureCause, RestoreTarget, Restorer, SegmentReplay,
+        history::History, scratch::ValueScratch,
     },
 };
 
@@ -43,11 +44,14 @@ pub fn verify<'a>(
     on_progress: ProgressCallback<'a>,
 ) -> BoxFuture<'a, Result<ArchiveVerification, ArchiveError>> {
     Box::pin(async move {
-        let history = archive.history().await?;
-        let chains = history.iter().map(Archive::cluster_id).collect();
+        let history = &History::read(archive).await?;
+        let chains = history.chains.iter().map(|chain| chain.archive.cluster_id()).collect();
         let mut found = ArchiveVerification { chains, ..ArchiveVerification::default() };
-        for (at, chain) in history.iter().enumerate() {
-            found.chain(chain, at + 1 < history.len(), on_progress).await?;
+        let mut follows_kept_end = false;
+        for at in 0..history.chains.len() {
+            let scratch = &mut ValueScratch::temporary();
+            let restorer = &mut Restorer { history, scratch, on_progress };
+            follows_kept_end = found.chain(restorer, at, follows_kept_end).await?;
         }
         if found.bases == 0 && found.problems.is_empty() {
             found.problems.push(
@@ -59,42 +63,84 @@ pub fn verify<'a>(
 }
 
 impl ArchiveVerification {
+    /// Verifies the chain `at`; returns whether retention has kept the state at its end, which
+    /// `follows_kept_end` says of the chain before it.
     async fn chain(
         &mut self,
-        chain: &Archive,
-        has_ended: bool,
-        on_progress: ProgressCallback<'_>,
-    ) -> Result<(), ArchiveError> {
+        restorer: &mut Restorer<'_>,
+        at: usize,
+        follows_kept_end: bool,
+    ) -> Result<bool, ArchiveError> {
+        let history = restorer.history;
+        let (own, chain) = (&history.chains[at], &history.chains[at].archive);
         let newest = chain.newest_segment(0).await?.unwrap_or(0);
         let oldest = chain.segments_after(0).await?.first().copied().unwrap_or(1);
         // Of a chain that has ended, retention deletes all segments but END, and later the bases.
-        let has_entries = newest >= oldest + u64::from(has_ended);
-        let names = chain.usable_bases().await?;
-        if names.is_empty() && has_entries {
-            self.note(chain, "it has no base, so none of its points can be restored".to_owned());
-        }
+        let has_entries = newest >= oldest + u64::from(at + 1 < history.chains.len());
         let mut bases = Vec::new();
-        for name in names {
-            match chain.base(&name).await {
+        for name in &own.bases {
+            match chain.base(name).await {
                 Ok(base) => bases.push(base),
                 Err(error) => self.report(chain, RestoreFailureCause::Base(error))?,
             }
         }
-        for (at, base) in bases.iter().enumerate() {
-            let next = bases.get(at + 1);
-            // The segment in which the next base lies belongs to both.
-            let end = next.map_or(newest, |next| next.next_segment.min(newest));
+        // The segment in which the next base lies belongs to both.
+        let end_before =
+            |next: Option<&BaseSnapshot>| next.map_or(newest, |next| next.next_segment.min(newest));
+        let opening = own.known_opening().filter(|_opening| follows_kept_end);
+        let is_before_bases = |index| bases.first().is_none_or(|base| base.name.index > index);
+        if opening.is_some_and(|opening| is_before_bases(opening.position.index)) {
+            self.check_opening(restorer, at, end_before(bases.first())).await?;
+        } else if own.bases.is_empty() && has_entries {
+            self.note(chain, "it has no base, so none of its points can be restored".to_owned());
+        }
+        for (number, base) in bases.iter().enumerate() {
+            let next = bases.get(number + 1);
+            let end = end_before(next);
             // Retention keeps older bases without their segments, but not the newest one.
             let is_kept = base.next_segment >= oldest || (next.is_none() && has_entries);
             let has_segments = is_kept && base.next_segment <= end;
             let segments = has_segments.then_some((base.next_segment, end));
-            match check(chain, base, segments, on_progress).await {
+            match check(restorer, chain, base, segments, next.is_none()).await {
                 Ok(comparisons) => self.comparisons += comparisons,
                 Err(failure) => self.report(chain, failure)?,
             }
             self.bases += 1;
             self.segments += if has_segments { end + 1 - base.next_segment } else { 0 };
         }
+        if let ChainEnding::Unknown(error) = &own.ending {
+            self.report(chain, error.clone().into())?;
+        }
+        Ok(has_entries || opening.is_some())
+    }
+
+    /// Applies the segments of the chain `at` up to `end` to the state with which it began.
+    async fn check_opening(
+        &mut self,
+        restorer: &mut Restorer<'_>,
+        at: usize,
+        end: u64,
+    ) -> Result<(), ArchiveError> {
+        let chain = &restorer.history.chains[at].archive;
+        let opening = match restorer.opening(at).await {
+            Ok(Some(opening)) => opening,
+            // Earlier releases archive no initial base; the chain then begins with its first one.
+            Ok(None) if !restorer.history.chains[at].bases.is_empty() => return Ok(()),
+            Ok(None) => {
+                self.note(
+                    chain,
+                    "it has no base, so none of its points can be restored".to_owned(),
+                );
+                return Ok(());
+            }
+            Err(failure) => return self.report(chain, *failure.failure),
+        };
+        let mut replay = SegmentReplay::begin(opening, RestoreTarget::Newest, restorer.scratch);
+        match replay.segments(chain, (1, end), restorer.on_progress).await {
+            Ok(_is_reached) => self.comparisons += replay.finish().comparisons,
+            Err(failure) => self.report(chain, failure)?,
+        }
+        self.segments += end;
         Ok(())
     }
 
@@ -116,24 +162,28 @@ impl ArchiveVerification {
     }
 
     fn note(&mut self, chain: &Archive, problem: String) {
-        if self.problems.len() < PROBLEMS_MAX {
-            self.problems.push(format!("chain {:016x}: {problem}", chain.cluster_id()));
+        let problem = format!("chain {:016x}: {problem}", chain.cluster_id());
+        if self.problems.len() < PROBLEMS_MAX && !self.problems.contains(&problem) {
+            self.problems.push(problem);
         }
     }
 }
 
 /// Restores a base and applies the segments after it; returns how often the hash was compared.
 async fn check(
+    restorer: &mut Restorer<'_>,
     archive: &Archive,
     base: &BaseSnapshot,
     segments: Option<(u64, u64)>,
-    on_progress: ProgressCallback<'_>,
+    is_newest: bool,
 ) -> Result<u64, RestoreFailureCause> {
-    let mut scratch = ValueScratch::temporary();
-    let store = read_base(archive, base, &mut scratch, on_progress).await?;
-    let mut replay = SegmentReplay::begin(store, base, RestoreTarget::Newest, &mut scratch);
+    let state = restorer.state_of(archive, base).await?;
+    let mut replay = SegmentReplay::begin(state, RestoreTarget::Newest, restorer.scratch);
     if let Some(segments) = segments {
-        replay.segments(archive, segments, on_progress).await?;
+        replay.segments(archive, segments, restorer.on_progress).await?;
+    } else if is_newest {
+        // Fails as a restore does if the segments that show the end are gone.
+        replay.segments_after_base(archive, base.next_segment).await?;
     }
-    Ok(replay.comparisons())
+    Ok(replay.finish().comparisons)
 }

@@ -5,25 +5,30 @@
 use std::time::Duration;
 
 use mainstay_consensus::ProposeError;
-use mainstay_kv::{Refusal, SiteChange, SiteRole, Store, Successor, Takeover};
-use mainstay_world::{self as world, BoxFuture, Instant, with_causes};
+use mainstay_kv::{
+    PAIR_FORMAT, Refusal, SiteChange, SiteEvent, SiteEventKind, SiteRole, Store, Successor,
+    Takeover,
+};
+use mainstay_world::{self as world, BoxFuture, Instant};
 
-use crate::{
-    sabotage,
-    sites::{
-        PROPOSAL_TIMEOUT, SiteReport, SiteStepError, SiteView, Sites, Witness, WitnessError,
-        WitnessState, fencing, primary_replacement, shared_store_proof,
-    },
+use crate::sites::{
+    PROPOSAL_TIMEOUT, SiteReport, SiteStepError, SiteView, Sites, WitnessState, failover, fencing,
+    primary_replacement,
+    role_change_error::{RoleChangeError, archive_error},
+    shared_store_proof,
+    takeover_limit::ORDER_VALID_FOR,
 };
 
 /// How long the standby may take to report the revision that the primary has now.
-const CATCH_UP_MAX: Duration = Duration::from_secs(5);
+pub(super) const CATCH_UP_MAX: Duration = Duration::from_secs(5);
 
-/// How long a request is waited for.
-const COMPLETION_MAX: Duration = Duration::from_secs(30);
+/// How long a request is waited for: until an order that was not carried out has expired.
+const COMPLETION_MAX: Duration = ORDER_VALID_FOR.saturating_add(Duration::from_secs(2));
 
 /// How often its progress is checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+const NO_RESPONSE: &str = "the archive does not respond";
 
 /// A change of roles that an operator requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,129 +64,7 @@ pub struct RoleChangePlan {
     pub(super) change: SiteChange,
 }
 
-/// A request that was not completed. All but [`RoleChangeError::Unfinished`] changed nothing.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum RoleChangeError {
-    /// This site cannot change anything.
-    #[error("this site has no leader with a quorum; see mainstay status")]
-    NoQuorum,
-    /// Another change of roles is running.
-    #[error("a switchover or failover is under way; wait until mainstay dr status shows its end")]
-    Busy,
-    /// A switchover at the standby.
-    #[error(
-        "this site is the standby; send the command to the primary{}, or run mainstay dr failover if \
-         that is lost", at(.0)
-    )]
-    IsStandby(String),
-    /// A failover at the primary.
-    #[error(
-        "this site is the primary; run mainstay dr switchover, or send the command to the standby{}", at(.0)
-    )]
-    IsPrimary(String),
-    /// A failback at the first primary.
-    #[error("the first primary is the primary already; mainstay dr switchover moves away from it")]
-    IsHome,
-    /// The standby has no state of the chain.
-    #[error(
-        "this standby is not filled yet; wait for it, or make a new cluster with mainstay restore"
-    )]
-    NotFilled,
-    /// The request needs a witness.
-    #[error(
-        "without a witness the sites know nothing of each other; start both with --witness, or stop \
-         the primary and run mainstay dr failover --force at the standby"
-    )]
-    NoWitness,
-    /// The witness does not respond.
-    #[error("{0}; bring it back, or if the primary is lost, run mainstay dr failover --force")]
-    Witness(#[from] WitnessError),
-    /// The archive does not respond.
-    #[error("{0}; the sites cannot change roles without it")]
-    Archive(String),
-    /// The permit has not expired.
-    #[error(
-        "the primary holds the permit, so it was alive seconds ago; run mainstay dr switchover \
-         there{}, or repeat this when the permit has expired", at(.0)
-    )]
-    PrimaryAlive(String),
-    /// A third cluster is taking over.
-    #[error("cluster {0} has taken the permit; see mainstay dr status there")]
-    OtherHolder(u64),
-    /// The primary went on without its archive.
-    #[error(
-        "the primary acknowledged writes while it could not archive them, up to revision {0} at \
-         least; bring it back, or give them up with mainstay dr failover --force"
-    )]
-    Ineligible(u64),
-    /// One of the two proofs is missing.
-    #[error(
-        "the sites have not shown that they use the same archive, so the standby may lack writes up \
-         to revision {0}; give both the same one, or if the primary is lost, give those writes up \
-         with mainstay dr failover --force"
-    )]
-    Unproven(u64),
-    /// The cluster is no site of its pair yet.
-    #[error(
-        "this cluster is fenced; see mainstay dr status, or make it the primary with the state that \
-         it has: mainstay dr failover --force"
-    )]
-    Fenced,
-    /// No standby keeps up.
-    #[error(
-        "no standby has reported revision {0} within {seconds} s; repeat this when mainstay dr status shows \
-         one without lag", seconds = CATCH_UP_MAX.as_secs()
-    )]
-    StandbyLags(u64),
-    /// The standby began the failover and could not finish it.
-    #[error("the failover was given up: {0}")]
-    Abandoned(String),
-    /// The request was accepted, or may have been.
-    #[error(
-        "the change has not ended yet and goes on by itself; see mainstay dr status at both sites"
-    )]
-    Unfinished,
-}
-
-fn archive_error(error: &dyn std::error::Error) -> RoleChangeError {
-    RoleChangeError::Archive(with_causes(error))
-}
-
-fn at(endpoint: &str) -> String {
-    if endpoint.is_empty() { String::new() } else { format!(" (--endpoints {endpoint})") }
-}
-
 impl Sites {
-    /// Whether this standby may take the permit once it has reached the primary's last report;
-    /// returns the bound of the loss.
-    pub(super) fn check_failover(
-        &self,
-        state: &WitnessState,
-        view: &SiteView,
-    ) -> Result<u64, RoleChangeError> {
-        let is_proven = |last: &SiteReport| {
-            last.has_read(view.identity.cluster_id, Some(self.store()))
-                && !self.observations.borrow().doubts_store
-                || sabotage::skips_proofs(&self.options.buggify)
-        };
-        match &state.primary {
-            None => Err(RoleChangeError::NoWitness),
-            Some(last) if last.epoch > view.chain.epoch => {
-                Err(RoleChangeError::OtherHolder(last.cluster_id))
-            }
-            Some(last) if state.permit.is_some() => {
-                Err(RoleChangeError::PrimaryAlive(last.endpoint.clone()))
-            }
-            // The primary never had the permit, so it acknowledged only what was archived.
-            Some(last) if last.epoch < view.chain.epoch => Ok(0),
-            Some(last) => match last.loss_ms_max {
-                None => Err(RoleChangeError::Ineligible(last.revision)),
-                Some(bound) if is_proven(last) => Ok(bound),
-                Some(_bound) => Err(RoleChangeError::Unproven(last.revision)),
-            },
-        }
-    }
-
     /// Checks a request, and says what it would do.
     ///
     /// # Errors
@@ -191,8 +74,7 @@ impl Sites {
         order: RoleChange,
     ) -> BoxFuture<'_, Result<RoleChangePlan, RoleChangeError>> {
         Box::pin(async move {
-            let current = self.consensus().read_index(Instant::now() + PROPOSAL_TIMEOUT).await;
-            let view = current.ok().and_then(|()| self.view()).ok_or(RoleChangeError::NoQuorum)?;
+            let view = self.current_view().await?;
             let is_failover = matches!(order, RoleChange::Failover | RoleChange::ForcedFailover);
             let WitnessState { primary, standby, .. } = self.observations().witness;
             let endpoint = |report: Option<SiteReport>| report.unwrap_or_default().endpoint;
@@ -230,7 +112,8 @@ impl Sites {
         plan: &'a RoleChangePlan,
     ) -> BoxFuture<'a, Result<(), RoleChangeError>> {
         Box::pin(async move {
-            match self.change(plan.change.clone()).await {
+            let event = plan.change.takeover.and_then(|takeover| self.order_event(takeover));
+            match self.change(SiteChange { event, ..plan.change.clone() }).await {
                 Err(SiteStepError::Refused(Refusal::SiteChanged)) => {
                     return Err(RoleChangeError::Busy);
                 }
@@ -263,6 +146,62 @@ impl Sites {
             }
             Err(RoleChangeError::Unfinished)
         })
+    }
+
+    /// The event from which the deadline of an order counts; earlier formats have none.
+    fn order_event(&self, takeover: Takeover) -> Option<SiteEvent> {
+        let verb = if takeover == Takeover::Forced { "forced" } else { "asked for" };
+        let detail =
+            format!("an operator {verb} a failover, which has {} s", ORDER_VALID_FOR.as_secs());
+        let event = self.event(SiteEventKind::FailoverOrdered, detail);
+        (self.consensus().settings().format >= PAIR_FORMAT).then_some(event)
+    }
+
+    /// Cancels a failover that an operator has ordered at this site, and says what that does.
+    ///
+    /// # Errors
+    /// [`RoleChangeError`].
+    pub fn cancel(&self, dry_run: bool) -> BoxFuture<'_, Result<Vec<String>, RoleChangeError>> {
+        Box::pin(async move {
+            let view = self.current_view().await?;
+            view.site
+                .takeover
+                .filter(|it| *it != Takeover::Automatic)
+                .ok_or(RoleChangeError::NoOrder)?;
+            let is_replacement = matches!(view.site.role, SiteRole::Closed(_));
+            // An order that is stuck because the archive is away must be cancelled all the same.
+            let is_final =
+                world::timeout(PROPOSAL_TIMEOUT, primary_replacement::is_final(self, &view)).await;
+            let mut steps = vec![format!(
+                "this site gives the failover up, and {}",
+                if is_replacement { "is fenced again" } else { "stays the standby" }
+            )];
+            match is_final {
+                Ok(Ok(true)) => return Err(RoleChangeError::Final),
+                Ok(Ok(false)) => {}
+                Ok(Err(_)) | Err(_) => steps.push(
+                    "whether it has closed the old primary already could not be checked; see mainstay \
+                     dr status there"
+                        .to_owned(),
+                ),
+            }
+            if dry_run {
+                return Ok(steps);
+            }
+            match failover::abandon(self, &view, "an operator cancelled it".to_owned()).await {
+                Ok(()) => Ok(steps),
+                Err(SiteStepError::Refused(_changed)) => Err(RoleChangeError::Busy),
+                Err(SiteStepError::Propose(ProposeError::RequestRejection(_))) => {
+                    Err(RoleChangeError::NoQuorum)
+                }
+                Err(_unknown) => Err(RoleChangeError::Unfinished),
+            }
+        })
+    }
+
+    async fn current_view(&self) -> Result<SiteView, RoleChangeError> {
+        let current = self.consensus().read_index(Instant::now() + PROPOSAL_TIMEOUT).await;
+        current.ok().and_then(|()| self.view()).ok_or(RoleChangeError::NoQuorum)
     }
 
     async fn plan_switchover(
@@ -300,11 +239,11 @@ impl Sites {
     /// Waits for a new report of a standby that has `revision`, and returns its cluster.
     async fn standby_at(&self, view: &SiteView, revision: u64) -> Result<u64, RoleChangeError> {
         let (epoch, deadline) = (view.chain.epoch, Instant::now() + CATCH_UP_MAX);
-        let old = self.witness()?.read(view.chain.home).await?.standby;
+        let old = self.witness_state(view).await?.standby;
         let mut refusal = RoleChangeError::StandbyLags(revision);
         while Instant::now() < deadline {
             world::sleep(POLL_INTERVAL).await;
-            let state = self.witness()?.read(view.chain.home).await?;
+            let state = self.witness_state(view).await?;
             if let Some(other) = state.primary.as_ref().filter(|last| last.epoch > epoch) {
                 return Err(RoleChangeError::OtherHolder(other.cluster_id));
             }
@@ -330,7 +269,7 @@ impl Sites {
         order: RoleChange,
     ) -> Result<RoleChangePlan, RoleChangeError> {
         let checked = async {
-            let state = self.witness()?.read(view.chain.home).await?;
+            let state = self.witness_state(view).await?;
             let bound = self.check_failover(&state, view)?;
             let Some(reported) = shared_store_proof::reported(&state, view) else {
                 return Ok(bound);
@@ -338,14 +277,22 @@ impl Sites {
             let found = shared_store_proof::find(self, view, reported)
                 .await
                 .map_err(|error| archive_error(&error))?;
-            let is_stuck = self.observations().lags_report && self.observations().error.is_some();
+            let is_stuck = !self.observations().keeps_up && self.observations().error.is_some();
             let revision = state.primary.map_or(0, |last| last.revision);
             found
                 .filter(|_to| !is_stuck)
                 .map(|_to| bound)
                 .ok_or(RoleChangeError::Unproven(revision))
         };
-        let (takeover, loss_ms_max, overrides) = match checked.await {
+        let checked = checked.await;
+        // This site would close again as soon as it had opened.
+        if let Some(last) = self.observations().witness.successor_of(view.chain.epoch)
+            && last.cluster_id != view.identity.cluster_id
+            && self.observations().witness_error.is_none()
+        {
+            return Err(RoleChangeError::Replaced { by: last.cluster_id, home: view.chain.home });
+        }
+        let (takeover, loss_ms_max, overrides) = match checked {
             Ok(bound) => (Takeover::Requested, Some(bound), None),
             Err(why) if order == RoleChange::ForcedFailover => {
                 let fact = why.to_string().split(';').next().map(str::to_owned);
@@ -359,13 +306,18 @@ impl Sites {
         } else {
             "this site takes the permit"
         };
-        let steps = [
-            first,
-            "it applies what the chain holds and ends the chain, which fences the old primary",
-            "it opens with a higher revision; watches end as compacted, leases begin anew",
+        let mut steps = vec![
+            first.to_owned(),
+            "it applies what the chain holds and ends the chain, which fences the old primary"
+                .to_owned(),
+            "it opens with a higher revision; watches end as compacted, leases begin anew"
+                .to_owned(),
         ];
+        if takeover == Takeover::Forced {
+            steps.push(self.writes_given_up(view).await?);
+        }
         Ok(RoleChangePlan {
-            steps: steps.map(str::to_owned).into(),
+            steps,
             duration: self.estimate(view).await?,
             kept_revision: self.consensus().read(Store::revision),
             loss_ms_max,
@@ -373,6 +325,34 @@ impl Sites {
             epoch: view.chain.epoch + 1,
             change: SiteChange { takeover: Some(takeover), ..view.site.change() },
         })
+    }
+
+    /// Which writes a forced failover gives up, as far as archive and witness know of them.
+    async fn writes_given_up(&self, view: &SiteView) -> Result<String, RoleChangeError> {
+        let archive = self.archive(view.chain.id);
+        let tail = async {
+            failover::readable_tail(&archive, archive.newest_segment(0).await?.unwrap_or(0)).await
+        };
+        let tail = match world::timeout(PROPOSAL_TIMEOUT, tail).await {
+            Ok(tail) => tail.map_err(|error| archive_error(&error))?,
+            Err(_elapsed) => return Err(RoleChangeError::Archive(NO_RESPONSE.to_owned())),
+        };
+        let own = self.consensus().read(Store::revision);
+        let archived = tail.and_then(|tail| tail.to.state).map_or(own, |state| state.revision);
+        let lost = if archived > own {
+            format!(
+                "after revision {archived}, and those after revision {own} that it cannot read from the archive"
+            )
+        } else {
+            format!("after revision {own}")
+        };
+        let last =
+            self.observations().witness.primary.filter(|last| last.epoch == view.chain.epoch);
+        let reached = last.map_or("how far the primary has come is unknown".to_owned(), |last| {
+            let age_s = world::wall_clock_ms().saturating_sub(last.wall_ms) / 1_000;
+            format!("the primary reported revision {} {age_s} s ago", last.revision)
+        });
+        Ok(format!("it gives up all writes {lost}; {reached}"))
     }
 
     async fn plan_replacement(&self, view: &SiteView) -> Result<RoleChangePlan, RoleChangeError> {
@@ -384,7 +364,10 @@ impl Sites {
         };
         let home = home.ok_or(RoleChangeError::NotFilled)?;
         let chain = primary_replacement::newest_chain(self, view, home).await;
-        let chain = chain.map_err(|error| archive_error(&error))?;
+        let chain = chain.map_err(|error| match error {
+            SiteStepError::Witness(error) => RoleChangeError::WitnessSilent(error),
+            error => archive_error(&error),
+        })?;
         let keys = self.consensus().read(Store::key_count);
         let steps = [
             format!(
@@ -401,7 +384,7 @@ impl Sites {
             kept_revision: 0,
             loss_ms_max: None,
             overrides: Some("every write of the pair that this cluster lacks is lost".to_owned()),
-            duration: self.options.permit_ttl + self.estimate(view).await?,
+            duration: view.permit_ttl() + self.estimate(view).await?,
             epoch: chain.epoch + primary_replacement::EPOCH_STEP,
             change: SiteChange { role, chain, takeover, ..view.site.change() },
         })
@@ -413,13 +396,12 @@ impl Sites {
         match world::timeout(PROPOSAL_TIMEOUT, archive.list(&archive.names().bases(), "")).await {
             Ok(Ok(_bases)) => Ok(10 * started.elapsed() + 3 * POLL_INTERVAL),
             Ok(Err(error)) => Err(archive_error(&error)),
-            Err(_elapsed) => {
-                Err(RoleChangeError::Archive("the archive does not respond".to_owned()))
-            }
+            Err(_elapsed) => Err(RoleChangeError::Archive(NO_RESPONSE.to_owned())),
         }
     }
 
-    fn witness(&self) -> Result<&dyn Witness, RoleChangeError> {
-        self.options.witness.as_deref().ok_or(RoleChangeError::NoWitness)
+    async fn witness_state(&self, view: &SiteView) -> Result<WitnessState, RoleChangeError> {
+        view.witness.as_ref().ok_or(RoleChangeError::NoWitness)?;
+        Ok(self.read_witness(view).await?)
     }
 }

@@ -10,28 +10,30 @@
 use std::time::Duration;
 
 use mainstay_kv::{
-    HighWaterMarks, SiteChange, SiteEvent, SiteEventKind, SiteRole, Store, Takeover,
+    Chain, FailoverMode, HighWaterMarks, SiteChange, SiteEvent, SiteEventKind, SiteRole, Store,
+    Takeover,
 };
 use mainstay_storage::{Identity, LogPosition};
-use mainstay_world as world;
+use mainstay_world::{self as world, planted};
 
 use crate::{
-    ArchiveError,
+    Archive, ArchiveError,
     archive::{
         lineage::{chain_after, reachable_in},
         point::{RestorePoint, StoreFingerprint, elapsed_at_most},
         segment::{ChainEnd, ChainEndKind, Segment},
         tail::ChainTail,
     },
-    sabotage,
     sites::{
-        FailoverMode, PrimaryPermitChange, RoleChangeError, SiteReport, SiteStepError, SiteView,
-        Sites, replication::StandbyReplicator,
+        PrimaryLeaseChange, RoleChangeError, SiteReport, SiteStepError, SiteView, Sites,
+        replication::StandbyReplicator,
     },
 };
 
 /// The time limit for the put of END; it is repeated in the next step.
 pub(super) const END_TIMEOUT: Duration = Duration::from_secs(3);
+
+const OTHER_SUCCESSOR: &str = "another site has taken over";
 
 /// The next step of a standby that has applied the whole chain.
 pub(super) async fn step(
@@ -45,14 +47,23 @@ pub(super) async fn step(
     );
     let Some(takeover) = view.site.takeover else { return decide(sites, view, follower).await };
     let end = end(view);
-    if takeover != Takeover::Forced {
+    if takeover == Takeover::Forced {
+        if has_other_successor(sites, view).await? {
+            return abandon(sites, view, OTHER_SUCCESSOR.to_owned()).await;
+        }
+    } else {
         match take_permit(sites, view, &end, follower).await? {
             Ok(true) => {}
             Ok(false) => return Ok(()),
             Err(why) => return abandon(sites, view, why.to_string()).await,
         }
     }
-    if sabotage::skips_end(&sites.options.buggify) || create_end(sites, view, &end).await? {
+    planted!(
+        sites.options.buggify,
+        FailoverWithoutEnd,
+        return Box::pin(open(sites, view, &end)).await
+    );
+    if create_end(sites, view, &end).await? {
         open(sites, view, &end).await?;
     }
     Ok(())
@@ -63,17 +74,14 @@ pub(super) async fn step(
 pub(super) async fn force(sites: &Sites, view: &SiteView) -> Result<(), SiteStepError> {
     let (archive, end) = (sites.archive(view.chain.id), end(view));
     let newest = archive.newest_segment(0).await?.unwrap_or(0);
-    let tail = archive.segment(newest).await.ok().flatten();
-    let tail = tail.map(|(segment, digest)| ChainTail::of(&segment, digest));
+    let tail = readable_tail(&archive, newest).await?;
     match tail.as_ref().and_then(|tail| tail.end.as_ref()) {
         Some(found) if found.successor == end.successor => return open(sites, view, found).await,
-        Some(_other) => {
-            return abandon(sites, view, "another site has taken over".to_owned()).await;
-        }
-        None => {}
+        None if !has_other_successor(sites, view).await? => {}
+        _ => return abandon(sites, view, OTHER_SUCCESSOR.to_owned()).await,
     }
-    let applied = archive.segment(view.site.next_segment - 1).await.ok().flatten();
-    let at = own_point(sites, view, applied.map(|(segment, _digest)| segment.to.position));
+    let applied = readable_tail(&archive, view.site.next_segment - 1).await?;
+    let at = own_point(sites, view, applied.map(|applied| applied.to.position));
     let number = view.site.next_segment.max(newest + 1);
     let segment = ChainTail::end(tail.as_ref(), written_by(view), at, end.clone());
     let segment = Segment { number, unbroken_since: number, ..segment };
@@ -83,6 +91,25 @@ pub(super) async fn force(sites: &Sites, view: &SiteView) -> Result<(), SiteStep
     Ok(())
 }
 
+/// The chain up to the segment `number`; `None` if that is missing or damaged, which a forced
+/// failover accepts. A store that does not respond proves neither.
+pub(super) async fn readable_tail(
+    archive: &Archive,
+    number: u64,
+) -> Result<Option<ChainTail>, ArchiveError> {
+    match archive.segment(number).await {
+        Ok(found) => Ok(found.map(|(segment, digest)| ChainTail::of(&segment, digest))),
+        Err(ArchiveError::Object { .. } | ArchiveError::Missing { .. }) => Ok(None),
+        Err(error @ ArchiveError::Store { .. }) => Err(error),
+    }
+}
+
+/// Whether a cluster of the pair has begun a chain after this one. That shows a takeover whose
+/// END is lost or damaged.
+async fn has_other_successor(sites: &Sites, view: &SiteView) -> Result<bool, ArchiveError> {
+    sites.archive(view.chain.home).has_chain_after(view.chain.epoch).await
+}
+
 /// Opens the site as the primary after an END that was found in the chain.
 pub(super) async fn resume(
     sites: &Sites,
@@ -90,10 +117,14 @@ pub(super) async fn resume(
     end: &ChainEnd,
     follower: &mut StandbyReplicator,
 ) -> Result<(), SiteStepError> {
-    if end.kind == ChainEndKind::Failover && sabotage::forgets_own_end(&sites.options.buggify) {
-        return Err(SiteStepError::Blocked("the chain has ended".to_owned()));
-    }
-    let needs_permit = end.kind == ChainEndKind::Failover && sites.options.witness.is_some();
+    planted!(
+        sites.options.buggify,
+        FailoverNotResumed,
+        if end.kind == ChainEndKind::Failover {
+            return Err(SiteStepError::Blocked("the chain has ended".to_owned()));
+        }
+    );
+    let needs_permit = end.kind == ChainEndKind::Failover && view.witness.is_some();
     match view.site.takeover {
         None if needs_permit => begin(sites, view).await,
         Some(Takeover::Automatic | Takeover::Requested) if needs_permit => {
@@ -114,7 +145,13 @@ pub(super) async fn abandon(
     why: String,
 ) -> Result<(), SiteStepError> {
     let event = Some(sites.event(SiteEventKind::FailoverAbandoned, why));
-    sites.change(SiteChange { takeover: None, event, ..view.site.change() }).await
+    let mut change = SiteChange { takeover: None, event, ..view.site.change() };
+    if let SiteRole::Closed(_) = view.site.role {
+        // A cluster that was to replace the primary is fenced again.
+        (change.role, change.chain) =
+            (SiteRole::Primary, Chain { home: view.chain.home, ..Chain::default() });
+    }
+    sites.change(change).await
 }
 
 async fn begin(sites: &Sites, view: &SiteView) -> Result<(), SiteStepError> {
@@ -131,7 +168,7 @@ async fn decide(
     if findings.witness_error.is_some() || sites.check_failover(&findings.witness, view).is_err() {
         return Ok(());
     }
-    match sites.options.failover {
+    match view.pair.rules.failover.unwrap_or_default() {
         FailoverMode::On => {
             follower.proofs.write(sites, view).await?;
             begin(sites, view).await?;
@@ -163,14 +200,9 @@ async fn take_permit(
     end: &ChainEnd,
     follower: &mut StandbyReplicator,
 ) -> Result<Result<bool, RoleChangeError>, SiteStepError> {
-    let Some(witness) = &sites.options.witness else {
-        return Err(SiteStepError::Blocked(
-            "a failover waits for the permit; start this node with --witness".to_owned(),
-        ));
-    };
+    let Some(witness) = &view.witness else { return Ok(Err(RoleChangeError::NoWitness)) };
     let next = chain_after(view.chain, end);
-    let state = witness.read(view.chain.home).await?;
-    sites.observations.send_modify(|findings| findings.witness = state.clone());
+    let state = sites.read_witness(view).await?;
     let last = state.primary.clone().unwrap_or_default();
     let replaces = if state.report_of(end.successor, next.epoch).is_some() {
         last.replaces
@@ -178,9 +210,7 @@ async fn take_permit(
         if let Err(why) = sites.check_failover(&state, view) {
             return Ok(Err(why));
         }
-        if !sabotage::skips_proofs(&sites.options.buggify)
-            && !follower.proofs.has_reached(sites, view, &state).await?
-        {
+        if !follower.proofs.has_reached(sites, view, &state).await? {
             return Ok(Ok(false));
         }
         follower.proofs.write(sites, view).await?;
@@ -190,7 +220,7 @@ async fn take_permit(
     let SiteReport { wall_ms, loss_ms_max, .. } = last;
     let (epoch, chain) = (next.epoch, Some(next.id));
     let report = SiteReport { epoch, chain, wall_ms, loss_ms_max, replaces, ..sites.report(view) };
-    let permit = PrimaryPermitChange::Take(sites.options.permit_ttl);
+    let permit = PrimaryLeaseChange::Take(view.permit_ttl());
     Ok(Ok(witness.report_primary(view.chain.home, state.version, report, permit).await?))
 }
 
@@ -269,8 +299,13 @@ async fn open(sites: &Sites, view: &SiteView, end: &ChainEnd) -> Result<(), Site
             };
             let detail = format!("took over with all writes up to revision {revision}: {why}");
             let bound = last.as_ref().and_then(|last| last.loss_ms_max);
+            // A primary that yields reports until the end, so since when it refused writes is unknown.
+            let had_yielded = |last: &SiteReport| last.replaces.as_deref().unwrap_or(last).yields;
             SiteEvent {
-                rto_ms: last.as_ref().map(|last| since(last.wall_ms.max(written_ms))),
+                rto_ms: last
+                    .as_ref()
+                    .filter(|last| !had_yielded(last))
+                    .map(|last| since(last.wall_ms.max(written_ms))),
                 // Only an RPO of zero is certain; the size of any loss is known only to the old
                 // primary.
                 rpo_ms: bound.filter(|bound| *bound == 0 && is_checked),
@@ -295,7 +330,8 @@ pub(super) async fn open_above(
     let (own, written_ms) =
         sites.consensus().read(|store| (store.high_water_marks(), store.wall_ms()));
     let elapsed_ms = elapsed_at_most(written_ms, world::wall_clock_ms());
-    let jumps = end.kind == ChainEndKind::Failover && sabotage::jumps(&sites.options.buggify);
+    let mut jumps = end.kind == ChainEndKind::Failover;
+    planted!(sites.options.buggify, FailoverWithoutJump, jumps = false);
     let chain = chain_after(view.chain, end);
     let change = SiteChange {
         role: SiteRole::Primary,

@@ -8,11 +8,10 @@
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, future::select_ok, stream};
-use mainstay_world::{self as world, BoxFuture, Instant};
+use mainstay_world::{self as world, BoxFuture, Instant, planted};
 
 use crate::{
     archive::{object_names::cluster_of, site_record::SiteRecord},
-    sabotage,
     sites::{PROPOSAL_TIMEOUT, SiteStepError, SiteView, Sites, WitnessState},
 };
 
@@ -31,29 +30,38 @@ impl Sites {
             && !self.options.archiver.shared.inputs.borrow().is_admitted
     }
 
+    /// Whether this cluster may write its chain: it has passed the check, or has taken over.
+    pub(crate) fn is_admitted(&self) -> bool {
+        self.view().is_some_and(|view| !self.awaits_admission(&view))
+    }
+
     pub(super) fn fence(&self, is_fenced: bool) {
         // A cluster in its own first chain has the epoch 0 at its gate.
         self.consensus().gate().note(0, |facts| facts.is_fenced = is_fenced);
     }
 }
 
-/// Admits the cluster, or fences it.
-pub(super) async fn check(sites: &Sites, view: &SiteView) -> Result<(), SiteStepError> {
-    let may_open =
-        sites.options.witness.is_none() && sites.observations.borrow().fenced_by.is_none();
+/// Admits the cluster, or fences it; `since` is when it was first checked.
+pub(super) async fn check(
+    sites: &Sites,
+    view: &SiteView,
+    since: Instant,
+) -> Result<(), SiteStepError> {
+    let may_open = !view.pair.rules.is_paired() && sites.observations.borrow().fenced_by.is_none();
     let open_meanwhile = async {
-        world::sleep(UNCHECKED_MAX).await;
+        world::sleep_until(since + UNCHECKED_MAX).await;
         sites.fence(false);
         std::future::pending().await
     };
-    let found = tokio::select! {
+    let mut found = tokio::select! {
         biased;
         found = pair_with_own_name(sites, view) => found,
         never = open_meanwhile, if may_open => never,
     };
+    planted!(sites.options.buggify, SecondPrimary, found = found.map(|_home| None));
     let home = match found {
-        Ok(Some(home)) if !sabotage::ignores_taken_name(&sites.options.buggify) => home,
-        Ok(_free) => {
+        Ok(Some(home)) => home,
+        Ok(None) => {
             sites.fence(false);
             sites.observations.send_modify(|findings| findings.fenced_by = None);
             sites.options.archiver.shared.inputs.send_modify(|inputs| inputs.is_admitted = true);
@@ -61,7 +69,9 @@ pub(super) async fn check(sites: &Sites, view: &SiteView) -> Result<(), SiteStep
         }
         // The archiver reports the outage.
         Err(_unreachable) if may_open => {
-            sites.fence(false);
+            if since.elapsed() >= UNCHECKED_MAX {
+                sites.fence(false);
+            }
             return Ok(());
         }
         Err(error) => return Err(SiteStepError::Unchecked(Box::new(error))),
@@ -82,7 +92,8 @@ pub(super) async fn pair_with_own_name(
     view: &SiteView,
 ) -> Result<Option<u64>, SiteStepError> {
     let own = sites.options.archiver.shared.site_record(&view.site, view.identity);
-    if is_established(sites, own).await {
+    // Rules are stored only after the check has passed.
+    if view.pair.version > 0 || is_established(sites, view, own).await {
         return Ok(None);
     }
     let archive = sites.archive(own.home);
@@ -91,8 +102,8 @@ pub(super) async fn pair_with_own_name(
     homes.retain(|home| *home != own.home);
     let origin = view.site.chain.home;
     let mut taken = Vec::new();
-    if let Some(witness) = &sites.options.witness {
-        let name = sites.consensus().own_record().site;
+    if let Some(witness) = &view.witness {
+        let name = sites.name();
         for (home, state) in witness.pairs().await? {
             let shares_store =
                 state.primary.as_ref().and_then(|last| last.store) == Some(own.store);
@@ -117,12 +128,12 @@ pub(super) async fn pair_with_own_name(
 
 /// Whether the archive has the cluster's own record, or the witness its report; as soon as one says
 /// so.
-async fn is_established(sites: &Sites, own: SiteRecord) -> bool {
+async fn is_established(sites: &Sites, view: &SiteView, own: SiteRecord) -> bool {
     let in_archive: BoxFuture<'_, Result<(), ()>> = Box::pin(async move {
         own.exists(&sites.archive(own.home)).await.unwrap_or(false).then_some(()).ok_or(())
     });
     let at_witness = Box::pin(async move {
-        let state = sites.options.witness.as_ref().ok_or(())?.read(own.home).await;
+        let state = view.witness.as_ref().ok_or(())?.read(own.home).await;
         state.ok().and_then(|state| state.primary).map(drop).ok_or(())
     });
     select_ok([in_archive, at_witness]).await.is_ok()

@@ -5,13 +5,13 @@
 
 use std::{fmt, fmt::Write as _};
 
-use chrono::{DateTime, SecondsFormat};
 use mainstay_consensus::ArchiveAck;
-use mainstay_kv::{Command, Envelope, KeyRange, Operation, Proposal, Put, RangeEnd, Txn};
+use mainstay_kv::Envelope;
 
 use crate::{
     archive::point::RestorePoint,
     sites::{SiteStepError, SiteView, Sites},
+    write_text::line,
 };
 
 /// Bytes of entries for one object of the report.
@@ -94,68 +94,4 @@ pub(super) async fn report(
             archive.create_once(&name, text.into()).await?;
         }
     }
-}
-
-/// The report's line for an envelope; `None` for commands that a user would not need to redo.
-fn line(envelope: &Envelope) -> Option<String> {
-    let Proposal { principal, command, .. } = &envelope.proposal;
-    let what = match command {
-        Command::Put(written) => put(written),
-        Command::Delete(delete) => format!("delete {}", range(&delete.range)),
-        Command::Txn(transaction) => txn(transaction),
-        Command::LeaseGrant { ttl_ms, .. } => format!("grant a lease of {ttl_ms} ms"),
-        Command::LeaseRevoke { id } => format!("revoke lease {id}"),
-        Command::Configure(settings) => format!("configure {settings:?}"),
-        // Its `Debug` hides passwords.
-        Command::Auth(change) => format!("auth {change:?}"),
-        Command::Import(_) => "import".to_owned(),
-        Command::Tick
-        | Command::Compact { .. }
-        | Command::LeaseKeepAlive { .. }
-        | Command::SessionOpen
-        | Command::Replicated { .. }
-        | Command::RaiseFormat { .. }
-        | Command::Site(_) => return None,
-    };
-    let time = DateTime::from_timestamp_millis(envelope.wall_ms.cast_signed()).unwrap_or_default();
-    Some(format!("{} user={principal:?} {what}", time.to_rfc3339_opts(SecondsFormat::Millis, true)))
-}
-
-fn put(put: &Put) -> String {
-    let value = put.value.as_deref().map_or("unchanged".to_owned(), quoted);
-    let lease = put.lease.filter(|id| *id != 0).map(|id| format!(" with lease {id}"));
-    format!("put {} {value}{}", quoted(&put.key), lease.unwrap_or_default())
-}
-
-fn txn(transaction: &Txn) -> String {
-    let branch = |operations: &[Operation]| {
-        let texts = operations.iter().map(|operation| match operation {
-            Operation::Range(query) => format!("get {}", range(&query.range)),
-            Operation::Put(written) => put(written),
-            Operation::Delete(delete) => format!("delete {}", range(&delete.range)),
-            Operation::Txn(nested) => txn(nested),
-        });
-        texts.collect::<Vec<_>>().join("; ")
-    };
-    let compares = transaction.compares.iter().map(|compare| {
-        format!("{} {:?} {:?}", range(&compare.range), compare.relation, compare.operand)
-    });
-    let compares = compares.collect::<Vec<_>>().join("; ");
-    format!(
-        "if ({compares}) then ({}) else ({})",
-        branch(&transaction.success),
-        branch(&transaction.failure)
-    )
-}
-
-fn range(range: &KeyRange) -> String {
-    match &range.end {
-        RangeEnd::Single => quoted(&range.start),
-        RangeEnd::Before(end) => format!("{}..{}", quoted(&range.start), quoted(end)),
-        RangeEnd::Unbounded => format!("{}..", quoted(&range.start)),
-    }
-}
-
-fn quoted(bytes: &[u8]) -> String {
-    format!("\"{}\"", bytes.escape_ascii())
 }

@@ -5,22 +5,22 @@
 //! the renewal, so no clock of another machine matters. The leader also takes the permit, and
 //! [reports](report). At the standby, nodes read that report.
 
+mod former_witness;
 mod report;
 
 use std::{sync::Arc, time::Duration};
 
 use mainstay_kv::{SiteRole, Store};
-use mainstay_world::Instant;
+use mainstay_world::{Instant, planted};
 use tracing::{error, info, warn};
 
-use self::report::PrimaryReporter;
+use self::{former_witness::FormerWitness, report::PrimaryReporter};
 use crate::{
     archiver::shared_state::{FORK_ALARM, PublishedArchiverState},
-    sabotage,
     sites::{
         SiteView, Sites, shared_store_proof,
         witness::{
-            PERMIT_TTL_DEFAULT, PrimaryPermitChange, SharedBucketProof, SiteReport, Witness,
+            PERMIT_TTL_DEFAULT, PrimaryLeaseChange, SharedBucketProof, SiteReport, Witness,
             WitnessError, WitnessState,
         },
     },
@@ -43,9 +43,11 @@ const POLL_FRESH: Duration = Duration::from_secs(3);
 /// How long a standby may take to reach a reported segment before its loss counts as unknown.
 const REACH_MAX: Duration = Duration::from_secs(5);
 
-struct PermitRenewalLoop {
+/// The pause while the rules name no witness; a change of them ends it.
+const PAUSE_WITHOUT_WITNESS: Duration = Duration::from_secs(60 * 60);
+
+struct LeaseRenewalLoop {
     sites: Sites,
-    witness: Arc<dyn Witness>,
     reporter: PrimaryReporter,
     /// When the site first had a quorum.
     confirmed_since: Option<Instant>,
@@ -56,27 +58,35 @@ struct PermitRenewalLoop {
 }
 
 /// Runs for as long as the node does.
-pub(super) async fn run(sites: Sites, witness: Arc<dyn Witness>) {
+pub(super) async fn run(sites: Sites) {
     let shared = Arc::clone(&sites.options.archiver.shared);
-    let mut task = PermitRenewalLoop {
-        reporter: PrimaryReporter::new(sites.clone(), Arc::clone(&witness)),
+    let mut task = LeaseRenewalLoop {
+        reporter: PrimaryReporter::new(sites.clone()),
         sites,
-        witness,
         confirmed_since: None,
         seemed_forked: false,
         unreached: None,
     };
     let (mut state, mut inputs) = (shared.state.subscribe(), shared.inputs.subscribe());
+    let mut former = FormerWitness::default();
     loop {
         let view = task.sites.view();
+        view.iter().for_each(|view| former.follow(view));
         let waits_for = |state: &PublishedArchiverState| (state.store_change, state.has_polled);
         let (archiver, is_admitted) = (waits_for(&state.borrow()), inputs.borrow().is_admitted);
-        let mut pause = task.interval() / 2;
-        if let Some(view) = &view {
-            let step = task.step(view).await;
-            pause = *step.as_ref().unwrap_or(&pause);
-            task.set_witness_error(step.err());
-        }
+        let pause = match view.as_ref().map(|view| (view, &view.witness)) {
+            Some((view, Some(witness))) => {
+                let step = task.step(view, witness.as_ref()).await;
+                let pause = *step.as_ref().unwrap_or(&(interval(view) / 2));
+                task.set_witness_error(step.err());
+                pause
+            }
+            Some((_view, None)) => {
+                task.forget_witness();
+                PAUSE_WITHOUT_WITNESS
+            }
+            None => PERMIT_TTL_DEFAULT / RENEWALS / 2,
+        };
         let woken = async {
             tokio::select! {
                 biased;
@@ -88,34 +98,50 @@ pub(super) async fn run(sites: Sites, witness: Arc<dyn Witness>) {
     }
 }
 
-impl PermitRenewalLoop {
-    fn interval(&self) -> Duration {
-        self.sites.options.permit_ttl.min(PERMIT_TTL_DEFAULT) / RENEWALS
-    }
+fn interval(view: &SiteView) -> Duration {
+    view.permit_ttl().min(PERMIT_TTL_DEFAULT) / RENEWALS
+}
 
+impl LeaseRenewalLoop {
     /// Returns the time until the next step.
-    async fn step(&mut self, view: &SiteView) -> Result<Duration, WitnessError> {
-        let began = Instant::now();
-        let state = self.witness.read(view.chain.home).await;
+    async fn step(
+        &mut self,
+        view: &SiteView,
+        witness: &dyn Witness,
+    ) -> Result<Duration, WitnessError> {
+        let brief = |state: &WitnessState| {
+            (state.permit.is_some(), shared_store_proof::reported(state, view))
+        };
+        let (began, before) = (Instant::now(), brief(&self.sites.observations.borrow().witness));
+        let state = self.sites.read_witness(view).await;
         self.update_archiver(view, state.as_ref().ok());
         let state = state?;
-        self.sites.observations.send_modify(|findings| {
-            let brief = |state: &WitnessState| {
-                (state.permit.is_some(), shared_store_proof::reported(state, view))
-            };
-            if brief(&findings.witness) != brief(&state) {
-                self.sites.wake_reconciler.notify_one();
-            }
-            findings.witness = state.clone();
-        });
+        if before != brief(&state) {
+            self.sites.wake_reconciler.notify_one();
+        }
+        self.update_progress(view, &state);
         if self.sites.consensus().gate().rules().is_primary(&view.site) {
-            if !self.sites.awaits_admission(view) && self.hold_permit(view, &state, began).await? {
-                return Ok(self.interval());
+            if !self.sites.awaits_admission(view)
+                && self.hold_permit(view, witness, &state, began).await?
+            {
+                // A change of the rules is reported as soon as possible: writes wait for the archive
+                // until then.
+                let facts = self.sites.consensus().gate().facts(view.site.chain.epoch);
+                let is_reported = facts.permit_version == view.pair.gate_version;
+                return Ok(if is_reported { interval(view) } else { interval(view) / 5 });
             }
         } else if matches!(view.site.role, SiteRole::Standby | SiteRole::Filling) {
-            self.step_as_standby(view, &state).await?;
+            self.step_as_standby(view, witness, &state).await?;
         }
-        Ok(self.interval() / 2)
+        Ok(interval(view) / 2)
+    }
+
+    fn forget_witness(&self) {
+        self.sites.observations.send_modify(|findings| {
+            (findings.witness, findings.witness_error) = (WitnessState::default(), None);
+        });
+        let inputs = &self.sites.options.archiver.shared.inputs;
+        inputs.send_if_modified(|inputs| std::mem::take(&mut inputs.is_other_store));
     }
 
     /// Passes on what the witness knows of the chain, or that it does not respond.
@@ -141,6 +167,7 @@ impl PermitRenewalLoop {
     async fn hold_permit(
         &mut self,
         view: &SiteView,
+        witness: &dyn Witness,
         state: &WitnessState,
         began: Instant,
     ) -> Result<bool, WitnessError> {
@@ -166,40 +193,47 @@ impl PermitRenewalLoop {
             return Ok(false);
         }
         let permit = state.permit_of(view.identity.cluster_id, view.chain.epoch);
+        let mut version = last.map_or(0, |last| last.rules_version);
         let ttl = match permit {
             _ if last.is_some_and(|last| last.yields) => None,
             // A leader announces a shorter time before it takes a permit with it.
             Some(permit) => {
                 let announced = last.and_then(|last| last.permit_ttl_ms).unwrap_or(u64::MAX);
-                let is_renewed = self.witness.renew(permit.lease).await?;
+                let is_renewed = witness.renew(permit.lease).await?;
                 is_renewed.then(|| Duration::from_millis(permit.ttl_ms.min(announced)))
             }
             None if view.is_leader => {
-                let ttl = self.sites.options.permit_ttl;
-                self.reporter
-                    .report(view, state, PrimaryPermitChange::Take(ttl))
-                    .await?
-                    .then_some(ttl)
+                let take = PrimaryLeaseChange::Take(view.permit_ttl());
+                let reported = self.reporter.report(view, witness, state, take).await?;
+                version = reported.unwrap_or(version);
+                reported.map(|_version| view.permit_ttl())
             }
             None => None,
         };
-        if let Some(ttl) = ttl {
-            // 5 % less, for the difference of clock rates.
-            let until =
-                sabotage::permit_begins(&self.sites.options.buggify, began) + ttl - ttl / 20;
-            gate.note(epoch, |facts| facts.permit_until = Some(until));
-        }
+        let mut begins = began;
+        planted!(self.sites.options.buggify, PermitFromAnswer, begins = Instant::now());
+        // 5 % less, for the difference of clock rates.
+        let note_permit = |version| {
+            let Some(until) = ttl.map(|ttl| begins + ttl - ttl / 20) else { return };
+            gate.note(epoch, |facts| {
+                (facts.permit_until, facts.permit_version) = (Some(until), version)
+            });
+        };
+        note_permit(version);
         if view.is_leader && (permit.is_some() || last.is_some_and(|last| last.yields)) {
             let change =
                 self.reporter.change_of_permit(view, state, permit.filter(|_| ttl.is_some()));
-            self.reporter.report(view, state, change).await?;
+            note_permit(
+                self.reporter.report(view, witness, state, change).await?.unwrap_or(version),
+            );
         }
         Ok(ttl.is_some())
     }
 
     /// Whether the site has a quorum, and no reason to doubt that its chain is open and its own.
     async fn may_hold_permit(&mut self, view: &SiteView, state: &WitnessState) -> bool {
-        if !self.is_confirmed(view).await {
+        let is_able = self.sites.consensus().gate().rules().obstacle.is_none();
+        if !is_able || !self.is_confirmed(view).await {
             return false;
         }
         let confirmed_for = self.confirmed_since.get_or_insert_with(Instant::now).elapsed();
@@ -219,8 +253,8 @@ impl PermitRenewalLoop {
     fn is_behind(&mut self, view: &SiteView, last: Option<&SiteReport>) -> bool {
         let consensus = self.sites.consensus();
         let (revision, term) = (consensus.read(Store::revision), consensus.raft_position().term);
-        let is_behind = last.is_some_and(|last| last.revision > revision || last.term > term)
-            && !sabotage::adopts_fork(&self.sites.options.buggify);
+        let mut is_behind = last.is_some_and(|last| last.revision > revision || last.term > term);
+        planted!(self.sites.options.buggify, AdoptFork, is_behind = false);
         if std::mem::replace(&mut self.seemed_forked, is_behind) && is_behind {
             error!("{FORK_ALARM}");
             consensus.gate().note(view.site.chain.epoch, |facts| facts.is_forked = true);
@@ -231,26 +265,29 @@ impl PermitRenewalLoop {
     /// Whether the site has a quorum, and is unchanged since `view`.
     async fn is_confirmed(&self, view: &SiteView) -> bool {
         let consensus = self.sites.consensus();
-        let has_quorum = consensus.read_index(Instant::now() + READ_INDEX_TIMEOUT).await.is_ok();
-        sabotage::has_quorum(&self.sites.options.buggify, has_quorum)
+        let mut has_quorum =
+            consensus.read_index(Instant::now() + READ_INDEX_TIMEOUT).await.is_ok();
+        planted!(self.sites.options.buggify, PermitWithoutQuorum, has_quorum = true);
+        has_quorum
             && consensus.site().changes == view.site.changes
+            && consensus.gate().pair().version == view.pair.version
     }
 
     async fn step_as_standby(
         &mut self,
         view: &SiteView,
+        witness: &dyn Witness,
         state: &WitnessState,
     ) -> Result<(), WitnessError> {
         let (own, home) = (view.identity.cluster_id, view.chain.home);
-        let taken =
+        let mut taken =
             state.report_of(own, view.chain.epoch + 1).filter(|_own| view.site.takeover.is_none());
+        planted!(self.sites.options.buggify, KeepPermit, taken = None);
         if let Some(before) = taken.and_then(|taken| taken.replaces.clone())
             && view.is_leader
-            && !sabotage::keeps_permit(&self.sites.options.buggify)
             && self.is_confirmed(view).await
-            && self
-                .witness
-                .report_primary(home, state.version, *before, PrimaryPermitChange::Release)
+            && witness
+                .report_primary(home, state.version, *before, PrimaryLeaseChange::Release)
                 .await?
         {
             info!("the failover was given up, so the permit is free for the primary again");
@@ -258,7 +295,6 @@ impl PermitRenewalLoop {
         if view.site.role != SiteRole::Standby {
             return Ok(());
         }
-        self.update_progress(view, state);
         // A report says that the standby could take over: it has a quorum and reads the chain.
         let findings = self.sites.observations();
         let follows = findings.error.is_none()
@@ -272,8 +308,11 @@ impl PermitRenewalLoop {
                 token,
                 is_read: false,
             };
-            let report = SiteReport { proof: Some(proof), ..self.sites.report(view) };
-            self.witness.report_standby(home, report).await?;
+            let failover =
+                self.sites.consensus().voter_options().most_common(|it| &it.pair.failover);
+            let (proof, lags) = (Some(proof), !findings.keeps_up);
+            let report = SiteReport { proof, lags, failover, ..self.sites.report(view) };
+            witness.report_standby(home, report).await?;
         }
         Ok(())
     }
@@ -281,6 +320,10 @@ impl PermitRenewalLoop {
     /// Compares a standby with the primary's report.
     fn update_progress(&mut self, view: &SiteView, state: &WitnessState) {
         let consensus = self.sites.consensus();
+        if view.site.role != SiteRole::Standby {
+            self.unreached = None;
+            return self.sites.observations.send_modify(|findings| findings.keeps_up = false);
+        }
         if let Some(primary) = &state.primary
             && primary.epoch == view.chain.epoch
             && primary.revision <= consensus.read(Store::revision)
@@ -289,13 +332,18 @@ impl PermitRenewalLoop {
         }
         let reported =
             shared_store_proof::reported(state, view).map_or(0, |segment| segment.number);
-        self.unreached
-            .take_if(|(number, _since)| *number < view.site.next_segment || *number > reported);
-        if reported >= view.site.next_segment {
+        let next = view.site.next_segment;
+        let reached =
+            self.unreached.take_if(|(number, _since)| *number < next || *number > reported);
+        let has_reached =
+            reported < next || reached.is_some_and(|(_number, since)| since.elapsed() <= REACH_MAX);
+        if reported >= next {
             self.unreached.get_or_insert((reported, Instant::now()));
         }
         let lags = self.unreached.is_some_and(|(_number, since)| since.elapsed() > REACH_MAX);
-        self.sites.observations.send_modify(|findings| findings.lags_report = lags);
+        self.sites.observations.send_modify(|findings| {
+            findings.keeps_up = has_reached || findings.keeps_up && !lags;
+        });
     }
 
     fn set_witness_error(&self, error: Option<WitnessError>) {
@@ -305,6 +353,8 @@ impl PermitRenewalLoop {
                 (Some(_before), None) => info!("the witness can be used again"),
                 _ => {}
             }
+            let since = findings.witness_failing_since.unwrap_or_else(Instant::now);
+            findings.witness_failing_since = error.is_some().then_some(since);
             findings.witness_error = error.map(|error| error.to_string());
         });
     }

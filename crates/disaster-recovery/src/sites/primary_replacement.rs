@@ -7,8 +7,10 @@
 //! The epoch rises by two. That outranks a standby that is taking over at the same time, and tells
 //! the other site that what the chain holds is not kept.
 
+use std::time::Duration;
+
 use mainstay_kv::{Chain, HighWaterMarks, SiteChange, SiteEvent, SiteEventKind};
-use mainstay_storage::LogPosition;
+use mainstay_storage::{Identity, LogPosition};
 use mainstay_world as world;
 
 use crate::{
@@ -18,11 +20,39 @@ use crate::{
         segment::{ChainEnd, ChainEndKind},
         tail::ChainTail,
     },
-    sites::{PrimaryPermitChange, SiteReport, SiteStepError, SiteView, Sites, failover},
+    sites::{
+        PrimaryLeaseChange, SiteReport, SiteStepError, SiteView, Sites, WitnessError, WitnessState,
+        failover,
+    },
 };
 
 /// By how much a replacement raises the epoch.
 pub(super) const EPOCH_STEP: u64 = 2;
+
+/// For how long calls to the witness must fail before a replacement goes on without it.
+const WITNESS_LOST_AFTER: Duration = Duration::from_secs(5);
+
+/// The response of the witness; `None` if it is lost. A single failed call does not show that.
+fn unless_lost(
+    sites: &Sites,
+    read: Result<WitnessState, WitnessError>,
+) -> Result<Option<WitnessState>, WitnessError> {
+    let failing_since = sites.observations.borrow().witness_failing_since;
+    let is_lost = failing_since.is_some_and(|since| since.elapsed() >= WITNESS_LOST_AFTER);
+    read.map(Some).or_else(|error| if is_lost { Ok(None) } else { Err(error) })
+}
+
+/// Whether this site's takeover has closed the pair's primary for good, so that it has to be finished.
+pub(super) async fn is_final(sites: &Sites, view: &SiteView) -> Result<bool, SiteStepError> {
+    let own = view.identity.cluster_id;
+    if sites.archive(view.chain.id).end().await?.is_some_and(|(end, _at)| end.successor == own) {
+        return Ok(true);
+    }
+    let Some(witness) = &view.witness else { return Ok(false) };
+    let state = unless_lost(sites, witness.read(view.chain.home).await)?;
+    let successor = state.as_ref().and_then(|state| state.successor_of(view.chain.epoch));
+    Ok(successor.is_some_and(|last| last.cluster_id == own))
+}
 
 /// The chain that the pair `home` writes now, as far as witness and archive know.
 pub(super) async fn newest_chain(
@@ -30,14 +60,19 @@ pub(super) async fn newest_chain(
     view: &SiteView,
     home: u64,
 ) -> Result<Chain, SiteStepError> {
-    let state = match &sites.options.witness {
-        Some(witness) => witness.read(home).await.ok(),
+    let state = match &view.witness {
+        Some(witness) => unless_lost(sites, witness.read(home).await)?,
         None => None,
     };
-    let last = state.and_then(|state| state.primary).map(|last| match last.replaces {
-        Some(before) => *before,
-        None => last,
-    });
+    let last = state.and_then(|state| state.primary);
+    // Its own report is that of an attempt which it has given up.
+    let last =
+        last.filter(|last| last.cluster_id != view.identity.cluster_id).map(|last| {
+            match last.replaces {
+                Some(before) => *before,
+                None => last,
+            }
+        });
     let mut id = last.as_ref().and_then(|last| last.chain).unwrap_or(home);
     if last.is_none()
         && sites.archive(id).tail(0).await?.is_none()
@@ -95,15 +130,17 @@ pub(super) async fn step(sites: &Sites, view: &SiteView) -> Result<(), SiteStepE
     Ok(())
 }
 
-/// Reports the new epoch, and returns whether no other site holds the permit. A witness that does
-/// not respond is not waited for, as in any forced failover.
+/// Reports the new epoch, and returns whether no other site holds the permit. A witness that is
+/// lost is not waited for, as in any forced failover.
 async fn await_permit_expiry(
     sites: &Sites,
     view: &SiteView,
     end: &ChainEnd,
 ) -> Result<bool, SiteStepError> {
-    let Some(witness) = &sites.options.witness else { return Ok(true) };
-    let Ok(state) = witness.read(view.chain.home).await else { return Ok(true) };
+    let Some(witness) = &view.witness else { return Ok(true) };
+    let Some(state) = unless_lost(sites, witness.read(view.chain.home).await)? else {
+        return Ok(true);
+    };
     let Chain { id, epoch, home } = chain_after(view.chain, end);
     if state.report_of(end.successor, epoch).is_some() {
         return Ok(state.permit.is_none());
@@ -118,7 +155,7 @@ async fn await_permit_expiry(
     // The revision is kept for the jump.
     let revision = own.revision.max(last.revision);
     let report = SiteReport { epoch, chain: Some(id), revision, ..own };
-    witness.report_primary(home, state.version, report, PrimaryPermitChange::Keep).await?;
+    witness.report_primary(home, state.version, report, PrimaryLeaseChange::Keep).await?;
     Ok(false)
 }
 
@@ -132,12 +169,12 @@ async fn open(
     let revision = at.state.map_or(at.sequence, |state| state.revision).max(reported);
     let detail = "replaced the primary by force, with a state of its own".to_owned();
     let event = SiteEvent { revision: 0, ..sites.event(SiteEventKind::Failover, detail) };
-    failover::open_above(
-        sites,
-        view,
-        end,
-        HighWaterMarks { sequence: at.sequence, revision },
-        event,
-    )
-    .await
+    let Chain { id, epoch, .. } = chain_after(view.chain, end);
+    let written_by = Identity { cluster_id: id, epoch, ..view.identity };
+    let bases = &sites.options.archiver.shared.bases;
+    let upload = bases.prepare_initial(&sites.archive(id), written_by).await;
+    let reached = HighWaterMarks { sequence: at.sequence, revision };
+    failover::open_above(sites, view, end, reached, event).await?;
+    world::spawn(upload);
+    Ok(())
 }

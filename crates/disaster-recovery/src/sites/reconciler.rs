@@ -17,7 +17,7 @@ use std::time::Duration;
 use mainstay_kv::{
     Chain, Refusal, SITE_FORMAT, SiteChange, SiteCommand, SiteEvent, SiteEventKind, SiteRole, Store,
 };
-use mainstay_world::{Instant, with_causes};
+use mainstay_world::{self as world, Instant, planted, with_causes};
 use tracing::{info, warn};
 
 use crate::{
@@ -25,10 +25,10 @@ use crate::{
         lineage::{chain_after, open_chains},
         segment::ChainEndKind,
     },
-    sabotage,
     sites::{
-        PROPOSAL_TIMEOUT, RoleChange, SiteStepError, SiteView, Sites, fencing, lost_writes,
-        primary_replacement, replication::StandbyReplicator, seeding::fill,
+        PROPOSAL_TIMEOUT, RoleChange, SiteStepError, SiteView, Sites, failover, fencing,
+        lost_writes, primary_replacement, replication::StandbyReplicator, seeding::fill,
+        takeover_limit::TakeoverLimit,
     },
 };
 
@@ -43,20 +43,24 @@ const FENCED_PAUSE: Duration = Duration::from_secs(10);
 
 /// Runs for as long as the node does.
 pub(super) async fn run(sites: Sites) {
-    let mut follower = StandbyReplicator::default();
+    let (mut follower, mut limit) = (StandbyReplicator::default(), TakeoverLimit::default());
+    let mut checked_since = None;
     loop {
         let view = sites.view();
+        let time_left = view.as_ref().and_then(|view| limit.time_left(view));
         let stepped = match &view {
             Some(view) if sites.awaits_admission(view) => {
-                Box::pin(fencing::check(&sites, view)).await.map(|()| IDLE_PAUSE)
+                let since = *checked_since.get_or_insert_with(Instant::now);
+                Box::pin(fencing::check(&sites, view, since)).await.map(|()| IDLE_PAUSE)
             }
-            Some(view) if view.is_leader => match Box::pin(step(&sites, view, &mut follower)).await
-            {
-                Err(SiteStepError::Blocked(why)) => {
-                    Box::pin(skip_to_successor(&sites, view, why)).await
+            Some(view) if view.is_leader => {
+                match Box::pin(step_within(&sites, view, &mut follower, time_left)).await {
+                    Err(SiteStepError::Blocked(why)) => {
+                        Box::pin(skip_to_successor(&sites, view, why)).await
+                    }
+                    stepped => stepped,
                 }
-                stepped => stepped,
-            },
+            }
             _ => Ok(IDLE_PAUSE),
         };
         let (pause, trouble) = match stepped {
@@ -75,6 +79,31 @@ pub(super) async fn run(sites: Sites) {
         });
         sites.wait(view.as_ref(), pause, sites.wake_reconciler.notified()).await;
     }
+}
+
+/// Takes a step, or gives a takeover up that has no `time_left`.
+async fn step_within(
+    sites: &Sites,
+    view: &SiteView,
+    follower: &mut StandbyReplicator,
+    time_left: Option<Duration>,
+) -> Result<Duration, SiteStepError> {
+    let Some(time_left) = time_left.filter(|_left| follower.ended != Some(view.chain.id)) else {
+        return Box::pin(step(sites, view, follower)).await;
+    };
+    if !time_left.is_zero()
+        && let Ok(stepped) = world::timeout(time_left, Box::pin(step(sites, view, follower))).await
+    {
+        return stepped;
+    }
+    if matches!(view.site.role, SiteRole::Closed(_))
+        && primary_replacement::is_final(sites, view).await?
+    {
+        return Box::pin(step(sites, view, follower)).await;
+    }
+    let why = sites.observations().error;
+    let why = why.unwrap_or_else(|| "it did not finish in time".to_owned());
+    failover::abandon(sites, view, why).await.map(|()| CLOSING_PAUSE)
 }
 
 /// Returns the time until the next step.
@@ -159,8 +188,8 @@ async fn step_as_primary(sites: &Sites, view: &SiteView) -> Result<(), SiteStepE
     let (consensus, epoch) = (sites.consensus(), view.site.chain.epoch);
     let is_drill =
         |event: &SiteEvent| (event.kind, event.epoch) == (SiteEventKind::SwitchoverDrill, epoch);
-    let has_successor = sites.observations().witness.successor_of(view.chain.epoch).is_some()
-        && !sabotage::forgets_higher_epoch(&sites.options.buggify);
+    let mut has_successor = sites.observations().witness.successor_of(view.chain.epoch).is_some();
+    planted!(sites.options.buggify, ForgetHigherEpoch, has_successor = false);
     if consensus.gate().facts(epoch).has_ended || has_successor {
         sites.change(SiteChange { role: SiteRole::Closed(None), ..view.site.change() }).await?;
     } else if view.site.opened_at.is_some_and(|at| at.sequence == consensus.read(Store::sequence)) {

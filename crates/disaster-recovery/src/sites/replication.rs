@@ -19,7 +19,6 @@ use crate::{
         lineage::chain_after,
         segment::{ChainEnd, ChainEndKind, Segment},
     },
-    sabotage,
     sites::{
         SiteStepError, SiteView, Sites, WitnessState, failover, shared_store_proof,
         shared_store_proof::SharedBucketProofs, witness::SegmentAtWitness,
@@ -37,9 +36,6 @@ const IDLE_AFTER: Duration = Duration::from_secs(10);
 /// deleted, unless the primary's report shows that.
 const LISTING_INTERVAL: Duration = Duration::from_secs(30);
 
-/// How long a failover may make no progress before it is given up.
-const TAKEOVER_MAX: Duration = Duration::from_secs(10);
-
 /// The most segments that are read at once.
 const AHEAD_MAX: u64 = 16;
 
@@ -56,10 +52,8 @@ pub(super) struct StandbyReplicator {
     found: u64,
     found_at: Option<Instant>,
     listed_at: Option<Instant>,
-    /// The changes and the next segment of a site that is taking over, and since when it has them.
-    taking_over: Option<((u64, u64), Instant)>,
     /// The chain whose END names this site; a failover is not given up then.
-    ended: Option<u64>,
+    pub(super) ended: Option<u64>,
     pub(super) proofs: SharedBucketProofs,
     /// The version of the primary's report for which an expired permit was recorded.
     pub(super) observed: u64,
@@ -72,29 +66,11 @@ impl StandbyReplicator {
         sites: &Sites,
         view: &SiteView,
     ) -> Result<Duration, SiteStepError> {
-        match view.site.takeover {
-            Some(Takeover::Forced) => match self.follow(sites, view).await {
-                Err(SiteStepError::Blocked(_why)) => {
-                    failover::force(sites, view).await.map(|()| INTERVAL)
-                }
-                followed => followed,
-            },
-            Some(_takeover) if self.ended != Some(view.chain.id) => {
-                let progress = (view.site.changes, view.site.next_segment);
-                self.taking_over.take_if(|(before, _since)| *before != progress);
-                let since = self.taking_over.get_or_insert((progress, Instant::now())).1;
-                let left = TAKEOVER_MAX.saturating_sub(since.elapsed());
-                if !left.is_zero()
-                    && let Ok(followed) = world::timeout(left, self.follow(sites, view)).await
-                {
-                    return followed;
-                }
-                let why = sites.observations().error;
-                let why =
-                    why.unwrap_or_else(|| "the archive or the witness is too slow".to_owned());
-                failover::abandon(sites, view, why).await.map(|()| INTERVAL)
+        match self.follow(sites, view).await {
+            Err(SiteStepError::Blocked(_why)) if view.site.takeover == Some(Takeover::Forced) => {
+                failover::force(sites, view).await.map(|()| INTERVAL)
             }
-            _ => self.follow(sites, view).await,
+            followed => followed,
         }
     }
 
@@ -154,9 +130,7 @@ impl StandbyReplicator {
         {
             return Ok(Some("another site has become the primary".to_owned()));
         }
-        if !sabotage::skips_proofs(&sites.options.buggify)
-            && !self.proofs.has_reached(sites, view, state).await?
-        {
+        if !self.proofs.has_reached(sites, view, state).await? {
             self.proofs.withdraw(sites);
             let number =
                 shared_store_proof::reported(state, view).map_or(0, |segment| segment.number);
@@ -256,7 +230,12 @@ async fn skip_to_base(
             return Ok(Duration::ZERO);
         }
     }
-    Err(SiteStepError::Blocked(format!(
-        "{why}; if objects were lost, run mainstay backup now at the primary"
-    )))
+    let advice = match archive.end().await? {
+        Some((end, _at)) if end.successor != view.identity.cluster_id => format!(
+            "cluster {} has taken over since, so start this standby anew with empty data directories",
+            end.successor
+        ),
+        _ => "if objects were lost, run mainstay backup now at the primary".to_owned(),
+    };
+    Err(SiteStepError::Blocked(format!("{why}; {advice}")))
 }

@@ -8,11 +8,11 @@ use std::{collections::VecDeque, time::Duration};
 
 use bytes::Bytes;
 use mainstay_kv::Store;
-use mainstay_world::{self as world, Instant};
+use mainstay_world::{self as world, Instant, planted};
 
 use crate::{
     ArchiveError,
-    archive::{object_names::ObjectNames, point::RestorePoint},
+    archive::{object_names::ObjectNames, point::RestorePoint, site_record::FormatRecord},
     sites::{
         SiteView, Sites,
         witness::{SegmentAtWitness, WitnessState},
@@ -35,6 +35,8 @@ const REACHED_MAX: usize = 512;
 #[derive(Default)]
 pub(super) struct SharedBucketProofs {
     is_recorded: bool,
+    /// The newest format that this leader has told the primary that the site can follow.
+    announced_format: u64,
     /// The newest object, and when it was written.
     written: Option<(u64, Instant)>,
     /// The object that the primary has last looked for.
@@ -43,7 +45,7 @@ pub(super) struct SharedBucketProofs {
 }
 
 impl SharedBucketProofs {
-    /// Writes the site's record and a new object when they are due.
+    /// Writes the site's records and a new object when they are due.
     pub(super) async fn renew(
         &mut self,
         sites: &Sites,
@@ -66,7 +68,13 @@ impl SharedBucketProofs {
             sites.observations.send_modify(|findings| findings.doubts_store = false);
         }
         let archive = sites.archive(view.chain.id);
-        let is_due = is_due && sites.options.witness.is_some();
+        let format = sites.consensus().format_of_members();
+        if format > sites.consensus().settings().format.max(self.announced_format) {
+            let (home, cluster_id) = (view.chain.home, view.identity.cluster_id);
+            FormatRecord { home, cluster_id, format }.write(&archive).await?;
+            self.announced_format = format;
+        }
+        let is_due = is_due && view.witness.is_some();
         if !self.is_recorded || is_due {
             let record = sites.options.archiver.shared.site_record(&view.site, view.identity);
             if !record.exists(&archive).await? {
@@ -128,6 +136,7 @@ impl SharedBucketProofs {
         view: &SiteView,
         state: &WitnessState,
     ) -> Result<bool, ArchiveError> {
+        planted!(sites.options.buggify, TakeoverUnproven, return Ok(true));
         let Some(reported) = reported(state, view).filter(|new| !self.reached.contains(new)) else {
             return Ok(true);
         };

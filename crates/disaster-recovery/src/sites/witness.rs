@@ -8,13 +8,14 @@
 
 use std::time::Duration;
 
+use mainstay_kv::{FailoverMode, PairRules};
 use mainstay_world::{BoxFuture, whole_ms};
 use serde::{Deserialize, Serialize};
 
 use crate::archive::digest::Digest;
 
 /// The usual time to live of the permit's lease, and the only one of earlier versions.
-pub const PERMIT_TTL_DEFAULT: Duration = Duration::from_secs(10);
+pub const PERMIT_TTL_DEFAULT: Duration = Duration::from_millis(PairRules::PERMIT_TTL_MS_DEFAULT);
 
 /// The calls to a witness. `home` identifies the pair of sites.
 pub trait Witness: Send + Sync + 'static {
@@ -31,7 +32,7 @@ pub trait Witness: Send + Sync + 'static {
         home: u64,
         version: u64,
         report: SiteReport,
-        permit: PrimaryPermitChange,
+        permit: PrimaryLeaseChange,
     ) -> WitnessFuture<'_, bool>;
 
     /// Replaces the standby's report.
@@ -45,7 +46,7 @@ pub(super) type WitnessFuture<'a, T> = BoxFuture<'a, Result<T, WitnessError>>;
 
 /// What a report does to the permit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum PrimaryPermitChange {
+pub enum PrimaryLeaseChange {
     /// Nothing.
     Keep,
     /// The reporting site gets it, with a new lease of this time to live.
@@ -62,8 +63,10 @@ pub struct WitnessError(pub String);
 /// The state of one pair of sites at the witness.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct WitnessState {
+    /// The cluster that responded; 0 if none has.
+    pub cluster_id: u64,
     /// The permit, unless it has expired.
-    pub permit: Option<PrimaryPermit>,
+    pub permit: Option<PrimaryLease>,
     /// The last report of the site that holds the permit, or held it last.
     pub primary: Option<SiteReport>,
     /// Changes with `primary`; 0 without one.
@@ -74,7 +77,7 @@ pub struct WitnessState {
 
 /// The right of one site to acknowledge writes that are not archived yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PrimaryPermit {
+pub struct PrimaryLease {
     /// The cluster of that site.
     pub cluster_id: u64,
     /// The epoch in which it is the primary.
@@ -126,6 +129,15 @@ pub struct SiteReport {
     /// Of a standby that has taken the permit and is not open yet: the report that it restores if it
     /// gives the permit back.
     pub replaces: Option<Box<Self>>,
+    /// Of the primary: the [`Pair::gate_version`](mainstay_kv::Pair::gate_version) under which it
+    /// counts on the permit.
+    #[serde(default)]
+    pub rules_version: u64,
+    /// Of the standby: it has not applied what the primary reported seconds ago.
+    #[serde(default)]
+    pub lags: bool,
+    /// Of the standby: what its options propose, for a primary whose options do not.
+    pub failover: Option<FailoverMode>,
 }
 
 /// Identifies a segment and its content.
@@ -162,7 +174,7 @@ impl SiteReport {
 
 impl WitnessState {
     /// The permit, if that cluster holds it for that epoch.
-    pub(super) fn permit_of(&self, cluster_id: u64, epoch: u64) -> Option<PrimaryPermit> {
+    pub(super) fn permit_of(&self, cluster_id: u64, epoch: u64) -> Option<PrimaryLease> {
         self.permit.filter(|permit| (permit.cluster_id, permit.epoch) == (cluster_id, epoch))
     }
 

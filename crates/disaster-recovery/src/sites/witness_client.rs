@@ -3,14 +3,14 @@
 use std::{
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
 };
 
 use bytes::Bytes;
 use mainstay_client::{
-    CallError, Client, ClientOptions, Credentials, Endpoint, PageRequest, PutRequest, TxnRequest,
+    CallError, Client, ClientOptions, Credentials, PageRequest, PutRequest, TxnRequest,
 };
 use mainstay_consensus::Consensus;
 use mainstay_kv::{Compare, Delete, KeyRange, KeyValue, Operand, Operation, Put, Relation, Txn};
@@ -18,7 +18,7 @@ use mainstay_world::{Net, whole_ms, with_causes};
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::witness::{
-    PrimaryPermit, PrimaryPermitChange, SiteReport, Witness, WitnessError, WitnessFuture,
+    PrimaryLease, PrimaryLeaseChange, SiteReport, Witness, WitnessError, WitnessFuture,
     WitnessState,
 };
 
@@ -33,20 +33,20 @@ const REVISIONS_KEPT: u64 = 10_000;
 const KEYS_MAX: u32 = 3_000;
 
 /// Calls a witness cluster.
-pub struct WitnessClient {
+pub(super) struct WitnessClient {
+    endpoints: Vec<String>,
     client: Client,
     consensus: Consensus,
-    /// Whether the witness is known to be independent of this site.
-    is_checked: AtomicBool,
+    /// The cluster that was read last, and is known to be independent of this site.
+    cluster_id: AtomicU64,
     compacted: AtomicU64,
 }
 
 impl WitnessClient {
     /// A client of the witness at `endpoints`, for the node of `consensus`.
-    #[must_use]
-    pub fn new(
+    pub(super) fn new(
         net: Arc<dyn Net>,
-        endpoints: Vec<Endpoint>,
+        endpoints: &[String],
         credentials: Option<Credentials>,
         consensus: Consensus,
     ) -> Self {
@@ -56,10 +56,27 @@ impl WitnessClient {
             sessions: false,
             timeout: CALL_MAX,
             attempt_timeout: ATTEMPT_MAX,
-            ..ClientOptions::new(endpoints)
+            // The rules hold only URLs that were parsed before.
+            ..ClientOptions::new(endpoints.iter().filter_map(|url| url.parse().ok()).collect())
         };
         let client = Client::new(net, options).with_credentials(credentials);
-        Self { client, consensus, is_checked: AtomicBool::new(false), compacted: AtomicU64::new(0) }
+        let (cluster_id, compacted) = (AtomicU64::new(0), AtomicU64::new(0));
+        Self { endpoints: endpoints.to_vec(), client, consensus, cluster_id, compacted }
+    }
+
+    pub(super) fn endpoints(&self) -> &[String] {
+        &self.endpoints
+    }
+
+    /// The cluster that responds.
+    pub(super) async fn responder(&self) -> Result<u64, WitnessError> {
+        Ok(self.client.sites_of_voters().await.map_err(witness_error)?.header.cluster_id)
+    }
+
+    /// Refuses the response of another cluster than the one whose state led to the call.
+    fn check_responder(&self, cluster_id: u64) -> Result<(), WitnessError> {
+        let is_same = cluster_id == self.cluster_id.load(Relaxed);
+        is_same.then_some(()).ok_or_else(|| WitnessError("another cluster responded".to_owned()))
     }
 
     /// Refuses a witness that would be lost together with a site.
@@ -75,7 +92,8 @@ impl WitnessClient {
         } else if 2 * inside >= voters {
             format!("{inside} of its {voters} voters are in the site {own}")
         } else {
-            self.is_checked.store(true, Relaxed);
+            self.cluster_id.store(witness.header.cluster_id, Relaxed);
+            self.compacted.store(0, Relaxed);
             return Ok(());
         };
         Err(WitnessError(format!(
@@ -105,12 +123,14 @@ impl WitnessClient {
 impl Witness for WitnessClient {
     fn read(&self, home: u64) -> WitnessFuture<'_, WitnessState> {
         Box::pin(async move {
-            if !self.is_checked.load(Relaxed) {
-                self.check().await?;
-            }
             let page = PageRequest { prefix: key(home, "").into(), ..PageRequest::default() };
-            let pairs = self.client.page(&page).await.map_err(witness_error)?.value.pairs;
-            state_of(home, &pairs)
+            let page = self.client.page(&page).await.map_err(witness_error)?;
+            let cluster_id = page.header.cluster_id;
+            if self.check_responder(cluster_id).is_err() {
+                self.check().await?;
+                self.check_responder(cluster_id)?;
+            }
+            Ok(WitnessState { cluster_id, ..state_of(home, &page.value.pairs)? })
         })
     }
 
@@ -118,7 +138,13 @@ impl Witness for WitnessClient {
         Box::pin(async move {
             let limit = Some(KEYS_MAX);
             let page = PageRequest { prefix: PREFIX.into(), limit, ..PageRequest::default() };
-            let pairs = self.client.page(&page).await.map_err(witness_error)?.value.pairs;
+            let page = self.client.page(&page).await.map_err(witness_error)?.value;
+            if page.count > u64::from(KEYS_MAX) {
+                return Err(WitnessError(format!(
+                    "it has more than {KEYS_MAX} keys below {PREFIX}"
+                )));
+            }
+            let pairs = page.pairs;
             let home = |pair: &KeyValue| {
                 let key = std::str::from_utf8(&pair.key).ok()?;
                 key.strip_prefix(PREFIX)?.strip_suffix("/primary")?.parse().ok()
@@ -134,7 +160,7 @@ impl Witness for WitnessClient {
         home: u64,
         version: u64,
         report: SiteReport,
-        permit: PrimaryPermitChange,
+        permit: PrimaryLeaseChange,
     ) -> WitnessFuture<'_, bool> {
         Box::pin(async move {
             let put = |name, value, lease| {
@@ -148,16 +174,16 @@ impl Witness for WitnessClient {
             };
             let mut success = vec![put("primary", to_json(&report), 0)];
             match permit {
-                PrimaryPermitChange::Keep => {}
-                PrimaryPermitChange::Take(ttl) => {
+                PrimaryLeaseChange::Keep => {}
+                PrimaryLeaseChange::Take(ttl) => {
                     let (SiteReport { cluster_id, epoch, .. }, ttl_ms) = (&report, whole_ms(ttl));
                     let lease =
                         self.client.lease_grant(ttl_ms, 0).await.map_err(witness_error)?.value.id;
                     let permit =
-                        PrimaryPermit { cluster_id: *cluster_id, epoch: *epoch, lease, ttl_ms };
+                        PrimaryLease { cluster_id: *cluster_id, epoch: *epoch, lease, ttl_ms };
                     success.push(put("permit", to_json(&permit), lease));
                 }
-                PrimaryPermitChange::Release => {
+                PrimaryLeaseChange::Release => {
                     let range = KeyRange::key(key(home, "permit").into());
                     success.push(Operation::Delete(Delete { range, want_previous: false }));
                 }
@@ -168,8 +194,9 @@ impl Witness for WitnessClient {
                 operand: Operand::ModRevision(version.cast_signed()),
             };
             let txn = Txn { compares: vec![unchanged], success, failure: Vec::new() };
-            let response =
-                self.client.txn(TxnRequest::new(txn)).await.map_err(witness_error)?.value;
+            let response = self.client.txn(TxnRequest::new(txn)).await.map_err(witness_error)?;
+            self.check_responder(response.header.cluster_id)?;
+            let response = response.value;
             // Errors are ignored: another leader may have compacted, or the user may lack the
             // permission.
             let _optional = self.compact(response.revision).await;
@@ -187,7 +214,7 @@ impl Witness for WitnessClient {
     fn renew(&self, lease: u64) -> WitnessFuture<'_, bool> {
         Box::pin(async move {
             match self.client.lease_keep_alive(lease).await {
-                Ok(_renewed) => Ok(true),
+                Ok(renewed) => self.check_responder(renewed.header.cluster_id).map(|()| true),
                 Err(error) if error.code() == Some("lease_not_found") => Ok(false),
                 Err(error) => Err(witness_error(error)),
             }
@@ -207,6 +234,7 @@ fn state_of(home: u64, pairs: &[KeyValue]) -> Result<WitnessState, WitnessError>
         pairs.iter().find(|pair| pair.key == key)
     };
     Ok(WitnessState {
+        cluster_id: 0,
         permit: find("permit").map(parse).transpose()?,
         primary: find("primary").map(parse).transpose()?,
         version: find("primary").map_or(0, |pair| pair.mod_revision),
@@ -243,7 +271,7 @@ mod tests {
         let report: SiteReport = serde_json::from_str(report).expect("is a report");
         assert_eq!((report.loss_ms_max, report.store, report.yields), (Some(0), None, false));
         let permit = serde_json::from_str(r#"{"cluster_id":7,"epoch":1,"lease":9}"#);
-        let permit: PrimaryPermit = permit.expect("is a permit");
+        let permit: PrimaryLease = permit.expect("is a permit");
         assert_eq!(permit.ttl_ms, whole_ms(PERMIT_TTL_DEFAULT));
     }
 }

@@ -7,7 +7,7 @@ use mainstay_disaster_recovery::{
 };
 use mainstay_world::{MemoryObjectStore, ObjectStore as _, with_causes};
 
-use crate::{CLUSTER, Recorded, small};
+use crate::{CLUSTER, Recorded, pairs, small};
 
 fn keys(lines: &[&str]) -> EncryptionKeys {
     EncryptionKeys::parse(&lines.join("\n")).expect("has a key")
@@ -65,5 +65,36 @@ async fn a_missing_key_ends_a_restore_instead_of_making_it_end_early() {
         let restored =
             restore(&archive, RestoreTarget::Newest, &|_| {}).await.expect("has the key");
         assert_eq!(restored.store.hash(), recorded.store.hash());
+    }
+}
+
+#[tokio::test]
+async fn the_points_of_an_older_key_are_restored_without_the_newest_key() {
+    let (old, new) = (EncryptionKeys::generate_line(), EncryptionKeys::generate_line());
+    let mut recorded = small().await;
+    encrypt(&recorded, &old, |_name| true).await;
+    let (older, states) = (recorded.objects.names(), recorded.states.clone());
+    for count in 0..150 {
+        recorded.time_ms += 10;
+        recorded.put("later", "");
+        recorded.cut().await;
+        if count % 50 == 0 {
+            recorded.base().await;
+        }
+    }
+    encrypt(&recorded, &new, |name| !older.iter().any(|old| old == name)).await;
+    let archive = opened(&recorded, keys(&[&old]));
+    for (revision, wall_ms, wanted) in &states[1..] {
+        for target in [RestoreTarget::Revision(*revision), RestoreTarget::Time(*wall_ms)] {
+            let restored = restore(&archive, target, &|_| {}).await.expect("has its key");
+            assert_eq!(&pairs(&restored.store), wanted, "{target}");
+        }
+    }
+    let id = keys(&[&new]).names().remove(0);
+    for target in
+        [RestoreTarget::Newest, RestoreTarget::Revision(14), RestoreTarget::Time(1_001_135)]
+    {
+        let refusal = with_causes(&restore(&archive, target, &|_| {}).await.expect_err("is later"));
+        assert!(refusal.contains(&id) && refusal.contains("is revision 13 of"), "{refusal}");
     }
 }

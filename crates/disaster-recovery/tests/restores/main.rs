@@ -2,6 +2,7 @@
 
 mod cold_values;
 mod encrypted;
+mod role_changes;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -28,7 +29,10 @@ const WAIT: Duration = Duration::from_secs(1);
 /// A cluster that archives what it does.
 struct Recorded {
     objects: Arc<MemoryObjectStore>,
+    /// The first chain.
     archive: Archive,
+    /// The writer of the present chain.
+    written_by: Identity,
     store: Store,
     time_ms: u64,
     last: LogPosition,
@@ -55,6 +59,7 @@ impl Recorded {
         let mut recorded = Self {
             objects,
             archive: archive.without_retries(),
+            written_by: WRITTEN_BY,
             time_ms: 1_000,
             last,
             cut,
@@ -68,14 +73,18 @@ impl Recorded {
         recorded
     }
 
-    fn write(&mut self, command: Command) {
-        let envelope = Envelope {
+    fn envelope(&self, command: Command) -> Envelope {
+        Envelope {
             format: ENVELOPE_FORMAT,
-            epoch: WRITTEN_BY.epoch,
+            epoch: self.written_by.epoch,
             stamp: ClockStamp { term: TERM, time_ms: self.time_ms },
             wall_ms: 1_000_000 + self.time_ms,
             proposal: Proposal::unattributed(command),
-        };
+        }
+    }
+
+    fn write(&mut self, command: Command) {
+        let envelope = self.envelope(command);
         let payload = envelope.to_bytes().expect("encodes");
         self.last = LogPosition { index: self.last.index + 1, term: TERM };
         self.entries.push(LogEntry { index: self.last.index, term: TERM, payload });
@@ -92,25 +101,27 @@ impl Recorded {
         if self.entries.is_empty() {
             return;
         }
+        let content = SegmentContent::Entries(std::mem::take(&mut self.entries));
+        self.add_segment(point(&self.store, self.last), content).await;
+    }
+
+    async fn add_segment(&mut self, to: RestorePoint, content: SegmentContent) {
         self.segments += 1;
-        let to = point(&self.store, self.last);
-        let segment = Segment {
-            written_by: WRITTEN_BY,
-            number: self.segments,
-            previous: self.previous,
-            unbroken_since: 1,
-            from: self.cut,
-            to,
-            content: SegmentContent::Entries(std::mem::take(&mut self.entries)),
-        };
-        let written =
-            self.archive.create_segment(segment.clone().into(), WAIT).await.expect("is written");
+        let Self { written_by, segments: number, previous, cut: from, .. } = *self;
+        let segment =
+            Segment { written_by, number, previous, unbroken_since: 1, from, to, content };
+        let chain = Archive::new(Arc::clone(&self.objects) as _, written_by.cluster_id);
+        let written = chain.create_segment(segment.into(), WAIT).await.expect("is written");
         self.previous = written.expect("the number is free");
         self.cut = to;
     }
 
     /// Uploads a base.
     async fn base(&mut self) {
+        self.base_in(&format!("{:016x}", self.written_by.cluster_id)).await;
+    }
+
+    async fn base_in(&mut self, directory: &str) {
         let at = point(&self.store, self.last);
         let name = BaseSnapshotName { index: at.position.index, wall_ms: at.wall_ms, upload: 0 };
         let mut walk = self.store.snapshot_begin();
@@ -119,15 +130,15 @@ impl Recorded {
         while let Some(first) = self.store.snapshot_next(&mut walk, 500) {
             let second = self.store.snapshot_next(&mut walk, 500);
             let object = part([Some(first), second]);
-            let location = format!("{CLUSTER:016x}/parts/{name}/{:06}", parts.len());
+            let location = format!("{directory}/parts/{name}/{:06}", parts.len());
             self.objects.create(&location, object.clone()).await.expect("is new");
             let bytes = u32::try_from(object.len()).expect("is small");
             parts.push(BaseSnapshotPart { bytes, digest: Digest::of(&object) });
         }
         self.store.snapshot_end(walk);
         let next_segment = self.segments + 1;
-        let base = BaseSnapshot { written_by: WRITTEN_BY, name, at, next_segment, parts };
-        let location = format!("{CLUSTER:016x}/bases/{name}");
+        let base = BaseSnapshot { written_by: self.written_by, name, at, next_segment, parts };
+        let location = format!("{directory}/bases/{name}");
         self.objects.create(&location, base.to_bytes()).await.expect("is new");
     }
 
@@ -383,6 +394,16 @@ async fn a_verification_notices_that_the_segments_after_the_newest_base_have_exp
         let found = verify(&recorded.archive, &|_progress| {}).await.expect("is listed");
         assert_eq!(found.problems.len(), problems, "{found:?}");
     }
+}
+
+#[tokio::test]
+async fn a_verification_notices_that_all_segments_around_the_newest_base_are_gone() {
+    let recorded = small().await;
+    for number in 1..=4 {
+        recorded.spoil(&segment_name(number), Vec::clear).await;
+    }
+    let found = verify(&recorded.archive, &|_progress| {}).await.expect("is listed");
+    assert!(found.problems.concat().contains("cannot show where it ended"), "{found:?}");
 }
 
 /// Whether every revision of the old cluster reads as compacted in the new one.

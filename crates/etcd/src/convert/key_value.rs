@@ -1,10 +1,8 @@
 //! Conversion of key-value pairs and events to etcd's messages.
 
-use mainstay_etcd_protocol::mvccpb;
+use mainstay_etcd_protocol::{convert::signed, mvccpb};
 use mainstay_kv::{Event, EventKind, KeyValue};
 use prost::encoding::encoded_len_varint;
-
-use crate::convert::signed;
 
 /// Converts a pair.
 pub(crate) fn pair(pair: KeyValue) -> mvccpb::KeyValue {

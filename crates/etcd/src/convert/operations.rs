@@ -1,16 +1,14 @@
 //! Converts reads, puts and deletes, which stand alone or in a transaction.
 
 use bytes::Bytes;
-use mainstay_etcd_protocol::etcdserverpb::{
-    DeleteRangeRequest, PutRequest, RangeRequest, RangeResponse, range_request,
+use mainstay_etcd_protocol::{
+    convert::{key_range::key_range, signed},
+    etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, RangeResponse, range_request},
 };
 use mainstay_kv::{Delete, Put, RangeOutcome, RangeQuery, SortOrder, SortTarget};
 use tonic::Status;
 
-use crate::{
-    convert::{key_range::key_range, key_value::pairs, signed},
-    error,
-};
+use crate::{convert::key_value::pairs, error};
 
 /// Converts a range request.
 ///

@@ -3,22 +3,23 @@
 //! As in etcd, the header of a nested response has only a revision: for a write that of the
 //! transaction, for a read the one that it reads.
 
-use mainstay_etcd_protocol::etcdserverpb::{
-    self as proto, DeleteRangeResponse, PutResponse, RangeResponse, RequestOp, ResponseHeader,
-    ResponseOp, TxnRequest, TxnResponse,
-    compare::{self, TargetUnion},
-    request_op::Request,
-    response_op::Response,
+use mainstay_etcd_protocol::{
+    convert::{key_range::key_range, signed},
+    etcdserverpb::{
+        self as proto, DeleteRangeResponse, PutResponse, RangeResponse, RequestOp, ResponseHeader,
+        ResponseOp, TxnRequest, TxnResponse,
+        compare::{self, TargetUnion},
+        request_op::Request,
+        response_op::Response,
+    },
 };
 use mainstay_kv::{Compare, Operand, Operation, OperationOutcome, Relation, Txn, TxnOutcome};
 use tonic::Status;
 
 use crate::{
     convert::{
-        key_range::key_range,
         key_value::{pair, pairs},
         operations::{delete_command, put_command, range_query, range_response},
-        signed,
     },
     error,
 };

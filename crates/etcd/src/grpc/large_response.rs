@@ -11,8 +11,11 @@ use futures_util::{StreamExt as _, stream};
 use http::{HeaderMap, HeaderValue};
 use http_body::Frame;
 use http_body_util::StreamBody;
-use mainstay_etcd_protocol::etcdserverpb::{
-    DeleteRangeResponse, RangeResponse, ResponseHeader, TxnResponse, response_op::Response,
+use mainstay_etcd_protocol::{
+    convert::signed,
+    etcdserverpb::{
+        DeleteRangeResponse, RangeResponse, ResponseHeader, TxnResponse, response_op::Response,
+    },
 };
 use mainstay_kv::KeyValue;
 use mainstay_service::ChunkedRange;
@@ -23,10 +26,7 @@ use prost::{
 use tonic::{Status, body::Body};
 
 use crate::{
-    convert::{
-        key_value::{encoded_len, pair},
-        signed,
-    },
+    convert::key_value::{encoded_len, pair},
     error,
     grpc::frames::HEAD_BYTES,
 };

@@ -7,6 +7,7 @@ use base64::{Engine as _, prelude::BASE64_STANDARD};
 use bytes::Bytes;
 use mainstay_etcd_protocol::{
     authpb::{self, permission::Type},
+    convert::permission::{copied_range, permission_of, stored_permission},
     etcdserverpb::{
         AuthDisableRequest, AuthDisableResponse, AuthEnableRequest, AuthEnableResponse,
         AuthRoleAddRequest, AuthRoleAddResponse, AuthRoleDeleteRequest, AuthRoleDeleteResponse,
@@ -28,11 +29,7 @@ use mainstay_kv::{
 use mainstay_service::{Access, RequestContext};
 use tonic::{Code, Status};
 
-use crate::{
-    convert::permission::{copied_range, permission_of, stored_permission},
-    error,
-    state::ApiState,
-};
+use crate::{error, state::ApiState};
 
 /// The length of a bcrypt hash as text.
 const BCRYPT_LEN: usize = 60;

@@ -4,70 +4,72 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::stream;
-use mainstay_etcd_protocol::v3electionpb::{
-    CampaignRequest, CampaignResponse, LeaderKey, LeaderRequest, LeaderResponse, ProclaimRequest,
-    ProclaimResponse, ResignRequest, ResignResponse,
+use mainstay_etcd_protocol::{
+    convert::signed,
+    v3electionpb::{
+        CampaignRequest, CampaignResponse, LeaderKey, LeaderRequest, LeaderResponse,
+        ProclaimRequest, ProclaimResponse, ResignRequest, ResignResponse,
+    },
 };
-use mainstay_kv::{EventKind, KeyRange, KeyValue};
-use mainstay_service::{RequestContext, Watch, WatchMessage};
+use mainstay_kv::{
+    Compare, Delete, EventKind, KeyRange, KeyValue, Operand, Operation, Put, RangeQuery, Relation,
+    SortOrder, SortTarget, Txn, lock_key,
+};
+use mainstay_service::{
+    Consistency, LockGrant, RequestContext, TxnResult, Watch, WatchMessage, WatchRequest,
+};
 use tonic::Status;
 
 use crate::{
-    convert::{key_range::prefix, key_value::pair, signed},
-    grpc::shutdown::{ResponseStream, until_damaged, until_stopped},
-    services::wait_queue::{WaitQueueClient, watch_end_status},
+    alarms::StoreSizeEffect,
+    convert::key_value::pair,
+    error,
+    grpc::{
+        context::with_new_deadline,
+        shutdown::{ResponseStream, until_damaged, until_stopped},
+    },
+    services::lock::acquire,
     state::ApiState,
 };
 
 pub(crate) async fn campaign(
-    api: &Arc<ApiState>,
+    api: &ApiState,
     context: &RequestContext,
     request: CampaignRequest,
 ) -> Result<CampaignResponse, Status> {
     let CampaignRequest { name, lease, value } = request;
-    let client = WaitQueueClient::new(api, context);
-    let entry = client.enqueue(&name, lease, value.clone()).await?;
-    // As in etcd, the header is that of the first write, not of the later ones.
-    let header = Some(entry.header);
-    if entry.value_before.as_ref().is_some_and(|before| *before != value) {
-        let (key, revision) = (entry.key.clone(), entry.revision);
-        if client.write(key, revision, entry.lease, value).await?.is_none() {
-            return Err(not_leader());
-        }
-    }
-    let leader = LeaderKey {
-        name,
-        key: entry.key.clone(),
-        rev: signed(entry.revision),
-        lease: signed(entry.lease),
-    };
-    client.wait_until_first(entry).await?;
+    let value = Some(Bytes::copy_from_slice(&value));
+    let LockGrant { key, token, lease, joined_revision, .. } =
+        acquire(api, context, name.clone(), lease, value).await?;
+    // As in etcd, the header is that of joining, which for a repetition precedes its write.
+    let header = Some(api.header_at(token.max(joined_revision - 1)));
+    let leader = LeaderKey { name, key, rev: signed(token), lease: signed(lease) };
     Ok(CampaignResponse { header, leader: Some(leader) })
 }
 
 pub(crate) async fn proclaim(
-    api: &Arc<ApiState>,
+    api: &ApiState,
     context: &RequestContext,
     request: ProclaimRequest,
 ) -> Result<ProclaimResponse, Status> {
     let ProclaimRequest { leader, value } = request;
-    let LeaderKey { key, rev, lease, .. } = leader.ok_or_else(leader_key_missing)?;
-    let lease = lease.cast_unsigned();
-    let written =
-        WaitQueueClient::new(api, context).write(key, rev.cast_unsigned(), lease, value).await?;
-    match written {
-        Some(header) => Ok(ProclaimResponse { header: Some(header) }),
-        None => Err(not_leader()),
+    let leader = leader.ok_or_else(leader_key_missing)?;
+    api.may_write(context, StoreSizeEffect::Grows).await?;
+    let (value, lease) = (Some(Bytes::copy_from_slice(&value)), Some(leader.lease.cast_unsigned()));
+    let put = Put { key: leader.key.clone(), value, lease, want_previous: false };
+    let result = run_as(api, context, leader, Operation::Put(put)).await?;
+    if !result.outcome.succeeded {
+        return Err(Status::unknown("election: not leader"));
     }
+    Ok(ProclaimResponse { header: Some(api.header_at(result.revision)) })
 }
 
 pub(crate) async fn leader(
-    api: &Arc<ApiState>,
+    api: &ApiState,
     context: &RequestContext,
     request: LeaderRequest,
 ) -> Result<LeaderResponse, Status> {
-    let LeaderRequest { name } = request;
-    match WaitQueueClient::new(api, context).first(&name).await? {
+    match first_key(api, context, &request.name).await? {
         (Some(leader), revision) => Ok(response(api, leader, revision)),
         (None, _) => Err(Status::unknown("election: no leader")),
     }
@@ -79,8 +81,7 @@ pub(crate) fn observe(
     request: LeaderRequest,
 ) -> Result<ResponseStream<LeaderResponse>, Status> {
     let LeaderRequest { name } = request;
-    let observer =
-        ElectionObserver { client: WaitQueueClient::new(api, &context), name, leader: None };
+    let observer = ElectionObserver { api: Arc::clone(api), context, name, leader: None };
     let leaders = stream::try_unfold(observer, |mut observer| async move {
         Ok::<_, Status>(Some((observer.next().await?, observer)))
     });
@@ -88,19 +89,51 @@ pub(crate) fn observe(
 }
 
 pub(crate) async fn resign(
-    api: &Arc<ApiState>,
+    api: &ApiState,
     context: &RequestContext,
     request: ResignRequest,
 ) -> Result<ResignResponse, Status> {
-    let ResignRequest { leader } = request;
-    let LeaderKey { key, rev, .. } = leader.ok_or_else(leader_key_missing)?;
-    let header = WaitQueueClient::new(api, context).dequeue(key, rev.cast_unsigned()).await?;
-    Ok(ResignResponse { header: Some(header) })
+    let leader = request.leader.ok_or_else(leader_key_missing)?;
+    let delete = Delete { range: KeyRange::key(leader.key.clone()), want_previous: false };
+    let result = run_as(api, context, leader, Operation::Delete(delete)).await?;
+    Ok(ResignResponse { header: Some(api.header_at(result.revision)) })
+}
+
+/// Runs `operation` if the key of `leader` still is the one that it was given.
+async fn run_as(
+    api: &ApiState,
+    context: &RequestContext,
+    leader: LeaderKey,
+    operation: Operation,
+) -> Result<TxnResult, Status> {
+    let (range, operand) = (KeyRange::key(leader.key), Operand::CreateRevision(leader.rev));
+    let compares = vec![Compare { range, relation: Relation::Equal, operand }];
+    let txn = Txn { compares, success: vec![operation], failure: Vec::new() };
+    api.service.txn(context, Consistency::Linearizable, txn).await.map_err(error::from_service)
+}
+
+/// The oldest key below `name`, which etcd calls the leader even if it has no lease, and the
+/// store's revision.
+async fn first_key(
+    api: &ApiState,
+    context: &RequestContext,
+    name: &[u8],
+) -> Result<(Option<KeyValue>, u64), Status> {
+    let query = RangeQuery {
+        limit: 1,
+        order: SortOrder::Ascend,
+        target: SortTarget::CreateRevision,
+        ..RangeQuery::new(KeyRange::prefix(lock_key::prefix(name)))
+    };
+    let read = api.service.range(context, Consistency::Linearizable, &query).await;
+    let mut read = read.map_err(error::from_service)?;
+    Ok((read.value.pairs.pop(), read.revision))
 }
 
 /// Observes the leaders of an election.
 struct ElectionObserver {
-    client: WaitQueueClient,
+    api: Arc<ApiState>,
+    context: RequestContext,
     name: Bytes,
     /// The watch of the present leader's key.
     leader: Option<Watch>,
@@ -111,11 +144,12 @@ impl ElectionObserver {
     async fn next(&mut self) -> Result<LeaderResponse, Status> {
         loop {
             let Some(watch) = &mut self.leader else {
-                let (leader, revision) = self.client.first(&self.name).await?;
+                let context = with_new_deadline(&self.context);
+                let (leader, revision) = first_key(&self.api, &context, &self.name).await?;
                 if let Some(leader) = leader {
                     let key = KeyRange::key(leader.key.clone());
-                    self.leader = Some(self.client.watch(key, revision + 1)?);
-                    return Ok(response(&self.client.api, leader, revision));
+                    self.leader = Some(self.watch(key, revision + 1)?);
+                    return Ok(response(&self.api, leader, revision));
                 }
                 self.wait_for_a_candidate(revision + 1).await?;
                 continue;
@@ -125,22 +159,35 @@ impl ElectionObserver {
                     let revision = changes.revision();
                     let Some(event) = changes.events().last() else { continue };
                     if event.kind == EventKind::Put {
-                        return Ok(response(&self.client.api, event.pair.clone(), revision));
+                        return Ok(response(&self.api, event.pair.clone(), revision));
                     }
                     self.leader = None;
                 }
                 Some(WatchMessage::Progress { .. }) => {}
                 Some(WatchMessage::Compacted { .. }) => self.leader = None,
-                ended => return Err(watch_end_status(ended.as_ref())),
+                Some(WatchMessage::Cancelled { .. }) | None => return Err(error::server_stopped()),
             }
         }
     }
 
+    fn watch(&self, range: KeyRange, from_revision: u64) -> Result<Watch, Status> {
+        let request = WatchRequest {
+            range,
+            from_revision,
+            previous: false,
+            no_put: false,
+            no_delete: false,
+            progress_interval: None,
+            catch_up_when_slow: true,
+        };
+        self.api.service.watch(&self.context, request).map_err(error::from_service)
+    }
+
     async fn wait_for_a_candidate(&mut self, from_revision: u64) -> Result<(), Status> {
-        let range = prefix(&[&self.name[..], b"/"].concat());
-        let mut watch = self.client.watch(range, from_revision)?;
+        let range = KeyRange::prefix(lock_key::prefix(&self.name));
+        let mut watch = self.watch(range, from_revision)?;
         match watch.next().await {
-            Some(WatchMessage::Cancelled { .. }) | None => Err(watch_end_status(None)),
+            Some(WatchMessage::Cancelled { .. }) | None => Err(error::server_stopped()),
             // The caller reads the queue again.
             Some(_) => Ok(()),
         }
@@ -153,8 +200,4 @@ fn response(api: &ApiState, leader: KeyValue, revision: u64) -> LeaderResponse {
 
 fn leader_key_missing() -> Status {
     Status::unknown("\"leader\" field must be provided")
-}
-
-fn not_leader() -> Status {
-    Status::unknown("election: not leader")
 }

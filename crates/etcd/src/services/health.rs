@@ -9,7 +9,7 @@
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use futures_util::stream;
-use mainstay_consensus::{Damage, ReadOnlyReason, Role};
+use mainstay_diagnosis::{FactKind, NodeHealth};
 use mainstay_etcd_protocol::{
     health::{
         HealthCheckRequest, HealthCheckResponse, HealthListRequest, HealthListResponse,
@@ -20,10 +20,7 @@ use mainstay_etcd_protocol::{
 use mainstay_service::RequestContext;
 use tonic::Status;
 
-use crate::{
-    grpc::shutdown::ResponseStream,
-    state::{ApiState, leader},
-};
+use crate::{grpc::shutdown::ResponseStream, state::ApiState};
 
 /// The interval at which watches check for a change.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -47,7 +44,7 @@ pub(crate) async fn check(
     _context: &RequestContext,
     request: HealthCheckRequest,
 ) -> Result<HealthCheckResponse, Status> {
-    match NodeHealth::of_node(api).of(&request.service) {
+    match status_of(&NodeHealth::of(api.facts()), &request.service) {
         ServingStatus::ServiceUnknown => Err(Status::not_found("unknown service")),
         known => Ok(response(known)),
     }
@@ -58,11 +55,11 @@ pub(crate) async fn list(
     _context: &RequestContext,
     _request: HealthListRequest,
 ) -> Result<HealthListResponse, Status> {
-    let serving = NodeHealth::of_node(api);
+    let health = NodeHealth::of(api.facts());
     let names = METHODS.iter().map(|method| method.service().to_owned());
     let statuses: HashMap<_, _> = names
         .chain([NODE.to_owned()])
-        .map(|name| (serving.of(&name), name))
+        .map(|name| (status_of(&health, &name), name))
         .filter(|(status, _name)| *status != ServingStatus::ServiceUnknown)
         .map(|(status, name)| (name, response(status)))
         .collect();
@@ -80,7 +77,7 @@ pub(crate) fn watch(
     let responses =
         stream::unfold(watching, |(api, service, mut stopping, last_sent)| async move {
             loop {
-                let status = NodeHealth::of_node(&api).of(&service);
+                let status = status_of(&NodeHealth::of(api.facts()), &service);
                 if last_sent != Some(status) {
                     return Some((Ok(response(status)), (api, service, stopping, Some(status))));
                 }
@@ -95,42 +92,17 @@ pub(crate) fn watch(
     Ok(Box::pin(responses))
 }
 
-/// What this node can serve.
-#[derive(Debug, Clone, Copy)]
-struct NodeHealth {
-    /// Calls that need no leader.
-    node: bool,
-    /// Calls that need a leader and a sound store.
-    leader: bool,
-    /// Why writes are refused.
-    read_only: Option<ReadOnlyReason>,
-}
-
-impl NodeHealth {
-    fn of_node(api: &ApiState) -> Self {
-        let status = api.service.public_status();
-        let is_member = status.role != Role::Outsider && status.cluster_id != 0;
-        // An etcd exits when its disk fails.
-        let has_failed = api.service.storage_failure().is_some();
-        let node = is_member && !has_failed && !api.is_stopping();
-        Self {
-            node,
-            leader: leader(&status).is_some()
-                && !api.service.damage().iter().any(Damage::affects_store),
-            read_only: api.service.write_mode().reason(),
-        }
-    }
-
-    fn of(self, service: &str) -> ServingStatus {
-        let serves = match service {
-            NODE | MAINTENANCE => self.node,
-            LOCK | ELECTION if self.read_only.is_some() => false,
-            KV | LEASE if self.read_only == Some(ReadOnlyReason::DisasterRecovery) => false,
-            _ if is_known(service) => self.node && self.leader,
-            _ => return ServingStatus::ServiceUnknown,
-        };
-        if serves { ServingStatus::Serving } else { ServingStatus::NotServing }
-    }
+fn status_of(health: &NodeHealth, service: &str) -> ServingStatus {
+    // An etcd exits when its disk fails.
+    let ends = [FactKind::NotMember, FactKind::StorageFailed, FactKind::Stopping];
+    let serves = match service {
+        NODE | MAINTENANCE => !ends.into_iter().any(|kind| health.has(kind)),
+        LOCK | ELECTION => health.takes_writes(),
+        KV | LEASE => health.is_ready() && !health.has(FactKind::SiteClosed),
+        _ if is_known(service) => health.is_ready(),
+        _ => return ServingStatus::ServiceUnknown,
+    };
+    if serves { ServingStatus::Serving } else { ServingStatus::NotServing }
 }
 
 /// Whether this API has the service, apart from the health service itself.
@@ -147,32 +119,36 @@ mod tests {
     use super::*;
     use ServingStatus::{NotServing, ServiceUnknown, Serving as Serves};
 
+    fn health(fact: Option<FactKind>) -> NodeHealth {
+        NodeHealth::of(fact.into_iter().map(|kind| kind.fact("")).collect())
+    }
+
     #[test]
     fn a_read_only_node_serves_the_services_that_are_useful_without_writes() {
         let all = [NODE, "etcdserverpb.Watch", KV, LEASE, LOCK, ELECTION];
         for (read_only, expected) in [
             (None, &all[..]),
-            (Some(ReadOnlyReason::Quota), &all[..4]),
-            (Some(ReadOnlyReason::DisasterRecovery), &all[..2]),
+            (Some(FactKind::Quota), &all[..4]),
+            (Some(FactKind::SiteClosed), &all[..2]),
         ] {
-            let serving = NodeHealth { node: true, leader: true, read_only };
+            let serving = health(read_only);
             let served: Vec<_> =
-                all.into_iter().filter(|name| serving.of(name) == Serves).collect();
+                all.into_iter().filter(|name| status_of(&serving, name) == Serves).collect();
             assert_eq!(served, expected);
         }
     }
 
     #[test]
     fn a_node_without_a_leader_serves_the_services_that_need_no_leader() {
-        for (node, leader, expected) in [
-            (true, true, [Serves, Serves, Serves]),
-            (true, false, [Serves, Serves, NotServing]),
-            (false, true, [NotServing, NotServing, NotServing]),
+        for (fact, expected) in [
+            (None, [Serves, Serves, Serves]),
+            (Some(FactKind::NoLeader), [Serves, Serves, NotServing]),
+            (Some(FactKind::Stopping), [NotServing, NotServing, NotServing]),
         ] {
-            let serving = NodeHealth { node, leader, read_only: None };
-            assert_eq!([NODE, MAINTENANCE, KV].map(|name| serving.of(name)), expected);
+            let serving = health(fact);
+            assert_eq!([NODE, MAINTENANCE, KV].map(|name| status_of(&serving, name)), expected);
             for unknown in ["etcd", "KV", "grpc.health.v1.Health"] {
-                assert_eq!(serving.of(unknown), ServiceUnknown, "{unknown}");
+                assert_eq!(status_of(&serving, unknown), ServiceUnknown, "{unknown}");
             }
         }
     }

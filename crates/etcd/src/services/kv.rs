@@ -5,9 +5,12 @@
 
 pub(crate) mod range_stream;
 
-use mainstay_etcd_protocol::etcdserverpb::{
-    CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
-    PutResponse, RangeRequest, RangeResponse, TxnRequest, TxnResponse,
+use mainstay_etcd_protocol::{
+    convert::signed,
+    etcdserverpb::{
+        CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
+        PutResponse, RangeRequest, RangeResponse, TxnRequest, TxnResponse,
+    },
 };
 use mainstay_kv::{Delete, Operation, OperationOutcome, RangeEnd, RangeQuery, Refusal, Txn};
 use mainstay_service::{
@@ -21,7 +24,7 @@ use crate::{
     convert::{
         key_value::{pair, pairs},
         operations::{delete_command, put_command, range_query, range_response},
-        signed, txn,
+        txn,
     },
     error,
     grpc::{
@@ -182,6 +185,6 @@ pub(crate) const fn consistency(serializable: bool) -> Consistency {
 /// Refuses a write over etcd's limit, which applies to the encoded request. Reads are only limited
 /// by the size of a message.
 fn check_size(api: &ApiState, request: &impl Message) -> Result<(), Status> {
-    let limit = request_bytes_max(&api.service.settings());
+    let limit = request_bytes_max(&api.service.settings()).min(api.request_bytes_max);
     if request.encoded_len() > limit { Err(error::request_too_large()) } else { Ok(()) }
 }

@@ -6,18 +6,21 @@
 use std::sync::Arc;
 
 use futures_util::StreamExt as _;
-use mainstay_etcd_protocol::etcdserverpb::{
-    LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
-    LeaseLeasesRequest, LeaseLeasesResponse, LeaseRevokeRequest, LeaseRevokeResponse, LeaseStatus,
-    LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
+use mainstay_etcd_protocol::{
+    convert::{is_alarm, signed},
+    etcdserverpb::{
+        LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
+        LeaseLeasesRequest, LeaseLeasesResponse, LeaseRevokeRequest, LeaseRevokeResponse,
+        LeaseStatus, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
+    },
 };
 use mainstay_kv::Refusal;
 use mainstay_service::{Consistency, RequestContext, ServiceError};
+use mainstay_world::planted;
 use tonic::Status;
 
 use crate::{
-    alarms::{StoreSizeEffect, is_alarm},
-    convert::signed,
+    alarms::StoreSizeEffect,
     error,
     grpc::{
         RequestStream,
@@ -26,7 +29,6 @@ use crate::{
         message::OutgoingMessage,
         shutdown::{ResponseStream, until_stopped},
     },
-    sabotage,
     state::ApiState,
 };
 
@@ -136,7 +138,9 @@ async fn renew(
     let ttl = match kept {
         Ok(kept) => seconds_up(kept.outcome),
         Err(ServiceError::Refused(Refusal::LeaseNotFound { .. })) => {
-            sabotage::ttl_of_missing_lease(api.service.buggify(), 0)
+            let mut ttl = 0;
+            planted!(api.service.buggify(), RenewRevoked, ttl = 1);
+            ttl
         }
         Err(error) => return Err(error::from_service(error)),
     };

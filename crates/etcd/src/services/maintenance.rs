@@ -1,17 +1,20 @@
 //! The Maintenance service.
 //!
-//! `Defragment` succeeds without doing anything: the store is in memory and frees compacted
-//! versions by itself. `Downgrade` is always refused.
+//! `Defragment` frees the garbage in value files; the store frees compacted versions in memory by
+//! itself. `Downgrade` is always refused.
 
 mod key_hash;
 pub(crate) mod snapshot;
 
 use mainstay_consensus::{HandOverError, Role};
-use mainstay_etcd_protocol::etcdserverpb::{
-    AlarmMember, AlarmRequest, AlarmResponse, AlarmType, DefragmentRequest, DefragmentResponse,
-    DowngradeInfo, DowngradeRequest, DowngradeResponse, HashKvRequest, HashKvResponse, HashRequest,
-    HashResponse, MoveLeaderRequest, MoveLeaderResponse, StatusRequest, StatusResponse,
-    alarm_request::AlarmAction, downgrade_request::DowngradeAction,
+use mainstay_etcd_protocol::{
+    convert::signed,
+    etcdserverpb::{
+        AlarmMember, AlarmRequest, AlarmResponse, AlarmType, DefragmentRequest, DefragmentResponse,
+        DowngradeInfo, DowngradeRequest, DowngradeResponse, HashKvRequest, HashKvResponse,
+        HashRequest, HashResponse, MoveLeaderRequest, MoveLeaderResponse, StatusRequest,
+        StatusResponse, alarm_request::AlarmAction, downgrade_request::DowngradeAction,
+    },
 };
 use mainstay_kv::{LEASE_TTL_MS_MAX, Refusal};
 use mainstay_service::{Access, RequestContext, ServiceError};
@@ -20,7 +23,6 @@ use tonic::Status;
 use self::key_hash::key_hash;
 use crate::{
     alarms::{self, NO_MEMBER, lease_of},
-    convert::signed,
     error,
     state::{ApiState, leader},
     version::{ETCD_VERSION, STORAGE_VERSION},
@@ -35,7 +37,8 @@ pub(crate) async fn status(
     let status = authorized.consensus().status();
     let space = authorized.store(mainstay_kv::Store::space);
     // `etcdctl endpoint status` divides by the size.
-    let db_size = signed(space.bytes.max(1));
+    let in_use = space.bytes.max(1);
+    let db_size = signed(in_use + authorized.consensus().value_garbage_bytes());
     let mut errors = Vec::new();
     let leader = leader(&status);
     if leader.is_none() {
@@ -51,7 +54,7 @@ pub(crate) async fn status(
         raft_term: status.term,
         raft_applied_index: status.applied_index,
         errors,
-        db_size_in_use: db_size,
+        db_size_in_use: signed(in_use),
         is_learner: status.role == Role::Learner,
         storage_version: STORAGE_VERSION.to_owned(),
         db_size_quota: signed(space.quota_bytes),
@@ -109,7 +112,13 @@ pub(crate) async fn defragment(
     context: &RequestContext,
     _request: DefragmentRequest,
 ) -> Result<DefragmentResponse, Status> {
-    api.authorize(context, "defragment", Access::Administer).await?;
+    let authorized = api.authorize(context, "defragment", Access::Administer).await?;
+    let reclaimed = authorized.consensus().reclaim_value_files().await;
+    reclaimed.map_err(|error| {
+        Status::internal(format!(
+            "etcdserver: not all space was freed, and no data was lost: {error}"
+        ))
+    })?;
     // etcd sends no header here.
     Ok(DefragmentResponse { header: None })
 }
@@ -138,7 +147,7 @@ pub(crate) async fn hash_kv(
     let HashKvRequest { revision } = request;
     let authorized = api.authorize(context, "hash_kv", Access::Administer).await?;
     let revision = u64::try_from(revision).unwrap_or_default();
-    let found = key_hash(&authorized, revision, context.deadline).await?;
+    let found = key_hash(&authorized, revision).await?;
     Ok(HashKvResponse {
         header: Some(api.header()),
         hash: found.hash,

@@ -20,22 +20,25 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt as _, stream::BoxStream};
-use mainstay_etcd_protocol::etcdserverpb::{
-    WatchCreateRequest, WatchRequest, WatchResponse, watch_create_request::FilterType,
-    watch_request::RequestUnion,
+use mainstay_etcd_protocol::{
+    convert::{key_range::key_range, signed},
+    etcdserverpb::{
+        WatchCreateRequest, WatchRequest, WatchResponse, watch_create_request::FilterType,
+        watch_request::RequestUnion,
+    },
 };
 use mainstay_kv::{Event, KeyRange, RangeEnd};
 use mainstay_service::{
     CancelReason, EventEncoding, Limit, RequestContext, ServiceError, WatchEventBatch,
     WatchMessage, WatchSet, WatchSetMessage,
 };
+use mainstay_world::planted;
 use prost::Message as _;
 use tokio::time::Sleep;
 use tonic::Status;
 
 use self::watchers::{StreamWatchers, WatcherOptions};
 use crate::{
-    convert::{key_range::key_range, signed},
     error,
     grpc::{
         RequestStream,
@@ -44,7 +47,6 @@ use crate::{
         message::{EncodedWatchResponse, OutgoingMessage, encoded_event},
         shutdown::{ResponseStream, until_damaged, until_stopped},
     },
-    sabotage,
     state::ApiState,
 };
 
@@ -250,6 +252,12 @@ impl WatchStream {
                     CancelReason::ValueUnreadable => {
                         "etcdserver: watch canceled: this member cannot read a value".to_owned()
                     }
+                    CancelReason::TooLarge => "etcdserver: watch canceled: the previous values of \
+                        one revision exceed the memory for watches; watch without prev_kv"
+                        .to_owned(),
+                    CancelReason::NoMemory => {
+                        "etcdserver: watch canceled: other watches hold the memory".to_owned()
+                    }
                     CancelReason::NotPermitted => {
                         error::as_cancel_reason(&error::permission_denied())
                     }
@@ -297,9 +305,13 @@ impl WatchStream {
         // already sent.
         let revision = self.api.service.watched_revision();
         let is_sent = self.watches.has_returned(revision) && signed(revision) >= self.sent_revision;
-        let sent = is_sent.then_some(revision);
-        let buggify = self.api.service.buggify();
-        match sabotage::sent_revision(buggify, sent, || self.api.service.revision()) {
+        let mut sent = is_sent.then_some(revision);
+        planted!(
+            self.api.service.buggify(),
+            ProgressAhead,
+            sent = Some(self.api.service.revision())
+        );
+        match sent {
             Some(revision) => {
                 self.push(WatchResponse { watch_id: NO_WATCHER, ..self.response_at(revision) });
             }

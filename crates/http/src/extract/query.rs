@@ -9,15 +9,17 @@ use std::{borrow::Cow, cell::Cell, fmt};
 
 use bytes::Bytes;
 use http::{Method, Uri, request::Parts};
+use mainstay_kv::KeyRange;
 use percent_encoding::percent_decode_str;
 use serde::{
     Deserialize, Deserializer,
     de::{self, Error as _, IntoDeserializer, Visitor, value::MapDeserializer},
 };
 
-use crate::problem::Problem;
+use crate::{extract::raw_plus::RawPlus, problem::Problem};
 
 const DRY_RUN: &str = "dry_run";
+const STRAY_PERCENT: &str = "has a % that is not followed by two hex digits";
 
 /// Parses the query of a request, apart from what [`dry_run`] reads.
 pub(crate) fn parse<'de, T: Deserialize<'de>>(head: &'de Parts) -> Result<T, Problem> {
@@ -65,7 +67,7 @@ fn deserialize<'de, T: Deserialize<'de>>(
 }
 
 /// Decodes percent-encoding; `None` if a `%` is not followed by two hex digits.
-pub(crate) fn percent_decode(raw: &str) -> Option<Vec<u8>> {
+pub fn percent_decode(raw: &str) -> Option<Vec<u8>> {
     if !raw.contains('%') {
         return Some(raw.into());
     }
@@ -75,22 +77,39 @@ pub(crate) fn percent_decode(raw: &str) -> Option<Vec<u8>> {
 
 /// Any bytes, percent-encoded; they may be empty.
 #[derive(Debug, Default)]
-pub(crate) struct RawBytes(Option<Bytes>);
+pub(crate) struct RawBytes {
+    bytes: Option<Bytes>,
+    /// What a form would mean by the same text, if that has a `+`.
+    with_blanks: Option<Bytes>,
+}
 
 impl RawBytes {
+    /// Both readings of the parameter `name`, if it has a `+`; `range` gives the keys of each.
+    pub(crate) fn plus(
+        &self,
+        name: &'static str,
+        range: fn(Bytes) -> KeyRange,
+    ) -> Option<Box<RawPlus>> {
+        let with_blanks = range(self.with_blanks.clone()?);
+        Some(Box::new(RawPlus { name, with_pluses: range(self.bytes.clone()?), with_blanks }))
+    }
+
     /// The parameter `name`, or its variant in base64; both together are an error.
     pub(crate) fn or(self, base64: Base64Bytes, name: &str) -> Result<Option<Bytes>, Problem> {
-        if self.0.is_some() && base64.0.is_some() {
+        if self.bytes.is_some() && base64.0.is_some() {
             let why = format!("and \"{name}_base64\" exclude each other");
             return Err(Problem::bad_parameter(name, &why));
         }
-        Ok(self.0.or(base64.0))
+        Ok(self.bytes.or(base64.0))
     }
 }
 
 impl<'de> Deserialize<'de> for RawBytes {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        Bytes::deserialize(from).map(|bytes| Self(Some(bytes)))
+        let raw = <&str>::deserialize(from)?;
+        let bytes = percent_decode(raw).ok_or_else(|| D::Error::custom(STRAY_PERCENT))?;
+        let with_blanks = raw.contains('+').then(|| percent_decode(&raw.replace('+', " ")));
+        Ok(Self { bytes: Some(bytes.into()), with_blanks: with_blanks.flatten().map(Bytes::from) })
     }
 }
 
@@ -204,8 +223,13 @@ impl<'de> Deserializer<'de> for EncodedQueryValue<'de> {
     type Error = ParameterError;
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ParameterError> {
-        let stray = || ParameterError::custom("has a % that is not followed by two hex digits");
+        let stray = || ParameterError::custom(STRAY_PERCENT);
         visitor.visit_byte_buf(percent_decode(self.0).ok_or_else(stray)?)
+    }
+
+    /// A borrowed string is the text as it was sent.
+    fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ParameterError> {
+        visitor.visit_borrowed_str(self.0)
     }
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ParameterError> {
@@ -244,7 +268,7 @@ impl<'de> Deserializer<'de> for EncodedQueryValue<'de> {
     }
 
     serde::forward_to_deserialize_any! {
-        i8 i16 i32 i64 i128 u8 u16 u32 u128 f32 f64 char str string bytes byte_buf unit unit_struct
+        i8 i16 i32 i64 i128 u8 u16 u32 u128 f32 f64 char string bytes byte_buf unit unit_struct
         newtype_struct seq tuple tuple_struct map struct identifier ignored_any
     }
 }

@@ -13,6 +13,7 @@ mod key_use;
 mod leader;
 mod members;
 mod node;
+mod pair;
 mod protection;
 mod refusals;
 mod reliability;
@@ -32,7 +33,9 @@ pub(super) fn status_routes() -> ApiRouter {
     let cluster = get(cluster::get, "cluster", "Describes the cluster as this node sees it");
     let detector = get(detector::get, "failureDetector", "Reports on peers and the last elections");
     let report = get(reliability::get, "reliability", "Reports alerts, budgets and breakers");
+    let whole = get(node::report, "report", "Reports all that this node knows about itself");
     ApiRouter::default()
+        .route("/v1/node/report", [whole])
         .route("/v1/cluster", [cluster])
         .route("/v1/failure-detector", [detector])
         .route("/reliability", [report])
@@ -146,4 +149,23 @@ fn site_routes() -> ApiRouter {
             order(RoleChange::Failback, "failBack", "Hands over to the first primary"),
         )
         .route("/drill", order(RoleChange::Drill, "drillSites", "Switches over and back"))
+        .route(
+            "/cancel",
+            [post(sites::cancel, "cancelFailover", "Cancels an ordered failover").or(&[409])],
+        )
+        .route("/pair", [get(pair::get, "pair", "Describes the stored rules of the pair")])
+        .route(
+            "/pair/apply",
+            [post(pair::apply, "applyPairOptions", "Makes the voters' options the rules")
+                .or(&[409])],
+        )
+        .route(
+            "/pair/witness",
+            [post(pair::move_witness, "moveWitness", "Makes both sites use another witness")
+                .or(&[409])],
+        )
+        .route(
+            "/pair/leave",
+            [post(pair::leave, "leavePair", "Goes on without standby and witness").or(&[409])],
+        )
 }

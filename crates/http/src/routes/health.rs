@@ -16,8 +16,9 @@ use axum::{
 };
 use http::{StatusCode, Uri, header::CONTENT_TYPE, request::Parts};
 use mainstay_api::{AllVersions, OPENAPI, Version};
+use mainstay_diagnosis::NodeHealth;
 use mainstay_etcd::{ETCD_VERSION, STORAGE_VERSION};
-use mainstay_monitoring::{NodeHealth, VERSION};
+use mainstay_monitoring::{VERSION, report::facts};
 use serde::Deserialize;
 
 use crate::{
@@ -60,6 +61,8 @@ pub(super) struct ProbeQuery {
     verbose: bool,
     /// Leaves the check for a leader out of /health.
     serializable: bool,
+    /// Adds a check to /readyz and /health/ready: that the node votes and has caught up.
+    voter: bool,
 }
 
 impl<S: Sync> FromRequestParts<S> for ProbeQuery {
@@ -73,6 +76,7 @@ impl<S: Sync> FromRequestParts<S> for ProbeQuery {
                 "exclude" => query.exclude.extend([",", &value]),
                 "verbose" => query.verbose = true,
                 "serializable" => query.serializable = value == "true",
+                "voter" => query.voter = value != "false",
                 _unknown => {}
             }
         }
@@ -97,7 +101,11 @@ impl IntoResponse for OpenApiDocument {
 }
 
 fn checks(state: &AppState) -> NodeHealth {
-    NodeHealth::check(&state.service, &state.reliability, state.sites.as_ref(), state.is_stopping())
+    facts::health(&state.etcd, &state.reliability, state.sites.as_ref())
+}
+
+const fn status_code(passes: bool) -> StatusCode {
+    if passes { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }
 }
 
 async fn health(
@@ -107,7 +115,7 @@ async fn health(
     // As in etcd, `serializable` asks for reads without a quorum.
     let without = query.exclude.split(',').chain(query.serializable.then_some("leader"));
     let health = checks(&state).without(without);
-    (health.status_code(), Json(health.report()))
+    (status_code(health.serves()), Json(health.report()))
 }
 
 async fn live(_: ProbeQuery) -> TextResponse {
@@ -127,9 +135,11 @@ async fn live_check(
 }
 
 async fn ready(State(state): State<SharedState>, query: ProbeQuery) -> (StatusCode, TextResponse) {
-    let health = checks(&state).without(query.exclude.split(','));
-    let (status, text) = health.readiness(None, query.verbose);
-    (status, TextResponse(text))
+    let mut health = checks(&state).without(query.exclude.split(','));
+    if query.voter {
+        health = health.with_voter_check(state.service.check_votes_and_has_caught_up().await);
+    }
+    (status_code(health.is_ready()), TextResponse(health.readiness(query.verbose)))
 }
 
 async fn ready_check(
@@ -138,10 +148,9 @@ async fn ready_check(
     query: ProbeQuery,
     uri: Uri,
 ) -> Result<(StatusCode, TextResponse), Problem> {
-    let health = checks(&state).only(&check);
-    let health = health.ok_or_else(|| Problem::unknown_route(uri.path()))?;
-    let (status, text) = health.readiness(Some(&check), query.verbose);
-    Ok((status, TextResponse(text)))
+    let result = checks(&state).check(&check, query.verbose);
+    let (passes, text) = result.ok_or_else(|| Problem::unknown_route(uri.path()))?;
+    Ok((status_code(passes), TextResponse(text)))
 }
 
 async fn version(_: NoQuery) -> Json<AllVersions> {

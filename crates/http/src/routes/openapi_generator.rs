@@ -14,6 +14,7 @@ use crate::{
             binary, content,
         },
     },
+    extract::lock::{IfLock, LockName},
     extract::{Context, Json, Query},
     fast_path::{self, DeleteQuery, GetQuery, PutQuery},
     response::ResponseRevision,
@@ -90,6 +91,40 @@ impl DescribeInOpenApi for LastEventId {
     }
 }
 
+#[derive(JsonSchema)]
+#[expect(dead_code, reason = "only its schema is used")]
+struct LockPath {
+    /// The name of the lock, percent-encoded; it may contain slashes.
+    name: String,
+}
+
+impl DescribeInOpenApi for LockName {
+    fn describe(operation: &mut OpenApiOperation<'_>) {
+        operation.fields::<LockPath>("path");
+        operation.statuses.insert(404);
+    }
+}
+
+#[derive(JsonSchema)]
+#[expect(dead_code, reason = "only its schema is used")]
+struct IfLockHeader {
+    /// Only while that acquisition holds its lock: NAME; token=TOKEN.
+    #[schemars(rename = "Mainstay-If-Lock")]
+    if_lock: String,
+}
+
+impl DescribeInOpenApi for IfLock {
+    fn describe(operation: &mut OpenApiOperation<'_>) {
+        operation.fields::<IfLockHeader>("header");
+    }
+}
+
+impl DescribeInOpenApi for axum::body::Body {
+    fn describe(operation: &mut OpenApiOperation<'_>) {
+        operation.request = Some(json!({"required": false, "content": binary()}));
+    }
+}
+
 impl DescribeInOpenApi for ProbeQuery {
     fn describe(operation: &mut OpenApiOperation<'_>) {
         operation.fields::<Self>("query");
@@ -141,11 +176,13 @@ fn key_declarations() -> [RouteDeclaration; 3] {
         }),
         declare(Method::PUT, "putKey", "Writes a key", &[404, 412, 413], |operation| {
             key::<PutQuery, IfMatchHeaders>(operation);
+            IfLock::describe(operation);
             operation.request = Some(json!({"required": true, "content": binary()}));
             <Json<Written> as DescribeResponseInOpenApi>::describe(operation);
         }),
         declare(Method::DELETE, "deleteKey", delete, &[412], |operation| {
             key::<DeleteQuery, IfMatchHeaders>(operation);
+            IfLock::describe(operation);
             <Json<Deleted> as DescribeResponseInOpenApi>::describe(operation);
         }),
     ]

@@ -1,18 +1,19 @@
-//! The routes of the store: listings, transactions, leases and watches. Single keys take the fast
-//! path.
+//! The routes of the store: listings, transactions, leases, locks and watches. Single keys take the
+//! fast path.
 
 mod compaction;
 mod cursor;
 mod import;
 mod leases;
 mod listing;
+mod locks;
 mod restore_keys;
 mod txn;
 pub(super) mod watches;
 
 use mainstay_service::Priority::{Read, Scan, Write};
 
-use crate::api_router::{ApiRouter, delete, get, post};
+use crate::api_router::{ApiRouter, delete, get, post, put};
 
 /// The routes below `/v1`.
 pub(super) fn routes() -> ApiRouter {
@@ -29,11 +30,12 @@ pub(super) fn routes() -> ApiRouter {
     ];
     ApiRouter::default()
         .route("/kv", [list.priority(Scan).or(&[410])])
-        .route("/txn", [txn.priority(Write).or(&[404, 410])])
+        .route("/txn", [txn.priority(Write).or(&[404, 410, 412])])
         .route("/compact", [compact.or(&[410])])
         .route("/restore-keys", [restore.priority(Scan).or(&[410, 429])])
         .route("/watch", [watch.priority(Scan)])
         .nest("/leases", lease_routes())
+        .merge(lock_routes())
         .route("/sessions", [session.priority(Write)])
         .route("/cluster/import", import)
 }
@@ -50,4 +52,15 @@ fn lease_routes() -> ApiRouter {
     ];
     let renew = post(leases::keep_alive, "keepLeaseAlive", "Renews a lease to its time to live");
     ApiRouter::default().route("/", all).route("/{id}", one).route("/{id}/keep-alive", [renew])
+}
+
+/// A release is urgent, because it lets a waiter go on.
+fn lock_routes() -> ApiRouter {
+    let list = get(locks::list, "listLocks", "Lists the locks that are held or waited for");
+    let acquire = put(locks::acquire, "acquireLock", "Acquires a lock, an office or a semaphore");
+    let read = get(locks::get, "getLock", "Reads who holds a lock, or waits for a change");
+    let release = delete(locks::release, "releaseLock", "Releases one acquisition of a lock");
+    let one =
+        [read.priority(Read).or(&[409]), acquire.priority(Write).or(&[413]), release.or(&[412])];
+    ApiRouter::default().route("/locks", [list.priority(Scan)]).route("/locks/{*name}", one)
 }

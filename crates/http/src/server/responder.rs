@@ -4,7 +4,7 @@ use std::{net::SocketAddr, sync::Arc};
 
 use futures_util::{FutureExt as _, future::ready};
 use http::{
-    HeaderValue, Request, Response, Version,
+    HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Version,
     header::{CONNECTION, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS},
 };
 use mainstay_service::CertificateUser;
@@ -14,8 +14,13 @@ use tokio::sync::Notify;
 
 use super::connection::OpenConnection;
 use crate::{
-    dispatch::Dispatcher, request_body::RequestBody, response_body::Body,
-    server::reject::RejectedConnection, site_drain::DrainRule,
+    dispatch::{Dispatcher, without_body},
+    port_policy::{Admission, Arrival, allow_origin},
+    request_body::RequestBody,
+    response,
+    response_body::Body,
+    server::reject::RejectedConnection,
+    site_drain::DrainRule,
 };
 
 /// The largest head of a request.
@@ -35,6 +40,7 @@ pub(super) struct ClientConnection {
     pub(super) responder: Responder,
     pub(super) address: SocketAddr,
     pub(super) certified: Option<CertifiedClient>,
+    pub(super) is_http_listener: bool,
     pub(super) open: OpenConnection,
     /// Notified when a request was refused because the site is not the primary.
     pub(super) refused: Notify,
@@ -58,16 +64,35 @@ impl ClientConnection {
         }
         // Boxed: refusals are rare, and it keeps the futures of other requests small.
         let refused = |response| (Box::pin(ready(response)) as BoxFuture<'_, _>).left_future();
+        let mut cors_origin = None;
         let responding = match &self.responder {
             Responder::Rejection(rejection) => refused(rejection.respond(&request)),
             Responder::Dispatcher(dispatcher) => {
-                dispatcher.respond(self.address, request).right_future()
+                let has_tls = self.certified.as_ref().is_some_and(CertifiedClient::has_tls);
+                let arrival = Arrival { is_http_listener: self.is_http_listener, has_tls };
+                match dispatcher.ports.admit(&request, arrival) {
+                    Ok(Admission::Serve { cors_origin: origin }) => {
+                        cors_origin = origin;
+                        dispatcher.respond(self.address, request).right_future()
+                    }
+                    Ok(Admission::Preflight { origin }) => {
+                        cors_origin = Some(origin);
+                        refused(response::empty(StatusCode::OK, HeaderMap::new()))
+                    }
+                    Err(problem) if request.method() == Method::HEAD => {
+                        refused(without_body(problem.respond(HeaderMap::new())))
+                    }
+                    Err(problem) => refused(problem.respond(HeaderMap::new())),
+                }
             }
         };
         responding.map(move |mut response| {
             // Keeps browsers from sniffing a stored value and rendering it as a page.
             if !is_grpc {
                 response.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, NOSNIFF);
+            }
+            if let Some(origin) = cors_origin {
+                allow_origin(response.headers_mut(), origin);
             }
             if drains.applies_to(&response) {
                 if version <= Version::HTTP_11 {

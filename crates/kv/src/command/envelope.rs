@@ -13,8 +13,8 @@
 //! 34  proposal           codec
 //! ```
 //!
-//! The wall time is informational and for point-in-time recovery; no outcome depends on it. It is
-//! what the leader's clock showed, so it can jump in both directions.
+//! The wall time is informational and for point-in-time recovery; no outcome depends on it but the
+//! id of a new lease. It is what the leader's clock showed, so it can jump in both directions.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use mainstay_codec::{DecodeError, EncodeError};

@@ -17,8 +17,10 @@ use crate::{
     key_range::{KeyRange, RangeEnd},
     lease::LEASE_TTL_MS_MAX,
     outcome::{ImportRefusal, Refusal},
+    pair::PAIR_FORMAT,
     query::KeyValue,
     settings::Settings,
+    site::SiteCommand,
     txn_depth::TXN_DEPTH_MAX,
 };
 
@@ -39,13 +41,21 @@ impl Command {
             Self::Import(step) => step.check(settings),
             Self::Auth(command) => Ok(command.check(settings.format)?),
             Self::Replicated { .. } => Err(Refusal::Unsupported),
+            Self::Site(command) => match &**command {
+                SiteCommand::ChangePair { .. } | SiteCommand::RecordLoss(_)
+                    if settings.format < PAIR_FORMAT =>
+                {
+                    Err(Refusal::Unsupported)
+                }
+                SiteCommand::ChangeSettings(values) => settings.with(values).map(drop),
+                _ => Ok(()),
+            },
             Self::Tick
             | Self::Compact { .. }
             | Self::LeaseGrant { .. }
             | Self::LeaseRevoke { .. }
             | Self::LeaseKeepAlive { .. }
             | Self::SessionOpen
-            | Self::Site(_)
             | Self::RaiseFormat { .. } => Ok(()),
         }
     }

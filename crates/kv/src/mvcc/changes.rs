@@ -74,6 +74,14 @@ pub struct PartlyReadRevision {
     cold: Vec<ColdEventValue>,
 }
 
+impl PartlyReadRevision {
+    /// The number of events that it holds.
+    #[must_use]
+    pub const fn events(&self) -> usize {
+        self.events.len()
+    }
+}
+
 /// Changes in which the cold values are left empty.
 pub(crate) struct FoundChanges {
     pub(super) changes: Changes,

@@ -1,10 +1,16 @@
-//! The commands that concern the site. Each names the state that it was made for and is refused in
-//! any other, so all of them can be repeated, also by another leader.
+//! The commands that concern the site, and the rules that it shares with the other one. All of them
+//! can be repeated, also by another leader: those that depend on a state name it, and are refused in
+//! any other.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::site::{Chain, SiteEvent, SiteRole, Takeover, high_water_marks::HighWaterMarks};
+use crate::{
+    losses::RecordedLoss,
+    pair::PairRules,
+    settings::SettingValues,
+    site::{Chain, SiteEvent, SiteRole, Takeover, high_water_marks::HighWaterMarks},
+};
 
 /// A command that concerns the site.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,6 +47,17 @@ pub enum SiteCommand {
         /// A part of the chunks of its snapshot, each preceded by its length (u32, little endian).
         bytes: Bytes,
     },
+    /// Changes some settings of both sites, and leaves the others; needs format 5.
+    ChangeSettings(SettingValues),
+    /// Replaces the rules of both sites; needs format 5.
+    ChangePair {
+        /// The [`Pair::version`](crate::Pair::version) that is replaced; 0 if no rules are stored.
+        replaces: u64,
+        /// The new rules; `None` if the cluster has no archive any more.
+        rules: Option<PairRules>,
+    },
+    /// Records writes that a member of the primary has and the others lack; needs format 5.
+    RecordLoss(RecordedLoss),
 }
 
 /// A change of role or chain; made by [`Site::change`](crate::Site::change).

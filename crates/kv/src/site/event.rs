@@ -45,6 +45,9 @@ pub enum SiteEventKind {
     PromotionDrill,
     /// A drill was due and did not take place, or failed.
     DrillMissed,
+    /// An operator ordered it to take over; the deadline of the order counts from here. Needs format
+    /// 5.
+    FailoverOrdered,
 }
 
 impl SiteEventKind {
@@ -62,6 +65,7 @@ impl SiteEventKind {
             Self::Deposed => "deposed",
             Self::PromotionDrill => "promotion_drill",
             Self::DrillMissed => "drill_missed",
+            Self::FailoverOrdered => "failover_ordered",
         }
     }
 }

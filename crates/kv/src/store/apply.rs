@@ -15,6 +15,7 @@ use crate::{
     },
     mvcc::compaction::sweep_budget,
     outcome::{Applied, KeepAlive, Outcome, Refusal},
+    pair::PAIR_FORMAT,
     session::{
         DeduplicationDecision,
         cached_outcome::{CachedOutcome, request_digest},
@@ -51,6 +52,7 @@ impl Store {
     /// Applies an envelope of the primary, at the primary itself or at its standby.
     pub(crate) fn apply_in_sequence(&mut self, envelope: Envelope, entry_term: u64) -> Applied {
         let (revision, compact_revision) = (self.revision(), self.compact_revision());
+        self.leases.locks.end_entry(self.sequence);
         self.sequence += 1;
         self.wall_max_ms = self.wall_max_ms.max(envelope.wall_ms);
         self.wall_ms = envelope.wall_ms;
@@ -217,7 +219,7 @@ impl Store {
             }
             Command::LeaseGrant { id, ttl_ms } => {
                 let ttl_ms = ttl_ms.max(self.settings.lease_ttl_ms_min);
-                let id = self.leases.grant(id, ttl_ms, self.clock_ms, self.sequence)?;
+                let id = self.leases.grant(id, ttl_ms, self.clock_ms, self.lease_id_seed())?;
                 Ok(Outcome::LeaseGranted { id, ttl_ms })
             }
             Command::LeaseRevoke { id } => {
@@ -248,9 +250,16 @@ impl Store {
             Command::Auth(command) => {
                 Ok(Outcome::AuthChanged { auth_revision: self.auth.run(command)? })
             }
-            Command::Site(command) if self.site.is_primary() => self.run_site(*command),
-            Command::Site(_) | Command::Replicated { .. } => Err(Refusal::Unsupported),
+            Command::Site(command) => self.run_site_in_sequence(*command),
+            Command::Replicated { .. } => Err(Refusal::Unsupported),
         }
+    }
+
+    /// What the id of a new lease is derived from. The sequence alone is the same in every new
+    /// cluster, where a client of a former one would then renew a stranger's lease.
+    const fn lease_id_seed(&self) -> u64 {
+        let salt = if self.settings.format >= PAIR_FORMAT { self.wall_ms } else { 0 };
+        self.sequence ^ salt.rotate_left(24)
     }
 
     /// The format after settings that name the format `stated`: only a cluster's first settings

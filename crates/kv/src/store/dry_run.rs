@@ -3,6 +3,7 @@
 use crate::{
     command::Command,
     outcome::{KeepAlive, Outcome, Refusal},
+    site::SiteCommand,
     store::{Store, txn::TxnChecker},
 };
 
@@ -60,6 +61,9 @@ impl Store {
                 Outcome::SessionOpened { session: 0 }
             }
             Command::Configure(_) => Outcome::Configured,
+            Command::Site(command) if matches!(**command, SiteCommand::ChangeSettings(_)) => {
+                Outcome::Configured
+            }
             Command::Import(step) => {
                 self.check_import(step)?;
                 Outcome::Imported { keys: self.key_count(), leases: self.lease_count() }

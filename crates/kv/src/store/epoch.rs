@@ -64,7 +64,20 @@ impl Store {
         // The new cluster has no role in a pair of sites, but remembers which one it comes from.
         let chain = Chain { home: self.site.chain.home, ..Chain::default() };
         (self.site, self.fill) = (Arc::new(Site { chain, ..Site::default() }), None);
+        // Its own options say which archive and which pair it belongs to.
+        self.set_pair(None);
+        self.set_losses(Vec::new());
         self.jump_above(high_water_marks);
+    }
+
+    /// Does to a restored store what opening `chain` did to the store of its primary, with the jump
+    /// of a failover, so that the entries of that chain can be applied.
+    pub fn replay_opening(&mut self, chain: Chain, jump_above: Option<HighWaterMarks>) {
+        if let Some(reached) = jump_above {
+            self.jump_above(reached);
+        }
+        // The changes of role among those entries are another site's; none names this number.
+        self.site = Arc::new(Site { changes: u64::MAX, chain, ..Site::default() });
     }
 
     /// Advances revision and sequence for a new epoch; a failover makes the same jump.

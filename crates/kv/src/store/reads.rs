@@ -28,6 +28,25 @@ impl Store {
         self.keyspace.range(query, CountMode::All, &self.values())
     }
 
+    /// As [`Self::range`] without the values, so none is cold.
+    ///
+    /// # Errors
+    /// As [`Self::range`].
+    pub fn range_of_keys(
+        &self,
+        range: KeyRange,
+        revision: u64,
+    ) -> Result<RangeOutcome, QueryError> {
+        self.range(&RangeQuery { revision, keys_only: true, ..RangeQuery::new(range) })
+    }
+
+    /// The first keys of `range` in the present, at most `limit`.
+    #[must_use]
+    pub fn first_keys(&self, range: KeyRange, limit: u64) -> Vec<Bytes> {
+        let page = self.page(&RangeQuery { limit, keys_only: true, ..RangeQuery::new(range) });
+        page.into_iter().flat_map(|page| page.pairs).map(|pair| pair.key).collect()
+    }
+
     /// Prefetches keys that are about to be read, as [`Self::read_ahead`] does for commands.
     pub fn prefetch(&self, keys: &[&[u8]]) {
         self.keyspace.read_ahead_with_values(keys);
@@ -98,6 +117,18 @@ impl Store {
     /// The keys of a lease, in order; none if it does not exist.
     pub fn lease_keys(&self, id: u64) -> impl Iterator<Item = &[u8]> {
         self.leases.keys_after(id, None).map(Key::as_slice)
+    }
+
+    /// Whether the lease exists.
+    #[must_use]
+    pub fn has_lease(&self, id: u64) -> bool {
+        self.leases.contains(id)
+    }
+
+    /// The keys in `range` that are [named after their lease](crate::lock_key), in order. Some may
+    /// just have been deleted.
+    pub fn lock_keys(&self, range: &KeyRange) -> impl Iterator<Item = &[u8]> {
+        self.leases.locks.keys_in(range)
     }
 
     /// The ids of all leases, ascending.

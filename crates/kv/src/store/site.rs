@@ -1,7 +1,8 @@
 //! What a store applies in each role.
 //!
 //! At the primary every envelope counts in the sequence, site commands included, so they reach the
-//! standby, where they do nothing. In the other roles only the primary's envelopes count.
+//! standby, where only changes of settings and rules, and records of losses, have an effect. In the
+//! other roles only the primary's envelopes count.
 
 pub(crate) mod seeding;
 
@@ -9,8 +10,11 @@ use std::sync::Arc;
 
 use crate::{
     command::{Command, envelope::Envelope},
+    losses::{RecordedLoss, with_loss},
     outcome::{Applied, Outcome, Refusal},
+    pair::{PAIR_FORMAT, Pair},
     site::{Site, SiteChange, SiteCommand, SiteEvent, SiteLogPosition, SiteRole},
+    state_hash::{HashedRowKind, RowHasher, StateHash},
     store::Store,
 };
 
@@ -25,6 +29,18 @@ impl Store {
     #[must_use]
     pub const fn site(&self) -> &Arc<Site> {
         &self.site
+    }
+
+    /// The stored rules of the archive and of the pair of sites, if there are any.
+    #[must_use]
+    pub const fn pair(&self) -> Option<&Arc<Pair>> {
+        self.pair.as_ref()
+    }
+
+    /// The losses of writes that members have proven, oldest first.
+    #[must_use]
+    pub fn losses(&self) -> &[RecordedLoss] {
+        &self.losses
     }
 
     /// Tells the store the log position of the entry that it has just applied; it remembers those
@@ -72,7 +88,48 @@ impl Store {
         self.applied(result)
     }
 
-    pub(crate) fn run_site(&mut self, command: SiteCommand) -> Result<Outcome, Refusal> {
+    /// Runs a site command of the primary, at the primary itself or at its standby.
+    pub(crate) fn run_site_in_sequence(
+        &mut self,
+        command: SiteCommand,
+    ) -> Result<Outcome, Refusal> {
+        match command {
+            // The leader merges such a change into an entry that replaces all settings.
+            SiteCommand::ChangeSettings(_) if self.settings.format < PAIR_FORMAT => {
+                return Err(Refusal::Unsupported);
+            }
+            SiteCommand::ChangeSettings(values) => self.set_settings(self.settings.with(&values)?),
+            SiteCommand::ChangePair { replaces, rules } => {
+                if replaces != self.pair.as_ref().map_or(0, |pair| pair.version) {
+                    return Err(Refusal::SiteChanged);
+                }
+                let after = |rules| Pair::after(self.pair.as_deref(), rules, self.sequence);
+                self.set_pair(rules.map(after));
+            }
+            SiteCommand::RecordLoss(loss) => self.set_losses(with_loss(&self.losses, loss)),
+            command if self.site.is_primary() => return self.run_site(command),
+            _ => return Err(Refusal::Unsupported),
+        }
+        Ok(Outcome::Configured)
+    }
+
+    pub(crate) fn set_pair(&mut self, pair: Option<Pair>) {
+        self.pair_hash = pair.as_ref().map_or_else(StateHash::default, |pair| {
+            let bytes = mainstay_codec::encode(pair).expect("rules are numbers, texts and lists");
+            RowHasher::new(HashedRowKind::Pair).bytes(&bytes).finish()
+        });
+        self.pair = pair.map(Arc::new);
+    }
+
+    pub(crate) fn set_losses(&mut self, losses: Vec<RecordedLoss>) {
+        let bytes = mainstay_codec::encode(&losses).expect("losses are numbers");
+        let hash = RowHasher::new(HashedRowKind::Losses).bytes(&bytes).finish();
+        self.losses_hash = if losses.is_empty() { StateHash::default() } else { hash };
+        self.losses = losses.into();
+    }
+
+    /// Runs a command on this cluster's own role.
+    fn run_site(&mut self, command: SiteCommand) -> Result<Outcome, Refusal> {
         match command {
             SiteCommand::Change(change) if change.changes == self.site.changes => {
                 self.change_site(change);
@@ -81,7 +138,10 @@ impl Store {
             SiteCommand::Barrier { epoch } if self.is(SiteRole::Primary, epoch) => {
                 return Ok(Outcome::Barrier);
             }
-            SiteCommand::Barrier { .. } => return Err(Refusal::NotPrimary),
+            SiteCommand::Barrier { .. }
+            | SiteCommand::ChangeSettings(_)
+            | SiteCommand::RecordLoss(_)
+            | SiteCommand::ChangePair { .. } => return Err(Refusal::NotPrimary),
             SiteCommand::Checkpoint { epoch, segment, sequence, hash }
                 if self.is(SiteRole::Standby, epoch)
                     && segment == self.site.next_segment
@@ -120,7 +180,10 @@ impl Store {
         let site = Arc::make_mut(&mut self.site);
         if chain.id != site.chain.id {
             let ended = if site.chain.id == 0 { chain.home } else { site.chain.id };
-            if ended != chain.id {
+            if chain.id == 0 {
+                // A fenced cluster has given up replacing a primary, whose chains are not its own.
+                site.earlier_chains.clear();
+            } else if ended != chain.id {
                 push_bounded(&mut site.earlier_chains, ended, EARLIER_CHAINS_MAX);
             }
             (site.opened_at, site.closed_at, site.base, site.next_segment) = (None, None, None, 1);

@@ -17,6 +17,8 @@ use bytes::Bytes;
 use crate::{
     auth::{Auth, AuthTable},
     cold::ColdValue,
+    losses::RecordedLoss,
+    pair::Pair,
     session::{Session, idempotency::IdempotencyEntry},
     site::Site,
     state_hash::StateHash,
@@ -37,6 +39,9 @@ const PLAIN_FORMAT: u16 = 1;
 /// The format of a snapshot of a running import without users and roles.
 const IMPORT_FORMAT: u16 = 2;
 
+/// The format of a snapshot with a site, users or roles, and without the rules of a pair.
+const AUTH_FORMAT: u16 = 3;
+
 /// By this factor, the logical bytes of a chunk with cold values may exceed its budget. They bound
 /// its portable form, and a budget of them would leave a few references in each chunk.
 const LOGICAL_BUDGET_FACTOR: u64 = 8;
@@ -53,6 +58,8 @@ pub struct SnapshotIterator {
     chunk_number: u32,
     import_source: Option<u64>,
     site: Option<Arc<Site>>,
+    pair: Option<Arc<Pair>>,
+    losses: Arc<[RecordedLoss]>,
     auth: Arc<Auth>,
     leases: Vec<LeaseRow>,
     sessions: Vec<Arc<Session>>,
@@ -99,6 +106,8 @@ enum SnapshotStage {
     Header,
     Import,
     Site,
+    Pair,
+    Losses,
     Auth,
     Leases,
     Sessions,
@@ -181,6 +190,8 @@ impl Store {
             chunk_number: 0,
             import_source: self.import_source,
             site: self.has_site().then(|| Arc::clone(&self.site)),
+            pair: self.pair.clone(),
+            losses: Arc::clone(&self.losses),
             auth: Arc::clone(self.auth()),
             leases: self.leases.rows().map(lease).collect(),
             sessions: self.sessions.share(),
@@ -205,7 +216,9 @@ impl Store {
                 (SnapshotStage::Finished, _) => return None,
                 (SnapshotStage::Header, _) => SnapshotStage::Import,
                 (SnapshotStage::Import, _) => SnapshotStage::Site,
-                (SnapshotStage::Site, _) => SnapshotStage::Auth,
+                (SnapshotStage::Site, _) => SnapshotStage::Pair,
+                (SnapshotStage::Pair, _) => SnapshotStage::Losses,
+                (SnapshotStage::Losses, _) => SnapshotStage::Auth,
                 (SnapshotStage::Auth, None) => SnapshotStage::Leases,
                 (SnapshotStage::Leases, None) => SnapshotStage::Sessions,
                 (SnapshotStage::Sessions, None) => SnapshotStage::SessionOwners,
@@ -233,8 +246,10 @@ impl Store {
 
     /// The oldest format that has everything in the present state.
     fn snapshot_format(&self) -> u16 {
-        if self.auth.is_used() || self.has_site() {
+        if self.pair.is_some() || !self.losses.is_empty() {
             SNAPSHOT_FORMAT
+        } else if self.auth.is_used() || self.has_site() {
+            AUTH_FORMAT
         } else if self.import_source.is_some() {
             IMPORT_FORMAT
         } else {
@@ -282,6 +297,15 @@ impl Store {
             SnapshotStage::Site => {
                 let row = walk.site.as_deref().map(|site| ((), site));
                 chunk(SnapshotChunkKind::Site).rows(row.into_iter(), |()| ())
+            }
+            SnapshotStage::Pair => {
+                let row = walk.pair.as_deref().map(|pair| ((), pair));
+                chunk(SnapshotChunkKind::Pair).rows(row.into_iter(), |()| ())
+            }
+            SnapshotStage::Losses => {
+                let losses = walk.losses.to_vec();
+                let row = (!losses.is_empty()).then_some(((), &losses));
+                chunk(SnapshotChunkKind::Losses).rows(row.into_iter(), |()| ())
             }
             SnapshotStage::Auth => {
                 let rows = AuthTable::rows(&walk.auth).enumerate().skip(index);

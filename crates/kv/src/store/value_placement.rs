@@ -119,6 +119,13 @@ impl Store {
             + cold_values_max * COLD_VALUE_BYTES
     }
 
+    /// [`Self::fixed_memory_bytes`] under a format that lets values be moved.
+    #[must_use]
+    pub fn fixed_memory_bytes_once_movable(&self) -> u64 {
+        let not_yet_movable = self.keyspace.log.values.cached_bytes - self.own_cached_bytes();
+        self.fixed_memory_bytes().saturating_sub(not_yet_movable)
+    }
+
     /// Access to move values.
     pub const fn placement(&mut self) -> ValuePlacement<'_> {
         ValuePlacement(self)
@@ -142,6 +149,12 @@ impl Store {
     #[must_use]
     pub fn position_in(&self, batch: &ValueBatch, index: usize) -> Option<(u64, u32)> {
         Some(self.keyspace.log.get(batch.values.get(index)?.0)?.position())
+    }
+
+    /// The key of the version that has the value `index` of `batch`; `None` if it was freed.
+    #[must_use]
+    pub fn key_in(&self, batch: &ValueBatch, index: usize) -> Option<bytes::Bytes> {
+        Some(self.keyspace.log.get(batch.values.get(index)?.0)?.key.to_bytes())
     }
 
     /// The value of the version with this revision and sub-revision, if the store has it.

@@ -14,6 +14,7 @@ mod idempotency;
 mod imports;
 mod leases;
 mod model;
+mod pair;
 mod quota;
 mod random_histories;
 mod ranges;

@@ -16,7 +16,7 @@ const CHAIN: Chain = Chain { id: 9, epoch: 1, home: 9 };
 const BASE: PrimaryBaseSnapshot =
     PrimaryBaseSnapshot { index: 5, term: 1, upload: 2, next_segment: 4, format: 3 };
 
-fn site(command: SiteCommand) -> Command {
+pub(crate) fn site(command: SiteCommand) -> Command {
     Command::Site(Box::new(command))
 }
 
@@ -37,7 +37,7 @@ fn unfilled() -> TestStore {
     harness
 }
 
-fn standby_of(primary: &mut TestStore) -> TestStore {
+pub(crate) fn standby_of(primary: &mut TestStore) -> TestStore {
     let mut standby = unfilled();
     let framed = |chunk: Bytes| {
         [&u32::try_from(chunk.len()).expect("is small").to_le_bytes()[..], &chunk].concat()
@@ -53,7 +53,7 @@ fn standby_of(primary: &mut TestStore) -> TestStore {
 }
 
 /// Applies `command` at the primary, and returns it as the standby gets it.
-fn replicated(primary: &mut TestStore, command: Command) -> Command {
+pub(crate) fn replicated(primary: &mut TestStore, command: Command) -> Command {
     let envelope = primary.envelope(Origin::Unnumbered, command);
     let bytes = envelope.to_bytes().expect("can be encoded");
     let source_sequence = primary.store.apply(envelope, TERM).sequence;

@@ -1,9 +1,9 @@
 //! The directory `history`: the current database, its replacement, and the files of earlier
 //! releases.
 //!
-//! The database is `sled-<generation>`. If it fails or grows too large, the next generation is
-//! written from memory, and then the current one is renamed away. So the lowest generation is always
-//! the valid one.
+//! The database is `sled-<generation>`. If it fails, grows too large or is from an earlier run, the
+//! next generation is written from memory, and then the current one is renamed away. So the lowest
+//! generation is always the valid one.
 
 use std::{
     collections::BTreeSet,
@@ -49,6 +49,9 @@ pub(super) struct HistoryDirectory {
     database: Option<HistoryDatabase>,
     /// Whether the current generation exists and is not known to be damaged.
     can_reopen: bool,
+    /// Whether this run has yet to write to a database that it found. sled opens some damaged files
+    /// without an error, and then loses what is added to them.
+    is_from_earlier_run: bool,
     /// The size of the current generation when it was new, or zero if it is from an earlier run.
     first_bytes: u64,
     /// Files of earlier releases, which are deleted once their records are in the database.
@@ -66,6 +69,7 @@ impl HistoryDirectory {
             generation: generation.map_or(0, u64::from),
             database: None,
             can_reopen: generation.is_some(),
+            is_from_earlier_run: generation.is_some(),
             first_bytes: 0,
             imported: Vec::new(),
         };
@@ -137,9 +141,17 @@ impl HistoryDirectory {
         &mut self,
         missing: impl Fn(&NewestStoredRecords) -> Vec<UnwrittenRecords>,
     ) -> io::Result<()> {
+        if self.can_reopen && self.is_from_earlier_run {
+            self.close();
+            // Without room for a second database, the first one is continued.
+            if self.replace(missing(&NewestStoredRecords::default())).is_ok() {
+                return self.remove_imported();
+            }
+        }
         if self.can_reopen {
             match self.update(&missing) {
                 Ok(bytes) if bytes <= BYTES_MAX.max(self.first_bytes / 4 * 5) => {
+                    self.is_from_earlier_run = false;
                     return self.remove_imported();
                 }
                 Ok(_too_large) => self.close(),
@@ -200,6 +212,7 @@ impl HistoryDirectory {
         }
         ignore_not_found(fs::rename(self.path_of(self.generation), replaced))?;
         (self.generation, self.first_bytes, self.can_reopen) = (self.generation + 1, bytes, true);
+        self.is_from_earlier_run = false;
         Ok(())
     }
 

@@ -167,6 +167,15 @@ fn a_database_that_grows_too_large_is_replaced_with_all_its_records() {
 }
 
 #[test]
+fn the_database_of_an_earlier_run_is_replaced_by_the_first_write_only() {
+    let path = temporary();
+    Opened::at(path.path()).store(0..2, 4);
+    Opened::at(path.path()).store(2..3, 4).store(3..4, 4);
+    assert_eq!(names(path.path()), ["sled-2"]);
+    assert_eq!(Opened::at(path.path()).numbers(), [0, 1, 2, 3]);
+}
+
+#[test]
 fn an_unfinished_replacement_or_snapshot_is_ignored() {
     let path = temporary();
     Opened::at(path.path()).store(0..5, 4);
@@ -241,9 +250,10 @@ proptest! {
         Opened::at(path.path()).store(301..600, 400);
         // Half of the cases strike the largest file.
         let mut files = files(path.path());
-        files.extend(vec![path.path().join("sled-1/db"); files.len()]);
-        let file = file.get(&files);
-        let mut bytes = fs::read(file).unwrap();
+        files.extend(vec![path.path().join("sled-2/db"); files.len()]);
+        // sled removes some files in the background, also after it was closed.
+        let files = files.iter().filter_map(|file| Some((file, fs::read(file).ok()?)));
+        let (file, mut bytes) = file.get(&Vec::from_iter(files)).clone();
         let at = at.index(bytes.len());
         match garbage {
             Some(garbage) => bytes[at..].iter_mut().zip(garbage).for_each(|(old, new)| *old = new),

@@ -3,7 +3,7 @@
 use std::{fmt, time::Duration};
 
 use super::page::MetricsEncoder;
-use crate::{health::site_status, metrics::collector::NodeMetricsCollector};
+use crate::{metrics::collector::NodeMetricsCollector, report::site_status};
 
 impl NodeMetricsCollector {
     pub(super) fn site(&self, page: &mut MetricsEncoder<'_>) -> fmt::Result {

@@ -54,7 +54,7 @@ impl RequestOutcomes {
                 _ => outcomes.served += count,
             }
         }
-        let rates = service.load().limits.into_iter().filter(|it| it.limit.ends_with("_rate"));
+        let rates = service.load().limits.into_iter().filter(|it| it.is_rate);
         Self { throttled: rates.map(|rate| rate.refused).sum(), ..outcomes }
     }
 }

@@ -78,7 +78,9 @@ fn setting_an_option_to_its_stated_default_changes_nothing() {
         let file = Options::from_toml(file, Path::new("node.toml")).expect("parses");
         let environment = Options::from_environment(variable).expect("parses");
         let mut config = Config::resolve(Options::default(), environment, file).expect("resolves");
+        // A default that is given is also proposed to a pair that has stored another value.
         config.sites.permit_ttl.get_or_insert(PERMIT_TTL_DEFAULT);
+        config.sites.given.clear();
         config
     };
     for flag in Options::declared() {

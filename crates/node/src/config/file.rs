@@ -7,6 +7,7 @@ use std::{any::TypeId, io, path::Path};
 
 use clap::{Arg, ArgAction};
 use mainstay_client::decode_text;
+use mainstay_service::Unit;
 use toml::de::{DeTable, DeValue};
 
 use super::{
@@ -20,6 +21,8 @@ use crate::config::option_group::MergeOptions as _;
 enum TomlValueType {
     Text,
     Number,
+    /// A number, or a string with a unit.
+    Amount(Unit),
     List,
     Bool,
     Switch,
@@ -35,7 +38,9 @@ impl TomlValueType {
             _ if flag.get_id() == "protection" => Self::Settings,
             ArgAction::Append => Self::List,
             _ if flag.get_id() == "join" => Self::List,
-            _ if value == TypeId::of::<u64>() || value == TypeId::of::<u32>() => Self::Number,
+            _ if value == TypeId::of::<u64>() || value == TypeId::of::<u32>() => {
+                Unit::of_name(flag.get_id().as_str()).map_or(Self::Number, Self::Amount)
+            }
             _ if value == TypeId::of::<bool>() => Self::Bool,
             _ if value == TypeId::of::<CertAuth>() => Self::Switch,
             _ if value == TypeId::of::<Percent>() => Self::Percent,
@@ -47,6 +52,7 @@ impl TomlValueType {
         match self {
             Self::Text => "a string",
             Self::Number => "a whole number that is not negative",
+            Self::Amount(unit) => unit.expected(),
             Self::List => "a list of strings",
             Self::Percent => "a percentage from 0 to 100 with at most four decimals",
             Self::Settings => "a table of strings and whole numbers",
@@ -58,7 +64,7 @@ impl TomlValueType {
     /// `value` as it is written after a flag. The error describes a value of another type.
     fn text_of(self, value: &DeValue<'_>) -> Result<String, String> {
         match (self, value) {
-            (Self::Number | Self::Percent, DeValue::Integer(number)) => {
+            (Self::Number | Self::Amount(_) | Self::Percent, DeValue::Integer(number)) => {
                 let parsed = u64::from_str_radix(number.as_str(), number.radix());
                 parsed.map(|number| number.to_string()).map_err(|_error| number.to_string())
             }

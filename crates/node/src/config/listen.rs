@@ -4,6 +4,7 @@
 
 mod url;
 
+use mainstay_http::{OriginPolicy, PortPolicy};
 use mainstay_tls::Mode;
 
 pub use self::url::ListenUrl;
@@ -19,6 +20,7 @@ const URLS_MAX: usize = 32;
 const UNIX_SOCKET_MODE_DEFAULT: u32 = 0o600;
 
 const CLIENT: &str = "listen_client_urls";
+const CLIENT_HTTP: &str = "listen_client_http_urls";
 const PEER: &str = "listen_peer_urls";
 const METRICS: &str = "listen_metrics_urls";
 
@@ -28,10 +30,19 @@ option_group! {
     pub struct ListenOptions {
         /// In place of `client_addr`: `http://` and `https://HOST:PORT`, `unix://` and `unixs://PATH`
         ///
-        /// Each serves every API, so etcd's `--listen-client-http-urls` belong here, too. See
-        /// docs/reference/configuration.md#listeners.
+        /// See docs/reference/configuration.md#listeners.
         #[arg(long, value_name = "URL,...", value_delimiter = ',')]
         pub listen_client_urls: Option<Vec<String>>,
+        /// URLs for clients without gRPC, which take over the JSON gateway and `/metrics`
+        ///
+        /// See docs/reference/configuration.md#what-a-listener-serves.
+        #[arg(long, value_name = "URL,...", value_delimiter = ',')]
+        pub listen_client_http_urls: Option<Vec<String>>,
+        /// Whether etcd's JSON gateway is served [default: true]
+        ///
+        /// Without it, `listen_client_http_urls` serve only probes and metrics.
+        #[arg(long, value_name = "WHETHER", num_args = 0..=1, default_missing_value = "true")]
+        pub grpc_gateway: Option<bool>,
         /// In place of `peer_addr`: `http://` and `https://HOST:PORT`
         #[arg(long, value_name = "URL,...", value_delimiter = ',')]
         pub listen_peer_urls: Option<Vec<String>>,
@@ -50,6 +61,10 @@ option_group! {
 pub struct ListenConfig {
     /// For clients. The first is advertised by default.
     pub client: Vec<ListenUrl>,
+    /// For clients, without gRPC.
+    pub client_http: Vec<ListenUrl>,
+    /// Whether etcd's JSON gateway is served.
+    pub has_gateway: bool,
     /// For peers. The first is advertised by default.
     pub peer: Vec<ListenUrl>,
     /// For probes and metrics.
@@ -68,6 +83,8 @@ impl ListenConfig {
         let Options { listen, security, client_addr, peer_addr, .. } = options;
         let this = Self {
             client: list(CLIENT, &listen.listen_client_urls, client_addr)?,
+            client_http: list(CLIENT_HTTP, &listen.listen_client_http_urls, &None)?,
+            has_gateway: listen.grpc_gateway.unwrap_or(true),
             peer: list(PEER, &listen.listen_peer_urls, peer_addr)?,
             metrics: list(METRICS, &listen.listen_metrics_urls, &security.metrics_addr)?,
             unix_socket_mode: unix_socket_mode(listen.unix_socket_mode.as_deref())?,
@@ -76,6 +93,9 @@ impl ListenConfig {
             return Err(url.refusal("peers are reached over TCP; write http:// or https://"));
         }
         check_plain_text(&this.client, &security.client, warnings)?;
+        if this.has_gateway {
+            check_plain_text(&this.client_http, &security.client, warnings)?;
+        }
         check_plain_text(&this.peer, &security.peer, warnings)?;
         if !this.peer.is_empty() && !this.peer.iter().any(|url| url.serves_tls) {
             security.peer.mode.get_or_insert(TlsMode::Off);
@@ -109,7 +129,8 @@ impl ListenConfig {
     pub(super) fn check(&self, config: &Config) -> Result<(), ConfigError> {
         let security = &config.security;
         let secured = |url: &&ListenUrl| url.serves_tls;
-        let for_clients = self.client.iter().chain(&self.metrics).find(secured);
+        let for_clients =
+            self.client.iter().chain(&self.client_http).chain(&self.metrics).find(secured);
         if let (Some(url), None) = (for_clients, &security.client) {
             return Err(url.refusal("TLS needs cert_file and key_file, and tls_mode not off"));
         }
@@ -151,7 +172,9 @@ impl ListenConfig {
     fn check_overlap(&self, config: &Config) -> Result<(), ConfigError> {
         let all = [config.client_sockets(), config.peer_sockets(), config.metrics_sockets()];
         let all = all.concat();
-        for url in self.client.iter().chain(&self.peer).chain(&self.metrics) {
+        for url in
+            [&self.client, &self.client_http, &self.peer, &self.metrics].into_iter().flatten()
+        {
             // One of them is its own socket.
             if all.iter().filter(|other| other.overlaps(url)).count() > 1 {
                 return Err(url.refusal(
@@ -165,10 +188,27 @@ impl ListenConfig {
 }
 
 impl Config {
-    /// The sockets for clients; at least one.
+    /// The sockets for clients: at least one with gRPC, then those without.
     pub(crate) fn client_sockets(&self) -> Vec<ListenUrl> {
         let has_tls = self.security.client.is_some();
-        or_single(&self.listen.client, ListenUrl::single("client_addr", &self.client_addr, has_tls))
+        let single = ListenUrl::single("client_addr", &self.client_addr, has_tls);
+        [or_single(&self.listen.client, single), self.listen.client_http.clone()].concat()
+    }
+
+    /// Under which names browsers may use the sockets for clients.
+    pub(crate) fn origin_policy(&self) -> OriginPolicy {
+        let allowed = &self.security.allowed_hosts;
+        OriginPolicy::new(&self.client_addr, &self.advertise_client_urls, allowed)
+    }
+
+    /// What the sockets for clients admit.
+    pub(crate) fn port_policy(&self) -> PortPolicy {
+        PortPolicy {
+            has_http_listeners: !self.listen.client_http.is_empty(),
+            is_gateway_off: !self.listen.has_gateway,
+            host_whitelist: self.security.host_whitelist.clone(),
+            cors_origins: self.security.cors_origins.clone(),
+        }
     }
 
     /// The sockets for peers; at least one.

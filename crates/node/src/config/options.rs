@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use super::{
     AuditDetail, EtcdData, ListenOptions, LogFormat, Profile, ReliabilityOptions, RuntimeKind,
-    SecurityOptions, StoreOptions,
+    SecurityOptions, StoreOptions, amount,
 };
 use crate::config::option_group::{MergeOptions as _, option_group};
 
@@ -33,6 +33,11 @@ option_group! {
         /// etcd's data, and `bootstrap` and `join` are ignored.
         #[arg(long, value_name = "ACTION")]
         pub etcd_data: Option<EtcdData>,
+        /// Where the conversion reads etcd's log [default: member/wal in the data directory]
+        ///
+        /// It is etcd's `--wal-dir`. The node's own log is always in the data directory.
+        #[arg(long, value_name = "DIR")]
+        pub etcd_wal_dir: Option<PathBuf>,
         /// Where to listen for clients; port 0 picks a free one [default: 127.0.0.1:2379]
         #[arg(long, value_name = "HOST:PORT")]
         pub client_addr: Option<String>,
@@ -88,21 +93,21 @@ option_group! {
         /// How fast each of memory, log and snapshot is verified; `0` for never [default: 2097152]
         ///
         /// See docs/guides/integrity.md#the-scrub.
-        #[arg(long, value_name = "BYTES")]
+        #[arg(long, value_name = "BYTES", value_parser = amount::bytes_per_second)]
         pub scrub_bytes_per_second: Option<u64>,
         /// The shortest time between two passes of the scrub, at most a week [default: 180000]
-        #[arg(long, value_name = "MS")]
+        #[arg(long, value_name = "MS", value_parser = amount::milliseconds)]
         pub scrub_interval_ms: Option<u64>,
         /// The most bytes of large values that stay in memory; older ones are read from disk
         /// [default: 128 MiB, at most an eighth of the memory]
         ///
         /// See docs/guides/operations.md#values-on-disk.
-        #[arg(long, value_name = "BYTES")]
+        #[arg(long, value_name = "BYTES", value_parser = amount::bytes)]
         pub value_cache_bytes: Option<u64>,
         /// How long to retry joining, at most a day [default: 60000]
         ///
         /// See docs/guides/membership.md#when-it-cannot-join.
-        #[arg(long, value_name = "MS")]
+        #[arg(long, value_name = "MS", value_parser = amount::milliseconds)]
         pub join_timeout_ms: Option<u64>,
         /// A file with `NAME:PASSWORD` of a user with role `root`, to join with authentication
         #[arg(long, value_name = "FILE")]
@@ -131,7 +136,7 @@ option_group! {
         ///
         /// It counts logical bytes, and is at least 16777216. See
         /// docs/reference/configuration.md#the-default-quota.
-        #[arg(long, value_name = "BYTES")]
+        #[arg(long, value_name = "BYTES", value_parser = amount::bytes)]
         pub quota_bytes: Option<u64>,
         /// Whether an idle node writes a sector now and then, to check its disk [default: true]
         ///
@@ -142,22 +147,28 @@ option_group! {
         ///
         /// At least 100; for watches with `progress_notify`. It is etcd's
         /// `--watch-progress-notify-interval`.
-        #[arg(long, value_name = "MS")]
+        #[arg(long, value_name = "MS", value_parser = amount::milliseconds)]
         pub watch_progress_interval_ms: Option<u64>,
+        /// The time between two compactions by a number of revisions while this node leads
+        /// [default: 1000]
+        ///
+        /// At least 1000. With etcd's flags the default is five minutes, as in etcd.
+        #[arg(long, value_name = "MS", value_parser = amount::milliseconds)]
+        pub revision_compaction_interval_ms: Option<u64>,
         /// Where to archive every change: a directory, `s3://BUCKET/PATH`, `gs://...` or `az://...`
         ///
         /// The same on every node. See docs/guides/backup.md.
         #[arg(long, value_name = "URL")]
         pub archive: Option<String>,
         /// For how many days every point can be restored from the archive [default: 7]
-        #[arg(long, value_name = "DAYS")]
+        #[arg(long, value_name = "DAYS", value_parser = amount::days)]
         pub archive_days: Option<u64>,
         /// For how many days the archive keeps one base a day [default: 30]
-        #[arg(long, value_name = "DAYS")]
+        #[arg(long, value_name = "DAYS", value_parser = amount::days)]
         pub archive_daily_days: Option<u64>,
         /// How much log to keep while it cannot be archived, at least 67108864
         /// [default: 4294967296]
-        #[arg(long, value_name = "BYTES")]
+        #[arg(long, value_name = "BYTES", value_parser = amount::bytes)]
         pub archive_log_bytes: Option<u64>,
         /// When to test restores from the archive, in cron's syntax and UTC [default: 0 3 * * *]
         ///
@@ -173,7 +184,7 @@ option_group! {
         ///
         /// 100 to 300000, and at most 2000 with `witness` or `archive_ack = bounded`. See
         /// docs/guides/backup.md#costs.
-        #[arg(long, value_name = "MS")]
+        #[arg(long, value_name = "MS", value_parser = amount::milliseconds)]
         pub archive_interval_ms: Option<u64>,
         /// When a write is acknowledged: `before`, `bounded` or `after` it is archived
         /// [default: before]
@@ -201,7 +212,7 @@ option_group! {
         /// How long the standby waits for a silent primary, 3000 to 20000 [default: 10000]
         ///
         /// See docs/guides/sites.md#a-shorter-failover.
-        #[arg(long, value_name = "MS")]
+        #[arg(long, value_name = "MS", value_parser = amount::milliseconds)]
         pub permit_ttl_ms: Option<u64>,
         /// When to switch over and back, in cron's syntax and UTC [default: off]
         #[arg(long, value_name = "CRON")]

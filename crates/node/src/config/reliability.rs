@@ -5,7 +5,7 @@ use std::{path::PathBuf, time::Duration};
 use mainstay_monitoring::{HttpUrl, ReliabilityConfig, WebhookFormat};
 use mainstay_resilience::{breaker::BreakerSettings, error_budget::Objective};
 
-use super::{ConfigError, Options, Percent, Profile, UnknownChoice, choices::normalize};
+use super::{ConfigError, Options, Percent, Profile, UnknownChoice, amount, choices::normalize};
 use crate::config::option_group::{list, option_group};
 
 /// The most webhooks of a node.
@@ -18,13 +18,13 @@ option_group! {
         /// The time between two health checks, 500 to 240000 [default: 30000]
         ///
         /// See docs/guides/reliability.md#health-checks-and-uptime.
-        #[arg(long, value_name = "MS")]
+        #[arg(long, value_name = "MS", value_parser = amount::milliseconds)]
         pub health_check_interval_ms: Option<u64>,
         /// The share of requests that should not fail, at least 95 and below 100 [default: 99.9]
         #[arg(long, value_name = "PERCENT")]
         pub availability_objective: Option<Percent>,
         /// The time that a write may take, 1 to 60000 [default: 100, or 500 with the profile wan]
-        #[arg(long, value_name = "MS")]
+        #[arg(long, value_name = "MS", value_parser = amount::milliseconds)]
         pub latency_budget_ms: Option<u64>,
         /// The share of writes that should keep that budget, at least 95 and below 100
         /// [default: 99]
@@ -35,7 +35,7 @@ option_group! {
         pub breaker_failures: Option<u32>,
         /// How long the breaker of a webhook or of the trace collector stays open, 500 to 240000
         /// [default: 60000]
-        #[arg(long, value_name = "MS")]
+        #[arg(long, value_name = "MS", value_parser = amount::milliseconds)]
         pub breaker_open_ms: Option<u64>,
         /// Where to post alerts: up to 8 `http` or `https` URLs
         ///

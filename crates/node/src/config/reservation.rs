@@ -32,7 +32,7 @@ pub(super) fn peer_address(
 
 /// How the node finds its cluster: through `peers` if there are any, else as `otherwise` says.
 /// `peers` may include the node's `own` address.
-pub(super) fn birth(
+pub(super) fn bootstrap_mode(
     otherwise: BootstrapMode,
     mut peers: Vec<String>,
     own: &str,

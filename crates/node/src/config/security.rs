@@ -21,6 +21,10 @@ use super::{
 pub struct Security {
     /// See [`SecurityOptions::allowed_hosts`].
     pub allowed_hosts: Vec<String>,
+    /// See [`SecurityOptions::host_whitelist`]; empty for all hosts.
+    pub host_whitelist: Vec<String>,
+    /// See [`SecurityOptions::cors_origins`].
+    pub cors_origins: Vec<String>,
     /// See [`SecurityOptions::metrics_access`].
     pub metrics_access: MetricsAccess,
     /// Where probes and metrics are served in plain text, as `host:port`.
@@ -74,8 +78,21 @@ impl Security {
         restrict(peer.as_mut(), options.peer_cert_allowed_cn, options.peer_cert_allowed_hostname)?;
         let reports_name = options.client_cert_login.unwrap_or(true);
         let client = server(options.client, &CLIENT, &tls_policy)?;
+        let cors_origins = options.cors_origins.unwrap_or_default();
+        let host_whitelist = options.host_whitelist.unwrap_or_default();
+        let mut allowed_hosts = options.allowed_hosts.unwrap_or_default();
+        for origin in &cors_origins {
+            allowed_hosts.push(authority_of(origin)?.to_owned());
+        }
+        allowed_hosts.extend(host_whitelist.iter().filter(|host| *host != "*").cloned());
+        let is_any_host = host_whitelist.iter().any(|host| host == "*");
         Ok(Self {
-            allowed_hosts: options.allowed_hosts.unwrap_or_default(),
+            allowed_hosts,
+            host_whitelist: if is_any_host { Vec::new() } else { host_whitelist },
+            cors_origins: cors_origins
+                .iter()
+                .map(|it| it.trim_end_matches('/').to_owned())
+                .collect(),
             metrics_access: options.metrics_access.unwrap_or_default(),
             metrics_addr: metrics_addr(options.metrics_addr.as_deref().unwrap_or_default())?,
             is_member_list_public,
@@ -89,7 +106,8 @@ impl Security {
     }
 
     /// The files of `peer`, with the certificate for dialling.
-    pub(crate) fn files_to_dial_peers(&self, peer: &ServerOptions) -> Files {
+    #[must_use]
+    pub fn files_to_dial_peers(&self, peer: &ServerOptions) -> Files {
         let mut files = peer.files.clone();
         if let Some((certificate, key)) = self.peer_client.clone() {
             (files.certificate, files.key) = (Some(certificate), Some(key));
@@ -118,6 +136,21 @@ impl Security {
         }
     }
 
+    /// A warning if `host_whitelist` refuses one of the advertised `urls`.
+    pub(super) fn unlisted_host(&self, urls: &[String]) -> Option<String> {
+        let is_unlisted = |url: &&String| {
+            let address = url.strip_prefix("http://").and_then(|rest| rest.rsplit_once(':'));
+            address.is_some_and(|(host, _port)| {
+                !self.host_whitelist.iter().any(|listed| listed == host.trim_matches(['[', ']']))
+            })
+        };
+        let url = urls.iter().find(is_unlisted).filter(|_url| !self.host_whitelist.is_empty())?;
+        Some(format!(
+            "host_whitelist lacks the host of {url}, so only gRPC is served under that URL; add it \
+             for Mainstay's commands and console"
+        ))
+    }
+
     /// The scheme of the URLs that the node advertises by default. While it serves both, clients
     /// without a CA certificate must be able to use them.
     pub(crate) fn client_scheme(&self) -> &'static str {
@@ -126,6 +159,15 @@ impl Security {
             _ => "http",
         }
     }
+}
+
+/// The host and port of one of `cors_origins`.
+fn authority_of(origin: &str) -> Result<&str, ConfigError> {
+    let authority = origin.split_once("://").map(|(_scheme, rest)| rest.trim_end_matches('/'));
+    authority.filter(|rest| !rest.is_empty() && !rest.contains(['/', '*'])).ok_or_else(|| {
+        let why = "an origin has a scheme and a host, as https://ui.example:8443, and no wildcard";
+        ConfigError::invalid("cors_origins", origin, why)
+    })
 }
 
 /// The names of the options of one listener, for messages.

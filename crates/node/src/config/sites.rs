@@ -3,8 +3,8 @@
 use std::{ops::RangeInclusive, path::PathBuf, time::Duration};
 
 use mainstay_client::Endpoint;
-use mainstay_consensus::{ArchiveAck, WriteGateConfig};
-use mainstay_disaster_recovery::FailoverMode;
+use mainstay_consensus::ArchiveAck;
+use mainstay_disaster_recovery::{BOUNDED_INTERVAL_MAX, FailoverMode};
 
 use super::{
     ConfigError, Options,
@@ -14,9 +14,6 @@ use super::{
 
 /// The times to live of the permit, in milliseconds. A shorter one would not outlast an election.
 const PERMIT_TTL_MS: (RangeInclusive<u64>, &str) = (3_000..=20_000, "it is 3000 to 20000");
-
-/// The longest time between two segments that keeps the loss of a failover within its bound.
-const BOUNDED_INTERVAL_MS_MAX: u64 = 2_000;
 
 /// How a cluster with an archive takes part in a pair of sites.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -37,6 +34,9 @@ pub struct SitesConfig {
     pub ack: ArchiveAck,
     /// When to switch over and back as a test, in cron's syntax.
     pub drills: Option<String>,
+    /// The options of the pair that were given, by name. One with its default value proposes that
+    /// value only if it is listed here.
+    pub given: Vec<&'static str>,
 }
 
 impl SitesConfig {
@@ -74,7 +74,17 @@ impl SitesConfig {
                 ));
             }
         };
+        let given = [
+            ("failover", options.failover.is_some()),
+            ("archive_ack", options.archive_ack.is_some()),
+            ("archive_days", options.archive_days.is_some()),
+            ("archive_daily_days", options.archive_daily_days.is_some()),
+        ];
         let config = Self {
+            given: given
+                .into_iter()
+                .filter_map(|(name, is_given)| is_given.then_some(name))
+                .collect(),
             begins_as_standby: options.standby_of.is_some(),
             standby_cluster: options.standby_cluster.as_deref().map(cluster_id).transpose()?,
             witness: options.witness.iter().flatten().map(endpoint).collect::<Result<_, _>>()?,
@@ -121,7 +131,8 @@ impl SitesConfig {
             ),
             (witness, _)
                 if (witness.is_some() || self.ack == ArchiveAck::Bounded)
-                    && options.archive_interval_ms > Some(BOUNDED_INTERVAL_MS_MAX) =>
+                    && options.archive_interval_ms.map(Duration::from_millis)
+                        > Some(BOUNDED_INTERVAL_MAX) =>
             {
                 (
                     "archive_interval_ms",
@@ -132,15 +143,6 @@ impl SitesConfig {
             _ => return Ok(()),
         };
         Err(ConfigError::invalid(option, &value, why))
-    }
-
-    pub(crate) const fn gate_rules(&self) -> WriteGateConfig {
-        WriteGateConfig {
-            ack: self.ack,
-            has_witness: !self.witness.is_empty(),
-            permit_ttl: self.permit_ttl,
-            begins_as_standby: self.begins_as_standby,
-        }
     }
 }
 

@@ -5,7 +5,7 @@ use mainstay_api::SettingsChange;
 use mainstay_kv::Settings;
 use mainstay_world::whole_ms;
 
-use super::{ConfigError, choices::normalize, option_group::option_group, parse_duration};
+use super::{ConfigError, amount, choices::normalize, option_group::option_group, parse_duration};
 
 const HOUR_MS: u64 = 60 * 60 * 1_000;
 
@@ -14,7 +14,7 @@ const TXN_OPERATIONS_MAX: u64 = 4_096;
 
 option_group! {
     /// The options from one source. `None` means that the source does not set the option.
-    #[command(next_help_heading = "Cluster settings that the leader enforces")]
+    #[command(next_help_heading = "Cluster settings, which change when all voters agree")]
     pub struct StoreOptions {
         /// Whether `auto_compaction_retention` is a time or a count: `periodic` or `revision`
         /// [default: periodic]
@@ -28,7 +28,7 @@ option_group! {
         /// The size of a write, as etcd's `--max-request-bytes`; a value has at most 2 MiB
         ///
         /// See docs/reference/configuration.md#limits-of-a-request.
-        #[arg(long, value_name = "BYTES")]
+        #[arg(long, value_name = "BYTES", value_parser = amount::bytes)]
         pub request_bytes_max: Option<u64>,
         /// The operations of a transaction, as etcd's `--max-txn-ops`; at most 4096 take effect
         #[arg(long, value_name = "COUNT")]

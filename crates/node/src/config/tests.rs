@@ -247,10 +247,14 @@ fn mistakes_in_the_file_are_named_with_file_line_and_key() {
         ("data-dir = 'x'", "line 1: there is no option \"data-dir\"; did you mean \"data_dir\"?"),
         ("[raft]\nheartbeat = 1", "line 1: there is no option \"raft\""),
         (
-            "name = 'n1'\nquota_bytes = 'much'",
-            "line 2: \"quota_bytes\" must be a whole number that is not negative, not a string",
+            "name = 'n1'\nbreaker_failures = 'many'",
+            "line 2: \"breaker_failures\" must be a whole number that is not negative, not a string",
         ),
-        ("quota_bytes = -1", "\"quota_bytes\" must be a whole number that is not negative, not -1"),
+        (
+            "quota_bytes = 'much'",
+            "\"quota_bytes\" cannot be \"much\": it is a whole number of bytes",
+        ),
+        ("quota_bytes = -1", "of bytes, or a size such as 512MiB or 2GB, not -1"),
         ("name = 1", "line 1: \"name\" must be a string, not an integer"),
         ("bootstrap = ['a', 7]", "\"bootstrap\" must be a list of strings, not an integer"),
         (
@@ -274,9 +278,9 @@ fn a_file_that_is_not_there_is_named() {
 
 #[test]
 fn mistakes_in_the_environment_name_the_variable() {
-    let variables = [("MAINSTAY_QUOTA_BYTES".to_owned(), "8G".to_owned())];
+    let variables = [("MAINSTAY_QUOTA_BYTES".to_owned(), "8h".to_owned())];
     let error = Options::from_environment(variables).expect_err("is not a number");
-    let wanted = "MAINSTAY_QUOTA_BYTES cannot be \"8G\": it is a whole number";
+    let wanted = "MAINSTAY_QUOTA_BYTES cannot be \"8h\": it is a whole number of bytes, or a size";
     assert!(error.to_string().contains(wanted), "{error}");
 }
 
@@ -334,7 +338,9 @@ fn a_bootstrap_list_says_where_peers_dial_this_node() {
     let config = resolve(&[("BOOTSTRAP", "n2=b:1,node=a:1"), ("PEER_ADDR", "0.0.0.0:1")])
         .expect("the list says where");
     assert_eq!(config.advertise_peer_addr, "a:1");
-    let BootstrapMode::Bootstrap(peers) = config.birth else { panic!("the list is the birth") };
+    let BootstrapMode::Bootstrap(peers) = config.birth else {
+        panic!("the list is for a bootstrap")
+    };
     assert_eq!(peers[0].name, "n2");
 }
 
@@ -346,12 +352,12 @@ fn the_wan_profile_has_slower_timings() {
 
 #[test]
 fn the_order_and_the_blanks_of_a_bootstrap_list_do_not_matter() {
-    let birth = |list| resolve(&[("BOOTSTRAP", list)]).expect(list).birth;
-    let wanted = birth("n1=a:1,n2=b:1,node=c:1");
+    let mode = |list| resolve(&[("BOOTSTRAP", list)]).expect(list).birth;
+    let wanted = mode("n1=a:1,n2=b:1,node=c:1");
     for list in
         ["node=c:1,n1=a:1,n2=b:1", " n2 = b:1 , n1=a:1,\tnode=c:1 , ", "n2=b:1,,node=c:1,n1=a:1"]
     {
-        assert_eq!(birth(list), wanted, "{list}");
+        assert_eq!(mode(list), wanted, "{list}");
     }
 }
 
@@ -401,9 +407,9 @@ fn join_takes_a_list_with_or_without_schemes() {
 fn a_node_that_may_found_or_join_need_not_be_among_the_founders() {
     let both = |name| resolve(&[("NAME", name), ("BOOTSTRAP", "n1=a:1"), ("JOIN", "http://b:1")]);
     for (name, is_founder) in [("n1", true), ("n2", false)] {
-        let birth = both(name).expect("resolves").birth;
-        assert!(matches!(&birth, BootstrapMode::BootstrapOrJoin(_, url) if url == "http://b:1"));
-        assert_eq!(birth.is_founder(name), is_founder);
+        let mode = both(name).expect("resolves").birth;
+        assert!(matches!(&mode, BootstrapMode::BootstrapOrJoin(_, url) if url == "http://b:1"));
+        assert_eq!(mode.is_founder(name), is_founder);
     }
     assert!(resolve(&[("NAME", "n2"), ("BOOTSTRAP", "n1=a:1")]).is_err());
 }

@@ -4,11 +4,22 @@ use std::path::Path;
 
 use mainstay_client::{Credentials, decode_text};
 
+/// Why the file with a user cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum UserFileError {
+    #[error(transparent)]
+    Read(#[from] std::io::Error),
+    #[error(transparent)]
+    Text(#[from] mainstay_client::TextDecodeError),
+    #[error("it is not one line NAME:PASSWORD")]
+    Form,
+}
+
 /// Reads the file. The error does not contain the password.
-pub(crate) fn read_user(path: &Path) -> Result<Credentials, String> {
-    let bytes = std::fs::read(path).map_err(|error| error.to_string())?;
-    let text = decode_text(&bytes).map_err(|error| error.to_string())?;
-    let (name, password) = parse(&text).ok_or("it is not one line NAME:PASSWORD")?;
+pub(crate) fn read_user(path: &Path) -> Result<Credentials, UserFileError> {
+    let bytes = std::fs::read(path)?;
+    let text = decode_text(&bytes)?;
+    let (name, password) = parse(&text).ok_or(UserFileError::Form)?;
     Ok(Credentials::new(name, password))
 }
 

@@ -35,6 +35,12 @@ impl JoinAttemptError {
     /// Classifies the error of a member that runs `version`.
     pub(super) fn of_member(error: &CallError, version: &str) -> Self {
         match &error.failure {
+            // The cluster's own advice is meant for clients.
+            Failure::Refused(problem) if problem.code == "no_user" => Self::Refused(
+                "this cluster needs a user; set join_user_file to a file with NAME:PASSWORD of one \
+                 who has the role root"
+                    .to_owned(),
+            ),
             Failure::Refused(problem) => {
                 let is_temporary =
                     problem.retry_after_ms.is_some() || problem.code == "unreachable";

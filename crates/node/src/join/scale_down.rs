@@ -20,8 +20,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const REMOVAL_MAX: Duration = Duration::from_secs(10);
 
 /// Runs until it is dropped.
-pub(crate) async fn run(consensus: &Consensus, birth: &BootstrapMode) -> Infallible {
-    if !matches!(birth, BootstrapMode::BootstrapOrJoin(..)) {
+pub(crate) async fn run(consensus: &Consensus, mode: &BootstrapMode) -> Infallible {
+    if !matches!(mode, BootstrapMode::BootstrapOrJoin(..)) {
         return std::future::pending().await;
     }
     let mut silent_since = BTreeMap::new();
@@ -29,7 +29,7 @@ pub(crate) async fn run(consensus: &Consensus, birth: &BootstrapMode) -> Infalli
         sleep_aligned(INTERVAL).await;
         let (status, settings) = (consensus.status(), consensus.settings());
         let decides = status.role == Role::Leader && status.has_quorum && settings.autopilot;
-        let silent = if decides { removable(&status.members, birth) } else { Vec::new() };
+        let silent = if decides { removable(&status.members, mode) } else { Vec::new() };
         silent_since.retain(|id, _since| silent.contains(id));
         for id in silent {
             silent_since.entry(id).or_insert_with(Instant::now);
@@ -40,7 +40,7 @@ pub(crate) async fn run(consensus: &Consensus, birth: &BootstrapMode) -> Infalli
             continue;
         };
         let name = &status.members[&id].record.name;
-        assert!(!birth.is_founder(name), "a founder is never removed for its silence");
+        assert!(!mode.is_founder(name), "a founder is never removed for its silence");
         let request = MemberRequest {
             operation: MemberOperation::Remove { id },
             force: false,
@@ -57,14 +57,14 @@ pub(crate) async fn run(consensus: &Consensus, birth: &BootstrapMode) -> Infalli
 
 /// The silent members that are not founders, provided that all founders vote and respond: otherwise
 /// the silence is an outage, or the list does not describe this cluster any more.
-fn removable(members: &BTreeMap<u64, MemberStatus>, birth: &BootstrapMode) -> Vec<u64> {
+fn removable(members: &BTreeMap<u64, MemberStatus>, mode: &BootstrapMode) -> Vec<u64> {
     let serves = |name: &str| {
         members.values().any(|member| member.record.name == name && member.voter && member.healthy)
     };
-    if !birth.founders().iter().all(|founder| serves(&founder.name)) {
+    if !mode.founders().iter().all(|founder| serves(&founder.name)) {
         return Vec::new();
     }
-    let added = members.values().filter(|member| !birth.is_founder(&member.record.name));
+    let added = members.values().filter(|member| !mode.is_founder(&member.record.name));
     added.filter(|member| !member.healthy).map(|member| member.id).collect()
 }
 
@@ -77,13 +77,13 @@ mod tests {
     #[test]
     fn only_added_members_are_removed_and_only_while_all_founders_serve() {
         let founder = |id| BootstrapPeer { name: format!("n{id}"), peer_address: String::new() };
-        let birth = BootstrapMode::BootstrapOrJoin((1..=3).map(founder).collect(), String::new());
+        let mode = BootstrapMode::BootstrapOrJoin((1..=3).map(founder).collect(), String::new());
         let of = |silent: &[u64]| {
             let member = |id| {
                 let record = MemberRecord { name: format!("n{id}"), ..MemberRecord::default() };
                 (id, MemberStatus { id, record, voter: true, healthy: !silent.contains(&id) })
             };
-            removable(&(1..=5).map(member).collect(), &birth)
+            removable(&(1..=5).map(member).collect(), &mode)
         };
         assert_eq!(of(&[4, 5]), [4, 5]);
         for silent in [&[][..], &[3], &[3, 5]] {

@@ -13,7 +13,7 @@ use std::{
 use mainstay_consensus::{Consensus, StartError};
 use mainstay_http::reject_while_starting;
 use mainstay_world::{
-    Listener, SharedListener, TaskGroup, TrackedDisk, World, sleep, task_supervisor,
+    Listener, NodeEvent, SharedListener, TaskGroup, TrackedDisk, World, sleep, task_supervisor,
 };
 use tracing::info;
 
@@ -70,9 +70,8 @@ pub(super) async fn run(
         (setup.observe)(None);
         tasks.cancel().await;
         task_supervisor().resume();
-        // Notes whether the store of the former run is still in memory.
-        let is_kept = old_store.is_some_and(|position| position.has_changed().is_ok());
-        world.buggify.note("node.run-ended", || [u64::from(is_kept)]);
+        let is_store_kept = old_store.is_some_and(|position| position.has_changed().is_ok());
+        world.buggify.note(|| NodeEvent::RunEnded { is_store_kept });
         if let Some(reason) = between_runs(&world, &sockets, &disks, failure, &mut setup).await? {
             return Ok(reason);
         }
@@ -90,7 +89,7 @@ async fn between_runs(
     setup: &mut NodeSetup<'_>,
 ) -> Result<Option<ExitReason>, RunError> {
     let NodeSetup { config, tls, storage, shutdown, .. } = setup;
-    let options = consensus_options(config, sockets, storage.clone());
+    let options = consensus_options(config, world, sockets, storage.clone());
     let (world, patience) = (tls.world_of_peers(world), config.join_timeout);
     let prepare = async {
         for disk in disks {

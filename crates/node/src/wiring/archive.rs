@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use mainstay_consensus::{ArchiveFloor, ArchivedLog, Consensus};
 use mainstay_disaster_recovery::{ArchivedLogCopy, Archiver, ArchiverOptions, EncryptedStore};
+use mainstay_fault_injection::FaultInjector;
 use mainstay_object_store::{Environment, OpenError, open};
 use mainstay_world::{ObjectStore, World};
 use tracing::info;
@@ -12,9 +13,15 @@ use crate::config::Config;
 
 /// Opens the object store that `config` names, with the credentials that this process has. Makes no
 /// call, so an unreachable store does not prevent the node from starting.
-pub(crate) fn open_store(config: &Config) -> Result<Option<Arc<dyn ObjectStore>>, OpenError> {
+pub(crate) fn open_store(
+    config: &Config,
+    faults: Option<&FaultInjector>,
+) -> Result<Option<Arc<dyn ObjectStore>>, OpenError> {
     let Some(archive) = &config.archive else { return Ok(None) };
-    let store = open(&archive.url, &Environment::of_process())?;
+    let mut store = open(&archive.url, &Environment::of_process())?;
+    if let Some(faults) = faults {
+        store = faults.store(store);
+    }
     Ok(Some(EncryptedStore::around(store, archive.keys())))
 }
 
@@ -44,7 +51,6 @@ pub(crate) fn start(
         consensus: consensus.clone(),
         store,
         floor,
-        retention: archive.retention,
         interval: archive.interval,
         buggify: world.buggify.clone(),
     }))

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use mainstay_consensus::{BootstrapMode, Consensus, MemberRecord, Options};
-use mainstay_etcd::data_dir::{ConversionOptions, DataDirKind, complete, convert, inspect};
+use mainstay_etcd_migration::data_dir::{
+    ConversionOptions, DataDirKind, complete, convert, fence, inspect, prepare, refuse_partial,
+};
 use mainstay_world::{Disk, Listener, World};
 
 use crate::{
@@ -19,9 +21,12 @@ pub(crate) async fn check(
     disk: &Arc<dyn Disk>,
 ) -> Result<DataDirKind, RunError> {
     let may_convert = config.etcd_data == EtcdData::Convert;
+    let wal_dir = config.etcd_wal_dir.as_deref();
+    refuse_partial(&config.data_dir, wal_dir, disk).await?;
     let kind = inspect(&config.data_dir, disk, may_convert).await?;
     if kind == DataDirKind::Converted {
         complete(&config.data_dir, disk).await?;
+        fence::raise(&config.data_dir, wal_dir)?;
     }
     if kind != DataDirKind::Native && may_convert {
         config.birth = BootstrapMode::Resume;
@@ -29,7 +34,7 @@ pub(crate) async fn check(
     Ok(kind)
 }
 
-/// Starts consensus, after converting etcd's data if that is due.
+/// Starts consensus, after converting etcd's data if that is due, and fencing etcd off.
 pub(crate) async fn start_consensus(
     config: &Config,
     options: Options,
@@ -40,6 +45,7 @@ pub(crate) async fn start_consensus(
     if config.etcd_data == EtcdData::Convert
         && inspect(&config.data_dir, &world.log_disk, true).await? == DataDirKind::Unconverted
     {
+        prepare(&config.data_dir)?;
         let Options { name, peer_address, client_urls, zone, site, version, settings, .. } =
             options.clone();
         let record = MemberRecord {
@@ -53,6 +59,7 @@ pub(crate) async fn start_consensus(
         };
         let conversion = ConversionOptions {
             data_dir: config.data_dir.clone(),
+            wal_dir: config.etcd_wal_dir.clone(),
             disk: Arc::clone(&world.snapshot_disk),
             net: Arc::clone(&world.net),
             record,
@@ -62,6 +69,10 @@ pub(crate) async fn start_consensus(
             on_waiting: || systemd::notify(systemd::SystemdState::Converting),
         };
         store = convert(conversion, peer_listener.as_mut()).await?;
+    }
+    // Also without data of etcd: one that returned with the same flags would found an empty cluster.
+    if config.etcd_data == EtcdData::Convert {
+        fence::raise(&config.data_dir, config.etcd_wal_dir.as_deref())?;
     }
     Ok(Consensus::start_with_store(options, world, peer_listener, store).await?)
 }

@@ -1,12 +1,10 @@
-//! Wires a node into its pair of sites: the client of the witness, drills, and the status for people.
+//! Wires a node into its pair of sites.
 
 use std::sync::Arc;
 
 use mainstay_client::Credentials;
 use mainstay_consensus::Consensus;
-use mainstay_disaster_recovery::{
-    Archiver, PERMIT_TTL_DEFAULT, Sites, SitesOptions, WitnessClient,
-};
+use mainstay_disaster_recovery::{Archiver, Sites, SitesOptions};
 use mainstay_world::World;
 
 use crate::{
@@ -17,7 +15,9 @@ use crate::{
 /// The user for the witness, if one is configured.
 pub(crate) fn witness_user(config: &Config) -> Result<Option<Credentials>, RunError> {
     let Some(path) = &config.sites.witness_user_file else { return Ok(None) };
-    read_user(path).map(Some).map_err(|why| RunError::WitnessUser { path: path.clone(), why })
+    read_user(path)
+        .map(Some)
+        .map_err(|why| RunError::WitnessUser { path: path.clone(), why: why.to_string() })
 }
 
 /// Starts the tasks of the site. Every cluster with an archive has them, since it may have a standby
@@ -29,17 +29,11 @@ pub(crate) fn start(
     archiver: Archiver,
     witness_user: Option<Credentials>,
 ) -> Sites {
-    let endpoints = config.sites.witness.clone();
-    let witness = (!endpoints.is_empty()).then(|| {
-        let net = Arc::clone(&world.net);
-        Arc::new(WitnessClient::new(net, endpoints, witness_user, consensus.clone())) as _
-    });
     Sites::start(SitesOptions {
         consensus: consensus.clone(),
         archiver,
-        witness,
-        failover: config.sites.failover,
-        permit_ttl: config.sites.permit_ttl.unwrap_or(PERMIT_TTL_DEFAULT),
+        net: Arc::clone(&world.net),
+        witness_user,
         first_chain: config.sites.standby_cluster,
         buggify: world.buggify.clone(),
     })

@@ -8,7 +8,9 @@ use crate::{harness::with_node, routes::Operation};
 fn what_can_be_put_can_be_read_and_sent_back_unchanged() {
     with_node(async |node| {
         node.put("/v1/kv/a", "1").await;
-        for operation in Operation::all().iter().filter(|it| it.method == "PUT") {
+        // The body of a lock's `PUT` is only the caller's value.
+        let is_stored = |it: &&Operation| it.method == "PUT" && it.id != "acquireLock";
+        for operation in Operation::all().iter().filter(is_stored) {
             let path = operation.template.replace("{key}", "a");
             let read = node.get(&path).await;
             assert_eq!(read.status, 200, "{path}");
@@ -122,6 +124,28 @@ fn more_keys_than_a_node_compares_in_memory_are_not_restored() {
         let refused = node.post("/v1/restore-keys", r#"{"prefixes":[""],"revision":2}"#).await;
         assert_eq!(refused.code(), "answer_too_large");
         assert_eq!(node.get("/v1/kv?count_only").await.json()["count"], "33");
+        node
+    });
+}
+
+#[test]
+fn sizes_and_times_in_settings_may_have_units_and_come_back_as_numbers() {
+    with_node(async |node| {
+        let change = r#"{"quota_bytes":"1 GiB","session_ttl_ms":"10m","key_bytes_max":99}"#;
+        let settings = node.put("/v1/cluster/settings", change).await.json();
+        assert_eq!(settings["quota_bytes"], "1073741824");
+        assert_eq!(settings["session_ttl_ms"], 600_000);
+        assert_eq!(settings["key_bytes_max"], "99");
+        for (change, expected) in [
+            (r#"{"quota_bytes":"10m30s"}"#, "such as 512MiB"),
+            (r#"{"compaction_age_ms":"500us"}"#, "(at compaction_age_ms)"),
+            (r#"{"heartbeat_ms":-1}"#, "(at heartbeat_ms)"),
+            (r#"{"txn_operations_max":"1k"}"#, "a whole number"),
+        ] {
+            let refusal = node.put("/v1/cluster/settings", change).await.json();
+            assert_eq!(refusal["code"], "malformed_json", "{change}");
+            assert!(refusal["detail"].to_string().contains(expected), "{refusal}");
+        }
         node
     });
 }

@@ -133,7 +133,7 @@ fn a_lock_is_shown_with_its_holder_and_those_that_wait() {
             let written = node.put(&format!("/v1/kv/jobs/{lease:x}?lease={lease}"), holder).await;
             assert_eq!(written.status, 200);
         }
-        let holder = "\"Held by lease\"><div><span class=\"key\">255<";
+        let holder = "\"Held by lease\"><div><div><span class=\"key\">255<";
         shows(&node, "leases", &[holder, "<div>first<", "\"Waiting\"><div>1<", "2 leases"]).await;
         node
     });

@@ -10,8 +10,9 @@ use crate::{
 };
 
 /// Fields that say what happened, and not what would.
-const OF_THE_CHANGE: [&str; 9] = [
+const OF_THE_CHANGE: [&str; 10] = [
     "dry_run",
+    "token",
     "revision",
     "auth_revision",
     "session",
@@ -48,6 +49,12 @@ const CASES: &[(&str, &str, &str, u16)] = &[
     ("compact", "/v1/compact?", r#"{"revision":4}"#, 200),
     ("compact", "/v1/compact?", r#"{"revision":4}"#, 410),
     ("restoreKeys", "/v1/restore-keys?", r#"{"prefixes":[""],"revision":3}"#, 410),
+    ("acquireLock", "/v1/locks/q?lease=9&", "", 404),
+    ("grantLease", "/v1/leases?", r#"{"id":9,"ttl_ms":600000}"#, 200),
+    ("acquireLock", "/v1/locks/q?lease=9&", "", 200),
+    ("acquireLock", "/v1/locks/q?ttl_ms=1000&", "", 409),
+    ("releaseLock", "/v1/locks/q?token=10&", "", 200),
+    ("releaseLock", "/v1/locks/q?token=10&", "", 412),
     ("openSession", "/v1/sessions?", "", 200),
     ("changeAuth", "/v1/auth?", r#"{"add_user":{"name":"ann"}}"#, 200),
     ("changeAuth", "/v1/auth?", r#"{"add_user":{"name":"ann"}}"#, 409),
@@ -69,6 +76,10 @@ const CASES: &[(&str, &str, &str, u16)] = &[
     ("failOver", "/v1/dr/failover?force&", "", 409),
     ("failBack", "/v1/dr/failback?", "", 409),
     ("drillSites", "/v1/dr/drill?", "", 409),
+    ("cancelFailover", "/v1/dr/cancel?", "", 409),
+    ("applyPairOptions", "/v1/dr/pair/apply?", "", 409),
+    ("moveWitness", "/v1/dr/pair/witness?", r#"{"endpoints":["127.0.0.1:1"]}"#, 409),
+    ("leavePair", "/v1/dr/pair/leave?", r#"{"force":true}"#, 409),
     ("changeSettings", "/v1/cluster/settings?", r#"{"heartbeat_ms":500}"#, 400),
     ("changeSettings", "/v1/cluster/settings?", r#"{"read_only":true}"#, 200),
     ("putKey", "/v1/kv/a?", "1", 503),

@@ -6,13 +6,12 @@ use std::{
         Arc,
         atomic::{AtomicBool, Ordering},
     },
-    time::Duration,
 };
 
 use mainstay_node::RunError;
 use mainstay_world::{
     BugInjector, Buggify, Disk, DiskCall, DiskInterposer, DiskIntervention, InterposedDisk,
-    RealNet, TaskFailure, spawn_critical, spawn_restarted,
+    NodeEvent, RealNet, TaskFailure, spawn_critical, spawn_restarted,
 };
 use tokio::sync::mpsc;
 
@@ -82,16 +81,8 @@ impl DiskInterposer for Bug {
 }
 
 impl BugInjector for Bug {
-    fn delay(&self, _site: &'static str) -> Option<Duration> {
-        None
-    }
-
-    fn is_planted(&self, _bug: &'static str) -> bool {
-        false
-    }
-
-    fn note(&self, what: &'static str, _numbers: &[u64]) {
-        self.strike_if(what == "store.worked");
+    fn note(&self, event: NodeEvent) {
+        self.strike_if(matches!(event, NodeEvent::Worked { .. }));
     }
 }
 

@@ -5,13 +5,12 @@
 
 use std::{collections::BTreeMap, num::NonZeroU32, ops::RangeInclusive};
 
-use bytesize::ByteSize;
 use mainstay_resilience::{
     Rollout,
     rollout::{Action, Step},
 };
 
-use crate::context::ClientApi;
+use crate::{context::ClientApi, units::Unit};
 
 const CONCURRENCY_DEFAULT: u32 = 4_096;
 
@@ -39,7 +38,7 @@ pub(crate) enum ProtectionMechanism {
 /// The names of the patterns, in the order of [`ProtectionMechanism`].
 const MECHANISMS: [&str; 5] = ["rates", "fairness", "memory", "lanes", "fallback"];
 
-/// The limits that an operator sets for one node; `docs/guides/protection.md` lists the keys.
+/// The limits that an operator sets for one node; `docs/reference/limits.md` lists the keys.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Protection {
     pub(crate) rates: RateSettings,
@@ -215,6 +214,13 @@ impl Protection {
         self.rollouts[mechanism as usize].action(ClientApi::NAMES[listener as usize], client)
     }
 
+    /// The fixed memory of the store above which writes that add to it are refused, if any.
+    #[must_use]
+    pub fn fixed_memory_bytes_max(&self) -> Option<u64> {
+        let limit = self.memory_bytes.or_else(mainstay_world::memory_bytes_max)?;
+        self.is_on(ProtectionMechanism::Memory).then_some(limit / 100 * super::FIXED_MEMORY_PERCENT)
+    }
+
     /// Whether `mechanism` is enforced for every request.
     pub(crate) fn is_on(&self, mechanism: ProtectionMechanism) -> bool {
         let Rollout { step, listeners } = &self.rollouts[mechanism as usize];
@@ -255,14 +261,7 @@ impl SettingText<'_> {
 
     fn bytes(&self) -> Result<Option<u64>, ProtectionError> {
         self.parse("a size of at least 1MiB, such as 512MiB or 2GB", |text| {
-            // bytesize saturates at the largest size, and takes no plus sign before a unit.
-            let size = || text.strip_prefix('+').unwrap_or(text).parse::<ByteSize>().ok();
-            let with_unit = || size().map(|size| size.as_u64()).filter(|bytes| *bytes < u64::MAX);
-            text.trim_end()
-                .parse()
-                .ok()
-                .or_else(with_unit)
-                .filter(|bytes| *bytes >= MEMORY_BYTES_MIN)
+            Unit::Bytes.parse(text).filter(|bytes| *bytes >= MEMORY_BYTES_MIN)
         })
     }
 
@@ -363,7 +362,7 @@ pub(crate) mod tests {
 
     #[test]
     fn every_key_is_documented() {
-        let page = include_str!("../../../../docs/guides/protection.md");
+        let page = include_str!("../../../../docs/reference/limits.md");
         for key in Protection::default().entries().keys() {
             assert!(page.contains(&format!("| `{key}` |")), "{key}");
         }

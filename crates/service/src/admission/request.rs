@@ -53,13 +53,16 @@ impl<'a> AdmissionRequest<'a> {
         match (self.context.priority, self.cost) {
             (_, RequestCost::Write { grows: false, .. }) => None,
             (Priority::Scan, _) => Some(MEMORY_SHED_PERCENT),
-            _ => Some(95),
+            _ => Some(MEMORY_FULL_PERCENT),
         }
     }
 }
 
 /// The percentage of the memory limit from which on the first requests are refused.
 pub const MEMORY_SHED_PERCENT: u64 = 85;
+
+/// The percentage from which on all requests are refused, except writes that may free memory.
+pub(super) const MEMORY_FULL_PERCENT: u64 = 95;
 
 /// FNV-1a, with the high bits folded into the low ones, by which a rollout selects clients.
 fn hash(bytes: &[u8]) -> u64 {

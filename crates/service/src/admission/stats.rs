@@ -54,6 +54,8 @@ pub struct QueueLoad {
 pub struct LimitCounts {
     /// See [`Limit::name`].
     pub limit: &'static str,
+    /// Whether it limits a rate, which an operator has set for its clients.
+    pub is_rate: bool,
     /// Requests that it refused.
     pub refused: u64,
     /// Requests that it would have delayed or refused, had it been enforced for them.
@@ -98,6 +100,7 @@ impl LimitStats {
     pub(crate) fn counts(&self) -> Vec<LimitCounts> {
         let counts = |at: usize| LimitCounts {
             limit: LIMITS[at].0,
+            is_rate: Limit::RATES.iter().any(|rate| *rate as usize == at),
             refused: self.refused[at].load(Relaxed),
             observed: self.observed[at].load(Relaxed),
             delayed: self.delayed[at].load(Relaxed),

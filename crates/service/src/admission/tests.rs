@@ -45,7 +45,7 @@ const SCAN: TestRequest = TestRequest { priority: Priority::Scan, ..READ };
 fn admission(settings: &str) -> AdmissionController {
     let in_flight =
         InFlightCounters::new(InFlightLimits { writes_max: 8, ..InFlightLimits::default() });
-    let admission = AdmissionController::new(Arc::new(in_flight), Sabotage(Buggify::none()));
+    let admission = AdmissionController::new(Arc::new(in_flight), Buggify::none());
     admission.set_protection(protection(settings).expect("are valid"));
     admission
 }

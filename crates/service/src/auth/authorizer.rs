@@ -21,7 +21,7 @@ use std::{
 use bytes::Bytes;
 use mainstay_consensus::Consensus;
 use mainstay_kv::Auth;
-use mainstay_world::{Buggify, Instant, WorkerThread, timeout, wall_clock_ms, whole_ms};
+use mainstay_world::{Buggify, Instant, WorkerThread, planted, timeout, wall_clock_ms, whole_ms};
 use tokio::sync::watch;
 
 use crate::{
@@ -32,7 +32,6 @@ use crate::{
     },
     context::{Identity, RequestContext},
     error::{Denied, ServiceError},
-    sabotage::Sabotage,
 };
 
 /// The auth revision of a proposal without a user: any value but 0, which marks the cluster's own
@@ -54,7 +53,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The permissions as this node knows them.
 pub(crate) struct Authorizer {
     consensus: Consensus,
-    sabotage: Sabotage,
+    buggify: Buggify,
     cache: RwLock<Arc<AuthCache>>,
     pub(crate) passwords: PasswordChecker,
     pub(crate) policy: OnceLock<TokenPolicy>,
@@ -126,7 +125,7 @@ impl Authorizer {
     pub(crate) fn new(consensus: Consensus, buggify: Buggify) -> Self {
         Self {
             consensus,
-            sabotage: Sabotage(buggify),
+            buggify,
             cache: RwLock::default(),
             passwords: PasswordChecker::new(),
             policy: OnceLock::new(),
@@ -142,7 +141,8 @@ impl Authorizer {
     pub(crate) fn signature(&self, caller: &Caller) -> (String, u64) {
         let (principal, auth_revision) = caller.signature();
         assert_ne!(auth_revision, 0, "a client's write carries the auth revision of its check");
-        (principal, self.sabotage.auth_revision(auth_revision))
+        planted!(self.buggify, SkipAuthRevision, return (principal, 0));
+        (principal, auth_revision)
     }
 
     /// Checks a request against the permissions that this node knows.
@@ -308,7 +308,8 @@ impl Authorizer {
     fn cache(&self) -> Arc<AuthCache> {
         let in_force = self.consensus.auth_revision_if_enabled();
         let cache = Arc::clone(&self.cache.read().unwrap_or_else(PoisonError::into_inner));
-        let is_current = self.sabotage.is_current(cache.auth.revision() == in_force);
+        let mut is_current = cache.auth.revision() == in_force;
+        planted!(self.buggify, StalePermissions, is_current = true);
         if cache.auth.is_enabled() && is_current {
             return cache;
         }

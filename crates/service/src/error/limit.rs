@@ -37,6 +37,10 @@ limits! {
 }
 
 impl Limit {
+    /// The limits of rates.
+    pub(crate) const RATES: [Self; 4] =
+        [Self::NodeRate, Self::ClientRate, Self::UserRate, Self::PrefixRate];
+
     /// The name in metrics and errors; also the key of its setting, if it has one.
     #[must_use]
     pub const fn name(self) -> &'static str {

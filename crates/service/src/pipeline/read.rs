@@ -3,7 +3,7 @@
 use std::future::ready;
 
 use mainstay_consensus::Consensus;
-use mainstay_kv::{LoadedValues, MissingValues, SiteRole, Store};
+use mainstay_kv::{LoadedValues, MissingValues, Operation, SiteRole, Store, Txn};
 
 use crate::{
     admission::{AdmissionPermit, cost::RequestCost},
@@ -55,7 +55,12 @@ impl Pipeline {
         let result = execute(consensus).await;
         consensus.check_store()?;
         if let Some(epoch) = epoch {
-            consensus.confirm_read(epoch, context.deadline).await?;
+            let last_release = |store: &Store| match access {
+                Access::Read(range) => store.lock_release_sequence(range),
+                Access::Txn(txn) => lock_release_sequence(store, txn),
+                _ => 0,
+            };
+            consensus.confirm_read(epoch, last_release, context.deadline).await?;
         }
         let (value, revision) = result?;
         Ok(ReadResult { value, revision, freshness })
@@ -122,4 +127,15 @@ impl Pipeline {
         let epoch = self.consensus.primary_epoch()?;
         Ok(is_linearizable.then_some(epoch))
     }
+}
+
+/// [`Store::lock_release_sequence`] for everything that a transaction reads.
+fn lock_release_sequence(store: &Store, txn: &Txn) -> u64 {
+    let compared = txn.compares.iter().map(|compare| store.lock_release_sequence(&compare.range));
+    let read = txn.success.iter().chain(&txn.failure).map(|operation| match operation {
+        Operation::Range(query) => store.lock_release_sequence(&query.range),
+        Operation::Txn(nested) => lock_release_sequence(store, nested),
+        Operation::Put(_) | Operation::Delete(_) => 0,
+    });
+    compared.chain(read).max().unwrap_or(0)
 }

@@ -4,8 +4,7 @@ use std::sync::atomic::Ordering;
 
 use mainstay_consensus::{ProposeOptions, ReadOnlyReason, RequestRejection, frees_space};
 use mainstay_kv::{
-    Command, LoadedValues, Operation, Origin, Outcome, Proposal, RangeEnd, RangeQuery, Refusal,
-    Settings, Store,
+    Command, LoadedValues, Operation, Origin, Outcome, Proposal, RangeEnd, Refusal, Settings, Store,
 };
 use mainstay_world::Instant;
 
@@ -176,8 +175,7 @@ impl Pipeline {
             _ => return false,
         };
         delete.range.end == RangeEnd::Single && {
-            let query = RangeQuery { keys_only: true, ..RangeQuery::new(delete.range.clone()) };
-            let found = self.consensus.read(|store| store.range(&query));
+            let found = self.consensus.read(|store| store.range_of_keys(delete.range.clone(), 0));
             found.is_ok_and(|found| found.pairs.iter().any(|pair| pair.lease != 0))
         }
     }

@@ -216,6 +216,8 @@ impl<'a> ChunkedRangeReader<'a> {
 
 #[cfg(test)]
 mod tests {
+    #![expect(clippy::disallowed_methods, reason = "these stores have no cold values")]
+
     use mainstay_kv::{KeyRange, SortOrder};
 
     use super::*;

@@ -166,6 +166,8 @@ const fn key_bytes(pair: &StoredPair) -> usize {
 
 #[cfg(test)]
 mod tests {
+    #![expect(clippy::disallowed_methods, reason = "these stores have no cold values")]
+
     use std::{
         sync::atomic::{AtomicUsize, Ordering},
         time::Duration,

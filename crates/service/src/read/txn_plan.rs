@@ -112,6 +112,8 @@ fn has_written(outcome: &TxnOutcome) -> bool {
 
 #[cfg(test)]
 mod tests {
+    #![expect(clippy::disallowed_methods, reason = "these stores have no cold values")]
+
     use bytes::Bytes;
     use mainstay_kv::{Command, Compare, Delete, KeyRange, Operand, Outcome, Put, Relation};
     use proptest::{collection::vec, prelude::*, test_runner::RngSeed};

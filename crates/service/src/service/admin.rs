@@ -8,7 +8,7 @@ use mainstay_consensus::{
     CompletedLeaderTransfer, HandOverError, MemberChange, MemberOperation, MemberRequest,
     MembershipError,
 };
-use mainstay_kv::{Import, Settings, Store};
+use mainstay_kv::{Import, SettingValues, Settings, Store};
 
 use crate::{
     audit::{
@@ -62,16 +62,18 @@ impl Drop for AuditEntry<'_> {
 }
 
 impl Service {
-    /// Replaces the replicated settings; of two concurrent changes the later one wins.
+    /// Changes some replicated settings, and leaves the others.
     ///
     /// # Errors
     /// As [`Service::put`].
     pub async fn configure(
         &self,
         context: &RequestContext,
-        settings: Settings,
+        values: SettingValues,
     ) -> Result<WriteResult<()>, ServiceError> {
-        self.write_audited(context, command::configure(settings)).await
+        // The change is validated against this node's settings before it is proposed.
+        self.catch_up(context).await?;
+        self.write_audited(context, command::configure(values)).await
     }
 
     /// Reads the replicated settings, which every user may.

@@ -3,7 +3,7 @@
 //! Response headers and health probes show this state to every client, so it has no keys and no
 //! list of members.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use mainstay_consensus::{Damage, RequestRejection, StageTimes, Status, TraceSpan};
 use mainstay_kv::Settings;
@@ -30,6 +30,12 @@ impl Service {
     #[must_use]
     pub fn public_status(&self) -> Status {
         Status { members: Default::default(), ..self.consensus().status() }
+    }
+
+    /// The ids that the cluster never admits; `None` until this node has applied anything.
+    #[must_use]
+    pub fn removed_ids(&self) -> Option<BTreeSet<u64>> {
+        self.consensus().removed_ids()
     }
 
     /// The Raft term.

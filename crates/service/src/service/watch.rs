@@ -9,6 +9,7 @@ use crate::{
     auth::rules::Access,
     context::RequestContext,
     error::ServiceError,
+    leader_contact::LeaderContact,
     read::validation::check_range,
     service::Service,
     watch::{CancelReason, Watch, WatchRequest, permit::WatchPermits, set::WatchSet},
@@ -26,14 +27,18 @@ impl Service {
         context: &RequestContext,
         request: WatchRequest,
     ) -> Result<Watch, ServiceError> {
-        let mut set = self.watch_set();
+        let mut set = self.empty_set();
         let from_revision = self.add_watch(context, &mut set, 0, request)?;
         Ok(Watch::new(set, from_revision))
     }
 
-    /// An empty set, for an owner of many watches.
+    /// An empty set, for an owner of many watches that copies each message into its connection.
     #[must_use]
     pub fn watch_set(&self) -> WatchSet {
+        self.empty_set().reserving_copies()
+    }
+
+    fn empty_set(&self) -> WatchSet {
         let authorizer = Arc::clone(&self.0.pipeline.authorizer);
         let permits = WatchPermits::new(authorizer, self.consensus().auth_changes());
         WatchSet::new(Arc::clone(&self.0.hub), Some(permits))
@@ -80,8 +85,23 @@ impl Service {
         self.0.hub.dispatched_revision()
     }
 
-    /// Cancels all present and future watches, because the node is stopping.
+    /// Whether this node still learns of changes.
+    #[must_use]
+    pub fn leader_contact(&self) -> LeaderContact {
+        self.0.contact.now()
+    }
+
+    /// Returns the [`Self::leader_contact`] once it differs from `known`.
+    pub fn leader_contact_after(
+        &self,
+        known: LeaderContact,
+    ) -> impl Future<Output = LeaderContact> + Send + use<> {
+        self.0.contact.until(move |contact| contact != known)
+    }
+
+    /// Ends all present and future watches and waits for locks, because the node is stopping.
     pub fn close_watches(&self) {
+        self.0.contact.publish(LeaderContact::Stopping);
         self.0.hub.close(CancelReason::ShuttingDown);
     }
 

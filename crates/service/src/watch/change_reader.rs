@@ -7,8 +7,7 @@ use std::sync::Arc;
 
 use mainstay_consensus::{AppliedBatch, Consensus, FeedSubscription};
 use mainstay_kv::{KeyRange, PartlyReadRevision, QueryError, StoredChanges, StoredRevision};
-
-use crate::sabotage::Sabotage;
+use mainstay_world::{Buggify, planted};
 
 /// Bytes of changes that are read from the store at a time.
 const SLICE_BYTES: usize = 256 * 1024;
@@ -94,7 +93,7 @@ impl ChangeReader {
     pub(crate) fn next(
         &mut self,
         source: &dyn ChangeSource,
-        sabotage: &Sabotage,
+        buggify: &Buggify,
     ) -> Result<Option<Vec<StoredRevision>>, QueryError> {
         let wanted = self.next_revision;
         let Some(mut turn) = self.after_gap.take().or_else(|| self.feed.take()) else {
@@ -115,7 +114,11 @@ impl ChangeReader {
                 return Err(QueryError::Future { wanted, revision });
             }
         }
-        sabotage.turn(&mut turn);
+        planted!(
+            buggify,
+            DropWatchEvent,
+            turn.changes.retain(|it| !it.revision().is_multiple_of(16))
+        );
         self.next_revision = wanted.max(turn.revision + 1);
         turn.changes.retain(|changes| changes.revision() >= wanted);
         Ok(Some(turn.changes))

@@ -1,7 +1,8 @@
 //! Loads the cold values of changes: a replaced value only if a watch wants it.
 //!
-//! A revision is handed to watches whole. If its replaced values exceed what all watches together
-//! may hold, as after the deletion of gigabytes, the cold ones are left out as if compacted.
+//! A revision is handed to watches whole. Its replaced values may exceed what all watches together
+//! may hold, as after the deletion of gigabytes. Then each watch reads the revision by itself, and
+//! only those end whose own share is too large.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -36,16 +37,16 @@ impl PendingRevisions {
         self.revisions.front().map(StoredRevision::revision)
     }
 
+    /// Whether the replaced values that are `wanted` of the first revision exceed `bytes_max`.
+    pub(crate) fn is_too_large(&self, wanted: impl Fn(&Bytes) -> bool, bytes_max: usize) -> bool {
+        self.revisions.front().is_some_and(|first| is_too_large(first, wanted, bytes_max))
+    }
+
     /// The first revision, unless it [waits for values](Self::take_missing). Which replaced values
     /// are `wanted` is decided now, because watches may have joined since it was read.
-    pub(crate) fn pop(
-        &mut self,
-        wanted: impl Fn(&Bytes) -> bool,
-        bytes_max: usize,
-    ) -> Option<Arc<RevisionChanges>> {
+    pub(crate) fn pop(&mut self, wanted: impl Fn(&Bytes) -> bool) -> Option<Arc<RevisionChanges>> {
         let first = self.revisions.front_mut()?;
         if first.cold_values().next().is_some() {
-            omit_if_too_large(first, &wanted, bytes_max);
             if first.wanted_values(&wanted).any(|it| self.loaded.get(it.reference()).is_none()) {
                 self.missing = Some(self.missing_ahead(&wanted));
                 return None;
@@ -96,11 +97,9 @@ impl PendingRevisions {
 pub(crate) async fn load_changes(
     mut stored: StoredChanges,
     previous: bool,
-    bytes_max: usize,
 ) -> Result<Changes, ValueError> {
     for revision in &mut stored.revisions {
         revision.omit_cold_previous(|_key| previous);
-        omit_if_too_large(revision, |_key| true, bytes_max);
     }
     let missing: MissingValues =
         stored.revisions.iter().flat_map(StoredRevision::cold_values).collect();
@@ -113,12 +112,16 @@ pub(crate) async fn load_changes(
     Ok(Changes { revisions, next_revision: stored.next_revision })
 }
 
-fn omit_if_too_large(
-    revision: &mut StoredRevision,
+/// The bytes of the values to load, with the replaced ones that are `wanted`.
+pub(crate) fn cold_bytes(revision: &StoredRevision, wanted: impl Fn(&Bytes) -> bool) -> usize {
+    revision.wanted_values(wanted).map(ColdValue::bytes).sum()
+}
+
+/// Whether the replaced values that are `wanted` exceed `bytes_max`.
+pub(crate) fn is_too_large(
+    revision: &StoredRevision,
     wanted: impl Fn(&Bytes) -> bool,
     bytes_max: usize,
-) {
-    if revision.wanted_values(wanted).map(ColdValue::bytes).sum::<usize>() > bytes_max {
-        revision.omit_cold_previous(|_key| false);
-    }
+) -> bool {
+    cold_bytes(revision, wanted) - cold_bytes(revision, |_key| false) > bytes_max
 }

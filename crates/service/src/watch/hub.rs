@@ -26,7 +26,7 @@ use mainstay_consensus::{ValueError, load_values};
 use mainstay_kv::{
     Changes, KeyRange, PartlyReadRevision, QueryError, RevisionChanges, StoredChanges,
 };
-use mainstay_world::Buggify;
+use mainstay_world::{Buggify, planted};
 use tokio::sync::Notify;
 use tracing::warn;
 
@@ -34,13 +34,13 @@ use self::fan_out::{Budget, RevisionFanOut};
 use crate::{
     admission::limits::InFlightCounters,
     error::ServiceError,
-    sabotage::Sabotage,
     watch::{
         CancelReason, WatchEnd, WatchRequest,
         change_reader::{ChangeReader, ChangeSource},
         cold_changes::{PendingRevisions, load_changes},
         group::{Subscription, WatchGroups},
         inbox::WatchAddress,
+        memory::{LargeRevisions, MemoryBudget},
         queue::QueueBounds,
         registry::WatcherRegistry,
         revision::{QueuedWatchBytes, SharedRevisionChanges},
@@ -68,10 +68,13 @@ pub(crate) struct WatchHub {
     registry: WatcherRegistry,
     slices: SliceQueue,
     held: QueuedWatchBytes,
+    pub(crate) large_revisions: LargeRevisions,
+    /// For the copies of large messages that connections hold.
+    pub(crate) copies: Arc<MemoryBudget>,
     /// Wakes the task when the first watch subscribes and when the hub is closed.
     changed: Notify,
     slow_total: AtomicU64,
-    sabotage: Sabotage,
+    buggify: Buggify,
 }
 
 /// The subscribed watches, and the changes on their way to them.
@@ -103,9 +106,11 @@ impl WatchHub {
             registry: WatcherRegistry::default(),
             slices,
             held: QueuedWatchBytes::default(),
+            large_revisions: LargeRevisions::default(),
+            copies: Arc::default(),
             changed: Notify::new(),
             slow_total: AtomicU64::new(0),
-            sabotage: Sabotage(buggify),
+            buggify,
         }
     }
 
@@ -188,7 +193,7 @@ impl WatchHub {
             return Ok(true);
         }
         let Some(reader) = &mut subscribers.reader else { return Ok(false) };
-        let Some(changes) = reader.next(self.source.as_ref(), &self.sabotage)? else {
+        let Some(changes) = reader.next(self.source.as_ref(), &self.buggify)? else {
             return Ok(false);
         };
         subscribers.pending.extend(changes);
@@ -213,7 +218,7 @@ impl WatchHub {
         self.held.get() <= self.held_bytes_max()
     }
 
-    fn held_bytes_max(&self) -> usize {
+    pub(crate) fn held_bytes_max(&self) -> usize {
         self.in_flight.within_memory(self.in_flight.limits().watch_changes_bytes_max)
     }
 
@@ -324,13 +329,24 @@ impl WatchHub {
         stored: StoredChanges,
         previous: bool,
     ) -> Result<Changes, ValueError> {
-        let mut changes = load_changes(stored, previous, self.held_bytes_max()).await?;
-        self.sabotage.past(&mut changes, || self.source.bounds().1);
+        let mut changes = load_changes(stored, previous).await?;
+        planted!(self.buggify, DropDeleteAtCompaction, {
+            let compacted = self.source.bounds().1;
+            let at_compaction = changes.revisions.iter_mut().filter(|it| it.revision == compacted);
+            at_compaction.for_each(|it| {
+                it.events.retain(|event| event.kind != mainstay_kv::EventKind::Delete)
+            });
+        });
+        planted!(
+            self.buggify,
+            RepeatWatchEvent,
+            changes.revisions.extend(changes.revisions.last().cloned())
+        );
         Ok(changes)
     }
 
-    pub(crate) const fn sabotage(&self) -> &Sabotage {
-        &self.sabotage
+    pub(crate) const fn buggify(&self) -> &Buggify {
+        &self.buggify
     }
 
     /// All changes up to this revision are in the queues of the subscribed watches.
@@ -400,8 +416,12 @@ impl Subscribers {
         if self.current.is_some() {
             return self.current.take();
         }
-        let revision =
-            self.pending.pop(|key| self.groups.wants_previous(key), hub.held_bytes_max())?;
+        let wanted = |key: &_| self.groups.wants_previous(key);
+        if self.pending.is_too_large(wanted, hub.held_bytes_max()) {
+            hub.cancel_all(self, CancelReason::TooLarge);
+            return None;
+        }
+        let revision = self.pending.pop(wanted)?;
         Some(RevisionFanOut::new(SharedRevisionChanges::new(revision, &hub.held)))
     }
 

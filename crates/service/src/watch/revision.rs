@@ -11,6 +11,8 @@ use std::sync::{
 use bytes::Bytes;
 use mainstay_kv::{Event, KeyValue, RevisionChanges};
 
+use crate::watch::memory::Reservation;
+
 /// Bytes that an event takes besides its keys and values.
 const EVENT_OVERHEAD_BYTES: usize = 128;
 
@@ -46,6 +48,7 @@ pub(crate) struct SharedRevisionChanges {
     /// The bytes of encoded events and of batches.
     added_bytes: AtomicUsize,
     held: QueuedWatchBytes,
+    reservation: OnceLock<Reservation>,
 }
 
 /// A cell for each event of a revision, filled when the first watcher needs it.
@@ -61,7 +64,13 @@ impl SharedRevisionChanges {
             encoded: Default::default(),
             added_bytes: AtomicUsize::new(0),
             held: held.clone(),
+            reservation: OnceLock::new(),
         })
+    }
+
+    /// Keeps the memory of a large revision reserved for as long as it is held.
+    pub(crate) fn keep(&self, reservation: Reservation) {
+        self.reservation.get_or_init(|| reservation);
     }
 
     pub(crate) fn changes(&self) -> &RevisionChanges {

@@ -6,6 +6,7 @@
 //! of permissions, it checks them one by one. It does all of that in [slices](super::slices).
 
 mod catch_up;
+mod outgoing;
 mod progress;
 
 use std::{
@@ -16,8 +17,11 @@ use std::{
     task::{Context, Poll, ready},
 };
 
+use mainstay_world::planted;
+
 use self::{
     catch_up::CatchUp,
+    outgoing::Outgoing,
     progress::{ProgressSchedule, ProgressTimer},
 };
 use crate::{
@@ -67,11 +71,12 @@ pub struct WatchSet {
     hub: Arc<WatchHub>,
     inbox: Arc<Inbox>,
     members: BTreeMap<i64, Member>,
-    /// `None` in tests.
+    /// `None` if the owner checks permissions itself.
     permits: Option<WatchPermits>,
     /// The client of the newest watch.
     client: Option<Arc<WatchClient>>,
     catch_up: CatchUp,
+    outgoing: Outgoing,
     progress: ProgressTimer,
     /// The starts that the hub may not have reached, with their watches.
     future_starts: BTreeSet<(u64, i64)>,
@@ -119,6 +124,7 @@ impl WatchSet {
             permits,
             client: None,
             catch_up: CatchUp::new(),
+            outgoing: Outgoing::NotCopied,
             progress: ProgressTimer::new(),
             future_starts: BTreeSet::new(),
             sweep: None,
@@ -167,6 +173,7 @@ impl WatchSet {
     pub fn remove(&mut self, id: i64) -> bool {
         let Some(member) = self.members.remove(&id) else { return false };
         self.catch_up.remove(id);
+        self.outgoing.remove(id);
         self.progress.stop(id, &member.progress);
         self.future_starts.remove(&(member.next_revision, id));
         member.release(&self.hub, WatchAddress { inbox: &self.inbox, id });
@@ -187,6 +194,7 @@ impl WatchSet {
         // hub reported that revision, so an empty inbox now proves that they were returned.
         self.inbox.is_empty()
             && self.catch_up.is_empty()
+            && !self.outgoing.is_waiting()
             && self.sweep.is_none()
             && self.interruptions == self.hub.interruptions()
             && self.future_starts.last().is_none_or(|(start, _id)| revision + 1 >= *start)
@@ -208,6 +216,9 @@ impl WatchSet {
     pub fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<(i64, WatchSetMessage)> {
         let had_request = std::mem::take(&mut self.had_request);
         loop {
+            if let Some(message) = ready!(self.poll_outgoing(context)) {
+                return Poll::Ready(message);
+            }
             ready!(self.poll_turn(context));
             self.notice_changes();
             if let Some(id) = self.progress.poll_due(context)
@@ -223,12 +234,16 @@ impl WatchSet {
                 return Poll::Pending;
             };
             self.pace.spend(1);
-            if let Some((_id, WatchSetMessage::Changes(revisions))) = &message {
-                let bytes: usize = revisions.iter().map(WatchEventBatch::bytes).sum();
-                self.pace.spend(bytes / BYTES_PER_STEP);
-            }
-            if let Some(message) = message {
-                return Poll::Ready(message);
+            match message {
+                Some((id, WatchSetMessage::Changes(revisions))) => {
+                    let bytes: usize = revisions.iter().map(WatchEventBatch::bytes).sum();
+                    self.pace.spend(bytes / BYTES_PER_STEP);
+                    if let Some(revisions) = self.unless_copy_is_large(id, revisions, bytes) {
+                        return Poll::Ready((id, WatchSetMessage::Changes(revisions)));
+                    }
+                }
+                Some(other) => return Poll::Ready(other),
+                None => {}
             }
         }
     }
@@ -288,7 +303,8 @@ impl WatchSet {
         };
         // The order matters: what the hub did before these two is in the queue.
         let (dispatched, interruption) = (self.hub.dispatched_revision(), group.interruption());
-        let from_revision = self.hub.sabotage().first_revision(member.next_revision);
+        let mut from_revision = member.next_revision;
+        planted!(self.hub.buggify(), WatchIgnoresStart, from_revision = 0);
         let watch = WatchAddress { inbox: &self.inbox, id };
         let taken = group.queue().take(cursor, from_revision, watch);
         let (revisions, has_more) = match taken {
@@ -310,9 +326,9 @@ impl WatchSet {
                 self.fall_behind(id, next_revision);
                 None
             }
-            // Each watch then loads its own values, so only those that need the lost one end.
+            // Each watch then loads its own values, so only those end that need a lost one, or too many.
             Some(WatchEnd::Cancelled {
-                reason: CancelReason::ValueUnreadable,
+                reason: CancelReason::ValueUnreadable | CancelReason::TooLarge,
                 resume_revision,
             }) => {
                 self.fall_behind(id, resume_revision.max(next_revision));
@@ -339,7 +355,9 @@ impl WatchSet {
             // It lies before the start of the watch, so the owner was not too slow.
             self.fall_behind(id, next_revision);
         } else if catches_up {
-            self.fall_behind(id, self.hub.sabotage().resume_revision(revision));
+            let mut resume_at = revision;
+            planted!(self.hub.buggify(), LoseSlowWatch, resume_at += 1);
+            self.fall_behind(id, resume_at);
         } else {
             let reason = CancelReason::Slow;
             return Some(self.end(id, WatchEnd::Cancelled { reason, resume_revision: revision }));

@@ -1,5 +1,6 @@
 //! Watches over a real store: order, no gaps, no duplicates, bounds, ends.
 
+mod large_revisions;
 mod sharing;
 
 use std::{sync::Arc, time::Duration};

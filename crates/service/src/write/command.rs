@@ -3,7 +3,7 @@
 use mainstay_consensus::frees_space;
 use mainstay_kv::{
     AuthCommand, Command, Delete, DeleteOutcome, Import, KeepAlive, Operation, Outcome, Put,
-    PutOutcome, Settings, Txn, TxnOutcome,
+    PutOutcome, SettingValues, Txn, TxnOutcome,
 };
 
 use crate::admission::cost::RequestCost;
@@ -42,7 +42,8 @@ commands! {
     lease_keep_alive(ids: Vec<u64>) -> Vec<KeepAlive>:
         Command::LeaseKeepAlive { ids }, Outcome::KeptAlive(renewals) => renewals;
     session_open() -> u64: Command::SessionOpen, Outcome::SessionOpened { session } => session;
-    configure(settings: Settings) -> (): Command::Configure(settings), Outcome::Configured => ();
+    configure(values: SettingValues) -> ():
+        Command::change_settings(values), Outcome::Configured => ();
     import(step: Import) -> (u64, u64):
         Command::Import(step), Outcome::Imported { keys, leases } => (keys, leases);
     change_auth(change: AuthCommand) -> u64:

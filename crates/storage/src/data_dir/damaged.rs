@@ -29,6 +29,7 @@ use crate::{
         retrying_disk::RetryingDisk,
     },
     entry::{LogEntry, LogPosition},
+    error::action::FileAction,
     error::{damaged_range::DamagedRange, open::OpenError},
     identity::Identity,
     options::StorageOptions,
@@ -64,6 +65,8 @@ pub struct SurveyOptions {
     pub buggify: Buggify,
     /// The name of a snapshot that counts as damaged even if its checksums are right.
     pub unusable_snapshot: Option<String>,
+    /// Whether to go on without a vote, as if the node had cast none. Only a sole member may.
+    pub ignores_lost_vote: bool,
     /// Selects the entries for [`DamagedDirectory::notable_entries`].
     pub is_notable: fn(&LogEntry) -> bool,
 }
@@ -94,9 +97,17 @@ impl DamagedDirectory {
     pub async fn survey(disk: Arc<dyn Disk>, options: SurveyOptions) -> Result<Self, OpenError> {
         let (disk, identity) = (RetryingDisk::over(disk), options.identity);
         let names = disk.list().await;
-        let names = names.map_err(|source| OpenError::file("list", "the directory", source))?;
+        let names =
+            names.map_err(|source| OpenError::file(FileAction::List, "the directory", source))?;
         let inventory = FileInventory::of(names.clone());
-        let (mut vote, vote_damage) = survey_vote(&disk, &identity, &inventory).await?;
+        let (mut vote, vote_damage) = match survey_vote(&disk, &identity, &inventory).await {
+            Err(lost) if lost.is_damage() && options.ignores_lost_vote => {
+                let file = vote_name(inventory.votes.last().copied().unwrap_or(0));
+                let bytes = inventory.votes.last().map(|_number| 0..FILE_LEN as u64);
+                (VoteRecord::NONE, Some(DamagedRange { file, bytes, after: None }))
+            }
+            surveyed => surveyed?,
+        };
         let mut damaged_files = Vec::from_iter(vote_damage);
         let (mut newest, mut snapshot_metas) = (None::<Arc<SnapshotFile>>, Vec::new());
         for name in &names {
@@ -293,24 +304,26 @@ impl DamagedDirectory {
     pub async fn repair(&self, log: Option<&RepairedLog>) -> Result<Vec<String>, OpenError> {
         let SurveyOptions { identity, storage, buggify, .. } = &self.options;
         let (disk, mut kept) = (&self.disk, Vec::new());
-        let last = log.and_then(RepairedLog::last);
+        let last = log.map_or(self.last(), RepairedLog::last);
         self.save_vote(last.into_iter().chain(self.covered()).map(|at| at.term).max()).await?;
         if let Some(log) = log {
             let damaged = self.damage().into_iter().filter(|range| range.bytes.is_some());
             let damaged: BTreeSet<_> = damaged.map(|range| range.file).collect();
             for name in damaged.iter().filter(|name| segment_id(name).is_some()) {
                 let copied = keep_copy(disk, name).await;
-                kept.push(copied.map_err(|source| OpenError::file("copy", name, source))?);
+                kept.push(
+                    copied.map_err(|source| OpenError::file(FileAction::Copy, name, source))?,
+                );
             }
             let id = self.inventory.next_segment;
             let target = TailRewriteTarget { disk, identity, options: storage, buggify, id };
             let sequence = self.log.sequence.max(self.vote.synced_frame);
             replace_log(&target, &self.log.entries, log, self.log.committed, sequence)
                 .await
-                .map_err(|source| OpenError::file("write", &segment_name(id), source))?;
+                .map_err(|source| OpenError::file(FileAction::Write, &segment_name(id), source))?;
             for name in self.inventory.segments.iter().map(|id| segment_name(*id)) {
                 let removed = disk.remove(&name).await;
-                removed.map_err(|source| OpenError::file("remove", &name, source))?;
+                removed.map_err(|source| OpenError::file(FileAction::Remove, &name, source))?;
             }
         }
         kept.extend(self.rename_damaged_files().await?);
@@ -337,7 +350,7 @@ impl DamagedDirectory {
             match set_aside(&self.disk, file).await {
                 Ok(name) => kept.push(name),
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                Err(source) => return Err(OpenError::file("rename", file, source)),
+                Err(source) => return Err(OpenError::file(FileAction::Rename, file, source)),
             }
         }
         Ok(kept)
@@ -356,7 +369,7 @@ impl DamagedDirectory {
             VoteFile::create(disk, identity, number, &record).await?.close();
             disk.sync_directory().await
         };
-        saved.await.map_err(|source| OpenError::file("write", &vote_name(number), source))
+        saved.await.map_err(|source| OpenError::file(FileAction::Write, &vote_name(number), source))
     }
 }
 
@@ -369,7 +382,7 @@ async fn survey_vote(
     let newest = inventory.votes.last();
     let name = vote_name(*newest.ok_or(OpenError::Missing { missing: "vote", present: "data" })?);
     let len = file_len(disk, &name).await?.min(FILE_LEN as u64);
-    let failed = |source| OpenError::file("read", &name, source);
+    let failed = |source| OpenError::file(FileAction::Read, &name, source);
     let file = disk.open(&name).await.map_err(failed)?;
     let mut unreadable = BTreeSet::new();
     let bytes = read_leniently(disk, file, 0..len, &mut unreadable).await;
@@ -431,7 +444,9 @@ async fn verify(
         Ok(())
     };
     read.await.map_err(|error| match error {
-        SnapshotReadError::Read { file, source, .. } => OpenError::file("read", &file, source),
+        SnapshotReadError::Read { file, source, .. } => {
+            OpenError::file(FileAction::Read, &file, source)
+        }
         SnapshotReadError::Foreign { file, source } => OpenError::Foreign { file, source },
         SnapshotReadError::Damaged { file, offset, source } => {
             OpenError::Damaged { file, offset, source }
@@ -464,7 +479,7 @@ fn damaged_offset(error: OpenError) -> Result<u64, OpenError> {
 }
 
 async fn file_len(disk: &Arc<dyn Disk>, name: &str) -> Result<u64, OpenError> {
-    let failed = |source| OpenError::file("measure", name, source);
+    let failed = |source| OpenError::file(FileAction::Measure, name, source);
     let file = disk.open(name).await.map_err(failed)?;
     let len = disk.length(file).await;
     drop(disk.close(file));

@@ -1,4 +1,4 @@
-//! Keeps damaged files as evidence, under names that no start reads. Nothing removes them.
+//! Keeps damaged files as evidence, under names that no start reads.
 
 use std::{io, sync::Arc};
 
@@ -62,6 +62,37 @@ pub async fn keep_first_copy(disk: &Arc<dyn Disk>, name: &str) -> io::Result<Opt
         return Ok(None);
     }
     keep_copy(disk, name).await.map(Some)
+}
+
+/// The number of kept files.
+///
+/// # Errors
+/// The error of the disk.
+pub async fn count_kept_files(disk: &Arc<dyn Disk>) -> io::Result<usize> {
+    Ok(disk.list().await?.iter().filter_map(|name| original_name(name)).count())
+}
+
+/// Removes the oldest kept files while all together have more than `bytes_max`, but never the
+/// newest. Returns their names.
+///
+/// # Errors
+/// The error of the disk; some may have been removed.
+pub async fn trim_kept_files(disk: &Arc<dyn Disk>, bytes_max: u64) -> io::Result<Vec<String>> {
+    let mut names = disk.list().await?;
+    names.retain(|name| original_name(name).is_some());
+    names.sort_by_key(|name| evidence_number(name));
+    let (mut bytes, mut removed) = (0, Vec::new());
+    for (age, name) in names.into_iter().rev().enumerate() {
+        let file = disk.open(&name).await?;
+        let length = disk.length(file);
+        drop(disk.close(file));
+        bytes += length.await?;
+        if age > 0 && bytes > bytes_max {
+            disk.remove(&name).await?;
+            removed.push(name);
+        }
+    }
+    Ok(removed)
 }
 
 async fn copy_content(disk: &Arc<dyn Disk>, from: FileId, to: FileId) -> io::Result<()> {

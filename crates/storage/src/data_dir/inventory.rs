@@ -6,8 +6,8 @@ use mainstay_world::Disk;
 
 use crate::{
     data_dir::{
-        node_record::FILE_NAME as RECORD, peer_secret::FILE_NAME as SECRET,
-        repair_record::FILE_NAME as REPAIRS,
+        address_changes::FILE_NAME as ADDRESSES, node_record::FILE_NAME as RECORD,
+        peer_secret::FILE_NAME as SECRET, repair_record::FILE_NAME as REPAIRS,
     },
     disk::{probe::PROBE, record_file::TEMPORARY},
     snapshot::snapshot_number,
@@ -75,7 +75,7 @@ impl FileInventory {
 pub fn is_node_file(name: &str) -> bool {
     let name = name.strip_suffix(TEMPORARY).unwrap_or(name);
 
-    [RECORD, SECRET, PROBE, REPAIRS].contains(&name) || is_state_file(name)
+    [RECORD, SECRET, PROBE, REPAIRS, ADDRESSES].contains(&name) || is_state_file(name)
 }
 
 /// Whether it is the name of a finished segment, vote or snapshot, or of a value file.

@@ -10,15 +10,18 @@
 use std::{io, sync::Arc};
 
 use bytes::Bytes;
-use mainstay_codec::{CIPHER_CLEAR, FileHeader, FileHeaderError, FileKind};
+use mainstay_codec::{CIPHER_CLEAR, FILE_HEADER_LEN, FileHeader, FileHeaderError, FileKind};
 use mainstay_world::Disk;
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    data_dir::{inventory::FileInventory, peer_secret::PeerSecret},
     disk::{record_file, retrying_disk::RetryingDisk},
-    identity::remedy_for_header,
+    error::action::FileAction,
+    error::open::OpenError,
+    identity::{Identity, remedy_for_header},
     snapshot::snapshot_number,
-    vote::vote_number,
+    vote::{VOTE_FORMAT, VoteFile, VoteRecord, vote_name, vote_number},
     wal::segment::segment_id,
 };
 
@@ -58,8 +61,8 @@ pub enum NodeRecordError {
     /// The record cannot be read from the disk.
     #[error("cannot {action} the directory record; nothing was changed")]
     Read {
-        /// The failed action, as a verb.
-        action: &'static str,
+        /// The call that failed.
+        action: FileAction,
         /// The error of the disk.
         #[source]
         source: io::Error,
@@ -69,8 +72,8 @@ pub enum NodeRecordError {
     Header(#[source] FileHeaderError),
     /// The checksum or the encoding is wrong.
     #[error(
-        "the directory record is damaged; keep the directory aside and let this node join again with an \
-         empty one"
+        "the directory record is damaged; nothing was changed. A start with repair = \"on\" writes \
+         it again if the vote is sound; see docs/runbook/damaged-data.md"
     )]
     Damaged,
     /// The record is missing in a directory that is not new.
@@ -93,20 +96,80 @@ impl NodeRecord {
     pub async fn load(disk: &Arc<dyn Disk>) -> Result<Option<Self>, NodeRecordError> {
         let disk = RetryingDisk::over(Arc::clone(disk));
         let failed = |action| move |source| NodeRecordError::Read { action, source };
-        let names = disk.list().await.map_err(failed("look for"))?;
+        let names = disk.list().await.map_err(failed(FileAction::LookFor))?;
         if !names.iter().any(|name| name == FILE_NAME) {
             return match names.into_iter().find(|name| belongs_to_a_node(name)) {
                 Some(found) => Err(NodeRecordError::Missing { found }),
                 None => Ok(None),
             };
         }
-        let file = disk.open(FILE_NAME).await.map_err(failed("open"))?;
+        let file = disk.open(FILE_NAME).await.map_err(failed(FileAction::Open))?;
         let read = disk.read_at(file, 0, record_file::BODY_AT + BODY_LEN_MAX + 1).await;
         drop(disk.close(file));
-        let directory = Self::from_bytes(&read.map_err(failed("read"))?)?;
+        let directory = Self::from_bytes(&read.map_err(failed(FileAction::Read))?)?;
         // The content was synced before the file got its name, but the name may not be durable yet.
-        disk.sync_directory().await.map_err(failed("sync"))?;
+        disk.sync_directory().await.map_err(failed(FileAction::Sync))?;
         Ok(Some(directory))
+    }
+
+    /// Writes the record of a directory that enters its cluster. An empty vote is written first, so
+    /// that a member without one is known to have lost it.
+    ///
+    /// # Errors
+    /// As [`Self::save`].
+    pub async fn save_as_member(&self, disk: &Arc<dyn Disk>) -> io::Result<()> {
+        let disk = RetryingDisk::over(Arc::clone(disk));
+        let inventory = FileInventory::of(disk.list().await?);
+        if inventory.segments.is_empty() {
+            for name in &inventory.leftovers {
+                disk.remove(name).await?;
+            }
+            // After a crash from here on, the directory can still enter any cluster.
+            let owner = Identity { cluster_id: 0, node_id: self.node_id, epoch: 0 };
+            let number = inventory.votes.last().map_or(1, |newest| newest + 1);
+            VoteFile::create(&disk, &owner, number, &VoteRecord::NONE).await?.close();
+            disk.sync_directory().await?;
+        }
+        self.save(&disk).await
+    }
+
+    /// Checks that the directory of a member has a vote.
+    ///
+    /// # Errors
+    /// [`OpenError::Missing`] if not: its node does not know what it has promised.
+    pub async fn require_vote(disk: &Arc<dyn Disk>) -> Result<(), OpenError> {
+        let names = RetryingDisk::over(Arc::clone(disk)).list().await;
+        let names =
+            names.map_err(|source| OpenError::file(FileAction::List, "the directory", source))?;
+        if names.iter().any(|name| vote_number(name).is_some()) {
+            return Ok(());
+        }
+        Err(OpenError::Missing { missing: "vote", present: "the record of a member" })
+    }
+
+    /// The record of the node `name` according to the header of its vote; `None` if the file
+    /// `secret` names another owner. A directory with neither secret nor record was never finished.
+    ///
+    /// # Errors
+    /// The error of the disk.
+    pub async fn derive(disk: &Arc<dyn Disk>, name: &str) -> io::Result<Option<Self>> {
+        let inventory = FileInventory::of(disk.list().await?);
+        let Some(number) = inventory.votes.last() else { return Ok(None) };
+        let file = disk.open(&vote_name(*number)).await?;
+        let read = disk.read_at(file, 0, FILE_HEADER_LEN);
+        drop(disk.close(file));
+        let Ok(FileHeader { cluster_id, node_id, epoch, .. }) =
+            FileHeader::from_bytes(&read.await?, FileKind::Vote, VOTE_FORMAT)
+        else {
+            return Ok(None);
+        };
+        let has_record = disk.list().await?.iter().any(|name| name == FILE_NAME);
+        let is_confirmed = match PeerSecret::owner(disk).await? {
+            Some(owner) => owner == Identity { cluster_id, node_id, epoch },
+            None => has_record && cluster_id != 0,
+        };
+        let name = name.to_owned();
+        Ok(is_confirmed.then_some(Self { node_id, cluster_id, epoch, name, removed: false }))
     }
 
     /// Writes the record; it is durable when this returns.

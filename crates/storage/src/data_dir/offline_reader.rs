@@ -11,6 +11,7 @@ use crate::{
         scan::{DiskIoQueues, ScannedFiles, read_files},
     },
     entry::{LogEntry, LogPosition},
+    error::action::FileAction,
     error::open::OpenError,
     identity::Identity,
     snapshot::{
@@ -67,7 +68,8 @@ impl OfflineReader {
         let directory = NodeRecord::load(&disk).await?.ok_or(OfflineReadError::Empty)?;
         let identity = Self::identity_of(&directory);
         let listed = disk.list().await;
-        let names = listed.map_err(|source| OpenError::file("list", "the directory", source))?;
+        let names =
+            listed.map_err(|source| OpenError::file(FileAction::List, "the directory", source))?;
         let disks = DiskIoQueues { log: &disk, side: &disk };
         // Keep no entries in memory, only the frame index.
         let limits = ReadLimits { cache_bytes: 0, copy_bytes_max: 0 };

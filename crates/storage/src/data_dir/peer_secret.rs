@@ -18,7 +18,8 @@ use crate::{
 
 /// The newest format of the file that this program can read; it writes this format.
 const FORMAT: u16 = 1;
-pub(crate) const FILE_NAME: &str = "secret";
+/// The name of the file with the secret.
+pub const FILE_NAME: &str = "secret";
 const BODY_LEN_MAX: usize = 64;
 
 /// The record in the file.
@@ -71,6 +72,7 @@ impl PeerSecret {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             opened => opened?,
         };
+        disk.bypass_cache(file);
         let read = disk.read_at(file, 0, record_file::BODY_AT + BODY_LEN_MAX + 1).await;
         drop(disk.close(file));
         read.map(Some)

@@ -9,6 +9,7 @@ use mainstay_world::Disk;
 use crate::{
     data_dir::inventory::FileInventory,
     entry::LogPosition,
+    error::action::FileAction,
     error::open::OpenError,
     identity::Identity,
     snapshot::{SnapshotFile, read_snapshot},
@@ -92,12 +93,12 @@ async fn read_vote(
         } else if !inventory.snapshots.is_empty() {
             "a snapshot"
         } else {
-            return Ok(VoteRecord { number: 0, vote: None, synced_frame: 0 });
+            return Ok(VoteRecord::NONE);
         };
         return Err(OpenError::Missing { missing: "vote", present });
     };
     let name = vote_name(*newest);
-    let failed = |source| OpenError::file("read", &name, source);
+    let failed = |source| OpenError::file(FileAction::Read, &name, source);
     let file = disks.log.open(&name).await.map_err(failed)?;
     let bytes = disks.log.read_at(file, 0, VOTE_FILE_LEN_MAX).await.map_err(failed)?;
     disks.log.close(file).await.map_err(failed)?;

@@ -119,8 +119,8 @@ impl Disk for RetryingDisk {
         self.repeat(move |disk| disk.read_at(file, offset, len))
     }
 
-    fn drop_cached(&self, file: FileId, offset: u64, len: u64) {
-        self.0.drop_cached(file, offset, len);
+    fn bypass_cache(&self, file: FileId) {
+        self.0.bypass_cache(file);
     }
 
     fn read_unordered(&self, file: FileId, offset: u64, len: usize) -> DiskFuture<Bytes> {

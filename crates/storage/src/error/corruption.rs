@@ -19,6 +19,8 @@ pub(crate) enum CorruptionKind {
     SegmentFollows { fault: FrameError },
     #[error("the log ends with frame {last}, but frame {proven} is known to have been synced")]
     SyncedFrameMissing { last: u64, proven: u64 },
+    #[error("the file was cut short")]
+    CutShort,
     #[error("the log ends at another offset than the next segment says")]
     EndMismatch,
     #[error("a segment that does not begin with where the log stood")]

@@ -8,6 +8,7 @@ use mainstay_world::ErrorClass;
 
 use crate::{
     entry::LogPosition,
+    error::action::FileAction,
     error::{
         corruption::{Corruption, CorruptionKind, RecordError, VoteFileError},
         failure::is_full,
@@ -21,8 +22,8 @@ pub enum OpenError {
     /// A call to the disk failed.
     #[error("cannot {action} {file}")]
     File {
-        /// The failed action, as a verb.
-        action: &'static str,
+        /// The call that failed.
+        action: FileAction,
         /// The file's name.
         file: String,
         /// The error of the disk.
@@ -32,8 +33,8 @@ pub enum OpenError {
     /// There is no room for the segment or the vote file that is written at start.
     #[error("no room to {action} {file}; free some space and start again, nothing was lost")]
     NoRoom {
-        /// The failed action, as a verb.
-        action: &'static str,
+        /// The call that failed.
+        action: FileAction,
         /// The file's name.
         file: String,
         /// The error of the disk.
@@ -95,7 +96,7 @@ impl OpenError {
     pub fn is_damage(&self) -> bool {
         match self {
             Self::File { action, source, .. } => {
-                *action == "read"
+                *action == FileAction::Read
                     && ErrorClass::of(source) == ErrorClass::Permanent
                     && source.kind() != io::ErrorKind::PermissionDenied
             }
@@ -115,7 +116,7 @@ impl OpenError {
         }
     }
 
-    pub(crate) fn file(action: &'static str, file: &str, source: io::Error) -> Self {
+    pub(crate) fn file(action: FileAction, file: &str, source: io::Error) -> Self {
         let file = file.to_owned();
         if is_full(&source) {
             Self::NoRoom { action, file, source }

@@ -138,9 +138,9 @@ impl SnapshotReader {
         Self { damage_reports: Some(reports), ..self }
     }
 
-    /// Drops the next `len` bytes from the page cache.
-    pub(crate) fn drop_cached(&self, len: u64) {
-        self.file.disk.drop_cached(self.file.id, self.offset, len);
+    /// Reads the rest from the device.
+    pub(crate) fn bypass_cache(&self) {
+        self.file.disk.bypass_cache(self.file.id);
     }
 
     /// The metadata of the snapshot.

@@ -10,12 +10,11 @@ use std::{collections::BTreeMap, io, sync::Arc};
 
 use bytes::Bytes;
 use mainstay_codec::FileKind;
-use mainstay_world::FileId;
+use mainstay_world::{CrashPoint, FileId};
 
 use crate::{
     disk::record_file::TEMPORARY,
     entry::LogPosition,
-    sabotage,
     snapshot::{
         SnapshotFile, SnapshotInfo, chain_seed,
         format::{
@@ -122,7 +121,7 @@ impl SnapshotWriter {
         if self.buffer.len() as u64 >= WRITE_BYTES.min(self.file.store.sync_bytes / 4) {
             self.flush().await?;
         }
-        self.file.store.buggify.pause("storage.snapshot-chunk").await;
+        self.file.store.buggify.pause(CrashPoint::SnapshotChunkWritten).await;
         if self.unsynced >= self.file.store.sync_bytes {
             self.sync().await?;
         }
@@ -153,7 +152,7 @@ impl SnapshotWriter {
             self.value_files.take().into_iter().flat_map(BTreeMap::into_values).collect();
         if !value_files.is_empty() {
             self.end.value_files = u32::try_from(value_files.len()).map_err(io::Error::other)?;
-            let list = value_list(value_files.iter().map(|file| (file.id(), file.bytes())));
+            let list = value_list(value_files.iter().map(|file| (file.id(), file.durable_bytes())));
             self.record(SnapshotRecordKind::ValueFiles, &list)?;
         }
         let end = end_record(&self.end, self.chain);
@@ -161,7 +160,7 @@ impl SnapshotWriter {
         let store = Arc::clone(&self.file.store);
         let disk = &store.disk;
         self.sync().await?;
-        store.buggify.pause("storage.before-snapshot-rename").await;
+        store.buggify.pause(CrashPoint::BeforeSnapshotRename).await;
         assert!(
             self.unsynced == 0 && !self.is_broken,
             "only a whole, synced snapshot gets its name"
@@ -170,8 +169,8 @@ impl SnapshotWriter {
         value_files.iter().for_each(|file| file.pin());
         disk.rename(&self.file.name, &self.info.file_name).await?;
         self.file.is_renamed = true;
-        store.buggify.pause("storage.after-snapshot-rename").await;
-        sabotage::sync_directory(&store.buggify, disk).await?;
+        store.buggify.pause(CrashPoint::AfterSnapshotRename).await;
+        crate::disk::sync_directory(&store.buggify, disk).await?;
         let mut finished = SnapshotFile::new(self.info.clone(), self.number, Arc::clone(disk));
         finished.value_files = value_files;
         let finished = Arc::new(finished);

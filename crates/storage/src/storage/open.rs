@@ -13,7 +13,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use mainstay_world::{BoxFuture, Buggify, Disk, spawn_critical_job};
+use mainstay_world::{BoxFuture, Buggify, Disk, Instant, NodeEvent, planted, spawn_critical_job};
 use tokio::sync::{Notify, watch};
 
 use crate::{
@@ -26,10 +26,10 @@ use crate::{
         retrying_disk::{RetryingDisk, TransientRetry},
     },
     entry::LogPosition,
+    error::action::FileAction,
     error::{failure::FreeSpaceState, open::OpenError},
     identity::Identity,
     options::StorageOptions,
-    sabotage,
     snapshot::{
         SnapshotFile, SnapshotInfo,
         store::{SnapshotState, SnapshotStore},
@@ -49,7 +49,7 @@ use crate::{
         segment::{ActiveSegment, SegmentInfo, segment_name},
         sync_stats::SyncRecorder,
         write_queue::WriteQueue,
-        writer::WalWriter,
+        writer::{RecordedEnd, WalWriter},
     },
 };
 
@@ -111,7 +111,8 @@ impl Storage {
 impl StorageOpener {
     async fn run(self) -> Result<(Storage, RecoveredState), OpenError> {
         let names = self.log_disk.list().await;
-        let names = names.map_err(|source| OpenError::file("list", "the directory", source))?;
+        let names =
+            names.map_err(|source| OpenError::file(FileAction::List, "the directory", source))?;
         let inventory = FileInventory::of(names);
 
         let disks = DiskIoQueues { log: &self.log_disk, side: &self.background_disk };
@@ -205,6 +206,7 @@ impl StorageOpener {
             synced_frame: end.sequence - u64::from(recovered.last.is_some()),
             committed: recovered.committed,
             vote: recovered.vote,
+            vote_file_name: vote_file.name().to_owned(),
             segments: segments.into(),
             spare: None,
             is_disk_full: false,
@@ -247,6 +249,7 @@ impl StorageOpener {
             is_marked: true,
             committed,
             vote_file,
+            recorded_end: RecordedEnd { synced_frame: 0, written: (Instant::now(), end.segment) },
             probe,
         };
         let preallocator = Preallocator {
@@ -278,8 +281,9 @@ impl StorageOpener {
     ) -> Result<(VoteFile, VoteRecord), OpenError> {
         let record = VoteRecord { number: found.number + 1, ..found };
         let created = VoteFile::create(&self.log_disk, &self.identity, file_number, &record).await;
-        let file =
-            created.map_err(|source| OpenError::file("write", &vote_name(file_number), source))?;
+        let file = created.map_err(|source| {
+            OpenError::file(FileAction::Write, &vote_name(file_number), source)
+        })?;
         self.sync_directory().await?;
         Ok((file, record))
     }
@@ -293,42 +297,37 @@ impl StorageOpener {
     ) -> Result<RewrittenLog, OpenError> {
         let ScannedLog { mut replay, unsynced_tail, mut segments, terms, newest, .. } = found;
         let (buggify, disk) = (&self.buggify, &self.log_disk);
-        let (active, end) = match sabotage::trusted_segment(buggify, newest) {
-            Some(newest) => {
+        planted!(
+            buggify,
+            TrustRecoveredTail,
+            if let Some(newest) = newest {
                 segments.retain(|segment| segment.id != newest.segment);
                 newest.replay_in_place(&mut replay)?;
-                newest.reopen(disk).await?
+                let (active, end) = newest.reopen(disk).await?;
+                segments.push(SegmentInfo { id: active.id, seed: active.seed });
+                return Ok(RewrittenLog { replay, segments, active, end, next_id: id + 1 });
             }
-            None => {
-                let restart_after = covered.filter(|covered| terms.ends_before(*covered));
-                let target = TailRewriteTarget {
-                    disk,
-                    identity: &self.identity,
-                    options: &self.options,
-                    buggify,
-                    id,
-                };
-                let rewritten =
-                    rewrite_tail(&target, &unsynced_tail, restart_after, &mut replay).await?;
-                if let Some(last) = replay.terms.last() {
-                    // For the simulation: the last index that is really on disk.
-                    self.buggify.note("storage.durable", || [last.index]);
-                }
-                rewritten
-            }
-        };
+        );
+        let restart_after = covered.filter(|covered| terms.ends_before(*covered));
+        let (identity, options) = (&self.identity, &self.options);
+        let target = TailRewriteTarget { disk, identity, options, buggify, id };
+        let (active, end) =
+            rewrite_tail(&target, &unsynced_tail, restart_after, &mut replay).await?;
+        if let Some(last) = replay.terms.last() {
+            self.buggify.note(|| NodeEvent::Durable { through: last.index });
+        }
         segments.push(SegmentInfo { id: active.id, seed: active.seed });
         Ok(RewrittenLog { replay, segments, active, end, next_id: id + 1 })
     }
 
     async fn open_probe(&self, exists: bool) -> Result<DiskProbe, OpenError> {
         let opened = DiskProbe::open(Arc::clone(&self.log_disk), exists).await;
-        opened.map_err(|source| OpenError::file("make", PROBE, source))
+        opened.map_err(|source| OpenError::file(FileAction::Create, PROBE, source))
     }
 
     async fn sync_directory(&self) -> Result<(), OpenError> {
-        let synced = sabotage::sync_directory(&self.buggify, &self.log_disk).await;
-        synced.map_err(|source| OpenError::file("sync", "the directory", source))
+        let synced = crate::disk::sync_directory(&self.buggify, &self.log_disk).await;
+        synced.map_err(|source| OpenError::file(FileAction::Sync, "the directory", source))
     }
 }
 

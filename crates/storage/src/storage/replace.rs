@@ -47,6 +47,7 @@ impl Storage {
     /// [`StorageFailure`].
     pub async fn seal_segment(&self, file: &str) -> Result<(), StorageFailure> {
         let Some(id) = segment_id(file) else { return Ok(()) };
+        self.drop_missing_spare().await;
         self.replace(ReplacedFile::Segment(id)).await
     }
 

@@ -14,7 +14,7 @@ use crate::{
     disk::SECTOR_LEN,
     snapshot::reader::{SnapshotReadError, SnapshotReader},
     storage::Storage,
-    vote::{verify_vote_file, vote_name, vote_number},
+    vote::verify_vote_file,
     wal::{
         WalShared, WalState,
         segment::{FRAMES_AT, SegmentInfo, SegmentReader, read_segment_header, segment_name},
@@ -140,7 +140,8 @@ impl FileScrub {
     /// Verifies the next slice and returns its bytes; `None` when all were sound.
     ///
     /// # Errors
-    /// [`FileScrubError`]; the pass must not be continued.
+    /// [`FileScrubError`]. After damage the pass goes on with the next file; after an interruption
+    /// it must not be continued.
     pub async fn step(&mut self) -> Result<Option<u64>, FileScrubError> {
         let mut pauses = RETRY_PAUSES.into_iter();
         loop {
@@ -154,7 +155,9 @@ impl FileScrub {
             }
             // A reader of a snapshot cannot go back to a record that it has refused.
             let may_retry = cause.is_some() || !matches!(self.cursor, Cursor::Snapshot(..));
-            if let Some(pause) = pauses.next().filter(|_pause| may_retry) {
+            let is_missing = cause.as_ref().is_some_and(|it| it.kind() == io::ErrorKind::NotFound)
+                && !matches!(self.cursor, Cursor::Vote);
+            if let Some(pause) = pauses.next().filter(|_pause| may_retry && !is_missing) {
                 sleep(pause).await;
                 continue;
             }
@@ -166,8 +169,19 @@ impl FileScrub {
                     FileScrubError::Interrupted(format!("{file} cannot be read now: {cause}"))
                 }
                 _ if is_outdated => FileScrubError::Interrupted("the disk is full".to_owned()),
-                _ => FileScrubError::Damaged { file, offset },
+                _ => {
+                    self.skip_file();
+                    FileScrubError::Damaged { file, offset }
+                }
             });
+        }
+    }
+
+    fn skip_file(&mut self) {
+        match &mut self.cursor {
+            Cursor::Log(segments) => drop(segments.pop_front()),
+            Cursor::Vote => self.cursor = Cursor::NodeRecord,
+            Cursor::Snapshot(..) | Cursor::NodeRecord | Cursor::Done => self.cursor = Cursor::Done,
         }
     }
 
@@ -211,6 +225,7 @@ impl FileScrub {
             }
             Cursor::Snapshot(_name, reader @ None) => {
                 let Some(opened) = self.storage.snapshot_reader().await? else { return Ok(None) };
+                opened.bypass_cache();
                 *reader = Some(Box::new(opened));
                 (0, None)
             }
@@ -245,11 +260,11 @@ struct OpenFile<'a> {
 }
 
 impl<'a> OpenFile<'a> {
-    /// Opens a file, and drops a slice at `offset` from the page cache.
-    async fn uncached(shared: &'a WalShared, name: &str, offset: u64) -> io::Result<Self> {
+    /// Opens a file for reads from the device.
+    async fn uncached(shared: &'a WalShared, name: &str) -> io::Result<Self> {
         let disk = &shared.background_disk;
         let id = disk.open(name).await?;
-        disk.drop_cached(id, offset, 2 * SLICE_BYTES);
+        disk.bypass_cache(id);
         Ok(Self { disk, id })
     }
 }
@@ -265,7 +280,7 @@ async fn verify_frames(shared: &WalShared, cursor: SegmentCursor) -> Result<u64,
     let SegmentCursor { segment: SegmentInfo { id, seed }, offset: begin, end } = cursor;
     let name = segment_name(id);
     let unreadable = |offset| SliceFailure::unreadable(&name, offset);
-    let file = OpenFile::uncached(shared, &name, begin).await.map_err(unreadable(begin))?;
+    let file = OpenFile::uncached(shared, &name).await.map_err(unreadable(begin))?;
     if begin == 0 {
         let header = file.disk.read_at(file.id, 0, SECTOR_LEN).await.map_err(unreadable(0))?;
         if read_segment_header(&header, &shared.identity, id) != Ok(seed) {
@@ -284,7 +299,6 @@ async fn verify_frames(shared: &WalShared, cursor: SegmentCursor) -> Result<u64,
 
 /// Verifies a slice of a snapshot; returns its bytes, and whether it was the last one.
 async fn verify_chunks(reader: &mut SnapshotReader) -> Result<(u64, bool), SliceFailure> {
-    reader.drop_cached(2 * SLICE_BYTES);
     let mut bytes = 0;
     while bytes < SLICE_BYTES {
         let Some(chunk) = reader.next().await? else { return Ok((bytes, true)) };
@@ -295,7 +309,7 @@ async fn verify_chunks(reader: &mut SnapshotReader) -> Result<(u64, bool), Slice
 
 async fn read_small(shared: &WalShared, name: &str) -> Result<Bytes, SliceFailure> {
     let read = async {
-        let file = OpenFile::uncached(shared, name, 0).await?;
+        let file = OpenFile::uncached(shared, name).await?;
         file.disk.read_at(file.id, 0, SMALL_FILE_BYTES_MAX).await
     };
     read.await.map_err(SliceFailure::unreadable(name, 0))
@@ -304,10 +318,10 @@ async fn read_small(shared: &WalShared, name: &str) -> Result<Bytes, SliceFailur
 /// A vote may be written meanwhile, so the file may be newer than the vote known before, but never
 /// older. A slot that is read while it is written passes at the next attempt.
 async fn verify_vote(shared: &WalShared) -> Result<u64, SliceFailure> {
-    let durable_term = shared.state().vote.map(|vote| vote.term);
-    let names = shared.background_disk.list().await;
-    let names = names.map_err(SliceFailure::unreadable("the data directory", 0))?;
-    let name = vote_name(names.iter().filter_map(|name| vote_number(name)).max().unwrap_or(1));
+    let (durable_term, name) = {
+        let state = shared.state();
+        (state.vote.map(|vote| vote.term), state.vote_file_name.clone())
+    };
     let bytes = read_small(shared, &name).await?;
     match verify_vote_file(&bytes, &shared.identity) {
         Ok(record) if record.vote.map(|vote| vote.term) >= durable_term => Ok(bytes.len() as u64),

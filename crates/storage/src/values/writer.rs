@@ -16,7 +16,7 @@ use mainstay_codec::{FILE_HEADER_LEN, FileKind};
 
 use crate::{
     disk::SECTOR_LEN,
-    values::{VALUES_FORMAT, ValueFile, ValueFiles, value_file_name},
+    values::{Descriptor, VALUES_FORMAT, ValueFile, ValueFiles, value_file_name},
 };
 
 /// The largest size of a value file that can be configured, so that offsets fit into 32 bits.
@@ -32,7 +32,10 @@ pub struct ValueWriter {
 
 /// The file that is being written; dropping this ends that.
 #[derive(Debug)]
-struct ActiveFile(Arc<ValueFile>);
+struct ActiveFile {
+    file: Arc<ValueFile>,
+    descriptor: Arc<Descriptor>,
+}
 
 impl ValueWriter {
     /// A writer of files of about `file_bytes`. It creates none before the first batch.
@@ -59,17 +62,17 @@ impl ValueWriter {
         if self.files.0.is_closed.load(SeqCst) {
             return Err(io::Error::other("storage has been shut down"));
         }
-        let active = match self.active.take() {
+        let active = match self.active.take().filter(|active| !active.file.is_retired()) {
             Some(active) => active,
             None => self.create().await?,
         };
-        let (file, disk) = (Arc::clone(&active.0), &self.files.0.disk);
+        let (file, disk) = (Arc::clone(&active.file), &self.files.0.disk);
         // No write touches a sector that an earlier sync made durable.
         let offset = file.bytes().next_multiple_of(SECTOR_LEN as u64);
         let end = offset + batch.len() as u64;
-        disk.write_at(file.handle, offset, batch).await?;
-        disk.sync_data(file.handle).await?;
-        file.bytes.store(end, Relaxed);
+        disk.write_at(active.descriptor.handle, offset, batch).await?;
+        disk.sync_data(active.descriptor.handle).await?;
+        assert!(file.bytes.swap(end, Relaxed) <= offset, "a batch overwrites no durable value");
         self.active = Some(active).filter(|_| end < self.file_bytes);
         Ok((file, u32::try_from(offset).expect("a full file takes no further batch")))
     }
@@ -79,18 +82,19 @@ impl ValueWriter {
         let shared = &self.files.0;
         let id = shared.next_id.fetch_add(1, Relaxed);
         let handle = shared.disk.create(&value_file_name(id)).await?;
-        let active = ActiveFile(self.files.register(id, handle, 0));
-        active.0.is_being_written.store(true, Relaxed);
+        let (file, descriptor) = self.files.register(id, handle, 0);
+        let active = ActiveFile { file, descriptor };
+        active.file.is_being_written.store(true, Relaxed);
         let header = shared.identity.header(FileKind::Values, VALUES_FORMAT).to_bytes();
         shared.disk.write_at(handle, 0, Bytes::copy_from_slice(&header)).await?;
         shared.disk.sync_directory().await?;
-        active.0.bytes.store(FILE_HEADER_LEN as u64, Relaxed);
+        active.file.bytes.store(FILE_HEADER_LEN as u64, Relaxed);
         Ok(active)
     }
 }
 
 impl Drop for ActiveFile {
     fn drop(&mut self) {
-        self.0.is_being_written.store(false, Relaxed);
+        self.file.is_being_written.store(false, Relaxed);
     }
 }

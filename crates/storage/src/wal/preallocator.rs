@@ -12,7 +12,7 @@
 
 use std::{io, sync::Arc, time::Duration};
 
-use mainstay_world::{FileId, Instant, random_u64, sleep, timeout};
+use mainstay_world::{CrashPoint, FileId, Instant, random_u64, sleep, timeout};
 
 use crate::{
     disk::{record_file::TEMPORARY, retrying_disk::TransientRetry},
@@ -85,7 +85,7 @@ impl Preallocator {
     async fn ensure_spare(&mut self) -> Result<(), FileError> {
         let (len, too_small) = {
             let mut state = self.shared.state();
-            let wanted = state.spare_bytes;
+            let wanted = state.spare_bytes.next_multiple_of(crate::disk::SECTOR_LEN as u64);
             let too_small = state.spare.take_if(|spare| spare.len < wanted);
             if state.spare.is_some() {
                 return Ok(());
@@ -146,7 +146,7 @@ impl Preallocator {
         drop(disk.close(file));
         filled?;
         disk.rename(&temporary, name).await.map_err(file_error("rename"))?;
-        self.shared.buggify.pause("storage.after-segment-rename").await;
+        self.shared.buggify.pause(CrashPoint::AfterSegmentRename).await;
         let entered = self.shared.sync_directory(disk).await;
         entered.map_err(file_error("enter in its directory"))?;
         let file = self.shared.log_disk.open(name).await.map_err(file_error("open"))?;

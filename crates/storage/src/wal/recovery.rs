@@ -6,8 +6,9 @@
 //!
 //! Only the newest segment has no stated end: its log ends at the first position without a valid
 //! frame. If nothing proves that a frame there was synced, this is a torn write. The proofs are a
-//! valid frame further on, data in a later segment, or a higher frame number in the vote or a
-//! snapshot, where synced frames are recorded. With such a proof, the log is damaged and is not
+//! valid frame further on, data in a later segment, a file that ends within a sector, or a higher
+//! frame number in the vote or a snapshot, where synced frames are recorded.
+//! With such a proof, the log is damaged and is not
 //! opened; `survey` reads what is left of it. (The saved commit index needs no rule of its own: it
 //! is written after the entry that it names, in the same frame or a later one.)
 //!
@@ -31,6 +32,7 @@ use self::{
 };
 use crate::{
     entry::LogPosition,
+    error::action::FileAction,
     error::{
         corruption::{CorruptionKind, FrameError},
         open::OpenError,
@@ -103,7 +105,10 @@ impl NewestSegment {
     ) -> Result<(ActiveSegment, LogEnd), OpenError> {
         let Self { segment: id, len, seed, end, .. } = self;
         let name = segment_name(id);
-        let file = disk.open(&name).await.map_err(|error| OpenError::file("open", &name, error))?;
+        let file = disk
+            .open(&name)
+            .await
+            .map_err(|error| OpenError::file(FileAction::Open, &name, error))?;
         Ok((ActiveSegment { id, name, file, len, seed, offset: end.end }, end))
     }
 }
@@ -327,6 +332,8 @@ impl LogScanner {
             Some(CorruptionKind::FrameFollows { fault, frame_at })
         } else if rest.used && open.later_used {
             Some(CorruptionKind::SegmentFollows { fault })
+        } else if rest.used && is_cut_short(self.files.len(segment)) {
+            Some(CorruptionKind::CutShort)
         } else if last.sequence < open.proven {
             let proven = open.proven;
             Some(CorruptionKind::SyncedFrameMissing { last: last.sequence, proven })
@@ -391,6 +398,12 @@ impl ScannedLog {
     fn keeps(&self, newest: u64) -> bool {
         self.unsynced_tail.base.predecessor.is_some_and(|end| end.segment == newest)
     }
+}
+
+/// Whether a segment of this length was truncated: each is made of whole sectors before its first
+/// frame is written.
+const fn is_cut_short(len: u64) -> bool {
+    !len.is_multiple_of(crate::disk::SECTOR_LEN as u64)
 }
 
 fn follows(before: Option<&ScannedFrame>, frame: &ScannedFrame) -> Result<(), FrameError> {

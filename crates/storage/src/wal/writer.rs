@@ -5,7 +5,8 @@
 //! together, so that a batch wakes the task only once.
 //!
 //! When writes have gone quiet, and at the end, it writes an end mark, so that damage to the last
-//! batch is not taken for a torn write.
+//! batch is not taken for a torn write. The end of the log is also recorded in the vote file, so
+//! that a log which has lost its end is not taken for a shorter one.
 //!
 //! After a failed write or sync, a file is never used again. On a full disk, the pending batch is
 //! kept, unacknowledged, until it can be written to a new file; likewise during a shortage of
@@ -16,13 +17,12 @@ pub(crate) mod frames;
 
 use std::sync::Arc;
 
-use mainstay_world::{Instant, sleep, timeout};
+use mainstay_world::{CrashPoint, Instant, planted, sleep, timeout};
 
 use crate::{
     disk::{probe::DiskProbe, retrying_disk::TransientRetry},
     entry::LogPosition,
     error::failure::{FreeSpaceState, StorageFailure, is_full},
-    sabotage,
     vote::{Vote, VoteFile, VoteRecord, vote_name},
     wal::{
         WalShared, WriterPhase,
@@ -49,7 +49,16 @@ pub(crate) struct WalWriter {
     pub(crate) is_marked: bool,
     pub(crate) committed: Option<LogPosition>,
     pub(crate) vote_file: VoteFile,
+    pub(crate) recorded_end: RecordedEnd,
     pub(crate) probe: DiskProbe,
+}
+
+/// What the vote file says about the end of the log.
+pub(crate) struct RecordedEnd {
+    /// The last frame whose record is synced.
+    pub(crate) synced_frame: u64,
+    /// When a record was last written, and the segment that was active then.
+    pub(crate) written: (Instant, u64),
 }
 
 /// Why the writer ends, and the callbacks of its pending batch.
@@ -100,19 +109,28 @@ impl WalWriter {
         match batch {
             Some(WriteBatch::Frame { records, callbacks }) => {
                 self.is_marked &= records.is_empty();
-                self.write(records, callbacks).await
+                self.write(records, callbacks).await?;
+                let (at, segment) = self.recorded_end.written;
+                let is_new_segment = segment != self.end.segment;
+                let is_due = is_new_segment || at.elapsed() >= self.shared.options.probe_interval;
+                if is_due && self.is_end_unrecorded() {
+                    self.record_end(is_new_segment).await?;
+                }
+                Ok(())
             }
             Some(WriteBatch::Vote(vote, callback)) => self.save_vote(vote, callback).await,
             Some(WriteBatch::Replace(file, callback)) => self.replace(file, callback).await,
             None if is_closing && (self.is_mark_due() || self.unsaved_commit().is_some()) => {
                 self.write_end_mark().await
             }
+            None if is_closing && self.is_end_unrecorded() => self.record_end(true).await,
             None if is_closing => {
                 Err(WriterExit { failure: StorageFailure::Stopped, waiting: Vec::new() })
             }
             None => {
                 let options = &self.shared.options;
-                let until_mark = self.is_mark_due().then_some(options.probe_interval);
+                let is_end_open = self.is_mark_due() || self.is_end_unrecorded();
+                let until_mark = is_end_open.then_some(options.probe_interval);
                 let until_probe =
                     self.probe.pause(options.probe_interval, options.probe_interval_max);
                 let Some(wait) = until_mark.or(until_probe) else {
@@ -121,8 +139,7 @@ impl WalWriter {
                 };
                 match timeout(wait, self.shared.wake_writer.notified()).await {
                     Ok(()) => Ok(()),
-                    Err(_elapsed) if self.is_mark_due() => self.write_end_mark().await,
-                    Err(_elapsed) if until_mark.is_some() => Ok(()),
+                    Err(_elapsed) if is_end_open => self.secure_end().await,
                     Err(_elapsed) => self.probe().await,
                 }
             }
@@ -134,6 +151,51 @@ impl WalWriter {
         let fits = self.active.offset < self.active.len || self.shared.state().spare.is_some();
         let has_room = *self.shared.space.borrow() == FreeSpaceState::Ok;
         !self.is_marked && self.written.last().is_some() && fits && has_room
+    }
+
+    /// Whether the vote file lacks the last batch, and there is room to change that.
+    fn is_end_unrecorded(&self) -> bool {
+        self.written.last().is_some()
+            && self.recorded_end.synced_frame < self.shared.state().synced_frame
+            && *self.shared.space.borrow() == FreeSpaceState::Ok
+    }
+
+    /// Marks and records the end of a log that has gone quiet.
+    async fn secure_end(&mut self) -> Result<(), WriterExit> {
+        if self.is_mark_due() {
+            self.write_end_mark().await?;
+        }
+        if self.is_end_unrecorded() { self.record_end(true).await } else { Ok(()) }
+    }
+
+    /// Writes the last synced frame to the vote file. A busy log waits for a sync of that only once
+    /// in a segment. Without it, the record outlasts the process at once, and a loss of power once
+    /// the system has written it.
+    async fn record_end(&mut self, may_sync: bool) -> Result<(), WriterExit> {
+        let record = {
+            let mut state = self.shared.state();
+            state.io_started = Some(Instant::now());
+            self.vote_file.next_record(state.vote, state.synced_frame)
+        };
+        if may_sync {
+            self.recorded_end.synced_frame = record.synced_frame;
+        }
+        let mut record = record;
+        planted!(self.shared.buggify, ForgetLogEnd, record.synced_frame = 0);
+        planted!(self.shared.buggify, ForgetVote, record.vote = None);
+        let written = if may_sync {
+            self.vote_file.save(&record).await
+        } else {
+            self.vote_file.update(&record).await
+        };
+        if let Err(error) = written
+            && let Err(failure) = self.replace_vote_file(&record, error).await
+        {
+            return Err(WriterExit { failure, waiting: Vec::new() });
+        }
+        self.recorded_end.written = (Instant::now(), self.end.segment);
+        self.shared.state().io_started = None;
+        Ok(())
     }
 
     async fn write_end_mark(&mut self) -> Result<(), WriterExit> {
@@ -164,15 +226,15 @@ impl WalWriter {
     /// Writes and syncs the vote, reports it to the caller, and then writes the second copy.
     async fn save_vote(&mut self, vote: Vote, callback: SyncCallback) -> Result<(), WriterExit> {
         let shared = Arc::clone(&self.shared);
-        shared.buggify.pause("storage.before-vote-sync").await;
+        shared.buggify.pause(CrashPoint::BeforeVoteSync).await;
         let started = Instant::now();
         let synced_frame = {
             let mut state = shared.state();
             state.io_started = Some(started);
             state.synced_frame
         };
-        let record = self.vote_file.next_record(vote, synced_frame);
-        let record = sabotage::vote_record(&shared.buggify, record);
+        let mut record = self.vote_file.next_record(Some(vote), synced_frame);
+        planted!(shared.buggify, ForgetVote, record.vote = None);
         if let Err(error) = self.vote_file.save(&record).await
             && let Err(failure) = self.replace_vote_file(&record, error).await
         {
@@ -183,9 +245,9 @@ impl WalWriter {
             "a vote is not reported durable before its sync"
         );
         shared.state().vote = Some(vote);
-        shared.buggify.pause("storage.after-vote-sync").await;
+        shared.buggify.pause(CrashPoint::AfterVoteSync).await;
         callback(Ok(()));
-        if let Err(error) = self.vote_file.copy(&record).await
+        if let Err(error) = self.vote_file.save(&record).await
             && let Err(failure) = self.replace_vote_file(&record, error).await
         {
             return Err(WriterExit { failure, waiting: Vec::new() });
@@ -204,13 +266,13 @@ impl WalWriter {
             let state = self.shared.state();
             (state.vote, state.synced_frame)
         };
-        let outcome = match (file, vote) {
-            (ReplacedFile::Segment(id), _) if id == self.active.id => {
+        let outcome = match file {
+            ReplacedFile::Segment(id) if id == self.active.id => {
                 self.active.offset = self.active.len;
                 let empty = self.prepare(Vec::new());
                 self.store(empty, &mut Vec::new()).await
             }
-            (ReplacedFile::Vote, Some(vote)) => {
+            ReplacedFile::Vote => {
                 let record = self.vote_file.next_record(vote, synced_frame);
                 match self.new_vote_file(&record).await {
                     Err(failure) if failure.is_retryable() => {
@@ -220,7 +282,7 @@ impl WalWriter {
                     outcome => outcome,
                 }
             }
-            (ReplacedFile::Segment(_) | ReplacedFile::Vote, _) => Ok(()),
+            ReplacedFile::Segment(_) => Ok(()),
         };
         if let Err(failure) = outcome {
             return Err(WriterExit { failure, waiting: vec![callback] });
@@ -256,6 +318,7 @@ impl WalWriter {
             created.discard();
             return Err(failed(error));
         }
+        created.name().clone_into(&mut self.shared.state().vote_file_name);
         std::mem::replace(&mut self.vote_file, created).discard();
         Ok(())
     }

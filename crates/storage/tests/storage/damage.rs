@@ -1,15 +1,16 @@
 //! Damaged and torn files: what is truncated, what is refused, and that damage is never returned.
 
-use std::error::Error;
+use std::{error::Error, time::Duration};
 
-use mainstay_storage::{OpenError, Vote};
+use mainstay_storage::{OpenError, StorageOptions, Vote};
+use mainstay_world::sleep;
 
 use crate::{
     files::{
-        SECTOR_LEN, directory_after, disk_with, eight_batches, frame_ends, is_damaged,
-        newest_segment, try_open, with,
+        SECTOR_LEN, directory_after, directory_with, disk_with, eight_batches, frame_ends,
+        is_damaged, newest_segment, try_open, with,
     },
-    harness::{append, at, chunks, entries, entry, open, run_process, snapshot},
+    harness::{append, at, chunks, entries, entry, open, run_process, small, snapshot},
 };
 
 #[test]
@@ -19,6 +20,11 @@ fn every_prefix_of_a_log_recovers_to_a_prefix_of_its_batches() {
         let cut_short = with(&files, &name, |content| content.truncate(len));
         let never_written = with(&files, &name, |content| content[len..].fill(0));
         for prefix in [cut_short, never_written] {
+            if len > ends[0] && !prefix[&name].len().is_multiple_of(SECTOR_LEN) {
+                // No write leaves a segment that ends within a sector.
+                assert!(is_damaged(&try_open(&prefix).expect_err("was truncated"), &name));
+                continue;
+            }
             let (left, original) = (&prefix[&name], &files[&name]);
             let is_whole = |end: &&usize| left.get(..**end) == original.get(..**end);
             let whole: Vec<_> = ends.iter().take_while(is_whole).collect();
@@ -37,6 +43,62 @@ fn every_prefix_of_a_log_recovers_to_a_prefix_of_its_batches() {
             }
         }
     }
+}
+
+#[test]
+fn a_log_that_has_lost_its_recorded_end_is_refused() {
+    for is_quiet in [true, false] {
+        let options = StorageOptions { first_segment_bytes: 16 * 1024, ..small() };
+        let files = directory_with(options, async |storage| {
+            for index in 1..=12 {
+                append(storage, vec![entry(index, 1)]).await.expect("appends");
+                sleep(Duration::from_millis(if is_quiet { 0 } else { 400 })).await;
+            }
+            sleep(Duration::from_millis(if is_quiet { 1_500 } else { 0 })).await;
+        });
+        let name = newest_segment(&files);
+        let ends = frame_ends(&files[&name]);
+        // A busy log records its end once a second, which is every third frame here.
+        let end = ends[ends.len() - if is_quiet { 3 } else { 5 }];
+        let mut deleted = files.clone();
+        deleted.remove(&name);
+        let truncated = with(&files, &name, |content| content.truncate(end));
+        let zeroed = with(&files, &name, |content| content[end..].fill(0));
+        for damaged in [deleted, truncated, zeroed] {
+            let error = try_open(&damaged).expect_err("has forgotten entries");
+            assert!(error.is_damage(), "{error}");
+        }
+        try_open(&files).expect("is sound");
+    }
+}
+
+#[test]
+fn a_lost_segment_is_noticed_even_if_the_last_write_of_the_vote_file_was_torn() {
+    let mut tried = 0;
+    for appends in 30..=60 {
+        let files = directory_with(small(), async |storage| {
+            for index in 1..=appends {
+                append(storage, vec![entry(index, 1)]).await.expect("appends");
+                sleep(Duration::from_millis(400)).await;
+            }
+        });
+        let name = newest_segment(&files);
+        // With so many frames, the end was recorded again after the first of them.
+        if frame_ends(&files[&name]).len() < 6 {
+            continue;
+        }
+        tried += 1;
+        let vote = files.keys().find(|name| name.starts_with("vote-")).expect("there is one");
+        let mut damaged = with(&files, vote, |content| {
+            let newer = [4096 + 8, 8192 + 8].into_iter().max_by_key(|number| content[*number]);
+            content[newer.expect("there are two slots")] ^= 1;
+        });
+        try_open(&damaged).expect("one slot is enough");
+        damaged.remove(&name);
+        let error = try_open(&damaged).expect_err("has forgotten entries");
+        assert!(error.is_damage(), "after {appends} appends: {error}");
+    }
+    assert!(tried > 0);
 }
 
 #[test]

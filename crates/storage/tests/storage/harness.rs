@@ -31,6 +31,7 @@ pub(crate) fn small() -> StorageOptions {
         log_bytes_min: 4 * 1024,
         snapshot_sync_bytes: 1024,
         values: mainstay_storage::ValueOptions::default(),
+        revision_compaction_interval: Duration::from_secs(1),
     }
 }
 
@@ -43,10 +44,10 @@ pub(crate) async fn open_as(
     identity: Identity,
     options: StorageOptions,
 ) -> Result<(Storage, RecoveredState), OpenError> {
-    open_sabotaged(disk, identity, options, Buggify::none()).await
+    open_with_bugs(disk, identity, options, Buggify::none()).await
 }
 
-pub(crate) async fn open_sabotaged(
+pub(crate) async fn open_with_bugs(
     disk: &FaultyDisk,
     identity: Identity,
     options: StorageOptions,

@@ -13,12 +13,12 @@ use std::{
 };
 
 use mainstay_storage::{FreeSpaceState, OpenError, Storage, Vote};
-use mainstay_world::{BugInjector, Buggify, Rng};
+use mainstay_world::{Bug, BugInjector, Buggify, CrashPoint, Rng};
 use proptest::prelude::*;
 
 use crate::{
     faulty_disk::FaultyDisk,
-    harness::{OURS, at, entries, open_sabotaged, run_process, small, snapshot},
+    harness::{OURS, at, entries, open_with_bugs, run_process, small, snapshot},
     model::{ModelLog, Requests, SharedRequests, check, lock, record_outcome, record_request},
 };
 
@@ -160,17 +160,17 @@ struct Coverage {
 }
 
 /// Plants one bug or none, and delays tasks at random.
-struct RandomSaboteur {
-    bug: Option<&'static str>,
+struct RandomInjector {
+    bug: Option<Bug>,
     rng: Mutex<Rng>,
 }
 
-impl BugInjector for RandomSaboteur {
-    fn is_planted(&self, bug: &'static str) -> bool {
+impl BugInjector for RandomInjector {
+    fn is_planted(&self, bug: Bug) -> bool {
         self.bug == Some(bug)
     }
 
-    fn delay(&self, _site: &'static str) -> Option<Duration> {
+    fn delay(&self, _point: CrashPoint) -> Option<Duration> {
         let mut rng = self.rng.lock().unwrap_or_else(PoisonError::into_inner);
         rng.one_in(4).then(|| Duration::from_micros(rng.below(2_000)))
     }
@@ -196,7 +196,7 @@ impl History {
         let Self { disk, buggify, rng, term, requests: before, coverage, failing } = self;
         run_process(async {
             let to_the_end = Box::pin(async {
-                let opened = open_sabotaged(disk, OURS, small(), buggify.clone()).await;
+                let opened = open_with_bugs(disk, OURS, small(), buggify.clone()).await;
                 let (storage, recovered) = match opened {
                     Ok(opened) => opened,
                     // A failed sync or a full disk: nothing was acknowledged.
@@ -279,12 +279,12 @@ impl History {
 }
 
 /// Runs six lives and a last start; panics if a guarantee is violated.
-fn history(seed: u64, bug: Option<&'static str>) -> Coverage {
+fn history(seed: u64, bug: Option<Bug>) -> Coverage {
     let mut rng = Rng::new(seed);
-    let saboteurs = RandomSaboteur { bug, rng: Mutex::new(Rng::new(rng.next_u64())) };
+    let injector = RandomInjector { bug, rng: Mutex::new(Rng::new(rng.next_u64())) };
     let mut history = History {
         disk: FaultyDisk::new(rng.next_u64()),
-        buggify: Buggify::with(Arc::new(saboteurs)),
+        buggify: Buggify::with(Arc::new(injector)),
         rng,
         term: 1,
         requests: Requests {
@@ -301,7 +301,7 @@ fn history(seed: u64, bug: Option<&'static str>) -> Coverage {
     }
     history.disk.directory().capacity = u64::MAX;
     run_process(async {
-        let opened = open_sabotaged(&history.disk, OURS, small(), history.buggify.clone()).await;
+        let opened = open_with_bugs(&history.disk, OURS, small(), history.buggify.clone()).await;
         let (storage, recovered) = opened.expect("the last start finds a sound disk");
         check(&storage, &recovered, &history.requests).await;
     });
@@ -339,9 +339,9 @@ fn the_histories_cover_every_intended_kind_of_event() {
 
 #[test]
 fn every_planted_bug_is_caught() {
-    for bug in ["ack-before-sync", "skip-dir-sync", "forget-vote", "trust-recovered-tail"] {
+    for bug in [Bug::AckBeforeSync, Bug::SkipDirSync, Bug::ForgetVote, Bug::TrustRecoveredTail] {
         let caught = (0..50)
             .find(|seed| catch_unwind(AssertUnwindSafe(|| history(*seed, Some(bug)))).is_err());
-        assert!(caught.is_some(), "{bug} is not caught within 50 seeds");
+        assert!(caught.is_some(), "{bug:?} is not caught within 50 seeds");
     }
 }

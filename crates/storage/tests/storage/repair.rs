@@ -25,6 +25,7 @@ async fn survey(disk: &FaultyDisk) -> DamagedDirectory {
         storage: small(),
         buggify: Buggify::none(),
         unusable_snapshot: None,
+        ignores_lost_vote: false,
         is_notable: |_entry| false,
     };
     DamagedDirectory::survey(disk.lane("log"), options).await.expect("it is surveyed")

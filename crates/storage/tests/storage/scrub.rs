@@ -120,3 +120,37 @@ fn only_a_read_error_that_lasts_is_damage() {
         assert!(matches!(scrub(EMFILE, usize::MAX).await, Err(FileScrubError::Interrupted(_))));
     });
 }
+
+#[test]
+fn a_pass_goes_on_after_a_damaged_file() {
+    let disk = FaultyDisk::new(1);
+    run_process(async {
+        let storage = filled(&disk).await;
+        let mut segments = disk.directory().names();
+        segments.retain(|name| name.starts_with("log-"));
+        segments.truncate(2);
+        segments.iter().for_each(|name| disk.directory().rot(name, 600));
+        let (mut scrub, mut found) = (storage.scrub(ScrubbedFiles::Log), Vec::new());
+        while let Some(step) = scrub.step().await.transpose() {
+            if let Err(FileScrubError::Damaged { file, .. }) = step {
+                found.push(file);
+            }
+        }
+        assert_eq!(found, segments);
+    });
+}
+
+#[test]
+fn every_file_that_a_start_needs_is_missed_although_it_is_open() {
+    for prefix in ["log-", "snapshot-", "vote-", "folder"] {
+        let disk = FaultyDisk::new(1);
+        run_process(async {
+            let storage = filled(&disk).await;
+            assert_eq!(storage.missing_files().await.expect("lists"), []);
+            let name = first(&disk, prefix);
+            disk.lane("other").remove(&name).await.expect("removes");
+            let missing = storage.missing_files().await.expect("lists");
+            assert!(missing.len() == 1 && format!("{missing:?}").contains(&name), "{missing:?}");
+        });
+    }
+}

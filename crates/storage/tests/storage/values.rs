@@ -88,6 +88,32 @@ fn a_crash_at_any_call_leaves_the_values_of_the_newest_snapshot_and_no_others() 
 }
 
 #[test]
+fn a_snapshot_does_not_count_on_what_an_earlier_process_wrote_without_a_sync() {
+    for seed in 0..20 {
+        let disk = FaultyDisk::new(seed);
+        run_process(async {
+            let (storage, _recovered) = open(&disk).await.expect("opens");
+            let place = writer(&storage).append(batch(1)).await.expect("writes");
+            refer(&storage, 1, place).await.expect("writes");
+            let lane = disk.lane("other");
+            let file = lane.open(&value_file_name(1)).await.expect("opens");
+            lane.write_at(file, 1_536, batch(2)).await.expect("writes");
+        });
+        disk.directory().kill_process();
+        run_process(async {
+            let (storage, _recovered) = open(&disk).await.expect("opens");
+            let file = storage.value_files().all().pop().expect("is open");
+            refer(&storage, 1, (file, 512)).await.expect("writes");
+        });
+        disk.directory().lose_power();
+        run_process(async {
+            let (storage, _recovered) = open(&disk).await.expect("opens");
+            assert_eq!(verified(&storage).await, 1);
+        });
+    }
+}
+
+#[test]
 fn a_file_stays_while_a_value_a_snapshot_or_its_reader_refers_to_it() {
     let disk = FaultyDisk::new(1);
     run_process(async {
@@ -152,4 +178,23 @@ fn the_files_have_their_layout_and_a_short_one_is_refused_with_nothing_removed()
     let refused = run_process(open(&disk)).map(drop).expect_err("a value is lost");
     assert!(matches!(&refused, OpenError::Damaged { file, .. } if *file == name), "{refused}");
     assert_eq!(value_files(&disk).len(), 2);
+}
+
+#[test]
+fn files_beyond_the_limit_are_closed_and_can_still_be_read() {
+    let disk = FaultyDisk::new(1);
+    run_process(async {
+        let (storage, _recovered) = open(&disk).await.expect("opens");
+        let (files, mut writer, mut places) = (storage.value_files(), writer(&storage), Vec::new());
+        files.limit_open_files(3);
+        for number in 0..20 {
+            places.push(writer.append(batch(number)).await.expect("writes"));
+            // Reads of other files close the one that is being written.
+            for (earlier, (file, offset)) in (0..).zip(&places) {
+                assert_eq!(file.read((*offset).into(), 700).await.expect("reads"), batch(earlier));
+                assert!(files.open_files() <= 3);
+            }
+        }
+        assert_eq!((files.stats().files, files.open_files()), (10, 3));
+    });
 }

@@ -25,7 +25,7 @@ pub(crate) struct HandshakeLimiter(Arc<Semaphore>);
 
 /// One handshake's pending request for a permit.
 #[derive(Default)]
-pub(crate) struct PermitRequest(Option<Acquiring>);
+pub(crate) struct HandshakeRequest(Option<Acquiring>);
 
 type Acquiring =
     Pin<Box<dyn Future<Output = Result<OwnedSemaphorePermit, AcquireError>> + Send + Sync>>;
@@ -41,7 +41,7 @@ impl HandshakeLimiter {
     /// Waits for a permit.
     pub(crate) fn poll(
         &self,
-        waiting: &mut PermitRequest,
+        waiting: &mut HandshakeRequest,
         context: &mut Context<'_>,
     ) -> Poll<HandshakePermit> {
         if waiting.0.is_none()

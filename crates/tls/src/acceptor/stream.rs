@@ -23,7 +23,7 @@ use tokio::{
 use tokio_rustls::{FallibleAccept, server::TlsStream};
 
 use crate::{
-    acceptor::{handshake_limiter::PermitRequest, state::AcceptorState},
+    acceptor::{handshake_limiter::HandshakeRequest, state::AcceptorState},
     certificate::Certificate,
     error_messages::explained_handshake,
     revocation::RevocationGuard,
@@ -39,16 +39,22 @@ const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 /// The longest time for a client to learn why it is refused.
 const REFUSAL_MAX: Duration = Duration::from_secs(2);
 
-/// The name in the certificate of a client; known after the handshake.
+/// Whether a client speaks TLS, and the name in its certificate; known after the handshake.
 #[derive(Debug, Clone, Default)]
-pub struct CertifiedClient(Arc<OnceLock<Arc<str>>>);
+pub struct CertifiedClient(Arc<OnceLock<Option<Arc<str>>>>);
 
 impl CertifiedClient {
     /// The common name of the client's certificate, or its first alternative name; `None` if it
     /// presented none.
     #[must_use]
     pub fn name(&self) -> Option<&Arc<str>> {
-        self.0.get()
+        self.0.get()?.as_ref()
+    }
+
+    /// Whether the client speaks TLS; a listener may also serve plain text.
+    #[must_use]
+    pub fn has_tls(&self) -> bool {
+        self.0.get().is_some()
     }
 }
 
@@ -86,7 +92,7 @@ enum ConnectionStage {
 
 struct Handshake {
     accept: FallibleAccept<PeekedStream>,
-    waiting: PermitRequest,
+    waiting: HandshakeRequest,
     deadline: Pin<Box<Sleep>>,
 }
 
@@ -163,7 +169,7 @@ impl AcceptedStream {
         if first == Some(HANDSHAKE_RECORD) {
             self.stage = ConnectionStage::Handshake(Box::new(Handshake {
                 accept: self.state.acceptor().accept(stream).into_fallible(),
-                waiting: PermitRequest::default(),
+                waiting: HandshakeRequest::default(),
                 deadline: Box::pin(mainstay_world::sleep(HANDSHAKE_MAX)),
             }));
         } else if first.is_none() || self.mode == Mode::Allow {
@@ -179,10 +185,8 @@ impl AcceptedStream {
         self.registration = self.state.open.register(presented);
         let presented = presented.and_then(|chain| Certificate::read(chain.first()?));
         let name = presented.and_then(|certificate| certificate.name);
-        if let Some(name) = name.filter(|_name| self.state.reports_name) {
-            // Set only once, as there is one handshake.
-            let _name = self.client.0.set(name);
-        }
+        // Set only once, as there is one handshake.
+        let _name = self.client.0.set(name.filter(|_name| self.state.reports_name));
         self.stage = ConnectionStage::Secured(Box::new(stream));
     }
 

@@ -111,8 +111,8 @@ impl<I: DiskInterposer> Disk for InterposedDisk<I> {
         self.call(DiskCall::Read, |disk| disk.read_at(file, offset, len))
     }
 
-    fn drop_cached(&self, file: FileId, offset: u64, len: u64) {
-        self.disk.drop_cached(file, offset, len);
+    fn bypass_cache(&self, file: FileId) {
+        self.disk.bypass_cache(file);
     }
 
     fn read_unordered(&self, file: FileId, offset: u64, len: usize) -> DiskFuture<Bytes> {

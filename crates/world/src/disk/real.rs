@@ -6,7 +6,7 @@
 //! calls. Only [`Disk::read_unordered`] and [`Disk::read_cached`] bypass the thread.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs::{File, OpenOptions},
     io,
     os::unix::fs::{FileExt, OpenOptionsExt},
@@ -32,7 +32,6 @@ static ZEROS: AlignedZeros = AlignedZeros([0; 1024 * 1024]);
 struct AlignedZeros([u8; 1024 * 1024]);
 
 /// The alignment of offsets and lengths for direct I/O, in bytes.
-#[cfg(target_os = "linux")]
 const BLOCK: u64 = 4096;
 
 type Job = Box<dyn FnOnce(&mut DiskThread) + Send>;
@@ -48,6 +47,8 @@ struct DiskThread {
     /// descriptor.
     directory: File,
     files: Arc<OpenFiles>,
+    /// The files that are read with direct I/O.
+    direct: BTreeSet<FileId>,
     next_file: u64,
     /// Whether files are opened read-only.
     is_read_only: bool,
@@ -86,6 +87,7 @@ impl RealDisk {
             path: directory.to_path_buf(),
             directory: File::open(directory)?,
             files: Arc::clone(&files),
+            direct: BTreeSet::new(),
             next_file: 0,
             is_read_only,
             removal: PacedRemoval::default(),
@@ -138,6 +140,7 @@ impl Disk for RealDisk {
         self.submit(move |directory| {
             let closed = directory.files.lock_mut().remove(&file);
             drop(closed);
+            directory.direct.remove(&file);
             Ok(())
         })
     }
@@ -147,7 +150,10 @@ impl Disk for RealDisk {
     }
 
     fn read_at(&self, file: FileId, offset: u64, len: usize) -> DiskFuture<Bytes> {
-        self.submit(move |directory| read_up_to(&*directory.file(file)?, offset, len))
+        self.submit(move |directory| {
+            let read = if directory.direct.contains(&file) { read_blocks } else { read_up_to };
+            read(&*directory.file(file)?, offset, len)
+        })
     }
 
     fn read_unordered(&self, file: FileId, offset: u64, len: usize) -> DiskFuture<Bytes> {
@@ -167,10 +173,12 @@ impl Disk for RealDisk {
     }
 
     #[cfg(target_os = "linux")]
-    fn drop_cached(&self, file: FileId, offset: u64, len: u64) {
+    fn bypass_cache(&self, file: FileId) {
         drop(self.submit(move |directory| {
-            let (len, advice) = (std::num::NonZeroU64::new(len), rustix::fs::Advice::DontNeed);
-            Ok(rustix::fs::fadvise(&*directory.file(file)?, offset, len, advice)?)
+            let open = directory.file(file)?;
+            fcntl_setfl(&*open, fcntl_getfl(&*open)? | OFlags::DIRECT)?;
+            directory.direct.insert(file);
+            Ok(())
         }));
     }
 
@@ -271,6 +279,26 @@ fn read_up_to(file: &File, offset: u64, len: usize) -> io::Result<Bytes> {
     Ok(buffer.freeze())
 }
 
+/// As [`read_up_to`] with direct I/O, which reads whole blocks into aligned memory.
+fn read_blocks(file: &File, offset: u64, len: usize) -> io::Result<Bytes> {
+    let [block, skipped] = [BLOCK, offset % BLOCK].map(|it| usize::try_from(it).unwrap_or(0));
+    let wanted = (skipped + len).next_multiple_of(block);
+    let mut buffer = vec![0; wanted + block];
+    let start = buffer.as_ptr().addr().wrapping_neg() % block;
+    let mut filled = 0;
+    // A part of a block is read only at the end of the file.
+    while filled < wanted && filled.is_multiple_of(block) {
+        let at = offset - offset % BLOCK + filled as u64;
+        match file.read_at(&mut buffer[start + filled..start + wanted], at) {
+            Ok(0) => break,
+            Ok(count) => filled += count,
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(Bytes::from(buffer).slice(start + skipped.min(filled)..start + filled.min(skipped + len)))
+}
+
 fn extend_with_zeros(file: &File, len: u64) -> io::Result<()> {
     let filled = fill_past_the_cache(file, file.metadata()?.len(), len)?;
     fill(file, filled, len)
@@ -369,6 +397,20 @@ mod tests {
         disk.write_at(file, 3, Bytes::from_static(b"abc")).await.expect("writes");
         assert_eq!(disk.read_at(file, 2, 100).await.expect("reads"), &b"\0abc"[..]);
         assert_eq!(disk.length(file).await.expect("has a length"), 6);
+    }
+
+    #[tokio::test]
+    async fn reads_past_the_cache_need_no_alignment_and_stop_at_the_end() {
+        let (_directory, disk) = disk();
+        let content: Bytes = (0..10_000_u32).map(|at| at.to_le_bytes()[0] % 251).collect();
+        let written = disk.create("a").await.unwrap();
+        disk.write_at(written, 0, content.clone()).await.unwrap();
+        let file = disk.open("a").await.unwrap();
+        disk.bypass_cache(file);
+        for (offset, len) in [(0, 1), (4_095, 2), (777, 9_000), (9_990, 100), (10_000, 5)] {
+            let read = disk.read_at(file, offset as u64, len).await.unwrap();
+            assert_eq!(read, content[offset..(offset + len).min(10_000)], "{len} at {offset}");
+        }
     }
 
     #[tokio::test]

@@ -2,7 +2,7 @@
 //!
 //! The clients of `mainstay bench --api etcd` share few connections and our generated code. Here
 //! each client is a program of its own: one connection, one request at a time, and whatever gRPC's
-//! Rust library sends and expects. `scripts/bench-vs-etcd.sh` runs it for its section `clients`.
+//! Rust library sends and expects. `scripts/bench.sh vs-etcd` runs it for its section `clients`.
 //! It prints one JSON object with the field names of `mainstay bench`.
 
 mod arguments;

@@ -1,10 +1,10 @@
-//! Tests the options that the leader turns into cluster settings: automatic compaction and the size
+//! Tests the options that become cluster settings: automatic compaction and the size
 //! of requests.
 
-use mainstay_tests::{Client, Cluster, Signal, base64, until};
+use mainstay_tests::{Client, Cluster, CommandLine, Signal, base64, until};
 use serde_json::json;
 
-use crate::PROGRAM;
+use crate::{PROGRAM, cluster::cli::doctor::diagnosed};
 
 /// Restarts the only node with `flags` in place of the earlier ones.
 async fn restart(cluster: &mut Cluster, flags: &str) {
@@ -88,4 +88,32 @@ async fn raised_limits_reach_a_running_cluster_and_leave_its_other_settings() {
 
     client.configure(r#"{"txn_operations_max":"100"}"#).await;
     until_setting(&client, "txn_operations_max", "200").await;
+}
+
+#[tokio::test]
+async fn one_voters_option_changes_nothing_and_concurrent_changes_all_take_effect() {
+    let mut cluster = Cluster::three(PROGRAM).await;
+    cluster[0].kill().await;
+    cluster[0].plan.extra = ["--txn-operations-max", "7"].map(str::to_owned).into();
+    cluster.start(0);
+    cluster.serves().await;
+    let (clients, name) = (cluster.clients(), cluster[0].plan.name.clone());
+    let transfer = ["leader", "transfer", &name, "--endpoints", &cluster.endpoints()];
+    until("the node with the option leads", async || {
+        let done = CommandLine::new(PROGRAM).run(&transfer).await;
+        (cluster.leader().await == 0).then_some(()).ok_or(done.stderr)
+    })
+    .await;
+    until_setting(&clients[0], "format", "5").await;
+    let said = format!("{name} has txn_operations_max = 7; in force is 128");
+    diagnosed(&cluster.endpoints(), "options_differ", &[&said]).await;
+    for round in 0..20_u64 {
+        let (quota, is_on) = (((1 << 30) + round).to_string(), round % 2 == 0);
+        let changes =
+            [json!({"read_only": is_on}), json!({"quota_bytes": quota})].map(|it| it.to_string());
+        tokio::join!(clients[1].configure(&changes[0]), clients[2].configure(&changes[1]));
+        assert_eq!(setting(&clients[0], "read_only").await, is_on.to_string());
+        assert_eq!(setting(&clients[0], "quota_bytes").await, quota);
+    }
+    assert_eq!(setting(&clients[0], "txn_operations_max").await, "128");
 }

@@ -78,7 +78,7 @@ async fn two_canaries_find_no_violation_while_others_write_and_compact_and_the_l
     cluster[leader].kill().await;
     disturb().await;
 
-    let all = json!(["linearizability", "watches", "leases"]);
+    let all = json!(["linearizability", "watches", "leases", "locks"]);
     let partial = round(&canary, documents(&canary).len(), |round| {
         survivors.iter().all(|at| round["nodes"][&cluster[*at].plan.name]["passed"] == all)
             && round["nodes"][&dead]["passed"] == json!([])

@@ -130,6 +130,39 @@ async fn transactions_leases_and_watches_work_from_the_command_line() {
 }
 
 #[tokio::test]
+async fn a_lease_is_named_in_decimal_or_as_etcdctl_prints_it_and_never_mistaken_for_another() {
+    let shell = Shell::new().await;
+    let id = shell.run(&["lease", "grant", "1h", "--id-only"]).await.stdout;
+    let id: u64 = id.trim_end().parse().expect("the id alone");
+    shell.run(&["lease", "revoke", &id.to_string()]).await.expect_exit(DONE);
+
+    let hex = "694d77aa9e38260f";
+    let granted = shell.json(&["lease", "grant", "1h", "--id", hex]).await;
+    assert_eq!(granted["id"], 0x694d_77aa_9e38_260f_u64.to_string());
+    shell.json(&["put", "a", "1", "--lease", hex]).await;
+    shell
+        .json(&["txn", "--if", &format!("lease(a) = {hex}"), "--then", &format!("put b 2 {hex}")])
+        .await;
+    shell.json(&["lease", "keep-alive", hex, "--once"]).await;
+    assert_eq!(shell.json(&["lease", "show", hex]).await["id"], granted["id"]);
+    assert_eq!(shell.json(&["lease", "revoke", hex]).await["deleted"], "2");
+
+    // Digits that are valid both ways.
+    let (digits, padded) = ("1234567890123456", "0000000000000010");
+    for id in [digits, "0x1234567890123456", "10", "16"] {
+        shell.json(&["lease", "grant", "1h", "--id", id]).await;
+    }
+    shell.json(&["lease", "revoke", digits]).await;
+    let again = shell.run(&["lease", "revoke", digits]).await;
+    assert!(again.expect_exit(NOT_HELD).stderr.contains("write 0x12345"), "{}", again.stderr);
+    shell.run(&["lease", "revoke", padded]).await.expect_exit(USAGE);
+    shell.run(&["put", "a", "1", "--lease", padded]).await.expect_exit(USAGE);
+    shell.run(&["txn", "--then", &format!("put a 1 {padded}")]).await.expect_exit(USAGE);
+    let left = format!("10\n16\n{}\n", 0x1234_5678_9012_3456_u64);
+    assert_eq!(shell.run(&["lease", "list"]).await.stdout, left);
+}
+
+#[tokio::test]
 async fn status_health_and_completion_print_the_expected_output() {
     let mut shell = Shell::new().await;
     // The nodes may not have received heartbeats from each other yet.

@@ -1,5 +1,8 @@
 //! Tests `mainstay dev`: a cluster of child processes that can be restarted, observed and ended.
 
+mod faults;
+mod scenario;
+
 use std::{
     collections::BTreeSet,
     path::{Path, PathBuf},

@@ -3,8 +3,8 @@
 
 use std::fs;
 
-use mainstay_tests::{Cluster, CommandLine, Signal, free_port, until};
-use serde_json::Value;
+use mainstay_tests::{Cluster, CommandLine, Signal, base64, free_port, until};
+use serde_json::{Value, json};
 
 use crate::{
     PROGRAM,
@@ -190,4 +190,41 @@ async fn a_preferred_zone_that_no_voter_has_is_reported() {
     let status = commands.run(&["status", "--endpoints", &endpoints, "-o", "json"]).await.json();
     let id = status["members"][0]["id"].as_str().expect("has a member");
     assert_eq!(status["warnings"][id]["preferred_zone"], "a", "{status}");
+}
+
+#[tokio::test]
+async fn history_that_nothing_compacts_is_a_warning_in_a_cluster_that_stays_healthy() {
+    let cluster = Cluster::one(PROGRAM).await;
+    let (commands, client) = (CommandLine::new(PROGRAM), cluster[0].client());
+    let history = async || {
+        let words = ["doctor", "--endpoints", client.url(), "-o", "json"];
+        until("a report", async || {
+            let report = commands.run(&words).await.json();
+            let found = of_check(&report, "history").first().map(|it| it["status"].clone());
+            (!of_check(&report, "quota").is_empty()).then_some(found).ok_or(report)
+        })
+        .await
+    };
+    let put =
+        |key: u32| json!({"put": {"key": base64(key.to_string()), "value": base64([0_u8; 2_000])}});
+    let txn = json!({"success": (0..100).map(put).collect::<Vec<_>>()});
+    let mut revision = 0;
+    for _round in 0..11 {
+        revision = client.post("/v1/txn", &txn).response().await.expect_status(200).revision();
+    }
+    assert_eq!(history().await, None, "the store is small");
+
+    client.configure(r#"{"quota_bytes": 16777216}"#).await;
+    assert_eq!(history().await, Some("warn".into()));
+    diagnosed(client.url(), "healthy", &["history grows without compaction"]).await;
+
+    client.configure(r#"{"compaction_age_ms": 3600000}"#).await;
+    assert_eq!(history().await, None, "the cluster compacts by itself");
+    client.configure(r#"{"compaction_age_ms": 0}"#).await;
+    assert_eq!(history().await, Some("warn".into()));
+    commands
+        .run(&["compact", &revision.to_string(), "--endpoints", client.url()])
+        .await
+        .expect_exit(DONE);
+    assert_eq!(history().await, None, "a client has compacted");
 }

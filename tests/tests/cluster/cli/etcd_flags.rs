@@ -6,6 +6,7 @@ use std::{
     fs,
     os::unix::{fs::symlink, net::UnixDatagram},
     path::Path,
+    time::{Duration, Instant},
 };
 
 use mainstay_tests::{
@@ -323,6 +324,52 @@ async fn an_added_member_joins_with_the_state_existing_and_a_restart_raises_the_
     .await;
 }
 
+/// pifpaf waits for the first line, Testcontainers for the second.
+#[tokio::test]
+async fn the_lines_that_launchers_wait_for_are_logged_once_there_is_a_quorum() {
+    let machine = Machine::new().await;
+    let lines = ["ready to serve client requests", r#""status":"SERVING""#];
+    let member = |name: &str, client: &str, peer: &str| {
+        machine.start(&format!(
+            "./etcd --name {name} --listen-client-urls http://127.0.0.1:{client}
+            --advertise-client-urls http://127.0.0.1:{client} --listen-peer-urls http://127.0.0.1:{peer}
+            --initial-cluster n1=http://127.0.0.1:@peer,n2=http://127.0.0.1:@second"
+        ))
+    };
+    let mut first = member("n1", "@client", "@peer");
+    machine.probe(&mut first, "@client", "/version").await;
+    assert!(!lines.iter().any(|line| first.stderr().contains(line)), "{}", first.stderr());
+    let second = member("n2", "@other", "@second");
+    for node in [&first, &second] {
+        until("etcd's lines", async || {
+            let log = node.stderr();
+            if lines.iter().all(|line| log.contains(line)) { Ok(()) } else { Err(log) }
+        })
+        .await;
+    }
+}
+
+/// The age only ends the test: the count of revisions would compact within a second otherwise.
+#[tokio::test]
+async fn a_count_of_revisions_is_not_compacted_every_second() {
+    let machine = Machine::new().await;
+    let mut node = machine.start(
+        "./etcd --listen-client-urls http://127.0.0.1:@client --listen-peer-urls http://localhost:0
+        --advertise-client-urls http://127.0.0.1:@client",
+    );
+    for _write in 0..4 {
+        machine.command(&mut node, PLAIN, "put k v").await;
+    }
+    let (client, began) = (Client::new(&machine.filled(PLAIN)), Instant::now());
+    client.configure(r#"{"compaction_revisions": 1, "compaction_age_ms": "2s"}"#).await;
+    until("the compaction by age", async || {
+        let status = client.request("GET", "/v1/kv/k?revision=2").status().await;
+        if status == 410 { Ok(()) } else { Err(status) }
+    })
+    .await;
+    assert!(began.elapsed() >= Duration::from_secs(2), "{}", node.stderr());
+}
+
 /// As in etcd, where a certificate for `root` is otherwise only a way in, and no login.
 #[tokio::test]
 async fn a_certificate_is_a_login_only_with_client_cert_auth() {
@@ -371,4 +418,5 @@ async fn serve_is_a_single_member_by_default_and_warns_of_the_variables_of_etcd(
     ));
     machine.command(&mut node, PLAIN, "put k v").await;
     assert!(node.stderr().contains("ignored ETCD_CERT_FILE: "), "{}", node.stderr());
+    assert!(!node.stderr().contains("ready to serve client requests"), "{}", node.stderr());
 }

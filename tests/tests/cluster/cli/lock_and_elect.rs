@@ -3,6 +3,7 @@
 
 #[cfg(target_os = "linux")]
 mod process_trees;
+mod recipes;
 
 use mainstay_tests::{Cluster, CommandLine, RunbookRunner, Signal, until};
 

@@ -106,6 +106,35 @@ async fn twenty_points_of_an_archive_respond_byte_for_byte_as_the_cluster_did() 
 }
 
 #[tokio::test]
+async fn keys_are_not_put_back_to_a_time_that_the_archive_has_not_reached() {
+    let commands = CommandLine::new(PROGRAM);
+    let mut cluster = archived(1, |directory| text(&directory.join("archive")).to_owned()).await;
+    cluster[0].plan.extra.extend(["--archive-interval-ms".to_owned(), "60000".to_owned()]);
+    cluster.start_all();
+    cluster.serves().await;
+    let (endpoints, archive) = (cluster.endpoints(), cluster.directory().join("archive"));
+    commands.run(&["backup", "status", "--endpoints", &endpoints]).await.expect_exit(0);
+    let client = cluster[0].client().clone();
+    client.put("config/a", "wanted").response().await.expect_status(200);
+    let words = ["restore-keys", "--prefix", "config/", "--time", "1ms ago", "--yes"];
+    let words = [&words[..], &["--endpoints", &endpoints]].concat();
+    for from in [&[][..], &["--from", text(&archive)]] {
+        let refused = commands.run(&[&words[..], from].concat()).await;
+        assert_refused(
+            &refused,
+            FAILED,
+            &["is not known yet", "nothing was changed", "--revision"],
+        );
+    }
+    assert_eq!(client.get("config/a").response().await.text(), "wanted");
+
+    // The archive now ends where the cluster is.
+    commands.run(&["backup", "now", "--endpoints", &endpoints]).await.expect_exit(0);
+    let done = commands.run(&words).await;
+    assert!(done.expect_exit(0).stdout.contains("0 to write, 0 to delete, 1 as"), "{done:?}");
+}
+
+#[tokio::test]
 async fn a_drill_restores_the_archive_and_its_result_survives_a_restart() {
     let mut cluster = archived(1, |directory| text(&directory.join("archive")).to_owned()).await;
     cluster.start_all();
@@ -163,4 +192,13 @@ async fn list_and_verify_cover_the_chain_from_before_a_failover() {
     let problems = backup(&["verify"]).await.expect_exit(FAILED).json()["problems"].to_string();
     assert!(problems.contains(&format!("{first}/segments/00000000/0001")), "{problems}");
     backup(&["verify", "--cluster", second]).await.expect_exit(0);
+
+    // The last segment leads on to the second chain.
+    let segments = fs::read_dir(archive.join(first).join("segments/00000000")).expect("lists");
+    let end = segments.map(|entry| entry.expect("is there").path()).max().expect("has segments");
+    fs::write(end, "damaged").expect("is written");
+    for command in ["list", "lost-writes"] {
+        let listed = backup(&[command, "--cluster", first]).await;
+        assert!(listed.expect_exit(FAILED).stderr.contains("may lack later chains"), "{listed:?}");
+    }
 }

@@ -16,18 +16,29 @@ use crate::{
 const PRIMARY: &str = "archive = \"/var/lib/mainstay/archive\"\n";
 const STANDBY: &str = "standby_of = \"/var/lib/mainstay/archive\"\n";
 const WITNESS: &str = "witness = [\"10.0.0.3:2379\"]\n";
-const SHORT_PERMIT: &str = "permit_ttl_ms = 3000\n";
+pub(super) const SHORT_PERMIT: &str = "permit_ttl_ms = 3000\n";
 
 /// A primary (n1), its standby (n2) and their witness (n3), ready for a switchover.
-async fn sites(options: &str) -> RunbookRunner {
+pub(super) async fn sites(options: &str) -> RunbookRunner {
     let of_site = |role| format!("{role}{WITNESS}{options}");
     let runner = RunbookRunner::sites(PROGRAM, [&of_site(PRIMARY), &of_site(STANDBY), ""]).await;
+    succeeds(&runner, "mainstay dr switchover --dry-run").await;
+    // A switchover is possible before the rules are stored.
+    for site in ["n1", "n2"] {
+        until("the stored rules with both sites", async || {
+            let rules = runner.client(site).request("GET", "/v1/dr/pair").response().await.json();
+            (rules["stored"] == true && rules["sites"][1].is_object())
+                .then_some(())
+                .ok_or(rules.to_string())
+        })
+        .await;
+    }
     succeeds(&runner, "mainstay dr switchover --dry-run").await;
     runner
 }
 
 /// Repeats a command until it succeeds, and returns its output.
-async fn succeeds(runner: &RunbookRunner, command: &str) -> String {
+pub(super) async fn succeeds(runner: &RunbookRunner, command: &str) -> String {
     until(command, async || {
         let done = runner.run(command).await;
         if done.exit == 0 { Ok(done.stdout) } else { Err(done.stdout + &done.stderr) }
@@ -36,11 +47,11 @@ async fn succeeds(runner: &RunbookRunner, command: &str) -> String {
 }
 
 /// The endpoints of both sites.
-async fn endpoints(runner: &RunbookRunner) -> String {
+pub(super) async fn endpoints(runner: &RunbookRunner) -> String {
     succeeds(runner, "echo $MAINSTAY_ENDPOINTS").await.trim().to_owned()
 }
 
-async fn is_refused(runner: &RunbookRunner, command: &str, words: &str) {
+pub(super) async fn is_refused(runner: &RunbookRunner, command: &str, words: &str) {
     let done = runner.run(command).await;
     assert!(done.exit != 0 && done.stderr.contains(words), "{command}: {done:?}");
 }
@@ -57,7 +68,7 @@ async fn a_lost_site_is_replaced_and_comes_back_and_archived_writes_are_all_ther
         is_refused(&runner, &at_standby, "disaster_recovery").await;
     }
     let (both, standby) = (endpoints(&runner).await, runner.client("n2").url().to_owned());
-    diagnosed(&both, "healthy", &["takes writes and", "stands by"]).await;
+    diagnosed(&both, "healthy", &["failover is manual", "takes writes and", "stands by"]).await;
     diagnosed(&standby, "standby", &["Healthy standby", "writes go to the primary"]).await;
     is_refused(&runner, "mainstay health --endpoints 10.0.0.2:2379", "writes fail at 1 of 1").await;
     let writer = BackgroundWriter::start(&[runner.client("n1")], "load", 8);
@@ -93,7 +104,7 @@ async fn the_primary_takes_writes_without_its_witness_or_its_archive() {
 }
 
 /// Returns when the primary has acknowledged the key `late`, which it cannot archive.
-async fn take_the_archive_away(runner: &RunbookRunner) {
+pub(super) async fn take_the_archive_away(runner: &RunbookRunner) {
     succeeds(runner, "mainstay put early write").await;
     succeeds(runner, "mainstay get early --consistency stale --endpoints 10.0.0.2:2379").await;
     let archive = runner.data_dir("archive");
@@ -187,6 +198,15 @@ async fn a_standby_that_reads_another_archive_does_not_take_over() {
     succeeds(&runner, "sed -i '/^archive =/s|archive\"|archive-2\"|' /etc/mainstay/n1.toml").await;
     runner.start("n1");
     succeeds(&runner, "mainstay put moved 1").await;
+    until("the primary's report of that write", async || {
+        let site =
+            async |name| runner.client(name).request("GET", "/v1/dr").response().await.json();
+        let (primary, standby) = (site("n1").await, site("n2").await);
+        (standby["other"]["revision"] == primary["revision"])
+            .then_some(())
+            .ok_or(standby.to_string())
+    })
+    .await;
     runner.kill("n1").await;
     succeeds(&runner, "mainstay dr failover 2>&1 | grep 'use the same archive'").await;
     succeeds(&runner, "mainstay dr status | grep 'may lose all later ones'").await;

@@ -33,6 +33,8 @@ pub(super) struct Member {
     process: Option<Process>,
     /// The number of processes so far; each has a log of its own.
     runs: usize,
+    /// Further options of Mainstay.
+    pub(super) options: Vec<String>,
 }
 
 /// Starts a cluster of etcd, unless that is not installed.
@@ -48,6 +50,7 @@ pub(super) async fn etcd_cluster(size: usize) -> Option<Vec<Member>> {
         directory: tempfile::tempdir().expect("the system has a temporary directory"),
         process: None,
         runs: 0,
+        options: Vec::new(),
     };
     let mut members: Vec<Member> = (1..=size).map(member).collect();
     let cluster = members.iter().map(|it| format!("{}=http://{}", it.name, it.peer_address));
@@ -114,8 +117,9 @@ impl Member {
             "serve --name {name} --client-addr {client} --peer-addr {peer_address} \
              --bootstrap {name}={peer_address} --etcd-data {etcd_data}"
         );
-        let data_dir = self.path("data");
-        let flags: Vec<&str> = flags.split(' ').chain(["--data-dir", &data_dir]).collect();
+        let (data_dir, options) = (self.path("data"), self.options.clone());
+        let mut flags: Vec<&str> = flags.split(' ').chain(["--data-dir", &data_dir]).collect();
+        flags.extend(options.iter().map(String::as_str));
         self.run(Path::new(PROGRAM), &flags)
     }
 
@@ -217,6 +221,13 @@ impl Member {
         };
         let entries = list("member/snap").chain(list("member/wal"));
         entries.map(|entry| describe(entry.expect("is there").path())).collect()
+    }
+
+    /// Leaves the directory as the release without a fence did.
+    pub(super) fn remove_fence(&self) {
+        let snap = self.data_dir().join("member/snap");
+        fs::remove_file(&snap).expect("is the fence");
+        fs::rename(snap.with_extension("fenced"), snap).expect("is moved back");
     }
 
     /// Removes everything but `member` from the data directory, as the messages advise.

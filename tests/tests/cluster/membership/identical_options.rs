@@ -24,6 +24,16 @@ async fn sees_voters(cluster: &Cluster, at: usize, wanted: &[&str]) -> String {
     .await
 }
 
+/// Waits until a probe of node `at` has this text. Returns its status.
+async fn probe_says(cluster: &Cluster, at: usize, path: &str, wanted: &str) -> u16 {
+    until(&format!("{wanted:?} from {path}"), async || {
+        let sent = cluster[at].client().request("GET", path).send().await;
+        let response = sent.map_err(|error| error.to_string())?;
+        if response.text() == wanted { Ok(response.status) } else { Err(response.text()) }
+    })
+    .await
+}
+
 #[tokio::test]
 async fn a_wiped_node_and_a_removed_node_rejoin_with_unchanged_options() {
     let mut cluster = Cluster::planned(PROGRAM, 3).await;
@@ -38,13 +48,20 @@ async fn a_wiped_node_and_a_removed_node_rejoin_with_unchanged_options() {
         cluster.start(at);
     }
     cluster.serves().await;
-    cluster[0].client().configure(r#"{"learner_stable_ms":"100"}"#).await;
+    cluster[0].client().configure(r#"{"learner_stable_ms":"3600000"}"#).await;
 
     // The volume of the founder is lost.
     let before = sees_voters(&cluster, 1, &["n1", "n2", "n3"]).await;
     cluster[2].kill().await;
     cluster[2].wipe();
     cluster.start(2);
+    // It gets traffic as a learner, but must not let a supervisor stop the next node.
+    probe_says(&cluster, 2, "/readyz", "ok\n").await;
+    let no_vote = "[-]voter failed: this node has no vote yet\nnot ready\n";
+    assert_eq!(probe_says(&cluster, 2, "/readyz?voter", no_vote).await, 503);
+    assert_eq!(probe_says(&cluster, 0, "/readyz?voter", "ok\n").await, 200);
+    cluster[0].client().configure(r#"{"learner_stable_ms":"100"}"#).await;
+    probe_says(&cluster, 2, "/readyz?voter", "ok\n").await;
     until("the new node in place of the old one", async || {
         let now = sees_voters(&cluster, 0, &["n1", "n2", "n3"]).await;
         if now == before { Err(now) } else { Ok(()) }

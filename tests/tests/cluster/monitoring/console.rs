@@ -53,6 +53,11 @@ async fn the_open_console_follows_the_loss_of_the_leader_and_keys_stay_text() {
     shows(&browser, "#list", HOSTILE).await;
     browser.activate_by_keyboard("#list .leaf").await;
     shows(&browser, "#value pre", "<script>alert(1)</script>").await;
+    let link = browser.value("document.querySelector('#download').getAttribute('href')").await;
+    let link = format!("/console/{}", link.as_str().expect("there is a link"));
+    let download = cluster[other].client().request("GET", &link).response().await;
+    assert_eq!(download.text(), "<script>alert(1)</script>");
+    assert_eq!(download.header("content-disposition"), "attachment");
     save_screenshot(&browser, "keys.png").await;
     assert_eq!(browser.value("document.images.length").await, 0);
     assert_eq!(browser.value("document.title.startsWith('Keys')").await, true);
@@ -66,6 +71,9 @@ async fn the_open_console_follows_the_loss_of_the_leader_and_keys_stay_text() {
     assert_eq!(browser.logged_errors().await, Vec::<String>::new());
 
     browser.go(&format!("{url}/")).await;
+    // The script shows this button once it runs; a stopped node could not send it any more.
+    shows(&browser, "#picture .leads", "Leader").await;
+    shows(&browser, "#live:not([hidden])", "Live").await;
     cluster[other].signal(Signal::Stop);
     shows(&browser, "#connection", "This node has not answered").await;
 }

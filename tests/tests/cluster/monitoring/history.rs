@@ -48,7 +48,9 @@ async fn write_until_logged(cluster: &Cluster, line: &str, times: usize) {
 
 /// The main file of the database.
 fn database(history: &Path) -> PathBuf {
-    history.join("sled-1/db")
+    let entries = fs::read_dir(history).expect("it exists").flatten();
+    let generations = entries.filter(|it| it.file_name().to_string_lossy().starts_with("sled-"));
+    generations.map(|it| it.path()).min().expect("there is a database").join("db")
 }
 
 fn modified(file: &Path) -> SystemTime {
@@ -107,10 +109,8 @@ async fn a_node_with_a_damaged_history_starts_and_sets_it_aside() {
     let mut cluster = Cluster::one(PROGRAM).await;
     let history = cluster[0].plan.data_dir.join("history");
     stop(&mut cluster).await;
-    // A second run leaves a snapshot, which refers to pages of the file that is overwritten.
-    start(&mut cluster).await;
-    stop(&mut cluster).await;
-    fs::write(database(&history), "garbage".repeat(1_000)).expect("it is written");
+    let snapshot = database(&history).with_file_name("snap.7");
+    fs::write(snapshot, "garbage".repeat(1_000)).expect("it is written");
     start(&mut cluster).await;
     stop(&mut cluster).await;
     assert!(history.join("damaged/db").exists(), "{}", cluster[0].log());

@@ -17,14 +17,14 @@ async fn every_metric_is_documented_with_its_normal_values() {
         .filter_map(|line| line.split(' ').next())
         .collect();
     assert!(families.len() > 40, "{families:?}");
-    let documented = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/guides/operations.md");
+    let documented = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/metrics.md");
     let documented = fs::read_to_string(documented).expect("it is there");
     let rows: Vec<_> = documented.lines().filter(|line| line.starts_with("| `")).collect();
     for family in families {
         let names =
             [format!("`{family}`"), format!("`{family}_total`"), format!("`{family}_info`")];
         let row = rows.iter().find(|row| names.iter().any(|name| row.contains(name)));
-        assert!(row.is_some(), "{family} is not in docs/guides/operations.md");
+        assert!(row.is_some(), "{family} is not in docs/reference/metrics.md");
     }
 }
 

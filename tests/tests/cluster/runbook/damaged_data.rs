@@ -24,13 +24,35 @@ async fn has_recorded(runner: &RunbookRunner, flags: &str, step: &str, times: us
     .await;
 }
 
+/// The holder names the loss as the phase of its repair, and the other members as a fact.
+async fn reports_lost_writes(runner: &RunbookRunner, host: &str) {
+    until(&format!("the loss in the report of {host}"), async || {
+        let report = runner.run(&format!("curl -s http://{host}:2379/v1/node/report")).await.stdout;
+        if report.contains(r#""lost_writes""#) { Ok(()) } else { Err(report) }
+    })
+    .await;
+}
+
 #[tokio::test]
 #[ignore = "second tier: runbook"]
-async fn a_node_that_has_given_up_after_three_repairs_is_replaced() {
+async fn a_node_that_has_given_up_after_three_failed_repairs_is_replaced() {
     let (mut runner, history) = written("").await;
-    for (step, times) in [("repaired", 1), ("repaired", 2), ("repaired", 3), ("gave_up", 1)] {
-        flip(&runner.data_dir("n3").join("folder"), 20);
+    let record = runner.data_dir("n3").join("folder");
+    for times in 1..=4 {
+        flip(&record, 20);
         runner.run("mainstay scrub").await;
+        has_recorded(&runner, "", "repaired", times).await;
+    }
+    until("the kept files in the status", async || {
+        let status = runner.run("mainstay status").await.stdout;
+        if status.contains("n3 keeps 4 damaged files") { Ok(()) } else { Err(status) }
+    })
+    .await;
+    // The new record is written under this name first.
+    fs::create_dir(record.with_extension("tmp")).expect("is created");
+    flip(&record, 20);
+    runner.run("mainstay scrub").await;
+    for (step, times) in [("failed", 1), ("failed", 2), ("failed", 3), ("gave_up", 1)] {
         has_recorded(&runner, "", step, times).await;
     }
     let status = runner.run("mainstay status").await.stdout;
@@ -47,17 +69,17 @@ async fn a_node_that_has_given_up_after_three_repairs_is_replaced() {
 
 #[tokio::test]
 #[ignore = "second tier: runbook"]
-async fn a_node_without_its_record_rejoins_a_cluster_with_users_and_founds_no_other() {
+async fn a_node_without_its_vote_rejoins_a_cluster_with_users_and_founds_no_other() {
     let (mut runner, history) = written("").await;
     enable_for_root_and_ann(&runner.client("n1")).await;
     runner.kill("n3").await;
-    fs::remove_file(runner.data_dir("n3").join("folder")).expect("is removed");
+    runner.run("rm /var/lib/mainstay/n3/vote-*").await.expect_exit(0);
     // With an empty directory, this list would found a cluster. The peers come from the history.
     let list = "sed -i 's|^bootstrap.*\\(\"n3=.*\"\\).*|bootstrap = [\\1]|' /etc/mainstay/n3.toml";
     runner.run(list).await.expect_exit(0);
     runner.start("n3");
     has_recorded(&runner, "--user root:top", "repaired", 1).await;
-    runner.run("ls /var/lib/mainstay/n3/damaged-*-vote-*").await.expect_exit(0);
+    runner.run("ls /var/lib/mainstay/n3/damaged-*-folder").await.expect_exit(0);
     until("a cluster of three without users", async || {
         let command = "mainstay status --user root:top | grep 'failures tolerated now: 1'
             mainstay auth disable --user root:top";
@@ -66,4 +88,64 @@ async fn a_node_without_its_record_rejoins_a_cluster_with_users_and_founds_no_ot
     })
     .await;
     history.assert_kept_by(&runner.client("n3")).await;
+}
+
+#[tokio::test]
+#[ignore = "second tier: runbook"]
+async fn writes_that_were_lost_with_a_directory_are_reported_kept_and_listed() {
+    let (mut runner, history) = written("").await;
+    let (client, directory) = (runner.client("n3"), "/var/lib/mainstay/n2");
+    runner.kill("n1").await;
+    runner.kill("n2").await;
+    runner.run(&format!("cp -a {directory} {directory}.copy")).await.expect_exit(0);
+    runner.start("n2");
+    // A node stores that a write is committed with its next batch; until then it proves nothing.
+    for key in ["only/here", "only/next"] {
+        until("a write at two nodes", async || {
+            let status = client.put(key, "kept").send().await.map(|it| it.status);
+            if matches!(status, Ok(200)) { Ok(()) } else { Err(format!("{status:?}")) }
+        })
+        .await;
+    }
+    runner.kill("n2").await;
+    let term_of = |cluster: serde_json::Value| -> u64 {
+        cluster["term"].as_str().and_then(|term| term.parse().ok()).expect("there is a term")
+    };
+    let term_of_holder = term_of(client.request("GET", "/v1/cluster").response().await.json());
+    runner.kill("n3").await;
+    runner
+        .run(&format!("rm -r {directory} && mv {directory}.copy {directory}"))
+        .await
+        .expect_exit(0);
+    runner.start("n1");
+    runner.start("n2");
+    // With the later term n3 would be elected, and the other two would have the lost write.
+    until("a later term than that of n3", async || {
+        runner.run("mainstay leader transfer").await;
+        let term =
+            term_of(runner.client("n1").request("GET", "/v1/cluster").response().await.json());
+        if term > term_of_holder { Ok(()) } else { Err(format!("term {term}")) }
+    })
+    .await;
+    until("a write without n3", async || {
+        let finished = runner.run("mainstay put later yes").await;
+        if finished.exit == 0 { Ok(()) } else { Err(finished.stderr) }
+    })
+    .await;
+    for _start in 1..=2 {
+        runner.start("n3");
+        reports_lost_writes(&runner, "10.0.0.3").await;
+        has_recorded(&runner, "", "gave_up", 1).await;
+        client.get("only/here").response().await.expect_problem(503, "not_ready");
+        reports_lost_writes(&runner, "10.0.0.1").await;
+        runner.kill("n3").await;
+    }
+    let without_holder = runner.run("mainstay status").await.stdout;
+    assert!(without_holder.contains("Acknowledged writes are lost, and n3"), "{without_holder}");
+    runner.start("n3");
+    runner.follow(&page("lost-writes.md")).await;
+    let listed = runner.run("mainstay lost-writes --data-dir /var/lib/mainstay/n3.kept").await;
+    let listed = &listed.expect_exit(0).stdout;
+    assert!(listed.contains(r#"put "only/here" "kept""#), "{listed}");
+    history.assert_kept_by(&client).await;
 }

@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use crate::PROGRAM;
 
 /// The page with the table.
-const PAGE: &str = "../docs/guides/security.md";
+const PAGE: &str = "../docs/reference/permissions.md";
 
 /// Lease ids whose keys belong to the limited user, and to somebody else.
 const LEASES: [(&str, u64); 2] = [("own", 11), ("foreign", 12)];
@@ -157,12 +157,15 @@ async fn is_refused_natively(
     let name = if path.contains("/users/") { "USER" } else { "ROLE" };
     let path = path
         .replace("{key}", "KEY")
+        .replace("/locks/{name}", "/locks/KEY-lock")
         .replace("/leases/{id}", "/leases/LEASE")
         .replace("/members/{id}", "/members/1")
         .replace("{check}", "leader")
         .replace("{name}", name);
     let query = match id {
-        "listKeys" => "?prefix=KEY",
+        "listKeys" | "listLocks" => "?prefix=KEY",
+        "acquireLock" => "?ttl_ms=1000",
+        "releaseLock" => "?token=1",
         "watch" => "?key=KEY",
         "addMember" => "?dry_run=true",
         _ => "",

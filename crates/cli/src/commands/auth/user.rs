@@ -9,7 +9,9 @@ use crate::{
     commands::auth::enable::{add_name, change_auth},
     exit::Exit,
     flags::credentials::UserArgument,
-    output::{Output, format::legible_line, stdio::BufferedStdout, table::Table},
+    output::{
+        Output, error_report::note, format::legible_line, stdio::BufferedStdout, table::Table,
+    },
 };
 
 #[derive(Debug, Args)]
@@ -80,7 +82,13 @@ pub(crate) async fn run(
     client: &Client,
     output: Output,
 ) -> anyhow::Result<Exit> {
-    let new_password = |user: &UserArgument| user.password("New password of").map(Password::new);
+    let new_password = |user: &UserArgument| {
+        let password = user.new_password()?;
+        if password.is_empty() {
+            note("the password after the colon is empty: the name alone will log in", output);
+        }
+        anyhow::Ok(Password::new(password))
+    };
     let change = match arguments.command {
         UserCommand::Add { account, no_password, if_missing } => {
             let password = if no_password { None } else { Some(new_password(&account)?) };

@@ -39,7 +39,7 @@ pub(crate) struct CanaryArguments {
     /// The prefix of its keys, which only canaries may use
     #[arg(long, default_value = "mainstay-canary/", value_name = "PREFIX")]
     prefix: Prefix,
-    /// Time between the starts of two rounds; a round takes about 3 s and 30 requests per member
+    /// Time between the starts of two rounds; a round takes about 3 s
     #[arg(long, env = "MAINSTAY_INTERVAL", default_value = "10s", value_name = "TIME")]
     #[arg(value_parser = parse_time)]
     interval: Duration,
@@ -155,10 +155,19 @@ fn show_summary(summary: &Summary, output: Output) -> anyhow::Result<()> {
     if output == Output::Json {
         return json_line(&json!({"summary": summary.json()}));
     }
-    let mut table = Table::new(&["NODE", "LINEARIZABILITY", "WATCHES", "LEASES", "ERRORS"]);
+    let mut table =
+        Table::new(&["NODE", "LINEARIZABILITY", "WATCHES", "LEASES", "ERRORS", "LOCKS"]);
     for (name, totals) in summary.nodes() {
-        let [linearizability, watches, leases] = totals.passed.map(|rounds| rounds.to_string());
-        table.row([name.clone(), linearizability, watches, leases, totals.errors.to_string()]);
+        let [linearizability, watches, leases, locks] =
+            totals.passed.map(|rounds| rounds.to_string());
+        table.row([
+            name.clone(),
+            linearizability,
+            watches,
+            leases,
+            totals.errors.to_string(),
+            locks,
+        ]);
     }
     if !summary.nodes().is_empty() {
         line(table.show_as("node", output).trim_end())?;

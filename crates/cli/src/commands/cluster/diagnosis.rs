@@ -68,7 +68,7 @@ pub(super) fn wrapped(label: &str, sentence: &str) -> String {
 /// For a pipe: severity, state, description and advice of each condition, separated by tabs.
 pub(super) fn lines(diagnosis: &Diagnosis) -> String {
     let line = |condition: &Condition| {
-        let (severity, state) = (condition.severity.as_str(), condition.state.as_str());
+        let (severity, state) = (condition.severity.as_str(), condition.code());
         let advice = condition.advice.as_ref().map(ToString::to_string).unwrap_or_default();
         let (found, advice) = (legible_line(&condition.description()), legible_line(&advice));
         format!("{severity}\t{state}\t{found}\t{advice}\n")
@@ -82,7 +82,7 @@ pub(super) fn json(diagnosis: &Diagnosis) -> Value {
         let advice = condition.advice.as_ref();
         json!({
             "severity": condition.severity.as_str(),
-            "state": condition.state.as_str(),
+            "state": condition.code(),
             "subject": condition.subject,
             "headline": condition.headline,
             "consequences": condition.consequences,

@@ -26,7 +26,7 @@ use crate::{
 
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Exit code 1 says that something failed. docs/guides/operations.md has the \
+    after_help = "Exit code 1 says that something failed. docs/reference/monitoring.md has the \
     thresholds, and docs/runbook/\nwhat to do, step by step."
 )]
 pub(crate) struct DoctorArguments {

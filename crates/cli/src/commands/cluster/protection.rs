@@ -12,7 +12,7 @@ use crate::{
 };
 
 #[derive(Debug, Args)]
-#[command(after_help = "docs/guides/protection.md has the settings.")]
+#[command(after_help = "docs/reference/limits.md has the settings.")]
 pub(crate) struct ProtectionArguments {
     /// Settings to change until the restart, as in client_rate=1000; the value default resets one
     #[arg(value_name = "KEY=VALUE", value_parser = setting)]

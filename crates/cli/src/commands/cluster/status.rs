@@ -1,8 +1,8 @@
 //! `mainstay status`: shows the diagnosis, the members as the queried node sees them, and the
 //! progress of each.
 //!
-//! The first endpoint that responds provides the list of members. Each member is then queried for
-//! its own revision and applied index, because only the node itself knows them. Its lag is the
+//! The first endpoint that responds provides the list of members. Each member reports its own
+//! revision and applied index, because only the node itself knows them. Its lag is the
 //! number of entries that it has not applied yet, up to the highest commit index that any member
 //! reports.
 
@@ -11,7 +11,7 @@ use std::{collections::BTreeMap, fmt::Write as _, io::Write as _, time::Duration
 use mainstay_client::{
     Autopilot, AutopilotAdvice, Client, Cluster, Member, NodeState,
     diagnosis::{
-        Site,
+        MemberState, Site,
         text::{self, count},
     },
     doctor::{EndpointProbe, Examination},
@@ -39,15 +39,8 @@ pub(crate) async fn run(client: &Client, output: Output) -> anyhow::Result<Exit>
     // Members that do not respond in time are shown without their state.
     let deadline = Instant::now() + client.options().timeout;
     let left = || deadline.since(Instant::now()).min(MEMBER_TIMEOUT);
-    let mut cluster = client.cluster().await?.value;
+    let (mut cluster, examination) = examine(client, left).await?;
     cluster.members.sort_by(|one, other| one.name.cmp(&other.name));
-    // All at once, so that the timeouts of silent ones do not add up.
-    let mut endpoints = client.options().endpoints.clone();
-    let urls = cluster.members.iter().filter_map(|member| member.client_urls.first());
-    endpoints.extend(urls.filter_map(|url| client.endpoint_of(url)));
-    endpoints.sort_by_key(ToString::to_string);
-    endpoints.dedup();
-    let examination = diagnosis::examine(client, endpoints, left()).await;
     let (states, diagnosis) = (states(&examination, &cluster), &examination.diagnosis);
     let site = examination.deployment.sites.iter().find(|it| it.cluster_id == cluster.cluster_id);
     let mut screen = BufferedStdout::new();
@@ -66,7 +59,10 @@ pub(crate) async fn run(client: &Client, output: Output) -> anyhow::Result<Exit>
     let table = members_table(members, &states).show(output);
     let mut text = match output {
         Output::Table if members.is_empty() => diagnosis::text(diagnosis),
-        Output::Table => format!("{}\n{summary}\n{table}", diagnosis::text(diagnosis)),
+        Output::Table => {
+            let (summary, doubt) = (summary.trim_end(), site.and_then(doubt).unwrap_or_default());
+            format!("{}\n{summary}{doubt}\n\n{table}", diagnosis::text(diagnosis))
+        }
         _ => summary + &table + &diagnosis::lines(diagnosis),
     };
     if let Some(site) = site.filter(|site| output == Output::Table && !site.integrity.is_empty()) {
@@ -83,6 +79,30 @@ pub(crate) async fn run(client: &Client, output: Output) -> anyhow::Result<Exit>
     screen.write_all(text.as_bytes())?;
     screen.finish()?;
     Ok(Exit::Done)
+}
+
+/// The examination, and the cluster as the first node that responds sees it.
+async fn examine(
+    client: &Client,
+    time_left: impl Fn() -> Duration,
+) -> anyhow::Result<(Cluster, Examination)> {
+    let endpoints = &client.options().endpoints;
+    let examination = diagnosis::examine(client, endpoints.clone(), time_left()).await;
+    if let Some(cluster) = examination.probe.probes.iter().find_map(EndpointProbe::cluster) {
+        return Ok((cluster.clone(), examination));
+    }
+    // Waits for a node that is slow or starting, and otherwise fails as every other command does.
+    let cluster = client.cluster().await?.value;
+    Ok((cluster, diagnosis::examine(client, endpoints.clone(), time_left()).await))
+}
+
+/// What the fault tolerance is if the voters have stopped whose peers still hear them.
+fn doubt(site: &Site) -> Option<String> {
+    let silent = site.voters().filter(|voter| voter.state == MemberState::Unreachable);
+    let names: Vec<_> = silent.map(|voter| legible_line(&voter.name)).collect();
+    let left = (site.failures_tolerated - i64::try_from(names.len()).ok()?).max(0);
+    let names = text::list(names.iter().map(String::as_str));
+    (left < site.failures_tolerated).then(|| format!(", or {left} without {names}"))
 }
 
 /// The states that the members of `cluster` report about themselves.

@@ -8,10 +8,11 @@ use mainstay_world::{sleep, whole_ms};
 
 use crate::{
     exit::Exit,
+    flags::lease_id::LeaseId,
     output::{
         Output,
         format::{escaped, parse_duration, show_ms},
-        stdio::BufferedStdout,
+        stdio::{self, BufferedStdout},
         table::Table,
     },
 };
@@ -34,18 +35,21 @@ enum LeaseCommand {
         #[arg(value_parser = parse_duration)]
         ttl: Duration,
         /// The id [default: chosen by the store]
-        #[arg(long, env = "MAINSTAY_ID", default_value_t = 0, hide_default_value = true)]
-        id: u64,
+        #[arg(long, env = "MAINSTAY_ID", default_value = "0", hide_default_value = true)]
+        id: LeaseId,
+        /// Print the id alone, whatever --output says
+        #[arg(long, env = "MAINSTAY_ID_ONLY")]
+        id_only: bool,
     },
     /// End a lease and delete its keys
     Revoke {
-        /// The lease
-        id: u64,
+        /// The lease, in decimal or as etcdctl prints it
+        id: LeaseId,
     },
     /// Renew a lease repeatedly until interrupted
     KeepAlive {
-        /// The lease
-        id: u64,
+        /// The lease, in decimal or as etcdctl prints it
+        id: LeaseId,
         /// Renew it once
         #[arg(long, env = "MAINSTAY_ONCE")]
         once: bool,
@@ -54,8 +58,8 @@ enum LeaseCommand {
     List,
     /// Show a lease and its keys
     Show {
-        /// The lease
-        id: u64,
+        /// The lease, in decimal or as etcdctl prints it
+        id: LeaseId,
     },
 }
 
@@ -77,12 +81,17 @@ pub(crate) async fn run(
     output: Output,
 ) -> anyhow::Result<Exit> {
     match arguments.command {
-        LeaseCommand::Grant { ttl, id } => {
+        LeaseCommand::Grant { ttl, id, id_only } => {
             let ttl_ms = whole_ms(ttl);
-            let lease = client.lease_grant(ttl_ms, id).await?.value;
-            print_granted(lease, output, "lease {id} granted for {ttl}")?;
+            let lease = client.lease_grant(ttl_ms, id.id).await?.value;
+            if id_only {
+                stdio::line(&lease.id.to_string())?;
+            } else {
+                print_granted(lease, output, "lease {id} granted for {ttl}")?;
+            }
         }
         LeaseCommand::Revoke { id } => {
+            let id = id.checked(client, output).await?;
             let revoked = client.lease_revoke(id).await?.value;
             let mut screen = BufferedStdout::new();
             match output {
@@ -107,16 +116,22 @@ pub(crate) async fn run(
             }
             screen.finish()?;
         }
-        LeaseCommand::KeepAlive { id, once } => loop {
-            let lease = client.lease_keep_alive(id).await?.value;
-            print_granted(lease, output, "lease {id} renewed for {ttl}")?;
-            if once {
-                break;
+        LeaseCommand::KeepAlive { id, once } => {
+            let id = id.checked(client, output).await?;
+            loop {
+                let lease = client.lease_keep_alive(id).await?.value;
+                print_granted(lease, output, "lease {id} renewed for {ttl}")?;
+                if once {
+                    break;
+                }
+                sleep(Duration::from_millis(lease.ttl_ms) / RENEWALS).await;
             }
-            sleep(Duration::from_millis(lease.ttl_ms) / RENEWALS).await;
-        },
+        }
         LeaseCommand::List => list(client, output).await?,
-        LeaseCommand::Show { id } => show(&client.lease(id).await?.value, output)?,
+        LeaseCommand::Show { id } => {
+            let id = id.checked(client, output).await?;
+            show(&client.lease(id).await?.value, output)?;
+        }
     }
     Ok(Exit::Done)
 }

@@ -1,9 +1,11 @@
 //! `mainstay lock` and `mainstay elect`: run a command while this program holds a lock or leads.
 //!
 //! The command gets the fencing token in its environment, and this program ends with the command's
-//! exit code. Signals are passed on. If the lease may have ended, another program may soon be first:
+//! exit code. Signals are passed on. If the lock may be lost, another program may soon be first:
 //! the command and all that it has started are told to stop at once, and killed when the rest of the
 //! lease is over. The lock is given back only when that whole [`ProcessTree`] has ended.
+
+mod list;
 
 use std::{
     ffi::{OsStr, OsString},
@@ -49,7 +51,11 @@ const GRACE_DIVISOR: u32 = 10;
 )]
 pub(crate) struct LockArguments {
     /// The name of the lock
-    name: String,
+    #[arg(required_unless_present = "list")]
+    name: Option<String>,
+    /// Take no lock: print who holds those whose names begin with NAME, and how many wait
+    #[arg(long, conflicts_with_all = ["command", "limit", "ttl", "wait"])]
+    list: bool,
     #[command(flatten)]
     options: LockHoldArguments,
 }
@@ -83,6 +89,10 @@ struct LockHoldArguments {
     /// How long to wait for the others [default: for ever]
     #[arg(long, env = "MAINSTAY_WAIT", value_name = "TIME", value_parser = parse_duration)]
     wait: Option<Duration>,
+    /// How many programs may hold at a time; all must give the same number
+    #[arg(long, value_name = "COUNT", default_value_t = 1)]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=1_000))]
+    limit: u32,
     /// What to run meanwhile; without it, the key and the token are printed, and this program holds
     /// on until it is interrupted
     #[arg(value_name = "COMMAND", trailing_var_arg = true, allow_hyphen_values = true)]
@@ -130,11 +140,16 @@ pub(crate) async fn lock(
     client: &Client,
     output: Output,
 ) -> anyhow::Result<Exit> {
-    let LockArguments { name, options } = arguments;
+    let LockArguments { name, list, options } = arguments;
+    let name = name.unwrap_or_default();
+    if list {
+        return list::run(name, client, output).await;
+    }
     let request =
-        LockRequest { ttl: options.ttl, patience: options.wait, ..LockRequest::new(name) };
-    let waiting = Box::pin(async { client.lock(request).await.map(HeldLock::Lock) });
-    hold(waiting, &options, output).await
+        LockRequest { ttl: options.ttl, patience: options.wait, ..LockRequest::new(name.clone()) };
+    let waiting =
+        Box::pin(async { client.semaphore(request, options.limit).await.map(HeldLock::Lock) });
+    hold(&name, waiting, &options, output).await
 }
 
 pub(crate) async fn elect(
@@ -149,10 +164,12 @@ pub(crate) async fn elect(
     let request = CampaignRequest {
         ttl: options.ttl,
         patience: options.wait,
-        ..CampaignRequest::new(name, value)
+        ..CampaignRequest::new(name.clone(), value)
     };
-    let waiting = Box::pin(async { client.campaign(request).await.map(HeldLock::Leadership) });
-    hold(waiting, &options, output).await
+    let waiting = Box::pin(async {
+        client.campaign_for_one_of(request, options.limit).await.map(HeldLock::Leadership)
+    });
+    hold(&name, waiting, &options, output).await
 }
 
 /// Prints the winners of an election; never returns without an error.
@@ -181,13 +198,14 @@ async fn follow(name: String, client: &Client, output: Output) -> anyhow::Result
 
 /// Waits for the lock or leadership, and runs the command while it is held.
 async fn hold(
+    name: &str,
     waiting: BoxFuture<'_, Result<HeldLock, QueueError>>,
     options: &LockHoldArguments,
     output: Output,
 ) -> anyhow::Result<Exit> {
     let mut signals = Signals::new(&ENDING).context("listen for signals")?;
     let waited = tokio::select! {
-        held = waiting => held.map_err(unwrap_call_error),
+        held = waiting => held.map_err(|error| not_acquired(name, error)),
         signal = signals.next() => Err(Interrupted(signal.number()).into()),
     };
     let held = match waited {
@@ -231,8 +249,8 @@ async fn run(
             code = tree.wait() => return Ok(Exit::Command(code.context("wait for the command")?)),
             () = held.lost() => {
                 note(
-                    "the lease could not be renewed in time or has ended, so another program may soon \
-                     be first: the command is told to stop",
+                    "the key was deleted, or its lease has ended or could not be renewed in time, so \
+                     another program may be first: the command is told to stop",
                     output,
                 );
                 if !tree.stop(grace).await.context("stop the command")? {
@@ -268,7 +286,7 @@ async fn hold_until_interrupted(
     tokio::select! {
         _signal = signals.next() => Ok(Exit::Done),
         () = held.lost() => {
-            note("the lease has ended or could not be renewed in time", output);
+            note("the key was deleted, or its lease has ended or could not be renewed in time", output);
             Ok(Exit::Unavailable)
         }
     }
@@ -279,6 +297,15 @@ fn forward_signal(signal: Signal, tree: &ProcessTree) {
     let is_delivered = signal == Signal::Interrupt && io::stdin().is_terminal();
     if !is_delivered {
         tree.signal(signal);
+    }
+}
+
+fn not_acquired(name: &str, error: QueueError) -> anyhow::Error {
+    match error {
+        QueueError::Taken { .. } => {
+            anyhow::Error::from(error).context(format!("{name:?} is held, so nothing was run"))
+        }
+        other => unwrap_call_error(other),
     }
 }
 

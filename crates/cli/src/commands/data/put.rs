@@ -9,6 +9,7 @@ use mainstay_client::{Client, Condition, Origin, PutRequest};
 
 use crate::{
     exit::{Exit, UsageError},
+    flags::lease_id::LeaseId,
     output::{Output, error_report::note, stdio::BufferedStdout, table::Table},
 };
 
@@ -22,9 +23,9 @@ pub(crate) struct PutArguments {
     /// The value; if it is missing or '-', standard input is read, byte for byte
     value: Option<String>,
     /// Attach the key to this lease; it is deleted when the lease ends
-    #[arg(long, env = "MAINSTAY_LEASE", default_value_t = 0, hide_default_value = true)]
+    #[arg(long, env = "MAINSTAY_LEASE", default_value = "0", hide_default_value = true)]
     #[arg(value_name = "ID")]
-    lease: u64,
+    lease: LeaseId,
     /// Write only if the key was last changed at this revision
     #[arg(long, env = "MAINSTAY_IF_MATCH", value_name = "REVISION")]
     if_match: Option<u64>,
@@ -71,7 +72,7 @@ pub(crate) async fn run(
         None => arguments.create.then_some(Condition::Absent),
     };
     let request = PutRequest {
-        lease: arguments.lease,
+        lease: arguments.lease.checked(client, output).await?,
         condition,
         origin: arguments.repeat.origin(),
         ..PutRequest::new(arguments.key, value)

@@ -21,6 +21,7 @@ use mainstay_client::{
     txn_from_json, txn_outcome_json,
 };
 
+use self::parser::Parsed;
 use crate::{
     commands::data::{
         get::ConsistencyArgument,
@@ -44,15 +45,15 @@ pub(crate) struct TxnArguments {
     /// A condition; may be repeated, and all must hold
     #[arg(long = "if", env = "MAINSTAY_IF", value_parser = parser::parse_condition)]
     #[arg(value_name = "CONDITION")]
-    conditions: Vec<Compare>,
+    conditions: Vec<Parsed<Compare>>,
     /// An operation for the case that all conditions hold; may be repeated
     #[arg(long = "then", env = "MAINSTAY_THEN", value_parser = parser::parse_operation)]
     #[arg(value_name = "OPERATION")]
-    success: Vec<Operation>,
+    success: Vec<Parsed<Operation>>,
     /// An operation for the case that a condition fails; may be repeated
     #[arg(long = "else", env = "MAINSTAY_ELSE", value_parser = parser::parse_operation)]
     #[arg(value_name = "OPERATION")]
-    failure: Vec<Operation>,
+    failure: Vec<Parsed<Operation>>,
     /// Consistency of a transaction that only reads
     #[arg(long, env = "MAINSTAY_CONSISTENCY", value_enum, default_value_t, value_name = "KIND")]
     consistency: ConsistencyArgument,
@@ -69,9 +70,9 @@ pub(crate) async fn run(
     let txn = match &arguments.file {
         Some(file) => read(file)?,
         None => Txn {
-            compares: arguments.conditions,
-            success: arguments.success,
-            failure: arguments.failure,
+            compares: checked(arguments.conditions, client, output).await?,
+            success: checked(arguments.success, client, output).await?,
+            failure: checked(arguments.failure, client, output).await?,
         },
     };
     let request = TxnRequest {
@@ -95,6 +96,18 @@ pub(crate) async fn run(
     }
     screen.finish()?;
     Ok(if response.outcome.succeeded { Exit::Done } else { Exit::NotHeld })
+}
+
+/// The parts, once the leases that they name are checked.
+async fn checked<T>(
+    parsed: Vec<Parsed<T>>,
+    client: &Client,
+    output: Output,
+) -> anyhow::Result<Vec<T>> {
+    for lease in parsed.iter().filter_map(|it| it.lease) {
+        lease.checked(client, output).await?;
+    }
+    Ok(parsed.into_iter().map(|it| it.part).collect())
 }
 
 fn read(file: &PathBuf) -> anyhow::Result<Txn> {

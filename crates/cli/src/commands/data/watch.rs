@@ -28,6 +28,12 @@ pub(crate) struct WatchArguments {
     /// Start at this revision instead of the current one
     #[arg(long, env = "MAINSTAY_FROM_REVISION", value_name = "REVISION")]
     from_revision: Option<u64>,
+    /// Begin with the keys that exist, printed as puts
+    #[arg(long, env = "MAINSTAY_INITIAL", conflicts_with = "from_revision")]
+    initial: bool,
+    /// Stay at a node that has lost its leader, and miss changes while that lasts
+    #[arg(long, env = "MAINSTAY_ALLOW_STALE")]
+    allow_stale: bool,
     /// Also print the previous values
     #[arg(long, env = "MAINSTAY_PREVIOUS")]
     previous: bool,
@@ -54,7 +60,14 @@ pub(crate) async fn run(
         ..WatchRequest::key(arguments.key)
     };
     let encoding = arguments.encoding.encoding();
-    let mut watch = client.watch(request).await?;
+    let mut watch = if arguments.initial {
+        client.watch_with_state(request)
+    } else {
+        client.watch(request).await?
+    };
+    if arguments.allow_stale {
+        watch = watch.allowing_stale();
+    }
     if output == Output::Table {
         print_row("REVISION", "EVENT", "KEY", "VALUE")?;
     }

@@ -5,6 +5,7 @@ mod kubernetes;
 use std::{num::NonZero, thread, time::Duration};
 
 use anyhow::{Context, bail};
+use bytesize::ByteSize;
 use clap::Args;
 use mainstay_bench::{
     KubernetesOptions, LoadMode, LoadPlan, Network, POD_BYTES_MEAN, PREFIX, Report, TargetApi,
@@ -26,6 +27,8 @@ const CAS_KEYS: u64 = 100;
 const KEYS: u64 = 100_000;
 /// The default number of gRPC connections.
 const CONNECTIONS: u32 = 12;
+const VALUE_BYTES_MAX: usize = 1_536 * 1_024;
+const MEASURED_TIME_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
 #[derive(Debug, Clone, Args)]
 pub(crate) struct BenchArguments {
@@ -62,18 +65,18 @@ pub(crate) struct BenchArguments {
     #[arg(long, env = "MAINSTAY_THREADS", value_name = "COUNT")]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=1_024))]
     threads: Option<u32>,
-    /// Size of a value in bytes, except with --mode kubernetes
-    #[arg(long, env = "MAINSTAY_VALUE_SIZE", default_value_t = 256, value_name = "BYTES")]
-    #[arg(value_parser = clap::value_parser!(u32).range(0..=1_572_864))]
-    value_size: u32,
+    /// Size of a value, in bytes or such as 4KiB, except with --mode kubernetes
+    #[arg(long, env = "MAINSTAY_VALUE_SIZE", default_value_t = 256, value_name = "SIZE")]
+    #[arg(value_parser = parse_value_size)]
+    value_size: usize,
     /// Number of different keys [default: 100000, with cas 100, with kubernetes 10000]
     #[arg(long, env = "MAINSTAY_KEYS", value_name = "COUNT")]
     #[arg(value_parser = clap::value_parser!(u64).range(1..=99_999_999))]
     keys: Option<u64>,
-    /// Duration of the measurement
-    #[arg(long, env = "MAINSTAY_SECONDS", default_value_t = 10, value_name = "SECONDS")]
-    #[arg(value_parser = clap::value_parser!(u64).range(0..=86_400))]
-    seconds: u64,
+    /// Duration of the measurement, in seconds or such as 5m
+    #[arg(long, env = "MAINSTAY_SECONDS", default_value = "10", value_name = "TIME")]
+    #[arg(value_parser = parse_measured_time)]
+    seconds: Duration,
     /// Duration of the load before the measurement
     #[arg(long, env = "MAINSTAY_WARM_UP", default_value = "1s", value_parser = parse_duration)]
     #[arg(value_name = "TIME")]
@@ -97,6 +100,19 @@ pub(crate) struct BenchArguments {
     #[arg(long, env = "MAINSTAY_WATCHES", hide = true, default_value_t = 100_000)]
     #[arg(value_name = "COUNT", value_parser = clap::value_parser!(u64).range(1..=10_000_000))]
     watches: u64,
+}
+
+fn parse_value_size(text: &str) -> Result<usize, &'static str> {
+    let size = text.trim().trim_start_matches('+').parse::<ByteSize>().ok();
+    let bytes = size.and_then(|size| usize::try_from(size.as_u64()).ok());
+    bytes
+        .filter(|bytes| *bytes <= VALUE_BYTES_MAX)
+        .ok_or("it is a size up to 1.5MiB, such as 256 or 4KiB")
+}
+
+fn parse_measured_time(text: &str) -> Result<Duration, String> {
+    let time = parse_duration(text)?;
+    (time <= MEASURED_TIME_MAX).then_some(time).ok_or_else(|| "it is at most 24h".to_owned())
 }
 
 /// Refuses what the chosen API does not support.
@@ -159,10 +175,10 @@ fn plan(
         },
         value_size: match arguments.mode {
             LoadMode::Kubernetes => POD_BYTES_MEAN,
-            _ => arguments.value_size as usize,
+            _ => arguments.value_size,
         },
         keys: arguments.keys.unwrap_or(keys),
-        duration: Duration::from_secs(arguments.seconds),
+        duration: arguments.seconds,
         warm_up: arguments.warm_up,
         rate: arguments.rate,
         timeout: cluster.timeout,
@@ -255,5 +271,26 @@ fn print(report: &Report, output: Output) -> anyhow::Result<()> {
             screen.json(&report.json())?;
             screen.finish()
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_size_and_a_time_take_units_and_plain_numbers_are_bytes_and_seconds() {
+        for (text, bytes) in
+            [("0", 0), ("256", 256), ("4kB", 4_000), ("4 KiB", 4_096), ("1.5MiB", VALUE_BYTES_MAX)]
+        {
+            assert_eq!(parse_value_size(text), Ok(bytes), "{text}");
+        }
+        for text in ["", "-1", "1572865", "2MB", "4s"] {
+            assert!(parse_value_size(text).is_err(), "{text}");
+        }
+        for (text, seconds) in [("0", 0), ("+90", 90), ("1.5m", 90), ("1d", 86_400)] {
+            assert_eq!(parse_measured_time(text), Ok(Duration::from_secs(seconds)), "{text}");
+        }
+        assert!(parse_measured_time("86401").is_err());
     }
 }

@@ -5,14 +5,17 @@
 //! people use this command to see how a cluster behaves without one. The nodes die with this
 //! process, even if it is killed. If nobody reads its output, the nodes keep running.
 
+mod faults;
 mod layout;
 mod leader_monitor;
 mod node_process;
 mod remote_control;
+mod scenario;
 mod sites;
 
 use std::{
     collections::BTreeMap,
+    ffi::OsString,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -21,18 +24,23 @@ use anyhow::{Context, bail};
 use clap::{Args, Subcommand};
 use mainstay_client::Credentials;
 use mainstay_process::Signal;
+use mainstay_scenario::Fault;
 use mainstay_tls::authority::{Authority, ValidityDays};
-use mainstay_world::{DataDirLock, Instant, sleep, timeout};
+use mainstay_world::{DataDirLock, Instant, sleep, timeout, whole_ms};
 use tokio::signal::unix::{Signal as SignalStream, SignalKind, signal};
 
 use self::{
     layout::{Certificates, DevClusterLayout, StartedNode},
     leader_monitor::{Leader, LeaderMonitor},
     node_process::{NodeExit, NodeProcess},
+    remote_control::RunningCluster,
 };
 use crate::{
     exit::Exit,
-    output::stdio::{StdStream, line, note, write_in_background},
+    output::{
+        format::parse_duration,
+        stdio::{StdStream, line, note, write_in_background},
+    },
 };
 
 /// How long the nodes may take to serve requests and to elect the first leader.
@@ -70,6 +78,26 @@ pub(crate) struct DevArguments {
     /// present tls/client.crt
     #[arg(long, env = "MAINSTAY_TLS")]
     tls: bool,
+    /// Play the steps of this scenario file on a new cluster at free ports, check it meanwhile, and
+    /// end; the exit code is 1 if a check or the command fails
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["nodes", "sites", "archive"])]
+    scenario: Option<PathBuf>,
+    /// Repeat the random choices of an earlier run of the scenario [default: a new seed]
+    #[arg(long, value_name = "N", requires = "scenario")]
+    seed: Option<u64>,
+    /// The command that runs during the scenario; it finds the nodes in MAINSTAY_ENDPOINTS
+    #[arg(last = true, value_name = "COMMAND", requires = "scenario")]
+    program: Vec<OsString>,
+}
+
+#[derive(Debug, Args)]
+struct LinkArguments {
+    /// Nodes or whole sites, by name
+    #[arg(required = true, value_name = "NAME")]
+    targets: Vec<String>,
+    /// Their connections to clients, not those to the other nodes
+    #[arg(long)]
+    clients: bool,
 }
 
 #[derive(Debug, Subcommand)]
@@ -88,6 +116,24 @@ enum DevCommand {
         #[arg(value_name = "NAME")]
         target: String,
     },
+    /// Cut nodes of the running cluster off from the others, until `dev heal`
+    Partition(LinkArguments),
+    /// Delay the messages between nodes of the running cluster and the others, until `dev heal`
+    Delay {
+        #[command(flatten)]
+        links: LinkArguments,
+        /// What each message takes longer, in either direction
+        #[arg(long, default_value = "100ms", value_name = "TIME", value_parser = parse_duration)]
+        by: Duration,
+    },
+    /// Pause the processes of nodes of the running cluster, until `dev heal`
+    Pause {
+        /// Nodes or whole sites, by name
+        #[arg(required = true, value_name = "NAME")]
+        targets: Vec<String>,
+    },
+    /// End all partitions, delays and pauses
+    Heal,
 }
 
 /// `credentials` are those of a user of the cluster, if it has any.
@@ -96,11 +142,32 @@ pub(crate) async fn run(
     credentials: Option<Credentials>,
 ) -> anyhow::Result<Exit> {
     let directory = &arguments.data_dir;
-    match &arguments.command {
-        Some(DevCommand::Kill { targets }) => remote_control::kill(directory, targets).await,
-        Some(DevCommand::Restart) => remote_control::restart(directory).await,
-        Some(DevCommand::Damage { target }) => remote_control::damage(directory, target),
-        None => Box::pin(run_cluster(arguments, credentials)).await,
+    let Some(command) = &arguments.command else {
+        for stream in [StdStream::Output, StdStream::Errors] {
+            write_in_background(stream, |writer, lost| {
+                writer.line(&format!("({lost} lines were lost: nobody read them in time)"));
+            })?;
+        }
+        return match &arguments.scenario {
+            Some(file) => Box::pin(scenario::run(file, &arguments)).await,
+            None => Box::pin(run_cluster(arguments, credentials)).await,
+        };
+    };
+    let cluster = RunningCluster::open(directory).await?;
+    match command {
+        DevCommand::Kill { targets } => cluster.kill(targets).await,
+        DevCommand::Restart => cluster.restart().await,
+        DevCommand::Damage { target } => cluster.damage(target),
+        DevCommand::Partition(LinkArguments { targets, clients }) => {
+            let fault = if *clients { Fault::ClientPartition } else { Fault::Partition };
+            cluster.inject(fault, targets, 0).await
+        }
+        DevCommand::Delay { links: LinkArguments { targets, clients }, by } => {
+            let fault = if *clients { Fault::ClientDelay } else { Fault::Delay };
+            cluster.inject(fault, targets, whole_ms(*by)).await
+        }
+        DevCommand::Pause { targets } => cluster.inject(Fault::Pause, targets, 0).await,
+        DevCommand::Heal => cluster.heal().await,
     }
 }
 
@@ -108,11 +175,6 @@ async fn run_cluster(
     arguments: DevArguments,
     credentials: Option<Credentials>,
 ) -> anyhow::Result<Exit> {
-    for stream in [StdStream::Output, StdStream::Errors] {
-        write_in_background(stream, |writer, lost| {
-            writer.line(&format!("({lost} lines were lost: nobody read them in time)"));
-        })?;
-    }
     let mut signals = Signals::new()?;
     let start = Instant::now();
     let mut layout = DevClusterLayout::open(
@@ -122,35 +184,57 @@ async fn run_cluster(
         arguments.sites,
     )?;
     layout.archive = arguments.archive;
+    let _lock = prepare(&mut layout, arguments.tls)?;
+    faults::reset(&layout, Vec::new())?;
+    let Some(mut cluster) = start_nodes(&layout, credentials, &mut signals).await? else {
+        return Ok(Exit::Done);
+    };
+    welcome(&layout, &cluster, start)?;
+    let monitors = cluster.leaders.into_iter().map(LeaderMonitor::new).collect();
+    supervise(&layout, &mut cluster.nodes, &mut signals, monitors, start).await?;
+    note("ending the nodes");
+    end_all(&mut cluster.nodes, &mut signals).await;
+    Ok(Exit::Done)
+}
+
+/// Makes the directory ready for the nodes, and locks it.
+fn prepare(layout: &mut DevClusterLayout, has_tls: bool) -> anyhow::Result<DataDirLock> {
     layout.check_ports()?;
     layout.keep()?;
-    let _lock = DataDirLock::take(&layout.directory)?;
+    let lock = DataDirLock::take(&layout.directory)?;
     layout.remove_dev_json()?;
-    if arguments.tls {
+    if has_tls {
         layout.certificates = Some(certificates(&layout.directory.join("tls"))?);
     }
-    let mut nodes = Vec::new();
-    for plan in &layout.nodes {
-        let node = NodeProcess::start(plan, &layout, credentials.clone())?;
-        nodes.push(node);
-    }
-    let monitors = tokio::select! {
-        started = start_all(&layout, &mut nodes, start) => match started {
-            Ok(monitors) => monitors,
-            Err(error) => {
-                end_all(&mut nodes, &mut signals).await;
-                return Err(error);
-            }
-        },
-        () = signals.stop.next() => {
-            end_all(&mut nodes, &mut signals).await;
-            return Ok(Exit::Done);
-        }
+    Ok(lock)
+}
+
+/// The nodes after their start.
+struct StartedCluster {
+    nodes: Vec<NodeProcess>,
+    /// The first leader of each cluster, if one was elected in time.
+    leaders: Vec<Option<Leader>>,
+    /// With two sites: how to lose the primary, if the pair was ready in time.
+    invitation: Option<String>,
+}
+
+/// Starts all nodes and waits for them. After an error or a signal (`None`), they have ended.
+async fn start_nodes(
+    layout: &DevClusterLayout,
+    credentials: Option<Credentials>,
+    signals: &mut Signals,
+) -> anyhow::Result<Option<StartedCluster>> {
+    let start = |plan| NodeProcess::start(plan, layout, credentials.clone());
+    let nodes = layout.nodes.iter().map(start).collect::<anyhow::Result<_>>()?;
+    let mut cluster = StartedCluster { nodes, leaders: Vec::new(), invitation: None };
+    let started = tokio::select! {
+        started = wait_until_up(layout, &mut cluster) => started.map(Some),
+        () = signals.stop.next() => Ok(None),
     };
-    supervise(&layout, &mut nodes, &mut signals, monitors, start).await?;
-    note("ending the nodes");
-    end_all(&mut nodes, &mut signals).await;
-    Ok(Exit::Done)
+    if !matches!(started, Ok(Some(()))) {
+        end_all(&mut cluster.nodes, signals).await;
+    }
+    Ok(started?.map(|()| cluster))
 }
 
 /// Makes the certificates of the nodes and of a client. The authority of an earlier run is kept, so
@@ -163,17 +247,16 @@ fn certificates(directory: &Path) -> anyhow::Result<Certificates> {
     Ok(Certificates { authority: authority.certificate(), node })
 }
 
-/// Waits until every node responds and there is a leader, writes `dev.json`, and prints the result.
-/// Returns a monitor for each cluster.
-async fn start_all(
+/// Waits until every node responds and there is a leader, and writes `dev.json`.
+async fn wait_until_up(
     layout: &DevClusterLayout,
-    nodes: &mut [NodeProcess],
-    start: Instant,
-) -> anyhow::Result<Vec<LeaderMonitor>> {
+    StartedCluster { nodes, leaders, invitation }: &mut StartedCluster,
+) -> anyhow::Result<()> {
+    let start = Instant::now();
     for node in nodes.iter_mut() {
         node.id = loop {
             if let Some(death) = node.death() {
-                bail!("{}", death_at_start(node, &death));
+                bail!("{}", with_log(node, "did not start", &death));
             }
             match node.client().cluster().await {
                 Ok(response) => break response.header.member_id,
@@ -188,20 +271,26 @@ async fn start_all(
             sleep(START_POLL).await;
         };
     }
-    let mut leaders = Vec::new();
     for cluster in clusters(nodes) {
         leaders.push(
             timeout(START_MAX.saturating_sub(start.elapsed()), first_leader(cluster)).await.ok(),
         );
     }
-    let mut invitation = None;
     while leaders.len() > 1 && invitation.is_none() && start.elapsed() < 2 * START_MAX {
         sleep(leader_monitor::POLL).await;
-        invitation = sites::invitation(nodes, layout).await;
+        *invitation = sites::invitation(nodes, layout).await;
     }
     // Written only now, so that scripts that wait for this file find a cluster that survives the
     // loss of any node.
-    write_dev_json(layout, nodes)?;
+    write_dev_json(layout, nodes)
+}
+
+/// Prints the nodes, and the first commands to try.
+fn welcome(
+    layout: &DevClusterLayout,
+    StartedCluster { nodes, leaders, invitation }: &StartedCluster,
+    start: Instant,
+) -> anyhow::Result<()> {
     let whole =
         format!("{} node{} up", nodes.len(), if nodes.len() == 1 { " is" } else { "s are" });
     let took = start.elapsed().as_millis();
@@ -211,8 +300,7 @@ async fn start_all(
     );
     line(&format!("{whole} after {took} ms, {leads}"))?;
     line(&layout.welcome())?;
-    invitation.as_deref().map_or(Ok(()), line)?;
-    Ok(leaders.into_iter().map(LeaderMonitor::new).collect())
+    invitation.as_deref().map_or(Ok(()), line)
 }
 
 fn write_dev_json(layout: &DevClusterLayout, nodes: &[NodeProcess]) -> anyhow::Result<()> {
@@ -263,6 +351,7 @@ async fn supervise(
                 line(&format!("[{}] {text}", since(start)))?;
             }
             if restarts && node.restart_if_dead(layout)? {
+                faults::forget_pause(&layout.directory, node.name())?;
                 line(&format!("[{}] {} was started again", since(start), node.name()))?;
             }
         }
@@ -285,6 +374,8 @@ async fn supervise(
 async fn end_all(nodes: &mut [NodeProcess], signals: &mut Signals) {
     for node in nodes.iter() {
         node.signal(Signal::Terminate);
+        // A paused process would not see that.
+        node.signal(Signal::Continue);
     }
     let all_ended = async {
         for node in nodes.iter_mut() {
@@ -304,9 +395,9 @@ async fn end_all(nodes: &mut [NodeProcess], signals: &mut Signals) {
     }
 }
 
-fn death_at_start(node: &NodeProcess, death: &NodeExit) -> String {
-    let name = node.name();
-    let mut text = format!("{name} did not start: it {}", death.what);
+/// What has `happened` to the node, with the end of its log.
+fn with_log(node: &NodeProcess, happened: &str, death: &NodeExit) -> String {
+    let mut text = format!("{} {happened}: it {}", node.name(), death.what);
     push_log(&mut text, node, death);
     text
 }

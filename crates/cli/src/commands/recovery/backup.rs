@@ -6,7 +6,7 @@
 mod key;
 mod listing;
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
@@ -14,6 +14,7 @@ use mainstay_client::{Backup, BackupPoint, Client, Drill};
 use mainstay_disaster_recovery::{
     Archive, ClusterName, ProgressReporter, RestoreSource, verify_archive,
 };
+use mainstay_world::{Instant, sleep};
 use serde_json::json;
 
 use crate::{
@@ -21,6 +22,7 @@ use crate::{
     exit::{CommandRefused, Exit, UsageError},
     output::{
         Output,
+        error_report::note,
         format::{count, show_ms, show_time},
         stdio::{BufferedStdout, line},
         table::Table,
@@ -28,6 +30,10 @@ use crate::{
 };
 
 pub(crate) use self::key::KeyFileArgument;
+
+/// How long `status` waits for the first base of a new chain, and how often it asks.
+const FIRST_BASE_WAIT: Duration = Duration::from_secs(5);
+const FIRST_BASE_POLL: Duration = Duration::from_millis(250);
 
 #[derive(Debug, Args)]
 #[command(
@@ -95,11 +101,13 @@ pub(crate) async fn run(
     match arguments.command {
         BackupCommand::Status => status(client, output).await,
         BackupCommand::List(archive) => {
-            listing::bases(&archive.open(client).await?.0, output).await?;
+            let (archive, current_chain) = archive.open(client).await?;
+            listing::bases(&archive, current_chain, output).await?;
             Ok(Exit::Done)
         }
         BackupCommand::LostWrites(archive) => {
-            listing::lost_writes(&archive.open(client).await?.0, output).await?;
+            let (archive, current_chain) = archive.open(client).await?;
+            listing::lost_writes(&archive, current_chain, output).await?;
             Ok(Exit::Done)
         }
         BackupCommand::Key(command) => key::run(&command, output).map(|()| Exit::Done),
@@ -186,15 +194,29 @@ fn url_of(backup: &Backup) -> Result<String, CommandRefused> {
     }
 }
 
-/// Shows the state of the archive; a failing archive has an exit code of its own.
+/// Shows the state of the archive; one that fails, or has no point that is known to be restorable,
+/// has an exit code of its own.
 async fn status(client: &Client, output: Output) -> anyhow::Result<Exit> {
-    let backup = client.backup().await?.value;
+    let deadline = Instant::now() + FIRST_BASE_WAIT;
+    let mut backup = client.backup().await?.value;
+    while awaits_first_base(&backup) && Instant::now() < deadline {
+        sleep(FIRST_BASE_POLL).await;
+        backup = client.backup().await?.value;
+    }
     match output {
         Output::Json => json_line(&serde_json::to_value(&backup)?)?,
         Output::Simple | Output::Table => line(status_text(&backup, output).trim_end())?,
     }
-    let is_well = backup.archive.is_some() && backup.trouble.is_none();
+    if awaits_first_base(&backup) {
+        note("no point is known to be restorable: no inventory has found a base yet", output);
+    }
+    let is_well = backup.newest.is_some() && backup.trouble.is_none();
     Ok(if is_well { Exit::Done } else { Exit::Failed })
+}
+
+/// Whether the archive reports neither trouble nor a restorable point.
+const fn awaits_first_base(backup: &Backup) -> bool {
+    backup.archive.is_some() && backup.trouble.is_none() && backup.newest.is_none()
 }
 
 fn status_text(backup: &Backup, output: Output) -> String {
@@ -216,7 +238,7 @@ fn status_text(backup: &Backup, output: Output) -> String {
             format!("{} to {}", point(&range.oldest), point(&range.newest)),
         ));
     }
-    rows.extend(backup.audit_age_ms.map(|ms| ("audited", format!("{} ago", show_ms(ms)))));
+    rows.extend(backup.audit_age_ms.map(|ms| ("inventory", format!("{} ago", show_ms(ms)))));
     if !backup.keys.is_empty() {
         rows.push(("keys", backup.keys.join(", ")));
     }

@@ -3,6 +3,8 @@
 //! The endpoints may name nodes of both sites. All are asked, and an order goes to the site that it
 //! is meant for.
 
+mod pair;
+
 use std::{collections::BTreeMap, time::Duration};
 
 use clap::{Args, Subcommand};
@@ -57,6 +59,10 @@ enum DrCommand {
     Failback(DryRunArguments),
     /// Switch over and back, as a test
     Drill(DryRunArguments),
+    /// Cancel a failover that was ordered and has not finished
+    Cancel(DryRunArguments),
+    /// Show the stored rules of the archive and of the pair, or change them
+    Pair(pair::PairArguments),
 }
 
 #[derive(Debug, Args)]
@@ -73,9 +79,13 @@ struct SiteProbe {
 }
 
 impl DrArguments {
-    /// Whether the command may change the roles.
+    /// Whether the command may change the roles or the rules.
     pub(crate) const fn changes_something(&self) -> bool {
-        !matches!(self.command, DrCommand::Status | DrCommand::History)
+        match &self.command {
+            DrCommand::Status | DrCommand::History => false,
+            DrCommand::Pair(arguments) => arguments.changes_something(),
+            _ => true,
+        }
     }
 }
 
@@ -84,10 +94,16 @@ pub(crate) async fn run(
     client: &Client,
     output: Output,
 ) -> anyhow::Result<Exit> {
-    let sites = probe_all(client).await?;
     let (order, DryRunArguments { dry_run }, force, yes) = match arguments.command {
-        DrCommand::Status => return status(&sites, output),
-        DrCommand::History => return history(&sites, output),
+        DrCommand::Status => return status(&probe_all(client).await?, output),
+        DrCommand::History => return history(&probe_all(client).await?, output),
+        DrCommand::Pair(arguments) => return pair::run(arguments, client, output).await,
+        DrCommand::Cancel(DryRunArguments { dry_run }) => {
+            let sites = probe_all(client).await?;
+            let ordered = sites.iter().find(|site| site.status.role == "taking_over");
+            let plan = ordered.unwrap_or(&sites[0]).client.cancel_failover(dry_run).await?;
+            return pair::print_plan(&plan.value, output);
+        }
         DrCommand::Switchover(rehearsal) => (SiteCommand::Switchover, rehearsal, false, true),
         DrCommand::Failback(rehearsal) => (SiteCommand::Failback, rehearsal, false, true),
         DrCommand::Drill(rehearsal) => (SiteCommand::Drill, rehearsal, false, true),
@@ -95,6 +111,7 @@ pub(crate) async fn run(
             (SiteCommand::Failover, rehearsal, force, yes)
         }
     };
+    let sites = probe_all(client).await?;
     let is_fenced = |site: &SiteProbe| site.status.role == "fenced";
     if force && sites.len() > 1 && sites.iter().any(is_fenced) {
         let why = "a fenced cluster is among the endpoints, and a forced failover to it replaces the \
@@ -108,10 +125,10 @@ pub(crate) async fn run(
     };
     let newest = sites.iter().filter(is_meant).max_by_key(|site| site.status.epoch);
     let client = &newest.unwrap_or(&sites[0]).client;
-    if force && !yes && !dry_run {
+    if force && !dry_run {
         let plan = client.order_site(order, SiteRequest { dry_run: true, force }).await?.value;
-        note(&describe(&plan));
-        if !is_confirmed("Fail over")? {
+        note(&preview(&plan));
+        if !yes && !is_confirmed("Fail over")? {
             return Err(CommandRefused("not confirmed: nothing was done".to_owned()).into());
         }
     }
@@ -120,17 +137,23 @@ pub(crate) async fn run(
     Ok(Exit::Done)
 }
 
-/// The status of each site among the endpoints, from its leader if that answers; never empty.
-async fn probe_all(client: &Client) -> anyhow::Result<Vec<SiteProbe>> {
+/// An impatient client for each endpoint.
+fn each_endpoint(client: &Client) -> impl Iterator<Item = Client> {
     let options = client.options();
-    let ask = options.endpoints.iter().map(async |endpoint| {
-        let client = client.with_options(ClientOptions {
+    options.endpoints.iter().map(|endpoint| {
+        client.with_options(ClientOptions {
             endpoints: vec![endpoint.clone()],
             discover: false,
             timeout: options.timeout.min(RESPONSE_TIMEOUT),
             unreachable_patience: Duration::ZERO,
             ..options.clone()
-        });
+        })
+    })
+}
+
+/// The status of each site among the endpoints, from its leader if that answers; never empty.
+async fn probe_all(client: &Client) -> anyhow::Result<Vec<SiteProbe>> {
+    let ask = each_endpoint(client).map(async |client| {
         client.site().await.map(|response| SiteProbe { client, status: response.value })
     });
     let mut answers: Vec<SiteProbe> = join_all(ask).await.into_iter().flatten().collect();
@@ -168,6 +191,12 @@ fn status(sites: &[SiteProbe], output: Output) -> anyhow::Result<Exit> {
         if site.role == "standby" {
             remarks
                 .push(format!("A failover to {name} {}.", loss(site.revision, site.loss_ms_max)));
+            if site.failover != "on" {
+                remarks.push(format!(
+                    "{name} does not take over by itself: failover = {}.",
+                    site.failover
+                ));
+            }
         }
         if let Some(other) = &site.other
             && sites.iter().all(|site| site.cluster_id != other.cluster_id)
@@ -225,17 +254,23 @@ fn history(sites: &[SiteProbe], output: Output) -> anyhow::Result<Exit> {
 }
 
 fn describe(plan: &SitePlan) -> String {
+    if plan.dry_run {
+        return format!("{}\nNothing was changed.", preview(plan));
+    }
     let (loss, ms, epoch) =
         (loss(plan.kept_revision, plan.loss_ms_max), plan.duration_ms, plan.epoch);
-    if !plan.dry_run {
-        return format!(
-            "The primary takes writes in epoch {epoch}, after {ms} ms. The change {loss}."
-        );
-    }
-    let steps = (1..).zip(&plan.steps).map(|(number, step)| format!("{number}. {step}\n"));
+    format!("The primary takes writes in epoch {epoch}, after {ms} ms. The change {loss}.")
+}
+
+fn preview(plan: &SitePlan) -> String {
+    let (loss, ms) = (loss(plan.kept_revision, plan.loss_ms_max), plan.duration_ms);
     let overrides = plan.overrides.iter().map(|fact| format!("It is forced although {fact}.\n"));
-    let text: String = steps.chain(overrides).collect();
-    format!("{text}It takes about {ms} ms and {loss}.\nNothing was changed.")
+    let text: String = overrides.collect();
+    format!("{}{text}It takes about {ms} ms and {loss}.", numbered(&plan.steps))
+}
+
+fn numbered(steps: &[String]) -> String {
+    (1..).zip(steps).map(|(number, step)| format!("{number}. {step}\n")).collect()
 }
 
 fn loss(revision: u64, loss_ms_max: Option<u64>) -> String {

@@ -1,4 +1,4 @@
-//! `mainstay import-etcd`: runs the steps of [`mainstay_etcd::import`], and shows their progress and
+//! `mainstay import-etcd`: runs the steps of [`mainstay_etcd_migration::import`], and shows their progress and
 //! result.
 
 mod follow;
@@ -11,9 +11,8 @@ use anyhow::Context;
 use clap::Args;
 use futures_util::TryFutureExt as _;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
-use mainstay_client::diagnosis::text::count;
-use mainstay_client::{AuthChange, Client, Import};
-use mainstay_etcd::{
+use mainstay_client::{AuthChange, Client, Import, diagnosis::text::count};
+use mainstay_etcd_migration::{
     SnapshotUsersAndRoles,
     import::{ImportError, ImportProgress, ImportSource, Importer, REVISION_JUMP},
 };

@@ -7,6 +7,7 @@
 //! `mainstay_disaster_recovery::quorum_loss`.
 
 mod findings;
+mod new_addresses;
 
 pub(crate) use self::findings::{done, new_cluster_json};
 
@@ -30,7 +31,7 @@ use crate::{
     exit::{CommandRefused, Exit, UsageError},
     flags::cluster::ClusterArguments,
     output::{
-        Output,
+        Output, error_report,
         stdio::{BufferedStdout, line, note},
     },
 };
@@ -42,7 +43,8 @@ const CLIENT_DEADLINE: Duration = Duration::from_secs(2);
 #[command(
     after_help = "Give the data directories of all nodes that are left, copied to this machine if \
     need be: the one\nwhose log goes furthest is used, and none of them is changed. Then start the \
-    new node and\nlet others join it. docs/runbook/lost-quorum.md has the whole procedure."
+    new node and\nlet others join it. docs/runbook/lost-quorum.md has the whole procedure.\n\nIf all nodes have their data but new addresses, use --new-addresses on each \
+    directory, which\nkeeps the cluster: docs/runbook/new-addresses.md."
 )]
 pub(crate) struct RecoverArguments {
     /// The data directory of a stopped node; give all that are left
@@ -54,6 +56,14 @@ pub(crate) struct RecoverArguments {
     /// What to call that node [default: as the node of the best directory]
     #[arg(long)]
     name: Option<String>,
+    /// Keep the cluster, and give the directory the peer addresses at which all members are now
+    #[arg(
+        long,
+        value_name = "NAME=HOST:PORT,...",
+        value_delimiter = ',',
+        conflicts_with_all = ["into", "name", "force"]
+    )]
+    new_addresses: Vec<String>,
     /// Show what was found and what may be lost, and do nothing
     #[arg(long)]
     dry_run: bool,
@@ -74,8 +84,16 @@ pub(crate) async fn run(
         let why = "with --output json nobody is asked: give --dry-run to look, or --yes to do it";
         return Err(UsageError(why.to_owned()).into());
     }
+    let relocates = !arguments.new_addresses.is_empty();
+    if relocates && arguments.data_dirs.len() > 1 {
+        let why = "--new-addresses takes one --data-dir: run the command for each directory";
+        return Err(UsageError(why.to_owned()).into());
+    }
     let progress: Arc<dyn ProgressReporter> = Arc::new(RecoveryProgressBar::default());
     let survey = QuorumRecovery::of(&arguments.data_dirs, &progress).await?;
+    if relocates {
+        return Box::pin(new_addresses::run(survey, &arguments, cluster)).await;
+    }
     let findings = survey.report();
     let best = &findings.directories[findings.best].path;
     let into = arguments.into.clone().unwrap_or_else(|| recovered_beside(best));
@@ -83,7 +101,16 @@ pub(crate) async fn run(
         line(findings::text(&findings, &into).trim_end())?;
     }
     let net = cluster.net()?;
-    let mut answering = survey.running_members(&net).await;
+    let (mut answering, unreachable) =
+        tokio::join!(survey.running_members(&net), survey.unreachable_members(&net));
+    if !unreachable.is_empty() {
+        let text = format!(
+            "this machine cannot tell whether these nodes still run: {}. Make sure that they are \
+             stopped, or two clusters may take writes",
+            unreachable.join(", ")
+        );
+        error_report::note(&text, output);
+    }
     answering.extend(answering_clients(&findings, &net).await);
     if let Some(refusal) = refusal(&findings, &answering) {
         if arguments.force {
@@ -150,7 +177,8 @@ fn refusal(findings: &RecoveryReport, answering: &[RunningMember]) -> Option<Str
     }
     findings.is_quorum.then(|| {
         "these are the directories of a majority of the voters: nothing is lost, and nothing was done. \
-         Start these nodes with `mainstay serve`, and they go on by themselves"
+         Start these nodes with `mainstay serve`, and they go on by themselves; at other \
+         addresses, they need --new-addresses first"
             .to_owned()
     })
 }

@@ -17,6 +17,7 @@ use mainstay_disaster_recovery::{
     ClusterName, ProgressReporter, RestoreSource, RestoreTarget, RestoredCluster, ValueScratch,
     check_destination,
 };
+use mainstay_etcd_migration::data_dir::fence;
 use mainstay_node::check_name;
 
 use crate::{
@@ -86,6 +87,12 @@ impl RestoreSourceArguments {
         scratch: ValueScratch,
         progress: &Arc<dyn ProgressReporter>,
     ) -> anyhow::Result<RestoredCluster> {
+        if fence::hides(Path::new(&self.from)) {
+            let why = "that is a directory of Mainstay, where etcd's database gets no writes and is \
+                no backup; save the present state with `mainstay snapshot save`, or use `mainstay \
+                recover` on the directory";
+            return Err(CommandRefused(why.to_owned()).into());
+        }
         let keys = self.key_file.read()?;
         match RestoreSource::find(&self.from, self.cluster, &keys).await? {
             RestoreSource::Archive(archive) => {

@@ -6,6 +6,8 @@
 //! shown, so a write that happens meanwhile is never overwritten: that key is skipped, and the
 //! others are put back.
 
+mod archive_lag;
+
 use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
@@ -104,7 +106,7 @@ pub(crate) async fn run(
         let why = "with --output json nobody is asked: give --dry-run to look, or --yes to do it";
         return Err(UsageError(why.to_owned()).into());
     }
-    let (then, revision) = Box::pin(old_pairs(&arguments, client)).await?;
+    let (then, revision) = Box::pin(old_pairs(&arguments, client, output)).await?;
     let now = pairs_at(client, &arguments, None).await?;
     let difference = Difference::between(&then, &now);
     drop((then, now));
@@ -186,6 +188,7 @@ fn report(
 async fn old_pairs(
     arguments: &RestoreKeysArguments,
     client: &Client,
+    output: Output,
 ) -> anyhow::Result<(Pairs, u64)> {
     let RestoreKeysArguments { revision, time, .. } = *arguments;
     if let (Some(revision), None) = (revision, &arguments.from) {
@@ -203,10 +206,24 @@ async fn old_pairs(
             (from, Some(backup.cluster_id.into()))
         }
     };
+    let (is_own, mut reached) = (arguments.from.is_none(), 0);
+    if let (Some(wall_ms), Some(prefix)) = (time, arguments.prefix.first()) {
+        reached = archive_lag::cluster_revision(client, prefix).await?;
+        if is_own {
+            archive_lag::wait(client, reached, wall_ms).await?;
+        }
+    }
     let key_file = arguments.key_file.clone();
     let source = RestoreSourceArguments { from, cluster, revision, time, key_file };
     let progress: Arc<dyn ProgressReporter> = Arc::new(RecoveryProgressBar::default());
     let restoration = Box::pin(source.restore(ValueScratch::temporary(), &progress)).await?;
+    let restored = restoration.summary();
+    archive_lag::check(client, restored, reached, is_own).await?;
+    if restored.is_after_archive && !is_own && restored.revision != reached {
+        let text = "the archive has no entry after that time; writes that were not archived are \
+            missing";
+        note(text, output);
+    }
     pairs_of(&restoration, arguments).await
 }
 

@@ -115,6 +115,30 @@ fn a_healthy_cluster_passes_every_check() {
 }
 
 #[test]
+fn slow_syncs_beside_busy_processors_do_not_blame_the_disk() {
+    let probe = examined(|status| {
+        status[1].node.disk.sync_p99_ms = Some(300.0);
+        let node = mainstay_api::OwnReading {
+            id: 2,
+            name: None,
+            leader: None,
+            leader_name: None,
+            score: 0,
+            reason: "scheduling_lag".to_owned(),
+            scheduling_lag_ms: 50.0,
+            oldest_sync_ms: 0.0,
+            stall_budget_ms: 500.0,
+            silent_peers: 0,
+            local_pauses: 0,
+            unknown_heartbeats: 0,
+        };
+        let (peers, elections) = Default::default();
+        status[1].detector = Some(mainstay_api::FailureDetector { node, peers, elections });
+    });
+    assert_eq!(verdict(&judge(&probe), "sync"), Verdict::Warn);
+}
+
+#[test]
 fn numbers_are_judged_by_their_thresholds() {
     use Verdict::{Fail, Ok, Warn};
     for (p99_ms, expected) in [(9.9, Ok), (10.0, Warn), (99.9, Warn), (100.0, Fail)] {
@@ -168,9 +192,10 @@ fn problems_that_nodes_report_become_findings() {
     assert_verdict("quorum", Warn, |status| {
         status.iter_mut().for_each(|status| status.cluster.failures_tolerated = 0);
     });
-    assert_verdict("quorum", Fail, |status| {
-        status.iter_mut().for_each(|status| status.cluster.leader = None);
-    });
+    let findings = judge(&examined(|all| all.iter_mut().for_each(|it| it.cluster.leader = None)));
+    let wrong = findings.iter().filter(|finding| finding.verdict != Verdict::Ok);
+    let wrong: Vec<_> = wrong.map(|finding| (finding.check, finding.verdict)).collect();
+    assert_eq!(wrong, [("quorum", Fail), ("serving", Fail), ("serving", Fail), ("serving", Fail)]);
 }
 
 #[test]
@@ -224,7 +249,7 @@ fn a_silent_endpoint_fails_and_a_member_that_was_not_asked_warns() {
 }
 
 #[test]
-fn a_dead_node_makes_one_finding_under_its_name() {
+fn a_dead_node_makes_one_finding_under_its_name_and_one_of_the_quorum() {
     let mut probe = examined(|status| {
         for status in &mut status[..2] {
             status.cluster.failures_tolerated = 0;
@@ -234,8 +259,8 @@ fn a_dead_node_makes_one_finding_under_its_name() {
     probe.probes[2].observation = Err("connection refused".to_owned());
     let mut findings = judge(&probe);
     findings.retain(|finding| finding.verdict != Verdict::Ok);
-    let [finding] = &findings[..] else { panic!("{findings:#?}") };
-    assert_eq!((finding.verdict, finding.check, &*finding.subject), (Verdict::Fail, "reach", "n3"));
+    let found: Vec<_> = findings.iter().map(|it| (it.verdict, it.check, &*it.subject)).collect();
+    assert_eq!(found, [(Verdict::Fail, "reach", "n3"), (Verdict::Warn, "quorum", "-")]);
 }
 
 #[test]

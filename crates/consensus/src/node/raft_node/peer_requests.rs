@@ -3,13 +3,16 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use mainstay_kv::outcome::Applied;
+use mainstay_kv::{Command, PAIR_FORMAT, Proposal, RecordedLoss, SiteCommand, outcome::Applied};
+use mainstay_replica::proposed_options::ProposedOptions;
 use mainstay_world::{Instant, whole_ms, with_causes};
-use openraft::{async_runtime::WatchReceiver as _, metrics::RaftDataMetrics};
+use openraft::{
+    async_runtime::WatchReceiver as _, metrics::RaftDataMetrics, raft::AppendEntriesRequest,
+};
 
 use crate::{
     integrity::comparison,
-    node::raft_node::RaftNode,
+    node::{peer_server::KEEPS_LOST_WRITES, raft_node::RaftNode},
     peer::message::{
         AutopilotState, CompletedLeaderTransfer, DowntimeReport, ElectionCause, FaultReport,
         FollowedLeader, ForwardOptions, HandOverError, HeartbeatRequest, HeartbeatResponse,
@@ -28,7 +31,11 @@ impl RaftNode {
         match call {
             PeerRequest::Append(request) => {
                 let from = request.vote.into();
-                match self.raft.append_entries(request.into()).await {
+                let request = request.into();
+                if !self.loss_detector.admits(&request).await {
+                    return PeerResponse::Refused(KEEPS_LOST_WRITES.to_owned());
+                }
+                match self.raft.append_entries(request).await {
                     Ok(response) => {
                         self.note_append(peer, &from);
                         PeerResponse::Append(response.into())
@@ -64,6 +71,10 @@ impl RaftNode {
                 self.detector.placement_reports().insert(peer, report);
                 PeerResponse::Heartbeat(self.pong())
             }
+            PeerRequest::Options => PeerResponse::Options {
+                incarnation: self.detector.incarnation(),
+                options: Box::new(ProposedOptions::clone(&self.options.own)),
+            },
             PeerRequest::Downtimes(report) => {
                 self.on_downtime_report(&report);
                 PeerResponse::Heartbeat(self.pong())
@@ -75,6 +86,7 @@ impl RaftNode {
             PeerRequest::ForwardWithOptions(proposals, forward_options) => {
                 PeerResponse::Forwarded(self.propose_forwarded(proposals, forward_options).await)
             }
+            PeerRequest::RecordLoss(loss) => Box::pin(self.record_loss(loss)).await,
             PeerRequest::ReadIndex => PeerResponse::ReadIndex(self.reads.index().await),
             PeerRequest::ReadIndexFor(following) => {
                 PeerResponse::ReadIndex(self.reads.index_for(peer, following).await)
@@ -89,14 +101,14 @@ impl RaftNode {
             PeerRequest::ChangeMembers(request) => {
                 PeerResponse::MembersChanged(Box::new(self.change_members_here(&request).await))
             }
-            PeerRequest::Recovery(request) => Box::pin(self.help_recovery(request))
+            PeerRequest::Copies(request) => Box::pin(self.serve_copy(request))
                 .await
-                .map_or_else(PeerResponse::Refused, PeerResponse::Recovery),
+                .map_or_else(|why| PeerResponse::Refused(why.to_string()), PeerResponse::Copies),
             PeerRequest::Secret(call) => PeerResponse::Secret(self.secret.handle(call).await),
             PeerRequest::Hashes(request) => {
                 PeerResponse::Hashes(comparison::respond(&self.store, &self.buggify, peer, request))
             }
-            PeerRequest::Repair(request) => self.permits.respond(peer, request).await,
+            PeerRequest::Repair(request) => self.grants.respond(peer, request).await,
             PeerRequest::BootstrapQuery
             | PeerRequest::ClusterAssignment(_)
             | PeerRequest::Claim { .. } => {
@@ -119,11 +131,29 @@ impl RaftNode {
         self.autopilot.on_downtime_report(report, leadership, &self.detector);
     }
 
+    /// Whether openraft may see an append of a log stream. A follower that has used up the reserve
+    /// of its disk takes no entries, so that a snapshot still fits.
+    pub(crate) async fn admits(&self, request: &AppendEntriesRequest<TypeConfig>) -> bool {
+        let has_room = request.entries.is_empty() || !self.disk_space.is_exhausted();
+        has_room && self.loss_detector.admits(request).await
+    }
+
     /// Notes an append that a peer sent under `vote`.
     pub(crate) fn note_append(&self, peer: u64, vote: &Vote) {
         if vote.leader_id.term >= self.leadership.borrow().term {
             self.detector.append_arrived(peer);
         }
+    }
+
+    /// Proposes the record of a loss. The leader judges the format, because the member that reports
+    /// applies nothing any more, and may have stopped before the format was raised.
+    async fn record_loss(&self, loss: RecordedLoss) -> PeerResponse {
+        if self.store.format().now() < PAIR_FORMAT {
+            return PeerResponse::Refused("the format in force cannot record a loss".to_owned());
+        }
+        let command = Command::Site(Box::new(SiteCommand::RecordLoss(loss)));
+        let body = Proposal::by_system(command).to_bytes().expect("a loss is three numbers");
+        PeerResponse::Forwarded(self.propose_forwarded(vec![body], ForwardOptions::default()).await)
     }
 
     /// Hands leadership over from this node, at an operator's request.

@@ -1,8 +1,9 @@
 //! Why a peer connection is refused, or a handshake fails.
 
+use mainstay_replica::versions::VersionRange;
 use serde::{Deserialize, Serialize};
 
-use crate::{peer::frame::FrameError, versions::VersionRange};
+use crate::peer::frame::FrameError;
 
 /// Why a connection is refused. `ours` describes the responding node, `theirs` the caller; a format
 /// `_now` is the one that the store follows, 0 while it is empty.

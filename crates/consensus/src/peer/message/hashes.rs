@@ -1,8 +1,7 @@
 //! The comparison of state hashes.
 
+use mainstay_replica::agreement::MemberIntegrity;
 use serde::{Deserialize, Serialize};
-
-use crate::agreement::MemberIntegrity;
 
 /// Asks for the hashes of a member's store after some entries.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

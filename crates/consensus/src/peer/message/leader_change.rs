@@ -4,9 +4,10 @@
 
 use std::fmt;
 
+use mainstay_replica::versions::{
+    COMPARISONS_SINCE, FAULT_REPORTS_SINCE, OPTIONS_SINCE, PLACEMENT_SINCE,
+};
 use serde::{Deserialize, Serialize};
-
-use crate::versions::{COMPARISONS_SINCE, FAULT_REPORTS_SINCE, PLACEMENT_SINCE};
 
 /// A change of leader.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -81,6 +82,8 @@ pub enum ElectionCause {
     PreferredZone,
     /// The leader's store was damaged and it handed over.
     Damaged,
+    /// The leader's options did not suffice for the stored rules, and it handed over.
+    Options,
 }
 
 /// Durations in milliseconds; `None` for phases that the reporting node did not see.
@@ -114,6 +117,7 @@ impl ElectionCause {
             Self::DiskFull => "disk_full",
             Self::Unheard { .. } => "unheard",
             Self::Damaged => "damaged",
+            Self::Options => "options",
             Self::SlowDisk => "slow_disk",
             Self::SlowLinks => "slow_links",
             Self::PreferredZone => "preferred_zone",
@@ -130,6 +134,7 @@ impl ElectionCause {
                 Self::Untold
             }
             Self::Damaged if protocol < COMPARISONS_SINCE => Self::Untold,
+            Self::Options if protocol < OPTIONS_SINCE => Self::Untold,
             cause => cause,
         }
     }
@@ -152,7 +157,7 @@ impl ElectionCause {
     }
 
     /// Every name that [`Self::as_str`] can return.
-    pub const WORDS: [&'static str; 16] = [
+    pub const WORDS: [&'static str; 17] = [
         "no_leader",
         "silence",
         "lease_expired",
@@ -169,6 +174,7 @@ impl ElectionCause {
         "slow_links",
         "preferred_zone",
         "damaged",
+        "options",
     ];
 }
 
@@ -200,6 +206,7 @@ impl fmt::Display for ElectionCause {
             Self::Unheard { voters } => {
                 write!(formatter, "the leader did not hear {voters} voters that another one heard")
             }
+            Self::Options => formatter.write_str("the leader's options did not suffice"),
             Self::SlowDisk => formatter.write_str("the leader's disk had become slow"),
             Self::SlowLinks => formatter.write_str("the leader's links had become slow"),
             Self::PreferredZone => formatter.write_str("leadership returned to the preferred zone"),

@@ -6,14 +6,14 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum RepairRequest {
     /// To the leader: may the caller, which has this name, leave the cluster for a while?
-    Permit { kind: PermitKind, name: String },
-    /// To a voter: a member wants a permit.
+    Grant { kind: RepairGrantKind, name: String },
+    /// To a voter: a member wants a grant.
     Poll(Application),
     /// To a voter: it has not got one.
     Withdraw(Application),
 }
 
-/// One request of a member for a permit.
+/// One request of a member for a grant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Application {
     pub(crate) member: u64,
@@ -21,9 +21,9 @@ pub(crate) struct Application {
     pub(crate) number: u64,
 }
 
-/// What a permit allows.
+/// What a grant allows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum PermitKind {
+pub enum RepairGrantKind {
     /// To start again from the own disk.
     Restart,
     /// To start again without the own snapshot.
@@ -35,9 +35,9 @@ pub(crate) enum PermitKind {
 /// The response to a [`RepairRequest`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum RepairResponse {
-    /// The permit, with the peer addresses of the other members.
+    /// The grant, with the peer addresses of the other members.
     Granted(Vec<String>),
-    /// No permit now, for this reason.
+    /// No grant now, for this reason.
     Denied(String),
     /// To [`RepairRequest::Poll`] and [`RepairRequest::Withdraw`].
     Polled(VoterReport),
@@ -46,11 +46,11 @@ pub(crate) enum RepairResponse {
 /// What a voter knows about repairs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct VoterReport {
-    /// Whether it asks for a permit or has one.
+    /// Whether it asks for a grant or has one.
     pub(crate) is_repairing: bool,
     /// Whether its store is neither damaged nor disputed.
     pub(crate) is_sound: bool,
-    /// The members that have wanted a permit so recently that it could still be valid; `None` if
+    /// The members that have wanted a grant so recently that it could still be valid; `None` if
     /// this voter has not run for that long.
     pub(crate) applicants: Option<Vec<u64>>,
 }
@@ -62,9 +62,10 @@ mod tests {
 
     #[test]
     fn the_messages_have_golden_bytes() {
-        let kinds = [PermitKind::Restart, PermitKind::ReplaceState, PermitKind::Rebuild];
+        let kinds =
+            [RepairGrantKind::Restart, RepairGrantKind::ReplaceState, RepairGrantKind::Rebuild];
         for (number, kind) in (0..).zip(kinds) {
-            let request = RepairRequest::Permit { kind, name: "a".to_owned() };
+            let request = RepairRequest::Grant { kind, name: "a".to_owned() };
             assert_golden(&request, &[0, number, 1, b'a']);
         }
         let application = Application { member: 7, number: 9 };

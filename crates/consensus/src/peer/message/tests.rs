@@ -6,6 +6,8 @@ use std::{
     time::Duration,
 };
 
+use mainstay_kv::RecordedLoss;
+use mainstay_replica::versions::{ActiveFormatVersion, Versions};
 use mainstay_storage::LogPosition;
 use openraft::{entry::RaftEntry as _, raft};
 use serde::de::DeserializeOwned;
@@ -17,7 +19,6 @@ use crate::{
         EncodedCommand, Entry, EntryPayload, LogId, Membership, TypeConfig, Vote, log_id,
     },
     status::MemberRecord,
-    versions::{ActiveFormatVersion, Versions},
 };
 
 /// The bytes of [`record`]: name, id, peer address, and four empty fields.
@@ -40,6 +41,7 @@ pub(crate) fn local_identity(cluster_id: u64, node_id: u64) -> LocalIdentity {
         election_timeout_ms_min: 150,
         election_timeout_ms_max: 300,
         secret: ClusterSecret::default(),
+        moved: Default::default(),
     }
 }
 
@@ -206,6 +208,25 @@ fn the_messages_that_change_members_have_golden_bytes() {
         AutopilotState { enabled: true, leader: 2, advice: vec![advice], decisions: vec![] };
     let golden = [10, 0, 1, 2, 1, 4, 7, 1, b'a', 0, 1, b'w', 0];
     assert_golden(&PeerResponse::Autopilot(Box::new(Ok(state))), &golden);
+}
+
+#[test]
+fn the_report_of_a_loss_has_golden_bytes() {
+    let loss = RecordedLoss { member: 3, first_revision: Some(7), last_revision: 9 };
+    assert_golden(&PeerRequest::RecordLoss(loss), &[25, 3, 1, 7, 9]);
+}
+
+#[test]
+fn the_call_for_options_has_golden_bytes() {
+    assert_golden(&PeerRequest::Options, &[24]);
+    let mut options = ProposedOptions::default();
+    options.pair.site = Some("s".to_owned());
+    options.settings.insert("a".to_owned(), 7);
+    options.compared.insert("b".to_owned(), "c".to_owned());
+    options.fixed_memory_bytes_max = Some(5);
+    let golden =
+        [17, 9, 0, 0, 0, 0, 0, 0, 0, 0, 1, 1, b's', 1, 1, b'a', 7, 1, 1, b'b', 1, b'c', 1, 5];
+    assert_golden(&PeerResponse::Options { incarnation: 9, options: Box::new(options) }, &golden);
 }
 
 #[test]

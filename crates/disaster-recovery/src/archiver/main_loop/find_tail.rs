@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use mainstay_consensus::AppliedLogError;
 use mainstay_storage::LogEntry;
-use mainstay_world::Instant;
+use mainstay_world::{Instant, planted};
 use tracing::error;
 
 use crate::{
@@ -23,7 +23,6 @@ use crate::{
         main_loop::{ArchiverLoop, ArchivingError, STEP_INTERVAL_MAX},
         shared_state::FORK_ALARM,
     },
-    sabotage,
 };
 
 /// How often the leader polls the end of the chain, and a node that has unarchived writes.
@@ -53,7 +52,7 @@ impl ArchiverLoop {
         let interval =
             if is_needed && self.is_admitted() && self.is_own_chain() && !self.has_ended() {
                 STEP_INTERVAL_MAX
-            } else if self.is_leader || self.is_behind() {
+            } else if self.is_leader || self.is_behind() || self.shared.options.floor.is_awaited() {
                 POLL_INTERVAL
             } else {
                 IDLE_POLL_INTERVAL
@@ -68,10 +67,10 @@ impl ArchiverLoop {
         if chain == self.chain.id { number } else { 0 }
     }
 
-    /// Makes the next step search for the end of the chain and audit it.
+    /// Makes the next step search for the end of the chain, and take an inventory.
     pub(super) const fn force_search(&mut self) {
         self.chain.polled_at = None;
-        self.chain.maintenance.audit_soon();
+        self.chain.maintenance.inventory_soon();
     }
 
     /// Notes that the end of the chain was read by a call that began `at`.
@@ -178,9 +177,8 @@ impl ArchiverLoop {
         digest: Digest,
     ) -> Result<(), ArchivingError> {
         let number = segment.number;
-        let is_compared = self.is_own_chain()
-            && segment.end().is_none()
-            && !sabotage::adopts_fork(&self.shared.options.buggify);
+        let mut is_compared = self.is_own_chain() && segment.end().is_none();
+        planted!(self.shared.options.buggify, AdoptFork, is_compared = false);
         if is_compared && !self.matches_log(segment).await? {
             error!(segment = number, "{FORK_ALARM}");
             self.chain.number_used = number;
@@ -237,7 +235,7 @@ impl ArchiverLoop {
         }
         let chain = &mut self.chain;
         if chain.state.tail().is_none_or(|old| old.unbroken_since != tail.unbroken_since) {
-            chain.maintenance.audit_soon();
+            chain.maintenance.inventory_soon();
         }
         if tail.number > chain.number_used {
             chain.number_used = tail.number;

@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-use mainstay_world::{self as world, Instant};
+use mainstay_world::{self as world, Instant, planted};
 
 use crate::{
     Archive,
@@ -20,7 +20,6 @@ use crate::{
         },
         writer_identity::identity,
     },
-    sabotage,
 };
 
 /// How long the witness may take to learn of a change before that counts as a failure.
@@ -50,9 +49,8 @@ impl ArchiverLoop {
             self.begin_store_change();
         }
         if let BucketRegistration::Reporting { change, since } = self.chain.registration {
-            let needs_report = has_witness
-                && self.inputs.reported_change != Some(change)
-                && !sabotage::hides_store_change(&self.shared.options.buggify);
+            let mut needs_report = has_witness && self.inputs.reported_change != Some(change);
+            planted!(self.shared.options.buggify, StoreChangeUnreported, needs_report = false);
             if needs_report {
                 let is_late = since.elapsed() > REPORT_WAIT_MAX;
                 return if is_late { Err(ArchivingError::Unreported) } else { Ok(false) };

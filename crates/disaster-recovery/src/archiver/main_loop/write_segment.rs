@@ -6,7 +6,7 @@ use futures_util::future::join;
 use mainstay_consensus::AppliedLogError;
 use mainstay_kv::{Command, Proposal, SiteRole, Successor};
 use mainstay_storage::Identity;
-use mainstay_world::{self as world, Instant};
+use mainstay_world::{self as world, Instant, planted};
 use tracing::warn;
 
 use crate::{
@@ -24,7 +24,6 @@ use crate::{
         },
         segment_builder::{are_only_ticks, cut_at_checkpoint, point_after},
     },
-    sabotage,
 };
 
 /// Bytes of entries in a segment; the next one follows at once if there are more.
@@ -61,11 +60,11 @@ impl ArchiverLoop {
         let (newest, is_behind) = (tail.number, !has_entries || self.is_behind());
         let stall = &mut self.chain.stall;
         let stalled_for = polled_at.since(stall.observe(newest, is_behind, Instant::now()));
-        let is_overdue = stalled_for > STAND_IN_AFTER + self.shared.options.interval;
+        let is_overdue = stalled_for > STAND_IN_AFTER + self.shared.interval();
         let stands_in = !self.is_leader && has_entries && (stall.is_standing_in() || is_overdue);
         stall.set_standing_in(stands_in);
         if self.is_leader && !has_entries {
-            let gap_after = GAP_AFTER + self.shared.options.interval;
+            let gap_after = GAP_AFTER + self.shared.interval();
             return stalled_for > gap_after || self.consensus.status().members.len() == 1;
         }
         self.is_leader || stands_in
@@ -93,11 +92,13 @@ impl ArchiverLoop {
         };
         let (after, applied) = (from.position.index, newest.position.index);
         // Without a backlog or a waiting acknowledgement, a segment is due only after the interval.
-        let caught_up_at = self.chain.state.caught_up_at();
+        // Only a segment shows a standby or a restore that the chain goes on after a base.
+        let continues_tail = self.chain.state.tail().is_some_and(|it| it.to.is_same_entry(&from));
+        let caught_up_at = self.chain.state.caught_up_at().filter(|_at| continues_tail);
         let waited = caught_up_at
             .filter(|_at| closed_at.is_none() && !self.facts().is_awaited())
             .map(|at| at.elapsed());
-        let interval = self.shared.options.interval;
+        let interval = self.shared.interval();
         if let Some(waited) = waited.filter(|waited| *waited < interval && applied > after)
             && !self.inputs.is_stopping
         {
@@ -111,23 +112,27 @@ impl ArchiverLoop {
             Err(error) => return Err(ArchivingError::Log(error)),
         };
         let is_ahead = entries.last().is_some_and(|last| last.index > applied);
-        let to = if is_ahead {
-            let is_planted = sabotage::archives_uncommitted(&self.shared.options.buggify);
-            assert!(is_planted, "nothing is archived before it is committed and applied");
-            point_after(&entries, &from)
-        } else {
+        let to = 'end: {
+            planted!(
+                self.shared.options.buggify,
+                ArchiveUncommitted,
+                if is_ahead {
+                    break 'end point_after(&entries, &from);
+                }
+            );
+            assert!(!is_ahead, "nothing is archived before it is committed and applied");
             closed_at
                 .filter(|at| entries.last().is_some_and(|last| last.position() == at.position))
                 .or_else(|| cut_at_checkpoint(&mut entries, &from, &self.checkpoints))
         };
-        let may_wait = waited.is_some_and(|waited| waited < TICKS_INTERVAL);
+        let may_wait = waited.is_some_and(|waited| waited < TICKS_INTERVAL)
+            && !self.shared.options.floor.is_awaited();
         let Some(to) = to.filter(|_to| !may_wait || !are_only_ticks(&entries)) else {
+            if !continues_tail {
+                return Ok(self.propose_tick());
+            }
             self.record_complete(&newest, started);
-            return Ok(if self.chain.state.tail().is_none() {
-                self.propose_tick()
-            } else {
-                interval
-            });
+            return Ok(interval);
         };
         assert_eq!(to.position.index, after + entries.len() as u64, "a segment has no hole");
         // A wrong hash in a segment would fail every restore through it. Waiting clients go first.
@@ -197,17 +202,16 @@ impl ArchiverLoop {
             }
         };
         let put = archive.create_segment(Arc::clone(segment), PUT_TIMEOUT);
-        let (written, is_same_store) = join(put, is_same_store).await;
+        let (mut written, is_same_store) = join(put, is_same_store).await;
         if !is_same_store? {
             self.on_record_lost();
             return Ok(());
         }
-        let written = match written {
-            Ok(None) if sabotage::trusts_taken_number(&self.shared.options.buggify) => {
-                Ok(Some(segment.to_bytes().1))
-            }
-            written => written,
-        };
+        planted!(
+            self.shared.options.buggify,
+            ArchiveExistsIsSuccess,
+            written = written.map(|it| it.or(Some(segment.to_bytes().1)))
+        );
         let failure = match written {
             Ok(Some(digest)) if started.elapsed() < TAIL_VALID_FOR => {
                 self.record_poll(started);

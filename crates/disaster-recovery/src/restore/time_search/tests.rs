@@ -3,7 +3,9 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use mainstay_kv::{Chain, ClockStamp, Command, ENVELOPE_FORMAT, Proposal, Put, Store};
+use mainstay_kv::{
+    Chain, ClockStamp, Command, ENVELOPE_FORMAT, HighWaterMarks, Proposal, Put, Store,
+};
 use mainstay_storage::{Identity, LogEntry, LogPosition};
 use mainstay_world::MemoryObjectStore;
 
@@ -16,7 +18,7 @@ use crate::{
         segment::{ChainEnd, ChainEndKind},
         tail::ChainTail,
     },
-    restore::{restore, time_search::*},
+    restore::{RestoredState, restore, time_search::*},
 };
 
 const MONTHS_MS: i64 = 60 * 24 * 3_600 * 1_000;

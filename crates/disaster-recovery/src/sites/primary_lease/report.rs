@@ -8,16 +8,15 @@ use std::{sync::Arc, time::Duration};
 
 use mainstay_consensus::{ARCHIVE_LAG_MAX, ArchiveAck};
 use mainstay_kv::Store;
-use mainstay_world::{self as world, Instant, whole_ms};
+use mainstay_world::{self as world, Instant, planted, whole_ms};
 use tracing::{info, warn};
 
 use crate::{
     archive::object_names::ObjectNames,
-    sabotage,
     sites::{
         SiteView, Sites,
         witness::{
-            PrimaryPermit, PrimaryPermitChange, SegmentAtWitness, SharedBucketProof, SiteReport,
+            PrimaryLease, PrimaryLeaseChange, SegmentAtWitness, SharedBucketProof, SiteReport,
             Witness, WitnessError, WitnessState,
         },
     },
@@ -34,12 +33,9 @@ const STANDBY_FRESH: Duration = Duration::from_secs(2);
 
 pub(super) struct PrimaryReporter {
     sites: Sites,
-    witness: Arc<dyn Witness>,
     leadership: Option<LeaderTerm>,
     /// Until when this node has acknowledged writes regardless of the lag.
     unbounded_until: Option<Instant>,
-    /// The time in the standby's last report, and when this node saw that change.
-    standby: (u64, Option<Instant>),
 }
 
 /// An epoch and a term in which this node leads the primary.
@@ -52,19 +48,19 @@ struct LeaderTerm {
 }
 
 impl PrimaryReporter {
-    pub(super) fn new(sites: Sites, witness: Arc<dyn Witness>) -> Self {
-        Self { sites, witness, leadership: None, unbounded_until: None, standby: (0, None) }
+    pub(super) const fn new(sites: Sites) -> Self {
+        Self { sites, leadership: None, unbounded_until: None }
     }
 
-    /// Takes the permit anew if its time to live is not the configured one, as soon as no node can
+    /// Takes the permit anew if its time to live is not that of the rules, as soon as no node can
     /// be counting on the longer of the two.
     pub(super) fn change_of_permit(
         &mut self,
         view: &SiteView,
         state: &WitnessState,
-        held: Option<PrimaryPermit>,
-    ) -> PrimaryPermitChange {
-        let ttl = self.sites.options.permit_ttl;
+        held: Option<PrimaryLease>,
+    ) -> PrimaryLeaseChange {
+        let ttl = view.permit_ttl();
         let is_announced =
             state.report_of(view.identity.cluster_id, view.chain.epoch).is_some_and(|last| {
                 (last.term, last.permit_ttl_ms) == (view.term, Some(whole_ms(ttl)))
@@ -73,26 +69,27 @@ impl PrimaryReporter {
         *announced = is_announced.then(|| announced.unwrap_or_else(Instant::now));
         match held.map(|permit| Duration::from_millis(permit.ttl_ms)).zip(*announced) {
             Some((old, since)) if old != ttl && since.elapsed() > 2 * old => {
-                PrimaryPermitChange::Take(ttl)
+                PrimaryLeaseChange::Take(ttl)
             }
-            _ => PrimaryPermitChange::Keep,
+            _ => PrimaryLeaseChange::Keep,
         }
     }
 
-    /// Replaces the primary's report, and returns whether that succeeded.
+    /// Replaces the primary's report, and returns its version of the rules if that succeeded.
     ///
     /// The witness learns that the lag is unbounded before the gate relies on it, and that it is
     /// bounded again after everything that was acknowledged meanwhile is archived.
     pub(super) async fn report(
         &mut self,
         view: &SiteView,
+        witness: &dyn Witness,
         state: &WitnessState,
-        permit: PrimaryPermitChange,
-    ) -> Result<bool, WitnessError> {
+        permit: PrimaryLeaseChange,
+    ) -> Result<Option<u64>, WitnessError> {
         assert!(view.is_leader, "only the leader reports");
         let last = state.report_of(view.identity.cluster_id, view.chain.epoch);
         if last.is_some_and(|last| last.term > view.term) {
-            return Ok(false);
+            return Ok(None);
         }
         let shared = Arc::clone(&self.sites.options.archiver.shared);
         let proof = self.check_proof(view, state, last).await;
@@ -104,28 +101,24 @@ impl PrimaryReporter {
                 tail.map(|tail| SegmentAtWitness { number: tail.number, digest: tail.digest });
             (archiver.store_change, tail)
         };
-        let hides_change = sabotage::hides_store_change(&self.sites.options.buggify);
-        let proof = proof.filter(|_proof| store_change.is_none() || hides_change);
-        let (lags, loss_ms_max) = self.loss_bound(view, last);
+        let mut is_same_store = store_change.is_none();
+        planted!(self.sites.options.buggify, StoreChangeUnreported, is_same_store = true);
+        let proof = proof.filter(|_proof| is_same_store);
+        // The last of equal ones is taken.
+        let newest =
+            last.and_then(|last| last.newest).into_iter().chain(tail).max_by_key(|it| it.number);
+        let (lags, loss_ms_max) = self.loss_bound(view, last, newest.is_some());
         let report = SiteReport {
             loss_ms_max,
-            // The last of equal ones is taken.
-            newest: last
-                .and_then(|last| last.newest)
-                .into_iter()
-                .chain(tail)
-                .max_by_key(|s| s.number),
+            newest,
+            rules_version: self.rules_version(view, last),
             proof,
-            permit_ttl_ms: Some(whole_ms(self.sites.options.permit_ttl)),
-            yields: permit == PrimaryPermitChange::Keep && self.yields(view, state),
+            permit_ttl_ms: Some(view.pair.rules.permit_ttl_ms),
+            yields: permit == PrimaryLeaseChange::Keep && self.yields(view, state),
             ..self.sites.report(view)
         };
-        if !self
-            .witness
-            .report_primary(view.chain.home, state.version, report.clone(), permit)
-            .await?
-        {
-            return Ok(false);
+        if !witness.report_primary(view.chain.home, state.version, report.clone(), permit).await? {
+            return Ok(None);
         }
         if lags {
             assert_eq!(report.loss_ms_max, None, "the witness learns of an unbounded lag first");
@@ -138,17 +131,35 @@ impl PrimaryReporter {
             *inputs != before
         });
         log_changes(last, &report);
-        Ok(true)
+        Ok(Some(report.rules_version))
     }
 
-    /// Whether writes are to be acknowledged regardless of the lag, and the bound of a loss.
-    fn loss_bound(&mut self, view: &SiteView, last: Option<&SiteReport>) -> (bool, Option<u64>) {
+    /// The version of the rules under which the permit counts. That of a new witness is reported only
+    /// when the archive has the change, because the standby goes by the earlier one until then.
+    fn rules_version(&self, view: &SiteView, last: Option<&SiteReport>) -> u64 {
+        let reported = last.map_or(0, |last| last.rules_version);
+        let archived = self.sites.consensus().gate().facts(view.site.chain.epoch).archived;
+        // The standby of a later epoch began with everything that the earlier one had.
+        let is_known = reported.max(archived) >= view.pair.witness_version
+            || view.site.opened_at.is_some_and(|at| at.sequence >= view.pair.witness_version);
+        if is_known { view.pair.gate_version } else { reported }
+    }
+
+    /// Whether writes are to be acknowledged regardless of the lag, and the bound of a loss. A standby
+    /// relies on it that the lag is bounded while the chain has no segment.
+    fn loss_bound(
+        &mut self,
+        view: &SiteView,
+        last: Option<&SiteReport>,
+        has_segment: bool,
+    ) -> (bool, Option<u64>) {
         let (gate, epoch) = (self.sites.consensus().gate().clone(), view.site.chain.epoch);
-        let (facts, ack) = (gate.facts(epoch), gate.rules().ack);
+        let (facts, ack) = (gate.facts(epoch), view.pair.rules.archive_ack);
         let was_marked = last.is_some_and(|last| last.loss_ms_max.is_none());
         let (lag, led_for) =
             (facts.lag(view.term, Instant::now()), self.leadership(view).since.elapsed());
         let lags = ack == ArchiveAck::Before
+            && has_segment
             && lag.map_or(was_marked || led_for > LAG_TO_MARK, |lag| lag > LAG_TO_MARK);
         if !lags && facts.unbounded_in.is_some() {
             gate.note(epoch, |facts| facts.unbounded_in = None);
@@ -157,7 +168,13 @@ impl PrimaryReporter {
         let has_caught_up =
             lag.is_some() && facts.archived_until.map(|(_term, at)| at) >= self.unbounded_until;
         let is_marked = lags || was_marked && !has_caught_up;
-        let bound = if ack == ArchiveAck::After { Duration::ZERO } else { ARCHIVE_LAG_MAX };
+        // What was acknowledged before the rule became `after` may not be archived yet.
+        let since = view.pair.gate_version;
+        let is_all_archived = facts.archived >= since
+            || view.site.opened_at.is_some_and(|at| at.sequence >= since)
+            || last.is_some_and(|last| (last.rules_version, last.loss_ms_max) == (since, Some(0)));
+        let loses_nothing = ack == ArchiveAck::After && is_all_archived;
+        let bound = if loses_nothing { Duration::ZERO } else { ARCHIVE_LAG_MAX };
         (lags, (!is_marked).then_some(whole_ms(bound)))
     }
 
@@ -169,8 +186,8 @@ impl PrimaryReporter {
         last: Option<&SiteReport>,
     ) -> Option<SharedBucketProof> {
         let is_same_store = |last: &&SiteReport| {
+            planted!(self.sites.options.buggify, StoreChangeUnreported, return true);
             last.store == Some(self.sites.store())
-                || sabotage::hides_store_change(&self.sites.options.buggify)
         };
         let known = last.filter(is_same_store).and_then(|last| last.proof);
         let written = state.standby_in(view.chain.epoch).and_then(|standby| standby.proof);
@@ -200,22 +217,19 @@ impl PrimaryReporter {
 
     /// Whether this site refuses writes for want of the archive, while the standby could take them
     /// and has every acknowledged one.
-    fn yields(&mut self, view: &SiteView, state: &WitnessState) -> bool {
+    fn yields(&self, view: &SiteView, state: &WitnessState) -> bool {
         let Some(standby) = state.standby_in(view.chain.epoch) else { return false };
-        if self.standby.0 != standby.wall_ms {
-            self.standby = (standby.wall_ms, (self.standby.0 != 0).then(Instant::now));
-        }
         let consensus = self.sites.consensus();
-        let has_all = match consensus.gate().rules().ack {
+        let has_all = match view.pair.rules.archive_ack {
             ArchiveAck::Before => return false,
             ArchiveAck::Bounded => standby.revision >= consensus.read(Store::revision),
             ArchiveAck::After => true,
         };
+        planted!(self.sites.options.buggify, KeepPermit, return false);
         has_all
             && consensus.gate().facts(view.site.chain.epoch).is_stalled(Instant::now())
             && state.shares_store() == Some(true)
-            && self.standby.1.is_some_and(|at| at.elapsed() < STANDBY_FRESH)
-            && !sabotage::keeps_permit(&self.sites.options.buggify)
+            && self.sites.observations.borrow().standby_within(STANDBY_FRESH).is_some()
     }
 
     fn leadership(&mut self, view: &SiteView) -> &mut LeaderTerm {

@@ -7,16 +7,16 @@
 use std::sync::Arc;
 
 use futures_util::stream;
-use mainstay_etcd_protocol::etcdserverpb::{RangeRequest, RangeStreamResponse};
+use mainstay_etcd_protocol::{
+    convert::signed,
+    etcdserverpb::{RangeRequest, RangeStreamResponse},
+};
 use mainstay_kv::{RangeQuery, SortOrder, SortTarget};
 use mainstay_service::{Consistency, PageBounds, RequestContext};
 use tonic::Status;
 
 use crate::{
-    convert::{
-        operations::{range_query, range_response},
-        signed,
-    },
+    convert::operations::{range_query, range_response},
     error,
     grpc::{
         context::with_new_deadline,

@@ -10,7 +10,6 @@ use mainstay_kv::{
     StoredRange,
 };
 use mainstay_service::Authorized;
-use mainstay_world::Instant;
 use tonic::Status;
 
 use crate::error;
@@ -29,14 +28,14 @@ pub(crate) struct HashKvResult {
     pub(crate) compact_revision: u64,
 }
 
-/// Hashes this node's store up to `revision`, 0 for the present one.
+/// Hashes this node's store up to `revision`, 0 for the present one. It takes as long as the store
+/// is large, so only the client's own deadline ends it.
 ///
 /// # Errors
-/// The revision is compacted or in the future, or the deadline passed.
+/// The revision is compacted or in the future, or a value cannot be read.
 pub(crate) async fn key_hash(
     authorized: &Authorized<'_>,
     revision: u64,
-    deadline: Instant,
 ) -> Result<HashKvResult, Status> {
     let (present, compact_revision) =
         authorized.store(|store| (store.revision(), store.compact_revision()));
@@ -72,7 +71,7 @@ pub(crate) async fn key_hash(
             let Some(last) = pairs.last().filter(|_| has_more) else { break };
             query.range.start_after(&last.key);
             query.limit = SLICE_KEYS.min(2 * stays as u64);
-            yield_until(deadline).await?;
+            tokio::task::yield_now().await;
         }
     }
     let mut next_revision = compact_revision + 1;
@@ -89,7 +88,7 @@ pub(crate) async fn key_hash(
             change.events.iter().for_each(|event| add(&mut hash, event.kind, &event.pair));
         }
         next_revision = changes.next_revision;
-        yield_until(deadline).await?;
+        tokio::task::yield_now().await;
     }
     let hash = if hash == 0 { EMPTY_HASH } else { hash };
     Ok(HashKvResult { hash, revision, compact_revision })
@@ -97,12 +96,6 @@ pub(crate) async fn key_hash(
 
 fn unreadable(error: ValueError) -> Status {
     error::from_service(error.into())
-}
-
-/// Lets other tasks use the store.
-async fn yield_until(deadline: Instant) -> Result<(), Status> {
-    tokio::task::yield_now().await;
-    if Instant::now() >= deadline { Err(error::timed_out()) } else { Ok(()) }
 }
 
 fn add(hash: &mut u32, kind: EventKind, pair: &KeyValue) {

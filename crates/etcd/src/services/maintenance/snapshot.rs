@@ -9,6 +9,7 @@ use std::{sync::Arc, time::Duration};
 use bytes::{Bytes, BytesMut};
 use futures_util::stream;
 use mainstay_consensus::HistoryError;
+use mainstay_etcd_migration::{DatabaseLayoutPlanner, DatabaseMetadata, DatabaseWriter};
 use mainstay_etcd_protocol::etcdserverpb::{SnapshotRequest, SnapshotResponse};
 use mainstay_service::{HistoryReader, RequestContext, ServiceError};
 use sha2::{Digest as _, Sha256};
@@ -17,7 +18,6 @@ use tonic::Status;
 use tracing::debug;
 
 use crate::{
-    db_file::writer::{DatabaseLayoutPlanner, DatabaseMetadata, DatabaseWriter},
     error,
     grpc::shutdown::{ResponseStream, until_damaged, until_stopped},
     state::ApiState,
@@ -170,6 +170,9 @@ impl ChunkSender {
 
 fn from_history_error(error: HistoryError) -> Status {
     match error {
+        HistoryError::Value(ref value) if value.lost_key.is_some() => {
+            Status::data_loss(format!("etcdserver: {error}"))
+        }
         // The store was replaced by a snapshot from the leader; a new call will succeed.
         HistoryError::Lost(_) | HistoryError::Value(_) => {
             Status::unavailable(format!("etcdserver: {error}"))

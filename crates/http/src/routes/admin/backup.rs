@@ -23,13 +23,10 @@ pub(super) async fn get(
 ) -> JsonResult<Backup> {
     let authorized = state.service.authorize(&context, "backup_status", Access::Status).await?;
     if let Some(archiver) = state.archiver() {
-        archiver.audit().await;
+        archiver.take_inventory().await;
     }
     let mut backup = report(state.archiver(), authorized.consensus());
-    if let Some(archive) = &state.archive {
-        backup.url = Some(archive.url.clone());
-        backup.keys.clone_from(&archive.key_names);
-    }
+    state.add_archive_access(&mut backup);
     Ok(Json(backup))
 }
 
@@ -73,7 +70,7 @@ pub(super) async fn archive_base(
 /// The point that a base would have, if this site writes the archive and has no trouble with it.
 async fn foresee_base(archiver: &Archiver, consensus: &Consensus) -> Result<BackupPoint, String> {
     consensus.primary_epoch().map_err(|closed| closed.to_string())?;
-    archiver.audit().await;
+    archiver.take_inventory().await;
     let log_index = consensus.status().applied_index;
     let point = consensus.read(|store| {
         let (revision, sequence) = (Some(store.revision()), store.sequence());

@@ -1,22 +1,21 @@
 //! `GET /v1/doctor`: the findings of `mainstay doctor`, from what this node learns from all members.
 
-use std::sync::Arc;
-
-use axum::Extension;
+use axum::extract::State;
 use mainstay_api::{Diagnosis, Finding};
 use mainstay_client::doctor::Verdict;
 
 use crate::{
-    console::Console,
     extract::{Context, Json, JsonResult, NoQuery},
+    state::SharedState,
 };
 
 pub(super) async fn get(
-    Extension(console): Extension<Arc<Console>>,
+    State(state): State<SharedState>,
     Context(context): Context,
     _: NoQuery,
 ) -> JsonResult<Diagnosis> {
-    let findings = console.examined(&context).await?.examination.findings.clone();
+    let authorized = state.authorize_viewer(&context).await?;
+    let findings = state.examiner.examine(&authorized).await.examination.findings.clone();
     let worst = findings.iter().map(|finding| finding.verdict).max().unwrap_or(Verdict::Ok);
     let findings = findings.into_iter().map(|finding| Finding {
         status: finding.verdict.as_str().to_owned(),

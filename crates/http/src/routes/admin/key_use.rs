@@ -5,8 +5,8 @@
 use axum::extract::State;
 use bytes::Bytes;
 use mainstay_api::{KeyAuthor, KeyUse, KeyWatcher};
-use mainstay_kv::{KeyRange, RangeQuery};
-use mainstay_service::{Access, Authorized, Watcher};
+use mainstay_kv::KeyRange;
+use mainstay_service::{Access, Authorized, Consistency, Watcher};
 use serde::Deserialize;
 
 use crate::{
@@ -37,6 +37,9 @@ pub(super) async fn get(
     Query(query): Query<KeyUseQuery>,
 ) -> JsonResult<KeyUse> {
     let authorized = state.service.authorize(&context, "key_use", Access::Administer).await?;
+    if let Some(plus) = query.key.plus("key", KeyRange::key) {
+        plus.check(&state.service, &context, Consistency::Stale, 0).await?;
+    }
     let key = query.key.or(query.key_base64, "key")?;
     let key = key.ok_or_else(|| Problem::bad_parameter("key", "or key_base64 is required"))?;
     let limit = query.limit.0 as usize;
@@ -60,10 +63,12 @@ fn authors<'a>(
     key: &'a Bytes,
 ) -> impl Iterator<Item = KeyAuthor> + 'a {
     let author_at = move |revision| {
-        let query =
-            RangeQuery { revision, keys_only: true, ..RangeQuery::new(KeyRange::key(key.clone())) };
-        let revision =
-            authorized.store(|store| store.range(&query)).ok()?.pairs.first()?.mod_revision;
+        let revision = authorized
+            .store(|store| store.range_of_keys(KeyRange::key(key.clone()), revision))
+            .ok()?
+            .pairs
+            .first()?
+            .mod_revision;
         let author = authorized.consensus().author(revision)?;
         Some(KeyAuthor { revision, user: author.principal, at_ms: author.second * 1_000 })
     };

@@ -18,7 +18,6 @@ use serde::Deserialize;
 use crate::{
     extract::{Context, Json, JsonResult, NoBody, NoQuery, Path, Query},
     problem::Problem,
-    routes::admin::cluster,
     state::{AppState, SharedState},
 };
 
@@ -48,7 +47,10 @@ pub(super) async fn list(
 ) -> JsonResult<Members> {
     let authorized = state.service.authorize(&context, "members", Access::Status).await?;
     let status = authorized.consensus().status();
-    let members = status.members.values().map(|known| cluster::member(known, &status));
+    let members = status
+        .members
+        .values()
+        .map(|known| mainstay_monitoring::report::cluster_status::member(known, &status));
     Ok(Json(Members { members: members.collect() }))
 }
 
@@ -63,7 +65,10 @@ pub(super) async fn get(
     let status = authorized.consensus().status();
     let known = status.members.get(&member(&id, &MemberNames::of(&status))?);
     let unknown = || membership_problem(&MembershipError::UnknownMember { word: id });
-    Ok(Json(cluster::member(known.ok_or_else(unknown)?, &status)))
+    Ok(Json(mainstay_monitoring::report::cluster_status::member(
+        known.ok_or_else(unknown)?,
+        &status,
+    )))
 }
 
 /// `POST /v1/cluster/members`: adds the node at a peer address as a learner.

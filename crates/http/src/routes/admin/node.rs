@@ -1,24 +1,21 @@
-//! `GET /v1/node`: diagnostic data of this node, for `mainstay doctor`.
-//!
-//! All values are also metrics, but here they are from the same moment and in JSON. The node asks
-//! no other node.
+//! `GET /v1/node` and `/v1/node/report`: the measurements of this node, and all that it says about
+//! itself. It asks no other node.
 
 use std::time::Duration;
 
 use axum::extract::State;
-use mainstay_api::{
-    DiskReport, FormatReport, HeldUpFormat, NodeReport, PeerReport, Span, StoreReport,
-};
-use mainstay_consensus::Status;
-use mainstay_kv::Store;
-use mainstay_monitoring::{MemberNames, VERSION, milliseconds};
-use mainstay_service::{Access, Authorized};
-use mainstay_storage::Storage;
+use mainstay_api::{AllSettings, NodeReport, Report};
+use mainstay_monitoring::report::{self, measurements};
+use mainstay_service::Access;
 
 use crate::{
     extract::{Context, Json, JsonResult, NoQuery},
-    state::{AppState, SharedState},
+    state::SharedState,
 };
+
+/// How long a report waits for the disk and for an audit of the archive. A node whose disk or archive
+/// hangs must still be able to say so.
+const WAIT_MAX: Duration = Duration::from_millis(300);
 
 /// `GET /v1/node`.
 pub(super) async fn get(
@@ -26,79 +23,29 @@ pub(super) async fn get(
     Context(context): Context,
     _: NoQuery,
 ) -> JsonResult<NodeReport> {
-    let authorized = state.service.authorize(&context, "node", Access::Status).await?;
-    let free_bytes = authorized.consensus().free_bytes().await;
-    Ok(Json(report(&state, &authorized, free_bytes)))
+    let consensus = state.service.authorize(&context, "node", Access::Status).await?.consensus();
+    let free_bytes = consensus.free_bytes().await;
+    Ok(Json(measurements::of(consensus, state.metrics.certificates(), free_bytes)))
 }
 
-fn report(state: &AppState, authorized: &Authorized<'_>, free_bytes: Option<u64>) -> NodeReport {
-    let consensus = authorized.consensus();
-    let status = consensus.status();
-    let names = MemberNames::of(&status);
-    let (protocols, formats) = versions(authorized, &names);
-    let (space, keys) = authorized.store(|store| (Store::space(store), store.key_count()));
-    let counters = consensus.counters();
-    let peer = |(id, round_trip): (&u64, &Duration)| {
-        let versions = counters.peer_versions.get(id);
-        PeerReport {
-            id: *id,
-            name: names.owned(*id),
-            healthy: status.members.get(id).is_some_and(|member| member.healthy),
-            round_trip_ms: milliseconds(*round_trip),
-            failures: counters.peer_failures.get(id).copied().unwrap_or(0),
-            protocol: versions.map(|versions| versions.protocol.into()),
-            formats: versions.map(|versions| span(versions.formats)),
+/// `GET /v1/node/report`.
+pub(super) async fn report(
+    State(state): State<SharedState>,
+    Context(context): Context,
+    _: NoQuery,
+) -> JsonResult<Report<AllSettings>> {
+    let consensus = state.service.authorize(&context, "report", Access::Status).await?.consensus();
+    let audit = async {
+        if let Some(archiver) = state.archiver() {
+            archiver.take_inventory().await;
         }
     };
-    NodeReport {
-        id: status.node_id,
-        name: names.owned(status.node_id),
-        version: VERSION.to_owned(),
-        protocols: Some(protocols),
-        formats: Some(formats),
-        // Taken after everything that waits, because the client compares it with its own clock.
-        wall_clock_ms: mainstay_world::wall_clock_ms(),
-        disk: disk(&status, consensus.storage().as_ref(), free_bytes),
-        store: StoreReport {
-            bytes: space.bytes,
-            quota_bytes: space.quota_bytes,
-            keys,
-            warning: space.warning,
-            full: space.full,
-        },
-        peers: counters.peer_round_trips.iter().map(peer).collect(),
-        certificates: state.metrics.certificates(),
-    }
-}
-
-/// The supported versions of the peer protocol and the replicated format, and the format in force.
-fn versions(authorized: &Authorized<'_>, names: &MemberNames) -> (Span, FormatReport) {
-    let consensus = authorized.consensus();
-    let versions = consensus.versions();
-    let (oldest, newest) = versions.formats;
-    let held_up = consensus.held_up_format().map(|held| HeldUpFormat {
-        newest: held.format,
-        for_ms: milliseconds(held.since),
-        by: held.by.iter().map(|id| names.display_name(*id)).collect(),
-    });
-    let in_force = authorized.store(|store| store.settings().format);
-    (span(versions.protocols), FormatReport { oldest, newest, in_force, held_up })
-}
-
-fn span<N: Into<u64>>((oldest, newest): (N, N)) -> Span {
-    Span { oldest: oldest.into(), newest: newest.into() }
-}
-
-/// The state of the disk; mostly zero before the node belongs to a cluster.
-fn disk(status: &Status, storage: Option<&Storage>, free_bytes: Option<u64>) -> DiskReport {
-    let syncs = storage.map(Storage::sync_stats);
-    let oldest = storage.and_then(|storage| storage.progress().oldest_unfinished);
-    DiskReport {
-        syncs: syncs.as_ref().map_or(0, |syncs| syncs.count),
-        sync_p99_ms: syncs.and_then(|syncs| syncs.recent_p99).map(milliseconds),
-        oldest_sync_ms: milliseconds(oldest.unwrap_or(Duration::ZERO)),
-        log_bytes: storage.map_or(0, Storage::log_bytes),
-        free_bytes,
-        reserve_in_use: status.disk_nearly_full,
-    }
+    let (free_bytes, _audited) = tokio::join!(
+        mainstay_world::timeout(WAIT_MAX, consensus.free_bytes()),
+        mainstay_world::timeout(WAIT_MAX, audit),
+    );
+    let (certificates, free_bytes) = (state.metrics.certificates(), free_bytes.ok().flatten());
+    let mut report = report::of(state.observed(consensus), certificates, free_bytes);
+    state.add_archive_access(&mut report.backup);
+    Ok(Json(report))
 }

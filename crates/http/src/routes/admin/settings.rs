@@ -4,12 +4,14 @@ use std::fmt;
 
 use axum::extract::State;
 use mainstay_api::{AllSettings, As, Decimal, SettingsChange};
-use mainstay_service::{Access, QUOTA_BYTES_MIN};
+use mainstay_kv::Settings;
+use mainstay_service::{Access, QUOTA_BYTES_MIN, Unit};
 use serde::{
     Deserialize, Deserializer,
     de::value::MapAccessDeserializer,
-    de::{DeserializeSeed, IntoDeserializer as _, MapAccess, Visitor},
+    de::{DeserializeSeed, Error as _, IntoDeserializer as _, MapAccess, Visitor},
 };
+use serde_json::Value;
 
 use crate::{
     extract::{Context, Json, NoQuery, Query, StoreResult, query::ReadQuery},
@@ -36,7 +38,7 @@ pub(super) async fn put(
     Json(SettingsBody { format, change }): Json<SettingsBody>,
 ) -> StoreResult<AllSettings> {
     let authorized = state.service.authorize(&context, "configure", Access::Status).await?;
-    let mut settings = authorized.store(|store| store.settings().clone());
+    let settings = authorized.store(|store| store.settings().clone());
     // Settings that were saved before an upgrade have a lower one.
     if format
         .is_some_and(|format| format.0 > settings.format || change == SettingsChange::default())
@@ -57,12 +59,14 @@ pub(super) async fn put(
         );
         return Err(Problem::bad_request("bad_setting", detail));
     }
+    let written = state.service.configure(&context, change.values()).await?;
+    // A follower may not have applied the change yet.
+    let mut settings = Settings::clone(&state.service.settings());
     change.apply(&mut settings);
-    let written = state.service.configure(&context, settings.clone()).await?;
     Ok((ResponseRevision::of_write(&written), Json(AllSettings(settings))))
 }
 
-/// A change of some settings.
+/// A change of some settings. A size or a time may also be a string with a unit: `8GiB`, `10m`.
 #[cfg_attr(
     test,
     derive(schemars::JsonSchema),
@@ -92,7 +96,7 @@ impl<'de> Deserialize<'de> for SettingsBody {
             }
 
             fn visit_map<A: MapAccess<'de>>(self, fields: A) -> Result<SettingsBody, A::Error> {
-                let mut rest = SettingsFieldsWithoutFormat { fields, format: None };
+                let mut rest = SettingsFieldsWithoutFormat { fields, format: None, unit: None };
                 let change = SettingsChange::deserialize(MapAccessDeserializer::new(&mut rest))?;
                 Ok(SettingsBody { format: rest.format, change })
             }
@@ -101,10 +105,12 @@ impl<'de> Deserialize<'de> for SettingsBody {
     }
 }
 
-/// The fields of an object, from which `format` is set aside.
+/// The fields of an object, from which `format` is set aside, and whose units are converted.
 struct SettingsFieldsWithoutFormat<A> {
     fields: A,
     format: Option<FormatVersionField>,
+    /// The unit of the field whose value comes next.
+    unit: Option<Unit>,
 }
 
 impl<'de, A: MapAccess<'de>> MapAccess<'de> for SettingsFieldsWithoutFormat<A> {
@@ -116,6 +122,7 @@ impl<'de, A: MapAccess<'de>> MapAccess<'de> for SettingsFieldsWithoutFormat<A> {
     ) -> Result<Option<K::Value>, A::Error> {
         while let Some(name) = self.fields.next_key::<String>()? {
             if name != "format" {
+                self.unit = Unit::of_name(&name);
                 return seed.deserialize(name.into_deserializer()).map(Some);
             }
             self.format = self.fields.next_value()?;
@@ -124,6 +131,29 @@ impl<'de, A: MapAccess<'de>> MapAccess<'de> for SettingsFieldsWithoutFormat<A> {
     }
 
     fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, A::Error> {
-        self.fields.next_value_seed(seed)
+        match self.unit {
+            Some(unit) => self.fields.next_value_seed(Amount { unit, number: seed }),
+            None => self.fields.next_value_seed(seed),
+        }
+    }
+}
+
+/// Hands a string with a unit to `number` as a plain number.
+struct Amount<S> {
+    unit: Unit,
+    number: S,
+}
+
+impl<'de, S: DeserializeSeed<'de>> DeserializeSeed<'de> for Amount<S> {
+    type Value = S::Value;
+
+    fn deserialize<D: Deserializer<'de>>(self, from: D) -> Result<S::Value, D::Error> {
+        let value = match Value::deserialize(from)? {
+            Value::String(text) => Value::from(self.unit.parse(&text).ok_or_else(|| {
+                D::Error::custom(format_args!("expected {}, not {text:?}", self.unit.expected()))
+            })?),
+            other => other,
+        };
+        self.number.deserialize(value).map_err(D::Error::custom)
     }
 }

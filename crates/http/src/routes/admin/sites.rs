@@ -2,7 +2,7 @@
 
 use axum::{Extension, extract::State};
 use http::StatusCode;
-use mainstay_api::{SitePlan, SiteRequest, SiteStatus};
+use mainstay_api::{PairPlan, SitePlan, SiteRequest, SiteStatus};
 use mainstay_disaster_recovery::{RoleChange, RoleChangeError, RoleChangePlan};
 use mainstay_monitoring::site_status;
 use mainstay_service::Access;
@@ -12,7 +12,7 @@ use serde::Deserialize;
 use crate::{
     extract::{Context, Json, JsonResult, NoQuery, Query},
     problem::Problem,
-    routes::admin::backup::no_archive,
+    routes::admin::{backup::no_archive, pair},
     state::SharedState,
 };
 
@@ -82,6 +82,31 @@ pub(super) async fn order(
     let plan =
         SitePlan { dry_run, steps, kept_revision, loss_ms_max, overrides, duration_ms, epoch };
     Ok(Json(plan))
+}
+
+/// `POST /v1/dr/cancel`.
+pub(super) async fn cancel(
+    State(state): State<SharedState>,
+    Context(mut context): Context,
+    _: NoQuery,
+    Json(body): Json<SiteRequest>,
+) -> JsonResult<PairPlan> {
+    if body.force {
+        return Err(Problem::bad_request("bad_request", "only a failover can be forced"));
+    }
+    context.dry_run |= body.dry_run;
+    let entry = state.service.administer(&context, "cancel_failover", String::new()).await?;
+    let Some(sites) = &state.sites else {
+        entry.refused(&"this node has no archive");
+        return Err(no_archive());
+    };
+    let outcome = sites.cancel(context.dry_run).await;
+    match &outcome {
+        Ok(_steps) => entry.done(),
+        Err(RoleChangeError::Unfinished) => {}
+        Err(error) => entry.refused(error),
+    }
+    Ok(Json(pair::plan(outcome.map_err(problem)?, context.dry_run)))
 }
 
 fn problem(error: RoleChangeError) -> Problem {

@@ -49,6 +49,7 @@ pub(super) async fn get(
     Query(query): Query<ListQuery>,
 ) -> StoreResult<Page> {
     let ListQuery { limit, keys_only, count_only, revision, consistency, .. } = query;
+    let plus = query.prefix.plus("prefix", KeyRange::prefix);
     let prefix = query.prefix.or(query.prefix_base64, "prefix")?;
     let cursor = cursor(query.cursor, prefix.as_ref(), revision)?;
     let wanted = match &cursor {
@@ -69,6 +70,9 @@ pub(super) async fn get(
 
     let at = if wanted.revision == 0 { read.revision } else { wanted.revision };
     let count = cursor.as_ref().map_or(read.value.count, |cursor| cursor.count);
+    if let Some(plus) = plus.filter(|_plus| count == 0) {
+        plus.check(&state.service, &context, Consistency::Stale.into(), at).await?;
+    }
     let prefix = cursor.map(|cursor| cursor.prefix).or(prefix).unwrap_or_default();
     Ok((ResponseRevision::of_read(&read), Json(page(read.value, at, count, prefix))))
 }

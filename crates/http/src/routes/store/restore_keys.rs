@@ -30,7 +30,7 @@ pub(super) async fn post(
     State(state): State<SharedState>,
     Context(context): Context,
     _: NoQuery,
-    Json(request): Json<RestoreKeysRequest>,
+    Json(mut request): Json<RestoreKeysRequest>,
 ) -> JsonResult<KeysRestored> {
     let (service, context) = (&state.service, &context);
     service.authorize(context, "restore_keys", Access::Administer).await?;
@@ -42,6 +42,8 @@ pub(super) async fn post(
         let detail = "revision is at least 1, and prefixes has at least one; nothing was done";
         return Err(Problem::bad_request("bad_request", detail));
     }
+    keep_outermost(&mut request.prefixes);
+    keep_outermost(&mut request.exclude);
     let then = pairs(service, context, &request, request.revision).await?;
     let difference = Difference::between(&then, &pairs(service, context, &request, 0).await?);
     let mut outcome = Outcome::default();
@@ -68,6 +70,18 @@ pub(super) async fn post(
     }))
 }
 
+/// Sorts the prefixes and drops those that another one covers, so that no key is read twice.
+fn keep_outermost(prefixes: &mut Vec<Bytes>) {
+    prefixes.sort_unstable();
+    prefixes.dedup_by(|later, kept| later.starts_with(kept));
+}
+
+/// Whether one of the `prefixes`, which [`keep_outermost`] has left, covers `key`.
+fn covers(prefixes: &[Bytes], key: &Bytes) -> bool {
+    let not_after = &prefixes[..prefixes.partition_point(|prefix| prefix <= key)];
+    not_after.last().is_some_and(|prefix| key.starts_with(prefix))
+}
+
 /// The selected pairs at `revision`; with 0, each page is of the present.
 async fn pairs(
     service: &Service,
@@ -85,7 +99,7 @@ async fn pairs(
             more = page.more;
             for pair in page.pairs {
                 query.range.start_after(&pair.key);
-                if !request.exclude.iter().any(|prefix| pair.key.starts_with(prefix)) {
+                if !covers(&request.exclude, &pair.key) {
                     bytes += pair.key.len() + pair.value.len();
                     pairs.insert(pair.key.clone(), pair);
                 }
@@ -101,4 +115,19 @@ async fn pairs(
         }
     }
     Ok(pairs)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn repeated_and_nested_prefixes_count_once_and_cover_the_same_keys() {
+        let mut prefixes = ["b/x", "a/1", "a/", "b/x", "a/2/"].map(Bytes::from).to_vec();
+        keep_outermost(&mut prefixes);
+        assert_eq!(prefixes, ["a/", "b/x"]);
+        let covered =
+            ["a", "a/", "a/3", "b/", "b/xy", "c"].map(|key| covers(&prefixes, &key.into()));
+        assert_eq!(covered, [false, true, true, false, true, false]);
+    }
 }

@@ -9,7 +9,7 @@ use mainstay_service::{
 };
 
 use crate::{
-    extract::{Context, Json, LargeJson, Query, StoreResult, query::ReadQuery},
+    extract::{Context, Json, LargeJson, Query, StoreResult, lock::IfLock, query::ReadQuery},
     problem::Problem,
     response::ResponseRevision,
     state::SharedState,
@@ -21,6 +21,7 @@ const BODY_BYTES_MAX: usize = ENVELOPE_BYTES_MAX / 3 * 4 + 1024 * 1024;
 /// `POST /v1/txn`.
 pub(super) async fn post(
     State(state): State<SharedState>,
+    IfLock(guard): IfLock,
     Context(context): Context,
     Query(ReadQuery { consistency }): Query<ReadQuery>,
     body: LargeJson<TxnForm>,
@@ -33,7 +34,10 @@ pub(super) async fn post(
     if let Some(key) = txn.changed_twice() {
         return Err(changed_twice(key));
     }
-    let done = state.service.txn(&context, consistency.into(), txn).await?;
+    let done = match guard {
+        None => state.service.txn(&context, consistency.into(), txn).await?,
+        Some(guard) => state.service.guarded_txn(&context, consistency.into(), &guard, txn).await?,
+    };
     let at = ResponseRevision {
         repeated: done.repeated,
         ..ResponseRevision::new(done.revision, done.freshness)

@@ -1,27 +1,27 @@
 //! `GET /v1/watch`: changes as server-sent events.
 //!
 //! Each message has the events of one revision, and its id is that revision. So browsers and other
-//! clients resume by themselves after reconnecting. An event is converted to JSON once for all
-//! watches, and the messages that are ready together leave in one write.
+//! clients resume by themselves after reconnecting. `initial_state` reads the keys with which a
+//! watch may begin, and `event_writer` writes the messages.
+
+mod event_writer;
+mod initial_state;
 
 use std::time::Duration;
 
 use axum::extract::{FromRequestParts, State};
-use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 use http::{HeaderName, header::CACHE_CONTROL, request::Parts};
-use mainstay_api::{Cancelled, EventForm, Progress, StartCompacted};
-use mainstay_kv::{Event, KeyRange, RangeEnd};
-use mainstay_service::{
-    Access, EventEncoding, Freshness, Watch, WatchEventBatch, WatchMessage, WatchRequest,
-};
+use mainstay_kv::{KeyRange, RangeEnd};
+use mainstay_service::{Access, Consistency, Freshness, LeaderContact, WatchRequest};
 use mainstay_world::PollWhenWoken;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
+use self::{event_writer::EventWriter, initial_state::InitialPages};
 use crate::{
     extract::{
         Context, Query, context,
-        query::{Base64Bytes, BoundedNumber, RawBytes},
+        query::{self, Base64Bytes, BoundedNumber, RawBytes},
     },
     problem::Problem,
     response::{EventStream, ResponseRevision},
@@ -58,6 +58,9 @@ pub(super) struct WatchQuery {
     previous: bool,
     /// The interval of progress events.
     progress_ms: BoundedNumber<100, 600_000, 5_000>,
+    /// Begins with the present keys, unless the watch resumes.
+    initial: bool,
+    consistency: query::Consistency,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
@@ -87,12 +90,35 @@ pub(super) async fn get(
     Query(query): Query<WatchQuery>,
     LastEventId(last): LastEventId,
 ) -> Result<(ResponseRevision, Headers, EventStream), Problem> {
-    let wanted = watch_request(query, last)?;
-    let (from_now, previous) = (wanted.from_revision == 0, wanted.previous);
+    if query.initial && query.from_revision.is_some() {
+        return Err(Problem::bad_parameter("initial", "and \"from_revision\" exclude each other"));
+    }
+    let (has_initial, consistency) = (query.initial && last.is_none(), query.consistency.into());
+    let of_key =
+        query.key.plus("key", KeyRange::key).filter(|_| query.range_end_base64.0.is_none());
+    let plus = of_key.or_else(|| query.prefix.plus("prefix", KeyRange::prefix));
+    let mut wanted = watch_request(query, last)?;
     // Authorized here, because a password check may have to be awaited and `watch` is synchronous.
-    let authorized =
-        state.service.authorize(&context, "watch", Access::Read(&wanted.range)).await?;
-    let watch = state.service.watch(&context, wanted)?;
+    let service = &state.service;
+    let authorized = service.authorize(&context, "watch", Access::Read(&wanted.range)).await?;
+    if consistency != Consistency::Stale && service.leader_contact() == LeaderContact::Lost {
+        let detail = "this node has no contact to a leader, so a watch here would miss changes; ask \
+                      another node, or allow that with consistency=stale";
+        return Err(Problem::unavailable("no_leader", detail));
+    }
+    let (from_now, previous) = (wanted.from_revision == 0, wanted.previous);
+    // A watch that resumes may find changes of keys that are gone.
+    if let Some(plus) = plus.filter(|_plus| from_now) {
+        plus.check(service, &context, consistency, 0).await?;
+    }
+    let mut initial = None;
+    if has_initial {
+        let pages =
+            InitialPages::read(service, &context, consistency, wanted.range.clone()).await?;
+        wanted.from_revision = pages.revision() + 1;
+        initial = Some(Box::new(pages));
+    }
+    let watch = service.watch(&context, wanted)?;
     // The header has the revision after which a watch without a start revision begins.
     let revision = if from_now {
         watch.from_revision() - 1
@@ -103,7 +129,8 @@ pub(super) async fn get(
     let freshness = Freshness::Stale(authorized.consensus().staleness());
     // Clients resume elsewhere after a stream that ends without a last event.
     let damaged = PollWhenWoken::new(state.service.store_damaged());
-    let parts = stream::unfold(watch, move |watch| next_part(watch, previous));
+    let writer = EventWriter::new(service.clone(), watch, initial, previous, consistency);
+    let parts = stream::unfold(Box::new(writer), async |mut it| Some((it.next_part().await?, it)));
     let events = EventStream(parts.take_until(damaged).boxed());
     Ok((ResponseRevision::new(revision, freshness), UNBUFFERED.clone(), events))
 }
@@ -130,61 +157,4 @@ fn watch_request(query: WatchQuery, last_event: Option<u64>) -> Result<WatchRequ
         progress_interval: Some(Duration::from_millis(query.progress_ms.0.into())),
         catch_up_when_slow: false,
     })
-}
-
-/// The next part of the response: the revisions that are waiting, or another message.
-async fn next_part(mut watch: Watch, previous: bool) -> Option<(Bytes, Watch)> {
-    let part = match watch.next().await? {
-        WatchMessage::Changes(first) => {
-            let mut part = Vec::new();
-            for changes in std::iter::once(first).chain(watch.ready_changes()) {
-                append_change(&mut part, &changes, previous);
-            }
-            part
-        }
-        WatchMessage::Progress { revision } => {
-            message("progress", Some(revision), &Progress { revision })
-        }
-        WatchMessage::Compacted { compact_revision } => {
-            message("compacted", None, &StartCompacted { compact_revision })
-        }
-        WatchMessage::Cancelled { reason, resume_revision } => {
-            let reason = reason.as_str().to_owned();
-            message("cancelled", None, &Cancelled { reason, resume_revision })
-        }
-    };
-    Some((part.into(), watch))
-}
-
-/// Appends the message of a revision, whose data is a [`Change`](mainstay_api::Change).
-fn append_change(part: &mut Vec<u8>, changes: &WatchEventBatch, previous: bool) {
-    let revision = changes.revision().to_string();
-    let head = [
-        "event: change\nid: ",
-        &revision,
-        "\ndata: {\"revision\":\"",
-        &revision,
-        "\",\"events\":[",
-    ];
-    for text in head {
-        part.extend_from_slice(text.as_bytes());
-    }
-    let encode = |event: &Event| json(&EventForm::new(event, previous));
-    for (at, event) in changes.encoded_events(EventEncoding::Json, previous, encode).enumerate() {
-        if at > 0 {
-            part.push(b',');
-        }
-        part.extend_from_slice(&event);
-    }
-    part.extend_from_slice(b"]}\n\n");
-}
-
-fn message(name: &str, id: Option<u64>, data: &impl Serialize) -> Vec<u8> {
-    let id = id.map_or_else(String::new, |id| format!("id: {id}\n"));
-    [format!("event: {name}\n{id}data: ").as_bytes(), &json(data), b"\n\n"].concat()
-}
-
-/// Compact JSON, which has no line break.
-fn json(data: &impl Serialize) -> Vec<u8> {
-    serde_json::to_vec(data).expect("events have string keys")
 }

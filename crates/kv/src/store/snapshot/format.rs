@@ -11,7 +11,8 @@
 //!
 //! The first chunk holds one row, a [`SnapshotHeader`] with the expected totals. During an import,
 //! a chunk with its source follows, and the format is 2 instead of 1. A site that has changed, and
-//! users and roles if there ever were any, follow and make the format 3. Then come leases by id,
+//! users and roles if there ever were any, follow and make the format 3; the rules of a pair and
+//! the recorded losses, between these two, make it 4. Then come leases by id,
 //! sessions by id, their owners, their outcomes, idempotency keys by sequence, and versions by
 //! position. The last chunk is empty and marks the snapshot as complete. Storage of the chunks, and
 //! the file header, are the caller's concern.
@@ -24,7 +25,7 @@ use serde::{Deserialize, Serialize};
 use crate::{key::Key, settings::Settings, version_log::version::VersionPosition};
 
 /// The newest snapshot format that this version writes and reads.
-pub const SNAPSHOT_FORMAT: u16 = 3;
+pub const SNAPSHOT_FORMAT: u16 = 4;
 
 /// Length of a chunk's header.
 pub(crate) const CHUNK_HEADER_LEN: usize = 9;
@@ -55,6 +56,10 @@ pub(crate) enum SnapshotChunkKind {
     Site = 10,
     /// In the place of `Versions`, in a node's own snapshot only.
     StoredVersions = 11,
+    /// Follows the site.
+    Pair = 12,
+    /// Follows the rules of the pair.
+    Losses = 13,
 }
 
 /// The first chunk: the scalar state, and the hash that the whole state must have.

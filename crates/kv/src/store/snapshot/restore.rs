@@ -184,6 +184,14 @@ impl StoreRestorer {
                     self.store.site = Arc::new(rows.decode(row)?);
                     Ok(())
                 }
+                SnapshotChunkKind::Pair => {
+                    self.store.set_pair(Some(rows.decode(row)?));
+                    Ok(())
+                }
+                SnapshotChunkKind::Losses => {
+                    self.store.set_losses(rows.decode(row)?);
+                    Ok(())
+                }
                 SnapshotChunkKind::Auth => self.store.auth.restore(rows.decode(row)?),
                 SnapshotChunkKind::Leases => self.lease(rows.decode(row)?),
                 SnapshotChunkKind::Sessions => self.session(rows.decode(row)?),
@@ -243,10 +251,12 @@ impl StoreRestorer {
 
     fn next_kind(&self, kind: u8) -> Result<SnapshotChunkKind, RestoreError> {
         // In the order in which they must appear.
-        const KINDS: [SnapshotChunkKind; 11] = [
+        const KINDS: [SnapshotChunkKind; 13] = [
             SnapshotChunkKind::Header,
             SnapshotChunkKind::Import,
             SnapshotChunkKind::Site,
+            SnapshotChunkKind::Pair,
+            SnapshotChunkKind::Losses,
             SnapshotChunkKind::Auth,
             SnapshotChunkKind::Leases,
             SnapshotChunkKind::Sessions,

@@ -82,6 +82,12 @@ impl AuthToken {
         Ok(Self { ttl, key: Some(Arc::new(JwtSigningKey(key))), warnings })
     }
 
+    /// The kind of tokens and their key, without anything secret.
+    pub(crate) fn fingerprint(&self) -> String {
+        let jwt = |key: &Arc<JwtSigningKey>| format!("jwt with the key {}", key.0.fingerprint());
+        self.key.as_ref().map_or("simple".to_owned(), jwt)
+    }
+
     /// The policy for a node that starts; logs what was ignored.
     pub(crate) fn policy(&self) -> TokenPolicy {
         for warning in &self.warnings {

@@ -14,6 +14,16 @@ option_group! {
         /// Each with a port or without; `*` for all. See docs/guides/security.md#web-pages.
         #[arg(long, value_name = "HOST,...", value_delimiter = ',')]
         pub allowed_hosts: Option<Vec<String>>,
+        /// The only hosts that requests in plain text may name, except gRPC [default: every host]
+        ///
+        /// Without ports. See docs/guides/security.md#web-pages.
+        #[arg(long, value_name = "HOST,...", value_delimiter = ',')]
+        pub host_whitelist: Option<Vec<String>>,
+        /// The origins whose pages may use the JSON gateway, probes and metrics (CORS)
+        ///
+        /// Each as `https://ui.example:8443`. See docs/guides/security.md#web-pages.
+        #[arg(long, value_name = "ORIGIN,...", value_delimiter = ',')]
+        pub cors_origins: Option<Vec<String>>,
         /// Who may read `/metrics` once authentication is enabled: `all` or `users` [default: all]
         #[arg(long, value_name = "WHO")]
         pub metrics_access: Option<MetricsAccess>,

@@ -10,14 +10,16 @@ use std::{
     task::{Context, Poll, ready},
 };
 
-use mainstay_kv::{PartlyReadRevision, QueryError, RevisionChanges};
+use mainstay_kv::{PartlyReadRevision, QueryError, StoredChanges, StoredRevision};
 use mainstay_world::{BoxFuture, Instant};
 
 use crate::watch::{
     CancelReason, WatchEnd,
+    cold_changes::{cold_bytes, is_too_large},
     hub::WatchHub,
+    memory::{LARGE_BYTES, LargeRevision, Reservation},
     queue::is_message_full,
-    revision::WatchEventBatch,
+    revision::{SharedRevisionChanges, WatchEventBatch},
     selector::Selector,
     set::{Step, WatchSet, WatchSetMessage},
     slices::Pace,
@@ -25,6 +27,9 @@ use crate::watch::{
 
 /// Bytes of past changes that are read at a time.
 const SLICE_BYTES: usize = 256 * 1024;
+
+/// A revision counts as large once this many of its events are read.
+const LARGE_EVENTS: usize = 4_096;
 
 /// A read counts as this many steps, and as one more for every [`MICROSECONDS_PER_STEP`] it took.
 const READ_STEPS: usize = 4;
@@ -166,7 +171,7 @@ async fn read_past(
     from_revision: u64,
 ) -> Result<PastChanges, WatchEnd> {
     let cancelled = |reason| WatchEnd::Cancelled { reason, resume_revision: from_revision };
-    let mut unfinished = PartlyReadRevision::default();
+    let (mut unfinished, mut reservation) = (PartlyReadRevision::default(), None);
     loop {
         if let Some(reason) = hub.closed() {
             return Err(cancelled(reason));
@@ -181,24 +186,78 @@ async fn read_past(
             QueryError::Future { .. } => cancelled(CancelReason::StoreReplaced),
         })?;
         if changes.next_revision > from_revision || hub.store_revision() < from_revision {
-            let changes = hub.load_past(changes, selector.previous).await;
-            let changes = changes.map_err(|_reported| cancelled(CancelReason::ValueUnreadable))?;
-            let revisions = changes.revisions.into_iter();
-            let revisions = revisions.filter_map(|it| wanted(&hub, &selector, it)).collect();
-            return Ok(PastChanges { revisions, next_revision: changes.next_revision });
+            return load(&hub, &selector, changes, reservation).await.map_err(cancelled);
         }
-        // A revision of very many keys is read in parts.
+        // A revision of very many keys is read in parts. Its size is known only afterwards.
+        if reservation.is_none() && unfinished.events() >= LARGE_EVENTS {
+            let bytes = (hub.held_bytes_max() / 2, hub.held_bytes_max());
+            match hub.large_revisions.share_or_reserve(&selector, from_revision, bytes).await {
+                Some(LargeRevision::Shared(it)) => return Ok(only(&selector, &it)),
+                Some(LargeRevision::Reserved(it)) => reservation = Some(it),
+                None => return Err(cancelled(CancelReason::NoMemory)),
+            }
+        }
         let _also_without_task = hub.slices().turn().await;
     }
 }
 
-/// The events of a past revision that pass the filters, if there are any.
-fn wanted(
+/// Loads the values of a slice. A large revision is a slice of its own, whose memory is reserved
+/// first, unless `reservation` is there already.
+async fn load(
     hub: &WatchHub,
     selector: &Selector,
-    revision: RevisionChanges,
-) -> Option<WatchEventBatch> {
-    let events = &revision.events;
+    mut stored: StoredChanges,
+    mut reservation: Option<Reservation>,
+) -> Result<PastChanges, CancelReason> {
+    let (wanted, bytes_max) = (|_key: &_| selector.previous, hub.held_bytes_max());
+    let bytes = |revision: &StoredRevision| {
+        let in_memory = usize::try_from(revision.bytes_in_memory()).unwrap_or(usize::MAX / 4);
+        in_memory + cold_bytes(revision, wanted)
+    };
+    let large = stored.revisions.iter().position(|revision| bytes(revision) > LARGE_BYTES);
+    let kept = large.map_or(stored.revisions.len(), |at| at.max(1));
+    if let Some(next) = stored.revisions.drain(kept..).next() {
+        stored.next_revision = next.revision();
+    }
+    if stored.revisions.iter().any(|revision| is_too_large(revision, wanted, bytes_max)) {
+        return Err(CancelReason::TooLarge);
+    }
+    if let Some(first) = stored.revisions.first().filter(|_first| large == Some(0)) {
+        // Its encodings take more than the values themselves.
+        let needed = bytes(first) / 2 * 5;
+        if let Some(reservation) = &mut reservation {
+            reservation.correct(needed);
+        } else {
+            let found = hub.large_revisions.share_or_reserve(
+                selector,
+                first.revision(),
+                (needed, bytes_max),
+            );
+            match found.await.ok_or(CancelReason::NoMemory)? {
+                LargeRevision::Shared(it) => return Ok(only(selector, &it)),
+                LargeRevision::Reserved(it) => reservation = Some(it),
+            }
+        }
+    }
+    let changes = hub.load_past(stored, selector.previous).await;
+    let changes = changes.map_err(|_reported| CancelReason::ValueUnreadable)?;
+    let held: Vec<_> = changes.revisions.into_iter().map(|revision| hub.hold(revision)).collect();
+    if let (Some(first), Some(reservation), Some(0)) = (held.first(), reservation, large) {
+        hub.large_revisions.offer(selector, first, reservation);
+    }
+    let revisions = held.iter().filter_map(|revision| filtered(selector, revision)).collect();
+    Ok(PastChanges { revisions, next_revision: changes.next_revision })
+}
+
+/// A slice of one revision.
+fn only(selector: &Selector, revision: &Arc<SharedRevisionChanges>) -> PastChanges {
+    let revisions = filtered(selector, revision).into_iter().collect();
+    PastChanges { revisions, next_revision: revision.changes().revision + 1 }
+}
+
+/// The events of a past revision that pass the filters, if there are any.
+fn filtered(selector: &Selector, revision: &Arc<SharedRevisionChanges>) -> Option<WatchEventBatch> {
+    let events = &revision.changes().events;
     let wanted: Vec<usize> = (0..events.len()).filter(|at| selector.passes(&events[*at])).collect();
-    (!wanted.is_empty()).then(|| WatchEventBatch::new(&hub.hold(revision), wanted.into_iter()))
+    (!wanted.is_empty()).then(|| WatchEventBatch::new(revision, wanted.into_iter()))
 }

@@ -6,12 +6,11 @@
 use std::{collections::BTreeMap, io, sync::Arc};
 
 use bytes::Bytes;
-use mainstay_world::{Disk, FileId, random_u64};
+use mainstay_world::{CrashPoint, Disk, FileId, random_u64};
 
 use crate::{
     disk::record_file::TEMPORARY,
     entry::{LogEntry, LogPosition},
-    sabotage,
     wal::{
         frame::{FrameBuilder, FramePosition},
         known_terms::TermSpan,
@@ -64,7 +63,7 @@ pub(crate) async fn replace_log(
             let is_held = |at: &LogPosition| log.spans.iter().any(|span| span.contains(*at));
             frames.write(&end_mark(last, committed.filter(is_held))).await?;
         }
-        target.buggify.pause("storage.before-repair-sync").await;
+        target.buggify.pause(CrashPoint::BeforeRepairSync).await;
         disk.sync_data(file).await?;
         disk.rename(&temporary, &name).await
     };
@@ -74,8 +73,8 @@ pub(crate) async fn replace_log(
         drop(disk.remove(&temporary));
     }
     written?;
-    target.buggify.pause("storage.after-repair-rename").await;
-    sabotage::sync_directory(target.buggify, disk).await
+    target.buggify.pause(CrashPoint::AfterRepairRename).await;
+    crate::disk::sync_directory(target.buggify, disk).await
 }
 
 struct FrameWriter<'a> {

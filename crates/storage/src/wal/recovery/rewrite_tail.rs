@@ -10,15 +10,15 @@
 use std::sync::Arc;
 
 use bytes::{BufMut as _, BytesMut};
-use mainstay_world::{Buggify, Disk, random_u64};
+use mainstay_world::{Buggify, CrashPoint, Disk, random_u64};
 
 use crate::{
     disk::{SECTOR_LEN, record_file::TEMPORARY},
     entry::LogPosition,
+    error::action::FileAction,
     error::{corruption::CorruptionKind, open::OpenError},
     identity::Identity,
     options::StorageOptions,
-    sabotage,
     wal::{
         frame::{FRAME_HEADER_LEN, FrameBuilder, FramePosition, SealedFrame},
         record::{LogEnd, WalRecord, end_mark},
@@ -126,15 +126,15 @@ impl SegmentImage {
         // Leave room for some batches, so that there is time to prepare the next segment.
         let used = self.bytes.len() as u64;
         let len = (used + options.first_segment_bytes).next_multiple_of(SECTOR_LEN as u64);
-        let file = disk.create(&temporary).await.map_err(failed("create"))?;
-        disk.allocate(file, len).await.map_err(failed("fill"))?;
-        disk.write_at(file, 0, self.bytes.freeze()).await.map_err(failed("write"))?;
-        target.buggify.pause("storage.before-seal-sync").await;
-        disk.sync_data(file).await.map_err(failed("sync"))?;
-        disk.rename(&temporary, &name).await.map_err(failed("rename"))?;
-        target.buggify.pause("storage.after-seal-rename").await;
-        let entered = sabotage::sync_directory(target.buggify, disk).await;
-        entered.map_err(failed("enter in its directory"))?;
+        let file = disk.create(&temporary).await.map_err(failed(FileAction::Create))?;
+        disk.allocate(file, len).await.map_err(failed(FileAction::Fill))?;
+        disk.write_at(file, 0, self.bytes.freeze()).await.map_err(failed(FileAction::Write))?;
+        target.buggify.pause(CrashPoint::BeforeSealSync).await;
+        disk.sync_data(file).await.map_err(failed(FileAction::Sync))?;
+        disk.rename(&temporary, &name).await.map_err(failed(FileAction::Rename))?;
+        target.buggify.pause(CrashPoint::AfterSealRename).await;
+        let entered = crate::disk::sync_directory(target.buggify, disk).await;
+        entered.map_err(failed(FileAction::Enter))?;
         let active =
             ActiveSegment { id: self.id, name, file, len, seed: self.seed, offset: self.end.end };
         Ok((active, self.end))

@@ -7,6 +7,7 @@ use mainstay_world::{Disk, FileId};
 
 use crate::{
     disk::SECTOR_LEN,
+    error::action::FileAction,
     error::{
         corruption::{Corruption, CorruptionKind, FrameError, SegmentHeaderError},
         open::OpenError,
@@ -144,7 +145,9 @@ impl SegmentError {
             SegmentErrorCause::Corruption(damage) => {
                 OpenError::Damaged { file, offset: self.offset, source: Corruption(damage) }
             }
-            SegmentErrorCause::Io(source) => OpenError::File { action: "read", file, source },
+            SegmentErrorCause::Io(source) => {
+                OpenError::File { action: FileAction::Read, file, source }
+            }
         }
     }
 }
@@ -164,9 +167,9 @@ impl SegmentFile {
             let name = name.clone();
             move |source| OpenError::File { action, file: name, source }
         };
-        let file = disk.open(&name).await.map_err(failed("open"))?;
-        let len = disk.length(file).await.map_err(failed("measure"))?;
-        let sector = disk.read_at(file, 0, SECTOR_LEN).await.map_err(failed("read"))?;
+        let file = disk.open(&name).await.map_err(failed(FileAction::Open))?;
+        let len = disk.length(file).await.map_err(failed(FileAction::Measure))?;
+        let sector = disk.read_at(file, 0, SECTOR_LEN).await.map_err(failed(FileAction::Read))?;
         let seed = read_segment_header(&sector, identity, id).map_err(|fault| match fault {
             SegmentHeaderError::Foreign(source) => OpenError::foreign(&name, source),
             SegmentHeaderError::Damaged | SegmentHeaderError::OtherSegment(_) => {

@@ -18,6 +18,7 @@ use mainstay_world::{Disk, FileId};
 use crate::{
     disk::lenient_read::read_leniently,
     entry::{LogEntry, LogPosition},
+    error::action::FileAction,
     error::{corruption::SegmentHeaderError, damaged_range::DamagedRange, open::OpenError},
     identity::Identity,
     wal::{
@@ -76,7 +77,10 @@ pub(crate) async fn survey_log(
     };
     for &id in ids {
         let name = segment_name(id);
-        let file = disk.open(&name).await.map_err(|error| OpenError::file("open", &name, error))?;
+        let file = disk
+            .open(&name)
+            .await
+            .map_err(|error| OpenError::file(FileAction::Open, &name, error))?;
         let read = surveyor.read_segment(disk, file, identity, id).await;
         drop(disk.close(file));
         read?;
@@ -113,7 +117,7 @@ impl Surveyor {
         id: u64,
     ) -> Result<(), OpenError> {
         let name = segment_name(id);
-        let failed = |error| OpenError::file("read", &name, error);
+        let failed = |error| OpenError::file(FileAction::Read, &name, error);
         let len = disk.length(file).await.map_err(failed)?;
         let mut unreadable = BTreeSet::new();
         let sector = read_leniently(disk, file, 0..len.min(FRAMES_AT), &mut unreadable).await;
@@ -147,8 +151,8 @@ impl Surveyor {
             self.survey.entries.interrupt();
             offset = next;
         };
-        let is_opaque =
-            reader.has_unreadable(offset..offset + NEAR_BYTES) || is_used && seed.is_none();
+        let is_opaque = reader.has_unreadable(offset..offset + NEAR_BYTES)
+            || is_used && (seed.is_none() || super::is_cut_short(len));
         let (bytes, after) = (offset..len.max(offset), self.survey.last);
         self.tails.insert(id, SegmentTail { bytes, after, is_used, is_opaque });
         Ok(())
@@ -214,7 +218,8 @@ impl Surveyor {
             } else if !(is_used || is_frame_lost && id == newest) {
                 continue;
             }
-            if !bytes.is_empty() {
+            // A file that was cut between two frames has no bytes left to name.
+            if !bytes.is_empty() || is_frame_lost && id == newest {
                 let file = segment_name(id);
                 survey.damage.push(DamagedRange { file, bytes: Some(bytes), after });
             }

@@ -4,13 +4,12 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use mainstay_world::Instant;
+use mainstay_world::{CrashPoint, Instant, NodeEvent, planted};
 
 use crate::{
     disk::retrying_disk::TransientRetry,
     entry::LogPosition,
     error::failure::{FreeSpaceState, StorageFailure},
-    sabotage,
     wal::{
         frame::{FRAME_HEADER_LEN, FrameBuilder, FramePosition, SealedFrame},
         record::{LogEnd, SegmentStartState, WalRecord},
@@ -155,12 +154,16 @@ impl WalWriter {
     ) -> Result<Duration, StorageFailure> {
         let shared = Arc::clone(&self.shared);
         let (file, name) = (self.active.file, self.active.name.as_str());
-        shared.buggify.pause("storage.before-write").await;
+        shared.buggify.pause(CrashPoint::BeforeWrite).await;
         let started = Instant::now();
         shared.state().io_started = Some(started);
         let written = shared.log_disk.write_at(file, self.active.offset, frame);
-        sabotage::acknowledge(&shared.buggify, callbacks);
-        shared.buggify.pause("storage.before-sync").await;
+        planted!(
+            shared.buggify,
+            AckBeforeSync,
+            callbacks.drain(..).for_each(|callback| callback(Ok(())))
+        );
+        shared.buggify.pause(CrashPoint::BeforeSync).await;
         // Await the sync first: when it is done the write is done, too, so the second await returns
         // at once.
         let synced = shared.log_disk.sync_data(file).await;
@@ -169,7 +172,7 @@ impl WalWriter {
         synced.map_err(|error| StorageFailure::sync(name, error))?;
         self.has_unsynced = false;
         let took = started.elapsed();
-        shared.buggify.pause("storage.after-sync").await;
+        shared.buggify.pause(CrashPoint::AfterSync).await;
         Ok(took)
     }
 
@@ -207,9 +210,8 @@ impl WalWriter {
             state.segments.push_back(SegmentInfo { id, seed });
         }
         state.set_synced(self.written.last());
-        // For the simulation: the last index that is really on disk.
         let last = self.written.last().map_or(0, |last| last.index);
-        self.shared.buggify.note("storage.durable", || [last]);
+        self.shared.buggify.note(|| NodeEvent::Durable { through: last });
         state.active_bytes = self.active.offset;
         // The loss of an end mark is no damage, so nothing records that it was synced.
         if !self.is_marked {

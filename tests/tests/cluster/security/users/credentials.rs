@@ -11,8 +11,20 @@ use crate::{
 };
 
 /// The commands that need no running cluster.
-const WITHOUT_CLUSTER: [&str; 9] =
-    ["dev", "serve", "etcd", "recover", "restore", "tls", "config", "completion", "help"];
+const WITHOUT_CLUSTER: [&str; 12] = [
+    "dev",
+    "serve",
+    "etcd",
+    "recover",
+    "lost-writes",
+    "restore",
+    "check-etcd",
+    "revert-etcd",
+    "tls",
+    "config",
+    "completion",
+    "help",
+];
 
 /// Command lines with the exit code that they have for `root`. `FILE` is a new file.
 const COMMANDS: &[(&str, i32)] = &[
@@ -147,4 +159,27 @@ async fn with_if_missing_an_existing_user_or_role_is_no_error_and_stays_as_it_is
             ["--endpoints", &endpoints].into_iter().chain(line.split(' ')).collect();
         commands.run(&words).await.expect_exit(exit);
     }
+}
+
+#[tokio::test]
+async fn empty_input_sets_no_password() {
+    let cluster = Cluster::one(PROGRAM).await;
+    let client = cluster[0].client();
+    enable_for_root_and_ann(client).await;
+    let (input, output) = (cluster.directory().join("input"), cluster.directory().join("output"));
+    let exit_with = async |text: &str, command: &str| {
+        fs::write(&input, text).expect("writes");
+        let line = format!("--endpoints {} --user root:top user {command}", client.url());
+        let (words, input) = (line.split(' '), fs::File::open(&input).expect("opens"));
+        Process::start_with_input(Path::new(PROGRAM), words, input, &output, &output)
+            .exit_code()
+            .await
+    };
+    for text in ["", "\n", " \r\n", "\u{feff}"] {
+        for command in ["passwd root", "add bob"] {
+            assert_eq!(exit_with(text, command).await, 2, "{command} with {text:?}");
+        }
+    }
+    assert_eq!(exit_with("two words\r\n", "add bob").await, 0);
+    log_in(client, "bob", "two words").await;
 }

@@ -18,10 +18,20 @@ use mainstay_client::{
     command::{Compare, Delete, KeyRange, Operand, Operation, Put, Relation},
 };
 
+use crate::flags::lease_id::LeaseId;
+
 const CONDITION: &str = "a condition is TARGET(KEY) RELATION VALUE, as in 'version(lock) = 0'";
+const OPERATION: &str = "an operation is put KEY VALUE [LEASE], get KEY, get-prefix PREFIX, del KEY or del-prefix PREFIX";
 const TARGETS: &str = "the target is version, create_revision, mod_revision, lease or value";
 
-pub(super) fn parse_condition(text: &str) -> Result<Compare, String> {
+/// A condition or an operation, with the lease that it names.
+#[derive(Debug, Clone)]
+pub(super) struct Parsed<T> {
+    pub(super) part: T,
+    pub(super) lease: Option<LeaseId>,
+}
+
+pub(super) fn parse_condition(text: &str) -> Result<Parsed<Compare>, String> {
     let wrong = || CONDITION.to_owned();
     let (target, rest) = text.split_once('(').ok_or_else(wrong)?;
     let (key, rest) = take_word(rest, |character| character == ')')?.ok_or_else(wrong)?;
@@ -48,18 +58,24 @@ pub(super) fn parse_condition(text: &str) -> Result<Compare, String> {
     }
     let number =
         || operand.parse::<i64>().map_err(|_not_a_number| format!("'{operand}' is not a number"));
+    let mut lease = None;
     let operand = match target.trim().to_ascii_lowercase().as_str() {
         "version" | "ver" => Operand::Version(number()?),
         "create_revision" | "create" => Operand::CreateRevision(number()?),
         "mod_revision" | "mod" => Operand::ModRevision(number()?),
-        "lease" => Operand::Lease(number()?),
+        "lease" if operand.starts_with('-') => Operand::Lease(number()?),
+        "lease" => {
+            let id = lease.insert(parse_lease(&operand)?).id;
+            Operand::Lease(i64::try_from(id).map_err(|_too_large| format!("{id} is no lease"))?)
+        }
         "value" | "val" => Operand::Value(Bytes::from(operand)),
         _ => return Err(TARGETS.to_owned()),
     };
-    Ok(Compare { range: KeyRange::key(Bytes::from(key)), relation, operand })
+    let part = Compare { range: KeyRange::key(Bytes::from(key)), relation, operand };
+    Ok(Parsed { part, lease })
 }
 
-pub(super) fn parse_operation(text: &str) -> Result<Operation, String> {
+pub(super) fn parse_operation(text: &str) -> Result<Parsed<Operation>, String> {
     let mut words = Vec::new();
     let mut rest = text;
     while let Some((word, after)) = take_word(rest, char::is_whitespace)? {
@@ -78,20 +94,21 @@ pub(super) fn parse_operation(text: &str) -> Result<Operation, String> {
             want_previous: false,
         })
     };
-    match words[..] {
-        ["put", key, value] => Ok(put(key, value, 0)),
-        ["put", key, value, lease] => {
-            let lease = lease.parse().map_err(|_not_a_number| format!("'{lease}' is no lease"))?;
-            Ok(put(key, value, lease))
-        }
-        ["get", word] => Ok(Operation::Range(RangeQuery::new(key(word)))),
-        ["get-prefix", word] => Ok(Operation::Range(RangeQuery::new(prefix(word)))),
-        ["del", word] => Ok(delete(key(word))),
-        ["del-prefix", word] if !word.is_empty() => Ok(delete(prefix(word))),
-        _ => Err("an operation is put KEY VALUE [LEASE], get KEY, get-prefix PREFIX, del KEY or \
-            del-prefix PREFIX"
-            .to_owned()),
-    }
+    let mut lease = None;
+    let part = match words[..] {
+        ["put", key, value] => put(key, value, 0),
+        ["put", key, value, id] => put(key, value, lease.insert(parse_lease(id)?).id),
+        ["get", word] => Operation::Range(RangeQuery::new(key(word))),
+        ["get-prefix", word] => Operation::Range(RangeQuery::new(prefix(word))),
+        ["del", word] => delete(key(word)),
+        ["del-prefix", word] if !word.is_empty() => delete(prefix(word)),
+        _ => return Err(OPERATION.to_owned()),
+    };
+    Ok(Parsed { part, lease })
+}
+
+fn parse_lease(word: &str) -> Result<LeaseId, String> {
+    word.parse().map_err(|error| format!("'{word}' is no lease; {error}"))
 }
 
 /// Takes the first word of `text`, which ends before a character for which `ends` is true. Returns
@@ -153,7 +170,8 @@ mod tests {
             ),
             ("value(a) = \"\"", key("a"), Relation::Equal, Operand::Value(Bytes::new())),
         ] {
-            assert_eq!(parse_condition(text), Ok(Compare { range, relation, operand }), "{text}");
+            let condition = parse_condition(text).map(|it| it.part);
+            assert_eq!(condition, Ok(Compare { range, relation, operand }), "{text}");
         }
     }
 
@@ -198,7 +216,7 @@ mod tests {
             ("del a", delete(key("a"))),
             ("del-prefix a/", delete(KeyRange::prefix(Bytes::from_static(b"a/")))),
         ] {
-            assert_eq!(parse_operation(text), Ok(operation), "{text}");
+            assert_eq!(parse_operation(text).map(|it| it.part), Ok(operation), "{text}");
         }
     }
 
@@ -216,11 +234,11 @@ mod tests {
                 format!("\"{}\"", word.replace('\\', "\\\\").replace('"', "\\\""))
             };
             let text = format!("value({}) == {}", quoted(&key), quoted(&value));
-            let condition = parse_condition(&text).expect("a condition");
+            let condition = parse_condition(&text).expect("a condition").part;
             prop_assert_eq!(condition.range, KeyRange::key(Bytes::from(key.clone())));
             prop_assert_eq!(condition.operand, Operand::Value(Bytes::from(value.clone())));
             let text = format!("put {} {} 7", quoted(&key), quoted(&value));
-            let Ok(Operation::Put(put)) = parse_operation(&text) else { panic!("a put") };
+            let Ok(Operation::Put(put)) = parse_operation(&text).map(|it| it.part) else { panic!("a put") };
             prop_assert_eq!((put.key, put.value), (Bytes::from(key), Some(Bytes::from(value))));
         }
 

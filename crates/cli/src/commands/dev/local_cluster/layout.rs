@@ -13,6 +13,7 @@ use std::{
 };
 
 use anyhow::{Context, bail};
+use mainstay_scenario::NodeOptions;
 use mainstay_tls::authority::IssuedCertificate;
 use serde::{Deserialize, Serialize};
 
@@ -37,10 +38,12 @@ pub(super) struct DevClusterLayout {
     pub(super) nodes: Vec<NodeConfig>,
     /// Where the nodes archive, if they do.
     pub(super) archive: Option<String>,
+    /// The options of the nodes, if a scenario gives them.
+    pub(super) options: Option<NodeOptions>,
     /// What the nodes need for TLS; `None` if they speak plain text.
     pub(super) certificates: Option<Certificates>,
     /// Whether the directory contained no cluster.
-    is_new: bool,
+    pub(super) is_new: bool,
 }
 
 /// The certificates of a cluster with TLS.
@@ -65,6 +68,9 @@ pub(super) struct NodeConfig {
     pub(super) site: String,
     #[serde(default)]
     pub(super) is_witness: bool,
+    /// The node's zone in a scenario; may be empty.
+    #[serde(default)]
+    pub(super) zone: String,
 }
 
 impl NodeConfig {
@@ -148,6 +154,7 @@ impl DevClusterLayout {
             directory: directory.to_owned(),
             nodes,
             archive: None,
+            options: None,
             certificates: None,
             is_new,
         })
@@ -307,6 +314,7 @@ fn plan(nodes: u16, base_port: u16) -> anyhow::Result<Vec<NodeConfig>> {
         peer_addr: format!("127.0.0.1:{peer}"),
         site: String::new(),
         is_witness: false,
+        zone: String::new(),
     };
     Ok(ports.into_iter().enumerate().map(node).collect())
 }
@@ -368,7 +376,7 @@ fn port(address: &str) -> &str {
 }
 
 /// Replaces a file so that readers see the old content or the new, never a part.
-fn write_whole(file: &Path, content: &impl Serialize) -> anyhow::Result<()> {
+pub(super) fn write_whole(file: &Path, content: &impl Serialize) -> anyhow::Result<()> {
     let beside = file.with_extension("json.new");
     let mut text = serde_json::to_string_pretty(content).context("write JSON")?;
     text.push('\n');
@@ -453,6 +461,7 @@ mod tests {
         let plan = NodeConfig {
             site: String::new(),
             is_witness: false,
+            zone: String::new(),
             name: "n1".to_owned(),
             client_addr: "127.0.0.1:0".to_owned(),
             peer_addr: address.clone(),
@@ -461,6 +470,7 @@ mod tests {
             directory: PathBuf::new(),
             nodes: vec![plan],
             archive: None,
+            options: None,
             certificates: None,
             is_new: true,
         };

@@ -17,6 +17,7 @@ use tokio::process::{Child, Command};
 
 use crate::{
     commands::dev::local_cluster::{
+        faults,
         layout::{DevClusterLayout, NodeConfig},
         sites,
     },
@@ -168,6 +169,21 @@ fn spawn(plan: &NodeConfig, layout: &DevClusterLayout) -> anyhow::Result<Child> 
     let mut command = Command::new(program);
     command
         .args(arguments(plan, layout))
+        .arg("--injected-faults")
+        .arg(faults::file(&layout.directory));
+    if let Some(options) = &layout.options {
+        let file = layout.directory.join(format!("{}.toml", plan.name));
+        let text = format!("zone = {:?}\n{}", plan.zone, options.file(plan.is_witness));
+        fs::write(&file, text).with_context(|| format!("write {}", file.display()))?;
+        command.arg("--config").arg(file);
+        // Only the scenario counts, so that no variable leads to a real archive or webhook.
+        for (name, _value) in std::env::vars_os() {
+            if name.as_encoded_bytes().starts_with(b"MAINSTAY_") {
+                command.env_remove(name);
+            }
+        }
+    }
+    command
         .stdin(Stdio::null())
         .stdout(output)
         .stderr(errors)

@@ -38,7 +38,8 @@ pub(super) fn arguments(plan: &NodeConfig, layout: &DevClusterLayout) -> Vec<Str
             "--witness".to_owned(),
             witness.map(|plan| layout.url(plan)).collect::<Vec<_>>().join(","),
         ]);
-        if std::env::var_os("MAINSTAY_FAILOVER").is_none_or(|mode| mode.is_empty()) {
+        let is_unset = std::env::var_os("MAINSTAY_FAILOVER").is_none_or(|mode| mode.is_empty());
+        if is_unset && layout.options.is_none() {
             words.push("--failover=on".to_owned());
         }
     }

@@ -5,9 +5,8 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use clap::Args;
 use futures_util::TryFutureExt as _;
-use mainstay_client::Client;
-use mainstay_client::diagnosis::text::count;
-use mainstay_etcd::import::{FollowLag, Follower, Importer, SwitchOutcome};
+use mainstay_client::{Client, diagnosis::text::count};
+use mainstay_etcd_migration::import::{FollowLag, Follower, Importer, SwitchOutcome};
 use serde_json::{Value, json};
 
 use super::{classified, enable_authentication, interruption::InterruptListener, report};

@@ -4,7 +4,7 @@
 use std::fmt::Write as _;
 
 use mainstay_client::diagnosis::text::count;
-use mainstay_etcd::{
+use mainstay_etcd_migration::{
     SnapshotUsersAndRoles,
     import::{EtcdStatus, ImportEnd, ImportSourceData, KeyspaceTotals},
 };

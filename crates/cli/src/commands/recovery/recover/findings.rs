@@ -107,8 +107,8 @@ fn plan(findings: &RecoveryReport, into: &Path) -> String {
     let best = &findings.directories[findings.best];
     format!(
         "The new cluster: {} as of revision {}, in epoch {}, with a new id and one node, in\n  {}\n\
-         It begins at revision {}; everything below reads as compacted, leases get their whole\n\
-         time to live, and sessions and idempotency keys stay. {} stays as it is.\n",
+         It begins at revision {} or above; everything below reads as compacted, leases get\n\
+         their whole time to live, and sessions and idempotency keys stay. {} stays as it is.\n",
         count(findings.keys, "key", "keys"),
         findings.revision,
         findings.epoch + 1,
@@ -127,6 +127,8 @@ pub(crate) fn done(new: &NewCluster, into: &Path) -> String {
          Then let others join it, each with an empty directory:\n  \
          mainstay serve --name NAME --data-dir DIR --client-addr HOST:PORT --peer-addr HOST:PORT \
          --join URL\n\
+         Give each the other options that it had, such as those of TLS and the archive. With\n\
+         authentication enabled, a node also needs --join-user-file to join.\n\
          With the options of one of two sites it starts fenced; mainstay dr status says how to go on.\n\
          Keep the old directories until you are sure that nothing in them is needed.\n",
         new.cluster_id,

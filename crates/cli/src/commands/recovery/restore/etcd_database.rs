@@ -5,7 +5,7 @@ use std::{fs::File, io, os::unix::fs::FileExt as _, path::Path, sync::Arc};
 use mainstay_disaster_recovery::{
     ProgressReporter, SavedFileError, SavedFileKind, SnapshotFileContent, TrimValues,
 };
-use mainstay_etcd::{DatabaseSource, SavedDatabase};
+use mainstay_etcd_migration::{DatabaseSource, SavedDatabase};
 use mainstay_node::LogPosition;
 
 pub(super) fn read(

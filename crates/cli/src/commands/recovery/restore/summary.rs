@@ -54,6 +54,16 @@ pub(super) fn text(restored: &RestoreSummary, into: Option<&Path>) -> String {
             }
         }
     }
+    if restored.is_after_archive {
+        say(
+            "  the archive has no entry after that time; writes that were not archived are missing"
+                .to_owned(),
+        );
+    }
+    if let Some(why) = &restored.unreadable {
+        say(legible_line(&format!("  how far the archive goes on is not known: {why}")));
+    }
+    say(users(restored));
     for omitted in &restored.omitted {
         say(legible_line(&format!("  left out: {omitted}")));
     }
@@ -69,6 +79,16 @@ pub(super) fn text(restored: &RestoreSummary, into: Option<&Path>) -> String {
         ));
     }
     text
+}
+
+/// Who will have access.
+fn users(restored: &RestoreSummary) -> String {
+    format!(
+        "  {}, with the passwords, roles and tokens of that point: users that were deleted and\n  \
+         tokens that were revoked since are valid again; authentication is {}",
+        count(restored.users, "user", "users"),
+        if restored.has_authentication { "enabled" } else { "disabled" },
+    )
 }
 
 /// The result, and the next steps.
@@ -112,6 +132,10 @@ pub(super) fn json(
         "wall_ms": restored.wall_ms.to_string(),
         "keys": restored.keys.to_string(),
         "leases": restored.leases.to_string(),
+        "users": restored.users.to_string(),
+        "authentication": restored.has_authentication,
+        "after_archive": restored.is_after_archive,
+        "unreadable": restored.unreadable,
         "entries": entries.to_string(),
         "hashes_compared": comparisons.to_string(),
         "newest": newest,
@@ -141,6 +165,10 @@ mod tests {
             wall_ms: 1_797_701_400_250,
             keys: 1,
             leases: 0,
+            users: 2,
+            has_authentication: true,
+            is_after_archive: false,
+            unreadable: None,
             revision_new: 5_000_000,
             omitted: Vec::new(),
         }
@@ -154,9 +182,20 @@ mod tests {
             "revision 812, sequence 901, last written 2026-12-19 17:30:00.250 UTC",
             "1 key and 0 leases",
             "the archive goes on to revision 900",
+            "2 users, with the passwords, roles and tokens of that point",
+            "revoked since are valid again; authentication is enabled",
             "in epoch 2",
             "begins at revision 5000000",
         ] {
+            assert!(text.contains(wanted), "{wanted} is missing in\n{text}");
+        }
+    }
+
+    #[test]
+    fn the_text_says_what_is_not_known_of_the_end_of_the_archive() {
+        let unreadable = Some("a key is missing".to_owned());
+        let text = text(&RestoreSummary { is_after_archive: true, unreadable, ..summary() }, None);
+        for wanted in ["not archived are missing", "is not known: a key is missing"] {
             assert!(text.contains(wanted), "{wanted} is missing in\n{text}");
         }
     }

@@ -1,0 +1,155 @@
+//! A scenario file in the simulation: the cluster and the clients that it describes, and its run.
+
+mod steps;
+
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use mainstay_disaster_recovery::PERMIT_TTL_DEFAULT;
+use mainstay_scenario::{Api, Player, ScenarioError, ScenarioFile};
+use mainstay_world::whole_ms;
+use serde::{Deserialize, Serialize};
+
+use self::steps::Steps;
+use crate::{
+    cluster::{ClusterSpec, SitesSpec, WITNESS},
+    driver::{ScenarioDriver, WaitTimeout},
+    simulated::bucket::BucketFaults,
+    sites::pair_driver::TwoSiteDriver,
+    workload::{ClientApi, Workload},
+};
+
+/// What every summary of a scenario file says.
+pub(crate) const NOT_MODELLED: &str = "processor time, bandwidth, TLS, and times below 1 ms; a \
+    sync takes 1 to 2 ms, and clients are next to the node that they call";
+
+/// The name of the episode in which the steps are played at two sites.
+pub(crate) const STEPS_EPISODE: &str = "steps";
+
+/// How much more than a `clock-rate` step the checkers allow for, and what they allow at two sites,
+/// in thousandths.
+const CLOCK_ERROR_MARGIN: u64 = 10;
+const CLOCK_ERROR_OF_SITES: u64 = 50;
+
+/// How often a task is delayed with `task_delays`, in thousandths.
+const TASK_DELAYS: u64 = 50;
+
+/// A scenario file with its name.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct FileScenario {
+    /// Its name in reports.
+    pub name: String,
+    /// Where it is; `None` if it is built in.
+    pub path: Option<PathBuf>,
+    /// Its content.
+    pub file: ScenarioFile,
+}
+
+impl FileScenario {
+    /// Reads a user's file.
+    ///
+    /// # Errors
+    /// [`ScenarioError`].
+    pub fn load(path: &Path) -> Result<Self, ScenarioError> {
+        Ok(Self::at(path, ScenarioFile::load(path)?))
+    }
+
+    pub(crate) fn at(path: &Path, file: ScenarioFile) -> Self {
+        let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
+        Self { name, path: Some(path.to_owned()), file }
+    }
+
+    pub(super) fn spec(&self) -> ClusterSpec {
+        let ScenarioFile { topology, options, simulation, .. } = &self.file;
+        let config = options.resolve(topology.has_sites).expect("was checked with the file");
+        let sites = topology.has_sites.then(|| SitesSpec {
+            nodes_each: topology.nodes,
+            ack: config.sites.ack,
+            permit_ms: whole_ms(config.sites.permit_ttl.unwrap_or(PERMIT_TTL_DEFAULT)),
+            has_witness: true,
+            witness: WITNESS,
+            is_encrypted: false,
+            keys_added: 0,
+        });
+        let clock_error = self.file.clock_error_per_mille().map(|it| it + CLOCK_ERROR_MARGIN);
+        let (default, places) = (ClusterSpec::default(), topology.places(topology.nodes));
+        ClusterSpec {
+            nodes: if topology.has_sites { 3 * topology.nodes } else { topology.nodes },
+            profile: config.profile,
+            link_ms_min: *topology.latency_ms.start(),
+            link_ms_max: *topology.latency_ms.end(),
+            log_bytes_min: simulation.snapshot_after_bytes.map_or(default.log_bytes_min, u64::from),
+            clock_error_per_mille: clock_error
+                .max(sites.map(|_sites| CLOCK_ERROR_OF_SITES))
+                .unwrap_or(0),
+            has_cold_values: simulation.has_cold_values,
+            is_archived: options.has_archive && sites.is_none(),
+            sites,
+            zones: places.into_iter().map(|place| place.zone).collect(),
+            options: Some(Arc::new(config)),
+            ..default
+        }
+    }
+
+    pub(super) fn workload(&self) -> Workload {
+        let given = self.file.workload.clone();
+        Workload {
+            protocol: match given.api {
+                Api::Native => ClientApi::Native,
+                Api::Etcd => ClientApi::Etcd,
+                Api::Both => ClientApi::Both,
+            },
+            workers: given.writers,
+            keys: given.keys.into(),
+            think_ms: given.pause_ms,
+            stale_percent: given.stale_percent,
+            value_len: given.value_bytes as usize,
+            pinned_clients: given.local_writers,
+            pinned_think_ms: given.local_pause_ms,
+            watchers: given.watchers,
+            read_pause_ms: given.watcher_pause_ms,
+            holders: given.leases,
+            queued_holders: given.locks,
+            queued_ttl_ms: given.lock_ttl_ms,
+            removes_locks: given.removes_locks,
+            compactors: given.compactors,
+            past_readers: given.history_readers,
+            ..Workload::default()
+        }
+    }
+
+    pub(super) fn play(&self, driver: &mut ScenarioDriver, seed: u64) -> Result<(), WaitTimeout> {
+        let topology = &self.file.topology;
+        let places = topology.places(topology.nodes);
+        for (one, place) in (0..).zip(&places) {
+            for (other, other_place) in (0..one).zip(&places) {
+                driver.set_distance(&[one], &[other], topology.one_way_ms(place, other_place));
+            }
+        }
+        if self.file.simulation.has_task_delays {
+            driver.delay_tasks(TASK_DELAYS);
+        }
+        let (latency_ms_min, latency_ms_max) = topology.store_latency_ms.clone().into_inner();
+        let store = BucketFaults { latency_ms_min, latency_ms_max, ..BucketFaults::default() };
+        driver.bucket().set_usual(store);
+        let player = Player::new(&self.file, places, seed);
+        if !topology.has_sites {
+            driver.begin()?;
+            let mut steps = Steps::begin(player, driver);
+            while steps.play_due(driver) {
+                driver.run_ms(1);
+            }
+            return Ok(());
+        }
+        let mut pair = TwoSiteDriver::of(driver);
+        pair.settle()?;
+        pair.begin(STEPS_EPISODE);
+        let mut steps = Steps::begin(player, &pair);
+        while steps.play_due(&mut pair) {
+            pair.run_for(1);
+        }
+        pair.finish()
+    }
+}

@@ -1,0 +1,58 @@
+//! Passes the commit of the build to a program, as `MAINSTAY_COMMIT`; `chaos` uses this file, too. It
+//! is empty if the commit is not known, as in a package, and in debug builds, so that they are not
+//! rebuilt for every commit.
+//!
+//! The files in `.git` are read directly, since the build machine may not have `git`.
+
+use std::{
+    env, fs,
+    path::{Path, PathBuf},
+};
+
+/// Passes the first `digits` of the commit. `root` leads from the package to the repository.
+pub(crate) fn pass_on(root: &str, digits: usize) {
+    let is_release = env::var("PROFILE").is_ok_and(|profile| profile == "release");
+    let commit = is_release.then(|| commit(root)).flatten().unwrap_or_default();
+    println!("cargo:rustc-env=MAINSTAY_COMMIT={}", commit.get(..digits).unwrap_or(&commit));
+}
+
+fn commit(root: &str) -> Option<String> {
+    let manifest = PathBuf::from(env::var_os("CARGO_MANIFEST_DIR")?);
+    let directory = git_directory(&manifest.join(root))?;
+    let head = read(&directory.join("HEAD"))?;
+    // Read only so that cargo rebuilds the program after each commit: this file changes with each
+    // one, no matter in which file the branch's commit is stored.
+    read(&directory.join("logs/HEAD"));
+    match head.strip_prefix("ref: ") {
+        None => Some(head),
+        Some(branch) => {
+            // A linked work tree keeps its branches in the main repository.
+            let common = read(&directory.join("commondir"))
+                .map_or_else(|| directory.clone(), |common| directory.join(common));
+            read(&common.join(branch)).or_else(|| packed(&common, branch))
+        }
+    }
+}
+
+fn git_directory(root: &Path) -> Option<PathBuf> {
+    let git = root.join(".git");
+    if git.is_dir() {
+        return Some(git);
+    }
+    let link = fs::read_to_string(git).ok()?;
+    Some(root.join(link.trim().strip_prefix("gitdir: ")?))
+}
+
+/// The commit of a branch that is stored in `packed-refs` instead of a file of its own.
+fn packed(directory: &Path, branch: &str) -> Option<String> {
+    let refs = read(&directory.join("packed-refs"))?;
+    refs.lines()
+        .find_map(|line| line.strip_suffix(branch)?.split_whitespace().next().map(str::to_owned))
+}
+
+/// Reads a file and trims it. Cargo rebuilds the program when the file changes.
+fn read(path: &Path) -> Option<String> {
+    let text = fs::read_to_string(path).ok()?;
+    println!("cargo:rerun-if-changed={}", path.display());
+    Some(text.trim().to_owned())
+}

@@ -1,0 +1,58 @@
+//! `mainstay recover --new-addresses`: tells a stopped node where the members of its cluster are now.
+
+use mainstay_disaster_recovery::quorum_loss::{
+    QuorumRecovery,
+    relocation::{RelocatedMember, Relocation},
+};
+use serde_json::json;
+
+use super::{RecoverArguments, is_confirmed, show_json};
+use crate::{
+    exit::{CommandRefused, Exit},
+    flags::cluster::ClusterArguments,
+    output::{Output, error_report, stdio::line},
+};
+
+pub(super) async fn run(
+    survey: QuorumRecovery,
+    arguments: &RecoverArguments,
+    cluster: &ClusterArguments,
+) -> anyhow::Result<Exit> {
+    let output = cluster.output;
+    let relocation = Relocation::of(survey, &arguments.new_addresses)?;
+    if output != Output::Json {
+        for RelocatedMember { name, change } in relocation.members() {
+            line(&if change.from == change.to {
+                format!("{name} stays at {}", change.from)
+            } else {
+                format!("{name} moves from {} to {}", change.from, change.to)
+            })?;
+        }
+    }
+    let unreachable = relocation.check_have_left(&cluster.net()?).await?;
+    if !unreachable.is_empty() {
+        let text = format!(
+            "this machine cannot tell whether these nodes still run: {}. Make sure that they are \
+             stopped, or two clusters with one id may take writes",
+            unreachable.join(", ")
+        );
+        error_report::note(&text, output);
+    }
+    if !arguments.dry_run {
+        let question = "Write these addresses, and never start an older copy of this directory";
+        if !arguments.yes && !is_confirmed(question)? {
+            let why = "the answer was not yes: nothing was done";
+            return Err(CommandRefused(why.to_owned()).into());
+        }
+        relocation.write().await?;
+    }
+    if output == Output::Json {
+        let members = relocation.members().iter().map(|RelocatedMember { name, change }| {
+            json!({"id": change.node_id.to_string(), "name": name, "from": change.from, "to": change.to})
+        });
+        show_json(&json!({"members": members.collect::<Vec<_>>(), "written": !arguments.dry_run}))?;
+    } else if !arguments.dry_run {
+        line("The directory has these addresses. Give them to the others, then start all nodes.")?;
+    }
+    Ok(Exit::Done)
+}

@@ -1,0 +1,102 @@
+//! Reads a node of a release that has no single report, with one call for each part of it.
+
+use mainstay_diagnosis::{Fact, FactKind, NodeView};
+use mainstay_world::{Instant, wall_clock_ms};
+
+use super::{
+    ClockOffset, ClusterProbe, NodeObservation,
+    probing::{NodeResponse, lacks_route, reason},
+};
+use crate::{CallError, Client, Cluster, Member, Response};
+
+/// The numbers of elections and of repair events that are requested.
+const ELECTIONS_MAX: u32 = 100;
+const REPAIR_EVENTS_MAX: u32 = 50;
+
+pub(super) async fn ask(client: &Client, endpoint: String) -> Result<NodeResponse, CallError> {
+    let cluster = client.cluster().await?.value;
+    let (before_ms, started) = (wall_clock_ms(), Instant::now());
+    let node = client.node().await?.value;
+    let clock = ClockOffset::of(&node, before_ms, started.elapsed());
+    let (detector, backup, site, warnings, integrity, repairs) = tokio::join!(
+        Box::pin(client.failure_detector(ELECTIONS_MAX)),
+        Box::pin(client.backup()),
+        Box::pin(client.site()),
+        Box::pin(client.warnings()),
+        Box::pin(client.integrity()),
+        Box::pin(client.repairs(REPAIR_EVENTS_MAX)),
+    );
+    let failed = &mut Vec::new();
+    let (detector, backup) = (part("detector", detector, failed), part("archive", backup, failed));
+    let observation = NodeObservation { cluster, node, clock, detector, backup };
+    let mut view = view_of(endpoint, &observation);
+    view.site = part("site", site, failed);
+    view.warnings = part("warnings", warnings, failed);
+    view.integrity = part("integrity", integrity, failed);
+    view.repairs = part("repairs", repairs, failed);
+    view.facts = Some([view.stated_facts().as_slice(), failed].concat());
+    Ok(NodeResponse { observation, view })
+}
+
+/// The part, if the node has it. A call that has failed is not taken for its absence.
+fn part<T>(
+    name: &str,
+    result: Result<Response<T>, CallError>,
+    failed: &mut Vec<Fact>,
+) -> Option<T> {
+    let is_absent = |error: &CallError| lacks_route(error) || error.code() == Some("no_archive");
+    if let Some(error) = result.as_ref().err().filter(|error| !is_absent(error)) {
+        failed.push(FactKind::NotChecked.fact(reason(error)).about(name));
+    }
+    result.ok().map(|response| response.value)
+}
+
+/// The views that follow from the observations alone.
+pub(super) fn views_of(probe: &ClusterProbe) -> Vec<NodeView> {
+    let observed = probe.probes.iter().filter_map(|it| Some((it, it.observation.as_ref().ok()?)));
+    observed.map(|(asked, observed)| view_of(asked.endpoint.clone(), observed)).collect()
+}
+
+fn view_of(endpoint: String, observed: &NodeObservation) -> NodeView {
+    let mut view = NodeView::new(endpoint, api_cluster(&observed.cluster));
+    view.peers.clone_from(&observed.node.peers);
+    view.detector.clone_from(&observed.detector);
+    view.backup.clone_from(&observed.backup);
+    view
+}
+
+/// The cluster in the form of the API, without the fields that the client does not keep.
+fn api_cluster(cluster: &Cluster) -> mainstay_api::Cluster<()> {
+    let member = |member: Member| mainstay_api::Member {
+        id: member.id,
+        name: member.name,
+        role: member.role,
+        voter: member.voter,
+        peer_address: member.peer_address,
+        client_urls: member.client_urls,
+        zone: member.zone,
+        site: String::new(),
+        version: String::new(),
+        healthy: member.healthy,
+    };
+    let node = cluster.node.clone();
+    mainstay_api::Cluster {
+        cluster_id: cluster.cluster_id,
+        epoch: cluster.epoch,
+        term: cluster.term,
+        leader: cluster.leader,
+        revision: cluster.revision,
+        failures_tolerated: cluster.failures_tolerated,
+        settings: (),
+        members: cluster.members.iter().cloned().map(member).collect(),
+        node: mainstay_api::NodeState {
+            id: node.id,
+            revision: node.revision,
+            committed_index: node.committed_index,
+            applied_index: node.applied_index,
+            read_only: node.read_only,
+            trouble: node.trouble,
+            ..mainstay_api::NodeState::default()
+        },
+    }
+}

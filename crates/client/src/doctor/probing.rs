@@ -1,0 +1,89 @@
+//! Asks each member for its report, with one call.
+
+use std::collections::BTreeSet;
+
+use mainstay_diagnosis::NodeView;
+use mainstay_world::{Instant, spawn, wall_clock_ms};
+
+use super::{ClockOffset, ClusterProbe, EndpointProbe, NodeObservation, older_nodes};
+use crate::{CallError, Client, Endpoint, Failure};
+
+/// What one node has said, in the forms that programs and the diagnosis take.
+pub(super) struct NodeResponse {
+    pub(super) observation: NodeObservation,
+    pub(super) view: NodeView,
+}
+
+/// Asks these endpoints, and every member that any of them knows.
+pub(super) async fn ask_members(
+    client: &Client,
+    endpoints: Vec<Endpoint>,
+) -> (ClusterProbe, Vec<NodeView>) {
+    let (mut probes, mut views) = ask_all(client, endpoints).await;
+    let members = probes.iter().filter_map(EndpointProbe::cluster).flat_map(|it| &it.members);
+    let silent = members.filter(|member| probes.iter().all(|it| it.id() != Some(member.id)));
+    let more: BTreeSet<Endpoint> = silent
+        .filter_map(|member| client.endpoint_of(member.client_urls.first()?))
+        .filter(|endpoint| probes.iter().all(|it| it.endpoint != endpoint.to_string()))
+        .collect();
+    let (more_probes, more_views) = ask_all(client, more.into_iter().collect()).await;
+    probes.extend(more_probes);
+    views.extend(more_views);
+    (ClusterProbe { probes, now_ms: wall_clock_ms() }, views)
+}
+
+/// Asks all at once, so that the timeouts of silent ones do not add up.
+async fn ask_all(client: &Client, endpoints: Vec<Endpoint>) -> (Vec<EndpointProbe>, Vec<NodeView>) {
+    let start = |endpoint: Endpoint| {
+        let (name, client) = (endpoint.to_string(), client.only(endpoint));
+        (name.clone(), spawn(async move { ask(&client, name).await }))
+    };
+    let calls: Vec<_> = endpoints.into_iter().map(start).collect();
+    let (mut probes, mut views) = (Vec::new(), Vec::new());
+    for (endpoint, call) in calls {
+        let observation = match call.await {
+            Ok(Ok(NodeResponse { observation, view })) => {
+                views.push(view);
+                Ok(observation)
+            }
+            Ok(Err(error)) => Err(reason(&error)),
+            Err(error) => Err(error.to_string()),
+        };
+        probes.push(EndpointProbe { endpoint, observation });
+    }
+    (probes, views)
+}
+
+async fn ask(client: &Client, endpoint: String) -> Result<NodeResponse, CallError> {
+    let (before_ms, started) = (wall_clock_ms(), Instant::now());
+    let report = match client.report().await {
+        Ok(response) => response.value,
+        Err(error) if lacks_route(&error) => {
+            return Box::pin(older_nodes::ask(client, endpoint)).await;
+        }
+        Err(error) => return Err(error),
+    };
+    let clock = ClockOffset::of(&report.node, before_ms, started.elapsed());
+    let view = NodeView::of(endpoint, &report);
+    let observation = NodeObservation {
+        cluster: report.cluster.into(),
+        node: report.node,
+        clock,
+        detector: report.detector,
+        backup: Some(report.backup),
+    };
+    Ok(NodeResponse { observation, view })
+}
+
+/// Whether the node has said that its version has no such route.
+pub(super) fn lacks_route(error: &CallError) -> bool {
+    error.problem().is_some_and(|problem| problem.status == 404)
+}
+
+/// Why a call has failed, without saying that it had no effect.
+pub(super) fn reason(error: &CallError) -> String {
+    match &error.failure {
+        Failure::Unreachable { source, .. } => source.to_string(),
+        failure => failure.to_string(),
+    }
+}

@@ -1,0 +1,6 @@
+//! The examples of 3b38199.
+
+mod election;
+mod keys;
+mod lock;
+mod registration;

@@ -1,0 +1,105 @@
+//! The planted bugs of applying, which show that a simulation detects them, and the faults that make
+//! one store wrong. In production, every function returns or keeps its argument.
+
+use std::collections::VecDeque;
+
+use mainstay_kv::{Command, Envelope, Operation};
+use mainstay_replica::applier::BatchLimits;
+use mainstay_world::{Bug, Buggify, NodeEvent, StoreFault};
+
+use crate::apply::CommittedEntry;
+
+/// Corrupts what is applied.
+pub(super) struct ApplyPlantedBugs {
+    buggify: Buggify,
+    /// The store came from this node's own snapshot, and nothing was applied since.
+    is_just_restored: bool,
+    received_snapshots: u64,
+}
+
+impl ApplyPlantedBugs {
+    pub(super) const fn new(buggify: Buggify) -> Self {
+        Self { buggify, is_just_restored: false, received_snapshots: 0 }
+    }
+
+    /// Entries that are about to be applied.
+    pub(super) fn entries(&mut self, entries: &mut VecDeque<CommittedEntry>) {
+        if !self.buggify.is_watched() {
+            return;
+        }
+        self.go_wrong(entries);
+        if self.buggify.is_planted(Bug::ApplyOutOfOrder) && entries.len() > 1 {
+            entries.swap(0, 1);
+        }
+        if self.buggify.is_planted(Bug::ForgiveCompactedRead) {
+            let followed = entries.iter_mut().filter(|entry| entry.responder.is_none());
+            followed.filter_map(|entry| entry.envelope.as_mut()).for_each(forgive_reads);
+        }
+        let first = entries.iter().position(|entry| entry.envelope.is_some());
+        if let Some(first) = first
+            && std::mem::take(&mut self.is_just_restored)
+        {
+            if self.buggify.is_planted(Bug::ApplyAgainAfterStart) {
+                let (position, envelope) =
+                    (entries[first].position, entries[first].envelope.clone());
+                let again = CommittedEntry { position, envelope, responder: None, mark: None };
+                entries.insert(first, again);
+            }
+            if self.buggify.is_planted(Bug::SkipAfterStart) {
+                entries[first].envelope = None;
+            }
+        }
+    }
+
+    /// Lets a pending [`StoreFault`] strike one entry.
+    fn go_wrong(&self, entries: &mut VecDeque<CommittedEntry>) {
+        for entry in entries {
+            let Some(envelope) = &mut entry.envelope else { continue };
+            if let Some(days) = self.buggify.take_fault(StoreFault::WrongTime) {
+                envelope.wall_ms += days * 24 * 60 * 60 * 1_000;
+            } else if let Command::Put(put) = &mut envelope.proposal.command
+                && let Some(number) = self.buggify.take_fault(StoreFault::WrongValue)
+            {
+                put.value = Some(number.to_string().into());
+            } else {
+                continue;
+            }
+            self.buggify.note(|| NodeEvent::StoreWentWrong { from: entry.position.index });
+        }
+    }
+
+    /// The bounds of an apply batch.
+    pub(super) fn batch_limits(&self, limits: BatchLimits) -> BatchLimits {
+        if self.buggify.is_planted(Bug::ApplyInOneSlice) {
+            return BatchLimits { changes: u64::MAX, unprepared_keys: usize::MAX };
+        }
+        limits
+    }
+
+    /// Members that were removed.
+    pub(super) fn removed(&self, members: Vec<u64>) -> Vec<u64> {
+        if self.buggify.is_planted(Bug::ForgetRemoved) { Vec::new() } else { members }
+    }
+
+    /// This node's own snapshot was read.
+    pub(super) const fn snapshot_restored(&mut self) {
+        self.is_just_restored = true;
+    }
+
+    /// A snapshot of the leader was received.
+    pub(super) fn snapshot_received(&mut self) {
+        self.is_just_restored = false;
+        self.received_snapshots += 1;
+        assert!(
+            self.received_snapshots < 2 || !self.buggify.is_planted(Bug::OneSnapshotOnly),
+            "a snapshot came while another one was being dealt with"
+        );
+    }
+}
+
+/// A transaction that reads what was compacted succeeds.
+fn forgive_reads(envelope: &mut Envelope) {
+    if let Command::Txn(txn) = &mut envelope.proposal.command {
+        txn.success.retain(|operation| !matches!(operation, Operation::Range(_)));
+    }
+}

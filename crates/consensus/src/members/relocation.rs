@@ -1,0 +1,124 @@
+//! Starts a node whose directory has new peer addresses for the members.
+//!
+//! The addresses serve only for dialling. Log, vote and membership are untouched, so the members
+//! elect a leader by Raft's ordinary rules, and then each has its own record updated, as a single
+//! node that moves does. An address is forgotten once that update is applied.
+
+use std::{io, sync::Arc, time::Duration};
+
+use futures_util::future::join_all;
+use mainstay_replica::shared_store::SharedStore;
+use mainstay_storage::{AddressChange, Identity};
+use mainstay_world::{self as world, Disk, World};
+use tracing::{info, warn};
+
+use crate::peer::{
+    channel::{Dialer, RpcChannel},
+    handshake::LocalIdentity,
+    message::{PeerRequest, PeerResponse},
+    moved_members::MovedMembers,
+    peers::Peers,
+};
+
+/// The time limit for a response from a former address; a busy original must not pass for none.
+const QUERY_DEADLINE: Duration = Duration::from_secs(5);
+
+/// The interval at which the membership is compared with the new addresses.
+const INTERVAL: Duration = Duration::from_millis(250);
+
+/// Why a node does not start with the new addresses in its directory.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RelocationRefusal {
+    #[error(
+        "the file addresses in the data directory cannot be read; write it again with mainstay \
+         recover --new-addresses"
+    )]
+    Unreadable(#[source] io::Error),
+    #[error(
+        "this data directory has moved to the peer address {to}, and the node was started at \
+         {own}; start it at {to}, or correct the address with mainstay recover --new-addresses"
+    )]
+    OtherAddress { own: String, to: String },
+    #[error(
+        "{name} of this cluster still runs at its former address {from}, so this data directory \
+         may be a copy, and two clusters would have one id; nothing was changed. Stop every node at \
+         a former address for good, or see docs/runbook/new-addresses.md for a copy"
+    )]
+    OriginalRuns { name: String, from: String },
+}
+
+/// Reads the new addresses into `own`, unless a node at `own_address` must not start with them.
+pub(crate) async fn load(
+    world: &World,
+    own: &LocalIdentity,
+    identity: Identity,
+    own_address: &str,
+) -> Result<(), RelocationRefusal> {
+    let changes = AddressChange::load_all(&world.log_disk, &identity).await;
+    let changes = changes.map_err(RelocationRefusal::Unreadable)?;
+    if let Some(change) = changes.iter().find(|change| change.node_id == own.node_id)
+        && change.to != own_address
+    {
+        let (own, to) = (own_address.to_owned(), change.to.clone());
+        return Err(RelocationRefusal::OtherAddress { own, to });
+    }
+    let checks = changes.iter().map(|change| check_has_left(world, own, change));
+    join_all(checks).await.into_iter().collect::<Result<(), _>>()?;
+    own.moved.replace(changes);
+    Ok(())
+}
+
+async fn check_has_left(
+    world: &World,
+    own: &LocalIdentity,
+    change: &AddressChange,
+) -> Result<(), RelocationRefusal> {
+    // The original of this directory would refuse a caller with its own id.
+    let stranger = LocalIdentity { node_id: world::random_u64().max(1), ..own.clone() };
+    let dialer = Dialer::for_bootstrap(&world.net, &change.from, &stranger);
+    let channel = RpcChannel::start(dialer, QUERY_DEADLINE, 1);
+    match channel.call(&PeerRequest::BootstrapQuery, QUERY_DEADLINE).await {
+        // The former address may be another name of the new one.
+        Ok(PeerResponse::Bootstrap(state))
+            if (state.cluster_id, state.node_id) == (own.cluster_id, change.node_id)
+                && state.record.peer_address != change.to =>
+        {
+            let (name, from) = (state.record.name, change.from.clone());
+            Err(RelocationRefusal::OriginalRuns { name, from })
+        }
+        Ok(_) | Err(_) => Ok(()),
+    }
+}
+
+/// Forgets each address that the cluster has stored, so that the member can return to its former one
+/// later. Ends when none is left.
+pub(crate) async fn forget_when_stored(
+    moved: MovedMembers,
+    peers: Peers,
+    store: SharedStore,
+    disk: Arc<dyn Disk>,
+    identity: Identity,
+) {
+    let mut changes = moved.all();
+    while !changes.is_empty() {
+        world::sleep(INTERVAL).await;
+        let membership = Arc::clone(&peers.membership.borrow());
+        // A membership that is not committed can still be replaced by the one before.
+        let applied = *store.applied_index().borrow();
+        if membership.log_id().as_ref().is_none_or(|id| id.index > applied) {
+            continue;
+        }
+        let before = changes.len();
+        changes.retain(|change| {
+            membership.get_node(&change.node_id).is_some_and(|it| it.peer_address == change.from)
+        });
+        if changes.len() == before {
+            continue;
+        }
+        moved.replace(changes.clone());
+        match AddressChange::save_all(&changes, &disk, &identity).await {
+            Ok(()) => info!(left = changes.len(), "the cluster has stored new peer addresses"),
+            Err(error) => warn!(%error, "the file addresses is out of date until the next start"),
+        }
+    }
+}

@@ -1,0 +1,94 @@
+//! Serves a peer whose log, snapshot or cold value is damaged, on a node that runs.
+
+use std::time::Duration;
+
+use mainstay_replica::damage::{Damage, FileDamage};
+use mainstay_storage::SnapshotReadError;
+use mainstay_world::{self as world, with_causes};
+use tracing::warn;
+
+use crate::{
+    error::CopyRefusal,
+    node::raft_node::RaftNode,
+    peer::{
+        frame::{FrameReader, FrameWriter},
+        message::{CopyRequest, CopyResponse, KnownMembers, NodePhase},
+        snapshot_stream::{self, SnapshotSendError},
+    },
+    raft::type_config::vote,
+    repair::values,
+    startup_repair::serve,
+};
+
+/// The time limit for a quorum to confirm that this node leads.
+const CONFIRM_DEADLINE: Duration = Duration::from_secs(1);
+
+impl RaftNode {
+    /// The response to `request`; an error is the reason of a refusal.
+    pub(super) async fn serve_copy(
+        &self,
+        request: CopyRequest,
+    ) -> Result<CopyResponse, CopyRefusal> {
+        match request {
+            CopyRequest::Outline { term } => {
+                let phase = self.phase_for(term).await;
+                let members = KnownMembers::of(&self.peers.membership.borrow());
+                let outline = serve::outline(self.peers.node_id, &self.storage, phase, members);
+                Ok(CopyResponse::Outline(Box::new(outline)))
+            }
+            CopyRequest::Entries(wanted) => {
+                Ok(serve::entries(&self.storage, self.store.damage(), wanted).await)
+            }
+            CopyRequest::PrepareSnapshot { index } => {
+                self.check_state_is_sound()?;
+                let covered = || self.storage.snapshot().and_then(|info| Some(info.last?.index));
+                if covered() < Some(index) {
+                    self.retention.take_snapshot().await.map_err(CopyRefusal::Disk)?;
+                }
+                self.store.confirm(covered().unwrap_or(0)).await?;
+                Ok(CopyResponse::SnapshotPrepared)
+            }
+            CopyRequest::Value { revision, sub_revision } => {
+                let value = values::serve(&self.store, (revision, sub_revision)).await;
+                value.map(CopyResponse::Value)
+            }
+        }
+    }
+
+    /// Sends the newest snapshot on a connection that a peer has opened for it.
+    pub(crate) async fn send_snapshot(&self, reader: FrameReader, writer: FrameWriter) {
+        let (Ok(()), Some(own)) = (self.check_state_is_sound(), self.storage.vote()) else {
+            return;
+        };
+        let sent = match self.storage.snapshot_reader().await {
+            Ok(Some(file)) => snapshot_stream::send_on(reader, writer, vote(own), file).await,
+            Ok(None) => return,
+            Err(error) => Err(SnapshotSendError::Read(error)),
+        };
+        let Err(error) = sent else { return };
+        warn!(error = %with_causes(&error), "a snapshot could not be sent to a peer that starts");
+        if let SnapshotSendError::Read(SnapshotReadError::Damaged { file, offset, .. }) = error {
+            self.store.damage().report(Damage::Snapshot(FileDamage { file, offset }));
+        }
+    }
+
+    /// What this node does, for a peer whose vote is in `term`. That peer has followed no later
+    /// leader if this one's term is as high, or if a quorum still follows this one.
+    async fn phase_for(&self, term: u64) -> NodePhase {
+        let leadership = *self.leadership.borrow();
+        let applied = *self.store.applied_index().borrow();
+        if !leadership.leads {
+            return NodePhase::Running { applied };
+        }
+        let is_current = leadership.term >= term
+            || matches!(world::timeout(CONFIRM_DEADLINE, self.reads.index()).await, Ok(Some(_)));
+        NodePhase::Leading { applied, is_current }
+    }
+
+    /// Refuses to spread a state that may be wrong.
+    fn check_state_is_sound(&self) -> Result<(), CopyRefusal> {
+        let reports = self.store.damage().all();
+        let affects = |it: &Damage| it.affects_store() || matches!(it, Damage::Snapshot(_));
+        reports.into_iter().find(affects).map_or(Ok(()), |damage| Err(CopyRefusal::Damaged(damage)))
+    }
+}

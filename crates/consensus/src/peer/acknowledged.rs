@@ -1,0 +1,85 @@
+//! What each follower has acknowledged to this leader, to notice a log that has gone back.
+//!
+//! openraft then sends the entries again. A response from before must not reach it any more, or it
+//! would count on entries that the follower lacks (ADR 1).
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+
+/// The acknowledgements of all followers; clones share them.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Acknowledged(Arc<Mutex<BTreeMap<u64, FollowerLog>>>);
+
+/// What is known of one follower's log.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct FollowerLog {
+    /// The term of this leader, and the last entry that was acknowledged in it.
+    last: Option<(u64, u64)>,
+    /// How often the log has gone back.
+    reversions: u64,
+}
+
+impl Acknowledged {
+    /// What is known before a request is sent.
+    pub(crate) fn of(&self, follower: u64) -> FollowerLog {
+        self.lock().get(&follower).copied().unwrap_or_default()
+    }
+
+    /// Notes a response to a request that was sent after `before`; returns whether it still counts.
+    pub(crate) fn note(&self, follower: u64, before: FollowerLog, term: u64, index: u64) -> bool {
+        let mut all = self.lock();
+        let log = all.entry(follower).or_default();
+        let counts = log.reversions == before.reversions;
+        if counts {
+            log.last = log.last.max(Some((term, index)));
+        }
+        counts
+    }
+
+    /// Notes that the follower lacks the entry `index`. If it had acknowledged that `before`, its
+    /// log has gone back, and the last entry that it had is returned once.
+    pub(crate) fn note_conflict(
+        &self,
+        follower: u64,
+        before: FollowerLog,
+        term: u64,
+        index: u64,
+    ) -> Option<u64> {
+        let (_term, had) = before.last.filter(|last| last.0 == term && index <= last.1)?;
+        let mut all = self.lock();
+        let log = all.get_mut(&follower).filter(|log| log.reversions == before.reversions)?;
+        *log = FollowerLog { last: None, reversions: log.reversions + 1 };
+        Some(had)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, FollowerLog>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_response_from_before_a_log_went_back_does_not_count() {
+        let all = Acknowledged::default();
+        let old_stream = all.of(2);
+        assert!(all.note(2, old_stream, 5, 40));
+        let heartbeat = all.of(2);
+        assert_eq!(all.note_conflict(2, heartbeat, 5, 40), Some(40));
+        assert_eq!(all.note_conflict(2, heartbeat, 5, 40), None, "it is reported once");
+        assert!(!all.note(2, old_stream, 5, 41));
+        assert!(all.note(2, all.of(2), 5, 12));
+    }
+
+    #[test]
+    fn a_conflict_beyond_what_was_acknowledged_in_this_term_is_an_ordinary_one() {
+        let all = Acknowledged::default();
+        assert!(all.note(2, all.of(2), 5, 40));
+        assert_eq!(all.note_conflict(2, all.of(2), 5, 41), None);
+        assert_eq!(all.note_conflict(2, all.of(2), 7, 30), None);
+    }
+}

@@ -1,0 +1,36 @@
+//! Changes of single settings in a cluster whose format has no entry for them.
+//!
+//! Before [`PAIR_FORMAT`], the only entry replaces all settings. A change is therefore merged with
+//! the present settings as late as possible: by the leader, while it has nothing in flight, so that
+//! it undoes no other change. Only for a leader of an older version does the follower merge it.
+
+use bytes::Bytes;
+use mainstay_kv::{
+    Command, ENVELOPE_BYTES_MAX, PAIR_FORMAT, Proposal, SettingValues, Settings, SiteCommand,
+};
+use mainstay_replica::shared_store::SharedStore;
+
+/// No change of settings is longer, so larger proposals are not decoded.
+const BYTES_MAX: usize = 16 * 1024;
+
+/// Whether the encoded proposal is a change that has to be merged before it is appended.
+pub(super) fn needs_merge(store: &SharedStore, body: &[u8]) -> bool {
+    store.format().now() < PAIR_FORMAT && decode(body).is_some()
+}
+
+/// The proposal that replaces `current` with the changed settings; `None` if `body` is no change.
+pub(super) fn merge(current: &Settings, body: &[u8]) -> Option<Bytes> {
+    let (proposal, values) = decode(body)?;
+    Proposal { command: current.change(values), ..proposal }.to_bytes().ok()
+}
+
+fn decode(body: &[u8]) -> Option<(Proposal, SettingValues)> {
+    if body.len() > BYTES_MAX {
+        return None;
+    }
+    let proposal: Proposal = mainstay_codec::decode(body, ENVELOPE_BYTES_MAX).ok()?;
+    let Command::Site(command) = &proposal.command else { return None };
+    let SiteCommand::ChangeSettings(values) = &**command else { return None };
+    let values = values.clone();
+    Some((proposal, values))
+}

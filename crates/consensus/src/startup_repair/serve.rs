@@ -1,0 +1,171 @@
+//! Describes this node's log to a peer that repairs its own, and gives it entries.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use mainstay_replica::damage::DamageReports;
+use mainstay_storage::{DamagedDirectory, LogEntry, Storage, TermSpan};
+
+use crate::{
+    apply::SnapshotHeader,
+    error::CopyRefusal,
+    peer::message::{CopyRequest, CopyResponse, KnownMembers, LogOutline, NodePhase},
+    raft::{
+        entry::entry_of,
+        type_config::{EntryPayload, StoredMembership},
+    },
+};
+
+/// The payload of one response in bytes; a single entry may be larger.
+const RESPONSE_BYTES_MAX: usize = 1024 * 1024;
+
+/// The log of a node on which Raft does not run yet.
+#[derive(Clone)]
+pub(crate) enum StartingLog {
+    Damaged(Arc<DamagedDirectory>),
+    Opened(Storage),
+}
+
+/// Holds the log while it is served.
+#[derive(Default)]
+pub(crate) struct OfferedLog(Mutex<Option<StartingLog>>);
+
+/// Ends an offer when it is dropped.
+pub(crate) struct Offer<'a>(&'a OfferedLog);
+
+impl OfferedLog {
+    pub(crate) fn offer(&self, log: StartingLog) -> Offer<'_> {
+        *self.lock() = Some(log);
+        Offer(self)
+    }
+
+    pub(crate) fn get(&self) -> Option<StartingLog> {
+        self.lock().clone()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Option<StartingLog>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for Offer<'_> {
+    fn drop(&mut self) {
+        self.0.lock().take();
+    }
+}
+
+impl StartingLog {
+    /// Whether its cluster was initialised.
+    pub(crate) fn has_had_entries(&self) -> bool {
+        match self {
+            Self::Damaged(directory) => directory.vote().is_some(),
+            Self::Opened(storage) => storage.last().is_some(),
+        }
+    }
+
+    /// Responds on the node `node_id`; an error is the reason of a refusal.
+    pub(crate) async fn respond(
+        &self,
+        node_id: u64,
+        damage: &DamageReports,
+        request: CopyRequest,
+    ) -> Result<CopyResponse, CopyRefusal> {
+        match (self, request) {
+            (Self::Damaged(directory), CopyRequest::Outline { .. }) => {
+                Ok(CopyResponse::Outline(Box::new(damaged_outline(node_id, directory))))
+            }
+            (Self::Opened(storage), CopyRequest::Outline { .. }) => {
+                let covered = storage.snapshot().and_then(|info| Some(info.last?.index));
+                let outline = outline(node_id, storage, NodePhase::Starting { covered }, None);
+                Ok(CopyResponse::Outline(Box::new(outline)))
+            }
+            (Self::Damaged(directory), CopyRequest::Entries(wanted)) => {
+                directory.read(wanted).await.map(response).map_err(CopyRefusal::Disk)
+            }
+            (Self::Opened(storage), CopyRequest::Entries(wanted)) => {
+                Ok(entries(storage, damage, wanted).await)
+            }
+            (_, CopyRequest::PrepareSnapshot { .. } | CopyRequest::Value { .. }) => {
+                Err(CopyRefusal::Starting)
+            }
+        }
+    }
+}
+
+pub(super) fn damaged_outline(node_id: u64, directory: &DamagedDirectory) -> LogOutline {
+    let in_snapshots = directory.snapshot_metas().iter().filter_map(|meta| members_in(meta));
+    let in_log = directory.notable_entries().iter().filter_map(|stored| {
+        let entry = entry_of(stored.clone()).ok()?;
+        let EntryPayload::Membership(membership) = entry.payload else { return None };
+        KnownMembers::of(&StoredMembership::new(Some(entry.log_id), membership))
+    });
+    LogOutline {
+        node_id,
+        term: directory.vote().map_or(0, |vote| vote.term),
+        last: directory.last(),
+        is_end_known: directory.is_end_known(),
+        terms: directory.known_terms(),
+        phase: NodePhase::Starting { covered: directory.covered().map(|last| last.index) },
+        members: KnownMembers::newest(in_snapshots.chain(in_log)),
+    }
+}
+
+/// Whether the newest membership in `directory` has no other member than `node_id`.
+pub(crate) fn is_sole_member(node_id: u64, directory: &DamagedDirectory) -> bool {
+    let members = damaged_outline(node_id, directory).members;
+    members.is_some_and(|members| members.addresses(node_id).next().is_none())
+}
+
+/// The members in the metadata of a snapshot.
+pub(super) fn members_in(meta: &[u8]) -> Option<KnownMembers> {
+    KnownMembers::of(&SnapshotHeader::from_bytes(meta).ok()?.membership())
+}
+
+/// The outline of an open log. `phase` must be older than this call, so that the log of a leader
+/// has all that it had sent by then.
+pub(crate) fn outline(
+    node_id: u64,
+    storage: &Storage,
+    phase: NodePhase,
+    members: Option<KnownMembers>,
+) -> LogOutline {
+    let (terms, last) = storage.known_terms();
+    let term = storage.vote().map_or(0, |vote| vote.term);
+    LogOutline { node_id, term, last, is_end_known: true, terms, phase, members }
+}
+
+/// The response to [`CopyRequest::Entries`] from an open log, whose damage is reported.
+pub(crate) async fn entries(
+    storage: &Storage,
+    damage: &DamageReports,
+    wanted: TermSpan,
+) -> CopyResponse {
+    let (terms, last) = storage.known_terms();
+    let mut spans = last.into_iter().flat_map(|last| terms.trace(last));
+    let Some(held) = spans.find(|span| span.term == wanted.term) else {
+        return response(Vec::new());
+    };
+    let unpurged = storage.purged().map_or(0, |purged| purged.index.saturating_add(1));
+    let first = wanted.first.max(held.first).max(unpurged);
+    let range = first..wanted.last.min(held.last).saturating_add(1);
+    let mut read = storage.try_read(range.clone(), RESPONSE_BYTES_MAX).await;
+    if read.is_err() {
+        // The first frame alone may be sound.
+        read = storage.try_read(range, 0).await;
+    }
+    if let Err(error) = &read {
+        damage.report_read(error);
+    }
+    // The log may have been truncated and continued meanwhile.
+    let read = read.unwrap_or_default().into_iter();
+    response(read.take_while(|entry| wanted.contains(entry.position())).collect())
+}
+
+fn response(entries: Vec<LogEntry>) -> CopyResponse {
+    let (first, mut bytes) = (entries.first().map_or(0, |entry| entry.index), 0);
+    let fits = |entry: &LogEntry| {
+        bytes += entry.payload.len();
+        entry.index == first || bytes <= RESPONSE_BYTES_MAX
+    };
+    let payloads = entries.into_iter().take_while(fits).map(|entry| entry.payload).collect();
+    CopyResponse::Entries { first, payloads }
+}

@@ -1,0 +1,197 @@
+//! The page for recovery: what can be restored, how the drills went, and the state of the sites.
+
+use std::sync::Arc;
+
+use axum::Extension;
+use mainstay_api::{BackupPoint, Drill, SiteHistoryEvent};
+use mainstay_client::diagnosis::{Archive, Deployment, Severity, Site, SiteRole};
+use mainstay_http::{Context, Problem};
+use mainstay_service::Access;
+use maud::{Markup, html};
+
+use super::members::role_badge;
+use crate::{
+    Console,
+    format::{age, duration, label, sentence},
+    layout::Page,
+    widgets::{badge, card, empty, heading, note, or_dash, table, time},
+};
+
+const REFRESH_MS: u32 = 2_000;
+
+/// The number of drills that the role `root` sees; other users see the newest.
+const DRILLS: usize = 10;
+
+/// `GET /console/recovery`.
+pub(crate) async fn page(
+    Extension(console): Extension<Arc<Console>>,
+    Context(context): Context,
+) -> Result<Page, Problem> {
+    let authorized = console.authorize(&context).await?;
+    let examined = console.node.examiner.examine(&authorized).await;
+    let deployment = &examined.examination.deployment;
+    let limit = if authorized.may(Access::Administer) { DRILLS } else { 1 };
+    let drills = console.node.reliability.drills.newest(limit);
+    let revisions = authorized.store(|store| (store.compact_revision().max(1), store.revision()));
+    let own_site = examined.own_site();
+    let history = own_site.and_then(|site| site.status.as_ref()).map_or(&[][..], |it| &it.history);
+    let content = html! {
+        (heading("Recovery", "What can be brought back, and how long that took when it was tried."))
+        (archive(deployment.archive.as_ref(), deployment.now_ms))
+        @if own_site.is_some_and(|site| site.role != SiteRole::Single) { (sites(deployment)) }
+        @if !history.is_empty() { (card("history", "Changes of role", "", changes(history))) }
+        @if deployment.archive.is_some() {
+            (card("drills", "Restore drills", "of this node", self::drills(&drills)))
+        }
+        (without_archive(revisions))
+    };
+    Ok(Page::new("recovery", "Recovery", content).refreshed(REFRESH_MS))
+}
+
+fn archive(archive: Option<&Archive>, now_ms: u64) -> Markup {
+    let Some(Archive { location, error, status, .. }) = archive else {
+        let content = html! { div.body { p {
+            "If the disks of all nodes are lost, only a saved snapshot brings the data back. With "
+            code { "--archive URL" } " the nodes copy every change to a directory or a bucket."
+        } } };
+        return card("archive", "There is no archive", "", content);
+    };
+    let window = status.oldest.as_ref().zip(status.newest.as_ref());
+    let title = match window {
+        Some((oldest, newest)) => {
+            format!("Restorable window: {}", age(newest.time_ms, oldest.time_ms))
+        }
+        None => "Nothing can be restored yet".to_owned(),
+    };
+    let point = |name: &str, point: &BackupPoint| {
+        html! { div {
+            strong { (name) @if let Some(revision) = point.revision { ", revision " (revision) } }
+            small { (time(point.time_ms)) }
+            small { (age(now_ms, point.time_ms)) " ago" }
+        } }
+    };
+    let content = html! { div.body {
+        div { @if let Some(error) = error { (note(Severity::Critical, html! { (sentence(error)) })) } }
+        @let earlier = status.earlier.iter().map(|range| (&range.oldest, &range.newest));
+        @for (oldest, newest) in window.into_iter().chain(earlier.rev()) {
+            div.window { (point("From", oldest)) (point("To", newest)) }
+        }
+        dl.facts {
+            div { dt { "Lag of the archive" } dd {
+                (or_dash(status.archives.then(|| format!("{:.1} s", status.lag_ms / 1_000.0))))
+            } }
+            div { dt { "Newest base" } dd {
+                (or_dash(status.newest_base.as_ref().map(|it| age(now_ms, it.time_ms) + " ago")))
+            } }
+            div { dt { "Objects checked" } dd {
+                (or_dash(status.audit_age_ms.map(|ms| age(ms, 0) + " ago")))
+            } }
+            div { dt { "Runbook" } dd { a href="restored-cluster.md" { "Restore the cluster" } } }
+        }
+    } };
+    card("archive", title, location, content)
+}
+
+fn sites(deployment: &Deployment) -> Markup {
+    let row = |site: &Site| {
+        let status = site.status.as_ref();
+        [
+            html! { (label(&site.label())) },
+            role_badge(site),
+            html! { (site.revision) },
+            or_dash(status.and_then(|it| it.lag_ms).map(duration)),
+            or_dash(status.map(|it| it.loss_ms_max.map_or("no known bound".to_owned(), duration))),
+            or_dash(status.map(|it| label(&it.failover))),
+        ]
+    };
+    let columns =
+        ["Site", "Role", "Revision", "Lag", "A failover loses at most", "Automatic failover"];
+    let content = html! {
+        (table(columns, deployment.sites.iter().map(row)))
+        @for site in &deployment.sites { @for alarm in site.alarms() {
+            div.body { (note(Severity::Warning, html! { (label(&site.label())) ": " (sentence(alarm)) })) }
+        } }
+    };
+    let witness = match deployment.witness.as_ref().map(|witness| &witness.error) {
+        None => badge(None, "No witness"),
+        Some(None) => badge(Severity::Ok, "The witness answers"),
+        Some(Some(_error)) => badge(Severity::Critical, "The witness fails"),
+    };
+    card("sites", "Sites", witness, content)
+}
+
+fn changes(history: &[SiteHistoryEvent]) -> Markup {
+    let rows = history.iter().rev().map(|event| {
+        [
+            html! { (label(&event.event)) small { (event.detail) } },
+            time(event.time_ms),
+            or_dash(event.rto_ms.map(duration)),
+            or_dash(event.rpo_ms.map(duration)),
+            or_dash(event.within_targets.map(|is_met| match is_met {
+                true => badge(Severity::Ok, "Met"),
+                false => badge(Severity::Warning, "Missed"),
+            })),
+        ]
+    });
+    table(["Event", "When", "No writes (RTO)", "Lost (RPO)", "Targets"], rows)
+}
+
+fn drills(drills: &[Drill]) -> Markup {
+    if drills.is_empty() {
+        return empty(html! {
+            "None on this node. " code { "mainstay backup drills --start" } " starts one."
+        });
+    }
+    let rows = drills.iter().map(|drill| {
+        let passed = Some(drill).filter(|drill| drill.error.is_none());
+        [
+            time(drill.started_ms),
+            match &drill.error {
+                None => badge(Severity::Ok, "Restored"),
+                Some(error) => html! { (badge(Severity::Critical, "Failed")) small { (error) } },
+            },
+            html! { (label(&drill.point)) @if passed.is_some() { ", revision " (drill.revision) } },
+            or_dash(passed.map(|drill| duration(drill.restore_ms))),
+            or_dash(passed.map(|drill| duration(drill.lost_ms))),
+        ]
+    });
+    table(["Started", "Result", "Point", "Took (RTO)", "Would lose (RPO)"], rows)
+}
+
+/// What the nodes' own data brings back.
+fn without_archive((oldest, newest): (u64, u64)) -> Markup {
+    let rows = [
+        [
+            html! { "Deleted or overwritten keys" },
+            html! { "the history of the store, revisions " (oldest) " to " (newest) },
+            html! { a href="deleted-keys.md" { code { "mainstay restore-keys" } } },
+        ],
+        [
+            html! { "A lost majority" },
+            html! { "the data directory of one surviving node" },
+            html! { a href="lost-quorum.md" { code { "mainstay recover" } } },
+        ],
+    ];
+    card("local", "Without the archive", "", table(["What comes back", "From", "How"], rows))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_window_has_both_ends_and_a_failed_drill_its_error() {
+        let point = |time_ms| BackupPoint { time_ms, revision: Some(7), sequence: 1, log_index: 1 };
+        let mut known = Archive::default();
+        assert!(archive(Some(&known), 0).into_string().contains("Nothing can be restored yet"));
+        (known.status.oldest, known.status.newest) = (Some(point(398_000)), Some(point(998_000)));
+        let text = archive(Some(&known), 1_000_000).into_string();
+        assert!(text.contains("Restorable window: 10 min") && text.contains("2 s ago"), "{text}");
+
+        let drill = Drill { restore_ms: 2_100, ..Drill::default() };
+        let failed = Drill { error: Some("<gone>".to_owned()), ..drill.clone() };
+        assert!(drills(&[drill]).into_string().contains(">2 s<"));
+        let text = drills(&[failed]).into_string();
+        assert!(text.contains("&lt;gone&gt;") && !text.contains(">2 s<"), "{text}");
+    }
+}

@@ -1,0 +1,150 @@
+//! The pages of the runbook, embedded so that they are available when other systems are down.
+
+use maud::{Markup, PreEscaped, html};
+use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd, html::push_html};
+
+use crate::{
+    format,
+    layout::{Base, Page},
+};
+
+macro_rules! pages {
+    ($($name:literal,)*) => {
+        &[$(($name, include_str!(concat!("../../../../docs/runbook/", $name))),)*]
+    };
+}
+
+/// The pages by name, as Markdown.
+const PAGES: &[(&str, &str)] = pages![
+    "README.md",
+    "archive-unreachable.md",
+    "damaged-data.md",
+    "deleted-keys.md",
+    "escalation.md",
+    "expired-credentials.md",
+    "failback.md",
+    "fenced-site.md",
+    "forked-cluster.md",
+    "full-disk.md",
+    "leaked-token.md",
+    "lost-node.md",
+    "lost-quorum.md",
+    "lost-root-password.md",
+    "lost-site.md",
+    "lost-witness.md",
+    "lost-writes.md",
+    "moving-the-witness.md",
+    "new-addresses.md",
+    "restored-cluster.md",
+    "rolling-upgrade.md",
+    "rotating-authority.md",
+    "securing.md",
+    "separate-archives.md",
+    "sites-without-archive.md",
+    "slow-disk.md",
+    "tuning.md",
+    "wiped-node.md",
+];
+
+const INDEX: &str = "README.md";
+
+/// Where the pages are in the repository, as the diagnosis names them.
+const DIRECTORY: &str = "docs/runbook/";
+
+/// The page called `name`.
+pub(crate) fn page(name: &str) -> Option<Page> {
+    let text = text(name)?;
+    let content = html! {
+        @if name != INDEX { p.crumb { a href=(INDEX) { "‹ All pages of the runbook" } } }
+        article.card.prose { (render(text)) }
+    };
+    Some(Page::new(INDEX, title(text), content))
+}
+
+/// A link to the page of the manual at `path`; only its name if it is not in the runbook.
+pub(super) fn reference(path: &str, base: &Base) -> Markup {
+    match path.strip_prefix(DIRECTORY).and_then(|name| Some((name, text(name)?))) {
+        Some((name, text)) => html! { a href=(base.to(name)) { "Runbook: " (title(text)) } },
+        None => html! { span.quiet { "See " (path) } },
+    }
+}
+
+/// The text of the page at an address, which may end with an anchor.
+fn text(address: &str) -> Option<&'static str> {
+    let name = address.split('#').next()?;
+    PAGES.iter().find(|(page, _text)| *page == name).map(|(_page, text)| *text)
+}
+
+fn title(text: &str) -> &str {
+    text.lines().next().unwrap_or_default().trim_start_matches("# ")
+}
+
+/// Markdown as HTML. Markup in it stays text, and links remain only to pages that are here.
+fn render(markdown: &str) -> Markup {
+    let is_index = text(INDEX) == Some(markdown);
+    let (mut is_linked, mut file) = (false, None);
+    let events =
+        Parser::new_ext(markdown, Options::ENABLE_TABLES).filter_map(|event| match event {
+            Event::Html(text) | Event::InlineHtml(text) => Some(Event::Text(text)),
+            Event::Start(Tag::Link { ref dest_url, .. }) => {
+                is_linked = text(dest_url).is_some();
+                file = Some(dest_url.clone());
+                is_linked.then_some(event)
+            }
+            Event::End(TagEnd::Link) => {
+                file = None;
+                is_linked.then_some(event)
+            }
+            // A link that is labelled with its file gets the title, or the path in the repository.
+            Event::Text(label) if file.is_some() && label.ends_with(".md") => {
+                let path =
+                    || file.as_ref().map_or(String::new(), |it| it.replacen("../", "docs/", 1));
+                let name = |page| match is_index {
+                    // The column beside it says what the title says.
+                    true => format::label(&label.trim_end_matches(".md").replace('-', " ")),
+                    false => title(page).to_owned(),
+                };
+                Some(Event::Text(text(&label).map_or_else(path, name).into()))
+            }
+            event => Some(event),
+        });
+    let mut html = String::new();
+    push_html(&mut html, events);
+    PreEscaped(html)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn markdown_becomes_html_with_links_only_to_pages_that_are_here() {
+        let html = render("<b>x</b> [lost-site.md](lost-site.md), [a.md](../guides/a.md)").0;
+        assert_eq!(
+            html,
+            "<p>&lt;b&gt;x&lt;/b&gt; <a href=\"lost-site.md\">The primary site is lost</a>, \
+             docs/guides/a.md</p>\n"
+        );
+        for (name, text) in PAGES {
+            let html = render(text).0;
+            assert!(html.starts_with("<h1>"), "{name}");
+            for source in ["|---", "```", "](", "style="] {
+                assert!(!html.contains(source), "{name} has {source}");
+            }
+        }
+    }
+
+    #[test]
+    fn advice_links_to_its_page_if_that_is_in_the_runbook() {
+        let link = |path| reference(path, &Base::of("/")).0;
+        assert!(link("docs/runbook/lost-site.md").starts_with("<a href=\"console/lost-site.md\">"));
+        assert!(!link("docs/guides/sites.md").contains("href"));
+    }
+
+    #[test]
+    fn every_page_of_the_runbook_is_here() {
+        let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/runbook");
+        let found = std::fs::read_dir(directory).expect("there is a runbook").count();
+        assert_eq!(found, PAGES.len());
+    }
+}

@@ -1,0 +1,240 @@
+//! The table of rules: every kind of fact that a node states, and what follows from it.
+//!
+//! Health, readiness, etcd's health service, alerts, `status`, `doctor` and the console all read
+//! this table. A new condition of a node is a row here, and the place in `monitoring` or `service`
+//! that states the fact. If several facts fail one check, the earliest row gives its reason.
+
+use std::time::Duration;
+
+use mainstay_api::Fact;
+
+use crate::{
+    rule::{Blocks, Check, HOLD, OwnCondition, Rule},
+    state::{Severity, State},
+};
+
+/// Longer than a change of roles.
+pub(crate) const SITE_HOLD: Duration = Duration::from_secs(15);
+
+/// The rule of every alarm of a site. One cause raises several, at both sites.
+const SITE_ALARM: Rule = Rule::through(&[
+    State::PrimaryLost,
+    State::Fenced,
+    State::Forked,
+    State::FailedOver,
+    State::WitnessAway,
+    State::ArchiveAway,
+    State::StandbyLost,
+    State::SiteAlarm,
+])
+.fails(Check::Site, Blocks::Nothing)
+.alerts("site_alarm", SITE_HOLD);
+
+macro_rules! table {
+    ($($(#[$doc:meta])+ $kind:ident $code:literal => $rule:expr;)+) => {
+        /// The kind of a [`Fact`].
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+        #[non_exhaustive]
+        pub enum FactKind {
+            $($(#[$doc])+ $kind,)+
+        }
+
+        impl FactKind {
+            /// All kinds.
+            pub const ALL: &[Self] = &[$(Self::$kind,)+];
+
+            /// Its [`Fact::code`].
+            #[must_use]
+            pub const fn code(self) -> &'static str {
+                match self {
+                    $(Self::$kind => $code,)+
+                }
+            }
+
+            pub(crate) const fn rule(self) -> Rule {
+                match self {
+                    $(Self::$kind => $rule,)+
+                }
+            }
+        }
+    };
+}
+
+table! {
+    /// The node is in no cluster.
+    NotMember "not_member" => Rule::through(&[State::Founding, State::Outsider])
+        .fails(Check::Member, Blocks::Everything);
+    /// A founder does not respond; the subject is its name, and the detail its peer address.
+    FounderMissing "founder_missing" => Rule::through(&[State::Founding]);
+    /// The node has no vote.
+    Learner "learner" => Rule::through(&[State::Joining, State::Replacing])
+        .fails(Check::NonLearner, Blocks::Nothing);
+    /// The node knows no leader with a quorum.
+    NoLeader "no_leader" => Rule::through(&[State::NoQuorum, State::MemberCutOff])
+        .fails(Check::Leader, Blocks::Readiness);
+    /// The node runs at another peer address than the one that its cluster has stored.
+    PeerAddressChanged "peer_address_changed" => Rule::remark();
+    /// The node is shutting down.
+    Stopping "stopping" => Rule::own(OwnCondition {
+        severity: Severity::Notice,
+        headline: "is shutting down",
+        advice: "Send requests to the other nodes.",
+        page: "guides/operations.md",
+    })
+    .fails(Check::Running, Blocks::Everything);
+
+    /// The store of the node is damaged.
+    StoreDamaged "store_damaged" => Rule::through(&[State::Damaged])
+        .fails(Check::Storage, Blocks::Everything);
+    /// A write or sync has failed, or an entry cannot be applied.
+    StorageFailed "storage_failed" => Rule::through(&[State::StorageFailed])
+        .fails(Check::Storage, Blocks::Readiness)
+        .alerts_read_only();
+    /// The stores of the voters differ, and no majority agrees.
+    Disputed "disputed" => Rule::through(&[State::Disputed])
+        .fails(Check::Storage, Blocks::Writes)
+        .alerts_read_only();
+    /// A client of the etcd API has raised the alarm `CORRUPT`.
+    CorruptAlarm "corrupt_alarm" => ETCD_ALARM.fails(Check::Storage, Blocks::Writes);
+    /// A file of the node is damaged, and its store is sound.
+    FileDamaged "file_damaged" => Rule::through(&[State::Damaged])
+        .fails(Check::Storage, Blocks::Nothing);
+    /// The cluster has recorded that a member has writes which it lost; the subject is its name.
+    LostWrites "lost_writes" => Rule::through(&[State::LostWrites]);
+    /// A member has asked to leave for a repair, and was not refused; the subject is its id.
+    AwayForRepair "away_for_repair" => Rule::through(&[State::Repairing]);
+
+    /// The disks of too many voters are nearly full.
+    DiskReserve "disk_reserve" => Rule::through(&[State::Full])
+        .fails(Check::Disk, Blocks::Writes)
+        .alerts_read_only();
+    /// The disk of this node is nearly full.
+    DiskNearlyFull "disk_nearly_full" => Rule::through(&[State::Full, State::CheckFailed])
+        .fails(Check::Disk, Blocks::Nothing);
+    /// The store is at its quota.
+    Quota "quota" => Rule::through(&[State::Full])
+        .fails(Check::Quota, Blocks::Writes)
+        .alerts_read_only();
+    /// A client of the etcd API has raised the alarm `NOSPACE`.
+    NoSpaceAlarm "nospace_alarm" => ETCD_ALARM.fails(Check::Quota, Blocks::Writes);
+    /// The node is at its limit of memory.
+    Memory "memory" => Rule::own(OwnCondition {
+        severity: Severity::Critical,
+        headline: "refuses writes for lack of memory",
+        advice: "Delete what is not needed and compact, or give the node more memory.",
+        page: "guides/protection.md",
+    })
+    .fails(Check::Memory, Blocks::Writes)
+    .alerts_read_only();
+    /// An operator has made the cluster read-only.
+    Operator "operator" => Rule::through(&[State::ReadOnly])
+        .fails(Check::Operator, Blocks::Writes)
+        .alerts_read_only();
+    /// An import is filling the cluster.
+    Import "import" => Rule::through(&[State::ReadOnly])
+        .fails(Check::Operator, Blocks::Writes)
+        .alerts_read_only();
+
+    /// The site is not the primary, or cannot prove that it is. That is normal at a standby.
+    SiteClosed "site_closed" => Rule::through(&[State::Standby, State::SiteAlarm])
+        .fails(Check::Primary, Blocks::Writes);
+    /// The archive fails or falls behind.
+    ArchiveFailing "archive_failing" => Rule::through(&[State::ArchiveAway, State::Forked])
+        .fails(Check::Archive, Blocks::Nothing)
+        .alerts("archive_behind", HOLD);
+    /// The cluster has lost entries that it had committed.
+    Forked "forked" => SITE_ALARM;
+    /// The last step of the site's task has failed.
+    SiteError "site_error" => SITE_ALARM;
+    /// The last call to the witness has failed.
+    WitnessAway "witness_away" => SITE_ALARM;
+    /// The primary has neither its lease at the witness nor its archive.
+    RoleUnproven "role_unproven" => SITE_ALARM;
+    /// The primary works without its lease at the witness.
+    NoPermit "no_permit" => SITE_ALARM;
+    /// The primary gives its role up.
+    PrimaryYields "primary_yields" => SITE_ALARM;
+    /// The sites use different stores.
+    SeparateArchives "separate_archives" => SITE_ALARM;
+    /// The loss of a failover has no bound.
+    UnarchivedWrites "unarchived_writes" => SITE_ALARM;
+    /// The witness has no recent report of a standby.
+    NoStandby "no_standby" => SITE_ALARM;
+    /// The standby may take over.
+    PermitExpired "permit_expired" => SITE_ALARM;
+    /// The state of the standby is old although the primary reports.
+    StandbyBehind "standby_behind" => SITE_ALARM;
+    /// The witness has no current report of the primary.
+    PrimaryUnreported "primary_unreported" => SITE_ALARM;
+    /// The site cannot archive.
+    Unarchived "unarchived" => SITE_ALARM;
+
+    /// A background task has failed lately; the subject is its name.
+    TaskFailed "task_failed" => Rule::own(OwnCondition {
+        severity: Severity::Warning,
+        headline: "has a background task that fails",
+        advice: "Read the cause in its log.",
+        page: "guides/operations.md",
+    })
+    .fails(Check::Tasks, Blocks::Nothing)
+    .alerts("task_failed", HOLD);
+    /// The latest restore drill has failed.
+    DrillFailed "drill_failed" => Rule::own(OwnCondition {
+        severity: Severity::Warning,
+        headline: "could not restore the archive in a drill",
+        advice: "Remove the cause, and repeat the drill.",
+        page: "guides/backup.md",
+    })
+    .alerts("drill_failed", HOLD);
+    /// A certificate expires within two weeks.
+    CertificateExpires "certificate_expires" => Rule::remark().alerts("certificate_expires", HOLD);
+    /// An error budget is being spent fast; the subject is its name.
+    BudgetBurning "budget_burning" => Rule::remark().alerts("budget_burning", HOLD);
+    /// A circuit breaker is open; the subject is its name.
+    BreakerOpen "breaker_open" => Rule::remark().alerts("breaker_open", HOLD);
+    /// Old versions fill the store, and nothing compacts them.
+    HistoryGrows "history_grows" => Rule::remark();
+
+    /// A call for a part of an older node's state has failed; the subject is the part.
+    NotChecked "not_checked" => Rule::through(&[State::Unknown]);
+}
+
+const ETCD_ALARM: Rule = Rule::own(OwnCondition {
+    severity: Severity::Critical,
+    headline: "refuses writes through the etcd API, because a client has raised an alarm",
+    advice: "Remove its cause, and then the alarm, with etcdctl alarm disarm.",
+    page: "reference/etcd-compatibility.md",
+})
+.alerts_read_only();
+
+impl FactKind {
+    /// The kind of `fact`; `None` if a later version has stated it.
+    #[must_use]
+    pub fn of(fact: &Fact) -> Option<Self> {
+        Self::ALL.iter().copied().find(|kind| kind.is(fact))
+    }
+
+    /// Whether `fact` is of this kind.
+    #[must_use]
+    pub fn is(self, fact: &Fact) -> bool {
+        fact.code == self.code()
+    }
+
+    /// A fact of this kind.
+    #[must_use]
+    pub fn fact(self, detail: impl Into<String>) -> Fact {
+        Fact::new(self.code(), detail)
+    }
+
+    /// Whether writes are refused while it holds.
+    #[must_use]
+    pub fn blocks_writes(self) -> bool {
+        self.rule().blocks >= Blocks::Writes
+    }
+
+    /// The check of the probes that it fails.
+    #[must_use]
+    pub fn check(self) -> Option<&'static str> {
+        self.rule().check.map(Check::name)
+    }
+}

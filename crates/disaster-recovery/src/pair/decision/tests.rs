@@ -1,0 +1,136 @@
+//! Tests of the rules that follow from options.
+
+use std::sync::Arc;
+
+use mainstay_consensus::ProposedOptions;
+use mainstay_kv::ArchiveAck;
+
+use super::*;
+
+fn lone() -> PairOptions {
+    PairOptions {
+        archive: Some("/archive".to_owned()),
+        archive_ack: Some(ArchiveAck::After),
+        archive_days: Some(30),
+        site: Some("a".to_owned()),
+        ..PairOptions::default()
+    }
+}
+
+fn paired() -> PairOptions {
+    PairOptions { witness: Some(witness("w1", 7).endpoints), ..lone() }
+}
+
+fn witness(url: &str, cluster_id: u64) -> PairWitness {
+    PairWitness { endpoints: vec![url.to_owned()], cluster_id: Some(cluster_id) }
+}
+
+fn facts(voters: [&PairOptions; 3]) -> PairFacts {
+    let options = |pair: &PairOptions| {
+        Some(Arc::new(ProposedOptions { pair: pair.clone(), ..ProposedOptions::default() }))
+    };
+    let voters = VoterOptions((1..).zip(voters.map(options)).collect());
+    PairFacts { cluster_id: 1, voters, witnesses: vec![witness("w1", 7)], ..PairFacts::default() }
+}
+
+fn seeded(options: &PairOptions) -> PairRules {
+    next_rules(None, &facts([options; 3])).expect("the voters have an archive")
+}
+
+fn after(stored: &PairRules, facts: &PairFacts) -> PairRules {
+    next_rules(Some(stored), facts).expect("rules are kept")
+}
+
+#[test]
+fn the_first_rules_need_an_archive_on_most_voters_and_ignore_one_without_options() {
+    let none = PairOptions::default();
+    assert_eq!(next_rules(None, &facts([&paired(), &none, &none])), None);
+    let rules = next_rules(None, &facts([&none, &paired(), &paired()]));
+    assert_eq!(rules, Some(seeded(&paired())));
+    assert_eq!(seeded(&paired()).witness, Some(witness("w1", 7)));
+}
+
+#[test]
+fn a_rule_changes_only_when_all_voters_propose_the_new_value() {
+    let (stored, new) = (seeded(&paired()), PairOptions { archive_days: Some(3), ..paired() });
+    assert_eq!(after(&stored, &facts([&new, &new, &paired()])), stored);
+    let mut unknown = facts([&new; 3]);
+    unknown.voters.0.insert(3, None);
+    assert_eq!(after(&stored, &unknown), stored);
+    assert_eq!(after(&stored, &facts([&new; 3])).archive_days, 3);
+}
+
+#[test]
+fn missing_options_remove_nothing_from_a_pair_and_everything_from_an_archive_alone() {
+    let none = PairOptions::default();
+    let stored = seeded(&paired());
+    let kept = after(&stored, &facts([&none; 3]));
+    assert_eq!(kept.agreed.archive, stored.agreed.archive);
+    assert_eq!(PairRules { agreed: stored.agreed.clone(), ..kept }, stored);
+    assert_eq!(next_rules(Some(&seeded(&lone())), &facts([&none; 3])), None);
+    let plain = PairOptions { archive: lone().archive, ..none };
+    let rules = after(&seeded(&lone()), &facts([&plain; 3]));
+    assert_eq!((rules.archive_ack, rules.archive_days), (ArchiveAck::Before, 7));
+}
+
+#[test]
+fn a_site_that_takes_over_keeps_the_rules_until_an_operator_applies_its_options() {
+    let of_b = PairOptions {
+        archive: Some("/mounted/elsewhere".to_owned()),
+        archive_ack: Some(ArchiveAck::Before),
+        archive_days: Some(1),
+        site: Some("b".to_owned()),
+        ..paired()
+    };
+    let mut at_b = PairFacts { cluster_id: 2, epoch: 2, ..facts([&of_b; 3]) };
+    let rules = after(&after(&seeded(&paired()), &at_b), &at_b);
+    assert_eq!((rules.archive_ack, rules.archive_days), (ArchiveAck::After, 30));
+    assert_eq!(rules.agreed.archive, of_b.archive);
+    assert_eq!([2, 1].map(|id| rules.site_name(id)), [Some("b"), Some("a")]);
+    at_b.applies_all = true;
+    assert_eq!(after(&rules, &at_b).archive_days, 1);
+}
+
+#[test]
+fn another_witness_is_adopted_only_when_it_has_responded() {
+    let moved = PairOptions { witness: Some(witness("w2", 8).endpoints), ..paired() };
+    let (stored, mut facts) = (seeded(&paired()), facts([&moved; 3]));
+    assert_eq!(after(&stored, &facts), stored);
+    facts.witnesses.push(witness("w2", 8));
+    assert_eq!(after(&stored, &facts).witness, Some(witness("w2", 8)));
+}
+
+#[test]
+fn a_pair_that_was_left_keeps_its_witness_until_the_archive_knows_and_then_stays_dissolved() {
+    let standby = Some(PairSite { cluster_id: 2, name: "b".to_owned() });
+    let mut facts = PairFacts { standby, ..facts([&paired(); 3]) };
+    let leaving = PairRules { has_left: true, ..after(&seeded(&paired()), &facts) };
+    assert_eq!(after(&leaving, &facts), leaving);
+    facts.is_archived = true;
+    assert!(!after(&after(&leaving, &facts), &facts).is_paired());
+}
+
+#[test]
+fn the_standbys_mode_of_failover_counts_if_the_primary_has_none() {
+    let standby = Some(PairSite { cluster_id: 2, name: "b".to_owned() });
+    let off = PairOptions { failover: Some(FailoverMode::Off), ..paired() };
+    for (options, mode) in [(paired(), FailoverMode::On), (off, FailoverMode::Off)] {
+        let (standby, standby_failover) = (standby.clone(), Some(FailoverMode::On));
+        let facts = PairFacts { standby, standby_failover, ..facts([&options; 3]) };
+        assert_eq!(after(&seeded(&options), &facts).failover, Some(mode));
+    }
+}
+
+#[test]
+fn a_pair_adopts_only_keys_that_can_read_its_archive() {
+    let with_keys = |keys: &[&str]| {
+        let archive_keys = Some(keys.iter().map(|key| (*key).to_owned()).collect());
+        PairOptions { archive_keys, ..paired() }
+    };
+    let stored = seeded(&with_keys(&["old"]));
+    assert_eq!(after(&stored, &facts([&with_keys(&["new"]); 3])), stored);
+    let moved = PairOptions { archive: Some("/other".to_owned()), ..with_keys(&["new"]) };
+    for options in [with_keys(&["new", "old"]), moved] {
+        assert_eq!(after(&stored, &facts([&options; 3])).agreed, options);
+    }
+}

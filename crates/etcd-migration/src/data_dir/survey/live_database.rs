@@ -1,0 +1,170 @@
+//! Reads a bbolt file that another process is writing.
+//!
+//! bbolt never overwrites a page of its newest transaction, and may reuse the others. So a read
+//! counts only if no transaction was committed while it ran, and a bucket is read in short pieces,
+//! each from the root of the newest one.
+
+use std::{fs::File, io, os::unix::fs::FileExt as _, path::Path};
+
+use crate::{
+    bbolt::{BucketIter, FileBytes, FileReader, ReadError},
+    db_file::reader::{SavedDatabaseError, entries},
+};
+
+/// How often a read is tried.
+const ATTEMPTS_MAX: usize = 1_000;
+
+/// A piece takes no further pages once it has this size; it is read in less than a commit takes.
+const PIECE_BYTES: usize = 512 * 1024;
+
+/// The maximum height of a tree, which ends a cycle in a damaged file.
+const LEVELS_MAX: usize = 48;
+
+/// The most pages of a piece, which limits a walk through a damaged file.
+const PIECE_PAGES_MAX: usize = 10_000;
+
+/// The length of a meta page without the unused rest, and the place of the page size in it.
+const META_LEN: usize = 80;
+const PAGE_LEN_AT: usize = 24;
+
+pub(super) type Reader<'a> = FileReader<&'a LiveDatabase>;
+
+/// Keys with their values.
+type Rows = Vec<(Vec<u8>, Vec<u8>)>;
+
+pub(super) struct LiveDatabase(File);
+
+/// Why a read has no result.
+pub(super) enum Unread {
+    Io(io::Error),
+    /// The file was at rest, so the fault is its own.
+    Damaged(SavedDatabaseError),
+}
+
+impl FileBytes for &LiveDatabase {
+    type Error = io::Error;
+
+    fn read_at(&mut self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
+        self.0.read_exact_at(buffer, offset)
+    }
+}
+
+impl LiveDatabase {
+    pub(super) fn open(path: &Path) -> io::Result<Self> {
+        File::open(path).map(Self)
+    }
+
+    pub(super) fn len(&self) -> io::Result<u64> {
+        Ok(self.0.metadata()?.len())
+    }
+
+    /// The result of `read` on one transaction.
+    pub(super) fn read<T>(
+        &self,
+        read: impl Fn(&mut Reader<'_>) -> Result<T, SavedDatabaseError>,
+    ) -> Result<T, Unread> {
+        for _attempt in 0..ATTEMPTS_MAX {
+            let before = self.meta_pages().map_err(Unread::Io)?;
+            let file = FileReader::open(self, self.len().map_err(Unread::Io)?);
+            let result = file.map_err(SavedDatabaseError::File).and_then(|mut it| read(&mut it));
+            if self.meta_pages().map_err(Unread::Io)? == before {
+                return result.map_err(|error| match error {
+                    SavedDatabaseError::File(ReadError::Source(source)) => Unread::Io(source),
+                    other => Unread::Damaged(other),
+                });
+            }
+        }
+        Err(Unread::Io(io::Error::other("etcd changes it too fast; try again under less load")))
+    }
+
+    /// The next rows of `bucket` whose keys follow `after`; none at its end.
+    pub(super) fn rows_after(&self, bucket: &'static str, after: &[u8]) -> Result<Rows, Unread> {
+        self.read(|file| {
+            let root = bucket_root(file, bucket).map_err(SavedDatabaseError::File)?;
+            let root = root.ok_or(SavedDatabaseError::Foreign { bucket })?;
+            if root == 0 {
+                let rows = entries(file, bucket, |key, row| Some((key.to_vec(), row.to_vec())))?;
+                return Ok(rows.into_iter().filter(|(key, _row)| &key[..] > after).collect());
+            }
+            let mut piece = Piece { after, rows: Vec::new(), bytes: 0, pages: 0 };
+            piece.fill(file, root, 0).map_err(SavedDatabaseError::File)?;
+            Ok(piece.rows)
+        })
+    }
+
+    /// The bytes that every commit changes; zeros beyond the end of the file.
+    fn meta_pages(&self) -> io::Result<[[u8; META_LEN]; 2]> {
+        let [mut first, mut second] = [[0; META_LEN]; 2];
+        self.0.read_at(&mut first, 0)?;
+        let page_len = first[PAGE_LEN_AT..].first_chunk().map_or(0, |it| u32::from_le_bytes(*it));
+        self.0.read_at(&mut second, u64::from(page_len))?;
+        Ok([first, second])
+    }
+}
+
+struct Piece<'a> {
+    after: &'a [u8],
+    rows: Rows,
+    bytes: usize,
+    pages: usize,
+}
+
+impl Piece<'_> {
+    /// Adds the rows below the page `id`, until the piece is full.
+    fn fill(
+        &mut self,
+        file: &mut Reader<'_>,
+        id: u64,
+        level: usize,
+    ) -> Result<(), ReadError<io::Error>> {
+        let damaged = |what| ReadError::Damaged { page: id, what };
+        self.pages += 1;
+        if level > LEVELS_MAX || self.pages > PIECE_PAGES_MAX {
+            return Err(damaged("more than one page refers to it"));
+        }
+        let page = file.page(id)?;
+        if page.is_leaf() {
+            for at in 0..page.count() {
+                let row = page.element(at).ok_or(damaged("an element is cut short"))?;
+                if self.rows.last().is_some_and(|(last, _value)| row.key <= &last[..]) {
+                    return Err(damaged("its keys are not in order"));
+                }
+                if row.key > self.after {
+                    self.bytes += row.key.len() + row.value.len();
+                    self.rows.push((row.key.to_vec(), row.value.to_vec()));
+                }
+            }
+            return Ok(());
+        }
+        let child = |at| page.child(at).ok_or(damaged("an element is cut short"));
+        // The last child that begins at or before `after`.
+        let (mut first, mut end) = (0, if self.rows.is_empty() { page.count() } else { 0 });
+        while first + 1 < end {
+            let middle = usize::midpoint(first, end);
+            let mut rows = BucketIter::below(file, child(middle)?)?;
+            if rows.next()?.ok_or(damaged("a child is empty"))?.key <= self.after {
+                first = middle;
+            } else {
+                end = middle;
+            }
+        }
+        for at in first..page.count() {
+            if self.bytes < PIECE_BYTES {
+                self.fill(file, child(at)?, level + 1)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The root page of a bucket; 0 for a small one, which has its rows in its own entry.
+fn bucket_root(file: &mut Reader<'_>, name: &str) -> Result<Option<u64>, ReadError<io::Error>> {
+    let root = file.root();
+    let mut buckets = BucketIter::below(file, root)?;
+    while let Some(row) = buckets.next()? {
+        if row.is_bucket && row.key == name.as_bytes() {
+            return Ok(row.value.first_chunk().map(|page| u64::from_le_bytes(*page)));
+        }
+    }
+    Ok(None)
+}

@@ -1,0 +1,68 @@
+//! The message in an entry of etcd's log, as far as it can change what is converted.
+
+use mainstay_etcd_protocol::etcdserverpb as pb;
+use prost::{Message, Oneof};
+
+/// `etcdserverpb.InternalRaftRequest`. It may have a password.
+#[derive(Clone, PartialEq, Message)]
+#[prost(skip_debug)]
+pub(super) struct RaftRequest {
+    #[prost(message, optional, tag = "100")]
+    pub(super) header: Option<Header>,
+    #[prost(
+        oneof = "Request",
+        tags = "4, 5, 6, 7, 8, 9, 10, 1000, 1011, 1100, 1101, 1103, 1104, 1105, 1200, 1201, 1203, 1204"
+    )]
+    pub(super) request: Option<Request>,
+}
+
+/// `etcdserverpb.RequestHeader`: who has sent the request.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub(super) struct Header {
+    #[prost(bytes = "bytes", tag = "2")]
+    pub(super) user: bytes::Bytes,
+    /// The revision of users and roles at which it was authenticated; 0 if it was not.
+    #[prost(uint64, tag = "3")]
+    pub(super) auth_revision: u64,
+}
+
+#[derive(Clone, PartialEq, Oneof)]
+#[prost(skip_debug)]
+pub(super) enum Request {
+    #[prost(message, tag = "4")]
+    Put(pb::PutRequest),
+    #[prost(message, tag = "5")]
+    Delete(pb::DeleteRangeRequest),
+    #[prost(message, tag = "6")]
+    Txn(pb::TxnRequest),
+    #[prost(message, tag = "7")]
+    Compact(pb::CompactionRequest),
+    #[prost(message, tag = "8")]
+    Grant(pb::LeaseGrantRequest),
+    #[prost(message, tag = "9")]
+    Revoke(pb::LeaseRevokeRequest),
+    #[prost(message, tag = "10")]
+    Alarm(pb::AlarmRequest),
+    #[prost(message, tag = "1000")]
+    EnableAuth(pb::AuthEnableRequest),
+    #[prost(message, tag = "1011")]
+    DisableAuth(pb::AuthDisableRequest),
+    #[prost(message, tag = "1100")]
+    AddUser(pb::AuthUserAddRequest),
+    #[prost(message, tag = "1101")]
+    DeleteUser(pb::AuthUserDeleteRequest),
+    #[prost(message, tag = "1103")]
+    ChangePassword(pb::AuthUserChangePasswordRequest),
+    #[prost(message, tag = "1104")]
+    GrantRole(pb::AuthUserGrantRoleRequest),
+    #[prost(message, tag = "1105")]
+    RevokeRole(pb::AuthUserRevokeRoleRequest),
+    #[prost(message, tag = "1200")]
+    AddRole(pb::AuthRoleAddRequest),
+    #[prost(message, tag = "1201")]
+    DeleteRole(pb::AuthRoleDeleteRequest),
+    #[prost(message, tag = "1203")]
+    GrantPermission(pb::AuthRoleGrantPermissionRequest),
+    #[prost(message, tag = "1204")]
+    RevokePermission(pb::AuthRoleRevokePermissionRequest),
+}

@@ -1,0 +1,193 @@
+//! Locks, elections and semaphores: `/v1/locks...`.
+
+use std::time::Duration;
+
+use axum::{body::Body, extract::State};
+use http::StatusCode;
+use mainstay_api::{Deleted, LockGranted, LockHolder, LockList, LockStatus};
+use mainstay_kv::{KeyRange, KeyValue, lock_key::LIMIT_MAX};
+use mainstay_service::{
+    Freshness, LockError, LockGrant, LockGuard, LockLease, LockRequest, LockState, LockWait,
+};
+use serde::Deserialize;
+
+use crate::{
+    extract::{
+        Context, Json, Query, StoreResult,
+        lock::LockName,
+        query::{Base64Bytes, BoundedNumber, Consistency, RawBytes},
+    },
+    problem::Problem,
+    response::ResponseRevision,
+    state::SharedState,
+};
+
+/// The longest wait of one request: a day.
+const WAIT_MS_MAX: u32 = 86_400_000;
+
+#[derive(Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct AcquireQuery {
+    /// The lease with which the lock ends. A request with the same lease keeps its place.
+    lease: Option<u64>,
+    /// In place of a lease: the time to live of a new one, which is renewed until the response.
+    ttl_ms: Option<u64>,
+    /// How long to wait while others hold the lock.
+    wait_ms: BoundedNumber<0, WAIT_MS_MAX, 0>,
+    /// The most holders at a time.
+    limit: BoundedNumber<1, LIMIT_MAX, 1>,
+}
+
+#[derive(Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct GetQuery {
+    /// Waits for a change of holders or waiters after this revision.
+    after: Option<u64>,
+    /// Waits until this token holds; 404 as soon as it has left the queue.
+    token: Option<u64>,
+    /// With a token that waits: 409 if the holders have another limit than this.
+    limit: Option<u64>,
+    /// The longest wait; the response then has the present state.
+    wait_ms: BoundedNumber<0, WAIT_MS_MAX, 60_000>,
+}
+
+#[derive(Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct ReleaseQuery {
+    /// The token of the acquisition; required.
+    token: Option<u64>,
+}
+
+#[derive(Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct ListQuery {
+    /// Only locks whose names have this prefix, percent-decoded.
+    prefix: RawBytes,
+    /// The prefix in base64.
+    prefix_base64: Base64Bytes,
+    /// The most locks.
+    limit: BoundedNumber<1, 10_000, 1_000>,
+    consistency: Consistency,
+}
+
+/// `PUT /v1/locks/{name}`; the body is the value.
+pub(super) async fn acquire(
+    State(state): State<SharedState>,
+    Context(context): Context,
+    Query(query): Query<AcquireQuery>,
+    LockName(name): LockName,
+    body: Body,
+) -> StoreResult<LockGranted> {
+    let lease = match (query.lease, query.ttl_ms) {
+        (Some(id), None) => LockLease::Given(id),
+        (None, Some(ttl_ms)) => LockLease::New { ttl_ms },
+        _ => {
+            let detail = "a lock ends with a lease: give either lease=ID, or ttl_ms for a new one";
+            return Err(Problem::bad_request("bad_parameter", detail));
+        }
+    };
+    let value = Some(state.read_small_body(body).await?);
+    let request = LockRequest { name, limit: query.limit.0, value };
+    let wait = Duration::from_millis(query.wait_ms.0.into());
+    let LockGrant { key, token, lease, revision, .. } =
+        state.service.lock_within(&context, request, lease, wait).await?;
+    let mut granted = LockGranted::default();
+    (granted.token, granted.key, granted.lease, granted.revision) = (token, key, lease, revision);
+    Ok((ResponseRevision::new(revision, Freshness::Linearizable), Json(granted)))
+}
+
+/// `GET /v1/locks/{name}`.
+pub(super) async fn get(
+    State(state): State<SharedState>,
+    Context(context): Context,
+    Query(GetQuery { after, token, limit, wait_ms }): Query<GetQuery>,
+    LockName(name): LockName,
+) -> StoreResult<LockStatus> {
+    let wait = LockWait {
+        after: after.unwrap_or_default(),
+        token,
+        limit: limit.map(|limit| u32::try_from(limit).unwrap_or(u32::MAX)),
+        timeout: Duration::from_millis(wait_ms.0.into()),
+    };
+    let lock = state.service.lock_state(&context, &name, wait).await?;
+    Ok((ResponseRevision::new(lock.revision, Freshness::Linearizable), Json(status(lock))))
+}
+
+/// `DELETE /v1/locks/{name}`.
+pub(super) async fn release(
+    State(state): State<SharedState>,
+    Context(context): Context,
+    Query(ReleaseQuery { token }): Query<ReleaseQuery>,
+    LockName(name): LockName,
+) -> StoreResult<Deleted> {
+    let why = "is missing; a lock is released with the token that it was granted with";
+    let token = token.ok_or_else(|| Problem::bad_parameter("token", why))?;
+    let revision = state.service.unlock(&context, &LockGuard { name, token }).await?;
+    let content = Deleted { deleted: 1, revision };
+    Ok((ResponseRevision::new(revision, Freshness::Linearizable), Json(content)))
+}
+
+/// `GET /v1/locks`.
+pub(super) async fn list(
+    State(state): State<SharedState>,
+    Context(context): Context,
+    Query(query): Query<ListQuery>,
+) -> StoreResult<LockList> {
+    let plus = query.prefix.plus("prefix", KeyRange::prefix);
+    let prefix = query.prefix.or(query.prefix_base64, "prefix")?.unwrap_or_default();
+    let (consistency, limit) = (query.consistency.into(), query.limit.0 as usize);
+    let read = state.service.locks(&context, consistency, prefix, limit).await?;
+    let (at, (locks, more)) = (ResponseRevision::of_read(&read), read.value);
+    if let Some(plus) = plus.filter(|_plus| locks.is_empty()) {
+        plus.check(&state.service, &context, consistency, 0).await?;
+    }
+    let mut list = LockList::default();
+    (list.locks, list.more) = (locks.into_iter().map(status).collect(), more);
+    Ok((at, Json(list)))
+}
+
+fn status(lock: LockState) -> LockStatus {
+    let holder = |KeyValue { key, value, create_revision, lease, .. }| {
+        let mut holder = LockHolder::default();
+        (holder.token, holder.key, holder.value, holder.lease) =
+            (create_revision, key, value, lease);
+        holder
+    };
+    let mut status = LockStatus::default();
+    (status.name, status.revision, status.limit) = (lock.name, lock.revision, lock.limit);
+    (status.waiting, status.blocked_by) = (lock.waiting, lock.plain_key);
+    status.holders = lock.holders.into_iter().map(holder).collect();
+    status
+}
+
+impl From<LockError> for Problem {
+    fn from(error: LockError) -> Self {
+        let detail = error.to_string();
+        let problem = |status, code, title| Self::new(status, code, title, detail.clone());
+        let conflict = |code, title| problem(StatusCode::CONFLICT, code, title);
+        match error {
+            LockError::Service(error) => error.into(),
+            LockError::Interrupted(cause) => Self::from(cause).after_earlier_steps(detail),
+            LockError::Held(lock) => {
+                conflict("held", "The lock is held").with_members(&status(*lock))
+            }
+            LockError::Blocked { .. } | LockError::TooManyKeys => {
+                conflict("lock_blocked", "Other keys block the lock")
+            }
+            LockError::LimitDiffers { .. } => conflict("limit_differs", "The limit differs"),
+            LockError::LeaseEnded { .. } => {
+                problem(StatusCode::NOT_FOUND, "lease_not_found", "No such lease")
+            }
+            LockError::Lost { .. } => {
+                problem(StatusCode::NOT_FOUND, "lock_lost", "The key is gone")
+            }
+            LockError::NotHeld { .. } => {
+                problem(StatusCode::PRECONDITION_FAILED, "lock_not_held", "The lock is not held")
+            }
+        }
+    }
+}

@@ -1,0 +1,204 @@
+//! Writes the messages of a watch as server-sent events.
+//!
+//! An event is converted to JSON once for all watches. Small revisions that are ready together
+//! leave in one write, and a large one leaves in parts, so that no watch has a copy of it.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use mainstay_api::{Cancelled, EventForm, StartCompacted, WatchProgress};
+use mainstay_kv::{Event, QueryError};
+use mainstay_service::{
+    Consistency, EventEncoding, LeaderContact, Service, ServiceError, Watch, WatchEventBatch,
+    WatchMessage,
+};
+use mainstay_world::PollWhenWoken;
+use serde::Serialize;
+
+use super::initial_state::InitialPages;
+
+/// The most bytes of one revision that are copied at a time.
+const PART_BYTES: usize = 64 * 1024;
+
+const END_OF_CHANGE: &[u8] = b"]}\n\n";
+
+/// The response of one watch.
+pub(super) struct EventWriter {
+    service: Service,
+    /// `None` after the last message.
+    watch: Option<Watch>,
+    initial: Option<Box<InitialPages>>,
+    previous: bool,
+    consistency: Consistency,
+    /// All earlier changes are written.
+    next_revision: u64,
+    contact: LeaderContact,
+    next_contact: PollWhenWoken<'static, LeaderContact>,
+    /// The rest of a large revision, which is held so that its memory stays counted.
+    large: Option<(WatchEventBatch, VecDeque<Bytes>)>,
+}
+
+impl EventWriter {
+    pub(super) fn new(
+        service: Service,
+        watch: Watch,
+        initial: Option<Box<InitialPages>>,
+        previous: bool,
+        consistency: Consistency,
+    ) -> Self {
+        let contact = LeaderContact::Current;
+        Self {
+            next_contact: PollWhenWoken::new(service.leader_contact_after(contact)),
+            next_revision: watch.from_revision(),
+            watch: Some(watch),
+            large: None,
+            service,
+            initial,
+            previous,
+            consistency,
+            contact,
+        }
+    }
+
+    /// The next bytes of the response; `None` at its end.
+    pub(super) async fn next_part(&mut self) -> Option<Bytes> {
+        if let Some(part) = self.large.as_mut().and_then(|(_held, rest)| take_part(rest)) {
+            return Some(part);
+        }
+        self.large = None;
+        if let Some(pages) = self.initial.take() {
+            return Some(Box::pin(self.initial_page(pages)).await.into());
+        }
+        loop {
+            let watch = self.watch.as_mut()?;
+            let part = tokio::select! {
+                biased;
+                contact = &mut self.next_contact => self.report(contact),
+                message = watch.next() => Some(self.write(message?)),
+            };
+            if let Some(part) = part {
+                return Some(part.into());
+            }
+        }
+    }
+
+    /// Only the last part of the state has an id, so a client that resumes has all of it.
+    async fn initial_page(&mut self, mut pages: Box<InitialPages>) -> Vec<u8> {
+        match pages.next(&self.service).await {
+            Ok(state) => {
+                self.initial = state.more.then_some(pages);
+                message("initial", (!state.more).then_some(state.revision), &state)
+            }
+            Err(ServiceError::Query(QueryError::Compacted { compact_revision, .. })) => {
+                self.watch = None;
+                message("compacted", None, &StartCompacted { compact_revision })
+            }
+            Err(_other) => self.cancel("state_incomplete", 0),
+        }
+    }
+
+    /// What the client is told about a change of the node's contact to its leader.
+    fn report(&mut self, contact: LeaderContact) -> Option<Vec<u8>> {
+        let was_current = std::mem::replace(&mut self.contact, contact) == LeaderContact::Current;
+        self.next_contact = match contact {
+            // The watch itself reports that.
+            LeaderContact::Stopping => PollWhenWoken::new(std::future::pending()),
+            _ => PollWhenWoken::new(self.service.leader_contact_after(contact)),
+        };
+        match contact {
+            LeaderContact::Lost if self.consistency != Consistency::Stale => {
+                Some(self.cancel("no_leader", self.next_revision))
+            }
+            LeaderContact::Stale | LeaderContact::Lost if was_current => {
+                Some(message("stale", None, &self.progress(self.next_revision - 1)))
+            }
+            _ => None,
+        }
+    }
+
+    fn write(&mut self, next: WatchMessage) -> Vec<u8> {
+        match next {
+            WatchMessage::Changes(first) => self.write_changes(first),
+            WatchMessage::Progress { revision } => {
+                self.next_revision = self.next_revision.max(revision + 1);
+                message("progress", Some(revision), &self.progress(revision))
+            }
+            WatchMessage::Compacted { compact_revision } => {
+                message("compacted", None, &StartCompacted { compact_revision })
+            }
+            WatchMessage::Cancelled { reason, resume_revision } => {
+                self.cancel(reason.as_str(), resume_revision)
+            }
+        }
+    }
+
+    /// Writes the revisions that are waiting, up to the beginning of a large one. The data of each
+    /// is a [`Change`](mainstay_api::Change).
+    fn write_changes(&mut self, first: WatchEventBatch) -> Vec<u8> {
+        let (mut part, previous) = (Vec::new(), self.previous);
+        let ready = self.watch.iter_mut().flat_map(Watch::ready_changes);
+        for changes in std::iter::once(first).chain(ready) {
+            self.next_revision = changes.revision() + 1;
+            begin_change(&mut part, changes.revision());
+            let encode = |event: &Event| json(&EventForm::new(event, previous));
+            let events = changes.encoded_events(EventEncoding::Json, previous, encode);
+            let pieces = events.flat_map(|event| [Bytes::from_static(b","), event]).skip(1);
+            let pieces = pieces.chain([Bytes::from_static(END_OF_CHANGE)]);
+            if changes.bytes() > PART_BYTES {
+                let rest = pieces.collect();
+                self.large = Some((changes, rest));
+                break;
+            }
+            pieces.for_each(|piece| part.extend_from_slice(&piece));
+        }
+        part
+    }
+
+    fn progress(&self, revision: u64) -> WatchProgress {
+        let mut progress = WatchProgress::default();
+        progress.revision = revision;
+        progress.stale = matches!(self.contact, LeaderContact::Stale | LeaderContact::Lost);
+        progress
+    }
+
+    fn cancel(&mut self, reason: &str, resume_revision: u64) -> Vec<u8> {
+        self.watch = None;
+        message("cancelled", None, &Cancelled { reason: reason.to_owned(), resume_revision })
+    }
+}
+
+/// The next of `pieces` if that is large, or else as many as make one part.
+fn take_part(pieces: &mut VecDeque<Bytes>) -> Option<Bytes> {
+    if pieces.front()?.len() > PART_BYTES {
+        return pieces.pop_front();
+    }
+    let mut part = Vec::new();
+    while let Some(piece) = pieces.pop_front_if(|piece| part.len() + piece.len() <= PART_BYTES) {
+        part.extend_from_slice(&piece);
+    }
+    Some(part.into())
+}
+
+fn begin_change(part: &mut Vec<u8>, revision: u64) {
+    let revision = revision.to_string();
+    let head = [
+        "event: change\nid: ",
+        &revision,
+        "\ndata: {\"revision\":\"",
+        &revision,
+        "\",\"events\":[",
+    ];
+    for text in head {
+        part.extend_from_slice(text.as_bytes());
+    }
+}
+
+fn message(name: &str, id: Option<u64>, data: &impl Serialize) -> Vec<u8> {
+    let id = id.map_or_else(String::new, |id| format!("id: {id}\n"));
+    [format!("event: {name}\n{id}data: ").as_bytes(), &json(data), b"\n\n"].concat()
+}
+
+/// Compact JSON, which has no line break.
+fn json(data: &impl Serialize) -> Vec<u8> {
+    serde_json::to_vec(data).expect("events have string keys")
+}

@@ -1,0 +1,64 @@
+//! The cluster as this node knows it, in the forms of the API.
+
+use mainstay_api::{AllSettings, CertificateReport, Cluster, Member, NodeState};
+use mainstay_consensus::{MemberStatus, Role, Status};
+
+use crate::MonitoredNode;
+
+/// The body of `GET /v1/cluster`.
+pub fn of(node: MonitoredNode<'_>, certificates: &[CertificateReport]) -> Cluster<AllSettings> {
+    let status = node.consensus.status();
+    let (settings, revision) =
+        node.consensus.read(|store| (store.settings().clone(), store.revision()));
+    Cluster {
+        cluster_id: status.cluster_id,
+        epoch: node.consensus.site_epoch(),
+        term: status.term,
+        leader: status.leader,
+        revision,
+        failures_tolerated: status.failures_tolerated,
+        settings: AllSettings(settings),
+        members: status.members.values().map(|known| member(known, &status)).collect(),
+        node: NodeState {
+            id: status.node_id,
+            revision,
+            last_log_index: status.last_log_index,
+            committed_index: status.committed_index,
+            applied_index: status.applied_index,
+            snapshot_index: status.snapshot_index,
+            read_only: node.service.write_mode().reason().map(|reason| reason.as_str().to_owned()),
+            trouble: status.unavailable_reason.as_deref().map(str::to_owned),
+            certificate_expires_at_ms: certificates.iter().map(|one| one.expires_at_ms).min(),
+        },
+    }
+}
+
+/// One member, as the node with this `status` knows it.
+pub fn member(member: &MemberStatus, status: &Status) -> Member {
+    let record = member.record.clone();
+    Member {
+        id: member.id,
+        name: record.name,
+        role: role(member, status).to_owned(),
+        voter: member.voter,
+        peer_address: record.peer_address,
+        client_urls: record.client_urls,
+        zone: record.zone,
+        site: record.site,
+        version: record.version,
+        healthy: member.healthy,
+    }
+}
+
+/// The role of a member; of other members, a node only knows who leads and who votes.
+fn role(member: &MemberStatus, status: &Status) -> &'static str {
+    if status.leader == Some(member.id) {
+        return "leader";
+    }
+    match status.role {
+        Role::Candidate if member.id == status.node_id => "candidate",
+        _ if member.voter => "follower",
+        _ if member.record.is_unclaimed() => "reserved",
+        _ => "learner",
+    }
+}

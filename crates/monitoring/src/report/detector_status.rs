@@ -1,0 +1,109 @@
+//! This node's view of its peers and the last elections, in the forms of the API.
+
+use mainstay_api::{FailureDetector, IgnoredHeartbeats, OwnReading, PeerReading};
+use mainstay_consensus::{
+    Consensus, DetectorStatus, Election, ElectionCause, ElectionPhases, IgnoredCounts, Reading,
+    Reason, Status,
+};
+
+use crate::{MemberNames, milliseconds};
+
+/// The body of `GET /v1/failure-detector`, with at most `limit` elections; `None` without a cluster.
+pub fn of(consensus: &Consensus, limit: usize) -> Option<FailureDetector> {
+    let (detection, status) = (consensus.detection()?, consensus.status());
+    let names = MemberNames::of(&status);
+    Some(FailureDetector {
+        node: own_reading(&detection, &status, &names),
+        peers: detection.peers.iter().map(|peer| peer_reading(peer, &names)).collect(),
+        elections: consensus.elections(limit).iter().map(|held| election(held, &names)).collect(),
+    })
+}
+
+fn own_reading(detection: &DetectorStatus, status: &Status, names: &MemberNames) -> OwnReading {
+    let DetectorStatus { own, own_health, stall_budget, .. } = detection;
+    OwnReading {
+        id: status.node_id,
+        name: names.owned(status.node_id),
+        leader: status.leader,
+        leader_name: names.owned(status.leader),
+        score: own.adaptation.score,
+        reason: reason_word(own.adaptation.reason).to_owned(),
+        scheduling_lag_ms: milliseconds(own_health.scheduling_lag),
+        oldest_sync_ms: milliseconds(own_health.oldest_sync_age),
+        stall_budget_ms: milliseconds(*stall_budget),
+        silent_peers: own.silent as u64,
+        local_pauses: own.local_pauses,
+        unknown_heartbeats: own.unknown_peers,
+    }
+}
+
+fn peer_reading(peer: &Reading, names: &MemberNames) -> PeerReading {
+    let IgnoredCounts { duplicate, reordered, old_incarnation, absurd } = peer.ignored;
+    PeerReading {
+        id: peer.peer,
+        name: names.owned(peer.peer),
+        level: peer.level.as_str().to_owned(),
+        phi: peer.phi,
+        suspect_threshold: peer.suspect_threshold,
+        failed_threshold: peer.failed_threshold,
+        score: peer.adaptation.score,
+        reason: reason_word(peer.adaptation.reason).to_owned(),
+        mean_ms: milliseconds(peer.mean),
+        deviation_ms: milliseconds(peer.deviation),
+        acceptable_pause_ms: milliseconds(peer.acceptable_pause),
+        tail_scale_ms: milliseconds(peer.tail_scale),
+        period_ms: milliseconds(peer.period),
+        silence_ms: milliseconds(peer.silence),
+        oldest_sync_ms: milliseconds(peer.oldest_sync_age),
+        scheduling_lag_ms: milliseconds(peer.scheduling_lag),
+        tail_share: peer.tail_share,
+        samples: peer.samples as u64,
+        incarnation: peer.incarnation,
+        heartbeats: peer.heartbeats,
+        missed: peer.missed,
+        mistakes: peer.mistakes,
+        ignored: IgnoredHeartbeats { duplicate, reordered, old_incarnation, absurd },
+    }
+}
+
+/// An election in the form of the API.
+pub fn election(election: &Election, names: &MemberNames) -> mainstay_api::Election {
+    let ElectionPhases { silence_ms, pre_vote_ms, vote_ms, ready_ms } = election.phases;
+    let numbers = numbers(&election.cause).into_iter();
+    mainstay_api::Election {
+        term: election.term,
+        leader: election.leader,
+        leader_name: names.owned(election.leader),
+        previous: election.previous,
+        previous_name: names.owned(election.previous),
+        at_ms: election.wall_ms,
+        cause: election.cause.as_str().to_owned(),
+        why: election.cause.to_string(),
+        numbers: numbers.map(|(name, number)| (name.to_owned(), number)).collect(),
+        phases: mainstay_api::ElectionPhases { silence_ms, pre_vote_ms, vote_ms, ready_ms },
+    }
+}
+
+/// The values that belong to a cause, by name.
+#[expect(clippy::cast_precision_loss, reason = "durations and counts are far below 2^53")]
+fn numbers(cause: &ElectionCause) -> Vec<(&'static str, f64)> {
+    match *cause {
+        ElectionCause::Silence { phi, threshold } => vec![("phi", phi), ("threshold", threshold)],
+        ElectionCause::Stall { oldest_sync_ms, budget_ms } => {
+            vec![("oldest_sync_ms", oldest_sync_ms as f64), ("budget_ms", budget_ms as f64)]
+        }
+        ElectionCause::NoQuorum { quorum_age_ms } => vec![("quorum_age_ms", quorum_age_ms as f64)],
+        ElectionCause::Lag { lag_ms } => vec![("lag_ms", lag_ms as f64)],
+        ElectionCause::Unheard { voters } => vec![("voters", voters as f64)],
+        _without_numbers => vec![],
+    }
+}
+
+const fn reason_word(reason: Reason) -> &'static str {
+    match reason {
+        Reason::Well => "well",
+        Reason::SchedulingLag => "scheduling_lag",
+        Reason::SyncAge => "sync_age",
+        Reason::Alone => "alone",
+    }
+}

@@ -1,0 +1,34 @@
+//! The rules of the archive and of the pair of sites, for the API.
+
+use mainstay_api::{PairSite, PairStatus};
+use mainstay_consensus::Consensus;
+
+use crate::warnings::option_differences;
+
+/// The rules as this node has them.
+#[must_use]
+pub fn of(consensus: &Consensus) -> PairStatus {
+    let pair = consensus.gate().pair();
+    let rules = pair.rules.clone();
+    let sites = rules.sites.into_iter().map(|stored| {
+        let mut site = PairSite::default();
+        (site.name, site.cluster_id) = (stored.name, stored.cluster_id);
+        site
+    });
+    let mut status = PairStatus::default();
+    status.stored = pair.version > 0;
+    status.is_primary = consensus.primary_epoch().is_ok();
+    status.node = consensus.own_record().name;
+    status.sites = sites.collect();
+    status.archive = rules.agreed.archive;
+    status.archive_keys = rules.agreed.archive_keys.unwrap_or_default();
+    status.archive_ack = rules.archive_ack.as_str().to_owned();
+    status.archive_days = rules.archive_days;
+    status.archive_daily_days = rules.archive_daily_days;
+    status.witness_cluster_id = rules.witness.as_ref().and_then(|witness| witness.cluster_id);
+    status.witness = rules.witness.map(|witness| witness.endpoints).unwrap_or_default();
+    status.failover = rules.failover.unwrap_or_default().as_str().to_owned();
+    status.permit_ttl_ms = rules.permit_ttl_ms;
+    status.differences = option_differences::of(consensus);
+    status
+}

@@ -1,0 +1,147 @@
+//! The state of the site for the API, health checks, metrics and the console.
+
+use std::time::Duration;
+
+use mainstay_api::{Fact, OtherSite, SiteHistoryEvent, SiteStatus};
+use mainstay_consensus::ARCHIVE_LAG_MAX;
+use mainstay_diagnosis::{FactKind, alarms};
+use mainstay_disaster_recovery::{SiteObservations, Sites};
+use mainstay_kv::{FailoverMode, SiteEvent, SiteEventKind, SiteRole, Store};
+use mainstay_world::{Instant, wall_clock_ms, whole_ms};
+
+/// The targets for the time without a primary, in milliseconds.
+const SWITCHOVER_MS_MAX: u64 = 2_000;
+const FAILOVER_MS_MAX: u64 = 30_000;
+
+/// A site whose last report or whose state is older than this raises an alarm, in milliseconds.
+const SILENCE_MS_MAX: u64 = 30_000;
+
+/// The site as this node sees it.
+pub fn of(sites: &Sites) -> SiteStatus {
+    with_alarms(sites).0
+}
+
+/// The same, and its alarms as facts.
+pub(super) fn with_alarms(sites: &Sites) -> (SiteStatus, Vec<Fact>) {
+    let (consensus, findings) = (sites.consensus(), sites.observations());
+    let (own, site, gate) = (consensus.status(), consensus.site(), consensus.gate());
+    let is_primary = gate.rules().is_primary(&site);
+    // A restored cluster with `standby_of` keeps its data, like a fenced one.
+    let has_own_data = !is_primary && consensus.read(Store::revision) > 1;
+    let role = match site.role {
+        SiteRole::Primary
+            if site.chain.id == 0 && (findings.fenced_by.is_some() || has_own_data) =>
+        {
+            "fenced"
+        }
+        SiteRole::Primary if is_primary => "primary",
+        SiteRole::Closed(_) if site.takeover.is_some() => "taking_over",
+        SiteRole::Closed(_) => "closed",
+        SiteRole::Standby if site.takeover.is_some() => "taking_over",
+        SiteRole::Standby => "standby",
+        SiteRole::Primary | SiteRole::Filling => "filling",
+    };
+    let rules = &gate.pair().rules;
+    let failover =
+        if rules.has_left { FailoverMode::Off } else { rules.failover.unwrap_or_default() };
+    let until = gate.facts(site.chain.epoch).permit_until;
+    let permit = until.map_or(Duration::ZERO, |until| until.since(Instant::now()));
+    let other = if is_primary { &findings.witness.standby } else { &findings.witness.primary };
+    // A standby counts from when the primary has looked for its proof.
+    let is_checked = !is_primary || findings.witness.shares_store().is_some();
+    let other = other.as_ref().filter(|other| other.cluster_id != own.cluster_id && is_checked);
+    let mut status = SiteStatus {
+        site: sites.name(),
+        cluster_id: own.cluster_id,
+        role: role.to_owned(),
+        epoch: own.epoch.max(site.chain.epoch),
+        revision: consensus.read(Store::revision),
+        open: consensus.is_site_open(),
+        leads: own.leader == Some(own.node_id),
+        failover: failover.as_str().to_owned(),
+        permit_ms: (is_primary && gate.rules().has_witness).then(|| whole_ms(permit)),
+        lag_ms: consensus.staleness_across_sites().filter(|_lag| !is_primary).map(whole_ms),
+        loss_ms_max: sites.loss_ms_max(),
+        other: other.map(|other| OtherSite {
+            site: other.site.clone(),
+            cluster_id: other.cluster_id,
+            endpoint: other.endpoint.clone(),
+            revision: other.revision,
+            age_ms: wall_clock_ms().saturating_sub(other.wall_ms),
+        }),
+        alarms: Vec::new(),
+        history: site.history.iter().map(event).collect(),
+    };
+    // A fork or a fence explains every other alarm.
+    let is_forked = is_primary && gate.facts(site.chain.epoch).is_forked;
+    let facts = match (role, sites.archiver().status().alarm) {
+        ("fenced", _) => {
+            findings.error.into_iter().map(|it| FactKind::SiteError.fact(it)).collect()
+        }
+        (_role, Some(fork)) if is_forked => vec![FactKind::Forked.fact(fork)],
+        (_role, archive) => {
+            let mut facts = alarms(&status, findings, is_primary);
+            if role == "standby" && sites.lacks_report() {
+                facts.push(FactKind::PrimaryUnreported.fact(alarms::PRIMARY_UNREPORTED));
+            }
+            facts.extend(archive.map(|why| FactKind::Unarchived.fact(why)));
+            facts
+        }
+    };
+    status.alarms = facts.iter().map(|fact| fact.detail.clone()).collect();
+    (status, facts)
+}
+
+fn alarms(status: &SiteStatus, findings: SiteObservations, is_primary: bool) -> Vec<Fact> {
+    let SiteObservations { witness, witness_error, error: trouble, doubts_store, .. } = findings;
+    let is_known = witness_error.is_none() && witness.primary.is_some();
+    let primary = witness.primary.clone().unwrap_or_default();
+    let is_silent = status.other.as_ref().is_none_or(|other| other.age_ms > SILENCE_MS_MAX);
+    let alarms = [
+        (is_primary && !status.open, FactKind::RoleUnproven, alarms::ROLE_UNPROVEN),
+        (status.open && status.permit_ms == Some(0), FactKind::NoPermit, alarms::NO_PERMIT),
+        (is_known && primary.yields, FactKind::PrimaryYields, alarms::PRIMARY_YIELDS),
+        (
+            is_known && (witness.shares_store() == Some(false) || doubts_store && !is_primary),
+            FactKind::SeparateArchives,
+            alarms::SEPARATE_ARCHIVES,
+        ),
+        (
+            is_known && primary.loss_ms_max.is_none(),
+            FactKind::UnarchivedWrites,
+            alarms::UNARCHIVED_WRITES,
+        ),
+        (is_known && is_primary && is_silent, FactKind::NoStandby, alarms::NO_STANDBY),
+        (
+            is_known && !is_primary && witness.permit.is_none(),
+            FactKind::PermitExpired,
+            alarms::PERMIT_EXPIRED,
+        ),
+        (
+            is_known && !is_silent && status.lag_ms > Some(SILENCE_MS_MAX),
+            FactKind::StandbyBehind,
+            alarms::STANDBY_BEHIND,
+        ),
+    ];
+    let raised = alarms.into_iter().filter(|(is_raised, ..)| *is_raised);
+    let errors = [(FactKind::SiteError, trouble), (FactKind::WitnessAway, witness_error)];
+    let errors = errors.into_iter().filter_map(|(kind, error)| Some(kind.fact(error?)));
+    errors.chain(raised.map(|(_is_raised, kind, text)| kind.fact(text))).collect()
+}
+
+fn event(event: &SiteEvent) -> SiteHistoryEvent {
+    let &SiteEvent { wall_ms, kind, epoch, revision, rto_ms, rpo_ms, ref detail } = event;
+    let is_planned = matches!(kind, SiteEventKind::Switchover | SiteEventKind::SwitchoverDrill);
+    let rto_ms_max = if is_planned { SWITCHOVER_MS_MAX } else { FAILOVER_MS_MAX };
+    let is_within = rto_ms <= Some(rto_ms_max) && rpo_ms <= Some(whole_ms(ARCHIVE_LAG_MAX));
+    SiteHistoryEvent {
+        time_ms: wall_ms,
+        event: kind.as_str().to_owned(),
+        epoch,
+        revision,
+        rto_ms,
+        rpo_ms,
+        within_targets: rto_ms.or(rpo_ms).map(|_measured| is_within),
+        detail: detail.clone(),
+    }
+}

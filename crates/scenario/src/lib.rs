@@ -1,0 +1,30 @@
+//! Scenario files, which `chaos` plays in a simulation and `mainstay dev` on real processes.
+//!
+//! A [`ScenarioFile`] has a [`Topology`], a [`Workload`], [`Step`]s and bounds. The [`Player`] turns
+//! its steps into [`Action`]s, which the caller applies to its cluster. Afterwards [`measure`]
+//! computes from the calls of the clients what the bounds are compared with.
+//!
+//! `docs/reference/scenarios.md` describes the format. This crate is internal: its interface may
+//! change in any version.
+
+mod error;
+mod fault;
+mod file;
+mod measure;
+mod options;
+mod player;
+mod reader;
+mod step;
+mod topology;
+mod units;
+mod workload;
+
+pub use error::{LineError, ScenarioError};
+pub use fault::Fault;
+pub use file::{ScenarioFile, Simulation};
+pub use measure::{Measure, Measurements, ObservedCall, comparison, measure, unmet_bounds};
+pub use options::NodeOptions;
+pub use player::{Action, ClusterView, Injection, Player};
+pub use step::{RandomFaults, Start, Step, Target};
+pub use topology::{Place, Topology, WITNESS};
+pub use workload::{Api, Workload};

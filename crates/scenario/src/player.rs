@@ -1,0 +1,357 @@
+//! Decides when the faults of a scenario begin and end, and on which nodes.
+//!
+//! It only decides: the caller lets time pass, says what the cluster is like, and applies the
+//! actions. So a file means the same in a simulation and on real processes.
+
+use std::{collections::VecDeque, ops::RangeInclusive};
+
+use mainstay_world::Rng;
+
+use crate::{
+    fault::Fault,
+    file::ScenarioFile,
+    step::{RandomFaults, Start, Step, Target},
+    topology::{Place, WITNESS},
+};
+
+/// For how long a step waits for a leader, and after its time for its writes, in milliseconds.
+const WAIT_MS_MAX: u64 = 30_000;
+
+/// For how long a run goes on that has no step, or a fault without an end, in milliseconds.
+const OPEN_END_MS: u64 = 20_000;
+
+/// What the player knows of the cluster. Nodes are numbered as their places.
+pub trait ClusterView {
+    /// The time since the steps began, in milliseconds.
+    fn now_ms(&self) -> u64;
+    /// The cluster that takes writes.
+    fn primary(&self) -> u32;
+    /// Its leader.
+    fn leader(&self) -> Option<u32>;
+    /// Whether the node has a process.
+    fn is_up(&self, node: u32) -> bool;
+    /// The number of acknowledged writes so far.
+    fn acknowledged(&self) -> u64;
+}
+
+/// A fault with its nodes and its amount.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Injection {
+    /// Its number in this run.
+    pub id: u64,
+    /// The line of its step; `None` for a random fault, which need not have an effect.
+    pub line: Option<usize>,
+    /// Its kind.
+    pub fault: Fault,
+    /// The nodes.
+    pub nodes: Vec<u32>,
+    /// The amount in milliseconds or thousandths. It is a range only for what happens many times: a
+    /// message, or a sync.
+    pub by: RangeInclusive<i64>,
+}
+
+/// What the caller has to do now.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Action {
+    /// Inject the fault.
+    Begin(Injection),
+    /// End it.
+    End(Injection),
+    /// Fail the run, because a step found no nodes. The player goes on.
+    NoEffect(String),
+    /// Fail the run, because the writes of a step were not acknowledged. The player goes on.
+    NoWrites(String),
+}
+
+impl Injection {
+    /// The sentence for a fault that had no effect for this reason; `None` for a random one.
+    #[must_use]
+    pub fn without_effect(&self, why: &str) -> Option<String> {
+        Some(format!("{} in line {} had no effect: {why}", self.fault, self.line?))
+    }
+
+    /// The amount as a time.
+    #[must_use]
+    pub const fn by_ms(&self) -> RangeInclusive<u64> {
+        self.by.start().unsigned_abs()..=self.by.end().unsigned_abs()
+    }
+}
+
+/// A step that has begun.
+#[derive(Debug)]
+struct ActiveStep {
+    injection: Option<Injection>,
+    /// `None` for a random fault.
+    line: Option<usize>,
+    /// `None` if it lasts until the end.
+    until_ms: Option<u64>,
+    until_acknowledged: u64,
+    /// When it began, until one of its nodes has run while it lasted.
+    unnoticed_since_ms: Option<u64>,
+}
+
+impl ActiveStep {
+    fn take_lack_of_effect(&mut self) -> Option<Action> {
+        self.unnoticed_since_ms.take()?;
+        self.injection
+            .as_ref()?
+            .without_effect("none of its nodes ran meanwhile")
+            .map(Action::NoEffect)
+    }
+}
+
+/// Plays a scenario once.
+#[derive(Debug)]
+pub struct Player<'a> {
+    file: &'a ScenarioFile,
+    places: Vec<Place>,
+    rng: Rng,
+    /// The steps of this round that have not begun.
+    waiting: VecDeque<&'a Step>,
+    /// When the first of them begins, once that is known.
+    due_ms: Option<u64>,
+    rounds_left: u32,
+    round_began_ms: u64,
+    random_left: u32,
+    random_due_ms: u64,
+    active: Vec<ActiveStep>,
+    previous_nodes: Vec<u32>,
+    injected: u64,
+    /// When the faults without an end are ended, once that is known.
+    end_ms: Option<u64>,
+}
+
+impl<'a> Player<'a> {
+    /// A player for nodes at these places, whose choices follow from `seed`.
+    #[must_use]
+    pub fn new(file: &'a ScenarioFile, places: Vec<Place>, seed: u64) -> Self {
+        let mut rng = Rng::derive(seed, "steps", 0);
+        let random = file.random.as_ref();
+        Self {
+            random_left: random.map_or(0, |random| random.count),
+            random_due_ms: random.map_or(0, |random| rng.between(random.every_ms.clone())),
+            rounds_left: if file.steps.is_empty() { 0 } else { file.further_rounds + 1 },
+            file,
+            places,
+            rng,
+            waiting: VecDeque::new(),
+            due_ms: None,
+            round_began_ms: 0,
+            active: Vec::new(),
+            previous_nodes: Vec::new(),
+            injected: 0,
+            end_ms: None,
+        }
+    }
+
+    /// The next action that is due. Call it until there is none, and again when time has passed.
+    pub fn poll(&mut self, view: &impl ClusterView) -> Option<Action> {
+        loop {
+            let due = self.end_step(view);
+            let due = due.or_else(|| self.begin_step(view)).or_else(|| self.begin_random(view));
+            match due {
+                Some(Some(action)) => return Some(action),
+                Some(None) => {}
+                None => return self.end_run(view.now_ms()),
+            }
+        }
+    }
+
+    /// Whether all faults have ended, and none will begin.
+    #[must_use]
+    pub fn is_over(&self, now_ms: u64) -> bool {
+        self.active.is_empty() && self.end_ms.is_some_and(|end_ms| end_ms <= now_ms)
+    }
+
+    /// Whether a fault has not begun yet.
+    #[must_use]
+    pub fn has_faults_left(&self) -> bool {
+        let later_rounds = self.file.steps.iter().filter(|_step| self.rounds_left > 0);
+        let mut steps = self.waiting.iter().copied().chain(later_rounds);
+        self.random_left > 0 || steps.any(|step| !step.faults.is_empty())
+    }
+
+    /// `None` if no step is over; `Some(None)` if a wait is.
+    fn end_step(&mut self, view: &impl ClusterView) -> Option<Option<Action>> {
+        let now_ms = view.now_ms();
+        for (at, step) in self.active.iter_mut().enumerate() {
+            let nodes = step.injection.iter().flat_map(|injection| &injection.nodes);
+            step.unnoticed_since_ms
+                .take_if(|ms| *ms < now_ms && nodes.clone().any(|it| view.is_up(*it)));
+            let Some(until_ms) = step.until_ms.filter(|ms| *ms <= now_ms) else { continue };
+            let missing = step.until_acknowledged.saturating_sub(view.acknowledged());
+            if missing == 0 {
+                if let Some(action) = step.take_lack_of_effect() {
+                    return Some(Some(action));
+                }
+                return Some(self.active.remove(at).injection.map(Action::End));
+            }
+            if now_ms >= until_ms + WAIT_MS_MAX {
+                step.until_acknowledged = 0;
+                let (line, seconds) = (step.line.unwrap_or(0), WAIT_MS_MAX / 1_000);
+                let what =
+                    format!("the step in line {line} lacks {missing} writes after {seconds} s");
+                return Some(Some(Action::NoWrites(what)));
+            }
+        }
+        None
+    }
+
+    /// `None` if no step is due; `Some(None)` if a wait has begun.
+    fn begin_step(&mut self, view: &impl ClusterView) -> Option<Option<Action>> {
+        let now_ms = view.now_ms();
+        let is_idle = self.active.iter().all(|it| it.line.is_none() || it.until_ms.is_none());
+        if self.waiting.is_empty() && is_idle && self.rounds_left > 0 {
+            let repeated = |step: &'a Step| (0..step.repeat).map(move |_time| step);
+            self.waiting = self.file.steps.iter().flat_map(repeated).collect();
+            (self.rounds_left, self.round_began_ms) = (self.rounds_left - 1, now_ms);
+        }
+        let step = *self.waiting.front()?;
+        let due_ms = match (self.due_ms, &step.start) {
+            (Some(due_ms), _) => due_ms,
+            (None, Start::At(ms)) => now_ms.max(self.round_began_ms + self.rng.between(ms.clone())),
+            (None, Start::After(ms)) if is_idle => now_ms + self.rng.between(ms.clone()),
+            (None, Start::After(_)) => return None,
+        };
+        self.due_ms = Some(due_ms);
+        let needs_leader =
+            [Target::Leader, Target::ZoneOfLeader].iter().any(|it| step.on.contains(it));
+        let lacks_leader = || needs_leader && view.leader().is_none();
+        if now_ms < due_ms || lacks_leader() && now_ms < due_ms + WAIT_MS_MAX {
+            return None;
+        }
+        self.waiting.pop_front();
+        self.due_ms = None;
+        let mut injection = None;
+        if !step.faults.is_empty() {
+            let fault = *self.rng.pick(&step.faults);
+            let nodes = self.select(&step.on, view);
+            let drawn = self.draw(Some(step.line), fault, nodes.clone(), step.by.clone());
+            let Some(nodes) = nodes else {
+                let why = if lacks_leader() { "there is no leader" } else { "no such node runs" };
+                return Some(drawn.without_effect(why).map(Action::NoEffect));
+            };
+            (self.previous_nodes, injection) = (nodes, Some(drawn));
+        }
+        let for_ms = self.rng.between(step.for_ms.clone().unwrap_or(0..=0));
+        let is_instant = |it: &Injection| matches!(it.fault, Fault::BitFlip | Fault::ClockJump);
+        let has_end = step.has_end() || injection.as_ref().is_some_and(is_instant);
+        self.active.push(ActiveStep {
+            injection: injection.clone(),
+            line: Some(step.line),
+            until_ms: has_end.then_some(now_ms + for_ms),
+            until_acknowledged: view.acknowledged() + u64::from(step.writes),
+            unnoticed_since_ms: injection
+                .as_ref()
+                .filter(|it| it.fault.needs_a_process())
+                .map(|_it| now_ms),
+        });
+        Some(injection.map(Action::Begin))
+    }
+
+    fn begin_random(&mut self, view: &impl ClusterView) -> Option<Option<Action>> {
+        let (file, now_ms) = (self.file, view.now_ms());
+        let RandomFaults { kinds, every_ms, for_ms, .. } = file.random.as_ref()?;
+        if self.random_left == 0 || now_ms < self.random_due_ms {
+            return None;
+        }
+        // If no node runs, this waits for the end of a fault that has one.
+        let is_on_leader = view.leader().is_some() && self.rng.percent(50);
+        let nodes =
+            self.select(&[if is_on_leader { Target::Leader } else { Target::Random }], view);
+        if nodes.is_none() && self.active.iter().any(|step| step.until_ms.is_some()) {
+            return None;
+        }
+        self.random_left -= 1;
+        self.random_due_ms = now_ms + self.rng.between(every_ms.clone());
+        let (fault, until_ms) = (*self.rng.pick(kinds), now_ms + self.rng.between(for_ms.clone()));
+        let injection = nodes.map(|nodes| self.draw(None, fault, Some(nodes), None));
+        self.active.push(ActiveStep {
+            injection: injection.clone(),
+            line: None,
+            until_ms: Some(until_ms),
+            until_acknowledged: 0,
+            unnoticed_since_ms: None,
+        });
+        Some(injection.map(Action::Begin))
+    }
+
+    /// After the last step, ends the faults that have no end of their own.
+    fn end_run(&mut self, now_ms: u64) -> Option<Action> {
+        let is_left = !self.waiting.is_empty() || self.rounds_left > 0 || self.random_left > 0;
+        if is_left || self.active.iter().any(|step| step.until_ms.is_some()) {
+            return None;
+        }
+        let is_empty = self.file.steps.is_empty() && self.file.random.is_none();
+        let rest_ms = if is_empty || !self.active.is_empty() { OPEN_END_MS } else { 0 };
+        if now_ms < *self.end_ms.get_or_insert(now_ms + rest_ms) {
+            return None;
+        }
+        let lack_of_effect = self.active.last_mut()?.take_lack_of_effect();
+        lack_of_effect.or_else(|| self.active.pop()?.injection.map(Action::End))
+    }
+
+    fn draw(
+        &mut self,
+        line: Option<usize>,
+        fault: Fault,
+        nodes: Option<Vec<u32>>,
+        by: Option<RangeInclusive<i64>>,
+    ) -> Injection {
+        let mut by = by.or_else(|| Some(fault.amount()?.default)).unwrap_or(0..=0);
+        if matches!(fault, Fault::PacketLoss | Fault::ClockJump | Fault::ClockRate) {
+            let drawn =
+                by.start() + self.rng.between(0..=by.end().abs_diff(*by.start())).cast_signed();
+            by = drawn..=drawn;
+        }
+        self.injected += 1;
+        Injection { id: self.injected, line, fault, nodes: nodes.unwrap_or_default(), by }
+    }
+
+    /// The nodes of all targets in ascending order; `None` if one of the targets has none.
+    fn select(&mut self, targets: &[Target], view: &impl ClusterView) -> Option<Vec<u32>> {
+        let (places, mut selected) = (&self.places, Vec::new());
+        let with = |is_wanted: &dyn Fn(u32, &Place) -> bool| -> Vec<u32> {
+            let all = (0..).zip(places);
+            all.filter(|(node, place)| is_wanted(*node, place)).map(|(node, _place)| node).collect()
+        };
+        let zone_of = |cluster: u32| {
+            let own = places.iter().find(|place| place.cluster == cluster);
+            with(&|_node, place| own.is_some_and(|own| own.zone == place.zone))
+        };
+        for target in if targets.is_empty() { &[Target::All] } else { targets } {
+            let nodes = match target {
+                Target::Leader => vec![view.leader()?],
+                Target::Follower | Target::Random => {
+                    let spared = view.leader().filter(|_leader| *target == Target::Follower);
+                    let free = with(&|node, place| {
+                        let is_free = !selected.contains(&node) && Some(node) != spared;
+                        is_free && place.cluster == view.primary() && view.is_up(node)
+                    });
+                    if free.is_empty() { free } else { vec![*self.rng.pick(&free)] }
+                }
+                Target::Same => self.previous_nodes.clone(),
+                Target::All => with(&|_node, _place| true),
+                Target::ZoneOfLeader => {
+                    let zone = &places.get(view.leader()? as usize)?.zone;
+                    with(&|_node, place| place.zone == *zone)
+                }
+                Target::Primary => zone_of(view.primary()),
+                Target::Standby => zone_of(u32::from(view.primary() == 0)),
+                Target::Witness => with(&|_node, place| place.cluster == WITNESS),
+                Target::Zone(zone) => with(&|_node, place| place.zone == *zone),
+                Target::Node(number) => with(&|node, _place| node == *number),
+            };
+            if nodes.is_empty() {
+                return None;
+            }
+            selected.extend(nodes);
+        }
+        selected.sort_unstable();
+        selected.dedup();
+        Some(selected)
+    }
+}
+
+#[cfg(test)]
+mod tests;

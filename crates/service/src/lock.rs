@@ -1,0 +1,156 @@
+//! Locks, elections and semaphores: what callers ask for, and what they get.
+//!
+//! All three are one queue: the keys below a name, in the order of their creation. The first key
+//! holds, or the first few of a semaphore, and the revision that created a key is its token. The
+//! store knows nothing of that, so clients with etcd's recipe share the queue.
+//!
+//! `queue` says who holds, `shared` keeps one queue for all callers at this node and wakes them,
+//! and `service::lock` has the operations.
+
+pub(crate) mod queue;
+pub(crate) mod shared;
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use mainstay_kv::KeyValue;
+
+use crate::{error::ServiceError, lock::queue::KEYS_MAX};
+
+/// A request for a lock. One with the same name, limit and lease repeats it, and keeps its place.
+#[derive(Debug, Clone)]
+pub struct LockRequest {
+    /// The name.
+    pub name: Bytes,
+    /// The most holders that the caller allows, itself included.
+    pub limit: u32,
+    /// What others read while the caller holds; `None` for nothing, or the value that it has.
+    pub value: Option<Bytes>,
+}
+
+/// The lease with which a lock ends.
+#[derive(Debug, Clone, Copy)]
+pub enum LockLease {
+    /// One that the caller renews.
+    Given(u64),
+    /// A new one, which is renewed until the call returns.
+    New {
+        /// Its time to live.
+        ttl_ms: u64,
+    },
+}
+
+/// A lock that the caller held at some moment of its call.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LockGrant {
+    /// The caller's key.
+    pub key: Bytes,
+    /// The revision that created the key.
+    pub token: u64,
+    /// The lease of the key.
+    pub lease: u64,
+    /// The revision of the call's first write.
+    pub joined_revision: u64,
+    /// A revision at which the caller held.
+    pub revision: u64,
+}
+
+/// The acquisition that has to hold for a write to take effect.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LockGuard {
+    /// The name of the lock.
+    pub name: Bytes,
+    /// The token of the acquisition.
+    pub token: u64,
+}
+
+/// What a read of a lock waits for; by default nothing.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct LockWait {
+    /// A change of the queue after this revision; 0 for none.
+    pub after: u64,
+    /// That this token holds. The read fails if it never can.
+    pub token: Option<u64>,
+    /// Makes the read fail if `token` waits for holders with another limit than this.
+    pub limit: Option<u32>,
+    /// The longest wait.
+    pub timeout: Duration,
+}
+
+/// Who holds a lock, and how many wait.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LockState {
+    /// The name.
+    pub name: Bytes,
+    /// The store's revision.
+    pub revision: u64,
+    /// The limit of the first holder; 1 without one.
+    pub limit: u32,
+    /// The keys of the holders, the oldest first.
+    pub holders: Vec<KeyValue>,
+    /// The number of keys with a lease that do not hold.
+    pub waiting: u64,
+    /// The oldest key without a lease below the name. It never ends, and no later key holds.
+    pub plain_key: Option<Bytes>,
+}
+
+/// Why an operation on a lock failed.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum LockError {
+    /// As for any operation.
+    #[error(transparent)]
+    Service(#[from] ServiceError),
+    /// The caller has joined the queue, and this node cannot go on.
+    #[error(
+        "the caller may be in the queue of the lock: repeat the request, at any node, or let its \
+         lease end. This node could not go on: {0}"
+    )]
+    Interrupted(ServiceError),
+    /// Others held for as long as the caller would wait.
+    #[error("others hold the lock; this request has no place in its queue")]
+    Held(Box<LockState>),
+    /// A key without a lease is ahead.
+    #[error(
+        "the key \"{}\" has no lease, so it would block the lock for ever: delete it, or choose a \
+         name below which there are no other keys",
+        .key.escape_ascii()
+    )]
+    Blocked {
+        /// That key.
+        key: Bytes,
+    },
+    /// The holders allow another number of holders than the caller.
+    #[error(
+        "the holders of the lock have the limit {limit}, not {wanted}: use theirs, or wait until \
+         the lock is free"
+    )]
+    LimitDiffers {
+        /// That of the caller.
+        wanted: u32,
+        /// That of the holders.
+        limit: u32,
+    },
+    /// The lease of the caller has ended.
+    #[error("the lease {id} has ended or never existed, so it has no place in the lock's queue")]
+    LeaseEnded {
+        /// The lease.
+        id: u64,
+    },
+    /// The key of the caller is gone.
+    #[error(
+        "the token {token} is not in the lock's queue: its key was deleted, or its lease ended"
+    )]
+    Lost {
+        /// Its token.
+        token: u64,
+    },
+    /// A release or a guarded write with a token that does not hold.
+    #[error("the token {token} does not hold the lock; nothing was done")]
+    NotHeld {
+        /// The token.
+        token: u64,
+    },
+    /// The name is the prefix of too many keys.
+    #[error("there are more than {KEYS_MAX} keys below the name of the lock; choose another name")]
+    TooManyKeys,
+}

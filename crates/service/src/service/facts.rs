@@ -1,0 +1,97 @@
+//! The facts that say what this node can serve, among them every reason to refuse writes.
+
+use std::time::Duration;
+
+use mainstay_consensus::{Damage, ReadOnlyReason, Role};
+use mainstay_diagnosis::{Fact, FactKind};
+use mainstay_world::{Instant, planted};
+
+use crate::service::Service;
+
+/// A node that is further behind its leader has not caught up. Kubernetes gives a probe one second.
+const LAG_MAX: Duration = Duration::from_millis(800);
+
+impl Service {
+    /// Whether this node counts towards the quorum, so that another voter may stop.
+    ///
+    /// # Errors
+    /// Why it does not, as a clause that names no other member.
+    pub async fn check_votes_and_has_caught_up(&self) -> Result<(), String> {
+        let consensus = self.consensus();
+        let status = consensus.status();
+        let Some(own) = status.members.get(&status.node_id).filter(|own| own.voter) else {
+            return Err("this node has no vote yet".to_owned());
+        };
+        // In a joint configuration, the quorum of the old voters still counts the one that is replaced.
+        let mut others = status.members.values().filter(|member| member.id != own.id);
+        if others.any(|other| other.voter && other.record.name == own.record.name) {
+            return Err("this node has not replaced its former self yet".to_owned());
+        }
+        // Under load a follower often has no bound of its staleness, although it keeps up.
+        if consensus.staleness().is_some_and(|staleness| staleness <= LAG_MAX) {
+            return Ok(());
+        }
+        let caught_up = consensus.read_index(Instant::now() + LAG_MAX).await;
+        caught_up.map_err(|error| format!("this node has not caught up with a leader: {error}"))
+    }
+
+    /// The facts about membership, quorum, storage and writes. Probes show them to every client.
+    #[must_use]
+    pub fn facts(&self) -> Vec<Fact> {
+        let (status, conditions) = (self.public_status(), self.write_conditions());
+        let trouble = |otherwise| status.unavailable_reason.as_deref().unwrap_or(otherwise);
+        let is = |reason| status.read_only == Some(reason);
+        let is_outsider = status.role == Role::Outsider || status.cluster_id == 0;
+        let has_leader = status.leader.is_some() && status.has_quorum;
+        let stated = [
+            (is_outsider, FactKind::NotMember, trouble("this node is not in a cluster yet")),
+            (status.role == Role::Learner, FactKind::Learner, "this node has no vote yet"),
+            (!has_leader, FactKind::NoLeader, trouble("there is no leader with a quorum")),
+            (
+                status.disk_nearly_full,
+                FactKind::DiskNearlyFull,
+                "the disk of this node is nearly full: make room on it; writes go on through the \
+                 others",
+            ),
+            (
+                !conditions.is_site_open,
+                FactKind::SiteClosed,
+                ReadOnlyReason::DisasterRecovery.why(),
+            ),
+        ];
+        let refusals = [
+            (is(ReadOnlyReason::DiskReserve), FactKind::DiskReserve, ReadOnlyReason::DiskReserve),
+            (conditions.is_full, FactKind::Quota, ReadOnlyReason::Quota),
+            (conditions.is_read_only, FactKind::Operator, ReadOnlyReason::Operator),
+            (conditions.is_importing, FactKind::Import, ReadOnlyReason::Import),
+        ];
+        let stated = stated.into_iter().filter(|(holds, ..)| *holds);
+        let mut facts: Vec<Fact> = stated.map(|(_, kind, detail)| kind.fact(detail)).collect();
+        let refusals = refusals.into_iter().filter(|(holds, ..)| *holds);
+        facts.extend(
+            refusals.map(|(_, kind, it)| kind.fact(format!("{}: {}", it.why(), it.remedy()))),
+        );
+        if is(ReadOnlyReason::Disputed) {
+            let (why, remedy) = (ReadOnlyReason::Disputed.why(), ReadOnlyReason::Disputed.remedy());
+            facts.push(FactKind::Disputed.fact(format!("ALARM CORRUPT: {why}; {remedy}")));
+        }
+        facts.extend(self.storage_failure().map(|why| {
+            let effect = "the node serves what it has in memory and must be restarted";
+            FactKind::StorageFailed.fact(format!("{effect}: {why}"))
+        }));
+        let mut damage = self.damage();
+        planted!(self.buggify(), HealthIgnoresDamage, damage.clear());
+        facts.extend(damage.iter().map(of_damage));
+        let memory = self.0.pipeline.admission.memory_refusal();
+        facts.extend(memory.map(|why| FactKind::Memory.fact(why)));
+        facts
+    }
+}
+
+fn of_damage(damage: &Damage) -> Fact {
+    if damage.affects_store() {
+        FactKind::StoreDamaged.fact(format!("ALARM CORRUPT: the node serves nothing: {damage}"))
+    } else {
+        FactKind::FileDamaged.fact(damage.to_string())
+    }
+}

@@ -1,0 +1,231 @@
+"""The members and clients of `scripts/bench.sh killed-swaps` and `large-swap`, all on loopback."""
+
+import base64
+import http.client
+import json
+import os
+import random
+import re
+import shutil
+import signal
+import subprocess
+import sys
+import threading
+import time
+from collections.abc import Callable, Iterable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+MEMBERS = range(3)
+TIMEOUT_S = 300
+Json = dict[str, Any]
+
+
+def b64(data: bytes) -> str:
+    return base64.b64encode(data).decode()
+
+
+class Refused(Exception):
+    """A member has ended by itself, or the cluster does not come up."""
+
+
+class Cluster:
+    def __init__(self, etcd: str, mainstay: str, work: Path, port: int) -> None:
+        self.etcd, self.mainstay, self.work, self.port = [etcd], [mainstay, "etcd"], work, port
+        self.processes: dict[int, subprocess.Popen[bytes]] = {}
+
+    def start(self, program: list[str], members: Iterable[int], *flags: str) -> None:
+        def url(member: int, offset: int) -> str:
+            return f"http://127.0.0.1:{self.port + 10 * member + offset}"
+
+        for member in members:
+            arguments = [
+                f"--name=m{member}",
+                f"--data-dir={self.work}/m{member}",
+                f"--listen-client-urls={url(member, 0)}",
+                f"--advertise-client-urls={url(member, 0)}",
+                f"--listen-peer-urls={url(member, 1)}",
+                f"--initial-advertise-peer-urls={url(member, 1)}",
+                "--initial-cluster=" + ",".join(f"m{it}={url(it, 1)}" for it in MEMBERS),
+                "--quota-backend-bytes=8000000000",
+            ]
+            with open(self.work / f"m{member}.log", "wb") as log:
+                command, environment = [*program, *arguments, *flags], {"PATH": os.environ["PATH"]}
+                self.processes[member] = subprocess.Popen(command, env=environment, stdout=log, stderr=log)
+
+    def kill(self, members: Iterable[int]) -> None:
+        killed = [self.processes.pop(member) for member in list(members)]
+        for process in killed:
+            process.kill()
+        for process in killed:
+            process.wait()
+
+    def replace(self, members: list[int]) -> None:
+        self.kill(members)
+        self.start(self.mainstay, members)
+
+    def remove(self) -> None:
+        self.kill(self.processes)
+        for member in MEMBERS:
+            shutil.rmtree(self.work / f"m{member}", ignore_errors=True)
+
+    def log(self, member: int) -> str:
+        return (self.work / f"m{member}.log").read_text(errors="replace")
+
+    def call(self, member: int, method: str, request: Json, timeout_s: float = 30) -> Json | None:
+        connection = http.client.HTTPConnection("127.0.0.1", self.port + 10 * member, timeout=timeout_s)
+        try:
+            connection.request("POST", f"/v3/{method}", json.dumps(request))
+            response = connection.getresponse()
+            return json.loads(response.read()) if response.status == 200 else None
+        except (OSError, http.client.HTTPException):
+            return None
+        finally:
+            connection.close()
+
+    def until(self, condition: Callable[[], Any]) -> Any:
+        deadline = time.monotonic() + TIMEOUT_S
+        while not (result := condition()):
+            for member, process in self.processes.items():
+                if process.poll() is not None:
+                    raise Refused(f"m{member} has ended: {self.log(member)[-600:]}")
+            if time.monotonic() > deadline:
+                raise Refused(f"no progress in {TIMEOUT_S} s: {self.log(0)[-600:]}")
+            time.sleep(0.02)
+        return result
+
+
+class Load:
+    """Clients that write new keys, each until its member fails and then to the next."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self.cluster, self.is_over = cluster, False
+        self.acknowledged: list[tuple[float, Json]] = []
+
+    def write(self, writer: int, pause_s: float) -> None:
+        member, count = writer, 0
+        while not self.is_over:
+            count += 1
+            put = {"key": b64(f"load/{writer}/{count}".encode()), "value": b64(os.urandom(1 + count % 900))}
+            is_new = {"key": put["key"], "target": "CREATE", "create_revision": 0}
+            txn = {"compare": [is_new], "success": [{"request_put": put}]}
+            method, request = ("kv/txn", txn) if count % 2 else ("kv/put", put)
+            if response := self.cluster.call(member % len(MEMBERS), method, request, timeout_s=0.5):
+                pair = {**put, "mod_revision": response["header"]["revision"]}
+                self.acknowledged.append((time.monotonic(), pair))
+            else:
+                member += 1
+            time.sleep(pause_s if response else 0.02)
+
+    @contextmanager
+    def running(self, writers: int, pause_s: float) -> Iterator[None]:
+        threads = [threading.Thread(target=self.write, args=(it, pause_s)) for it in range(writers)]
+        for thread in threads:
+            thread.start()
+        try:
+            yield
+        finally:
+            self.is_over = True
+            for thread in threads:
+                thread.join()
+
+    def goes_on(self, writes: int) -> None:
+        count = len(self.acknowledged) + writes
+        self.cluster.until(lambda: len(self.acknowledged) >= count)
+
+    def lost(self) -> int:
+        """The acknowledged writes that some member lacks."""
+        lost, request = set(), {"key": b64(b"load/"), "range_end": b64(b"load0")}
+        for member in MEMBERS:
+            response = self.cluster.until(lambda: self.cluster.call(member, "kv/range", request))
+            found = {pair["key"]: pair for pair in response.get("kvs", [])}
+            lost |= {it["key"] for _, it in self.acknowledged if not it.items() <= found.get(it["key"], {}).items()}
+        return len(lost)
+
+
+def killed_swap(cluster: Cluster, load: Load, swap: int) -> int:
+    choose = random.Random(swap)
+    first, second, third = choose.sample(MEMBERS, len(MEMBERS))
+    cluster.start(cluster.etcd, MEMBERS, f"--snapshot-count={choose.choice([50, 100_000])}")
+    with load.running(writers=8, pause_s=0):
+        load.goes_on(choose.randrange(100, 400))
+        if swap % 3 == 0:
+            cluster.replace([first, second, third])
+        else:
+            cluster.replace([first])
+            load.goes_on(choose.randrange(50, 200))
+            for members in [[second, third]] if swap % 3 == 1 else [[second], [third]]:
+                cluster.replace(members)
+                time.sleep(choose.random() / 2)
+        load.goes_on(50)
+    return load.lost()
+
+
+def killed(cluster: Cluster, swaps: int) -> bool:
+    refused = lost = acknowledged = 0
+    for swap in range(swaps):
+        load = Load(cluster)
+        try:
+            lost += killed_swap(cluster, load, swap)
+        except Refused as why:
+            refused += 1
+            print(f"swap {swap}: {why}", flush=True)
+        acknowledged += len(load.acknowledged)
+        cluster.remove()
+    print(f"{swaps} swaps: {refused} refused; {lost} of {acknowledged} acknowledged writes lost")
+    return refused == lost == 0
+
+
+def large(cluster: Cluster, mib: int, value_size: int) -> bool:
+    keys, batch = mib * 2**20 // value_size, max(1, min(100, 2**20 // value_size))
+
+    def fill(first: int) -> None:
+        numbers = range(first, min(keys, first + batch))
+        puts = [{"key": b64(b"data/%09d" % it), "value": b64(os.urandom(value_size))} for it in numbers]
+        txn = {"success": [{"request_put": put} for put in puts]}
+        cluster.until(lambda: cluster.call(first % len(MEMBERS), "kv/txn", txn))
+
+    cluster.start(cluster.etcd, MEMBERS)
+    with ThreadPoolExecutor(4) as pool:
+        list(pool.map(fill, range(0, keys, batch)))
+    load = Load(cluster)
+    with load.running(writers=1, pause_s=0.01):
+        load.goes_on(20)
+        cluster.replace([0])
+        cluster.until(lambda: "data directory was read" in cluster.log(0))
+        load.goes_on(20)
+        before = len(load.acknowledged) - 1
+        cluster.replace([1, 2])
+        load.goes_on(200)
+    times = [at for at, _ in load.acknowledged[before:]]
+    pause_s, lost = max(later - earlier for earlier, later in zip(times, times[1:])), load.lost()
+    print(f"{keys} values of {value_size} bytes: writes pause for {pause_s:.1f} s; {lost} are lost")
+    print("| member | keys | peak memory, MiB | reading, ms | writing, ms |\n|---|---|---|---|---|")
+    count, is_whole = {"key": b64(b"data/"), "range_end": b64(b"data0"), "count_only": True}, True
+    for member, process in cluster.processes.items():
+        found = int(cluster.until(lambda: cluster.call(member, "kv/range", count)).get("count", 0))
+        peak_kib = int(re.findall(r"VmHWM:\s*(\d+)", Path(f"/proc/{process.pid}/status").read_text())[0])
+        steps = ("directory was read", "data was written")
+        took = [" + ".join(re.findall(step + r".*took_ms\D+(\d+)", cluster.log(member))) for step in steps]
+        print(f"| m{member} | {found} | {peak_kib // 1024} | {took[0]} | {took[1]} |")
+        is_whole &= found == keys
+    return is_whole and lost == 0
+
+
+def main() -> None:
+    mode, etcd, mainstay, work, port, *numbers = sys.argv[1:]
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(130))
+    cluster = Cluster(etcd, mainstay, Path(work), int(port))
+    try:
+        is_right = {"killed": killed, "large": large}[mode](cluster, *map(int, numbers))
+    except Refused as why:
+        sys.exit(str(why))
+    finally:
+        cluster.remove()
+    sys.exit(0 if is_right else 1)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,97 @@
+//! Tests `mainstay dev --scenario`: steps on real processes, beside a user's command.
+
+use std::fs;
+
+use mainstay_tests::{CommandLine, CommandOutput, cluster_permit, find_program, or_skip, until};
+
+use crate::PROGRAM;
+
+const GUIDE: &str = include_str!("../../../../../docs/guides/simulating-failures.md");
+
+/// Plays the scenario `text` beside `command`.
+async fn play(text: &str, command: &[&str]) -> CommandOutput {
+    let _permit = cluster_permit().await;
+    let commands = CommandLine::new(PROGRAM);
+    let [file, data] =
+        ["my.toml", "data"].map(|it| commands.directory().join(it).display().to_string());
+    fs::write(&file, text).expect("is written");
+    let words = ["dev", "--scenario", &file, "--data-dir", &data, "--"];
+    let mut process = commands.start(&[&words, command].concat());
+    // The steps may take longer than one wait allows.
+    while process.ended().is_none() {
+        let before = process.stderr();
+        let progress = async || match process.ended().is_some() || process.stderr() != before {
+            true => Ok(()),
+            false => Err(&before),
+        };
+        until("the next step", progress).await;
+    }
+    CommandOutput {
+        exit: process.exit_code().await,
+        stdout: process.stdout(),
+        stderr: process.stderr(),
+    }
+}
+
+#[tokio::test]
+async fn a_command_runs_beside_the_steps_and_a_bound_that_is_exceeded_fails_the_run() {
+    let text = "topology = { zones = { a = 2, b = 1 }, round_trips = '4ms' }
+        step = [{ fault = 'kill', on = 'a', for = '2s' }, { writes = 3 }]
+        expect = { write_pause = '1s', lost_writes = 0 }";
+    let script = format!(
+        "until [ -e \"$MAINSTAY_STEPS_DONE\" ]; do sleep 0.1; done; {PROGRAM} put k v >&2; {PROGRAM} get k"
+    );
+    let played = play(text, &["sh", "-c", &script]).await;
+    assert_eq!(played.expect_exit(1).stdout, "v\n");
+    let failures: Vec<_> =
+        played.stderr.lines().filter(|line| line.starts_with("FAILED")).collect();
+    assert!(matches!(failures[..], [one] if one.contains("write_pause is")), "{}", played.stderr);
+    assert!(played.stderr.contains("] ended: kill of n1, n2"), "{}", played.stderr);
+}
+
+#[tokio::test]
+async fn a_command_that_ends_before_the_faults_has_not_been_tested() {
+    let played = play("step = [{ at = '1m', fault = 'pause', on = 'leader' }]", &["true"]).await;
+    assert!(
+        played.expect_exit(1).stderr.contains("ended before the last fault"),
+        "{}",
+        played.stderr
+    );
+}
+
+#[tokio::test]
+async fn a_fault_that_only_a_simulation_can_play_is_refused_by_its_name() {
+    let played = play("[[step]]\nfault = 'power-loss'\non = 'all'", &[]).await;
+    let wanted = "line 2: only `chaos run` can play power-loss";
+    assert!(played.expect_exit(2).stderr.contains(wanted), "{}", played.stderr);
+}
+
+#[tokio::test]
+#[ignore = "second tier: long run"]
+async fn the_standby_takes_over_from_a_primary_that_is_cut_off_from_everything() {
+    let text = "options.permit_ttl_ms = 3000
+        topology = { sites = { primary = 'a', standby = 'b', witness = 'c' }, nodes = 1 }
+        step = [
+            { at = '1s', fault = 'partition', on = 'primary', for = '8s', writes = 150 },
+            { at = '1s', fault = 'store-outage', on = 'same', for = '8s', writes = 150 },
+        ]
+        expect = { rto = '1m', rpo = '1m' }";
+    play(text, &[]).await.expect_exit(0);
+}
+
+#[tokio::test]
+#[ignore = "second tier: runbook"]
+async fn the_scenario_of_the_guide_catches_a_lock_without_its_token() {
+    let Some(python) = or_skip(find_program("MAINSTAY_TEST_PYTHON", "python3")) else { return };
+    let block = |name: &str| {
+        let (_before, rest) = GUIDE.split_once(&format!("\n# {name}\n")).expect("is there");
+        rest.split_once("```").expect("it ends").0
+    };
+    let (scenario, python) = (block("slow-clients.toml"), python.display().to_string());
+    let command = [&python, "-c", block("counter.py"), "--token"];
+    let (unguarded, guarded) =
+        tokio::join!(play(scenario, &command[..3]), play(scenario, &command));
+    assert!(unguarded.expect_exit(1).stdout.contains("and the counter is"), "{}", unguarded.stderr);
+    assert!(unguarded.stderr.contains("FAILED: the command has failed"), "{}", unguarded.stderr);
+    guarded.expect_exit(0);
+}

@@ -1,0 +1,131 @@
+//! Tests that the rules of an archive and of a pair are stored, whatever options a node has.
+
+use mainstay_tests::{Client, Cluster, CommandLine, Signal, until};
+use serde_json::{Value, json};
+
+use super::sites::{SHORT_PERMIT, endpoints, is_refused, sites, succeeds};
+use crate::{
+    PROGRAM,
+    cluster::{cli::doctor::diagnosed, runbook::page},
+};
+
+async fn until_rule(client: &Client, rule: &str, wanted: Value) {
+    until(&format!("{rule} = {wanted}"), async || {
+        let response = client.request("GET", "/v1/dr/pair").send().await;
+        let rules = response.map_err(|error| error.to_string())?.json();
+        (rules[rule] == wanted).then_some(()).ok_or(rules.to_string())
+    })
+    .await;
+}
+
+async fn restart(cluster: &mut Cluster, at: usize, flags: &str) {
+    cluster[at].signal(Signal::Terminate);
+    assert_eq!(cluster[at].ended().await, 0);
+    cluster[at].plan.extra = flags.split_whitespace().map(str::to_owned).collect();
+    cluster.start(at);
+    cluster[at].wait_until_started().await;
+    cluster.leader().await;
+}
+
+#[tokio::test]
+#[ignore = "second tier: long run"]
+async fn a_node_without_the_options_does_not_lead_and_a_rule_changes_when_all_voters_agree() {
+    let mut cluster = Cluster::planned(PROGRAM, 3).await;
+    let archive = cluster.directory().join("archive");
+    let flags =
+        |days| format!("--archive {} --archive-ack after --archive-days {days}", archive.display());
+    for at in 0..3 {
+        cluster[at].plan.extra = flags(30).split_whitespace().map(str::to_owned).collect();
+    }
+    cluster.start_all();
+    cluster.serves().await;
+    let (client, commands) = (cluster[0].client().clone(), CommandLine::new(PROGRAM));
+    until_rule(&client, "stored", json!(true)).await;
+
+    restart(&mut cluster, 2, "").await;
+    let (name, endpoints) = (cluster[2].plan.name.clone(), cluster.endpoints());
+    diagnosed(&endpoints, "options_differ", &[&format!("{name} has no archive")]).await;
+    until("a refused transfer", async || {
+        let done = commands.run(&["leader", "transfer", &name, "--endpoints", &endpoints]).await;
+        done.stderr.contains("options do not suffice").then_some(()).ok_or(done.stderr)
+    })
+    .await;
+
+    for at in [2, 1] {
+        restart(&mut cluster, at, &flags(3)).await;
+    }
+    diagnosed(&endpoints, "options_differ", &["archive_days = 3; in force is 30"]).await;
+    restart(&mut cluster, 0, &flags(3)).await;
+    until_rule(&client, "archive_days", json!(3)).await;
+
+    // Without a standby, all voters together can give the archive up.
+    for at in 0..3 {
+        restart(&mut cluster, at, "").await;
+    }
+    until_rule(&client, "stored", json!(false)).await;
+    cluster.serves().await;
+}
+
+#[tokio::test]
+#[ignore = "second tier: long run"]
+async fn a_primary_that_restarts_without_its_options_takes_no_writes_until_it_leaves_the_pair() {
+    let mut runner = sites("").await;
+    until_rule(&runner.client("n2"), "stored", json!(true)).await;
+    runner.kill("n1").await;
+    succeeds(&runner, "sed -i '/^archive =/d;/^witness =/d' /etc/mainstay/n1.toml").await;
+    runner.start("n1");
+    diagnosed(runner.client("n1").url(), "options_differ", &["No voter can use the archive"]).await;
+    is_refused(&runner, "mainstay put a b --endpoints 10.0.0.1:2379", "disaster_recovery").await;
+    assert_eq!(runner.client("n1").request("GET", "/readyz/primary").status().await, 503);
+    is_refused(&runner, "mainstay dr pair leave --yes", "stop the standby for good").await;
+    runner.kill("n2").await;
+    succeeds(&runner, "mainstay dr pair leave --force --yes").await;
+    succeeds(&runner, "mainstay put a b --endpoints 10.0.0.1:2379").await;
+}
+
+#[tokio::test]
+#[ignore = "second tier: long run"]
+async fn a_standby_with_other_options_keeps_the_rules_as_the_primary_until_they_are_applied() {
+    let mut runner = sites("archive_ack = \"after\"\narchive_days = 30\n").await;
+    runner.kill("n2").await;
+    succeeds(&runner, "sed -i '/^archive_ack/d;/^witness/d;s/^archive_days.*/archive_days = 2/' /etc/mainstay/n2.toml").await;
+    runner.start("n2");
+    let said = ["archive_days = 2; in force is 30", "has no witness"];
+    diagnosed(&endpoints(&runner).await, "options_differ", &said).await;
+    succeeds(&runner, "mainstay dr switchover").await;
+    succeeds(&runner, "mainstay dr status | grep 'loses no acknowledged write'").await;
+    succeeds(
+        &runner,
+        "mainstay dr pair apply --dry-run | grep 'archive_days changes from 30 to 2'",
+    )
+    .await;
+    until_rule(&runner.client("n2"), "archive_days", json!(30)).await;
+    succeeds(&runner, "mainstay dr pair apply").await;
+    until_rule(&runner.client("n1"), "archive_days", json!(2)).await;
+    until_rule(&runner.client("n1"), "archive_ack", json!("after")).await;
+}
+
+#[tokio::test]
+#[ignore = "second tier: runbook"]
+async fn the_standby_follows_a_moved_witness_and_does_not_take_over_from_a_primary_that_has_left() {
+    let mut runner = sites(&format!("{SHORT_PERMIT}failover = \"on\"\n")).await;
+    let witness = Cluster::one(PROGRAM).await;
+    runner.replace("http://10.0.1.3:2379", witness[0].client().url());
+    is_refused(&runner, "mainstay dr pair move-witness 10.0.0.1:2379", "one of the sites").await;
+    runner.follow(&page("moving-the-witness.md")).await;
+    runner.kill("n1").await;
+    succeeds(&runner, "mainstay put after failover").await;
+    runner.start("n1");
+    succeeds(&runner, "mainstay dr failback").await;
+
+    succeeds(&runner, "mainstay dr pair leave --yes").await;
+    until("the end of the permit", async || {
+        let keys = witness[0].client().pairs("mainstay/sites/").await;
+        (keys.len() == 2).then_some(()).ok_or(format!("{keys:?}"))
+    })
+    .await;
+    until_rule(&runner.client("n2"), "witness", json!([])).await;
+    succeeds(&runner, "mainstay put alone 1 --endpoints 10.0.0.1:2379").await;
+    is_refused(&runner, "mainstay put alone 2 --endpoints 10.0.0.2:2379", "disaster_recovery")
+        .await;
+}
