@@ -5,7 +5,7 @@ use std::{io::Write, time::Duration};
 use clap::Args;
 use mainstay_client::{
     Client, Endpoint, Failure, Health,
-    diagnosis::{State, text::count},
+    diagnosis::{Severity, State, text::count},
 };
 use mainstay_world::{Instant, spawn, whole_ms};
 
@@ -111,11 +111,13 @@ pub(crate) async fn run(
     Ok(Exit::Unavailable)
 }
 
-/// The diagnosis; `None` if the nodes do not tell this user their state.
+/// The diagnosis; `None` if the nodes do not tell this user their state, or if it finds nothing, as
+/// when the cause has passed since the endpoints responded.
 async fn cause(client: &Client) -> Option<String> {
     let endpoints = client.options().endpoints.clone();
     let found = diagnosis::examine(client, endpoints, DIAGNOSIS_TIMEOUT).await.diagnosis;
-    (found.main.state != State::NoResponse).then(|| diagnosis::text(&found))
+    let explains = found.main.state != State::NoResponse && found.main.severity != Severity::Ok;
+    explains.then(|| diagnosis::text(&found))
 }
 
 async fn query(client: Client, endpoint: Endpoint) -> EndpointHealth {
