@@ -3,8 +3,8 @@
 use std::fs;
 
 use mainstay_tests::{
-    BackgroundWriter, CommandLine, RunbookRunner, Signal, cluster_permit, free_port_range, send,
-    until,
+    BackgroundWriter, Client, CommandLine, RunbookRunner, Signal, cluster_permit, free_port_range,
+    send, until,
 };
 use serde_json::Value;
 
@@ -293,6 +293,12 @@ async fn the_second_site_of_dev_takes_over_by_itself() {
             Signal::Kill,
         );
     }
+    let standby = Client::new(endpoints.rsplit(',').next().expect("there are nodes"));
+    until("site b to take writes", async || {
+        let site = standby.request("GET", "/v1/dr").response().await.json();
+        (site["open"] == true).then_some(()).ok_or(site)
+    })
+    .await;
     expect_output("site b: took over").await;
     commands
         .run(&["put", "a", "b", "--endpoints", &endpoints, "--timeout", "30s"])

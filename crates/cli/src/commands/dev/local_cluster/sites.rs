@@ -46,12 +46,15 @@ pub(super) fn arguments(plan: &NodeConfig, layout: &DevClusterLayout) -> Vec<Str
     words
 }
 
-/// Instructions for killing the primary, once it accepts writes and has a standby; `None` until
-/// then.
+/// Instructions for killing the primary, once the standby would take over; `None` until then.
 pub(super) async fn invitation(nodes: &[NodeProcess], layout: &DevClusterLayout) -> Option<String> {
+    // Storing the first rules outdates the primary's report, so the statuses count only afterwards.
+    for node in nodes.iter().filter(|node| !node.plan().is_witness) {
+        node.client().pair().await.ok().filter(|pair| pair.value.stored)?;
+    }
     let sites = statuses(nodes).await;
     let is_ready = sites.len() == 2
-        && sites.values().all(|site| site.alarms.is_empty() && site.other.is_some());
+        && sites.values().all(|site| site.alarms.is_empty() && site.loss_ms_max.is_some());
     let primary = &sites.values().find(|site| site.open && is_ready)?.site;
     let (kill, program) = (layout.command(&format!("kill {primary}")), program());
     Some(format!(
