@@ -43,6 +43,11 @@ const FORMAT_4: &[u8] = include_bytes!("released/format-4.tar.gz");
 /// then changes a setting, and the address of the witness.
 const FORMAT_5: &[u8] = include_bytes!("released/format-5.tar.gz");
 
+/// Another one: n3 has two writes that its cluster has lost and recorded as lost. The three nodes
+/// were then stopped, and given the peer ports [`MOVED_PEER_PORTS`] with `recover --new-addresses`.
+const FORMAT_5_LOSS: &[u8] = include_bytes!("released/format-5-loss.tar.gz");
+const MOVED_PEER_PORTS: [u16; 3] = [25_440, 25_450, 25_460];
+
 /// The peer ports of the released clusters. They are stored in the data, so they must be the same,
 /// and `free_port` does not hand them out.
 const PEER_PORTS: [u16; 3] = [25_380, 25_390, 25_400];
@@ -384,4 +389,42 @@ async fn the_stored_example_of_format_5_opens_with_the_rules_of_its_pair() {
     let status = client.request("GET", "/v1/cluster").response().await.json();
     assert_eq!(status["settings"]["txn_operations_max"], "77");
     client.put("mine", "v").response().await.expect_problem(503, "read_only");
+}
+
+#[tokio::test]
+async fn the_stored_example_of_a_loss_opens_at_its_new_addresses_with_its_alarm() {
+    let mut cluster = Cluster::planned(PROGRAM, 3).await;
+    unpack(FORMAT_5_LOSS, cluster.directory());
+    let holder = cluster[2].plan.data_dir.display().to_string();
+    let listed = CommandLine::new(PROGRAM).run(&["lost-writes", "--data-dir", &holder]).await;
+    assert!(listed.expect_exit(0).stdout.contains(r#"put "only/here" "kept""#), "{listed:?}");
+
+    for (at, port) in MOVED_PEER_PORTS.into_iter().enumerate() {
+        until("a port of then", async || TcpListener::bind(("127.0.0.1", port))).await;
+        (cluster[at].plan.peer_port, cluster[at].plan.bootstrap) = (port, String::new());
+    }
+    // The other two know of the loss without its holder, and the holder without them.
+    for running in [&[0, 1][..], &[2]] {
+        for at in running {
+            cluster.start(*at);
+        }
+        let client = cluster[running[0]].client();
+        let expect_text = async |path: &str, words: &str| {
+            until(words, async || {
+                let response = client.request("GET", path).send().await;
+                let text = response.map_err(|error| error.to_string())?.text();
+                if text.contains(words) { Ok(()) } else { Err(text) }
+            })
+            .await;
+        };
+        expect_text("/v1/node/report", r#""lost_writes""#).await;
+        let is_holder = running == [2];
+        expect_text("/v1/kv/later", if is_holder { "revisions 3 to 4" } else { "yes" }).await;
+        for at in running {
+            cluster[*at].signal(Signal::Terminate);
+        }
+        for at in running {
+            assert_eq!(cluster[*at].ended().await, 0);
+        }
+    }
 }
