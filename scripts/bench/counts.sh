@@ -1,0 +1,101 @@
+# Counts the instructions, allocations, system calls and written bytes of a put, a get and an event.
+#
+#   scripts/bench.sh counts [--earlier MAINSTAY] [--api native|etcd] [--seconds N] [--binary MAINSTAY]
+#
+# Times drift on shared cores, and counts hardly do. One node serves 64 clients with values of 256 B;
+# events go from 16 writers to 100 watchers, and include their share of the puts. The node runs once
+# under callgrind, which counts the first three, and once without it, for the bytes and the CPU time.
+# A slowed node forms larger batches, so it makes fewer system calls than it does at full speed.
+# With --earlier, that program is measured, too. It needs valgrind.
+
+# shellcheck shell=bash disable=SC2034,SC2154 # the harness reads and sets variables
+
+api=etcd seconds=8 earlier=""
+read_options "$@"
+hash valgrind callgrind_control || fail "Install valgrind."
+use_ports 27590 1
+build_mainstay
+
+KEYS=10000
+LOADS=(put get event)
+
+load() { # put|get|event
+  local shape=(--mode "$1" --clients 64 --keys "$KEYS")
+  [[ "$1" != event ]] || shape=(--mode watch --clients 100 --writers 16)
+  bench --api "$api" --seconds "$seconds" --warm-up 0s "${shape[@]}"
+}
+
+start_node() { # PROGRAM
+  mainstay="$1" start_sole_mainstay
+  wait_for "$mainstay" health
+  bench --preload --keys "$KEYS" --seconds 0 >/dev/null
+}
+
+record() { calculate "$2 / $(result operations)" 3 >"$work/$1"; } # FILE TOTAL
+
+# The instructions, allocations and system calls in a profile. Rust allocates through mimalloc.
+# Reading the clock is a system call only under valgrind, and is not counted as one.
+totals() { # FILE
+  awk '/^totals:/ { instructions = $2; system_calls = $3 }
+       /^fn=/ { is_inside = /^fn=_?mi_/ }
+       /^cfn=/ { allocates = !is_inside && /^cfn=mi_(m|z|re)alloc/; reads_clock = /^cfn=clock_gettime/ }
+       /^calls=/ && allocates { allocations += substr($1, 7) }
+       /^calls=/ && reads_clock { clock_reads += substr($1, 7) }
+       END { printf "%.0f %.0f %.0f\n", instructions, allocations, system_calls - clock_reads }' "$1"
+}
+
+count() { # SIDE: the name of the variable with its program
+  local kind dumps=0 instructions allocations system_calls
+  printf '#!/usr/bin/env bash\nexec valgrind %s --callgrind-out-file=%q %q "$@"\n' \
+    "--tool=callgrind --instr-atstart=no --collect-systime=yes --compress-strings=no --fair-sched=yes" \
+    "$work/$1.profile" "${!1}" >"$work/counted"
+  chmod +x "$work/counted"
+  start_node "$work/counted"
+  callgrind_control --instr=on "${mainstay_pids[0]}" &>/dev/null
+  for kind in "${LOADS[@]}"; do
+    callgrind_control --zero "${mainstay_pids[0]}" &>/dev/null
+    load "$kind" >"$work/load.json"
+    callgrind_control --dump "${mainstay_pids[0]}" &>/dev/null
+    dumps=$((dumps + 1))
+    read -r instructions allocations system_calls < <(totals "$work/$1.profile.$dumps")
+    record "$1.$kind.instructions" "$instructions"
+    record "$1.$kind.allocations" "$allocations"
+    record "$1.$kind.system_calls" "$system_calls"
+  done
+  remove_cluster
+}
+
+time_loads() { # SIDE
+  local kind before
+  start_node "${!1}"
+  for kind in "${LOADS[@]}"; do
+    before="$(written_bytes "${mainstay_pids[0]}")"
+    measure "$1.$kind" load "$kind"
+    record "$1.$kind.bytes" "($(written_bytes "${mainstay_pids[0]}") - $before)"
+  done
+  remove_cluster
+}
+
+row() { # TITLE FILE DECIMALS
+  printf "%-28s %10.$3f" "$1" "$(of "mainstay.$2")"
+  [[ -z "$earlier" ]] || paste "$work/mainstay.$2" "$work/earlier.$2" |
+    awk -v format=" %10.$3f" '{ printf format, $2; if ($2 > 0) printf " %7.2f", $1 / $2 }'
+  echo
+}
+
+for side in mainstay ${earlier:+earlier}; do
+  count "$side"
+  time_loads "$side"
+done
+machine
+printf '%-28s %10s' "for one, API $api" present
+[[ -z "$earlier" ]] || printf ' %10s %7s' earlier ratio
+echo
+for kind in "${LOADS[@]}"; do
+  row "$kind: instructions" "$kind.instructions" 0
+  row "  allocations" "$kind.allocations" 2
+  row "  system calls" "$kind.system_calls" 3
+  row "  bytes written to disk" "$kind.bytes" 0
+  row "  CPU microseconds" "$kind.cpu" 2
+done
+print_failures
