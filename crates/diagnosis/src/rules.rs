@@ -58,6 +58,7 @@ pub fn diagnose(deployment: &Deployment) -> Diagnosis {
     conditions.sort_by_key(|condition| (Reverse(condition.severity), condition.state));
     let mut conditions = conditions.into_iter();
     let main = conditions.next().unwrap_or_else(|| sound(deployment));
+    let main = main.with_all(deployment.sites.iter().flat_map(repairs::kept_files));
     Diagnosis { main, others: conditions.collect() }
 }
 
@@ -264,7 +265,6 @@ fn sound(deployment: &Deployment) -> Condition {
         let cluster = if standby.is_some() { site.label() } else { "the cluster".to_owned() };
         condition = condition.with(format!("{leader} leads {cluster}{tolerance}."));
         condition = condition.with_all(warnings::distant_forecasts(site));
-        condition = condition.with_all(repairs::kept_files(site));
         condition = condition.with_all(facts::remarks(site));
     }
     if let Some(mode) = manual {

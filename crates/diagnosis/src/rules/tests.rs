@@ -459,10 +459,15 @@ fn a_loss_that_the_cluster_has_recorded_is_reported_without_its_holder() {
 }
 
 #[test]
-fn the_files_that_a_repair_has_kept_are_mentioned() {
+fn the_files_that_a_repair_has_kept_are_mentioned_whatever_the_headline() {
     let mut views = cluster(1);
     views[1].repairs.insert(mainstay_api::Repairs::default()).kept_files = 2;
     let found = only(&model(&views, &[]), Severity::Ok, "Healthy: all 3 members are up");
+    assert_says(&found, &["n2 keeps 2 damaged files"]);
+
+    let mut slow = model(&views, &[]);
+    slow.failed_checks = vec![failed("sync", "n1", true)];
+    let found = only(&slow, Severity::Warning, "The disk is too slow on n1");
     assert_says(&found, &["n2 keeps 2 damaged files"]);
 }
 
