@@ -30,7 +30,7 @@ fn path(directory: &Path) -> &str {
     directory.to_str().expect("temporary directories have plain names")
 }
 
-/// Waits until all nodes in `among` have applied the same entries.
+/// Waits until all nodes in `among` have applied the same entries, and have them on their disks.
 async fn all_caught_up(cluster: &Cluster, among: &[usize]) {
     until("nodes that have applied the same", async || {
         let mut positions = Vec::new();
@@ -48,6 +48,15 @@ async fn all_caught_up(cluster: &Cluster, among: &[usize]) {
         }
     })
     .await;
+    // A node applies what a majority has stored, even while its own sync is under way.
+    for at in among {
+        until("the end of a sync", async || {
+            let request = cluster[*at].client().request("GET", "/v1/failure-detector");
+            let waiting_ms = request.response().await.json()["node"]["oldest_sync_ms"].clone();
+            (waiting_ms.as_f64() == Some(0.0)).then_some(()).ok_or(waiting_ms)
+        })
+        .await;
+    }
 }
 
 /// Starts a cluster and writes data that all nodes have. Returns the history of the writes.
