@@ -55,7 +55,10 @@ impl ApplyPlantedBugs {
     fn go_wrong(&self, entries: &mut VecDeque<CommittedEntry>) {
         for entry in entries {
             let Some(envelope) = &mut entry.envelope else { continue };
-            if let Some(days) = self.buggify.take_fault(StoreFault::WrongTime) {
+            // The id of a lease is derived from the time, so responses would show a wrong one.
+            if !matches!(envelope.proposal.command, Command::LeaseGrant { .. })
+                && let Some(days) = self.buggify.take_fault(StoreFault::WrongTime)
+            {
                 envelope.wall_ms += days * 24 * 60 * 60 * 1_000;
             } else if let Command::Put(put) = &mut envelope.proposal.command
                 && let Some(number) = self.buggify.take_fault(StoreFault::WrongValue)
