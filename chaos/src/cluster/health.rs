@@ -21,7 +21,7 @@ impl Cluster {
                 at_us: self.now_us(),
                 says_healthy,
                 names_lost_member,
-                knows_damage: !consensus.damage().all().is_empty(),
+                knows_damage: self.has_known_damage(node),
                 lost_member: self.lost_member(&consensus),
             };
             let checker = self.health_checkers.entry(node).or_default();

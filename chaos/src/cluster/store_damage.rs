@@ -56,6 +56,13 @@ impl Cluster {
         self.consensus(node).map(|consensus| consensus.damage().all()).unwrap_or_default()
     }
 
+    /// Whether the node still has damage that it had found before this step. What it has found in
+    /// this step may be newer than anything else that it did in it.
+    pub(super) fn has_known_damage(&self, node: u32) -> bool {
+        let before = self.seen_damage.reports.get(&node);
+        before.is_some_and(|before| !before.is_empty()) && !self.damage(node).is_empty()
+    }
+
     /// The revisions that the node reports as lost by its cluster.
     #[must_use]
     pub fn lost_revisions(&self, node: u32) -> Option<RangeInclusive<u64>> {
