@@ -220,7 +220,8 @@ impl RaftChecker {
                 }
                 let found = entries.clone();
                 self.wrong_stores.reloaded(number);
-                let start = RecoveredState { identity, vote, snapshot, purged, entries };
+                let was_wrong = self.wrong_stores.contains(number);
+                let start = RecoveredState { identity, vote, snapshot, purged, entries, was_wrong };
                 let committed = &self.committed;
                 let is_committed = |entry: &EntryDigest| {
                     committed.get(&entry.index).is_some_and(|it| it.0 == *entry)

@@ -58,6 +58,8 @@ pub(super) struct RecoveredState {
     pub(super) snapshot: Option<u64>,
     pub(super) purged: Option<u64>,
     pub(super) entries: Vec<EntryDigest>,
+    /// Whether its store had gone wrong, so that a repair may have replaced its snapshot.
+    pub(super) was_wrong: bool,
 }
 
 impl RaftNodeChecker {
@@ -85,13 +87,16 @@ impl RaftNodeChecker {
             );
         }
         self.compare_entries(&log, covered, is_committed, findings);
-        if covered < self.snapshot && !self.was_damaged {
+        let last = log.last().map(|last| last.index);
+        // The replacement may be older, or none at all, if the log has the entries after it.
+        let continues = log.get(covered.map_or(0, |covered| covered + 1)).is_some();
+        let kept = if start.was_wrong && continues { last } else { covered };
+        if kept < self.snapshot && !self.was_damaged {
             findings.add(
                 Rule::PromiseKept,
                 format!("its snapshot of entry {} is gone after the start", show(self.snapshot)),
             );
         }
-        let last = log.last().map(|last| last.index);
         if source == DurabilityEvidence::Disks && last > self.durable && last > covered {
             findings.add(
                 Rule::PromiseKept,

@@ -300,6 +300,27 @@ fn a_forgotten_vote_is_found() {
 }
 
 #[test]
+fn a_snapshot_may_be_gone_only_if_the_store_was_wrong_and_the_log_has_its_entries() {
+    for (was_wrong, kept, is_found) in
+        [(true, 0..4, false), (false, 0..4, true), (true, 0..2, true), (true, 1..4, true)]
+    {
+        let mut fixture = Fixture::settled();
+        fixture.record_event(0, RaftNodeEvent::SnapshotSaved { index: 3 });
+        if was_wrong {
+            fixture.record_event(0, RaftNodeEvent::WentWrong { from: 2 });
+        }
+        fixture.record_event(0, RaftNodeEvent::Stopped);
+        let vote = Some(Vote { term: 1, voted_for: Some(0) });
+        let entries = kept.clone().map(|index| mark(index, 1)).collect();
+        let started =
+            RaftNodeEvent::Started { identity: 0, vote, snapshot: None, purged: None, entries };
+        fixture.record_event(0, started);
+        let is_gone = |it: &Violation| it.what.contains("is gone");
+        assert_eq!(fixture.cluster.violations().iter().any(is_gone), is_found, "{kept:?}");
+    }
+}
+
+#[test]
 fn two_votes_in_a_term_are_found() {
     let mut fixture = Fixture::settled();
     fixture.record_event(0, RaftNodeEvent::VoteSaved(Vote { term: 1, voted_for: Some(1) }));
