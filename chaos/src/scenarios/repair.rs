@@ -67,6 +67,9 @@ pub(super) const DIRECTORY: Scenario = Scenario {
 /// The time limit for finding damage, with a scrub every three seconds, and for repairing it.
 const REPAIRED_WITHIN_MS: u64 = 15_000;
 
+/// Where the first slot begins in a vote file.
+const VOTE_SLOTS_AT: u64 = 4_096;
+
 fn large_values(rng: &mut Rng) -> Workload {
     Workload { value_len: 400, ..default_workload(rng) }
 }
@@ -122,7 +125,9 @@ fn files(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
 fn written_place(driver: &mut ScenarioDriver, node: u32, prefix: &str) -> Option<FilePlace> {
     let (file, content) = driver.synced_files(node, prefix).into_iter().next()?;
     let used = (0_u64..).zip(content.iter()).filter(|(_offset, byte)| **byte != 0);
-    let used: Vec<u64> = used.map(|(offset, _byte)| offset).collect();
+    // A slot of the vote is written again before a scrub may come to it.
+    let lasts = |offset: &u64| prefix != "vote-" || *offset < VOTE_SLOTS_AT;
+    let used: Vec<u64> = used.map(|(offset, _byte)| offset).filter(lasts).collect();
     let first_half = used.get(..used.len() / 2).filter(|half| !half.is_empty())?;
     Some(FilePlace { file, offset: *driver.rng().pick(first_half) })
 }
