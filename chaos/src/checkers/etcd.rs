@@ -10,14 +10,20 @@ mod status_codes;
 mod streams;
 
 use super::Violation;
-use crate::{checkers::known_writes::KnownWrites, history::History};
+use crate::{
+    checkers::known_writes::KnownWrites,
+    history::History,
+    timeline::{FaultKind, Timeline},
+};
 
 /// Checks all calls and watches over the etcd API.
 #[must_use]
-pub fn check(history: &History) -> Vec<Violation> {
+pub fn check(history: &History, timeline: &Timeline) -> Vec<Violation> {
+    let wrong_stores = (timeline.faults().into_iter())
+        .filter(|it| matches!(it.fault.kind, FaultKind::WrongApply | FaultKind::MemoryError));
     let mut violations = streams::check(history);
     violations.extend(compaction::check(history));
-    violations.extend(status_codes::check(history));
+    violations.extend(status_codes::check(history, wrong_stores.map(|it| it.began_us).min()));
     if !history.streamed.is_empty() {
         let (writes, _contradictions) = KnownWrites::gather(history);
         violations.extend(prev_kv::check(history, &writes));

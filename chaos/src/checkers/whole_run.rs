@@ -75,7 +75,7 @@ pub(crate) fn check_run(
     *recoveries = recovery_time::recoveries(timeline);
     violations.extend(lost);
     violations.extend(roles.check(loss, coverage));
-    violations.extend(etcd::check(&surviving));
+    violations.extend(etcd::check(&surviving, timeline));
     violations.extend(roles.check_locks(history));
     violations.extend(recovery_time::check(recoveries, timeline.end_us(), bounds));
     violations.extend(healthy_nodes::check(timeline, &surviving, bounds));
