@@ -119,8 +119,11 @@ fn failing_dependencies(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> 
     let cut = driver.partition(&[cut_off]);
     driver.run_ms(500);
     driver.kill_process(dead);
-    // A dead host is silent, so the third failure is the timeout (300 ms) of the third call.
-    driver.run_ms(400);
+    // A dead host is silent, so the third failure is the timeout (300 ms) of the third attempt. That
+    // comes later if the kill broke a call, and the client tried the other node first.
+    let at_kill = load.dialled(dead);
+    driver.wait("third attempt at the dead node", 2_000, |_| load.dialled(dead) >= at_kill + 3)?;
+    driver.run_ms(310);
     let before = load.dialled(dead);
     driver.run_ms(u64::from(OUTAGE_SECONDS) * 1_000);
     let dialled = load.dialled(dead) - before;
