@@ -145,6 +145,8 @@ pub(super) const IDLE: Scenario = Scenario {
     workload,
     script: |driver| {
         TwoSiteDriver::of(driver).settle()?;
+        // The rule of liveness needs calls from after the start of the sites.
+        driver.wait_for_writes(30)?;
         driver.control().stop();
         // Until the last locks have expired and all nodes have noticed.
         driver.run_ms(100_000);
