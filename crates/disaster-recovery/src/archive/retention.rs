@@ -16,7 +16,7 @@ use crate::archive::object_names::BaseSnapshotName;
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
 /// The longest step from one base to the next that is taken as time that has passed. A cluster that
-/// is written to has a base every day.
+/// is written to has a base every day, unless it is large and its writes are few.
 const STEP_MS_MAX: u64 = 2 * DAY_MS;
 
 /// The number of jumps that count for nothing even if the clock never came back.

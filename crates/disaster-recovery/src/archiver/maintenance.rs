@@ -35,8 +35,15 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 /// The time between two full inventories of a node, and between two deletions.
 const ROUND_INTERVAL: Duration = Duration::from_secs(6 * 60 * 60);
 
-/// The age at which a base is followed by another one, if anything was written.
-const BASE_AGE_MS: u64 = 24 * 60 * 60 * 1000;
+const DAY_MS: u64 = 24 * 60 * 60 * 1000;
+
+/// A base up to this size is followed by another one after a day, if anything was written.
+const SMALL_BASE_BYTES: u64 = 64 * 1024 * 1024;
+
+/// A larger one is once there was a command for every this many of its bytes, or after
+/// [`LARGE_BASE_AGE_MS`].
+const BASE_BYTES_PER_COMMAND: u64 = 4 * 1024;
+const LARGE_BASE_AGE_MS: u64 = 7 * DAY_MS;
 
 /// The number of commands after which a base is followed by another one: a restore applies them in
 /// less than 30 s.
@@ -327,8 +334,15 @@ fn needs_base(inventory: &ChainInventory, tail: &ChainTail, idle: Duration) -> b
     let ChainTail { to, number, .. } = tail;
     let commands = to.sequence.saturating_sub(base.at.sequence);
     let segments = number.saturating_sub(base.next_segment);
-    let is_old = to.wall_ms.abs_diff(base.at.wall_ms) >= BASE_AGE_MS;
-    is_old && commands > 0 || is_worth_a_base(base.bytes(), commands, segments, idle)
+    is_outdated(base.bytes(), commands, to.wall_ms.abs_diff(base.at.wall_ms))
+        || is_worth_a_base(base.bytes(), commands, segments, idle)
+}
+
+/// Whether a base of `base_bytes`, which `commands` have followed, is old enough for the next one.
+const fn is_outdated(base_bytes: u64, commands: u64, age_ms: u64) -> bool {
+    let is_cheap =
+        base_bytes <= SMALL_BASE_BYTES || commands >= base_bytes / BASE_BYTES_PER_COMMAND;
+    commands > 0 && age_ms >= if is_cheap { DAY_MS } else { LARGE_BASE_AGE_MS }
 }
 
 /// Whether what followed a base of `base_bytes` justifies the cost of another one.
@@ -342,6 +356,16 @@ fn is_worth_a_base(base_bytes: u64, commands: u64, segments: u64, idle: Duration
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_large_store_with_few_writes_gets_a_base_a_week() {
+        let first_day =
+            |bytes, commands| (0..30).find(|days| is_outdated(bytes, commands, days * DAY_MS));
+        assert_eq!(first_day(1 << 20, 1), Some(1));
+        assert_eq!(first_day(4 << 30, 100_000), Some(7));
+        assert_eq!(first_day(4 << 30, 2_000_000), Some(1));
+        assert_eq!(first_day(4 << 30, 0), None);
+    }
 
     #[test]
     fn a_larger_base_is_followed_by_more_before_the_next_one() {
