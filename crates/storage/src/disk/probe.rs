@@ -1,7 +1,8 @@
 //! The probe: a small file that is written when the disk is idle, to check that the disk responds.
 //!
 //! It only finds a fault before a write does: a write that hangs is noticed by its own age. So the
-//! probe becomes rarer while the disk stays idle and well.
+//! probe becomes rarer while the disk stays idle and well, and then mostly reads the file from the
+//! device, which wears no flash memory.
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -16,6 +17,9 @@ pub(crate) const PROBE: &str = "probe";
 /// After a probe that took this long, the next one is not put off.
 const SLOW: Duration = Duration::from_millis(100);
 
+/// At its longest pause the probe writes this often, to find a disk that has become read-only.
+const WRITE_INTERVAL: Duration = Duration::from_secs(60 * 60);
+
 /// The probe of a running node.
 pub(crate) struct DiskProbe {
     disk: Arc<dyn Disk>,
@@ -23,6 +27,7 @@ pub(crate) struct DiskProbe {
     file: Option<FileId>,
     /// The probes in a row that passed quickly, without another write in between.
     passed: u32,
+    written_at: Instant,
 }
 
 impl DiskProbe {
@@ -33,12 +38,12 @@ impl DiskProbe {
             drop(disk.close(file));
             return Err(error);
         }
-        Ok(Self { disk, file: Some(file), passed: 0 })
+        Ok(Self { disk, file: Some(file), passed: 0, written_at: Instant::now() })
     }
 
     /// The time without a write after which the next probe is due; `None` if the probe is off.
     pub(crate) fn pause(&self, shortest: Duration, longest: Option<Duration>) -> Option<Duration> {
-        let pause = shortest.saturating_mul(2_u32.saturating_pow(self.passed));
+        let pause = self.doubled(shortest);
         let longest = longest?;
         if pause < longest || longest <= shortest {
             return Some(pause.min(longest));
@@ -49,16 +54,50 @@ impl DiskProbe {
         Some(aligned(now + longest, longest).since(now))
     }
 
+    fn doubled(&self, shortest: Duration) -> Duration {
+        shortest.saturating_mul(2_u32.saturating_pow(self.passed))
+    }
+
     /// Returns to the shortest pause, since something else is written.
     pub(crate) const fn note_write(&mut self) {
         self.passed = 0;
     }
 
-    /// Writes and syncs a sector.
+    /// Checks the disk, after a [pause](Self::pause) between `shortest` and `longest`.
     ///
     /// # Errors
     /// If the disk fails. A full disk or a shortage of descriptors or memory is not an error.
-    pub(crate) async fn check(&mut self) -> Result<(), StorageFailure> {
+    pub(crate) async fn check(
+        &mut self,
+        shortest: Duration,
+        longest: Option<Duration>,
+    ) -> Result<(), StorageFailure> {
+        let is_resting =
+            longest.is_some_and(|longest| shortest < longest && longest <= self.doubled(shortest));
+        let started = Instant::now();
+        // A read that fails or is slow is no verdict: the write decides.
+        if is_resting
+            && self.written_at.elapsed() < WRITE_INTERVAL
+            && self.read().await.is_ok()
+            && started.elapsed() < SLOW
+        {
+            return Ok(());
+        }
+        self.written_at = Instant::now();
+        self.write().await
+    }
+
+    /// Reads the sector past the page cache.
+    async fn read(&self) -> io::Result<()> {
+        let file = self.disk.open(PROBE).await?;
+        self.disk.bypass_cache(file);
+        let read = self.disk.read_at(file, 0, SECTOR_LEN).await;
+        drop(self.disk.close(file));
+        read.map(drop)
+    }
+
+    /// Writes and syncs a sector.
+    async fn write(&mut self) -> Result<(), StorageFailure> {
         let Some(file) = self.file else { return self.replace().await };
         let (started, passed) = (Instant::now(), std::mem::take(&mut self.passed));
         let written = self.disk.write_at(file, 0, Bytes::from_static(&[0; SECTOR_LEN]));

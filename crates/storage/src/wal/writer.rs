@@ -355,7 +355,8 @@ impl WalWriter {
     /// Checks whether an idle disk still responds.
     async fn probe(&mut self) -> Result<(), WriterExit> {
         self.shared.state().io_started = Some(Instant::now());
-        let outcome = self.probe.check().await;
+        let options = &self.shared.options;
+        let outcome = self.probe.check(options.probe_interval, options.probe_interval_max).await;
         self.shared.state().io_started = None;
         outcome.map_err(|failure| WriterExit { failure, waiting: Vec::new() })
     }

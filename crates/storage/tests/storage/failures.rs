@@ -171,13 +171,15 @@ fn an_idle_disk_that_hangs_is_seen_by_the_probe() {
     });
 }
 
-/// The probes of the next `seconds`.
-async fn probes_within(disk: &FaultyDisk, seconds: u64) -> usize {
+/// The probes of the next `seconds` that write, and those that only read.
+async fn probes_within(disk: &FaultyDisk, seconds: u64) -> (usize, usize) {
     disk.directory().calls.clear();
     sleep(Duration::from_secs(seconds) + Duration::from_millis(500)).await;
     let directory = disk.directory();
     let syncs = directory.calls.iter().filter(|(call, _name)| matches!(call, Call::SyncData(_)));
-    syncs.filter(|(_call, name)| name.as_deref() == Some("probe")).count()
+    let writes = syncs.filter(|(_call, name)| name.as_deref() == Some("probe")).count();
+    // Nothing else is read meanwhile.
+    (writes, directory.calls.iter().filter(|(call, _name)| matches!(call, Call::Read(_))).count())
 }
 
 #[test]
@@ -190,16 +192,17 @@ fn the_probe_backs_off_until_the_next_write() {
                 let probe_interval_max = StorageOptions::default().probe_interval_max;
                 let options = StorageOptions { probe_interval_max, ..small() };
                 let (storage, _recovered) = open_as(&disk, OURS, options).await.expect("opens");
-                assert_eq!(probes_within(&disk, 31).await, 5, "after 1, 3, 7, 15 and 31 s");
-                assert_eq!(probes_within(&disk, 27).await, 0);
+                assert_eq!(probes_within(&disk, 31).await, (5, 0), "after 1, 3, 7, 15 and 31 s");
+                assert_eq!(probes_within(&disk, 27).await, (0, 0));
                 assert_eq!(
                     probes_within(&disk, 1).await,
-                    1,
+                    (0, 1),
                     "at the full minute of the wall clock"
                 );
-                assert_eq!(probes_within(&disk, 1_200).await, 40);
+                assert_eq!(probes_within(&disk, 1_200).await, (0, 40));
+                assert_eq!(probes_within(&disk, 3_600).await, (1, 119), "a write an hour");
                 append(&storage, entries(1..=1, 1)).await.expect("appends");
-                assert_eq!(probes_within(&disk, 4).await, 2, "1 and 3 s after the end mark");
+                assert_eq!(probes_within(&disk, 4).await, (2, 0), "1 and 3 s after the end mark");
             })
             .await;
     });
@@ -211,7 +214,7 @@ fn without_the_probe_a_hanging_disk_is_seen_as_soon_as_a_write_waits() {
     run_process(async {
         let options = StorageOptions { probe_interval_max: None, ..small() };
         let (storage, _recovered) = open_as(&disk, OURS, options).await.expect("opens");
-        assert_eq!(probes_within(&disk, 120).await, 0);
+        assert_eq!(probes_within(&disk, 120).await, (0, 0));
         disk.directory().stall_next_sync = Some("log");
         let _waiting = submit(&storage, entries(1..=1, 1));
         sleep(Duration::from_millis(300)).await;
