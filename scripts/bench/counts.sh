@@ -16,6 +16,9 @@ hash valgrind callgrind_control || fail "Install valgrind."
 use_ports 27590 1
 build_mainstay
 
+# The scrub's work grows with the time, and callgrind stretches that fifty times.
+export MAINSTAY_SCRUB_BYTES_PER_SECOND=0
+
 KEYS=10000
 LOADS=(put get event)
 
@@ -29,6 +32,8 @@ start_node() { # PROGRAM
   mainstay="$1" start_sole_mainstay
   wait_for "$mainstay" health
   bench --preload --keys "$KEYS" --seconds 0 >/dev/null
+  # A new cluster takes a snapshot, which is not to fall into the measurement.
+  curl -sf -o /dev/null -X POST "$(mainstay_url 0 /v1/cluster/snapshot)"
 }
 
 record() { calculate "$2 / $(result operations)" 3 >"$work/$1"; } # FILE TOTAL

@@ -110,10 +110,11 @@ impl EtcdApi {
         B::Error: Into<BoxError> + Send + Unpin,
     {
         let is_grpc = is_grpc(&request);
+        let is_fast = is_grpc && has_fast_path(&request);
         if is_grpc {
-            self.client_requests.count(&request);
+            self.client_requests.count(&request, is_fast);
         }
-        if !is_grpc || !has_fast_path(&request) {
+        if !is_fast {
             return self.handle_general(client, request.map(Body::new));
         }
         let (head, mut body) = request.into_parts();

@@ -14,6 +14,9 @@ use crate::{
     grpc::frames::{HEAD_BYTES, framed},
 };
 
+/// Room for the head of a message with events.
+const WATCH_HEAD_BYTES: usize = 64;
+
 /// A message to the client.
 pub(crate) enum OutgoingMessage {
     /// From [`framed`].
@@ -40,7 +43,10 @@ impl OutgoingMessage {
         match self {
             Self::Frame(frame) => buffer.put_slice(&frame[HEAD_BYTES..]),
             Self::Watch(EncodedWatchResponse { head, events }) => {
-                head.encode_raw(buffer);
+                // The numbers of the head are written byte by byte, which is slow in tonic's buffer.
+                let mut encoded = Vec::with_capacity(WATCH_HEAD_BYTES);
+                head.encode_raw(&mut encoded);
+                buffer.put_slice(&encoded);
                 events.iter().for_each(|event| buffer.put_slice(event));
             }
         }

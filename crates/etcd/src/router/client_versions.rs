@@ -7,8 +7,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use http::{HeaderName, Request};
 use mainstay_etcd_protocol::schema::METHODS;
 
-use crate::grpc::fast_path::has_fast_path;
-
 /// The metadata in which etcd's Go client states its version, such as `3.6`.
 const CLIENT_API_VERSION: HeaderName = HeaderName::from_static("client-api-version");
 
@@ -34,9 +32,9 @@ pub struct ClientRequestCount {
 }
 
 impl ClientVersionCounters {
-    pub(crate) fn count<B>(&self, request: &Request<B>) {
+    pub(crate) fn count<B>(&self, request: &Request<B>, has_fast_path: bool) {
         let path = request.uri().path();
-        let is_stream = !has_fast_path(request)
+        let is_stream = !has_fast_path
             && METHODS.iter().any(|method| method.server_streams && method.path == path);
         let stated = request.headers().get(CLIENT_API_VERSION);
         let minor = stated.and_then(|text| text.to_str().ok()?.strip_prefix("3.")?.parse().ok());
@@ -79,6 +77,7 @@ mod tests {
             let request = Request::post(format!("/etcdserverpb.{method}"));
             requests.count(
                 &request.header(CLIENT_API_VERSION, version).body(()).expect("is a request"),
+                method == "KV/Put",
             );
         }
         let shown =

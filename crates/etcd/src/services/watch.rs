@@ -32,7 +32,7 @@ use mainstay_service::{
     CancelReason, EventEncoding, Limit, RequestContext, ServiceError, WatchEventBatch,
     WatchMessage, WatchSet, WatchSetMessage,
 };
-use mainstay_world::planted;
+use mainstay_world::{PollWhenWoken, planted};
 use prost::Message as _;
 use tokio::time::Sleep;
 use tonic::Status;
@@ -56,13 +56,18 @@ const PROGRESS_CHECK: Duration = Duration::from_millis(5);
 /// The watcher id in responses that concern all watchers or none.
 const NO_WATCHER: i64 = -1;
 
+type Requests = BoxStream<'static, Result<WatchRequest, Status>>;
+
+/// The next request and the rest. Requests are rare beside events, and polling for one is costly.
+type NextRequest = PollWhenWoken<'static, (Option<Result<WatchRequest, Status>>, Requests)>;
+
 /// One stream of watchers.
 struct WatchStream {
     api: Arc<ApiState>,
     context: RequestContext,
     /// `None` once the client has closed its half of the stream. Watchers continue then: clients of
     /// the JSON gateway do that at once.
-    requests: Option<BoxStream<'static, Result<WatchRequest, Status>>>,
+    requests: Option<NextRequest>,
     watches: WatchSet,
     watchers: StreamWatchers,
     responses: VecDeque<EncodedWatchResponse>,
@@ -101,16 +106,12 @@ impl Stream for WatchStream {
 }
 
 impl WatchStream {
-    fn new(
-        api: Arc<ApiState>,
-        context: RequestContext,
-        requests: BoxStream<'static, Result<WatchRequest, Status>>,
-    ) -> Self {
+    fn new(api: Arc<ApiState>, context: RequestContext, requests: Requests) -> Self {
         Self {
             watches: api.service.watch_set(),
             api,
             context,
-            requests: Some(requests),
+            requests: Some(PollWhenWoken::new(requests.into_future())),
             watchers: StreamWatchers::default(),
             responses: VecDeque::new(),
             progress_check: None,
@@ -122,15 +123,16 @@ impl WatchStream {
     /// other; or does a check that is due.
     fn poll_inputs(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Status>> {
         ready!(self.watches.poll_turn(context));
-        let request = self.requests.as_mut().map(|requests| requests.poll_next_unpin(context));
+        let request = self.requests.as_mut().map(|next| Pin::new(next).poll(context));
         let mut has_input = false;
         match request {
-            Some(Poll::Ready(Some(request))) => {
+            Some(Poll::Ready((Some(request), rest))) => {
+                self.requests = Some(PollWhenWoken::new(rest.into_future()));
                 self.watches.count_request();
                 self.handle_request(request?);
                 has_input = true;
             }
-            Some(Poll::Ready(None)) => self.requests = None,
+            Some(Poll::Ready((None, _ended))) => self.requests = None,
             Some(Poll::Pending) | None => {}
         }
         if let Poll::Ready((id, message)) = self.watches.poll_next(context) {
@@ -276,10 +278,10 @@ impl WatchStream {
         let Some(last) = changes.last() else { return };
         let Some(WatcherOptions { previous, fragment }) = self.watchers.options(id) else { return };
         let encode = |event: &Event| encoded_event(event, previous);
-        let events = changes.iter().flat_map(|revision| {
-            revision.encoded_events(EventEncoding::Protobuf, previous, encode)
-        });
-        let events = events.collect();
+        let mut events = Vec::with_capacity(changes.len());
+        for revision in changes {
+            events.extend(revision.encoded_events(EventEncoding::Protobuf, previous, encode));
+        }
         // As in etcd, the revision in headers never decreases, even for old changes: some clients
         // would assume that the store was restored to an older state.
         let revision = last.revision().max(self.sent_revision.cast_unsigned());

@@ -112,6 +112,11 @@ impl<S: AsyncWrite + Unpin> WriteBuffer<S> {
             self.is_unflushed = true;
             return Pin::new(&mut self.stream).poll_write_vectored(context, parts);
         }
+        if !self.pending.is_empty() && self.pending.len() + len > KEPT_BYTES {
+            // Several responses leave together; growing in steps would copy the first ones again.
+            let largest = PENDING_BYTES_MAX + COPIED_BYTES_MAX;
+            self.pending.reserve_exact(largest.saturating_sub(self.pending.len()));
+        }
         parts.iter().for_each(|part| self.pending.extend_from_slice(part));
         Poll::Ready(Ok(len))
     }

@@ -36,6 +36,9 @@ pub(crate) const CHECKSUM_LEN: usize = 4;
 /// Length of a row's header.
 pub(crate) const ROW_HEADER_LEN: usize = 4;
 
+/// The most of its budget for which a chunk reserves memory at once.
+const RESERVED_BYTES_MAX: usize = 64 * 1024;
+
 /// What a chunk holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SnapshotChunkKind {
@@ -144,6 +147,8 @@ impl ChunkWriter {
     ) -> Option<Bytes> {
         let mut rows = rows.peekable();
         rows.peek()?;
+        // The last row exceeds the budget.
+        self.bytes.reserve(self.budget.min(RESERVED_BYTES_MAX) * 5 / 4);
         for (place, row) in rows {
             self.push(&row);
             written(place);
