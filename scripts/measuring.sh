@@ -141,6 +141,16 @@ start_sole_etcd() { # the program `etcd`, in the place of node 0
   mainstay_pids[0]=$!
 }
 
+start_etcd_node() { # N [DIRECTORY]: the program `etcd`, as one of three founders
+  local n cluster="" client peer directory="${2:-$work}"
+  for n in 0 1 2; do cluster+="${cluster:+,}$(founder "$n" | sed 's|=|=http://|')"; done
+  client="$(mainstay_url "$1" "")" peer="http://$(founder "$1" | cut -d= -f2)"
+  daemon "$directory/m$1.log" "${etcd:?}" --name "m$1" --data-dir "$directory/m$1" \
+    --listen-client-urls "$client" --advertise-client-urls "$client" --listen-peer-urls "$peer" \
+    --initial-advertise-peer-urls "$peer" --initial-cluster "$cluster" --initial-cluster-state new
+  mainstay_pids[$1]=$!
+}
+
 start_mainstay_node() { # N [DIRECTORY [PROGRAM]]: one of three founders
   mainstay="${3:-$mainstay}" serve "$1" "${2:-$work}" --bootstrap "$(founder 0),$(founder 1),$(founder 2)"
 }

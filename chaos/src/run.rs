@@ -35,6 +35,9 @@ use crate::{
 /// In every scenario, the seeds that are multiples of this run with cold values.
 const COLD_SEEDS: u64 = 4;
 
+/// Likewise with compression.
+const COMPRESSED_SEEDS: u64 = 3;
+
 /// The time limit for ten acknowledged writes after the last fault, in milliseconds.
 const LIVENESS_MS: u64 = 20_000;
 
@@ -75,6 +78,8 @@ impl RunPlan {
         // A planted bug is to be found with the seeds that its test names.
         spec.has_cold_values |=
             self.planted.is_none() && !spec.fills_memory && self.seed.is_multiple_of(COLD_SEEDS);
+        spec.has_compression |=
+            self.planted.is_none() && self.seed.is_multiple_of(COMPRESSED_SEEDS);
         (spec, workload)
     }
 }

@@ -1,15 +1,16 @@
-# Compares two versions of Mainstay on small values: puts, linearizable gets and failover.
+# Compares two versions of Mainstay: puts, linearizable gets and failover.
 #
 #   scripts/bench.sh vs-earlier EARLIER_MAINSTAY [--rounds N] [--seconds N] [--keys N] [--kills N]
-#                               [--api native|etcd] [--binary MAINSTAY]
+#                               [--api native|etcd] [--value-size BYTES] [--binary MAINSTAY]
 #
 # In each round both run alone, in alternating order, as three new nodes with default flags. The
-# present version generates the load for both: 256 clients and values of 256 B. Then the leader is
-# killed --kills times. The table has medians, and the median of the ratios within a round.
+# present version generates the load for both: 256 clients and random values, by default of 256 B.
+# Then the leader is killed --kills times. The table has medians, and the median of the ratios within
+# a round.
 
 # shellcheck shell=bash disable=SC2034,SC2154 # the harness reads and sets variables
 
-rounds=5 seconds=3 keys=50000 kills=2 api=native earlier=""
+rounds=5 seconds=3 keys=50000 kills=2 api=native value_size=256 earlier=""
 operands=earlier read_options "$@"
 [[ -x "$earlier" ]] || usage
 use_ports 24890
@@ -18,9 +19,10 @@ build_mainstay
 round() { # SIDE: the name of the variable with its program
   local mode leader
   start_cluster "$work" "${!1}"
-  bench --preload --keys "$keys" --seconds 0 >/dev/null
+  bench --preload --keys "$keys" --value-size "$value_size" --seconds 0 >/dev/null
   for mode in put get; do
-    measure "$1.$mode" bench --mode "$mode" --api "$api" --clients 256 --keys "$keys" --seconds "$seconds"
+    measure "$1.$mode" bench --mode "$mode" --api "$api" --clients 256 --keys "$keys" \
+      --value-size "$value_size" --seconds "$seconds"
     printf '  %-8s %s %8.0f/s\n' "$1" "$mode" "$(result throughput)" >&2
   done
   for kill in $(seq "$kills"); do

@@ -28,14 +28,7 @@ use_ports 24790
 sides=(etcd mainstay ${earlier:+earlier})
 
 start_node() { # N
-  local n cluster="" client peer
-  [[ "$side" == etcd ]] || { start_mainstay_node "$1" "$directory" "${!side}"; return; }
-  for n in 0 1 2; do cluster+="${cluster:+,}$(founder "$n" | sed 's|=|=http://|')"; done
-  client="$(mainstay_url "$1" "")" peer="http://$(founder "$1" | cut -d= -f2)"
-  daemon "$directory/m$1.log" "$etcd" --name "m$1" --data-dir "$directory/m$1" \
-    --listen-client-urls "$client" --advertise-client-urls "$client" --listen-peer-urls "$peer" \
-    --initial-advertise-peer-urls "$peer" --initial-cluster "$cluster" --initial-cluster-state new
-  mainstay_pids[$1]=$!
+  if [[ "$side" == etcd ]]; then start_etcd_node "$1" "$directory"; else start_mainstay_node "$1" "$directory" "${!side}"; fi
 }
 
 # Sends a load through the API of the system, or through etcd's if `api` says so.

@@ -8,6 +8,7 @@ mod api;
 mod cli;
 mod client_load;
 mod cold_values;
+mod compression;
 mod disaster_recovery;
 mod etcd_conversion;
 mod etcd_swap;

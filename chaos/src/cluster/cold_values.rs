@@ -19,9 +19,10 @@ impl Cluster {
                 StoredValue::Cold(cold) => {
                     let (file, offset) = (cold.reference().file, cold.reference().offset as usize);
                     let content = files.get(&value_file_name(file));
-                    let bytes =
-                        content.and_then(|content| content.get(offset..offset + cold.bytes()));
-                    Bytes::copy_from_slice(bytes.unwrap_or(b"not on the disk"))
+                    let end = offset + cold.reference().stored_len() as usize;
+                    let stored = content.and_then(|content| content.get(offset..end));
+                    let value = stored.and_then(|it| cold.reference().value_in(it.to_vec().into()));
+                    value.unwrap_or(Bytes::from_static(b"not on the disk"))
                 }
             };
             KeyValue { value, ..pair.without_value }

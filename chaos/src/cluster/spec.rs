@@ -28,8 +28,18 @@ const RETENTION_OF_SITES: RetentionRule =
     RetentionRule { every_point_days: 400, daily_base_days: 400 };
 
 /// A cache for a few short values.
-const COLD_VALUES: ValueOptions =
-    ValueOptions { cache_bytes: 64, len_min: Some(1), file_bytes: 8 * 1024 };
+const COLD_VALUES: ValueOptions = ValueOptions {
+    cache_bytes: 64,
+    len_min: Some(1),
+    file_bytes: 8 * 1024,
+    compress_len_min: None,
+};
+
+/// With compression, most values are long enough for it.
+const COMPRESS_LEN_MIN: usize = 16;
+
+/// With compression, this node has it switched off, so that members differ.
+const PLAIN_NODE: u32 = 2;
 
 /// The parameters of a cluster.
 #[derive(Debug, Clone)]
@@ -63,6 +73,8 @@ pub struct ClusterSpec {
     pub has_disk_probe: bool,
     /// Whether nearly all values are cold, in files of a few KiB.
     pub has_cold_values: bool,
+    /// Whether values and snapshots are compressed.
+    pub has_compression: bool,
     /// Whether no seed may make values cold, because they are to fill the memory.
     pub fills_memory: bool,
     /// Whether the cluster has an archive.
@@ -97,6 +109,7 @@ impl Default for ClusterSpec {
             versions: Versions::default(),
             has_disk_probe: true,
             has_cold_values: false,
+            has_compression: false,
             fills_memory: false,
             is_archived: false,
             sites: None,
@@ -232,6 +245,7 @@ fn usual_config(spec: &ClusterSpec, node: u32) -> Config {
         quota_bytes: Some(64 * 1024 * 1024),
         join_timeout: JOIN_TIMEOUT_DEFAULT,
         disk_probe: spec.has_disk_probe,
+        compression: spec.has_compression && node != PLAIN_NODE,
         watch_progress_interval: WATCH_PROGRESS_INTERVAL_DEFAULT,
         log: String::new(),
         sites: sites.map(|sites| sites_config(sites, node)).unwrap_or_default(),
@@ -260,6 +274,8 @@ fn usual_config(spec: &ClusterSpec, node: u32) -> Config {
 
 /// Small files, so that segments are rotated and snapshots taken within seconds.
 pub(crate) fn storage_options(spec: &ClusterSpec) -> StorageOptions {
+    let values = if spec.has_cold_values { COLD_VALUES } else { ValueOptions::default() };
+    let compress_len_min = spec.has_compression.then_some(COMPRESS_LEN_MIN);
     StorageOptions {
         segment_bytes: 64 * 1024,
         first_segment_bytes: 16 * 1024,
@@ -267,7 +283,7 @@ pub(crate) fn storage_options(spec: &ClusterSpec) -> StorageOptions {
         snapshot_reserve_bytes: 64 * 1024,
         snapshot_sync_bytes: 16 * 1024,
         log_bytes_min: spec.log_bytes_min,
-        values: if spec.has_cold_values { COLD_VALUES } else { ValueOptions::default() },
+        values: ValueOptions { compress_len_min, ..values },
         ..StorageOptions::default()
     }
 }

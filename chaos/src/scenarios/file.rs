@@ -85,6 +85,7 @@ impl FileScenario {
                 .max(sites.map(|_sites| CLOCK_ERROR_OF_SITES))
                 .unwrap_or(0),
             has_cold_values: simulation.has_cold_values,
+            has_compression: simulation.has_compression,
             is_archived: options.has_archive && sites.is_none(),
             sites,
             zones: places.into_iter().map(|place| place.zone).collect(),

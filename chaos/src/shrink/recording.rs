@@ -50,6 +50,7 @@ impl Candidate {
         };
         (base.summary, base.further_rounds, base.random) = (String::new(), 0, None);
         base.simulation.has_cold_values = spec.has_cold_values;
+        base.simulation.has_compression = spec.has_compression;
         base.simulation.has_task_delays = run.has_task_delays;
         let ms = |us: u64| us.saturating_sub(run.steps_began_us) / 1_000;
         let end_ms = ms(until_us.min(run.timeline.end_us())) + MARGIN_MS;

@@ -61,10 +61,10 @@ pub(crate) fn key(number: u64) -> String {
     format!("{PREFIX}{number:0DIGITS$}")
 }
 
-/// A value of this size, of random letters, which do not compress well.
+/// A value of this size, of random bytes, which cannot be compressed.
 pub(crate) fn value(size: usize) -> Vec<u8> {
     let mut random = Rng::new(random_u64());
-    (0..size).map(|_| b'a' + u8::try_from(random.below(26)).expect("below 26")).collect()
+    (0..size).map(|_| u8::try_from(random.below(256)).expect("below 256")).collect()
 }
 
 #[cfg(test)]

@@ -1,17 +1,19 @@
 //! Encoding and decoding of everything that Mainstay stores or sends.
 //!
-//! The crate has three parts: [`encode`] and [`decode`], the only users of bincode; [`checksum`],
-//! the only CRC; and [`FileHeader`], the header of every file. To replace the codec, change this
-//! crate and the golden bytes in its tests.
+//! The crate has four parts: [`encode`] and [`decode`], the only users of bincode; [`checksum`],
+//! the only CRC; [`compress`] and [`decompress`]; and [`FileHeader`], the header of every file. To
+//! replace the codec, change this crate and the golden bytes in its tests.
 //!
 //! It knows no files, sockets, clocks or record types: the type of a record, its size limit and its
 //! golden bytes are defined in the crate that uses it.
 //!
 //! Start reading at [`encode`].
 
+mod compression;
 mod file_header;
 mod record;
 
+pub use compression::{DecompressError, compress, decompress};
 pub use file_header::{
     CIPHER_AES_256_GCM, CIPHER_CLEAR, FILE_HEADER_LEN, FileHeader, FileHeaderError, FileKind,
 };

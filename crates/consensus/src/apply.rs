@@ -230,8 +230,15 @@ impl StateMachine {
 
     /// Decodes the envelope of a committed entry and checks that this program supports it.
     fn read(&self, bytes: &[u8], index: u64) -> Result<Envelope, ApplyError> {
-        let envelope =
-            Envelope::from_bytes(bytes).map_err(|source| ApplyError::Envelope { index, source })?;
+        let (envelope, compressed) =
+            Envelope::decode(bytes).map_err(|source| ApplyError::Envelope { index, source })?;
+        for value in compressed {
+            self.store
+                .note_saved_log_bytes(value.plain.len().saturating_sub(value.compressed.len()));
+            if let Some(cache) = &self.applier.cache {
+                cache.keep_compressed(value);
+            }
+        }
         let is_empty = || self.store.read(|store| store.sequence() == 0);
         let command = &envelope.proposal.command;
         self.versions

@@ -406,8 +406,9 @@ impl Consensus {
     /// The bytes of this node's value files that no value of its store needs.
     #[must_use]
     pub fn value_garbage_bytes(&self) -> u64 {
-        let file_bytes = self.storage().map_or(0, |storage| storage.value_files().stats().bytes);
-        file_bytes.saturating_sub(self.read(Store::cold_value_bytes))
+        let Some(storage) = self.storage() else { return 0 };
+        let files = storage.value_files();
+        files.stats().bytes.saturating_sub(files.live_bytes())
     }
 
     /// Set once the storage failed for good, with what happened.

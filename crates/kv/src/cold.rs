@@ -29,6 +29,9 @@ pub struct ValueReference {
     pub len: u32,
     /// The XXH3-128 of the value.
     pub digest: u128,
+    /// Its length in the file, if it is compressed there. A snapshot has it beside the reference.
+    #[serde(skip)]
+    pub compressed_len: Option<u32>,
 }
 
 /// A value that is not in memory; cheap to clone.
@@ -85,7 +88,22 @@ impl ValueReference {
     #[must_use]
     pub fn to(value: &[u8], file: u64, offset: u32) -> Self {
         let len = u32::try_from(value.len()).expect("a value fits into a log entry");
-        Self { file, offset, len, digest: xxh3_128(value) }
+        Self { file, offset, len, digest: xxh3_128(value), compressed_len: None }
+    }
+
+    /// The bytes that the value takes in its file.
+    #[must_use]
+    pub fn stored_len(&self) -> u32 {
+        self.compressed_len.unwrap_or(self.len)
+    }
+
+    /// The value from the bytes in its file, not yet verified; `None` if they cannot be decompressed.
+    #[must_use]
+    pub fn value_in(&self, stored: Bytes) -> Option<Bytes> {
+        if self.compressed_len.is_none() {
+            return Some(stored);
+        }
+        mainstay_codec::decompress(&stored, self.len as usize).ok().map(Bytes::from)
     }
 }
 
@@ -189,7 +207,7 @@ impl LoadedValues {
         Self(BTreeMap::new())
     }
 
-    /// Adds the bytes that were read for `reference`; `false` if they are not that value.
+    /// Adds the value of `reference`; `false` if `bytes` are not that value.
     #[must_use]
     pub fn insert(&mut self, reference: &ValueReference, bytes: Bytes) -> bool {
         let is_sound =

@@ -4,6 +4,7 @@
 //! its enums get no variants. A new command is added at the end of [`SiteCommand`] or
 //! [`AuthCommand`], together with the lowest replicated format in which it may be proposed.
 
+pub(crate) mod compressed_values;
 pub(crate) mod duplicate_keys;
 pub(crate) mod envelope;
 pub(crate) mod import;

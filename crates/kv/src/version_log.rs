@@ -219,6 +219,7 @@ impl VersionLog {
         if self.values.len_min != len_min {
             let mut values = ValueTotals {
                 was_cold: self.values.was_cold,
+                was_compressed: self.values.was_compressed,
                 ignores_format: self.values.ignores_format,
                 ..ValueTotals::new(len_min)
             };

@@ -122,6 +122,8 @@ pub struct Config {
     pub scrub: ScrubOptions,
     /// The bytes of large values that stay in memory; `None` for the default.
     pub value_cache_bytes: Option<u64>,
+    /// Whether large values and snapshots are compressed.
+    pub compression: bool,
     /// How long to retry joining a cluster while the error is temporary.
     pub join_timeout: Duration,
     /// A file with the user that may add this node, `NAME:PASSWORD`, if the cluster has users.
@@ -149,7 +151,7 @@ pub struct Config {
     pub logs_etcd_readiness: bool,
     /// What takes effect only in part, or is unsafe; logged at start.
     pub warnings: Vec<String>,
-    /// Whether an idle node checks its disk by writing to it.
+    /// Whether an idle node checks its disk.
     pub disk_probe: bool,
     /// The interval of progress notifications to watchers of the etcd API that request them.
     pub watch_progress_interval: Duration,
@@ -271,6 +273,7 @@ impl Config {
             repair: repair_mode(options.repair.as_deref())?,
             scrub: scrub::resolve(options.scrub_bytes_per_second, options.scrub_interval_ms)?,
             value_cache_bytes: value_cache::resolve(options.value_cache_bytes)?,
+            compression: options.compression.unwrap_or(true),
             join_timeout: join_timeout(options.join_timeout_ms)?,
             join_user_file: options.join_user_file,
             cluster_name,

@@ -566,7 +566,8 @@ fn consensus_options(
         config.advertise_client_urls.clone()
     };
     let cache_bytes = config.value_cache_bytes.unwrap_or(storage.values.cache_bytes);
-    let values = ValueOptions { cache_bytes, ..storage.values };
+    let compress_len_min = storage.values.compress_len_min.filter(|_len| config.compression);
+    let values = ValueOptions { cache_bytes, compress_len_min, ..storage.values };
     let probe_interval_max = storage.probe_interval_max.filter(|_max| config.disk_probe);
     mainstay_consensus::Options {
         name: config.name.clone(),
@@ -599,7 +600,7 @@ fn consensus_options(
 }
 
 /// When a file of the data directory was last written, as time since 1970; zero if unknown. A
-/// running node writes its log or its probe about every 30 s, unless the probe is off.
+/// running node writes its log or its probe at least once an hour, unless the probe is off.
 fn last_write(data_dir: &Path) -> Duration {
     let entries = data_dir.read_dir().into_iter().flatten().flatten();
     let files = entries.filter_map(|entry| entry.metadata().ok()).filter(|found| found.is_file());

@@ -363,8 +363,8 @@ impl RepairLoop {
         let what = action.description();
         if action == Action::ReplaceState {
             // The old value files stay until the new state is complete, and are not kept afterwards.
-            let cold_bytes = files.node.store.read(mainstay_kv::Store::cold_value_bytes);
-            let snapshot_bytes = files.node.storage.snapshot().map_or(0, |info| info.bytes);
+            let cold_bytes = files.node.storage.value_files().live_bytes();
+            let snapshot_bytes = files.node.storage.snapshot().map_or(0, |info| info.content_bytes);
             ensure_room(&files.node.disk, snapshot_bytes + cold_bytes / 2).await?;
         }
         if let Some(kind) = grant

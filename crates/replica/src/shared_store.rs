@@ -58,6 +58,7 @@ struct SharedStoreState {
     applied_term: AtomicU64,
     slow_applies: AtomicU64,
     apply_times: DurationHistogram,
+    saved_log_bytes: AtomicU64,
     format: ActiveFormatVersion,
     auth: AuthRevision,
     damage: DamageReports,
@@ -117,6 +118,16 @@ impl SharedStore {
             *position =
                 AppliedPosition { sequence: 0, revision, generation: position.generation + 1 };
         });
+    }
+
+    /// Notes by how many bytes compression has shortened an entry that is applied.
+    pub fn note_saved_log_bytes(&self, bytes: usize) {
+        self.inner.saved_log_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+    }
+
+    /// Their sum since the start.
+    pub fn saved_log_bytes(&self) -> u64 {
+        self.inner.saved_log_bytes.load(Ordering::Relaxed)
     }
 
     /// Takes what [`Self::preload`] has provided.

@@ -9,7 +9,7 @@
 
 use std::{collections::BTreeSet, io, sync::Arc, time::Duration};
 
-use mainstay_kv::{Store, ValuePlacement};
+use mainstay_kv::{CompressedValue, Store, ValuePlacement};
 use mainstay_storage::{FreeSpaceState, Storage, ValueFile, ValueFiles, ValueOptions};
 use mainstay_world::{self as world, Instant, with_causes};
 use tokio::sync::{Mutex, Notify};
@@ -20,6 +20,7 @@ use crate::{
     shared_store::SharedStore,
     values::{
         mover::{MovableValues, ValueMover, cache_target},
+        recent::RecentCompressed,
         rewrite_plan::{FileUse, RewriteGoal, RewritePlan},
         snapshots::own_snapshot_bytes,
     },
@@ -46,6 +47,7 @@ struct CacheState {
     options: ValueOptions,
     /// With the time of its last write, if that failed.
     mover: Mutex<(ValueMover, Option<Instant>)>,
+    recent: RecentCompressed,
     is_exceeded: Notify,
     has_garbage: Notify,
 }
@@ -78,9 +80,18 @@ impl ValueCache {
             damage.report(Damage::Value(FileDamage { file: file.to_owned(), offset }));
         });
         let options = storage.value_options();
-        let mover = Mutex::new((ValueMover::new(storage.value_files().clone(), options), None));
+        let mover = ValueMover::new(storage.value_files().clone(), options);
+        let (recent, mover) = (mover.recent.clone(), Mutex::new((mover, None)));
         let (is_exceeded, has_garbage) = Default::default();
-        Self(Arc::new(CacheState { store, storage, options, mover, is_exceeded, has_garbage }))
+        Self(Arc::new(CacheState {
+            store,
+            storage,
+            options,
+            mover,
+            recent,
+            is_exceeded,
+            has_garbage,
+        }))
     }
 
     /// Starts the two tasks.
@@ -107,6 +118,14 @@ impl ValueCache {
         if is_behind { now.cached.saturating_sub(before.cached).min(OWED_BYTES_MAX) } else { 0 }
     }
 
+    /// Keeps the compressed form of a value that is about to be applied, if values are being moved.
+    pub fn keep_compressed(&self, value: CompressedValue) {
+        let cold_bytes = self.0.store.read(Store::cold_value_bytes);
+        if cold_bytes > 0 && self.0.options.compresses(value.plain.len()) {
+            self.0.recent.add(value, self.cached_bytes_max(cold_bytes));
+        }
+    }
+
     /// Moves out `owed` bytes, or fewer if that ends the backlog, or the disk is nearly full or fails.
     pub async fn make_room(&self, mut owed: u64) {
         while owed > 0 && self.0.store.read(|store| self.is_behind(store)) {
@@ -118,9 +137,13 @@ impl ValueCache {
     }
 
     fn is_behind(&self, store: &Store) -> bool {
+        store.cached_value_bytes() > self.cached_bytes_max(store.cold_value_bytes())
+    }
+
+    /// The values in memory, beside `cold_bytes`, beyond which applying waits.
+    fn cached_bytes_max(&self, cold_bytes: u64) -> u64 {
         let cache_bytes = self.0.options.cache_bytes;
-        let target = cache_target(cache_bytes, store.cold_value_bytes());
-        store.cached_value_bytes() > target.saturating_add(BACKLOG_BYTES_MIN.max(cache_bytes / 4))
+        cache_target(cache_bytes, cold_bytes).saturating_add(BACKLOG_BYTES_MIN.max(cache_bytes / 4))
     }
 
     fn is_nearly_full(&self) -> bool {
@@ -189,7 +212,8 @@ impl ValueCache {
 
     /// What to rewrite next, as much as the disk has room for; `None` if it is not worth it.
     async fn plan_rewrite(&self, rewritten: &BTreeSet<u64>) -> Option<RewritePlan> {
-        let (files, file_bytes) = (self.0.storage.value_files(), self.0.options.file_bytes);
+        let files = self.0.storage.value_files();
+        let file_bytes = files.full_bytes(self.0.options.file_bytes);
         let mut in_use = FileUse::of_all(files);
         in_use.retain(|file| !rewritten.contains(&file.id));
         let goal = RewriteGoal::of(&in_use, file_bytes, self.is_nearly_full())?;

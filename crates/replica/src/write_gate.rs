@@ -15,10 +15,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use mainstay_kv::{
-    ArchiveAck, Command, ENVELOPE_BYTES_MAX, Pair, PairRules, Proposal, SITE_FORMAT, Site,
-    SiteCommand,
-};
+use mainstay_kv::{ArchiveAck, Command, Pair, PairRules, Proposal, SITE_FORMAT, Site, SiteCommand};
 use mainstay_world::Instant;
 use tokio::sync::watch;
 
@@ -375,7 +372,7 @@ impl WriteGateConfig {
 
 /// Whether an encoded proposal is one by which a closed site sets itself up, follows or reopens.
 pub fn passes_closed_gate(body: &[u8]) -> bool {
-    let decoded = mainstay_codec::decode::<Proposal>(body, ENVELOPE_BYTES_MAX);
+    let decoded = Proposal::from_bytes(body);
     decoded.is_ok_and(|proposal| match proposal.command {
         Command::Site(command) => {
             !matches!(*command, SiteCommand::Barrier { .. } | SiteCommand::ChangeSettings(_))

@@ -67,6 +67,8 @@ pub struct Simulation {
     pub snapshot_after_bytes: Option<u32>,
     /// Whether nearly all values are read from value files.
     pub has_cold_values: bool,
+    /// Whether short values are compressed, too.
+    pub has_compression: bool,
     /// Whether tasks are delayed where their order matters.
     pub has_task_delays: bool,
 }
@@ -247,11 +249,14 @@ fn read_bounds(file: &Table<'_>, topology: &Topology) -> Parsed<Measurements> {
 
 impl Simulation {
     fn read(file: &Table<'_>) -> Parsed<Self> {
-        let table =
-            file.section("simulation", &["snapshot_after", "cold_values", "task_delays"])?;
+        let table = file.section(
+            "simulation",
+            &["snapshot_after", "cold_values", "compression", "task_delays"],
+        )?;
         Ok(Self {
             snapshot_after_bytes: table.read("snapshot_after", |it| it.size(4_096..=1 << 30))?,
             has_cold_values: table.read("cold_values", Field::switch)?.unwrap_or_default(),
+            has_compression: table.read("compression", Field::switch)?.unwrap_or_default(),
             has_task_delays: table.read("task_delays", Field::switch)?.unwrap_or_default(),
         })
     }
@@ -267,6 +272,9 @@ impl fmt::Display for Simulation {
         }
         if self.has_cold_values {
             writeln!(out, "cold_values = true")?;
+        }
+        if self.has_compression {
+            writeln!(out, "compression = true")?;
         }
         if self.has_task_delays {
             writeln!(out, "task_delays = true")?;

@@ -63,7 +63,7 @@ pub use error::open::OpenError;
 pub use identity::{ForeignFileError, Identity};
 pub use options::{StorageOptions, ValueOptions};
 pub use snapshot::SnapshotInfo;
-pub use snapshot::format::{SNAPSHOT_CHUNK_BYTES_MAX, SNAPSHOT_META_BYTES_MAX};
+pub use snapshot::format::{SNAPSHOT_CHUNK_BYTES_MAX, SNAPSHOT_META_BYTES_MAX, SnapshotFormat};
 pub use snapshot::reader::{SnapshotReadError, SnapshotReader};
 pub use snapshot::target::SnapshotTarget;
 pub use snapshot::writer::SnapshotWriter;

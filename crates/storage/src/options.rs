@@ -50,20 +50,35 @@ pub struct StorageOptions {
     pub values: ValueOptions,
 }
 
-/// Which values are moved into value files, and when.
+/// Which values are moved into value files, and when; and which are compressed.
 #[derive(Debug, Clone, Copy)]
 pub struct ValueOptions {
     /// The oldest values are moved out while those in memory exceed this many bytes.
     pub cache_bytes: u64,
     /// Shorter values always stay in memory and do not count; `None` for the store's default.
     pub len_min: Option<usize>,
-    /// The size from which a value file takes no further values, in bytes.
+    /// The size from which a value file takes no further values, in bytes; less in a small store.
     pub file_bytes: u64,
+    /// Values of this length or more are compressed; `None` compresses nothing.
+    pub compress_len_min: Option<usize>,
 }
 
 impl Default for ValueOptions {
     fn default() -> Self {
-        Self { cache_bytes: 128 * MIB, len_min: None, file_bytes: 64 * MIB }
+        Self {
+            cache_bytes: 128 * MIB,
+            len_min: None,
+            file_bytes: 64 * MIB,
+            compress_len_min: Some(1024),
+        }
+    }
+}
+
+impl ValueOptions {
+    /// Whether a value of `len` bytes is compressed, where the format allows it.
+    #[must_use]
+    pub fn compresses(&self, len: usize) -> bool {
+        self.compress_len_min.is_some_and(|len_min| len >= len_min)
     }
 }
 

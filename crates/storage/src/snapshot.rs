@@ -47,6 +47,8 @@ pub struct SnapshotInfo {
     pub meta: Bytes,
     /// Length of the file in bytes.
     pub bytes: u64,
+    /// The bytes of its chunks, not compressed.
+    pub content_bytes: u64,
     /// Name of the file.
     pub file_name: String,
 }
@@ -172,7 +174,8 @@ pub(crate) async fn read_snapshot(
         listed = read_value_list(&list).map_err(damaged(list_at))?;
     }
     disk.close(file).await.map_err(failed(FileAction::Close))?;
-    let info = SnapshotInfo { last: head.last, meta: head.meta, bytes, file_name: name.to_owned() };
+    let (content_bytes, file_name) = (end.bytes, name.to_owned());
+    let info = SnapshotInfo { last: head.last, meta: head.meta, bytes, content_bytes, file_name };
     let mut file = SnapshotFile::new(info, number, Arc::clone(disk));
     file.listed = listed;
     Ok((file, end))

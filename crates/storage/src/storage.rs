@@ -291,7 +291,7 @@ impl Storage {
         let reserve = options.reserve(state_bytes, has_values);
         // What is kept after a snapshot, and what is written until the next one.
         let longest_log = options.log_bytes_min.max(state_bytes / 2)
-            + self.log_bytes_between_snapshots(state_bytes);
+            + self.log_bytes_between_snapshots(state_bytes, self.value_files().live_bytes());
         let snapshots = self.shared().snapshots.state();
         let newest = snapshots.current.as_ref().map_or(0, |newest| newest.info.bytes);
         // Unused value files bring the next snapshot nearer, as log does.
@@ -312,7 +312,7 @@ impl Storage {
         last: Option<LogPosition>,
         meta: Bytes,
     ) -> io::Result<SnapshotWriter> {
-        self.snapshot_target().begin(last, meta, false).await
+        self.snapshot_target().begin(last, meta, crate::SnapshotFormat::SelfContained).await
     }
 
     /// The directory, for a snapshot that may refer to value files.
@@ -357,11 +357,10 @@ impl Storage {
         unused.map(|file| file.bytes()).collect()
     }
 
-    /// The log that causes no snapshot of `state_bytes`.
+    /// The log that causes no snapshot of `state_bytes` that refers to `cold_bytes`.
     #[must_use]
-    pub fn log_bytes_between_snapshots(&self, state_bytes: u64) -> u64 {
+    pub fn log_bytes_between_snapshots(&self, state_bytes: u64, cold_bytes: u64) -> u64 {
         let shared = self.shared();
-        let cold_bytes = shared.value_files.all().iter().map(|file| file.live_bytes()).sum();
         let beside_cold = log_bytes_beside(cold_bytes, shared.identity.node_id);
         shared.options.log_bytes_min.max(state_bytes).max(beside_cold)
     }

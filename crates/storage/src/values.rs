@@ -45,6 +45,10 @@ const VALUES_FORMAT: u16 = 1;
 /// The reads that wait for the disk at the same time, each on a thread.
 const DISK_READS_MAX: usize = 16;
 
+/// A file takes at most this part of all live values, unless that is less than [`FULL_BYTES_MIN`].
+const FILES_MIN: u64 = 24;
+const FULL_BYTES_MIN: u64 = 4 * 1024 * 1024;
+
 /// The keys of lost values that a file remembers.
 const LOST_KEYS_MAX: usize = 1_000;
 
@@ -226,6 +230,19 @@ impl ValueFiles {
     #[must_use]
     pub fn all(&self) -> Vec<Arc<ValueFile>> {
         self.0.all()
+    }
+
+    /// The bytes of their extents.
+    #[must_use]
+    pub fn live_bytes(&self) -> u64 {
+        self.all().iter().map(|file| file.live_bytes()).sum()
+    }
+
+    /// The size at which a file is full, at most `file_bytes`. Space is freed in whole files, so a
+    /// small store has smaller ones.
+    #[must_use]
+    pub fn full_bytes(&self, file_bytes: u64) -> u64 {
+        (self.live_bytes() / FILES_MIN).max(FULL_BYTES_MIN).min(file_bytes)
     }
 
     /// Whether `file` is one of these.

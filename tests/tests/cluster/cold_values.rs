@@ -13,7 +13,7 @@ use crate::{PROGRAM, cluster::released::unpack};
 /// refers to a value file, and then a put of `k/000` in round 1 that returned the previous pair.
 const EXAMPLE: &[u8] = include_bytes!("released/value-files-1.tar.gz");
 
-const KEYS: usize = 250;
+pub(crate) const KEYS: usize = 250;
 
 /// The smallest cache, 1 MiB.
 pub(crate) fn small_cache() -> Vec<String> {
@@ -35,16 +35,16 @@ pub(crate) async fn wait_for_cold_values(client: &Client) {
     .await;
 }
 
-fn key(number: usize) -> String {
+pub(crate) fn key(number: usize) -> String {
     format!("k/{number:03}")
 }
 
-/// 10 kB.
-fn value(number: usize, round: usize) -> String {
+/// 10 kB, which take 1,250 bytes when they are compressed.
+pub(crate) fn value(number: usize, round: usize) -> String {
     format!("{number:03} of {round:02};").repeat(1_000)
 }
 
-async fn assert_values(client: &Client, keys: usize, round_of_first: usize) {
+pub(crate) async fn assert_values(client: &Client, keys: usize, round_of_first: usize) {
     let pairs = client.pairs("k/").await;
     assert_eq!(pairs.len(), keys);
     for (number, pair) in pairs.iter().enumerate() {
@@ -127,7 +127,7 @@ async fn a_node_with_a_small_cache_answers_like_one_with_all_values_in_memory() 
 }
 
 /// Nodes with a small cache, whose first values are cold.
-async fn with_cold_values(nodes: usize) -> Cluster {
+pub(crate) async fn with_cold_values(nodes: usize) -> Cluster {
     let mut cluster = Cluster::planned(PROGRAM, nodes).await;
     (0..nodes).for_each(|node| cluster[node].plan.extra.extend(small_cache()));
     cluster.start_all();
@@ -141,10 +141,10 @@ async fn with_cold_values(nodes: usize) -> Cluster {
     cluster
 }
 
-/// Overwrites a byte in the middle of one of the first values.
+/// Overwrites a byte of one of the first values, within its compressed frame.
 fn damage_value(directory: &Path, number: usize) {
     let file = fs::OpenOptions::new().write(true).open(value_file(directory)).expect("opens");
-    file.write_all_at(b"!", number as u64 * 10_000 + 5_000).expect("writes");
+    file.write_all_at(b"!", 512 + number as u64 * 1_250 + 15).expect("writes");
 }
 
 #[tokio::test]

@@ -18,7 +18,7 @@ use mainstay_replica::{
     shared_store::SharedStore,
     values::{
         mover::ValueMover,
-        snapshots::{SNAPSHOT_CHUNK_BYTES, read_store, write_chunk},
+        snapshots::{SNAPSHOT_CHUNK_BYTES, read_store, snapshot_format, write_chunk},
     },
     versions::Versions,
 };
@@ -145,9 +145,9 @@ impl PendingSnapshot {
     /// The error of the disk, or the store is not trusted. Nothing is left behind but a file that the next start removes.
     pub(crate) async fn write(mut self) -> io::Result<u64> {
         let last = self.header.last_position();
-        let has_cold = self.store.read(|store| store.cold_value_bytes() > 0);
         let target = self.storage.snapshot_target();
-        let mut writer = target.begin(last, self.header.to_bytes()?, has_cold).await?;
+        let format = self.store.read(|store| snapshot_format(store, target.value_options));
+        let mut writer = target.begin(last, self.header.to_bytes()?, format).await?;
         let (mut bytes, mut paused_at) = (0, 0);
         let mut throttle = ScanThrottle::default();
         loop {

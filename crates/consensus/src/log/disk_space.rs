@@ -11,9 +11,8 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use mainstay_codec::decode;
 use mainstay_kv::{
-    ENVELOPE_BYTES_MAX, Proposal, SiteCommand,
+    Proposal, SiteCommand,
     command::{Command, Operation, Txn},
 };
 use mainstay_storage::{FreeSpaceState, Storage};
@@ -132,8 +131,7 @@ impl DiskSpace {
 
 /// Whether an encoded proposal is accepted from the reserve.
 pub(crate) fn is_allowed_on_full_disk(proposal: &[u8]) -> bool {
-    let decoded = decode::<Proposal>(proposal, ENVELOPE_BYTES_MAX);
-    decoded.is_ok_and(|proposal| frees_space(&proposal.command))
+    Proposal::from_bytes(proposal).is_ok_and(|proposal| frees_space(&proposal.command))
 }
 
 /// Whether a command frees space, or keeps something alive and needs hardly any.

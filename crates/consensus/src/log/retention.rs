@@ -3,7 +3,8 @@
 //! A snapshot is taken when it frees more than it writes, in log and in unused value files, so that
 //! its cost per entry does not depend on the size of the store, or when the log has so many entries
 //! that a start would take long. The size of the state is always that of its snapshot, without cold
-//! values; those allow some more log.
+//! values; those allow some more log. Entries count with their length before compression, by which a
+//! start takes its time.
 //!
 //! Entries that a snapshot covers are kept for a while, so that a follower that was away briefly
 //! receives entries instead of a snapshot. What is kept for followers is bounded, even for one that
@@ -82,18 +83,23 @@ pub(crate) struct RetentionTask {
 pub(crate) struct LogRetention {
     task: RetentionTask,
     /// Size of the state when the last snapshot was begun; for a snapshot from before the start,
-    /// the size of its file.
+    /// the size of its content.
     snapshot_state_bytes: AtomicU64,
+    /// The bytes that compression had saved in the log by then.
+    saved_before_snapshot: AtomicU64,
     one_at_a_time: Mutex<()>,
 }
 
 impl LogRetention {
     /// Starts the policy.
     pub(crate) fn start(task: RetentionTask) -> Arc<Self> {
-        let snapshot_bytes = task.node.storage.snapshot().map_or(0, |info| info.bytes);
-        let snapshot_state_bytes = AtomicU64::new(snapshot_bytes);
-        let retention =
-            Arc::new(Self { task, snapshot_state_bytes, one_at_a_time: Mutex::default() });
+        let snapshot_bytes = task.node.storage.snapshot().map_or(0, |info| info.content_bytes);
+        let retention = Arc::new(Self {
+            task,
+            snapshot_state_bytes: AtomicU64::new(snapshot_bytes),
+            saved_before_snapshot: AtomicU64::new(0),
+            one_at_a_time: Mutex::default(),
+        });
         world::spawn_critical("retention", Arc::clone(&retention).run());
         retention
     }
@@ -143,6 +149,7 @@ impl LogRetention {
     pub(crate) async fn take_snapshot(&self) -> io::Result<u64> {
         let _guard = self.one_at_a_time.lock().await;
         let state_bytes = self.task.node.store.read(own_snapshot_bytes);
+        let saved_bytes = self.task.node.store.saved_log_bytes();
         let work = self
             .task
             .node
@@ -155,6 +162,7 @@ impl LogRetention {
             .map_err(io::Error::other)?;
         let index = work?.write().await?;
         self.snapshot_state_bytes.store(state_bytes, Ordering::Relaxed);
+        self.saved_before_snapshot.store(saved_bytes, Ordering::Relaxed);
         self.task.node.raft.trigger().snapshot().await.map_err(io::Error::other)?;
         let mut metrics = self.task.node.raft.data_metrics();
         let noticed = world::timeout(NOTICE_DEADLINE, async {
@@ -183,8 +191,11 @@ impl LogRetention {
             .snapshot()
             .and_then(|info| info.last)
             .map_or(0, |last| last.index);
-        let (state_bytes, versions) =
-            self.task.node.store.read(|store| (own_snapshot_bytes(store), store.version_count()));
+        let (state_bytes, cold_bytes, versions) = self.task.node.store.read(|store| {
+            (own_snapshot_bytes(store), store.cold_value_bytes(), store.version_count())
+        });
+        let saved_before = self.saved_before_snapshot.load(Ordering::Relaxed);
+        let saved_bytes = self.task.node.store.saved_log_bytes().saturating_sub(saved_before);
         let log_bytes =
             self.task.node.storage.bytes_since(since) + self.unused_bytes(since, state_bytes);
         let entries =
@@ -197,7 +208,8 @@ impl LogRetention {
             1
         };
         since < self.task.node.store.old_format_upto()
-            || log_bytes / factor > self.task.node.storage.log_bytes_between_snapshots(state_bytes)
+            || (log_bytes + saved_bytes) / factor
+                > self.task.node.storage.log_bytes_between_snapshots(state_bytes, cold_bytes)
             || entries / factor > ENTRIES_MIN.max(versions)
             || self.unused_bytes(since, state_bytes) > 0
                 && self.task.node.storage.unused_value_files() >= UNUSED_FILES_MAX

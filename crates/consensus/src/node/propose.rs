@@ -14,7 +14,9 @@ use std::{
 
 use bytes::Bytes;
 use mainstay_codec::EncodeError;
-use mainstay_kv::{Command, ENVELOPE_BYTES_MAX, Proposal, Refusal, outcome::Applied};
+use mainstay_kv::{
+    COMPRESSION_FORMAT, Command, ENVELOPE_BYTES_MAX, Proposal, Refusal, outcome::Applied,
+};
 use mainstay_replica::values::load::{ValueError, load_values};
 use mainstay_world::{self as world, Instant, NodeEvent, with_causes};
 
@@ -39,6 +41,9 @@ const PROPOSAL_BYTES_MAX: usize = ENVELOPE_BYTES_MAX - 4096;
 
 /// The part of that room for what a standby wraps around an envelope of its primary.
 const WRAPPING_BYTES_MAX: usize = 1024;
+
+/// A longer proposal takes more than a quarter of a millisecond, and is compressed on another thread.
+const COMPRESSED_IN_PLACE_MAX: usize = 64 * 1024;
 
 impl Consensus {
     /// Commits and applies `proposal`, through the leader if that is another node, and returns the
@@ -122,7 +127,8 @@ impl Consensus {
     ) -> Result<Applied, ProposeError> {
         let running = self.core.running().ok_or(RequestRejection::NotReady)?;
         let is_wrapped = matches!(proposal.command, Command::Replicated { .. });
-        let body = check_encoding(proposal.to_bytes(), is_wrapped)?;
+        let plain = check_encoding(proposal.to_bytes(), is_wrapped)?;
+        let body = self.compressed(proposal, plain.len()).await.unwrap_or(plain);
         let mut leadership = self.core.signals.leadership.subscribe();
         loop {
             self.check_open()?;
@@ -168,6 +174,21 @@ impl Consensus {
                 }
                 Err(failure) => return Err(failure.into()),
             }
+        }
+    }
+
+    /// The encoded `proposal` with its large values compressed, if that is allowed and gains.
+    async fn compressed(&self, proposal: &Proposal, plain_len: usize) -> Option<Bytes> {
+        let len_min = self.core.options().storage.values.compress_len_min?;
+        if plain_len < len_min || self.core.store.format().now() < COMPRESSION_FORMAT {
+            return None;
+        }
+        let proposal = Box::new(proposal.clone());
+        let compress = move || proposal.into_compressed_bytes(len_min);
+        if plain_len <= COMPRESSED_IN_PLACE_MAX {
+            compress()
+        } else {
+            world::offload(compress).await
         }
     }
 

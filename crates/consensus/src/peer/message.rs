@@ -81,6 +81,8 @@ pub(crate) const SNAPSHOT_CHUNK: u8 = 8;
 pub(crate) const SNAPSHOT_END: u8 = 9;
 /// Frame kind of every response on a snapshot connection.
 pub(crate) const SNAPSHOT_RESPONSE: u8 = 10;
+/// Frame kind of a compressed chunk of a snapshot, from replicated format 5 on.
+pub(crate) const SNAPSHOT_COMPRESSED_CHUNK: u8 = 13;
 
 /// A request to a peer.
 #[derive(Debug, Serialize, Deserialize)]

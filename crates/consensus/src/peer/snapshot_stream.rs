@@ -8,13 +8,15 @@
 
 use std::{collections::BTreeSet, future::Future, io, pin::pin, time::Duration};
 
-use bytes::BufMut;
+use bytes::{BufMut, Bytes};
 use mainstay_kv::Store;
 use mainstay_replica::{
     agreement::UntrustedState,
     values::snapshots::{IncomingSnapshot, PortableSnapshot},
 };
-use mainstay_storage::{SnapshotReadError, SnapshotReader, SnapshotTarget};
+use mainstay_storage::{
+    SNAPSHOT_CHUNK_BYTES_MAX, SnapshotReadError, SnapshotReader, SnapshotTarget,
+};
 use mainstay_world::{self as world, Instant};
 use openraft::raft::SnapshotResponse;
 use serde::{Deserialize, Serialize};
@@ -24,7 +26,10 @@ use crate::{
     peer::{
         channel::Dialer,
         frame::{Frame, FrameError, FrameReader, FrameWriter},
-        message::{SNAPSHOT_BEGIN, SNAPSHOT_CHUNK, SNAPSHOT_END, SNAPSHOT_RESPONSE},
+        message::{
+            SNAPSHOT_BEGIN, SNAPSHOT_CHUNK, SNAPSHOT_COMPRESSED_CHUNK, SNAPSHOT_END,
+            SNAPSHOT_RESPONSE,
+        },
     },
     raft::{
         encoding,
@@ -115,6 +120,8 @@ pub(crate) async fn send_on(
     vote: Vote,
     file: SnapshotReader,
 ) -> Result<SnapshotResponse<TypeConfig>, SnapshotSendError> {
+    // Only a format that every member follows allows such a file.
+    let compresses = file.is_compressed();
     let mut file = PortableSnapshot::from(file);
     let header = SnapshotHeader::from_bytes(&file.info().meta)?;
     push(&mut writer, SNAPSHOT_BEGIN, &SnapshotBegin { vote: vote.into(), header })?;
@@ -125,7 +132,9 @@ pub(crate) async fn send_on(
     let mut in_flight = 0;
     let mut begun = Instant::now();
     while let Some(chunk) = file.next().await.map_err(SnapshotSendError::Read)? {
-        writer.push(SNAPSHOT_CHUNK, |buffer| buffer.put_slice(&chunk))?;
+        let (kind, body) =
+            if compresses { compressed(chunk).await } else { (SNAPSHOT_CHUNK, chunk) };
+        writer.push(kind, |buffer| buffer.put_slice(&body))?;
         flush(&mut writer).await?;
         in_flight += 1;
         if in_flight == CHUNKS_IN_FLIGHT_MAX {
@@ -146,6 +155,15 @@ pub(crate) async fn send_on(
             return Ok(done);
         }
     }
+}
+
+/// The kind and the body of the shorter frame for `chunk`.
+async fn compressed(chunk: Bytes) -> (u8, Bytes) {
+    world::offload(move || match mainstay_codec::compress(&chunk) {
+        Some(compressed) => (SNAPSHOT_COMPRESSED_CHUNK, compressed.into()),
+        None => (SNAPSHOT_CHUNK, chunk),
+    })
+    .await
 }
 
 /// Writes the queued frames; a receiver reads while it works, or reports that it is working.
@@ -210,14 +228,17 @@ pub(crate) async fn receive(
     reply(writer, &SnapshotReply::Accepted).await?;
     loop {
         let frame = next_frame(reader).await?;
-        match frame.kind {
-            SNAPSHOT_CHUNK => {
-                with_keep_alive(writer, Box::pin(incoming.push(frame.body))).await??;
-                reply(writer, &SnapshotReply::Accepted).await?;
+        let chunk = match frame.kind {
+            SNAPSHOT_CHUNK => frame.body,
+            SNAPSHOT_COMPRESSED_CHUNK => {
+                let chunk = mainstay_codec::decompress(&frame.body, SNAPSHOT_CHUNK_BYTES_MAX);
+                chunk.map_err(io::Error::other)?.into()
             }
             SNAPSHOT_END => break,
             _ => return Err(io::Error::other("a frame that is no part of a snapshot")),
-        }
+        };
+        with_keep_alive(writer, Box::pin(incoming.push(chunk))).await??;
+        reply(writer, &SnapshotReply::Accepted).await?;
     }
     let store = with_keep_alive(writer, Box::pin(incoming.finish())).await??;
     let removed = begin.header.removed.clone();

@@ -5,9 +5,7 @@
 //! it undoes no other change. Only for a leader of an older version does the follower merge it.
 
 use bytes::Bytes;
-use mainstay_kv::{
-    Command, ENVELOPE_BYTES_MAX, PAIR_FORMAT, Proposal, SettingValues, Settings, SiteCommand,
-};
+use mainstay_kv::{Command, PAIR_FORMAT, Proposal, SettingValues, Settings, SiteCommand};
 use mainstay_replica::shared_store::SharedStore;
 
 /// No change of settings is longer, so larger proposals are not decoded.
@@ -28,7 +26,7 @@ fn decode(body: &[u8]) -> Option<(Proposal, SettingValues)> {
     if body.len() > BYTES_MAX {
         return None;
     }
-    let proposal: Proposal = mainstay_codec::decode(body, ENVELOPE_BYTES_MAX).ok()?;
+    let proposal = Proposal::from_bytes(body).ok()?;
     let Command::Site(command) = &proposal.command else { return None };
     let SiteCommand::ChangeSettings(values) = &**command else { return None };
     let values = values.clone();

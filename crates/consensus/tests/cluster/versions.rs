@@ -56,6 +56,28 @@ fn add(cluster: &Cluster, at: usize) -> Result<(), MembershipError> {
 }
 
 #[test]
+fn no_entry_is_compressed_while_a_member_could_not_read_it() {
+    const FORMAT_4: Versions = program((2, 4), (1, 4));
+    let mut cluster = Cluster::of(3, FORMAT_4);
+    let value = "v".repeat(10_000);
+    let entry_len = |cluster: &Cluster| {
+        let leader = cluster.leader();
+        let storage = cluster.node(leader).storage().expect("it runs");
+        let before = storage.last().expect("it has entries").index;
+        cluster.put(leader, "k", &value).expect("is written");
+        let end = storage.last().expect("it has entries").index + 1;
+        let entries = block_on(storage.read(before + 1..end, usize::MAX)).expect("reads");
+        entries.iter().map(|entry| entry.payload.len()).max()
+    };
+    for at in 0..3 {
+        assert!(entry_len(&cluster) > Some(value.len()), "with {at} upgraded");
+        upgrade(&mut cluster, at, Versions::default());
+    }
+    wait_for("format 5", || (0..3).all(|at| format_at(&cluster, at) == 5).then_some(()));
+    assert!(entry_len(&cluster) < Some(value.len() / 4));
+}
+
+#[test]
 fn a_rolling_upgrade_switches_to_the_new_format_when_the_last_node_supports_it() {
     let mut cluster = Cluster::of(3, PRESENT);
     let mut written = Vec::new();
@@ -314,11 +336,11 @@ fn an_entry_of_a_newer_program_stops_the_node_with_an_explanation() {
     let stamp = ClockStamp { term: 1, time_ms: 0 };
     let rules = Envelope::stamp_bytes(1, stamp, 0, &body);
     let mut layout = rules.to_vec();
-    layout[0] = 2;
+    layout[0] = 3;
     let unknown_rules = format!("follows format {newer}, and this program knows 1 only");
     let cases = [
         (rules, unknown_rules.as_str()),
-        (layout.into(), "envelope format 2 is newer than this program knows (1)"),
+        (layout.into(), "envelope format 3 is newer than this program knows (2)"),
     ];
     for (payload, reported) in cases {
         for committed in [false, true] {

@@ -10,20 +10,29 @@
 //! 10  stamp: term        u64
 //! 18  stamp: time        u64, milliseconds of the replicated clock
 //! 26  wall time          u64, milliseconds since 1970
-//! 34  proposal           codec
+//! 34  proposal           codec; in format 2 with compressed values, see `compressed_values`
 //! ```
 //!
 //! The wall time is informational and for point-in-time recovery; no outcome depends on it but the
 //! id of a new lease. It is what the leader's clock showed, so it can jump in both directions.
 
 use bytes::{BufMut, Bytes, BytesMut};
-use mainstay_codec::{DecodeError, EncodeError};
+use mainstay_codec::{DecodeError, DecompressError, EncodeError};
 use serde::{Deserialize, Serialize};
 
-use crate::{command::Command, settings::Settings};
+use crate::{
+    command::{
+        Command,
+        compressed_values::{self, CompressedValue},
+    },
+    settings::Settings,
+};
 
-/// The newest envelope format that this version writes and reads.
+/// The format of an envelope without compressed values.
 pub const ENVELOPE_FORMAT: u16 = 1;
+
+/// The format of one with them; the newest that this version reads.
+const COMPRESSED_ENVELOPE_FORMAT: u16 = 2;
 
 /// The largest envelope in bytes; the largest allowed transaction fits with room to spare.
 pub const ENVELOPE_BYTES_MAX: usize = 8 * 1024 * 1024;
@@ -103,7 +112,9 @@ pub enum EnvelopeError {
         len: usize,
     },
     /// Written by a newer version.
-    #[error("envelope format {found} is newer than this program knows ({ENVELOPE_FORMAT})")]
+    #[error(
+        "envelope format {found} is newer than this program knows ({COMPRESSED_ENVELOPE_FORMAT})"
+    )]
     NewerFormat {
         /// The envelope's format.
         found: u16,
@@ -111,6 +122,12 @@ pub enum EnvelopeError {
     /// The proposal cannot be decoded.
     #[error("the envelope's proposal is malformed")]
     Proposal(#[source] DecodeError),
+    /// A value cannot be decompressed.
+    #[error("a value of the envelope's proposal is malformed")]
+    Value(#[source] DecompressError),
+    /// A value that is listed as compressed does not exist.
+    #[error("the envelope's proposal lacks a value that it lists as compressed")]
+    NoSuchValue,
 }
 
 impl Proposal {
@@ -141,7 +158,26 @@ impl Proposal {
     /// # Errors
     /// Never for the types of this crate; see [`mainstay_codec::encode`].
     pub fn to_bytes(&self) -> Result<Bytes, EncodeError> {
-        mainstay_codec::encode(self).map(Bytes::from)
+        // A buffer of the exact size is not copied while it grows, and becomes `Bytes` as it is.
+        let mut bytes = Vec::with_capacity(mainstay_codec::encoded_len(self)?);
+        mainstay_codec::encode_into(self, &mut bytes)?;
+        Ok(bytes.into())
+    }
+
+    /// Decodes a proposal, with or without compressed values.
+    ///
+    /// # Errors
+    /// [`EnvelopeError`]; it never panics, whatever the bytes are.
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, EnvelopeError> {
+        Self::decode(bytes).map(|(proposal, _compressed)| proposal)
+    }
+
+    fn decode(bytes: &[u8]) -> Result<(Self, Vec<CompressedValue>), EnvelopeError> {
+        if let [compressed_values::TAG, rest @ ..] = bytes {
+            return compressed_values::decode(rest);
+        }
+        let decoded = mainstay_codec::decode(bytes, ENVELOPE_BYTES_MAX);
+        Ok((decoded.map_err(EnvelopeError::Proposal)?, Vec::new()))
     }
 }
 
@@ -150,7 +186,8 @@ impl Envelope {
     #[must_use]
     pub fn stamp_bytes(epoch: u64, stamp: ClockStamp, wall_ms: u64, proposal: &[u8]) -> Bytes {
         let mut bytes = BytesMut::with_capacity(HEADER_LEN + proposal.len());
-        bytes.put_u16_le(ENVELOPE_FORMAT);
+        let is_compressed = proposal.first() == Some(&compressed_values::TAG);
+        bytes.put_u16_le(if is_compressed { COMPRESSED_ENVELOPE_FORMAT } else { ENVELOPE_FORMAT });
         bytes.put_u64_le(epoch);
         bytes.put_u64_le(stamp.term);
         bytes.put_u64_le(stamp.time_ms);
@@ -181,21 +218,30 @@ impl Envelope {
     /// # Errors
     /// [`EnvelopeError`]; it never panics, whatever the bytes are.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, EnvelopeError> {
+        Self::decode(bytes).map(|(envelope, _compressed)| envelope)
+    }
+
+    /// As [`Self::from_bytes`]; also returns the values that were compressed, in both forms.
+    ///
+    /// # Errors
+    /// As [`Self::from_bytes`].
+    pub fn decode(bytes: &[u8]) -> Result<(Self, Vec<CompressedValue>), EnvelopeError> {
         let Some((header, body)) = bytes.split_first_chunk::<HEADER_LEN>() else {
             return Err(EnvelopeError::Short { len: bytes.len() });
         };
         let format = u16::from_le_bytes([header[0], header[1]]);
-        if format > ENVELOPE_FORMAT {
+        if format > COMPRESSED_ENVELOPE_FORMAT {
             return Err(EnvelopeError::NewerFormat { found: format });
         }
-        Ok(Self {
+        let (proposal, compressed) = Proposal::decode(body)?;
+        let envelope = Self {
             format,
             epoch: word(header, 2),
             stamp: ClockStamp { term: word(header, 10), time_ms: word(header, 18) },
             wall_ms: word(header, 26),
-            proposal: mainstay_codec::decode(body, ENVELOPE_BYTES_MAX)
-                .map_err(EnvelopeError::Proposal)?,
-        })
+            proposal,
+        };
+        Ok((envelope, compressed))
     }
 }
 
@@ -246,10 +292,10 @@ mod tests {
             assert!(Envelope::from_bytes(&bytes[..end]).is_err(), "prefix of {end} bytes");
         }
         let mut newer = bytes.to_vec();
-        newer[0] = 2;
+        newer[0] = 3;
         assert!(matches!(
             Envelope::from_bytes(&newer),
-            Err(EnvelopeError::NewerFormat { found: 2 })
+            Err(EnvelopeError::NewerFormat { found: 3 })
         ));
     }
 }

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use crate::{
     cold::{COLD_FORMAT, ColdValue, LoadedValues, MissingValues, StoredValue},
-    command::{Command, envelope::Envelope},
+    command::{Command, compressed_values::COMPRESSION_FORMAT, envelope::Envelope},
     store::{ENDED_LEASES_MAX, Store},
     version_log::{
         VersionLog,
@@ -25,7 +25,7 @@ const STEPS_MAX: usize = 8_192;
 const VERSION_EXTRA_BYTES: u64 = 64;
 
 /// The memory of the reference to a cold value.
-const COLD_VALUE_BYTES: u64 = 64;
+const COLD_VALUE_BYTES: u64 = 80;
 
 /// Values in the order in which they were written, and the position of the walk that found them.
 #[derive(Debug, Default)]
@@ -39,6 +39,7 @@ pub struct ValueBatch {
     values: Vec<(u64, StoredValue)>,
     bytes: usize,
     is_at_end: bool,
+    may_be_compressed: bool,
 }
 
 /// Access to where the values of a store are, and to nothing else.
@@ -61,6 +62,12 @@ impl ValueBatch {
     #[must_use]
     pub const fn is_at_end(&self) -> bool {
         self.is_at_end
+    }
+
+    /// Whether the format of their store allows to compress them.
+    #[must_use]
+    pub const fn may_be_compressed(&self) -> bool {
+        self.may_be_compressed
     }
 
     /// Drops the values; the walk goes on after them.
@@ -108,6 +115,18 @@ impl Store {
         self.keyspace.log.values.cold_bytes
     }
 
+    /// Whether it has had a cold value that is compressed.
+    #[must_use]
+    pub const fn has_compressed_values(&self) -> bool {
+        self.keyspace.log.values.was_compressed
+    }
+
+    /// Whether its format allows compression.
+    #[must_use]
+    pub const fn allows_compression(&self) -> bool {
+        self.settings.format >= COMPRESSION_FORMAT
+    }
+
     /// An estimate of the memory that moving values cannot free: keys, the index, small values and
     /// kept outcomes. With [`Self::cached_value_bytes`], it is the memory of the store.
     #[must_use]
@@ -141,6 +160,7 @@ impl Store {
         wanted: impl Fn(&ColdValue) -> bool,
     ) -> bool {
         batch.end.get_or_insert(self.keyspace.log.next_ordinal());
+        batch.may_be_compressed = self.allows_compression();
         batch.collect(&self.keyspace.log, bytes_max, |value| value.as_cold().is_some_and(&wanted))
     }
 
@@ -283,6 +303,7 @@ impl ValuePlacement<'_> {
         let is_of_fill = *batch.is_of_fill.get_or_insert(is_fill_larger);
         let store = if is_of_fill { self.0.filled_mut() } else { Some(&mut *self.0) };
         let Some(store) = store.filter(|store| store.own_cached_bytes() > 0) else { return false };
+        batch.may_be_compressed = store.allows_compression();
         let log = &mut store.keyspace.log;
         batch.next = batch.next.max(log.values.cached_from);
         let is_at_front = batch.values.is_empty() && batch.next == log.values.cached_from;

@@ -2,7 +2,7 @@
 
 use crate::version_log::value::Value;
 
-/// The default length from which a value is worth moving: its reference takes 64 bytes.
+/// The default length from which a value is worth moving: its reference takes 80 bytes.
 pub const COLD_LEN_MIN: usize = 512;
 
 /// Sums over the versions that were not freed.
@@ -16,6 +16,8 @@ pub(crate) struct ValueTotals {
     pub(crate) cold_bytes: u64,
     /// Whether a value ever was cold; versions that are retained for walks may still be.
     pub(crate) was_cold: bool,
+    /// Whether a cold value ever was compressed.
+    pub(crate) was_compressed: bool,
     /// Whether values may be moved whatever the format of the store.
     pub(crate) ignores_format: bool,
     /// No version below this ordinal has a value that counts as cached.
@@ -29,6 +31,7 @@ impl ValueTotals {
             cached_bytes: 0,
             cold_bytes: 0,
             was_cold: false,
+            was_compressed: false,
             ignores_format: false,
             cached_from: 0,
         }
@@ -40,7 +43,10 @@ impl ValueTotals {
     }
 
     pub(crate) fn add(&mut self, value: &Value) {
-        self.was_cold |= value.as_cold().is_some();
+        if let Some(cold) = value.as_cold() {
+            self.was_cold = true;
+            self.was_compressed |= cold.reference().compressed_len.is_some();
+        }
         if let Some(total) = self.total_of(value) {
             *total += value.len() as u64;
         }

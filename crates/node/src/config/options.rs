@@ -104,6 +104,11 @@ option_group! {
         /// See docs/guides/operations.md#values-on-disk.
         #[arg(long, value_name = "BYTES", value_parser = amount::bytes)]
         pub value_cache_bytes: Option<u64>,
+        /// Whether this node compresses large values and its snapshots [default: true]
+        ///
+        /// Every node reads them in any case. See docs/guides/operations.md#compression.
+        #[arg(long, value_name = "WHETHER", num_args = 0..=1, default_missing_value = "true")]
+        pub compression: Option<bool>,
         /// How long to retry joining, at most a day [default: 60000]
         ///
         /// See docs/guides/membership.md#when-it-cannot-join.
@@ -138,9 +143,9 @@ option_group! {
         /// docs/reference/configuration.md#the-default-quota.
         #[arg(long, value_name = "BYTES", value_parser = amount::bytes)]
         pub quota_bytes: Option<u64>,
-        /// Whether an idle node writes a sector now and then, to check its disk [default: true]
+        /// Whether an idle node reads or writes a sector now and then, to check its disk [default: true]
         ///
-        /// `false` spares flash memory. See docs/guides/operations.md#an-idle-node.
+        /// `false` lets the disk sleep. See docs/guides/operations.md#an-idle-node.
         #[arg(long, value_name = "WHETHER", num_args = 0..=1, default_missing_value = "true")]
         pub disk_probe: Option<bool>,
         /// The interval of progress notifications to watches of the etcd API [default: 600000]

@@ -37,7 +37,7 @@ fn a_node_without_options_has_the_defaults() {
     assert_eq!(config.peer_addr, "127.0.0.1:2380");
     assert_eq!(config.data_dir, Path::new("node.mainstay"));
     assert_eq!(config.birth, BootstrapMode::Resume);
-    assert!(config.disk_probe);
+    assert!(config.disk_probe && config.compression);
     assert_eq!(config.watch_progress_interval, Duration::from_secs(600));
     assert_eq!(config.settings(), Settings::default());
 }
@@ -69,6 +69,7 @@ const EVERY_OPTION: &str = r#"
         scrub_bytes_per_second = 100_000
         scrub_interval_ms = 5_000
         value_cache_bytes = 2_000_000
+        compression = false
         join_timeout_ms = 90_000
         join_user_file = "/secret/user"
         cluster_name = "production"
@@ -142,6 +143,7 @@ fn every_released_option_means_the_same_as_flag_variable_and_key() {
         ("SCRUB_BYTES_PER_SECOND", "100000"),
         ("SCRUB_INTERVAL_MS", "5000"),
         ("VALUE_CACHE_BYTES", "2000000"),
+        ("COMPRESSION", "false"),
         ("ETCD_DATA", "convert"),
         ("CLIENT_ADDR", "10.0.0.1:2379"),
         ("PEER_ADDR", "10.0.0.1:2380"),

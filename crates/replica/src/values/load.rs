@@ -1,21 +1,22 @@
-//! Loads cold values, and verifies each against its digest.
+//! Loads cold values, decompresses them, and verifies each against its digest.
 //!
 //! The page cache is the only cache. What it has is read at once, a bounded amount between two
 //! yields; the rest is left to threads. Neighbours in a file are read together. No lock is held.
 
-use std::{fmt, io, sync::Arc};
+use std::{collections::BTreeMap, fmt, io, sync::Arc};
 
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use mainstay_kv::{
     Applied, ColdValue, Envelope, KeyValue, LoadedValues, MissingValues, Store, StoredPair,
+    ValueReference,
 };
 use mainstay_storage::{DeviceReader, ValueFile, value_file_name};
 use mainstay_world::{BoxFuture, with_causes};
 
 use crate::{damage::FileDamage, values::file_of};
 
-/// The most bytes of one read, unless a single value is larger; and those that are copied and
+/// The most bytes of the values of one read, unless a single value is larger; and those that are copied and
 /// verified before other tasks run.
 const READ_BYTES_MAX: usize = 256 * 1024;
 
@@ -55,12 +56,28 @@ impl fmt::Display for ValueError {
 
 impl std::error::Error for ValueError {}
 
+/// Verified values, and the bytes in their files of those that are compressed.
+#[derive(Default)]
+pub(crate) struct ReadValues {
+    pub(crate) loaded: LoadedValues,
+    pub(crate) compressed: BTreeMap<ValueReference, Bytes>,
+}
+
+impl ReadValues {
+    fn merge(&mut self, other: Self) {
+        self.loaded.merge(other.loaded);
+        self.compressed.extend(other.compressed);
+    }
+}
+
 /// Neighbours in one file.
 struct Run {
     file: Arc<ValueFile>,
     offset: u64,
     end: u64,
     values: Vec<ColdValue>,
+    /// The sum of their lengths.
+    value_bytes: usize,
 }
 
 impl Run {
@@ -69,25 +86,29 @@ impl Run {
     }
 
     /// The values in what was read; otherwise the offset of the first that is wrong.
-    fn verify(&self, read: &Bytes) -> Result<LoadedValues, u64> {
-        let mut loaded = LoadedValues::new();
-        for cold in &self.values {
-            let offset = u64::from(cold.reference().offset);
+    fn verify(&self, read: &Bytes) -> Result<ReadValues, u64> {
+        let mut values = ReadValues::default();
+        for reference in self.values.iter().map(ColdValue::reference) {
+            let offset = u64::from(reference.offset);
             let at = usize::try_from(offset - self.offset).expect("a read is bounded");
-            let bytes = read.get(at..at + cold.bytes()).ok_or(offset)?;
-            if !loaded.insert(cold.reference(), read.slice_ref(bytes)) {
+            let stored = read.get(at..at + reference.stored_len() as usize).ok_or(offset)?;
+            let value = reference.value_in(read.slice_ref(stored)).ok_or(offset)?;
+            if !values.loaded.insert(reference, value) {
                 return Err(offset);
             }
+            if reference.compressed_len.is_some() {
+                values.compressed.insert(*reference, read.slice_ref(stored));
+            }
         }
-        Ok(loaded)
+        Ok(values)
     }
 
-    async fn read_from_disk(self) -> Result<LoadedValues, ValueError> {
+    async fn read_from_disk(self) -> Result<ReadValues, ValueError> {
         let read = self.read_with(|| self.file.read(self.offset, self.len())).await;
         read.inspect_err(|error| self.file.report_unreadable(error.place.offset))
     }
 
-    async fn read_with<F>(&self, read: impl Fn() -> F) -> Result<LoadedValues, ValueError>
+    async fn read_with<F>(&self, read: impl Fn() -> F) -> Result<ReadValues, ValueError>
     where
         F: Future<Output = io::Result<Bytes>>,
     {
@@ -113,18 +134,23 @@ fn runs(missing: &MissingValues) -> Vec<Run> {
     let mut runs: Vec<Run> = Vec::new();
     for cold in missing.iter() {
         let (file, offset) = (file_of(cold), u64::from(cold.reference().offset));
-        let end = offset + cold.bytes() as u64;
+        let end = offset + u64::from(cold.reference().stored_len());
         let continues = |run: &Run| {
             Arc::ptr_eq(&run.file, file)
                 && (run.end..=run.end + GAP_MAX).contains(&offset)
                 && end - run.offset <= READ_BYTES_MAX as u64
+                && run.value_bytes + cold.bytes() <= READ_BYTES_MAX
         };
         match runs.last_mut() {
             Some(run) if continues(run) => {
                 run.end = end;
                 run.values.push(cold.clone());
+                run.value_bytes += cold.bytes();
             }
-            _ => runs.push(Run { file: Arc::clone(file), offset, end, values: vec![cold.clone()] }),
+            _ => {
+                let (file, values) = (Arc::clone(file), vec![cold.clone()]);
+                runs.push(Run { file, offset, end, values, value_bytes: cold.bytes() });
+            }
         }
     }
     runs
@@ -139,26 +165,28 @@ pub fn load_values(
     missing: &MissingValues,
 ) -> BoxFuture<'static, Result<LoadedValues, ValueError>> {
     let runs = runs(missing);
-    Box::pin(async move {
-        let (mut loaded, mut uncached, mut bytes) = (LoadedValues::new(), Vec::new(), 0);
-        for run in runs {
-            if bytes >= READ_BYTES_MAX {
-                bytes = 0;
-                tokio::task::yield_now().await;
-            }
-            bytes += run.len();
-            let cached = run.file.read_cached(run.offset, run.len());
-            match cached.and_then(|read| run.verify(&read).ok()) {
-                Some(values) => loaded.merge(values),
-                None => uncached.push(run),
-            }
+    Box::pin(async move { Ok(read_runs(runs).await?.loaded) })
+}
+
+async fn read_runs(runs: Vec<Run>) -> Result<ReadValues, ValueError> {
+    let (mut all, mut uncached, mut bytes) = (ReadValues::default(), Vec::new(), 0);
+    for run in runs {
+        if bytes >= READ_BYTES_MAX {
+            bytes = 0;
+            tokio::task::yield_now().await;
         }
-        let mut reads = stream::iter(uncached).map(Run::read_from_disk).buffered(DISK_READS_MAX);
-        while let Some(values) = reads.try_next().await? {
-            loaded.merge(values);
+        bytes += run.value_bytes;
+        let cached = run.file.read_cached(run.offset, run.len());
+        match cached.and_then(|read| run.verify(&read).ok()) {
+            Some(values) => all.merge(values),
+            None => uncached.push(run),
         }
-        Ok(loaded)
-    })
+    }
+    let mut reads = stream::iter(uncached).map(Run::read_from_disk).buffered(DISK_READS_MAX);
+    while let Some(values) = reads.try_next().await? {
+        all.merge(values);
+    }
+    Ok(all)
 }
 
 /// Reads values as a start would, by the name of their file and from the device, one read at a
@@ -188,14 +216,14 @@ pub async fn verify_on_device(values: &MissingValues) -> io::Result<Vec<FileDama
 }
 
 /// Loads those of the values that can be read; with the error of the first that cannot.
-pub(crate) async fn load_readable(missing: &MissingValues) -> (LoadedValues, Option<ValueError>) {
-    let error = match load_values(missing).await {
+pub(crate) async fn load_readable(missing: &MissingValues) -> (ReadValues, Option<ValueError>) {
+    let error = match read_runs(runs(missing)).await {
         Ok(loaded) => return (loaded, None),
         Err(error) => error,
     };
-    let mut loaded = LoadedValues::new();
+    let mut loaded = ReadValues::default();
     for cold in missing.iter() {
-        if let Ok(value) = load_values(&MissingValues::from_iter([cold])).await {
+        if let Ok(value) = read_runs(runs(&MissingValues::from_iter([cold]))).await {
             loaded.merge(value);
         }
     }

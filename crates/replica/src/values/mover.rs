@@ -1,7 +1,8 @@
 //! Moves the oldest values from memory into value files, and from one file into another.
 //!
 //! The store is held only to collect a batch and to replace its values, never during I/O. A value
-//! becomes cold only when it is durable, so a failed write loses nothing.
+//! becomes cold only when it is durable, so a failed write loses nothing. Each value is compressed
+//! by itself, so that it can be read alone; a rewrite copies it in that form.
 
 use std::{io, time::Duration};
 
@@ -15,7 +16,8 @@ use mainstay_world::{self as world, Instant};
 
 use crate::values::{
     cold_value, file_of,
-    load::{ValueError, load_readable},
+    load::{ReadValues, ValueError, load_readable},
+    recent::RecentCompressed,
 };
 
 /// The usual bytes of one write and sync, for which a sync of the log may have to wait; and the
@@ -30,7 +32,7 @@ const PAUSE_MAX: Duration = Duration::from_millis(200);
 /// cache keeps an eighth: the page cache has the recent values as well, and each snapshot would
 /// have to write them.
 pub(crate) fn cache_target(cache_bytes: u64, cold_bytes: u64) -> u64 {
-    cache_bytes.saturating_sub(cold_bytes / 4).max(cache_bytes / 8)
+    cache_bytes.saturating_sub(cold_bytes / 2).max(cache_bytes / 8)
 }
 
 /// A store whose values can be moved.
@@ -64,13 +66,18 @@ impl MovableValues for HistoryLoader {
 pub struct ValueMover {
     writer: ValueWriter,
     options: ValueOptions,
+    pub(crate) recent: RecentCompressed,
 }
 
 impl ValueMover {
     /// A mover that adds to `files`; it creates none before the cache is exceeded.
     #[must_use]
     pub fn new(files: ValueFiles, options: ValueOptions) -> Self {
-        Self { writer: ValueWriter::new(files, options.file_bytes), options }
+        Self {
+            writer: ValueWriter::new(files, options.file_bytes),
+            options,
+            recent: RecentCompressed::default(),
+        }
     }
 
     /// Moves values out until the rest fits into the cache; returns their bytes.
@@ -158,34 +165,85 @@ impl ValueMover {
         batch: &ValueBatch,
     ) -> io::Result<Option<ValueError>> {
         let missing: MissingValues = batch.values().filter_map(StoredValue::as_cold).collect();
-        let (loaded, unreadable) = load_readable(&missing).await;
-        let bytes_of = |value: &StoredValue| match value {
-            StoredValue::InMemory(bytes) => Some(bytes.clone()),
-            StoredValue::Cold(cold) => loaded.get(cold.reference()).cloned(),
-        };
-        let values: Vec<Bytes> = batch.values().filter_map(bytes_of).collect();
-        if values.is_empty() {
+        let (read, unreadable) = load_readable(&missing).await;
+        let values: Vec<_> = batch.values().map(|value| MovedValue::of(value, &read)).collect();
+        if values.iter().all(Option::is_none) {
             return Ok(unreadable);
         }
-        let (joined, references) = world::offload(move || {
-            let references: Vec<_> = values.iter().map(|it| ValueReference::to(it, 0, 0)).collect();
-            (Bytes::from(values.concat()), references)
-        })
-        .await;
-        let (file, mut offset) = self.writer.append(joined).await?;
-        let placed = |reference: ValueReference| {
-            let cold = cold_value(&file, ValueReference { file: file.id(), offset, ..reference });
-            offset += reference.len;
+        let (options, may_compress) = (self.options, batch.may_be_compressed());
+        let recent = self.recent.clone();
+        let compress = move |value: &[u8], digest| {
+            let compress = || mainstay_codec::compress(value).map(Bytes::from);
+            let is_wanted = may_compress && options.compresses(value.len());
+            is_wanted.then(|| recent.take(digest).or_else(compress)).flatten()
+        };
+        let (joined, references) = world::offload(move || join(values, &compress)).await;
+        let (file, start) = self.writer.append(joined).await?;
+        let place_of = |(value, reference): (&StoredValue, Option<ValueReference>)| {
+            let Some(reference) = reference else { return value.clone() };
+            let (id, offset) = (file.id(), start + reference.offset);
+            let cold = cold_value(&file, ValueReference { file: id, offset, ..reference });
             StoredValue::Cold(cold.expect("it was just written"))
         };
-        let mut placed = references.into_iter().map(placed);
-        let place_of = |value: &StoredValue| {
-            bytes_of(value).and_then(|_written| placed.next()).unwrap_or_else(|| value.clone())
-        };
-        let moved: Vec<StoredValue> = batch.values().map(place_of).collect();
+        let moved: Vec<StoredValue> = batch.values().zip(references).map(place_of).collect();
         store.with_placement(|mut placement| placement.replace(batch, &moved));
         Ok(unreadable)
     }
+}
+
+/// The compressed form of a value with its digest, if it is to be stored in that.
+type Compress<'a> = &'a dyn Fn(&[u8], u128) -> Option<Bytes>;
+
+/// A value on its way into a file.
+enum MovedValue {
+    Plain(Bytes),
+    /// With its reference in the file that it comes from.
+    Compressed(Bytes, ValueReference),
+}
+
+impl MovedValue {
+    /// `None` if it is cold and was not `read`.
+    fn of(value: &StoredValue, read: &ReadValues) -> Option<Self> {
+        let reference = match value {
+            StoredValue::InMemory(bytes) => return Some(Self::Plain(bytes.clone())),
+            StoredValue::Cold(cold) => cold.reference(),
+        };
+        match read.compressed.get(reference) {
+            Some(stored) => Some(Self::Compressed(stored.clone(), *reference)),
+            None => read.loaded.get(reference).cloned().map(Self::Plain),
+        }
+    }
+
+    /// The bytes to write, and a reference that lacks file and offset.
+    fn into_stored(self, compress: Compress<'_>) -> (Bytes, ValueReference) {
+        let plain = match self {
+            Self::Compressed(stored, reference) => return (stored, reference),
+            Self::Plain(plain) => plain,
+        };
+        let reference = ValueReference::to(&plain, 0, 0);
+        let Some(compressed) = compress(&plain, reference.digest) else {
+            return (plain, reference);
+        };
+        let compressed_len = u32::try_from(compressed.len()).ok();
+        (compressed, ValueReference { compressed_len, ..reference })
+    }
+}
+
+/// The bytes of a batch, and the reference of each value with its offset in them.
+fn join(
+    values: Vec<Option<MovedValue>>,
+    compress: Compress<'_>,
+) -> (Bytes, Vec<Option<ValueReference>>) {
+    let (mut parts, mut end) = (Vec::new(), 0);
+    let append = |value: Option<MovedValue>| {
+        let (stored, reference) = value?.into_stored(compress);
+        let offset = end;
+        end += reference.stored_len();
+        parts.push(stored);
+        Some(ValueReference { offset, ..reference })
+    };
+    let references = values.into_iter().map(append).collect();
+    (parts.concat().into(), references)
 }
 
 #[cfg(test)]
@@ -195,7 +253,7 @@ mod tests {
     #[test]
     fn the_cache_shrinks_to_an_eighth_as_the_store_outgrows_it() {
         assert_eq!(
-            [0, 400, 2_800, u64::MAX].map(|cold| cache_target(800, cold)),
+            [0, 200, 1_400, u64::MAX].map(|cold| cache_target(800, cold)),
             [800, 700, 100, 100]
         );
     }

@@ -1,9 +1,9 @@
 //! Decides which value files to rewrite, and how fast.
 //!
 //! The later a file is rewritten, the fewer live values have to be copied. So nothing is rewritten
-//! until more than half of all bytes are garbage, and then only the sparsest files. Under random
-//! updates these are a fifth live, where files that are half live would cost four times as much.
-//! On a nearly full disk, and on request, that cost is paid for any file with some garbage.
+//! until the garbage is a third of the live values, and then only the sparsest files. Under random
+//! updates these are a little more than half live, so each value is copied about once. On a nearly full disk, and on
+//! request, any file with some garbage is rewritten.
 //!
 //! Every start begins a new file, and each keeps a descriptor, so small ones are merged.
 
@@ -12,12 +12,15 @@ use std::collections::BTreeSet;
 use mainstay_storage::{ValueFile, ValueFiles};
 
 /// A rewrite reads every version, so it frees at least this part of all value files.
-const FREED_PART: u64 = 8;
+const FREED_PART: u64 = 16;
 
-/// A rewrite leaves the disk to others for this many times as long as it works, unless the files
-/// have [`URGENT_FACTOR`] times the size of their live values or the disk is nearly full.
+/// The garbage that is left alone, in percent of the live values.
+const GARBAGE_PERCENT_MAX: u64 = 33;
+
+/// A rewrite leaves the disk to others for this many times as long as it works. For every
+/// [`PERCENT_PER_STEP`] of further garbage that is once less, so that it keeps up with the writes.
 const PAUSE_FACTOR: u32 = 7;
-const URGENT_FACTOR: u64 = 3;
+const PERCENT_PER_STEP: u64 = 8;
 
 /// The most that a rewrite with pauses copies; the next one may have become urgent.
 const PAUSED_BYTES_MAX: u64 = 512 * 1024 * 1024;
@@ -72,7 +75,9 @@ impl FileUse {
     /// Whether rewriting it is of use for `goal`.
     const fn serves(&self, goal: RewriteGoal) -> bool {
         match goal {
-            RewriteGoal::Free(_) => self.live_bytes < self.bytes / 2,
+            RewriteGoal::Free(_) => {
+                self.live_bytes * (100 + GARBAGE_PERCENT_MAX) < self.bytes * 100
+            }
             RewriteGoal::FreeAll => {
                 let garbage = self.bytes.saturating_sub(self.live_bytes);
                 garbage > self.bytes / GARBAGE_PART_MIN && garbage > PADDING_BYTES_MAX
@@ -91,9 +96,10 @@ impl RewriteGoal {
         }
         let (bytes, live_bytes) = totals(files);
         let garbage = bytes.saturating_sub(live_bytes);
-        let free = Self::Free(garbage.saturating_sub(live_bytes) + bytes / FREED_PART);
+        let allowed = live_bytes * GARBAGE_PERCENT_MAX / 100;
+        let free = Self::Free(garbage.saturating_sub(allowed) + bytes / FREED_PART);
         let merge = Self::Merge(file_bytes / SMALL_PART);
-        if garbage > live_bytes.max(file_bytes) && count(free) > 0 {
+        if garbage > allowed.max(file_bytes) && count(free) > 0 {
             Some(free)
         } else {
             (count(merge) >= SMALL_FILES_MIN).then_some(merge)
@@ -106,20 +112,27 @@ impl RewritePlan {
     pub(crate) fn new(mut files: Vec<FileUse>, goal: RewriteGoal, mut room: u64) -> Self {
         let (bytes, live_bytes) = totals(&files);
         let mut wanted = if let RewriteGoal::Free(bytes) = goal { bytes } else { u64::MAX };
-        let is_urgent = goal == RewriteGoal::FreeAll || bytes / URGENT_FACTOR > live_bytes;
-        if !is_urgent {
+        let pause_factor =
+            if goal == RewriteGoal::FreeAll { 0 } else { pause_factor(bytes, live_bytes) };
+        if pause_factor > 0 {
             room = room.min(PAUSED_BYTES_MAX);
         }
         files.retain(|file| file.serves(goal));
-        files.sort_by_key(|file| file.live_bytes);
+        files.sort_by_key(|file| file.live_bytes * 1_000 / file.bytes.max(1));
         let take = |file: &FileUse| {
             room = room.checked_sub(file.live_bytes).filter(|_room| wanted > 0)?;
             wanted = wanted.saturating_sub(file.bytes.saturating_sub(file.live_bytes));
             Some(file.id)
         };
         let files = files.iter().map_while(take).collect();
-        Self { files, pause_factor: if is_urgent { 0 } else { PAUSE_FACTOR } }
+        Self { files, pause_factor }
     }
+}
+
+fn pause_factor(bytes: u64, live_bytes: u64) -> u32 {
+    let garbage_percent = bytes.saturating_sub(live_bytes) * 100 / live_bytes.max(1);
+    let steps = garbage_percent.saturating_sub(GARBAGE_PERCENT_MAX) / PERCENT_PER_STEP;
+    PAUSE_FACTOR.saturating_sub(u32::try_from(steps).unwrap_or(u32::MAX))
 }
 
 /// The bytes of the files, and those that are live.
@@ -143,10 +156,15 @@ mod tests {
     }
 
     #[test]
-    fn only_the_sparsest_files_are_rewritten_and_only_when_most_bytes_are_garbage() {
-        assert_eq!(plan(&[40, 10, 30, 100, 100], false, 1_000), None);
+    fn only_the_sparsest_files_are_rewritten_and_only_when_there_is_enough_garbage() {
+        assert_eq!(plan(&[70, 50, 60, 100, 100], false, 1_000), None);
         assert_eq!(plan(&[10], false, 1_000), None, "less than a file is freed");
-        assert_eq!(plan(&[40, 10, 30, 60, 100], false, 1_000), Some((vec![1], PAUSE_FACTOR)));
+        assert_eq!(plan(&[70, 30, 70, 100, 100], false, 1_000), Some((vec![1], PAUSE_FACTOR)));
+    }
+
+    #[test]
+    fn the_pauses_shrink_as_the_garbage_grows() {
+        assert_eq!([100, 140, 160, 190].map(|bytes| pause_factor(bytes, 100)), [7, 7, 4, 0]);
     }
 
     #[test]

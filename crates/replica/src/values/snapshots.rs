@@ -8,8 +8,8 @@ use std::io;
 use bytes::Bytes;
 use mainstay_kv::{ColdValue, MissingValues, Store, StoreRestorer, StoredChunk, ValueReference};
 use mainstay_storage::{
-    LogPosition, SnapshotInfo, SnapshotReadError, SnapshotReader, SnapshotTarget, SnapshotWriter,
-    ValueFiles,
+    LogPosition, SnapshotFormat, SnapshotInfo, SnapshotReadError, SnapshotReader, SnapshotTarget,
+    SnapshotWriter, ValueFiles, ValueOptions,
 };
 use mainstay_world::with_causes;
 use tracing::warn;
@@ -78,6 +78,19 @@ async fn to_portable(
     portable.ok_or_else(|| io::Error::other("a chunk refers to a value that is in no value file"))
 }
 
+/// The format for a node's own snapshot of `store`: the oldest that does what `options` ask for.
+#[must_use]
+pub fn snapshot_format(store: &Store, options: ValueOptions) -> SnapshotFormat {
+    let compresses = options.compress_len_min.is_some() && store.allows_compression();
+    if compresses || store.has_compressed_values() {
+        SnapshotFormat::Compressed
+    } else if store.cold_value_bytes() > 0 {
+        SnapshotFormat::WithValueFiles
+    } else {
+        SnapshotFormat::SelfContained
+    }
+}
+
 /// Adds a chunk that refers to the `cold` values to a snapshot in the directory of `files`.
 pub async fn write_chunk(
     writer: &mut SnapshotWriter,
@@ -85,8 +98,11 @@ pub async fn write_chunk(
     chunk: Bytes,
     cold: &[ColdValue],
 ) -> io::Result<()> {
-    if !writer.may_refer_to_values() {
-        // The first values of the store may have been moved out since the snapshot began.
+    let has_compressed = cold.iter().any(|cold| cold.reference().compressed_len.is_some());
+    let needed =
+        if has_compressed { SnapshotFormat::Compressed } else { SnapshotFormat::WithValueFiles };
+    if writer.format() < needed {
+        // The first values may have been moved out, or compressed, since the snapshot began.
         let find = |wanted: &_| cold.iter().find(|cold| cold.reference() == wanted).cloned();
         return writer.write(to_portable(chunk, find).await?).await;
     }
@@ -105,13 +121,13 @@ pub async fn write_store(
     (last, meta): (Option<LogPosition>, Bytes),
     on_written: &(dyn Fn(u64) + Sync),
 ) -> io::Result<()> {
-    let (files, has_cold) = (&target.value_files, store.cold_value_bytes() > 0);
-    if has_cold {
+    let files = &target.value_files;
+    if store.cold_value_bytes() > 0 {
         let mut mover = ValueMover::new(files.clone(), target.value_options);
         mover.rewrite(store, |file| !files.contains(file), 0).await?;
         on_written(store.cold_value_bytes());
     }
-    let mut writer = target.begin(last, meta, has_cold).await?;
+    let mut writer = target.begin(last, meta, snapshot_format(store, target.value_options)).await?;
     let mut walk = store.snapshot_begin();
     let mut next = store.snapshot_next(&mut walk, SNAPSHOT_CHUNK_BYTES);
     while let Some(chunk) = next {
@@ -162,14 +178,15 @@ pub struct IncomingSnapshot {
 }
 
 impl IncomingSnapshot {
-    /// Begins the snapshot that ends at `last`, with the header `meta`.
+    /// Begins the snapshot that ends at `last`, with the header `meta`. The store's format is not
+    /// known yet, so its file is not compressed unless it is written from the finished store.
     pub async fn begin(
         target: SnapshotTarget,
         last: Option<LogPosition>,
         meta: Bytes,
     ) -> io::Result<Self> {
         Ok(Self {
-            file: Some(target.begin(last, meta.clone(), false).await?),
+            file: Some(target.begin(last, meta.clone(), SnapshotFormat::SelfContained).await?),
             mover: ValueMover::new(target.value_files.clone(), target.value_options),
             target,
             head: (last, meta),

@@ -5,7 +5,8 @@
 //!
 //! ```text
 //! 0   kind: 1 head, 2 chunk, 3 end,  u8
-//!     4 value files
+//!     4 value files,
+//!     5 compressed chunk
 //! 1   zeros                          3 bytes
 //! 4   body length                    u32
 //! 8   CRC32C                         u32, of bytes 0..8 and the body, continuing from the record
@@ -18,7 +19,7 @@
 //!
 //! ```text
 //! 0   number of chunks               u64
-//! 8   bytes of all chunks' bodies    u64
+//! 8   bytes of all chunks            u64, not compressed
 //! 16  a log frame known as synced    u64, 0 if none was: a proof that it was there
 //! 24  number of value files          u32
 //! 28  CRC32C of the record, its own chained checksum (bytes 8..12) left out
@@ -26,6 +27,7 @@
 //!
 //! A snapshot of format 2 may refer to value files. Their list is the record before the end: the id
 //! and the length of each, both u64, and a CRC32C of those, so that it can be verified by itself.
+//! In format 3, chunks and the values that they refer to may be compressed as well.
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use mainstay_codec::checksum;
@@ -33,11 +35,19 @@ use serde::{Deserialize, Serialize};
 
 use crate::{entry::LogPosition, error::corruption::SnapshotFormatError};
 
-/// The newest snapshot format that this program can read: it may refer to value files.
-pub(crate) const SNAPSHOT_FORMAT: u16 = 2;
+/// The format of a snapshot file; each can hold what those before it can.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum SnapshotFormat {
+    /// It contains all its values.
+    SelfContained = 1,
+    /// It may refer to value files.
+    WithValueFiles = 2,
+    /// Its chunks, and the values that they refer to, may be compressed.
+    Compressed = 3,
+}
 
-/// The format of a snapshot that contains all its values.
-pub(crate) const SELF_CONTAINED_FORMAT: u16 = 1;
+/// The newest snapshot format that this program can read.
+pub(crate) const SNAPSHOT_FORMAT: u16 = SnapshotFormat::Compressed as u16;
 
 /// The most value files of a snapshot: 64 TiB at their usual size.
 const VALUE_FILES_MAX: usize = 1024 * 1024;
@@ -56,6 +66,7 @@ const KIND_HEAD: u8 = 1;
 const KIND_CHUNK: u8 = 2;
 const KIND_END: u8 = 3;
 const KIND_VALUE_FILES: u8 = 4;
+const KIND_COMPRESSED_CHUNK: u8 = 5;
 
 /// The body of the first record: what the snapshot covers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -90,6 +101,7 @@ pub(crate) enum SnapshotRecordKind {
     Chunk,
     End,
     ValueFiles,
+    CompressedChunk,
 }
 
 impl SnapshotRecordKind {
@@ -99,13 +111,14 @@ impl SnapshotRecordKind {
             Self::Chunk => KIND_CHUNK,
             Self::End => KIND_END,
             Self::ValueFiles => KIND_VALUE_FILES,
+            Self::CompressedChunk => KIND_COMPRESSED_CHUNK,
         }
     }
 
     const fn body_len_max(self) -> usize {
         match self {
             Self::Head => SNAPSHOT_META_BYTES_MAX + 64,
-            Self::Chunk => SNAPSHOT_CHUNK_BYTES_MAX,
+            Self::Chunk | Self::CompressedChunk => SNAPSHOT_CHUNK_BYTES_MAX,
             Self::End => END_BODY_LEN,
             Self::ValueFiles => value_list_len(VALUE_FILES_MAX),
         }
@@ -123,6 +136,7 @@ impl RecordHeader {
             KIND_CHUNK => SnapshotRecordKind::Chunk,
             KIND_END => SnapshotRecordKind::End,
             KIND_VALUE_FILES => SnapshotRecordKind::ValueFiles,
+            KIND_COMPRESSED_CHUNK => SnapshotRecordKind::CompressedChunk,
             unknown => return Err(SnapshotFormatError::Kind(unknown)),
         };
         let body_len = u32::from_le_bytes([head[4], head[5], head[6], head[7]]) as usize;
@@ -249,6 +263,8 @@ mod tests {
         assert_eq!((read.kind, read.body_len), (SnapshotRecordKind::Chunk, 3));
         assert_eq!(read.check(7, b"abc"), Ok(chain));
         assert!(read.check(8, b"abc").is_err(), "the chain is part of the checksum");
+        let (head, _chain) = record_header(SnapshotRecordKind::CompressedChunk, 7, b"abc");
+        assert_eq!(head[..8], [5, 0, 0, 0, 3, 0, 0, 0]);
     }
 
     #[test]

@@ -7,7 +7,7 @@
 use std::{io, sync::Arc};
 
 use bytes::Bytes;
-use mainstay_codec::{FILE_HEADER_LEN, FileKind};
+use mainstay_codec::{FILE_HEADER_LEN, FileHeader, FileKind};
 use mainstay_world::{Disk, FileId};
 use tokio::sync::watch;
 
@@ -17,8 +17,8 @@ use crate::{
     snapshot::{
         SnapshotFile, SnapshotInfo, chain_seed,
         format::{
-            RecordHeader, SNAPSHOT_FORMAT, SNAPSHOT_RECORD_LEN, SnapshotRecordKind,
-            SnapshotTrailer, read_end, read_value_list,
+            RecordHeader, SNAPSHOT_CHUNK_BYTES_MAX, SNAPSHOT_FORMAT, SNAPSHOT_RECORD_LEN,
+            SnapshotFormat, SnapshotRecordKind, SnapshotTrailer, read_end, read_value_list,
         },
     },
     values::ValueFile,
@@ -35,6 +35,7 @@ pub struct SnapshotReader {
     chain: u32,
     seen: SnapshotTrailer,
     is_done: bool,
+    is_compressed: bool,
     /// Receives the file and the offset of damage.
     damage_reports: Option<watch::Sender<Option<(String, u64)>>>,
 }
@@ -116,6 +117,8 @@ impl SnapshotReader {
         identity
             .check(&front, FileKind::Snapshot, SNAPSHOT_FORMAT)
             .map_err(|source| SnapshotReadError::Foreign { file: name.clone(), source })?;
+        let header = FileHeader::from_bytes(&front, FileKind::Snapshot, SNAPSHOT_FORMAT);
+        let is_compressed = header.is_ok_and(|it| it.format >= SnapshotFormat::Compressed as u16);
         let chain = chain_seed(&front[..FILE_HEADER_LEN]);
         let mut reader = Self {
             file,
@@ -125,6 +128,7 @@ impl SnapshotReader {
             chain,
             seen: SnapshotTrailer::default(),
             is_done: false,
+            is_compressed,
             damage_reports: None,
         };
         let (kind, _head) = reader.record().await?;
@@ -149,6 +153,12 @@ impl SnapshotReader {
         &self.snapshot.info
     }
 
+    /// Whether the file has the format [`SnapshotFormat::Compressed`].
+    #[must_use]
+    pub const fn is_compressed(&self) -> bool {
+        self.is_compressed
+    }
+
     /// The value file with this id, if the snapshot refers to it. It is kept like the snapshot.
     #[must_use]
     pub fn value_file(&self, id: u64) -> Option<&Arc<ValueFile>> {
@@ -170,7 +180,11 @@ impl SnapshotReader {
             (kind, body) = self.record().await?;
         }
         match kind {
-            SnapshotRecordKind::Chunk => {
+            SnapshotRecordKind::Chunk | SnapshotRecordKind::CompressedChunk => {
+                if kind == SnapshotRecordKind::CompressedChunk {
+                    let chunk = mainstay_codec::decompress(&body, SNAPSHOT_CHUNK_BYTES_MAX);
+                    body = chunk.map_err(|_| self.damaged(SnapshotFormatError::Length))?.into();
+                }
                 self.seen.chunks += 1;
                 self.seen.bytes += body.len() as u64;
                 Ok(Some(body))

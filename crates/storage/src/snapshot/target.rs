@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::{
     entry::LogPosition,
     options::ValueOptions,
-    snapshot::{store::SnapshotStore, writer::SnapshotWriter},
+    snapshot::{format::SnapshotFormat, store::SnapshotStore, writer::SnapshotWriter},
     values::ValueFiles,
 };
 
@@ -23,8 +23,7 @@ pub struct SnapshotTarget {
 }
 
 impl SnapshotTarget {
-    /// As [`Storage::snapshot_writer`](crate::Storage::snapshot_writer); if the snapshot
-    /// `refers_to_values`, in the format that has value files.
+    /// As [`Storage::snapshot_writer`](crate::Storage::snapshot_writer), in `format`.
     ///
     /// # Errors
     /// The error of the disk; the previous snapshot stays current.
@@ -32,10 +31,10 @@ impl SnapshotTarget {
         &self,
         last: Option<LogPosition>,
         meta: Bytes,
-        refers_to_values: bool,
+        format: SnapshotFormat,
     ) -> io::Result<SnapshotWriter> {
         let snapshots = Arc::clone(&self.snapshots);
-        SnapshotWriter::begin(snapshots, last, meta, self.synced_frame, refers_to_values).await
+        SnapshotWriter::begin(snapshots, last, meta, self.synced_frame, format).await
     }
 }
 

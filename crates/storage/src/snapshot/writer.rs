@@ -18,9 +18,8 @@ use crate::{
     snapshot::{
         SnapshotFile, SnapshotInfo, chain_seed,
         format::{
-            SELF_CONTAINED_FORMAT, SNAPSHOT_CHUNK_BYTES_MAX, SNAPSHOT_FORMAT,
-            SNAPSHOT_META_BYTES_MAX, SnapshotHead, SnapshotRecordKind, SnapshotTrailer, end_record,
-            record_header, value_list,
+            SNAPSHOT_CHUNK_BYTES_MAX, SNAPSHOT_META_BYTES_MAX, SnapshotFormat, SnapshotHead,
+            SnapshotRecordKind, SnapshotTrailer, end_record, record_header, value_list,
         },
         snapshot_name,
         store::SnapshotStore,
@@ -45,8 +44,9 @@ pub struct SnapshotWriter {
     /// Whether a call has failed: the content of the file is then unknown, and it is not written
     /// again.
     is_broken: bool,
-    /// The value files that it refers to; `None` if its format allows none.
-    value_files: Option<BTreeMap<u64, Arc<ValueFile>>>,
+    format: SnapshotFormat,
+    /// The value files that it refers to.
+    value_files: BTreeMap<u64, Arc<ValueFile>>,
 }
 
 /// The file under its temporary name; removed when dropped before the rename.
@@ -65,7 +65,7 @@ impl SnapshotWriter {
         last: Option<LogPosition>,
         meta: Bytes,
         synced_frame: u64,
-        refers_to_values: bool,
+        format: SnapshotFormat,
     ) -> io::Result<Self> {
         assert!(
             meta.len() <= SNAPSHOT_META_BYTES_MAX,
@@ -79,22 +79,22 @@ impl SnapshotWriter {
         let file_name = snapshot_name(last, number);
         let name = format!("{file_name}{TEMPORARY}");
         let id = store.disk.create(&name).await?;
-        let format = if refers_to_values { SNAPSHOT_FORMAT } else { SELF_CONTAINED_FORMAT };
-        let header = store.identity.header(FileKind::Snapshot, format).to_bytes();
+        let header = store.identity.header(FileKind::Snapshot, format as u16).to_bytes();
         let file = TemporaryFile { store, id, name, bytes: 0, is_renamed: false };
 
         let head = mainstay_codec::encode(&SnapshotHead { last, meta: meta.clone() })
             .expect("a position and bytes have known lengths");
         let mut writer = Self {
             file,
-            info: SnapshotInfo { last, meta, bytes: 0, file_name },
+            info: SnapshotInfo { last, meta, bytes: 0, content_bytes: 0, file_name },
             number,
             chain: chain_seed(&header),
             end: SnapshotTrailer { synced_frame, ..SnapshotTrailer::default() },
             buffer: Vec::new(),
             unsynced: 0,
             is_broken: false,
-            value_files: refers_to_values.then(BTreeMap::new),
+            format,
+            value_files: BTreeMap::new(),
         };
         writer.put(&header);
         writer.record(SnapshotRecordKind::Head, &head)?;
@@ -102,7 +102,7 @@ impl SnapshotWriter {
         Ok(writer)
     }
 
-    /// Adds a chunk.
+    /// Adds a chunk, compressed if the format allows it and that saves enough.
     ///
     /// # Errors
     /// The error of the disk; the snapshot is then unusable and every later call fails. A full disk
@@ -117,7 +117,15 @@ impl SnapshotWriter {
         );
         self.end.chunks += 1;
         self.end.bytes += chunk.len() as u64;
-        self.record(SnapshotRecordKind::Chunk, &chunk)?;
+        let mut compressed = None;
+        if self.format >= SnapshotFormat::Compressed {
+            let chunk = chunk.clone();
+            compressed = mainstay_world::offload(move || mainstay_codec::compress(&chunk)).await;
+        }
+        match compressed {
+            Some(compressed) => self.record(SnapshotRecordKind::CompressedChunk, &compressed)?,
+            None => self.record(SnapshotRecordKind::Chunk, &chunk)?,
+        }
         if self.buffer.len() as u64 >= WRITE_BYTES.min(self.file.store.sync_bytes / 4) {
             self.flush().await?;
         }
@@ -128,19 +136,19 @@ impl SnapshotWriter {
         Ok(())
     }
 
-    /// Whether the snapshot was begun as one that may refer to value files.
+    /// The format in which the snapshot was begun.
     #[must_use]
-    pub const fn may_refer_to_values(&self) -> bool {
-        self.value_files.is_some()
+    pub const fn format(&self) -> SnapshotFormat {
+        self.format
     }
 
     /// Notes that a chunk refers to `file`, which is then kept as long as the snapshot.
     ///
     /// # Panics
-    /// Unless it [may](Self::may_refer_to_values).
+    /// Unless its format has value files.
     pub fn refer_to(&mut self, file: &Arc<ValueFile>) {
-        let files = self.value_files.as_mut().expect("the snapshot's format has value files");
-        files.entry(file.id()).or_insert_with(|| Arc::clone(file));
+        assert!(self.format >= SnapshotFormat::WithValueFiles, "the format has value files");
+        self.value_files.entry(file.id()).or_insert_with(|| Arc::clone(file));
     }
 
     /// Makes the snapshot durable and current, unless a newer one was finished before.
@@ -148,8 +156,8 @@ impl SnapshotWriter {
     /// # Errors
     /// The error of the disk; the previous snapshot then stays current.
     pub async fn finish(mut self) -> io::Result<SnapshotInfo> {
-        let value_files: Vec<_> =
-            self.value_files.take().into_iter().flat_map(BTreeMap::into_values).collect();
+        let value_files: Vec<_> = std::mem::take(&mut self.value_files).into_values().collect();
+        self.info.content_bytes = self.end.bytes;
         if !value_files.is_empty() {
             self.end.value_files = u32::try_from(value_files.len()).map_err(io::Error::other)?;
             let list = value_list(value_files.iter().map(|file| (file.id(), file.durable_bytes())));

@@ -38,7 +38,7 @@ struct ActiveFile {
 }
 
 impl ValueWriter {
-    /// A writer of files of about `file_bytes`. It creates none before the first batch.
+    /// A writer of files of up to about `file_bytes`. It creates none before the first batch.
     #[must_use]
     pub fn new(files: ValueFiles, file_bytes: u64) -> Self {
         Self { files, file_bytes: file_bytes.min(FILE_BYTES_MAX), active: None }
@@ -73,7 +73,7 @@ impl ValueWriter {
         disk.write_at(active.descriptor.handle, offset, batch).await?;
         disk.sync_data(active.descriptor.handle).await?;
         assert!(file.bytes.swap(end, Relaxed) <= offset, "a batch overwrites no durable value");
-        self.active = Some(active).filter(|_| end < self.file_bytes);
+        self.active = Some(active).filter(|_| end < self.files.full_bytes(self.file_bytes));
         Ok((file, u32::try_from(offset).expect("a full file takes no further batch")))
     }
 

@@ -31,8 +31,10 @@ async fn refer(
     number: u64,
     (file, offset): (Arc<ValueFile>, u32),
 ) -> io::Result<()> {
-    let mut snapshot =
-        storage.snapshot_target().begin(Some(at(number, 1)), Bytes::new(), true).await?;
+    let mut snapshot = storage
+        .snapshot_target()
+        .begin(Some(at(number, 1)), Bytes::new(), mainstay_storage::SnapshotFormat::WithValueFiles)
+        .await?;
     snapshot.write(format!("{} {offset}", file.id()).into()).await?;
     snapshot.refer_to(&file);
     snapshot.finish().await.map(drop)

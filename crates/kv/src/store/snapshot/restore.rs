@@ -17,6 +17,7 @@ use crate::{
     index::arena::KEY_LEN_MAX,
     key::Key,
     session::cached_outcome::CachedOutcome,
+    store::snapshot::stored_chunk::ValuePlace,
     store::{
         Store,
         snapshot::format::{
@@ -358,10 +359,10 @@ impl StoreRestorer {
 
     fn stored_version(
         &mut self,
-        (mut version, reference): (Version, Option<ValueReference>),
+        (mut version, place): (Version, ValuePlace),
         resolve: &dyn Fn(&ValueReference) -> Option<ColdValue>,
     ) -> Result<(), &'static str> {
-        if let Some(reference) = reference {
+        if let Some(reference) = place.reference() {
             let cold = resolve(&reference).filter(|cold| cold.bytes() > 0);
             let cold = cold.ok_or("a value is in a file that is not there, or beyond its end")?;
             version.value = StoredValue::Cold(cold).into();

@@ -1,13 +1,14 @@
 //! Chunks of versions that refer to cold values, and their portable form.
 //!
-//! A row is a version followed by an optional [`ValueReference`]; with a reference, the version's
-//! own value is empty. Such a chunk means something only beside the files of its node. Each one
-//! corresponds to one ordinary chunk with the same number, so whatever leaves the node has the
-//! format of a store without cold values.
+//! A row is a version followed by the [place](ValuePlace) of its value; with a reference, the
+//! version's own value is empty. Such a chunk means something only beside the files of its node.
+//! Each one corresponds to one ordinary chunk with the same number, so whatever leaves the node has
+//! the format of a store without cold values.
 
 use std::borrow::Cow;
 
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 
 use crate::{
     cold::{LoadedValues, ValueReference},
@@ -25,14 +26,41 @@ pub struct StoredChunk {
     rows: Vec<(Version, Option<ValueReference>)>,
 }
 
+/// Where the value of a row is.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(super) enum ValuePlace {
+    InRow,
+    InFile(ValueReference),
+    /// With its length in the file.
+    Compressed(ValueReference, u32),
+}
+
+impl ValuePlace {
+    fn of(reference: ValueReference) -> Self {
+        reference
+            .compressed_len
+            .map_or(Self::InFile(reference), |len| Self::Compressed(reference, len))
+    }
+
+    pub(super) const fn reference(self) -> Option<ValueReference> {
+        match self {
+            Self::InRow => None,
+            Self::InFile(reference) => Some(reference),
+            Self::Compressed(reference, len) => {
+                Some(ValueReference { compressed_len: Some(len), ..reference })
+            }
+        }
+    }
+}
+
 /// The row of a version.
-pub(super) fn stored_row(version: &Version) -> (Cow<'_, Version>, Option<ValueReference>) {
+pub(super) fn stored_row(version: &Version) -> (Cow<'_, Version>, ValuePlace) {
     match version.value.as_cold() {
         Some(cold) => {
             let without_value = Version { value: Value::EMPTY, ..version.clone() };
-            (Cow::Owned(without_value), Some(*cold.reference()))
+            (Cow::Owned(without_value), ValuePlace::of(*cold.reference()))
         }
-        None => (Cow::Borrowed(version), None),
+        None => (Cow::Borrowed(version), ValuePlace::InRow),
     }
 }
 
@@ -48,7 +76,8 @@ impl StoredChunk {
         let (_kind, mut reader) = RowReader::of(chunk, None)?;
         let mut rows = Vec::new();
         while let Some(row) = reader.next()? {
-            rows.push(reader.decode(row)?);
+            let (version, place): (_, ValuePlace) = reader.decode(row)?;
+            rows.push((version, place.reference()));
         }
         Ok(Some(Self { number: reader.number, rows }))
     }
@@ -69,5 +98,26 @@ impl StoredChunk {
             chunk.push(&version);
         }
         Some(chunk.finish())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn golden_bytes_of_the_places_of_a_value() {
+        let plain = ValueReference { file: 1, offset: 2, len: 3, digest: 4, compressed_len: None };
+        let compressed = ValueReference { compressed_len: Some(5), ..plain };
+        for (reference, golden) in [
+            (None, &[0][..]),
+            (Some(plain), &[1, 1, 2, 3, 4]),
+            (Some(compressed), &[2, 1, 2, 3, 4, 5]),
+        ] {
+            let place = reference.map_or(ValuePlace::InRow, ValuePlace::of);
+            assert_eq!(mainstay_codec::encode(&place).expect("encodes"), golden);
+            let decoded: ValuePlace = mainstay_codec::decode(golden, 6).expect("decodes");
+            assert_eq!(decoded.reference(), reference);
+        }
     }
 }
