@@ -55,6 +55,8 @@ fn to_one_that_lags(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     let leadership = driver.leadership()?;
     let to = driver.other_node(leadership.leader);
     let stall = driver.inject_disk_fault(to, FaultKind::DiskStall, "", |disk| disk.stalled = true);
+    // The target may have synced the writes that are under way.
+    driver.run_ms(10);
     driver.wait_for_writes(2)?;
     refused(driver, leadership, to, "its disk hangs and it lags")?;
     driver.end(stall);
