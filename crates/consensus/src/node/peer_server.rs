@@ -320,27 +320,35 @@ async fn serve_snapshot(
     mut writer: FrameWriter,
 ) -> Result<(), FrameError> {
     let Some(running) = core.running() else { return Ok(()) };
+    let begin = match snapshot_stream::receive_begin(&mut reader).await {
+        Ok(Some(begin)) => begin,
+        Ok(None) => return Ok(()),
+        Err(error) => return Ok(snapshot_stream::reply(&mut writer, &not_received(&error)).await?),
+    };
+    let leader = crate::raft::type_config::Vote::from(begin.vote).leader_id;
+    running.snapshot_term.send_modify(|newest| *newest = leader.term.max(*newest));
     // One snapshot at a time: a second sender is refused and retries.
     let Ok(_permit) = running.snapshot_permit.try_acquire() else {
         let busy = SnapshotReply::Failed("another snapshot is being received".to_owned());
         return Ok(snapshot_stream::reply(&mut writer, &busy).await?);
     };
     let received = async {
-        let Some(begin) = snapshot_stream::receive_begin(&mut reader).await? else {
-            return Ok(None);
-        };
-        let leader = crate::raft::type_config::Vote::from(begin.vote).leader_id;
         let last = begin.header.last_position().into_iter();
         if !running.loss_detector.admits_positions(leader.term, leader.voted_for, last) {
             return Err(std::io::Error::other(KEEPS_LOST_WRITES));
         }
         let target = running.storage.snapshot_target();
-        let received = snapshot_stream::receive(&mut reader, &mut writer, target, begin);
-        received.await.map(Some)
+        // A leader that was cut off falls silent, and would keep its successor waiting for long.
+        let mut newest_term = running.snapshot_term.subscribe();
+        let replaced = async { newest_term.wait_for(|term| *term > leader.term).await.is_ok() };
+        tokio::select! {
+            biased;
+            true = replaced => Err(std::io::Error::other("a later leader sends a snapshot")),
+            received = snapshot_stream::receive(&mut reader, &mut writer, target, begin) => received,
+        }
     };
     let response = match received.await {
-        Ok(None) => return Ok(()),
-        Ok(Some(arrived)) => {
+        Ok(arrived) => {
             if let Err(unknown) = core.options().versions.check_store(&arrived.store) {
                 warn!(error = %unknown, "a snapshot was refused");
                 let refusal = SnapshotReply::Failed(unknown.to_string());
@@ -356,12 +364,14 @@ async fn serve_snapshot(
                 Err(error) => SnapshotReply::Failed(with_causes(&error)),
             }
         }
-        Err(error) => {
-            warn!(error = %with_causes(&error), "a snapshot could not be received");
-            SnapshotReply::Failed(with_causes(&error))
-        }
+        Err(error) => not_received(&error),
     };
     Ok(snapshot_stream::reply(&mut writer, &response).await?)
+}
+
+fn not_received(error: &std::io::Error) -> SnapshotReply {
+    warn!(error = %with_causes(error), "a snapshot could not be received");
+    SnapshotReply::Failed(with_causes(error))
 }
 
 fn malformed() -> FrameError {

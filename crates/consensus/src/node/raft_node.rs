@@ -86,6 +86,8 @@ pub(crate) struct RaftNode {
     pub(crate) retention: Arc<LogRetention>,
     pub(crate) batch_counters: Arc<BatchCounters>,
     pub(crate) snapshot_permit: Semaphore,
+    /// The highest term of a leader that has begun to send one.
+    pub(crate) snapshot_term: watch::Sender<u64>,
     pub(crate) detector: PeerMonitor,
     pub(crate) elections: ElectionHistory,
     pub(crate) transfer: LeaderTransfer,
@@ -162,6 +164,7 @@ impl RaftNode {
             retention,
             batch_counters,
             snapshot_permit: Semaphore::new(1),
+            snapshot_term: watch::Sender::new(0),
             detector,
             elections,
             transfer,
