@@ -1,6 +1,7 @@
 //! A disk that is filled by the node's own data: the operator can free space.
 
 use mainstay_tests::{Client, Cluster, Problem, SmallDisk, or_skip, until};
+use mainstay_world::Rng;
 use serde_json::json;
 
 use crate::PROGRAM;
@@ -10,11 +11,20 @@ const DISK_MIB: u64 = 160;
 
 const VALUE_BYTES: usize = 1024 * 1024;
 
+/// A value that compression does not shrink.
+fn random_value() -> Vec<u8> {
+    let mut rng = Rng::new(1);
+    (0..VALUE_BYTES / 4)
+        .flat_map(|_| rng.below(1 << 32).to_le_bytes().into_iter().take(4))
+        .collect()
+}
+
 /// Writes new keys below `prefix` until the node refuses. Returns the number of written keys and
 /// the error.
 pub(crate) async fn fill(client: &Client, prefix: &str, values_max: usize) -> (usize, Problem) {
+    let value = random_value();
     for number in 0..values_max {
-        let put = client.put(&format!("{prefix}{number}"), vec![b'v'; VALUE_BYTES]);
+        let put = client.put(&format!("{prefix}{number}"), value.clone());
         let response = put.response().await;
         if response.status != 200 {
             return (number, response.expect_problem(503, "read_only"));
@@ -49,7 +59,7 @@ async fn a_disk_full_of_own_data_takes_deletes_and_then_writes_again() {
     let compact = json!({ "revision": now.to_string() });
     client.post("/v1/compact", &compact).response().await.expect_status(200);
     until("a write into the room that was given back", async || {
-        let response = client.put("new", vec![b'v'; VALUE_BYTES]).response().await;
+        let response = client.put("new", random_value()).response().await;
         if response.status == 200 { Ok(()) } else { Err(response.text()) }
     })
     .await;
