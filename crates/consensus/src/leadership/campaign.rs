@@ -202,18 +202,22 @@ impl CampaignLoop {
     fn follow(&mut self, next: KnownLeader) {
         let now = Instant::now();
         let before = self.seen;
+        let is_elected = next.leads && (!before.leads || next.term != before.term);
+        if self.campaign.is_none() && (is_elected || next.role == Role::Candidate) {
+            // openraft has begun it by itself, by its timer or after a transfer.
+            self.campaign = Some(self.new_campaign(None, now));
+        }
         if (next.term, next.leader, next.role) != (before.term, before.leader, before.role) {
             self.seen_at = now;
             self.seen = next;
             self.last_leader = next.leader.or(self.last_leader);
             self.due_since = None;
         }
-        if next.role == Role::Candidate {
-            let campaign = self.campaign.get_or_insert_with(|| Campaign::began(before, now));
+        if let Some(campaign) = self.campaign.as_mut().filter(|_| next.role == Role::Candidate) {
             campaign.times.candidate(next.term, now);
         }
-        if next.leads && (!before.leads || next.term != before.term) {
-            self.elected(before, next, now);
+        if let Some(campaign) = self.campaign.filter(|_| is_elected) {
+            self.elected(campaign, next, now);
         } else if let Some(leader) = next.leader
             && !next.leads
             && (Some(leader), next.term) != (before.leader, before.term)
@@ -224,8 +228,7 @@ impl CampaignLoop {
     }
 
     /// This node has been elected.
-    fn elected(&mut self, before: KnownLeader, next: KnownLeader, now: Instant) {
-        let mut campaign = self.campaign.take().unwrap_or_else(|| Campaign::began(before, now));
+    fn elected(&mut self, mut campaign: Campaign, next: KnownLeader, now: Instant) {
         if let Some(cause) = self.task.elections.announced_cause(next.term) {
             campaign.cause = cause;
             if cause.is_leader_fault() {
@@ -350,12 +353,11 @@ impl CampaignLoop {
     }
 
     async fn request_pre_vote(&mut self, now: Instant, silence: Duration, rank: u32) {
-        let cause = self.cause();
-        let previous = self.previous_leader();
+        let new = self.new_campaign(Some(silence), now);
         let campaign = self.campaign.get_or_insert_with(|| {
-            info!(term = self.seen.term, %cause, silence_ms = silence.as_millis(), rank,
+            info!(term = self.seen.term, cause = %new.cause, silence_ms = silence.as_millis(), rank,
                 "asking for an election");
-            Campaign { cause, previous, times: CampaignPhaseTimes::new(Some(silence), now) }
+            new
         });
         campaign.times.requested(now);
         self.requested = self.requested.saturating_add(1);
@@ -366,6 +368,11 @@ impl CampaignLoop {
         self.next_pre_vote = now + pause.min(CAMPAIGN_PAUSE_MAX) + round_trip;
         // If openraft has stopped, that is reported elsewhere.
         let _ = self.task.node.raft.trigger().elect(true).await;
+    }
+
+    fn new_campaign(&self, silence: Option<Duration>, now: Instant) -> Campaign {
+        let times = CampaignPhaseTimes::new(silence, now);
+        Campaign { cause: self.cause(), previous: self.previous_leader(), times }
     }
 
     /// The leader, if one is known and it is not this node.
@@ -475,16 +482,5 @@ impl CampaignLoop {
                 warn!(%error, %cause, "this leader is in trouble and could not hand over");
             }
         });
-    }
-}
-
-impl Campaign {
-    /// A campaign that openraft began by itself.
-    fn began(before: KnownLeader, now: Instant) -> Self {
-        let cause = match before.leader {
-            Some(_) => ElectionCause::LeaseExpired,
-            None => ElectionCause::NoLeader,
-        };
-        Self { cause, previous: before.leader, times: CampaignPhaseTimes::new(None, now) }
     }
 }

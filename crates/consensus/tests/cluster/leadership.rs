@@ -18,7 +18,9 @@ fn a_dead_leader_is_replaced_and_every_acknowledged_write_is_there() {
     cluster.kill(old);
     let new = cluster.leader();
     let election = wait_for("the election to be explained", || {
-        cluster.node(new).elections(1).pop().filter(|newest| newest.phases.ready_ms.is_some())
+        // The status names a leader a moment before its election is recorded.
+        let newest = cluster.node(new).elections(1).pop()?;
+        (newest.term > term && newest.phases.ready_ms.is_some()).then_some(newest)
     });
     assert_eq!(election.previous, Some(old_id));
     let ElectionCause::Silence { phi, threshold } = election.cause else {
