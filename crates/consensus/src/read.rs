@@ -12,7 +12,7 @@
 //! the request itself confirms the leader. Where leader and follower form a quorum, as in a cluster
 //! of three, the leader responds at once, without its queue.
 //!
-//! Reads never rely on the leader lease: a restarted follower has forgotten that it granted one.
+//! Reads never rely on the leader lease, and so not on clocks (ADR 1).
 //! Confirmations are not counted by openraft alone, see
 //! [`ReadAcks`](crate::peer::read_acks::ReadAcks).
 

@@ -33,6 +33,18 @@ impl Instant {
         Self(with_clock(|clock| clock.local(now)).unwrap_or(now))
     }
 
+    /// The time `duration` later, if the clock can represent it.
+    #[must_use]
+    pub fn checked_add(self, duration: Duration) -> Option<Self> {
+        self.0.checked_add(duration).map(Self)
+    }
+
+    /// The time `duration` earlier, if the clock can represent it.
+    #[must_use]
+    pub fn checked_sub(self, duration: Duration) -> Option<Self> {
+        self.0.checked_sub(duration).map(Self)
+    }
+
     /// The time from `earlier` to `self`; zero if `earlier` is later.
     #[must_use]
     pub fn since(self, earlier: Self) -> Duration {

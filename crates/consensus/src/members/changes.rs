@@ -44,7 +44,7 @@ use crate::{
         },
     },
     planted_bugs,
-    raft::type_config::{StoredMembership, TypeConfig},
+    raft::type_config::{EntryPayload, Membership, StoredMembership, TypeConfig},
     status::{MemberRecord, Reservation},
 };
 
@@ -473,17 +473,21 @@ impl MembershipChanger {
     ) -> Result<(), MembershipError> {
         let context = &self.0.context;
         let before = *membership.log_id();
-        let unchanged =
-            Precondition::<TypeConfig>::LastMembershipLogId { last_membership_log_id: before };
+        let unchanged_since = |last_membership_log_id| {
+            [Precondition::<TypeConfig>::LastMembershipLogId { last_membership_log_id }]
+        };
         let raft = context.node.raft.clone();
-        planted!(
-            context.node.buggify,
-            ChangeWithoutJoint,
-            planted_bugs::replace_voters(&raft, membership, &change).await
-        );
+        let mut joint = joint_configuration(membership, &change);
+        planted!(context.node.buggify, ChangeWithoutJoint, joint = None);
         // Runs on if the caller stops waiting, so that the leader completes the second step.
         let changing = world::spawn_critical_job("member-change", async move {
-            raft.change_membership_if(change, false, [unchanged]).await
+            let mut last = before;
+            if let Some(joint) = joint {
+                let first_step =
+                    raft.append_membership(joint, EntryPayload::Blank, unchanged_since(last));
+                last = Some(first_step.await?.log_id);
+            }
+            raft.change_membership_if(change, false, unchanged_since(last)).await
         });
         planted!(context.node.buggify, AnswerBeforeChange, return Ok(()));
         let Ok(Ok(outcome)) = world::timeout(CHANGE_DEADLINE, changing).await else {
@@ -522,4 +526,17 @@ impl MembershipChanger {
             }
         });
     }
+}
+
+/// The old and the new voters together, if `change` replaces them. openraft would leave that step
+/// out for a single voter; with it, the old voters also commit every change (ADR 1).
+fn joint_configuration(
+    membership: &StoredMembership,
+    change: &ChangeMembers<u64, MemberRecord>,
+) -> Option<Membership> {
+    let ChangeMembers::ReplaceAllVoters(new) = change else { return None };
+    let voters = vec![membership.voter_ids().collect(), new.clone()];
+    let records = membership.nodes().map(|(id, record)| (*id, record.clone()));
+    // openraft refuses the change itself if the new voters are not valid.
+    Membership::new(voters, records.collect::<BTreeMap<_, _>>()).ok()
 }

@@ -2,7 +2,7 @@
 //!
 //! Pure: no clock, no network, no openraft. The number of *failures tolerated* is the number of
 //! voters that respond minus the quorum. No plan lowers it without force, and even with force the
-//! remaining voters that respond must be a quorum. openraft changes voters through a joint
+//! remaining voters that respond must be a quorum. Voters change through a joint
 //! configuration, in which the old and the new voters must both agree; meanwhile the smaller of the
 //! two numbers is tolerated, so it is enough to compare before and after.
 

@@ -456,7 +456,7 @@ fn raft_config(settings: &Settings) -> Result<Config, StartError> {
         enable_leader_restore: Some(false),
         // A follower whose disk was put back is sent its entries again.
         allow_log_reversion: Some(true),
-        backoff: "25ms 50ms 100ms ...500ms".to_owned(),
+        backoff: Some("25ms 50ms 100ms ...500ms".to_owned()),
         ..Config::default()
     };
     config.validate().map_err(|error| StartError::Timings(Box::new(error)))

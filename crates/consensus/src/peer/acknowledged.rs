@@ -1,7 +1,6 @@
 //! What each follower has acknowledged to this leader, to notice a log that has gone back.
 //!
-//! openraft then sends the entries again. A response from before must not reach it any more, or it
-//! would count on entries that the follower lacks (ADR 1).
+//! openraft then sends the entries again; this only serves to tell the operator, once.
 
 use std::{
     collections::BTreeMap,
@@ -27,15 +26,13 @@ impl Acknowledged {
         self.lock().get(&follower).copied().unwrap_or_default()
     }
 
-    /// Notes a response to a request that was sent after `before`; returns whether it still counts.
-    pub(crate) fn note(&self, follower: u64, before: FollowerLog, term: u64, index: u64) -> bool {
+    /// Notes a response to a request that was sent after `before`, unless the log has gone back since.
+    pub(crate) fn note(&self, follower: u64, before: FollowerLog, term: u64, index: u64) {
         let mut all = self.lock();
         let log = all.entry(follower).or_default();
-        let counts = log.reversions == before.reversions;
-        if counts {
+        if log.reversions == before.reversions {
             log.last = log.last.max(Some((term, index)));
         }
-        counts
     }
 
     /// Notes that the follower lacks the entry `index`. If it had acknowledged that `before`, its
@@ -67,18 +64,19 @@ mod tests {
     fn a_response_from_before_a_log_went_back_does_not_count() {
         let all = Acknowledged::default();
         let old_stream = all.of(2);
-        assert!(all.note(2, old_stream, 5, 40));
+        all.note(2, old_stream, 5, 40);
         let heartbeat = all.of(2);
         assert_eq!(all.note_conflict(2, heartbeat, 5, 40), Some(40));
         assert_eq!(all.note_conflict(2, heartbeat, 5, 40), None, "it is reported once");
-        assert!(!all.note(2, old_stream, 5, 41));
-        assert!(all.note(2, all.of(2), 5, 12));
+        all.note(2, old_stream, 5, 41);
+        all.note(2, all.of(2), 5, 12);
+        assert_eq!(all.note_conflict(2, all.of(2), 5, 12), Some(12));
     }
 
     #[test]
     fn a_conflict_beyond_what_was_acknowledged_in_this_term_is_an_ordinary_one() {
         let all = Acknowledged::default();
-        assert!(all.note(2, all.of(2), 5, 40));
+        all.note(2, all.of(2), 5, 40);
         assert_eq!(all.note_conflict(2, all.of(2), 5, 41), None);
         assert_eq!(all.note_conflict(2, all.of(2), 7, 30), None);
     }

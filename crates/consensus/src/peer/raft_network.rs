@@ -5,7 +5,7 @@
 #![expect(clippy::result_large_err, reason = "the error type is openraft's")]
 
 use std::{
-    future::{Future, ready},
+    future::Future,
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
@@ -20,9 +20,8 @@ use openraft::{
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable},
     network::{RPCOption, stream_append_sequential},
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError,
-        StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse, VoteRequest,
-        VoteResponse,
+        AppendEntriesRequest, AppendError, SnapshotResponse, TransferLeaderRequest,
+        TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
 
@@ -34,7 +33,7 @@ use crate::{
         handshake::ConnectionKind,
         link::{PeerLink, PeerLinks},
         log_stream::{self, IdleReplicationConnection, LogStreamError, LogStreamOptions},
-        message::{self, AppendResponse, ElectionCause, PeerRequest, PeerResponse},
+        message::{self, AppendOutcome, AppendResponse, ElectionCause, PeerRequest, PeerResponse},
         snapshot_stream::{self, SnapshotSendError},
     },
     raft::type_config::{RpcError, TypeConfig, Vote},
@@ -152,17 +151,6 @@ impl Follower {
     }
 }
 
-/// The term of a node's durable vote.
-fn term_of(storage: &Storage) -> u64 {
-    storage.vote().map_or(0, |vote| vote.term)
-}
-
-/// Whether `request` was made before this node entered a later term. On several threads, openraft
-/// may put the commit index of that term into it otherwise (ADR 1).
-fn is_current(request: &AppendEntriesRequest<TypeConfig>, own_term: u64) -> bool {
-    own_term <= request.vote.leader_id.term
-}
-
 impl PeerNetwork {
     /// The current link: openraft keeps its clients when a member moves to another address.
     fn link(&self) -> PeerLink {
@@ -200,12 +188,10 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
+    ) -> Result<AppendOutcome, RpcError> {
         let (term, number) = (rpc.vote.leader_id.term, self.links.read_acks.next_number());
-        if !is_current(&rpc, term_of(&self.storage)) {
-            return Err(RPCError::Network(network_error("this node is in a later term")));
-        }
         let (before, previous) = (self.follower.acknowledged.of(self.follower.id), rpc.prev_log_id);
+        let last = rpc.entries.last().map(|entry| entry.log_id).or(previous);
         match self.call(PeerRequest::Append(rpc.into()), &option).await? {
             PeerResponse::Append(response) => {
                 if let (AppendResponse::Conflict, Some(previous)) = (&response, previous) {
@@ -214,7 +200,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
                 if !matches!(response, AppendResponse::HigherVote(_)) {
                     self.links.read_acks.acknowledged(self.link.node_id, term, number);
                 }
-                Ok(response.into())
+                response.into_outcome(previous, last).ok_or_else(unexpected_response)
             }
             _ => Err(unexpected_response()),
         }
@@ -224,10 +210,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         &'s mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<
-        's,
-        Result<BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RpcError>>, RpcError>,
-    >
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendOutcome, RpcError>>, RpcError>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
@@ -241,27 +224,22 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
                 response_deadline: self.response_deadline,
                 force_purge: self.links.forced_purges(),
             };
-            let (storage, follower) = (self.storage.clone(), &self.follower);
-            let (term, before) = (term_of(&storage), follower.acknowledged.of(follower.id));
-            let input = input.take_while(move |it| ready(is_current(it, term_of(&storage))));
+            let follower = &self.follower;
+            let term = self.storage.vote().map_or(0, |vote| vote.term);
+            let before = follower.acknowledged.of(follower.id);
             let responses = log_stream::run(&mut self.connection, &route, options, input)
                 .await
                 .map_err(stream_error)?;
             let (recorder, synced) = (&self.recorder, LogTraceEvent::SyncedBy(self.link.node_id));
-            let responses = responses.map(move |response| {
-                match &response {
-                    Ok(Ok(Some(last))) => {
-                        if !follower.acknowledged.note(follower.id, before, term, last.index) {
-                            return Err(LogStreamError::Broken("its log went back".to_owned()));
-                        }
-                        recorder.reached(synced, last.index);
-                    }
-                    Ok(Err(StreamAppendError::Conflict(at))) => {
-                        follower.note_conflict(before, term, at.index);
-                    }
-                    Ok(_) | Err(_) => {}
+            let responses = responses.inspect(move |response| match response {
+                Ok(Ok(Some(last))) => {
+                    follower.acknowledged.note(follower.id, before, term, last.index);
+                    recorder.reached(synced, last.index);
                 }
-                response
+                Ok(Err(AppendError::Conflict { log_id, .. })) => {
+                    follower.note_conflict(before, term, log_id.index);
+                }
+                Ok(_) | Err(_) => {}
             });
             let responses: BoxStream<'s, _> =
                 Box::pin(responses.map(|response| response.map_err(stream_error)));
@@ -366,17 +344,4 @@ fn network_error(error: impl ToString) -> NetworkError<TypeConfig> {
 
 fn unreachable_peer(error: impl ToString) -> Unreachable<TypeConfig> {
     Unreachable::from_string(error.to_string())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_append_is_not_sent_once_its_node_is_in_a_later_term() {
-        let vote = Vote::new_committed(4, 1);
-        let request =
-            AppendEntriesRequest { vote, prev_log_id: None, entries: vec![], leader_commit: None };
-        assert!(is_current(&request, 4) && !is_current(&request, 5));
-    }
 }

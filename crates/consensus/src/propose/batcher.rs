@@ -23,7 +23,7 @@ use futures_util::TryStreamExt;
 use mainstay_kv::{ClockStamp, Envelope, Proposal, Settings, command::Command, outcome::Applied};
 use mainstay_replica::write_gate::{WriteGate, passes_closed_gate};
 use mainstay_world::{self as world, CrashPoint, Instant, planted};
-use openraft::{async_runtime::WatchReceiver as _, errors::ClientWriteError};
+use openraft::{async_runtime::WatchReceiver as _, errors::ClientWriteError, raft::WriteOption};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 use tracing::{debug, warn};
 
@@ -521,7 +521,7 @@ async fn write(
     mut acknowledger: PendingBatchAcks,
 ) {
     let mut replies = replies.into_iter();
-    match raft.client_write_many(envelopes).await {
+    match raft.client_write_many(envelopes, WriteOption::default()).await {
         Ok(mut outcomes) => loop {
             let outcome = match outcomes.try_next().await {
                 Ok(Some(Ok(written))) => Ok(written),

@@ -279,7 +279,7 @@ fn member_sets(membership: &Membership<u64, MemberRecord>) -> MemberSets {
     let reserved = membership.nodes().filter(|(_id, record)| record.reservation.is_some());
     MemberSets {
         voters: membership.get_joint_config().clone(),
-        learners: membership.learner_ids().collect(),
+        learners: membership.non_write_voter_ids().collect(),
         reserved: reserved.map(|(id, _record)| *id).collect(),
     }
 }

@@ -25,6 +25,8 @@ impl RaftTypeConfig for TypeConfig {
     type Term = u64;
     type LeaderId = leader_id_std::LeaderId<u64, u64>;
     type Vote = openraft::impls::Vote<Self::LeaderId>;
+    type Membership = Membership;
+    type MembershipEdit = openraft::impls::ChangeMembers<u64, MemberRecord>;
     type Payload = EntryPayload;
     type Entry = Entry;
     type AsyncRuntime = RaftAsyncRuntime;
@@ -41,7 +43,7 @@ impl RaftTypeConfig for TypeConfig {
 
 pub(crate) type LogId = openraft::alias::LogIdOf<TypeConfig>;
 pub(crate) type Vote = openraft::alias::VoteOf<TypeConfig>;
-pub(crate) type EntryPayload = openraft::impls::EntryPayload<EncodedCommand, u64, MemberRecord>;
+pub(crate) type EntryPayload = openraft::impls::EntryPayload<EncodedCommand, Membership>;
 pub(crate) type Entry =
     openraft::impls::Entry<openraft::alias::CommittedLeaderIdOf<TypeConfig>, EntryPayload>;
 pub(crate) type Membership = openraft::Membership<u64, MemberRecord>;

@@ -43,14 +43,18 @@ impl RaftNode {
                     Err(error) => PeerResponse::Refused(with_causes(&error)),
                 }
             }
-            PeerRequest::Vote(request) => match self.raft.vote(request.into()).await {
-                Ok(response) => PeerResponse::Vote(response.into()),
-                Err(error) => PeerResponse::Refused(with_causes(&error)),
-            },
-            PeerRequest::PreVote(request) => match self.raft.pre_vote(request.into()).await {
-                Ok(response) => PeerResponse::Vote(response.into()),
-                Err(error) => PeerResponse::Refused(with_causes(&error)),
-            },
+            PeerRequest::Vote(request) => {
+                match self.raft.vote(request.for_voter(self.vote())).await {
+                    Ok(response) => PeerResponse::Vote(response.into()),
+                    Err(error) => PeerResponse::Refused(with_causes(&error)),
+                }
+            }
+            PeerRequest::PreVote(request) => {
+                match self.raft.pre_vote(request.for_voter(self.vote())).await {
+                    Ok(response) => PeerResponse::Vote(response.into()),
+                    Err(error) => PeerResponse::Refused(with_causes(&error)),
+                }
+            }
             PeerRequest::TransferLeader(request, cause) => {
                 self.elections.announce(request.from.term, cause);
                 match self.raft.handle_transfer_leader(request.into()).await {
@@ -115,6 +119,10 @@ impl RaftNode {
                 PeerResponse::Refused("this node is in a cluster already".to_owned())
             }
         }
+    }
+
+    fn vote(&self) -> Vote {
+        self.raft.server_metrics().borrow_watched().vote
     }
 
     /// Processes a heartbeat from a peer.

@@ -13,7 +13,7 @@ use std::io;
 
 use bytes::{Buf, BufMut, Bytes};
 use mainstay_storage::{LogEntry, LogPosition};
-use openraft::raft::{AppendEntriesRequest, StreamAppendError};
+use openraft::raft::{AppendEntriesRequest, AppendError};
 
 use crate::raft::{
     entry::{entry_of, stored_entry},
@@ -65,8 +65,8 @@ pub(crate) fn take_append(mut body: Bytes) -> io::Result<AppendEntriesRequest<Ty
     Ok(AppendEntriesRequest { vote, prev_log_id, entries, leader_commit })
 }
 
-/// The outcome of one append of a stream.
-pub(crate) type AppendOutcome = Result<Option<LogId>, StreamAppendError<TypeConfig>>;
+/// The outcome of one append.
+pub(crate) type AppendOutcome = Result<Option<LogId>, AppendError<TypeConfig>>;
 
 /// Appends the response to an append.
 pub(crate) fn put_append_outcome(outcome: &AppendOutcome, buffer: &mut Vec<u8>) {
@@ -75,11 +75,12 @@ pub(crate) fn put_append_outcome(outcome: &AppendOutcome, buffer: &mut Vec<u8>) 
             buffer.put_u8(0);
             put_log_id(last.as_ref(), buffer);
         }
-        Err(StreamAppendError::Conflict(at)) => {
+        // Without the hint, the leader finds the last common entry by bisection.
+        Err(AppendError::Conflict { log_id, hint: _ }) => {
             buffer.put_u8(1);
-            put_log_id(Some(at), buffer);
+            put_log_id(Some(log_id), buffer);
         }
-        Err(StreamAppendError::HigherVote(vote)) => {
+        Err(AppendError::HigherVote(vote)) => {
             buffer.put_u8(2);
             buffer.put_u64_le(vote.leader_id.term);
             buffer.put_u64_le(vote.leader_id.voted_for);
@@ -93,10 +94,10 @@ pub(crate) fn take_append_outcome(mut body: Bytes) -> io::Result<AppendOutcome> 
     match need(&mut body, 1)?.get_u8() {
         0 => Ok(Ok(take_log_id(&mut body)?)),
         1 => {
-            let at = take_log_id(&mut body)?.ok_or_else(malformed)?;
-            Ok(Err(StreamAppendError::Conflict(at)))
+            let log_id = take_log_id(&mut body)?.ok_or_else(malformed)?;
+            Ok(Err(AppendError::Conflict { log_id, hint: None }))
         }
-        2 => Ok(Err(StreamAppendError::HigherVote(take_vote(&mut body)?))),
+        2 => Ok(Err(AppendError::HigherVote(take_vote(&mut body)?))),
         _ => Err(malformed()),
     }
 }

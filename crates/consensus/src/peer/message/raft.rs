@@ -7,6 +7,7 @@ use bytes::Bytes;
 use openraft::{entry::RaftEntry as _, raft};
 use serde::{Deserialize, Serialize};
 
+use super::append::AppendOutcome;
 use crate::raft::{
     encoding::{LogId, Membership, Vote},
     type_config::{self, EncodedCommand, EntryPayload, TypeConfig},
@@ -83,26 +84,34 @@ pub(crate) enum AppendResponse {
     HigherVote(Vote),
 }
 
-impl From<raft::AppendEntriesResponse<TypeConfig>> for AppendResponse {
-    fn from(response: raft::AppendEntriesResponse<TypeConfig>) -> Self {
-        use raft::AppendEntriesResponse::{Conflict, HigherVote, PartialSuccess, Success};
-        match response {
-            Success => Self::Success,
-            PartialSuccess(last) => Self::PartialSuccess(last.map(Into::into)),
-            Conflict => Self::Conflict,
-            HigherVote(vote) => Self::HigherVote(vote.into()),
+impl From<AppendOutcome> for AppendResponse {
+    fn from(outcome: AppendOutcome) -> Self {
+        match outcome {
+            // openraft takes all entries of a request, or none.
+            Ok(_last) => Self::Success,
+            Err(raft::AppendError::Conflict { log_id: _, hint: _ }) => Self::Conflict,
+            Err(raft::AppendError::HigherVote(vote)) => Self::HigherVote(vote.into()),
         }
     }
 }
 
-impl From<AppendResponse> for raft::AppendEntriesResponse<TypeConfig> {
-    fn from(response: AppendResponse) -> Self {
-        match response {
-            AppendResponse::Success => Self::Success,
-            AppendResponse::PartialSuccess(last) => Self::PartialSuccess(last.map(Into::into)),
-            AppendResponse::Conflict => Self::Conflict,
-            AppendResponse::HigherVote(vote) => Self::HigherVote(vote.into()),
-        }
+impl AppendResponse {
+    /// The outcome of a request with the entries after `previous` up to `last`; `None` if this
+    /// cannot be the response to it.
+    pub(crate) fn into_outcome(
+        self,
+        previous: Option<type_config::LogId>,
+        last: Option<type_config::LogId>,
+    ) -> Option<AppendOutcome> {
+        Some(match self {
+            Self::Success => Ok(last),
+            Self::PartialSuccess(upto) => {
+                let upto = upto.map(Into::into);
+                Ok((previous..=last).contains(&upto).then_some(upto)?)
+            }
+            Self::Conflict => Err(raft::AppendError::Conflict { log_id: previous?, hint: None }),
+            Self::HigherVote(vote) => Err(raft::AppendError::HigherVote(vote.into())),
+        })
     }
 }
 
@@ -118,21 +127,25 @@ pub(crate) struct VoteRequest {
 
 impl From<raft::VoteRequest<TypeConfig>> for VoteRequest {
     fn from(request: raft::VoteRequest<TypeConfig>) -> Self {
-        let raft::VoteRequest { vote, last_log_id, leadership_transfer } = request;
+        let raft::VoteRequest { vote, last_log_id, leadership_transfer_from } = request;
         Self {
             vote: vote.into(),
             last_log_id: last_log_id.map(Into::into),
-            is_transfer: leadership_transfer,
+            is_transfer: leadership_transfer_from.is_some(),
         }
     }
 }
 
-impl From<VoteRequest> for raft::VoteRequest<TypeConfig> {
-    fn from(request: VoteRequest) -> Self {
-        Self {
-            vote: request.vote.into(),
-            last_log_id: request.last_log_id.map(Into::into),
-            leadership_transfer: request.is_transfer,
+impl VoteRequest {
+    /// The request for a voter whose vote is `own`. A transfer ends the lease only of the leader
+    /// that handed over; for the followers of any other, this is an ordinary request.
+    pub(crate) fn for_voter(self, own: type_config::Vote) -> raft::VoteRequest<TypeConfig> {
+        let follows_that_leader =
+            own.committed && self.vote.term.checked_sub(1) == Some(own.leader_id.term);
+        raft::VoteRequest {
+            vote: self.vote.into(),
+            last_log_id: self.last_log_id.map(Into::into),
+            leadership_transfer_from: (self.is_transfer && follows_that_leader).then_some(own),
         }
     }
 }

@@ -95,10 +95,11 @@ fn the_requests_of_raft_have_golden_bytes() {
     assert_golden(&PeerRequest::Append(ours(append())), &golden);
 
     let vote = raft::VoteRequest::new(Vote::new(4, 5), Some(id(3, 9)));
-    assert_golden(&PeerRequest::Vote(ours(vote.clone())), &[1, 4, 1, 5, 0, 1, 3, 9, 0]);
-    assert_golden(&PeerRequest::PreVote(ours(vote.clone())), &[2, 4, 1, 5, 0, 1, 3, 9, 0]);
-    let after_transfer = raft::VoteRequest { leadership_transfer: true, ..vote };
-    assert_golden(&PeerRequest::Vote(ours(after_transfer)), &[1, 4, 1, 5, 0, 1, 3, 9, 1]);
+    assert_golden(&PeerRequest::Vote(vote.clone().into()), &[1, 4, 1, 5, 0, 1, 3, 9, 0]);
+    assert_golden(&PeerRequest::PreVote(vote.clone().into()), &[2, 4, 1, 5, 0, 1, 3, 9, 0]);
+    let after_transfer =
+        raft::VoteRequest { leadership_transfer_from: Some(Vote::new_committed(3, 7)), ..vote };
+    assert_golden(&PeerRequest::Vote(after_transfer.into()), &[1, 4, 1, 5, 0, 1, 3, 9, 1]);
 
     let transfer = raft::TransferLeaderRequest::new(Vote::new_committed(3, 7), 5, Some(id(3, 9)));
     let transfer = PeerRequest::TransferLeader(ours(transfer), ElectionCause::Shutdown);
@@ -107,17 +108,23 @@ fn the_requests_of_raft_have_golden_bytes() {
 
 #[test]
 fn the_responses_of_raft_have_golden_bytes() {
-    use raft::{AppendEntriesResponse as Append, TransferLeaderError as Transfer};
+    use raft::{
+        AppendError::{Conflict, HigherVote},
+        TransferLeaderError as Transfer,
+    };
     let (leader, candidate) = (Vote::new_committed(3, 7), Vote::new(4, 5));
     let granted = raft::VoteResponse::new(candidate, Some(id(3, 9)), true);
     let refused = raft::VoteResponse::new(leader, None, false);
     let changed = Transfer::VoteChanged { expected: leader, actual: candidate };
     let behind = Transfer::LogNotFlushed { expected: Some(id(3, 9)), actual: None };
     for (response, golden) in [
-        (PeerResponse::Append(ours(Append::Success)), &[0, 0][..]),
-        (PeerResponse::Append(ours(Append::PartialSuccess(Some(id(3, 9))))), &[0, 1, 1, 3, 9]),
-        (PeerResponse::Append(ours(Append::Conflict)), &[0, 2]),
-        (PeerResponse::Append(ours(Append::HigherVote(candidate))), &[0, 3, 4, 1, 5, 0]),
+        (PeerResponse::Append(Ok(Some(id(3, 9))).into()), &[0, 0][..]),
+        (
+            PeerResponse::Append(AppendResponse::PartialSuccess(Some(id(3, 9).into()))),
+            &[0, 1, 1, 3, 9],
+        ),
+        (PeerResponse::Append(Err(Conflict { log_id: id(2, 8), hint: None }).into()), &[0, 2]),
+        (PeerResponse::Append(Err(HigherVote(candidate)).into()), &[0, 3, 4, 1, 5, 0]),
         (PeerResponse::Vote(ours(granted)), &[1, 4, 1, 5, 0, 1, 1, 3, 9]),
         (PeerResponse::Vote(ours(refused)), &[1, 3, 1, 7, 1, 0, 0]),
         (PeerResponse::TransferLeader(Ok(())), &[2, 0]),
@@ -126,6 +133,34 @@ fn the_responses_of_raft_have_golden_bytes() {
     ] {
         assert_golden(&response, golden);
     }
+}
+
+#[test]
+fn a_transfer_ends_only_the_lease_of_the_leader_that_handed_over() {
+    let leader = Vote::new_committed(3, 7);
+    let ordinary = raft::VoteRequest::new(Vote::new(4, 5), Some(id(3, 9)));
+    let transfer = raft::VoteRequest { leadership_transfer_from: Some(leader), ..ordinary };
+    assert_eq!(VoteRequest::from(transfer.clone()).for_voter(leader), transfer);
+    assert_eq!(VoteRequest::from(ordinary.clone()).for_voter(leader), ordinary);
+    for other in [Vote::new(3, 6), Vote::new_committed(2, 7), Vote::new_committed(4, 6)] {
+        assert_eq!(VoteRequest::from(transfer.clone()).for_voter(other), ordinary);
+    }
+}
+
+#[test]
+fn the_response_to_an_append_is_completed_from_its_request_and_must_fit_it() {
+    let (previous, last) = (Some(id(2, 8)), Some(id(3, 11)));
+    let conflict = raft::AppendError::Conflict { log_id: id(2, 8), hint: None };
+    for outcome in [Ok(last), Err(conflict), Err(raft::AppendError::HigherVote(Vote::new(4, 5)))] {
+        assert_eq!(
+            AppendResponse::from(outcome.clone()).into_outcome(previous, last),
+            Some(outcome)
+        );
+    }
+    let upto = |index| AppendResponse::PartialSuccess(Some(id(3, index).into()));
+    assert_eq!(upto(9).into_outcome(previous, last), Some(Ok(Some(id(3, 9)))));
+    assert_eq!(upto(12).into_outcome(previous, last), None);
+    assert_eq!(AppendResponse::Conflict.into_outcome(None, last), None);
 }
 
 /// Little-endian numbers of eight bytes each.
@@ -153,11 +188,11 @@ fn an_append_of_a_log_stream_has_golden_bytes() {
 
 #[test]
 fn the_responses_of_a_log_stream_have_golden_bytes() {
-    use raft::StreamAppendError::{Conflict, HigherVote};
+    use raft::AppendError::{Conflict, HigherVote};
     for (outcome, golden) in [
         (Ok(None), [&[0, 0], &words(&[0, 0])[..]].concat()),
         (Ok(Some(id(3, 9))), [&[0, 1], &words(&[3, 9])[..]].concat()),
-        (Err(Conflict(id(2, 8))), [&[1, 1], &words(&[2, 8])[..]].concat()),
+        (Err(Conflict { log_id: id(2, 8), hint: None }), [&[1, 1], &words(&[2, 8])[..]].concat()),
         (Err(HigherVote(Vote::new(4, 5))), [&[2], &words(&[4, 5])[..], &[0]].concat()),
     ] {
         let mut bytes = Vec::new();
