@@ -27,7 +27,7 @@ pub(super) const SCENARIO: Scenario = Scenario {
 const KEYS: u32 = 60_000;
 
 /// Models a very slow processor: the measured time for a changed key is below half a microsecond.
-const US_PER_CHANGE: u64 = 10;
+const US_PER_CHANGE: u64 = 15;
 
 fn spec(_rng: &mut Rng) -> ClusterSpec {
     ClusterSpec { us_per_change: US_PER_CHANGE, ..ClusterSpec::default() }

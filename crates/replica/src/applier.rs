@@ -25,8 +25,9 @@ use crate::{
 /// By what factor preparation speeds up a change.
 const PREPARED_IS_FASTER: u64 = 10;
 
-/// Keys processed in one step of a preparation: about a millisecond of work.
-const STEP_KEYS: usize = 4 * 1_024;
+/// Keys processed in one step of long work: about a quarter of a millisecond. A heartbeat passes
+/// several tasks on each node, and waits for one step before each of them.
+const STEP_KEYS: usize = 1_024;
 
 /// The cold values of later entries are loaded with those of the next one, up to this many bytes.
 const LOAD_AHEAD_BYTES: usize = 4 * 1024 * 1024;
@@ -52,7 +53,7 @@ pub struct Applier {
 /// The bounds of one batch.
 #[derive(Debug, Clone, Copy)]
 pub struct BatchLimits {
-    /// Versions written and freed after which it ends: a few milliseconds of work.
+    /// Versions written and freed after which it ends: a millisecond or two of work.
     pub changes: u64,
     /// Keys that an entry may delete without preparation.
     pub unprepared_keys: usize,
@@ -60,7 +61,7 @@ pub struct BatchLimits {
 
 impl Default for BatchLimits {
     fn default() -> Self {
-        Self { changes: 8 * 1_024, unprepared_keys: 1_024 }
+        Self { changes: 2 * 1_024, unprepared_keys: 1_024 }
     }
 }
 

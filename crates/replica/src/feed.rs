@@ -24,8 +24,8 @@ const QUEUED_BATCHES_MAX: usize = 4_096;
 /// Logical bytes of changes that wait for one subscriber at most; a single batch may exceed it.
 const WAITING_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
-/// Bytes of changes that are collected under one hold of the store's lock.
-const SLICE_BYTES: usize = 256 * 1024;
+/// Bytes of changes that are collected under one hold of the store's lock: up to a thousand keys.
+const SLICE_BYTES: usize = 64 * 1024;
 
 /// What one apply batch did, and the state after it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
