@@ -41,5 +41,6 @@ pub(crate) mod raft_network;
 mod read_acks;
 pub(crate) mod rejections;
 pub(crate) mod secret;
+pub(crate) mod snapshot_slot;
 pub(crate) mod snapshot_stream;
 pub(crate) mod traffic;

@@ -326,9 +326,7 @@ async fn serve_snapshot(
         Err(error) => return Ok(snapshot_stream::reply(&mut writer, &not_received(&error)).await?),
     };
     let leader = crate::raft::type_config::Vote::from(begin.vote).leader_id;
-    running.snapshot_term.send_modify(|newest| *newest = leader.term.max(*newest));
-    // One snapshot at a time: a second sender is refused and retries.
-    let Ok(_permit) = running.snapshot_permit.try_acquire() else {
+    let Some(mut permit) = running.snapshot_slot.try_acquire(leader.term) else {
         let busy = SnapshotReply::Failed("another snapshot is being received".to_owned());
         return Ok(snapshot_stream::reply(&mut writer, &busy).await?);
     };
@@ -338,14 +336,8 @@ async fn serve_snapshot(
             return Err(std::io::Error::other(KEEPS_LOST_WRITES));
         }
         let target = running.storage.snapshot_target();
-        // A leader that was cut off falls silent, and would keep its successor waiting for long.
-        let mut newest_term = running.snapshot_term.subscribe();
-        let replaced = async { newest_term.wait_for(|term| *term > leader.term).await.is_ok() };
-        tokio::select! {
-            biased;
-            true = replaced => Err(std::io::Error::other("a later leader sends a snapshot")),
-            received = snapshot_stream::receive(&mut reader, &mut writer, target, begin) => received,
-        }
+        let receiving = snapshot_stream::receive(&mut reader, &mut writer, target, begin);
+        permit.unless_superseded(Box::pin(receiving)).await
     };
     let response = match received.await {
         Ok(arrived) => {

@@ -17,7 +17,7 @@ use mainstay_replica::shared_store::SharedStore;
 use mainstay_storage::Storage;
 use mainstay_world::{self as world, Buggify, World};
 use openraft::{Config, Raft, SnapshotPolicy};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 
 use crate::{
     apply::{RaftHandle, StateMachine},
@@ -55,6 +55,7 @@ use crate::{
         peers::Peers,
         raft_network::{PeerNetworkFactory, TransferCause},
         secret::ClusterSecret,
+        snapshot_slot::SnapshotSlot,
     },
     propose::{
         auto_compaction::AutoCompaction,
@@ -85,9 +86,7 @@ pub(crate) struct RaftNode {
     pub(crate) reads: ReadQueue,
     pub(crate) retention: Arc<LogRetention>,
     pub(crate) batch_counters: Arc<BatchCounters>,
-    pub(crate) snapshot_permit: Semaphore,
-    /// The highest term of a leader that has begun to send one.
-    pub(crate) snapshot_term: watch::Sender<u64>,
+    pub(crate) snapshot_slot: SnapshotSlot,
     pub(crate) detector: PeerMonitor,
     pub(crate) elections: ElectionHistory,
     pub(crate) transfer: LeaderTransfer,
@@ -163,8 +162,7 @@ impl RaftNode {
             reads,
             retention,
             batch_counters,
-            snapshot_permit: Semaphore::new(1),
-            snapshot_term: watch::Sender::new(0),
+            snapshot_slot: SnapshotSlot::default(),
             detector,
             elections,
             transfer,

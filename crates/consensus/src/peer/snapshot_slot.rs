@@ -1,0 +1,73 @@
+//! Lets a follower receive one snapshot at a time.
+//!
+//! A second sender is refused and tries again. If it leads a later term, the running transfer ends:
+//! a leader that was cut off falls silent, and would keep its successor waiting until a timeout.
+
+use std::io;
+
+use tokio::sync::{Mutex, MutexGuard, watch};
+
+/// The place of the one snapshot that a node receives.
+#[derive(Default)]
+pub(crate) struct SnapshotSlot {
+    in_use: Mutex<()>,
+    /// The highest term of a leader that has begun to send one.
+    newest_term: watch::Sender<u64>,
+}
+
+/// Occupies the slot until it is dropped.
+pub(crate) struct SnapshotPermit<'a> {
+    _in_use: MutexGuard<'a, ()>,
+    term: u64,
+    newest_term: watch::Receiver<u64>,
+}
+
+impl SnapshotSlot {
+    /// The permit for the leader of `term`, if the slot is free.
+    pub(crate) fn try_acquire(&self, term: u64) -> Option<SnapshotPermit<'_>> {
+        self.newest_term.send_modify(|newest| *newest = term.max(*newest));
+        let newest_term = self.newest_term.subscribe();
+        Some(SnapshotPermit { _in_use: self.in_use.try_lock().ok()?, term, newest_term })
+    }
+}
+
+impl SnapshotPermit<'_> {
+    /// Runs `receiving` until it ends, or the leader of a later term wants the slot.
+    pub(crate) async fn unless_superseded<T>(
+        &mut self,
+        receiving: impl Future<Output = io::Result<T>>,
+    ) -> io::Result<T> {
+        tokio::select! {
+            biased;
+            // The slot, which has the sender, outlives its permits.
+            _later = self.newest_term.wait_for(|newest| *newest > self.term) => {
+                Err(io::Error::other("a later leader sends a snapshot"))
+            }
+            received = receiving => received,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::{pending, ready};
+
+    use futures_util::FutureExt as _;
+
+    use super::*;
+
+    #[test]
+    fn a_stalled_transfer_ends_only_for_the_leader_of_a_later_term() {
+        let slot = SnapshotSlot::default();
+        let mut first = slot.try_acquire(4).expect("the slot is free");
+        let mut stalled = Box::pin(async move { first.unless_superseded::<()>(pending()).await });
+        for term in [3, 4] {
+            assert!(slot.try_acquire(term).is_none());
+            assert!((&mut stalled).now_or_never().is_none(), "term {term} has ended it");
+        }
+        assert!(slot.try_acquire(5).is_none());
+        assert!(matches!(stalled.now_or_never(), Some(Err(_))));
+        let mut second = slot.try_acquire(5).expect("the slot is free again");
+        assert!(matches!(second.unless_superseded(ready(Ok(7))).now_or_never(), Some(Ok(7))));
+    }
+}
