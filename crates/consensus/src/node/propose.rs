@@ -126,9 +126,7 @@ impl Consensus {
         deadline: Instant,
     ) -> Result<Applied, ProposeError> {
         let running = self.core.running().ok_or(RequestRejection::NotReady)?;
-        let is_wrapped = matches!(proposal.command, Command::Replicated { .. });
-        let plain = check_encoding(proposal.to_bytes(), is_wrapped)?;
-        let body = self.compressed(proposal, plain.len()).await.unwrap_or(plain);
+        let body = self.encode(proposal).await?;
         let mut leadership = self.core.signals.leadership.subscribe();
         loop {
             self.check_open()?;
@@ -177,13 +175,24 @@ impl Consensus {
         }
     }
 
-    /// The encoded `proposal` with its large values compressed, if that is allowed and gains.
+    /// The bytes of `proposal`, with its large values compressed if that is allowed and gains.
+    async fn encode(&self, proposal: &Proposal) -> Result<Bytes, RequestRejection> {
+        let is_wrapped = matches!(proposal.command, Command::Replicated { .. });
+        let len = check_len(mainstay_codec::encoded_len(proposal), is_wrapped)?;
+        if let Some(compressed) = self.compressed(proposal, len).await {
+            return Ok(compressed);
+        }
+        let mut plain = Vec::with_capacity(len);
+        mainstay_codec::encode_into(proposal, &mut plain).map_err(|error| unencodable(&error))?;
+        Ok(plain.into())
+    }
+
     async fn compressed(&self, proposal: &Proposal, plain_len: usize) -> Option<Bytes> {
         let len_min = self.core.options().storage.values.compress_len_min?;
         if plain_len < len_min || self.core.store.format().now() < COMPRESSION_FORMAT {
             return None;
         }
-        let proposal = Box::new(proposal.clone());
+        let proposal = proposal.clone();
         let compress = move || proposal.into_compressed_bytes(len_min);
         if plain_len <= COMPRESSED_IN_PLACE_MAX {
             compress()
@@ -237,17 +246,17 @@ impl Drop for PendingProposalGuard<'_> {
     }
 }
 
-/// The encoded proposal, if it fits into a log entry.
-fn check_encoding(
-    encoded: Result<Bytes, EncodeError>,
-    is_wrapped: bool,
-) -> Result<Bytes, RequestRejection> {
-    let body =
-        encoded.map_err(|error| RequestRejection::Unencodable { cause: with_causes(&error) })?;
-    if body.len() > PROPOSAL_BYTES_MAX + if is_wrapped { WRAPPING_BYTES_MAX } else { 0 } {
-        return Err(RequestRejection::TooLarge { len: body.len(), limit: PROPOSAL_BYTES_MAX });
+/// The length of a proposal without compression, if it fits into a log entry.
+fn check_len(len: Result<usize, EncodeError>, is_wrapped: bool) -> Result<usize, RequestRejection> {
+    let len = len.map_err(|error| unencodable(&error))?;
+    if len > PROPOSAL_BYTES_MAX + if is_wrapped { WRAPPING_BYTES_MAX } else { 0 } {
+        return Err(RequestRejection::TooLarge { len, limit: PROPOSAL_BYTES_MAX });
     }
-    Ok(body)
+    Ok(len)
+}
+
+fn unencodable(error: &EncodeError) -> RequestRejection {
+    RequestRejection::Unencodable { cause: with_causes(error) }
 }
 
 #[cfg(test)]
@@ -259,7 +268,7 @@ mod tests {
         // No proposal fails to encode, but a borrowed cell does.
         let cell = std::cell::RefCell::new(0_u8);
         let _borrowed = cell.borrow_mut();
-        let error = check_encoding(mainstay_codec::encode(&cell).map(Bytes::from), false);
+        let error = check_len(mainstay_codec::encoded_len(&cell), false);
         let is_reported = matches!(&error, Err(RequestRejection::Unencodable { cause }) if cause.contains("RefCell"));
         assert!(is_reported, "{error:?}");
     }

@@ -11,11 +11,9 @@ use crate::{
         base::BaseSnapshot,
         inventory::usable,
         object_names::BaseSnapshotName,
-        retention::{ExpiredObjects, RetentionRule, age_ms},
+        retention::{DAY_MS, ExpiredObjects, RetentionRule, age_ms},
     },
 };
-
-const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
 /// The parts of a base without a list may belong to an upload that is still running, on any node.
 /// No upload takes longer than this.

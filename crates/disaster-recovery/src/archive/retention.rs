@@ -13,7 +13,7 @@ use mainstay_kv::PairRules;
 
 use crate::archive::object_names::BaseSnapshotName;
 
-const DAY_MS: u64 = 24 * 60 * 60 * 1000;
+pub(crate) const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
 /// The longest step from one base to the next that is taken as time that has passed. A cluster that
 /// is written to has a base every day, unless it is large and its writes are few.

@@ -19,7 +19,7 @@ use crate::{
         inventory::ChainInventory,
         object_names::BaseSnapshotName,
         point::RestorePoint,
-        retention::RetentionRule,
+        retention::{DAY_MS, RetentionRule},
         tail::ChainTail,
     },
     archiver::{base_writer::BaseWriteError, shared_state::ArchiverShared},
@@ -34,8 +34,6 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The time between two full inventories of a node, and between two deletions.
 const ROUND_INTERVAL: Duration = Duration::from_secs(6 * 60 * 60);
-
-const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
 /// A base up to this size is followed by another one after a day, if anything was written.
 const SMALL_BASE_BYTES: u64 = 64 * 1024 * 1024;

@@ -148,7 +148,8 @@ impl SharedQueue {
             Ok(at) => at,
             Err(eviction) => return Taken::Evicted { revision: self.evictions[eviction].revision },
         };
-        let mut revisions = Vec::with_capacity(self.entries.len().saturating_sub(start).min(64));
+        let mut revisions =
+            Vec::with_capacity(self.entries.len().saturating_sub(start).min(MESSAGE_REVISIONS));
         let (mut bytes, mut end) = (0, start);
         while let Some(entry) = self.entries.get(end)
             && !is_message_full(revisions.len(), bytes)
