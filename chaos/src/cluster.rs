@@ -153,7 +153,7 @@ impl Cluster {
             bucket,
             up: bootstraps.clone(),
             paused: vec![false; count],
-            observers: (0..count).map(|_host| NodeObserver::default()).collect(),
+            observers: (0..).take(count).map(NodeObserver::new).collect(),
             identities: BTreeMap::new(),
             trace,
             record,

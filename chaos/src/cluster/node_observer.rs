@@ -20,6 +20,7 @@ use crate::{
 /// The state of one node between two steps.
 #[derive(Debug, Default)]
 pub(crate) struct NodeObserver {
+    node: u32,
     /// The process that was reported as started.
     started: Option<u32>,
     /// The process whose node id was reported.
@@ -43,6 +44,10 @@ pub(crate) struct StepObservation {
 }
 
 impl NodeObserver {
+    pub(crate) fn new(node: u32) -> Self {
+        Self { node, ..Self::default() }
+    }
+
     /// Resets the state after the process has ended.
     pub(crate) fn stopped(&mut self) -> Vec<RaftNodeEvent> {
         let was_started = self.started.take().is_some();
@@ -163,8 +168,12 @@ impl NodeObserver {
         committed: bool,
         node_by_id: &BTreeMap<u64, u32>,
     ) -> Vote {
-        let only_seen = committed && candidate != self.identity;
-        let voted_for = if only_seen { None } else { node_by_id.get(&candidate).copied() };
+        let voted_for = if candidate == self.identity {
+            // A sole voter elects itself in its first step, before `node_by_id` has it.
+            Some(self.node)
+        } else {
+            node_by_id.get(&candidate).copied().filter(|_node| !committed)
+        };
         Vote { term, voted_for }
     }
 
