@@ -105,7 +105,11 @@ fn role(state: ServerState, members: &StoredMembership, node_id: u64) -> Role {
         ServerState::Leader => Role::Leader,
         ServerState::Candidate => Role::Candidate,
         ServerState::Follower => Role::Follower,
-        ServerState::Learner if members.get_node(&node_id).is_some() => Role::Learner,
+        // A node whose storage has failed is still a member, and serves stale reads.
+        ServerState::Shutdown if members.voter_ids().any(|id| id == node_id) => Role::Follower,
+        ServerState::Learner | ServerState::Shutdown if members.get_node(&node_id).is_some() => {
+            Role::Learner
+        }
         ServerState::Learner | ServerState::Shutdown => Role::Outsider,
     }
 }

@@ -89,6 +89,9 @@ impl TryFrom<MembershipFields> for Membership {
     type Error = String;
 
     fn try_from(MembershipFields { voters, records }: MembershipFields) -> Result<Self, String> {
+        if voters.iter().any(BTreeSet::is_empty) {
+            return Err("a set of voters is empty".to_owned());
+        }
         type_config::Membership::new(voters, records).map(Self).map_err(|error| error.to_string())
     }
 }
