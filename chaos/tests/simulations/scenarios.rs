@@ -21,6 +21,11 @@ fn a_damaged_value_is_not_called_lost_while_the_members_with_its_copies_are_down
 }
 
 #[test]
+fn a_node_that_joins_again_on_a_full_disk_starts_once_there_is_room() {
+    assert_eq!(first_violation("file-swarm", 1_798_530_002_081), None);
+}
+
+#[test]
 fn a_run_with_two_sites_counts_what_its_report_shows() {
     let coverage = &clean_run("lost-site", 1).coverage;
     assert_eq!((coverage["episode"], coverage["failovers"]), (1, 1));

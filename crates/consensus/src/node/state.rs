@@ -4,7 +4,10 @@
 //! is opened, openraft is started, and a [`RaftNode`] is set; until then, requests that need one
 //! are refused.
 
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
+use std::{
+    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock},
+    time::Duration,
+};
 
 use mainstay_replica::{shared_store::SharedStore, versions::ActiveFormatVersion};
 use mainstay_storage::{Identity, NodeRecord, Storage};
@@ -32,6 +35,9 @@ use crate::{
     startup_repair::serve::OfferedLog,
     status::MemberRecord,
 };
+
+/// The pause between two attempts of a new member to create its files.
+const FIRST_START_PAUSE: Duration = Duration::from_secs(1);
 
 /// What a node has from its start: its options, identity and store.
 pub(crate) struct NodeState {
@@ -235,7 +241,8 @@ impl NodeState {
         if directory.cluster_id != 0 && directory.cluster_id != notice.cluster_id {
             return Err(EnterError::OtherCluster(directory.cluster_id));
         }
-        if directory.cluster_id == 0 {
+        let is_new = directory.cluster_id == 0;
+        if is_new {
             let ClusterAssignment { cluster_id, epoch, .. } = *notice;
             let node_id = claimed.unwrap_or(directory.node_id);
             let directory = NodeRecord { node_id, cluster_id, epoch, ..directory };
@@ -248,8 +255,30 @@ impl NodeState {
         if self.running.get().is_some() {
             return Ok(());
         }
-        let started = async { self.start_raft_on(self.open_storage().await?.0).await };
-        started.await.map_err(EnterError::Start)
+        let opened = self.open_storage().await;
+        if is_new && opened.is_err() {
+            world::spawn_critical_job("storage-retry", Arc::clone(self).retry_first_start());
+        }
+        let (storage, _was_torn) = opened.map_err(EnterError::Start)?;
+        self.start_raft_on(storage).await.map_err(EnterError::Start)
+    }
+
+    /// Starts consensus on a new member that could not create its files, as on a full disk. Its
+    /// directory is in the cluster already, so nobody else is bound to try again.
+    async fn retry_first_start(self: Arc<Self>) {
+        loop {
+            world::sleep(FIRST_START_PAUSE).await;
+            let _guard = self.entering.lock().await;
+            if self.running.get().is_some() || *self.signals.stopping.borrow() {
+                return;
+            }
+            let started = async { self.start_raft_on(self.open_storage().await?.0).await };
+            let Err(error) = Box::pin(started).await else { return };
+            self.set_unavailable_reason(&format!(
+                "this node is a member now, but cannot start yet and tries again: {}",
+                with_causes(&error)
+            ));
+        }
     }
 
     /// The owner of the files.
