@@ -35,6 +35,15 @@ fn has_plain_value(directory: &Path, prefix: &str, number: usize) -> bool {
     files(directory, prefix).windows(start.len()).any(|it| it == start.as_bytes())
 }
 
+/// Waits until the format of a new cluster allows compression.
+pub(crate) async fn wait_for_compression(client: &Client) {
+    until("format 5", async || {
+        let page = client.request("GET", "/v1/cluster").response().await.json();
+        if page["settings"]["format"] == "5" { Ok(()) } else { Err(page.to_string()) }
+    })
+    .await;
+}
+
 async fn hash_and_size(client: &Client) -> [serde_json::Value; 2] {
     let call =
         async |path| client.post(path, &json!({})).response().await.expect_status(200).json();
@@ -51,11 +60,7 @@ async fn members_with_and_without_compression_have_the_same_store_in_different_f
     cluster.start_all();
     cluster.serves().await;
     let (compressing, plain) = (cluster[0].client().clone(), cluster[1].client().clone());
-    until("format 5", async || {
-        let page = compressing.request("GET", "/v1/cluster").response().await.json();
-        if page["settings"]["format"] == "5" { Ok(()) } else { Err(page.to_string()) }
-    })
-    .await;
+    wait_for_compression(&compressing).await;
     for number in 0..KEYS {
         let through = if number == 0 { &plain } else { &compressing };
         through.put(&key(number), value(number, 0)).response().await.expect_status(200);

@@ -1,7 +1,9 @@
 //! Every kind of damage to every kind of file, where the copy matters most: no acknowledged write
 //! is lost in silence, and a running node loses nothing that it has in memory.
 //!
-//! A test runs every seventh case. With `MAINSTAY_ALL_DAMAGE=1` it runs all, and prints their verdicts.
+//! The values are compressed. A test runs every eleventh case; with `MAINSTAY_ALL_DAMAGE=1` it runs
+//! all, and prints their verdicts.
+#![expect(clippy::print_stdout, reason = "the verdicts are the result of the whole matrix")]
 
 use std::{
     collections::BTreeMap,
@@ -10,10 +12,18 @@ use std::{
 };
 
 use mainstay_tests::{Client, Cluster, CommandLine, Node, Signal, until};
+use serde_json::json;
 
-use crate::PROGRAM;
+use crate::{
+    PROGRAM,
+    cluster::{
+        cold_values::{assert_values, key, small_cache, value, wait_for_cold_values},
+        compression::wait_for_compression,
+    },
+};
 
-const KEYS: usize = 40;
+/// Only a store that exceeds its cache has these.
+const VALUE_FILES: &str = "values-";
 
 const FILES: [&str; 5] = ["log-", "snapshot-", "vote-", "folder", "secret"];
 
@@ -36,11 +46,14 @@ type Files = BTreeMap<PathBuf, Vec<u8>>;
 fn cases(first: usize) -> impl Iterator<Item = Case> {
     use Damage::{Deleted, Emptied, FlippedBit, OlderVersion, Truncated, ZeroedToEnd};
     let kinds = [Deleted, Truncated, Emptied, ZeroedToEnd, FlippedBit, OlderVersion];
-    let all = FILES.into_iter().flat_map(move |prefix| kinds.map(|damage| (prefix, damage)));
+    let all = FILES
+        .into_iter()
+        .chain([VALUE_FILES])
+        .flat_map(move |prefix| kinds.map(|damage| (prefix, damage)));
     // The other files do not change, or nobody can know that they are older.
     let all = all.filter(|(prefix, damage)| *damage != OlderVersion || *prefix == "log-");
     let are_all = std::env::var_os("MAINSTAY_ALL_DAMAGE").is_some();
-    all.enumerate().filter(move |(at, _case)| are_all || at % 7 == first).map(|(_at, case)| case)
+    all.enumerate().filter(move |(at, _case)| are_all || at % 11 == first).map(|(_at, case)| case)
 }
 
 fn read_files(directory: &Path, prefix: &str) -> Files {
@@ -50,7 +63,11 @@ fn read_files(directory: &Path, prefix: &str) -> Files {
 }
 
 fn strike(directory: &Path, (prefix, damage): Case, older: &Files) {
-    for (path, mut content) in read_files(directory, prefix) {
+    let mut files = read_files(directory, prefix);
+    // A temporary file may be empty, or be renamed meanwhile.
+    files.retain(|path, _content| path.extension().is_none());
+    assert!(!files.is_empty(), "no name begins with {prefix}");
+    for (path, mut content) in files {
         let middle = content.iter().rposition(|byte| *byte != 0).unwrap_or(0) / 2;
         match damage {
             Damage::Deleted => {
@@ -80,15 +97,73 @@ async fn older_log(node: &Node) -> Files {
     read_files(&node.plan.data_dir, "log-")
 }
 
-async fn write_keys(client: &Client) {
-    for number in 0..KEYS {
-        client.put(&format!("k/{number}"), "kept").response().await.expect_status(200);
+/// A cluster that compresses values, and the log of each node before the writes.
+async fn new_cluster(nodes: usize, case: Case) -> (Cluster, Vec<Files>) {
+    println!("{case:?}");
+    let mut cluster = Cluster::planned(PROGRAM, nodes).await;
+    (0..nodes).for_each(|at| cluster[at].plan.extra.extend(small_cache()));
+    cluster.start_all();
+    cluster.serves().await;
+    let mut logs = Vec::new();
+    for at in 0..nodes {
+        wait_for_compression(cluster[at].client()).await;
+        logs.push(older_log(&cluster[at]).await);
+    }
+    (cluster, logs)
+}
+
+fn key_count((prefix, _damage): Case) -> usize {
+    if prefix == VALUE_FILES { 130 } else { 40 }
+}
+
+/// Writes keys, and waits until the files of the case have them on every running node.
+async fn write_keys(cluster: &Cluster, through: usize, case: Case) {
+    for number in 0..key_count(case) {
+        let put = cluster[through].client().put(&key(number), value(number, 0));
+        put.response().await.expect_status(200);
+    }
+    for at in (0..cluster.len()).filter(|at| cluster[*at].runs()) {
+        let client = cluster[at].client();
+        client.get(&key(0)).response().await.expect_status(200);
+        if case.0 == VALUE_FILES {
+            wait_for_cold_values(client).await;
+            client.post("/v1/cluster/snapshot", &json!({})).response().await.expect_status(200);
+        }
     }
 }
 
 async fn assert_keys(cluster: &mut Cluster, at: usize, case: Case) {
     cluster.serves().await;
-    assert_eq!(cluster[at].client().pairs("k/").await.len(), KEYS, "{case:?}");
+    if case.0 == VALUE_FILES {
+        // A start does not read the values.
+        wait_for_repair(&cluster[at]).await;
+    }
+    assert_values(cluster[at].client(), key_count(case), 0).await;
+}
+
+/// Without a sound copy a value may be unreadable, but never wrong or missing.
+async fn assert_values_are_right_or_errors(client: &Client, case: Case) {
+    let mut unreadable = 0;
+    for number in 0..key_count(case) {
+        let response = client.get_stale(&key(number)).response().await;
+        if response.status >= 500 {
+            assert!(response.text().contains(VALUE_FILES), "{}", response.text());
+            unreadable += 1;
+        } else {
+            assert!(response.expect_status(200).text() == value(number, 0), "{number} is wrong");
+        }
+    }
+    println!("  {unreadable} values are unreadable");
+}
+
+async fn wait_for_repair(node: &Node) {
+    let commands = CommandLine::new(PROGRAM);
+    let scrub = ["scrub", &node.plan.name, "--endpoints", node.client().url()];
+    until("the repair", async || {
+        let scrubbed = commands.run(&scrub).await;
+        if scrubbed.exit == 0 { Ok(()) } else { Err(scrubbed.stderr) }
+    })
+    .await;
 }
 
 async fn stop(node: &mut Node) {
@@ -109,43 +184,73 @@ async fn starts(node: &mut Node) -> bool {
     .await
 }
 
-#[tokio::test]
-async fn a_running_sole_member_writes_its_damaged_files_again() {
-    for case in cases(0) {
-        let mut cluster = Cluster::one(PROGRAM).await;
-        let (older, client) = (older_log(&cluster[0]).await, cluster[0].client().clone());
-        write_keys(&client).await;
-        strike(&cluster[0].plan.data_dir, case, &older);
-        let (commands, scrub) = (CommandLine::new(PROGRAM), ["scrub", "--endpoints", client.url()]);
-        until(&format!("the repair of {case:?}"), async || {
-            let scrubbed = commands.run(&scrub).await;
-            if scrubbed.exit == 0 { Ok(()) } else { Err(scrubbed.stderr) }
-        })
-        .await;
-        cluster[0].kill().await;
-        cluster.start(0);
-        assert_keys(&mut cluster, 0, case).await;
+/// Damages the files of the leader and of further running nodes, `damaged` in all. After their
+/// repair, they must start from those files.
+async fn damage_while_running(nodes: usize, damaged: usize, case: Case) {
+    let (mut cluster, older) = new_cluster(nodes, case).await;
+    let leader = cluster.leader().await;
+    write_keys(&cluster, leader, case).await;
+    let victims = || (0..damaged).map(|nth| (leader + nth) % nodes);
+    victims().for_each(|at| strike(&cluster[at].plan.data_dir, case, &older[at]));
+    if case.0 == VALUE_FILES && damaged == nodes {
+        return assert_values_are_right_or_errors(cluster[leader].client(), case).await;
+    }
+    for at in victims() {
+        wait_for_repair(&cluster[at]).await;
+    }
+    cluster.kill_all().await;
+    cluster.start_all();
+    for at in victims() {
+        assert_keys(&mut cluster, at, case).await;
     }
 }
 
 #[tokio::test]
-#[expect(clippy::print_stdout, reason = "the verdicts are the result of the whole matrix")]
+async fn a_running_sole_member_writes_its_damaged_files_again() {
+    for case in cases(0) {
+        damage_while_running(1, 1, case).await;
+    }
+}
+
+#[tokio::test]
+async fn a_running_leader_repairs_its_damaged_files() {
+    for case in cases(8) {
+        damage_while_running(3, 1, case).await;
+    }
+}
+
+#[tokio::test]
+async fn three_running_members_with_the_same_damage_keep_what_they_have_in_memory() {
+    for case in cases(2) {
+        damage_while_running(3, 3, case).await;
+    }
+}
+
+#[tokio::test]
+async fn two_of_five_running_members_repair_their_damaged_files() {
+    for case in cases(9) {
+        damage_while_running(5, 2, case).await;
+    }
+}
+
+#[tokio::test]
 async fn a_stopped_sole_member_starts_with_all_writes_or_not_at_all() {
     for case in cases(1) {
-        let mut cluster = Cluster::one(PROGRAM).await;
-        let older = older_log(&cluster[0]).await;
-        write_keys(cluster[0].client()).await;
+        let (mut cluster, older) = new_cluster(1, case).await;
+        write_keys(&cluster, 0, case).await;
         stop(&mut cluster[0]).await;
-        strike(&cluster[0].plan.data_dir, case, &older);
+        strike(&cluster[0].plan.data_dir, case, &older[0]);
         cluster.start(0);
-        if starts(&mut cluster[0]).await {
-            assert_keys(&mut cluster, 0, case).await;
-            println!("{case:?}: right");
-        } else {
+        if !starts(&mut cluster[0]).await {
             cluster[0].ended().await;
-            assert!(["log-", "snapshot-"].contains(&case.0), "{case:?} can be derived");
+            assert!(["log-", "snapshot-", VALUE_FILES].contains(&case.0), "it can be derived");
             assert!(cluster[0].log().contains("damaged-data.md"), "{}", cluster[0].log());
-            println!("{case:?}: refused");
+            println!("  the start is refused");
+        } else if case.0 == VALUE_FILES {
+            cluster.serves().await;
+            assert_values_are_right_or_errors(cluster[0].client(), case).await;
+        } else {
+            assert_keys(&mut cluster, 0, case).await;
         }
     }
 }
@@ -153,20 +258,21 @@ async fn a_stopped_sole_member_starts_with_all_writes_or_not_at_all() {
 #[tokio::test]
 async fn one_of_two_holders_of_a_write_never_helps_to_elect_a_leader_without_it() {
     for case in cases(3) {
-        let mut cluster = Cluster::three(PROGRAM).await;
+        let (mut cluster, older) = new_cluster(3, case).await;
         let other = cluster.leader().await;
         let (victim, behind) = (cluster.others(other)[0], cluster.others(other)[1]);
-        let older = older_log(&cluster[victim]).await;
         cluster[behind].kill().await;
-        write_keys(cluster[other].client()).await;
+        write_keys(&cluster, other, case).await;
         stop(&mut cluster[victim]).await;
         cluster[other].kill().await;
-        strike(&cluster[victim].plan.data_dir, case, &older);
+        strike(&cluster[victim].plan.data_dir, case, &older[victim]);
         cluster.start(behind);
         cluster.start(victim);
         // Without the secret it is turned away, until a leader sends that again.
         if starts(&mut cluster[victim]).await && case.0 != "secret" {
             assert_keys(&mut cluster, behind, case).await;
+        } else {
+            println!("  it waits for the other holder");
         }
         cluster.start(other);
         assert_keys(&mut cluster, victim, case).await;
