@@ -268,8 +268,9 @@ async fn one_of_two_holders_of_a_write_never_helps_to_elect_a_leader_without_it(
         strike(&cluster[victim].plan.data_dir, case, &older[victim]);
         cluster.start(behind);
         cluster.start(victim);
-        // Without the secret it is turned away, until a leader sends that again.
-        if starts(&mut cluster[victim]).await && case.0 != "secret" {
+        // Without the secret it is turned away, until a leader sends that again. With a damaged
+        // value it may have no snapshot for the member that is behind, and so no quorum.
+        if starts(&mut cluster[victim]).await && !["secret", VALUE_FILES].contains(&case.0) {
             assert_keys(&mut cluster, behind, case).await;
         } else {
             println!("  it waits for the other holder");
