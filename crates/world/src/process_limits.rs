@@ -14,6 +14,9 @@ const OPEN_FILES_WANTED: u64 = 1 << 20;
 /// streams, and connections that are accepted only to be refused.
 const OPEN_FILES_RESERVED: u64 = 128;
 
+/// What a node needs of them in any case, so that value files never get these.
+const OPEN_FILES_ESSENTIAL: u64 = 28;
+
 /// This part of a high limit is reserved instead, so that value files can stay open.
 const OPEN_FILES_RESERVED_PART: u64 = 16;
 
@@ -37,14 +40,18 @@ pub(crate) fn connections_max() -> usize {
     usize::try_from(left_for_clients(open_files_max())).unwrap_or(usize::MAX)
 }
 
-/// The number of value files that may stay open: half of the descriptors that clients leave.
+/// The number of value files that may stay open: at most half of the descriptors that clients leave.
 #[must_use]
 pub fn open_value_files_max() -> u64 {
     if is_simulated() {
         return u64::MAX;
     }
-    let open_files = open_files_max();
-    (open_files - left_for_clients(open_files)) / 2
+    left_for_value_files(open_files_max())
+}
+
+fn left_for_value_files(open_files: u64) -> u64 {
+    let reserved = open_files - left_for_clients(open_files);
+    (reserved / 2).min(reserved.saturating_sub(OPEN_FILES_ESSENTIAL)).max(2)
 }
 
 const fn left_for_clients(open_files: u64) -> u64 {
@@ -152,6 +159,11 @@ mod tests {
         assert_eq!(left_for_clients(1_024), 1_024 - 128);
         assert_eq!(left_for_clients(256), 128);
         assert_eq!(left_for_clients(100), 50);
+    }
+
+    #[test]
+    fn value_files_leave_the_essential_descriptors_of_a_low_limit() {
+        assert_eq!([65_536, 1_024, 64, 32].map(left_for_value_files), [2_048, 64, 4, 2]);
     }
 
     #[test]
