@@ -71,12 +71,16 @@ impl JoinAttemptError {
     ) -> Self {
         match &error.failure {
             Failure::Unreachable { source, .. } => Self::Temporary(unreachable(endpoint, source)),
-            Failure::TimedOut { waited, .. } => Self::Temporary(format!(
+            // A later attempt may have had only the last milliseconds before the deadline.
+            Failure::TimedOut { waited, .. } if error.attempts == 1 => Self::Temporary(format!(
                 "{endpoint} takes connections and does not answer within {} ms",
                 waited.as_millis()
             )),
             Failure::Refused(_) => Self::of_member(error, "unknown"),
-            Failure::Malformed { .. } | Failure::NotSent { .. } | Failure::Lost { .. } => {
+            Failure::Malformed { .. }
+            | Failure::NotSent { .. }
+            | Failure::Lost { .. }
+            | Failure::TimedOut { .. } => {
                 let response = probe_in_plain_text(net, endpoint).await;
                 if response.as_ref().is_ok_and(Vec::is_empty)
                     && let PeerProbe::Node { name, .. } =

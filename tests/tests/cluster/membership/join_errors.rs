@@ -175,6 +175,29 @@ async fn a_server_that_can_never_add_a_node_is_refused_at_once_and_identified() 
 }
 
 #[tokio::test]
+async fn a_server_is_identified_although_the_deadline_cut_the_last_attempt_short() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("the system has a port");
+    let url = format!("http://{}", listener.local_addr().expect("it is bound"));
+    let serving = tokio::spawn(async move {
+        let mut unanswered = Vec::new();
+        for attempt in 1..100 {
+            let (mut stream, _from) = listener.accept().await.expect("the node connects");
+            request(&mut stream).await;
+            if attempt == 2 {
+                unanswered.push(stream);
+            } else {
+                let _printed = stream.write_all(b"SSH-2.0-OpenSSH_9.6\r\n").await;
+            }
+        }
+        drop(unanswered);
+    });
+    let stranger = FakeServer { url, serving };
+    let once = ["--join-timeout-ms", "0"];
+    let finished = join(&CommandLine::new(PROGRAM), &stranger.url, &once).await;
+    assert_refused(&finished, FAILED, &["does not speak HTTP"]);
+}
+
+#[tokio::test]
 async fn an_invalid_join_url_is_a_usage_error() {
     let commands = CommandLine::new(PROGRAM);
     for (url, words) in [
