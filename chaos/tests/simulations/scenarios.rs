@@ -26,6 +26,13 @@ fn a_node_that_joins_again_on_a_full_disk_starts_once_there_is_room() {
 }
 
 #[test]
+fn a_node_that_is_saving_its_vote_does_not_depose_the_candidate() {
+    for seed in [1_798_530_001_691, 1_798_530_002_778] {
+        assert_eq!(first_violation("file-swarm", seed), None, "seed {seed}");
+    }
+}
+
+#[test]
 fn a_run_with_two_sites_counts_what_its_report_shows() {
     let coverage = &clean_run("lost-site", 1).coverage;
     assert_eq!((coverage["episode"], coverage["failovers"]), (1, 1));

@@ -348,8 +348,17 @@ impl CampaignLoop {
         if now < pre_vote_at {
             return pre_vote_at.since(now);
         }
-        self.request_pre_vote(now, silence, rank).await;
+        if self.has_seen_latest_term().await {
+            self.request_pre_vote(now, silence, rank).await;
+        }
         TICK
+    }
+
+    /// False while a vote is being saved, because `seen` shows it only afterwards. A pre-vote would
+    /// then be for the next term, and could depose the candidate that this node has just voted for.
+    async fn has_seen_latest_term(&self) -> bool {
+        let term = self.task.node.raft.with_raft_state(|state| state.vote_ref().leader_id.term);
+        matches!(world::timeout(TICK, term).await, Ok(Ok(term)) if term <= self.seen.term)
     }
 
     async fn request_pre_vote(&mut self, now: Instant, silence: Duration, rank: u32) {
