@@ -33,6 +33,11 @@ fn a_node_that_is_saving_its_vote_does_not_depose_the_candidate() {
 }
 
 #[test]
+fn a_wrong_state_does_not_spread_when_the_voter_that_contradicted_it_falls_silent() {
+    assert_eq!(first_violation("etcd-swarm", 1_798_547_043_914), None);
+}
+
+#[test]
 fn a_run_with_two_sites_counts_what_its_report_shows() {
     let coverage = &clean_run("lost-site", 1).coverage;
     assert_eq!((coverage["episode"], coverage["failovers"]), (1, 1));

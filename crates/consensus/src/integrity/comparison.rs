@@ -66,10 +66,17 @@ pub(crate) struct ComparisonTask {
     agreed: Option<HashCheckpoint>,
     /// The positions of the voters that had not reached this node's in the last round.
     lagging: Vec<u64>,
-    /// Since when, and at which index, voters differ without a majority.
-    contested: Option<(Instant, u64)>,
+    contested: Option<Contest>,
     /// What each member knows of this node's state.
     told: BTreeMap<u64, MemberIntegrity>,
+}
+
+/// Voters differ without a majority.
+struct Contest {
+    since: Instant,
+    index: u64,
+    /// The voters that gave another hash than this node's. Their silence does not take that back.
+    dissenters: BTreeSet<u64>,
 }
 
 /// The checkpoints of a round, newest first, and the generation of the store that they are of.
@@ -253,10 +260,12 @@ impl ComparisonTask {
         let positions = responses.values().map(|response| response.applied_index);
         self.lagging = positions.filter(|position| *position < newest.index).collect();
         let (mut verdicts, mut seconded) = (Vec::new(), None);
+        let mut dissenters = BTreeSet::<u64>::new();
         for (at, checkpoint) in checkpoints.iter().enumerate() {
             let given = responses.iter().filter_map(|(id, it)| Some((*id, (*it.hashes.get(at)?)?)));
             let mut hashes: BTreeMap<u64, u128> = given.collect();
             let is_seconded = hashes.values().any(|hash| *hash == checkpoint.hash);
+            dissenters.extend(hashes.keys().filter(|id| hashes[*id] != checkpoint.hash));
             hashes.insert(self.peers.node_id, checkpoint.hash);
             let verdict = judge(checkpoint.hash, &hashes, voters);
             if is_seconded && matches!(verdict, Verdict::Agreed | Verdict::Open) {
@@ -271,8 +280,10 @@ impl ComparisonTask {
                 self.reporter.report(Damage::Diverged { sequence }).await;
                 self.end_dispute();
             }
-            Some((at, Verdict::Disputed)) => self.contest(at),
-            Some((at, Verdict::Agreed)) if self.contested.is_none_or(|it| it.1 <= at.index) => {
+            Some((at, Verdict::Disputed)) => self.contest(at, dissenters),
+            Some((at, Verdict::Agreed))
+                if self.contested.as_ref().is_none_or(|it| it.index <= at.index) =>
+            {
                 self.agreed = Some(at);
                 self.end_dispute();
                 // A sole voter agrees with itself, which confirms nothing.
@@ -280,7 +291,11 @@ impl ComparisonTask {
             }
             // Once writes have stopped, only a majority ends the dispute.
             _ if agreement.is_disputed() => {}
-            _ => self.contested = None,
+            _ => {
+                let may_be_right =
+                    |id: &u64| is_voter(voters, *id) && !agreement.is_damaged_at(*id);
+                self.contested.take_if(|contest| !contest.dissenters.iter().any(may_be_right));
+            }
         }
         agreement.state.send_modify(|state| {
             state.is_contested = self.contested.is_some();
@@ -292,11 +307,16 @@ impl ComparisonTask {
     }
 
     /// Notes that voters differ `at` a checkpoint, and stops writes if that has lasted.
-    fn contest(&mut self, at: HashCheckpoint) {
+    fn contest(&mut self, at: HashCheckpoint, dissenters: BTreeSet<u64>) {
         self.agreed = None;
-        let (since, _index) = *self.contested.get_or_insert_with(|| (Instant::now(), at.index));
+        let contest = self.contested.get_or_insert_with(|| Contest {
+            since: Instant::now(),
+            index: at.index,
+            dissenters: BTreeSet::new(),
+        });
+        contest.dissenters.extend(dissenters);
         let agreement = self.reporter.store.agreement();
-        if since.elapsed() >= DISPUTE_AFTER && !agreement.is_disputed() {
+        if contest.since.elapsed() >= DISPUTE_AFTER && !agreement.is_disputed() {
             let (why, remedy) = (ReadOnlyReason::Disputed.why(), ReadOnlyReason::Disputed.remedy());
             error!(sequence = at.sequence, "writes are refused: {why}; {remedy}");
             agreement.state.send_modify(|state| state.disputed_sequence = Some(at.sequence));
