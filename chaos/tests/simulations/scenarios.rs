@@ -38,6 +38,11 @@ fn a_wrong_state_does_not_spread_when_the_voter_that_contradicted_it_falls_silen
 }
 
 #[test]
+fn a_disputing_leader_hands_over_if_it_has_purged_what_the_third_voter_needs() {
+    assert_eq!(first_violation("swarm", 70), None);
+}
+
+#[test]
 fn a_run_with_two_sites_counts_what_its_report_shows() {
     let coverage = &clean_run("lost-site", 1).coverage;
     assert_eq!((coverage["episode"], coverage["failovers"]), (1, 1));

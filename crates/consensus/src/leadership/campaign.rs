@@ -463,6 +463,21 @@ impl CampaignLoop {
         }
     }
 
+    /// Whether a voter that could settle a dispute needs a snapshot, which no disputing node sends.
+    /// Another leader may still have the entries that it lacks.
+    fn prolongs_dispute(&self) -> bool {
+        let (node, detector) = (&self.task.node, &self.task.detector);
+        if !node.store.agreement().is_disputed() {
+            return false;
+        }
+        let purged = node.storage.purged().map_or(0, |purged| purged.index);
+        let voters: Vec<u64> = node.peers.membership.borrow().voter_ids().collect();
+        voters.into_iter().any(|id| {
+            detector.level(id) == Some(Level::Alive)
+                && detector.peer_health(id).is_some_and(|health| health.last.1 < purged)
+        })
+    }
+
     /// Hands over if this leader cannot write.
     fn lead(&mut self, now: Instant, failed: bool) {
         let damaged =
@@ -475,6 +490,7 @@ impl CampaignLoop {
             return;
         }
         let fault = damaged.or_else(|| self.task.local_health.fault(failed, self.seen.alone));
+        let fault = fault.or_else(|| self.prolongs_dispute().then_some(ElectionCause::Damaged));
         let Some(cause) = fault else { return };
         planted!(self.task.node.buggify, KeepTitle, return);
         if !self.task.transfer.has_candidate(cause) {
