@@ -6,8 +6,9 @@
 //! are rarely split. While the detector vetoes an election, openraft's own election timer is off,
 //! but never for longer than [`VETO_MAX`]. A leader that cannot write hands over: its disk is
 //! stalled or failed, its store is damaged, its event loop lags, or no quorum responds to it in
-//! time. So does one whose disk is nearly full, to a voter with space, and one that does not hear a
-//! voter, to one that does.
+//! time. So does one whose disk is nearly full, to a voter with space; one that does not hear a
+//! voter, to one that does; and one that has purged the entries which a voter needs to settle a
+//! dispute about hashes.
 //!
 //! This decides only *when to ask*: openraft refuses a campaign within the lease, and the voters
 //! decide. When the task ends, for whatever reason, openraft's timer is switched on.
