@@ -1,7 +1,7 @@
 //! Requests past a limit must cost a node little processor time and memory, on every protocol.
 //!
-//! Both are read from `/proc`, so other load on the machine does not matter. `--nocapture` prints
-//! the figures.
+//! Both are read from `/proc`. Processor time depends on the machine and its neighbours, so it is
+//! compared with that of a large write within the limits. `--nocapture` prints the figures.
 
 use std::{fs, io::Write as _, time::Duration};
 
@@ -17,8 +17,6 @@ use crate::PROGRAM;
 
 const KIB: usize = 1024;
 const MIB: usize = 1024 * KIB;
-
-const PROCESSOR_TIME_MAX: Duration = Duration::from_millis(50);
 
 /// A request, and a text that its refusal contains.
 struct Case {
@@ -95,6 +93,13 @@ fn nested_json(name: &str, levels: usize, copies: usize) -> String {
     })
 }
 
+/// A native transaction that puts five values of `len` bytes.
+fn five_puts(len: usize) -> String {
+    let value = base64(vec![0; len]);
+    let puts = (0..5).map(|n| json!({"put": {"key": base64([n]), "value": value}}));
+    json!({"success": puts.collect::<Vec<_>>()}).to_string()
+}
+
 fn native_cases() -> Vec<Case> {
     let txn = |what, body, refusal| Case::json(what, "/v1/txn", body, refusal);
     let success = |item: &str, count| format!(r#"{{"success":{}}}"#, list(item, count));
@@ -102,9 +107,6 @@ fn native_cases() -> Vec<Case> {
     let compare = r#"{"key":"YQ==","target":"version","relation":"equal","operand":0}"#;
     let compares = format!(r#"{{"compares":{}}}"#, list(compare, 150_000));
     let forget = format!(r#"{{"forget":{{"keys":{}}}}}"#, list(r#""""#, 4_000_000));
-    let large = base64(vec![0; 1_600_000]);
-    let values = (0..5).map(|n| json!({"put": {"key": base64([n]), "value": large}}));
-    let values = json!({"success": values.collect::<Vec<_>>()}).to_string();
     let login = json!({"name": "n".repeat(2 * MIB), "password": ""}).to_string();
     vec![
         txn("250,000 puts", success(&put("MQ=="), 250_000), "too_many_operations"),
@@ -112,7 +114,7 @@ fn native_cases() -> Vec<Case> {
         txn("nested lists", nested_json("txn", 4, 31), "too_many_operations"),
         txn("deep nesting", r#"{"success":[{"txn":"#.repeat(500_000), "too_deep"),
         txn("one long value", success(&put(&"A".repeat(11 * MIB)), 1), "too_large"),
-        txn("five values over the limit", values, "too_large"),
+        txn("five values over the limit", five_puts(1_600_000), "too_large"),
         Case::json("a long import", "/v1/cluster/import", forget, "too_large"),
         Case::json("a long value", "/v1/kv/a", "v".repeat(8 * MIB), "too_large"),
         Case::json("a long name", "/v1/auth/login", login, "too_large"),
@@ -175,12 +177,27 @@ async fn node_with_256_mib() -> Cluster {
     cluster
 }
 
+/// The processor time that a new node needs to accept five values of the largest size.
+async fn time_of_a_large_write() -> Duration {
+    let mut cluster = Cluster::planned(PROGRAM, 1).await;
+    cluster.start_all();
+    cluster.serves().await;
+    let write = Case::json("five values at the limit", "/v1/txn", five_puts(1536 * KIB), "");
+    let process = cluster[0].process().id();
+    let before = processor_time(process);
+    let response = write.send(cluster[0].client().url()).await;
+    assert!(response.contains(r#""succeeded":true"#), "{response}");
+    processor_time(process).saturating_sub(before)
+}
+
 #[expect(clippy::print_stdout, reason = "the figures are a result of the test")]
 async fn assert_cheaply_refused(cluster: &mut Cluster, cases: Vec<Case>) {
     /// For the buffers of a connection, and the pages of the program that are used for the first time.
     const FIXED_BYTES: usize = 2 * MIB;
 
     let (client, process) = (cluster[0].client().clone(), cluster[0].process().id());
+    let time_max = time_of_a_large_write().await * 3 / 4;
+    println!("three quarters of a write within the limits: {time_max:.1?}");
     let mut expensive = Vec::new();
     for case in cases {
         // Resets the peak to the present resident memory.
@@ -202,7 +219,7 @@ async fn assert_cheaply_refused(cluster: &mut Cluster, cases: Vec<Case>) {
         println!("{figures}");
         assert!(refusal.contains(case.refusal), "{figures}: {refusal}");
         assert_eq!(probed, 200, "{figures}");
-        if time > PROCESSOR_TIME_MAX || grown > 2 * size + FIXED_BYTES {
+        if time > time_max || grown > 2 * size + FIXED_BYTES {
             expensive.push(figures);
         }
     }
