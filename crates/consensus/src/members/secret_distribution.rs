@@ -3,7 +3,8 @@
 //! The leader checks periodically. When all members respond and speak a protocol with proofs, which
 //! is right after the bootstrap of a cluster and at the end of an upgrade, it lets them choose a
 //! secret. The secret is in force only when every member has stored it, so nobody is shut out.
-//! Later members get it from the leader when they are added.
+//! Later members get it from the leader when they are added. A voter that has lost it gets it from
+//! any member that refuses its calls.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -20,7 +21,7 @@ use crate::{
     },
 };
 
-/// How often the leader checks.
+/// How often a node checks.
 const INTERVAL: Duration = Duration::from_millis(250);
 
 /// The pause after an attempt that a member did not take part in, for example because its disk is
@@ -41,6 +42,9 @@ impl SecretDistributor {
         let (mut term, mut informed) = (0, BTreeSet::new());
         loop {
             world::sleep_aligned(INTERVAL).await;
+            if self.secret.is_in_force() {
+                self.inform_refused_voters(&mut informed).await;
+            }
             let leadership = *self.node.leadership.borrow();
             if !leadership.leads {
                 continue;
@@ -49,7 +53,11 @@ impl SecretDistributor {
                 (term, informed) = (leadership.term, BTreeSet::new());
             }
             if self.secret.is_in_force() {
-                self.inform(&mut informed).await;
+                for id in &self.others() - &informed {
+                    if self.node.peers.links.is_healthy(id) {
+                        self.inform(id, &mut informed).await;
+                    }
+                }
             } else if let Some(others) = self.able_others() {
                 if self.agree(term, &others).await {
                     info!("the members of the cluster prove from now on that they know its secret");
@@ -100,26 +108,38 @@ impl SecretDistributor {
             == ClusterSecretResponse::Accepted(true)
     }
 
-    /// Tells the members that the secret is in force, and supplies those that do not know it.
-    async fn inform(&self, informed: &mut BTreeSet<u64>) {
+    /// Informs the voters that have called without the secret. A follower does this, too: if a
+    /// majority has lost the secret, so has the leader. A learner only leaves `informed`.
+    ///
+    /// The secret goes to the recorded address, not to the caller, who may be anybody.
+    async fn inform_refused_voters(&self, informed: &mut BTreeSet<u64>) {
+        for link in self.node.peers.links.all() {
+            let id = link.node_id;
+            if link.is_healthy() && link.take_failed_proof() {
+                informed.remove(&id);
+                let is_voter = self.node.peers.membership.borrow().voter_ids().any(|it| it == id);
+                if is_voter {
+                    self.inform(id, informed).await;
+                }
+            }
+        }
+    }
+
+    /// Tells a member that the secret is in force, and supplies it if it does not know it.
+    async fn inform(&self, id: u64, informed: &mut BTreeSet<u64>) {
         let (Some((term, secret)), Some(fingerprint)) =
             (self.secret.accepted(), self.secret.fingerprint())
         else {
             return;
         };
-        for id in self.others().difference(&informed.clone()).copied() {
-            if !self.node.peers.links.is_healthy(id) {
-                continue;
-            }
-            let mut response = self.call(id, ClusterSecretRequest::Enforce { fingerprint }).await;
-            if response == Some(ClusterSecretResponse::Accepted(false)) {
-                response = self.call(id, ClusterSecretRequest::Supply { term, secret }).await;
-            }
-            if is_accepted(&response) {
-                informed.insert(id);
-            } else if response.is_some() {
-                warn!(member = id, "a member has another secret than its cluster");
-            }
+        let mut response = self.call(id, ClusterSecretRequest::Enforce { fingerprint }).await;
+        if response == Some(ClusterSecretResponse::Accepted(false)) {
+            response = self.call(id, ClusterSecretRequest::Supply { term, secret }).await;
+        }
+        if is_accepted(&response) {
+            informed.insert(id);
+        } else if response.is_some() {
+            warn!(member = id, "a member has another secret than its cluster");
         }
     }
 

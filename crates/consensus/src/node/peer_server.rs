@@ -119,6 +119,9 @@ async fn serve(
             && !authentication::challenge_caller(&mut reader, &mut writer, &ours, &theirs).await?
         {
             rejections::log_missing_proof(&core.log_throttle, &from, &theirs);
+            if let Some(link) = core.running().and_then(|it| it.peers.links.find(theirs.node_id)) {
+                link.record_failed_proof();
+            }
             return Ok(None);
         }
         if let Some(running) = core.running()

@@ -6,7 +6,10 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -51,6 +54,7 @@ pub(crate) struct PeerLink {
     log_route: Dialer,
     last_heartbeat: Arc<Mutex<LastHeartbeat>>,
     round_trips: Arc<DurationHistogram>,
+    has_failed_proof: Arc<AtomicBool>,
 }
 
 /// The newest response to a heartbeat.
@@ -110,6 +114,16 @@ impl PeerLink {
     /// Whether the peer responded recently.
     pub(crate) fn is_healthy(&self) -> bool {
         self.last_heartbeat().is_fresh()
+    }
+
+    /// Records that a caller with the id of this peer did not know the secret of the cluster.
+    pub(crate) fn record_failed_proof(&self) {
+        self.has_failed_proof.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether a failed proof was recorded since the last call.
+    pub(crate) fn take_failed_proof(&self) -> bool {
+        self.has_failed_proof.swap(false, Ordering::Relaxed)
     }
 
     fn lock(&self) -> MutexGuard<'_, LastHeartbeat> {
@@ -241,6 +255,7 @@ impl PeerLinks {
             log_route: route(ConnectionKind::Log),
             last_heartbeat: Arc::default(),
             round_trips: Arc::default(),
+            has_failed_proof: Arc::default(),
             round_trip_samples: Arc::default(),
         };
         links.insert(node_id, (address.clone(), link.clone()));

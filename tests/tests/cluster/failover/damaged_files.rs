@@ -8,6 +8,7 @@
 use std::{
     collections::BTreeMap,
     fs,
+    os::unix::fs::symlink,
     path::{Path, PathBuf},
 };
 
@@ -56,10 +57,19 @@ fn cases(first: usize) -> impl Iterator<Item = Case> {
     all.enumerate().filter(move |(at, _case)| are_all || at % 11 == first).map(|(_at, case)| case)
 }
 
-fn read_files(directory: &Path, prefix: &str) -> Files {
+fn paths(directory: &Path, prefix: &str) -> impl Iterator<Item = PathBuf> {
     let entries = fs::read_dir(directory).expect("lists").map(|entry| entry.expect("lists"));
-    let entries = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(prefix));
-    entries.filter_map(|entry| Some((entry.path(), fs::read(entry.path()).ok()?))).collect()
+    let entries =
+        entries.filter(move |entry| entry.file_name().to_string_lossy().starts_with(prefix));
+    entries.map(|entry| entry.path())
+}
+
+fn read_files(directory: &Path, prefix: &str) -> Files {
+    paths(directory, prefix).filter_map(|path| Some((path.clone(), fs::read(path).ok()?))).collect()
+}
+
+fn remove_files(directory: &Path, prefix: &str) {
+    paths(directory, prefix).for_each(|path| fs::remove_file(path).expect("is removed"));
 }
 
 fn strike(directory: &Path, (prefix, damage): Case, older: &Files) {
@@ -268,9 +278,8 @@ async fn one_of_two_holders_of_a_write_never_helps_to_elect_a_leader_without_it(
         strike(&cluster[victim].plan.data_dir, case, &older[victim]);
         cluster.start(behind);
         cluster.start(victim);
-        // Without the secret it is turned away, until a leader sends that again. With a damaged
-        // value it may have no snapshot for the member that is behind, and so no quorum.
-        if starts(&mut cluster[victim]).await && !["secret", VALUE_FILES].contains(&case.0) {
+        // With a damaged value it may have no snapshot for the member that is behind, so no quorum.
+        if starts(&mut cluster[victim]).await && case.0 != VALUE_FILES {
             assert_keys(&mut cluster, behind, case).await;
         } else {
             println!("  it waits for the other holder");
@@ -278,4 +287,104 @@ async fn one_of_two_holders_of_a_write_never_helps_to_elect_a_leader_without_it(
         cluster.start(other);
         assert_keys(&mut cluster, victim, case).await;
     }
+}
+
+#[tokio::test]
+async fn a_stopped_follower_gets_back_what_its_files_have_lost() {
+    for case in cases(10) {
+        let (mut cluster, older) = new_cluster(3, case).await;
+        let leader = cluster.leader().await;
+        let victim = cluster.others(leader)[0];
+        write_keys(&cluster, leader, case).await;
+        stop(&mut cluster[victim]).await;
+        strike(&cluster[victim].plan.data_dir, case, &older[victim]);
+        cluster.start(victim);
+        assert_keys(&mut cluster, victim, case).await;
+    }
+}
+
+#[tokio::test]
+async fn three_stopped_members_with_the_same_damage_start_with_all_writes_or_not_at_all() {
+    for case in cases(5) {
+        let (mut cluster, older) = new_cluster(3, case).await;
+        write_keys(&cluster, 0, case).await;
+        for at in 0..3 {
+            stop(&mut cluster[at]).await;
+            strike(&cluster[at].plan.data_dir, case, &older[at]);
+        }
+        cluster.start_all();
+        let mut started = 0;
+        for at in 0..3 {
+            started += usize::from(starts(&mut cluster[at]).await);
+        }
+        if started == 0 {
+            println!("  none starts");
+        } else if case.0 == VALUE_FILES {
+            cluster.serves().await;
+            assert_values_are_right_or_errors(cluster[0].client(), case).await;
+        } else {
+            assert_keys(&mut cluster, 0, case).await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_majority_that_has_lost_the_secret_gets_it_from_the_last_member() {
+    let case = ("secret", Damage::Deleted);
+    let (mut cluster, _older) = new_cluster(3, case).await;
+    write_keys(&cluster, 0, case).await;
+    cluster.kill_all().await;
+    for at in [1, 2] {
+        remove_files(&cluster[at].plan.data_dir, case.0);
+        cluster.start(at);
+    }
+    cluster.serves().await;
+    cluster.start(0);
+    assert_keys(&mut cluster, 0, case).await;
+}
+
+/// Replaces each kind of file of a stopped member of three. `replace` gets the prefix, the files that
+/// were removed, and the cluster. If the start is refused, putting the files back must be enough.
+async fn replace_files(first: usize, replace: impl Fn(&str, &Files, &Cluster)) {
+    for case in cases(first).filter(|case| case.1 == Damage::Deleted) {
+        let (mut cluster, _older) = new_cluster(3, case).await;
+        write_keys(&cluster, 0, case).await;
+        stop(&mut cluster[0]).await;
+        let directory = cluster[0].plan.data_dir.clone();
+        let own = read_files(&directory, case.0);
+        remove_files(&directory, case.0);
+        replace(case.0, &own, &cluster);
+        cluster.start(0);
+        starts(&mut cluster[0]).await;
+        if cluster[0].process().ended().is_some() {
+            cluster[0].ended().await;
+            println!("  the start is refused");
+            remove_files(&directory, case.0);
+            for (path, content) in own {
+                fs::write(path, content).expect("is written");
+            }
+            cluster.start(0);
+        }
+        assert_keys(&mut cluster, 0, case).await;
+    }
+}
+
+#[tokio::test]
+async fn a_member_with_the_files_of_another_loses_nothing() {
+    replace_files(0, |prefix, _own, cluster| {
+        for (path, content) in read_files(&cluster[1].plan.data_dir, prefix) {
+            let copy = cluster[0].plan.data_dir.join(path.file_name().expect("has a name"));
+            fs::write(copy, content).expect("is written");
+        }
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_member_whose_files_cannot_be_opened_loses_nothing() {
+    // Unlike a mode, a link to itself stops root, too.
+    replace_files(6, |_prefix, own, _cluster| {
+        own.keys().for_each(|path| symlink(path, path).expect("is linked"));
+    })
+    .await;
 }
