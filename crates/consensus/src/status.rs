@@ -91,10 +91,9 @@ impl ReadOnlyReason {
     /// What follows for the data and for reads, as a clause.
     pub(crate) const fn consequence(self) -> &'static str {
         match self {
-            Self::NoQuorum | Self::StorageFailed | Self::DisasterRecovery => {
-                "the data is safe, only stale reads go on"
-            }
-            Self::Disputed => "the data is safe in the log, reads go on and may be wrong",
+            Self::NoQuorum => "the data is safe if the voters keep theirs, only stale reads go on",
+            Self::StorageFailed | Self::DisasterRecovery => "only stale reads go on",
+            Self::Disputed => "reads go on and may be wrong",
             _ => "the data is safe, reads go on",
         }
     }

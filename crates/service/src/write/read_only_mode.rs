@@ -110,19 +110,21 @@ mod tests {
     }
 
     #[test]
-    fn every_refusal_names_its_reason_and_says_that_the_data_is_safe() {
+    fn every_refusal_names_its_reason_and_calls_the_data_safe_only_if_nothing_has_failed() {
+        use ReadOnlyReason::{DiskReserve, Import, Operator, Quota};
         let full = Refusal::SpaceExceeded { bytes: 2, quota_bytes: 1 };
         let mut refusals = vec![
-            (ServiceError::Refused(full), ReadOnlyReason::Quota),
-            (ServiceError::Refused(Refusal::ReadOnly), ReadOnlyReason::Operator),
-            (ServiceError::Refused(Refusal::Importing), ReadOnlyReason::Import),
+            (ServiceError::Refused(full), Quota),
+            (ServiceError::Refused(Refusal::ReadOnly), Operator),
+            (ServiceError::Refused(Refusal::Importing), Import),
         ];
         for reason in ReadOnlyReason::ALL {
             refusals.push((RequestRejection::ReadOnly { reason }.into(), reason));
         }
         for (error, reason) in refusals {
             assert_eq!(error.read_only(), Some(reason), "{error:?}");
-            assert!(error.to_string().contains("the data is safe"), "{error}");
+            let is_safe = matches!(reason, Quota | DiskReserve | Operator | Import);
+            assert_eq!(error.to_string().contains("the data is safe,"), is_safe, "{error}");
         }
         assert_eq!(ServiceError::ReadTimeout.read_only(), None);
         assert_eq!(ServiceError::Refused(Refusal::KeyEmpty).read_only(), None);
