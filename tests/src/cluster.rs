@@ -16,7 +16,7 @@ use tempfile::TempDir;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::{
-    client::Client,
+    client::{Client, NoResponse, Response},
     free_ports::free_port,
     node::{Node, NodePlan},
     process::Signal,
@@ -202,18 +202,12 @@ impl Cluster {
             node.wait_until_started().await;
         }
         let client = self.running().next().expect("a node runs").client().clone();
-        until("a write", async || match client.put("harness/serves", "yes").send().await {
-            Ok(response) if response.status == 200 => Ok(()),
-            Ok(response) => Err(response.text()),
-            Err(error) => Err(error.to_string()),
-        })
-        .await;
+        // Refused writes would spend the error budget and the rate of the audit log; probes do not.
+        until("readiness", async || succeeded(client.request("GET", "/readyz").send().await)).await;
+        until("a write", async || succeeded(client.put("harness/serves", "yes").send().await))
+            .await;
         for node in self.running() {
-            let probe = async || match node.client().get("harness/serves").send().await {
-                Ok(response) if response.status == 200 => Ok(()),
-                Ok(response) => Err(response.text()),
-                Err(error) => Err(error.to_string()),
-            };
+            let probe = async || succeeded(node.client().get("harness/serves").send().await);
             until(&format!("a read at {}", node.plan.name), probe).await;
         }
         self.leader().await;
@@ -312,6 +306,12 @@ pub async fn cluster_permit() -> ClusterPermit {
     let permit = Arc::new(permit);
     HELD.set(Arc::downgrade(&permit));
     ClusterPermit { _permit: permit }
+}
+
+/// The error describes anything but a response with the status 200.
+fn succeeded(outcome: Result<Response, NoResponse>) -> Result<(), String> {
+    let response = outcome.map_err(|error| error.to_string())?;
+    if response.status == 200 { Ok(()) } else { Err(response.text()) }
 }
 
 /// Prints the last lines of a node's log. Pipes are skipped, because they keep no data and reading

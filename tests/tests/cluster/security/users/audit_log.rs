@@ -6,16 +6,14 @@ use mainstay_tests::{Cluster, CommandLine, Signal, until};
 
 use crate::PROGRAM;
 
-/// Looks for a line with all these parts; the error is the text of the file.
-fn find_line(path: &Path, parts: &[&str]) -> Result<(), String> {
-    let text = fs::read_to_string(path).unwrap_or_default();
-    let found = text.lines().any(|line| parts.iter().all(|part| line.contains(part)));
-    found.then_some(()).ok_or(text)
-}
-
 /// Waits for a line with all these parts.
 async fn has_line(path: &Path, parts: &[&str]) {
-    until(&format!("a line with {parts:?}"), async || find_line(path, parts)).await;
+    until(&format!("a line with {parts:?}"), async || {
+        let text = fs::read_to_string(path).unwrap_or_default();
+        let found = text.lines().any(|line| parts.iter().all(|part| line.contains(part)));
+        found.then_some(()).ok_or(text)
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -38,19 +36,8 @@ async fn a_line_names_the_change_and_its_outcome_and_sighup_reopens_a_moved_file
         ("leader transfer NAME", "allowed", leader.as_str()),
     ] {
         let command = format!("--endpoints {url} {}", command.replace("NAME", &name));
-        let (words, start) =
-            (command.split(' ').collect::<Vec<_>>(), format!(": {outcome} operation="));
-        if outcome == "refused" {
-            // Refusals are logged at a limited rate, which the wait for the cluster may have used up.
-            until(&command, async || {
-                commands.run(&words).await;
-                find_line(&path, &[&start, subject])
-            })
-            .await;
-        } else {
-            commands.run(&words).await;
-            has_line(&path, &[&start, subject]).await;
-        }
+        commands.run(&command.split(' ').collect::<Vec<_>>()).await;
+        has_line(&path, &[&format!(": {outcome} operation="), subject]).await;
     }
     let text = fs::read_to_string(&path).expect("reads");
     let is_false = |line: &str| line.contains("allowed operation=\"change_members");
