@@ -318,6 +318,7 @@ async fn three_stopped_members_with_the_same_damage_start_with_all_writes_or_not
             started += usize::from(starts(&mut cluster[at]).await);
         }
         if started == 0 {
+            assert!(matches!(case.0, "log-" | "vote-"), "none starts after {case:?}");
             println!("  none starts");
         } else if case.0 == VALUE_FILES {
             cluster.serves().await;
@@ -346,7 +347,9 @@ async fn a_majority_that_has_lost_the_secret_gets_it_from_the_last_member() {
 /// Replaces each kind of file of a stopped member of three. `replace` gets the prefix, the files that
 /// were removed, and the cluster. If the start is refused, putting the files back must be enough.
 async fn replace_files(first: usize, replace: impl Fn(&str, &Files, &Cluster)) {
-    for case in cases(first).filter(|case| case.1 == Damage::Deleted) {
+    let cases: Vec<_> = cases(first).filter(|case| case.1 == Damage::Deleted).collect();
+    assert!(!cases.is_empty(), "the short form selects no deleted file");
+    for case in cases {
         let (mut cluster, _older) = new_cluster(3, case).await;
         write_keys(&cluster, 0, case).await;
         stop(&mut cluster[0]).await;
