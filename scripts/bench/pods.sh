@@ -9,8 +9,10 @@
 #           database; logs do not count.
 #   random  The same with random bytes, as when the API server encrypts.
 #   tail    Three members with 4 GiB each take 2,000 updates a second for 600 s, beside lists, a
-#           watch, and a compaction every minute.
-# Both systems have default flags, except for the quota. The data is in $TMPDIR, which must be on a disk.
+#           watch, and a compaction every minute. etcd keeps its log in memory; for three members to
+#           fit into 24 GiB, it gets kubeadm's snapshot count and a soft limit of 1.5 times the store
+#           (at least 6 GiB).
+# Otherwise both have default flags, except for the quota. The data is in $TMPDIR, which must be on a disk.
 
 # shellcheck shell=bash disable=SC2034,SC2154 # the harness reads and sets variables
 
@@ -69,6 +71,8 @@ section_random() { echo "random values"; overwrite --incompressible; }
 section_tail() {
   local rate="${rate:-2000}" keys side n
   keys="$(calculate "$gib * 2^30 / 12500")"
+  local -x ETCD_SNAPSHOT_COUNT=10000 GOMEMLIMIT
+  GOMEMLIMIT="$(calculate "($gib < 4 ? 4 : $gib) * 1536")MiB"
   echo "three members with $gib GiB each"
   for side in $sides; do
     for n in 0 1 2; do
