@@ -1,7 +1,7 @@
 //! The cost of a heartbeat, of phi, and of adapted thresholds, compared with the cost of reading
 //! the clock, which is the unit of the performance targets.
 //!
-//! Run `cargo bench -p mainstay-failure-detector`; `docs/benchmarks.md` has the results.
+//! Run `cargo bench -p mainstay-failure-detector`.
 
 #![expect(clippy::disallowed_methods, reason = "a benchmark reads the clock it compares with")]
 

@@ -16,7 +16,7 @@ const PROCESS_BYTES: u64 = 32 * MIB;
 /// The pause with an empty store: the starts of the members, and an election.
 const PAUSE_MIN: Duration = Duration::from_secs(2);
 
-/// What each GiB adds to it, from the swap in `docs/benchmarks.md`.
+/// What each GiB adds to it, roughly; `scripts/bench.sh large-swap` measures it.
 const PAUSE_PER_GIB: Duration = Duration::from_secs(12);
 
 /// A conversion reads the data, builds a store of it and writes that.
