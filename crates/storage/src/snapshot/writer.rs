@@ -30,6 +30,10 @@ use crate::{
 /// The bytes that are collected for one write.
 const WRITE_BYTES: u64 = 256 * 1024;
 
+/// Shorter chunks are compressed in place. Another thread would cost a turn of a busy event loop for
+/// each, and a store of cold values has thousands for each GiB.
+const OFFLOADED_BYTES_MIN: usize = 32 * 1024;
+
 /// A snapshot that is being written.
 pub struct SnapshotWriter {
     file: TemporaryFile,
@@ -117,11 +121,14 @@ impl SnapshotWriter {
         );
         self.end.chunks += 1;
         self.end.bytes += chunk.len() as u64;
-        let mut compressed = None;
-        if self.format >= SnapshotFormat::Compressed {
+        let compressed = if self.format < SnapshotFormat::Compressed {
+            None
+        } else if chunk.len() < OFFLOADED_BYTES_MIN {
+            mainstay_codec::compress(&chunk)
+        } else {
             let chunk = chunk.clone();
-            compressed = mainstay_world::offload(move || mainstay_codec::compress(&chunk)).await;
-        }
+            mainstay_world::offload(move || mainstay_codec::compress(&chunk)).await
+        };
         match compressed {
             Some(compressed) => self.record(SnapshotRecordKind::CompressedChunk, &compressed)?,
             None => self.record(SnapshotRecordKind::Chunk, &chunk)?,

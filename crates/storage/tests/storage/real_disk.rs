@@ -1,8 +1,13 @@
 //! Storage on the production disk.
 
-use std::sync::Arc;
+use std::{
+    pin::pin,
+    sync::Arc,
+    task::{Context, Poll, Waker},
+};
 
-use mainstay_storage::{NodeRecord, Storage, StorageOptions, Vote};
+use bytes::Bytes;
+use mainstay_storage::{NodeRecord, SnapshotFormat, Storage, StorageOptions, Vote};
 use mainstay_world::{Buggify, Disk, RealDisk};
 
 use crate::harness::{OURS, append, at, entries, entry, read_all, read_snapshot, snapshot};
@@ -50,4 +55,22 @@ async fn acknowledged_data_survives_a_restart() {
     assert_eq!(recovered.torn_tail, None);
     assert_eq!(read_all(&storage).await, entries(201..=501, 4));
     assert!(read_snapshot(&storage).await.is_some());
+}
+
+#[tokio::test]
+async fn short_chunks_of_a_snapshot_are_compressed_without_waiting_for_another_thread() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let (log, side) = lanes(&directory);
+    let opened = Storage::open(log, side, OURS, StorageOptions::default(), Buggify::none());
+    let (storage, _recovered) = opened.await.expect("opens");
+    let target = storage.snapshot_target();
+    let begun = target.begin(None, Bytes::new(), SnapshotFormat::Compressed);
+    let mut writer = begun.await.expect("begins");
+    for _chunk in 0..100 {
+        let write = pin!(writer.write(vec![7; 4096].into()));
+        let first_poll = write.poll(&mut Context::from_waker(Waker::noop()));
+        assert!(matches!(first_poll, Poll::Ready(Ok(()))), "{first_poll:?}");
+    }
+    let info = writer.finish().await.expect("finishes");
+    assert!(info.bytes < info.content_bytes / 4, "{info:?}");
 }
