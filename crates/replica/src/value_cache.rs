@@ -122,7 +122,8 @@ impl ValueCache {
     pub fn keep_compressed(&self, value: CompressedValue) {
         let cold_bytes = self.0.store.read(Store::cold_value_bytes);
         if cold_bytes > 0 && self.0.options.compresses(value.plain.len()) {
-            self.0.recent.add(value, self.cached_bytes_max(cold_bytes));
+            // A whole batch is decoded before the first of its entries makes room.
+            self.0.recent.add(value, self.cached_bytes_max(cold_bytes).saturating_mul(2));
         }
     }
 

@@ -4,7 +4,7 @@
 //! becomes cold, so that no node compresses it again. One that is missing here only costs that time.
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, VecDeque, btree_map::Entry},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
@@ -21,31 +21,48 @@ pub(crate) struct RecentCompressed(Arc<Mutex<Kept>>);
 #[derive(Debug, Default)]
 struct Kept {
     by_digest: BTreeMap<u128, Bytes>,
-    /// The digests with the bytes that each counts for, the oldest first.
+    /// The bytes in `by_digest`.
+    compressed_bytes: u64,
+    /// The digests and plain lengths of the covered values, the oldest first.
     order: VecDeque<(u128, u64)>,
-    bytes: u64,
+    /// The sum of those lengths.
+    plain_bytes: u64,
+}
+
+impl Kept {
+    fn remove(&mut self, digest: u128) -> Option<Bytes> {
+        let compressed = self.by_digest.remove(&digest)?;
+        self.compressed_bytes -= compressed.len() as u64;
+        Some(compressed)
+    }
 }
 
 impl RecentCompressed {
-    /// Adds a value, and forgets those before the newest `covered_bytes` of plain values.
+    /// Forgets the values before the newest `covered_bytes` of plain ones, and adds `value` if there
+    /// is room. It displaces no other, because the oldest are needed next.
     pub(crate) fn add(&self, value: CompressedValue, covered_bytes: u64) {
         let digest = ValueReference::to(&value.plain, 0, 0).digest;
-        let bytes = (value.plain.len() as u64).max(value.compressed.len() as u64 * MEMORY_PART);
+        let (plain_len, len) = (value.plain.len() as u64, value.compressed.len() as u64);
         let mut kept = self.lock();
-        kept.by_digest.insert(digest, value.compressed);
-        kept.order.push_back((digest, bytes));
-        kept.bytes += bytes;
-        while kept.bytes > covered_bytes
-            && let Some((oldest, bytes)) = kept.order.pop_front()
+        kept.plain_bytes += plain_len;
+        while kept.plain_bytes > covered_bytes
+            && let Some((oldest, plain_len)) = kept.order.pop_front()
         {
-            kept.by_digest.remove(&oldest);
-            kept.bytes -= bytes;
+            kept.remove(oldest);
+            kept.plain_bytes -= plain_len;
+        }
+        kept.order.push_back((digest, plain_len));
+        if kept.compressed_bytes + len <= covered_bytes / MEMORY_PART
+            && let Entry::Vacant(entry) = kept.by_digest.entry(digest)
+        {
+            entry.insert(value.compressed);
+            kept.compressed_bytes += len;
         }
     }
 
     /// Takes out the compressed form of the value with this digest.
     pub(crate) fn take(&self, digest: u128) -> Option<Bytes> {
-        self.lock().by_digest.remove(&digest)
+        self.lock().remove(digest)
     }
 
     fn lock(&self) -> MutexGuard<'_, Kept> {
@@ -57,15 +74,32 @@ impl RecentCompressed {
 mod tests {
     use super::*;
 
+    fn add(recent: &RecentCompressed, byte: u8, compressed_len: usize, covered_bytes: u64) {
+        let (plain, compressed) = (vec![byte; 100].into(), vec![byte; compressed_len].into());
+        recent.add(CompressedValue { plain, compressed }, covered_bytes);
+    }
+
+    fn take(recent: &RecentCompressed, byte: u8) -> Option<u8> {
+        Some(recent.take(ValueReference::to(&[byte; 100], 0, 0).digest)?[0])
+    }
+
     #[test]
     fn the_newest_values_are_found_by_their_digest_and_older_ones_are_forgotten() {
         let recent = RecentCompressed::default();
-        for byte in 0..5 {
-            let (plain, compressed) = (vec![byte; 100].into(), vec![byte; 20].into());
-            recent.add(CompressedValue { plain, compressed }, 300);
+        (0..5).for_each(|byte| add(&recent, byte, 20, 300));
+        let found = [0, 1, 2, 3, 4].map(|byte| take(&recent, byte));
+        assert_eq!(found, [None, None, Some(2), Some(3), Some(4)]);
+    }
+
+    #[test]
+    fn a_backlog_that_exceeds_the_memory_by_a_fifth_loses_only_that_part() {
+        let recent = RecentCompressed::default();
+        let mut found = 0;
+        // Six values wait, and there is room for five.
+        for byte in 0..65 {
+            add(&recent, byte, 50, 1_000);
+            found += usize::from(byte >= 5 && take(&recent, byte - 5).is_some());
         }
-        let first_byte =
-            |byte| Some(recent.take(ValueReference::to(&[byte; 100], 0, 0).digest)?[0]);
-        assert_eq!([0, 1, 2, 3, 4].map(first_byte), [None, None, Some(2), Some(3), Some(4)]);
+        assert_eq!(found, 50);
     }
 }
