@@ -15,7 +15,8 @@ use std::{
 use mainstay_kv::Store;
 use mainstay_replica::values::mover::ValueMover;
 use mainstay_storage::{
-    Identity, LogPosition, NodeRecord, NodeRecordError, StorageOptions, remove_unrecorded_files,
+    Identity, LogPosition, NodeRecord, NodeRecordError, StorageOptions, ValueOptions,
+    remove_unrecorded_files,
 };
 use mainstay_world::{BoxFuture, Buggify, Disk};
 use serde::Serialize;
@@ -102,8 +103,12 @@ impl Founding {
                 voters: self.voters.clone(),
                 removed: self.removed.clone(),
             };
-            let options =
-                StorageOptions { snapshot_sync_bytes: SNAPSHOT_SYNC_BYTES, ..Default::default() };
+            let options = StorageOptions {
+                snapshot_sync_bytes: SNAPSHOT_SYNC_BYTES,
+                // Clients wait meanwhile, and compressing takes longer than writing.
+                values: ValueOptions { compress_len_min: None, ..Default::default() },
+                ..Default::default()
+            };
             let storage = state.open(disk, options, Buggify::none()).await?;
             let target = storage.snapshot_target();
             let written = async {

@@ -275,6 +275,7 @@ async fn values_beyond_the_cache_go_to_value_files_also_those_of_another_member(
         assert_eq!(node.read(Store::hash), running[1].read(Store::hash));
         let oldest = node.read(|store| store.value_at((2, 0))).expect("is there");
         let oldest = oldest.as_cold().expect("is cold");
+        assert_eq!(oldest.reference().compressed_len, None, "compression lengthens the pause");
         let loaded = load_values(&[oldest].into_iter().collect()).await.expect("is read");
         assert!(loaded.get(oldest.reference()).is_some_and(|loaded| loaded == value));
     }
