@@ -19,6 +19,8 @@ build_mainstay
 # The scrub's work grows with the time, and callgrind stretches that fifty times.
 export MAINSTAY_SCRUB_BYTES_PER_SECOND=0
 
+# The median leaves out work that a node does only now and then, which can add an eighth to a round.
+ROUNDS=3
 KEYS=10000
 LOADS=(put get event)
 
@@ -36,7 +38,7 @@ start_node() { # PROGRAM
   curl -sf -o /dev/null -X POST "$(mainstay_url 0 /v1/cluster/snapshot)"
 }
 
-record() { calculate "$2 / $(result operations)" 3 >"$work/$1"; } # FILE TOTAL
+record() { calculate "$2 / $(result operations)" 3 >>"$work/$1"; } # FILE TOTAL
 
 # The instructions, allocations and system calls in a profile. Rust allocates through mimalloc.
 # Reading the clock is a system call only under valgrind, and is not counted as one.
@@ -58,14 +60,16 @@ count() { # SIDE: the name of the variable with its program
   start_node "$work/counted"
   callgrind_control --instr=on "${mainstay_pids[0]}" &>/dev/null
   for kind in "${LOADS[@]}"; do
-    callgrind_control --zero "${mainstay_pids[0]}" &>/dev/null
-    load "$kind" >"$work/load.json"
-    callgrind_control --dump "${mainstay_pids[0]}" &>/dev/null
-    dumps=$((dumps + 1))
-    read -r instructions allocations system_calls < <(totals "$work/$1.profile.$dumps")
-    record "$1.$kind.instructions" "$instructions"
-    record "$1.$kind.allocations" "$allocations"
-    record "$1.$kind.system_calls" "$system_calls"
+    for _ in $(seq "$ROUNDS"); do
+      callgrind_control --zero "${mainstay_pids[0]}" &>/dev/null
+      load "$kind" >"$work/load.json"
+      callgrind_control --dump "${mainstay_pids[0]}" &>/dev/null
+      dumps=$((dumps + 1))
+      read -r instructions allocations system_calls < <(totals "$work/$1.profile.$dumps")
+      record "$1.$kind.instructions" "$instructions"
+      record "$1.$kind.allocations" "$allocations"
+      record "$1.$kind.system_calls" "$system_calls"
+    done
   done
   remove_cluster
 }
@@ -83,7 +87,7 @@ time_loads() { # SIDE
 
 row() { # TITLE FILE DECIMALS
   printf "%-28s %10.$3f" "$1" "$(of "mainstay.$2")"
-  [[ -z "$earlier" ]] || paste "$work/mainstay.$2" "$work/earlier.$2" |
+  [[ -z "$earlier" ]] || echo "$(of "mainstay.$2") $(of "earlier.$2")" |
     awk -v format=" %10.$3f" '{ printf format, $2; if ($2 > 0) printf " %7.2f", $1 / $2 }'
   echo
 }
