@@ -1,7 +1,7 @@
 //! Leadership transfers: by an operator, by a leader that cannot write, at a shutdown.
 
 use std::{
-    sync::atomic::{AtomicBool, Ordering},
+    sync::mpsc::{self, TryRecvError},
     thread,
 };
 
@@ -25,11 +25,13 @@ fn an_operator_chooses_the_next_leader_through_any_node_and_no_write_is_lost() {
     let old = cluster.leader();
     let others: Vec<usize> = (0..3).filter(|at| *at != old).collect();
     let (through, wanted) = (others[0], others[1]);
-    let done = AtomicBool::new(false);
     thread::scope(|scope| {
-        let writer = scope.spawn(|| {
+        // A failed assertion drops the sender too; the scope would wait for the writer for ever.
+        let (writing, stopped) = mpsc::channel::<()>();
+        let cluster = &cluster;
+        let writer = scope.spawn(move || {
             let mut written = 0;
-            while !done.load(Ordering::Relaxed) {
+            while stopped.try_recv() == Err(TryRecvError::Empty) {
                 cluster.put(through, &format!("k{written}"), "v").expect("a write goes through");
                 written += 1;
             }
@@ -39,12 +41,17 @@ fn an_operator_chooses_the_next_leader_through_any_node_and_no_write_is_lost() {
             (cluster.node(old).counters().batched_entries > 20).then_some(())
         });
         let wanted_id = cluster.node(wanted).status().node_id;
-        let deadline = Instant::now() + DEADLINE;
-        let outcome = block_on(cluster.node(through).hand_over(Some(wanted_id), deadline));
-        let outcome = outcome.expect("it is handed over");
+        let outcome = wait_for("a hand-over that is not refused", || {
+            let deadline = Instant::now() + DEADLINE;
+            match block_on(cluster.node(through).hand_over(Some(wanted_id), deadline)) {
+                // One slow sync causes these, and they change nothing.
+                Err(HandOverError::Lagging { .. } | HandOverError::NotHealthy { .. }) => None,
+                outcome => Some(outcome.expect("it is handed over")),
+            }
+        });
         assert_eq!((outcome.wanted, outcome.leader), (wanted_id, wanted_id));
         assert_eq!(outcome.from, cluster.node(old).status().node_id);
-        done.store(true, Ordering::Relaxed);
+        drop(writing);
         let written = writer.join().expect("the writer ends");
         assert_eq!(cluster.leader(), wanted);
         for number in 0..written {

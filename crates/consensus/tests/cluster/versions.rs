@@ -100,8 +100,10 @@ fn a_rolling_upgrade_switches_to_the_new_format_when_the_last_node_supports_it()
     let old = cluster.node(2).status().node_id;
     let to = Some(cluster.node(0).status().node_id);
     let through = cluster.node(2);
-    let _either = block_on(through.hand_over(to, Instant::now() + DEADLINE));
     wait_for("an upgraded leader that waits for the last node", || {
+        if cluster.leader() == 2 {
+            let _may_be_refused = block_on(through.hand_over(to, Instant::now() + DEADLINE));
+        }
         let held = cluster.node(cluster.leader()).held_up_format()?;
         (held.format == 2 && held.by.contains(&old)).then_some(())
     });
