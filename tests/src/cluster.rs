@@ -24,12 +24,12 @@ use crate::{
 };
 
 /// The maximum number of tests with running clusters.
-const PERMITS: usize = 5;
+const PERMITS: u32 = 5;
 
 /// The number of log lines printed for each node after a failure.
 const LAST_LINES: usize = 60;
 
-static FREE_PERMITS: Semaphore = Semaphore::const_new(PERMITS);
+static FREE_PERMITS: Semaphore = Semaphore::const_new(PERMITS as usize);
 
 thread_local! {
     /// The permit of the test on this thread.
@@ -295,14 +295,25 @@ impl Drop for Cluster {
 
 /// Waits for the permit to run clusters, for tests that start them without a [`Cluster`]. The
 /// permit is assigned to the thread of the test.
-///
-/// # Panics
-/// Never: the semaphore is not closed.
 pub async fn cluster_permit() -> ClusterPermit {
     if let Some(permit) = HELD.with_borrow(Weak::upgrade) {
         return ClusterPermit { _permit: permit };
     }
-    let permit = FREE_PERMITS.acquire().await.expect("the semaphore is never closed");
+    acquire(1).await
+}
+
+/// Waits until no other test runs clusters, and keeps them waiting: for a test whose result depends
+/// on the CPU time that its nodes get.
+///
+/// # Panics
+/// If the test already has a permit.
+pub async fn exclusive_cluster_permit() -> ClusterPermit {
+    assert!(HELD.with_borrow(Weak::upgrade).is_none(), "the test would wait for its own permit");
+    acquire(PERMITS).await
+}
+
+async fn acquire(permits: u32) -> ClusterPermit {
+    let permit = FREE_PERMITS.acquire_many(permits).await.expect("the semaphore is never closed");
     let permit = Arc::new(permit);
     HELD.set(Arc::downgrade(&permit));
     ClusterPermit { _permit: permit }

@@ -30,7 +30,7 @@ mod watch;
 pub use browser::Browser;
 pub use checksum::crc32c;
 pub use client::{Client, NoResponse, Problem, Request, Response, http_client};
-pub use cluster::{Cluster, ClusterPermit, cluster_permit};
+pub use cluster::{Cluster, ClusterPermit, cluster_permit, exclusive_cluster_permit};
 pub use command_line::{CommandLine, CommandOutput};
 pub use faults::cpu_throttle::CpuThrottle;
 pub use faults::log_pipe::LogPipe;

@@ -1,6 +1,6 @@
 //! Little CPU time must only slow a cluster down.
 
-use mainstay_tests::{BackgroundWriter, Cluster, CpuThrottle};
+use mainstay_tests::{BackgroundWriter, Cluster, CpuThrottle, exclusive_cluster_permit};
 
 use crate::PROGRAM;
 
@@ -12,6 +12,8 @@ const SOME: usize = 200;
 #[tokio::test]
 #[ignore = "second tier: hostile environment"]
 async fn nodes_with_a_share_of_a_processor_keep_their_leader_and_take_writes() {
+    // Beside other clusters, the nodes would get only a part of their share.
+    let _permit = exclusive_cluster_permit().await;
     let mut cluster = Cluster::three(PROGRAM).await;
     let leader = cluster.leader().await;
     let term = cluster[leader].client().get("none").response().await.number("Mainstay-Term");

@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use mainstay_tests::{Client, Cluster, Request, Response, base64};
+use mainstay_tests::{Client, Cluster, Request, Response, base64, exclusive_cluster_permit};
 use serde_json::{Value, json};
 use tokio::{task::JoinHandle, task::JoinSet};
 
@@ -94,6 +94,9 @@ async fn beside_others(client: &Client, command: Request) -> Response {
 #[tokio::test]
 #[ignore = "second tier: hostile environment"]
 async fn a_delete_and_a_lease_of_very_many_keys_keep_no_node_from_responding() {
+    // The last step of a deletion is atomic. With a small share of a core, it outlasts the time for
+    // which followers wait for a heartbeat.
+    let _permit = exclusive_cluster_permit().await;
     let cluster = Cluster::three(PROGRAM).await;
     let leader = cluster.leader().await;
     let client = cluster[leader].client();
@@ -108,5 +111,5 @@ async fn a_delete_and_a_lease_of_very_many_keys_keep_no_node_from_responding() {
     beside_others(client, client.request("DELETE", &format!("/v1/leases/{lease}"))).await;
     assert!(client.pairs("leased/").await.is_empty(), "keys outlive their lease");
     let now = client.get("none").response().await.number("Mainstay-Term");
-    assert_eq!(now, term, "the leader lost its title");
+    assert_eq!(now, term, "the deletions caused an election");
 }
