@@ -42,7 +42,7 @@ fill() { generate put --seconds 0 --preload --keys "$1" --value-size "$2" >/dev/
 
 leader() { # its number, from 0
   local n
-  [[ "$side" == etcd ]] || { mainstay_leader; return; }
+  [[ "$side" == etcd ]] || { await_health; mainstay_leader; return; }
   for n in 0 1 2; do
     [[ "$(curl -s "$(mainstay_url "$n" /metrics)")" != *"etcd_server_is_leader 1"* ]] || { echo "$n"; return; }
   done
