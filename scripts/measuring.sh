@@ -186,8 +186,14 @@ has_key() { # N KEY: whether a linearizable read through etcd's JSON gateway ret
 }
 
 mainstay_revision() { cluster_status revision; }
-mainstay_leader() { cluster_status leader | sed -n 's/^m//p'; } # its number, from 0
 compact() { "$mainstay" compact "$(mainstay_revision)" >/dev/null 2>&1 || true; } # the next one covers a failure
+
+finds_leader() { leader_name="$(cluster_status leader || true)" && [[ "$leader_name" == m* ]]; }
+mainstay_leader() { # its number, from 0; waits until one is elected
+  local leader_name
+  wait_for finds_leader
+  echo "${leader_name#m}"
+}
 
 # ---- load ---------------------------------------------------------------------------------------
 

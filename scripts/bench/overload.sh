@@ -125,11 +125,7 @@ section_kills() {
   start_load "${steady[@]}" --seconds $((4 * short))
   for _ in 1 2 3; do
     sleep $((short - 1))
-    for _ in {1..20}; do # the last election may still be running
-      leader="$(mainstay_leader || true)"
-      [[ -z "$leader" ]] || break
-      sleep 0.5
-    done
+    leader="$(mainstay_leader)"
     end_process "${mainstay_pids[$leader]}" KILL
     sleep 1
     start_mainstay_node "$leader"
