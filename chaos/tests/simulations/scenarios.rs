@@ -38,6 +38,11 @@ fn a_wrong_state_does_not_spread_when_the_voter_that_contradicted_it_falls_silen
 }
 
 #[test]
+fn a_write_that_is_repeated_while_authentication_is_being_enabled_takes_effect_once() {
+    assert_eq!(first_violation("revoked-permissions", 1_798_627_223_629), None);
+}
+
+#[test]
 fn a_disputing_leader_hands_over_if_it_has_purged_what_the_third_voter_needs() {
     assert_eq!(first_violation("swarm", 70), None);
 }

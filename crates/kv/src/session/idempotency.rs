@@ -19,6 +19,10 @@ use crate::{
 /// The longest idempotency key in bytes.
 pub const IDEMPOTENCY_KEY_LEN_MAX: usize = 64;
 
+/// From this replicated format on, a retry is recognised after authentication was enabled or
+/// disabled.
+pub(crate) const AUTH_SWITCH_FORMAT: u64 = 5;
+
 /// The most rows that are removed with one entry.
 const REMOVED_ROWS_MAX: usize = 1_000;
 
@@ -58,11 +62,34 @@ pub(crate) fn scoped_key(principal: &str, key: &[u8]) -> Key {
     Key::new(&scoped)
 }
 
+/// The user of a [`scoped_key`].
+fn user_of(scoped: &Key) -> Option<&str> {
+    let (len, rest) = scoped.as_slice().split_first_chunk()?;
+    let len = usize::try_from(u64::from_le_bytes(*len)).ok()?;
+    std::str::from_utf8(rest.get(..len)?).ok()
+}
+
 impl IdempotencyTable {
     /// The outcome of a key, unless it is older than `ttl_ms`.
     pub(crate) fn get(&self, key: &Key, clock_ms: u64, ttl_ms: u64) -> Option<&CachedOutcome> {
         let row = self.rows.get(self.by_key.get(key)?)?;
         (row.applied_ms.saturating_add(ttl_ms) > clock_ms).then_some(&row.kept)
+    }
+
+    /// The users under which the client `principal` may have sent a key before authentication was
+    /// enabled or disabled. While it is disabled, every client has the empty name.
+    pub(crate) fn former_users(&self, principal: &str) -> Vec<&str> {
+        if principal.is_empty() {
+            std::iter::successors(self.user_after(""), |user| self.user_after(user)).collect()
+        } else {
+            vec![""]
+        }
+    }
+
+    /// The next user that has rows. The empty name is the first.
+    fn user_after(&self, user: &str) -> Option<&str> {
+        let last_key = scoped_key(user, &[u8::MAX; IDEMPOTENCY_KEY_LEN_MAX]);
+        self.by_key.range(last_key..).filter_map(|(key, _)| user_of(key)).find(|next| *next != user)
     }
 
     /// The sequence of a key's row, regardless of its age.

@@ -19,7 +19,7 @@ use crate::{
     session::{
         DeduplicationDecision,
         cached_outcome::{CachedOutcome, request_digest},
-        idempotency::{IDEMPOTENCY_KEY_LEN_MAX, scoped_key},
+        idempotency::{AUTH_SWITCH_FORMAT, IDEMPOTENCY_KEY_LEN_MAX, scoped_key},
     },
     settings::Settings,
     store::{
@@ -150,10 +150,13 @@ impl Store {
             return self.applied(Err(Refusal::IdempotencyKeyLength { len: key.len() as u64 }));
         }
         let request = request_digest(&command, &mut self.scratch);
-        let key = scoped_key(principal, key);
+        let scoped = scoped_key(principal, key);
         let ttl_ms = self.settings.idempotency_ttl_ms;
-        if let Some(kept) = self.idempotency.get(&key, self.clock_ms, ttl_ms) {
+        if let Some(kept) = self.idempotency.get(&scoped, self.clock_ms, ttl_ms) {
             return kept.repeat(request).unwrap_or_else(|refusal| self.applied(Err(refusal)));
+        }
+        if let Some(applied) = self.repeat_across_auth_switch(principal, key, request) {
+            return applied;
         }
         if self.idempotency.bytes() >= self.settings.idempotency_bytes_max() {
             let oldest_ms = self.idempotency.first_applied_ms().unwrap_or(self.clock_ms);
@@ -166,10 +169,28 @@ impl Store {
             let kept = CachedOutcome { request, applied: applied.clone() };
             let digest = kept.digest(&mut self.scratch);
             self.idempotency
-                .keep(key, self.clock_ms, kept, digest)
+                .keep(scoped, self.clock_ms, kept, digest)
                 .expect("every entry has a sequence of its own");
         }
         applied
+    }
+
+    /// The outcome of the same request with the same key, from before authentication was enabled or
+    /// disabled. Another request with that key may be another client's, and is no conflict.
+    fn repeat_across_auth_switch(
+        &self,
+        principal: &str,
+        key: &[u8],
+        request: u128,
+    ) -> Option<Applied> {
+        if self.settings.format < AUTH_SWITCH_FORMAT {
+            return None;
+        }
+        let ttl_ms = self.settings.idempotency_ttl_ms;
+        self.idempotency.former_users(principal).into_iter().find_map(|user| {
+            let kept = self.idempotency.get(&scoped_key(user, key), self.clock_ms, ttl_ms)?;
+            kept.repeat(request).ok()
+        })
     }
 
     fn run(&mut self, principal: &str, command: Command) -> Applied {

@@ -35,6 +35,45 @@ fn a_key_belongs_to_its_user() {
     assert_eq!(harness.store.idempotency_key_count(), 5);
 }
 
+fn store_of_format(format: u64) -> TestStore {
+    let mut harness = TestStore::new();
+    harness.done(Command::RaiseFormat { format });
+    harness
+}
+
+#[test]
+fn a_retry_takes_effect_once_although_authentication_was_enabled_or_disabled_meanwhile() {
+    for (before, after) in [("", "bob"), ("bob", "")] {
+        let mut harness = store_of_format(5);
+        for other in ["al", "ann", "root"] {
+            write(&mut harness, other, "key", put("k", other));
+        }
+        let first = write(&mut harness, before, "key", put("k", "1"));
+        assert!(first.result.is_ok() && !first.repeated);
+        harness.put("k", "2");
+        let again = write(&mut harness, after, "key", put("k", "1"));
+        assert_eq!(again, Applied { repeated: true, ..first }, "{before:?} to {after:?}");
+        assert_eq!(harness.value("k").as_deref(), Some("2"));
+    }
+}
+
+#[test]
+fn a_user_never_gets_the_response_of_another_user() {
+    let mut harness = store_of_format(5);
+    write(&mut harness, "ann", "key", put("k", "1"));
+    assert!(!write(&mut harness, "bob", "key", put("k", "1")).repeated);
+}
+
+#[test]
+fn a_log_of_format_4_still_applies_a_retry_across_an_auth_switch_twice() {
+    for (before, after) in [("", "bob"), ("bob", "")] {
+        let mut harness = store_of_format(4);
+        let first = write(&mut harness, before, "key", put("k", "1"));
+        let again = write(&mut harness, after, "key", put("k", "1"));
+        assert_eq!(again.revision, first.revision + 1);
+    }
+}
+
 #[test]
 fn a_key_used_for_another_request_is_refused() {
     let mut harness = TestStore::new();

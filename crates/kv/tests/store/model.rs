@@ -202,6 +202,12 @@ impl Model {
             }
             return Applied { repeated: true, ..applied.clone() };
         }
+        let before_auth_switch = self.keys.iter().find(|((user, used), (_, known, _))| {
+            user.is_empty() != principal.is_empty() && *used == key && known == command
+        });
+        if let Some((_, (.., applied))) = before_auth_switch.filter(|_| self.settings.format >= 5) {
+            return Applied { repeated: true, ..applied.clone() };
+        }
         let share = self.settings.quota_bytes * self.settings.idempotency_share_percent / 100;
         if self.key_bytes() >= share {
             let oldest_ms = self.keys.values().map(|(applied_ms, ..)| *applied_ms).min();
