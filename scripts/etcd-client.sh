@@ -17,7 +17,7 @@ command="${1:?a command of cargo is missing: test}"
 shift
 
 if [[ "$command" == test && -z "${MAINSTAY:-}" ]]; then
-  cargo build --workspace --bin mainstay --locked
+  cargo build --bin mainstay --locked
   export MAINSTAY="$target/debug/mainstay"
 fi
 export CARGO_TARGET_DIR="$target/etcd-client"

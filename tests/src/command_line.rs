@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use mainstay_test_support::temporary_directory;
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -32,7 +33,7 @@ impl CommandLine {
     /// If there is no temporary directory.
     #[must_use]
     pub fn new(program: &str) -> Self {
-        let directory = tempfile::tempdir().expect("the system has a temporary directory");
+        let directory = temporary_directory();
         Self { program: PathBuf::from(program), directory }
     }
 

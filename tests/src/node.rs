@@ -65,6 +65,10 @@ impl NodePlan {
         if !self.bootstrap.is_empty() {
             option("--bootstrap", &self.bootstrap);
         }
+        // With the times of `lan`, a starved process or a slow sync causes elections.
+        if !self.extra.iter().any(|word| word == "--profile") {
+            option("--profile", "wan");
+        }
         args.extend(self.extra.iter().cloned());
         args
     }

@@ -1,14 +1,11 @@
 //! The one way for a test not to run, when the machine lacks a program or a privilege.
 //!
-//! A skip is printed past the capture of the test runner, and added to a list that `.cargo/rustdoc`
-//! prints at the end of `cargo test --workspace`. With `MAINSTAY_TEST_NO_SKIP=1`, which `.ci/run`
-//! sets, the test fails instead.
+//! A skip is printed past the capture of the test runner, with the test's name and the reason. With
+//! `MAINSTAY_TEST_NO_SKIP=1`, which `.ci/run` sets, the test fails instead.
 
 use std::{
     env,
-    fs::OpenOptions,
     io::{self, Write as _},
-    os::unix::process::parent_id,
     path::PathBuf,
     thread,
 };
@@ -35,13 +32,8 @@ pub fn or_skip<T>(prerequisite: Result<T, String>) -> Option<T> {
 /// # Panics
 /// If the report cannot be written.
 pub fn report_skip(reason: &str) {
-    let line = format!("{}: {reason}\n", thread::current().name().unwrap_or("a test"));
-    io::stderr().write_all(format!("skipped {line}").as_bytes()).expect("the skip is printed");
-    // The parent is cargo, so each run has a list of its own.
-    let test_program = env::current_exe().expect("the test has a program");
-    let list = test_program.with_file_name(format!("skipped-tests.{}", parent_id()));
-    let file = OpenOptions::new().create(true).append(true).open(list);
-    file.and_then(|mut file| file.write_all(line.as_bytes())).expect("the skip is listed");
+    let line = format!("skipped {}: {reason}\n", thread::current().name().unwrap_or("a test"));
+    io::stderr().write_all(line.as_bytes()).expect("the skip is printed");
 }
 
 /// The program that the environment variable names, or else `name` in the `PATH`.

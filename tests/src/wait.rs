@@ -4,9 +4,7 @@
 
 use std::time::{Duration, Instant};
 
-/// The timeout for any condition. It is far longer than normal, because tests check correctness;
-/// speed is measured by the benchmarks.
-pub const WAIT_TIMEOUT: Duration = Duration::from_secs(40);
+pub use mainstay_test_support::WAIT_TIMEOUT;
 
 /// The polling interval.
 const PAUSE: Duration = Duration::from_millis(10);

@@ -1,69 +1,74 @@
-//! Checks the rules of ADR 34, which keep builds short without making the program slow.
+//! Checks that one build serves `cargo run`, the simulator and the tests (ADR 34), and that no
+//! manifest leaves a test out of it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     process::Command,
 };
 
-use crate::tidy::{read, root};
+use crate::tidy::{manifests, read, relative, root, walk};
 
 /// Cargo compiles a package again for other features, and with it all that depends on it.
 #[test]
-fn the_program_and_the_simulator_need_the_same_features_of_their_shared_packages() {
-    let (program, simulator) = (features("mainstay-cli"), features("mainstay-chaos"));
-    let shared: Vec<_> = program.keys().filter(|name| simulator.contains_key(*name)).collect();
-    assert!(shared.len() > 100, "{shared:?}");
-    for name in shared {
-        assert_eq!(program[name], simulator[name], "{name}: see crates/process/Cargo.toml");
-    }
-}
-
-/// It would call that dependency's unoptimised instances of generic functions.
-#[test]
-fn no_crate_at_a_low_level_of_optimisation_depends_on_an_unoptimised_one() {
-    let overrides = overrides("release");
-    let at = |levels: &[toml::Value]| -> Vec<&String> {
-        let has_level =
-            |it: &toml::Value| it.get("opt-level").is_some_and(|it| levels.contains(it));
-        overrides.iter().filter(|(_name, it)| has_level(it)).map(|(name, _it)| name).collect()
-    };
-    let unoptimised = at(&[0.into()]);
-    for name in at(&[1.into(), "s".into(), "z".into()]) {
-        for package in features(name).keys() {
-            let package = package.split(' ').next().unwrap_or_default();
-            assert!(unoptimised.iter().all(|it| *it != package), "{name} depends on {package}");
+fn cargo_run_and_the_simulator_need_the_same_features_as_the_tests() {
+    let of_tests = features("--edges normal,build,dev --workspace");
+    for selection in ["--edges normal,build", "--edges normal,build --package mainstay-chaos"] {
+        let packages = features(selection);
+        assert!(packages.len() > 100, "{packages:?}");
+        for (name, builds) in packages {
+            assert!(
+                builds.is_subset(&of_tests[&name]),
+                "{name} has {builds:?} with {selection}, but {:?} in the tests; add the missing \
+                 features to crates/shared-features",
+                of_tests[&name]
+            );
         }
     }
 }
 
 #[test]
-fn the_profile_of_the_packages_takes_back_every_exception_of_release() {
-    let dist = overrides("dist");
-    for (name, exceptions) in overrides("release") {
-        for key in exceptions.as_table().expect("is a table").keys() {
-            let full = if key == "opt-level" { 3 } else { 1 };
-            let found = dist.get(&name).and_then(|it| it.get(key)?.as_integer());
-            assert_eq!(found, Some(full), "{key} of {name}");
+fn the_packaged_program_has_no_clock_that_can_be_paused() {
+    let packages = features("--edges normal --package mainstay-cli");
+    let (_name, builds) =
+        packages.iter().find(|(name, _builds)| name.starts_with("tokio v")).expect("has tokio");
+    assert!(builds.iter().all(|features| !features.contains("test-util")), "{builds:?}");
+}
+
+/// Manifests switch off the kinds of test that a crate does not have, since each costs a build.
+#[test]
+fn no_manifest_switches_off_tests_that_its_library_has() {
+    for manifest in manifests() {
+        let parsed: toml::Table = read(&manifest).parse().expect("is TOML");
+        let is_off = |kind| parsed.get("lib").and_then(|it| it.get(kind)) == Some(&false.into());
+        for file in walk(&manifest.with_file_name("src")) {
+            if file.extension().is_some_and(|extension| extension == "rs") {
+                let (text, name) = (read(&file), relative(&file));
+                assert!(!(is_off("test") && text.contains("#[cfg(test)]")), "{name} has tests");
+                assert!(!(is_off("doctest") && has_doctest(&text)), "{name} has a doctest");
+            }
         }
     }
 }
 
-/// The settings of single packages in a profile.
-fn overrides(profile: &str) -> toml::Table {
-    let manifest: toml::Table = read(&root().join("Cargo.toml")).parse().expect("is TOML");
-    manifest["profile"][profile]["package"].as_table().expect("is a table").clone()
+/// Whether a documentation comment has a block of code that is not marked as other than Rust.
+fn has_doctest(source: &str) -> bool {
+    let comments = source.lines().map(str::trim_start).filter_map(|line| {
+        line.strip_prefix("///").or_else(|| line.strip_prefix("//!")).map(str::trim)
+    });
+    let mut openings = comments.filter_map(|line| line.strip_prefix("```")).step_by(2);
+    openings.any(|language| !["sh", "text", "toml", "json"].contains(&language))
 }
 
-/// The packages that a build of `package` alone compiles, each with its version, and the features
-/// of each compilation.
-fn features(package: &str) -> BTreeMap<String, BTreeSet<String>> {
+/// The packages that `cargo tree` shows with these arguments, each with its version, and the
+/// features of each of its builds.
+fn features(arguments: &str) -> BTreeMap<String, BTreeSet<String>> {
     let mut tree = Command::new(env!("CARGO"));
-    tree.args(["tree", "--frozen", "--edges", "normal,build", "--prefix", "none"]);
-    tree.args(["--format", "{p}|{f}|", "--package", package]).current_dir(root());
-    let output = tree.output().expect("cargo starts");
+    tree.args(["tree", "--frozen", "--prefix", "none", "--format", "{p}|{f}|"]);
+    let output = tree.args(arguments.split(' ')).current_dir(root()).output();
+    let output = output.expect("cargo starts");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let mut packages: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
-    for line in String::from_utf8_lossy(&output.stdout).lines() {
+    for line in String::from_utf8_lossy(&output.stdout).lines().filter(|line| !line.is_empty()) {
         let mut fields = line.split('|').map(str::to_owned);
         let (name, features) = fields.next().zip(fields.next()).expect("as in the format");
         packages.entry(name).or_default().insert(features);
