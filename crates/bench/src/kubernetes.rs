@@ -87,8 +87,9 @@ struct Cluster {
     arrived: AtomicU64,
 }
 
-/// Writes the missing pods if `preloads`, and runs the load unless its duration is zero.
-pub(crate) async fn run(
+/// Writes the missing pods if `preloads`, and runs the load unless its duration is zero; then
+/// there is no report.
+pub async fn measure_kubernetes(
     plan: &LoadPlan,
     options: KubernetesOptions,
     preloads: bool,

@@ -31,11 +31,11 @@ mod watch_load;
 
 use anyhow::Context as _;
 use mainstay_client::Client;
-use mainstay_world::BoxFuture;
 
 pub use http_connection::Network;
-pub use kubernetes::{KubernetesOptions, Objects, POD_BYTES_MEAN};
+pub use kubernetes::{KubernetesOptions, Objects, POD_BYTES_MEAN, measure_kubernetes};
 pub use plan::{LoadMode, LoadPlan, TargetApi, WatchLoadOptions};
+pub use preload::preload;
 pub use report::Report;
 pub use request::PREFIX;
 pub use watch_load::fan_out::measure_fan_out;
@@ -46,30 +46,12 @@ pub async fn reach_etcd(plan: &LoadPlan) -> anyhow::Result<()> {
     connection.map(drop).with_context(|| format!("connect to {}", plan.endpoint(0)))
 }
 
-/// Writes all keys of `plan`.
-pub fn preload<'a>(plan: &'a LoadPlan, client: &'a Client) -> BoxFuture<'a, anyhow::Result<()>> {
-    Box::pin(preload::run(plan, client))
-}
-
-/// Runs [`LoadMode::Kubernetes`], after writing the missing pods if `preloads`. Without a duration
-/// there is no report.
-pub fn measure_kubernetes(
-    plan: &LoadPlan,
-    options: KubernetesOptions,
-    preloads: bool,
-) -> BoxFuture<'_, anyhow::Result<Option<Report>>> {
-    Box::pin(kubernetes::run(plan, options, preloads))
-}
-
 /// Runs the load of `plan`. The load of Kubernetes and the modes that measure an interruption have
 /// functions of their own.
-pub fn measure<'a>(
-    plan: &'a LoadPlan,
-    client: &'a Client,
-) -> BoxFuture<'a, anyhow::Result<Report>> {
+pub async fn measure(plan: &LoadPlan, client: &Client) -> anyhow::Result<Report> {
     match plan.mode {
-        LoadMode::Watch => Box::pin(watch_load::run(plan, client)),
-        LoadMode::Checked => Box::pin(checked_writes::run(plan, client)),
-        _ => Box::pin(load::run(plan)),
+        LoadMode::Watch => watch_load::run(plan, client).await,
+        LoadMode::Checked => checked_writes::run(plan, client).await,
+        _ => load::run(plan).await,
     }
 }

@@ -33,7 +33,8 @@ const BATCH_BYTES: u64 = 1024 * 1024;
 /// same values.
 const ATTEMPTS: u32 = 5;
 
-pub(crate) async fn run(plan: &LoadPlan, client: &Client) -> anyhow::Result<()> {
+/// Writes all keys of `plan`.
+pub async fn preload(plan: &LoadPlan, client: &Client) -> anyhow::Result<()> {
     let bar = progress_bar(plan.keys, "loading [{bar:50}] {pos} of {len} keys");
     let next = Arc::new(AtomicU64::new(0));
     let value = Bytes::from(value(plan.value_size));

@@ -9,9 +9,6 @@
 //! until a switch (`follow`).
 //!
 //! Unlike the rest of this crate, this is a client: it runs in `mainstay import-etcd`.
-//!
-//! The steps that handle keys return boxed futures, so that they are compiled here and not in the
-//! command line, which is not optimised.
 
 mod destination;
 mod error;
@@ -23,7 +20,6 @@ mod users;
 
 use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
 
-use futures_util::future::LocalBoxFuture;
 use mainstay_client::{Client, Endpoint, IMPORT_FORMAT, ImportedLease};
 use mainstay_world::Net;
 
@@ -186,25 +182,23 @@ impl<'a> Importer<'a> {
     ///
     /// # Errors
     /// It cannot be read, or does not fit. Nothing was done.
-    pub fn read(&mut self) -> LocalBoxFuture<'_, Result<ImportSourceData, ImportError>> {
-        Box::pin(async move {
-            let mut attempts = 1;
-            let data = loop {
-                match self.read_once().await {
-                    Err(ImportError::Etcd(error @ EtcdError::Compacted { .. }))
-                        if attempts < READ_ATTEMPTS_MAX =>
-                    {
-                        (self.progress)(ImportProgress::Restart(&error));
-                        attempts += 1;
-                    }
-                    data => break data.map_err(ImportError::of_source)?,
+    pub async fn read(&mut self) -> Result<ImportSourceData, ImportError> {
+        let mut attempts = 1;
+        let data = loop {
+            match self.read_once().await {
+                Err(ImportError::Etcd(error @ EtcdError::Compacted { .. }))
+                    if attempts < READ_ATTEMPTS_MAX =>
+                {
+                    (self.progress)(ImportProgress::Restart(&error));
+                    attempts += 1;
                 }
-            };
-            let checked = ImportLimitCheck::of(&data, self.destination.limits())?;
-            checked.verdict()?;
-            self.destination.check_revision(checked.first_revision, data.revision)?;
-            Ok(data)
-        })
+                data => break data.map_err(ImportError::of_source)?,
+            }
+        };
+        let checked = ImportLimitCheck::of(&data, self.destination.limits())?;
+        checked.verdict()?;
+        self.destination.check_revision(checked.first_revision, data.revision)?;
+        Ok(data)
     }
 
     /// Waits until the destination follows a format that supports imports.
@@ -228,21 +222,16 @@ impl<'a> Importer<'a> {
     ///
     /// # Errors
     /// A step failed; the import can be continued.
-    pub fn write<'s>(
-        &'s mut self,
-        data: &'s ImportSourceData,
-    ) -> LocalBoxFuture<'s, Result<ImportEnd, ImportError>> {
-        Box::pin(async move {
-            self.write_keys(data).await?;
-            let existing_users = users::write(self.destination.etcd(), &self.users).await?;
-            let source_revision = self.source.revision().await.ok();
-            let revision = match source_revision {
-                Some(present) if present == data.revision => present,
-                other => data.revision.max(other.unwrap_or(0)).saturating_add(REVISION_JUMP),
-            };
-            self.destination.end(revision).await?;
-            Ok(ImportEnd { existing_users, source_revision })
-        })
+    pub async fn write(&mut self, data: &ImportSourceData) -> Result<ImportEnd, ImportError> {
+        self.write_keys(data).await?;
+        let existing_users = users::write(self.destination.etcd(), &self.users).await?;
+        let source_revision = self.source.revision().await.ok();
+        let revision = match source_revision {
+            Some(present) if present == data.revision => present,
+            other => data.revision.max(other.unwrap_or(0)).saturating_add(REVISION_JUMP),
+        };
+        self.destination.end(revision).await?;
+        Ok(ImportEnd { existing_users, source_revision })
     }
 
     async fn write_keys(&mut self, data: &ImportSourceData) -> Result<(), ImportError> {
@@ -261,34 +250,29 @@ impl<'a> Importer<'a> {
     ///
     /// # Errors
     /// It cannot be read, or differs.
-    pub fn verify<'s>(
-        &'s mut self,
-        data: &'s ImportSourceData,
-    ) -> LocalBoxFuture<'s, Result<KeyspaceTotals, ImportError>> {
-        Box::pin(async move {
-            let (revision, expected) = (self.destination.revision(), data.spool.fingerprint());
-            let found = self
-                .read_back(revision)
-                .await
-                .map_err(ImportError::during("the import is complete; reading it back failed"))?;
-            let etcd = self.destination.etcd();
-            let ids = data.leases.iter().map(|lease| lease.id).collect();
-            let leases =
-                etcd.leases(&ids).await.map_err(ImportError::during("read the leases back"))?;
-            let has_arrived = |lease: &&ImportedLease| {
-                leases.iter().any(|here| (here.id, here.ttl_ms) == (lease.id, lease.ttl_ms))
-            };
-            let alive = &data.leases[..data.leases.len() - data.ended_leases];
-            let leases = alive.iter().filter(has_arrived).count() as u64;
-            if found.value() != expected.value() {
-                return Err(ImportError::Mismatch {
-                    found: found.keys(),
-                    expected: expected.keys(),
-                    revision,
-                });
-            }
-            Ok(KeyspaceTotals { keys: found.keys(), bytes: found.bytes(), leases, revision })
-        })
+    pub async fn verify(&mut self, data: &ImportSourceData) -> Result<KeyspaceTotals, ImportError> {
+        let (revision, expected) = (self.destination.revision(), data.spool.fingerprint());
+        let found = self
+            .read_back(revision)
+            .await
+            .map_err(ImportError::during("the import is complete; reading it back failed"))?;
+        let etcd = self.destination.etcd();
+        let ids = data.leases.iter().map(|lease| lease.id).collect();
+        let leases =
+            etcd.leases(&ids).await.map_err(ImportError::during("read the leases back"))?;
+        let has_arrived = |lease: &&ImportedLease| {
+            leases.iter().any(|here| (here.id, here.ttl_ms) == (lease.id, lease.ttl_ms))
+        };
+        let alive = &data.leases[..data.leases.len() - data.ended_leases];
+        let leases = alive.iter().filter(has_arrived).count() as u64;
+        if found.value() != expected.value() {
+            return Err(ImportError::Mismatch {
+                found: found.keys(),
+                expected: expected.keys(),
+                revision,
+            });
+        }
+        Ok(KeyspaceTotals { keys: found.keys(), bytes: found.bytes(), leases, revision })
     }
 
     async fn read_back(&mut self, revision: u64) -> Result<KeyspaceChecksum, ImportError> {

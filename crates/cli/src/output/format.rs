@@ -80,9 +80,6 @@ pub(crate) fn legible_json(document: &str) -> String {
 
 /// Escapes characters that are not printable, except those for which `own` returns a replacement.
 fn escape(bytes: &[u8], own: impl Fn(char) -> Option<&'static str>) -> String {
-    if is_plain(bytes) {
-        return String::from_utf8_lossy(bytes).into_owned();
-    }
     let mut text = String::with_capacity(bytes.len());
     let mut before = ' ';
     for chunk in bytes.utf8_chunks() {
@@ -98,15 +95,6 @@ fn escape(bytes: &[u8], own: impl Fn(char) -> Option<&'static str>) -> String {
         push_bytes(&mut text, chunk.invalid());
     }
     text
-}
-
-/// Whether all bytes are printable ASCII other than the backslash. The loop calls no function, so it
-/// is fast although this crate is not optimised.
-fn is_plain(mut bytes: &[u8]) -> bool {
-    while let [b' '..=b'[' | b']'..=b'~', rest @ ..] = bytes {
-        bytes = rest;
-    }
-    bytes.is_empty()
 }
 
 /// Whether `character` is visible when it follows `before`: neither a control character nor one

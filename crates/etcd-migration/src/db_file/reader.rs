@@ -166,7 +166,6 @@ impl SavedDatabase {
     }
 
     /// As [`Self::read_with_omissions`]; `trim` may move values out of memory after each step.
-    /// It is not generic, so that it is compiled here and not in the command line.
     ///
     /// # Errors
     /// [`SavedDatabaseError`].

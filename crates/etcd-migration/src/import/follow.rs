@@ -16,7 +16,6 @@ mod watch;
 
 use std::time::Duration;
 
-use futures_util::future::LocalBoxFuture;
 use mainstay_client::FOLLOW_FORMAT;
 use mainstay_world::{self as world, Instant};
 
@@ -106,15 +105,13 @@ impl<'a> Follower<'a> {
     ///
     /// # Errors
     /// Following cannot go on; the import stays, and can be continued.
-    pub fn run(&mut self) -> LocalBoxFuture<'_, Result<(), ImportError>> {
-        Box::pin(async move {
-            loop {
-                match self.advance().await {
-                    Err(ImportError::Ended) => return Ok(()),
-                    other => other?,
-                }
+    pub async fn run(&mut self) -> Result<(), ImportError> {
+        loop {
+            match self.advance().await {
+                Err(ImportError::Ended) => return Ok(()),
+                other => other?,
             }
-        })
+        }
     }
 
     /// Does the next piece of work, or recovers from its failure.

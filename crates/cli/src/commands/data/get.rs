@@ -216,7 +216,8 @@ async fn many(arguments: GetArguments, client: &Client, output: Output) -> anyho
                     if !(is_first && index == 0) {
                         screen.write_all(b",")?;
                     }
-                    screen.write_all(pair_json(pair).to_string().as_bytes())?;
+                    serde_json::to_writer(&mut screen, &pair_json(pair))
+                        .map_err(io::Error::from)?;
                 }
             }
         }

@@ -6,7 +6,6 @@
 
 use std::time::Duration;
 
-use futures_util::future::LocalBoxFuture;
 use mainstay_client::TookEffect;
 use mainstay_world::{self as world, Instant};
 
@@ -57,52 +56,42 @@ impl Follower<'_> {
     ///
     /// # Errors
     /// The sides differ, or one stays unavailable. Nothing was switched.
-    pub fn prepare_switch(
-        &mut self,
-        with_users: bool,
-    ) -> LocalBoxFuture<'_, Result<(), ImportError>> {
-        Box::pin(async move {
-            while self.phase != Phase::Follow {
-                self.advance_within_outage().await?;
+    pub async fn prepare_switch(&mut self, with_users: bool) -> Result<(), ImportError> {
+        while self.phase != Phase::Follow {
+            self.advance_within_outage().await?;
+        }
+        let importer = &mut self.importer;
+        if with_users {
+            importer.source_status.has_users = importer.source.status().await?.has_users;
+            importer.read_users().await?;
+        }
+        self.leases.compare(importer, true).await?;
+        let first = Instant::now();
+        loop {
+            let began = Instant::now();
+            self.catch_up(first + WAIT_MAX).await?;
+            if began.elapsed() <= (CATCH_UP_MAX + began.since(first) / 10).min(PAUSE_MAX / 2) {
+                return Ok(());
             }
-            let importer = &mut self.importer;
-            if with_users {
-                importer.source_status.has_users = importer.source.status().await?.has_users;
-                importer.read_users().await?;
-            }
-            self.leases.compare(importer, true).await?;
-            let first = Instant::now();
-            loop {
-                let began = Instant::now();
-                self.catch_up(first + WAIT_MAX).await?;
-                if began.elapsed() <= (CATCH_UP_MAX + began.since(first) / 10).min(PAUSE_MAX / 2) {
-                    return Ok(());
-                }
-            }
-        })
+        }
     }
 
     /// Follows until the source has had no write for `quiet`.
     ///
     /// # Errors
     /// That does not happen in time. Nothing was switched.
-    pub fn wait_until_quiet(
-        &mut self,
-        quiet: Duration,
-    ) -> LocalBoxFuture<'_, Result<(), ImportError>> {
-        Box::pin(async move {
-            let began = Instant::now();
-            while self.lag.quiet_for() < quiet {
-                if began.elapsed() > WAIT_MAX.saturating_add(quiet) {
-                    return Err(ImportError::Refused(format!(
-                        "etcd is still written after {} minutes: stop its writers, or use --fence",
-                        WAIT_MAX.as_secs() / 60
-                    )));
-                }
-                self.advance_within_outage().await?;
+    pub async fn wait_until_quiet(&mut self, quiet: Duration) -> Result<(), ImportError> {
+        let began = Instant::now();
+        while self.lag.quiet_for() < quiet {
+            if began.elapsed() > WAIT_MAX.saturating_add(quiet) {
+                return Err(ImportError::Refused(format!(
+                    "etcd is still written after {} minutes: stop its writers, or use --fence",
+                    WAIT_MAX.as_secs() / 60
+                )));
             }
-            Ok(())
-        })
+            self.advance_within_outage().await?;
+        }
+        Ok(())
     }
 
     /// Ends the import at the present revision of the source. With `fence`, the source is first
@@ -112,35 +101,29 @@ impl Follower<'_> {
     ///
     /// # Errors
     /// A step failed; the error says whether the source is fenced.
-    pub fn switch(
-        &mut self,
-        fence: bool,
-    ) -> LocalBoxFuture<'_, Result<SwitchOutcome, ImportError>> {
-        Box::pin(async move {
-            if !fence {
-                return self.end_import(self.lag.changed_at).await.map_err(|(error, _)| error);
-            }
-            // An earlier attempt may have ended the import, so its fence is never cleared here.
-            let was_fenced = self.importer.source.is_fenced().await?;
-            let paused_at = Instant::now();
-            let (error, may_have_ended) = match self.importer.source.set_fenced(true).await {
-                Ok(()) => match self.end_import(paused_at).await {
-                    Ok(outcome) => return Ok(outcome),
-                    Err(failure) => failure,
-                },
-                Err(error) => (error.into(), false),
-            };
-            let is_released = !was_fenced
-                && !may_have_ended
-                && self.importer.source.set_fenced(false).await.is_ok();
-            self.note(if is_released {
-                "etcd takes writes again"
-            } else {
-                "etcd may be fenced: repeat the command. To go back instead, make sure that this \
+    pub async fn switch(&mut self, fence: bool) -> Result<SwitchOutcome, ImportError> {
+        if !fence {
+            return self.end_import(self.lag.changed_at).await.map_err(|(error, _)| error);
+        }
+        // An earlier attempt may have ended the import, so its fence is never cleared here.
+        let was_fenced = self.importer.source.is_fenced().await?;
+        let paused_at = Instant::now();
+        let (error, may_have_ended) = match self.importer.source.set_fenced(true).await {
+            Ok(()) => match self.end_import(paused_at).await {
+                Ok(outcome) => return Ok(outcome),
+                Err(failure) => failure,
+            },
+            Err(error) => (error.into(), false),
+        };
+        let is_released =
+            !was_fenced && !may_have_ended && self.importer.source.set_fenced(false).await.is_ok();
+        self.note(if is_released {
+            "etcd takes writes again"
+        } else {
+            "etcd may be fenced: repeat the command. To go back instead, make sure that this \
              cluster is still read-only (mainstay status), and run `etcdctl alarm disarm`"
-            });
-            Err(error)
-        })
+        });
+        Err(error)
     }
 
     /// The present revision of the source, if it can be read.
