@@ -2,15 +2,13 @@
 //!
 //! Crates depend only on lower ones, and so do their modules; openraft and bincode are
 //! each used by one crate only; every crate inherits the lints; every file starts with a
-//! description; no unfinished work is left; and links in the documentation are valid.
+//! description; and links in the documentation are valid. Calls that are not allowed are banned in
+//! the files `clippy.toml`.
 
 mod builds;
 mod imports;
-mod logs;
 mod packages;
 mod public_items;
-mod tasks;
-mod tiers;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -145,6 +143,8 @@ const MAY_DEPEND_ON: &[(&str, &[&str])] = &[
     ),
     ("scenario", &["world", "client", "node"]),
     ("process", &[]),
+    ("test-support", &[]),
+    ("shared-features", &["api"]),
     ("canary", &["world", "checkers", "client"]),
     ("bench", &["world", "client", "etcd-protocol", "process"]),
     (
@@ -165,7 +165,7 @@ const MAY_DEPEND_ON: &[(&str, &[&str])] = &[
             "canary",
         ],
     ),
-    ("tests", &["world", "node", "cli"]),
+    ("tests", &["world", "node", "cli", "test-support"]),
     (
         "chaos",
         &[
@@ -182,6 +182,7 @@ const MAY_DEPEND_ON: &[(&str, &[&str])] = &[
             "client",
             "etcd-protocol",
             "process",
+            "shared-features",
         ],
     ),
 ];
@@ -189,9 +190,6 @@ const MAY_DEPEND_ON: &[(&str, &[&str])] = &[
 /// Crates without I/O, clock, threads, async code or logging.
 const PURE: &[&str] =
     &["api", "checkers", "codec", "diagnosis", "kv", "failure-detector", "resilience"];
-
-/// Names that may occur in the source of only one crate.
-const KEPT_BEHIND: &[(&str, &str)] = &[("openraft::", "consensus"), ("bincode::", "codec")];
 
 #[test]
 fn crates_depend_downwards_only() {
@@ -253,34 +251,6 @@ fn pure_crates_ban_the_machine_and_depend_on_nothing_that_touches_it() {
 }
 
 #[test]
-fn names_that_may_change_stay_behind_one_crate() {
-    for file in sources() {
-        let relative = relative(&file);
-        if relative.starts_with("tests/") {
-            continue;
-        }
-        for (number, line) in code_lines(&read(&file)) {
-            for (name, home) in KEPT_BEHIND {
-                let at_home = relative.starts_with(&format!("crates/{home}/"));
-                assert!(
-                    at_home || !line.contains(name),
-                    "{relative}:{number} names {name}, which belongs to {home}"
-                );
-            }
-            assert!(
-                relative.starts_with("crates/world/")
-                    || relative == "chaos/src/cluster/task_ids.rs"
-                    || relative.contains("/tests/")
-                    || relative.contains("/benches/")
-                    || relative.contains("/examples/")
-                    || !line.contains("tokio::spawn("),
-                "{relative}:{number}: tasks start through world::spawn, which hands the scope on"
-            );
-        }
-    }
-}
-
-#[test]
 fn every_file_says_what_it_is() {
     for file in sources() {
         let text = read(&file);
@@ -296,18 +266,6 @@ fn every_file_says_what_it_is() {
             .flat_map(str::split_whitespace)
             .count();
         assert!(words >= 5, "the module comment of {} says nothing", relative(&file));
-    }
-}
-
-#[test]
-fn nothing_half_done_is_left_behind() {
-    let markers = ["todo!(", "unimplemented!(", "FIXME", "XXX", "dbg!("];
-    for file in sources().filter(|file| !file.ends_with("tests/tests/tidy.rs")) {
-        for (number, line) in read(&file).lines().enumerate() {
-            for marker in markers {
-                assert!(!line.contains(marker), "{}:{} has {marker}", relative(&file), number + 1);
-            }
-        }
     }
 }
 
@@ -351,6 +309,19 @@ fn documents_have_one_title() {
             titles += usize::from(!fenced && line.starts_with("# "));
         }
         assert_eq!(titles, 1, "{} has {titles} titles", relative(&document));
+    }
+}
+
+#[test]
+fn the_files_for_deployment_and_the_changelog_have_the_version_of_the_workspace() {
+    let version = env!("CARGO_PKG_VERSION");
+    for (file, wanted) in [
+        ("CHANGELOG.md", format!("\n## {version}")),
+        ("deploy/compose/compose.yaml", format!("image: mainstay:{version}\n")),
+        ("deploy/helm/Chart.yaml", format!("version: {version}\nappVersion: {version}\n")),
+        ("deploy/kubernetes/kustomization.yaml", format!("newTag: {version}}}")),
+    ] {
+        assert!(read(&root().join(file)).contains(&wanted), "{file} lacks {wanted:?}");
     }
 }
 

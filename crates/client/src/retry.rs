@@ -165,7 +165,7 @@ impl ClientState {
             let response = transport.exchange(request, wait, call.is_urgent()).await;
             let changed = transport.circuit.end(attempt, response.as_ref().err(), Instant::now());
             if let Some(state) = changed {
-                tracing::debug!(endpoint = %transport.endpoint(), ?state, "the circuit breaker changed");
+                tracing::debug!(endpoint = %transport.endpoint(), "the circuit breaker is now {state:?}");
             }
             response?
         } else {

@@ -30,6 +30,8 @@
 //! The crate decides nothing about users, requests, HTTP or keys, and uses the wall clock only for
 //! what people read.
 
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "a test is no node"))]
+
 mod apply;
 mod batch_linger;
 mod error;

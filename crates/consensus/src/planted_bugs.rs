@@ -14,6 +14,7 @@ pub(crate) fn id_of_name(name: &str) -> u64 {
 
 /// Drops `permit` only after `time`.
 pub(crate) fn keep<T: Send + 'static>(permit: T, time: Duration) {
+    #[expect(clippy::disallowed_methods, reason = "a task for a planted bug")]
     world::spawn(async move {
         world::sleep(time).await;
         drop(permit);

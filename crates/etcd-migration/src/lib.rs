@@ -11,6 +11,8 @@
 //! This crate serves no request; the etcd API is in `mainstay_etcd`. No content of a file makes it
 //! panic or loop.
 
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "a test is no node"))]
+
 pub mod bbolt;
 pub mod cluster_id;
 pub mod data_dir;

@@ -18,6 +18,8 @@
 //!
 //! Start reading at `dispatch.rs`, then `routes.rs`.
 
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "a test is no node"))]
+
 mod api_router;
 mod body_reader;
 mod dispatch;

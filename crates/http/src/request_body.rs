@@ -112,6 +112,7 @@ impl Drop for RequestBody {
         if let RequestBodyKind::Http1 { incoming, sends_more: true } = &mut self.0
             && let Some(rest) = incoming.take_if(|rest| !rest.is_end_stream())
         {
+            #[expect(clippy::disallowed_methods, reason = "a task for one request")]
             mainstay_world::spawn(read_over(rest));
         }
     }

@@ -127,6 +127,7 @@ async fn accept(
                 Some(open) => {
                     let responder = Responder::Dispatcher(Arc::clone(dispatcher));
                     let serving = serve(responder, stream, client, open, stages.clone());
+                    #[expect(clippy::disallowed_methods, reason = "a task for one connection")]
                     mainstay_world::spawn(serving);
                 }
                 None => rejector.reject(stream, client).await,

@@ -38,7 +38,7 @@ pub(crate) async fn run(consensus: &Consensus) -> Infallible {
                 changes,
                 "the cluster's settings differed from the options of all voters, and were changed"
             ),
-            other => debug!(?other, "the settings were not changed yet"),
+            other => debug!("the settings were not changed yet: {other:?}"),
         }
     }
 }

@@ -41,7 +41,7 @@ impl SystemdState {
 pub(crate) fn notify(state: SystemdState) {
     let Some(address) = env::var_os(SOCKET) else { return };
     if let Err(error) = send(&address, state.message()) {
-        debug!(%error, ?address, "systemd was not told how the node is");
+        debug!(%error, "systemd at {address:?} was not told how the node is");
     }
 }
 

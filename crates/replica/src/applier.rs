@@ -318,6 +318,7 @@ fn flip_bit(buggify: &Buggify, store: &mut Store) {
 
 fn free_in_steps(store: Store) {
     let mut remains = store.into_deferred_drop();
+    #[expect(clippy::disallowed_methods, reason = "a task for freeing one store")]
     mainstay_world::spawn(async move {
         while remains.free_next(STEP_KEYS) {
             tokio::task::yield_now().await;

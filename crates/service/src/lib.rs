@@ -24,6 +24,8 @@
 //!
 //! Start reading at `service/kv.rs`, then at `pipeline.rs`.
 
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "a test is no node"))]
+
 mod admission;
 mod audit;
 mod auth;

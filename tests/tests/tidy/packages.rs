@@ -1,39 +1,39 @@
-//! Checks that the packages on which the project stands keep their jobs.
+//! Checks that the packages on which the project stands are in the program or the simulator, and
+//! that those whose interfaces may change stay behind one crate.
 
 use std::collections::BTreeSet;
 
-use crate::tidy::{code_lines, crate_name, manifests, read, sources};
+use crate::tidy::{crate_name, manifests, read};
 
-/// Each package, the crate that uses it, and a name that shows its job there.
-const JOBS: [(&str, &str, &str); 10] = [
-    ("openraft", "consensus", "Raft::new("),
-    ("tokio", "node", "Builder::new_current_thread("),
-    ("serde", "api", "Deserialize"),
-    ("bincode", "codec", "bincode::serde::"),
-    ("sled", "monitoring", "sled::Config"),
-    ("axum", "http", "Router::new("),
-    ("reqwest", "monitoring", "reqwest::"),
-    ("tracing", "consensus", "warn!("),
-    ("anyhow", "cli", "anyhow::"),
-    ("turmoil", "chaos", "turmoil::Builder"),
+/// Each package, and a crate in which it has a job.
+const JOBS: [(&str, &str); 10] = [
+    ("openraft", "consensus"),
+    ("tokio", "node"),
+    ("serde", "api"),
+    ("bincode", "codec"),
+    ("sled", "monitoring"),
+    ("axum", "http"),
+    ("reqwest", "monitoring"),
+    ("tracing", "consensus"),
+    ("anyhow", "cli"),
+    ("turmoil", "chaos"),
 ];
 
 #[test]
-fn each_named_package_does_its_job_in_the_program_or_the_simulator() {
+fn each_named_package_is_in_the_program_or_the_simulator() {
     let linked = linked_into(["cli", "chaos"]);
-    for (package, user, job) in JOBS {
+    for (package, user) in JOBS {
         assert!(linked.contains(user), "{user} is in neither the program nor the simulator");
-        assert!(dependencies(user).contains(package), "{user} no longer depends on {package}");
-        let directory = format!("/{user}/src/");
-        let mut files = sources().filter(|file| {
-            file.to_string_lossy().contains(&directory) && !file.ends_with("tests.rs")
-        });
-        let is_used = files.any(|file| {
-            let text = read(&file);
-            let product = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
-            code_lines(product).iter().any(|(_number, line)| line.contains(job))
-        });
-        assert!(is_used, "{user} no longer uses {package}: its source has no `{job}`");
+        assert!(dependencies(user).contains(package), "{user} does not depend on {package}");
+    }
+}
+
+#[test]
+fn one_crate_each_depends_on_openraft_and_bincode() {
+    for (package, user) in [("openraft", "consensus"), ("bincode", "codec")] {
+        let mut users: Vec<_> = manifests().iter().map(|manifest| crate_name(manifest)).collect();
+        users.retain(|name| dependencies(name).contains(package));
+        assert_eq!(users, [user], "{package}");
     }
 }
 

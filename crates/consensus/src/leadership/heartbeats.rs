@@ -143,6 +143,7 @@ impl HeartbeatTask {
             } else {
                 PeerRequest::HeartbeatWithFaults(beat, faults)
             };
+            #[expect(clippy::disallowed_methods, reason = "a task for one call")]
             world::spawn(async move {
                 let sent_at = Instant::now();
                 let response = link.control.call(&call, RESPONSE_DEADLINE).await;

@@ -151,6 +151,7 @@ impl Autopilot {
             .record
             .downtimes(|downtimes, at| downtimes.reminder(at, now.term, |id| self.heard(id)));
         let Some(reminder) = reminder else { return };
+        #[expect(clippy::disallowed_methods, reason = "a task for one call")]
         world::spawn(async move {
             for _attempt in 0..REMINDERS_MAX {
                 let call = PeerRequest::Downtimes(reminder.clone());
@@ -193,6 +194,7 @@ impl Autopilot {
                 continue;
             }
             let call = PeerRequest::Downtimes(report.clone());
+            #[expect(clippy::disallowed_methods, reason = "a task for one call")]
             world::spawn(async move {
                 // A node that misses the report starts counting from zero, which is late but safe.
                 let _sent = link.control.call(&call, REPORT_DEADLINE).await;

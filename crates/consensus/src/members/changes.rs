@@ -516,6 +516,7 @@ impl MembershipChanger {
             self.0.context.node.peers.links.channel_to(&record.peer_address);
         let founders = BTreeMap::from([(record.directory_id, record)]);
         let notice = ClusterAssignment { cluster_id, epoch, founders };
+        #[expect(clippy::disallowed_methods, reason = "a task for one call")]
         world::spawn(async move {
             for _attempt in 0..ASSIGN_ATTEMPTS_MAX {
                 let call = PeerRequest::ClusterAssignment(notice.clone());

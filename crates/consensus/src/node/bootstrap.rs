@@ -199,7 +199,7 @@ async fn found(core: &Arc<NodeState>, others: &[RpcChannel], responses: &[Bootst
         match response {
             Ok(PeerResponse::Bootstrap(state)) if state.cluster_id == cluster_id => {}
             Ok(_) | Err(_) => {
-                debug!(?response, "a founding node has not taken notice of the cluster yet");
+                debug!("a founding node has not taken notice of the cluster yet: {response:?}");
                 return;
             }
         }

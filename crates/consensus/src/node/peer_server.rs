@@ -71,6 +71,7 @@ pub(super) async fn accept_on(core: &Arc<NodeState>, listener: &mut dyn Listener
             continue;
         };
         let core = Arc::clone(core);
+        #[expect(clippy::disallowed_methods, reason = "a task for one connection")]
         world::spawn(async move {
             if let Err(error) = serve(&core, stream, from).await {
                 debug!(%from, error = %with_causes(&error), "a peer connection ended");
@@ -198,6 +199,7 @@ async fn serve_calls(
                     .expect("the semaphore is never closed");
                 let (core, responses) = (Arc::clone(core), responses.clone());
                 let in_flight = core.in_flight.enter();
+                #[expect(clippy::disallowed_methods, reason = "a task for one call")]
                 world::spawn(async move {
                     let response = handle(&core, peer, call).await;
                     // If the connection is gone, the response is not needed.

@@ -263,7 +263,7 @@ impl RpcChannelTask {
                 Ok((reader, writer)) => {
                     self.timeouts.store(0, Ordering::Relaxed);
                     let ended = self.serve(first, reader, writer).await;
-                    debug!(peer = %self.route.address, kind = ?self.route.kind, reason = %with_causes(&ended), "a peer connection ended");
+                    debug!(peer = %self.route.address, reason = %with_causes(&ended), "a peer connection for {:?} ended", self.route.kind);
                     self.fail_pending();
                 }
                 Err(why) => self.fail_waiting(first, &why),

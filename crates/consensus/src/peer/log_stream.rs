@@ -100,6 +100,7 @@ where
         }
     };
     let (sent_tx, sent) = mpsc::channel(REQUESTS_MAX);
+    #[expect(clippy::disallowed_methods, reason = "a task for one connection")]
     let writing = AbortOnDrop(world::spawn(write(requests, writer, sent_tx)));
     let session = LogStreamState {
         idle,

@@ -71,7 +71,7 @@ impl AutoCompaction {
                 info!(revision, "revisions below were compacted, as the settings say");
             }
             // Tried again at the next check, by this leader or another.
-            other => debug!(revision, ?other, "no compaction"),
+            other => debug!(revision, "no compaction: {other:?}"),
         }
     }
 }

@@ -215,6 +215,7 @@ impl ChainMaintenance {
     }
 
     /// Starts what is due.
+    #[expect(clippy::disallowed_methods, reason = "the archiver awaits the task")]
     pub(crate) fn start(&mut self, context: &MaintenanceContext<'_>) {
         let mut starts_inventory = is_due(self.inventory_at) && self.inventory_task.is_none();
         planted!(
@@ -245,6 +246,7 @@ impl ChainMaintenance {
         }
     }
 
+    #[expect(clippy::disallowed_methods, reason = "the archiver awaits the task")]
     fn start_inventory(&mut self, context: &MaintenanceContext<'_>) {
         let (began, tail) = (Instant::now(), context.tail.clone());
         self.inventory_at =
@@ -272,6 +274,7 @@ impl ChainMaintenance {
         self.inventory_task = Some((began, world::spawn(inventory_task)));
     }
 
+    #[expect(clippy::disallowed_methods, reason = "the archiver awaits the task")]
     fn start_cleaning(&mut self, context: &MaintenanceContext<'_>, oldest: BaseSnapshotName) {
         assert!(
             context.may_write && context.tail.end.is_none(),

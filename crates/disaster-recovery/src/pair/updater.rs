@@ -96,7 +96,7 @@ impl Updater {
         }
         match pair.replace(stored.as_deref(), rules.clone()).await {
             Ok(true) => log_stored(rules.as_ref()),
-            other => debug!(?other, "the rules of the pair were not stored yet"),
+            other => debug!("the rules of the pair were not stored yet: {other:?}"),
         }
     }
 

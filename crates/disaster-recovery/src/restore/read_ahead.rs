@@ -83,6 +83,7 @@ impl SegmentReadAhead {
     pub(super) async fn next(&mut self) -> Result<Option<DecodedSegment>, RestoreFailureCause> {
         while self.fetching.len() < self.ahead && self.next <= self.last {
             let (archive, number) = (self.archive.clone(), self.next);
+            #[expect(clippy::disallowed_methods, reason = "a task for one segment, and is awaited")]
             let fetch = world::spawn(async move { archive.fetch_segment(number).await });
             self.fetching.push_back((number, fetch));
             self.next += 1;
@@ -90,6 +91,10 @@ impl SegmentReadAhead {
         while self.decoding.len() < DECODED_MAX
             && let Some((number, fetch)) = self.fetching.pop_front()
         {
+            #[expect(
+                clippy::disallowed_methods,
+                reason = "a task for one segment, and is awaited"
+            )]
             self.decoding.push_back(world::spawn(decode(self.archive.clone(), number, fetch)));
         }
         let Some(decoding) = self.decoding.pop_front() else { return Ok(None) };

@@ -175,6 +175,7 @@ async fn open(
     let upload = bases.prepare_initial(&sites.archive(id), written_by).await;
     let reached = HighWaterMarks { sequence: at.sequence, revision };
     failover::open_above(sites, view, end, reached, event).await?;
+    #[expect(clippy::disallowed_methods, reason = "a task for one upload")]
     world::spawn(upload);
     Ok(())
 }

@@ -172,5 +172,6 @@ pub(super) async fn find(
 fn discard(sites: &Sites, view: &SiteView, token: u64) {
     let (archive, name) =
         (sites.archive(view.chain.id), ObjectNames::new(view.chain.home).proof(token));
+    #[expect(clippy::disallowed_methods, reason = "a task for one call")]
     world::spawn(async move { drop(archive.delete(&name).await) });
 }

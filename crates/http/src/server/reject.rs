@@ -79,6 +79,7 @@ impl ConnectionRejector {
             active,
         });
         let within = self.within;
+        #[expect(clippy::disallowed_methods, reason = "a task for one connection")]
         mainstay_world::spawn(async move {
             let serving = serve(responder, stream, client, open, stages);
             let _in_time = mainstay_world::timeout(within, serving).await;

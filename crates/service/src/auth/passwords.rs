@@ -192,6 +192,7 @@ impl PasswordChecker {
         if let Some(sender) = sender {
             let verified = self.worker.run(verification(attempt.user, attempt.password));
             let (cache, client) = (Arc::clone(&self.cache), attempt.client());
+            #[expect(clippy::disallowed_methods, reason = "a task for one password")]
             spawn(async move {
                 if let Ok(is_right) = verified.await {
                     lock(&cache).record(&client, digest, is_right);

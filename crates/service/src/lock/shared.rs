@@ -113,6 +113,7 @@ impl SharedQueue {
     pub(crate) fn follow(self: &Arc<Self>, client: SocketAddr) {
         self.follower.get_or_init(|| {
             let ((stop, stopped), shared) = (oneshot::channel(), Arc::downgrade(self));
+            #[expect(clippy::disallowed_methods, reason = "a task for the waiters of one lock")]
             mainstay_world::spawn(async move {
                 tokio::select! {
                     biased;

@@ -95,6 +95,7 @@ async fn run(pipeline: Arc<Pipeline>, mut queue: mpsc::Receiver<PendingKeepAlive
         }
         let by_revision = by_auth_revision(batch.drain(..));
         let pipeline = Arc::clone(&pipeline);
+        #[expect(clippy::disallowed_methods, reason = "a task for one batch")]
         mainstay_world::spawn(async move {
             for waiting in by_revision.into_values() {
                 propose(&pipeline, waiting).await;

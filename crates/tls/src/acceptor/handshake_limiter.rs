@@ -61,6 +61,7 @@ impl HandshakeLimiter {
 impl Drop for HandshakePermit {
     fn drop(&mut self) {
         let permit = self.0.take();
+        #[expect(clippy::disallowed_methods, reason = "a task for one handshake")]
         mainstay_world::spawn(async move {
             yield_now().await;
             drop(permit);

@@ -161,6 +161,7 @@ impl ArchiverLoop {
     fn propose_tick(&self) -> Duration {
         let (consensus, deadline) = (self.consensus.clone(), Instant::now() + STEP_INTERVAL_MAX);
         // Its acknowledgement may wait for this task. If it fails, the next step asks again.
+        #[expect(clippy::disallowed_methods, reason = "a task for one proposal")]
         world::spawn(async move {
             drop(consensus.propose(&Proposal::by_system(Command::Tick), deadline).await);
         });

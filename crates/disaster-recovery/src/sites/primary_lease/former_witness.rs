@@ -29,6 +29,7 @@ impl FormerWitness {
             return;
         }
         let (home, own) = (view.chain.home, (view.identity.cluster_id, view.chain.epoch));
+        #[expect(clippy::disallowed_methods, reason = "a task for one report")]
         world::spawn(async move {
             for _attempt in 0..ATTEMPTS {
                 if withdraw(former.as_ref(), former_id, home, own).await == Ok(true) {

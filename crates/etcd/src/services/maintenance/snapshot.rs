@@ -52,6 +52,7 @@ pub(crate) fn stream(
     })?;
     let (chunks, waiting) = mpsc::channel(CHUNKS_BUFFERED_MAX);
     let (outcome, ended) = oneshot::channel();
+    #[expect(clippy::disallowed_methods, reason = "a task for one request")]
     mainstay_world::spawn(async move {
         // The client may have disconnected.
         let _gone = outcome.send(send(history, chunks).await);

@@ -72,6 +72,7 @@ impl Service {
         let (service, context) = (self.clone(), next_step(context));
         let (mut respond, response) = oneshot::channel();
         // A task, so that a write is awaited and undone although the caller has gone.
+        #[expect(clippy::disallowed_methods, reason = "a task for one request")]
         mainstay_world::spawn(async move {
             let mut ticket = match service.join(&context, request, lease).await {
                 Ok(ticket) => ticket,
