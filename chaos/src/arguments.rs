@@ -17,10 +17,17 @@ use clap::{Args, Parser, Subcommand};
 /// Where the pages of failed runs go without `--report`.
 pub(crate) const PAGES_DEFAULT: &str = "chaos-report";
 
+/// The version, followed by the commit of the build if it is known.
+const LONG_VERSION: &str = if env!("MAINSTAY_COMMIT").is_empty() {
+    env!("CARGO_PKG_VERSION")
+} else {
+    concat!(env!("CARGO_PKG_VERSION"), " (", env!("MAINSTAY_COMMIT"), ")")
+};
+
 /// Simulates clusters of the real node program with faults, and checks their guarantees. The same
 /// seed always gives the same run.
 #[derive(Debug, Parser)]
-#[command(name = "chaos", version, max_term_width = 100)]
+#[command(name = "chaos", version, long_version = LONG_VERSION, max_term_width = 100)]
 pub(crate) struct Arguments {
     #[command(subcommand)]
     pub(crate) command: Command,

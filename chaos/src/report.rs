@@ -45,7 +45,7 @@ pub struct BuildInfo {
 }
 
 impl BuildInfo {
-    /// That of this program. A test build does not know its commit.
+    /// That of this program.
     #[must_use]
     pub fn of_this_program() -> Self {
         let commit = Some(env!("MAINSTAY_COMMIT")).filter(|commit| !commit.is_empty());
