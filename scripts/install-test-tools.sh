@@ -12,6 +12,7 @@
 #   kubernetes     its servers, kubeadm, kubectl and Helm: the packages of conda-forge, below the
 #                  target directory; this needs micromamba
 #   manual         mdbook and lychee for scripts/manual.sh, in the same way
+#   linters        shellcheck, ruff and mypy for scripts/lint-scripts.sh, in the same way
 #
 # Except for moto, a program in PATH is used as it is. If one cannot be installed, the script still
 # installs the others, and then fails.
@@ -75,6 +76,10 @@ install_kubernetes() {
 
 install_manual() {
   from_conda_forge manual "mdbook lychee" mdbook=0.5.2 lychee=0.23.0
+}
+
+install_linters() {
+  from_conda_forge linters "shellcheck ruff mypy" shellcheck=0.11.0 ruff=0.16.9 mypy=2.3.0
 }
 
 (($#)) || set -- etcd moto chromedriver

@@ -1,87 +1,116 @@
 #!/usr/bin/env bash
-# Runs that take too long for CI. They write results and logs into the directory long-run/.
+# The third tier of tests: what takes too long for CI. All of it must pass before a release.
 #
-#   scripts/long-run.sh swarm       1,000 swarm seeds
-#   scripts/long-run.sh scenarios   every named scenario with 50 seeds
-#   scripts/long-run.sh damaged-logs  10,000 seeds of damage to the logs of all three nodes
-#   scripts/long-run.sh fresh       an hour of all scenarios, with new seeds
-#   scripts/long-run.sh plants      every planted bug, with up to 50 seeds until it is detected
-#   scripts/long-run.sh recovery    recovery times for each kind of fault, as an HTML page
-#   scripts/long-run.sh jitter      24 simulated hours of 30 % jitter, without an election
-#   scripts/long-run.sh maintenance 24 simulated hours of restarts, transfers, compactions and
-#                                   changes of members
-#   scripts/long-run.sh sites       1,000 lost sites with their recovery times, failovers and mistakes
-#   scripts/long-run.sh failovers   10,000 failovers with everything that a seed can draw for two sites
-#   scripts/long-run.sh load        an hour of real processes under full load without an election
-#   scripts/long-run.sh kubernetes  every scenario of scripts/check-kubernetes.sh at its full size,
-#                                   with two API servers
+#   scripts/long-run.sh            every part; a failed one does not stop the others
+#   scripts/long-run.sh PART...    only these
+#
+#   tests         the tests in modules called `long_run`, except the planted bugs
+#   plants        every planted bug, with up to 50 seeds until it is detected
+#   slow-machine  the first tier beside four busy loops, without and with syncs that take 80 ms longer
+#   etcd-client   the crate `etcd-client` against real processes, with the lints of its workspace
+#   doc           rustdoc for every crate, without warnings
+#   swarm         1,000 swarm seeds
+#   scenarios     every named scenario with 50 seeds
+#   damaged-logs  10,000 seeds of damage to the logs of all three nodes
+#   fresh         an hour of all scenarios, with new seeds
+#   recovery      recovery times for each kind of fault, as an HTML page
+#   jitter        24 simulated hours of 30 % jitter, without an election
+#   maintenance   24 simulated hours of restarts, transfers, compactions and changes of members
+#   sites         1,000 lost sites with their recovery times, failovers and mistakes
+#   failovers     10,000 failovers with everything that a seed can draw for two sites
+#   load          an hour of real processes under full load without an election
+#   kubernetes    every scenario of scripts/check-kubernetes.sh at its full size, with two API servers
+#
+# Results and logs go to the directory long-run/.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-jobs=$(nproc)
+PARTS=(tests plants slow-machine etcd-client doc swarm scenarios damaged-logs fresh recovery jitter
+    maintenance sites failovers load kubernetes)
 out=long-run
-mkdir -p "$out"
-case "${1:-}" in
-    load) ;;
-    kubernetes) cargo build --release --locked -p mainstay-cli ;;
-    *) cargo build --release --locked -p mainstay-chaos ;;
-esac
 target=${CARGO_TARGET_DIR:-target}
-chaos=$target/release/chaos
 
-case "${1:-}" in
-    swarm)
-        "$chaos" run --scenario swarm --seeds 1..1000 --jobs "$jobs" --json "$out/swarm.json"
-        ;;
-    scenarios)
-        "$chaos" run --scenario all --seeds 1..50 --jobs "$jobs" --json "$out/scenarios.json"
-        ;;
-    damaged-logs)
-        "$chaos" run --scenario damaged-logs --seeds 1..10000 --jobs "$jobs" \
-            --json "$out/damaged-logs.json"
-        ;;
-    plants)
-        cargo test --release --locked -p mainstay-chaos --test simulations planted_bugs -- --ignored --nocapture
-        ;;
-    recovery)
-        "$chaos" run --scenario all --seeds 1..30 --report "$out/recovery" --json "$out/recovery.json"
-        ;;
-    fresh)
-        "$chaos" run --for 1h --jobs "$jobs" --json "$out/fresh.json" --junit "$out/fresh.xml"
-        ;;
-    jitter)
-        # Twenty times 72 minutes.
-        "$chaos" run --scenario jitter-for-an-hour --seeds 1..20 --jobs "$jobs" \
-            --json "$out/jitter.json"
-        ;;
-    maintenance)
-        "$chaos" run --scenario maintenance-for-an-hour --seeds 1..20 --jobs "$jobs" \
-            --json "$out/maintenance.json"
-        ;;
-    sites)
-        "$chaos" run --scenario lost-site --seeds 1..1000 --report "$out/sites"
-        "$chaos" run --scenario failovers --seeds 1..1000 --jobs "$jobs" --json "$out/failovers.json"
-        "$chaos" run --scenario mistakes --seeds 1..1250 --jobs "$jobs" --json "$out/mistakes.json"
-        "$chaos" run --scenario short-permit --seeds 1..200 --report "$out/short-permit"
-        # Twenty times 72 minutes.
-        "$chaos" run --scenario short-permit-for-an-hour --seeds 1..20 --jobs "$jobs"
-        ;;
-    failovers)
-        "$chaos" run --scenario sites-swarm --seeds 1..350 --jobs "$jobs" --json "$out/sites-swarm.json"
-        "$chaos" run --scenario sites-swarm-at-three-nodes --seeds 1..100 --jobs "$jobs" \
-            --json "$out/sites-swarm-at-three-nodes.json"
-        "$chaos" run --scenario sites-without-witness --seeds 1..100 --jobs "$jobs" \
-            --json "$out/sites-without-witness.json"
-        ;;
-    load)
-        scripts/full-load.sh --seconds 3600 --keep-logs "$out/load"
-        ;;
-    kubernetes)
-        scripts/check-kubernetes.sh "$target/release/mainstay" all --api-servers 2 \
-            --keep-logs "$out/kubernetes" | tee "$out/kubernetes.txt"
-        ;;
-    *)
-        echo "which long run? there are swarm, scenarios, fresh, damaged-logs, plants, recovery, jitter, maintenance, sites, failovers, load, kubernetes" >&2
+simulate() { # ARGUMENT...: of `chaos run`
+    cargo run --quiet --release --locked -p mainstay-chaos -- run --jobs "$(nproc)" "$@"
+}
+
+seeds() { # SCENARIO COUNT [ARGUMENT...]
+    simulate --scenario "$1" --seeds "1..$2" --json "$out/$1.json" "${@:3}"
+}
+
+run_part() { # NAME
+    case "$1" in
+        tests)
+            local tools
+            tools=$(scripts/install-test-tools.sh)
+            PATH=$tools:$PATH MAINSTAY_TEST_NO_SKIP=${MAINSTAY_TEST_NO_SKIP:-1} \
+                cargo test --workspace --tests --locked --no-fail-fast \
+                -- --ignored long_run:: --skip planted_bugs::
+            ;;
+        plants) cargo test --workspace --test simulations --locked -- --ignored planted_bugs:: ;;
+        slow-machine)
+            cargo test --workspace --locked --no-run
+            for sync_ms in 0 80; do
+                scripts/slow-machine.sh "$sync_ms" cargo test --workspace --locked --no-fail-fast
+            done
+            ;;
+        etcd-client)
+            scripts/etcd-client.sh clippy --all-targets -- --deny warnings
+            scripts/etcd-client.sh test
+            ;;
+        doc) RUSTDOCFLAGS="--deny warnings" cargo doc --workspace --no-deps --locked ;;
+        swarm) seeds swarm 1000 ;;
+        scenarios) simulate --scenario all --seeds 1..50 --json "$out/scenarios.json" ;;
+        damaged-logs) seeds damaged-logs 10000 ;;
+        fresh) simulate --for 1h --json "$out/fresh.json" --junit "$out/fresh.xml" ;;
+        recovery)
+            simulate --scenario all --seeds 1..30 --report "$out/recovery" --json "$out/recovery.json"
+            ;;
+        # A seed of the scenarios "for an hour" simulates 72 minutes.
+        jitter) seeds jitter-for-an-hour 20 ;;
+        maintenance) seeds maintenance-for-an-hour 20 ;;
+        sites)
+            seeds lost-site 1000 --report "$out/sites"
+            seeds failovers 1000
+            seeds mistakes 1250
+            seeds short-permit 200 --report "$out/short-permit"
+            seeds short-permit-for-an-hour 20
+            ;;
+        failovers)
+            seeds sites-swarm 350
+            seeds sites-swarm-at-three-nodes 100
+            seeds sites-without-witness 100
+            ;;
+        load) scripts/full-load.sh --seconds 3600 --keep-logs "$out/load" ;;
+        kubernetes)
+            cargo build --release --locked -p mainstay-cli
+            scripts/check-kubernetes.sh "$target/release/mainstay" all --api-servers 2 \
+                --keep-logs "$out/kubernetes" | tee "$out/kubernetes.txt"
+            ;;
+    esac
+}
+
+for part; do
+    if [[ " ${PARTS[*]} " != *" $part "* || $part == *" "* ]]; then
+        echo "unknown part $part; there are: ${PARTS[*]}" >&2
         exit 2
-        ;;
-esac
+    fi
+done
+mkdir -p "$out"
+if (($# == 1)); then
+    run_part "$1"
+    exit
+fi
+
+(($#)) || set -- "${PARTS[@]}"
+failed=()
+for part; do
+    echo "==> $part"
+    # In a process of its own, because `set -e` has no effect in a function whose result is tested.
+    scripts/long-run.sh "$part" || failed+=("$part")
+done
+if ((${#failed[@]})); then
+    echo "failed: ${failed[*]}" >&2
+    exit 1
+fi
+echo "==> passed: $*"
