@@ -1,15 +1,14 @@
 //! A client of the native HTTP API for one node.
 //!
-//! It neither retries nor changes the endpoint. A request is served by this node or fails with
-//! [`NoResponse`], which tells whether it was sent.
+//! It never changes the endpoint, and retries only in [`Request::until_available`]. A request is
+//! served by this node or fails with [`NoResponse`], which tells whether it was sent.
 
 use std::{fmt::Write as _, time::Duration};
 
 use reqwest::{Method, header::HeaderMap};
 use serde_json::{Value, json};
 
-/// The timeout for a response. It is longer than a node's default timeout for a request.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
+use crate::wait::{WAIT_TIMEOUT, until};
 
 /// Creates an HTTP client for URLs without TLS.
 ///
@@ -23,7 +22,6 @@ pub fn http_client() -> reqwest::Client {
     #[expect(deprecated, reason = "ring lacks post-quantum algorithms, and the others need cmake")]
     let _chosen_already = rustls::crypto::ring::default_provider().install_default();
     reqwest::Client::builder()
-        .connect_timeout(Duration::from_secs(2))
         .no_proxy()
         .build()
         .expect("a client without TLS needs nothing that could be missing")
@@ -99,7 +97,7 @@ impl Client {
     pub fn request(&self, method: &str, path: &str) -> Request {
         let method = Method::from_bytes(method.as_bytes()).expect("tests name HTTP methods");
         let request = self.http.request(method, format!("{}{path}", self.url));
-        Request(request.timeout(RESPONSE_TIMEOUT))
+        Request(request.timeout(WAIT_TIMEOUT))
     }
 
     /// `PUT /v1/kv/{key}`.
@@ -167,7 +165,8 @@ impl Client {
         let mut cursor = String::new();
         loop {
             let path = format!("/v1/kv?prefix={}&limit=2000{cursor}", percent_encoded(prefix));
-            let mut page = self.request("GET", &path).response().await.expect_status(200).json();
+            let response = self.request("GET", &path).until_available().await;
+            let mut page = response.expect_status(200).json();
             let Value::Array(more) = page["pairs"].take() else { panic!("no pairs: {page}") };
             pairs.extend(more);
             match page["cursor"].as_str() {
@@ -242,6 +241,20 @@ impl Request {
     /// If there is none.
     pub async fn response(self) -> Response {
         self.send().await.unwrap_or_else(|error| panic!("the node does not respond: {error}"))
+    }
+
+    /// Repeats the request until there is a response with another status than 503 or 504: for a
+    /// request that follows a fault, and may take effect twice.
+    ///
+    /// # Panics
+    /// If there is no such response.
+    pub async fn until_available(self) -> Response {
+        until("an available node", async || {
+            let attempt = Self(self.0.try_clone().expect("no body is a stream"));
+            let response = attempt.send().await.map_err(|error| error.to_string())?;
+            if matches!(response.status, 503 | 504) { Err(response.text()) } else { Ok(response) }
+        })
+        .await
     }
 
     /// Sends the request and returns the status of the response, whose body is not read.

@@ -1,6 +1,4 @@
 //! Background load, and the checks of what the cluster did with it.
 
-pub(crate) mod outage;
-pub(crate) mod reader;
 pub(crate) mod write_history;
 pub(crate) mod writer;

@@ -1,24 +1,14 @@
 //! Watches over server-sent events, with a parser of their own.
 
-use std::{
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::time::Duration;
 
 use serde_json::Value;
-use tokio::{task::JoinHandle, time::timeout};
+use tokio::time::timeout;
 
-use crate::{
-    client::Client,
-    from_base64,
-    wait::{WAIT_TIMEOUT, pause, until},
-};
+use crate::{client::Client, from_base64, wait::WAIT_TIMEOUT};
 
 /// The maximum size of a message in bytes.
 const MESSAGE_BYTES_MAX: usize = 64 * 1024 * 1024;
-
-/// After this time without a message, the watch changes to another node.
-const SILENCE_MAX: Duration = Duration::from_secs(3);
 
 /// A watch on one node.
 #[derive(Debug)]
@@ -89,7 +79,7 @@ impl Watch {
         if let Some(id) = last_event_id {
             request = request.header("Last-Event-ID", &id.to_string());
         }
-        let response = match timeout(SILENCE_MAX, request.stream()).await {
+        let response = match timeout(WAIT_TIMEOUT, request.stream()).await {
             Ok(response) => response.map_err(|error| error.to_string())?,
             Err(_elapsed) => return Err("the watch was not opened in time".to_owned()),
         };
@@ -206,83 +196,4 @@ fn text<'a>(document: &'a Value, name: &str) -> &'a str {
 
 fn number(document: &Value, name: &str) -> u64 {
     text(document, name).parse().expect("a decimal string")
-}
-
-/// A background watch that continues on another node after an error.
-#[derive(Debug)]
-pub struct ResumingWatch {
-    seen: Arc<Mutex<WatchProgress>>,
-    task: JoinHandle<()>,
-}
-
-#[derive(Debug, Clone, Default)]
-struct WatchProgress {
-    changes: Vec<Change>,
-    /// The id of the last message.
-    last_id: u64,
-    /// How often the watch was reopened.
-    resumed: usize,
-}
-
-impl ResumingWatch {
-    /// Watches all keys below `prefix` from `from_revision` on, starting at the first of `clients`.
-    #[must_use]
-    pub fn start(clients: &[Client], prefix: &str, from_revision: u64) -> Self {
-        let seen = Arc::new(Mutex::new(WatchProgress {
-            last_id: from_revision - 1,
-            ..WatchProgress::default()
-        }));
-        let query = format!("prefix={prefix}&progress_ms=200");
-        let task = tokio::spawn(follow(clients.to_vec(), query, Arc::clone(&seen)));
-        Self { seen, task }
-    }
-
-    /// Waits until everything up to `revision` was received.
-    ///
-    /// # Panics
-    /// If that does not happen.
-    pub async fn reaches(&self, revision: u64) {
-        until(&format!("revision {revision} of the watch"), async || {
-            assert!(!self.task.is_finished(), "the watch ended by itself");
-            let last_id = lock(&self.seen).last_id;
-            if last_id >= revision { Ok(()) } else { Err(last_id) }
-        })
-        .await;
-    }
-
-    /// Stops the watch. Returns the received changes, and how often it was reopened.
-    #[must_use]
-    pub fn stop(self) -> (Vec<Change>, usize) {
-        self.task.abort();
-        let seen = lock(&self.seen).clone();
-        (seen.changes, seen.resumed)
-    }
-}
-
-async fn follow(clients: Vec<Client>, query: String, seen: Arc<Mutex<WatchProgress>>) {
-    for client in clients.iter().cycle() {
-        let last_id = lock(&seen).last_id;
-        if let Ok(mut watch) = Watch::open(client, &query, Some(last_id)).await {
-            while let Ok(message) = watch.next(SILENCE_MAX).await {
-                let mut seen = lock(&seen);
-                match message {
-                    Message::Change(change) => {
-                        seen.last_id = change.revision;
-                        seen.changes.push(change);
-                    }
-                    Message::Progress { revision } => seen.last_id = revision,
-                    Message::Cancelled { .. } => break,
-                    Message::Compacted { .. } => panic!("nothing was compacted"),
-                    Message::Initial(_) => panic!("no state was asked for"),
-                    Message::Stale => {}
-                }
-            }
-        }
-        lock(&seen).resumed += 1;
-        pause().await;
-    }
-}
-
-fn lock(seen: &Mutex<WatchProgress>) -> std::sync::MutexGuard<'_, WatchProgress> {
-    seen.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -67,26 +67,8 @@ struct StoredPair {
 }
 
 impl WriteHistory {
-    /// The number of acknowledged writes.
-    #[must_use]
-    pub fn acknowledged(&self) -> usize {
-        self.revisions().count()
-    }
-
-    /// The number of writes with an unknown outcome.
-    #[must_use]
-    pub fn unknown(&self) -> usize {
-        self.writes.iter().filter(|write| write.outcome == Outcome::Unknown).count()
-    }
-
-    /// The highest acknowledged revision; 0 if there is none.
-    #[must_use]
-    pub fn last_revision(&self) -> u64 {
-        self.revisions().map(|(_write, revision)| revision).max().unwrap_or(0)
-    }
-
     /// The acknowledged writes with their revisions.
-    pub fn revisions(&self) -> impl Iterator<Item = (&Write, u64)> {
+    fn revisions(&self) -> impl Iterator<Item = (&Write, u64)> {
         self.writes.iter().filter_map(|write| match write.outcome {
             Outcome::Acknowledged { revision } => Some((write, revision)),
             Outcome::Refused | Outcome::Unknown => None,
@@ -186,7 +168,8 @@ impl WriteHistory {
         for some in versions.chunks(READS) {
             let read = |(write, revision): &(&Write, u64)| json!({"range": {"key": base64(&write.key), "revision": revision.to_string()}});
             let reads: Vec<Value> = some.iter().map(read).collect();
-            let response = client.post("/v1/txn", &json!({ "success": reads })).response().await;
+            let request = client.post("/v1/txn", &json!({ "success": reads }));
+            let response = request.until_available().await;
             let document = response.expect_status(200).json();
             for (at, (write, revision)) in some.iter().enumerate() {
                 let pair = &document["operations"][at]["range"]["pairs"][0];

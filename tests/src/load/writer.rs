@@ -62,12 +62,6 @@ impl BackgroundWriter {
         Self { prefix: format!("{prefix}/"), acknowledged, stop, tasks }
     }
 
-    /// The key that logical client `number` overwrites repeatedly.
-    #[must_use]
-    pub fn overwritten_key(&self, number: usize) -> String {
-        overwritten_key(self.prefix.trim_end_matches('/'), number)
-    }
-
     /// Waits until `count` more writes were acknowledged.
     ///
     /// # Panics
@@ -127,7 +121,7 @@ impl LogicalClient {
     async fn write(&self, number: usize, at: usize) -> Write {
         let overwrites = number % 4 == 3;
         let key = if overwrites {
-            overwritten_key(&self.prefix, self.number)
+            format!("{}/{}/last", self.prefix, self.number)
         } else {
             format!("{}/{}/{number}", self.prefix, self.number)
         };
@@ -139,10 +133,6 @@ impl LogicalClient {
         let ended = Instant::now();
         Write { client: self.number, key, value, overwrites, started, ended, outcome }
     }
-}
-
-fn overwritten_key(prefix: &str, number: usize) -> String {
-    format!("{prefix}/{number}/last")
 }
 
 fn outcome(response: &Result<Response, NoResponse>) -> Outcome {

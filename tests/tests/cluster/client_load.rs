@@ -10,8 +10,9 @@ use std::{
     time::Duration,
 };
 
-use mainstay_client::{Client as RustClient, PutRequest};
-use mainstay_tests::{Client, until};
+use mainstay_client::{Client as RustClient, ClientOptions, Endpoint, PutRequest};
+use mainstay_tests::{Client, WAIT_TIMEOUT, until};
+use mainstay_world::RealNet;
 use tokio::task::JoinHandle;
 
 /// The interval between the writes of a program. Every fifth write is read back.
@@ -68,6 +69,16 @@ impl ClientLoad {
         }
         written
     }
+}
+
+/// A Rust client whose calls do not fail for lack of time.
+pub(crate) fn patient_client(endpoints: Vec<Endpoint>) -> RustClient {
+    let options = ClientOptions {
+        timeout: WAIT_TIMEOUT,
+        unreachable_patience: WAIT_TIMEOUT,
+        ..ClientOptions::new(endpoints)
+    };
+    RustClient::new(Arc::new(RealNet), options)
 }
 
 /// Requires that exactly the written keys exist below `prefix`, each written once.

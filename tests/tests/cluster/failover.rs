@@ -1,4 +1,4 @@
-//! Tests in which nodes are killed, stalled or restarted under load.
+//! Tests in which nodes are killed, paused, damaged or restarted.
 
 pub(crate) mod damage;
 pub(crate) mod damaged_files;
@@ -8,4 +8,3 @@ pub(crate) mod grpc_restart;
 pub(crate) mod kills;
 pub(crate) mod leader_changes;
 pub(crate) mod rolling_restart;
-pub(crate) mod stalled_disk;

@@ -23,7 +23,7 @@ async fn limited(words: &str) -> Cluster {
 }
 
 #[tokio::test]
-#[ignore = "second tier: hostile environment"]
+#[ignore = "second tier"]
 async fn surplus_clients_are_refused_and_the_log_keeps_its_descriptors() {
     let mut cluster = limited(&format!("-n {FILES}")).await;
     let client = cluster[0].client().clone();
@@ -59,7 +59,7 @@ async fn surplus_clients_are_refused_and_the_log_keeps_its_descriptors() {
 }
 
 #[tokio::test]
-#[ignore = "second tier: hostile environment"]
+#[ignore = "second tier"]
 async fn a_soft_limit_that_is_low_by_default_is_raised_at_the_start() {
     let cluster = limited(&format!("-S -n {FILES}")).await;
     let mut clients = Vec::new();

@@ -1,5 +1,6 @@
 //! A command with a very large effect must neither block other requests of its node nor cause an
-//! election.
+//! election. The simulator's scenario `large-work` charges a fixed time for each key; this test
+//! measures the real one, and needs processors that nothing else keeps busy.
 
 use std::{
     sync::{
@@ -9,7 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use mainstay_tests::{Client, Cluster, Request, Response, base64, exclusive_cluster_permit};
+use mainstay_tests::{Client, Cluster, Request, Response, base64};
 use serde_json::{Value, json};
 use tokio::{task::JoinHandle, task::JoinSet};
 
@@ -91,25 +92,31 @@ async fn beside_others(client: &Client, command: Request) -> Response {
     response.expect_status(200).clone()
 }
 
-#[tokio::test]
-#[ignore = "second tier: hostile environment"]
-async fn a_delete_and_a_lease_of_very_many_keys_keep_no_node_from_responding() {
-    // The last step of a deletion is atomic. With a small share of a core, it outlasts the time for
-    // which followers wait for a heartbeat.
-    let _permit = exclusive_cluster_permit().await;
-    let cluster = Cluster::three(PROGRAM).await;
-    let leader = cluster.leader().await;
-    let client = cluster[leader].client();
-    let term = client.get("none").response().await.number("Mainstay-Term");
-    let lease = client.grant_lease(3_600_000).await;
-    fill(client, "deleted/", &json!({})).await;
-    fill(client, "leased/", &json!({ "lease": lease })).await;
+mod long_run {
+    use super::*;
 
-    let delete = json!({"success": [{"delete": {"prefix": base64("deleted/")}}]});
-    let deleted = beside_others(client, client.post("/v1/txn", &delete)).await.json();
-    assert_eq!(deleted["operations"][0]["delete"]["deleted"], KEYS.to_string());
-    beside_others(client, client.request("DELETE", &format!("/v1/leases/{lease}"))).await;
-    assert!(client.pairs("leased/").await.is_empty(), "keys outlive their lease");
-    let now = client.get("none").response().await.number("Mainstay-Term");
-    assert_eq!(now, term, "the deletions caused an election");
+    #[tokio::test]
+    #[ignore = "long run"]
+    async fn a_delete_and_a_lease_of_very_many_keys_keep_no_node_from_responding() {
+        // The last step of a deletion is atomic, and must end within the leader lease of `lan`.
+        let mut cluster = Cluster::planned(PROGRAM, 3).await;
+        (0..3)
+            .for_each(|at| cluster[at].plan.extra.extend(["--profile", "lan"].map(str::to_owned)));
+        cluster.start_all();
+        cluster.serves().await;
+        let leader = cluster.leader().await;
+        let client = cluster[leader].client();
+        let term = client.get("none").response().await.number("Mainstay-Term");
+        let lease = client.grant_lease(3_600_000).await;
+        fill(client, "deleted/", &json!({})).await;
+        fill(client, "leased/", &json!({ "lease": lease })).await;
+
+        let delete = json!({"success": [{"delete": {"prefix": base64("deleted/")}}]});
+        let deleted = beside_others(client, client.post("/v1/txn", &delete)).await.json();
+        assert_eq!(deleted["operations"][0]["delete"]["deleted"], KEYS.to_string());
+        beside_others(client, client.request("DELETE", &format!("/v1/leases/{lease}"))).await;
+        assert!(client.pairs("leased/").await.is_empty(), "keys outlive their lease");
+        let now = client.get("none").response().await.number("Mainstay-Term");
+        assert_eq!(now, term, "the deletions caused an election");
+    }
 }

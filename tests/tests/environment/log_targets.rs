@@ -2,7 +2,7 @@
 
 use std::{fs::OpenOptions, path::Path};
 
-use mainstay_tests::{Cluster, LogPipe, Signal, or_skip, until};
+use mainstay_tests::{Cluster, LogPipe, Signal, or_skip, temporary_directory, until};
 
 use crate::PROGRAM;
 
@@ -36,9 +36,9 @@ async fn ends_in_good_order(mut cluster: Cluster) {
 }
 
 #[tokio::test]
-#[ignore = "second tier: hostile environment"]
+#[ignore = "second tier"]
 async fn a_node_goes_on_when_the_reader_of_its_log_has_gone() {
-    let directory = tempfile::tempdir().expect("the system has a temporary directory");
+    let directory = temporary_directory();
     let mut pipe = LogPipe::make(&directory.path().join("log"));
     let cluster = logging_to(pipe.path()).await;
     assert!(pipe.read().contains("n1"), "it logs to the pipe");
@@ -48,9 +48,9 @@ async fn a_node_goes_on_when_the_reader_of_its_log_has_gone() {
 }
 
 #[tokio::test]
-#[ignore = "second tier: hostile environment"]
+#[ignore = "second tier"]
 async fn an_unread_log_pipe_does_not_block_the_node_and_loses_no_lines() {
-    let directory = tempfile::tempdir().expect("the system has a temporary directory");
+    let directory = temporary_directory();
     let mut pipe = LogPipe::make(&directory.path().join("log"));
     let cluster = logging_to(pipe.path()).await;
     pipe.fill();
@@ -66,7 +66,7 @@ async fn an_unread_log_pipe_does_not_block_the_node_and_loses_no_lines() {
 }
 
 #[tokio::test]
-#[ignore = "second tier: hostile environment"]
+#[ignore = "second tier"]
 async fn a_full_disk_for_the_log_stops_no_node() {
     let full = Path::new("/dev/full");
     let opened = OpenOptions::new().append(true).open(full);

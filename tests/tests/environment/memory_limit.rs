@@ -11,7 +11,7 @@ const MEMORY_MIB: usize = 256;
 const LARGER_MEMORY_MIB: usize = 384;
 
 #[tokio::test]
-#[ignore = "second tier: hostile environment"]
+#[ignore = "second tier"]
 async fn a_store_reaches_its_quota_before_the_process_is_out_of_memory() {
     let mut cluster = Cluster::planned(PROGRAM, 1).await;
     cluster[0].plan.prelude = format!("ulimit -d {}", MEMORY_MIB * 1024);
@@ -27,7 +27,7 @@ async fn a_store_reaches_its_quota_before_the_process_is_out_of_memory() {
 }
 
 #[tokio::test]
-#[ignore = "second tier: hostile environment"]
+#[ignore = "second tier"]
 async fn a_store_larger_than_the_memory_reaches_its_quota() {
     let mut cluster = Cluster::planned(PROGRAM, 1).await;
     cluster[0].plan.prelude = format!("ulimit -d {}", LARGER_MEMORY_MIB * 1024);

@@ -1,9 +1,10 @@
 //! Requests past a limit must cost a node little processor time and memory, on every protocol.
 //!
 //! Both are read from `/proc`. Processor time depends on the machine and its neighbours, so it is
-//! compared with that of a large write within the limits. `--nocapture` prints the figures.
+//! compared with that of a large write within the limits, and only in a long run. `--nocapture`
+//! prints the figures.
 
-use std::{fs, io::Write as _, time::Duration};
+use std::{fs, io::Write as _};
 
 use bytes::Bytes;
 use flate2::{Compression, write::GzEncoder};
@@ -150,18 +151,6 @@ fn etcd_cases() -> Vec<Case> {
     ]
 }
 
-/// The processor time of all threads of a process.
-fn processor_time(process: u32) -> Duration {
-    let threads = fs::read_dir(format!("/proc/{process}/task")).expect("the node runs");
-    let nanoseconds = threads.filter_map(|thread| {
-        let statistics = fs::read_to_string(thread.ok()?.path().join("schedstat")).ok()?;
-        statistics.split(' ').next()?.parse::<u64>().ok()
-    });
-    let time = Duration::from_nanos(nanoseconds.sum());
-    assert!(!time.is_zero(), "the kernel reports no processor time");
-    time
-}
-
 fn peak_bytes(process: u32) -> usize {
     let status = fs::read_to_string(format!("/proc/{process}/status")).expect("the node runs");
     let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.strip_suffix("kB"));
@@ -177,72 +166,34 @@ async fn node_with_256_mib() -> Cluster {
     cluster
 }
 
-/// The processor time that a new node needs to accept five values of the largest size.
-async fn time_of_a_large_write() -> Duration {
-    let mut cluster = Cluster::planned(PROGRAM, 1).await;
-    cluster.start_all();
-    cluster.serves().await;
-    let write = Case::json("five values at the limit", "/v1/txn", five_puts(1536 * KIB), "");
-    let process = cluster[0].process().id();
-    let before = processor_time(process);
-    let response = write.send(cluster[0].client().url()).await;
-    assert!(response.contains(r#""succeeded":true"#), "{response}");
-    processor_time(process).saturating_sub(before)
-}
-
+/// Requires that each case is refused in little memory, while the node answers a probe.
 #[expect(clippy::print_stdout, reason = "the figures are a result of the test")]
-async fn assert_cheaply_refused(cluster: &mut Cluster, cases: Vec<Case>) {
+async fn assert_refused_in_little_memory(cluster: &mut Cluster, cases: Vec<Case>) {
     /// For the buffers of a connection, and the pages of the program that are used for the first time.
     const FIXED_BYTES: usize = 2 * MIB;
 
     let (client, process) = (cluster[0].client().clone(), cluster[0].process().id());
-    let time_max = time_of_a_large_write().await * 3 / 4;
-    println!("three quarters of a write within the limits: {time_max:.1?}");
     let mut expensive = Vec::new();
     for case in cases {
         // Resets the peak to the present resident memory.
         fs::write(format!("/proc/{process}/clear_refs"), "5").expect("the peak is reset");
-        let (time, peak) = (processor_time(process), peak_bytes(process));
+        let peak = peak_bytes(process);
         let probe = client.request("GET", "/livez").status();
         let (refusal, probed) = tokio::join!(case.send(client.url()), probe);
-        let mut time = processor_time(process).saturating_sub(time);
         let grown = peak_bytes(process).saturating_sub(peak);
-        // The node's other tasks and a shared processor only add time, so the least counts.
-        for _repetition in 0..2 {
-            let before = processor_time(process);
-            case.send(client.url()).await;
-            time = time.min(processor_time(process).saturating_sub(before));
-        }
         let Case { what, path, size, .. } = case;
-        let figures =
-            format!("{path}, {what}: {} KiB, {time:.1?}, +{} KiB", size / KIB, grown / KIB);
+        let figures = format!("{path}, {what}: {} KiB, +{} KiB", size / KIB, grown / KIB);
         println!("{figures}");
         assert!(refusal.contains(case.refusal), "{figures}: {refusal}");
         assert_eq!(probed, 200, "{figures}");
-        if time > time_max || grown > 2 * size + FIXED_BYTES {
+        if grown > 2 * size + FIXED_BYTES {
             expensive.push(figures);
         }
     }
     assert!(expensive.is_empty(), "{expensive:#?}");
 }
 
-#[tokio::test]
-#[ignore = "second tier: hostile environment"]
-async fn the_native_api_refuses_requests_past_a_limit_in_little_time_and_memory() {
-    assert_cheaply_refused(&mut node_with_256_mib().await, native_cases()).await;
-}
-
-#[tokio::test]
-#[ignore = "second tier: hostile environment"]
-async fn the_etcd_api_refuses_requests_past_a_limit_in_little_time_and_memory() {
-    assert_cheaply_refused(&mut node_with_256_mib().await, etcd_cases()).await;
-}
-
-#[tokio::test]
-#[ignore = "second tier: hostile environment"]
-async fn a_large_request_without_a_user_is_refused_for_that_reason() {
-    let mut cluster = node_with_256_mib().await;
-    let client = cluster[0].client().clone();
+async fn require_users(cluster: &Cluster) {
     for (path, request) in [
         ("user/add", json!({"name": "root", "options": {"no_password": true}})),
         ("user/grant", json!({"user": "root", "role": "root"})),
@@ -251,14 +202,96 @@ async fn a_large_request_without_a_user_is_refused_for_that_reason() {
         let path = format!("/v3/auth/{path}");
         // A new cluster takes users once it has raised its format.
         until(&path, async || {
-            let response = client.post(&path, &request).response().await;
+            let response = cluster[0].client().post(&path, &request).response().await;
             if response.status == 200 { Ok(()) } else { Err(response.text()) }
         })
         .await;
     }
+}
+
+fn cases_without_a_user() -> Vec<Case> {
     let native = native_cases().into_iter().filter(|case| !case.path.contains("auth"));
     let native = native.map(|case| Case { refusal: "no_user", ..case });
     let etcd = etcd_cases().into_iter().filter(|case| case.path.to_lowercase().contains("kv/"));
-    let etcd = etcd.map(|case| Case { refusal: "user name is empty", ..case });
-    assert_cheaply_refused(&mut cluster, native.chain(etcd).collect()).await;
+    native.chain(etcd.map(|case| Case { refusal: "user name is empty", ..case })).collect()
+}
+
+#[tokio::test]
+#[ignore = "second tier"]
+async fn the_native_api_refuses_requests_past_a_limit_in_little_memory() {
+    assert_refused_in_little_memory(&mut node_with_256_mib().await, native_cases()).await;
+}
+
+#[tokio::test]
+#[ignore = "second tier"]
+async fn the_etcd_api_refuses_requests_past_a_limit_in_little_memory() {
+    assert_refused_in_little_memory(&mut node_with_256_mib().await, etcd_cases()).await;
+}
+
+#[tokio::test]
+#[ignore = "second tier"]
+async fn a_large_request_without_a_user_is_refused_for_that_reason() {
+    let mut cluster = node_with_256_mib().await;
+    require_users(&cluster).await;
+    assert_refused_in_little_memory(&mut cluster, cases_without_a_user()).await;
+}
+
+mod long_run {
+    use std::time::Duration;
+
+    use super::*;
+
+    /// The processor time of all threads of a process.
+    fn processor_time(process: u32) -> Duration {
+        let threads = fs::read_dir(format!("/proc/{process}/task")).expect("the node runs");
+        let nanoseconds = threads.filter_map(|thread| {
+            let statistics = fs::read_to_string(thread.ok()?.path().join("schedstat")).ok()?;
+            statistics.split(' ').next()?.parse::<u64>().ok()
+        });
+        let time = Duration::from_nanos(nanoseconds.sum());
+        assert!(!time.is_zero(), "the kernel reports no processor time");
+        time
+    }
+
+    /// The processor time that a new node needs to accept five values of the largest size.
+    async fn time_of_a_large_write() -> Duration {
+        let mut cluster = Cluster::planned(PROGRAM, 1).await;
+        cluster.start_all();
+        cluster.serves().await;
+        let write = Case::json("five values at the limit", "/v1/txn", five_puts(1536 * KIB), "");
+        let process = cluster[0].process().id();
+        let before = processor_time(process);
+        let response = write.send(cluster[0].client().url()).await;
+        assert!(response.contains(r#""succeeded":true"#), "{response}");
+        processor_time(process).saturating_sub(before)
+    }
+
+    #[expect(clippy::print_stdout, reason = "the figures are a result of the test")]
+    async fn assert_refused_within(time_max: Duration, cluster: &mut Cluster, cases: Vec<Case>) {
+        let process = cluster[0].process().id();
+        for case in cases {
+            // The node's other tasks and a shared processor only add time, so the least counts.
+            let mut time = Duration::MAX;
+            for _repetition in 0..3 {
+                let before = processor_time(process);
+                let refusal = case.send(cluster[0].client().url()).await;
+                time = time.min(processor_time(process).saturating_sub(before));
+                assert!(refusal.contains(case.refusal), "{}: {refusal}", case.what);
+            }
+            let figures = format!("{}, {}: {time:.1?} of {time_max:.1?}", case.path, case.what);
+            println!("{figures}");
+            assert!(time <= time_max, "{figures}");
+        }
+    }
+
+    #[tokio::test]
+    #[ignore = "long run"]
+    async fn a_refusal_takes_less_processor_time_than_a_large_write() {
+        let time_max = time_of_a_large_write().await * 3 / 4;
+        let mut cluster = node_with_256_mib().await;
+        assert_refused_within(time_max, &mut cluster, native_cases()).await;
+        assert_refused_within(time_max, &mut cluster, etcd_cases()).await;
+        require_users(&cluster).await;
+        assert_refused_within(time_max, &mut cluster, cases_without_a_user()).await;
+    }
 }

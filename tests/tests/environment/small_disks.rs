@@ -1,6 +1,6 @@
 //! A disk that is filled by the node's own data: the operator can free space.
 
-use mainstay_tests::{Client, Cluster, Problem, SmallDisk, or_skip, until};
+use mainstay_tests::{Client, Cluster, Problem, SmallDisk, or_skip, temporary_directory, until};
 use mainstay_world::Rng;
 use serde_json::json;
 
@@ -34,10 +34,10 @@ pub(crate) async fn fill(client: &Client, prefix: &str, values_max: usize) -> (u
 }
 
 #[tokio::test]
-#[ignore = "second tier: hostile environment"]
+#[ignore = "second tier"]
 async fn a_disk_full_of_own_data_takes_deletes_and_then_writes_again() {
     let Some(disk) = or_skip(SmallDisk::mount(DISK_MIB)) else { return };
-    let directory = tempfile::tempdir().expect("the system has a temporary directory");
+    let directory = temporary_directory();
     let mut cluster = Cluster::planned_in(PROGRAM, 1, directory, disk.path()).await;
     // The quota is far above the size of the disk, so that only the disk limits the store.
     cluster[0].plan.extra.extend(["--quota-bytes", "8589934592"].map(str::to_owned));

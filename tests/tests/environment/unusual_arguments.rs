@@ -7,7 +7,7 @@ use mainstay_tests::{Cluster, CommandLine};
 use crate::PROGRAM;
 
 #[tokio::test]
-#[ignore = "second tier: hostile environment"]
+#[ignore = "second tier"]
 async fn a_bootstrap_list_founds_a_cluster_in_any_order() {
     let mut cluster = Cluster::planned(PROGRAM, 3).await;
     let list = cluster[0].plan.bootstrap.clone();
@@ -22,7 +22,7 @@ async fn a_bootstrap_list_founds_a_cluster_in_any_order() {
 }
 
 #[tokio::test]
-#[ignore = "second tier: hostile environment"]
+#[ignore = "second tier"]
 async fn an_empty_variable_counts_as_one_that_is_not_set_and_a_flag_wins_over_all() {
     let mut cluster = Cluster::planned(PROGRAM, 1).await;
     cluster[0].plan.prelude =
@@ -47,7 +47,7 @@ async fn an_empty_variable_counts_as_one_that_is_not_set_and_a_flag_wins_over_al
 }
 
 #[tokio::test]
-#[ignore = "second tier: hostile environment"]
+#[ignore = "second tier"]
 async fn a_transaction_in_a_file_is_read_as_editors_and_programs_write_it() {
     let cluster = Cluster::one(PROGRAM).await;
     let commands = CommandLine::new(PROGRAM);
@@ -69,7 +69,7 @@ async fn a_transaction_in_a_file_is_read_as_editors_and_programs_write_it() {
 }
 
 #[tokio::test]
-#[ignore = "second tier: hostile environment"]
+#[ignore = "second tier"]
 async fn a_value_that_would_be_misinterpreted_is_refused_with_the_correct_form() {
     let commands = CommandLine::new(PROGRAM);
     let file = commands.directory().join("mainstay.toml");

@@ -23,7 +23,7 @@ async fn gateway(client: &Client, path: &str, request: &Value) -> Value {
 }
 
 #[tokio::test]
-#[ignore = "second tier: hostile environment"]
+#[ignore = "second tier"]
 async fn a_grpc_request_may_have_any_authority() {
     let cluster = Cluster::one(PROGRAM).await;
     let address = address(&cluster);
@@ -42,7 +42,7 @@ async fn a_grpc_request_may_have_any_authority() {
 }
 
 #[tokio::test]
-#[ignore = "second tier: hostile environment"]
+#[ignore = "second tier"]
 async fn a_compressed_request_is_understood() {
     let cluster = Cluster::one(PROGRAM).await;
     let address = address(&cluster);
@@ -54,7 +54,7 @@ async fn a_compressed_request_is_understood() {
 }
 
 #[tokio::test]
-#[ignore = "second tier: hostile environment"]
+#[ignore = "second tier"]
 async fn base64_in_lines_is_read_by_the_gateway() {
     let cluster = Cluster::one(PROGRAM).await;
     let client = cluster[0].client();
@@ -68,7 +68,7 @@ async fn base64_in_lines_is_read_by_the_gateway() {
 }
 
 #[tokio::test]
-#[ignore = "second tier: hostile environment"]
+#[ignore = "second tier"]
 async fn an_alarm_that_a_client_raises_stays_until_one_clears_it() {
     let cluster = Cluster::one(PROGRAM).await;
     let client = cluster[0].client();

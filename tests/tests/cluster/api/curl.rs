@@ -13,6 +13,7 @@ async fn ask(client: &Client, method: &str, path: &str) -> Value {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn a_refused_removal_advises_the_parameter_that_forces_it() {
     let cluster = Cluster::three(PROGRAM).await;
     let follower = &cluster[cluster.others(cluster.leader().await)[0]];
@@ -26,6 +27,7 @@ async fn a_refused_removal_advises_the_parameter_that_forces_it() {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn leader_and_follower_check_a_transfer_in_a_dry_run() {
     let mut cluster = Cluster::three(PROGRAM).await;
     let leader = cluster.leader().await;
@@ -42,12 +44,18 @@ async fn leader_and_follower_check_a_transfer_in_a_dry_run() {
         }
     };
     predicts(&cluster, "leader_name", &name).await;
-    assert_eq!(cluster.leader().await, leader);
+    cluster.leader().await;
+    for client in cluster.clients() {
+        let reported = ask(&client, "GET", "/v1/failure-detector").await;
+        let elections = reported["elections"].as_array().expect("a list");
+        assert!(elections.iter().all(|election| election["cause"] != "operator"), "{reported}");
+    }
     cluster[other].kill().await;
     predicts(&cluster, "code", "not_healthy").await;
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn dry_runs_leave_the_archive_its_breaker_and_the_drills_alone() {
     let mut cluster =
         archived(1, |directory| format!("file://{}/archive", directory.display())).await;

@@ -46,7 +46,7 @@ async fn until_compacted(client: &Client, revision: u64) {
 }
 
 #[tokio::test]
-#[ignore = "second tier: long run"]
+#[ignore = "second tier"]
 async fn history_is_compacted_by_count_then_by_age_as_each_start_says() {
     let mut cluster = Cluster::planned(PROGRAM, 1).await;
     restart(&mut cluster, "--auto-compaction-mode revision --auto-compaction-retention 5").await;
@@ -91,6 +91,7 @@ async fn raised_limits_reach_a_running_cluster_and_leave_its_other_settings() {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn one_voters_option_changes_nothing_and_concurrent_changes_all_take_effect() {
     let mut cluster = Cluster::three(PROGRAM).await;
     cluster[0].kill().await;

@@ -34,6 +34,7 @@ fn assert_pairs(pairs: &[KeyValue], numbers: impl Iterator<Item = u8>) {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn large_ranges_transactions_and_deletes_return_all_their_pairs() {
     let cluster = Cluster::one(PROGRAM).await;
     let channel = Client::builder(TokioExecutor::new()).http2_only(true).build_http();

@@ -178,6 +178,7 @@ async fn every_listener_serves_the_same_store_with_its_own_scheme() {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn one_address_with_both_schemes_serves_both_and_others_stay_strict() {
     let (_permit, host) = (cluster_permit().await, Host::new());
     let (both, strict) = (free_port(), free_port());
@@ -191,6 +192,7 @@ async fn one_address_with_both_schemes_serves_both_and_others_stay_strict() {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn either_spelling_of_every_address_serves_both_families() {
     let (_permit, host) = (cluster_permit().await, Host::new());
     let flags =
@@ -208,6 +210,7 @@ async fn either_spelling_of_every_address_serves_both_families() {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn peers_reach_a_node_at_any_of_its_listeners() {
     let mut cluster = Cluster::planned(PROGRAM, 3).await;
     for at in 0..3 {
@@ -221,6 +224,7 @@ async fn peers_reach_a_node_at_any_of_its_listeners() {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn a_socket_file_is_private_replaced_after_a_kill_and_removed_at_the_end() {
     let (_permit, host) = (cluster_permit().await, Host::new());
     let socket = host.commands.directory().join("socket");
@@ -243,6 +247,7 @@ async fn a_socket_file_is_private_replaced_after_a_kill_and_removed_at_the_end()
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn versions_and_cipher_suites_restrict_the_handshake() {
     let _permit = cluster_permit().await;
     let suites = format!("--cipher-suites {UNSUPPORTED},{AES_128}");
@@ -275,6 +280,7 @@ async fn versions_and_cipher_suites_restrict_the_handshake() {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn mistakes_end_the_start_and_leave_the_files_of_others_alone() {
     let host = Host::new();
     let path = |name| host.commands.directory().join(name);

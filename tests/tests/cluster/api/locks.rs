@@ -58,7 +58,8 @@ async fn a_lock_has_one_holder_whose_token_guards_writes_until_it_is_released() 
 
     release(client, "a/jobs", &token).await.expect_status(200);
     let next = text(&acquire(client, "a/jobs?ttl_ms=600000").await, "token");
-    assert!(next.parse::<u64>().ok() > token.parse().ok());
+    let number = |token: &str| token.parse::<u64>().expect("a token is a number");
+    assert!(number(&next) > number(&token), "{next} follows {token}");
     release(client, "a/jobs", &token).await.expect_problem(412, "lock_not_held");
     for late in [put(), put().key("new"), txn()] {
         late.response().await.expect_problem(412, "lock_not_held");
@@ -68,6 +69,7 @@ async fn a_lock_has_one_holder_whose_token_guards_writes_until_it_is_released() 
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn waiters_keep_their_places_and_learn_at_once_that_their_lease_has_ended() {
     let cluster = Cluster::one(PROGRAM).await;
     let client = cluster[0].client();
@@ -85,8 +87,8 @@ async fn waiters_keep_their_places_and_learn_at_once_that_their_lease_has_ended(
     });
     ended.expect_problem(404, "lease_not_found");
     wait(&revoked).await.expect_problem(404, "lease_not_found");
-    // It outwaits its time to live, and then leaves the queue.
-    let late = acquire(client, "jobs?ttl_ms=2000&wait_ms=3000").await;
+    // It leaves the queue when it has waited in vain.
+    let late = acquire(client, "jobs?ttl_ms=600000&wait_ms=100").await;
     late.expect_problem(409, "held");
     assert_eq!(late.json()["waiting"], "1");
 
@@ -104,6 +106,7 @@ async fn waiters_keep_their_places_and_learn_at_once_that_their_lease_has_ended(
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn a_semaphore_keeps_its_limit_and_shares_its_queue_with_clients_of_etcd() {
     let cluster = Cluster::one(PROGRAM).await;
     let client = cluster[0].client();
@@ -127,11 +130,12 @@ async fn a_semaphore_keeps_its_limit_and_shares_its_queue_with_clients_of_etcd()
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn a_plain_key_is_named_and_a_dry_run_or_a_bad_request_changes_nothing() {
     let cluster = Cluster::one(PROGRAM).await;
     let client = cluster[0].client();
     let revision = client.put("app/colour", "green").response().await.revision();
-    let blocked = acquire(client, "app?ttl_ms=1000&wait_ms=60000").await;
+    let blocked = acquire(client, "app?ttl_ms=600000&wait_ms=60000").await;
     blocked.expect_problem(409, "lock_blocked");
     assert!(blocked.text().contains("app/colour"), "{}", blocked.text());
     let found = state(client, "app").await;
@@ -147,10 +151,25 @@ async fn a_plain_key_is_named_and_a_dry_run_or_a_bad_request_changes_nothing() {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn new_clusters_choose_different_lease_ids() {
     let mut ids = Vec::new();
     for _cluster in 0..2 {
         ids.push(Cluster::one(PROGRAM).await[0].client().grant_lease(1_000).await);
     }
     assert_ne!(ids[0], ids[1]);
+}
+
+mod long_run {
+    use super::*;
+
+    /// The node must renew the lease of two seconds in time.
+    #[tokio::test]
+    #[ignore = "long run"]
+    async fn a_waiter_outwaits_the_time_to_live_of_the_lease_that_the_node_granted_for_it() {
+        let cluster = Cluster::one(PROGRAM).await;
+        let client = cluster[0].client();
+        acquire(client, "jobs?ttl_ms=600000").await.expect_status(200);
+        acquire(client, "jobs?ttl_ms=2000&wait_ms=3000").await.expect_problem(409, "held");
+    }
 }

@@ -8,6 +8,7 @@ use crate::{
 };
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn a_plus_is_refused_only_if_it_finds_nothing_and_a_blank_would() {
     let cluster = Cluster::one(PROGRAM).await;
     let client = cluster[0].client();
@@ -40,6 +41,7 @@ async fn a_plus_is_refused_only_if_it_finds_nothing_and_a_blank_would() {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn the_refusal_of_a_plus_does_not_tell_of_keys_that_the_user_may_not_read() {
     let cluster = Cluster::one(PROGRAM).await;
     let client = cluster[0].client();

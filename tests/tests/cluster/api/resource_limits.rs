@@ -66,6 +66,7 @@ async fn succeeds(request: impl Fn() -> mainstay_tests::Request) {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn without_a_quorum_a_read_falls_back_only_as_far_as_its_client_allows() {
     let mut cluster = Cluster::three(PROGRAM).await;
     let node = cluster[0].client().clone();

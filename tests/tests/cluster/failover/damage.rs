@@ -55,7 +55,7 @@ async fn a_leader_whose_last_entry_diverges_stops_serving_and_a_scrub_finds_a_fl
 
     cluster[leader].signal(Signal::HangUp);
     until("a put that the leader applies wrongly", async || {
-        sound.put("k", "right").response().await.expect_status(200);
+        sound.put("k", "right").until_available().await.expect_status(200);
         let read = wrong.get("k").response().await;
         (read.text() == "666" || read.status == 503).then_some(()).ok_or(read.text())
     })
@@ -66,8 +66,8 @@ async fn a_leader_whose_last_entry_diverges_stops_serving_and_a_scrub_finds_a_fl
     })
     .await;
     assert_serves_nothing(&wrong).await;
-    assert_eq!(sound.get("k").response().await.text(), "right");
-    sound.put("k", "later").response().await.expect_status(200);
+    assert_eq!(sound.get("k").until_available().await.text(), "right");
+    sound.put("k", "later").until_available().await.expect_status(200);
     cluster.leader_of(&others).await;
     until("the alarm at another member", async || {
         let listed = sound.post("/v3/maintenance/alarm", &json!({})).response().await.json();
@@ -95,5 +95,5 @@ async fn a_leader_whose_last_entry_diverges_stops_serving_and_a_scrub_finds_a_fl
         "{}",
         scrubbed.stdout
     );
-    assert_eq!(sound.get("k").response().await.text(), "later", "its store is sound");
+    assert_eq!(sound.get("k").until_available().await.text(), "later", "its store is sound");
 }

@@ -1,5 +1,6 @@
-//! Every kind of damage to every kind of file, where the copy matters most: no acknowledged write
-//! is lost in silence, and a running node loses nothing that it has in memory.
+//! Every kind of damage to every kind of file: no acknowledged write is lost in silence, and a
+//! running node loses nothing that it has in memory. A sole member, and one of the two holders of a
+//! write, are scenarios of the simulator.
 //!
 //! The values are compressed. A test runs every eleventh case; with `MAINSTAY_ALL_DAMAGE=1` it runs
 //! all, and prints their verdicts.
@@ -77,6 +78,8 @@ fn strike(directory: &Path, (prefix, damage): Case, older: &Files) {
     // A temporary file may be empty, or be renamed meanwhile.
     files.retain(|path, _content| path.extension().is_none());
     assert!(!files.is_empty(), "no name begins with {prefix}");
+    let has_older = files.keys().any(|path| older.contains_key(path));
+    assert!(damage != Damage::OlderVersion || has_older, "no file has an older version");
     for (path, mut content) in files {
         let middle = content.iter().rposition(|byte| *byte != 0).unwrap_or(0) / 2;
         match damage {
@@ -126,13 +129,13 @@ fn key_count((prefix, _damage): Case) -> usize {
     if prefix == VALUE_FILES { 130 } else { 40 }
 }
 
-/// Writes keys, and waits until the files of the case have them on every running node.
+/// Writes keys, and waits until the files of the case have them on every node.
 async fn write_keys(cluster: &Cluster, through: usize, case: Case) {
     for number in 0..key_count(case) {
         let put = cluster[through].client().put(&key(number), value(number, 0));
         put.response().await.expect_status(200);
     }
-    for at in (0..cluster.len()).filter(|at| cluster[*at].runs()) {
+    for at in 0..cluster.len() {
         let client = cluster[at].client();
         client.get(&key(0)).response().await.expect_status(200);
         if case.0 == VALUE_FILES {
@@ -216,13 +219,7 @@ async fn damage_while_running(nodes: usize, damaged: usize, case: Case) {
 }
 
 #[tokio::test]
-async fn a_running_sole_member_writes_its_damaged_files_again() {
-    for case in cases(0) {
-        damage_while_running(1, 1, case).await;
-    }
-}
-
-#[tokio::test]
+#[ignore = "second tier"]
 async fn a_running_leader_repairs_its_damaged_files() {
     for case in cases(8) {
         damage_while_running(3, 1, case).await;
@@ -230,6 +227,7 @@ async fn a_running_leader_repairs_its_damaged_files() {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn three_running_members_with_the_same_damage_keep_what_they_have_in_memory() {
     for case in cases(2) {
         damage_while_running(3, 3, case).await;
@@ -237,6 +235,7 @@ async fn three_running_members_with_the_same_damage_keep_what_they_have_in_memor
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn two_of_five_running_members_repair_their_damaged_files() {
     for case in cases(9) {
         damage_while_running(5, 2, case).await;
@@ -244,52 +243,7 @@ async fn two_of_five_running_members_repair_their_damaged_files() {
 }
 
 #[tokio::test]
-async fn a_stopped_sole_member_starts_with_all_writes_or_not_at_all() {
-    for case in cases(1) {
-        let (mut cluster, older) = new_cluster(1, case).await;
-        write_keys(&cluster, 0, case).await;
-        stop(&mut cluster[0]).await;
-        strike(&cluster[0].plan.data_dir, case, &older[0]);
-        cluster.start(0);
-        if !starts(&mut cluster[0]).await {
-            cluster[0].ended().await;
-            assert!(["log-", "snapshot-", VALUE_FILES].contains(&case.0), "it can be derived");
-            assert!(cluster[0].log().contains("damaged-data.md"), "{}", cluster[0].log());
-            println!("  the start is refused");
-        } else if case.0 == VALUE_FILES {
-            cluster.serves().await;
-            assert_values_are_right_or_errors(cluster[0].client(), case).await;
-        } else {
-            assert_keys(&mut cluster, 0, case).await;
-        }
-    }
-}
-
-#[tokio::test]
-async fn one_of_two_holders_of_a_write_never_helps_to_elect_a_leader_without_it() {
-    for case in cases(3) {
-        let (mut cluster, older) = new_cluster(3, case).await;
-        let other = cluster.leader().await;
-        let (victim, behind) = (cluster.others(other)[0], cluster.others(other)[1]);
-        cluster[behind].kill().await;
-        write_keys(&cluster, other, case).await;
-        stop(&mut cluster[victim]).await;
-        cluster[other].kill().await;
-        strike(&cluster[victim].plan.data_dir, case, &older[victim]);
-        cluster.start(behind);
-        cluster.start(victim);
-        // With a damaged value it may have no snapshot for the member that is behind, so no quorum.
-        if starts(&mut cluster[victim]).await && case.0 != VALUE_FILES {
-            assert_keys(&mut cluster, behind, case).await;
-        } else {
-            println!("  it waits for the other holder");
-        }
-        cluster.start(other);
-        assert_keys(&mut cluster, victim, case).await;
-    }
-}
-
-#[tokio::test]
+#[ignore = "second tier"]
 async fn a_stopped_follower_gets_back_what_its_files_have_lost() {
     for case in cases(10) {
         let (mut cluster, older) = new_cluster(3, case).await;
@@ -304,6 +258,7 @@ async fn a_stopped_follower_gets_back_what_its_files_have_lost() {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn three_stopped_members_with_the_same_damage_start_with_all_writes_or_not_at_all() {
     for case in cases(5) {
         let (mut cluster, older) = new_cluster(3, case).await;
@@ -330,6 +285,7 @@ async fn three_stopped_members_with_the_same_damage_start_with_all_writes_or_not
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn a_majority_that_has_lost_the_secret_gets_it_from_the_last_member() {
     let case = ("secret", Damage::Deleted);
     let (mut cluster, _older) = new_cluster(3, case).await;
@@ -373,6 +329,7 @@ async fn replace_files(first: usize, replace: impl Fn(&str, &Files, &Cluster)) {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn a_member_with_the_files_of_another_loses_nothing() {
     replace_files(0, |prefix, _own, cluster| {
         for (path, content) in read_files(&cluster[1].plan.data_dir, prefix) {
@@ -384,6 +341,7 @@ async fn a_member_with_the_files_of_another_loses_nothing() {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn a_member_whose_files_cannot_be_opened_loses_nothing() {
     // Unlike a mode, a link to itself stops root, too.
     replace_files(6, |_prefix, own, _cluster| {

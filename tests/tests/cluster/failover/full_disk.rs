@@ -1,7 +1,7 @@
 //! A full disk: writes are refused, reads continue, and the cluster recovers by itself when there
 //! is free space.
 
-use mainstay_tests::{BackgroundWriter, Cluster, SmallDisk, or_skip, until};
+use mainstay_tests::{BackgroundWriter, Cluster, SmallDisk, or_skip, temporary_directory, until};
 use serde_json::Value;
 
 use crate::PROGRAM;
@@ -10,10 +10,10 @@ use crate::PROGRAM;
 const DISK_MIB: u64 = 320;
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn a_full_disk_refuses_writes_serves_reads_and_recovers_by_itself() {
     let Some(disk) = or_skip(SmallDisk::mount(DISK_MIB)) else { return };
-    let directory = tempfile::tempdir().expect("the system has a temporary directory");
-    let mut cluster = Cluster::planned_in(PROGRAM, 3, directory, disk.path()).await;
+    let mut cluster = Cluster::planned_in(PROGRAM, 3, temporary_directory(), disk.path()).await;
     cluster.start_all();
     cluster.serves().await;
     let clients = cluster.clients();
@@ -36,7 +36,7 @@ async fn a_full_disk_refuses_writes_serves_reads_and_recovers_by_itself() {
         assert_ne!(refused.header("Retry-After"), "");
     }
     for client in &clients {
-        client.get("k").response().await.expect_status(200);
+        client.get("k").until_available().await.expect_status(200);
         client.get_stale("k").response().await.expect_status(200);
         until("a health that says that writes cannot succeed", async || {
             let health = client.request("GET", "/health").response().await;

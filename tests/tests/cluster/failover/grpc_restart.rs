@@ -75,7 +75,7 @@ async fn write(address: String, written: Arc<AtomicUsize>, stop: Arc<AtomicBool>
 }
 
 #[tokio::test]
-#[ignore = "second tier: long run"]
+#[ignore = "second tier"]
 async fn a_rolling_restart_fails_no_write_of_a_grpc_client() {
     let mut cluster = Cluster::planned(PROGRAM, 3).await;
     let mut addresses = Vec::new();

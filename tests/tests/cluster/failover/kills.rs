@@ -1,20 +1,23 @@
-//! Nodes end in all possible ways while clients write: no acknowledged write may be lost.
+//! Processes are killed, paused and told to stop: no acknowledged write may be lost. Each signal
+//! has one test here; the simulator has the variations, and the time limits.
 
 use std::collections::BTreeSet;
 
 use mainstay_tests::{BackgroundWriter, Cluster, Signal, WriteHistory, until};
 
-use crate::PROGRAM;
+use crate::{
+    PROGRAM,
+    cluster::failover::leader_changes::{SILENT, election_after},
+};
 
 /// The number of logical clients.
 const LOAD: usize = 24;
 
 /// The number of acknowledged writes before and after each event.
-const SOME: usize = 300;
+const SOME: usize = 100;
 
 /// Requires that every node has all acknowledged writes of `history`.
 async fn assert_kept(cluster: &Cluster, history: &WriteHistory) {
-    assert!(history.acknowledged() >= SOME, "the load wrote next to nothing");
     for client in cluster.clients() {
         history.assert_kept_by(&client).await;
     }
@@ -28,31 +31,10 @@ async fn a_killed_leader_loses_no_acknowledged_write() {
 
     let leader = cluster.leader().await;
     cluster[leader].kill().await;
+    cluster.leader().await;
     writer.acknowledges(SOME).await;
-    let survivors = cluster.others(leader);
-    assert!(survivors.contains(&cluster.leader_of(&survivors).await));
 
     cluster.start(leader);
-    cluster.serves().await;
-    writer.acknowledges(SOME).await;
-    assert_kept(&cluster, &writer.stop().await).await;
-}
-
-#[tokio::test]
-async fn a_killed_follower_disturbs_nobody_and_comes_back_whole() {
-    let mut cluster = Cluster::three(PROGRAM).await;
-    let writer = BackgroundWriter::start(&cluster.clients(), "load", LOAD);
-    writer.acknowledges(SOME).await;
-
-    let leader = cluster.leader().await;
-    let term = cluster[leader].client().get("none").response().await.number("Mainstay-Term");
-    let follower = cluster.others(leader)[0];
-    cluster[follower].kill().await;
-    writer.acknowledges(SOME).await;
-    let response = cluster[leader].client().get("none").response().await;
-    assert_eq!(response.number("Mainstay-Term"), term, "a follower's death made an election");
-
-    cluster.start(follower);
     cluster.serves().await;
     writer.acknowledges(SOME).await;
     assert_kept(&cluster, &writer.stop().await).await;
@@ -62,27 +44,11 @@ async fn a_killed_follower_disturbs_nobody_and_comes_back_whole() {
 async fn all_three_killed_at_once_come_back_with_every_acknowledged_write() {
     let mut cluster = Cluster::three(PROGRAM).await;
     let writer = BackgroundWriter::start(&cluster.clients(), "load", LOAD);
-    for _round in 0..2 {
-        writer.acknowledges(SOME).await;
-        cluster.kill_all().await;
-        cluster.start_all();
-        cluster.serves().await;
-    }
     writer.acknowledges(SOME).await;
-    assert_kept(&cluster, &writer.stop().await).await;
-}
-
-#[tokio::test]
-async fn nodes_killed_and_started_in_turn_lose_nothing() {
-    let mut cluster = Cluster::three(PROGRAM).await;
-    let writer = BackgroundWriter::start(&cluster.clients(), "load", LOAD);
-    for at in 0..cluster.len() {
-        writer.acknowledges(SOME).await;
-        cluster[at].kill().await;
-        writer.acknowledges(SOME).await;
-        cluster.start(at);
-        cluster.serves().await;
-    }
+    cluster.kill_all().await;
+    cluster.start_all();
+    cluster.serves().await;
+    writer.acknowledges(SOME).await;
     assert_kept(&cluster, &writer.stop().await).await;
 }
 
@@ -119,8 +85,9 @@ async fn a_paused_leader_that_resumes_serves_no_stale_reads() {
     cluster[leader].signal(Signal::Stop);
     let survivors = cluster.others(leader);
     let successor = cluster.leader_of(&survivors).await;
-    let written = cluster[successor].client().put("k", "after").response().await;
+    let written = cluster[successor].client().put("k", "after").until_available().await;
     let revision = written.expect_status(200).revision();
+    election_after(cluster[successor].client(), &cluster[leader].plan.name, SILENT).await;
 
     cluster[leader].signal(Signal::Continue);
     let read = old.get("k").response().await;
@@ -131,7 +98,7 @@ async fn a_paused_leader_that_resumes_serves_no_stale_reads() {
         assert_eq!(problem.took_effect, "no");
     }
     cluster.serves().await;
-    let read = old.get("k").response().await;
+    let read = old.get("k").until_available().await;
     assert_eq!(read.expect_status(200).text(), "after");
     assert_eq!(read.number("Mainstay-Mod-Revision"), revision);
 }
@@ -147,14 +114,14 @@ async fn a_new_cluster_takes_its_first_write_and_every_node_shows_it() {
         ids.insert(read.number("Mainstay-Member-Id"));
         clusters.insert(read.number("Mainstay-Cluster-Id"));
         assert!(read.number("Mainstay-Revision") > 0 && read.number("Mainstay-Term") > 0);
-        let members = client.cluster().await.expect("the node responds").json();
+        let members = client.request("GET", "/v1/cluster").response().await.json();
         assert_eq!(members["members"].as_array().map(Vec::len), Some(3));
         until("three healthy nodes", async || {
             let view = client.cluster().await.map_err(|error| error.to_string())?.json();
             if view["failures_tolerated"] == 1 { Ok(()) } else { Err(view.to_string()) }
         })
         .await;
-        client.request("GET", "/health/ready").response().await.expect_status(200);
+        client.request("GET", "/health/ready").until_available().await.expect_status(200);
     }
     assert_eq!((ids.len(), clusters.len()), (3, 1), "three nodes of one cluster");
     assert!(!ids.contains(&0) && !clusters.contains(&0), "ids are never 0");

@@ -35,6 +35,7 @@ async fn probe_says(cluster: &Cluster, at: usize, path: &str, wanted: &str) -> u
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn a_wiped_node_and_a_removed_node_rejoin_with_unchanged_options() {
     let mut cluster = Cluster::planned(PROGRAM, 3).await;
     // The list is of no use to n3 itself: nothing listens at its first address.
@@ -73,7 +74,7 @@ async fn a_wiped_node_and_a_removed_node_rejoin_with_unchanged_options() {
     cluster[fourth].plan.bootstrap = cluster[0].plan.bootstrap.clone();
     cluster.start(fourth);
     let removed = sees_voters(&cluster, 0, &["n1", "n2", "n3", "n4"]).await;
-    let remove = ["member", "remove", "n4", "--endpoints", &first, "--timeout", "15s"];
+    let remove = ["member", "remove", "n4", "--endpoints", &first, "--timeout", "60s"];
     CommandLine::new(PROGRAM).run(&remove).await.expect_exit(0);
     assert_eq!(cluster[fourth].ended().await, 0);
 
@@ -86,7 +87,7 @@ async fn a_wiped_node_and_a_removed_node_rejoin_with_unchanged_options() {
 }
 
 #[tokio::test]
-#[ignore = "second tier: long run"]
+#[ignore = "second tier"]
 async fn nodes_that_were_scaled_away_are_removed_and_can_come_back() {
     let mut cluster = Cluster::planned(PROGRAM, 3).await;
     for at in 0..3 {

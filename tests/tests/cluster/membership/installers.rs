@@ -127,11 +127,11 @@ async fn one_member_grows_to_three_and_shrinks_again_by_the_calls_of_kubeadm() {
         assert_eq!(cluster[leaving].ended().await, 0);
         cluster.serves().await;
     }
-    assert_eq!(cluster[left[0]].client().get("kept").response().await.text(), "yes");
+    assert_eq!(cluster[left[0]].client().get("kept").until_available().await.text(), "yes");
 }
 
 #[tokio::test]
-#[ignore = "second tier: long run"]
+#[ignore = "second tier"]
 async fn a_member_added_as_a_voter_gets_its_vote_and_a_wiped_directory_does_not_get_its_id() {
     let mut cluster = founded().await;
     cluster[0].client().configure(r#"{"autopilot": false, "learner_stable_ms": 600000}"#).await;
@@ -158,6 +158,7 @@ async fn a_member_added_as_a_voter_gets_its_vote_and_a_wiped_directory_does_not_
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn a_reservation_is_shown_changed_and_removed_and_updated_peer_urls_stay() {
     let mut cluster = founded().await;
     let id = add(&cluster, 1, true).await;
@@ -183,7 +184,7 @@ async fn a_reservation_is_shown_changed_and_removed_and_updated_peer_urls_stay()
     cluster.start(0);
     cluster.serves().await;
     until("the node to update its record", async || {
-        let members = cluster[0].client().cluster().await.expect("responds").json();
+        let members = cluster[0].client().request("GET", "/v1/cluster").response().await.json();
         if members["members"][0]["zone"] == "moved" { Ok(()) } else { Err(members) }
     })
     .await;

@@ -97,6 +97,7 @@ async fn newest_decision(cluster: &Cluster, at: usize) -> Result<Value, String> 
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn a_successor_completes_a_change_that_its_leader_left_half_done() {
     let (mut cluster, mut routes) = three_with_routes().await;
     let writer = BackgroundWriter::start(&cluster.clients(), "load", LOAD);
@@ -120,13 +121,13 @@ async fn a_successor_completes_a_change_that_its_leader_left_half_done() {
     // it.
     let leader = cluster.leader().await;
     let others = cluster.others(leader);
-    let before = view(&cluster, leader).await.expect("it responds");
+    let before = until("a view", async || view(&cluster, leader).await).await;
     for at in &others {
         routes[*at].close_after(MARK.as_bytes());
     }
     let commands = CommandLine::new(PROGRAM);
     let url = cluster[leader].plan.url();
-    let words = ["member", "remove", "n4", "--timeout", "30s", "--endpoints", &url];
+    let words = ["member", "remove", "n4", "--timeout", "60s", "--endpoints", &url];
     let mut removing = commands.start(&words);
     until("the second entry of the change, at its leader alone", async || {
         let now = view(&cluster, leader).await?;

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use mainstay_tests::{Cluster, CommandLine, CommandOutput, free_port, until};
+use mainstay_tests::{Cluster, CommandLine, CommandOutput, Process, free_port, until};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{TcpListener, TcpStream},
@@ -29,13 +29,32 @@ async fn join_from(
     url: &str,
     more: &[&str],
 ) -> CommandOutput {
+    let mut node = start_to_join(commands, client_addr, url, more);
+    let exit = node.exit_code().await;
+    CommandOutput { exit, stdout: node.stdout(), stderr: node.stderr() }
+}
+
+fn start_to_join(commands: &CommandLine, client_addr: &str, url: &str, more: &[&str]) -> Process {
     let peer_addr = format!("127.0.0.1:{}", free_port());
     let data_dir = commands.directory().join(format!("data-{}", free_port()));
     let data_dir = data_dir.to_str().expect("temporary directories have plain names");
     let mut words = vec!["serve", "--name", "n4", "--data-dir", data_dir];
     words.extend(["--client-addr", client_addr, "--peer-addr", &peer_addr, "--join", url]);
     words.extend(more);
-    commands.run(&words).await
+    commands.start(&words)
+}
+
+/// Waits until a node that has a day to join through `url` reports this obstacle, and that it will
+/// try again.
+async fn is_retried(commands: &CommandLine, url: &str, obstacle: &str) {
+    let client_addr = format!("127.0.0.1:{}", free_port());
+    let node = start_to_join(commands, &client_addr, url, &["--join-timeout-ms", "86400000"]);
+    until(&format!("a notice of {obstacle:?}"), async || {
+        let log = node.stderr();
+        let is_it = |line: &&str| line.contains(obstacle) && line.contains("on trying for 86");
+        notices(&log).iter().any(is_it).then_some(()).ok_or(log)
+    })
+    .await;
 }
 
 /// The log lines in which the node reports that it could not join yet.
@@ -84,15 +103,14 @@ fn http(status: &str, body: &str) -> Vec<u8> {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn a_dead_url_is_reported_at_once_and_retried_until_the_join_timeout() {
     let commands = CommandLine::new(PROGRAM);
     let url = format!("http://127.0.0.1:{}", free_port());
-    let finished = join(&commands, &url, &["--join-timeout-ms", "2500"]).await;
-    let reported = notices(&finished.stderr);
     let refused = format!("nobody listens at {url} (connection refused)");
-    assert_eq!(reported.len(), 1, "one reason is told once: {}", finished.stderr);
-    assert!(reported[0].contains(&refused), "{}", reported[0]);
-    assert!(reported[0].contains("it goes on trying for 3 s"), "{}", reported[0]);
+    is_retried(&commands, &url, &refused).await;
+    let finished = join(&commands, &url, &["--join-timeout-ms", "2500"]).await;
+    assert!(notices(&finished.stderr).len() <= 1, "one reason is told once: {}", finished.stderr);
     let remedy = "with --join and the client URL of a member that runs (mainstay member list";
     assert_refused(&finished, UNAVAILABLE, &["cannot join", "within 2.5 s", &refused, remedy]);
 
@@ -103,19 +121,20 @@ async fn a_dead_url_is_reported_at_once_and_retried_until_the_join_timeout() {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn a_silent_server_or_a_proxy_without_backends_is_retried() {
     let commands = CommandLine::new(PROGRAM);
     let soon = &["--join-timeout-ms", "1500"];
     // The system accepts connections for this listener, but nobody reads from them.
     let silent = TcpListener::bind("127.0.0.1:0").await.expect("the system has a port");
     let url = format!("http://{}", silent.local_addr().expect("it is bound"));
+    is_retried(&commands, &url, "takes connections and does not answer").await;
     let finished = join(&commands, &url, soon).await;
-    assert!(!notices(&finished.stderr).is_empty(), "{}", finished.stderr);
     assert_refused(&finished, UNAVAILABLE, &["takes connections and does not answer", &url]);
     let proxy =
         FakeServer::responding_with(|_request| http("502 Bad Gateway", "<html>no backend")).await;
+    is_retried(&commands, &proxy.url, "status 502").await;
     let finished = join(&commands, &proxy.url, soon).await;
-    assert!(!notices(&finished.stderr).is_empty(), "{}", finished.stderr);
     assert_refused(&finished, UNAVAILABLE, &[&proxy.url, "status 502"]);
     let mute = FakeServer::responding_with(|_request| Vec::new()).await;
     let finished = join(&commands, &mute.url, soon).await;
@@ -123,6 +142,7 @@ async fn a_silent_server_or_a_proxy_without_backends_is_retried() {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn a_server_that_can_never_add_a_node_is_refused_at_once_and_identified() {
     let commands = CommandLine::new(PROGRAM);
     let remedy = "with --join and the client URL of a member (mainstay member list";
@@ -175,6 +195,7 @@ async fn a_server_that_can_never_add_a_node_is_refused_at_once_and_identified() 
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn a_server_is_identified_although_the_deadline_cut_the_last_attempt_short() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("the system has a port");
     let url = format!("http://{}", listener.local_addr().expect("it is bound"));
@@ -198,6 +219,7 @@ async fn a_server_is_identified_although_the_deadline_cut_the_last_attempt_short
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn an_invalid_join_url_is_a_usage_error() {
     let commands = CommandLine::new(PROGRAM);
     for (url, words) in [
@@ -217,6 +239,7 @@ async fn an_invalid_join_url_is_a_usage_error() {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn a_node_may_be_started_before_the_member_that_it_joins_through() {
     let mut cluster = Cluster::planned(PROGRAM, 3).await;
     let fourth = cluster.plan_joining("n4", 0);

@@ -2,15 +2,12 @@
 //! request fails, no acknowledged write is lost, and the clients follow the cluster although their
 //! initial endpoints no longer exist.
 
-use std::sync::Arc;
-
-use mainstay_client::{Client, ClientOptions, Endpoint, PutRequest};
+use mainstay_client::{Endpoint, PutRequest};
 use mainstay_tests::{Cluster, CommandLine, until};
-use mainstay_world::RealNet;
 
 use crate::{
     PROGRAM,
-    cluster::client_load::{ClientLoad, assert_holds},
+    cluster::client_load::{ClientLoad, assert_holds, patient_client},
 };
 
 /// The number of programs for each client.
@@ -21,10 +18,6 @@ const SOME: usize = 150;
 
 fn endpoint(cluster: &Cluster, at: usize) -> Endpoint {
     cluster[at].plan.url().parse().expect("an endpoint")
-}
-
-fn client(endpoints: Vec<Endpoint>) -> Client {
-    Client::new(Arc::new(RealNet), ClientOptions::new(endpoints))
 }
 
 /// Waits until node `at` reports `name` as a voter, or no longer as a member.
@@ -41,13 +34,13 @@ async fn wait_for_view(cluster: &Cluster, at: usize, name: &str, is_voter: bool)
 }
 
 #[tokio::test]
-#[ignore = "second tier: long run"]
+#[ignore = "second tier"]
 async fn clients_follow_a_cluster_whose_nodes_are_all_replaced_and_no_request_fails() {
     let mut cluster = Cluster::three(PROGRAM).await;
     // The default of ten seconds for each promotion would make the test too long.
     cluster[0].client().configure(r#"{"learner_stable_ms":"100"}"#).await;
-    let knows_one = client(vec![endpoint(&cluster, 0)]);
-    let knows_all = client((0..3).map(|at| endpoint(&cluster, at)).collect());
+    let knows_one = patient_client(vec![endpoint(&cluster, 0)]);
+    let knows_all = patient_client((0..3).map(|at| endpoint(&cluster, at)).collect());
     let programs =
         [&knows_one, &knows_all].into_iter().flat_map(|client| vec![client.clone(); PROGRAMS]);
     let programs = ClientLoad::start("replaced/", programs);
@@ -72,7 +65,7 @@ async fn clients_follow_a_cluster_whose_nodes_are_all_replaced_and_no_request_fa
 
         let leaving_name = cluster[leaving].plan.name.clone();
         let url = cluster[through].plan.url();
-        let words = ["member", "remove", &leaving_name, "--timeout", "15s", "--endpoints", &url];
+        let words = ["member", "remove", &leaving_name, "--timeout", "60s", "--endpoints", &url];
         let removed = commands.run(&words).await;
         assert!(removed.expect_exit(0).stdout.contains("1 before, 1 after"), "{}", removed.stdout);
         assert_eq!(cluster[leaving].ended().await, 0, "{leaving_name} ends in good order");
