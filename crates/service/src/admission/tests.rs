@@ -221,7 +221,7 @@ async fn a_busy_client_is_not_delayed_however_slow_light_clients_become() {
         }
         admission.record_load(MemorySample::default(), None);
     }
-    assert!(admission.load().limits.iter().all(|counts| counts.delayed == 0));
+    assert_eq!(admission.load().limits.iter().map(|counts| counts.delayed).max(), Some(0));
 }
 
 #[tokio::test(start_paused = true)]

@@ -172,6 +172,7 @@ fn a_lost_segment_in_the_middle_of_a_log_is_refused_even_with_a_snapshot() {
         })
         .map(|(name, _content)| name.clone())
         .collect();
+    assert!(segments.len() >= 3, "the log has a middle");
     for name in &segments[1..segments.len() - 1] {
         let mut lost = files.clone();
         lost.remove(name);

@@ -128,7 +128,7 @@ fn a_pass_goes_on_after_a_damaged_file() {
         let storage = filled(&disk).await;
         let mut segments = disk.directory().names();
         segments.retain(|name| name.starts_with("log-"));
-        segments.truncate(2);
+        let segments = &segments[..2];
         segments.iter().for_each(|name| disk.directory().rot(name, 600));
         let (mut scrub, mut found) = (storage.scrub(ScrubbedFiles::Log), Vec::new());
         while let Some(step) = scrub.step().await.transpose() {

@@ -51,8 +51,17 @@ pub(super) struct PacedRemoval {
 impl PacedRemoval {
     /// Removes the name `path`.
     pub(super) fn remove(&mut self, path: &Path) -> io::Result<()> {
+        self.remove_given(path, || Some((open_files_max(), free_bytes(path).ok()?)))
+    }
+
+    /// `resources` returns the limit of open files and the free bytes.
+    fn remove_given(
+        &mut self,
+        path: &Path,
+        resources: impl FnOnce() -> Option<(u64, u64)>,
+    ) -> io::Result<()> {
         let has_room = self.waiting.load(Relaxed) < WAITING_MAX;
-        let large = has_room.then(|| open_if_large(path)).flatten();
+        let large = has_room.then(|| open_if_large(path, resources)).flatten();
         fs::remove_file(path)?;
         if let Some(file) = large {
             self.queue = self.queue.take().or_else(|| start_thread(Arc::clone(&self.waiting)).ok());
@@ -65,10 +74,10 @@ impl PacedRemoval {
 }
 
 /// The file, if it should be freed later.
-fn open_if_large(path: &Path) -> Option<File> {
+fn open_if_large(path: &Path, resources: impl FnOnce() -> Option<(u64, u64)>) -> Option<File> {
     let is_large = fs::symlink_metadata(path).ok()?.len() >= LEN_MIN;
-    let may_wait =
-        is_large && open_files_max() >= OPEN_FILES_MIN && free_bytes(path).ok()? >= FREE_BYTES_MIN;
+    let (open_files, free) = is_large.then(resources)??;
+    let may_wait = open_files >= OPEN_FILES_MIN && free >= FREE_BYTES_MIN;
     may_wait.then(|| File::open(path))?.ok()
 }
 
@@ -86,17 +95,57 @@ fn start_thread(waiting: Arc<AtomicU32>) -> io::Result<mpsc::Sender<File>> {
 
 #[cfg(test)]
 mod tests {
+    use std::{
+        io::Read as _,
+        os::{fd::OwnedFd, unix::net::UnixStream},
+        time::Instant,
+    };
+
     use super::*;
 
-    #[test]
-    fn large_files_lose_their_names_at_once_however_many_they_are() {
+    const ENOUGH: (u64, u64) = (OPEN_FILES_MIN, FREE_BYTES_MIN);
+
+    /// Removes `count` files of `len` bytes while none is closed, and returns how many stay open.
+    fn kept_open(count: u32, len: u64, resources: (u64, u64)) -> u32 {
         let directory = tempfile::tempdir().expect("a directory");
-        let (path, mut removal) = (directory.path().join("large"), PacedRemoval::default());
-        for _ in 0..2 * WAITING_MAX {
-            File::create_new(&path).and_then(|file| file.set_len(LEN_MIN)).expect("is new");
-            removal.remove(&path).expect("removes");
-            assert!(removal.waiting.load(Relaxed) <= WAITING_MAX);
+        let path = directory.path().join("file");
+        let (queue, files) = mpsc::channel();
+        let mut removal = PacedRemoval { queue: Some(queue), waiting: Arc::default() };
+        for _ in 0..count {
+            File::create_new(&path).and_then(|file| file.set_len(len)).expect("is new");
+            removal.remove_given(&path, || Some(resources)).expect("removes");
         }
         assert_eq!(removal.remove(&path).expect_err("is gone").kind(), io::ErrorKind::NotFound);
+        files.try_iter().count().try_into().expect("they are few")
+    }
+
+    #[test]
+    fn large_files_lose_their_names_at_once_and_a_bounded_number_stays_open() {
+        assert_eq!(kept_open(1, LEN_MIN, ENOUGH), 1);
+        assert_eq!(kept_open(2 * WAITING_MAX, LEN_MIN, ENOUGH), WAITING_MAX);
+    }
+
+    #[test]
+    fn a_file_is_freed_at_once_if_it_is_small_or_descriptors_or_space_are_short() {
+        assert_eq!(kept_open(1, LEN_MIN - 1, ENOUGH), 0);
+        assert_eq!(kept_open(1, LEN_MIN, (OPEN_FILES_MIN - 1, FREE_BYTES_MIN)), 0);
+        assert_eq!(kept_open(1, LEN_MIN, (OPEN_FILES_MIN, FREE_BYTES_MIN - 1)), 0);
+    }
+
+    /// Sockets stand in for files, because the other end sees when one is closed.
+    #[test]
+    fn waiting_files_are_closed_with_a_pause_between_them() {
+        let (began, waiting) = (Instant::now(), Arc::new(AtomicU32::new(2)));
+        let queue = start_thread(Arc::clone(&waiting)).expect("a thread");
+        let other_ends = [(); 2].map(|()| {
+            let (queued, other_end) = UnixStream::pair().expect("two sockets");
+            queue.send(OwnedFd::from(queued).into()).expect("the thread runs");
+            other_end
+        });
+        for mut other_end in other_ends {
+            assert_eq!(other_end.read(&mut [0]).expect("is closed"), 0);
+        }
+        assert!(began.elapsed() >= PAUSE_MAX);
+        assert!(waiting.load(Relaxed) < 2, "a closed file makes room for another");
     }
 }
