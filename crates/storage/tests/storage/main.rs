@@ -1,5 +1,7 @@
 //! Tests of storage on a simulated faulty disk, and on a real one.
 
+#![allow(clippy::disallowed_methods, reason = "a test is no node")]
+
 mod damage;
 mod failures;
 mod faulty_disk;
