@@ -3,25 +3,25 @@
 use std::{sync::Arc, time::Duration};
 
 use mainstay_client::{Client, ClientOptions, Failure, PutRequest, TookEffect};
-use mainstay_world::{Instant, RealNet, spawn};
+use mainstay_world::{Instant, spawn};
 
-use crate::scripted_node::{Node, json, options, problem};
+use crate::scripted_node::{MemoryNet, Node, json, options, problem};
 
 /// A client with enough connections for all concurrent calls.
 fn client(nodes: &[Node], timeout: Duration, change: ClientOptions) -> Client {
     let endpoints = nodes.iter().map(|node| node.endpoint.clone()).collect();
     let options = ClientOptions { endpoints, timeout, connections_max: 1_000, ..change };
-    Client::new(Arc::new(RealNet), options)
+    Client::new(Arc::new(MemoryNet), options)
 }
 
-async fn silent_nodes() -> Vec<Node> {
-    vec![Node::start([]).await, Node::start([]).await, Node::start([]).await]
+fn silent_nodes() -> Vec<Node> {
+    vec![Node::start([]), Node::start([]), Node::start([])]
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_slow_cluster_gets_little_more_than_one_request_for_each_call() {
     const CALLS: u32 = 200;
-    let nodes = silent_nodes().await;
+    let nodes = silent_nodes();
     let timeout = Duration::from_millis(900);
     let attempt_timeout = Duration::from_millis(300);
     let change = ClientOptions { attempt_timeout, ..options(&[&nodes[0].endpoint]) };
@@ -44,10 +44,10 @@ async fn a_slow_cluster_gets_little_more_than_one_request_for_each_call() {
     assert!((CALLS..=bound).contains(&attempts), "{attempts} attempts for {CALLS} calls");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn writes_that_wait_for_one_session_end_at_their_own_deadline() {
     const WRITES: u32 = 12;
-    let nodes = [Node::start([]).await];
+    let nodes = [Node::start([])];
     let timeout = Duration::from_millis(400);
     let change = ClientOptions { sessions: true, ..options(&[&nodes[0].endpoint]) };
     let client = client(&nodes, timeout, change);
@@ -67,13 +67,13 @@ async fn writes_that_wait_for_one_session_end_at_their_own_deadline() {
     assert!(started.elapsed() < timeout * WRITES / 2, "{:?}", started.elapsed());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_call_waits_for_the_budget_instead_of_failing_while_it_has_time() {
     const CALLS: usize = 80;
     let busy = || problem(503, "shutting_down", "no", "");
-    let leaving = Node::start(std::iter::repeat_with(busy).take(CALLS)).await;
+    let leaving = Node::start(std::iter::repeat_with(busy).take(CALLS));
     let written = || json(r#"{"revision":"7","created":true}"#);
-    let other = Node::start(std::iter::repeat_with(written).take(CALLS)).await;
+    let other = Node::start(std::iter::repeat_with(written).take(CALLS));
     let nodes = [leaving, other];
     let client = client(&nodes, Duration::from_secs(30), options(&[&nodes[0].endpoint]));
     let calls: Vec<_> = (0..CALLS)

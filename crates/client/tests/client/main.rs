@@ -1,8 +1,9 @@
 //! Tests of the client against a scripted node: what is retried, which endpoint is used after a
 //! failure, and how watches resume.
 //!
-//! The node is a socket that reads requests and writes scripted replies, so a test controls every
-//! byte. The black-box tests use real nodes. `released_api` is only compiled.
+//! The node reads requests from a stream in memory and writes scripted replies, and the clock is
+//! paused, so a test controls every byte and every timeout. The black-box tests use real nodes and
+//! sockets. `released_api` is only compiled.
 
 mod calls;
 mod leader_changes;

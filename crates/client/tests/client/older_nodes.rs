@@ -13,12 +13,12 @@ const NODE: &str = r#"{"id":"12","name":"n1","version":"0.1.0","wall_clock_ms":1
     "disk":{"syncs":"1","oldest_sync_ms":0,"log_bytes":"1","free_bytes":null,"reserve_in_use":false},
     "store":{"bytes":"1","quota_bytes":"9000","keys":"1","warning":false,"full":false}}"#;
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_part_whose_call_fails_is_unknown_and_one_without_a_route_is_not() {
     for (status, code, is_unknown) in [(404, "unknown_route", false), (500, "internal", true)] {
         let known = [problem(404, "unknown_route", "no", ""), json(CLUSTER), json(NODE)];
         let parts = std::iter::repeat_n(problem(status, code, "no", ""), 1_000);
-        let node = Node::start(known.into_iter().chain(parts)).await;
+        let node = Node::start(known.into_iter().chain(parts));
         let examination = examine(&client(&[&node.endpoint]), vec![node.endpoint.clone()]).await;
         let (diagnosis, probe) = (examination.diagnosis, examination.probe);
         assert!(probe.probes[0].observation.is_ok(), "{probe:?}");

@@ -1,13 +1,15 @@
 //! A node that serves each request with the next reply of a script.
 
 use std::{
+    cell::RefCell,
     collections::{BTreeMap, VecDeque},
+    io,
     sync::{Arc, Mutex},
     time::Duration,
 };
 
 use mainstay_client::{Client, ClientOptions, Endpoint};
-use mainstay_world::{Net, RealNet, Stream, spawn};
+use mainstay_world::{Listener, Net, NetFuture, Stream, spawn};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 /// The reaction to one request.
@@ -47,25 +49,49 @@ pub(crate) struct Node {
 struct Script {
     replies: Arc<Mutex<VecDeque<Reply>>>,
     seen: Arc<Mutex<Vec<Seen>>>,
+    connections: usize,
+}
+
+thread_local! {
+    /// The endpoints of the test that runs on this thread, by address; a dead one has no script.
+    static ENDPOINTS: RefCell<BTreeMap<String, Option<Script>>> = RefCell::default();
+}
+
+fn new_endpoint(script: Option<Script>) -> Endpoint {
+    ENDPOINTS.with_borrow_mut(|endpoints| {
+        let address = format!("127.0.0.1:{}", 10_000 + endpoints.len());
+        endpoints.insert(address.clone(), script);
+        address.parse().expect("an endpoint")
+    })
+}
+
+/// Connects to the scripted nodes of this test.
+pub(crate) struct MemoryNet;
+
+impl Net for MemoryNet {
+    fn connect<'a>(&'a self, address: &'a str) -> NetFuture<'a, Stream> {
+        let connected = ENDPOINTS.with_borrow_mut(|endpoints| {
+            let script = endpoints.get_mut(address)?.as_mut()?;
+            let (near, far) = tokio::io::duplex(64 * 1024);
+            spawn(serve(Box::new(far), script.clone(), script.connections));
+            script.connections += 1;
+            Some(Box::new(near) as Stream)
+        });
+        Box::pin(async { connected.ok_or_else(|| io::ErrorKind::ConnectionRefused.into()) })
+    }
+
+    fn bind<'a>(&'a self, _address: &'a str) -> NetFuture<'a, Box<dyn Listener>> {
+        unreachable!("a client does not listen")
+    }
 }
 
 impl Node {
     /// Starts a node with this script; after its end, requests get no response.
-    pub(crate) async fn start(replies: impl IntoIterator<Item = Reply>) -> Self {
-        let mut listener = RealNet.bind("127.0.0.1:0").await.expect("a free port");
-        let address = listener.local_addr().expect("an address");
+    pub(crate) fn start(replies: impl IntoIterator<Item = Reply>) -> Self {
+        let replies = Arc::new(Mutex::new(replies.into_iter().collect()));
         let seen = Arc::new(Mutex::new(Vec::new()));
-        let script = Script {
-            replies: Arc::new(Mutex::new(replies.into_iter().collect())),
-            seen: Arc::clone(&seen),
-        };
-        spawn(async move {
-            for connection in 0.. {
-                let (stream, _peer) = listener.accept().await.expect("accepts");
-                spawn(serve(stream, script.clone(), connection));
-            }
-        });
-        Self { endpoint: address.to_string().parse().expect("an endpoint"), seen }
+        let script = Script { replies, seen: Arc::clone(&seen), connections: 0 };
+        Self { endpoint: new_endpoint(Some(script)), seen }
     }
 
     /// All requests received so far.
@@ -140,7 +166,7 @@ fn events(text: &str) -> String {
 
 /// A client with a timeout of a second and a half, without discovery and sessions.
 pub(crate) fn client(endpoints: &[&Endpoint]) -> Client {
-    Client::new(Arc::new(RealNet), options(endpoints))
+    Client::new(Arc::new(MemoryNet), options(endpoints))
 }
 
 pub(crate) fn options(endpoints: &[&Endpoint]) -> ClientOptions {
@@ -157,8 +183,6 @@ pub(crate) fn options(endpoints: &[&Endpoint]) -> ClientOptions {
 }
 
 /// An endpoint without a listener.
-pub(crate) async fn dead_endpoint() -> Endpoint {
-    let listener = RealNet.bind("127.0.0.1:0").await.expect("a free port");
-    let address = listener.local_addr().expect("an address");
-    address.to_string().parse().expect("an endpoint")
+pub(crate) fn dead_endpoint() -> Endpoint {
+    new_endpoint(None)
 }

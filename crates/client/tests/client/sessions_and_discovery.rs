@@ -3,9 +3,8 @@
 use std::{sync::Arc, time::Duration};
 
 use mainstay_client::{Client, ClientOptions, PutRequest, TookEffect};
-use mainstay_world::RealNet;
 
-use crate::scripted_node::{Node, Reply, dead_endpoint, json, options, problem};
+use crate::scripted_node::{MemoryNet, Node, Reply, dead_endpoint, json, options, problem};
 
 const SESSION: &str = r#"{"session":"77","ttl_ms":600000}"#;
 const WRITTEN: &str = r#"{"revision":"9","created":true}"#;
@@ -13,12 +12,12 @@ const WRITTEN: &str = r#"{"revision":"9","created":true}"#;
 /// A client with the default behaviour.
 fn client(node: &Node) -> Client {
     let options = ClientOptions { sessions: true, ..options(&[&node.endpoint]) };
-    Client::new(Arc::new(RealNet), options)
+    Client::new(Arc::new(MemoryNet), options)
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn writes_are_numbered_in_one_session_that_is_opened_with_the_first() {
-    let node = Node::start([json(SESSION), json(WRITTEN), Reply::Drop, json(WRITTEN)]).await;
+    let node = Node::start([json(SESSION), json(WRITTEN), Reply::Drop, json(WRITTEN)]);
     let client = client(&node);
     client.put(PutRequest::new("a", "1")).await.expect("written");
     client.clone().put(PutRequest::new("a", "2")).await.expect("written when asked again");
@@ -34,11 +33,11 @@ async fn writes_are_numbered_in_one_session_that_is_opened_with_the_first() {
     assert!(seen[1..].iter().all(|request| request.headers["mainstay-session"] == "77"));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_session_that_ended_is_replaced_when_the_write_had_no_effect() {
     let ended = || problem(409, "session_ended", "no", "");
     let script = [json(SESSION), json(WRITTEN), ended(), json(SESSION), json(WRITTEN)];
-    let node = Node::start(script).await;
+    let node = Node::start(script);
     let client = client(&node);
     for value in ["1", "2"] {
         client.put(PutRequest::new("a", value)).await.expect("written");
@@ -46,13 +45,13 @@ async fn a_session_that_ended_is_replaced_when_the_write_had_no_effect() {
     assert_eq!(node.seen().len(), 5);
 
     // A write that may have taken effect is not sent again in a new session.
-    let node = Node::start([json(SESSION), Reply::Drop, ended(), json(WRITTEN)]).await;
+    let node = Node::start([json(SESSION), Reply::Drop, ended(), json(WRITTEN)]);
     let error = self::client(&node).put(PutRequest::new("a", "1")).await.expect_err("nobody knows");
     assert_eq!((error.code(), error.took_effect), (Some("session_ended"), TookEffect::Unknown));
     assert_eq!(node.seen().len(), 3);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn when_an_endpoint_fails_the_members_are_asked_for_and_the_leader_is_preferred() {
     // One document for both requests, because their order is not defined.
     let members = |urls: &str| {
@@ -62,12 +61,12 @@ async fn when_an_endpoint_fails_the_members_are_asked_for_and_the_leader_is_pref
             "voter":true,"peer_address":"","client_urls":[{urls}],"healthy":true}}],"leases":[]}}"#
         ))
     };
-    let dead = dead_endpoint().await;
-    let leader = Node::start(std::iter::repeat_n(members(""), 1_000)).await;
+    let dead = dead_endpoint();
+    let leader = Node::start(std::iter::repeat_n(members(""), 1_000));
     let url = format!(r#""http://{}""#, leader.endpoint.address());
-    let follower = Node::start(std::iter::repeat_n(members(&url), 1_000)).await;
+    let follower = Node::start(std::iter::repeat_n(members(&url), 1_000));
     let options = ClientOptions { discover: true, ..options(&[&dead, &follower.endpoint]) };
-    let client = Client::new(Arc::new(RealNet), options);
+    let client = Client::new(Arc::new(MemoryNet), options);
     let found = mainstay_world::timeout(Duration::from_secs(10), async {
         while client.endpoints().len() < 3 {
             client.leases().await.expect("the second endpoint answers");
