@@ -172,8 +172,13 @@ mod tests {
         assert!(ProbeListener::new(None, false).admit(&Method::GET, "/metrics").is_err());
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_starting_node_is_live_and_not_ready_however_many_clients_are_silent() {
+        // A paused clock does not advance while a blocking task runs, so no connection expires.
+        let (_running, ended) = std::sync::mpsc::channel::<()>();
+        tokio::task::spawn_blocking(move || {
+            ended.recv_timeout(mainstay_test_support::WAIT_TIMEOUT)
+        });
         let test = async {
             let listener = RealNet.bind("127.0.0.1:0").await.expect("binds");
             let address = listener.local_addr().expect("is bound").to_string();

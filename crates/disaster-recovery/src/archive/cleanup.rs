@@ -221,7 +221,7 @@ mod tests {
         (store, archive)
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn retained_points_can_be_restored_and_the_end_is_kept() {
         let (store, archive) = chain(50).await;
         let rule = RetentionRule { every_point_days: 7, daily_base_days: 30 };
@@ -247,7 +247,7 @@ mod tests {
         assert!(last.end().is_some());
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn what_can_stand_in_for_a_damaged_base_is_kept() {
         let (_store, archive) = chain(50).await;
         let damaged = archive.bases().await.expect("lists")[42];
@@ -258,7 +258,7 @@ mod tests {
         assert_eq!(archive.segments_after(0).await.expect("lists")[0], 42);
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn the_initial_base_expires_with_the_first_segments() {
         let (_store, archive) = chain(9).await;
         add_base(&archive.initial(), 0, 1).await;
@@ -268,7 +268,7 @@ mod tests {
         }
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn an_inventory_does_not_call_the_points_of_a_gap_restorable() {
         let archive = Archive::new(Arc::new(MemoryObjectStore::default()), 1);
         add_base_at(&archive, point(1, 1), 1).await;
@@ -281,7 +281,7 @@ mod tests {
         assert_eq!(inventory.bases.map(|(oldest, _newest)| oldest.at), Some(point(5, 2)));
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_chain_that_has_ended_ages_until_only_its_end_is_left() {
         let (store, archive) = chain(3).await;
         // Three segments, and three bases of two objects each.
@@ -296,14 +296,14 @@ mod tests {
         assert!(archive.end().await.expect("reads").is_some());
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_base_after_the_end_does_not_count() {
         let (_store, archive) = chain(3).await;
         add_base(&archive, 4, 9).await;
         assert_eq!(archive.usable_bases().await.expect("lists").len(), 3);
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn parts_of_an_unfinished_base_are_deleted_once_nobody_can_be_writing_it() {
         let (store, archive) = chain(3).await;
         let unfinished = BaseSnapshotName { index: 9, wall_ms: 3 * DAY_MS, upload: 8 };

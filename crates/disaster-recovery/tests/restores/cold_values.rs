@@ -8,6 +8,7 @@ use mainstay_disaster_recovery::{
     restore_within,
 };
 use mainstay_kv::{Command, KeyRange, Put, RangeQuery};
+use mainstay_test_support::temporary_directory;
 use mainstay_world::Scope;
 
 use crate::{Recorded, pairs};
@@ -49,7 +50,7 @@ fn names(directory: &Path) -> Vec<String> {
 
 #[tokio::test]
 async fn a_restore_with_a_tiny_cache_reaches_the_same_hash_with_nearly_all_values_cold() {
-    let (recorded, directory) = (recorded().await, tempfile::tempdir().expect("a directory"));
+    let (recorded, directory) = (recorded().await, temporary_directory());
     let scratch = ValueScratch::new(directory.path().to_path_buf(), CACHE_BYTES);
     let restoring = restore_within(&recorded.archive, RestoreTarget::Newest, scratch, &|_| {});
     let store = Scope::production().run(restoring).await.expect("can be restored").store;
@@ -60,7 +61,7 @@ async fn a_restore_with_a_tiny_cache_reaches_the_same_hash_with_nearly_all_value
 
 #[tokio::test]
 async fn cold_values_can_be_read_and_become_value_files_of_the_new_cluster() {
-    let (recorded, directory) = (recorded().await, tempfile::tempdir().expect("a directory"));
+    let (recorded, directory) = (recorded().await, temporary_directory());
     let scratch = ValueScratch::new(directory.path().to_path_buf(), CACHE_BYTES);
     let progress: Arc<dyn ProgressReporter> = Arc::new(Silent);
     let restoring =
@@ -78,7 +79,7 @@ async fn cold_values_can_be_read_and_become_value_files_of_the_new_cluster() {
 
 #[tokio::test]
 async fn a_place_that_cannot_be_written_is_named_and_the_archive_is_not_blamed() {
-    let (recorded, directory) = (recorded().await, tempfile::tempdir().expect("a directory"));
+    let (recorded, directory) = (recorded().await, temporary_directory());
     let scratch = ValueScratch::new(directory.path().join("missing"), CACHE_BYTES);
     let restoring = restore_within(&recorded.archive, RestoreTarget::Newest, scratch, &|_| {});
     let refused = Scope::production().run(restoring).await.expect_err("has no place");

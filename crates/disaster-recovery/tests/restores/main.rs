@@ -4,7 +4,7 @@ mod cold_values;
 mod encrypted;
 mod role_changes;
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 use mainstay_disaster_recovery::{
@@ -17,6 +17,7 @@ use mainstay_kv::{
     Proposal, Put, RangeQuery, Store,
 };
 use mainstay_storage::{Identity, LogEntry, LogPosition};
+use mainstay_test_support::WAIT_TIMEOUT;
 use mainstay_world::{MemoryObjectStore, ObjectStore};
 use proptest::prelude::*;
 
@@ -24,7 +25,6 @@ const CLUSTER: u64 = 7;
 
 const WRITTEN_BY: Identity = Identity { cluster_id: CLUSTER, node_id: 1, epoch: 3 };
 const TERM: u64 = 2;
-const WAIT: Duration = Duration::from_secs(1);
 
 /// A cluster that archives what it does.
 struct Recorded {
@@ -111,7 +111,7 @@ impl Recorded {
         let segment =
             Segment { written_by, number, previous, unbroken_since: 1, from, to, content };
         let chain = Archive::new(Arc::clone(&self.objects) as _, written_by.cluster_id);
-        let written = chain.create_segment(segment.into(), WAIT).await.expect("is written");
+        let written = chain.create_segment(segment.into(), WAIT_TIMEOUT).await.expect("is written");
         self.previous = written.expect("the number is free");
         self.cut = to;
     }

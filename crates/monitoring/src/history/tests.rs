@@ -47,7 +47,7 @@ fn number_of(record: &HistoryRecord) -> u32 {
 }
 
 fn temporary() -> TempDir {
-    tempfile::tempdir().expect("a directory")
+    mainstay_test_support::temporary_directory()
 }
 
 /// All files below `path`, sorted.

@@ -53,7 +53,7 @@ fn a_mistake_is_explained_in_the_terms_of_http() {
                 node.put("/v1/kv/a", "1").await,
                 r#"PUT /v1/cluster/settings with {"read_only":false}"#,
             ),
-            (settings(r#"{"heartbeat_ms":500}"#).await, "must be longer than heartbeat_ms, 500 ms"),
+            (settings(r#"{"heartbeat_ms":900}"#).await, "must be longer than heartbeat_ms, 900 ms"),
             (settings(r#"{"format":99,"autopilot":true}"#).await, "format cannot be changed"),
             (settings(r#"{"autopilot":"yes"}"#).await, "(at autopilot)"),
             (settings(r#"{"quota":1}"#).await, "unknown field `quota`, expected one of"),

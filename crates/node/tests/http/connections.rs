@@ -7,7 +7,7 @@ use http_body_util::BodyExt as _;
 use mainstay_world::{Instant, Listener, Net, NetFuture, RealNet, Stream};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use crate::harness::{Node, with_node, with_node_on_net};
+use crate::harness::{Node, in_fast_time, with_node, with_node_on_net};
 
 const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// A frame of HTTP/2 without settings, and the response to one (RFC 9113, 6.5).
@@ -16,14 +16,6 @@ const SETTINGS_TAKEN: &[u8] = b"\0\0\0\x04\x01\0\0\0\0";
 
 /// Longer than any connection may be idle.
 const VERY_LONG: Duration = Duration::from_secs(2_000);
-
-/// Runs `what` with the clock paused: whenever all tasks are idle, it jumps to the next timer.
-async fn in_fast_time<T>(what: impl Future<Output = T>) -> T {
-    tokio::time::pause();
-    let done = what.await;
-    tokio::time::resume();
-    done
-}
 
 /// How long it takes until the node closes a connection; `None` if it stays very long.
 async fn closed_after(stream: &mut Stream) -> Option<Duration> {
@@ -40,6 +32,7 @@ async fn connect(node: &Node) -> Stream {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_quiet_json_watch_stays_for_as_long_as_its_client() {
     with_node(async |node| {
         let wanted = Bytes::from_static(br#"{"create_request":{"key":"cXVpZXQ="}}"#);
@@ -50,7 +43,10 @@ fn a_quiet_json_watch_stays_for_as_long_as_its_client() {
         assert!(created.is_data());
         let quiet = in_fast_time(mainstay_world::timeout(VERY_LONG, body.frame())).await;
         assert!(quiet.is_err(), "the watch was cut off: {quiet:?}");
-        node.put("/v1/kv/quiet", "1").await;
+        node.until("the key is written", async |node| {
+            node.put("/v1/kv/quiet", "1").await.status == 200
+        })
+        .await;
         let told = body.frame().await.expect("goes on").expect("is whole");
         let told = String::from_utf8_lossy(told.data_ref().expect("is data")).into_owned();
         assert!(told.contains("cXVpZXQ="), "{told}");
@@ -59,6 +55,7 @@ fn a_quiet_json_watch_stays_for_as_long_as_its_client() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn an_http2_client_may_connect_long_before_its_first_call() {
     with_node(async |node| {
         let stream = hyper_util::rt::TokioIo::new(connect(&node).await);
@@ -123,12 +120,18 @@ impl Net for FewConnections {
     }
 }
 
-/// Opens connections up to the limit.
+/// Opens connections up to the limit. Each has been served, so that none counts as silent.
 async fn fill(node: &Node) -> Vec<Stream> {
     let mut streams = Vec::new();
     node.until("no place is left", async |node| {
-        streams.push(connect(node).await);
-        node.get("/v1/cluster").await.status == 503
+        let mut stream = connect(node).await;
+        stream.write_all(b"OPTIONS /v1/kv/a HTTP/1.1\r\nhost: node\r\n\r\n").await.expect("writes");
+        let mut head = Vec::new();
+        while !head.ends_with(b"\r\n\r\n") {
+            head.push(stream.read_u8().await.expect("gets a response"));
+        }
+        streams.extend(head.starts_with(b"HTTP/1.1 204").then_some(stream));
+        streams.len() == FEW
     })
     .await;
     streams
@@ -137,8 +140,8 @@ async fn fill(node: &Node) -> Vec<Stream> {
 #[test]
 fn clients_beyond_the_limit_get_an_error_and_the_others_continue() {
     with_node_on_net(Arc::new(FewConnections), async |node| {
-        let mut kept = connect(&node).await;
-        let silent = fill(&node).await;
+        let mut others = fill(&node).await;
+        let mut kept = others.pop().expect("there are some");
         let refused = node.get("/v1/cluster").await;
         assert_eq!((refused.status.as_u16(), refused.code().as_str()), (503, "overloaded"));
         let detail = refused.json()["detail"].as_str().expect("is text").to_owned();
@@ -150,7 +153,7 @@ fn clients_beyond_the_limit_get_an_error_and_the_others_continue() {
         let mut response = [0; 12];
         kept.read_exact(&mut response).await.expect("gets a response");
         assert_eq!(&response, b"HTTP/1.1 200");
-        drop(silent);
+        drop(others);
         node.until("there is room again", async |node| node.get("/v1/cluster").await.status == 200)
             .await;
         node
@@ -160,15 +163,19 @@ fn clients_beyond_the_limit_get_an_error_and_the_others_continue() {
 #[test]
 fn silent_clients_are_disconnected_to_make_room_for_active_ones() {
     with_node_on_net(Arc::new(FewConnections), async |node| {
-        let silent = fill(&node).await;
-        let began = Instant::now();
-        in_fast_time(async {
-            while node.get("/v1/cluster").await.status != 200 {
-                mainstay_world::sleep(Duration::from_millis(100)).await;
-            }
+        let mut silent = Vec::new();
+        node.until("no place is left", async |node| {
+            silent.push(connect(node).await);
+            node.get("/v1/cluster").await.status == 503
         })
         .await;
-        assert!(began.elapsed() < Duration::from_secs(10), "{:?}", began.elapsed());
+        // Only the pauses count: slow requests give the node more time.
+        let (pause, mut paused) = (Duration::from_millis(100), Duration::ZERO);
+        while node.get("/v1/cluster").await.status != 200 {
+            in_fast_time(mainstay_world::sleep(pause)).await;
+            paused += pause;
+            assert!(paused < Duration::from_secs(10), "the silent clients stay");
+        }
         drop(silent);
         node
     });

@@ -80,7 +80,7 @@ const CASES: &[(&str, &str, &str, u16)] = &[
     ("applyPairOptions", "/v1/dr/pair/apply?", "", 409),
     ("moveWitness", "/v1/dr/pair/witness?", r#"{"endpoints":["127.0.0.1:1"]}"#, 409),
     ("leavePair", "/v1/dr/pair/leave?", r#"{"force":true}"#, 409),
-    ("changeSettings", "/v1/cluster/settings?", r#"{"heartbeat_ms":500}"#, 400),
+    ("changeSettings", "/v1/cluster/settings?", r#"{"heartbeat_ms":900}"#, 400),
     ("changeSettings", "/v1/cluster/settings?", r#"{"read_only":true}"#, 200),
     ("putKey", "/v1/kv/a?", "1", 503),
 ];

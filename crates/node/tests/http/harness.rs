@@ -7,7 +7,8 @@ use http::{HeaderMap, Method, Request, StatusCode};
 use http_body_util::{BodyExt, Full};
 use hyper::{body::Incoming, client::conn::http1};
 use hyper_util::rt::TokioIo;
-use mainstay_node::{Config, ExitReason, Listeners, Options, RunError};
+use mainstay_node::{Config, ExitReason, Listeners, Options, Profile, RunError};
+use mainstay_test_support::{WAIT_TIMEOUT, temporary_directory};
 use mainstay_world::{Buggify, Disk, MemoryHistory, Net, RealDisk, RealNet, Scope, World};
 use serde_json::Value;
 use tokio::{sync::oneshot, task::JoinHandle};
@@ -99,7 +100,7 @@ impl Node {
         net: Arc<dyn Net>,
         buggify: Buggify,
     ) -> Self {
-        let directory = tempfile::tempdir().expect("a directory");
+        let directory = temporary_directory();
         let disk = |name| {
             let disk = RealDisk::start(directory.path(), name).expect("a disk thread");
             wrap(Arc::new(disk))
@@ -124,6 +125,7 @@ impl Node {
             client_addr: Some(address.clone()),
             peer_addr: Some(peer.to_string()),
             bootstrap: Some(vec![format!("n1={peer}")]),
+            profile: Some(Profile::Wan),
             // Set explicitly, because the default depends on the machine.
             quota_bytes: Some(8 * 1024 * 1024 * 1024),
             ..Options::default()
@@ -158,7 +160,7 @@ impl Node {
 
     /// Waits until the node has ended.
     pub(crate) async fn ended(&mut self) -> Result<ExitReason, RunError> {
-        let ended = mainstay_world::timeout(Duration::from_secs(20), &mut self.task).await;
+        let ended = mainstay_world::timeout(WAIT_TIMEOUT, &mut self.task).await;
         ended.expect("the node stops in time").expect("the node does not panic")
     }
 
@@ -167,14 +169,14 @@ impl Node {
         drop(self.stop.take());
     }
 
-    /// Waits until something holds, at most 10 seconds.
+    /// Waits until something holds.
     pub(crate) async fn until(&self, what: &str, mut holds: impl AsyncFnMut(&Self) -> bool) {
-        let waited = mainstay_world::timeout(Duration::from_secs(10), async {
+        let waited = mainstay_world::timeout(WAIT_TIMEOUT, async {
             while !holds(self).await {
                 mainstay_world::sleep(Duration::from_millis(5)).await;
             }
         });
-        assert!(waited.await.is_ok(), "{what}: not within 10 seconds");
+        assert!(waited.await.is_ok(), "waited in vain until {what}");
     }
 
     /// Sends a request on a connection of its own.
@@ -239,6 +241,15 @@ impl Node {
         let request = request.body(Full::new(body)).expect("is a request");
         sender.send_request(request).await.ok()
     }
+}
+
+/// Runs `what` with the clock paused: whenever all tasks are idle, it jumps to the next timer. It
+/// also jumps while a disk works, so `what` must not wait for one.
+pub(crate) async fn in_fast_time<T>(what: impl Future<Output = T>) -> T {
+    tokio::time::pause();
+    let done = what.await;
+    tokio::time::resume();
+    done
 }
 
 /// Spawns the background tasks of an HTTP/2 client.

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use mainstay_node::{Config, ExitReason, Listeners, Options, RunError};
+use mainstay_test_support::temporary_directory;
 use mainstay_world::{Net, RealNet};
 
 use crate::harness::{Node, Spawn, with_node};
@@ -27,7 +28,7 @@ async fn a_port_in_use_is_named_with_the_option_to_change() {
 
 #[tokio::test]
 async fn a_data_directory_in_use_or_not_writable_is_named() {
-    let directory = tempfile::tempdir().expect("a directory");
+    let directory = temporary_directory();
     let _lock = mainstay_world::DataDirLock::take(directory.path()).expect("is free");
     let start = |data_dir: &std::path::Path| {
         let options = Options {
@@ -54,7 +55,7 @@ async fn a_data_directory_in_use_or_not_writable_is_named() {
 
 #[tokio::test]
 async fn an_empty_directory_of_a_node_that_may_have_peers_needs_bootstrap_or_join() {
-    let directory = tempfile::tempdir().expect("a directory");
+    let directory = temporary_directory();
     let options = Options {
         data_dir: Some(directory.path().join("data")),
         client_addr: Some("127.0.0.1:0".to_owned()),
@@ -70,7 +71,7 @@ async fn an_empty_directory_of_a_node_that_may_have_peers_needs_bootstrap_or_joi
 
 #[tokio::test]
 async fn a_node_that_is_told_to_stop_while_it_starts_stops() {
-    let directory = tempfile::tempdir().expect("a directory");
+    let directory = temporary_directory();
     let options = Options {
         name: Some("n1".to_owned()),
         data_dir: Some(directory.path().to_path_buf()),

@@ -1,4 +1,6 @@
-//! The HTTP API of a real node: one member, a real disk, real sockets on loopback.
+//! The HTTP API of a real node: one member, real files, real sockets on loopback.
+
+#![allow(clippy::disallowed_methods, reason = "a test is no node")]
 
 mod administration;
 mod bad_input;

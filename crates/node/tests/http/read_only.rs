@@ -1,6 +1,8 @@
 //! Read-only mode as clients see it: refused requests, their errors, and requests that still work.
 
-use crate::harness::{Node, TestResponse, with_node};
+use std::time::Duration;
+
+use crate::harness::{Node, TestResponse, in_fast_time, with_node};
 
 const SETTINGS: &str = "/v1/cluster/settings";
 
@@ -34,8 +36,8 @@ async fn lease(node: &Node, ttl_ms: u64) -> String {
 #[test]
 fn an_operator_switches_read_only_mode_on_and_off_while_leases_stay_alive() {
     with_node(async |node| {
-        let kept = lease(&node, 60_000).await;
-        let short = lease(&node, 1_000).await;
+        let kept = lease(&node, 3_600_000).await;
+        let short = lease(&node, 120_000).await;
         node.put(&format!("/v1/kv/short?lease={short}"), "1").await;
         node.put("/v1/kv/a", "1").await;
         let keyed = [("idempotency-key", "once")];
@@ -59,6 +61,8 @@ fn an_operator_switches_read_only_mode_on_and_off_while_leases_stay_alive() {
         assert_eq!(node.get("/v1/kv/a").await.body, "1");
         let renewed = node.post(&format!("/v1/leases/{kept}/keep-alive"), "").await;
         assert_eq!(renewed.status, 200, "{:?}", renewed.body);
+        assert_eq!(node.get("/v1/kv/short").await.status, 200);
+        in_fast_time(mainstay_world::sleep(Duration::from_secs(120))).await;
         node.until("a lease that ends and takes its key with it", async |node| {
             node.get("/v1/kv/short").await.status == 404
         })

@@ -88,8 +88,7 @@ impl BugInjector for Bug {
 
 /// Writes to a node that is about to fail, and waits until it ends by itself.
 async fn failure_of(mut node: Node) -> TaskFailure {
-    let _any_response =
-        node.open("PUT", "/v1/kv/a", &[("mainstay-timeout-ms", "500")], "1".into()).await;
+    let _any_response = node.open("PUT", "/v1/kv/a", &[], "1".into()).await;
     let error = node.ended().await.expect_err("it has failed");
     assert!(error.to_string().contains("so the node has ended"), "{error}");
     let RunError::Task(failure) = error else { panic!("{error}") };

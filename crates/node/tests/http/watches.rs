@@ -1,10 +1,9 @@
 //! Watches over HTTP: server-sent events.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
+use mainstay_test_support::WAIT_TIMEOUT;
 use serde_json::{Value, json};
 
 use crate::harness::{Node, with_node};
@@ -44,8 +43,8 @@ impl Events {
                 self.buffer = rest.to_owned();
                 return Some(event);
             }
-            let next = mainstay_world::timeout(Duration::from_secs(10), self.body.frame());
-            let frame = next.await.expect("an event within 10 seconds")?.expect("reads");
+            let next = mainstay_world::timeout(WAIT_TIMEOUT, self.body.frame());
+            let frame = next.await.expect("an event comes")?.expect("reads");
             let data = frame.into_data().expect("is data");
             self.buffer.push_str(std::str::from_utf8(&data).expect("is text"));
         }

@@ -114,7 +114,7 @@ async fn next_revision(watch: &mut Watch) -> u64 {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_watch_goes_from_the_past_into_the_present_without_a_gap() {
     let setup = Setup::new().run();
     for number in 0..3 {
@@ -130,7 +130,7 @@ async fn a_watch_goes_from_the_past_into_the_present_without_a_gap() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_revision_of_very_many_keys_is_read_in_slices_and_delivered_whole() {
     const KEYS: usize = 20_000;
     let setup = Setup::with(InFlightLimits::default());
@@ -162,7 +162,7 @@ async fn a_revision_of_very_many_keys_is_read_in_slices_and_delivered_whole() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn changes_that_the_hub_already_passed_are_delivered_once() {
     let setup = Setup::new();
     // The hub goes past the change before the watch starts, so the watch reads it.
@@ -177,7 +177,7 @@ async fn changes_that_the_hub_already_passed_are_delivered_once() {
     assert!(now(&mut watch).is_none());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_start_in_the_future_waits() {
     let setup = Setup::new().run();
     let mut watch = setup.watch(key("a"), 4);
@@ -189,7 +189,7 @@ async fn a_start_in_the_future_waits() {
     assert!(now(&mut watch).is_none());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_compacted_start_is_reported_and_ends_the_watch() {
     let setup = Setup::new().run();
     for _ in 0..4 {
@@ -207,7 +207,7 @@ async fn a_compacted_start_is_reported_and_ends_the_watch() {
     assert_eq!(next_revision(&mut watch).await, 4);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn changes_compacted_before_the_hub_wakes_still_reach_up_to_date_watches() {
     let setup = Setup::new();
     let mut polled = setup.watch(key("a"), 0);
@@ -236,7 +236,7 @@ async fn changes_compacted_before_the_hub_wakes_still_reach_up_to_date_watches()
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_snapshot_with_compacted_history_ends_only_watches_that_lack_some_of_it() {
     let setup = Setup::new();
     let mut behind = setup.watch(key("a"), 0);
@@ -259,7 +259,7 @@ async fn a_snapshot_with_compacted_history_ends_only_watches_that_lack_some_of_i
     assert!(now(&mut ahead).is_none());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_slow_watch_is_cancelled_and_resumes_from_the_reported_revision() {
     let setup = Setup::new();
     let mut slow = setup.watch(key("a"), 0);
@@ -284,7 +284,7 @@ async fn a_slow_watch_is_cancelled_and_resumes_from_the_reported_revision() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_slow_watch_with_catch_up_rereads_the_changes_that_it_missed() {
     let setup = Setup::new();
     let mut watch = setup.watch_with(WatchRequest {
@@ -311,7 +311,7 @@ async fn a_slow_watch_with_catch_up_rereads_the_changes_that_it_missed() {
     assert!(watch.set.has_returned(setup.hub.dispatched_revision()));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_slow_watch_is_bounded_by_bytes_too() {
     let setup = Setup::new();
     let mut slow = setup.watch(key("a"), 0);
@@ -355,7 +355,7 @@ async fn progress_is_never_ahead_of_the_delivered_changes() {
     assert_eq!(progress(&mut watch).await, 3);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn all_watches_end_when_the_node_stops_and_no_new_one_starts() {
     let setup = Setup::new().run();
     setup.store.put("a", "1");
@@ -372,7 +372,7 @@ async fn all_watches_end_when_the_node_stops_and_no_new_one_starts() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn replacing_the_store_by_an_older_one_ends_the_watches() {
     let setup = Setup::new();
     let mut watch = setup.watch(key("a"), 0);
@@ -391,7 +391,7 @@ async fn replacing_the_store_by_an_older_one_ends_the_watches() {
     assert_eq!(reason, CancelReason::StoreReplaced);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn ten_thousand_watches_receive_only_their_own_keys() {
     let setup = Setup::new();
     let mut watches = Vec::new();
@@ -410,7 +410,7 @@ async fn ten_thousand_watches_receive_only_their_own_keys() {
     assert_eq!(message, [0, 5_000, 9_999]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn dispatching_to_ten_thousand_watches_of_one_key_yields_to_other_tasks() {
     let setup = Setup::new();
     let mut watches: Vec<Watch> = (0..10_000).map(|_| setup.watch(key("a"), 0)).collect();
@@ -440,7 +440,7 @@ async fn dispatching_to_ten_thousand_watches_of_one_key_yields_to_other_tasks() 
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_thousand_unread_watches_use_bounded_memory_and_delay_no_other_watch() {
     let setup = Setup::new();
     let slow = |number: usize| WatchRequest {

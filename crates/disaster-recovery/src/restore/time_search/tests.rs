@@ -133,7 +133,7 @@ fn off_by(error_ms: i64) -> impl Fn(u64) -> u64 {
     move |true_ms| true_ms.saturating_add_signed(error_ms)
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn every_time_is_restored_although_entries_and_bases_have_wrong_times() {
     for error_ms in [MONTHS_MS, -MONTHS_MS] {
         let mut writer = ArchivingCluster::begin().await;
@@ -145,7 +145,7 @@ async fn every_time_is_restored_although_entries_and_bases_have_wrong_times() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_time_that_an_earlier_version_pinned_fails_and_names_the_revisions_around_it() {
     let mut writer = ArchivingCluster::begin().await;
     writer.write(10, off_by(0)).await;
@@ -161,7 +161,7 @@ async fn a_time_that_an_earlier_version_pinned_fails_and_names_the_revisions_aro
     writer.assert_restores([50, 111]).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_time_is_found_in_its_chain_and_revisions_stay_above_those_of_later_chains() {
     const JUMP: u64 = 1 << 50;
     let mut writer = ArchivingCluster::begin().await;
@@ -176,7 +176,7 @@ async fn a_time_is_found_in_its_chain_and_revisions_stay_above_those_of_later_ch
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn where_the_segments_have_expired_only_the_times_of_bases_are_restored() {
     let mut writer = ArchivingCluster::begin().await;
     let mut bases = Vec::new();

@@ -6,6 +6,7 @@ use futures_util::future::join_all;
 use mainstay_consensus::{BootstrapMode, Consensus, Options};
 use mainstay_kv::{RangeQuery, command::KeyRange};
 use mainstay_replica::values::load::load_values;
+use mainstay_test_support::{WAIT_TIMEOUT, temporary_directory};
 use mainstay_world::{
     Buggify, DiskCall, DiskInterposer, DiskIntervention, InterposedDisk, MemoryHistory, RealDisk,
     RealNet, Scope, World,
@@ -18,9 +19,6 @@ use crate::data_dir::{
     fixture::{CLUSTER_ID, EtcdMember, put_request},
     inspect, marker,
 };
-
-/// Far longer than any step takes.
-const DEADLINE: Duration = Duration::from_secs(60);
 
 /// Fails every call after some that change or open names, as if the process had ended.
 struct Crash(AtomicUsize);
@@ -64,7 +62,7 @@ async fn cluster(applied: &[u64], change: impl Fn(&mut EtcdMember)) -> Vec<Node>
             value: "v",
         };
         change(&mut etcd);
-        let directory = tempfile::tempdir().expect("a directory");
+        let directory = temporary_directory();
         etcd.write(directory.path());
         Node { etcd, directory, wal_dir: None, listener: Some(listener) }
     };
@@ -106,7 +104,7 @@ impl Node {
         };
         let listener = self.listener.as_mut().expect("is stopped").as_mut();
         let converted = convert(options, listener);
-        let converted = Scope::production().run(Box::pin(world::timeout(DEADLINE, converted)));
+        let converted = Scope::production().run(Box::pin(world::timeout(WAIT_TIMEOUT, converted)));
         converted.await.expect("ends").map(drop)
     }
 
@@ -257,7 +255,7 @@ async fn a_log_that_ends_before_its_database_is_refused_and_that_in_wal_dir_is_r
     let refused = node.convert(node.disk()).await;
     assert!(matches!(refused, Err(ConversionError::LogMismatch { .. })), "{refused:?}");
 
-    let other_disk = tempfile::tempdir().expect("a directory");
+    let other_disk = temporary_directory();
     node.wal_dir = Some(other_disk.path().join("member/wal"));
     let refused = node.convert(node.disk()).await;
     assert!(matches!(refused, Err(ConversionError::NoLog { .. })), "{refused:?}");

@@ -1,8 +1,7 @@
 //! The JSON gateway, as the callers that rely on it see it.
 
-use std::time::Duration;
-
 use http_body_util::BodyExt as _;
+use mainstay_test_support::WAIT_TIMEOUT;
 use serde_json::{Value, json};
 
 use crate::harness::{Node, with_node};
@@ -25,9 +24,9 @@ fn the_calls_of_a_failover_manager_work() {
         let list = call(&node, "/v3/cluster/member/list", json!({})).await;
         assert_eq!(list["members"][0]["clientURLs"][0], format!("http://{}", node.address));
         assert!(list["header"]["raft_term"].is_string());
-        let granted = call(&node, "/v3/lease/grant", json!({"TTL": 30})).await;
+        let granted = call(&node, "/v3/lease/grant", json!({"TTL": 600})).await;
         let lease = granted["ID"].as_str().expect("is text");
-        assert_eq!(granted["TTL"], "30");
+        assert_eq!(granted["TTL"], "600");
 
         // Renew the leader key if it is ours, otherwise take it if it is free.
         let write = json!({"request_put": {"key": "bGVhZGVy", "value": "bWU=", "lease": lease}});
@@ -53,7 +52,7 @@ fn the_calls_of_a_failover_manager_work() {
         assert_eq!(read["count"], "1");
 
         let kept = call(&node, "/v3/lease/keepalive", json!({"ID": lease})).await;
-        assert_eq!((&kept["result"]["TTL"], &kept["result"]["ID"]), (&json!("30"), &json!(lease)));
+        assert_eq!((&kept["result"]["TTL"], &kept["result"]["ID"]), (&json!("600"), &json!(lease)));
         // The older names of these paths are still called.
         call(&node, "/v3/kv/lease/revoke", json!({"ID": lease})).await;
         let dead = call(&node, "/v3beta/lease/keepalive", json!({"ID": lease})).await;
@@ -82,7 +81,7 @@ fn a_watch_sends_one_line_per_message() {
                 let line: Vec<u8> = read.drain(..=end).collect();
                 return serde_json::from_slice::<Value>(&line).expect("is JSON");
             }
-            let frame = mainstay_world::timeout(Duration::from_secs(10), body.frame()).await;
+            let frame = mainstay_world::timeout(WAIT_TIMEOUT, body.frame()).await;
             let frame = frame.expect("comes in time").expect("has not ended").expect("goes on");
             read.extend_from_slice(&frame.into_data().expect("is data"));
         };

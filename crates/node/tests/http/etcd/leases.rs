@@ -5,6 +5,7 @@ use mainstay_etcd_protocol::etcdserverpb::{
     LeaseGrantRequest, LeaseKeepAliveRequest, LeaseLeasesRequest, LeaseRevokeRequest,
     LeaseTimeToLiveRequest, PutRequest,
 };
+use mainstay_world::Instant;
 use tonic::Code;
 
 use super::{Api, from, put, refused, says};
@@ -14,20 +15,26 @@ use crate::harness::with_node;
 fn a_lease_is_granted_renewed_shown_and_ends_with_its_keys() {
     with_node(async |node| {
         let mut api = Api::of(&node);
-        let grant = LeaseGrantRequest { ttl: 60, id: 7 };
+        let began = Instant::now();
+        let grant = LeaseGrantRequest { ttl: 600, id: 7 };
         let granted = api.lease.lease_grant(grant).await.expect("is granted").into_inner();
-        assert_eq!((granted.id, granted.ttl), (7, 60));
-        let chosen = LeaseGrantRequest { ttl: -5, id: 0 };
+        assert_eq!((granted.id, granted.ttl), (7, 600));
+        let chosen = LeaseGrantRequest { ttl: 600, id: 0 };
         let chosen = api.lease.lease_grant(chosen).await.expect("is granted").into_inner();
-        assert!(chosen.id > 0 && chosen.ttl >= 1, "{chosen:?}");
+        assert!(chosen.id > 0, "{chosen:?}");
         for key in ["a", "b"] {
             let request = PutRequest { lease: 7, ..put(key, "v") };
             api.kv.put(request).await.expect("is written");
         }
         let show = LeaseTimeToLiveRequest { id: 7, keys: true };
         let shown = api.lease.lease_time_to_live(show).await.expect("is shown").into_inner();
-        assert_eq!((shown.id, shown.granted_ttl, shown.keys.len()), (7, 60, 2));
-        assert!((55..60).contains(&shown.ttl), "{shown:?}");
+        assert_eq!((shown.id, shown.granted_ttl, shown.keys.len()), (7, 600, 2));
+        let passed = began.elapsed().as_secs().cast_signed();
+        assert!(shown.ttl >= 598 - passed, "{shown:?} after {passed} s");
+        node.until("the lease counts down", async |_node| {
+            api.lease.lease_time_to_live(show).await.expect("is shown").into_inner().ttl < 600
+        })
+        .await;
         let all = api.lease.lease_leases(LeaseLeasesRequest {}).await.expect("are listed");
         assert_eq!(all.into_inner().leases.len(), 2);
 
@@ -43,6 +50,9 @@ fn a_lease_is_granted_renewed_shown_and_ends_with_its_keys() {
         // Querying a revoked lease is not an error.
         let shown = api.lease.lease_time_to_live(show).await.expect("is shown").into_inner();
         assert_eq!((shown.id, shown.ttl, shown.granted_ttl), (7, -1, 0));
+        let raised = LeaseGrantRequest { ttl: -5, id: 0 };
+        let raised = api.lease.lease_grant(raised).await.expect("is granted").into_inner();
+        assert!(raised.ttl >= 1, "{raised:?}");
         node
     });
 }
@@ -52,7 +62,7 @@ fn renewals_are_served_in_order_and_missing_leases_get_a_ttl_of_zero() {
     with_node(async |node| {
         let mut api = Api::of(&node);
         for id in [1, 2] {
-            let grant = LeaseGrantRequest { ttl: 30 * id, id };
+            let grant = LeaseGrantRequest { ttl: 300 * id, id };
             api.lease.lease_grant(grant).await.expect("is granted");
         }
         let revision = api.put("a", "v").await;
@@ -67,7 +77,7 @@ fn renewals_are_served_in_order_and_missing_leases_get_a_ttl_of_zero() {
             })
             .collect()
             .await;
-        assert_eq!(responses, [(1, 30), (99, 0), (2, 60), (1, 30), (2, 60), (98, 0)]);
+        assert_eq!(responses, [(1, 300), (99, 0), (2, 600), (1, 300), (2, 600), (98, 0)]);
         node
     });
 }
@@ -76,7 +86,7 @@ fn renewals_are_served_in_order_and_missing_leases_get_a_ttl_of_zero() {
 fn invalid_leases_are_refused_with_etcds_messages() {
     with_node(async |node| {
         let mut api = Api::of(&node);
-        let grant = LeaseGrantRequest { ttl: 10, id: 5 };
+        let grant = LeaseGrantRequest { ttl: 600, id: 5 };
         api.lease.lease_grant(grant).await.expect("is granted");
         let taken = says(Code::FailedPrecondition, "lease already exists");
         assert_eq!(refused(api.lease.lease_grant(grant).await), taken);

@@ -1,7 +1,5 @@
 //! Requests are limited in size, and malformed ones get the standard error.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use mainstay_etcd_protocol::{
     etcdserverpb::{
@@ -12,6 +10,7 @@ use mainstay_etcd_protocol::{
     },
     v3lockpb::LockRequest,
 };
+use mainstay_test_support::WAIT_TIMEOUT;
 use mainstay_world::{Net as _, RealNet, timeout};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tonic::{Code, Request, Response, codec::CompressionEncoding, metadata::MetadataValue};
@@ -236,7 +235,7 @@ fn known_metadata_is_honoured_and_the_rest_is_ignored() {
         let lock = LockRequest { name: bytes("held"), lease: 0 };
         api.lock.lock(lock.clone()).await.expect("is free");
         let waiting = api.lock.lock(with_metadata(lock, &[("grpc-timeout", "100m")]));
-        let waited = timeout(Duration::from_secs(10), waiting).await.expect("the node ends it");
+        let waited = timeout(WAIT_TIMEOUT, waiting).await.expect("the node ends it");
         assert_eq!(refused(waited).0, Code::DeadlineExceeded);
 
         let (name, password) = ("root".to_owned(), "secret".to_owned());

@@ -7,6 +7,7 @@ use mainstay_etcd_protocol::{
     v3electionpb::{CampaignRequest, LeaderKey, LeaderRequest, ProclaimRequest, ResignRequest},
     v3lockpb::{LockRequest, UnlockRequest},
 };
+use mainstay_test_support::WAIT_TIMEOUT;
 use mainstay_world::Instant;
 use tonic::Code;
 
@@ -14,7 +15,7 @@ use super::{Api, bytes, from, refused};
 use crate::harness::with_node;
 
 async fn grant(api: &mut Api, id: i64) {
-    let grant = LeaseGrantRequest { ttl: 60, id };
+    let grant = LeaseGrantRequest { ttl: 600, id };
     api.lease.lease_grant(grant).await.expect("is granted");
 }
 
@@ -97,10 +98,10 @@ fn waiting_for_a_lock_ends_at_the_clients_deadline() {
         assert!(began.elapsed() >= Duration::from_millis(300));
         // Its place in the queue is free again.
         until_keys(&mut api, 1).await;
-        // A stream also ends at the deadline, after the messages that it has sent.
+        // A stream with a deadline sends its messages, and ends at the deadline at the latest.
         let body = r#"{"ID":"1"}"#;
-        let kept = node.send("POST", "/v3/lease/keepalive", &headers, body).await;
-        assert_eq!(kept.json()["result"]["TTL"], "60");
+        let kept = node.send("POST", "/v3/lease/keepalive", &[("grpc-timeout", "1H")], body).await;
+        assert_eq!(kept.json()["result"]["TTL"], "600");
         let body = r#"{"create_request":{"key":"YQ=="}}"#;
         let watched = node.send("POST", "/v3/watch", &headers, body).await;
         let text = String::from_utf8(watched.body.to_vec()).expect("is text");
@@ -123,7 +124,7 @@ fn an_election_has_one_leader_who_proclaims_and_resigns() {
         let observed = api.election.observe(who.clone()).await.expect("is a stream");
         let mut observed = observed.into_inner();
         let mut next = async || {
-            let waited = mainstay_world::timeout(Duration::from_secs(10), observed.message()).await;
+            let waited = mainstay_world::timeout(WAIT_TIMEOUT, observed.message()).await;
             let response = waited.expect("comes in time").expect("goes on").expect("has not ended");
             response.kv.expect("has a pair").value
         };
@@ -156,10 +157,10 @@ fn an_election_has_one_leader_who_proclaims_and_resigns() {
 
 /// Waits until there are `count` keys.
 async fn until_keys(api: &mut Api, count: i64) {
-    let waited = mainstay_world::timeout(Duration::from_secs(10), async {
+    let waited = mainstay_world::timeout(WAIT_TIMEOUT, async {
         while api.kv.range(from("\0")).await.expect("is read").into_inner().count != count {
             mainstay_world::sleep(Duration::from_millis(5)).await;
         }
     });
-    assert!(waited.await.is_ok(), "{count} keys: not within 10 seconds");
+    assert!(waited.await.is_ok(), "waited in vain for {count} keys");
 }

@@ -1,7 +1,5 @@
 //! Watches: many over one stream.
 
-use std::time::Duration;
-
 use futures_util::stream;
 use mainstay_etcd_protocol::{
     etcdserverpb::{
@@ -11,6 +9,7 @@ use mainstay_etcd_protocol::{
     },
     mvccpb::event::EventType,
 };
+use mainstay_test_support::WAIT_TIMEOUT;
 use tokio::sync::mpsc;
 use tonic::{Code, Streaming};
 
@@ -46,7 +45,7 @@ impl Stream {
     }
 
     async fn next(&mut self) -> WatchResponse {
-        let waited = mainstay_world::timeout(Duration::from_secs(10), self.responses.message());
+        let waited = mainstay_world::timeout(WAIT_TIMEOUT, self.responses.message());
         waited.await.expect("comes in time").expect("goes on").expect("has not ended")
     }
 }

@@ -16,7 +16,7 @@ fn with_large_revision() -> (Setup, u64) {
     (setup, revision)
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn equal_watches_that_resume_share_a_large_revision_and_others_wait_for_its_memory() {
     let (setup, revision) = with_large_revision();
     let (mut first, mut equal) = (setup.watch(key("k"), revision), setup.watch(key("k"), revision));

@@ -172,7 +172,7 @@ fn one_key_in_very_many_different_ranges_is_dispatched_in_slices() {
     assert!(revisions(&mut set).into_iter().eq((0..WATCHES).map(|id| (id, revision))));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_large_set_sends_catches_up_and_ends_in_slices() {
     const WATCHES: i64 = 5_000;
     let setup = Setup::paced();
@@ -214,7 +214,7 @@ async fn each_watch_of_a_set_reports_progress_at_its_own_time() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_watcher_is_listed_for_the_keys_of_its_range_until_it_ends() {
     let setup = Setup::with(InFlightLimits::default());
     let of_key = set_of(&setup, 10_000, &request(key("app/a")));
