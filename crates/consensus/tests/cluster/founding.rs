@@ -29,7 +29,7 @@ fn a_wiped_node_reports_its_empty_directory_and_changes_nothing() {
     cluster.put(leader, "k", "before").expect("is written");
     let wiped = cluster.follower();
     cluster.kill(wiped);
-    cluster.directories[wiped] = tempfile::tempdir().expect("an empty directory");
+    cluster.directories[wiped] = mainstay_test_support::temporary_directory();
     cluster.start(wiped);
     wait_for("the wiped node to say that its directory is new", || {
         let trouble = cluster.node(wiped).status().unavailable_reason?;
@@ -37,12 +37,7 @@ fn a_wiped_node_reports_its_empty_directory_and_changes_nothing() {
     });
     let status = cluster.node(wiped).status();
     assert_eq!((status.cluster_id, status.role), (0, Role::Outsider));
-    let leader = (0..3)
-        .find(|at| {
-            let status = cluster.node(*at).status();
-            status.leader == Some(status.node_id)
-        })
-        .expect("the leader leads on");
+    let leader = cluster.leader_other_than(wiped);
     cluster.put(leader, "k", "after").expect("the other two go on");
     assert_eq!(stale(cluster.node(wiped), "k"), None);
     assert_eq!(cluster.get(leader, "k").as_deref(), Some("after"));

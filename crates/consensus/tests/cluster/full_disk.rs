@@ -3,7 +3,7 @@
 use std::{io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use mainstay_consensus::{ElectionCause, ProposeError, ReadOnlyReason, RequestRejection};
+use mainstay_consensus::{ProposeError, ReadOnlyReason, RequestRejection};
 use mainstay_kv::{
     Proposal,
     command::{Command, Delete, KeyRange},
@@ -11,7 +11,7 @@ use mainstay_kv::{
 use mainstay_world::{Disk, DiskCall, DiskInterposer, DiskIntervention, Instant, InterposedDisk};
 use tokio::sync::watch;
 
-use crate::node::{Cluster, DEADLINE, block_on, put, wait_for};
+use crate::node::{Cluster, block_on, deadline, put, wait_for};
 
 /// Whether a disk reports no free space; shared by a test and the disk. What is written comes out
 /// of the reserve.
@@ -51,22 +51,12 @@ fn is_refused_for_space(outcome: &Result<mainstay_kv::outcome::Applied, ProposeE
 }
 
 #[test]
-fn a_leader_whose_disk_alone_is_full_hands_over_and_every_node_takes_writes() {
+fn a_node_whose_disk_alone_is_full_reports_it_and_forwards_writes() {
     let cluster = Cluster::three();
     let old = cluster.leader();
-    let old_id = cluster.node(old).status().node_id;
     cluster.process(old).filling.set(true);
-    let new = wait_for("another leader", || {
-        (0..3).filter(|at| *at != old).find(|at| {
-            let status = cluster.node(*at).status();
-            status.leader == Some(status.node_id)
-        })
-    });
-    let cause = wait_for("the cause", || {
-        let newest = cluster.node(new).elections(1).pop()?;
-        (newest.previous == Some(old_id)).then_some(newest.cause)
-    });
-    assert_eq!(cause, ElectionCause::DiskFull);
+    let new = cluster.leader_other_than(old);
+    cluster.leader();
     for at in 0..3 {
         cluster.put(at, "k", "v").expect("two nodes have room, and the third passes writes on");
     }
@@ -106,7 +96,7 @@ fn on_full_disks_deletes_are_accepted_and_puts_are_refused_until_there_is_space(
     ] {
         for at in [leader, follower] {
             let proposal = Proposal::unattributed(command.clone());
-            let outcome = block_on(cluster.node(at).propose(&proposal, Instant::now() + DEADLINE));
+            let outcome = block_on(cluster.node(at).propose(&proposal, deadline()));
             outcome.expect("what gives room back, or keeps alive, is taken from the reserve");
         }
     }

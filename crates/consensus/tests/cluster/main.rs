@@ -2,16 +2,16 @@
 //!
 //! What consensus promises to the crates above it, and what it relies on in openraft, each as a
 //! test. Killing a node here is dropping its runtime: sockets close, nothing is written any more.
+//! Who leads after a fault, why and how soon, is tested in the simulator.
 
-mod cut_links;
+#![allow(clippy::disallowed_methods, reason = "a test is no node")]
+
 mod founding;
 mod full_disk;
 mod hand_over;
-mod leadership;
 mod members;
 mod node;
 mod recovery;
-mod retention;
 mod stalling_disk;
 mod survivors;
 mod versions;

@@ -1,13 +1,15 @@
 //! Members that join, leave and move, and the membership state that survives snapshots and
 //! restarts.
 
+use std::fs;
+
 use mainstay_consensus::{
-    MemberChange, MemberChangeKind, MemberOperation, MemberRequest, MembershipError, StartError,
+    EnterError, MemberChange, MemberChangeKind, MemberOperation, MemberRequest, MembershipError,
+    StartError,
 };
 use mainstay_kv::{Proposal, Settings, command::Command};
-use mainstay_world::Instant;
 
-use crate::node::{Cluster, DEADLINE, Node, block_on, wait_for};
+use crate::node::{Cluster, Node, block_on, deadline, steady, wait_for, wan_settings};
 
 /// Asks node `at` for a change; waits if another one is in progress.
 fn change(
@@ -17,8 +19,7 @@ fn change(
 ) -> Result<MemberChange, MembershipError> {
     wait_for("a change that nothing else delays", || {
         let request = MemberRequest { operation: wish.clone(), force: false, dry_run: false };
-        let deadline = Instant::now() + DEADLINE;
-        match block_on(cluster.node(at).change_members(&request, deadline)) {
+        match block_on(cluster.node(at).change_members(&request, deadline())) {
             Err(MembershipError::Busy) => None,
             outcome => Some(outcome),
         }
@@ -27,9 +28,9 @@ fn change(
 
 /// Configures the cluster to promote learners as soon as they keep up.
 fn promote_at_once(cluster: &Cluster, at: usize) {
-    let settings = Settings { learner_stable_ms: 1, ..Settings::default() };
+    let settings = Settings { learner_stable_ms: 1, ..wan_settings() };
     let configure = Proposal::unattributed(Command::Configure(settings));
-    let applied = block_on(cluster.node(at).propose(&configure, Instant::now() + DEADLINE));
+    let applied = block_on(cluster.node(at).propose(&configure, deadline()));
     applied.expect("is taken").result.expect("is valid");
 }
 
@@ -54,7 +55,6 @@ fn a_node_that_was_removed_stays_out_over_snapshots_and_restarts() {
     wait_for("the fourth node to get a vote", || {
         cluster.node(leader).status().members.get(&id)?.voter.then_some(())
     });
-    assert_eq!(cluster.leader(), leader);
     assert_eq!(cluster.get(fourth, "before").as_deref(), Some("v"));
 
     let removed =
@@ -83,7 +83,24 @@ fn a_node_that_was_removed_stays_out_over_snapshots_and_restarts() {
 }
 
 #[test]
-fn adding_a_member_again_changes_neither_it_nor_the_leader() {
+fn a_new_member_that_cannot_create_its_files_starts_by_itself_once_it_can() {
+    let mut cluster = Cluster::of(1, steady());
+    let at = cluster.start_waiting("n4");
+    let (node, obstacle) = (cluster.node(at), cluster.directories[at].path().join("secret"));
+    fs::create_dir(&obstacle).expect("takes the name of the first file");
+    let entered = cluster.process(at).run(node.enter_cluster(7, 1));
+    assert!(matches!(entered, Err(EnterError::Start(_))), "{entered:?}");
+    assert_eq!(node.status().cluster_id, 7);
+    wait_for("a node that says that it tries again", || {
+        node.status().unavailable_reason?.contains("tries again").then_some(())
+    });
+    assert!(node.storage().is_none());
+    fs::remove_dir(&obstacle).expect("makes way");
+    wait_for("the start of the member", || node.storage());
+}
+
+#[test]
+fn adding_a_member_again_changes_nothing() {
     let cluster = Cluster::three();
     for at in 0..3 {
         let peer_address = cluster.list[at].peer_address.clone();
@@ -112,7 +129,6 @@ fn a_member_with_a_new_address_is_reached_there() {
         let members = cluster.node(leader).status().members;
         (members.get(&id)?.record.peer_address == address).then_some(())
     });
-    assert_eq!(cluster.leader(), leader);
     assert_eq!(cluster.get(moved, "while it moves").as_deref(), Some("v"));
     wait_for("one failure to be tolerated", || {
         (cluster.node(leader).status().failures_tolerated == 1).then_some(())

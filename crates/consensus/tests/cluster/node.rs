@@ -23,22 +23,13 @@ use mainstay_kv::{
     query::RangeQuery,
 };
 use mainstay_storage::StorageOptions;
+use mainstay_test_support::{WAIT_TIMEOUT, temporary_directory};
 use mainstay_world::{
     Buggify, Instant, MemoryHistory, Net, RealDisk, RealNet, Scope, World, timeout,
 };
 use tokio::runtime::{Builder, Runtime};
 
-use crate::{
-    cut_links::Cuts,
-    full_disk::Filling,
-    stalling_disk::{Stall, Syncs},
-};
-
-/// How long a test waits for an expected condition.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
-
-/// The deadline of one request.
-pub(crate) const DEADLINE: Duration = Duration::from_secs(10);
+use crate::{full_disk::Filling, stalling_disk::Stall};
 
 /// A running node.
 pub(crate) struct Node {
@@ -47,8 +38,6 @@ pub(crate) struct Node {
     pub(crate) stall: Stall,
     /// Fills its disk.
     pub(crate) filling: Filling,
-    /// Cuts its links.
-    pub(crate) cuts: Cuts,
     runtime: Option<Runtime>,
 }
 
@@ -83,7 +72,7 @@ impl Node {
             peer_urls: Vec::new(),
             version: "0.0.0".to_owned(),
             bootstrap: mode,
-            settings: Settings::default(),
+            settings: wan_settings(),
             storage: small_logs(),
             archive_floor: ArchiveFloor::default(),
             scrub: Default::default(),
@@ -95,11 +84,11 @@ impl Node {
         };
         let address = own.peer_address.clone();
         let disk = Arc::new(RealDisk::start(directory, "log").expect("a thread"));
-        let (stall, filling, cuts) = (Stall::default(), Filling::default(), Cuts::default());
+        let (stall, filling) = (Stall::default(), Filling::default());
         let world = World {
             log_disk: Arc::new(stall.of(disk.clone())),
             snapshot_disk: Arc::new(filling.of(disk)),
-            net: Arc::new(cuts.clone()),
+            net: Arc::new(RealNet),
             history: Arc::new(MemoryHistory::default()),
             archive: None,
             buggify: Buggify::none(),
@@ -109,7 +98,7 @@ impl Node {
             Consensus::start(options, world, listener).await
         }));
         match started {
-            Ok(consensus) => Ok(Self { consensus, stall, filling, cuts, runtime: Some(runtime) }),
+            Ok(consensus) => Ok(Self { consensus, stall, filling, runtime: Some(runtime) }),
             Err(error) => {
                 runtime.shutdown_background();
                 Err(error)
@@ -125,17 +114,13 @@ impl Node {
         // The runtime has one thread, and this blocks it.
         let (blocks, blocked) = mpsc::channel();
         runtime.spawn(async move { (blocks.send(()), frozen.recv()) });
-        blocked.recv_timeout(TIMEOUT).expect("the node freezes");
+        blocked.recv_timeout(WAIT_TIMEOUT).expect("the node freezes");
         Frozen { _thaw: thaw }
     }
 
-    /// Begins a write through this node; nobody waits for its outcome.
-    pub(crate) fn begin_put(&self, key: &str) {
-        let (consensus, proposal) = (self.consensus.clone(), put(key, "v"));
-        let runtime = self.runtime.as_ref().expect("the node runs");
-        runtime.spawn(async move {
-            drop(consensus.propose(&proposal, Instant::now() + DEADLINE).await);
-        });
+    /// Runs a call that starts tasks of the node.
+    pub(crate) fn run<F: Future>(&self, call: F) -> F::Output {
+        self.runtime.as_ref().expect("the node runs").block_on(Scope::production().run(call))
     }
 
     /// Ends the node as `kill -9` would: nothing is finished.
@@ -145,7 +130,7 @@ impl Node {
 
     fn end(&mut self) {
         if let Some(runtime) = self.runtime.take() {
-            runtime.shutdown_timeout(Duration::from_secs(5));
+            runtime.shutdown_timeout(WAIT_TIMEOUT);
         }
     }
 }
@@ -178,7 +163,7 @@ impl Cluster {
 
     /// Starts `count` nodes of the program of `versions`, and waits until all follow one leader.
     pub(crate) fn of(count: usize, versions: Versions) -> Self {
-        let directories = (0..count).map(|_| tempfile::tempdir().expect("a directory")).collect();
+        let directories = (0..count).map(|_| temporary_directory()).collect();
         let list = free_ports(count)
             .into_iter()
             .enumerate()
@@ -206,7 +191,7 @@ impl Cluster {
         let port = free_ports(1)[0];
         let peer_address = format!("127.0.0.1:{port}");
         let own = BootstrapPeer { name: name.to_owned(), peer_address };
-        let directory = tempfile::tempdir().expect("a directory");
+        let directory = temporary_directory();
         let mode = BootstrapMode::Join("http://nowhere:1".to_owned());
         let node = Node::start_as(directory.path(), &own, mode, versions);
         self.directories.push(directory);
@@ -247,22 +232,6 @@ impl Cluster {
         self.nodes[at].as_ref().expect("the node runs")
     }
 
-    /// Cuts the link between two nodes, without either of them seeing a connection close.
-    pub(crate) fn cut(&self, one: usize, other: usize) {
-        self.process(one).cuts.cut(&self.list[other].peer_address);
-        self.process(other).cuts.cut(&self.list[one].peer_address);
-    }
-
-    /// Stops all syncs of node `at`, or lets them go on.
-    pub(crate) fn stall(&self, at: usize, stalled: bool) {
-        self.set_syncs(at, if stalled { Syncs::Hanging } else { Syncs::Untouched });
-    }
-
-    /// Sets how the syncs of node `at` behave.
-    pub(crate) fn set_syncs(&self, at: usize, syncs: Syncs) {
-        self.process(at).stall.set(syncs);
-    }
-
     /// The running nodes.
     pub(crate) fn running(&self) -> impl Iterator<Item = &Consensus> {
         self.nodes.iter().flatten().map(|node| &node.consensus)
@@ -289,6 +258,16 @@ impl Cluster {
         })
     }
 
+    /// Waits until a node other than `old` leads; returns its index.
+    pub(crate) fn leader_other_than(&self, old: usize) -> usize {
+        wait_for("another leader", || {
+            (0..self.nodes.len()).filter(|at| *at != old).find(|at| {
+                let status = self.node(*at).status();
+                status.leader == Some(status.node_id)
+            })
+        })
+    }
+
     /// A running node that does not lead.
     pub(crate) fn follower(&self) -> usize {
         let leader = self.leader();
@@ -297,15 +276,25 @@ impl Cluster {
             .expect("there is a follower")
     }
 
+    /// Waits until all running nodes have applied the same commands, and compares their stores.
+    pub(crate) fn assert_same_stores(&self) {
+        let states = wait_for("the same sequence on all nodes", || {
+            let state = |node: &Consensus| node.read(|store| (store.sequence(), store.hash()));
+            let states: Vec<_> = self.running().map(state).collect();
+            states.iter().all(|state| state.0 == states[0].0).then_some(states)
+        });
+        assert_eq!(states, vec![states[0]; self.nodes.len()]);
+    }
+
     /// Writes through node `at`.
     pub(crate) fn put(&self, at: usize, key: &str, value: &str) -> Result<Applied, ProposeError> {
-        block_on(self.node(at).propose(&put(key, value), Instant::now() + DEADLINE))
+        block_on(self.node(at).propose(&put(key, value), deadline()))
     }
 
     /// A linearizable read through node `at`.
     pub(crate) fn get(&self, at: usize, key: &str) -> Option<String> {
         let node = self.node(at);
-        block_on(node.read_index(Instant::now() + DEADLINE)).expect("a read index");
+        block_on(node.read_index(deadline())).expect("a read index");
         stale(node, key)
     }
 }
@@ -331,14 +320,14 @@ pub(crate) fn put(key: &str, value: &str) -> Proposal {
 pub(crate) fn block_on<F: Future>(future: F) -> F::Output {
     let runtime = Builder::new_current_thread().enable_all().build().expect("a runtime");
     runtime.block_on(async {
-        timeout(TIMEOUT, future).await.expect("the future ends within the patience of a test")
+        timeout(WAIT_TIMEOUT, future).await.expect("the future ends within the patience of a test")
     })
 }
 
 /// Waits for a condition, yielding in between.
 #[expect(clippy::disallowed_methods, reason = "a test's patience is real time, in no node's scope")]
 pub(crate) fn wait_for<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
-    let give_up = std::time::Instant::now() + TIMEOUT;
+    let give_up = std::time::Instant::now() + WAIT_TIMEOUT;
     loop {
         if let Some(found) = condition() {
             return found;
@@ -360,6 +349,21 @@ fn free_ports(count: usize) -> Vec<u16> {
         }
     }
     ports
+}
+
+/// The deadline of a request that is to succeed.
+pub(crate) fn deadline() -> Instant {
+    Instant::now() + WAIT_TIMEOUT
+}
+
+/// The timings of the profile `wan`, with which a busy machine causes no election.
+pub(crate) fn wan_settings() -> Settings {
+    Settings {
+        heartbeat_ms: 250,
+        election_timeout_ms_min: 750,
+        election_timeout_ms_max: 1_500,
+        ..Settings::default()
+    }
 }
 
 /// Small limits for the retained log and for writes, so that a test exceeds them quickly.

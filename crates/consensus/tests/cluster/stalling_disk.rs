@@ -1,34 +1,17 @@
-//! A disk whose syncs hang, or take long, for as long as a test wants.
+//! A disk whose syncs hang for as long as a test wants.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
-use mainstay_world::{Disk, DiskCall, DiskInterposer, DiskIntervention, InterposedDisk, sleep};
+use mainstay_world::{Disk, DiskCall, DiskInterposer, DiskIntervention, InterposedDisk};
 use tokio::sync::watch;
 
-/// How the syncs of a disk behave.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Syncs {
-    /// They pass through unchanged.
-    Untouched,
-    /// Each takes this much longer.
-    Slow(Duration),
-    /// They hang until the setting changes.
-    Hanging,
-}
-
-/// How the syncs of a disk behave; shared by a test and the disk.
-#[derive(Clone)]
-pub(crate) struct Stall(watch::Sender<Syncs>);
-
-impl Default for Stall {
-    fn default() -> Self {
-        Self(watch::Sender::new(Syncs::Untouched))
-    }
-}
+/// Whether the syncs of a disk hang; shared by a test and the disk.
+#[derive(Clone, Default)]
+pub(crate) struct Stall(watch::Sender<bool>);
 
 impl Stall {
-    pub(crate) fn set(&self, syncs: Syncs) {
-        self.0.send_replace(syncs);
+    pub(crate) fn set(&self, is_stalled: bool) {
+        self.0.send_replace(is_stalled);
     }
 
     /// Wraps `disk` so that its data syncs follow this setting.
@@ -39,18 +22,13 @@ impl Stall {
 
 impl DiskInterposer for Stall {
     fn intervene(&self, call: DiskCall) -> DiskIntervention {
-        if call != DiskCall::SyncData {
+        if call != DiskCall::SyncData || !*self.0.borrow() {
             return DiskIntervention::Pass;
         }
-        let mut syncs = self.0.subscribe();
-        let now = *syncs.borrow();
-        match now {
-            Syncs::Untouched => DiskIntervention::Pass,
-            Syncs::Slow(time) => DiskIntervention::Wait(Box::pin(sleep(time))),
-            Syncs::Hanging => DiskIntervention::Wait(Box::pin(async move {
-                // A dropped switch stalls nothing.
-                drop(syncs.wait_for(|syncs| *syncs != Syncs::Hanging).await);
-            })),
-        }
+        let mut stalled = self.0.subscribe();
+        DiskIntervention::Wait(Box::pin(async move {
+            // A dropped switch stalls nothing.
+            drop(stalled.wait_for(|is_stalled| !is_stalled).await);
+        }))
     }
 }

@@ -6,11 +6,12 @@ use mainstay_consensus::{
     ArchiveFloor, BootstrapMode, ClusterSeed, Consensus, NewCluster, OfflineState, Options,
     PeerProbe, Versions, WriteGate, probe_peer,
 };
-use mainstay_kv::{EPOCH_JUMP, HighWaterMarks, Settings};
+use mainstay_kv::{EPOCH_JUMP, HighWaterMarks};
 use mainstay_storage::{OfflineReader, StorageOptions};
-use mainstay_world::{Buggify, Disk, Instant, MemoryHistory, Net, RealDisk, RealNet, Scope, World};
+use mainstay_test_support::{WAIT_TIMEOUT, temporary_directory};
+use mainstay_world::{Buggify, Disk, MemoryHistory, Net, RealDisk, RealNet, Scope, World};
 
-use crate::node::{Cluster, DEADLINE, TIMEOUT, block_on, put, stale, wait_for};
+use crate::node::{Cluster, block_on, deadline, put, stale, wait_for, wan_settings};
 
 fn disk(directory: &Path) -> Arc<dyn Disk> {
     Arc::new(RealDisk::start(directory, "disk").expect("a thread"))
@@ -46,7 +47,7 @@ fn options(name: &str) -> Options {
         peer_urls: Vec::new(),
         version: "0.0.0".to_owned(),
         bootstrap: BootstrapMode::Resume,
-        settings: Settings::default(),
+        settings: wan_settings(),
         storage: StorageOptions::default(),
         archive_floor: ArchiveFloor::default(),
         scrub: Default::default(),
@@ -95,7 +96,7 @@ fn a_new_cluster_serves_the_store_in_a_higher_epoch_and_term() {
     for at in 0..3 {
         cluster.kill(at);
     }
-    let directory = tempfile::tempdir().expect("a directory");
+    let directory = temporary_directory();
     let (new, hash) = block_on(async {
         let (reading, survivor) = survivor_of(cluster.directories[leader].path()).await;
         let old = reading.directory().clone();
@@ -141,7 +142,7 @@ fn a_new_cluster_serves_the_store_in_a_higher_epoch_and_term() {
         (Consensus::start(options(&new.name), world, listener).await, address)
     }));
     let (consensus, address) = (started.0.expect("starts"), started.1);
-    let written = block_on(consensus.propose(&put("after", "v"), Instant::now() + DEADLINE));
+    let written = block_on(consensus.propose(&put("after", "v"), deadline()));
     assert_eq!(written.expect("is written").revision, new.revision + 1);
     assert_eq!(stale(&consensus, "k").as_deref(), Some("v"));
     let status = consensus.status();
@@ -151,7 +152,7 @@ fn a_new_cluster_serves_the_store_in_a_higher_epoch_and_term() {
 
     // An inquiry at the peer address identifies the node.
     let net: Arc<dyn Net> = Arc::new(RealNet);
-    match block_on(probe_peer(&net, &address, TIMEOUT)) {
+    match block_on(probe_peer(&net, &address, WAIT_TIMEOUT)) {
         PeerProbe::Node { node_id, cluster_id, epoch, name } => {
             assert_eq!((node_id, cluster_id, epoch), (new.node_id, new.cluster_id, new.epoch));
             assert_eq!(name, new.name);
@@ -159,5 +160,5 @@ fn a_new_cluster_serves_the_store_in_a_higher_epoch_and_term() {
         other => panic!("{other:?}"),
     }
     runtime.shutdown_background();
-    assert_eq!(block_on(probe_peer(&net, "127.0.0.1:1", TIMEOUT)), PeerProbe::Nobody);
+    assert_eq!(block_on(probe_peer(&net, "127.0.0.1:1", WAIT_TIMEOUT)), PeerProbe::Nobody);
 }

@@ -11,9 +11,10 @@ use mainstay_kv::{ClockStamp, Envelope, Proposal, command::Command};
 use mainstay_storage::{
     Identity, LogEntry, LogPosition, NodeRecord, OfflineReader, Storage, StorageOptions,
 };
-use mainstay_world::{Buggify, Disk, Instant, RealDisk, Scope};
+use mainstay_test_support::temporary_directory;
+use mainstay_world::{Buggify, Disk, RealDisk, Scope};
 
-use crate::node::{Cluster, DEADLINE, block_on, put, wait_for};
+use crate::node::{Cluster, block_on, deadline, put, wait_for};
 
 /// A program that supports the given ranges (oldest, newest) of protocols and formats.
 const fn program(protocols: (u16, u16), formats: (u64, u64)) -> Versions {
@@ -52,7 +53,7 @@ fn add(cluster: &Cluster, at: usize) -> Result<(), MembershipError> {
         status.leader.is_some_and(|leader| leader != status.node_id)
     });
     let through = cluster.node(through.expect("two of the three follow"));
-    block_on(through.change_members(&request, Instant::now() + DEADLINE)).map(drop)
+    block_on(through.change_members(&request, deadline())).map(drop)
 }
 
 #[test]
@@ -102,7 +103,7 @@ fn a_rolling_upgrade_switches_to_the_new_format_when_the_last_node_supports_it()
     let through = cluster.node(2);
     wait_for("an upgraded leader that waits for the last node", || {
         if cluster.leader() == 2 {
-            let _may_be_refused = block_on(through.hand_over(to, Instant::now() + DEADLINE));
+            let _may_be_refused = block_on(through.hand_over(to, deadline()));
         }
         let held = cluster.node(cluster.leader()).held_up_format()?;
         (held.format == 2 && held.by.contains(&old)).then_some(())
@@ -113,7 +114,7 @@ fn a_rolling_upgrade_switches_to_the_new_format_when_the_last_node_supports_it()
     });
     write(&cluster, "after");
     wait_for("the new protocol between all nodes", || {
-        (0..3).all(|at| protocols(&cluster, at).iter().all(|spoken| *spoken == 3)).then_some(())
+        (0..3).all(|at| protocols(&cluster, at) == [3, 3]).then_some(())
     });
     wait_for("a leader that waits for nobody", || {
         cluster.node(cluster.leader()).held_up_format().is_none().then_some(())
@@ -154,18 +155,15 @@ fn changes_of_different_settings_at_once_are_all_kept_under_an_old_format() {
     cluster.leader();
     let names = ["quota_bytes", "session_ttl_ms", "compaction_revisions"];
     for value in 1_000_000..1_000_020 {
-        let changes =
-            names.iter().enumerate().map(|(at, name)| {
-                let values = [((*name).to_owned(), value)].into();
-                let (node, change) = (cluster.node(at), Command::change_settings(values));
-                async move {
-                    node.propose(&Proposal::unattributed(change), Instant::now() + DEADLINE).await
-                }
-            });
+        let changes = names.iter().enumerate().map(|(at, name)| {
+            let values = [((*name).to_owned(), value)].into();
+            let (node, change) = (cluster.node(at), Command::change_settings(values));
+            async move { node.propose(&Proposal::unattributed(change), deadline()).await }
+        });
         for applied in block_on(futures_util::future::join_all(changes)) {
             applied.expect("is taken").result.expect("is valid");
         }
-        block_on(cluster.node(0).read_index(Instant::now() + DEADLINE)).expect("has a leader");
+        block_on(cluster.node(0).read_index(deadline())).expect("has a leader");
         let kept = cluster.node(0).settings();
         assert_eq!([kept.quota_bytes, kept.session_ttl_ms, kept.compaction_revisions], [value; 3]);
     }
@@ -197,6 +195,7 @@ fn nodes_without_a_common_protocol_refuse_each_other_and_the_others_continue() {
     let mut cluster = Cluster::of(3, PRESENT);
     cluster.put(0, "k", "v").expect("is written");
     cluster.kill(2);
+    cluster.leader();
     cluster.versions[2] = program((3, 4), (1, 1));
     let node = cluster.try_start(2).expect("its log is its own affair");
     let trouble = wait_for("a node that says why nobody talks to it", || {
@@ -231,7 +230,7 @@ fn no_id_is_reserved_until_the_last_member_is_upgraded() {
         let peer_urls = vec![format!("http://{peer_address}")];
         let operation = MemberOperation::Reserve { peer_address, peer_urls, is_learner: true };
         let request = MemberRequest { operation, force: false, dry_run: false };
-        block_on(cluster.node(0).change_members(&request, Instant::now() + DEADLINE))
+        block_on(cluster.node(0).change_members(&request, deadline()))
     };
     for at in 0..2 {
         upgrade(&mut cluster, at, Versions::default());
@@ -285,7 +284,7 @@ fn founders_with_different_oldest_formats_create_no_cluster_and_report_it() {
     cluster.kill(0);
     cluster.kill(at);
     cluster.versions = vec![PRESENT, newer];
-    cluster.directories = (0..2).map(|_| tempfile::tempdir().expect("a directory")).collect();
+    cluster.directories = (0..2).map(|_| temporary_directory()).collect();
     for at in 0..2 {
         cluster.start(at);
     }
@@ -387,7 +386,7 @@ fn a_node_that_cannot_apply_an_entry_serves_stale_reads_and_serves_no_peer() {
     let mut failure = node.storage_failure();
     wait_for("a node that says why it stops", || failure.borrow_and_update().clone());
     assert_eq!(crate::node::stale(node, "k").as_deref(), Some("v"));
-    let refused = block_on(node.propose(&put("k", "w"), Instant::now() + DEADLINE));
+    let refused = block_on(node.propose(&put("k", "w"), deadline()));
     let refused = refused.expect_err("it takes no writes").to_string();
     assert!(refused.contains("storage_failed"), "{refused}");
 }

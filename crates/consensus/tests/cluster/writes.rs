@@ -8,7 +8,7 @@ use mainstay_consensus::{
 };
 use mainstay_world::Instant;
 
-use crate::node::{Cluster, DEADLINE, block_on, put, steady};
+use crate::node::{Cluster, block_on, deadline, put, steady, wait_for};
 
 #[test]
 fn a_write_through_any_node_is_read_through_every_other() {
@@ -34,10 +34,9 @@ fn an_urgent_proposal_passes_a_backlog_on_the_leader_and_on_a_follower() {
         let at = if size == 1 { cluster.leader() } else { cluster.follower() };
         cluster.put(at, "first", "x").expect("the node takes writes");
         let mut written = block_on(async {
-            let deadline = Instant::now() + DEADLINE;
             let proposals = [(&large, &ordinary); BACKLOG].into_iter().chain([(&small, &urgent)]);
             let written =
-                proposals.map(|(one, how)| cluster.node(at).propose_as(one, how, deadline));
+                proposals.map(|(one, how)| cluster.node(at).propose_as(one, how, deadline()));
             let mut written = pin!(futures_util::future::try_join_all(written));
             // The first poll queues them all, and the frozen node sends none meanwhile.
             let frozen = cluster.process(at).freeze();
@@ -57,7 +56,7 @@ fn a_read_that_finds_the_queue_full_is_rejected_as_overload() {
     let cluster = Cluster::of(1, steady());
     let _frozen = cluster.process(0).freeze();
     block_on(async {
-        let read = || cluster.node(0).read_index(Instant::now() + DEADLINE).now_or_never();
+        let read = || cluster.node(0).read_index(deadline()).now_or_never();
         assert_eq!((0..QUEUED).find_map(|_| read()), None);
         let rejected = read();
         assert!(matches!(rejected, Some(Err(ReadIndexError::Overloaded { .. }))), "{rejected:?}");
@@ -72,28 +71,16 @@ fn many_writers_on_all_nodes_each_get_a_revision_of_their_own() {
         let writes: Vec<_> = (0..120)
             .map(|number| (number % 3, put(&format!("k{number}"), &format!("{round}"))))
             .collect();
-        let outcomes =
-            block_on(futures_util::future::join_all(writes.iter().map(|(node, proposal)| {
-                let deadline = Instant::now() + DEADLINE;
-                cluster.node(*node).propose(proposal, deadline)
-            })));
+        let outcomes = block_on(futures_util::future::join_all(
+            writes.iter().map(|(node, proposal)| cluster.node(*node).propose(proposal, deadline())),
+        ));
         revisions.extend(outcomes.into_iter().map(|outcome| outcome.expect("is written").revision));
     }
     let count = revisions.len();
     revisions.sort_unstable();
     revisions.dedup();
     assert_eq!(revisions.len(), count, "two writes got one revision");
-    let hashes: Vec<_> = (0..3)
-        .map(|at| {
-            block_on(cluster.node(at).read_index(Instant::now() + DEADLINE)).expect("a read index");
-            cluster.node(at).read(|store| (store.sequence(), store.hash()))
-        })
-        .collect();
-    for pair in hashes.windows(2) {
-        if pair[0].0 == pair[1].0 {
-            assert_eq!(pair[0].1, pair[1].1, "replicas differ at one sequence");
-        }
-    }
+    cluster.assert_same_stores();
 }
 
 #[test]
@@ -104,18 +91,12 @@ fn without_a_quorum_nothing_is_acknowledged_and_nothing_read() {
         cluster.kill(at);
     }
     let soon = || Instant::now() + std::time::Duration::from_secs(2);
-    let outcome = block_on(cluster.node(leader).propose(&put("k", "v"), soon()));
-    assert!(outcome.is_err(), "a minority acknowledged a write");
-    let again = block_on(cluster.node(leader).propose(&put("k", "v"), soon()));
-    assert!(
-        matches!(
-            again,
-            Err(ProposeError::RequestRejection(RequestRejection::ReadOnly {
-                reason: ReadOnlyReason::NoQuorum
-            }))
-        ),
-        "after the lease a write is refused, not attempted: {again:?}"
-    );
+    let no_quorum = RequestRejection::ReadOnly { reason: ReadOnlyReason::NoQuorum };
+    wait_for("a write that is refused, not attempted", || {
+        let outcome = block_on(cluster.node(leader).propose(&put("k", "v"), soon()));
+        let error = outcome.expect_err("a minority acknowledges no write");
+        matches!(error, ProposeError::RequestRejection(why) if why == no_quorum).then_some(())
+    });
     let read = block_on(cluster.node(leader).read_index(soon()));
     assert!(
         matches!(
