@@ -20,7 +20,7 @@ const SCENARIOS: [&str; 11] = [
 ];
 
 #[test]
-#[ignore = "second tier: long run"]
+#[ignore = "second tier"]
 fn a_seed_gives_the_same_run_in_a_new_process_and_after_other_runs() {
     on_all_cores(SCENARIOS.to_vec(), |scenario| {
         let afresh = WORKERS.execute_in_new_process(&plan(scenario, 1, None));

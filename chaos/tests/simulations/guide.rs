@@ -7,10 +7,10 @@ use crate::chaos_in;
 const GUIDE: &str = include_str!("../../../docs/guides/simulating-failures.md");
 
 #[test]
-#[ignore = "second tier: runbook"]
+#[ignore = "second tier"]
 fn the_guide_checks_a_layout_explains_a_failure_and_shrinks_it() {
     let directory = tempfile::tempdir().expect("a directory");
-    let (mut commands, mut printed) = (0, String::new());
+    let (mut commands, mut verdicts, mut printed) = (0, 0, String::new());
     for block in GUIDE.split("```").skip(1).step_by(2) {
         let (kind, content) = block.split_once('\n').expect("a block has lines");
         let name = content.strip_prefix("# ").and_then(|rest| rest.lines().next());
@@ -30,11 +30,13 @@ fn the_guide_checks_a_layout_explains_a_failure_and_shrinks_it() {
             // The figures change with every commit; the verdicts must not.
             ("text", _) if content.contains("bound") && !content.contains("[+") => {
                 assert_eq!(printed.matches(" met").count(), content.matches(" met").count());
+                verdicts += 1;
             }
             _ => {}
         }
     }
     assert_eq!(commands, 5);
+    assert!(verdicts > 0, "the guide shows no table of bounds");
     let shrunk = fs::read_to_string(directory.path().join("stale-read.toml")).expect("is written");
     assert!(shrunk.matches("fault = ").count() <= 3, "{shrunk}");
     let replay =

@@ -64,6 +64,7 @@ fn an_invalid_file_ends_the_command_with_code_2_before_anything_runs() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn every_fault_has_an_effect_and_breaks_no_rule() {
     // A majority of sound disks has to remain, so one disk is lost last.
     let mut faults = Fault::NAMES.to_vec();
@@ -77,6 +78,7 @@ fn every_fault_has_an_effect_and_breaks_no_rule() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_failover_has_its_rto_and_rpo_and_none_happens_unless_the_options_allow_it() {
     let measured =
         serde_json::to_value(clean_run("site-failover", 1).measurements).expect("is JSON");

@@ -339,3 +339,65 @@ impl ComparisonTask {
 fn is_voter(voters: &[BTreeSet<u64>], id: u64) -> bool {
     voters.iter().any(|set| set.contains(&id))
 }
+
+#[cfg(test)]
+mod tests {
+    use mainstay_replica::write_gate::WriteGate;
+    use mainstay_storage::{Identity, Storage, StorageOptions};
+    use mainstay_world::{Disk, RealDisk, Scope};
+
+    use super::*;
+    use crate::propose::batcher::ProposalQueue;
+
+    const OWN: HashCheckpoint = HashCheckpoint { index: 9, sequence: 9, revision: 9, hash: 1 };
+
+    /// Concludes a round in which these voters gave these hashes; returns whether a doubt remains.
+    async fn is_contested_after(
+        task: &mut ComparisonTask,
+        voters: &[u64],
+        hashes: &[(u64, u128)],
+    ) -> bool {
+        let response = |hash| HashResponse {
+            hashes: vec![Some(hash)],
+            applied_index: OWN.index,
+            integrity: MemberIntegrity::default(),
+        };
+        let responses = hashes.iter().map(|(id, hash)| (*id, response(*hash))).collect();
+        task.conclude(&[OWN], &responses, &[voters.iter().copied().collect()]).await;
+        task.reporter.store.agreement().state.borrow().is_contested
+    }
+
+    /// The task of voter 1, after voter 2 has given another hash once and then none.
+    async fn contradicted_by_a_silent_voter(storage: &Storage) -> ComparisonTask {
+        let (store, storage) = (SharedStore::new(WriteGate::default()), storage.clone());
+        let reporter = DamageReporter { store, storage, proposals: ProposalQueue::closed() };
+        let mut task = ComparisonTask::new(Peers::without_links(3), reporter);
+        assert!(is_contested_after(&mut task, &[1, 2, 3], &[(2, OWN.hash + 1)]).await);
+        assert!(!task.reporter.store.agreement().is_disputed(), "writes have not stopped yet");
+        assert!(is_contested_after(&mut task, &[1, 2, 3], &[]).await, "silence ends no doubt");
+        task
+    }
+
+    #[tokio::test]
+    async fn another_hash_counts_until_a_majority_agrees_or_its_voter_is_damaged_or_removed() {
+        let directory = mainstay_test_support::temporary_directory();
+        let disk: Arc<dyn Disk> =
+            Arc::new(RealDisk::start(directory.path(), "log").expect("a thread"));
+        let identity = Identity { cluster_id: 7, node_id: 1, epoch: 1 };
+        let options = StorageOptions::default();
+        let opened = Storage::open(Arc::clone(&disk), disk, identity, options, Buggify::none());
+        let (storage, _recovered) = Scope::production().run(opened).await.expect("it opens");
+        tokio::time::pause();
+
+        let mut task = contradicted_by_a_silent_voter(&storage).await;
+        assert!(!is_contested_after(&mut task, &[1, 2, 3], &[(3, OWN.hash)]).await);
+
+        let mut task = contradicted_by_a_silent_voter(&storage).await;
+        let damaged = MemberIntegrity { is_store_damaged: true, ..MemberIntegrity::default() };
+        task.reporter.store.agreement().note_member(2, damaged);
+        assert!(!is_contested_after(&mut task, &[1, 2, 3], &[]).await);
+
+        let mut task = contradicted_by_a_silent_voter(&storage).await;
+        assert!(!is_contested_after(&mut task, &[1, 3], &[]).await);
+    }
+}

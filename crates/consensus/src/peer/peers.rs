@@ -23,3 +23,23 @@ impl Peers {
         others.filter(|id| !self.links.is_healthy(*id)).count() as u64
     }
 }
+
+#[cfg(test)]
+impl Peers {
+    /// The voters 1 to `count`, as the first sees them while it has no link to any other.
+    pub(crate) fn without_links(count: u64) -> Self {
+        use std::collections::BTreeMap;
+
+        use crate::{
+            peer::message::tests::local_identity, raft::type_config::Membership,
+            status::MemberRecord,
+        };
+
+        let records: BTreeMap<_, _> = (1..=count).map(|id| (id, MemberRecord::default())).collect();
+        let members = Membership::new(vec![(1..=count).collect()], records).expect("is valid");
+        let (_sender, membership) = watch::channel(Arc::new(StoredMembership::new(None, members)));
+        let (net, own) = (Arc::new(mainstay_world::RealNet), Arc::new(local_identity(7, 1)));
+        let links = Arc::new(PeerLinks::new(net, own, std::time::Duration::ZERO));
+        Self { node_id: 1, links, membership }
+    }
+}

@@ -81,3 +81,17 @@ pub(crate) async fn serve(
         (None, _) => Err(CopyRefusal::NotApplied),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_loss_of_a_value_is_uncertain_while_a_voter_cannot_be_asked() {
+        let value = ValueReference { file: 1, offset: 0, len: 1, digest: 0, compressed_len: None };
+        for (voters, is_uncertain) in [(1, false), (3, true)] {
+            let fetched = fetch(&Peers::without_links(voters), (2, 0), value).await;
+            assert_eq!(fetched, Err(NotFetched { is_compacted: false, is_uncertain }));
+        }
+    }
+}

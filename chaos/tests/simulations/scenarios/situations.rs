@@ -1,0 +1,172 @@
+//! Situations that random faults rarely reach. Each script brings its situation about, and waits
+//! for it, so a run in which it does not occur fails.
+
+use std::collections::BTreeSet;
+
+use mainstay_chaos::{
+    checkers::Rule,
+    cluster::ClusterSpec,
+    driver::{ScenarioDriver, WaitTimeout},
+    history::{Call, Outcome},
+    run::{self, RunPlan, RunReport},
+    scenarios::{AnyScenario, Scenario},
+    timeline::{FaultKind, Role},
+    workload::Workload,
+};
+use mainstay_consensus::{ElectionCause, RepairMode};
+
+/// Three nodes and a spare host with the usual clients.
+const PLAIN: Scenario = Scenario {
+    name: "situation",
+    summary: "",
+    spec: |_rng| ClusterSpec { spares: 1, ..ClusterSpec::default() },
+    workload: |_rng| Workload::default(),
+    script: |_driver| Ok(()),
+};
+
+/// Runs the scenario, which must break no rule.
+fn play(scenario: Scenario) -> RunReport {
+    let scenario = AnyScenario::Code(Box::leak(Box::new(scenario)));
+    let report = run::run(RunPlan { scenario, seed: 1, planted: None, log: false });
+    let violations: Vec<_> = report.violations.iter().map(ToString::to_string).collect();
+    assert!(violations.is_empty(), "{}", violations.join("\n"));
+    report
+}
+
+/// Starts the cluster; returns its leader and the followers, the one with the smaller id first.
+fn begin(driver: &mut ScenarioDriver) -> Result<[u32; 3], WaitTimeout> {
+    driver.begin()?;
+    driver.run_ms(3_500);
+    let leader = driver.wait_for_leader()?;
+    let mut followers: Vec<u32> = driver.nodes().filter(|node| *node != leader).collect();
+    followers.sort_by_key(|node| driver.identity(*node));
+    Ok([leader, followers[0], followers[1]])
+}
+
+#[test]
+fn the_successor_of_a_killed_leader_reports_the_silence_and_the_phases_of_its_election() {
+    fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
+        let [old, ..] = begin(driver)?;
+        driver.kill_process(old);
+        driver.run_ms(2_000);
+        let new = driver.wait_for_leader()?;
+        let election = driver.newest_election(new).expect("it was elected");
+        assert_eq!(election.previous, driver.identity(old));
+        let ElectionCause::Silence { phi, threshold } = election.cause else {
+            panic!("{election:?}")
+        };
+        assert!(phi >= threshold, "{election:?}");
+        assert!(election.phases.silence_ms.and(election.phases.ready_ms).is_some(), "{election:?}");
+        Ok(())
+    }
+    play(Scenario { script, ..PLAIN });
+}
+
+#[test]
+fn a_voter_that_the_leader_alone_cannot_reach_gets_a_leader_that_reaches_it() {
+    const SERVED_MS: u64 = 2_000;
+    fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
+        let [old, lost, between] = begin(driver)?;
+        let cuts = [driver.cut_between(&[old], &[lost]), driver.cut_between(&[lost], &[old])];
+        driver
+            .wait("leader that reaches all", 20_000, |driver| driver.leader() == Some(between))?;
+        driver.run_ms(SERVED_MS);
+        let cause = driver.newest_election(between).map(|election| election.cause);
+        assert_eq!(cause, Some(ElectionCause::Unheard { voters: 1 }));
+        cuts.into_iter().for_each(|cut| driver.end(cut));
+        Ok(())
+    }
+    let report = play(Scenario { script, ..PLAIN });
+    let healed_us = report.timeline.faults()[0].ended_us.expect("the cut has ended");
+    let served = report.history.operations.iter().filter(|call| {
+        matches!((&call.call, &call.outcome), (Call::Put { .. }, Outcome::Ok { .. }))
+            && (healed_us - SERVED_MS * 1_000..healed_us).contains(&call.settled_us())
+    });
+    let nodes: BTreeSet<_> = served.map(|call| call.node).collect();
+    assert_eq!(nodes.len(), 3, "only {nodes:?} took writes");
+}
+
+#[test]
+fn a_node_that_is_saving_its_vote_does_not_depose_the_candidate() {
+    /// Longer than the second in rank waits for the first.
+    const SYNC_MS: u64 = 90;
+    fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
+        let [old, candidate, voter] = begin(driver)?;
+        let term = driver.leadership()?.term;
+        // With equal logs the smaller id campaigns first, and either follower could win.
+        driver.wait("moment at which all have applied the whole log", 5_000, |driver| {
+            let last = driver.state(old).and_then(|state| state.last);
+            driver.nodes().all(|node| driver.state(node).and_then(|state| state.applied) == last)
+        })?;
+        driver.kill_process(old);
+        let slow = driver.inject_disk_fault(voter, FaultKind::SlowDisk, "", |disk| {
+            disk.sync_ms = SYNC_MS..=SYNC_MS;
+        });
+        let is_candidate = |driver: &ScenarioDriver| {
+            driver.state(candidate).is_some_and(|state| state.role == Role::Candidate)
+        };
+        driver.wait("candidate", 2_000, is_candidate)?;
+        driver.run_ms(SYNC_MS - 10);
+        assert!(is_candidate(driver), "the vote is still being saved");
+        driver.run_ms(2_000);
+        let leadership = driver.leadership()?;
+        assert_eq!((leadership.leader, leadership.term), (candidate, term + 1));
+        driver.end(slow);
+        Ok(())
+    }
+    play(Scenario { script, ..PLAIN });
+}
+
+#[test]
+fn a_node_that_joins_causes_no_election() {
+    fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
+        let [leader, ..] = begin(driver)?;
+        let (leadership, node) = (driver.leadership()?, driver.spares()[0]);
+        driver.start_to_join(node, leader);
+        driver.wait("fourth voter", 30_000, |driver| driver.voters() == Some(4))?;
+        driver.require_same_leader(leadership, "a node joined");
+        Ok(())
+    }
+    play(Scenario { script, ..PLAIN });
+}
+
+#[test]
+fn a_disputing_leader_hands_over_if_it_has_purged_what_the_third_voter_needs() {
+    fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
+        driver.set_repair_mode(RepairMode::Off);
+        let [leader, other, away] = begin(driver)?;
+        let lacks_entries_for_the_third = |driver: &ScenarioDriver, node| {
+            driver.state(node).and_then(|it| it.purged) > driver.state(away).and_then(|it| it.last)
+        };
+        let cut = driver.partition(&[away]);
+        // A node that can write no snapshot keeps its log.
+        let no_files = driver.inject_disk_fault(other, FaultKind::IoError, "no files", |disk| {
+            disk.refuses_files = true;
+        });
+        driver.wait("purge", 20_000, |driver| lacks_entries_for_the_third(driver, leader))?;
+        let wrong = driver.apply_wrongly(leader);
+        driver.wait("dispute of the two", 5_000, |driver| {
+            driver.is_disputed(leader) && driver.is_disputed(other)
+        })?;
+        driver.end(no_files);
+        assert_eq!(driver.leader(), Some(leader));
+        assert!(!lacks_entries_for_the_third(driver, other));
+
+        driver.end(cut);
+        let is_settled = driver.run_until(5_000, |cluster| !cluster.damage(leader).is_empty());
+        driver.require(is_settled, Rule::DamageContained, || "the dispute goes on".to_owned());
+        driver.wait_for_writes(5)?;
+        // A start loads the store from the disk again.
+        driver.kill_process(leader);
+        driver.restart(leader);
+        driver.wait_for_agreement()?;
+        driver.end(wrong);
+        Ok(())
+    }
+    play(Scenario {
+        spec: |_rng| ClusterSpec { log_bytes_min: 8 * 1024, ..ClusterSpec::default() },
+        workload: |_rng| Workload { value_len: 200, ..Workload::default() },
+        script,
+        ..PLAIN
+    });
+}
