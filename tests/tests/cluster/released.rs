@@ -5,6 +5,7 @@
 //! the data directories of three nodes after an orderly stop, and `answers.json` with their
 //! responses before that. From a247ec8 on it also has their archive and a saved snapshot; from
 //! 3b38199 on, the archive is encrypted with `archive.key`, and large values are recorded by digest.
+//! From 94aeb1f on, values are compressed, and the cluster has stored the rules of its archive.
 
 mod etcd;
 
@@ -21,6 +22,7 @@ use mainstay_tests::{
 };
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
+use tokio::sync::Mutex;
 
 use crate::{
     PROGRAM,
@@ -31,6 +33,7 @@ use crate::{
 const OF_79D0E00: &[u8] = include_bytes!("released/79d0e00.tar.gz");
 const OF_A247EC8: &[u8] = include_bytes!("released/a247ec8.tar.gz");
 const OF_3B38199: &[u8] = include_bytes!("released/3b38199.tar.gz");
+const OF_94AEB1F: &[u8] = include_bytes!("released/94aeb1f.tar.gz");
 
 /// An example of format 3: two sites of one node after a failover from a1 to b1, and their archive.
 pub(crate) const FORMAT_3: &[u8] = include_bytes!("released/format-3.tar.gz");
@@ -51,6 +54,13 @@ const MOVED_PEER_PORTS: [u16; 3] = [25_440, 25_450, 25_460];
 /// The peer ports of the released clusters. They are stored in the data, so they must be the same,
 /// and `free_port` does not hand them out.
 const PEER_PORTS: [u16; 3] = [25_380, 25_390, 25_400];
+
+/// Held by the test that uses [`PEER_PORTS`].
+static PEER_PORTS_IN_USE: Mutex<()> = Mutex::const_new(());
+
+/// The settings of the profile `wan`. The stored clusters have those of `lan`.
+const WAN_TIMINGS: &str =
+    r#"{"heartbeat_ms":250,"election_timeout_ms_min":750,"election_timeout_ms_max":1500}"#;
 
 /// The block size of the tar format.
 const BLOCK: usize = 512;
@@ -87,7 +97,7 @@ pub(crate) fn unpack(archive: &[u8], into: &Path) {
 
 /// Calls the JSON gateway.
 async fn gateway(client: &Client, path: &str, request: &Value) -> Value {
-    client.post(path, request).response().await.expect_status(200).json()
+    client.post(path, request).until_available().await.expect_status(200).json()
 }
 
 /// All keys with their metadata, at a revision or the current one.
@@ -137,16 +147,6 @@ async fn assert_answers(client: &Client, answers: &Value, facts: &Value) {
     members.sort_by_key(|one| one[0].to_string());
     assert_eq!(json!(members), answers["members"]);
 
-    let cluster = client.cluster().await.expect("it answers").json();
-    for name in ["cluster_id", "epoch"] {
-        assert_eq!(cluster[name], answers["cluster"][name], "{name}");
-    }
-    // The current version may have additional settings, and the format may be newer once all
-    // members support it.
-    for (name, value) in answers["settings"].as_object().expect("settings have names") {
-        assert!(name == "format" || cluster["settings"][name] == *value, "{name}: {cluster}");
-    }
-
     for (kind, field) in [("user", "name"), ("role", "role")] {
         for name in facts[format!("{kind}s")].as_array().into_iter().flatten() {
             let name = name.as_str().expect("a name");
@@ -158,9 +158,27 @@ async fn assert_answers(client: &Client, answers: &Value, facts: &Value) {
     }
 
     let key = facts["key"].as_str().expect("a key");
-    let repeated = client.put("keyed", "").key(key).response().await;
+    let repeated = client.put("keyed", "").key(key).until_available().await;
     assert_eq!(json!([repeated.status, repeated.json()]), answers["a write repeated by its key"]);
     assert_eq!(repeated.header("Mainstay-Repeated"), "true");
+}
+
+/// Requires the recorded identity and settings of the cluster.
+async fn assert_settings(client: &Client, answers: &Value) {
+    // Only a read makes sure that the node has applied its log.
+    client.get("keyed").until_available().await.expect_status(200);
+    let cluster = client.request("GET", "/v1/cluster").response().await.json();
+    for name in ["cluster_id", "epoch"] {
+        assert_eq!(cluster[name], answers["cluster"][name], "{name}");
+    }
+    // The current version may have additional settings, and the format may be newer once all
+    // members support it.
+    let number = |value: &Value| value.as_str().and_then(|text| text.parse::<u64>().ok());
+    for (name, recorded) in answers["settings"].as_object().expect("settings have names") {
+        let found = &cluster["settings"][name];
+        let is_raised = name == "format" && number(found) > number(recorded);
+        assert!(found == recorded || is_raised, "{name}: {cluster}");
+    }
 }
 
 /// Extracts the data of a release; returns its `answers.json`.
@@ -184,16 +202,51 @@ const ELECTIONS_OF_A247EC8: [[&str; 3]; 2] =
     [["1", "13455168047223995889", "no_leader"], ["2", "1187495661842450972", "operator"]];
 const ELECTIONS_OF_3B38199: [[&str; 3]; 2] =
     [["1", "12724868274339983746", "no_leader"], ["2", "333413448004709518", "operator"]];
+const ELECTIONS_OF_94AEB1F: [[&str; 3]; 2] =
+    [["1", "5770499570492985676", "no_leader"], ["2", "792122827166323942", "operator"]];
 
-/// One test for all, because they have the same peer ports.
 #[tokio::test]
-async fn data_of_each_released_version_opens_intact_and_accepts_writes() {
+#[ignore = "second tier"]
+async fn data_of_79d0e00_opens_intact_and_accepts_writes() {
     assert_opens(OF_79D0E00, &ELECTIONS_OF_79D0E00).await;
+}
+
+#[tokio::test]
+#[ignore = "second tier"]
+async fn data_of_a247ec8_opens_intact_and_accepts_writes() {
     assert_opens(OF_A247EC8, &ELECTIONS_OF_A247EC8).await;
+}
+
+#[tokio::test]
+#[ignore = "second tier"]
+async fn data_of_3b38199_opens_intact_and_accepts_writes() {
     assert_opens(OF_3B38199, &ELECTIONS_OF_3B38199).await;
 }
 
-async fn assert_opens(release: &[u8], elections: &[[&str; 3]]) {
+#[tokio::test]
+async fn data_of_94aeb1f_opens_intact_and_accepts_writes() {
+    assert_opens(OF_94AEB1F, &ELECTIONS_OF_94AEB1F).await;
+}
+
+/// A node without a quorum and without the options can have the rules only from its snapshot.
+#[tokio::test]
+async fn the_stored_rules_of_94aeb1f_are_in_force_without_their_options() {
+    let _ports = PEER_PORTS_IN_USE.lock().await;
+    let (mut cluster, stored) = released_cluster(OF_94AEB1F).await;
+    cluster.start(0);
+    cluster[0].wait_until_started().await;
+    let rules = until("stored rules", async || {
+        let rules = cluster[0].client().request("GET", "/v1/dr/pair").response().await.json();
+        if rules["stored"] == true { Ok(rules) } else { Err(rules) }
+    })
+    .await;
+    assert_eq!(rules["archive_keys"], json!(["7b35aee7a6767aab", "clear"]));
+    assert_eq!(rules["sites"][0]["cluster_id"], stored["answers"]["cluster"]["cluster_id"]);
+    assert!(rules["archive"].as_str().is_some_and(|url| url.ends_with("/archive")), "{rules}");
+}
+
+/// Three nodes on the data of a release, not started yet, and its `answers.json`.
+async fn released_cluster(release: &[u8]) -> (Cluster, Value) {
     let mut cluster = Cluster::planned(PROGRAM, 3).await;
     let stored = unpack_release(release, cluster.directory());
     for (at, port) in PEER_PORTS.into_iter().enumerate() {
@@ -204,10 +257,21 @@ async fn assert_opens(release: &[u8], elections: &[[&str; 3]]) {
         // The data directory already contains the cluster.
         cluster[at].plan.bootstrap = String::new();
     }
+    (cluster, stored)
+}
+
+async fn assert_opens(release: &[u8], elections: &[[&str; 3]]) {
+    let _ports = PEER_PORTS_IN_USE.lock().await;
+    let (mut cluster, stored) = released_cluster(release).await;
     cluster.start_all();
     for at in 0..3 {
         cluster[at].wait_until_started().await;
     }
+    for client in cluster.clients() {
+        assert_settings(&client, &stored["answers"]).await;
+    }
+    let request = cluster[0].client().request("PUT", "/v1/cluster/settings");
+    request.body(WAN_TIMINGS).until_available().await.expect_status(200);
     cluster.leader().await;
     for client in cluster.clients() {
         assert_answers(&client, &stored["answers"], &stored["facts"]).await;
@@ -218,11 +282,11 @@ async fn assert_opens(release: &[u8], elections: &[[&str; 3]]) {
         cluster[0]
             .client()
             .put("filler", vec![b'x'; 1_100_000])
-            .response()
+            .until_available()
             .await
             .expect_status(200);
     }
-    cluster[0].client().delete("filler").response().await.expect_status(200);
+    cluster[0].client().delete("filler").until_available().await.expect_status(200);
     for client in cluster.clients() {
         wait_for_cold_values(&client).await;
         assert_answers(&client, &stored["answers"], &stored["facts"]).await;
@@ -231,7 +295,7 @@ async fn assert_opens(release: &[u8], elections: &[[&str; 3]]) {
     for start in ["first", "second"] {
         cluster.serves().await;
         for (at, client) in cluster.clients().iter().enumerate() {
-            client.put(&format!("{start}/{at}"), "new").response().await.expect_status(200);
+            client.put(&format!("{start}/{at}"), "new").until_available().await.expect_status(200);
         }
         let mut views = Vec::new();
         for client in cluster.clients() {
@@ -253,6 +317,7 @@ async fn assert_opens(release: &[u8], elections: &[[&str; 3]]) {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn a_history_with_the_files_of_the_first_two_releases_is_read_whole() {
     let mut cluster = Cluster::planned(PROGRAM, 1).await;
     let history = cluster[0].plan.data_dir.join("history");
@@ -277,13 +342,20 @@ async fn a_history_with_the_files_of_the_first_two_releases_is_read_whole() {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn the_archive_and_the_saved_snapshot_of_a247ec8_restore_the_recorded_keys() {
     assert_restores(OF_A247EC8).await;
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn the_encrypted_archive_and_the_saved_snapshot_of_3b38199_restore_the_recorded_keys() {
     assert_restores(OF_3B38199).await;
+}
+
+#[tokio::test]
+async fn the_compressed_archive_and_the_saved_snapshot_of_94aeb1f_restore_the_recorded_keys() {
+    assert_restores(OF_94AEB1F).await;
 }
 
 async fn assert_restores(release: &[u8]) {
@@ -312,6 +384,7 @@ async fn assert_restores(release: &[u8]) {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn the_stored_example_of_format_3_opens_with_its_users_sites_and_archive() {
     let _place = cluster_permit().await;
     let commands = CommandLine::new(PROGRAM);
@@ -343,6 +416,7 @@ async fn the_stored_example_of_format_3_opens_with_its_users_sites_and_archive()
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn the_stored_example_of_format_4_opens_with_the_history_that_it_followed() {
     let mut cluster = Cluster::planned(PROGRAM, 1).await;
     unpack(FORMAT_4, cluster.directory());
@@ -366,6 +440,7 @@ async fn the_stored_example_of_format_4_opens_with_the_history_that_it_followed(
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn the_stored_example_of_format_5_opens_with_the_rules_of_its_pair() {
     let mut cluster = Cluster::planned(PROGRAM, 1).await;
     unpack(FORMAT_5, cluster.directory());
@@ -392,6 +467,7 @@ async fn the_stored_example_of_format_5_opens_with_the_rules_of_its_pair() {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn the_stored_example_of_a_loss_opens_at_its_new_addresses_with_its_alarm() {
     let mut cluster = Cluster::planned(PROGRAM, 3).await;
     unpack(FORMAT_5_LOSS, cluster.directory());
