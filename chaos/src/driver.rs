@@ -6,7 +6,10 @@
 
 pub(crate) mod archive_check;
 
-use std::ops::{Deref, DerefMut};
+use std::{
+    collections::BTreeMap,
+    ops::{Deref, DerefMut},
+};
 
 use crate::{
     checkers::{Rule, Violation},
@@ -184,6 +187,39 @@ impl ScenarioDriver {
                 leadership.leader, leadership.term
             )
         });
+    }
+
+    /// Requires that the API of every node but `previous` explains the newest election: the leader
+    /// has taken over from `previous` because of `cause`. Returns the figures of that cause.
+    ///
+    /// # Errors
+    /// [`WaitTimeout`] after the time limit.
+    pub fn require_election_cause(
+        &mut self,
+        previous: u32,
+        cause: &str,
+        rule: Rule,
+    ) -> Result<BTreeMap<String, f64>, WaitTimeout> {
+        let leader = self.wait_for_leader()?;
+        let names = (Some(format!("n{previous}")), Some(format!("n{leader}")));
+        let mut numbers = BTreeMap::new();
+        for node in self.nodes().filter(|node| *node != previous) {
+            let call = self.call(node, |client| async move { client.failure_detector(1).await });
+            self.wait("report of the failure detector", WAIT_MS_MAX, |_driver| call.is_ready())?;
+            let newest = call.take().and_then(|report| report.ok()?.value.elections.pop());
+            let is_explained = newest.as_ref().is_some_and(|election| {
+                election.cause == cause
+                    && (&election.previous_name, &election.leader_name) == (&names.0, &names.1)
+            });
+            self.require(is_explained, rule, || {
+                format!(
+                    "node {leader} took over from node {previous} because of {cause}, and node \
+                     {node} reports {newest:?}"
+                )
+            });
+            numbers = newest.map(|election| election.numbers).unwrap_or_default();
+        }
+        Ok(numbers)
     }
 
     /// Reports a violation unless `holds`. For conditions that are specific to a scenario.

@@ -1,5 +1,6 @@
 //! Power losses at the most critical points: between an append and its sync, a vote and its reply,
-//! a rename and the sync of the directory, and during a snapshot.
+//! a rename and the sync of the directory, and during a snapshot. At last the leader is killed
+//! between the replication of writes and their acknowledgement.
 
 use mainstay_world::{CrashPoint, Rng};
 
@@ -7,6 +8,8 @@ use super::{Scenario, default_workload};
 use crate::{
     cluster::ClusterSpec,
     driver::{ScenarioDriver, WaitTimeout},
+    history::{Operation, Outcome, WriteIdentity},
+    timeline::FaultKind,
     workload::Workload,
 };
 
@@ -33,6 +36,9 @@ const SITES: &[CrashPoint] = &[
     CrashPoint::AfterSnapshotRename,
     CrashPoint::BeforeApply,
 ];
+
+/// How many leaders are killed at most, until writes of both kinds were in progress.
+const KILLS_MAX: u32 = 30;
 
 fn spec(_rng: &mut Rng) -> ClusterSpec {
     ClusterSpec { log_bytes_min: 16 * 1024, ..ClusterSpec::default() }
@@ -69,5 +75,54 @@ fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
         driver.run_ms(down_ms);
         driver.restart(victim);
     }
-    driver.wait_for_writes(10)
+    lose_acknowledgements(driver)
+}
+
+/// Kills leaders until a write with an idempotency key and one of a session have taken effect
+/// without a response, and were recognised when they were repeated. The rule `exactly-once` judges
+/// them.
+fn lose_acknowledgements(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
+    let (mut has_keyed, mut has_numbered) = (false, false);
+    for _kill in 0..KILLS_MAX {
+        driver.wait_for_writes(10)?;
+        if has_keyed && has_numbered {
+            return Ok(());
+        }
+        driver.wait_for_agreement()?;
+        let leader = driver.wait_for_leader()?;
+        // The followers receive the entries, but cannot confirm them.
+        let stalls: Vec<_> = driver
+            .nodes()
+            .filter(|node| *node != leader)
+            .map(|node| {
+                driver.inject_disk_fault(node, FaultKind::DiskStall, "", |disk| disk.stalled = true)
+            })
+            .collect();
+        driver.run_ms(100);
+        let killed_us = driver.now_us();
+        driver.kill_process(leader);
+        stalls.into_iter().for_each(|stall| driver.end(stall));
+        driver.run_ms(1_000);
+        driver.restart(leader);
+        let record = driver.record().lock();
+        for origin in repeated_across(&record.history.operations, killed_us) {
+            has_keyed |= matches!(origin, WriteIdentity::Key(_));
+            has_numbered |= matches!(origin, WriteIdentity::Session { .. });
+        }
+    }
+    Err(WaitTimeout { what: "repetition of a write that had no response", ms: 0 })
+}
+
+/// The writes that were sent before `at_us`, and whose first response came later and said that they
+/// had already taken effect.
+fn repeated_across(operations: &[Operation], at_us: u64) -> impl Iterator<Item = &WriteIdentity> {
+    let sent = operations.iter().filter(move |call| call.invoked_us < at_us);
+    let origins = sent.map(|call| call.call.origin());
+    origins.filter(move |origin| {
+        let is_answer = |it: &&Operation| it.call.origin() == *origin && it.response().is_some();
+        operations.iter().find(is_answer).is_some_and(|first| {
+            first.settled_us() > at_us
+                && matches!(first.outcome, Outcome::Ok { repeated: true, .. })
+        })
+    })
 }

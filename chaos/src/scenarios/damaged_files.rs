@@ -56,13 +56,14 @@ fn one_node(rng: &mut Rng) -> ClusterSpec {
 }
 
 /// Damages one random file of the node, or all that begin alike. `source` is an older image of its
-/// disk, or for [`FileDamage::OfAnotherNode`] the disk of another node.
+/// disk, or for [`FileDamage::OfAnotherNode`] the disk of another node. Returns how the name
+/// begins, if there was a file to damage.
 pub(super) fn strike(
     driver: &mut ScenarioDriver,
     node: u32,
     damage: FileDamage,
     source: &DiskImage,
-) {
+) -> Option<&'static str> {
     let mut prefixes = vec!["log-", "log-", "log-", "snapshot-", "folder", "secret"];
     // The cold values of a sole member have no other copy, unless their file is still open.
     if driver.spec().nodes > 1 || damage == FileDamage::Deleted {
@@ -84,9 +85,10 @@ pub(super) fn strike(
             }
         }
         if is_struck {
-            return;
+            return Some(prefix);
         }
     }
+    None
 }
 
 /// Deletes all files whose names begin with one of the `prefixes`.
@@ -166,12 +168,13 @@ fn sole_member(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
         driver.kill_process(node);
     }
     let sound = driver.snapshot_disk(node);
-    if is_running && driver.rng().percent(15) {
+    let struck = if is_running && driver.rng().percent(15) {
         delete(driver, node, &[""]);
+        None
     } else {
         let damage = *driver.rng().pick(&FileDamage::ALL[..5]);
-        strike(driver, node, damage, &older);
-    }
+        strike(driver, node, damage, &older)
+    };
     if is_running {
         driver.run_ms(SCRUB_AND_REPAIR_MS);
         driver.cut_power(node);
@@ -180,6 +183,13 @@ fn sole_member(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     wait_for_start(driver, node)?;
     if let Some(why) = driver.ended(node) {
         driver.require(!is_running, Rule::RepairEnds, || format!("it had it all, and ends: {why}"));
+        // What the other files held can be derived.
+        let has_lost_data = matches!(struck, Some("log-" | "snapshot-" | "values-"));
+        driver.require(
+            has_lost_data && why.contains("damaged-data.md"),
+            Rule::DamagedStart,
+            || format!("after damage to {struck:?} it ends with: {why}"),
+        );
         driver.undo_damage(node, &sound);
     }
     Ok(())

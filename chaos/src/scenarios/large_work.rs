@@ -1,5 +1,5 @@
-//! A command deletes very many keys, and then a lease with as many keys ends. The leader must stay
-//! in office.
+//! A command deletes very many keys, and then a lease with as many keys ends. At last all nodes
+//! get only a share of a processor. The leader must stay in office.
 //!
 //! Simulated time does not include CPU time. In this scenario each changed key costs a fixed time,
 //! and all tasks of the node are paused for as long as the store works without yielding. How long
@@ -9,6 +9,7 @@ use mainstay_world::Rng;
 
 use super::{Scenario, default_workload};
 use crate::{
+    checkers::Rule,
     cluster::ClusterSpec,
     driver::{ScenarioDriver, WaitTimeout},
     workload::{AdminOp, AdminOutcome, Workload},
@@ -28,6 +29,10 @@ const KEYS: u32 = 60_000;
 
 /// Models a very slow processor: the measured time for a changed key is below half a microsecond.
 const US_PER_CHANGE: u64 = 15;
+
+/// A limit on CPU time pauses a process for the rest of each period of 100 ms; here after 30 ms.
+const RUNNING_MS: u64 = 30;
+const THROTTLED_MS: u64 = 70;
 
 fn spec(_rng: &mut Rng) -> ClusterSpec {
     ClusterSpec { us_per_change: US_PER_CHANGE, ..ClusterSpec::default() }
@@ -53,7 +58,24 @@ fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
         });
         let _outcome = driver.wait_for_admin_op(deleted)?;
         driver.run_ms(1_000);
+        let left = driver.replica(leader).map(|replica| replica.pairs.len());
+        driver.require(left.is_some_and(|left| left < 100), Rule::Liveness, || {
+            format!("{KEYS} keys were deleted, and the leader has {left:?}")
+        });
     }
     driver.require_same_leader(leadership, "many keys were deleted");
-    driver.wait_for_writes(10)
+    driver.wait_for_writes(10)?;
+
+    let before = driver.acknowledged();
+    for _period in 0..40 {
+        let pauses: Vec<_> = driver.nodes().map(|node| driver.pause(node)).collect();
+        driver.run_ms(THROTTLED_MS);
+        pauses.into_iter().for_each(|pause| driver.end(pause));
+        driver.run_ms(RUNNING_MS);
+    }
+    driver.require_same_leader(leadership, "all nodes had a share of a processor");
+    driver.require(driver.acknowledged() >= before + 40, Rule::Liveness, || {
+        "with a share of a processor, the nodes took less than a write in each period".to_owned()
+    });
+    Ok(())
 }

@@ -13,11 +13,21 @@ use crate::{
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "leadership-transfers",
-    summary: "leadership is transferred to nodes that are healthy, behind, dead, cut off, or fail meanwhile",
+    summary: "leadership is transferred to nodes that are healthy, behind, dead, paused, cut off, or fail meanwhile",
     spec: three_nodes,
     workload: busy,
     script,
 };
+
+/// The code of a refusal, and words of its description.
+type Refusal = (&'static str, &'static str);
+
+const LAGGING: Refusal = ("lagging", "entries behind; the leader stays");
+const NOT_HEALTHY: Refusal = ("not_healthy", "cannot take over now");
+
+/// A disk that has hung for less than this does not yet count as slow: half of the least stall
+/// budget, less the time of a request.
+const STALL_UNNOTICED_US: u64 = 130_000;
 
 fn busy(rng: &mut Rng) -> Workload {
     Workload { think_ms: 5..=30, ..default_workload(rng) }
@@ -33,7 +43,8 @@ fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
         driver.run_ms(4_000);
         to_one_that_dies(driver)?;
     }
-    Ok(())
+    driver.run_ms(4_000);
+    to_a_paused_one(driver)
 }
 
 /// A transfer to a working node succeeds, whichever node receives the request.
@@ -46,7 +57,11 @@ fn to_one_that_works(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     driver.require(outcome == AdminOutcome::Transferred(Some(to)), Rule::TransferTruth, || {
         format!("leadership was to go from node {leader} to {to}, which works; {outcome:?}")
     });
-    driver.wait_for_writes(10)
+    driver.wait_for_writes(10)?;
+    // The winner explains its election with its heartbeats.
+    driver.run_ms(500);
+    driver.require_election_cause(leader, "operator", Rule::TransferTruth)?;
+    Ok(())
 }
 
 /// The target's disk has been stalled long enough for it to lag, but not long enough to be
@@ -55,10 +70,13 @@ fn to_one_that_lags(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     let leadership = driver.leadership()?;
     let to = driver.other_node(leadership.leader);
     let stall = driver.inject_disk_fault(to, FaultKind::DiskStall, "", |disk| disk.stalled = true);
+    let stalled_us = driver.now_us();
     // The target may have synced the writes that are under way.
     driver.run_ms(10);
     driver.wait_for_writes(2)?;
-    refused(driver, leadership, to, "its disk hangs and it lags")?;
+    let is_unnoticed = driver.now_us() - stalled_us < STALL_UNNOTICED_US;
+    let expected: &[Refusal] = if is_unnoticed { &[LAGGING] } else { &[LAGGING, NOT_HEALTHY] };
+    refused(driver, leadership, to, "its disk hangs and it lags", expected)?;
     driver.end(stall);
     driver.wait_for_writes(10)
 }
@@ -69,11 +87,29 @@ fn to_a_dead_one(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     driver.kill_process(to);
     // The first request comes while the target is still considered alive, the second one after it
     // is suspected.
-    refused(driver, leadership, to, "it has just died")?;
+    refused(driver, leadership, to, "it has just died", &[NOT_HEALTHY])?;
     driver.run_ms(1_000);
-    refused(driver, leadership, to, "it is dead")?;
+    refused(driver, leadership, to, "it is dead", &[NOT_HEALTHY])?;
     driver.restart(to);
-    driver.wait_for_writes(10)
+    driver.wait_for_writes(10)?;
+    driver.wait_for_agreement()?;
+    driver.require_same_leader(leadership, "a follower was killed and came back");
+    Ok(())
+}
+
+/// The target's connections stay open. The pause outlasts the leases that are renewed through the
+/// other nodes.
+fn to_a_paused_one(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
+    let leadership = driver.leadership()?;
+    let to = driver.other_node(leadership.leader);
+    let pause = driver.pause(to);
+    refused(driver, leadership, to, "it is paused", &[NOT_HEALTHY])?;
+    driver.run_ms(6_000);
+    driver.end(pause);
+    driver.wait_for_writes(10)?;
+    driver.wait_for_agreement()?;
+    driver.require_same_leader(leadership, "a follower was paused and continued");
+    Ok(())
 }
 
 fn to_a_silent_one(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
@@ -86,7 +122,7 @@ fn to_a_silent_one(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     };
     let ms = driver.rng().between(0..=600);
     driver.run_ms(ms);
-    refused(driver, leadership, to, "its links work in one direction")?;
+    refused(driver, leadership, to, "its links work in one direction", &[NOT_HEALTHY])?;
     driver.end(cut);
     driver.wait_for_writes(10)
 }
@@ -118,17 +154,21 @@ fn to_one_that_dies(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     driver.wait_for_writes(10)
 }
 
-/// Requests a transfer, and requires that it is refused and changes nothing.
+/// Requests a transfer, and requires that it is refused in an `expected` way and changes nothing.
 fn refused(
     driver: &mut ScenarioDriver,
     leadership: LeaderAndTerm,
     to: u32,
     why: &str,
+    expected: &[Refusal],
 ) -> Result<(), WaitTimeout> {
     let op = driver.send(AdminOp::Transfer { through: leadership.leader, to: Some(to) });
     let outcome = driver.wait_for_admin_op(op)?;
-    let no = matches!(outcome, AdminOutcome::Refused { .. });
-    driver.require(no, Rule::TransferTruth, || {
+    let is_expected = expected.iter().any(|(wanted, words)| {
+        matches!(&outcome, AdminOutcome::Refused { code, detail }
+            if code == wanted && detail.contains(words))
+    });
+    driver.require(is_expected, Rule::TransferTruth, || {
         format!("leadership was to go to node {to}, but {why}; {outcome:?}")
     });
     driver.require_same_leader(leadership, "a transfer was refused");

@@ -69,9 +69,13 @@ fn rolling_restarts(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     let voters = driver.voters();
     for _round in 0..2 {
         for node in driver.nodes() {
+            let has_led = driver.leader() == Some(node);
             restart(driver, node, false);
             driver.wait_for_writes(10)?;
             driver.run_ms(1_000);
+            if has_led {
+                driver.require_election_cause(node, "shutdown", Rule::TransferTruth)?;
+            }
         }
         compact(driver)?;
     }

@@ -111,7 +111,7 @@ pub(super) fn send_and_check(
             "added" | "described" => members.contains(id),
             _ => true,
         },
-        AdminOutcome::Refused { code } => match op {
+        AdminOutcome::Refused { code, .. } => match op {
             AdminOp::RemoveMember { id, .. } => {
                 members.contains(&id) || matches!(code.as_str(), "removed" | "unknown_member")
             }

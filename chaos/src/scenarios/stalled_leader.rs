@@ -1,7 +1,6 @@
 //! The leader's disk is stalled for ten seconds: the leader must transfer its leadership, writes
-//! must resume within the time limit, and the old leader must return as a follower.
-
-use mainstay_consensus::ElectionCause;
+//! must resume within the time limit, and the old leader must return as a follower, also if it is
+//! killed during the stall.
 
 use super::{Scenario, default_workload, three_nodes};
 use crate::{
@@ -41,11 +40,17 @@ fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
         });
         driver.run_ms(10_000 - MOVED_WITHIN_MS);
         let leadership = driver.leadership()?;
-        let cause = driver.newest_election(leadership.leader).map(|election| election.cause);
-        driver.require(matches!(cause, Some(ElectionCause::Stall { .. })), Rule::TitleKept, || {
-            format!("node {leader} handed over as its disk hung, and the cause is {cause:?}")
+        let numbers = driver.require_election_cause(leader, "stall", Rule::TitleKept)?;
+        let times_ms = numbers.get("oldest_sync_ms").zip(numbers.get("budget_ms"));
+        let is_overdue = times_ms.is_some_and(|(sync_ms, budget_ms)| sync_ms >= budget_ms);
+        driver.require(is_overdue, Rule::TitleKept, || {
+            format!("node {leader} handed over as its disk hung, and the figures are {numbers:?}")
         });
+        if round > 0 {
+            driver.kill_process(leader);
+        }
         driver.end(stall);
+        driver.restart(leader);
         driver.wait_for_writes(10)?;
         driver.wait_for_agreement()?;
         driver.run_ms(4_000);

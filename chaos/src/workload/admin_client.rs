@@ -156,6 +156,8 @@ pub enum AdminOutcome {
     Refused {
         /// The error code.
         code: String,
+        /// The description of the error; empty if the request was not sent.
+        detail: String,
     },
     /// The outcome is unknown.
     Unknown,
@@ -273,7 +275,9 @@ impl AdminClient {
             id,
             outcome.unwrap_or_else(|error| {
                 if error.took_effect == TookEffect::No {
-                    AdminOutcome::Refused { code: error.code().unwrap_or("not_sent").to_owned() }
+                    let code = error.code().unwrap_or("not_sent").to_owned();
+                    let detail = error.problem().map(|it| it.detail.clone()).unwrap_or_default();
+                    AdminOutcome::Refused { code, detail }
                 } else {
                     AdminOutcome::Unknown
                 }
