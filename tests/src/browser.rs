@@ -1,17 +1,15 @@
 //! A real browser: Debian's chromium, driven by chromedriver over the WebDriver protocol.
 
-use std::{os::unix::fs::MetadataExt as _, path::Path, time::Duration};
+use std::{os::unix::fs::MetadataExt as _, path::Path};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
+use mainstay_test_support::temporary_directory;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::{
     client::Client, free_ports::free_port, process::Process, skip::find_program, wait::until,
 };
-
-/// The longest time for one command.
-const COMMAND_MAX: Duration = Duration::from_secs(30);
 
 /// A browser with one tab. It exits when this value is dropped, because the pipe to it closes.
 #[derive(Debug)]
@@ -32,7 +30,7 @@ impl Browser {
     /// If the browser does not start.
     pub async fn open() -> Result<Self, String> {
         let program = find_program("CHROMEDRIVER", "chromedriver")?;
-        let directory = tempfile::tempdir().expect("the system has a temporary directory");
+        let directory = temporary_directory();
         let (log, port) = (directory.path().join("driver.log"), free_port());
         let process = Process::start(&program, [format!("--port={port}")], &log, &log);
         let driver = Client::new(&format!("http://127.0.0.1:{port}"));
@@ -57,7 +55,7 @@ impl Browser {
             "goog:loggingPrefs": {"browser": "ALL"},
         }}});
         let response = until("a browser", async || {
-            let request = driver.post("/session", &wanted).within(COMMAND_MAX);
+            let request = driver.post("/session", &wanted);
             let response = request.send().await.map_err(|error| error.to_string())?;
             if response.status == 200 { Ok(response) } else { Err(response.text()) }
         })
@@ -72,7 +70,7 @@ impl Browser {
             Value::Null => self.driver.request("GET", &path),
             parameters => self.driver.post(&path, parameters),
         };
-        let response = request.within(COMMAND_MAX).response().await;
+        let response = request.response().await;
         response.expect_status(200).json()["value"].take()
     }
 

@@ -5,13 +5,9 @@ use std::{
     io,
     path::Path,
     process::{Child, Command, Stdio},
-    time::{Duration, Instant},
 };
 
-use crate::{client::Client, free_ports::free_port, skip::find_program, wait::pause};
-
-/// How long the server may take to start: it imports much, and other tests are busy meanwhile.
-const START_MAX: Duration = Duration::from_secs(180);
+use crate::{client::Client, free_ports::free_port, skip::find_program, wait::until};
 
 /// A running server; it is killed when this is dropped.
 #[derive(Debug)]
@@ -34,15 +30,13 @@ impl S3Server {
         let client = Client::new(&format!("http://127.0.0.1:{port}"));
         let process = run(&program, port, directory).expect("the server starts");
         let server = Self { process, client };
-        let started = Instant::now();
-        loop {
+        until("a bucket in the S3 server", async || {
             let created = server.client.request("PUT", &format!("/{bucket}")).send().await;
-            if created.is_ok_and(|response| response.status == 200) {
-                return Ok(server);
-            }
-            assert!(started.elapsed() < START_MAX, "the S3 server does not respond");
-            pause().await;
-        }
+            let response = created.map_err(|error| error.to_string())?;
+            if response.status == 200 { Ok(()) } else { Err(response.text()) }
+        })
+        .await;
+        Ok(server)
     }
 
     /// The URL of its API.

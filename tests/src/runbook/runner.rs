@@ -7,9 +7,10 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
-    path::PathBuf,
+    path::{Path, PathBuf},
 };
 
+use mainstay_test_support::temporary_directory;
 use tempfile::TempDir;
 
 use crate::{
@@ -28,10 +29,13 @@ const NODES: [&str; 3] = ["n1", "n2", "n3"];
 /// The nodes of `mainstay dev --sites 2`.
 const DEV_NODES: u16 = 9;
 
+/// The variable that gives all nodes the timings with which a slow machine causes no elections.
+const PROFILE: &str = "MAINSTAY_PROFILE=wan";
+
 /// A directory with `etc`, `data`, and the program as `bin/mainstay`. curl fails there at an error
 /// status, so that the pages need no flags for that.
 fn working_directory(program: &str) -> TempDir {
-    let directory = tempfile::tempdir().expect("the system has a temporary directory");
+    let directory = temporary_directory();
     let path = directory.path();
     for made in ["etc", "data", "bin"] {
         fs::create_dir(path.join(made)).expect("the directory is ours");
@@ -245,7 +249,9 @@ impl RunbookRunner {
                 })
                 .await;
             } else {
-                let finished = self.run(command).await;
+                // Only a command that is meant to fail may run into its timeout.
+                let timeout = if step.exits == [0] { "export MAINSTAY_TIMEOUT=1m\n" } else { "" };
+                let finished = self.run(&format!("{timeout}{command}")).await;
                 let CommandOutput { exit, stdout, stderr } = &finished;
                 let CommandBlock { exits, prints, .. } = step;
                 assert!(
@@ -276,7 +282,7 @@ impl RunbookRunner {
             .map(|port| format!("127.0.0.1:{port}"))
             .collect();
         format!(
-            "cd '{}'\nexport CURL_HOME=. PATH='{}':\"$PATH\" MAINSTAY_ENDPOINTS={}\n{command}",
+            "cd '{}'\nexport {PROFILE} CURL_HOME=. PATH='{}':\"$PATH\" MAINSTAY_ENDPOINTS={}\n{command}",
             self.directory.path().display(),
             self.directory.path().join("bin").display(),
             endpoints.join(",")
@@ -293,10 +299,10 @@ impl RunbookRunner {
 
     /// Starts `mainstay dev` in the background, and waits until it invites the user to go on.
     async fn start_dev(&mut self, sites: &str) {
-        let (log, data) = (self.log("dev"), self.file("mainstay-dev").display().to_string());
+        let data = self.file("mainstay-dev").display().to_string();
         let port = self.ports["dev"].to_string();
         let args = ["dev", "--sites", sites, "--base-port", &port, "--data-dir", &data];
-        let process = Process::start(&self.program, args, &log, &log);
+        let process = self.start_program("dev", &args);
         until("the start of dev", async || {
             let output = process.stdout();
             if output.contains("Ctrl-C ends the cluster") { Ok(()) } else { Err(output) }
@@ -327,11 +333,15 @@ impl RunbookRunner {
     /// If it is running.
     pub fn start(&mut self, name: &str) {
         let file = self.directory.path().join("etc").join(format!("{name}.toml"));
-        let log = self.log(name);
-        let args = ["serve".as_ref(), "--config".as_ref(), file.as_os_str()];
-        let process = Process::start(&self.program, args, &log, &log);
+        let process = self.start_program(name, &["serve", "--config", &file.display().to_string()]);
         let before = self.processes.insert(name.to_owned(), process);
         assert!(before.is_none(), "{name} runs already");
+    }
+
+    /// Starts the program with the log of `name`.
+    fn start_program(&self, name: &str, args: &[&str]) -> Process {
+        let (program, log) = (self.program.display().to_string(), self.log(name));
+        Process::start(Path::new("env"), [&[PROFILE, &program], args].concat(), &log, &log)
     }
 
     async fn stop(&mut self, name: &str) {
