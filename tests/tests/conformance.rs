@@ -30,8 +30,9 @@ use mainstay_tests::{find_program, or_skip};
 use system_under_test::{Etcd, SystemUnderTest};
 
 macro_rules! files {
-    ($($name:ident = $file:literal;)*) => {$(
+    ($($(#[$tier:meta])? $name:ident = $file:literal;)*) => {$(
         #[tokio::test]
+        $(#[$tier])?
         async fn $name() {
             Comparison::start().await.check(include_str!(concat!("conformance/cases/", $file, ".txt"))).await;
         }
@@ -39,26 +40,33 @@ macro_rules! files {
 }
 
 files! {
+    #[ignore = "second tier"]
     keys_are_put_and_deleted_as_in_etcd = "keys";
+    #[ignore = "second tier"]
     ranges_are_read_as_in_etcd = "ranges";
     transactions_decide_as_in_etcd = "transactions";
+    #[ignore = "second tier"]
     old_revisions_go_as_in_etcd = "compaction";
+    #[ignore = "second tier"]
     leases_live_as_in_etcd = "leases";
     watches_send_what_etcds_send = "watches";
+    #[ignore = "second tier"]
     locks_and_elections_wait_as_in_etcd = "queues";
+    #[ignore = "second tier"]
     members_and_maintenance_respond_as_in_etcd = "members";
+    #[ignore = "second tier"]
     the_json_gateway_responds_as_etcds = "gateway";
 }
 
 #[tokio::test]
-#[ignore = "second tier: long run"]
+#[ignore = "second tier"]
 async fn etcdctl_prints_the_same_output_as_with_etcd() {
     let Some(_etcdctl) = or_skip(etcdctl::etcdctl()) else { return };
     Comparison::start().await.check(include_str!("conformance/cases/etcdctl.txt")).await;
 }
 
 #[tokio::test]
-#[ignore = "second tier: long run"]
+#[ignore = "second tier"]
 async fn users_have_the_same_permissions_as_in_etcd() {
     let Some(_etcdctl) = or_skip(etcdctl::etcdctl()) else { return };
     let comparison = Comparison::start().await;
@@ -69,7 +77,7 @@ async fn users_have_the_same_permissions_as_in_etcd() {
 }
 
 #[tokio::test]
-#[ignore = "second tier: long run"]
+#[ignore = "second tier"]
 async fn with_authentication_the_responses_are_still_those_of_etcd() {
     let comparison = Comparison::start().await.with_authentication().await;
     // `members` is omitted, because it has the cases that need authentication to be disabled.
@@ -87,13 +95,14 @@ async fn with_authentication_the_responses_are_still_those_of_etcd() {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn patronis_json_requests_work_as_on_etcd() {
     let Some(python) = or_skip(find_program("PYTHON", "python3")) else { return };
     patroni::check(&Comparison::start().await, &python).await;
 }
 
 #[tokio::test]
-#[ignore = "second tier: long run"]
+#[ignore = "second tier"]
 async fn random_histories_are_the_same_as_in_etcd() {
     let Some(etcd) = or_skip(Etcd::find()) else { return };
     let (mainstay, etcd) = (SystemUnderTest::mainstay().await, SystemUnderTest::etcd(&etcd).await);

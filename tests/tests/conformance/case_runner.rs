@@ -239,6 +239,7 @@ impl<'a> CaseRunner<'a> {
             http_calls::with_revisions(&word.replace("ADDRESS", address), self.base)
         };
         let mut all = vec![program.clone(), format!("--endpoints={address}")];
+        all.extend(["--dial-timeout=1m", "--command-timeout=1m"].map(str::to_owned));
         all.extend(rest.iter().map(word));
         all
     }

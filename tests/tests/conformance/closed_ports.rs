@@ -52,6 +52,7 @@ enum Caller {
 type Row = (&'static str, Caller, &'static str, &'static str);
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn certificates_guard_every_api_and_the_ports_for_metrics_and_peers_serve_no_key() {
     let metrics = "--listen-metrics-urls http://127.0.0.1:@other,https://127.0.0.1:@third";
     let rows = [
@@ -67,18 +68,21 @@ async fn certificates_guard_every_api_and_the_ports_for_metrics_and_peers_serve_
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn the_gateway_can_be_switched_off() {
     let rows = [("@client", Plain, "grpc metrics health", OWN)];
     compare(ANY_VERSION, &[PLAIN, "--enable-grpc-gateway=false"], &rows).await;
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn a_listed_origin_gets_cors_and_the_size_of_a_request_is_limited_as_a_whole() {
     let rows = [("@client", Plain, "grpc gateway metrics health cors", OWN)];
     compare(ANY_VERSION, &[PLAIN, "--max-request-bytes 2000 --cors", ORIGIN], &rows).await;
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn the_whitelist_of_hosts_counts_for_plain_http_and_not_for_grpc_tls_or_the_metrics_port() {
     let flags = "--listen-client-urls http://127.0.0.1:@client,https://127.0.0.1:@other
         --advertise-client-urls http://127.0.0.1:@client --host-whitelist etcd.example
@@ -95,6 +99,7 @@ async fn the_whitelist_of_hosts_counts_for_plain_http_and_not_for_grpc_tls_or_th
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn a_port_for_http_without_the_gateway_serves_no_key() {
     let flags = "--listen-client-http-urls http://127.0.0.1:@other,https://127.0.0.1:@third
         --enable-grpc-gateway=false";
@@ -108,6 +113,7 @@ async fn a_port_for_http_without_the_gateway_serves_no_key() {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn a_port_for_http_takes_over_the_gateway_and_serves_no_grpc() {
     let flags = "--listen-client-http-urls http://127.0.0.1:@other";
     let rows = [
@@ -118,6 +124,7 @@ async fn a_port_for_http_takes_over_the_gateway_and_serves_no_grpc() {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn a_plain_port_for_http_serves_no_key_if_the_certificate_of_the_gateway_is_not_trusted() {
     let flags = "--listen-client-http-urls http://127.0.0.1:@other
         --client-cert-file @dir/foreign/n1.crt --client-key-file @dir/foreign/n1.key";

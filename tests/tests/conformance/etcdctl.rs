@@ -8,7 +8,7 @@ use std::{
     path::PathBuf,
 };
 
-use mainstay_tests::{Process, Signal, find_program, until};
+use mainstay_tests::{Process, Signal, find_program, temporary_directory, until};
 use tempfile::TempDir;
 
 use crate::conformance::message_text::relative;
@@ -75,7 +75,7 @@ impl RunningCommand {
 }
 
 fn start(args: &[String], input: &str) -> (Process, TempDir) {
-    let directory = tempfile::tempdir().expect("the system has a temporary directory");
+    let directory = temporary_directory();
     let (program, args) = args.split_first().expect("a command has words");
     assert_eq!(program, "etcdctl", "cases know no other command");
     let program = etcdctl().expect("whoever plays such a case has looked");

@@ -12,6 +12,7 @@ use hyper_util::{
     client::legacy::{Client, connect::HttpConnector},
     rt::TokioExecutor,
 };
+use mainstay_tests::WAIT_TIMEOUT;
 use prost_reflect::{DynamicMessage, MessageDescriptor, MethodDescriptor, prost::Message as _};
 use tokio::sync::mpsc;
 use tonic::{
@@ -26,10 +27,6 @@ use crate::conformance::message_text;
 
 /// The maximum size of a response.
 const RESPONSE_BYTES_MAX: usize = 64 * 1024 * 1024;
-
-/// The timeout for a response. It is shorter than in other tests, so that a case with a missing
-/// response fails before the following cases reach their own timeouts.
-const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long to wait when no response is expected.
 const BRIEFLY: Duration = Duration::from_millis(300);

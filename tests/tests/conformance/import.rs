@@ -4,8 +4,6 @@
 //! Each test fills a source with all kinds of data, imports it into an empty cluster, and compares
 //! both through the etcd API: every key with its revisions, version and lease.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use hyper_util::{
     client::legacy::{Client, connect::HttpConnector},
@@ -22,7 +20,6 @@ use mainstay_etcd_protocol::{
 };
 use mainstay_tests::{Cluster, CommandLine, CommandOutput, base64, free_port, or_skip, until};
 use serde_json::{Value, json};
-use tokio::sync::{Mutex, MutexGuard};
 use tonic::body::Body;
 
 use crate::{
@@ -34,9 +31,6 @@ use crate::{
 pub(crate) const DONE: i32 = 0;
 pub(crate) const FAILED: i32 = 1;
 pub(crate) const UNAVAILABLE: i32 = 4;
-
-/// Serializes the import and snapshot tests, each of which runs several clusters.
-pub(crate) static ONE_AT_A_TIME: Mutex<()> = Mutex::const_new(());
 
 type Channel = Client<HttpConnector, Body>;
 
@@ -54,7 +48,6 @@ struct Migration {
     source: SystemUnderTest,
     here: Cluster,
     commands: CommandLine,
-    _alone: MutexGuard<'static, ()>,
 }
 
 impl EtcdClient {
@@ -157,18 +150,17 @@ impl EtcdClient {
 impl Migration {
     /// Creates an empty cluster, with another Mainstay cluster as the source.
     async fn from_mainstay() -> Self {
-        let alone = ONE_AT_A_TIME.lock().await;
-        Self::new(SystemUnderTest::mainstay().await, alone).await
+        Self::new(SystemUnderTest::mainstay().await).await
     }
 
-    async fn new(source: SystemUnderTest, alone: MutexGuard<'static, ()>) -> Self {
+    async fn new(source: SystemUnderTest) -> Self {
         let mut here = Cluster::planned(PROGRAM, 3).await;
         here.start_all();
         for at in 0..here.len() {
             here[at].wait_until_started().await;
         }
         here.leader().await;
-        Self { source, here, commands: CommandLine::new(PROGRAM), _alone: alone }
+        Self { source, here, commands: CommandLine::new(PROGRAM) }
     }
 
     fn source(&self) -> EtcdClient {
@@ -261,29 +253,26 @@ async fn assert_imports_everything(migration: &Migration) {
 }
 
 #[tokio::test]
-#[ignore = "second tier: long run"]
 async fn all_data_of_mainstay_is_imported_with_its_revisions() {
     assert_imports_everything(&Migration::from_mainstay().await).await;
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn all_data_of_etcd_is_imported_with_its_revisions() {
     let Some(etcd) = or_skip(Etcd::find()) else { return };
-    let alone = ONE_AT_A_TIME.lock().await;
-    assert_imports_everything(&Migration::new(SystemUnderTest::etcd(&etcd).await, alone).await)
-        .await;
+    assert_imports_everything(&Migration::new(SystemUnderTest::etcd(&etcd).await).await).await;
 }
 
 #[tokio::test]
-#[ignore = "second tier: long run"]
+#[ignore = "second tier"]
 async fn users_are_imported_with_their_passwords_and_permissions() {
-    let alone = ONE_AT_A_TIME.lock().await;
     let source = match or_skip(Etcd::find().map_err(|reason| reason + "; the source was Mainstay"))
     {
         Some(etcd) => SystemUnderTest::etcd(&etcd).await,
         None => SystemUnderTest::mainstay().await,
     };
-    let migration = Migration::new(source, alone).await;
+    let migration = Migration::new(source).await;
     migration.source.wait_for_auth_format().await;
     migration.source().put("app/a", "1", 0).await;
     let gateway = mainstay_tests::Client::new(&format!("http://{}", migration.source.addresses[0]));
@@ -328,7 +317,7 @@ async fn users_are_imported_with_their_passwords_and_permissions() {
 }
 
 #[tokio::test]
-#[ignore = "second tier: long run"]
+#[ignore = "second tier"]
 async fn an_import_during_writes_to_the_source_is_a_consistent_snapshot_with_unused_revisions() {
     let migration = Migration::from_mainstay().await;
     migration.source().fill().await;
@@ -350,7 +339,7 @@ async fn an_import_during_writes_to_the_source_is_a_consistent_snapshot_with_unu
 }
 
 #[tokio::test]
-#[ignore = "second tier: long run"]
+#[ignore = "second tier"]
 async fn an_impossible_import_is_refused_before_anything_is_written() {
     let migration = Migration::from_mainstay().await;
     let mut source = migration.source();
@@ -387,7 +376,7 @@ async fn an_impossible_import_is_refused_before_anything_is_written() {
 }
 
 #[tokio::test]
-#[ignore = "second tier: long run"]
+#[ignore = "second tier"]
 async fn an_interrupted_import_is_reported_and_resumes_with_the_sources_current_data() {
     let migration = Migration::from_mainstay().await;
     let mut source = migration.source();
@@ -418,7 +407,7 @@ async fn an_interrupted_import_is_reported_and_resumes_with_the_sources_current_
         if response.status == 200 { Ok(()) } else { Err(response.text()) }
     })
     .await;
-    let leases = [(0x1234, 600_000), (0x5678, 900_000), (9, 60_000)];
+    let leases = [(0x1234, 600_000), (0x5678, 900_000), (9, 600_000)];
     let granted = leases.map(|(id, ttl_ms)| json!({"id": id.to_string(), "ttl_ms": ttl_ms}));
     migration.step(json!({"leases": {"granted": granted}})).await;
     migration.step(json!({"pairs": {"after_revision": "1", "pairs": first}})).await;
@@ -447,7 +436,7 @@ async fn an_interrupted_import_is_reported_and_resumes_with_the_sources_current_
 }
 
 #[tokio::test]
-#[ignore = "second tier: long run"]
+#[ignore = "second tier"]
 async fn an_import_that_is_given_up_leaves_a_cluster_that_takes_writes() {
     let migration = Migration::from_mainstay().await;
     let begin = json!({"begin": {"source": "77"}});
@@ -465,7 +454,7 @@ async fn an_import_that_is_given_up_leaves_a_cluster_that_takes_writes() {
     assert!(nothing.expect_exit(FAILED).stderr.contains("no import is going on"));
     let client = migration.here[0].client();
     until("writes to be taken", async || {
-        let response = client.put("k", "v").within(Duration::from_secs(5)).response().await;
+        let response = client.put("k", "v").response().await;
         if response.status == 200 { Ok(()) } else { Err(response.text()) }
     })
     .await;

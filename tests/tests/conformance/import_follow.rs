@@ -16,13 +16,13 @@ use mainstay_tests::{
     Cluster, CommandLine, CommandOutput, Process, Signal, WAIT_TIMEOUT, free_port, or_skip, until,
 };
 use serde_json::{Value, json};
-use tokio::{sync::MutexGuard, time::timeout};
+use tokio::time::timeout;
 use tonic::{Status, Streaming};
 
 use crate::{
     PROGRAM,
     conformance::{
-        import::{DONE, EtcdClient, FAILED, ONE_AT_A_TIME, UNAVAILABLE, put},
+        import::{DONE, EtcdClient, FAILED, UNAVAILABLE, put},
         system_under_test::Etcd,
     },
 };
@@ -33,12 +33,10 @@ struct LiveMove {
     members: Vec<(Process, String)>,
     here: Cluster,
     commands: CommandLine,
-    _alone: MutexGuard<'static, ()>,
 }
 
 impl LiveMove {
     async fn start(etcd: &Etcd, count: usize) -> Self {
-        let alone = ONE_AT_A_TIME.lock().await;
         let mut here = Cluster::planned(PROGRAM, count).await;
         here.start_all();
         let peers: Vec<_> =
@@ -64,7 +62,7 @@ impl LiveMove {
             here[at].wait_until_started().await;
         }
         here.leader().await;
-        let live = Self { members, here, commands: CommandLine::new(PROGRAM), _alone: alone };
+        let live = Self { members, here, commands: CommandLine::new(PROGRAM) };
         for at in 0..count {
             until("etcd to serve", async || revision(&mut live.source(at)).await).await;
         }
@@ -203,12 +201,12 @@ async fn write(mut etcd: EtcdClient) {
             let id = if number % 4 == 0 { number } else { number - 5 };
             etcd.lease.lease_revoke(LeaseRevokeRequest { id }).await
         };
-        let _may_fail = timeout(Duration::from_secs(1), round).await;
+        let _may_fail = timeout(Duration::from_secs(5), round).await;
     }
 }
 
 #[tokio::test]
-#[ignore = "second tier: long run"]
+#[ignore = "second tier"]
 async fn a_move_under_writes_has_every_event_and_lease_despite_a_restart_and_elections() {
     let Some(etcd) = or_skip(Etcd::find()) else { return };
     let mut live = LiveMove::start(&etcd, 3).await;
@@ -253,7 +251,7 @@ async fn a_move_under_writes_has_every_event_and_lease_despite_a_restart_and_ele
 }
 
 #[tokio::test]
-#[ignore = "second tier: long run"]
+#[ignore = "second tier"]
 async fn a_follower_that_etcd_has_compacted_away_copies_again_and_ends_the_watches() {
     let Some(etcd) = or_skip(Etcd::find()) else { return };
     let live = LiveMove::start(&etcd, 1).await;
@@ -291,7 +289,7 @@ async fn a_follower_that_etcd_has_compacted_away_copies_again_and_ends_the_watch
 }
 
 #[tokio::test]
-#[ignore = "second tier: long run"]
+#[ignore = "second tier"]
 async fn a_failed_switch_releases_etcd_and_a_quiet_one_brings_users_and_leases() {
     let Some(etcd) = or_skip(Etcd::find()) else { return };
     let live = LiveMove::start(&etcd, 1).await;

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use mainstay_tests::Process;
+use mainstay_tests::{Process, temporary_directory};
 
 use crate::conformance::comparison::Comparison;
 
@@ -37,7 +37,7 @@ leader=two members/one=running members/two=running status={\"optime\": 1}
 /// If the program fails, or its output differs.
 pub(crate) async fn check(comparison: &Comparison, python: &Path) {
     for system in comparison.systems() {
-        let directory = tempfile::tempdir().expect("the system has a temporary directory");
+        let directory = temporary_directory();
         let (stdout, stderr) = (directory.path().join("out"), directory.path().join("err"));
         let args = [PROGRAM.to_owned(), system.addresses.join(",")];
         let mut process = Process::start(python, args, &stdout, &stderr);

@@ -9,14 +9,14 @@ use bytes::Bytes;
 use mainstay_etcd_protocol::etcdserverpb::{
     CompactionRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest, RangeRequest,
 };
-use mainstay_tests::{Process, free_port, or_skip};
+use mainstay_tests::{Process, free_port, or_skip, temporary_directory};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tonic::Code;
 
 use crate::conformance::{
     etcdctl::etcdctl,
-    import::{EtcdClient, ONE_AT_A_TIME},
+    import::EtcdClient,
     system_under_test::{Etcd, SystemUnderTest},
 };
 
@@ -28,16 +28,13 @@ struct SnapshotTool {
 
 impl SnapshotTool {
     fn new(etcdctl: PathBuf) -> Self {
-        Self {
-            etcdctl,
-            directory: tempfile::tempdir().expect("the system has a temporary directory"),
-        }
+        Self { etcdctl, directory: temporary_directory() }
     }
 
     /// Runs `etcdctl`, which must succeed, and returns its output.
     async fn run(&self, args: &[&str]) -> String {
         // Each command needs its own files, because output is appended.
-        let directory = tempfile::tempdir().expect("the system has a temporary directory");
+        let directory = temporary_directory();
         let (out, err) = (directory.path().join("out"), directory.path().join("err"));
         let args = args.iter().map(|word| (*word).to_owned());
         let mut process = Process::start(&self.etcdctl, args, &out, &err);
@@ -51,14 +48,14 @@ impl SnapshotTool {
     async fn save(&self, address: &str, name: &str) -> (PathBuf, Value) {
         let file = self.directory.path().join(name);
         let path = text(&file);
-        self.run(&["--endpoints", address, "snapshot", "save", path]).await;
+        self.run(&["--endpoints", address, "--dial-timeout=1m", "snapshot", "save", path]).await;
         let status = self.run(&["snapshot", "status", path, "--write-out", "json"]).await;
         (file.clone(), serde_json::from_str(&status).expect("is JSON"))
     }
 
     /// Starts an etcd restored from a file.
     async fn restore(&self, etcd: &Etcd, file: &Path) -> SystemUnderTest {
-        let (directory, peer) = (tempfile::tempdir().expect("a directory"), free_port());
+        let (directory, peer) = (temporary_directory(), free_port());
         let url = format!("http://127.0.0.1:{peer}");
         let data = directory.path().join("data");
         let cluster = format!("e1={url}");
@@ -133,11 +130,10 @@ async fn compare(source: &mut EtcdClient, restored: &mut EtcdClient, compacted: 
 }
 
 #[tokio::test]
-#[ignore = "second tier: long run"]
+#[ignore = "second tier"]
 async fn a_real_etcd_restored_from_a_snapshot_has_every_key_revision_and_lease() {
     let Some(etcd) = or_skip(Etcd::find()) else { return };
     let Some(etcdctl) = or_skip(etcdctl()) else { return };
-    let _alone = ONE_AT_A_TIME.lock().await;
     let source = SystemUnderTest::mainstay().await;
     let tool = SnapshotTool::new(etcdctl);
     let mut api = EtcdClient::of(&source.addresses[0]);

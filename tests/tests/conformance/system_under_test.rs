@@ -6,7 +6,9 @@ use std::{
     process::Command,
 };
 
-use mainstay_tests::{Cluster, Process, find_program, free_port, http_client, until};
+use mainstay_tests::{
+    Cluster, Process, find_program, free_port, http_client, temporary_directory, until,
+};
 use tempfile::TempDir;
 
 use crate::{
@@ -81,7 +83,7 @@ impl SystemUnderTest {
 
     /// Starts one node of etcd.
     pub(crate) async fn etcd(etcd: &Etcd) -> Self {
-        let directory = tempfile::tempdir().expect("the system has a temporary directory");
+        let directory = temporary_directory();
         Self::etcd_in(etcd, directory, free_port()).await
     }
 

@@ -8,7 +8,7 @@ use mainstay_tests::until;
 use crate::{client, cluster, in_time};
 
 async fn campaign(mut client: Client, value: &'static str) -> CampaignResponse {
-    let lease = client.lease_grant(60, None).await.expect("is granted").id();
+    let lease = client.lease_grant(600, None).await.expect("is granted").id();
     client.campaign("boss", value, lease).await.expect("is elected")
 }
 

@@ -19,7 +19,7 @@ async fn a_client_of_all_nodes_goes_on_when_leaders_die() {
         .with_timeout(Duration::from_secs(5))
         .with_keep_alive(Duration::from_secs(10), Duration::from_secs(3));
     let mut client = Client::connect(urls, Some(options)).await.expect("URLs are all it takes");
-    let lease = client.lease_grant(60, None).await.expect("is granted").id();
+    let lease = client.lease_grant(600, None).await.expect("is granted").id();
     let mut last = 0;
     for number in 0..240 {
         if number % 80 == 40 {

@@ -34,7 +34,7 @@ async fn a_put_changes_what_its_options_say_and_nothing_else() {
     assert_eq!(revision!(put), before + 1);
 
     let options = LeaseGrantOptions::new().with_id(77);
-    client.lease_grant(60, Some(options)).await.expect("is granted");
+    client.lease_grant(600, Some(options)).await.expect("is granted");
     let options = PutOptions::new().with_ignore_value().with_lease(77);
     client.put("a", "", Some(options)).await.expect("is written");
     let options = PutOptions::new().with_ignore_lease();

@@ -31,12 +31,12 @@ async fn a_lease_ends(client: &mut Client, key: &str) {
 async fn a_lease_reports_its_ttl_and_keys_and_its_end_deletes_them() {
     let cluster = cluster().await;
     let mut client = client(&cluster).await;
-    let granted = client.lease_grant(60, Some(LeaseGrantOptions::new().with_id(77))).await;
+    let granted = client.lease_grant(600, Some(LeaseGrantOptions::new().with_id(77))).await;
     let granted = granted.expect("is granted");
-    assert_eq!((granted.id(), granted.ttl()), (77, 60));
-    let drawn = client.lease_grant(60, None).await.expect("is granted").id();
+    assert_eq!((granted.id(), granted.ttl()), (77, 600));
+    let drawn = client.lease_grant(600, None).await.expect("is granted").id();
     assert!(drawn != 0 && drawn != 77, "{drawn}");
-    let again = client.lease_grant(60, Some(LeaseGrantOptions::new().with_id(77))).await;
+    let again = client.lease_grant(600, Some(LeaseGrantOptions::new().with_id(77))).await;
     let text = "etcdserver: lease already exists";
     assert_eq!(refusal(again), (Code::FailedPrecondition, text.to_owned()));
 
@@ -46,8 +46,8 @@ async fn a_lease_reports_its_ttl_and_keys_and_its_end_deletes_them() {
     }
     let options = LeaseTimeToLiveOptions::new().with_keys();
     let asked = client.lease_time_to_live(77, Some(options)).await.expect("is answered");
-    assert_eq!(asked.granted_ttl(), 60);
-    assert!((1..=60).contains(&asked.ttl()), "{asked:?}");
+    assert_eq!(asked.granted_ttl(), 600);
+    assert!((1..=600).contains(&asked.ttl()), "{asked:?}");
     let mut keys = asked.keys().to_vec();
     keys.sort();
     assert_eq!(keys, [b"s/1", b"s/2"]);

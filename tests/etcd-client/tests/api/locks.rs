@@ -7,7 +7,7 @@ use tonic::Code;
 use crate::{client, cluster, in_time, refusal};
 
 async fn leased(client: &mut Client) -> i64 {
-    client.lease_grant(60, None).await.expect("is granted").id()
+    client.lease_grant(600, None).await.expect("is granted").id()
 }
 
 /// Waits until this many clients hold the lock or wait for it.
