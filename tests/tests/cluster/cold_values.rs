@@ -1,6 +1,6 @@
 //! A store that is larger than its cache: every way of reading it returns the values.
 
-use std::{fs, os::unix::fs::FileExt as _, path::Path};
+use std::{fs, ops::Range, os::unix::fs::FileExt as _, path::Path};
 
 use mainstay_tests::{
     Client, Cluster, CommandLine, Message, Signal, WAIT_TIMEOUT, Watch, base64, until,
@@ -42,6 +42,14 @@ pub(crate) fn key(number: usize) -> String {
 /// 10 kB, which take 1,250 bytes when they are compressed.
 pub(crate) fn value(number: usize, round: usize) -> String {
     format!("{number:03} of {round:02};").repeat(1_000)
+}
+
+/// Writes these keys with their values of round 0, in order and in few transactions.
+pub(crate) async fn write_values(client: &Client, numbers: Range<usize>) {
+    let put = |it| json!({ "put": { "key": base64(key(it)), "value": base64(value(it, 0)) } });
+    for puts in numbers.map(put).collect::<Vec<_>>().chunks(25) {
+        client.post("/v1/txn", &json!({ "success": puts })).response().await.expect_status(200);
+    }
 }
 
 pub(crate) async fn assert_values(client: &Client, keys: usize, round_of_first: usize) {
@@ -88,9 +96,7 @@ async fn a_node_with_a_small_cache_answers_like_one_with_all_values_in_memory() 
     cluster.start_all();
     cluster.serves().await;
     let (cold, hot) = (cluster[0].client().clone(), cluster[1].client().clone());
-    for number in 0..KEYS {
-        hot.put(&key(number), value(number, 0)).response().await.expect_status(200);
-    }
+    write_values(&hot, 0..KEYS).await;
     wait_for_cold_values(&cold).await;
     // With an idempotency key, the previous pair becomes part of the state and of its hash.
     let put = json!({ "key": base64(key(0)), "value": base64(value(0, 1)), "want_previous": true });
@@ -132,9 +138,7 @@ pub(crate) async fn with_cold_values(nodes: usize) -> Cluster {
     (0..nodes).for_each(|node| cluster[node].plan.extra.extend(small_cache()));
     cluster.start_all();
     cluster.serves().await;
-    for number in 0..KEYS {
-        cluster[0].client().put(&key(number), value(number, 0)).response().await.expect_status(200);
-    }
+    write_values(cluster[0].client(), 0..KEYS).await;
     for node in 0..nodes {
         wait_for_cold_values(cluster[node].client()).await;
     }
@@ -148,6 +152,7 @@ fn damage_value(directory: &Path, number: usize) {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn nodes_that_each_lose_another_value_get_it_from_the_others_without_a_restart() {
     let cluster = with_cold_values(3).await;
     (0..3).for_each(|node| damage_value(&cluster[node].plan.data_dir, node));
@@ -172,6 +177,7 @@ async fn nodes_that_each_lose_another_value_get_it_from_the_others_without_a_res
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn a_sole_node_refuses_only_the_requests_that_need_its_lost_value() {
     let cluster = with_cold_values(1).await;
     let client = cluster[0].client();
@@ -195,6 +201,7 @@ async fn a_sole_node_refuses_only_the_requests_that_need_its_lost_value() {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn the_stored_example_with_a_value_file_opens_and_a_damaged_value_fails_only_its_reads() {
     let mut cluster = Cluster::planned(PROGRAM, 1).await;
     unpack(EXAMPLE, cluster.directory());

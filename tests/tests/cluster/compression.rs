@@ -8,8 +8,10 @@ use serde_json::json;
 use crate::{
     PROGRAM,
     cluster::{
+        cli::refused_starts::used_len,
         cold_values::{
             KEYS, assert_values, key, small_cache, value, wait_for_cold_values, with_cold_values,
+            write_values,
         },
         released::unpack,
     },
@@ -19,14 +21,19 @@ use crate::{
 /// `k/119` of [`value`] in round 0, some in a value file; its log then puts `k/000` in round 1.
 const EXAMPLE: &[u8] = include_bytes!("released/compressed-1.tar.gz");
 
-/// The contents of the files of one kind.
+/// The contents of the files of one kind, without the zeros at their ends.
 fn files(directory: &Path, prefix: &str) -> Vec<u8> {
     let paths = fs::read_dir(directory).expect("lists").map(|entry| entry.expect("lists").path());
     let is_wanted = |path: &Path| {
         let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
         name.starts_with(prefix) && path.extension().is_none()
     };
-    paths.filter(|path| is_wanted(path)).flat_map(|path| fs::read(path).expect("reads")).collect()
+    let read = |path| {
+        let mut bytes = fs::read(path).expect("reads");
+        bytes.truncate(used_len(&bytes));
+        bytes
+    };
+    paths.filter(|path| is_wanted(path)).map(read).collect::<Vec<_>>().concat()
 }
 
 /// Whether a file of this kind has the value of the key `number` as it was written.
@@ -61,10 +68,9 @@ async fn members_with_and_without_compression_have_the_same_store_in_different_f
     cluster.serves().await;
     let (compressing, plain) = (cluster[0].client().clone(), cluster[1].client().clone());
     wait_for_compression(&compressing).await;
-    for number in 0..KEYS {
-        let through = if number == 0 { &plain } else { &compressing };
-        through.put(&key(number), value(number, 0)).response().await.expect_status(200);
-    }
+    plain.put(&key(0), value(0, 0)).response().await.expect_status(200);
+    compressing.put(&key(1), value(1, 0)).response().await.expect_status(200);
+    write_values(&compressing, 2..KEYS).await;
     for client in [&compressing, &plain] {
         assert_values(client, KEYS, 0).await;
         wait_for_cold_values(client).await;
@@ -93,6 +99,7 @@ async fn members_with_and_without_compression_have_the_same_store_in_different_f
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn the_garbage_in_compressed_value_files_shows_in_etcds_two_sizes() {
     let cluster = with_cold_values(1).await;
     let client = cluster[0].client();
@@ -113,6 +120,7 @@ async fn the_garbage_in_compressed_value_files_shows_in_etcds_two_sizes() {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn the_stored_example_with_compressed_files_opens_and_its_archive_is_restored() {
     let mut cluster = Cluster::planned(PROGRAM, 1).await;
     unpack(EXAMPLE, cluster.directory());

@@ -23,7 +23,7 @@ async fn events(client: &Client, revision: u64) -> Result<Vec<Value>, String> {
         json!({ "key": base64("\0"), "range_end": base64("\0"), "start_revision": revision });
     let request = http_client().post(format!("{}/v3/watch", client.url()));
     let request = request.body(json!({ "create_request": watch }).to_string());
-    let sent = request.timeout(Duration::from_secs(1)).send().await;
+    let sent = request.timeout(Duration::from_secs(5)).send().await;
     let mut response = sent.map_err(|error| error.to_string())?;
     let mut received = Vec::new();
     while let Some(chunk) = response.chunk().await.map_err(|error| error.to_string())? {
@@ -59,6 +59,7 @@ async fn observe(member: &Member, compacted: u64) -> Value {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn one_member_keeps_its_history_leases_users_and_ids_and_etcds_files_stay() {
     let _permit = cluster_permit().await;
     let Some(mut members) = etcd_cluster(1).await else { return };
@@ -121,6 +122,7 @@ async fn one_member_keeps_its_history_leases_users_and_ids_and_etcds_files_stay(
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn each_conversion_of_one_directory_has_an_archive_of_its_own_and_shows_etcds_ids() {
     let _permit = cluster_permit().await;
     let Some(mut members) = etcd_cluster(1).await else { return };
@@ -149,6 +151,7 @@ async fn each_conversion_of_one_directory_has_an_archive_of_its_own_and_shows_et
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn later_writes_go_back_to_etcd_in_a_snapshot_and_the_restored_directory_converts_too() {
     let _permit = cluster_permit().await;
     let Some(mut members) = etcd_cluster(1).await else { return };
@@ -176,6 +179,7 @@ async fn later_writes_go_back_to_etcd_in_a_snapshot_and_the_restored_directory_c
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn a_directory_that_is_in_use_or_damaged_is_refused() {
     let _permit = cluster_permit().await;
     let Some(mut members) = etcd_cluster(1).await else { return };
@@ -298,6 +302,7 @@ async fn swap(members: &mut [Member], load: &Load) {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn three_members_are_swapped_under_load_without_a_lost_write_or_a_missed_event() {
     let _permit = cluster_permit().await;
     let Some(mut members) = etcd_cluster(3).await else { return };

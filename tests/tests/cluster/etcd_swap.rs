@@ -12,6 +12,7 @@ use mainstay_tests::{Signal, cluster_permit};
 use self::machine::{Machine, machine, machines};
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn etcd_and_copies_of_its_database_fail_until_one_command_gives_it_the_old_data() {
     let _permit = cluster_permit().await;
     let Some(mut machine) = machine() else { return };
@@ -57,6 +58,7 @@ async fn etcd_and_copies_of_its_database_fail_until_one_command_gives_it_the_old
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn a_separate_log_is_fenced_too_and_is_replaced_on_the_way_back_with_the_later_writes() {
     let _permit = cluster_permit().await;
     let Some(mut machine) = machine() else { return };
@@ -84,6 +86,7 @@ async fn a_separate_log_is_fenced_too_and_is_replaced_on_the_way_back_with_the_l
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn etcd_founds_no_empty_cluster_where_a_node_began_without_its_data() {
     let _permit = cluster_permit().await;
     let Some(mut machine) = machine() else { return };
@@ -98,6 +101,7 @@ async fn etcd_founds_no_empty_cluster_where_a_node_began_without_its_data() {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn a_waiting_member_returns_to_etcd_and_three_members_take_their_later_writes_back() {
     let _permit = cluster_permit().await;
     let Some(mut machines) = machines(3) else { return };

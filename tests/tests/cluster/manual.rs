@@ -24,7 +24,7 @@ fn guide(name: &str) -> RunbookPage {
 }
 
 #[tokio::test]
-#[ignore = "second tier: runbook"]
+#[ignore = "second tier"]
 async fn the_guide_to_transactions_and_watches_prints_what_it_shows() {
     let page = guide("transactions-and-watches.md");
     let mut runner = RunbookRunner::before_the_first_start(PROGRAM).await;
@@ -46,7 +46,7 @@ async fn the_guide_to_transactions_and_watches_prints_what_it_shows() {
 }
 
 #[tokio::test]
-#[ignore = "second tier: runbook"]
+#[ignore = "second tier"]
 async fn the_guide_to_production_leads_from_nothing_to_a_cluster_with_tls_and_users() {
     let Some(_curl) = or_skip(find_program("MAINSTAY_TEST_CURL", "curl")) else { return };
     let mut page = guide("production.md");
@@ -64,7 +64,7 @@ async fn the_guide_to_production_leads_from_nothing_to_a_cluster_with_tls_and_us
 }
 
 #[tokio::test]
-#[ignore = "second tier: runbook"]
+#[ignore = "second tier"]
 async fn the_guide_to_overload_sets_a_limit_on_every_node() {
     let mut runner = RunbookRunner::three(PROGRAM, "").await;
     runner.follow(&RunbookPage::read("../guides/protection.md")).await;
@@ -73,7 +73,7 @@ async fn the_guide_to_overload_sets_a_limit_on_every_node() {
 }
 
 #[tokio::test]
-#[ignore = "second tier: runbook"]
+#[ignore = "second tier"]
 async fn the_tutorial_works_from_the_first_write_to_the_return_of_a_lost_site() {
     let Some(_curl) = or_skip(find_program("MAINSTAY_TEST_CURL", "curl")) else { return };
     let mut page = RunbookPage::read("../tutorial.md");
@@ -85,7 +85,7 @@ async fn the_tutorial_works_from_the_first_write_to_the_return_of_a_lost_site() 
 }
 
 #[tokio::test]
-#[ignore = "second tier: runbook"]
+#[ignore = "second tier"]
 async fn the_guide_to_sites_leads_from_nothing_to_a_drill_a_failover_and_back() {
     let mut page = RunbookPage::read("../guides/sites.md");
     page.steps.retain(|step| step.section == "From nothing to a first drill");
@@ -111,7 +111,7 @@ async fn the_guide_to_sites_leads_from_nothing_to_a_drill_a_failover_and_back() 
 }
 
 #[tokio::test]
-#[ignore = "second tier: runbook"]
+#[ignore = "second tier"]
 async fn the_examples_of_the_http_api_work() {
     let Some(_curl) = or_skip(find_program("MAINSTAY_TEST_CURL", "curl")) else { return };
     let runner = follow(&RunbookPage::read("../reference/http-api.md")).await;
@@ -119,7 +119,7 @@ async fn the_examples_of_the_http_api_work() {
 }
 
 #[tokio::test]
-#[ignore = "second tier: runbook"]
+#[ignore = "second tier"]
 async fn the_examples_of_the_guide_to_locks_work() {
     const GUIDE: &str = include_str!("../../../docs/guides/locks.md");
     let Some(_curl) = or_skip(find_program("MAINSTAY_TEST_CURL", "curl")) else { return };
@@ -147,6 +147,7 @@ async fn the_examples_of_the_guide_to_locks_work() {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn every_command_has_a_curl_example_or_is_said_to_have_no_route() {
     let examples = HTTP_API.lines().filter(|line| line.starts_with("curl "));
     let comments = examples.filter_map(|line| Some(line.split_once("  # ")?.1));
@@ -169,7 +170,10 @@ async fn every_command_has_a_curl_example_or_is_said_to_have_no_route() {
 
 #[tokio::test]
 async fn every_cluster_setting_is_in_the_table_with_its_default() {
-    let cluster = Cluster::one(PROGRAM).await;
+    let mut cluster = Cluster::planned(PROGRAM, 1).await;
+    cluster[0].plan.extra.extend(["--profile", "lan"].map(str::to_owned));
+    cluster.start_all();
+    cluster.serves().await;
     let settings =
         cluster[0].client().request("GET", "/v1/cluster/settings").response().await.json();
     for (name, value) in settings.as_object().expect("an object") {

@@ -69,7 +69,7 @@ async fn written(options: &str) -> (RunbookRunner, WriteHistory) {
     let history = writer.stop().await;
     for client in &clients {
         // After a linearizable read, the node has all acknowledged writes.
-        client.get("operator/serves").response().await.expect_status(200);
+        client.get("operator/serves").until_available().await.expect_status(200);
     }
     (runner, history)
 }
@@ -88,7 +88,7 @@ fn every_page_with_commands_has_a_test_and_every_page_is_on_the_list() {
 }
 
 #[tokio::test]
-#[ignore = "second tier: runbook"]
+#[ignore = "second tier"]
 async fn a_node_that_is_down_is_brought_back() {
     let (mut runner, history) = written("").await;
     runner.kill("n3").await;
@@ -97,7 +97,7 @@ async fn a_node_that_is_down_is_brought_back() {
 }
 
 #[tokio::test]
-#[ignore = "second tier: runbook"]
+#[ignore = "second tier"]
 async fn a_node_whose_data_is_lost_rejoins_the_cluster() {
     let (mut runner, history) = written("").await;
     runner.kill("n3").await;
@@ -107,7 +107,7 @@ async fn a_node_whose_data_is_lost_rejoins_the_cluster() {
 }
 
 #[tokio::test]
-#[ignore = "second tier: runbook"]
+#[ignore = "second tier"]
 async fn a_store_at_its_quota_takes_writes_again_when_old_keys_are_gone() {
     let (mut runner, history) = written("quota_bytes = 16777216\n").await;
     let client = runner.client("n1");
@@ -129,7 +129,7 @@ async fn a_store_at_its_quota_takes_writes_again_when_old_keys_are_gone() {
 }
 
 #[tokio::test]
-#[ignore = "second tier: runbook"]
+#[ignore = "second tier"]
 async fn a_lost_majority_is_recovered() {
     let (mut runner, history) = written("").await;
     for name in ["n2", "n3"] {
@@ -142,7 +142,7 @@ async fn a_lost_majority_is_recovered() {
 }
 
 #[tokio::test]
-#[ignore = "second tier: runbook"]
+#[ignore = "second tier"]
 async fn a_cluster_is_measured_and_a_directory_is_moved_to_another_disk() {
     let (mut runner, history) = written("").await;
     runner.follow(&page("tuning.md")).await;
@@ -152,7 +152,7 @@ async fn a_cluster_is_measured_and_a_directory_is_moved_to_another_disk() {
 }
 
 #[tokio::test]
-#[ignore = "second tier: runbook"]
+#[ignore = "second tier"]
 async fn all_nodes_are_restarted_one_after_the_other_while_clients_write() {
     let (mut runner, before) = written("").await;
     let clients = ["n1", "n2", "n3"].map(|name| runner.client(name));
@@ -178,7 +178,7 @@ async fn archived(client: &Client) {
 }
 
 #[tokio::test]
-#[ignore = "second tier: runbook"]
+#[ignore = "second tier"]
 async fn keys_that_were_deleted_by_mistake_are_put_back_from_the_archive() {
     let (mut runner, _history) = written(ARCHIVED).await;
     let client = runner.client("n1");
@@ -198,7 +198,7 @@ async fn keys_that_were_deleted_by_mistake_are_put_back_from_the_archive() {
 }
 
 #[tokio::test]
-#[ignore = "second tier: runbook"]
+#[ignore = "second tier"]
 async fn a_whole_cluster_is_restored_from_its_archive() {
     let (mut runner, history) = written(ARCHIVED).await;
     archived(&runner.client("n1")).await;
@@ -209,7 +209,7 @@ async fn a_whole_cluster_is_restored_from_its_archive() {
 }
 
 #[tokio::test]
-#[ignore = "second tier: runbook"]
+#[ignore = "second tier"]
 async fn an_archive_that_stays_unavailable_is_replaced_by_another() {
     let (mut runner, history) = written(ARCHIVED).await;
     let client = runner.client("n1");

@@ -32,11 +32,21 @@ fn endpoints(cluster: &Cluster) -> Vec<Endpoint> {
     cluster.clients().iter().map(endpoint).collect()
 }
 
+/// The default options, except that calls and watches last as long as any wait of a test.
+pub(crate) fn patient_options(endpoints: Vec<Endpoint>) -> ClientOptions {
+    ClientOptions {
+        timeout: WAIT_TIMEOUT,
+        watch_patience: WAIT_TIMEOUT,
+        ..ClientOptions::new(endpoints)
+    }
+}
+
 fn client(endpoints: Vec<Endpoint>) -> Client {
-    Client::new(Arc::new(RealNet), ClientOptions::new(endpoints))
+    Client::new(Arc::new(RealNet), patient_options(endpoints))
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn the_examples_run() {
     let cluster = Cluster::three(PROGRAM).await;
     keys::run(endpoints(&cluster)).await.expect("keys");
@@ -69,6 +79,7 @@ async fn a_holder_learns_that_its_key_was_deleted_and_a_free_lock_needs_no_patie
 
 /// No route serves the empty name, so the client does what it does at a node of an older release.
 #[tokio::test]
+#[ignore = "second tier"]
 async fn without_the_routes_of_locks_a_waiter_still_holds_only_after_the_holder() {
     let cluster = Cluster::one(PROGRAM).await;
     let client = client(endpoints(&cluster));
@@ -110,6 +121,7 @@ async fn a_cache_says_that_it_is_not_current_during_an_outage_and_catches_up() {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn a_client_that_knows_one_node_learns_the_others_and_survives_its_death() {
     let mut cluster = Cluster::three(PROGRAM).await;
     let all = endpoints(&cluster);
@@ -126,15 +138,20 @@ async fn a_client_that_knows_one_node_learns_the_others_and_survives_its_death()
     .await;
     assert_eq!(client.endpoints()[0], all[known], "what it was given comes first");
     // The client now prefers the leader, whose id is in the header of the response.
-    let leader_id = cluster[leader].client().cluster().await.expect("it responds");
-    let response = client.get("k").await.expect("read");
-    assert_eq!(response.header.member_id, leader_id.number("Mainstay-Member-Id"));
+    until("a read at the leader", async || {
+        let leader = cluster[cluster.leader().await].client();
+        let id = leader.request("GET", "/v1/cluster").response().await.number("Mainstay-Member-Id");
+        let responder = client.get("k").await.expect("read").header.member_id;
+        (responder == id).then_some(()).ok_or(responder)
+    })
+    .await;
 
     cluster[known].kill().await;
     client.put(PutRequest::new("k", "without it")).await.expect("the others are known");
     // The leader is killed, too, after the first node is back.
     cluster.start(known);
     cluster.serves().await;
+    let leader = cluster.leader().await;
     cluster[leader].kill().await;
     until("a write at the next leader", async || {
         let written = client.put(PutRequest::new("k", "after")).await;
@@ -144,14 +161,16 @@ async fn a_client_that_knows_one_node_learns_the_others_and_survives_its_death()
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn a_lock_is_kept_across_leader_changes_and_lost_with_its_lease() {
     let mut cluster = Cluster::three(PROGRAM).await;
     let client = client(endpoints(&cluster));
-    let wanted = LockRequest { ttl: Duration::from_secs(5), ..LockRequest::new("jobs") };
+    let wanted = LockRequest { ttl: Duration::from_secs(600), ..LockRequest::new("jobs") };
     let held = client.lock(wanted.clone()).await.expect("nobody holds it");
     let leader = cluster.leader().await;
     cluster[leader].kill().await;
-    let impatient = LockRequest { patience: Some(Duration::from_secs(2)), ..wanted.clone() };
+    cluster.leader().await;
+    let impatient = LockRequest { patience: Some(Duration::from_millis(200)), ..wanted.clone() };
     let refused = client.lock(impatient).await.expect_err("it is held");
     assert!(matches!(refused, QueueError::Taken { .. }), "{refused:?}");
     held.put(PutRequest::new("work", "1")).await.expect("it is held still");
@@ -170,11 +189,11 @@ async fn a_lock_is_kept_across_leader_changes_and_lost_with_its_lease() {
     assert!(next.fencing_token() > held.fencing_token());
     let refused = held.put(PutRequest::new("work", "2")).await.expect_err("it is lost");
     assert!(matches!(refused, QueueError::Lost), "{refused:?}");
-    held.lost().await;
+    tokio::time::timeout(WAIT_TIMEOUT, held.lost()).await.expect("it is told");
     next.put(PutRequest::new("work", "3")).await.expect("it is held");
     // A dropped lock is released at once, before its lease expires.
     drop(next);
-    let last = client.lock(LockRequest { patience: Some(Duration::from_secs(4)), ..wanted }).await;
+    let last = client.lock(LockRequest { patience: Some(WAIT_TIMEOUT), ..wanted }).await;
     last.expect("it was given back").release().await.expect("released");
     let value = client.get("work").await.expect("read").value.expect("there").value;
     assert_eq!(value, "3");

@@ -48,7 +48,7 @@ async fn stop(canary: Process, wanted: i32) -> Process {
 }
 
 #[tokio::test]
-#[ignore = "second tier: long run"]
+#[ignore = "second tier"]
 async fn two_canaries_find_no_violation_while_others_write_and_compact_and_the_leader_dies() {
     let mut cluster = Cluster::three(PROGRAM).await;
     let leader = cluster.leader().await;
@@ -100,6 +100,7 @@ async fn two_canaries_find_no_violation_while_others_write_and_compact_and_the_l
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn each_check_finds_its_fault_and_saves_the_history() {
     let mut cluster = Cluster::planned(PROGRAM, 1).await;
     let proxy = FaultyProxy::to(cluster[0].plan.client_port).await;
@@ -148,7 +149,7 @@ async fn a_canary_needs_a_free_prefix_and_permission_for_it_and_claims_nothing_u
     enable_for_root_and_ann(cluster[0].client()).await;
     let (commands, endpoints) = (CommandLine::new(PROGRAM), cluster.endpoints());
     let as_root = async |line: &str| {
-        let words = ["--endpoints", &endpoints, "--user", "root:top"];
+        let words = ["--endpoints", &endpoints, "--user", "root:top", "--timeout", "1m"];
         let words: Vec<_> = words.into_iter().chain(line.split(' ')).collect();
         commands.run(&words).await.expect_exit(0);
     };

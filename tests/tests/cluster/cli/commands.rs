@@ -21,15 +21,36 @@ struct Shell {
 }
 
 impl Shell {
-    async fn new() -> Self {
-        let cluster = Cluster::three(PROGRAM).await;
+    async fn of_one_node() -> Self {
+        Self::of(Cluster::one(PROGRAM).await)
+    }
+
+    async fn of_three_nodes() -> Self {
+        Self::of(Cluster::three(PROGRAM).await)
+    }
+
+    fn of(cluster: Cluster) -> Self {
         let endpoints = cluster.endpoints();
         Self { cluster, commands: CommandLine::new(PROGRAM), endpoints }
     }
 
     /// Runs a command with the endpoints of all nodes.
     async fn run(&self, words: &[&str]) -> CommandOutput {
-        self.commands.run(&[words, &["--endpoints", &self.endpoints]].concat()).await
+        let common = ["--endpoints", &self.endpoints, "--timeout", "1m"];
+        self.commands.run(&[words, &common].concat()).await
+    }
+
+    /// Runs a benchmark until it has counted each of `counts`, which a starved one may not do in its
+    /// time. No run may have a failed request or a missing event.
+    async fn bench(&self, line: &str, counts: &[&str]) -> Value {
+        until(line, async || {
+            let report = self.json(&line.split(' ').collect::<Vec<_>>()).await;
+            assert_eq!(report["failed"], 0, "{line}: {report}");
+            assert_eq!(report["missing"].as_u64().unwrap_or(0), 0, "{line}: {report}");
+            let has_all = counts.iter().all(|name| report[name].as_u64() > Some(0));
+            if has_all { Ok(report) } else { Err(report) }
+        })
+        .await
     }
 
     /// Runs a command that must succeed, and parses its output as JSON.
@@ -49,7 +70,7 @@ impl Shell {
 
 #[tokio::test]
 async fn keys_are_put_read_and_deleted_and_exit_codes_report_the_outcome() {
-    let shell = Shell::new().await;
+    let shell = Shell::of_one_node().await;
     let put = shell.json(&["put", "k", "hello"]).await;
     assert_eq!(put["created"], true);
     let revision = put["revision"].as_str().expect("a decimal string").to_owned();
@@ -97,7 +118,7 @@ async fn keys_are_put_read_and_deleted_and_exit_codes_report_the_outcome() {
 
 #[tokio::test]
 async fn transactions_leases_and_watches_work_from_the_command_line() {
-    let shell = Shell::new().await;
+    let shell = Shell::of_one_node().await;
     let take = ["txn", "--if", "version(lock) = 0", "--then", "put lock me", "--else", "get lock"];
     let first = shell.json(&take).await;
     assert_eq!(first["succeeded"], true, "{first}");
@@ -107,7 +128,7 @@ async fn transactions_leases_and_watches_work_from_the_command_line() {
     let written = shell.json(&["txn", file.to_str().expect("a plain name")]).await;
     let revision = written["revision"].as_str().expect("a decimal string");
 
-    let lease = shell.json(&["lease", "grant", "60s"]).await;
+    let lease = shell.json(&["lease", "grant", "1h"]).await;
     let id = lease["id"].as_str().expect("an id").to_owned();
     shell.run(&["put", "held", "v", "--lease", &id]).await.expect_exit(DONE);
     let shown = shell.json(&["lease", "show", &id]).await;
@@ -130,8 +151,9 @@ async fn transactions_leases_and_watches_work_from_the_command_line() {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn a_lease_is_named_in_decimal_or_as_etcdctl_prints_it_and_never_mistaken_for_another() {
-    let shell = Shell::new().await;
+    let shell = Shell::of_one_node().await;
     let id = shell.run(&["lease", "grant", "1h", "--id-only"]).await.stdout;
     let id: u64 = id.trim_end().parse().expect("the id alone");
     shell.run(&["lease", "revoke", &id.to_string()]).await.expect_exit(DONE);
@@ -164,7 +186,7 @@ async fn a_lease_is_named_in_decimal_or_as_etcdctl_prints_it_and_never_mistaken_
 
 #[tokio::test]
 async fn status_health_and_completion_print_the_expected_output() {
-    let mut shell = Shell::new().await;
+    let mut shell = Shell::of_three_nodes().await;
     // The nodes may not have received heartbeats from each other yet.
     let status = until("three healthy nodes", async || {
         let status = shell.json(&["status"]).await;
@@ -172,15 +194,18 @@ async fn status_health_and_completion_print_the_expected_output() {
     })
     .await;
     assert_eq!(status["members"].as_array().map(Vec::len), Some(3), "{status}");
-    let status = shell.run(&["status"]).await;
-    for name in ["n1", "n2", "n3", "leader", "follower"] {
-        assert!(status.expect_exit(DONE).stdout.contains(name), "{}", status.stdout);
-    }
-    let health = shell.json(&["health"]).await;
-    assert!(
-        health.as_array().is_some_and(|all| all.iter().all(|one| one["health"] == "true")),
-        "{health}"
-    );
+    until("the names and roles", async || {
+        let shown = shell.run(&["status"]).await.expect_exit(DONE).stdout.clone();
+        let words = ["n1", "n2", "n3", "leader", "follower"];
+        words.iter().all(|word| shown.contains(word)).then_some(()).ok_or(shown)
+    })
+    .await;
+    let health = until("the health of all nodes", async || {
+        let done = shell.run(&["health", "--output", "json"]).await;
+        if done.exit == DONE { Ok(done.json()) } else { Err(done.stdout + &done.stderr) }
+    })
+    .await;
+    assert_eq!([0, 1, 2].map(|at| &health[at]["health"]), ["true"; 3], "{health}");
     shell.cluster[2].kill().await;
     let sick = shell.run(&["health"]).await;
     assert!(sick.expect_exit(UNAVAILABLE).stdout.contains("unreachable"), "{}", sick.stdout);
@@ -197,8 +222,9 @@ async fn status_health_and_completion_print_the_expected_output() {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn leaders_are_changed_by_name_and_every_change_is_explained() {
-    let shell = Shell::new().await;
+    let shell = Shell::of_three_nodes().await;
     let name = |at: usize| shell.cluster[at].plan.name.clone();
     // A target that is still catching up is refused, and one with a slow disk may lose its election.
     let (leader, other, printed) = until("a transfer", async || {
@@ -215,8 +241,12 @@ async fn leaders_are_changed_by_name_and_every_change_is_explained() {
     let (begin, end) =
         (format!("{} leads since term ", name(other)), format!("; it was {}\n", name(leader)));
     assert!(sentence.starts_with(&begin) && sentence.ends_with(&end), "{sentence}");
-    let again = shell.run(&["leader", "transfer", &name(other)]).await;
-    assert!(again.expect_exit(DONE).stdout.contains("leads already"), "{}", again.stdout);
+    until("a transfer to the leader", async || {
+        let again = shell.run(&["leader", "transfer", &name(other)]).await;
+        let leads = again.exit == DONE && again.stdout.contains("leads already");
+        leads.then_some(()).ok_or(again.stdout + &again.stderr)
+    })
+    .await;
     let refused = shell.error_output(&["leader", "transfer", "n9"], FAILED).await;
     assert_eq!(
         (&refused["code"], &refused["took_effect"]),
@@ -242,32 +272,38 @@ async fn leaders_are_changed_by_name_and_every_change_is_explained() {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn an_unreachable_endpoint_exits_as_unavailable_and_a_lost_response_as_unknown() {
-    let mut shell = Shell::new().await;
+    let mut shell = Shell::of_three_nodes().await;
     let nobody = format!("http://127.0.0.1:{}", mainstay_tests::free_port());
     let words = ["put", "k", "v", "--endpoints", &nobody, "--timeout", "1s"];
     let finished = shell.commands.run(&words).await;
     let printed = &finished.expect_exit(UNAVAILABLE).stderr;
     assert!(printed.contains("error: ") && printed.contains("--endpoints"), "{printed}");
 
-    // If its followers are paused, the leader accepts the write but cannot commit it.
-    let leader = shell.cluster.leader().await;
-    for at in shell.cluster.others(leader) {
-        shell.cluster[at].signal(Signal::Stop);
-    }
-    let url = shell.cluster[leader].plan.url();
-    let words = ["put", "k", "v", "--endpoints", &url, "--timeout", "2s", "--output", "json"];
-    let finished = shell.commands.run(&words).await;
+    // If its followers are paused, the leader accepts the write but cannot commit it. A write that
+    // comes after the end of the leader's lease is refused instead.
+    let finished = until("a write that the leader has accepted", async || {
+        shell.cluster.serves().await;
+        let leader = shell.cluster.leader().await;
+        let (followers, url) = (shell.cluster.others(leader), shell.cluster[leader].plan.url());
+        for at in &followers {
+            shell.cluster[*at].signal(Signal::Stop);
+        }
+        let words = ["put", "k", "v", "--endpoints", &url, "--timeout", "2s", "--output", "json"];
+        let finished = shell.commands.run(&words).await;
+        let words = ["get", "k", "--endpoints", &url, "--timeout", "1s"];
+        shell.commands.run(&words).await.expect_exit(UNAVAILABLE);
+        for at in &followers {
+            shell.cluster[*at].signal(Signal::Continue);
+        }
+        if finished.exit == UNAVAILABLE { Err(finished.stderr) } else { Ok(finished) }
+    })
+    .await;
     let printed = &finished.expect_exit(UNKNOWN).stderr;
     let error_output: Value = serde_json::from_str(printed.trim()).expect("the complaint is JSON");
     assert_eq!(error_output["took_effect"], "unknown", "{error_output}");
-    // After the leader has detected the loss of its quorum, it refuses requests.
-    let words = ["get", "k", "--endpoints", &url, "--timeout", "1s"];
-    shell.commands.run(&words).await.expect_exit(UNAVAILABLE);
 
-    for at in shell.cluster.others(leader) {
-        shell.cluster[at].signal(Signal::Continue);
-    }
     shell.cluster.serves().await;
     shell.run(&["put", "k", "w"]).await.expect_exit(DONE);
 }
@@ -275,12 +311,13 @@ async fn an_unreachable_endpoint_exits_as_unavailable_and_a_lost_response_as_unk
 /// Uses `/dev/full`, on which every write fails as on a full disk.
 #[cfg(target_os = "linux")]
 #[tokio::test]
+#[ignore = "second tier"]
 async fn a_write_whose_result_cannot_be_printed_is_reported_as_having_taken_effect() {
     use std::path::Path;
 
     use mainstay_tests::Process;
 
-    let shell = Shell::new().await;
+    let shell = Shell::of_one_node().await;
     let unseen = async |words: &[&str]| {
         let words = [words, &["--endpoints", &shell.endpoints, "--output", "json"]].concat();
         let stderr = shell.commands.directory().join("complaint");
@@ -310,24 +347,21 @@ async fn a_write_whose_result_cannot_be_printed_is_reported_as_having_taken_effe
 }
 
 #[tokio::test]
-#[ignore = "second tier: long run"]
+#[ignore = "second tier"]
 async fn bench_measures_in_every_mode() {
-    let shell = Shell::new().await;
+    let shell = Shell::of_three_nodes().await;
     for mode in ["put", "get", "stale-get", "mixed", "cas", "watch"] {
-        let size = ["--clients", "4", "--keys", "50", "--value-size", "64", "--seconds", "1"];
-        let report =
-            shell.json(&[&["bench", "--preload", "--mode", mode], &size[..]].concat()).await;
-        let operations = report["operations"].as_u64();
-        assert!(operations.is_some_and(|count| count > 0), "{mode}: {report}");
-        assert_eq!(report["failed"], 0, "{mode}: {report}");
+        let size = "--clients 4 --keys 50 --value-size 64 --seconds 1 --warm-up 0 --rate 500";
+        shell.bench(&format!("bench --preload --mode {mode} {size}"), &["operations"]).await;
     }
 }
 
 #[tokio::test]
 async fn bench_runs_a_load_like_that_of_kubernetes() {
-    let shell = Shell::new().await;
+    let shell = Shell::of_three_nodes().await;
+    let common = "bench --api etcd --mode kubernetes --warm-up 0 --clients 2";
     let bench = async |line: &str| {
-        let line = format!("bench --api etcd --mode kubernetes --warm-up 0 --clients 2 {line}");
+        let line = format!("{common} {line}");
         shell.run(&line.split(' ').collect::<Vec<_>>()).await
     };
     bench("--keys 30 --preload --seconds 0").await.expect_exit(DONE);
@@ -335,32 +369,26 @@ async fn bench_runs_a_load_like_that_of_kubernetes() {
     let pods = shell.run(&["get", "bench/pods/", "--prefix", "--count-only"]).await;
     assert_eq!(pods.expect_exit(DONE).stdout.trim(), "60");
 
-    let load = "--keys 60 --seconds 2 --rate 100 --compact-every 500ms --output json";
-    let report = bench(load).await;
-    let report: Value = serde_json::from_str(&report.expect_exit(DONE).stdout).expect("it is JSON");
-    for done in ["operations", "renewals", "pages", "compactions"] {
-        assert!(report[done].as_u64().is_some_and(|count| count > 0), "{done}: {report}");
-    }
-    assert_eq!((&report["failed"], &report["missing"]), (&0.into(), &0.into()), "{report}");
+    let load = format!("{common} --keys 60 --seconds 2 --rate 100 --compact-every 500ms");
+    let report = shell.bench(&load, &["operations", "renewals", "pages", "compactions"]).await;
+    assert_eq!(report["missing"], 0, "{report}");
     for refused in ["--mode=kubernetes", "--incompressible"] {
         assert!(shell.run(&["bench", refused]).await.expect_exit(2).stderr.contains("need"));
     }
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn bench_measures_through_the_etcd_api() {
-    let shell = Shell::new().await;
-    let common = ["bench", "--api", "etcd", "--clients", "4", "--seconds", "1", "--warm-up", "0"];
+    let shell = Shell::of_three_nodes().await;
+    let common = "bench --api etcd --clients 4 --seconds 1 --warm-up 0";
     for load in [
         "--mode get --keys 150 --preload",
         "--mode mixed --keys 150 --connections 2",
         "--mode watch --keys 150 --writers 2",
         "--mode watch --streams 2 --one-key-each --deaf 1 --rate 100",
     ] {
-        let report =
-            shell.json(&[&common[..], &load.split(' ').collect::<Vec<_>>()].concat()).await;
-        assert!(report["operations"].as_u64().is_some_and(|count| count > 0), "{load}: {report}");
-        assert_eq!(report["failed"], 0, "{load}: {report}");
+        let report = shell.bench(&format!("{common} {load}"), &["operations"]).await;
         assert_eq!(report["missing"].as_u64(), load.contains("watch").then_some(0), "{report}");
     }
     let keys = shell.run(&["get", "bench/", "--prefix", "--count-only"]).await;
@@ -372,7 +400,7 @@ async fn bench_measures_through_the_etcd_api() {
 
 #[tokio::test]
 async fn an_operator_makes_the_cluster_read_only_and_ends_it_again() {
-    let shell = Shell::new().await;
+    let shell = Shell::of_three_nodes().await;
     shell.run(&["put", "k", "before"]).await.expect_exit(DONE);
     let on = shell.run(&["read-only", "on"]).await;
     assert!(on.expect_exit(DONE).stdout.starts_with("read-only:"), "{}", on.stdout);

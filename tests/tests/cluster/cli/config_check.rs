@@ -2,7 +2,7 @@
 
 use std::{fs, net::TcpListener};
 
-use mainstay_tests::{Cluster, CommandLine, free_port};
+use mainstay_tests::{Cluster, CommandLine, free_port, temporary_directory};
 
 use crate::{PROGRAM, cluster::cli::refused_starts::assert_refused};
 
@@ -11,7 +11,7 @@ const USAGE: i32 = 2;
 #[tokio::test]
 async fn a_file_with_which_a_node_does_not_start_is_refused_with_the_cause() {
     let commands = CommandLine::new(PROGRAM);
-    let directory = tempfile::tempdir().expect("the system has a temporary directory");
+    let directory = temporary_directory();
     let (at, peer) = (directory.path().display(), free_port());
     let taken = TcpListener::bind("127.0.0.1:0").expect("the system has a port");
     let taken = taken.local_addr().expect("it is bound");
@@ -45,6 +45,7 @@ async fn a_file_with_which_a_node_does_not_start_is_refused_with_the_cause() {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn the_file_of_a_running_node_is_valid_unless_it_names_another_node() {
     let (cluster, commands) = (Cluster::one(PROGRAM).await, CommandLine::new(PROGRAM));
     let (plan, file) = (&cluster[0].plan, commands.directory().join("n1.toml"));

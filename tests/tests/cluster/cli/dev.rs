@@ -11,7 +11,7 @@ use std::{
 
 use mainstay_tests::{
     Client, ClusterPermit, CommandLine, LogPipe, NoResponse, Process, Signal, cluster_permit,
-    free_port_range, send, until,
+    free_port_range, send, temporary_directory, until,
 };
 use serde_json::Value;
 
@@ -131,14 +131,21 @@ impl Dev {
     }
 }
 
-fn run(commands: &CommandLine, base_port: &str) -> Process {
-    let words = words(commands, base_port);
-    commands.start(&words.each_ref().map(String::as_str))
+/// Starts `dev` with its data in `directory`, and with the profile `wan` for all nodes.
+pub(crate) fn start_dev(directory: &Path, flags: &[&str]) -> Process {
+    let [stdout, stderr] = ["dev.out", "dev.err"].map(|name| directory.join(name));
+    Process::start(Path::new("env"), words(directory, flags), &stdout, &stderr)
 }
 
-fn words(commands: &CommandLine, base_port: &str) -> [String; 5] {
-    let data_dir = commands.directory().join("data").display().to_string();
-    ["dev", "--base-port", base_port, "--data-dir", &data_dir].map(str::to_owned)
+/// The arguments of `env`.
+fn words(directory: &Path, flags: &[&str]) -> Vec<String> {
+    let data_dir = directory.join("data").display().to_string();
+    let words = ["MAINSTAY_PROFILE=wan", PROGRAM, "dev", "--data-dir", &data_dir];
+    words.iter().chain(flags).map(|word| (*word).to_owned()).collect()
+}
+
+fn run(commands: &CommandLine, base_port: &str) -> Process {
+    start_dev(commands.directory(), &["--base-port", base_port])
 }
 
 /// Waits until a write through `client` is acknowledged.
@@ -180,7 +187,7 @@ async fn a_second_run_on_the_same_directory_continues_the_same_cluster() {
     writes(&first[0].client(), "k", "kept").await;
     let mut responses = Vec::new();
     for node in &first {
-        let response = node.client().get("k").response().await;
+        let response = node.client().get("k").until_available().await;
         assert_eq!(response.expect_status(200).header("Mainstay-Member-Id"), node.id);
         responses.push(response);
     }
@@ -206,6 +213,7 @@ async fn a_second_run_on_the_same_directory_continues_the_same_cluster() {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn stopping_dev_shuts_its_nodes_down_gracefully_before_it_exits() {
     let mut dev = Dev::start().await;
     writes(&dev.nodes[0].client(), "k", "v").await;
@@ -230,6 +238,7 @@ async fn stopping_dev_shuts_its_nodes_down_gracefully_before_it_exits() {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn killing_dev_also_ends_its_nodes() {
     let mut dev = Dev::start().await;
     dev.process.signal(Signal::Kill);
@@ -240,6 +249,7 @@ async fn killing_dev_also_ends_its_nodes() {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn a_node_that_dies_is_reported_and_not_started_again_and_the_rest_goes_on() {
     let mut dev = Dev::start().await;
     let leader = leader_of(&dev.nodes[0].client(), "").await;
@@ -260,6 +270,7 @@ async fn a_node_that_dies_is_reported_and_not_started_again_and_the_rest_goes_on
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn a_node_that_is_killed_and_restarted_by_command_belongs_to_dev_again() {
     let mut dev = Dev::start().await;
     let (first, data) = (dev.nodes.clone(), dev.commands.directory().join("data"));
@@ -284,12 +295,13 @@ async fn a_node_that_is_killed_and_restarted_by_command_belongs_to_dev_again() {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn dev_keeps_running_after_its_output_pipe_is_closed() {
-    let directory = tempfile::tempdir().expect("the system has a temporary directory");
+    let directory = temporary_directory();
     let screen = LogPipe::make(&directory.path().join("screen"));
     let mut dev = Dev::start_by(|commands, base_port| {
-        let words = words(commands, base_port);
-        Process::start(Path::new(PROGRAM), words, screen.path(), screen.path())
+        let words = words(commands.directory(), &["--base-port", base_port]);
+        Process::start(Path::new("env"), words, screen.path(), screen.path())
     })
     .await;
     drop(screen);

@@ -20,6 +20,11 @@ fn of_check<'a>(report: &'a Value, check: &str) -> Vec<&'a Value> {
     findings.iter().filter(|finding| finding["check"] == check).collect()
 }
 
+/// The findings about nodes that were not reached.
+fn silent_nodes(report: &Value) -> Vec<&Value> {
+    of_check(report, "reach").into_iter().filter(|finding| finding["status"] == "fail").collect()
+}
+
 /// Requires this status for all findings of these checks.
 #[track_caller]
 fn assert_status(report: &Value, checks: &[&str], status: &str) {
@@ -63,7 +68,14 @@ async fn a_healthy_cluster_passes_and_a_lost_node_is_reported_with_a_remedy() {
     cluster.serves().await;
     diagnosed(&endpoints, "healthy", &["Healthy: all 3 members are up"]).await;
     let words = ["doctor", "--endpoints", &endpoints, "-o", "json"];
-    let well = commands.run(&words).await;
+    // The doctor leaves out what a slow node does not tell in time.
+    let well = until("a complete report", async || {
+        let well = commands.run(&words).await;
+        let report = well.json();
+        let counts = ["sync", "link"].map(|check| of_check(&report, check).len());
+        if counts == [3, 6] && silent_nodes(&report).is_empty() { Ok(well) } else { Err(report) }
+    })
+    .await;
     let report = well.json();
     // The speed of disk and processor depends on the machine, so those checks are excluded.
     assert_status(&report, &["reach", "cluster", "quorum", "version", "serving", "quota"], "ok");
@@ -75,19 +87,19 @@ async fn a_healthy_cluster_passes_and_a_lost_node_is_reported_with_a_remedy() {
     assert!(found.contains(id), "{found} has not {id}");
     let log = fs::read_to_string(&cluster[0].plan.log).expect("a log");
     assert!(log.contains(&format!("cluster={id}")), "{id} is not in {log}");
-    assert_eq!(of_check(&report, "sync").len(), 3, "{report}");
-    assert_eq!(of_check(&report, "link").len(), 6, "{report}");
     assert_eq!(well.exit == FAILED, report["status"] == "fail", "{report}");
 
     // The other nodes are found through a single endpoint, including those that are down.
     cluster[2].kill().await;
     let url = cluster[0].plan.url();
     diagnosed(&url, "member_down", &["n3 is down", "start the node", "lost-node.md"]).await;
-    let lost = commands.run(&["doctor", "--endpoints", &url, "-o", "json"]).await;
-    let report = lost.expect_exit(FAILED).json();
-    let reach = of_check(&report, "reach");
-    let silent: Vec<_> = reach.iter().filter(|finding| finding["status"] == "fail").collect();
-    let [silent] = silent[..] else { panic!("one node is gone: {report}") };
+    let report = until("a report with one silent node", async || {
+        let lost = commands.run(&["doctor", "--endpoints", &url, "-o", "json"]).await;
+        let report = lost.expect_exit(FAILED).json();
+        if silent_nodes(&report).len() == 1 { Ok(report) } else { Err(report) }
+    })
+    .await;
+    let silent = silent_nodes(&report)[0];
     assert_eq!(silent["node"], cluster[2].plan.name, "{report}");
     assert!(silent["remedy"].as_str().is_some_and(|remedy| remedy.contains("start the node")));
     for check in ["quorum", "link", "serving"] {
@@ -137,6 +149,7 @@ async fn a_cluster_that_cannot_be_reached_is_a_finding() {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn the_directory_of_a_stopped_node_is_checked_to_the_last_frame() {
     let commands = CommandLine::new(PROGRAM);
     let mut cluster = Cluster::one(PROGRAM).await;
@@ -180,6 +193,7 @@ async fn the_directory_of_a_stopped_node_is_checked_to_the_last_frame() {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn a_preferred_zone_that_no_voter_has_is_reported() {
     let mut cluster = Cluster::planned(PROGRAM, 1).await;
     cluster[0].plan.extra.extend(["--zone", "b", "--preferred-zone", "a"].map(str::to_owned));
@@ -193,6 +207,7 @@ async fn a_preferred_zone_that_no_voter_has_is_reported() {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn history_that_nothing_compacts_is_a_warning_in_a_cluster_that_stays_healthy() {
     let cluster = Cluster::one(PROGRAM).await;
     let (commands, client) = (CommandLine::new(PROGRAM), cluster[0].client());

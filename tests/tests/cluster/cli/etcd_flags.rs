@@ -6,7 +6,6 @@ use std::{
     fs,
     os::unix::{fs::symlink, net::UnixDatagram},
     path::Path,
-    time::{Duration, Instant},
 };
 
 use mainstay_tests::{
@@ -128,6 +127,7 @@ async fn the_command_line_of_kubeadm_starts_a_node_and_restarts_it_with_its_data
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn the_variables_of_kubespray_start_a_node_whose_state_later_becomes_existing() {
     let machine = Machine::new().await;
     let line = "ETCD_DATA_DIR=data ETCD_ADVERTISE_CLIENT_URLS=https://127.0.0.1:@client
@@ -190,6 +190,7 @@ socket-options:
 ";
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn the_file_of_rke2_starts_a_node_from_its_data_directory_also_for_a_cluster_reset() {
     let machine = Machine::new().await;
     let file = machine.commands.directory().join("db/config");
@@ -207,6 +208,7 @@ async fn the_file_of_rke2_starts_a_node_from_its_data_directory_also_for_a_clust
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn envtest_finds_its_flag_in_the_help_and_starts_a_node() {
     let machine = Machine::new().await;
     let help = machine.run("./etcd --help").await;
@@ -221,6 +223,7 @@ async fn envtest_finds_its_flag_in_the_help_and_starts_a_node() {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn kwok_reads_the_version_and_starts_a_node_that_advertises_the_unspecified_address() {
     let machine = Machine::new().await;
     let version = machine.run("./etcd --version").await;
@@ -236,6 +239,7 @@ async fn kwok_reads_the_version_and_starts_a_node_that_advertises_the_unspecifie
 
 /// The unit sets the first two variables, and `/etc/default/etcd` the others.
 #[tokio::test]
+#[ignore = "second tier"]
 async fn the_unit_of_debian_starts_a_single_member_that_notifies_systemd() {
     let machine = Machine::new().await;
     let systemd = UnixDatagram::bind(machine.filled("@dir/notify")).expect("binds");
@@ -252,6 +256,7 @@ async fn the_unit_of_debian_starts_a_single_member_that_notifies_systemd() {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn the_variables_of_bitnami_start_three_members_and_its_own_are_tolerated() {
     let machine = Machine::new().await;
     let clients = [free_port(), free_port(), free_port()];
@@ -270,19 +275,20 @@ async fn the_variables_of_bitnami_start_three_members_and_its_own_are_tolerated(
             ETCD_INITIAL_ADVERTISE_PEER_URLS=http://localhost:{peer} ETCD_INITIAL_CLUSTER_STATE=new
             ETCD_INITIAL_CLUSTER=etcd-0=http://localhost:@peer,etcd-1=http://localhost:@second,\
             etcd-2=http://localhost:@third, ETCD_INITIAL_CLUSTER_TOKEN=etcd-cluster-k8s
-            MAINSTAY_ZONE=zone-{at} {PROGRAM} etcd"
+            MAINSTAY_ZONE=zone-{at} MAINSTAY_PROFILE=wan {PROGRAM} etcd"
         )));
     }
     let [first, _, last] = clients.map(|port| format!("http://127.0.0.1:{port}"));
     machine.command(&mut nodes[0], &first, "put k v").await;
     assert_eq!(machine.command(&mut nodes[2], &last, "get k").await, "v\n");
-    let members = Client::new(&last).cluster().await.expect("responds").text();
+    let members = Client::new(&last).request("GET", "/v1/cluster").response().await.text();
     assert!(members.contains("etcd-1") && members.contains("zone-1"), "{members}");
     let log = nodes[0].stderr();
     assert!(log.contains("ETCD_ON_K8S") && !log.contains("hunter2"), "{log}");
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn an_added_member_joins_with_the_state_existing_and_a_restart_raises_the_quota() {
     let machine = Machine::new().await;
     let member = |name: &str, client: &str, peer: &str| {
@@ -290,7 +296,7 @@ async fn an_added_member_joins_with_the_state_existing_and_a_restart_raises_the_
             (format!("http://127.0.0.1:{client}"), format!("http://127.0.0.1:{peer}"));
         format!(
             "./etcd --name {name} --listen-client-urls {client} --advertise-client-urls {client}
-            --listen-peer-urls {peer} --initial-advertise-peer-urls {peer}"
+            --listen-peer-urls {peer} --initial-advertise-peer-urls {peer} --election-timeout 5000"
         )
     };
     let mut first = machine.start(&member("n1", "@client", "@peer"));
@@ -326,6 +332,7 @@ async fn an_added_member_joins_with_the_state_existing_and_a_restart_raises_the_
 
 /// pifpaf waits for the first line, Testcontainers for the second.
 #[tokio::test]
+#[ignore = "second tier"]
 async fn the_lines_that_launchers_wait_for_are_logged_once_there_is_a_quorum() {
     let machine = Machine::new().await;
     let lines = ["ready to serve client requests", r#""status":"SERVING""#];
@@ -333,7 +340,8 @@ async fn the_lines_that_launchers_wait_for_are_logged_once_there_is_a_quorum() {
         machine.start(&format!(
             "./etcd --name {name} --listen-client-urls http://127.0.0.1:{client}
             --advertise-client-urls http://127.0.0.1:{client} --listen-peer-urls http://127.0.0.1:{peer}
-            --initial-cluster n1=http://127.0.0.1:@peer,n2=http://127.0.0.1:@second"
+            --initial-cluster n1=http://127.0.0.1:@peer,n2=http://127.0.0.1:@second
+            --election-timeout 5000"
         ))
     };
     let mut first = member("n1", "@client", "@peer");
@@ -349,8 +357,9 @@ async fn the_lines_that_launchers_wait_for_are_logged_once_there_is_a_quorum() {
     }
 }
 
-/// The age only ends the test: the count of revisions would compact within a second otherwise.
+/// `serve` would compact within a second.
 #[tokio::test]
+#[ignore = "second tier"]
 async fn a_count_of_revisions_is_not_compacted_every_second() {
     let machine = Machine::new().await;
     let mut node = machine.start(
@@ -360,25 +369,35 @@ async fn a_count_of_revisions_is_not_compacted_every_second() {
     for _write in 0..4 {
         machine.command(&mut node, PLAIN, "put k v").await;
     }
-    let (client, began) = (Client::new(&machine.filled(PLAIN)), Instant::now());
-    client.configure(r#"{"compaction_revisions": 1, "compaction_age_ms": "2s"}"#).await;
+    let client = Client::new(&machine.filled(PLAIN));
+    client.configure(r#"{"compaction_revisions": 1}"#).await;
+    let lease = format!("/v1/leases/{}", client.grant_lease(2_000).await);
+    until("the end of a lease of two seconds", async || {
+        let status = client.request("GET", &lease).status().await;
+        if status == 404 { Ok(()) } else { Err(status) }
+    })
+    .await;
+    assert_eq!(client.request("GET", "/v1/kv/k?revision=2").status().await, 200);
+
+    client.configure(r#"{"compaction_age_ms": "2s"}"#).await;
     until("the compaction by age", async || {
         let status = client.request("GET", "/v1/kv/k?revision=2").status().await;
         if status == 410 { Ok(()) } else { Err(status) }
     })
     .await;
-    assert!(began.elapsed() >= Duration::from_secs(2), "{}", node.stderr());
 }
 
 /// As in etcd, where a certificate for `root` is otherwise only a way in, and no login.
 #[tokio::test]
+#[ignore = "second tier"]
 async fn a_certificate_is_a_login_only_with_client_cert_auth() {
     let machine = Machine::new().await;
     let line = "./etcd --listen-client-urls https://127.0.0.1:@client --data-dir data
         --advertise-client-urls https://127.0.0.1:@client --listen-peer-urls http://localhost:0
         --cert-file tls/n1.crt --key-file tls/n1.key --trusted-ca-file tls/ca.crt";
     let mut node = machine.start(&format!("{line} --client-cert-auth"));
-    for command in ["user add root:top", "user grant-role root root", "auth enable", "put k v"] {
+    let add = "user add root:top --if-missing";
+    for command in [add, "user grant-role root root", "auth enable", "put k v"] {
         machine.command(&mut node, SECURED, command).await;
     }
     drop(node);
@@ -410,6 +429,7 @@ async fn bad_input_is_named_and_leaves_no_data_directory() {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn serve_is_a_single_member_by_default_and_warns_of_the_variables_of_etcd() {
     let machine = Machine::new().await;
     let mut node = machine.start(&format!(

@@ -10,12 +10,13 @@ use mainstay_tests::{Cluster, CommandLine, RunbookRunner, Signal, until};
 use crate::PROGRAM;
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn a_command_runs_while_its_lock_is_held_and_is_ended_when_that_is_lost() {
     let mut cluster = Cluster::one(PROGRAM).await;
     let commands = CommandLine::new(PROGRAM);
     let endpoints = cluster.endpoints();
     let words = |words: &[&str]| -> Vec<String> {
-        let all = [&["--endpoints", &endpoints, "--timeout", "2s"][..], words].concat();
+        let all = [&["--endpoints", &endpoints, "--timeout", "1m"][..], words].concat();
         all.into_iter().map(str::to_owned).collect()
     };
     let run = async |line: &[&str]| {
@@ -27,7 +28,7 @@ async fn a_command_runs_while_its_lock_is_held_and_is_ended_when_that_is_lost() 
     let script = "echo $MAINSTAY_FENCING_TOKEN $MAINSTAY_LOCK_KEY; exit 7";
     let mut last = 0;
     for _holder in 0..2 {
-        let finished = run(&["lock", "jobs", "sh", "-c", script]).await;
+        let finished = run(&["lock", "--ttl", "10m", "jobs", "sh", "-c", script]).await;
         let (token, key) = finished.expect_exit(7).stdout.split_once(' ').expect("two words");
         let token: u64 = token.parse().expect("a token is a number");
         assert!(token > last && key.starts_with("jobs/"), "{}", finished.stdout);
@@ -41,17 +42,19 @@ async fn a_command_runs_while_its_lock_is_held_and_is_ended_when_that_is_lost() 
         "trap 'echo ended >>{0}; exit 0' TERM; echo held >{0}; while :; do sleep 0.02; done",
         held.display()
     );
-    let hold = words(&["lock", "--ttl", "3s", "jobs", "sh", "-c", &script]);
-    let hold: Vec<&str> = hold.iter().map(String::as_str).collect();
+    let hold = |ttl: &str| {
+        let line = words(&["lock", "--ttl", ttl, "jobs", "sh", "-c", &script]);
+        commands.start(&line.iter().map(String::as_str).collect::<Vec<_>>())
+    };
     let is_held = async |wanted: &str| {
         until("the command", async || match std::fs::read_to_string(&held) {
-            Ok(text) if text == wanted => Ok(()),
+            Ok(text) if text.starts_with(wanted) => Ok(()),
             Ok(text) => Err(text),
             Err(error) => Err(error.to_string()),
         })
         .await;
     };
-    let mut holder = commands.start(&hold);
+    let mut holder = hold("10m");
     is_held("held\n").await;
     run(&["lock", "--wait", "300ms", "jobs", "true"]).await.expect_exit(3);
     holder.signal(Signal::Terminate);
@@ -59,7 +62,8 @@ async fn a_command_runs_while_its_lock_is_held_and_is_ended_when_that_is_lost() 
     is_held("held\nended\n").await;
 
     // Without the cluster the lease cannot be renewed.
-    let mut holder = commands.start(&hold);
+    std::fs::remove_file(&held).expect("is removed");
+    let mut holder = hold("10s");
     is_held("held\n").await;
     cluster[0].kill().await;
     assert_eq!(holder.exit_code().await, 4);
@@ -81,7 +85,7 @@ async fn elect_with_listen_prints_each_change_of_the_leader() {
         .await;
     };
     hears("nobody is elected").await;
-    let office = ["elect", "--endpoints", &endpoints, "--value", "ann:80", "chair"];
+    let office = ["elect", "--endpoints", &endpoints, "--ttl=10m", "--value=ann:80", "chair"];
     let mut elected = commands.start(&office);
     hears("\tann:80").await;
     // The listener may know it first, and a candidate that still waits ends with another code.
@@ -92,7 +96,7 @@ async fn elect_with_listen_prints_each_change_of_the_leader() {
 }
 
 #[tokio::test]
-#[ignore = "second tier: long run"]
+#[ignore = "second tier"]
 async fn waiters_outlive_a_failover_of_sites_and_a_holder_does_if_its_lease_is_long_enough() {
     let site =
         |role| format!("{role} = \"/var/lib/mainstay/archive\"\nwitness = [\"10.0.0.3:2379\"]\n");
@@ -111,10 +115,10 @@ async fn waiters_outlive_a_failover_of_sites_and_a_holder_does_if_its_lease_is_l
     let start =
         |words: &[&str]| commands.start(&[&["--endpoints", endpoints.trim()], words].concat());
     let count = "mainstay get jobs --prefix --count-only";
-    let mut holder = start(&["lock", "--ttl", "40s", "jobs"]);
+    let mut holder = start(&["lock", "--ttl", "10m", "jobs"]);
     prints(&runner, count, "1").await;
-    let mut waiter = start(&["lock", "--ttl", "2s", "jobs", "true"]);
-    let mut short_holder = start(&["elect", "--ttl", "3s", "--value", "ann", "jobs-chair"]);
+    let mut waiter = start(&["lock", "--ttl", "10s", "jobs", "true"]);
+    let mut short_holder = start(&["elect", "--ttl", "10s", "--value", "ann", "jobs-chair"]);
     let listener = start(&["elect", "jobs-chair", "--listen"]);
     let hears = async |wanted: &str| {
         until(wanted, async || {

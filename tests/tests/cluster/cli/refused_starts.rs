@@ -67,12 +67,19 @@ pub(crate) fn content(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     found
 }
 
+/// The length without the zeros at the end, of which a log has many megabytes.
+pub(crate) fn used_len(mut bytes: &[u8]) -> usize {
+    while let Some(rest) = bytes.strip_suffix(&[0; 4_096]) {
+        bytes = rest;
+    }
+    bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1)
+}
+
 /// The files in `directory` with the magic number of this kind, the one with the most content first.
 pub(crate) fn files_of_kind(directory: &Path, kind: &[u8; 4]) -> Vec<PathBuf> {
     let magic = [&b"MAINSTAY"[..], kind].concat();
-    let used = |bytes: &[u8]| bytes.iter().rposition(|byte| *byte != 0).unwrap_or(0);
     let files = content(directory).into_iter().filter(|(_path, bytes)| bytes.starts_with(&magic));
-    let mut files: Vec<_> = files.map(|(path, bytes)| (used(&bytes), path)).collect();
+    let mut files: Vec<_> = files.map(|(path, bytes)| (used_len(&bytes), path)).collect();
     files.sort();
     files.into_iter().rev().map(|(_used, path)| path).collect()
 }
@@ -109,15 +116,10 @@ async fn invalid_options_are_refused_by_name() {
         (&["--bootstrap", "n1"], &["bootstrap", "NAME=PEER"]),
         (&["--advertise-client-urls", "localhost"], &["advertise_client_urls", "http://"]),
         (&["--quota-bytes", "5"], &["quota_bytes"]),
-        (&["--name", "a b"], &["name"]),
     ] {
-        // clap refuses a flag that is given twice.
-        let finished = serve(&commands, "n1", &data_dir, more).await;
-        finished.expect_exit(USAGE);
-        if !more.contains(&"--name") {
-            assert_refused(&finished, USAGE, words);
-        }
+        assert_refused(&serve(&commands, "n1", &data_dir, more).await, USAGE, words);
     }
+    assert_refused(&serve(&commands, "a b", &data_dir, &[]).await, USAGE, &["name", "a b"]);
     let finished = serve(&commands, "n1", &data_dir, &["--datadir", "x"]).await;
     finished.expect_exit(USAGE);
     assert!(finished.stderr.contains("--data-dir"), "{}", finished.stderr);
@@ -163,6 +165,7 @@ async fn a_directory_that_cannot_be_written_is_refused() {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn a_directory_in_use_by_a_running_process_is_refused_and_that_process_goes_on() {
     let cluster = Cluster::one(PROGRAM).await;
     let commands = CommandLine::new(PROGRAM);
@@ -173,6 +176,7 @@ async fn a_directory_in_use_by_a_running_process_is_refused_and_that_process_goe
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn a_directory_of_another_node_is_refused_and_left_as_it_is() {
     let mut cluster = Cluster::three(PROGRAM).await;
     cluster[0].signal(Signal::Terminate);
@@ -211,6 +215,7 @@ async fn a_directory_of_another_node_is_refused_and_left_as_it_is() {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn a_directory_of_another_cluster_is_refused_and_serves_nobody() {
     let mut old = Cluster::one(PROGRAM).await;
     old[0].client().put("old", "1").response().await.expect_status(200);
@@ -264,6 +269,7 @@ async fn a_newer_format_is_refused_by_its_number_and_left_as_it_is() {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn without_repair_a_corrupt_log_is_refused_with_the_location_and_the_other_nodes_continue() {
     let mut cluster = Cluster::three(PROGRAM).await;
     let writer = BackgroundWriter::start(&cluster.clients(), "load", 8);
@@ -273,7 +279,7 @@ async fn without_repair_a_corrupt_log_is_refused_with_the_location_and_the_other
     let segments = files_of_kind(&data_dir, b"WAL ");
     let segment = segments.first().expect("there is a log");
     let mut bytes = fs::read(segment).expect("it can be read");
-    let used = bytes.iter().rposition(|byte| *byte != 0).expect("it has content");
+    let used = used_len(&bytes);
     bytes[used / 2] ^= 0x10;
     fs::write(segment, &bytes).expect("written");
     let before = content(&data_dir);

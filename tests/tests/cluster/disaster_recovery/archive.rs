@@ -3,7 +3,10 @@
 
 use std::{fs, path::Path};
 
-use mainstay_tests::{BackgroundWriter, Cluster, CommandLine, S3Server, free_port, or_skip, until};
+use mainstay_tests::{
+    BackgroundWriter, Cluster, CommandLine, S3Server, free_port, or_skip, temporary_directory,
+    until,
+};
 use serde_json::Value;
 
 use crate::{PROGRAM, cluster::cli::refused_starts::assert_refused};
@@ -30,7 +33,7 @@ fn number(value: &Value) -> u64 {
 
 /// Waits until the archive has everything that is written now.
 pub(crate) async fn wait_until_archived(cluster: &Cluster) {
-    let written = cluster[0].client().put("last", "1").response().await;
+    let written = cluster[0].client().put("last", "1").until_available().await;
     let revision = written.expect_status(200).revision();
     until("the archive of the last write", async || {
         for at in 0..cluster.len() {
@@ -71,6 +74,7 @@ fn segments(archive: &Path) -> Vec<u64> {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn every_write_is_archived_while_leaders_are_killed() {
     let mut cluster =
         archived(3, |directory| format!("file://{}/archive", directory.display())).await;
@@ -126,8 +130,9 @@ async fn an_unavailable_archive_is_reported_and_catches_up_afterwards() {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn an_s3_bucket_is_an_archive() {
-    let directory = tempfile::tempdir().expect("the system has a temporary directory");
+    let directory = temporary_directory();
     let Some(server) = or_skip(S3Server::start(directory.path(), "backups").await) else { return };
     let url = format!("s3://backups/mainstay?endpoint={}", server.url());
     let mut cluster = archived(1, |_directory| url.clone()).await;

@@ -3,7 +3,7 @@
 
 use std::{fs, os::unix::fs::PermissionsExt as _, path::Path};
 
-use mainstay_tests::{Cluster, CommandLine, cluster_permit, until};
+use mainstay_tests::{Cluster, CommandLine, until};
 use serde_json::Value;
 
 use crate::{
@@ -64,6 +64,7 @@ async fn get(cluster: &Cluster, path: &str) -> Value {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn a_clear_archive_takes_a_key_and_then_another_and_stays_readable() {
     let commands = CommandLine::new(PROGRAM);
     let mut cluster = archived(1, |directory| text(&directory.join("archive"))).await;
@@ -119,6 +120,7 @@ async fn a_clear_archive_takes_a_key_and_then_another_and_stays_readable() {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn a_node_without_the_right_key_names_it_and_leaves_the_archive_as_it_is() {
     let commands = CommandLine::new(PROGRAM);
     let mut cluster = archived(1, |directory| text(&directory.join("archive"))).await;
@@ -198,7 +200,6 @@ async fn a_saved_snapshot_is_private_and_with_a_key_encrypted_and_authenticated(
 
 #[tokio::test]
 async fn the_stored_example_of_encrypted_format_1_is_read_with_its_report_of_lost_writes() {
-    let _place = cluster_permit().await;
     let commands = CommandLine::new(PROGRAM);
     unpack(EXAMPLE, commands.directory());
     let [archive, snapshot, keys] =

@@ -4,7 +4,7 @@
 use mainstay_tests::{Cluster, RunbookRunner, base64, until};
 use serde_json::json;
 
-use super::sites::{SHORT_PERMIT, is_refused, sites, succeeds, take_the_archive_away};
+use super::sites::{is_refused, sites, succeeds, take_the_archive_away};
 use crate::{PROGRAM, cluster::cli::doctor::diagnosed};
 
 const PUT_THE_ARCHIVE_BACK: &str = "cd /var/lib/mainstay && rm archive && mv archive.moved archive";
@@ -19,9 +19,9 @@ async fn events(runner: &RunbookRunner) -> String {
 }
 
 #[tokio::test]
-#[ignore = "second tier: long run"]
+#[ignore = "second tier"]
 async fn a_forced_failover_that_cannot_finish_is_cancelled_or_given_up_and_does_not_happen_later() {
-    let mut runner = sites("").await;
+    let mut runner = sites("permit_ttl_ms = 20000\n").await;
     succeeds(&runner, "mainstay put kept 1 && mainstay dr switchover --dry-run").await;
     is_refused(&runner, "mainstay dr cancel", "no operator's failover").await;
     runner.kill("n1").await;
@@ -46,9 +46,9 @@ async fn a_forced_failover_that_cannot_finish_is_cancelled_or_given_up_and_does_
 }
 
 #[tokio::test]
-#[ignore = "second tier: long run"]
+#[ignore = "second tier"]
 async fn a_witness_that_is_put_back_does_not_make_an_ineligible_standby_take_over() {
-    let mut runner = sites(&format!("{SHORT_PERMIT}failover = \"on\"\n")).await;
+    let mut runner = sites("failover = \"on\"\n").await;
     succeeds(&runner, "mainstay put first 1 && mainstay dr switchover --dry-run").await;
     succeeds(&runner, "cd /var/lib/mainstay && rm -rf earlier && cp -a n3 earlier").await;
     take_the_archive_away(&runner).await;
@@ -66,21 +66,21 @@ async fn a_witness_that_is_put_back_does_not_make_an_ineligible_standby_take_ove
 }
 
 #[tokio::test]
-#[ignore = "second tier: long run"]
+#[ignore = "second tier"]
 async fn a_failover_keeps_the_release_by_which_a_waiter_was_told_that_it_has_the_lock() {
     let mut runner = sites("archive_interval_ms = 2000\n").await;
     let client = runner.client("n1");
     let lock =
         |lease: String| client.post("/v3/lock/lock", &json!({"name": base64("L"), "lease": lease}));
-    let held = lock(client.grant_lease(90_000).await).response().await.json();
-    let waiting = tokio::spawn(lock(client.grant_lease(90_000).await).response());
+    let held = lock(client.grant_lease(600_000).await).response().await.json();
+    let waiting = tokio::spawn(lock(client.grant_lease(600_000).await).response());
     until("a waiter", async || {
         let keys = client.pairs("L/").await;
         (keys.len() == 2).then_some(()).ok_or("there is none")
     })
     .await;
     // A put with a lease is archived at once, so the next segment is due in two seconds.
-    let leased = format!("/v1/kv/other?lease={}", client.grant_lease(90_000).await);
+    let leased = format!("/v1/kv/other?lease={}", client.grant_lease(600_000).await);
     client.request("PUT", &leased).response().await.expect_status(200);
     client
         .post("/v3/lock/unlock", &json!({"key": held["key"]}))
@@ -96,9 +96,9 @@ async fn a_failover_keeps_the_release_by_which_a_waiter_was_told_that_it_has_the
 }
 
 #[tokio::test]
-#[ignore = "second tier: long run"]
+#[ignore = "second tier"]
 async fn a_standby_with_a_stale_copy_of_the_archive_does_not_take_over_when_the_witness_is_moved() {
-    let mut runner = sites(&format!("{SHORT_PERMIT}failover = \"on\"\n")).await;
+    let mut runner = sites("failover = \"on\"\n").await;
     let witness = Cluster::one(PROGRAM).await;
     runner.kill("n2").await;
     succeeds(&runner, "cd /var/lib/mainstay && ln -s archive mount").await;

@@ -18,6 +18,7 @@ async fn reads(node: &Node, value: &str) -> String {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn a_survivor_becomes_the_only_member_once_however_long_the_option_stays() {
     let mut cluster = Cluster::three(PROGRAM).await;
     cluster[0].client().put("k", "old").response().await.expect_status(200);
@@ -50,7 +51,7 @@ async fn a_survivor_becomes_the_only_member_once_however_long_the_option_stays()
     cluster[0].wait_until_started().await;
     cluster.start(joined);
     assert_eq!(reads(&cluster[0], "new").await, new);
-    let members = cluster[0].client().cluster().await.expect("responds").text();
+    let members = cluster[0].client().request("GET", "/v1/cluster").response().await.text();
     assert!(members.contains("\"n4\"") && !members.contains("\"n2\""), "{members}");
 
     // After a start without it, the option has an effect again.
@@ -65,6 +66,7 @@ async fn a_survivor_becomes_the_only_member_once_however_long_the_option_stays()
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn a_member_with_which_no_tls_handshake_succeeds_counts_as_running() {
     let mut cluster = Cluster::three(PROGRAM).await;
     cluster[0].client().put("k", "old").response().await.expect_status(200);

@@ -3,7 +3,7 @@
 use mainstay_tests::{Client, Cluster, CommandLine, Signal, until};
 use serde_json::{Value, json};
 
-use super::sites::{SHORT_PERMIT, endpoints, is_refused, sites, succeeds};
+use super::sites::{endpoints, is_refused, sites, succeeds};
 use crate::{
     PROGRAM,
     cluster::{cli::doctor::diagnosed, runbook::page},
@@ -28,7 +28,7 @@ async fn restart(cluster: &mut Cluster, at: usize, flags: &str) {
 }
 
 #[tokio::test]
-#[ignore = "second tier: long run"]
+#[ignore = "second tier"]
 async fn a_node_without_the_options_does_not_lead_and_a_rule_changes_when_all_voters_agree() {
     let mut cluster = Cluster::planned(PROGRAM, 3).await;
     let archive = cluster.directory().join("archive");
@@ -67,7 +67,7 @@ async fn a_node_without_the_options_does_not_lead_and_a_rule_changes_when_all_vo
 }
 
 #[tokio::test]
-#[ignore = "second tier: long run"]
+#[ignore = "second tier"]
 async fn a_primary_that_restarts_without_its_options_takes_no_writes_until_it_leaves_the_pair() {
     let mut runner = sites("").await;
     until_rule(&runner.client("n2"), "stored", json!(true)).await;
@@ -84,7 +84,7 @@ async fn a_primary_that_restarts_without_its_options_takes_no_writes_until_it_le
 }
 
 #[tokio::test]
-#[ignore = "second tier: long run"]
+#[ignore = "second tier"]
 async fn a_standby_with_other_options_keeps_the_rules_as_the_primary_until_they_are_applied() {
     let mut runner = sites("archive_ack = \"after\"\narchive_days = 30\n").await;
     runner.kill("n2").await;
@@ -106,9 +106,9 @@ async fn a_standby_with_other_options_keeps_the_rules_as_the_primary_until_they_
 }
 
 #[tokio::test]
-#[ignore = "second tier: runbook"]
+#[ignore = "second tier"]
 async fn the_standby_follows_a_moved_witness_and_does_not_take_over_from_a_primary_that_has_left() {
-    let mut runner = sites(&format!("{SHORT_PERMIT}failover = \"on\"\n")).await;
+    let mut runner = sites("failover = \"on\"\n").await;
     let witness = Cluster::one(PROGRAM).await;
     runner.replace("http://10.0.1.3:2379", witness[0].client().url());
     is_refused(&runner, "mainstay dr pair move-witness 10.0.0.1:2379", "one of the sites").await;

@@ -3,7 +3,7 @@
 
 use std::{fs, path::Path};
 
-use mainstay_tests::{Cluster, CommandLine, cluster_permit, until};
+use mainstay_tests::{Cluster, CommandLine, until};
 use serde_json::Value;
 
 use crate::{
@@ -58,6 +58,7 @@ async fn record(cluster: &Cluster) -> Vec<RecordedState> {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn twenty_points_of_an_archive_respond_byte_for_byte_as_the_cluster_did() {
     let commands = CommandLine::new(PROGRAM);
     let mut cluster = archived(1, |directory| text(&directory.join("archive")).to_owned()).await;
@@ -106,6 +107,7 @@ async fn twenty_points_of_an_archive_respond_byte_for_byte_as_the_cluster_did() 
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn keys_are_not_put_back_to_a_time_that_the_archive_has_not_reached() {
     let commands = CommandLine::new(PROGRAM);
     let mut cluster = archived(1, |directory| text(&directory.join("archive")).to_owned()).await;
@@ -135,6 +137,7 @@ async fn keys_are_not_put_back_to_a_time_that_the_archive_has_not_reached() {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn a_drill_restores_the_archive_and_its_result_survives_a_restart() {
     let mut cluster = archived(1, |directory| text(&directory.join("archive")).to_owned()).await;
     cluster.start_all();
@@ -176,7 +179,6 @@ async fn a_drill_restores_the_archive_and_its_result_survives_a_restart() {
 
 #[tokio::test]
 async fn list_and_verify_cover_the_chain_from_before_a_failover() {
-    let _place = cluster_permit().await;
     let commands = CommandLine::new(PROGRAM);
     unpack(FORMAT_3, commands.directory());
     let archive = commands.directory().join("archive");

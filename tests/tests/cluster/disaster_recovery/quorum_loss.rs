@@ -8,9 +8,9 @@ use std::{
 
 use mainstay_tests::{
     BackgroundWriter, Cluster, CommandLine, Message, Signal, WAIT_TIMEOUT, Watch, WriteHistory,
-    until,
+    base64, until,
 };
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::{
     PROGRAM,
@@ -92,7 +92,8 @@ async fn a_lost_majority_comes_back_as_a_new_cluster() {
     let (mut cluster, history) = written(3).await;
     let client = cluster[0].client().clone();
     let lease = client.grant_lease(600_000).await;
-    client.put("leased", "v").send().await.expect("is written");
+    let leased = client.request("PUT", &format!("/v1/kv/leased?lease={lease}"));
+    leased.response().await.expect_status(200);
     let keyed = client.put("keyed", "once").key("the-key").response().await;
     keyed.expect_status(200);
     all_caught_up(&cluster, &[0, 1, 2]).await;
@@ -147,11 +148,13 @@ async fn a_lost_majority_comes_back_as_a_new_cluster() {
     let lease = client.request("GET", &format!("/v1/leases/{lease}")).response().await.json();
     let remaining_ms = lease["remaining_ms"].as_u64().expect("a time");
     assert!(remaining_ms > 500_000, "{lease}");
-    assert_eq!(client.cluster().await.expect("it responds").json()["failures_tolerated"], 0);
+    assert_eq!(lease["keys"], json!([base64("leased")]));
+    let view = client.request("GET", "/v1/cluster").response().await.json();
+    assert_eq!(view["failures_tolerated"], 0);
 }
 
 #[tokio::test]
-#[ignore = "second tier: long run"]
+#[ignore = "second tier"]
 async fn the_most_up_to_date_directory_is_used_regardless_of_argument_order() {
     let commands = CommandLine::new(PROGRAM);
     let (mut cluster, _) = written(3).await;
@@ -190,7 +193,7 @@ async fn the_most_up_to_date_directory_is_used_regardless_of_argument_order() {
 }
 
 #[tokio::test]
-#[ignore = "second tier: long run"]
+#[ignore = "second tier"]
 async fn a_cluster_of_which_a_node_responds_is_not_recovered() {
     let commands = CommandLine::new(PROGRAM);
     let (mut cluster, _) = written(3).await;
@@ -231,6 +234,7 @@ async fn a_cluster_of_which_a_node_responds_is_not_recovered() {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn a_recovery_requires_confirmation() {
     let commands = CommandLine::new(PROGRAM);
     let (mut cluster, _) = written(3).await;
@@ -252,7 +256,7 @@ fn assert_refused_at_the_end(stderr: &str, words: &str) {
 }
 
 #[tokio::test]
-#[ignore = "second tier: long run"]
+#[ignore = "second tier"]
 async fn directories_that_cannot_be_recovered_from_are_refused_with_the_reason() {
     let commands = CommandLine::new(PROGRAM);
     let (mut cluster, _) = written(3).await;
@@ -299,7 +303,7 @@ async fn directories_that_cannot_be_recovered_from_are_refused_with_the_reason()
 }
 
 #[tokio::test]
-#[ignore = "second tier: long run"]
+#[ignore = "second tier"]
 async fn an_interrupted_recovery_starts_over() {
     let commands = CommandLine::new(PROGRAM);
     let (mut cluster, history) = written(3).await;

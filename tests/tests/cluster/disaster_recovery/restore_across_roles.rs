@@ -65,10 +65,9 @@ async fn assert_every_point_is_restored(runner: &RunbookRunner, writes: &[Write]
 }
 
 #[tokio::test]
-#[ignore = "second tier: long run"]
+#[ignore = "second tier"]
 async fn every_point_is_restored_across_a_switchover_a_failover_and_a_replacement() {
-    let mut runner =
-        sites("permit_ttl_ms = 3000\nfailover = \"on\"\narchive_ack = \"after\"\n").await;
+    let mut runner = sites("failover = \"on\"\narchive_ack = \"after\"\n").await;
     let mut writes = Vec::new();
     write(&runner, "n1", &mut writes).await;
     tokio::join!(succeeds(&runner, "mainstay dr switchover"), write(&runner, "n2", &mut writes));

@@ -23,6 +23,7 @@ use tokio::{
 };
 use tonic::{Status, Streaming, body::Body};
 
+use super::sites::succeeds;
 use crate::PROGRAM;
 
 const KEY: Bytes = Bytes::from_static(b"k");
@@ -96,14 +97,6 @@ async fn next(watch: &mut Streaming<WatchResponse>) -> Option<WatchResponse> {
     timeout(WAIT_TIMEOUT, watch.message()).await.expect("the watch goes on or ends").ok().flatten()
 }
 
-async fn succeeds(runner: &RunbookRunner, command: &str) {
-    until(command, async || {
-        let done = runner.run(command).await;
-        if done.exit == 0 { Ok(()) } else { Err(done.stderr) }
-    })
-    .await;
-}
-
 async fn shows_epoch(runner: &RunbookRunner, node: &str, epoch: u64) {
     let wanted = epoch.to_string();
     until(&format!("epoch {epoch} at {node}"), async || {
@@ -115,7 +108,7 @@ async fn shows_epoch(runner: &RunbookRunner, node: &str, epoch: u64) {
 }
 
 #[tokio::test]
-#[ignore = "second tier: long run"]
+#[ignore = "second tier"]
 async fn clients_leave_the_old_primary_and_those_of_the_standby_stay() {
     let of_site =
         |role| format!("{role} = \"/var/lib/mainstay/archive\"\nwitness = [\"10.0.0.3:2379\"]\n");

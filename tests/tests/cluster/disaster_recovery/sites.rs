@@ -10,13 +10,15 @@ use serde_json::Value;
 
 use crate::{
     PROGRAM,
-    cluster::{cli::doctor::diagnosed, runbook::page},
+    cluster::{
+        cli::{dev::start_dev, doctor::diagnosed},
+        runbook::page,
+    },
 };
 
 const PRIMARY: &str = "archive = \"/var/lib/mainstay/archive\"\n";
 const STANDBY: &str = "standby_of = \"/var/lib/mainstay/archive\"\n";
 const WITNESS: &str = "witness = [\"10.0.0.3:2379\"]\n";
-pub(super) const SHORT_PERMIT: &str = "permit_ttl_ms = 3000\n";
 
 /// A primary (n1), its standby (n2) and their witness (n3), ready for a switchover.
 pub(super) async fn sites(options: &str) -> RunbookRunner {
@@ -52,12 +54,18 @@ pub(super) async fn endpoints(runner: &RunbookRunner) -> String {
 }
 
 pub(super) async fn is_refused(runner: &RunbookRunner, command: &str, words: &str) {
-    let done = runner.run(command).await;
+    // A command reports only its last attempt, which may have had too little time for a response.
+    let done = until(command, async || {
+        let done = runner.run(command).await;
+        let is_late = done.exit != 0 && done.stderr.contains("did not answer within");
+        if is_late && !done.stderr.contains(words) { Err(done.stderr) } else { Ok(done) }
+    })
+    .await;
     assert!(done.exit != 0 && done.stderr.contains(words), "{command}: {done:?}");
 }
 
 #[tokio::test]
-#[ignore = "second tier: runbook"]
+#[ignore = "second tier"]
 async fn a_lost_site_is_replaced_and_comes_back_and_archived_writes_are_all_there() {
     let mut runner = sites("archive_ack = \"after\"\n").await;
     is_refused(&runner, "mainstay dr failover", "mainstay dr switchover").await;
@@ -90,7 +98,7 @@ async fn a_lost_site_is_replaced_and_comes_back_and_archived_writes_are_all_ther
 }
 
 #[tokio::test]
-#[ignore = "second tier: runbook"]
+#[ignore = "second tier"]
 async fn the_primary_takes_writes_without_its_witness_or_its_archive() {
     let mut runner = sites("").await;
     let both = endpoints(&runner).await;
@@ -114,7 +122,7 @@ pub(super) async fn take_the_archive_away(runner: &RunbookRunner) {
 }
 
 #[tokio::test]
-#[ignore = "second tier: long run"]
+#[ignore = "second tier"]
 async fn writes_that_a_forced_failover_gives_up_are_listed_when_the_primary_is_back() {
     let mut runner = sites("").await;
     take_the_archive_away(&runner).await;
@@ -132,7 +140,7 @@ async fn writes_that_a_forced_failover_gives_up_are_listed_when_the_primary_is_b
 /// Follows a page that makes a new cluster at n1, as far as it concerns that node, and then the page
 /// for a fenced site. The standby has taken over meanwhile, or is still the standby.
 async fn replace_the_primary(name: &str, options: &str) {
-    let mut runner = sites(&format!("{SHORT_PERMIT}{options}")).await;
+    let mut runner = sites(options).await;
     succeeds(&runner, "mainstay put kept 1").await;
     succeeds(&runner, "mainstay get kept --consistency stale --endpoints 10.0.0.2:2379").await;
     let mut making = page(name);
@@ -160,21 +168,21 @@ async fn replace_the_primary(name: &str, options: &str) {
 }
 
 #[tokio::test]
-#[ignore = "second tier: runbook"]
+#[ignore = "second tier"]
 async fn a_cluster_that_is_restored_beside_a_standby_is_fenced_until_it_replaces_the_primary() {
     replace_the_primary("restored-cluster.md", "failover = \"on\"\n").await;
 }
 
 #[tokio::test]
-#[ignore = "second tier: runbook"]
+#[ignore = "second tier"]
 async fn a_cluster_that_is_recovered_beside_a_standby_is_fenced_until_it_replaces_the_primary() {
     replace_the_primary("lost-quorum.md", "").await;
 }
 
 #[tokio::test]
-#[ignore = "second tier: runbook"]
+#[ignore = "second tier"]
 async fn a_primary_whose_disk_is_put_back_closes_and_the_standby_has_every_write() {
-    let mut runner = sites(&format!("{SHORT_PERMIT}archive_ack = \"after\"\n")).await;
+    let mut runner = sites("archive_ack = \"after\"\n").await;
     runner.kill("n1").await;
     succeeds(&runner, "cd /var/lib/mainstay && cp -a n1 snapshot").await;
     runner.start("n1");
@@ -191,9 +199,9 @@ async fn a_primary_whose_disk_is_put_back_closes_and_the_standby_has_every_write
 }
 
 #[tokio::test]
-#[ignore = "second tier: runbook"]
+#[ignore = "second tier"]
 async fn a_standby_that_reads_another_archive_does_not_take_over() {
-    let mut runner = sites(&format!("{SHORT_PERMIT}archive_ack = \"after\"\n")).await;
+    let mut runner = sites("archive_ack = \"after\"\n").await;
     runner.kill("n1").await;
     succeeds(&runner, "sed -i '/^archive =/s|archive\"|archive-2\"|' /etc/mainstay/n1.toml").await;
     runner.start("n1");
@@ -216,7 +224,7 @@ async fn a_standby_that_reads_another_archive_does_not_take_over() {
 }
 
 #[tokio::test]
-#[ignore = "second tier: long run"]
+#[ignore = "second tier"]
 async fn drills_lose_nothing_and_watches_go_on_through_them() {
     let runner = sites("").await;
     let commands = CommandLine::new(PROGRAM);
@@ -252,7 +260,7 @@ async fn drills_lose_nothing_and_watches_go_on_through_them() {
 }
 
 #[tokio::test]
-#[ignore = "second tier: long run"]
+#[ignore = "second tier"]
 async fn a_witness_inside_a_site_and_a_standby_with_data_are_refused() {
     let primary = format!("{PRIMARY}{WITNESS}site = \"a\"\n");
     let mut runner = RunbookRunner::sites(PROGRAM, [&primary, "", "site = \"a\"\n"]).await;
@@ -269,8 +277,7 @@ async fn the_second_site_of_dev_takes_over_by_itself() {
     let _place = cluster_permit().await;
     let commands = CommandLine::new(PROGRAM);
     let (directory, port) = (commands.directory().join("data"), free_port_range(9, 10).to_string());
-    let data = directory.to_str().expect("is text");
-    let dev = commands.start(&["dev", "--sites", "2", "--base-port", &port, "--data-dir", data]);
+    let dev = start_dev(commands.directory(), &["--sites", "2", "--base-port", &port]);
     let expect_output = async |words: &str| {
         until(words, async || {
             dev.stdout().contains(words).then_some(()).ok_or(dev.stdout() + &dev.stderr())
@@ -301,7 +308,7 @@ async fn the_second_site_of_dev_takes_over_by_itself() {
     .await;
     expect_output("site b: took over").await;
     commands
-        .run(&["put", "a", "b", "--endpoints", &endpoints, "--timeout", "30s"])
+        .run(&["put", "a", "b", "--endpoints", &endpoints, "--timeout", "1m"])
         .await
         .expect_exit(0);
 }

@@ -120,6 +120,7 @@ async fn a_saved_snapshot_becomes_a_cluster_whose_revisions_do_not_go_back() {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn a_snapshot_on_standard_output_is_whole_or_the_command_fails() {
     let (cluster, _history) = written().await;
     let (shell, endpoints) = (CommandLine::new("/bin/sh"), cluster.endpoints());
@@ -133,12 +134,13 @@ async fn a_snapshot_on_standard_output_is_whole_or_the_command_fails() {
 }
 
 #[tokio::test]
-#[ignore = "second tier: long run"]
+#[ignore = "second tier"]
 async fn a_database_file_of_etcd_becomes_a_cluster() {
     let commands = CommandLine::new(PROGRAM);
     let (mut cluster, history) = written().await;
     let client = cluster[0].client().clone();
-    let before = client.get("load/0").response().await;
+    client.put("kept", "v").response().await.expect_status(200);
+    let before = client.get("kept").response().await;
     let channel: HttpClient<_, Body> =
         HttpClient::builder(TokioExecutor::new()).http2_only(true).build_http();
     let origin: http::Uri = client.url().parse().expect("is a URI");
@@ -155,8 +157,8 @@ async fn a_database_file_of_etcd_becomes_a_cluster() {
     commands.run(&restore).await.expect_exit(0);
     start_restored(&mut cluster, into).await;
     history.assert_newest_kept_by(&client).await;
-    let after = client.get("load/0").response().await;
-    assert_eq!(after.headers.get("ETag"), before.headers.get("ETag"), "keys keep their revisions");
+    let after = client.get("kept").response().await;
+    assert_eq!(after.headers["ETag"], before.headers["ETag"], "keys keep their revisions");
 
     bytes[10_000] ^= 1;
     fs::write(&file, &bytes).expect("is written");
@@ -168,6 +170,7 @@ async fn a_database_file_of_etcd_becomes_a_cluster() {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn an_impossible_restore_is_refused_with_one_sentence_and_leaves_nothing_behind() {
     let commands = CommandLine::new(PROGRAM);
     let (cluster, _history) = written().await;
@@ -223,6 +226,7 @@ async fn an_impossible_restore_is_refused_with_one_sentence_and_leaves_nothing_b
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn keys_are_put_back_as_they_were_and_newer_writes_are_not_overwritten() {
     let commands = CommandLine::new(PROGRAM);
     let cluster = Cluster::one(PROGRAM).await;

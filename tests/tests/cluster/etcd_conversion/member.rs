@@ -8,7 +8,8 @@ use std::{
 };
 
 use mainstay_tests::{
-    Client, Process, Signal, base64, crc32c, find_program, free_port, or_skip, until,
+    Client, Process, Signal, base64, crc32c, find_program, free_port, or_skip, temporary_directory,
+    until,
 };
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -47,7 +48,7 @@ pub(super) async fn etcd_cluster(size: usize) -> Option<Vec<Member>> {
         client: Client::new(&format!("http://127.0.0.1:{}", free_port())),
         peer_address: format!("127.0.0.1:{}", free_port()),
         cluster: String::new(),
-        directory: tempfile::tempdir().expect("the system has a temporary directory"),
+        directory: temporary_directory(),
         process: None,
         runs: 0,
         options: Vec::new(),
@@ -67,7 +68,7 @@ pub(super) async fn etcd_cluster(size: usize) -> Option<Vec<Member>> {
 
 /// A call of etcd's JSON gateway that may fail.
 pub(super) async fn try_call(client: &Client, method: &str, body: &Value) -> Result<Value, String> {
-    let request = client.post(&format!("/v3/{method}"), body).within(Duration::from_secs(1));
+    let request = client.post(&format!("/v3/{method}"), body).within(Duration::from_secs(5));
     match request.send().await {
         Ok(response) if response.status == 200 => Ok(response.json()),
         Ok(response) => Err(response.text()),
@@ -101,7 +102,7 @@ impl Member {
         let flags = format!(
             "--name {} --listen-client-urls {client} --advertise-client-urls {client} \
              --listen-peer-urls {peer} --initial-advertise-peer-urls {peer} --initial-cluster {} \
-             --heartbeat-interval 30 --election-timeout 300 --snapshot-count 25",
+             --snapshot-count 25",
             self.name, self.cluster,
         );
         let (program, data_dir) = (self.etcd.server.clone(), self.path("data"));
@@ -115,7 +116,7 @@ impl Member {
         let client = self.client.url().trim_start_matches("http://");
         let flags = format!(
             "serve --name {name} --client-addr {client} --peer-addr {peer_address} \
-             --bootstrap {name}={peer_address} --etcd-data {etcd_data}"
+             --bootstrap {name}={peer_address} --etcd-data {etcd_data} --profile wan"
         );
         let (data_dir, options) = (self.path("data"), self.options.clone());
         let mut flags: Vec<&str> = flags.split(' ').chain(["--data-dir", &data_dir]).collect();

@@ -24,6 +24,7 @@ fn assert_finds(result: &Value, status: &str, check: &str, words: &str) {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn the_check_counts_the_data_under_load_and_names_what_does_not_fit() {
     let _permit = cluster_permit().await;
     let Some(mut machine) = machine() else { return };
@@ -83,6 +84,7 @@ async fn the_check_counts_the_data_under_load_and_names_what_does_not_fit() {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn the_check_tries_the_certificates_of_peers_and_of_a_client() {
     let Some(machine) = machine() else { return };
     let (ours, others) = (machine.path("tls"), machine.path("other"));

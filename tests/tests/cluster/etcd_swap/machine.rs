@@ -43,13 +43,16 @@ pub(super) fn machines(count: usize) -> Option<Vec<Machine>> {
     let peers: Vec<_> = (0..count).map(url).collect();
     let cluster = peers.iter().enumerate().map(|(number, peer)| format!("e{number}={peer}"));
     let cluster = cluster.collect::<Vec<_>>().join(",");
+    // A sole member starts sooner with a short timeout; a long one selects the profile `wan`.
+    let election_timeout_ms = if count == 1 { 300 } else { 1_500 };
     let machine = |(number, peer)| Machine {
         etcd: etcd.clone(),
         etcdutl: etcdutl.clone().unwrap_or_else(|| etcdctl.clone()),
         client: Client::new(&url(number)),
         member_flags: format!(
             "--name e{number} --listen-peer-urls {peer} --initial-advertise-peer-urls {peer} \
-             --initial-cluster {cluster} --heartbeat-interval 30 --election-timeout 300"
+             --initial-cluster {cluster} --heartbeat-interval 30 \
+             --election-timeout {election_timeout_ms}"
         ),
         more_flags: String::new(),
         shell: CommandLine::new(PROGRAM),

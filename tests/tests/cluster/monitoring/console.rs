@@ -16,6 +16,7 @@ const HOSTILE: &str = "<img src=x onerror=document.title='owned'>";
 const ADMINISTER: &str = "--console-access=administer";
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn the_open_console_follows_the_loss_of_the_leader_and_keys_stay_text() {
     let Some(browser) = or_skip(Browser::open().await) else { return };
     let mut cluster = Cluster::planned(PROGRAM, 3).await;
@@ -79,7 +80,7 @@ async fn the_open_console_follows_the_loss_of_the_leader_and_keys_stay_text() {
 }
 
 #[tokio::test]
-#[ignore = "second tier: long run"]
+#[ignore = "second tier"]
 async fn a_user_logs_in_below_a_path_and_reads_its_keys_without_a_quorum() {
     let Some(browser) = or_skip(Browser::open().await) else { return };
     let mut cluster = Cluster::planned(PROGRAM, 2).await;

@@ -58,7 +58,7 @@ fn modified(file: &Path) -> SystemTime {
 }
 
 #[tokio::test]
-#[ignore = "second tier: long run"]
+#[ignore = "second tier"]
 async fn a_full_disk_costs_no_record_even_if_the_node_starts_on_it() {
     let Some(disk) = or_skip(SmallDisk::mount(16)) else { return };
     let mut cluster = Cluster::planned(PROGRAM, 1).await;
@@ -87,7 +87,7 @@ async fn a_full_disk_costs_no_record_even_if_the_node_starts_on_it() {
 }
 
 #[tokio::test]
-#[ignore = "second tier: long run"]
+#[ignore = "second tier"]
 async fn an_idle_node_writes_no_history_and_keeps_its_checks_at_a_stop() {
     let mut cluster = started(1, FREQUENT_CHECKS).await;
     let database = database(&cluster[0].plan.data_dir.join("history"));
@@ -104,7 +104,7 @@ async fn an_idle_node_writes_no_history_and_keeps_its_checks_at_a_stop() {
 }
 
 #[tokio::test]
-#[ignore = "second tier: long run"]
+#[ignore = "second tier"]
 async fn a_node_with_a_damaged_history_starts_and_sets_it_aside() {
     let mut cluster = Cluster::one(PROGRAM).await;
     let history = cluster[0].plan.data_dir.join("history");

@@ -36,18 +36,22 @@ pub(crate) async fn metric(client: &Client, name: &str) -> f64 {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn a_leader_that_lost_its_quorum_reports_that_there_is_no_leader() {
     let mut cluster = Cluster::three(PROGRAM).await;
     let leader = cluster.leader().await;
     let client = cluster[leader].client().clone();
-    assert!((metric(&client, "etcd_server_has_leader").await - 1.0).abs() < f64::EPSILON);
+    let has_leader = async |wanted: f64| {
+        until(&format!("etcd_server_has_leader = {wanted}"), async || {
+            let value = metric(&client, "etcd_server_has_leader").await;
+            ((value - wanted).abs() < f64::EPSILON).then_some(()).ok_or(value)
+        })
+        .await;
+    };
+    has_leader(1.0).await;
     for other in cluster.others(leader) {
         cluster[other].kill().await;
     }
-    until("no leader", async || match metric(&client, "etcd_server_has_leader").await {
-        0.0 => Ok(()),
-        value => Err(format!("etcd_server_has_leader is {value}")),
-    })
-    .await;
+    has_leader(0.0).await;
     assert!(metric(&client, "etcd_server_is_leader").await.abs() < f64::EPSILON);
 }

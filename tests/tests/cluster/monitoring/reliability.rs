@@ -3,7 +3,9 @@
 use std::fs;
 
 use mainstay_api::Reliability;
-use mainstay_tests::{Client, Cluster, CommandLine, CommandOutput, Signal, base64, until};
+use mainstay_tests::{
+    Client, Cluster, CommandLine, CommandOutput, Signal, base64, free_port, until,
+};
 use serde_json::json;
 
 use crate::{
@@ -23,7 +25,11 @@ pub(crate) async fn started(count: usize, flags: &str) -> Cluster {
         let plan = &mut cluster[at].plan;
         plan.extra.extend(flags.split_whitespace().map(str::to_owned));
         plan.extra.push(format!("--webhook-secret-file={}", secret.display()));
-        "export AWS_ACCESS_KEY_ID=a AWS_SECRET_ACCESS_KEY=b".clone_into(&mut plan.prelude);
+        plan.prelude = format!(
+            "export AWS_ACCESS_KEY_ID=a AWS_SECRET_ACCESS_KEY=b \
+             AWS_ENDPOINT_URL=http://127.0.0.1:{}",
+            free_port()
+        );
     }
     cluster.start_all();
     cluster.serves().await;
@@ -63,7 +69,7 @@ async fn run(cluster: &Cluster, line: &str) -> CommandOutput {
 }
 
 #[tokio::test]
-#[ignore = "second tier: long run"]
+#[ignore = "second tier"]
 async fn an_outage_is_announced_without_a_quorum_and_remembered_after_a_restart() {
     let webhook = HttpReceiver::start(200).await;
     let flags = format!("--health-check-interval-ms 500 --webhook-urls {}", webhook.url);
@@ -95,6 +101,7 @@ async fn an_outage_is_announced_without_a_quorum_and_remembered_after_a_restart(
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn writes_that_an_operator_refuses_spend_no_error_budget() {
     let cluster = started(1, "--health-check-interval-ms 500").await;
     let client = cluster[0].client();
@@ -111,7 +118,7 @@ async fn writes_that_an_operator_refuses_spend_no_error_budget() {
 }
 
 #[tokio::test]
-#[ignore = "second tier: long run"]
+#[ignore = "second tier"]
 async fn a_failing_webhook_is_notified_later_and_does_not_delay_the_others() {
     let (failing, working) = (HttpReceiver::start(503).await, HttpReceiver::start(200).await);
     let urls = format!("{}/hunter2,{}", failing.url, working.url);
@@ -139,6 +146,7 @@ async fn a_failing_webhook_is_notified_later_and_does_not_delay_the_others() {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn a_failing_object_store_opens_its_breaker_and_is_probed_while_writes_go_on() {
     let store = HttpReceiver::start(503).await;
     let flags = format!("--breaker-failures 1 --archive s3://backups/a?endpoint={}", store.url);
@@ -172,6 +180,7 @@ async fn limits_are_changed_on_every_member_wholly_or_not_at_all() {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn the_doctor_finds_a_store_near_its_quota() {
     let cluster = started(1, "--quota-bytes 16777216").await;
     for key in 0..14 {

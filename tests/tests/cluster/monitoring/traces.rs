@@ -53,6 +53,7 @@ async fn a_forwarded_write_continues_the_trace_of_its_client_without_key_or_valu
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn spans_that_the_collector_refuses_are_counted() {
     let collector = HttpReceiver::start(400).await;
     let cluster = started(1, &format!("--trace-percent 100 --trace-url {}", collector.url)).await;

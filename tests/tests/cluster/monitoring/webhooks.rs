@@ -17,7 +17,7 @@ async fn first_request(receiver: &HttpReceiver) -> ReceivedRequest {
 }
 
 #[tokio::test]
-#[ignore = "second tier: long run"]
+#[ignore = "second tier"]
 async fn an_undelivered_notification_is_sent_after_a_restart() {
     let webhook = HttpReceiver::start(503).await;
     let mut cluster = started(1, &format!("--webhook-urls {}", webhook.url)).await;
@@ -52,6 +52,7 @@ async fn planned(variables: &str, flags: &str) -> Cluster {
 const NO_AUTHORITIES: &str = "SSL_CERT_FILE=/dev/null SSL_CERT_DIR=/dev/null";
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn a_proxy_is_used_except_for_excluded_hosts_and_http_needs_no_authority() {
     let (proxy, direct) = (HttpReceiver::start(200).await, HttpReceiver::start(200).await);
     let proxied = direct.url.replace("127.0.0.1", "localhost");

@@ -8,7 +8,9 @@ mod replay;
 
 use std::{fs, path::Path};
 
-use mainstay_tests::{Client, Process, base64, cluster_permit, free_port, http_client, until};
+use mainstay_tests::{
+    Client, Process, base64, cluster_permit, free_port, http_client, temporary_directory, until,
+};
 use serde_json::{Map, Value, json};
 
 use super::unpack;
@@ -136,16 +138,17 @@ async fn await_root(process: &mut Process, client: &Client) -> Session {
 }
 
 async fn assert_converts(archive: &[u8]) {
-    let directory = tempfile::tempdir().expect("the system has a temporary directory");
+    let directory = temporary_directory();
     unpack(archive, directory.path());
     let answers = fs::read(directory.path().join("answers.json")).expect("is there");
     let mut answers: Value = serde_json::from_slice(&answers).expect("is JSON");
     answers["roles"].as_object_mut().expect("has roles").remove("root");
     let cluster = text(&answers["initial_cluster"]);
     let members = cluster.split(',').map(|member| member.split_once('=').expect("has a URL"));
-    let mut members: Vec<_> = members
-        .map(|(name, url)| (name, start(&[PROGRAM, "etcd"], directory.path(), name, url)))
-        .collect();
+    // This timeout selects the profile `wan`.
+    let command = [PROGRAM, "etcd", "--election-timeout=5000"];
+    let mut members: Vec<_> =
+        members.map(|(name, url)| (name, start(&command, directory.path(), name, url))).collect();
     for (name, (process, client)) in &mut members {
         let root = await_root(process, client).await;
         let now = root.range(0).await;
@@ -167,6 +170,7 @@ async fn assert_converts(archive: &[u8]) {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn directories_of_etcd_3_6_give_its_answers() {
     let _permit = cluster_permit().await;
     assert_converts(include_bytes!("etcd/3.6-one-killed.tar.gz")).await;

@@ -34,7 +34,7 @@ async fn reports_lost_writes(runner: &RunbookRunner, host: &str) {
 }
 
 #[tokio::test]
-#[ignore = "second tier: runbook"]
+#[ignore = "second tier"]
 async fn a_node_that_has_given_up_after_three_failed_repairs_is_replaced() {
     let (mut runner, history) = written("").await;
     let record = runner.data_dir("n3").join("folder");
@@ -68,7 +68,7 @@ async fn a_node_that_has_given_up_after_three_failed_repairs_is_replaced() {
 }
 
 #[tokio::test]
-#[ignore = "second tier: runbook"]
+#[ignore = "second tier"]
 async fn a_node_without_its_vote_rejoins_a_cluster_with_users_and_founds_no_other() {
     let (mut runner, history) = written("").await;
     enable_for_root_and_ann(&runner.client("n1")).await;
@@ -91,7 +91,7 @@ async fn a_node_without_its_vote_rejoins_a_cluster_with_users_and_founds_no_othe
 }
 
 #[tokio::test]
-#[ignore = "second tier: runbook"]
+#[ignore = "second tier"]
 async fn writes_that_were_lost_with_a_directory_are_reported_kept_and_listed() {
     let (mut runner, history) = written("").await;
     let (client, directory) = (runner.client("n3"), "/var/lib/mainstay/n2");
@@ -122,8 +122,8 @@ async fn writes_that_were_lost_with_a_directory_are_reported_kept_and_listed() {
     // With the later term n3 would be elected, and the other two would have the lost write.
     until("a later term than that of n3", async || {
         runner.run("mainstay leader transfer").await;
-        let term =
-            term_of(runner.client("n1").request("GET", "/v1/cluster").response().await.json());
+        let view = runner.client("n1").request("GET", "/v1/cluster").until_available().await;
+        let term = term_of(view.json());
         if term > term_of_holder { Ok(()) } else { Err(format!("term {term}")) }
     })
     .await;

@@ -52,7 +52,7 @@ async fn until_all_addresses_are_stored(runner: &RunbookRunner) {
 }
 
 #[tokio::test]
-#[ignore = "second tier: runbook"]
+#[ignore = "second tier"]
 async fn nodes_that_all_have_new_addresses_keep_their_ids_and_writes() {
     let (mut runner, history) = written("").await;
     let before = ids(&runner.client("n1")).await;
@@ -87,7 +87,7 @@ async fn nodes_that_all_have_new_addresses_keep_their_ids_and_writes() {
 }
 
 #[tokio::test]
-#[ignore = "second tier: runbook"]
+#[ignore = "second tier"]
 async fn a_copy_does_not_start_at_new_addresses_beside_its_original() {
     let (mut runner, _history) = written("").await;
     new_network(&mut runner);

@@ -2,7 +2,7 @@
 
 use std::{fs, sync::Arc};
 
-use mainstay_client::{Client as RustClient, ClientOptions};
+use mainstay_client::Client as RustClient;
 use mainstay_tests::{Client, RunbookRunner, until};
 use mainstay_tls::{Files, Protocol, TlsNet};
 use mainstay_world::RealNet;
@@ -12,6 +12,7 @@ use crate::{
     PROGRAM,
     cluster::{
         client_load::ClientLoad,
+        rust_client::patient_options,
         security::users::{enable_for_root_and_ann, log_in},
     },
 };
@@ -28,7 +29,7 @@ async fn status_of_read(client: &Client, authorization: &str) -> u16 {
 }
 
 #[tokio::test]
-#[ignore = "second tier: runbook"]
+#[ignore = "second tier"]
 async fn a_cluster_is_secured_and_its_authority_is_rotated_while_clients_write() {
     let mut runner = RunbookRunner::three(PROGRAM, "").await;
     fs::write(runner.file("root.password"), "top\n").expect("is written");
@@ -45,8 +46,8 @@ async fn a_cluster_is_secured_and_its_authority_is_rotated_while_clients_write()
     let net = TlsNet::new(Arc::new(RealNet), files, Protocol::Http1).expect("usable files");
     let urls = NODES.map(|name| runner.client(name).url().replace("http:", "https:"));
     let endpoints = urls.iter().map(|url| url.parse().expect("an endpoint")).collect();
-    let programs =
-        ClientLoad::start("load/", [RustClient::new(Arc::new(net), ClientOptions::new(endpoints))]);
+    let client = RustClient::new(Arc::new(net), patient_options(endpoints));
+    let programs = ClientLoad::start("load/", [client]);
     programs.write_more(1).await;
     runner.follow(&page("rotating-authority.md")).await;
     programs.write_more(SOME).await;
@@ -54,7 +55,7 @@ async fn a_cluster_is_secured_and_its_authority_is_rotated_while_clients_write()
 }
 
 #[tokio::test]
-#[ignore = "second tier: runbook"]
+#[ignore = "second tier"]
 async fn root_gets_a_new_password_and_a_leaked_token_ends() {
     let (mut runner, _history) = written("").await;
     let client = runner.client("n2");

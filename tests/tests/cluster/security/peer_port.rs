@@ -1,8 +1,6 @@
 //! Invalid connections to the peer port: they are closed, without any other effect.
 
-use std::time::Duration;
-
-use mainstay_tests::{BackgroundWriter, Cluster, WAIT_TIMEOUT, WriteHistory, crc32c, until};
+use mainstay_tests::{BackgroundWriter, Cluster, WAIT_TIMEOUT, crc32c, until};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{TcpListener, TcpStream},
@@ -36,21 +34,8 @@ async fn response_to(address: &str, bytes: &[u8]) -> Vec<u8> {
     response
 }
 
-/// Requires that the cluster still serves requests in this term, with all acknowledged writes.
-async fn assert_undisturbed(cluster: &mut Cluster, term: u64, history: &WriteHistory) {
-    cluster.serves().await;
-    for client in cluster.clients() {
-        history.assert_kept_by(&client).await;
-        let now = client.get("none").response().await.number("Mainstay-Term");
-        assert_eq!(now, term, "strangers made an election");
-    }
-}
-
-#[tokio::test]
-#[ignore = "second tier: long run"]
-async fn garbage_on_the_peer_port_closes_that_connection_only() {
-    let mut cluster = Cluster::three(PROGRAM).await;
-    let term = cluster[0].client().get("none").response().await.number("Mainstay-Term");
+/// Sends garbage to the peer ports while clients write, and requires that all writes are kept.
+async fn send_garbage(cluster: &mut Cluster) {
     let writer = BackgroundWriter::start(&cluster.clients(), "load", 8);
     let mut damaged = frame(HELLO, b"MSTYPEER");
     damaged[4] ^= 1;
@@ -71,10 +56,19 @@ async fn garbage_on_the_peer_port_closes_that_connection_only() {
         let address = cluster[at % 3].plan.peer_address();
         let response = response_to(&address, bytes).await;
         assert!(response.is_empty(), "{name} was answered: {response:?}");
+        writer.acknowledges(16).await;
     }
     let history = writer.stop().await;
-    assert!(history.acknowledged() > 0, "writes stood still");
-    assert_undisturbed(&mut cluster, term, &history).await;
+    cluster.serves().await;
+    for client in cluster.clients() {
+        history.assert_kept_by(&client).await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "second tier"]
+async fn garbage_on_the_peer_port_closes_that_connection_only() {
+    send_garbage(&mut Cluster::three(PROGRAM).await).await;
 }
 
 /// Captures the greeting that other nodes send to node `at`, by listening on its address.
@@ -100,6 +94,7 @@ fn forged(greeting: &[u8], change: impl FnOnce(&mut [u8])) -> Vec<u8> {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn peers_of_another_cluster_or_protocol_are_turned_away_by_name() {
     let mut cluster = Cluster::three(PROGRAM).await;
     let response = cluster[0].client().put("k", "v").response().await;
@@ -189,6 +184,7 @@ async fn a_stranger_that_poses_as_a_member_gets_no_further_than_the_greeting() {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn a_node_of_another_cluster_at_a_members_address_joins_nothing() {
     let mut cluster = Cluster::three(PROGRAM).await;
     let leader = cluster.leader().await;
@@ -209,7 +205,7 @@ async fn a_node_of_another_cluster_at_a_members_address_joins_nothing() {
     let survivors = cluster.others(gone);
     for at in survivors.iter().copied() {
         let client = cluster[at].client();
-        client.put("ours", "2").response().await.expect_status(200);
+        client.put("ours", "2").until_available().await.expect_status(200);
         let read = client.get("theirs").response().await;
         read.expect_problem(404, "not_found");
         assert_ne!(read.number("Mainstay-Cluster-Id"), stranger_id);
@@ -223,6 +219,24 @@ async fn a_node_of_another_cluster_at_a_members_address_joins_nothing() {
     stranger[0].kill().await;
     cluster.start(gone);
     cluster.serves().await;
-    let read = cluster[gone].client().get("ours").within(Duration::from_secs(6)).response().await;
+    let read = cluster[gone].client().get("ours").until_available().await;
     assert_eq!(read.expect_status(200).text(), "2");
+}
+
+mod long_run {
+    use mainstay_tests::Cluster;
+
+    use super::send_garbage;
+    use crate::PROGRAM;
+
+    #[tokio::test]
+    #[ignore = "long run"]
+    async fn garbage_on_the_peer_port_causes_no_election() {
+        let mut cluster = Cluster::three(PROGRAM).await;
+        let term = cluster[0].client().get("none").response().await.number("Mainstay-Term");
+        send_garbage(&mut cluster).await;
+        for client in cluster.clients() {
+            assert_eq!(client.get("none").response().await.number("Mainstay-Term"), term);
+        }
+    }
 }

@@ -3,7 +3,7 @@
 //!
 //! A call without a row in the table fails the test, and so does a row without a call.
 
-use std::{collections::BTreeMap, path::Path, time::Duration};
+use std::{collections::BTreeMap, path::Path};
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use http_body_util::{BodyExt as _, Full};
@@ -12,7 +12,7 @@ use hyper_util::{
     rt::TokioExecutor,
 };
 use mainstay_etcd_protocol::FILE_DESCRIPTOR_SET;
-use mainstay_tests::{Client, Cluster, Request, base64, until};
+use mainstay_tests::{Client, Cluster, Request, WAIT_TIMEOUT, base64, until};
 use prost_reflect::{DescriptorPool, DynamicMessage, MethodDescriptor, prost::Message as _};
 use serde_json::{Value, json};
 
@@ -123,7 +123,7 @@ async fn is_refused(url: &str, method: &MethodDescriptor, text: &str, token: Opt
         }
         reported
     };
-    let reported = tokio::time::timeout(Duration::from_secs(10), responded).await;
+    let reported = tokio::time::timeout(WAIT_TIMEOUT, responded).await;
     let reported =
         reported.unwrap_or_else(|_late| panic!("{} does not respond", method.full_name()));
     // The status is percent-encoded.
@@ -258,7 +258,7 @@ fn documented() -> BTreeMap<String, String> {
 }
 
 #[tokio::test]
-#[ignore = "second tier: long run"]
+#[ignore = "second tier"]
 async fn every_call_requires_the_documented_permissions() {
     let cluster = Cluster::one(PROGRAM).await;
     let client = cluster[0].client().clone();

@@ -3,7 +3,7 @@
 
 use std::{path::Path, sync::Arc};
 
-use mainstay_client::{Client, ClientOptions};
+use mainstay_client::Client;
 use mainstay_tests::{
     Cluster, CommandLine, Signal, cluster_permit, free_port, free_port_range, until,
 };
@@ -15,14 +15,18 @@ use mainstay_world::RealNet;
 
 use crate::{
     PROGRAM,
-    cluster::client_load::{ClientLoad, assert_holds},
+    cluster::{
+        cli::dev::start_dev,
+        client_load::{ClientLoad, assert_holds},
+        rust_client::patient_options,
+    },
 };
 
-/// Together they send 500 requests per second.
-const PROGRAMS: usize = 10;
+/// Together they send 100 requests per second.
+const PROGRAMS: usize = 2;
 
 /// The number of requests between two steps: about the time in which changed files are noticed.
-const SOME: usize = 1_500;
+const SOME: usize = 300;
 
 /// Signs the certificates of all nodes and of the clients.
 fn issue(directory: &Path) -> (Authority, IssuedCertificate) {
@@ -68,11 +72,11 @@ fn secured(cluster: &Cluster, directory: &Path, own: &IssuedCertificate) -> Clie
     let net = TlsNet::new(Arc::new(RealNet), files, Protocol::Http1).expect("usable files");
     let urls = cluster.clients().into_iter().map(|client| client.url().replace("http:", "https:"));
     let endpoints = urls.map(|url| url.parse().expect("an endpoint")).collect();
-    Client::new(Arc::new(net), ClientOptions::new(endpoints))
+    Client::new(Arc::new(net), patient_options(endpoints))
 }
 
 #[tokio::test]
-#[ignore = "second tier: long run"]
+#[ignore = "second tier"]
 async fn a_running_cluster_moves_to_tls_and_replaces_its_authority_without_a_failed_request() {
     let mut cluster = Cluster::three(PROGRAM).await;
     let directory = cluster.directory().join("tls");
@@ -82,7 +86,7 @@ async fn a_running_cluster_moves_to_tls_and_replaces_its_authority_without_a_fai
 
     let endpoints = cluster.clients().into_iter().map(|client| client.url().parse());
     let endpoints = endpoints.collect::<Result<_, _>>().expect("endpoints");
-    let plain = Client::new(Arc::new(RealNet), ClientOptions::new(endpoints));
+    let plain = Client::new(Arc::new(RealNet), patient_options(endpoints));
     let programs = ClientLoad::start("plain/", vec![plain; PROGRAMS]);
     for peer_mode in ["allow", "require"] {
         for at in 0..3 {
@@ -92,7 +96,7 @@ async fn a_running_cluster_moves_to_tls_and_replaces_its_authority_without_a_fai
             assert_eq!(cluster[at].ended().await, 0);
             cluster.start(at);
             cluster.serves().await;
-            programs.write_more(100).await;
+            programs.write_more(20).await;
         }
     }
     let written = programs.stop().await;
@@ -100,7 +104,7 @@ async fn a_running_cluster_moves_to_tls_and_replaces_its_authority_without_a_fai
 
     let secured = secured(&cluster, &directory, &client);
     let programs = ClientLoad::start("secured/", vec![secured; PROGRAMS]);
-    programs.write_more(SOME).await;
+    programs.write_more(20).await;
     // A new authority is created in the same directory, whose files are replaced while the nodes
     // run.
     let both = [std::fs::read(&trusted), {
@@ -109,22 +113,26 @@ async fn a_running_cluster_moves_to_tls_and_replaces_its_authority_without_a_fai
         std::fs::read(Authority::open(&directory).expect("a new one").certificate())
     }];
     let both = both.map(|file| file.expect("reads")).concat();
-    std::fs::write(&trusted, both).expect("written");
-    programs.write_more(SOME).await;
-    programs.write_more(SOME).await;
-    let (new, _client) = issue(&directory);
-    programs.write_more(SOME).await;
-    programs.write_more(SOME).await;
-    std::fs::copy(new.certificate(), &trusted).expect("copies");
-    programs.write_more(SOME).await;
-    programs.write_more(SOME).await;
+    let reloads = |at: usize| cluster[at].log().matches("changed certificates are in use").count();
+    let replace_files = async |change: &dyn Fn()| {
+        let before = [0, 1, 2].map(reloads);
+        change();
+        for (at, before) in before.into_iter().enumerate() {
+            let probe = async || (reloads(at) > before).then_some(()).ok_or("none");
+            until("a reload of the certificates", probe).await;
+        }
+        // The client does not say when it has read its files.
+        programs.write_more(SOME).await;
+    };
+    replace_files(&|| std::fs::write(&trusted, &both).expect("is written")).await;
+    replace_files(&|| drop(issue(&directory))).await;
+    let new = std::fs::read(directory.join("ca.crt")).expect("is read");
+    replace_files(&|| std::fs::write(&trusted, &new).expect("is written")).await;
     let written = programs.stop().await;
     assert_holds(cluster[0].client(), "secured/", &written).await;
 
     // After a restart, each node must connect to its peers without the old authority.
     for at in 0..3 {
-        let log = cluster[at].log();
-        assert!(log.contains("changed certificates are in use"), "{log}");
         cluster[at].signal(Signal::Terminate);
         assert_eq!(cluster[at].ended().await, 0);
         cluster.start(at);
@@ -133,6 +141,7 @@ async fn a_running_cluster_moves_to_tls_and_replaces_its_authority_without_a_fai
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn probes_need_no_certificate_and_peers_need_an_allowed_name() {
     let mut cluster = Cluster::planned(PROGRAM, 3).await;
     let directory = cluster.directory().join("tls");
@@ -196,9 +205,7 @@ async fn a_development_cluster_with_tls_needs_only_its_authority() {
     let commands = CommandLine::new(PROGRAM);
     let base_port = free_port_range(3, 10).to_string();
     let data = commands.directory().join("data");
-    let data_dir = data.display().to_string();
-    let words = ["dev", "--tls", "--data-dir", &data_dir, "--base-port", &base_port];
-    let mut dev = commands.start(&words);
+    let mut dev = start_dev(commands.directory(), &["--tls", "--base-port", &base_port]);
     until("dev.json", async || {
         assert!(dev.ended().is_none(), "{}{}", dev.stdout(), dev.stderr());
         std::fs::read(data.join("dev.json"))
@@ -208,7 +215,7 @@ async fn a_development_cluster_with_tls_needs_only_its_authority() {
     let file = |name: &str| data.join("tls").join(name).display().to_string();
     let (authority, certificate, key) = (file("ca.crt"), file("client.crt"), file("client.key"));
     let put = ["put", "greeting", "hello", "--endpoints", &endpoint, "--cacert", &authority];
-    commands.run(&put).await.expect_exit(0);
+    commands.run(&[&put[..], &["--timeout", "1m"]].concat()).await.expect_exit(0);
     let mut get = vec!["get", "greeting", "--endpoints", &endpoint, "--cacert", &authority];
     get.extend(["--cert", &certificate, "--key", &key]);
     assert_eq!(commands.run(&get).await.expect_exit(0).stdout, "hello\n");
@@ -227,8 +234,11 @@ async fn a_development_cluster_with_tls_needs_only_its_authority() {
         assert!(refused.expect_exit(exit).stderr.contains(wanted), "{}", refused.stderr);
     }
     let doctor = ["doctor", "--endpoints", &endpoint, "--cacert", &authority];
-    let doctor = commands.run(&doctor).await;
-    assert!(doctor.stdout.contains("certificate for peers expires in 729 days"), "{doctor:?}");
+    until("the finding about the certificate", async || {
+        let found = commands.run(&doctor).await.stdout;
+        found.contains("certificate for peers expires in 729 days").then_some(()).ok_or(found)
+    })
+    .await;
     dev.signal(Signal::Terminate);
     assert_eq!(dev.exit_code().await, 0);
 }

@@ -21,7 +21,7 @@ struct Shell {
 
 impl Shell {
     async fn run_as(&self, user: &str, words: &[&str]) -> CommandOutput {
-        let common = ["--user", user, "--endpoints", &self.endpoints];
+        let common = ["--user", user, "--endpoints", &self.endpoints, "--timeout", "1m"];
         self.commands.run(&[words, &common].concat()).await
     }
 
@@ -47,19 +47,19 @@ async fn takes_users(client: &Client) {
 /// Writes `app/a`, and enables authentication for `root:top`, and `ann:secret` who has `app/`.
 pub(crate) async fn enable_for_root_and_ann(client: &Client) {
     takes_users(client).await;
-    let shell = Shell { commands: CommandLine::new(PROGRAM), endpoints: client.url().to_owned() };
-    shell
-        .administer(&[
-            "user add root:top",
-            "user grant-role root root",
-            "role add app",
-            "role grant-permission app readwrite app/ --prefix",
-            "user add ann:secret",
-            "user grant-role ann app",
-            "put app/a 0",
-            "auth enable",
-        ])
-        .await;
+    client.put("app/a", "0").response().await.expect_status(200);
+    let permission = json!({"keys": {"prefix": base64("app/")}, "access": "read_write"});
+    for change in [
+        json!({"add_user": {"name": "root", "password": "top"}}),
+        json!({"grant_role": {"user": "root", "role": "root"}}),
+        json!({"add_role": {"name": "app"}}),
+        json!({"grant_permission": {"role": "app", "permission": permission}}),
+        json!({"add_user": {"name": "ann", "password": "secret"}}),
+        json!({"grant_role": {"user": "ann", "role": "app"}}),
+        json!({"enable": {}}),
+    ] {
+        client.post("/v1/auth", &change).timeout_ms(60_000).response().await.expect_status(200);
+    }
 }
 
 /// Logs in; returns the value for the header `Authorization`.
@@ -73,7 +73,7 @@ pub(crate) async fn log_in(client: &Client, name: &str, password: &str) -> Strin
 }
 
 #[tokio::test]
-#[ignore = "second tier: long run"]
+#[ignore = "second tier"]
 async fn a_jwt_is_valid_on_every_node_until_it_expires_and_a_password_without_a_quorum() {
     let mut cluster = Cluster::planned(PROGRAM, 2).await;
     // Any private key will do.

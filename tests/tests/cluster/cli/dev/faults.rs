@@ -39,6 +39,7 @@ async fn a_leader_that_is_cut_off_is_replaced_and_catches_up_after_the_heal() {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn clients_can_be_delayed_and_cut_off_and_a_paused_node_ends_with_dev() {
     let mut dev = Dev::start().await;
     let live = |node: usize| dev.nodes[node].client().request("GET", "/health/live");

@@ -2,11 +2,9 @@
 
 use std::fs;
 
-use mainstay_tests::{CommandLine, CommandOutput, cluster_permit, find_program, or_skip, until};
+use mainstay_tests::{CommandLine, CommandOutput, cluster_permit, until};
 
 use crate::PROGRAM;
-
-const GUIDE: &str = include_str!("../../../../../docs/guides/simulating-failures.md");
 
 /// Plays the scenario `text` beside `command`.
 async fn play(text: &str, command: &[&str]) -> CommandOutput {
@@ -36,10 +34,12 @@ async fn play(text: &str, command: &[&str]) -> CommandOutput {
 #[tokio::test]
 async fn a_command_runs_beside_the_steps_and_a_bound_that_is_exceeded_fails_the_run() {
     let text = "topology = { zones = { a = 2, b = 1 }, round_trips = '4ms' }
+        options.profile = 'wan'
         step = [{ fault = 'kill', on = 'a', for = '2s' }, { writes = 3 }]
         expect = { write_pause = '1s', lost_writes = 0 }";
     let script = format!(
-        "until [ -e \"$MAINSTAY_STEPS_DONE\" ]; do sleep 0.1; done; {PROGRAM} put k v >&2; {PROGRAM} get k"
+        "until [ -e \"$MAINSTAY_STEPS_DONE\" ]; do sleep 0.1; done
+        export MAINSTAY_TIMEOUT=1m; {PROGRAM} put k v >&2; {PROGRAM} get k"
     );
     let played = play(text, &["sh", "-c", &script]).await;
     assert_eq!(played.expect_exit(1).stdout, "v\n");
@@ -50,8 +50,9 @@ async fn a_command_runs_beside_the_steps_and_a_bound_that_is_exceeded_fails_the_
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn a_command_that_ends_before_the_faults_has_not_been_tested() {
-    let played = play("step = [{ at = '1m', fault = 'pause', on = 'leader' }]", &["true"]).await;
+    let played = play("step = [{ at = '10m', fault = 'pause', on = 'leader' }]", &["true"]).await;
     assert!(
         played.expect_exit(1).stderr.contains("ended before the last fault"),
         "{}",
@@ -67,31 +68,51 @@ async fn a_fault_that_only_a_simulation_can_play_is_refused_by_its_name() {
 }
 
 #[tokio::test]
-#[ignore = "second tier: long run"]
+#[ignore = "second tier"]
 async fn the_standby_takes_over_from_a_primary_that_is_cut_off_from_everything() {
-    let text = "options.permit_ttl_ms = 3000
-        topology = { sites = { primary = 'a', standby = 'b', witness = 'c' }, nodes = 1 }
+    let text = "topology = { sites = { primary = 'a', standby = 'b', witness = 'c' }, nodes = 1 }
         step = [
-            { at = '1s', fault = 'partition', on = 'primary', for = '8s', writes = 150 },
-            { at = '1s', fault = 'store-outage', on = 'same', for = '8s', writes = 150 },
+            { at = '1s', fault = 'partition', on = 'primary', for = '25s' },
+            { at = '1s', fault = 'store-outage', on = 'same', for = '25s' },
         ]
         expect = { rto = '1m', rpo = '1m' }";
-    play(text, &[]).await.expect_exit(0);
+    let script = format!(
+        "until [ -e \"$MAINSTAY_STEPS_DONE\" ]; do sleep 0.5; done
+        until {PROGRAM} dr history | grep 'took over'; do sleep 0.5; done"
+    );
+    play(text, &["sh", "-c", &script]).await.expect_exit(0);
 }
 
-#[tokio::test]
-#[ignore = "second tier: runbook"]
-async fn the_scenario_of_the_guide_catches_a_lock_without_its_token() {
-    let Some(python) = or_skip(find_program("MAINSTAY_TEST_PYTHON", "python3")) else { return };
-    let block = |name: &str| {
-        let (_before, rest) = GUIDE.split_once(&format!("\n# {name}\n")).expect("is there");
-        rest.split_once("```").expect("it ends").0
-    };
-    let (scenario, python) = (block("slow-clients.toml"), python.display().to_string());
-    let command = [&python, "-c", block("counter.py"), "--token"];
-    let (unguarded, guarded) =
-        tokio::join!(play(scenario, &command[..3]), play(scenario, &command));
-    assert!(unguarded.expect_exit(1).stdout.contains("and the counter is"), "{}", unguarded.stderr);
-    assert!(unguarded.stderr.contains("FAILED: the command has failed"), "{}", unguarded.stderr);
-    guarded.expect_exit(0);
+mod long_run {
+    use mainstay_tests::{find_program, or_skip};
+
+    use super::play;
+
+    const GUIDE: &str = include_str!("../../../../../docs/guides/simulating-failures.md");
+
+    /// The program of the guide must run at a certain speed to lose its race.
+    #[tokio::test]
+    #[ignore = "long run"]
+    async fn the_scenario_of_the_guide_catches_a_lock_without_its_token() {
+        let Some(python) = or_skip(find_program("MAINSTAY_TEST_PYTHON", "python3")) else { return };
+        let block = |name: &str| {
+            let (_before, rest) = GUIDE.split_once(&format!("\n# {name}\n")).expect("is there");
+            rest.split_once("```").expect("it ends").0
+        };
+        let (scenario, python) = (block("slow-clients.toml"), python.display().to_string());
+        let command = [&python, "-c", block("counter.py"), "--token"];
+        let (unguarded, guarded) =
+            tokio::join!(play(scenario, &command[..3]), play(scenario, &command));
+        assert!(
+            unguarded.expect_exit(1).stdout.contains("and the counter is"),
+            "{}",
+            unguarded.stderr
+        );
+        assert!(
+            unguarded.stderr.contains("FAILED: the command has failed"),
+            "{}",
+            unguarded.stderr
+        );
+        guarded.expect_exit(0);
+    }
 }

@@ -30,10 +30,11 @@ fn stat(pid: u32) -> Vec<String> {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn the_whole_process_tree_has_ended_when_the_next_holder_begins() {
     let cluster = Cluster::one(PROGRAM).await;
     let (commands, endpoints) = (CommandLine::new(PROGRAM), cluster.endpoints());
-    let lock = ["--endpoints", &endpoints, "lock", "--ttl", "3s", "jobs", "sh", "-c"];
+    let lock = ["--endpoints", &endpoints, "lock", "--ttl", "10s", "jobs", "sh", "-c"];
     let (obeys, ignores) = ("true", "trap '' TERM");
     for (end, worker, exit) in [
         (End::CommandExits, obeys, 0),

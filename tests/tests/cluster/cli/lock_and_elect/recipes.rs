@@ -86,6 +86,7 @@ async fn a_limit_admits_that_many_holders_and_the_list_shows_them_and_a_blocking
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn etcdctl_and_native_holders_exclude_each_other() {
     let Some(etcdctl) = or_skip(find_program("ETCDCTL", "etcdctl")) else { return };
     let shell = Shell::new().await;
@@ -114,6 +115,7 @@ async fn etcdctl_and_native_holders_exclude_each_other() {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn a_watch_with_initial_prints_the_present_keys_and_then_their_changes() {
     let shell = Shell::new().await;
     for line in ["put web/a old", "put web/a 1", "put web/gone 2", "del web/gone", "put x 3"] {

@@ -5,7 +5,9 @@
 
 use std::{env, fs, process::Command};
 
-use mainstay_tests::{Client, Signal, base64, cluster_permit, find_program, free_port, or_skip};
+use mainstay_tests::{
+    Client, Signal, base64, cluster_permit, find_program, free_port, or_skip, temporary_directory,
+};
 use serde_json::{Value, json};
 
 use super::{Session, await_root, number, start};
@@ -194,7 +196,7 @@ async fn observe(root: &Session, compacted: u64) -> Vec<Value> {
 }
 
 async fn compare(etcd: &str, seed: u64) {
-    let directory = tempfile::tempdir().expect("the system has a temporary directory");
+    let directory = temporary_directory();
     let (path, peer_url) = (directory.path(), format!("http://127.0.0.1:{}", free_port()));
     let etcd = [etcd, "--bcrypt-cost=4", "--heartbeat-interval=30", "--election-timeout=300"];
     let (database, earlier) = (path.join("e/member/snap/db"), path.join("earlier"));
@@ -234,6 +236,7 @@ async fn compare(etcd: &str, seed: u64) {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn the_log_of_a_killed_etcd_is_applied_as_etcd_applies_it() {
     let _permit = cluster_permit().await;
     let Some(etcd) = or_skip(find_program("ETCD", "etcd")) else { return };

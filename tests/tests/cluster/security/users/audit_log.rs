@@ -17,7 +17,7 @@ async fn has_line(path: &Path, parts: &[&str]) {
 }
 
 #[tokio::test]
-#[ignore = "second tier: long run"]
+#[ignore = "second tier"]
 async fn a_line_names_the_change_and_its_outcome_and_sighup_reopens_a_moved_file() {
     let mut cluster = Cluster::planned(PROGRAM, 3).await;
     let (path, moved) = (cluster.directory().join("audit"), cluster.directory().join("moved"));
@@ -36,7 +36,12 @@ async fn a_line_names_the_change_and_its_outcome_and_sighup_reopens_a_moved_file
         ("leader transfer NAME", "allowed", leader.as_str()),
     ] {
         let command = format!("--endpoints {url} {}", command.replace("NAME", &name));
-        commands.run(&command.split(' ').collect::<Vec<_>>()).await;
+        // A transfer is refused while its target catches up.
+        until(&command, async || {
+            let done = commands.run(&command.split(' ').collect::<Vec<_>>()).await;
+            (done.exit == 0 || outcome != "allowed").then_some(()).ok_or(done.stderr)
+        })
+        .await;
         has_line(&path, &[&format!(": {outcome} operation="), subject]).await;
     }
     let text = fs::read_to_string(&path).expect("reads");

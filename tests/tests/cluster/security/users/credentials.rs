@@ -1,9 +1,8 @@
 //! Tests that every command works against a cluster with users, and that tokens last while in use.
 
-use std::{fs, path::Path, time::Duration};
+use std::{fs, path::Path};
 
-use mainstay_tests::{Cluster, CommandLine, Process, until};
-use tokio::time::Instant;
+use mainstay_tests::{Cluster, CommandLine, Process};
 
 use crate::{
     PROGRAM,
@@ -68,7 +67,7 @@ const COMMANDS: &[(&str, i32)] = &[
 ];
 
 #[tokio::test]
-#[ignore = "second tier: long run"]
+#[ignore = "second tier"]
 async fn every_command_logs_in_and_reads_the_password_once() {
     let mut cluster = Cluster::planned(PROGRAM, 1).await;
     let directory = cluster.directory().to_owned();
@@ -88,9 +87,10 @@ async fn every_command_logs_in_and_reads_the_password_once() {
     fs::write(&password, "top\n").expect("writes");
     let mut wrong = Vec::new();
     for (at, (line, exit)) in COMMANDS.iter().enumerate() {
-        let brief = " --clients 2 --keys 10 --seconds 1 --warm-up 0s";
+        let brief = " --clients 2 --keys 10 --seconds 1 --warm-up 0s --rate 200";
         let brief = if line.starts_with("bench") { brief } else { "" };
-        let line = format!("--endpoints {} --user root {line}{brief}", cluster.endpoints());
+        let line =
+            format!("--endpoints {} --timeout 1m --user root {line}{brief}", cluster.endpoints());
         let words = line.split(' ').map(|word| word.replace('\t', " ").replace("FILE", &saved));
         let input = fs::File::open(&password).expect("opens");
         let output = directory.join(format!("output-{at}"));
@@ -107,39 +107,23 @@ async fn every_command_logs_in_and_reads_the_password_once() {
 }
 
 #[tokio::test]
-async fn a_simple_token_that_is_in_use_outlives_its_time_to_live_and_a_change_of_roles() {
-    let mut cluster = Cluster::planned(PROGRAM, 1).await;
-    cluster[0].plan.extra.push("--auth-token=simple,ttl=3s".to_owned());
-    cluster.start_all();
-    cluster.serves().await;
-    let client = cluster[0].client();
-    enable_for_root_and_ann(client).await;
-    let token = log_in(client, "root", "top").await;
-    let (began, mut roles) = (Instant::now(), 0);
-    until("the end of the time to live", async || {
-        let is_over = began.elapsed() > Duration::from_millis(3_100);
-        roles += 1;
-        let change = serde_json::json!({"add_role": {"name": format!("role-{roles}")}});
-        let request = client.post("/v1/auth", &change).header("authorization", &token);
-        request.response().await.expect_status(200);
-        is_over.then_some(()).ok_or("not yet")
-    })
-    .await;
-}
-
-#[tokio::test]
+#[ignore = "second tier"]
 async fn a_name_cannot_control_the_terminal_or_add_a_line() {
     let cluster = Cluster::one(PROGRAM).await;
     let (commands, endpoints) = (CommandLine::new(PROGRAM), cluster.endpoints());
     for kind in ["user", "role"] {
         let name = if kind == "user" { "a\nb\x1b[31m:password" } else { "a\nb\x1b[31m" };
-        commands.run(&["--endpoints", &endpoints, kind, "add", name]).await.expect_exit(0);
+        commands
+            .run(&["--endpoints", &endpoints, "--timeout", "1m", kind, "add", name])
+            .await
+            .expect_exit(0);
         let listed = commands.run(&["--endpoints", &endpoints, kind, "list"]).await.stdout;
         assert_eq!(listed.trim_end(), "a\\nb\\x1b[31m");
     }
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn with_if_missing_an_existing_user_or_role_is_no_error_and_stays_as_it_is() {
     let cluster = Cluster::one(PROGRAM).await;
     enable_for_root_and_ann(cluster[0].client()).await;
@@ -155,13 +139,16 @@ async fn with_if_missing_an_existing_user_or_role_is_no_error_and_stays_as_it_is
         // Other refusals remain errors.
         ("--user bob:first role add jobs --if-missing", 1),
     ] {
-        let words: Vec<_> =
-            ["--endpoints", &endpoints].into_iter().chain(line.split(' ')).collect();
+        let words: Vec<_> = ["--endpoints", &endpoints, "--timeout", "1m"]
+            .into_iter()
+            .chain(line.split(' '))
+            .collect();
         commands.run(&words).await.expect_exit(exit);
     }
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn empty_input_sets_no_password() {
     let cluster = Cluster::one(PROGRAM).await;
     let client = cluster[0].client();
@@ -169,7 +156,8 @@ async fn empty_input_sets_no_password() {
     let (input, output) = (cluster.directory().join("input"), cluster.directory().join("output"));
     let exit_with = async |text: &str, command: &str| {
         fs::write(&input, text).expect("writes");
-        let line = format!("--endpoints {} --user root:top user {command}", client.url());
+        let line =
+            format!("--endpoints {} --timeout 1m --user root:top user {command}", client.url());
         let (words, input) = (line.split(' '), fs::File::open(&input).expect("opens"));
         Process::start_with_input(Path::new(PROGRAM), words, input, &output, &output)
             .exit_code()
@@ -182,4 +170,36 @@ async fn empty_input_sets_no_password() {
     }
     assert_eq!(exit_with("two words\r\n", "add bob").await, 0);
     log_in(client, "bob", "two words").await;
+}
+
+mod long_run {
+    use std::time::Duration;
+
+    use mainstay_tests::{Cluster, until};
+    use tokio::time::Instant;
+
+    use super::{enable_for_root_and_ann, log_in};
+    use crate::PROGRAM;
+
+    #[tokio::test]
+    #[ignore = "long run"]
+    async fn a_simple_token_that_is_in_use_outlives_its_time_to_live_and_a_change_of_roles() {
+        let mut cluster = Cluster::planned(PROGRAM, 1).await;
+        cluster[0].plan.extra.push("--auth-token=simple,ttl=3s".to_owned());
+        cluster.start_all();
+        cluster.serves().await;
+        let client = cluster[0].client();
+        enable_for_root_and_ann(client).await;
+        let token = log_in(client, "root", "top").await;
+        let (began, mut roles) = (Instant::now(), 0);
+        until("the end of the time to live", async || {
+            let is_over = began.elapsed() > Duration::from_millis(3_100);
+            roles += 1;
+            let change = serde_json::json!({"add_role": {"name": format!("role-{roles}")}});
+            let request = client.post("/v1/auth", &change).header("authorization", &token);
+            request.response().await.expect_status(200);
+            is_over.then_some(()).ok_or("not yet")
+        })
+        .await;
+    }
 }

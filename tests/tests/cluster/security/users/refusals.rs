@@ -8,6 +8,7 @@ use crate::{
 };
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn refusals_are_listed_by_time_and_user_after_a_restart_for_root_only() {
     let mut cluster = Cluster::one(PROGRAM).await;
     enable_for_root_and_ann(cluster[0].client()).await;
