@@ -12,6 +12,7 @@ use std::{
     sync::{Arc, Weak},
 };
 
+use mainstay_test_support::temporary_directory;
 use tempfile::TempDir;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
@@ -24,12 +25,12 @@ use crate::{
 };
 
 /// The maximum number of tests with running clusters.
-const PERMITS: u32 = 5;
+const PERMITS: usize = 12;
 
 /// The number of log lines printed for each node after a failure.
 const LAST_LINES: usize = 60;
 
-static FREE_PERMITS: Semaphore = Semaphore::const_new(PERMITS as usize);
+static FREE_PERMITS: Semaphore = Semaphore::const_new(PERMITS);
 
 thread_local! {
     /// The permit of the test on this thread.
@@ -80,7 +81,7 @@ impl Cluster {
     /// # Panics
     /// If the temporary directory or the ports are not available.
     pub async fn planned(program: &str, count: usize) -> Self {
-        let directory = tempfile::tempdir().expect("the system has a temporary directory");
+        let directory = temporary_directory();
         let data = directory.path().to_owned();
         Self::planned_in(program, count, directory, &data).await
     }
@@ -299,21 +300,7 @@ pub async fn cluster_permit() -> ClusterPermit {
     if let Some(permit) = HELD.with_borrow(Weak::upgrade) {
         return ClusterPermit { _permit: permit };
     }
-    acquire(1).await
-}
-
-/// Waits until no other test runs clusters, and keeps them waiting: for a test whose result depends
-/// on the CPU time that its nodes get.
-///
-/// # Panics
-/// If the test already has a permit.
-pub async fn exclusive_cluster_permit() -> ClusterPermit {
-    assert!(HELD.with_borrow(Weak::upgrade).is_none(), "the test would wait for its own permit");
-    acquire(PERMITS).await
-}
-
-async fn acquire(permits: u32) -> ClusterPermit {
-    let permit = FREE_PERMITS.acquire_many(permits).await.expect("the semaphore is never closed");
+    let permit = FREE_PERMITS.acquire().await.expect("the semaphore is never closed");
     let permit = Arc::new(permit);
     HELD.set(Arc::downgrade(&permit));
     ClusterPermit { _permit: permit }

@@ -30,17 +30,15 @@ mod watch;
 pub use browser::Browser;
 pub use checksum::crc32c;
 pub use client::{Client, NoResponse, Problem, Request, Response, http_client};
-pub use cluster::{Cluster, ClusterPermit, cluster_permit, exclusive_cluster_permit};
+pub use cluster::{Cluster, ClusterPermit, cluster_permit};
 pub use command_line::{CommandLine, CommandOutput};
-pub use faults::cpu_throttle::CpuThrottle;
 pub use faults::log_pipe::LogPipe;
 pub use faults::peer_proxy::PeerProxy;
 pub use faults::small_disk::SmallDisk;
 pub use free_ports::{free_port, free_port_range};
-pub use load::outage::outage;
-pub use load::reader::{BackgroundReader, ObservedRead, assert_monotonic_reads};
 pub use load::write_history::{Outcome, Write, WriteHistory};
 pub use load::writer::BackgroundWriter;
+pub use mainstay_test_support::temporary_directory;
 pub use node::{Node, NodePlan};
 pub use process::{Process, Signal, send};
 pub use runbook::page::{CommandBlock, RunbookPage, pages};
@@ -48,7 +46,7 @@ pub use runbook::runner::RunbookRunner;
 pub use s3_server::S3Server;
 pub use skip::{find_program, or_skip, report_skip};
 pub use wait::{WAIT_TIMEOUT, until};
-pub use watch::{Change, Event, Message, ResumingWatch, Watch};
+pub use watch::{Change, Event, Message, Watch};
 
 /// Encodes standard base64, as used for keys and values in JSON.
 #[must_use]

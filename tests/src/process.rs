@@ -29,10 +29,6 @@ pub enum Signal {
     Stop,
     /// SIGCONT: resume.
     Continue,
-    /// SIGUSR1, for the stalling node: stall the disk.
-    StallDisk,
-    /// SIGUSR2, for the stalling node: end the stall.
-    ReleaseDisk,
 }
 
 /// A running process.
@@ -174,8 +170,6 @@ pub fn send(id: u32, signal: Signal) {
         Signal::HangUp => libc::SIGHUP,
         Signal::Stop => libc::SIGSTOP,
         Signal::Continue => libc::SIGCONT,
-        Signal::StallDisk => libc::SIGUSR1,
-        Signal::ReleaseDisk => libc::SIGUSR2,
     };
     #[expect(unsafe_code, reason = "the system call has no safe form; it touches no memory")]
     // SAFETY: no pointers are passed.
