@@ -4,7 +4,8 @@
 #   scripts/long-run.sh            every part; a failed one does not stop the others
 #   scripts/long-run.sh PART...    only these
 #
-#   tests         the tests in modules called `long_run`, except the planted bugs
+#   tests         the tests in modules called `long_run`, except the planted bugs; some assert
+#                 real time, and need a quiet machine
 #   plants        every planted bug, with up to 50 seeds until it is detected
 #   slow-machine  the first tier beside four busy loops, without and with syncs that take 80 ms longer
 #   etcd-client   the crate `etcd-client` against real processes, with the lints of its workspace
@@ -45,7 +46,7 @@ run_part() { # NAME
             tools=$(scripts/install-test-tools.sh)
             PATH=$tools:$PATH MAINSTAY_TEST_NO_SKIP=${MAINSTAY_TEST_NO_SKIP:-1} \
                 cargo test --workspace --tests --locked --no-fail-fast \
-                -- --ignored long_run:: --skip planted_bugs::
+                -- --ignored long_run:: --skip planted_bugs:: --test-threads 1
             ;;
         plants) cargo test --workspace --test simulations --locked -- --ignored planted_bugs:: ;;
         slow-machine)

@@ -69,6 +69,13 @@ fn first_violation(scenario: &str, seed: u64) -> Option<String> {
     Some(format!("{violation}\n{}", plan(scenario, seed, None).replay_command()))
 }
 
+/// Requires that these scenarios pass with these seeds, without a planted bug.
+fn assert_no_violation(runs: Vec<(&str, u64)>) {
+    let violations = on_all_cores(runs, |(scenario, seed)| first_violation(scenario, seed));
+    let violations: Vec<_> = violations.into_iter().flatten().collect();
+    assert!(violations.is_empty(), "{}", violations.join("\n"));
+}
+
 /// Applies `work` to all items in parallel, in any order.
 fn on_all_cores<T: Send, R: Send>(items: Vec<T>, work: impl Fn(T) -> R + Sync) -> Vec<R> {
     let left = Mutex::new(items.into_iter());

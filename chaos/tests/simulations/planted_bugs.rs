@@ -5,49 +5,68 @@ use std::collections::BTreeMap;
 
 use mainstay_chaos::{
     checkers::Rule,
-    planted_bugs::{self, PLANTED_BUGS, PlantedBug, etcd_record::ENTRIES},
+    planted_bugs::{self, PlantedBug},
 };
 
-use crate::{execute, first_violation, on_all_cores, plan};
+use crate::{assert_no_violation, execute, on_all_cores, plan};
+
+/// The bugs whose search takes at most about three seconds.
+const QUICKLY_FOUND: &str = "\
+    ack-before-sync skip-dir-sync vote-after-truncation count-vote-twice grant-without-key \
+    forget-vote apply-out-of-order drop-watch-event trust-recovered-tail reuse-wiped-id \
+    apply-again-after-start skip-after-start forgive-compacted-read progress-ahead \
+    watch-ignores-start repeat-watch-event drop-delete-at-compaction index-before-first-entry \
+    renew-revoked restore-assumes-end health-ignores-damage two-repairs-at-once \
+    compare-unequal-sequences";
 
 #[test]
-#[ignore = "second tier: planted bugs"]
-fn every_planted_bug_is_detected_within_50_seeds_and_clean_runs_pass() {
-    let cases = PLANTED_BUGS.iter().map(|plant| {
-        let PlantedBug { name, scenario, rules, .. } = plant;
-        Case { name, scenario, plant, rules }
-    });
-    assert_eq!(missed(cases.collect(), 50), [""; 0], "not caught within 50 seeds");
+#[ignore = "second tier"]
+fn the_bugs_that_are_quick_to_find_are_detected_and_clean_runs_pass() {
+    let plants = QUICKLY_FOUND.split(' ').map(|name| planted_bugs::find(name).expect(name));
+    assert_eq!(missed(plants.map(Case::of).collect(), 50), [""; 0], "not caught within 50 seeds");
 }
 
-/// Bugs that break an additional rule, or that another scenario triggers, too.
-const FURTHER: [(&str, &str, &[Rule]); 2] = [
-    ("wait-for-deposed-leader", "silent-leader", &[Rule::LeaseKept]),
-    ("keep-title", "full-leader", &[Rule::TitleKept]),
-];
+mod long_run {
+    use mainstay_chaos::planted_bugs::{PLANTED_BUGS, etcd_record::ENTRIES};
 
-#[test]
-#[ignore = "second tier: planted bugs"]
-fn a_bug_that_breaks_several_rules_is_detected_by_each() {
-    let cases = FURTHER.into_iter().map(|(name, scenario, rules)| {
-        let plant = planted_bugs::find(name).expect("the bug exists");
-        Case { name, scenario, plant, rules }
-    });
-    assert_eq!(missed(cases.collect(), 10), [""; 0], "not caught within 10 seeds");
-}
+    use super::*;
 
-/// Every applicable bug of etcd, in the scenario that `etcd_record` names.
-#[test]
-#[ignore = "second tier: planted bugs"]
-fn every_bug_of_etcds_record_is_detected_in_its_scenario() {
-    let cases = ENTRIES.iter().filter_map(|entry| {
-        let plant = planted_bugs::find(entry.plant).expect("the record names planted bugs");
-        let (name, scenario, rules) = (entry.name, entry.scenario, plant.rules);
-        let case = Case { name, scenario, plant, rules };
-        // The others are covered by the test for all planted bugs.
-        (plant.scenario != entry.scenario).then_some(case)
-    });
-    assert_eq!(missed(cases.collect(), 30), [""; 0], "not caught within 30 seeds");
+    #[test]
+    #[ignore = "long run"]
+    fn every_planted_bug_is_detected_within_50_seeds_and_clean_runs_pass() {
+        let cases = PLANTED_BUGS.iter().map(Case::of);
+        assert_eq!(missed(cases.collect(), 50), [""; 0], "not caught within 50 seeds");
+    }
+
+    /// Bugs that break an additional rule, or that another scenario triggers, too.
+    const FURTHER: [(&str, &str, &[Rule]); 2] = [
+        ("wait-for-deposed-leader", "silent-leader", &[Rule::LeaseKept]),
+        ("keep-title", "full-leader", &[Rule::TitleKept]),
+    ];
+
+    #[test]
+    #[ignore = "long run"]
+    fn a_bug_that_breaks_several_rules_is_detected_by_each() {
+        let cases = FURTHER.into_iter().map(|(name, scenario, rules)| {
+            let plant = planted_bugs::find(name).expect("the bug exists");
+            Case { name, scenario, plant, rules }
+        });
+        assert_eq!(missed(cases.collect(), 10), [""; 0], "not caught within 10 seeds");
+    }
+
+    /// Every applicable bug of etcd, in the scenario that `etcd_record` names.
+    #[test]
+    #[ignore = "long run"]
+    fn every_bug_of_etcds_record_is_detected_in_its_scenario() {
+        let cases = ENTRIES.iter().filter_map(|entry| {
+            let plant = planted_bugs::find(entry.plant).expect("the record names planted bugs");
+            let (name, scenario, rules) = (entry.name, entry.scenario, plant.rules);
+            let case = Case { name, scenario, plant, rules };
+            // The others are covered by the test for all planted bugs.
+            (plant.scenario != entry.scenario).then_some(case)
+        });
+        assert_eq!(missed(cases.collect(), 30), [""; 0], "not caught within 30 seeds");
+    }
 }
 
 /// A planted bug and a scenario that triggers it.
@@ -61,6 +80,11 @@ struct Case {
 }
 
 impl Case {
+    /// The bug in the scenario that triggers it best.
+    const fn of(plant: &'static PlantedBug) -> Self {
+        Self { name: plant.name, scenario: plant.scenario, plant, rules: plant.rules }
+    }
+
     /// The first seed in which one of these rules detects the bug.
     fn first_seed(self, seeds_max: u64) -> Option<u64> {
         let shows = |violation: &String| {
@@ -88,9 +112,6 @@ fn missed(cases: Vec<Case>, seeds_max: u64) -> Vec<&'static str> {
     }
     let seeds =
         clean.into_iter().flat_map(|(scenario, last)| (1..=last).map(move |at| (scenario, at)));
-    let violations =
-        on_all_cores(seeds.collect(), |(scenario, seed)| first_violation(scenario, seed));
-    let violations: Vec<_> = violations.into_iter().flatten().collect();
-    assert!(violations.is_empty(), "without a bug: {}", violations.join("\n"));
+    assert_no_violation(seeds.collect());
     caught.iter().filter(|(_, seed)| seed.is_none()).map(|(case, _)| case.name).collect()
 }

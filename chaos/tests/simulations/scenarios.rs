@@ -3,22 +3,46 @@
 
 mod situations;
 
-use mainstay_chaos::scenarios;
+use mainstay_chaos::scenarios::{self, AnyScenario};
 
-use crate::{clean_run, first_violation, on_all_cores};
+use crate::{assert_no_violation, clean_run};
+
+/// The scenarios of the first tier: the cheap ones, and one with two sites.
+const FIRST_TIER: &str = "\
+    isolate-the-leader one-way-cuts shaky-links paused-leader restart-storm power-loss-of-all \
+    stalled-disk cascading-failures etcd-steady etcd-crashes etcd-alone etcd-partitions steady \
+    crash-points failed-sync-then-power-loss io-errors slow-disks slow-leader-links stale-reads \
+    lost-disk bit-rot damaged-logs damaged-snapshot only-the-archive-has-it no-sound-copy \
+    damaged-holder damaged-sole-member directory-put-back diverged-follower no-majority \
+    repair-store repair-observed repairs-in-turn repair-with-few-voters memory-exhaustion \
+    rolling-upgrade upgrade-from-release members-by-force etcd-young-leaders etcd-swarm \
+    waiters-at-slow-nodes archive-damage sites-without-witness swarm file-swarm lock-swarm \
+    lost-site";
+
+/// The scenarios that only `scripts/long-run.sh scenarios` runs, besides those that take an hour.
+const THIRD_TIER: &str = "sites-idle";
 
 #[test]
-fn no_scenario_has_a_violation() {
-    let mut names: Vec<_> = scenarios::short().map(|scenario| scenario.name().to_owned()).collect();
-    // The longest scenario starts first, so that it does not extend the total time.
-    names.sort_by_key(|name| name != "sites-idle");
-    let violations = on_all_cores(names, |name| first_violation(&name, 1));
-    let violations: Vec<_> = violations.into_iter().flatten().collect();
-    assert!(violations.is_empty(), "{}", violations.join("\n"));
+fn no_cheap_scenario_has_a_violation() {
+    assert_no_violation(FIRST_TIER.split(' ').map(|name| (name, 1)).collect());
 }
 
 #[test]
 #[ignore = "second tier"]
+fn no_other_scenario_has_a_violation() {
+    let elsewhere: Vec<_> = FIRST_TIER.split(' ').chain(THIRD_TIER.split(' ')).collect();
+    let all: Vec<_> = scenarios::short().collect();
+    let others = all.iter().map(AnyScenario::name).filter(|name| !elsewhere.contains(name));
+    assert_no_violation(others.map(|name| (name, 1)).collect());
+}
+
+#[test]
+#[ignore = "second tier"]
+fn twenty_seeds_of_random_faults_have_no_violation() {
+    assert_no_violation((1..=20).map(|seed| ("swarm", seed)).collect());
+}
+
+#[test]
 fn a_run_with_two_sites_counts_what_its_report_shows() {
     let coverage = &clean_run("lost-site", 1).coverage;
     assert_eq!((coverage["episode"], coverage["failovers"]), (1, 1));
