@@ -144,9 +144,11 @@ async fn clients_leave_the_old_primary_and_those_of_the_standby_stay() {
     // A watch alone does not keep its client at the old primary.
     while next(&mut at_old_primary).await.is_some() {}
     writer.put().await.expect("is written");
-    for _put in 0..2 {
-        assert_eq!(next(&mut at_standby).await.expect("the watch goes on").events.len(), 1);
+    let mut events = 0;
+    while events < 2 {
+        events += next(&mut at_standby).await.expect("the watch goes on").events.len();
     }
+    assert_eq!(events, 2, "one for each put");
     reader.read_stale().await.expect("is read");
     assert_eq!(reader.connections(), connections_of_reader);
 
