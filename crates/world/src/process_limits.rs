@@ -64,10 +64,11 @@ const fn left_for_clients(open_files: u64) -> u64 {
     }
 }
 
-/// Gives this process only the processor time that no other process wants.
+/// Gives this process about a tenth of the processor time of a normal one, while both want it. With
+/// the lowest priority, it would hardly advance on a busy machine.
 pub fn lower_priority() {
     // If the system refuses it, the process runs like any other.
-    let _refused = nice(19);
+    let _refused = nice(10);
 }
 
 /// The memory limit of this process in bytes: the minimum of the machine's memory, the limits of

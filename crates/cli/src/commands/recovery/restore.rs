@@ -56,7 +56,7 @@ pub(crate) struct RestoreArguments {
     /// Do not ask
     #[arg(long, conflicts_with = "dry_run")]
     yes: bool,
-    /// Take only the processor time that nothing else wants; restore drills do that
+    /// Leave most processor time to other processes; restore drills do that
     #[arg(long, hide = true)]
     low_priority: bool,
 }
