@@ -15,6 +15,7 @@
 //! quiet w                                    shows the responses of a short time, normally none
 //! progress w                                 waits for an automatic progress notification that
 //!                                            covers all earlier revisions
+//! half-close w                               ends the requests of the call
 //! close w                                    ends the call and waits for all remaining responses
 //! POST /v3/kv/range {"key":"YQ=="}           JSON; `POST/2` for the first two lines of a stream
 //! GET /version
@@ -69,6 +70,8 @@ pub(crate) enum Action {
     Progress { name: String },
     /// Ends a call.
     Close { name: String },
+    /// Ends the requests of a call, whose responses go on.
+    HalfClose { name: String },
     /// Sends an HTTP request. With `lines`, only that many lines of the response are read.
     Http { verb: String, path: String, body: String, lines: Option<usize> },
     /// Runs a command.
@@ -168,6 +171,7 @@ fn action(text: &str, input: &[String]) -> Option<Action> {
         "settle" => Action::Settle { name },
         "quiet" => Action::Quiet { name },
         "progress" => Action::Progress { name },
+        "half-close" => Action::HalfClose { name },
         "close" => Action::Close { name },
         "$" => Action::Command { args: words(rest), input: with_newlines(input) },
         _ if first.starts_with("POST") || first == "GET" || first == "PUT" => {

@@ -107,6 +107,10 @@ impl<'a> CaseRunner<'a> {
                 stream.lines(usize::MAX)
             }
             Action::Progress { name } => self.progress(name).await,
+            Action::HalfClose { name } => {
+                self.stream(name).call.end_requests();
+                Vec::new()
+            }
             Action::Close { name } => self.close(name).await,
             Action::Http { verb, path, body, lines } => {
                 let url = format!("http://{}{path}", self.system.addresses[self.node]);

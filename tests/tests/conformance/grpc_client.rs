@@ -143,15 +143,21 @@ impl Call {
         self.next_within(BRIEFLY).await
     }
 
+    /// Closes the request stream.
+    pub(crate) fn end_requests(&mut self) {
+        self.requests = None;
+    }
+
     /// Closes the request stream and returns all events until the end of the call.
     pub(crate) async fn finish(mut self) -> Vec<CallEvent> {
-        self.requests = None;
+        self.end_requests();
         let mut all = Vec::new();
         loop {
             match self.next().await {
                 CallEvent::Response(response) => all.push(CallEvent::Response(response)),
                 CallEvent::End => return all,
-                end @ (CallEvent::Refusal(_) | CallEvent::Nothing) => {
+                CallEvent::Nothing => panic!("{} did not end", self.method.name()),
+                end @ CallEvent::Refusal(_) => {
                     all.push(end);
                     return all;
                 }
