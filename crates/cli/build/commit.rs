@@ -1,6 +1,5 @@
 //! Passes the commit of the build to a program, as `MAINSTAY_COMMIT`; `chaos` uses this file, too. It
-//! is empty if the commit is not known, as in a package, and in debug builds, so that they are not
-//! rebuilt for every commit.
+//! is empty if the commit is not known, as in an archive of the sources.
 //!
 //! The files in `.git` are read directly, since the build machine may not have `git`.
 
@@ -11,8 +10,7 @@ use std::{
 
 /// Passes the first `digits` of the commit. `root` leads from the package to the repository.
 pub(crate) fn pass_on(root: &str, digits: usize) {
-    let is_release = env::var("PROFILE").is_ok_and(|profile| profile == "release");
-    let commit = is_release.then(|| commit(root)).flatten().unwrap_or_default();
+    let commit = commit(root).unwrap_or_default();
     println!("cargo:rustc-env=MAINSTAY_COMMIT={}", commit.get(..digits).unwrap_or(&commit));
 }
 
