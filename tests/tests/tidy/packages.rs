@@ -1,7 +1,10 @@
 //! Checks that the packages on which the project stands are in the program or the simulator, and
 //! that those whose interfaces may change stay behind one crate.
 
-use std::collections::BTreeSet;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
+};
 
 use crate::tidy::{crate_name, manifests, read};
 
@@ -21,42 +24,35 @@ const JOBS: [(&str, &str); 10] = [
 
 #[test]
 fn each_named_package_is_in_the_program_or_the_simulator() {
-    let linked = linked_into(["cli", "chaos"]);
+    let dependencies = dependencies();
+    let (mut linked, mut open) = (BTreeSet::new(), vec!["cli", "chaos"]);
+    while let Some(name) = open.pop() {
+        if linked.insert(name) {
+            open.extend(dependencies[name].iter().filter_map(|it| it.strip_prefix("mainstay-")));
+        }
+    }
     for (package, user) in JOBS {
         assert!(linked.contains(user), "{user} is in neither the program nor the simulator");
-        assert!(dependencies(user).contains(package), "{user} does not depend on {package}");
+        assert!(dependencies[user].contains(package), "{user} does not depend on {package}");
     }
 }
 
 #[test]
 fn one_crate_each_depends_on_openraft_and_bincode() {
+    let dependencies = dependencies();
     for (package, user) in [("openraft", "consensus"), ("bincode", "codec")] {
-        let mut users: Vec<_> = manifests().iter().map(|manifest| crate_name(manifest)).collect();
-        users.retain(|name| dependencies(name).contains(package));
-        assert_eq!(users, [user], "{package}");
+        let users = dependencies.iter().filter(|(_name, all)| all.contains(package));
+        assert_eq!(users.map(|(name, _all)| name).collect::<Vec<_>>(), [user], "{package}");
     }
 }
 
-/// The crates of the workspace that `roots` need, themselves included.
-fn linked_into(roots: [&str; 2]) -> BTreeSet<String> {
-    let (mut linked, mut open) = (BTreeSet::new(), roots.map(str::to_owned).to_vec());
-    while let Some(name) = open.pop() {
-        if linked.insert(name.clone()) {
-            let all = dependencies(&name);
-            open.extend(
-                all.iter().filter_map(|it| it.strip_prefix("mainstay-").map(str::to_owned)),
-            );
-        }
-    }
-    linked
-}
-
-/// What a crate always depends on: not only in tests, or with a feature.
-fn dependencies(name: &str) -> BTreeSet<String> {
-    let manifest = manifests().into_iter().find(|manifest| crate_name(manifest) == name);
-    let parsed: toml::Table = read(&manifest.expect("is a crate")).parse().expect("is TOML");
-    let all = parsed.get("dependencies").and_then(toml::Value::as_table).into_iter().flatten();
-    all.filter(|(_name, how)| how.get("optional").is_none())
-        .map(|(name, _how)| name.clone())
-        .collect()
+/// What each crate always depends on: not only in tests, or with a feature.
+fn dependencies() -> BTreeMap<String, BTreeSet<String>> {
+    let of_crate = |manifest: PathBuf| {
+        let parsed: toml::Table = read(&manifest).parse().expect("is TOML");
+        let all = parsed.get("dependencies").and_then(toml::Value::as_table).into_iter().flatten();
+        let always = all.filter(|(_name, how)| how.get("optional").is_none());
+        (crate_name(&manifest), always.map(|(name, _how)| name.clone()).collect())
+    };
+    manifests().into_iter().map(of_crate).collect()
 }
