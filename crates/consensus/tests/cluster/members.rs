@@ -113,7 +113,11 @@ fn adding_a_member_again_changes_nothing() {
 
 #[test]
 fn a_member_with_a_new_address_is_reached_there() {
-    let mut cluster = Cluster::three();
+    move_a_follower(&mut Cluster::three());
+}
+
+/// Restarts a follower at another address, and requires that it is a working voter there.
+fn move_a_follower(cluster: &mut Cluster) {
     let leader = cluster.leader();
     let moved = cluster.follower();
     let id = cluster.node(moved).status().node_id;
@@ -133,4 +137,17 @@ fn a_member_with_a_new_address_is_reached_there() {
     wait_for("one failure to be tolerated", || {
         (cluster.node(leader).status().failures_tolerated == 1).then_some(())
     });
+}
+
+mod long_run {
+    use super::*;
+
+    #[test]
+    #[ignore = "long run"]
+    fn a_member_with_a_new_address_causes_no_election() {
+        let mut cluster = Cluster::three();
+        let leader = cluster.leader();
+        move_a_follower(&mut cluster);
+        assert_eq!(cluster.leader(), leader);
+    }
 }
