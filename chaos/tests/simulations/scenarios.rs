@@ -20,7 +20,7 @@ const FIRST_TIER: &str = "\
     lost-site";
 
 /// The scenarios that only `scripts/long-run.sh scenarios` runs, besides those that take an hour.
-const THIRD_TIER: &str = "sites-idle";
+const THIRD_TIER: &str = "sites-idle sites-swarm-at-three-nodes";
 
 #[test]
 fn no_cheap_scenario_has_a_violation() {
