@@ -113,8 +113,8 @@ fn a_dry_run_changes_nothing_and_predicts_the_response() {
             formats["in_force"] == formats["newest"]
         })
         .await;
-        node.until("the new format has its snapshot", async |node| state(node).await[1] != "0")
-            .await;
+        // Otherwise the node takes the snapshot of the new format during a dry run.
+        assert_eq!(node.post("/v1/cluster/snapshot", "").await.status, 200);
         let all = Operation::all();
         for (id, target, body, status) in CASES {
             let method = &all.iter().find(|it| it.id == *id).expect("is an operation").method;

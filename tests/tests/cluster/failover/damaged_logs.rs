@@ -3,8 +3,9 @@
 use std::{fs, path::PathBuf};
 
 use mainstay_tests::{Cluster, until};
+use serde_json::json;
 
-use crate::PROGRAM;
+use crate::{PROGRAM, cluster::compression::wait_for_compression};
 
 fn value(number: usize) -> String {
     format!("the value with the number {number}")
@@ -21,16 +22,14 @@ fn place_of(cluster: &Cluster, at: usize, text: &str) -> Option<(PathBuf, usize)
     })
 }
 
-/// Writes four values after the cluster's first snapshot, each in a batch of its own on every node,
-/// and kills all nodes. Returns the revisions.
+/// Writes four values that no snapshot covers, each in a batch of its own on every node, and kills
+/// all nodes. Returns the revisions.
 async fn write_and_kill(cluster: &mut Cluster) -> Vec<u64> {
+    // A new cluster raises its format in steps, and each step makes a snapshot due.
     for at in 0..cluster.len() {
-        let has_snapshot = async || {
-            let files = fs::read_dir(&cluster[at].plan.data_dir).map_err(|it| it.to_string())?;
-            let mut names = files.flatten().map(|it| it.file_name().to_string_lossy().into_owned());
-            names.find(|name| name.starts_with("snapshot-")).ok_or_else(|| "none".to_owned())
-        };
-        until("the first snapshot", has_snapshot).await;
+        let client = cluster[at].client();
+        wait_for_compression(client).await;
+        client.post("/v1/cluster/snapshot", &json!({})).until_available().await.expect_status(200);
     }
     let mut revisions = Vec::new();
     for number in 0..4 {
