@@ -117,14 +117,21 @@ fn explains_with(
     // call's revision is visible in a response.
     let is_received = call.reply.is_some() || call.origin.is_some();
     let highest = if is_received { REVISION_MAX } else { store.revision };
-    (store.revision..=highest).any(|found| {
-        (found + 1..=REVISION_MAX + 1).any(|revision| {
+    for found in store.revision..=highest {
+        for revision in found + 1..=REVISION_MAX + 1 {
             let mut store = Store { revision: found, ..store.clone() };
             let reply = store.apply(call, revision);
             let fits = call.reply.is_none_or(|reported| reported == reply);
-            fits && explains(&store, calls, &left)
-        })
-    })
+            if fits && explains(&store, calls, &left) {
+                return true;
+            }
+            // A call that does not write has the same outcome with every revision.
+            if store.revision == found {
+                break;
+            }
+        }
+    }
+    false
 }
 
 /// A call of a generated history, before its times are determined.
