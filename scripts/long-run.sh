@@ -59,7 +59,7 @@ run_part() { # NAME
             scripts/etcd-client.sh clippy --all-targets -- --deny warnings
             scripts/etcd-client.sh test
             ;;
-        doc) RUSTDOCFLAGS="--deny warnings" cargo doc --workspace --no-deps --locked ;;
+        doc) RUSTDOCFLAGS="--deny warnings" cargo doc --workspace --no-deps --locked --keep-going ;;
         swarm) seeds swarm 1000 ;;
         scenarios) simulate --scenario all --seeds 1..50 --json "$out/scenarios.json" ;;
         damaged-logs) seeds damaged-logs 10000 ;;

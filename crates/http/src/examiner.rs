@@ -64,7 +64,7 @@ impl Examiner {
         Self { client: Client::new(net, options), last: Mutex::new(None) }
     }
 
-    /// An examination that is at most [`FRESH`] old.
+    /// An examination that is at most `FRESH` old.
     pub async fn examine(&self, authorized: &Authorized<'_>) -> Arc<Examined> {
         // Browsers that ask at the same time wait for the same responses.
         let mut last = self.last.lock().await;

@@ -100,7 +100,7 @@ fn bad_path(rejection: &PathRejection) -> Problem {
     Problem::bad_request("bad_request", detail)
 }
 
-/// The query parameters; see [`query`].
+/// The query parameters, as the module `query` reads them.
 pub struct Query<T>(pub T);
 
 impl<T: DeserializeOwned, S: Sync> FromRequestParts<S> for Query<T> {

@@ -4,7 +4,7 @@
 //! the applier moves as many bytes as it adds, which bounds memory. After a failed write nobody
 //! waits: the entries that free a full disk must be applied.
 //!
-//! A second task rewrites the values of the files that [`RewritePlan`] names. Such a file is removed
+//! A second task rewrites the values of the files that `RewritePlan` names. Such a file is removed
 //! when the next snapshot no longer refers to it.
 
 use std::{collections::BTreeSet, io, sync::Arc, time::Duration};

@@ -1,7 +1,7 @@
 //! Cold values: joins the store, which refers to them, with the value files, which hold them.
 //!
-//! [`load`] reads them, [`mover`] writes them, [`recent`] spares it their compression,
-//! [`rewrite_plan`] says which files to copy, and [`snapshots`] converts between a node's own
+//! [`load`] reads them, [`mover`] writes them, `recent` spares it their compression,
+//! `rewrite_plan` says which files to copy, and [`snapshots`] converts between a node's own
 //! snapshots and portable ones. A cold value keeps its file open and in existence, so loading needs
 //! nothing but the value. All of it works on a plain store, without a running node.
 
@@ -21,7 +21,7 @@ fn cold_value(file: &Arc<ValueFile>, reference: ValueReference) -> Option<ColdVa
     Some(ColdValue::new(reference, file.extent(reference.offset, reference.stored_len())?))
 }
 
-/// The file of a value that [`cold_value`] made.
+/// The file of a value that `cold_value` made.
 pub fn file_of(cold: &ColdValue) -> &Arc<ValueFile> {
     cold.handle::<ValueExtent>().expect("only this module makes cold values").file()
 }
