@@ -2,10 +2,12 @@
 
 use std::{
     collections::BTreeMap,
-    fs::{self, File},
+    fs::{self, File, TryLockError},
     io::{self, ErrorKind},
     panic::{AssertUnwindSafe, catch_unwind},
     path::{Path, PathBuf},
+    thread,
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -16,6 +18,10 @@ const CACHE_BYTES: u64 = 256 * 1024;
 
 /// The records after which a long write waits for sled, whose buffers and garbage are not bounded.
 const FLUSH_RECORDS: usize = 100;
+
+/// How often, and after which pause, the lock of a database is tried: for five seconds in all.
+const LOCK_ATTEMPTS: usize = 1_000;
+const LOCK_PAUSE: Duration = Duration::from_millis(5);
 
 /// The most records of a kind that are read: more than any kind keeps.
 pub(super) const LOADED_MAX: usize = 20_000;
@@ -58,12 +64,13 @@ impl NewestStoredRecords {
 
 impl HistoryDatabase {
     /// Opens or creates the database in the directory `path`, and reads its records into `kinds`.
-    /// After an error `kinds` has those that could be read.
+    /// After an error `kinds` has those that could be read. `WouldBlock` means that it is in use.
     pub(super) fn open(
         path: &Path,
         segment_bytes: usize,
         kinds: &mut RecordsByKind,
     ) -> io::Result<Self> {
+        wait_until_unlocked(&path.join("db"))?;
         // A crash or a full disk can leave a partial snapshot, which sled would take for the newest.
         for entry in fs::read_dir(path)? {
             let file = entry?.path();
@@ -125,6 +132,22 @@ impl HistoryDatabase {
     pub(super) fn close(self) {
         let _closed = catch_unwind(AssertUnwindSafe(|| drop(self)));
     }
+}
+
+/// sled's threads still change the files of a closed database, and hold its lock until they end.
+fn wait_until_unlocked(path: &Path) -> io::Result<()> {
+    let file = match File::open(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+        file => file?,
+    };
+    for _ in 0..LOCK_ATTEMPTS {
+        match file.try_lock() {
+            Ok(()) => return file.unlock(),
+            Err(TryLockError::WouldBlock) => thread::sleep(LOCK_PAUSE),
+            Err(TryLockError::Error(error)) => return Err(error),
+        }
+    }
+    Err(io::Error::new(ErrorKind::WouldBlock, "the database is still in use"))
 }
 
 fn read(tree: &sled::Tree, records: &mut HistoryRecordBuffer) -> sled::Result<()> {

@@ -240,6 +240,8 @@ fn read(
     kinds: &mut RecordsByKind,
 ) -> io::Result<Option<HistoryDatabase>> {
     match HistoryDatabase::open(path, segment_bytes, kinds) {
+        // A copy of files that are changing would look damaged.
+        Err(error) if error.kind() == ErrorKind::WouldBlock => Err(error),
         Err(error) if !is_damage(&error) => {
             let parent = tempfile::tempdir_in("/dev/shm").or_else(|_none| tempfile::tempdir())?;
             let copy = parent.path().join("history");

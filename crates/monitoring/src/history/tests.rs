@@ -5,7 +5,7 @@ use std::{fs, ops::Range, os::unix::fs::MetadataExt as _, path::PathBuf};
 use proptest::{prelude::*, sample::Index, test_runner::RngSeed};
 use tempfile::TempDir;
 
-use super::*;
+use super::{database::HistoryDatabase, *};
 
 const KIND: &str = "elections";
 const KEEP: usize = 10_000;
@@ -173,6 +173,34 @@ fn the_database_of_an_earlier_run_is_replaced_by_the_first_write_only() {
     Opened::at(path.path()).store(2..3, 4).store(3..4, 4);
     assert_eq!(names(path.path()), ["sled-2"]);
     assert_eq!(Opened::at(path.path()).numbers(), [0, 1, 2, 3]);
+}
+
+#[test]
+fn a_database_opens_right_after_it_was_closed() {
+    let path = temporary();
+    for number in 0..100 {
+        let mut kinds = RecordsByKind::new();
+        let mut database =
+            HistoryDatabase::open(path.path(), 128 * 1024, &mut kinds).expect("opens");
+        let kept = kinds.entry(KIND.to_owned()).or_default();
+        assert_eq!(kept.iter().map(number_of).next_back(), u32::checked_sub(number, 1));
+        kept.append(record(number, 20_000), 2);
+        database.write(database.stored.missing(&kinds)).expect("is written");
+        database.close();
+    }
+}
+
+#[test]
+#[ignore = "second tier"]
+fn a_database_that_stays_in_use_is_neither_read_nor_set_aside() {
+    let path = temporary();
+    let mut first = Opened::at(path.path());
+    first.store(0..3, 4);
+    let error = HistoryDirectory::load(path.path().to_owned()).err().expect("is refused");
+    assert_eq!(error.kind(), io::ErrorKind::WouldBlock);
+    assert_eq!(names(path.path()), ["sled-1"]);
+    drop(first);
+    assert_eq!(Opened::at(path.path()).numbers(), [0, 1, 2]);
 }
 
 #[test]
