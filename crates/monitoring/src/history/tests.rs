@@ -46,8 +46,25 @@ fn number_of(record: &HistoryRecord) -> u32 {
     number
 }
 
-fn temporary() -> TempDir {
-    mainstay_test_support::temporary_directory()
+/// A temporary directory of which only one exists at a time, as a node has only one history. sled
+/// reuses no space while a thread is stalled in any database of the process.
+struct ExclusiveDirectory {
+    directory: TempDir,
+    _only_one: MutexGuard<'static, ()>,
+}
+
+impl ExclusiveDirectory {
+    fn path(&self) -> &Path {
+        self.directory.path()
+    }
+}
+
+fn temporary() -> ExclusiveDirectory {
+    static ONLY_ONE: Mutex<()> = Mutex::new(());
+    ExclusiveDirectory {
+        directory: mainstay_test_support::temporary_directory(),
+        _only_one: ONLY_ONE.lock().unwrap_or_else(PoisonError::into_inner),
+    }
 }
 
 /// All files below `path`, sorted.
