@@ -25,7 +25,7 @@ mod cursor;
 use std::{fmt, ops::Bound};
 
 use self::{
-    arena::{NodeArena, TrieBranch, TrieNode},
+    arena::{NodeArena, StagedLeaves, TrieBranch, TrieNode},
     cursor::{LeafIter, TrieCursor},
 };
 use crate::version_log::{
@@ -36,7 +36,7 @@ use crate::version_log::{
 /// The most steps of a batched lookup; all but unusual keys need at most half of them.
 const BATCH_DEPTH_MAX: usize = 32;
 
-/// How many lookups [`KeyTrie::replace_each`] advances together.
+/// How many lookups [`KeyTrie::stage_each`] advances together.
 const BATCH_LOOKUPS: usize = 32;
 
 /// The newest version of every key, tombstones included.
@@ -115,10 +115,21 @@ impl KeyTrie {
         None
     }
 
-    /// Sets the newest versions of existing keys without reading their previous versions. The
+    /// Sets the staged versions, which must be in `log` by now. Returns how many keys it had to
+    /// look up again, because other keys have changed since.
+    pub(crate) fn commit(&mut self, staged: StagedLeaves, log: &VersionLog) -> usize {
+        let left = self.nodes.swap_in(staged);
+        for newest in &left {
+            self.insert(version_of(*newest, log).key.as_slice(), *newest, log);
+        }
+        left.len()
+    }
+
+    /// Stages the newest versions of existing keys, without reading their previous versions. The
     /// lookups advance together, as in [`Self::closest_to_each`].
-    pub(crate) fn replace_each<'a>(
-        &mut self,
+    pub(crate) fn stage_each<'a>(
+        &self,
+        staged: &mut StagedLeaves,
         newest: impl IntoIterator<Item = (&'a [u8], VersionRef)>,
     ) {
         let mut newest = newest.into_iter();
@@ -140,7 +151,7 @@ impl KeyTrie {
                 }
             }
             for (_key, newest, slot) in paths.drain(..) {
-                self.nodes[slot] = TrieNode::leaf(newest);
+                self.nodes.stage(staged, slot, TrieNode::leaf(newest));
             }
         }
     }
@@ -327,6 +338,33 @@ mod tests {
         (0..len)
             .map(|_| [0, 1, 0x10, 0x61, 0x62, 0xff][usize::try_from(number(6)).unwrap()])
             .collect()
+    }
+
+    #[test]
+    fn staged_versions_are_set_without_lookups_unless_other_keys_have_changed_meanwhile() {
+        for is_changed_meanwhile in [false, true] {
+            let mut twins = TrieAndMap::default();
+            let keys: Vec<Vec<u8>> = (0..20_000).map(|n| format!("k{n:05}").into_bytes()).collect();
+            keys.iter().for_each(|key| twins.write(key));
+            let mut newest = Vec::new();
+            for key in keys.iter().step_by(2) {
+                let position = (twins.log.next_ordinal(), 0);
+                let version = Version::tombstone(Key::new(key), position, VersionLinks::NONE);
+                newest.push((key.as_slice(), VersionRef::new(twins.log.push(version), true)));
+            }
+            let mut staged = StagedLeaves::default();
+            twins.trie.stage_each(&mut staged, newest.clone());
+            twins.check((Bound::Unbounded, Bound::Unbounded));
+            if is_changed_meanwhile {
+                twins.write(b"k00000 and more");
+                twins.remove(b"k19999");
+            }
+
+            let looked_up = twins.trie.commit(staged, &twins.log);
+            assert_eq!(looked_up > 0, is_changed_meanwhile, "{looked_up}");
+            twins.map.extend(newest.into_iter().map(|(key, newest)| (key.to_vec(), newest)));
+            twins.check((Bound::Unbounded, Bound::Unbounded));
+        }
     }
 
     #[test]

@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// By what factor preparation speeds up a change.
-const PREPARED_IS_FASTER: u64 = 10;
+const PREPARED_IS_FASTER: u64 = 1_000;
 
 /// Keys processed in one step of long work: about a quarter of a millisecond. A heartbeat passes
 /// several tasks on each node, and waits for one step before each of them.
@@ -230,7 +230,6 @@ impl Applier {
             store.take_provided_values();
         }
         batch.owed_bytes = self.cache.as_ref().map_or(0, |it| it.note(values_before, &mut store));
-        // Prepared changes take a tenth of the time.
         self.note_work(changes(&store).saturating_sub(prepared) + prepared / PREPARED_IS_FASTER);
         drop((hashes, authors, store));
         self.store.note_apply(started.elapsed());

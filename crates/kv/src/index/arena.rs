@@ -13,7 +13,10 @@
 //! reuses the one that it left. Slabs are freed only when the last key is removed. Lookups and keys
 //! are the trie's concern.
 
-use std::ops::{Index, IndexMut};
+use std::{
+    collections::BTreeMap,
+    ops::{Index, IndexMut},
+};
 
 use crate::version_log::version::VersionRef;
 
@@ -52,9 +55,30 @@ pub(crate) struct TrieBranch {
 pub(crate) struct NodeArena {
     /// Only the last slab grows, until the next branch does not fit.
     slabs: Vec<Vec<TrieNode>>,
+    /// How often each slab was written to.
+    writes: Vec<u64>,
     /// Free lists by number of nodes: the first free slot of that length, which holds the next
     /// one. A list ends with the root's slot, which is never free.
     free_lists: [u32; SYMBOLS_BITS as usize + 1],
+}
+
+/// Leaves that are to replace others all at once. They are in copies of the slabs, which then take
+/// the place of the originals.
+#[derive(Default)]
+pub(crate) struct StagedLeaves(BTreeMap<usize, StagedSlab>);
+
+struct StagedSlab {
+    nodes: Vec<TrieNode>,
+    /// The writes to the original when it was copied.
+    writes: u64,
+    /// Where the new leaves are.
+    replaced: Vec<u16>,
+}
+
+impl std::fmt::Debug for StagedLeaves {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_struct("StagedLeaves").finish_non_exhaustive()
+    }
 }
 
 impl TrieNode {
@@ -135,6 +159,7 @@ impl Index<u32> for NodeArena {
 impl IndexMut<u32> for NodeArena {
     fn index_mut(&mut self, slot: u32) -> &mut TrieNode {
         let (slab, at) = in_slab(slot);
+        self.writes[slab] += 1;
         &mut self.slabs[slab][at]
     }
 }
@@ -189,6 +214,33 @@ impl NodeArena {
         TrieBranch { symbols: branch.symbols & !symbol, first: self.add(&nodes), ..branch }.into()
     }
 
+    /// Adds a new leaf for `slot` to `staged`.
+    pub(crate) fn stage(&self, staged: &mut StagedLeaves, slot: u32, leaf: TrieNode) {
+        let (slab, at) = in_slab(slot);
+        let copy = staged.0.entry(slab).or_insert_with(|| StagedSlab {
+            nodes: self.slabs[slab].clone(),
+            writes: self.writes[slab],
+            replaced: Vec::new(),
+        });
+        copy.nodes[at] = leaf;
+        copy.replaced.push(u16::try_from(at).expect("a slab has fewer nodes"));
+    }
+
+    /// Puts the copies in the place of their originals. If an original was written to meanwhile, its
+    /// leaves may have moved: it stays, and the new leaves of its copy are returned.
+    pub(crate) fn swap_in(&mut self, staged: StagedLeaves) -> Vec<VersionRef> {
+        let mut left = Vec::new();
+        for (slab, StagedSlab { nodes, writes, replaced }) in staged.0 {
+            if self.writes[slab] == writes {
+                self.slabs[slab] = nodes;
+                self.writes[slab] += 1;
+            } else {
+                left.extend(replaced.iter().filter_map(|at| nodes[usize::from(*at)].newest()));
+            }
+        }
+        left
+    }
+
     fn release(&mut self, branch: TrieBranch) {
         let next = std::mem::replace(&mut self.free_lists[branch.len()], branch.first);
         self[branch.first] = TrieNode(u64::from(next));
@@ -200,13 +252,16 @@ impl NodeArena {
         if first != Self::ROOT {
             self.free_lists[nodes.len()] = self[first].part(0, SLOT_BITS);
             let (slab, at) = in_slab(first);
+            self.writes[slab] += 1;
             self.slabs[slab][at..][..nodes.len()].copy_from_slice(nodes);
             return first;
         }
         if self.slabs.last().is_none_or(|slab| slab.len() + nodes.len() > SLAB_LEN) {
             self.slabs.push(Vec::new());
+            self.writes.push(0);
         }
         let slabs_before = self.slabs.len() - 1;
+        self.writes[slabs_before] += 1;
         let slab = &mut self.slabs[slabs_before];
         let first = u32::try_from(slabs_before * SLAB_LEN + slab.len());
         slab.extend(nodes);

@@ -3,12 +3,13 @@
 //! A deletion writes a tombstone for every key, and applying an entry locks the store exclusively:
 //! with a million keys all readers would wait for a second. So the tombstones are prepared in
 //! advance, in steps that only read the store, and applying the entry appends them as whole chunks
-//! of the log. A deletion stays atomic: readers see all of it or nothing.
+//! of the log and swaps whole slabs of the index. A deletion stays atomic: readers see all of it or
+//! nothing.
 //!
 //! ```text
 //! Store::prepare        whether the next entry has large deletions, and which
 //! Store::prepare_next   a bounded number of their tombstones            readers run in between
-//! Store::apply_prepared the entry, in a fraction of the time
+//! Store::apply_prepared the entry, without a step for each key
 //! Store::clean_up           invisible clean-up: detach keys from leases, free memory    in steps again
 //! ```
 //!
@@ -18,14 +19,12 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use crate::{
+    index::arena::StagedLeaves,
     key::Key,
     key_range::KeyRange,
     lease::LeaseTable,
     mvcc::{Keyspace, WriteTxn},
-    version_log::{
-        staged_versions::StagedVersions,
-        version::{VersionPosition, VersionRef},
-    },
+    version_log::{staged_versions::StagedVersions, version::VersionPosition},
 };
 
 /// The keys that a deletion covers.
@@ -42,6 +41,8 @@ pub(crate) struct BulkDelete {
     /// The position of the first tombstone.
     pub(crate) position: VersionPosition,
     pub(crate) tombstones: StagedVersions,
+    /// The references of the index to them.
+    pub(crate) leaves: StagedLeaves,
     /// Deleted keys with their leases, which have to be detached.
     pub(crate) leased: Vec<(Key, u64)>,
 }
@@ -117,13 +118,16 @@ impl BulkDeletes {
 
 impl Keyspace {
     /// Deletes the keys whose tombstones were prepared for this position.
-    pub(crate) fn delete_prepared(&mut self, write_txn: &mut WriteTxn, tombstones: StagedVersions) {
-        let references = (tombstones.first()..).map(|ordinal| VersionRef::new(ordinal, true));
-        let keys = tombstones.versions().map(|tombstone| tombstone.key.as_slice());
-        self.index.replace_each(keys.zip(references));
+    pub(crate) fn delete_prepared(
+        &mut self,
+        write_txn: &mut WriteTxn,
+        tombstones: StagedVersions,
+        leaves: StagedLeaves,
+    ) {
         self.bytes += tombstones.bytes();
         write_txn.skip(tombstones.len());
         self.live_count -= tombstones.len();
         self.log.append(tombstones);
+        self.index.commit(leaves, &self.log);
     }
 }

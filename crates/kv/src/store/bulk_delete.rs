@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use crate::{
     command::{Command, Delete, Operation, Txn, envelope::Envelope},
+    index::arena::StagedLeaves,
     key::Key,
     key_range::{KeyRange, RangeEnd},
     mvcc::bulk_delete::{BulkDelete, KeysToDelete},
@@ -146,6 +147,7 @@ impl Store {
                         target,
                         position: *position,
                         tombstones: self.keyspace.log.stage_at(*ordinal),
+                        leaves: StagedLeaves::default(),
                         leased: Vec::new(),
                     };
                     *unfinished = Some(PartialDelete { deletion, last_key: None });
@@ -230,7 +232,7 @@ impl Store {
         keys_max: usize,
     ) -> bool {
         let PartialDelete { deletion, last_key } = part;
-        let BulkDelete { target, position, tombstones, leased } = deletion;
+        let BulkDelete { target, position, tombstones, leaves, leased } = deletion;
         let mut found: Vec<VersionRef> = Vec::new();
         match target {
             KeysToDelete::Range(range) => {
@@ -246,6 +248,7 @@ impl Store {
             }
         }
         self.keyspace.prefetch(&found);
+        let mut newest = Vec::with_capacity(found.len());
         for reference in &found {
             let Some(version) = self.keyspace.log.get(reference.ordinal()) else { continue };
             // The key is deleted with its lease, before this deletion.
@@ -256,11 +259,14 @@ impl Store {
                 u32::try_from(tombstones.len()).expect("a transaction writes fewer versions");
             let links = self.keyspace.log.links_after(Some((*reference, version)));
             let tombstone_position = (position.0, position.1 + sub_revision);
+            let ordinal = tombstones.first() + tombstones.len();
+            newest.push((version.key.as_slice(), VersionRef::new(ordinal, true)));
             tombstones.push(Version::tombstone(version.key.clone(), tombstone_position, links));
             if version.lease != 0 && matches!(target, KeysToDelete::Range(_)) {
                 leased.push((version.key.clone(), version.lease));
             }
         }
+        self.keyspace.index.stage_each(leaves, newest);
         let last = found.last().and_then(|last| self.keyspace.log.get(last.ordinal()));
         *last_key = last.map(|last| last.key.clone());
         found.len() >= keys_max

@@ -232,7 +232,7 @@ impl TxnExecutor<'_> {
         let matches = |target: &KeysToDelete| *target == KeysToDelete::Range(delete.range.clone());
         if let Some(prepared) = self.deletions.take(matches, write_txn, self.keyspace) {
             let deleted = prepared.tombstones.len();
-            self.keyspace.delete_prepared(write_txn, prepared.tombstones);
+            self.keyspace.delete_prepared(write_txn, prepared.tombstones, prepared.leaves);
             self.deletions.detach_later(prepared.leased);
             return DeleteOutcome { deleted, previous };
         }
@@ -251,7 +251,7 @@ impl TxnExecutor<'_> {
         let mut write_txn = self.keyspace.begin();
         let matches = |target: &KeysToDelete| *target == KeysToDelete::Lease(id);
         if let Some(prepared) = self.deletions.take(matches, &write_txn, self.keyspace) {
-            self.keyspace.delete_prepared(&mut write_txn, prepared.tombstones);
+            self.keyspace.delete_prepared(&mut write_txn, prepared.tombstones, prepared.leaves);
             self.deletions.free_later(keys);
         } else {
             for key in &keys {

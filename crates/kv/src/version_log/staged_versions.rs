@@ -64,13 +64,6 @@ impl StagedVersions {
         last.push(ordinal, version, hash);
     }
 
-    /// All versions, in order.
-    pub(crate) fn versions(&self) -> impl Iterator<Item = &Version> {
-        let head = self.head.iter().map(|(version, _hash)| version);
-        let rest = self.chunks.iter().flat_map(|chunk| chunk.from(0));
-        head.chain(rest.map(|(_ordinal, version)| version))
-    }
-
     /// The first ordinal, the versions for the log's open chunk, and the chunks after it.
     pub(crate) fn into_parts(self) -> (u64, Vec<(Version, StateHash)>, Vec<VersionChunk>) {
         (self.first, self.head, self.chunks)
