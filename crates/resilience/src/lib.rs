@@ -7,6 +7,7 @@
 //! | Do too many calls run at once? | [`Bulkhead`], whose size an [`AdaptiveLimit`] can find |
 //! | Whose turn is it? | [`FairQueue`], whose shares [`adaptive_share`] can find |
 //! | Who is refused first? | [`Priority`] |
+//! | How long to wait for a response? | [`LatencyEstimate`] |
 //! | When, and whether, to try again? | [`Backoff`], [`RetryBudget`] |
 //! | How reliable and how fast has it been? | [`ErrorBudget`], [`LatencyBudget`], [`CheckHistory`] |
 //! | Is the protection itself safe to switch on? | [`Rollout`] |
@@ -56,6 +57,7 @@ pub mod check_history;
 pub mod error_budget;
 pub mod fair_queue;
 pub mod latency_budget;
+pub mod latency_estimate;
 pub mod priority;
 pub mod retry_budget;
 pub mod rollout;
@@ -71,6 +73,7 @@ pub use check_history::CheckHistory;
 pub use error_budget::ErrorBudget;
 pub use fair_queue::FairQueue;
 pub use latency_budget::LatencyBudget;
+pub use latency_estimate::LatencyEstimate;
 pub use priority::Priority;
 pub use retry_budget::RetryBudget;
 pub use rollout::Rollout;
