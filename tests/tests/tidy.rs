@@ -30,7 +30,10 @@ const MAY_DEPEND_ON: &[(&str, &[&str])] = &[
     ("storage", &["codec", "world"]),
     ("repair", &["world", "kv", "storage", "replica", "consensus"]),
     ("replica", &["codec", "world", "kv", "storage"]),
-    ("consensus", &["codec", "world", "kv", "replica", "storage", "failure-detector"]),
+    (
+        "consensus",
+        &["codec", "world", "kv", "replica", "storage", "failure-detector", "resilience"],
+    ),
     ("service", &["codec", "world", "kv", "consensus", "diagnosis", "resilience"]),
     (
         "disaster-recovery",

@@ -38,6 +38,7 @@ pub use auth::{
     AuthChange, AuthChanged, AuthStatus, Keys, LoggedIn, LoginRequest, Password, Role, Roles, User,
     Users,
 };
+pub use cluster::times::{RoundTrip, Times};
 pub use cluster::{
     Cluster, Member, Members, NodeState, SnapshotTaken,
     autopilot::{Autopilot, AutopilotAdvice, AutopilotDecision},

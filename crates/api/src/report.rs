@@ -3,10 +3,10 @@
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Backup, Cluster, FailureDetector, Integrity, NodeReport, Repairs, SiteStatus, Warnings,
+    Backup, Cluster, FailureDetector, Integrity, NodeReport, Repairs, SiteStatus, Times, Warnings,
 };
 
-/// The state of a node at one moment. Each part is also the response of a route of its own.
+/// The state of a node at one moment. Most parts are also the response of a route of their own.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Report"))]
 #[non_exhaustive]
@@ -19,6 +19,9 @@ pub struct Report<S> {
     pub node: NodeReport,
     /// Its failure detector; `None` if it is in no cluster.
     pub detector: Option<FailureDetector>,
+    /// Its times; `None` if it is in no cluster, or its version does not measure them.
+    #[serde(default)]
+    pub times: Option<Times>,
     /// Its archive.
     pub backup: Backup,
     /// Its site; `None` without an archive.
@@ -53,6 +56,7 @@ impl<S> Report<S> {
             cluster,
             node,
             detector: None,
+            times: None,
             backup: Backup::default(),
             site: None,
             warnings: Warnings::default(),

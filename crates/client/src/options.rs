@@ -20,9 +20,10 @@ pub struct ClientOptions {
     pub sessions: bool,
     /// The timeout of a call, including all retries.
     pub timeout: Duration,
-    /// The timeout of a single attempt, for requests that can be retried.
+    /// The timeout of a single attempt, for requests that can be retried. It grows, up to eightfold,
+    /// at an endpoint that responds slowly or has missed it.
     pub attempt_timeout: Duration,
-    /// The timeout for connecting.
+    /// The timeout for connecting; it grows likewise.
     pub connect_timeout: Duration,
     /// How long a call keeps trying while no endpoint is reachable.
     pub unreachable_patience: Duration,

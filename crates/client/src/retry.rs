@@ -152,17 +152,21 @@ impl ClientState {
         call: &Call,
         deadline: Instant,
     ) -> Result<RawResponse, Failure> {
-        let remaining = deadline.since(Instant::now());
+        let began = Instant::now();
+        let (remaining, limit) =
+            (deadline.since(began), transport.responses.timeout(self.options.attempt_timeout));
         let wait = match call.idempotency {
             Idempotency::NotIdempotent => remaining,
-            Idempotency::Read | Idempotency::Idempotent => {
-                remaining.min(self.options.attempt_timeout)
-            }
+            Idempotency::Read | Idempotency::Idempotent => remaining.min(limit),
         };
         let request = call.request(self, transport.endpoint(), wait)?;
         let response = if call.long_poll.is_zero() {
             let attempt = transport.circuit.begin(Instant::now());
             let response = transport.exchange(request, wait, call.is_urgent()).await;
+            if call.idempotency != Idempotency::NotIdempotent {
+                let has_succeeded = response.as_ref().is_ok_and(|it| !it.status.is_server_error());
+                transport.responses.record(has_succeeded, began.elapsed(), limit);
+            }
             let changed = transport.circuit.end(attempt, response.as_ref().err(), Instant::now());
             if let Some(state) = changed {
                 tracing::debug!(endpoint = %transport.endpoint(), "the circuit breaker is now {state:?}");

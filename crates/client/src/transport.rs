@@ -7,6 +7,7 @@
 
 pub(crate) mod circuit_breaker;
 pub(crate) mod endpoint_pool;
+mod shared_estimate;
 pub(crate) mod sse;
 
 use std::{
@@ -26,7 +27,7 @@ use hyper_util::rt::TokioIo;
 use mainstay_world::{BoxFuture, Instant, Net, spawn, timeout};
 use tokio::sync::Semaphore;
 
-use self::circuit_breaker::EndpointBreaker;
+use self::{circuit_breaker::EndpointBreaker, shared_estimate::SharedEstimate};
 use crate::{endpoint::Endpoint, error::Failure};
 
 /// The size limit of a response: the largest page that a node returns, in base64.
@@ -72,6 +73,9 @@ pub(crate) struct Transport {
     permits: Semaphore,
     reserve: Semaphore,
     pub(crate) circuit: EndpointBreaker,
+    /// How long connecting takes, and how long responses do.
+    connects: SharedEstimate,
+    pub(crate) responses: SharedEstimate,
     idle: Mutex<Vec<IdleConnection>>,
 }
 
@@ -98,6 +102,8 @@ impl Transport {
             permits: Semaphore::new(connections_max),
             reserve: Semaphore::new(RESERVED),
             circuit,
+            connects: SharedEstimate::default(),
+            responses: SharedEstimate::default(),
             idle: Mutex::new(Vec::new()),
         }
     }
@@ -244,10 +250,12 @@ impl Transport {
     }
 
     async fn connect(&self, deadline: Instant) -> Result<Connection, Failure> {
-        let wait = self.connect_timeout.min(deadline.since(Instant::now()));
+        let (began, limit) = (Instant::now(), self.connects.timeout(self.connect_timeout));
+        let wait = limit.min(deadline.since(began));
         let unreachable = |source| Failure::Unreachable { endpoint: self.endpoint.clone(), source };
-        let stream = timeout(wait, self.endpoint.connect(self.net.as_ref()))
-            .await
+        let connected = timeout(wait, self.endpoint.connect(self.net.as_ref())).await;
+        self.connects.record(matches!(connected, Ok(Ok(_))), began.elapsed(), limit);
+        let stream = connected
             .map_err(|_elapsed| {
                 let text = format!("no connection within {} ms", wait.as_millis());
                 unreachable(io::Error::new(io::ErrorKind::TimedOut, text))

@@ -7,16 +7,11 @@ pub(crate) mod comparison;
 pub(crate) mod loss;
 mod verdict;
 
-use std::time::Duration;
-
 use mainstay_replica::{damage::Damage, shared_store::SharedStore};
 use mainstay_storage::Storage;
 use mainstay_world as world;
 
-use crate::propose::batcher::ProposalQueue;
-
-/// How long a leader lets the batches in flight finish before it declares its store damaged.
-const DRAIN_DEADLINE: Duration = Duration::from_millis(250);
+use crate::{propose::batcher::ProposalQueue, timeouts::SharedTimeouts};
 
 /// The state that is verified, and the way to report its damage.
 #[derive(Clone)]
@@ -24,6 +19,7 @@ pub(crate) struct DamageReporter {
     pub(crate) store: SharedStore,
     pub(crate) storage: Storage,
     pub(crate) proposals: ProposalQueue,
+    pub(crate) timeouts: SharedTimeouts,
 }
 
 impl DamageReporter {
@@ -31,7 +27,7 @@ impl DamageReporter {
     /// finishes its batches: otherwise clients of sound nodes would be left with unknown outcomes.
     pub(crate) async fn report(&self, damage: Damage) {
         let _held = if damage.affects_store() {
-            world::timeout(DRAIN_DEADLINE, self.proposals.hold()).await.ok()
+            world::timeout(self.timeouts.get().catch_up(), self.proposals.hold()).await.ok()
         } else {
             None
         };

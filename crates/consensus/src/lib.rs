@@ -54,6 +54,7 @@ pub mod repair;
 mod sample_buffer;
 mod startup_repair;
 mod status;
+mod timeouts;
 mod write_trace;
 
 pub use error::{EnterError, ProposeError, ReadIndexError, RequestRejection, StartError};
@@ -119,6 +120,7 @@ pub use status::{
     Counters, MemberRecord, MemberStatus, PeerByteCounts, RaftPosition, ReadOnlyReason,
     Reservation, Role, Status, peer_address_of,
 };
+pub use timeouts::{MeasuredTimes, ROUND_TRIP_MAX, SYNC_MAX};
 pub use write_trace::{
     SpanContext, StageTimes, TraceSpan, WRITE_STAGES, WriteRecorder, WriteStopwatch,
 };

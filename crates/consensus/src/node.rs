@@ -188,7 +188,7 @@ impl Consensus {
         key: Option<&Bytes>,
         deadline: Instant,
     ) -> Result<(), ReadIndexError> {
-        let running = self.core.running().ok_or(RequestRejection::NotReady)?;
+        let running = self.core.running_by(deadline).await.ok_or(RequestRejection::NotReady)?;
         let left = deadline.since(Instant::now());
         match world::timeout(left, running.reads.catch_up(key.cloned())).await {
             Ok(outcome) => outcome,

@@ -11,8 +11,9 @@
 //! | snapshot fetch | a node that starts to any | one snapshot, in the other direction |
 //! | forward | follower to leader | batches of proposals, read indexes |
 //!
-//! so that a snapshot never delays a log append and neither delays a heartbeat. Every call has a
-//! deadline; a call that times out drops its stream, a heartbeat after three in a row.
+//! so that a snapshot never delays a log append and neither delays a heartbeat. A call waits for as
+//! long as its connection lives, and a connection is dropped when it is silent for longer than
+//! [`link_times`] lets expect.
 //!
 //! Members prove to each other that they know the secret of the cluster: see `authentication`.
 //!
@@ -32,6 +33,7 @@ pub(crate) mod handshake;
 pub(crate) mod in_flight;
 pub(crate) mod leader_call;
 pub(crate) mod link;
+pub(crate) mod link_times;
 mod log_stream;
 pub(crate) mod message;
 pub(crate) mod moved_members;

@@ -34,7 +34,7 @@ use crate::{
         leader_call::CalledLeader,
         message::{FollowedLeader, PeerRequest, PeerResponse},
     },
-    raft::type_config::StoredMembership,
+    raft::{runtime::with_timeouts, type_config::StoredMembership},
 };
 
 /// Readers that may wait on one node.
@@ -48,9 +48,6 @@ const ROUNDS_MAX: u32 = 8;
 
 /// How long a round in flight delays the next.
 const STAGGER: Duration = Duration::from_millis(5);
-
-/// The longest wait for the leader's response; readers ask again after it.
-const ROUND_DEADLINE: Duration = Duration::from_secs(1);
 
 /// The numbers of readers whose keys are prefetched together, so that their cache misses overlap.
 /// Fewer gain nothing, and more would be evicted before they are read.
@@ -120,7 +117,8 @@ impl ReadQueue {
     /// As [`Self::index`], for the node `node`, which follows the leader in `following`. Served at
     /// once if the two nodes form a quorum.
     pub(crate) async fn index_for(&self, node: u64, following: FollowedLeader) -> Option<u64> {
-        let responded = world::timeout(ROUND_DEADLINE, self.task.index_for(node, following)).await;
+        let deadline = self.task.node.peers.timeouts().confirmation();
+        let responded = world::timeout(deadline, self.task.index_for(node, following)).await;
         match responded.ok().flatten() {
             Some(index) => Some(index),
             None => self.index().await,
@@ -218,7 +216,10 @@ impl ReadTask {
             ReadWithoutIndex,
             return Some(*self.node.store.applied_index().borrow())
         );
-        world::timeout(ROUND_DEADLINE, self.confirmed_index()).await.ok().flatten()
+        world::timeout(self.node.peers.timeouts().confirmation(), self.confirmed_index())
+            .await
+            .ok()
+            .flatten()
     }
 
     /// The index from the leader, if that is another node.
@@ -230,8 +231,7 @@ impl ReadTask {
         let called = CalledLeader { node: leader, seen, leadership: self.node.leadership.clone() };
         // A read index can be requested again, so the response of a deposed leader is not waited
         // for.
-        let response =
-            called.response(link.forward.call(&call, ROUND_DEADLINE), Duration::ZERO, || ());
+        let response = called.response(link.forward.call(&call), Duration::ZERO, || ());
         match response.await {
             Ok(PeerResponse::ReadIndex(index)) => index,
             Ok(_other) => None,
@@ -288,7 +288,7 @@ impl ReadTask {
     async fn confirm_with(&self, voter: u64, here: FollowedLeader) {
         let number = self.node.peers.links.read_acks.next_number();
         let Some(link) = self.node.peers.links.find(voter) else { return };
-        let response = link.control.call(&PeerRequest::Confirm(here), ROUND_DEADLINE).await;
+        let response = link.control.call(&PeerRequest::Confirm(here)).await;
         if matches!(response, Ok(PeerResponse::Confirmed(true))) {
             self.node.peers.links.read_acks.acknowledged(voter, here.term, number);
         }
@@ -309,7 +309,9 @@ impl ReadTask {
     async fn read(&self, policy: ReadPolicy) -> Option<UnconfirmedReadIndex> {
         let applied_index = || *self.node.store.applied_index().borrow();
         let applied = applied_index();
-        let linearizer = match self.node.raft.get_read_linearizer(policy).await {
+        let reading = self.node.raft.get_read_linearizer(policy);
+        let linearizer = match with_timeouts(&self.node.peers.links.quorum_timeouts, reading).await
+        {
             Ok(linearizer) => linearizer,
             Err(error) => {
                 debug!(%error, "no read index");

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use mainstay_api::{
-    Backup, Fact, Integrity, MemberDamage, ReadOnly, Repairs, SiteStatus, Warnings,
+    Backup, Fact, Integrity, MemberDamage, ReadOnly, Repairs, SiteStatus, Times, Warnings,
 };
 
 use crate::{table::FactKind, view::Unanswered};
@@ -66,6 +66,8 @@ pub struct Site {
     pub reported_endpoint: Option<String>,
     /// Whether none of its nodes responded, and its reports have stopped.
     pub is_lost: bool,
+    /// The times of each member that reported them, by its id.
+    pub times: BTreeMap<u64, Times>,
     /// The warnings of each member that reported them, by its id.
     pub warnings: BTreeMap<u64, Warnings>,
     /// What each member that reported it has verified, by its id.
@@ -171,7 +173,7 @@ pub struct Link {
     pub to: u64,
     /// Whether heartbeats arrive from the peer.
     pub is_up: bool,
-    /// The newest round trip, if the link is up and it was measured.
+    /// The usual round trip, if the link is up and it was measured.
     pub round_trip_ms: Option<f64>,
 }
 

@@ -124,6 +124,10 @@ fn site(views: &[&NodeView], unanswered: &[Unanswered]) -> Option<Site> {
             .iter()
             .filter_map(|it| Some((it.cluster.node.id, it.warnings.clone()?)))
             .collect(),
+        times: views
+            .iter()
+            .filter_map(|it| Some((it.cluster.node.id, it.times.clone()?)))
+            .collect(),
         integrity: views
             .iter()
             .filter_map(|it| Some((it.cluster.node.id, it.integrity.clone()?)))
@@ -220,7 +224,8 @@ fn links(from: u64, views: &[&NodeView]) -> Vec<Link> {
     };
     let link = |to: &mainstay_api::Member| {
         let measured = view.peers.iter().find(|peer| peer.id == to.id && to.healthy);
-        let round_trip_ms = measured.map(|peer| peer.round_trip_ms);
+        let usual_ms = view.times.as_ref().and_then(|times| times.round_trip_ms(to.id));
+        let round_trip_ms = measured.map(|peer| usual_ms.unwrap_or(peer.round_trip_ms));
         Link { from, to: to.id, is_up: to.healthy, round_trip_ms }
     };
     view.cluster.members.iter().filter(|to| to.id != from).map(link).collect()

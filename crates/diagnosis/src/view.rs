@@ -2,7 +2,7 @@
 
 use mainstay_api::{
     Backup, Cluster, Fact, FailureDetector, Integrity, PeerReport, Repairs, Report, SiteStatus,
-    Warnings,
+    Times, Warnings,
 };
 
 /// What one node reports, in the forms of the API.
@@ -17,6 +17,8 @@ pub struct NodeView {
     pub peers: Vec<PeerReport>,
     /// Its failure detector.
     pub detector: Option<FailureDetector>,
+    /// Its times; `None` if its version does not measure them.
+    pub times: Option<Times>,
     /// Its archive.
     pub backup: Option<Backup>,
     /// What it has verified, and the damage that it knows of.
@@ -40,6 +42,7 @@ impl NodeView {
             cluster,
             peers: Vec::new(),
             detector: None,
+            times: None,
             backup: None,
             site: None,
             integrity: None,
@@ -57,6 +60,7 @@ impl NodeView {
             cluster: report.cluster.without_settings(),
             peers: report.node.peers.clone(),
             detector: report.detector.clone(),
+            times: report.times.clone(),
             backup: Some(report.backup.clone()),
             site: report.site.clone(),
             integrity: Some(report.integrity.clone()),

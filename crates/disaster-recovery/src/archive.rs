@@ -49,7 +49,7 @@ use mainstay_world::{
 use self::{
     base::{BASE_BYTES_MAX, BaseSnapshot, PART_BYTES_MAX},
     digest::Digest,
-    hedging::{HEDGE_AFTER, RequestHedger},
+    hedging::{HEDGE_AFTER, RequestHedger, StoreLatency},
     object_frame::InvalidObject,
     object_names::{BaseSnapshotName, ObjectNames},
     segment::{SEGMENT_BYTES_MAX, Segment},
@@ -123,7 +123,8 @@ impl Archive {
     /// The chain of the cluster `cluster_id` in `store`.
     #[must_use]
     pub fn new(store: Arc<dyn ObjectStore>, cluster_id: u64) -> Self {
-        let (names, hedging) = (ObjectNames::new(cluster_id), RequestHedger::default());
+        let (names, hedging) =
+            (ObjectNames::new(cluster_id), RequestHedger::new(StoreLatency::default()));
         Self { store, cluster_id, names, retry_for: RETRY_FOR, hedging, buggify: Buggify::none() }
     }
 
@@ -131,6 +132,11 @@ impl Archive {
     #[must_use]
     pub fn with_buggify(self, buggify: Buggify) -> Self {
         Self { buggify, ..self }
+    }
+
+    /// The same chain, whose calls go by `latency` and update it.
+    pub(crate) fn with_latency(self, latency: StoreLatency) -> Self {
+        Self { hedging: RequestHedger::new(latency), ..self }
     }
 
     /// The same chain, whose calls fail at once if the store cannot serve them.

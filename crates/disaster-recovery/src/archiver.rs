@@ -36,7 +36,7 @@ use self::{
     status::ArchiveStatus,
     writer_identity::chain_writer,
 };
-use crate::archive::base::BaseSnapshot;
+use crate::archive::{base::BaseSnapshot, hedging::StoreLatency};
 
 /// The usual time between two segments.
 pub const ARCHIVE_INTERVAL_DEFAULT: Duration = Duration::from_secs(1);
@@ -70,6 +70,7 @@ impl Archiver {
             state: watch::Sender::default(),
             inputs: watch::Sender::default(),
             reported_segment: watch::Sender::default(),
+            latency: StoreLatency::default(),
             started: Instant::now(),
         });
         let for_task = Arc::clone(&shared);

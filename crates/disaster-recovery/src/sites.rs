@@ -73,7 +73,7 @@ pub use witness::{
     WitnessState,
 };
 
-/// How long a command of this module may take to be applied.
+/// How long a command of this module may take to be applied, with fast links and disks.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The dependencies and settings of a site's tasks.
@@ -303,7 +303,7 @@ impl Sites {
     }
 
     async fn propose(&self, command: Command) -> Result<(), SiteStepError> {
-        let deadline = Instant::now() + PROPOSAL_TIMEOUT;
+        let deadline = Instant::now() + PROPOSAL_TIMEOUT + self.consensus().commit_time();
         self.consensus().propose(&Proposal::by_system(command), deadline).await?.result?;
         Ok(())
     }

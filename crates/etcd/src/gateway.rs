@@ -34,7 +34,7 @@ use self::{error_response::last_line, requests::JsonRequests};
 use crate::{
     grpc::{
         body_budget::MESSAGE_TIMEOUT,
-        context::{TRACEPARENT, context_of},
+        context::{TRACEPARENT, context_of, lacks_leader},
         deadline::GRPC_TIMEOUT,
         frames::{FrameReader, streamed},
         large_response::ChunkedResponse,
@@ -93,7 +93,10 @@ impl Gateway {
     ) -> Result<Response<Body>, Status> {
         let (head, body) = request.into_parts();
         let (api, metadata) = (self.router.api(), metadata(&head.headers));
-        let context = context_of(api, client, call.path, &metadata, &head.extensions)?;
+        let context = context_of(client, call.path, &metadata, &head.extensions);
+        if lacks_leader(api, &metadata) {
+            api.require_leader(context.deadline).await?;
+        }
         authenticate_early(api, &context, call).await?;
         let limits = MessageLimits::new(call, &api.service.settings());
         let mut requests = JsonRequests::new(body, limits, api.service.body_budget().reservation());

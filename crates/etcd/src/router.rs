@@ -30,7 +30,7 @@ use crate::{
     error,
     grpc::{
         GrpcHandler,
-        context::context_of,
+        context::{context_of, lacks_leader},
         deadline::{timeout, within},
         large_response::UnaryResponse,
         limits::{authenticate_early, check_lists},
@@ -107,12 +107,13 @@ impl GrpcRouter {
         let timeout = timeout(request.headers());
         let handling = async {
             let (path, headers) = (request.uri().path(), request.headers());
-            match context_of(&self.api, client, path, headers, request.extensions()) {
-                Ok(context) => {
-                    method.handler.call(&self.api, method.schema, context, request).await
-                }
-                Err(status) => error::response(&status),
+            let context = context_of(client, path, headers, request.extensions());
+            if lacks_leader(&self.api, headers)
+                && let Err(status) = Box::pin(self.api.require_leader(context.deadline)).await
+            {
+                return error::response(&status);
             }
+            method.handler.call(&self.api, method.schema, context, request).await
         };
         let response = match timeout {
             Some(timeout) => within(Instant::now() + timeout, handling).await,
@@ -141,24 +142,26 @@ impl GrpcRouter {
     ) -> impl Future<Output = Result<UnaryResponse, Status>> + use<'a> {
         let (path, started) = (head.uri.path(), Instant::now());
         let method = self.method(path);
-        let context = context_of(&self.api, client, path, &head.headers, &head.extensions);
-        let handling = context.and_then(|context| {
-            let Some(&GrpcRoute { handler: GrpcHandler::Unary(handler), schema, .. }) =
-                method.map(Arc::as_ref)
-            else {
-                return Err(unknown(path));
-            };
-            // The message is one frame of HTTP/2, and the handler authenticates. So only a refusal
-            // has to wait for the authentication here.
-            Ok(match check_lists(&self.api, schema, &message) {
-                Ok(()) => handler(&self.api, context, message),
-                Err(status) => Box::pin(async move {
-                    authenticate_early(&self.api, &context, schema).await?;
-                    Err(status)
-                }),
-            })
-        });
-        handling.unwrap_or_else(|status| Box::pin(ready(Err(status)))).inspect(move |handled| {
+        let context = context_of(client, path, &head.headers, &head.extensions);
+        let handling = match method.map(Arc::as_ref) {
+            Some(&GrpcRoute { handler: GrpcHandler::Unary(handler), schema, .. }) => {
+                // The message is one frame of HTTP/2, and the handler authenticates. So only a
+                // refusal has to wait for the authentication here.
+                match check_lists(&self.api, schema, &message) {
+                    Ok(()) if lacks_leader(&self.api, &head.headers) => Box::pin(async move {
+                        self.api.require_leader(context.deadline).await?;
+                        handler(&self.api, context, message).await
+                    }),
+                    Ok(()) => handler(&self.api, context, message),
+                    Err(status) => Box::pin(async move {
+                        authenticate_early(&self.api, &context, schema).await?;
+                        Err(status)
+                    }),
+                }
+            }
+            _ => Box::pin(ready(Err(unknown(path)))),
+        };
+        handling.inspect(move |handled| {
             if let Some(method) = method {
                 method.started.fetch_add(1, Ordering::Relaxed);
                 method.end(handled.as_ref().err().map_or(Code::Ok, Status::code), started);

@@ -13,6 +13,7 @@ use mainstay_diagnosis::{Fact, FactKind};
 use mainstay_etcd_migration::cluster_id;
 use mainstay_etcd_protocol::{convert::signed, etcdserverpb::ResponseHeader};
 use mainstay_service::{Access, Authorized, RequestContext, Service};
+use mainstay_world::Instant;
 use tokio::sync::watch;
 use tonic::Status;
 
@@ -101,6 +102,21 @@ impl ApiState {
     /// Whether a leader is known.
     pub(crate) fn has_leader(&self) -> bool {
         leader(&self.service.public_status()).is_some()
+    }
+
+    /// Waits while a leader is being found.
+    ///
+    /// # Errors
+    /// If there is none by `deadline`, or no quorum. "No leader" ends a client's watches for good. etcd
+    /// accepts no connection before its first quorum, so until then the error is one that is retried.
+    pub(crate) async fn require_leader(&self, deadline: Instant) -> Result<(), Status> {
+        if self.service.wait_for_leader(deadline).await {
+            Ok(())
+        } else if self.service.is_starting() {
+            Err(error::unhealthy())
+        } else {
+            Err(error::no_leader())
+        }
     }
 
     /// Checks that the client may have `access`, for a handler that reads the store itself.

@@ -14,7 +14,7 @@ use mainstay_service::Authorized;
 use mainstay_world::{Instant, Net};
 use tokio::sync::Mutex;
 
-/// The timeout for the response of one node.
+/// The timeout for the response of one node on a fast network.
 const NODE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long the responses are shown before the nodes are asked again.
@@ -76,7 +76,15 @@ impl Examiner {
         let bearer =
             |token: Bytes| HeaderValue::from_bytes(&[b"Bearer ", &token[..]].concat()).ok();
         let header = authorized.delegation_token().and_then(bearer);
-        let client = self.client.with_credentials(header.map(Credentials::of_header));
+        // TCP, TLS and the call take up to four round trips.
+        let times = authorized.consensus().measured_times();
+        let round_trip = times.and_then(|times| times.round_trips.into_values().max());
+        let timeout = NODE_TIMEOUT + 4 * round_trip.unwrap_or_default();
+        let options =
+            ClientOptions { timeout, attempt_timeout: timeout, ..self.client.options().clone() };
+        let is_near = timeout < NODE_TIMEOUT + NODE_TIMEOUT / 10;
+        let client = if is_near { self.client.clone() } else { self.client.with_options(options) };
+        let client = client.with_credentials(header.map(Credentials::of_header));
         let before = last.as_ref().map(|(_at, examined)| &**examined);
         let endpoints = self.endpoints(authorized, before.map(|it| &it.examination.deployment));
         let mut examination = examine(&client, endpoints.clone()).await;

@@ -94,6 +94,9 @@ fn record(node: MonitoredNode<'_>, event: SloEvent) {
         // The site was a standby in this interval, and so was meant to refuse requests.
         availability.bad = 0;
     }
+    if state.intervals.began_in_start(consensus.is_starting(), Instant::now()) {
+        availability.bad = 0;
+    }
     let requests = RequestCounts { availability, latency: state.latency.take_counts() };
     state.ledger.record(event, requests, wall_clock());
 }

@@ -46,6 +46,7 @@ pub fn present_state(
     (report.facts, report.site) = (facts, site);
     report.backup = archive_status::report(node.sites.map(Sites::archiver), consensus);
     report.warnings = node.reliability.warnings(consensus);
+    report.times = detector_status::times(consensus);
     report.integrity = integrity_status::of(consensus);
     report.repairs = repairs::repairs_report(consensus, 0);
     report

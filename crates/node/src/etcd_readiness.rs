@@ -21,12 +21,17 @@ pub(crate) async fn log_when_ready(consensus: &Consensus, config: &Config) {
     }
     // Without a leader no read is tried, because failed ones count in the metrics.
     while consensus.status().leader.is_none()
-        || consensus.read_index(Instant::now() + ATTEMPT_MAX).await.is_err()
+        || consensus
+            .read_index(Instant::now() + ATTEMPT_MAX + consensus.commit_time())
+            .await
+            .is_err()
     {
         sleep(PAUSE).await;
     }
     let (began, newest) = (Instant::now(), consensus.versions().formats.1);
-    while consensus.settings().format < newest && began.elapsed() < FORMAT_WAIT_MAX {
+    while consensus.settings().format < newest
+        && began.elapsed() < FORMAT_WAIT_MAX + 2 * consensus.commit_time()
+    {
         sleep(PAUSE).await;
     }
     info!("ready to serve client requests");

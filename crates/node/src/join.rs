@@ -30,17 +30,14 @@ use crate::config::read_user;
 const PAUSE: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 
-/// The timeout for the server at the URL to identify itself.
-const VERSION_TIMEOUT: Duration = Duration::from_secs(1);
+/// The timeout for the server at the URL to identify itself; nothing is known of its distance.
+const VERSION_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The timeout for one request to be added.
-const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How often an unchanged error is logged again.
 const LOG_REPEAT_INTERVAL: Duration = Duration::from_secs(10);
-
-/// The timeout for a member to report its cluster id.
-const CLUSTER_ID_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The node could not join. The cluster is unchanged unless the variant says otherwise.
 #[derive(Debug, thiserror::Error)]
@@ -241,6 +238,7 @@ impl Joiner {
             discover: false,
             timeout: VERSION_TIMEOUT,
             attempt_timeout: VERSION_TIMEOUT,
+            connect_timeout: VERSION_TIMEOUT,
             unreachable_patience: Duration::ZERO,
             ..ClientOptions::new(vec![self.endpoint.clone()])
         };
@@ -261,7 +259,7 @@ impl Joiner {
 async fn check_same_cluster(directory: u64, client: &Client, url: &str) -> Result<(), JoinError> {
     // Without a response there is nothing to compare, and the node continues in the cluster of its
     // directory.
-    if let Ok(Ok(response)) = world::timeout(CLUSTER_ID_TIMEOUT, client.version()).await {
+    if let Ok(Ok(response)) = world::timeout(VERSION_TIMEOUT, client.version()).await {
         let found = response.header.cluster_id;
         if found != 0 && found != directory {
             return Err(JoinError::OtherCluster { directory, url: url.to_owned(), found });

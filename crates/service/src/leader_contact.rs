@@ -1,14 +1,14 @@
 //! Whether this node still learns of changes.
 //!
 //! A watch or a waiter at a node that is cut off hears nothing, and cannot tell that from a quiet
-//! cluster. One task judges it for all of them. A brief election changes nothing.
+//! cluster. One task judges it for all of them. An election changes nothing.
 
 use std::{
     sync::{Arc, Weak},
     time::Duration,
 };
 
-use mainstay_consensus::{Consensus, ReadOnlyReason};
+use mainstay_consensus::{Consensus, ReadOnlyReason, Role};
 use mainstay_kv::SiteRole;
 use mainstay_world::sleep;
 use tokio::sync::watch;
@@ -81,7 +81,7 @@ impl ContactMonitor {
             || consensus.is_site_open()
             || consensus.site().role == SiteRole::Standby;
         is_site_current
-            && consensus.raft_position().leader.is_some()
+            && consensus.raft_position().role != Role::Outsider
             && consensus.read_only_reason() != Some(ReadOnlyReason::NoQuorum)
             && consensus.storage_failure().borrow().is_none()
             && consensus.check_store().is_ok()

@@ -23,6 +23,7 @@ const LAYERS: &[&[&str]] = &[
         "raft",
         "sample_buffer",
         "status",
+        "timeouts",
         "write_trace",
     ],
     &["apply"],

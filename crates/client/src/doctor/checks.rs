@@ -15,12 +15,12 @@ use mainstay_diagnosis::{Deployment, MemberState, Site, text::count};
 use mainstay_world::whole_ms;
 
 use super::{ClusterProbe, Finding, NodeObservation};
-use crate::{Cluster, Election, FormatReport};
+use crate::{Election, FormatReport};
 
 /// Syncs above this make writes slow.
 const SYNC_MS_WARN: f64 = 10.0;
-/// Syncs above this endanger the leadership: the leader may soon stall.
-const SYNC_MS_FAIL: f64 = 100.0;
+/// Syncs above this are not supported.
+const SYNC_MS_FAIL: f64 = 1_000.0;
 /// A disk whose oldest sync has been pending for this long hangs.
 const STALL_MS_FAIL: f64 = 1_000.0;
 /// Free space below this may soon be used up.
@@ -29,12 +29,9 @@ const FREE_BYTES_WARN: u64 = 1024 * 1024 * 1024;
 const CLOCK_MS_WARN: u64 = 500;
 /// A difference between wall clocks above this means that one of them is wrong.
 const CLOCK_MS_FAIL: u64 = 30_000;
-/// The fraction of a heartbeat interval above which a round trip is too long. The acknowledgement
-/// of a heartbeat that arrives after more than three quarters of the interval does not count for
-/// the leader's lease.
-const ROUND_TRIP_PART_WARN: f64 = 0.25;
-/// See [`ROUND_TRIP_PART_WARN`].
-const ROUND_TRIP_PART_FAIL: f64 = 0.75;
+/// A round trip above this is half of what is supported. The diagnosis names one beyond that.
+const ROUND_TRIP_MS_WARN: f64 = 500.0;
+
 /// The number of committed entries that a node may lag behind.
 const LAG_WARN: u64 = 10_000;
 /// The delay of timers above which a node is too busy.
@@ -72,7 +69,7 @@ pub(super) fn measure(examined: &ClusterProbe, deployment: &Deployment) -> Vec<F
         let of_cluster = [formats(&nodes), Some(elections(&nodes, examined.now_ms)), lag(&nodes)];
         let of_cluster = of_cluster.into_iter().flatten();
         findings.extend(of_cluster.map(|it| Finding { subject: subject(deployment, site), ..it }));
-        findings.extend(nodes.iter().flat_map(|status| round_trips(status, &nodes, site)));
+        findings.extend(nodes.iter().flat_map(|status| round_trips(status, site)));
     }
     for status in &status {
         findings.extend([sync(status), space(status), quota(status), scheduling(status)]);
@@ -275,8 +272,7 @@ fn scheduling(status: &NodeObservation) -> Finding {
 }
 
 /// The round-trip times to the other nodes, and those that it does not hear although they are up.
-fn round_trips(status: &NodeObservation, nodes: &[&NodeObservation], site: &Site) -> Vec<Finding> {
-    let heartbeat_ms = heartbeat_ms(&status.cluster);
+fn round_trips(status: &NodeObservation, site: &Site) -> Vec<Finding> {
     let mut findings = Vec::new();
     for peer in &status.node.peers {
         let to = peer.name.clone().unwrap_or_else(|| peer.id.to_string());
@@ -295,26 +291,15 @@ fn round_trips(status: &NodeObservation, nodes: &[&NodeObservation], site: &Site
             continue;
         }
         let found = format!("{:.1} ms to {to} and back", peer.round_trip_ms);
-        let remedy = "unless the machines are too busy, nodes this far apart need the timings of \
-                      the profile wan; docs/reference/configuration.md";
-        // Each node reports a single heartbeat, so only both directions together show a slow link.
-        let other = nodes.iter().find(|other| other.node.id == peer.id);
-        let back = other.and_then(|it| it.node.peers.iter().find(|it| it.id == status.node.id));
-        let fastest_ms = back.map_or(0.0, |back| back.round_trip_ms).min(peer.round_trip_ms);
-        findings.push(if fastest_ms >= heartbeat_ms * ROUND_TRIP_PART_FAIL {
-            Finding::fail("link", &name(status), found, remedy)
-        } else if peer.round_trip_ms >= heartbeat_ms * ROUND_TRIP_PART_WARN {
+        let remedy = "unless the machines are too busy, bring the nodes closer to each other; \
+                      docs/runbook/tuning.md";
+        findings.push(if peer.round_trip_ms >= ROUND_TRIP_MS_WARN {
             Finding::warn("link", &name(status), found, remedy)
         } else {
             Finding::ok("link", &name(status), found)
         });
     }
     findings
-}
-
-fn heartbeat_ms(cluster: &Cluster) -> f64 {
-    let setting = cluster.settings.get("heartbeat_ms");
-    setting.and_then(serde_json::Value::as_f64).unwrap_or(50.0)
 }
 
 /// Which node lags behind the most.

@@ -43,16 +43,13 @@ const DELAY: Duration = Duration::from_millis(200);
 /// The same while a snapshot or the archive waits for the result.
 const HURRIED_DELAY: Duration = Duration::from_millis(10);
 
-/// The time limit for a response.
-const RESPONSE_DEADLINE: Duration = Duration::from_millis(500);
-
 /// The pause while no majority has confirmed the newest state.
 const UNCONFIRMED_PAUSE: Duration = Duration::from_millis(300);
 
 /// The pause while a member has not been told of this node's damage, or of its end.
 const UNTOLD_PAUSE: Duration = Duration::from_secs(5);
 
-/// For how long voters may differ before writes stop: the time that a missing one has to decide.
+/// The least time for which voters may differ before writes stop, so that a missing one can decide.
 const DISPUTE_AFTER: Duration = Duration::from_secs(1);
 
 /// The checkpoints of one request.
@@ -232,9 +229,7 @@ impl ComparisonTask {
             link.is_healthy() && links.peer_versions().speaks(link.node_id, COMPARISONS_SINCE)
         });
         let calls: Vec<_> = due
-            .map(|link| async move {
-                (link.node_id, link.control.call(request, RESPONSE_DEADLINE).await)
-            })
+            .map(|link| async move { (link.node_id, link.control.call(request).await) })
             .collect();
         let mut responses = BTreeMap::new();
         for (id, response) in join_all(calls).await {
@@ -316,7 +311,9 @@ impl ComparisonTask {
         });
         contest.dissenters.extend(dissenters);
         let agreement = self.reporter.store.agreement();
-        if contest.since.elapsed() >= DISPUTE_AFTER && !agreement.is_disputed() {
+        if contest.since.elapsed() >= DISPUTE_AFTER.max(self.peers.timeouts().catch_up())
+            && !agreement.is_disputed()
+        {
             let (why, remedy) = (ReadOnlyReason::Disputed.why(), ReadOnlyReason::Disputed.remedy());
             error!(sequence = at.sequence, "writes are refused: {why}; {remedy}");
             agreement.state.send_modify(|state| state.disputed_sequence = Some(at.sequence));
@@ -370,8 +367,11 @@ mod tests {
     /// The task of voter 1, after voter 2 has given another hash once and then none.
     async fn contradicted_by_a_silent_voter(storage: &Storage) -> ComparisonTask {
         let (store, storage) = (SharedStore::new(WriteGate::default()), storage.clone());
-        let reporter = DamageReporter { store, storage, proposals: ProposalQueue::closed() };
-        let mut task = ComparisonTask::new(Peers::without_links(3), reporter);
+        let peers = Peers::without_links(3);
+        let timeouts = peers.links.quorum_timeouts.clone();
+        let reporter =
+            DamageReporter { store, storage, proposals: ProposalQueue::closed(), timeouts };
+        let mut task = ComparisonTask::new(peers, reporter);
         assert!(is_contested_after(&mut task, &[1, 2, 3], &[(2, OWN.hash + 1)]).await);
         assert!(!task.reporter.store.agreement().is_disputed(), "writes have not stopped yet");
         assert!(is_contested_after(&mut task, &[1, 2, 3], &[]).await, "silence ends no doubt");

@@ -40,8 +40,7 @@ use crate::{
     },
 };
 
-/// The time limit of a call to the leader, and the pause between two examinations.
-const CALL_DEADLINE: Duration = Duration::from_secs(2);
+/// The pause before a comparison is repeated.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Compares what leaders send with this node's committed log.
@@ -165,9 +164,7 @@ impl LossDetector {
         let LostWrites { first_revision, last_revision, .. } = loss;
         let record = RecordedLoss { member: self.node_id, first_revision, last_revision };
         let request = PeerRequest::RecordLoss(record);
-        let PeerResponse::Forwarded(outcomes) =
-            link.forward.call(&request, CALL_DEADLINE).await.ok()?
-        else {
+        let PeerResponse::Forwarded(outcomes) = link.forward.call(&request).await.ok()? else {
             return None;
         };
         outcomes.into_iter().next()?.ok()?;
@@ -263,7 +260,7 @@ impl LossDetector {
     async fn call(&self, leader: u64, request: CopyRequest) -> Option<CopyResponse> {
         let speaks = self.links.peer_versions().speaks(leader, COPIES_SINCE);
         let link = self.links.find(leader).filter(|_link| speaks)?;
-        match link.forward.call(&PeerRequest::Copies(request), CALL_DEADLINE).await {
+        match link.forward.call(&PeerRequest::Copies(request)).await {
             Ok(PeerResponse::Copies(response)) => Some(response),
             Ok(_) | Err(_) => None,
         }

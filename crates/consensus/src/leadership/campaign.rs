@@ -3,12 +3,13 @@
 //! One task checks this node and the leader at least every 50 ms. A follower requests a pre-vote
 //! once the leader lease has expired and the failure detector suspects the leader, and repeats that
 //! while it stays so. Nodes with a shorter log or a larger id wait a little longer, so that votes
-//! are rarely split. While the detector vetoes an election, openraft's own election timer is off,
-//! but never for longer than [`VETO_MAX`]. A leader that cannot write hands over: its disk is
-//! stalled or failed, its store is damaged, its event loop lags, or no quorum responds to it in
-//! time. So does one whose disk is nearly full, to a voter with space; one that does not hear a
-//! voter, to one that does; and one that has purged the entries which a voter needs to settle a
-//! dispute about hashes.
+//! are rarely split. The detector can veto an election, but not for longer than [`VETO_MAX`].
+//! openraft's own election timer is off: it knows nothing of disks.
+//!
+//! A leader that cannot write hands over: its disk is stalled or failed, its store is damaged, its
+//! event loop lags, or no quorum responds to it in time. So does one whose disk is nearly full, to a
+//! voter with space; one that does not hear a voter, to one that does; and one that has purged the
+//! entries which a voter needs to settle a dispute about hashes.
 //!
 //! This decides only *when to ask*: openraft refuses a campaign within the lease, and the voters
 //! decide. When the task ends, for whatever reason, openraft's timer is switched on.
@@ -45,18 +46,14 @@ const TICK: Duration = Duration::from_millis(25);
 /// The pause between two campaigns of the first in rank.
 const CAMPAIGN_PAUSE: Duration = Duration::from_millis(25);
 
-/// The additional delay of each rank: two campaigns of the rank before it, since the first one may
-/// be too early for a voter that heard the leader a little later.
-const RANK_DELAY: Duration = Duration::from_millis(50);
-
 /// The additional ranks of a slow voter while another could win, which may suspect the leader later.
 const SLOW_RANKS: u32 = 4;
 
 /// The longest pause between two campaigns; reached when many in a row have failed.
 const CAMPAIGN_PAUSE_MAX: Duration = Duration::from_millis(400);
 
-/// The detector may veto an election for this long after the last append, or for two leader leases
-/// if that is longer. For the same time an unhealthy node leaves campaigning to others.
+/// The detector may veto an election for this long after the last append, or for a lease and
+/// an election if that is longer. For the same time an unhealthy node leaves campaigning to others.
 const VETO_MAX: Duration = Duration::from_secs(2);
 
 /// A leader that took over from one with a fault does not hand over for at least this long, so that
@@ -69,9 +66,6 @@ const HAND_OVER_RETRY: Duration = Duration::from_secs(1);
 /// How soon a leader that found no successor checks again.
 const CANDIDATE_RETRY: Duration = Duration::from_millis(100);
 
-/// The time limit of a hand-over.
-const HAND_OVER_DEADLINE: Duration = Duration::from_secs(2);
-
 /// After this time an election is written to the history, even if some facts are missing.
 const SETTLED_AFTER: Duration = Duration::from_secs(3);
 
@@ -81,9 +75,6 @@ pub(crate) struct CampaignTask {
     pub(crate) detector: PeerMonitor,
     pub(crate) elections: ElectionHistory,
     pub(crate) transfer: LeaderTransfer,
-    pub(crate) lease: Duration,
-    /// The time that a candidate has before it campaigns again.
-    pub(crate) candidacy: Duration,
     pub(crate) campaigns: Arc<AtomicU64>,
     /// Whether this node is about to end.
     pub(crate) leaving: watch::Receiver<bool>,
@@ -99,8 +90,12 @@ struct CampaignLoop {
     seen_at: Instant,
     /// The last node that was seen leading; it outlasts the terms of candidates that did not win.
     last_leader: Option<u64>,
+    /// The last term that had a leader, or the first that this node has seen.
+    last_led_term: u64,
     /// Since when there is reason to campaign.
     due_since: Option<Instant>,
+    /// What this node adds to a candidacy, so that two with the same rank split no second vote.
+    jitter_per_mille: u32,
     next_pre_vote: Instant,
     requested: u32,
     campaign: Option<Campaign>,
@@ -138,7 +133,9 @@ impl CampaignTask {
             seen,
             seen_at: now,
             last_leader: seen.leader,
+            last_led_term: seen.term,
             due_since: None,
+            jitter_per_mille: 0,
             next_pre_vote: now,
             requested: 0,
             campaign: None,
@@ -212,7 +209,11 @@ impl CampaignLoop {
             self.seen_at = now;
             self.seen = next;
             self.last_leader = next.leader.or(self.last_leader);
+            if next.leader.is_some() || before.term == 0 {
+                self.last_led_term = next.term;
+            }
             self.due_since = None;
+            self.jitter_per_mille = u32::try_from(world::random_u64() % 500).unwrap_or(0);
         }
         if let Some(campaign) = self.campaign.as_mut().filter(|_| next.role == Role::Candidate) {
             campaign.times.candidate(next.term, now);
@@ -316,21 +317,24 @@ impl CampaignLoop {
             self.set_timer(true);
             return ALIGNMENT;
         }
+        self.set_timer(false);
         if *self.task.leaving.borrow() {
-            self.set_timer(false);
             return TICK;
         }
         let heard =
             self.task.detector.last_append().map_or(self.seen_at, |at| at.max(self.seen_at));
         let silence = now.since(heard);
-        let is_over = silence >= VETO_MAX.max(2 * self.task.lease);
+        let timeouts = self.task.node.peers.timeouts();
+        let is_over = silence >= VETO_MAX.max(timeouts.lease() + timeouts.election());
         let is_vetoed = self.is_vetoed() && !is_over;
         let is_sound = self.task.node.store.damage().of_store().is_none();
         let is_healthy = self.task.local_health.is_healthy() && is_sound || is_over;
-        self.set_timer(!is_vetoed && is_healthy);
-        let candidate = seen.role == Role::Candidate;
-        let timeout =
-            if candidate || seen.leader.is_none() { self.task.candidacy } else { self.task.lease };
+        let timeout = if seen.role == Role::Candidate || seen.leader.is_none() {
+            let failed = seen.term.saturating_sub(self.last_led_term).saturating_sub(1);
+            timeouts.candidacy(failed) * (1_000 + self.jitter_per_mille) / 1_000
+        } else {
+            timeouts.lease()
+        };
         let trigger = self.task.node.raft.trigger();
         planted!(
             self.task.node.buggify,
@@ -345,7 +349,7 @@ impl CampaignLoop {
         }
         let due_since = *self.due_since.get_or_insert(now);
         let rank = self.rank(&voters);
-        let pre_vote_at = (due_since + RANK_DELAY * rank).max(self.next_pre_vote);
+        let pre_vote_at = (due_since + timeouts.rank_delay() * rank).max(self.next_pre_vote);
         if now < pre_vote_at {
             return pre_vote_at.since(now);
         }
@@ -372,10 +376,9 @@ impl CampaignLoop {
         campaign.times.requested(now);
         self.requested = self.requested.saturating_add(1);
         self.task.campaigns.fetch_add(1, Ordering::Relaxed);
-        // Leaves time for the responses to arrive: a new request would discard them.
-        let round_trip = self.round_trip_max() * 2;
-        let pause = (CAMPAIGN_PAUSE + RANK_DELAY * rank) * (1 + self.requested / 8);
-        self.next_pre_vote = now + pause.min(CAMPAIGN_PAUSE_MAX) + round_trip;
+        // A response to an earlier request counts for this one, so the pause need not outlast it.
+        let pause = CAMPAIGN_PAUSE * (1 + 2 * rank) * (1 + self.requested / 8);
+        self.next_pre_vote = now + pause.min(CAMPAIGN_PAUSE_MAX);
         // If openraft has stopped, that is reported elsewhere.
         let _ = self.task.node.raft.trigger().elect(true).await;
     }
@@ -450,12 +453,6 @@ impl CampaignLoop {
         if is_slow && rank > 0 { rank.saturating_add(SLOW_RANKS) } else { rank }
     }
 
-    fn round_trip_max(&self) -> Duration {
-        let links = self.task.node.peers.links.all();
-        let longest = links.iter().filter(|link| link.is_healthy());
-        longest.map(|link| link.last_heartbeat().round_trip).max().unwrap_or_default()
-    }
-
     fn set_timer(&mut self, on: bool) {
         if self.timer != Some(on) {
             self.task.node.raft.runtime_config().elect(on);
@@ -501,7 +498,7 @@ impl CampaignLoop {
         self.hand_over_after = now + HAND_OVER_RETRY;
         let transfer = self.task.transfer.clone();
         world::spawn_critical_job("hand-over", async move {
-            let outcome = transfer.run(None, cause, now + HAND_OVER_DEADLINE).await;
+            let outcome = transfer.run(None, cause).await;
             if let Err(error) = outcome
                 && error != HandOverError::NoLeader
             {

@@ -20,7 +20,6 @@ use mainstay_failure_detector::{
     FailureDetector, Heartbeat, Ignored, IgnoredCounts, Level, OwnHealth, OwnReading, Reading,
     Settings,
 };
-use mainstay_storage::Storage;
 use mainstay_world::{self as world, Instant};
 use tokio::sync::watch;
 use tracing::info;
@@ -30,15 +29,6 @@ use crate::{
     peer::message::{FaultReport, HeartbeatRequest},
     sample_buffer::SampleBuffer,
 };
-
-/// The smallest stall budget: syncs faster than this have no consequence.
-pub(crate) const STALL_BUDGET_MIN: Duration = Duration::from_millis(300);
-
-/// The largest stall budget, however slow recent syncs were.
-const STALL_BUDGET_MAX: Duration = Duration::from_secs(1);
-
-/// A sync is stalled when it takes this many times the 99th percentile of recent syncs.
-const STALL_FACTOR: u32 = 10;
 
 /// The maximum age of a heartbeat from which the state of its sender's disk and links is used.
 const HEALTH_AGE_MAX: Duration = Duration::from_secs(1);
@@ -313,17 +303,6 @@ impl PeerMonitor {
     }
 }
 
-/// The age of the oldest unfinished sync from which on a leader is considered unable to write.
-pub(crate) fn stall_budget(storage: &Storage) -> Duration {
-    budget_of(storage.sync_stats().recent_p99)
-}
-
-fn budget_of(recent_p99: Option<Duration>) -> Duration {
-    recent_p99
-        .map_or(STALL_BUDGET_MIN, |p99| p99 * STALL_FACTOR)
-        .clamp(STALL_BUDGET_MIN, STALL_BUDGET_MAX)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -339,14 +318,6 @@ mod tests {
             leads: true,
             last: (3, 9),
             election: None,
-        }
-    }
-
-    #[test]
-    fn the_stall_budget_follows_the_disk_within_bounds() {
-        let ms = Duration::from_millis;
-        for (p99, budget) in [(None, 300), (Some(1), 300), (Some(40), 400), (Some(500), 1_000)] {
-            assert_eq!(budget_of(p99.map(ms)), ms(budget), "{p99:?}");
         }
     }
 

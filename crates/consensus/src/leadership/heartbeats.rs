@@ -30,9 +30,6 @@ use crate::{
     quorum::has_quorum,
 };
 
-/// The time limit for the response to a heartbeat.
-const RESPONSE_DEADLINE: Duration = Duration::from_millis(500);
-
 /// For how long after an election its winner reports the cause.
 const REPORT_FOR: Duration = Duration::from_secs(2);
 
@@ -70,7 +67,14 @@ impl HeartbeatTask {
                 disk_pressure: self.disk_pressure(leadership),
                 unheard: self.node.peers.unheard_voters(),
             };
-            self.beat(self.heartbeat(sequence, leadership, reported), faults);
+            let beat = self.heartbeat(sequence, leadership, reported);
+            let peers = &self.node.peers;
+            peers
+                .links
+                .own_times
+                .observe_disk(Duration::from_millis(beat.oldest_sync_ms), beat.last.1);
+            peers.update_timeouts(leadership.leader);
+            self.beat(beat, faults);
             if server.borrow_watched().state == ServerState::Leader {
                 // Skipped if openraft's queue is full: the heartbeats above must not wait for it.
                 let _queued = self.node.raft.trigger().heartbeat().now_or_never();
@@ -146,7 +150,7 @@ impl HeartbeatTask {
             #[expect(clippy::disallowed_methods, reason = "a task for one call")]
             world::spawn(async move {
                 let sent_at = Instant::now();
-                let response = link.control.call(&call, RESPONSE_DEADLINE).await;
+                let response = link.control.call(&call).await;
                 if let Ok(PeerResponse::Heartbeat(pong)) = response {
                     link.record(sent_at, pong);
                 }

@@ -11,13 +11,11 @@ use mainstay_world::{Instant, whole_ms};
 use openraft::async_runtime::WatchReceiver as _;
 
 use crate::{
-    leadership::{
-        failure_detection::{PeerMonitor, STALL_BUDGET_MIN, stall_budget},
-        partial_partition::PartialPartitionDetector,
-    },
+    leadership::{failure_detection::PeerMonitor, partial_partition::PartialPartitionDetector},
     log::disk_space::DiskSpace,
     node_handle::NodeHandle,
     peer::message::ElectionCause,
+    timeouts::STALL_BUDGET_MIN,
 };
 
 /// A node whose timers are delayed by more than this does not campaign.
@@ -34,22 +32,16 @@ pub(crate) struct LocalHealth {
     node: NodeHandle,
     disk_space: DiskSpace,
     detector: PeerMonitor,
-    lease: Duration,
     lag: TimerLag,
     origin: Instant,
     partition: PartialPartitionDetector,
 }
 
 impl LocalHealth {
-    pub(crate) fn new(
-        node: NodeHandle,
-        disk_space: DiskSpace,
-        detector: PeerMonitor,
-        lease: Duration,
-    ) -> Self {
+    pub(crate) fn new(node: NodeHandle, disk_space: DiskSpace, detector: PeerMonitor) -> Self {
         let (lag, origin, partition) =
-            (TimerLag::default(), Instant::now(), PartialPartitionDetector::new(lease));
-        Self { node, disk_space, detector, lease, lag, origin, partition }
+            (TimerLag::default(), Instant::now(), PartialPartitionDetector::default());
+        Self { node, disk_space, detector, lag, origin, partition }
     }
 
     /// Whether this node's disk is nearly full.
@@ -77,7 +69,7 @@ impl LocalHealth {
     pub(crate) fn is_healthy(&self) -> bool {
         let oldest = self.oldest_sync();
         // Compared with the minimum first, since the budget itself is costly to compute.
-        let slow = oldest * 2 >= STALL_BUDGET_MIN && oldest * 2 >= stall_budget(&self.node.storage);
+        let slow = oldest * 2 >= STALL_BUDGET_MIN && oldest * 2 >= self.stall_budget();
         !slow && self.lag.recent < LAG_UNHEALTHY
     }
 
@@ -88,7 +80,7 @@ impl LocalHealth {
         }
         let oldest = self.oldest_sync();
         if oldest >= STALL_BUDGET_MIN {
-            let budget = stall_budget(&self.node.storage);
+            let budget = self.stall_budget();
             if oldest >= budget {
                 return Some(ElectionCause::Stall {
                     oldest_sync_ms: whole_ms(oldest),
@@ -103,8 +95,9 @@ impl LocalHealth {
         // it to commit anything.
         let metrics = self.node.raft.data_metrics();
         let acked = metrics.borrow_watched().last_quorum_acked.map(|acked| acked.0);
+        let timeouts = self.node.peers.timeouts();
         let quorum_age = acked.map_or(Duration::ZERO, |acked| acked.elapsed());
-        if !alone && quorum_age >= 2 * self.lease {
+        if !alone && quorum_age >= timeouts.lease() + timeouts.election() {
             return Some(ElectionCause::NoQuorum { quorum_age_ms: whole_ms(quorum_age) });
         }
         if self.disk_space.is_nearly_full() {
@@ -122,8 +115,13 @@ impl LocalHealth {
             .iter()
             .filter(|(id, peer_health)| peer_health.is_recent() && reports(*id))
             .map(|(_id, peer_health)| peer_health.faults.unheard);
-        let is_outdone = self.partition.check(self.origin.elapsed(), voters, by_others);
+        let is_outdone =
+            self.partition.check(self.origin.elapsed(), timeouts.noticing(), voters, by_others);
         is_outdone.then_some(ElectionCause::Unheard { voters })
+    }
+
+    fn stall_budget(&self) -> Duration {
+        self.node.stall_budget(self.node.peers.links.own_times.timeouts())
     }
 
     fn oldest_sync(&self) -> Duration {

@@ -25,11 +25,8 @@ use crate::{
     },
 };
 
-/// How often the task looks for restarted peers, and the time limit of a call.
+/// How often the task looks for restarted peers.
 const INTERVAL: Duration = Duration::from_millis(500);
-
-/// The time limit of a hand-over.
-const HAND_OVER_DEADLINE: Duration = Duration::from_secs(2);
 
 /// A leader that took over from one with a fault stays for this long, so that leadership does not
 /// circulate between the two.
@@ -102,8 +99,7 @@ impl OptionExchangeTask {
                 && self.transfer.has_candidate(cause)
             {
                 // The transfer logs its outcome, and is tried again in the next interval.
-                let _logged =
-                    self.transfer.run(None, cause, Instant::now() + HAND_OVER_DEADLINE).await;
+                let _logged = self.transfer.run(None, cause).await;
             }
         }
     }
@@ -117,7 +113,7 @@ impl OptionExchangeTask {
                 && link.is_healthy()
                 && peers.links.peer_versions().speaks(link.node_id, OPTIONS_SINCE)
         });
-        let calls = links.iter().map(|link| link.control.call(&PeerRequest::Options, INTERVAL));
+        let calls = links.iter().map(|link| link.control.call(&PeerRequest::Options));
         for (link, response) in links.iter().zip(join_all(calls).await) {
             // After a failed call the options stay unknown, and are asked for again.
             if let Ok(PeerResponse::Options { incarnation, options }) = response {

@@ -9,28 +9,21 @@
 
 use std::time::Duration;
 
-/// How long another voter must hear more voters than the leader (at least one leader lease): all
-/// nodes detect a dead voter, but not at the same time.
-const LASTING_MIN: Duration = Duration::from_millis(400);
-
 /// Since when the leader hears fewer voters than another one.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct PartialPartitionDetector {
-    lasting: Duration,
     /// Since when another voter has heard more voters than this leader.
     outdone_since: Option<Duration>,
 }
 
 impl PartialPartitionDetector {
-    pub(crate) fn new(lease: Duration) -> Self {
-        Self { lasting: LASTING_MIN.max(lease), outdone_since: None }
-    }
-
     /// Records how many voters this leader does not hear, and the same for each of the others.
-    /// Returns whether another one should lead.
+    /// Returns whether another one has heard more for the time `lasting`: all nodes notice a dead
+    /// voter, but not at the same time.
     pub(crate) fn check(
         &mut self,
         now: Duration,
+        lasting: Duration,
         unheard: u64,
         by_others: impl Iterator<Item = u64>,
     ) -> bool {
@@ -38,7 +31,7 @@ impl PartialPartitionDetector {
             self.outdone_since = None;
             return false;
         }
-        now.saturating_sub(*self.outdone_since.get_or_insert(now)) >= self.lasting
+        now.saturating_sub(*self.outdone_since.get_or_insert(now)) >= lasting
     }
 }
 
@@ -52,19 +45,19 @@ mod tests {
 
     #[test]
     fn a_leader_hands_over_if_only_it_does_not_hear_a_voter() {
-        let mut partition = PartialPartitionDetector::new(ms(300));
-        assert!(!partition.check(ms(0), 1, [0].into_iter()));
-        assert!(!partition.check(ms(399), 1, [0].into_iter()));
-        assert!(partition.check(ms(400), 1, [0].into_iter()));
+        let mut partition = PartialPartitionDetector::default();
+        assert!(!partition.check(ms(0), ms(400), 1, [0].into_iter()));
+        assert!(!partition.check(ms(399), ms(400), 1, [0].into_iter()));
+        assert!(partition.check(ms(400), ms(400), 1, [0].into_iter()));
     }
 
     #[test]
     fn a_dead_voter_is_no_reason_to_hand_over_even_if_the_leader_notices_first() {
-        let mut partition = PartialPartitionDetector::new(ms(300));
-        assert!(!partition.check(ms(0), 1, [0].into_iter()));
-        assert!(!partition.check(ms(100), 1, [1].into_iter()));
-        assert!(!partition.check(ms(450), 1, [0].into_iter()), "it begins anew");
-        assert!(!partition.check(ms(9_000), 1, [1].into_iter()));
-        assert!(!partition.check(ms(9_900), 2, [].into_iter()), "nobody said anything");
+        let mut partition = PartialPartitionDetector::default();
+        assert!(!partition.check(ms(0), ms(400), 1, [0].into_iter()));
+        assert!(!partition.check(ms(100), ms(400), 1, [1].into_iter()));
+        assert!(!partition.check(ms(450), ms(400), 1, [0].into_iter()), "it begins anew");
+        assert!(!partition.check(ms(9_000), ms(400), 1, [1].into_iter()));
+        assert!(!partition.check(ms(9_900), ms(400), 2, [].into_iter()), "nobody said anything");
     }
 }

@@ -27,12 +27,6 @@ use crate::{
     peer::message::{ElectionCause, PeerRequest, PlacementReport, SlowPart, Slowness},
 };
 
-/// The time limit for the response to a report.
-const RESPONSE_DEADLINE: Duration = Duration::from_millis(500);
-
-/// The time limit of a hand-over.
-const HAND_OVER_DEADLINE: Duration = Duration::from_secs(2);
-
 /// A slow leader that took over from one with a fault stays for this long, so that leadership does
 /// not circulate if leading is what makes a node slow.
 const AFTER_FAULT_HOLD: Duration = Duration::from_secs(5 * 60);
@@ -155,7 +149,7 @@ impl PlacementLoop {
         let mut peers = links.all();
         peers.retain(|link| links.peer_versions().speaks(link.node_id, PLACEMENT_SINCE));
         // The next report replaces one that is lost.
-        join_all(peers.iter().map(|link| link.control.call(&call, RESPONSE_DEADLINE))).await;
+        join_all(peers.iter().map(|link| link.control.call(&call))).await;
     }
 
     /// Hands over if this node leads and another should.
@@ -196,7 +190,7 @@ impl PlacementLoop {
 
     /// Returns whether it succeeded; the transfer logs its outcome.
     async fn hand_over(&self, to: Option<u64>, cause: ElectionCause) -> bool {
-        self.task.transfer.run(to, cause, Instant::now() + HAND_OVER_DEADLINE).await.is_ok()
+        self.task.transfer.run(to, cause).await.is_ok()
     }
 
     /// The voters of the preferred zone that could take over from this leader outside of it.

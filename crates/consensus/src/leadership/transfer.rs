@@ -2,8 +2,8 @@
 //!
 //! In openraft the trigger cannot be undone: after it the leader neither appends nor sends
 //! heartbeats in its term. So everything is checked before: the target is a voter, it responds, its
-//! disk works, and it has the whole log. For the last check proposals are held for at most
-//! [`HELD_MAX`]. When a check fails they are released and the leader continues as if nothing had
+//! disk works, and it has the whole log. For the last check proposals are held for as long as a
+//! few writes take. When a check fails they are released and the leader continues as if nothing had
 //! happened. After the trigger a new leader follows soon: the target, or, if it died, the winner of
 //! an ordinary election. None of this needs the leader's own disk.
 
@@ -23,7 +23,7 @@ use tracing::{info, warn};
 
 use crate::{
     leadership::{
-        failure_detection::{PeerHealth, PeerMonitor, stall_budget},
+        failure_detection::{PeerHealth, PeerMonitor},
         option_exchange::KnownOptions,
     },
     log::disk_space::DiskSpace,
@@ -36,9 +36,6 @@ use crate::{
     },
     propose::batcher::ProposalQueue,
 };
-
-/// The longest time for which proposals are held while the target catches up.
-pub(crate) const HELD_MAX: Duration = Duration::from_millis(100);
 
 /// A voter that is behind by more entries than this is refused without waiting.
 const LAG_ENTRIES_MAX: u64 = 10_000;
@@ -82,6 +79,18 @@ impl LeaderTransfer {
 
     /// Hands over from this node to `to`, or to the most suitable voter.
     pub(crate) async fn run(
+        &self,
+        to: Option<u64>,
+        cause: ElectionCause,
+    ) -> Result<CompletedLeaderTransfer, HandOverError> {
+        let peers = &self.0.context.node.peers;
+        let of_target = to.map_or(Duration::ZERO, |id| peers.timeouts_with(id).hand_over());
+        self.run_until(to, cause, Instant::now() + peers.timeouts().hand_over().max(of_target))
+            .await
+    }
+
+    /// The same for a caller that waits until `deadline`.
+    pub(crate) async fn run_until(
         &self,
         to: Option<u64>,
         cause: ElectionCause,
@@ -166,8 +175,10 @@ impl LeaderTransfer {
             None => self.best_responsive_candidate(cause).await?,
         };
         // From here on no proposal is in flight; dropping `held` releases them.
-        let held_until = Instant::now() + HELD_MAX;
-        let Ok(held) = world::timeout(HELD_MAX, context.proposals.hold()).await else {
+        let peers = &context.node.peers;
+        let held_max = peers.timeouts().catch_up().max(peers.timeouts_with(wanted).catch_up());
+        let held_until = Instant::now() + held_max;
+        let Ok(held) = world::timeout(held_max, context.proposals.hold()).await else {
             return Err(HandOverError::Lagging { id: wanted, behind: self.behind(wanted) });
         };
         self.caught_up(wanted, held_until).await?;
@@ -266,6 +277,10 @@ impl LeaderTransfer {
                     ElectionCause::Options => !is_unable && context.options.of(id).is_some(),
                     ElectionCause::Operator => !is_unable,
                     ElectionCause::DiskFull => !is_nearly_full,
+                    ElectionCause::Stall { oldest_sync_ms, .. } => {
+                        let usual = context.node.peers.links.find(id)?.times().sync();
+                        2 * usual < Duration::from_millis(oldest_sync_ms)
+                    }
                     ElectionCause::Unheard { voters } => peer_health.faults.unheard < voters,
                     ElectionCause::SlowDisk
                     | ElectionCause::SlowLinks
@@ -298,7 +313,7 @@ impl LeaderTransfer {
         }
         let peer_health = context.detector.peer_health(id).filter(PeerHealth::is_recent);
         let peer_health = peer_health.ok_or(Unfit::NoReport)?;
-        let budget = stall_budget(&context.node.storage);
+        let budget = context.node.stall_budget(context.node.peers.timeouts_with(id));
         if peer_health.oldest_sync * 2 >= budget {
             let ms = peer_health.oldest_sync.as_millis();
             return Err(Unfit::SlowDisk { ms });
@@ -312,7 +327,7 @@ impl LeaderTransfer {
         let silent = |why: String| HandOverError::NotHealthy { id, why };
         let link = self.0.context.node.peers.links.find(id);
         let link = link.ok_or_else(|| silent("there is no connection to it".to_owned()))?;
-        match link.control.call(&PeerRequest::Ping, HELD_MAX).await {
+        match link.control.call(&PeerRequest::Ping).await {
             Ok(PeerResponse::Heartbeat(_pong)) => Ok(()),
             Ok(_other) => Err(silent("it does not answer".to_owned())),
             Err(error) => Err(silent(format!("it is not heard: {error}"))),

@@ -20,7 +20,7 @@ use openraft::async_runtime::WatchReceiver as _;
 
 use crate::{
     leader::KnownLeader,
-    leadership::failure_detection::{PeerHealth, PeerMonitor, stall_budget},
+    leadership::failure_detection::{PeerHealth, PeerMonitor},
     members::{
         autopilot_history::AutopilotHistory, changes::MembershipChanger,
         learner_readiness::LearnerSample, recommendations::advise,
@@ -41,9 +41,6 @@ const ADVICE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The time limit of a change.
 const CHANGE_DEADLINE: Duration = Duration::from_secs(10);
-
-/// The longest wait for the response to a report of silent members.
-const REPORT_DEADLINE: Duration = Duration::from_millis(500);
 
 /// The number of attempts to remind a new leader that does not respond.
 const REMINDERS_MAX: u32 = 5;
@@ -155,7 +152,7 @@ impl Autopilot {
         world::spawn(async move {
             for _attempt in 0..REMINDERS_MAX {
                 let call = PeerRequest::Downtimes(reminder.clone());
-                if link.control.call(&call, REPORT_DEADLINE).await.is_ok() {
+                if link.control.call(&call).await.is_ok() {
                     return;
                 }
                 world::sleep(INTERVAL).await;
@@ -197,7 +194,7 @@ impl Autopilot {
             #[expect(clippy::disallowed_methods, reason = "a task for one call")]
             world::spawn(async move {
                 // A node that misses the report starts counting from zero, which is late but safe.
-                let _sent = link.control.call(&call, REPORT_DEADLINE).await;
+                let _sent = link.control.call(&call).await;
             });
         }
     }
@@ -250,6 +247,7 @@ impl Autopilot {
             let check = |id: &u64| LearnerSample {
                 id: *id,
                 matched: matched(*id).unwrap_or(0),
+                catch_up: self.node.peers.timeouts_with(*id).catch_up(),
                 problem: self.problem(*id),
             };
             checks = learners.iter().map(check).collect();
@@ -266,7 +264,7 @@ impl Autopilot {
         let Some(peer_health) = peer_health else {
             return Some("it has not said how it is".to_owned());
         };
-        let budget = stall_budget(&self.node.storage);
+        let budget = self.node.stall_budget(self.node.peers.timeouts_with(id));
         (peer_health.oldest_sync >= budget).then(|| {
             let (oldest, budget) = (peer_health.oldest_sync.as_millis(), budget.as_millis());
             format!("its disk hangs: its oldest sync is {oldest} ms old, and {budget} is allowed")

@@ -48,12 +48,6 @@ use crate::{
     status::{MemberRecord, Reservation},
 };
 
-/// The time limit for a member's response to a ping.
-const PING_DEADLINE: Duration = Duration::from_millis(300);
-
-/// The time limit for the identity of a node that is to be added.
-const IDENTIFY_DEADLINE: Duration = Duration::from_secs(2);
-
 /// How long to wait for the outcome of a proposed change.
 const CHANGE_DEADLINE: Duration = Duration::from_secs(30);
 
@@ -215,7 +209,11 @@ impl MembershipChanger {
         urls: &[String],
         is_learner: bool,
     ) -> ChangeRequest {
-        let found = self.identify(address, None).await.ok();
+        // Usually nothing runs there yet. A node that is missed here claims the reservation later.
+        let timeouts = self.0.context.node.peers.timeouts();
+        let found =
+            world::timeout(timeouts.dial() + timeouts.silence(), self.identify(address, None));
+        let found = found.await.ok().and_then(Result::ok);
         let Some(mut node) = found.filter(|node| node.cluster_id == 0) else {
             let id = world::random_u64().max(1);
             return ChangeRequest::Reserve(reserved(id, address, urls, is_learner));
@@ -294,7 +292,7 @@ impl MembershipChanger {
         let unreachable =
             |why: String| MembershipError::Unreachable { address: address.to_owned(), why };
         let (channel, peer_versions) = self.0.context.node.peers.links.channel_to(address);
-        let response = channel.call(&PeerRequest::BootstrapQuery, IDENTIFY_DEADLINE).await;
+        let response = channel.call(&PeerRequest::BootstrapQuery).await;
         if let Some(why) = peer_versions.incompatibility() {
             let address = address.to_owned();
             return Err(MembershipError::Protocol { address, why: why.to_string() });
@@ -353,7 +351,7 @@ impl MembershipChanger {
             return (id, context.node.storage.failure().borrow().is_none());
         }
         let Some(link) = context.node.peers.links.find(id) else { return (id, false) };
-        let response = link.control.call(&PeerRequest::Ping, PING_DEADLINE).await;
+        let response = link.control.call(&PeerRequest::Ping).await;
         (id, matches!(response, Ok(PeerResponse::Heartbeat(_))))
     }
 
@@ -446,7 +444,7 @@ impl MembershipChanger {
         id: u64,
         deadline: Instant,
     ) -> Result<(), MembershipError> {
-        match self.0.context.transfer.run(None, ElectionCause::Operator, deadline).await {
+        match self.0.context.transfer.run_until(None, ElectionCause::Operator, deadline).await {
             Ok(_handed_over) => Err(MembershipError::NoLeader),
             Err(error) => {
                 let name = view.name(id);
@@ -520,7 +518,7 @@ impl MembershipChanger {
         world::spawn(async move {
             for _attempt in 0..ASSIGN_ATTEMPTS_MAX {
                 let call = PeerRequest::ClusterAssignment(notice.clone());
-                match channel.call(&call, IDENTIFY_DEADLINE).await {
+                match channel.call(&call).await {
                     Ok(PeerResponse::Bootstrap(state)) if state.cluster_id == cluster_id => return,
                     Ok(_) | Err(_) => world::sleep(ASSIGN_INTERVAL).await,
                 }

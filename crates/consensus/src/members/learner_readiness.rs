@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-/// How far a learner may be behind the leader.
+/// How far a learner may be behind the leader, unless its link or a disk takes longer.
 const BEHIND_MAX: Duration = Duration::from_secs(1);
 
 /// The number of checks that are kept; there are four per second.
@@ -22,6 +22,8 @@ pub(crate) struct LearnerSample {
     pub(crate) id: u64,
     /// The last entry that it is known to have; 0 for none.
     pub(crate) matched: u64,
+    /// The time in which an entry reaches it if it keeps up.
+    pub(crate) catch_up: Duration,
     /// Any other problem of the learner, as a clause.
     pub(crate) problem: Option<String>,
 }
@@ -48,10 +50,11 @@ impl LearnerReadiness {
         if self.ends.len() > SAMPLES_MAX {
             self.ends.pop_front();
         }
-        let old_enough = |(at, _end): &&(Duration, u64)| now.saturating_sub(*at) >= BEHIND_MAX;
-        let target = self.ends.iter().rev().find(old_enough).map(|(_at, end)| *end);
         let before = std::mem::take(&mut self.learners);
         for check in learners {
+            let behind_max = BEHIND_MAX.max(check.catch_up);
+            let old_enough = |(at, _end): &&(Duration, u64)| now.saturating_sub(*at) >= behind_max;
+            let target = self.ends.iter().rev().find(old_enough).map(|(_at, end)| *end);
             let keeps_up =
                 check.problem.is_none() && target.is_some_and(|end| check.matched >= end);
             let since = before.get(&check.id).and_then(|learner| learner.keeps_up_since);
@@ -112,7 +115,11 @@ mod tests {
         problem: Option<&str>,
     ) {
         let problem = problem.map(str::to_owned);
-        readiness.check(at(ms), end, vec![LearnerSample { id: 4, matched, problem }]);
+        readiness.check(
+            at(ms),
+            end,
+            vec![LearnerSample { id: 4, matched, catch_up: Duration::ZERO, problem }],
+        );
     }
 
     #[test]

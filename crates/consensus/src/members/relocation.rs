@@ -20,9 +20,6 @@ use crate::peer::{
     peers::Peers,
 };
 
-/// The time limit for a response from a former address; a busy original must not pass for none.
-const QUERY_DEADLINE: Duration = Duration::from_secs(5);
-
 /// The interval at which the membership is compared with the new addresses.
 const INTERVAL: Duration = Duration::from_millis(250);
 
@@ -76,8 +73,8 @@ async fn check_has_left(
     // The original of this directory would refuse a caller with its own id.
     let stranger = LocalIdentity { node_id: world::random_u64().max(1), ..own.clone() };
     let dialer = Dialer::for_bootstrap(&world.net, &change.from, &stranger);
-    let channel = RpcChannel::start(dialer, QUERY_DEADLINE, 1);
-    match channel.call(&PeerRequest::BootstrapQuery, QUERY_DEADLINE).await {
+    let channel = RpcChannel::for_first_contact(dialer);
+    match channel.call(&PeerRequest::BootstrapQuery).await {
         // The former address may be another name of the new one.
         Ok(PeerResponse::Bootstrap(state))
             if (state.cluster_id, state.node_id) == (own.cluster_id, change.node_id)

@@ -28,9 +28,6 @@ const INTERVAL: Duration = Duration::from_millis(250);
 /// full.
 const AFTER_FAILURE: Duration = Duration::from_secs(1);
 
-/// The longest wait for a member, which stores the secret before it responds.
-const CALL_DEADLINE: Duration = Duration::from_secs(2);
-
 pub(crate) struct SecretDistributor {
     pub(crate) node: NodeHandle,
     pub(crate) secret: ClusterSecret,
@@ -156,7 +153,7 @@ impl SecretDistributor {
 
     async fn call(&self, id: u64, call: ClusterSecretRequest) -> Option<ClusterSecretResponse> {
         let link = self.node.peers.links.find(id)?;
-        match link.control.call(&PeerRequest::Secret(call), CALL_DEADLINE).await {
+        match link.control.call(&PeerRequest::Secret(call)).await {
             Ok(PeerResponse::Secret(response)) => Some(response),
             Ok(_) | Err(_) => None,
         }

@@ -20,9 +20,6 @@ use crate::{
     },
 };
 
-/// After the leader was deposed, its response is awaited for this long.
-const DEPOSED_GRACE: Duration = Duration::from_secs(1);
-
 /// How long a request waits for the replicated format that it needs. A new cluster raises its format
 /// within about a second.
 const FORMAT_WAIT_MAX: Duration = Duration::from_secs(3);
@@ -45,7 +42,7 @@ impl Consensus {
             }
             let leadership = *self.core.signals.leadership.borrow();
             if leadership.leads {
-                return running.transfer.run(to, ElectionCause::Operator, deadline).await;
+                return running.transfer.run_until(to, ElectionCause::Operator, deadline).await;
             }
             let leader = leadership.leader.ok_or(HandOverError::NoLeader)?;
             if to == Some(leader) {
@@ -114,7 +111,7 @@ impl Consensus {
     /// Waits briefly for the format, unless a member is known not to support it.
     async fn wait_for_reservations_format(&self, deadline: Instant) -> Result<(), MembershipError> {
         let running = self.core.running().ok_or(MembershipError::NotReady)?;
-        let give_up = deadline.min(Instant::now() + FORMAT_WAIT_MAX);
+        let give_up = deadline.min(Instant::now() + FORMAT_WAIT_MAX + 2 * self.commit_time());
         while self.core.store.format().now() < RESERVATIONS_FORMAT {
             let peers = running.peers.links.peer_versions().all();
             let formats = peers.values().map(|peer| peer.formats).chain([self.versions().formats]);
@@ -192,8 +189,8 @@ impl Consensus {
     ) -> Result<PeerResponse, RpcFailure> {
         let leadership = self.core.signals.leadership.subscribe();
         let called = CalledLeader { node: link.node_id, seen, leadership };
-        let call = link.forward.call(&call, deadline.since(Instant::now()));
-        called.response(call, DEPOSED_GRACE, || ()).await
+        let call = link.forward.call_within(&call, deadline.since(Instant::now()));
+        called.response(call, link.times().timeouts().hand_over() / 2, || ()).await
     }
 }
 

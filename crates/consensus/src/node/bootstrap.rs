@@ -45,7 +45,7 @@ pub(crate) async fn check_cluster(
     list: &[BootstrapPeer],
 ) -> Result<(), StartError> {
     let directory = core.local_identity().cluster_id;
-    let responses = query_all(core, &channels(core, list)).await;
+    let responses = query_all(&channels(core, list)).await;
     if responses.iter().any(|state| state.cluster_id == directory) {
         return Ok(());
     }
@@ -66,7 +66,7 @@ pub(crate) async fn run(core: Arc<NodeState>, list: Vec<BootstrapPeer>) {
     let others = channels(&core, &list);
     let (mut checks, started) = (0, world::Instant::now());
     while !core.is_initialised().await {
-        let responses = query_all(&core, &others).await;
+        let responses = query_all(&others).await;
         if let Some(member) = responses.iter().find(|state| belongs_elsewhere(&core, state)) {
             checks += 1;
             planted!(core.world().buggify, ReuseWipedId, drop(enter(&core, member).await));
@@ -83,7 +83,7 @@ pub(crate) async fn run(core: Arc<NodeState>, list: Vec<BootstrapPeer>) {
                         .excluded_from_bootstrap
                         .send_replace(Some(urls.cloned().collect()));
                 }
-            } else if checks >= CHECKS_BEFORE_REPORT || founder {
+            } else if founder || checks >= CHECKS_BEFORE_REPORT && member.initialised {
                 report_new_directory(&core, member);
             }
         } else if responses.iter().any(|state| state.initialised) {
@@ -193,9 +193,8 @@ async fn found(core: &Arc<NodeState>, others: &[RpcChannel], responses: &[Bootst
         core.set_unavailable_reason(&error.to_string());
         return;
     }
-    for other in others {
-        let response =
-            other.call(&PeerRequest::ClusterAssignment(notice.clone()), call_deadline(core)).await;
+    let assignment = PeerRequest::ClusterAssignment(notice.clone());
+    for response in join_all(others.iter().map(|other| other.call(&assignment))).await {
         match response {
             Ok(PeerResponse::Bootstrap(state)) if state.cluster_id == cluster_id => {}
             Ok(_) | Err(_) => {
@@ -214,15 +213,9 @@ async fn found(core: &Arc<NodeState>, others: &[RpcChannel], responses: &[Bootst
     }
 }
 
-/// The time limit of a call to another founder, which includes connecting.
-fn call_deadline(core: &NodeState) -> Duration {
-    2 * core.options().dial_deadline()
-}
-
 /// The responses of the peers that respond, in order.
-async fn query_all(core: &NodeState, others: &[RpcChannel]) -> Vec<BootstrapState> {
-    let queries =
-        others.iter().map(|other| other.call(&PeerRequest::BootstrapQuery, call_deadline(core)));
+async fn query_all(others: &[RpcChannel]) -> Vec<BootstrapState> {
+    let queries = others.iter().map(|other| other.call(&PeerRequest::BootstrapQuery));
     let responses = join_all(queries).await.into_iter();
     responses
         .filter_map(|response| match response {
@@ -237,5 +230,5 @@ fn channels(core: &NodeState, list: &[BootstrapPeer]) -> Vec<RpcChannel> {
     let others = list.iter().filter(|peer| peer.name != own.name);
     let dialers =
         others.map(|peer| Dialer::for_bootstrap(&core.world().net, &peer.peer_address, &own));
-    dialers.map(|dialer| RpcChannel::start(dialer, call_deadline(core), 1)).collect()
+    dialers.map(RpcChannel::start).collect()
 }

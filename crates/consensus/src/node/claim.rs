@@ -20,14 +20,8 @@ use crate::{
     },
 };
 
-/// The time limit for connecting to a member, and for its description of itself.
-const DIAL_DEADLINE: Duration = Duration::from_secs(2);
-
-/// How long a member looks for a leader that takes the claim.
+/// How long a member looks for a leader that takes the claim, in addition to the time of a change.
 const LEADER_DEADLINE: Duration = Duration::from_secs(3);
-
-/// The longest wait for the outcome of a claim.
-const CALL_DEADLINE: Duration = Duration::from_secs(5);
 
 /// Why a claim failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -73,8 +67,8 @@ async fn request(core: &NodeState, through: &str) -> Result<MemberChange, ClaimE
     let own = core.local_identity();
     let dialer = Dialer::for_bootstrap(&core.world().net, through, &own);
     let versions = dialer.peer_versions.clone();
-    let channel = RpcChannel::start(dialer, DIAL_DEADLINE, 1);
-    let query = channel.call(&PeerRequest::BootstrapQuery, DIAL_DEADLINE).await;
+    let channel = RpcChannel::for_first_contact(dialer);
+    let query = channel.call(&PeerRequest::BootstrapQuery).await;
     let PeerResponse::Bootstrap(member) = query.map_err(failed)? else {
         return Err(temporary("it gave a response of another kind"));
     };
@@ -86,7 +80,7 @@ async fn request(core: &NodeState, through: &str) -> Result<MemberChange, ClaimE
     }
     let peer_address = core.options().peer_address.clone();
     let claim = PeerRequest::Claim { peer_address, directory: own.node_id };
-    let response = channel.call(&claim, CALL_DEADLINE).await;
+    let response = channel.call(&claim).await;
     let PeerResponse::MembersChanged(outcome) = response.map_err(failed)? else {
         return Err(temporary("it gave a response of another kind"));
     };
@@ -108,6 +102,7 @@ pub(super) async fn serve(
     let consensus = Consensus { core: Arc::clone(core), counters: Arc::default() };
     let operation = MemberOperation::Claim { peer_address, directory };
     let request = MemberRequest { operation, force: false, dry_run: false };
-    let outcome = consensus.change_members(&request, Instant::now() + LEADER_DEADLINE).await;
+    let deadline = Instant::now() + LEADER_DEADLINE + consensus.commit_time();
+    let outcome = consensus.change_members(&request, deadline).await;
     PeerResponse::MembersChanged(Box::new(outcome))
 }

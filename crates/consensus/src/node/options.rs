@@ -97,11 +97,3 @@ impl BootstrapMode {
         self.founders().iter().any(|founder| founder.name == name)
     }
 }
-
-impl Options {
-    /// The time limit for connecting to a member. TCP, TLS and the greeting take up to four round
-    /// trips, and a round trip may take most of a heartbeat interval.
-    pub(crate) fn dial_deadline(&self) -> std::time::Duration {
-        std::time::Duration::from_millis(self.settings.heartbeat_ms.saturating_mul(5).max(250))
-    }
-}

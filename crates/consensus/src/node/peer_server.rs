@@ -18,6 +18,7 @@ use crate::{
     node::{claim, damaged_start, state::NodeState},
     peer::{
         authentication,
+        channel::RESPONSE_MAX,
         frame::{FRAME_BYTES_MAX, Frame, FrameError, FrameReader, FrameWriter, split},
         handshake::{self, ConnectionKind, HandshakeError, HandshakeRefusal, Hello},
         in_flight::InFlightGuard,
@@ -33,9 +34,6 @@ use crate::{
 
 /// The maximum number of connections; members need four each.
 const CONNECTIONS_MAX: usize = 256;
-
-/// The time limit of a handshake.
-const HANDSHAKE_DEADLINE: Duration = Duration::from_secs(2);
 
 /// The number of calls of one connection that are processed at the same time.
 const CALLS_MAX: usize = 256;
@@ -87,7 +85,7 @@ async fn serve(
     from: SocketAddr,
 ) -> Result<(), HandshakeError> {
     let (mut reader, mut writer) = split(stream);
-    let greeted = world::timeout(HANDSHAKE_DEADLINE, async {
+    let greeted = world::timeout(RESPONSE_MAX, async {
         let ours = core.local_identity();
         let theirs = match handshake::listen(&mut reader, ours.versions).await {
             Err(refusal @ HandshakeError::Protocol { .. }) => {

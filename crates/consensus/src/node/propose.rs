@@ -125,7 +125,7 @@ impl Consensus {
         handling: &ProposeOptions,
         deadline: Instant,
     ) -> Result<Applied, ProposeError> {
-        let running = self.core.running().ok_or(RequestRejection::NotReady)?;
+        let running = self.core.running_by(deadline).await.ok_or(RequestRejection::NotReady)?;
         let body = self.encode(proposal).await?;
         let mut leadership = self.core.signals.leadership.subscribe();
         loop {

@@ -63,7 +63,7 @@ use crate::{
         format_upgrade::{FormatUpgradeStatus, FormatUpgradeTask},
         forwarding::{ForwardingTask, ProposalForwarder},
     },
-    raft::log_store::LogStore,
+    raft::{log_store::LogStore, runtime::with_timeouts},
     read::{ReadQueue, ReadTask},
     repair::{
         events::{RepairStep, record_repair_event},
@@ -110,7 +110,6 @@ struct TaskSpawner<'a> {
     signals: &'a NodeWatchSenders,
     local_identity: Arc<LocalIdentity>,
     cause: TransferCause,
-    lease: Duration,
     node: NodeHandle,
     detector: PeerMonitor,
     elections: ElectionHistory,
@@ -191,10 +190,9 @@ impl<'a> TaskSpawner<'a> {
         storage: Storage,
         local_identity: Arc<LocalIdentity>,
     ) -> Result<Self, StartError> {
-        let lease = Duration::from_millis(options.settings.election_timeout_ms_max);
         let node_id = local_identity.node_id;
         let (net, own) = (Arc::clone(&world.net), Arc::clone(&local_identity));
-        let links = Arc::new(PeerLinks::new(net, own, options.dial_deadline().min(lease)));
+        let links = Arc::new(PeerLinks::new(net, own));
         let cause: TransferCause = Arc::new(Mutex::new(ElectionCause::Operator));
         let network = PeerNetworkFactory {
             links: Arc::clone(&links),
@@ -207,7 +205,6 @@ impl<'a> TaskSpawner<'a> {
             },
             buggify: world.buggify.clone(),
             recorder: Arc::clone(&signals.recorder),
-            response_deadline: (2 * lease).max(Duration::from_millis(500)),
             cause: Arc::clone(&cause),
         };
         let machine = StateMachine::new(
@@ -222,7 +219,8 @@ impl<'a> TaskSpawner<'a> {
         let log =
             LogStore::new(storage.clone(), world.buggify.clone(), Arc::clone(&signals.recorder))
                 .reporting_to(store.damage().clone());
-        let raft: RaftHandle = Raft::new(node_id, config, network, log, machine)
+        let starting = Raft::new(node_id, config, network, log, machine);
+        let raft: RaftHandle = with_timeouts(&links.quorum_timeouts, starting)
             .await
             .map_err(|error| StartError::Consensus(Box::new(error)))?;
         start_value_tasks();
@@ -257,7 +255,6 @@ impl<'a> TaskSpawner<'a> {
             signals,
             local_identity,
             cause,
-            lease,
             disk_space: DiskSpace::new(storage.clone()),
             node: NodeHandle {
                 raft,
@@ -276,7 +273,6 @@ impl<'a> TaskSpawner<'a> {
         let task = BatchingTask {
             node: self.node.clone(),
             epoch: self.local_identity.epoch,
-            lease: self.lease,
             gate: self.options.gate.clone(),
             // A new cluster starts with the oldest format that its founders support.
             first_settings: Settings {
@@ -355,13 +351,10 @@ impl<'a> TaskSpawner<'a> {
                 self.node.clone(),
                 self.disk_space.clone(),
                 self.detector.clone(),
-                self.lease,
             ),
             detector: self.detector.clone(),
             elections: self.elections.clone(),
             transfer: transfer.clone(),
-            lease: self.lease,
-            candidacy: Duration::from_millis(self.options.settings.election_timeout_ms_min),
             campaigns: Arc::clone(&campaigns),
             leaving: self.signals.leaving.subscribe(),
         };
@@ -426,16 +419,14 @@ impl<'a> TaskSpawner<'a> {
     /// Starts the task that compares the store with those of the other members.
     fn comparison(&self, proposals: &ProposalQueue) -> DamageReporter {
         let NodeHandle { store, storage, peers, .. } = self.node.clone();
-        let reporter = DamageReporter { store, storage, proposals: proposals.clone() };
+        let timeouts = peers.links.quorum_timeouts.clone();
+        let reporter = DamageReporter { store, storage, proposals: proposals.clone(), timeouts };
         world::spawn_critical_job("comparison", ComparisonTask::new(peers, reporter.clone()).run());
         reporter
     }
 
     fn forwarding(&self) -> ProposalForwarder {
-        ProposalForwarder::start(ForwardingTask {
-            node: self.node.clone(),
-            deposed_grace: self.lease,
-        })
+        ProposalForwarder::start(ForwardingTask { node: self.node.clone() })
     }
 }
 

@@ -19,9 +19,6 @@ use crate::{
     peer::message::{ElectionCause, HandOverError},
 };
 
-/// The time limit of one hand-over.
-const HAND_OVER_DEADLINE: Duration = Duration::from_secs(1);
-
 /// How long a leader looks for a successor while other voters are alive but cannot take over yet.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -30,12 +27,6 @@ const NO_CANDIDATE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(50);
-
-/// How long to wait until peers know the next leader.
-const PEER_WAIT_MAX: Duration = Duration::from_millis(500);
-
-/// How long to wait until peers have their responses.
-const RESPONSE_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// Hands leadership over, if this node leads, and accepts none from now on.
 pub(crate) async fn step_down(core: &NodeState) {
@@ -48,8 +39,7 @@ pub(crate) async fn step_down(core: &NodeState) {
         if !now.leads || now.alone {
             return;
         }
-        let deadline = Instant::now() + HAND_OVER_DEADLINE;
-        let error = match running.transfer.run(None, ElectionCause::Shutdown, deadline).await {
+        let error = match running.transfer.run(None, ElectionCause::Shutdown).await {
             Ok(_handed_over) => return,
             Err(error) => error,
         };
@@ -71,15 +61,19 @@ pub(crate) async fn step_down(core: &NodeState) {
 /// Waits until no peer depends on this node any more.
 pub(crate) async fn drain_peers(core: &NodeState, running: &RaftNode) {
     let leadership = *core.signals.leadership.borrow();
+    let timeouts = running.peers.timeouts();
     let informed = async {
         while !all_know_next_leader(running, leadership) {
             world::sleep(PAUSE / 5).await;
         }
     };
-    if !leadership.alone && world::timeout(PEER_WAIT_MAX, informed).await.is_err() {
+    if !leadership.alone && world::timeout(2 * timeouts.silence(), informed).await.is_err() {
         info!("a peer has not heard of the next leader yet");
     }
-    if world::timeout(RESPONSE_WAIT_MAX, core.in_flight.idle()).await.is_err() {
+    if world::timeout(timeouts.confirmation().max(timeouts.catch_up()), core.in_flight.idle())
+        .await
+        .is_err()
+    {
         warn!("forwarded requests are not answered yet; their outcome is unknown to the peers");
     }
 }

@@ -1,6 +1,6 @@
 //! State that the tasks of a node share, as values that can be awaited.
 
-use std::sync::Arc;
+use std::sync::{Arc, atomic::AtomicBool};
 
 use tokio::sync::watch;
 
@@ -34,6 +34,8 @@ pub(crate) struct NodeWatchSenders {
     pub(crate) removal: watch::Sender<bool>,
     /// Set when the node accepts no new proposals and is about to end.
     pub(crate) stopping: watch::Sender<bool>,
+    /// Set once the node has been seen in a cluster with a quorum.
+    pub(crate) has_had_quorum: AtomicBool,
     /// Where the tasks note the stages of timed writes.
     pub(crate) recorder: Arc<WriteRecorder>,
     pub(crate) repair: Arc<RepairState>,
@@ -50,6 +52,7 @@ impl NodeWatchSenders {
             leaving: watch::Sender::new(false),
             removal: watch::Sender::new(false),
             stopping: watch::Sender::new(false),
+            has_had_quorum: AtomicBool::new(false),
             recorder: Arc::default(),
             repair: Arc::new(repair),
         }

@@ -2,7 +2,7 @@
 //!
 //! A [`NodeState`] exists once the data directory was read. When the node enters a cluster, storage
 //! is opened, openraft is started, and a [`RaftNode`] is set; until then, requests that need one
-//! are refused.
+//! wait or are refused.
 
 use std::{
     sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock},
@@ -11,7 +11,7 @@ use std::{
 
 use mainstay_replica::{shared_store::SharedStore, versions::ActiveFormatVersion};
 use mainstay_storage::{Identity, NodeRecord, Storage};
-use mainstay_world::{self as world, NodeEvent, World, planted, with_causes};
+use mainstay_world::{self as world, Instant, NodeEvent, World, planted, with_causes};
 use tracing::{error, info, warn};
 
 use crate::{
@@ -112,6 +112,22 @@ impl NodeState {
     /// The running consensus, if the node is in a cluster.
     pub(crate) fn running(&self) -> Option<Arc<RaftNode>> {
         self.running.get().cloned()
+    }
+
+    /// The same; a founder waits for its cluster until `deadline`, unless it knows what prevents it.
+    pub(crate) async fn running_by(&self, deadline: Instant) -> Option<Arc<RaftNode>> {
+        if let Some(running) = self.running() {
+            return Some(running);
+        }
+        let mut trouble = self.signals.trouble.subscribe();
+        // Also notified when consensus has started.
+        let is_settled = |trouble: &Option<_>| trouble.is_some() || self.running.get().is_some();
+        let is_excluded = self.signals.excluded_from_bootstrap.borrow().is_some();
+        if self.options.bootstrap.is_founder(&self.options.name) && !is_excluded {
+            let settled = Box::pin(async { trouble.wait_for(is_settled).await.is_ok() });
+            let _elapsed = world::timeout(deadline.since(Instant::now()), settled).await;
+        }
+        self.running()
     }
 
     /// Whether the directory is in a cluster.

@@ -6,17 +6,22 @@ use std::{
     time::Duration,
 };
 
+use mainstay_world::Instant;
 use openraft::async_runtime::WatchReceiver as _;
 
 use crate::{
     leader::KnownLeader,
-    leadership::failure_detection::{self, DetectorStatus},
+    leadership::failure_detection::DetectorStatus,
     log::disk_space::LowDiskWritePolicy,
-    node::{Consensus, raft_node::RaftNode},
-    peer::message::{BootstrapPeer, Election, HeartbeatResponse},
+    node::{Consensus, raft_node::RaftNode, wait_for_change},
+    peer::{
+        link::PeerLink,
+        message::{BootstrapPeer, Election, HeartbeatResponse},
+    },
     quorum::failures_tolerated,
     raft::type_config::LogId,
     status::{Counters, MemberStatus, RaftPosition, ReadOnlyReason, Status},
+    timeouts::MeasuredTimes,
 };
 
 /// After looking for a leader for this long, a node reports which voters it hears.
@@ -39,6 +44,10 @@ impl Consensus {
         let failures_tolerated = failures_tolerated(&voters, |id| {
             members.get(&id).is_some_and(|member| member.healthy) && !is_damaged(id)
         });
+        let has_quorum = running.as_deref().is_some_and(|it| Self::has_quorum(leadership, it));
+        if has_quorum {
+            self.core.signals.has_had_quorum.store(true, Relaxed);
+        }
         let mut status = Status {
             cluster_id: local_identity.cluster_id,
             epoch: local_identity.epoch,
@@ -52,9 +61,7 @@ impl Consensus {
             applied_index: *self.core.store.applied_index().borrow(),
             snapshot_index: 0,
             failures_tolerated,
-            has_quorum: running
-                .as_deref()
-                .is_some_and(|running| self.has_quorum(leadership, running)),
+            has_quorum,
             disk_nearly_full: running
                 .as_deref()
                 .is_some_and(|running| running.disk_space.is_nearly_full()),
@@ -191,7 +198,53 @@ impl Consensus {
     #[must_use]
     pub fn detection(&self) -> Option<DetectorStatus> {
         let running = self.core.running()?;
-        Some(running.detector.report(failure_detection::stall_budget(&running.storage)))
+        let (own, syncs) = (running.peers.links.own_times.timeouts(), running.storage.sync_stats());
+        Some(running.detector.report(own.stall_budget(syncs.recent_p99)))
+    }
+
+    /// What this node has measured; `None` without a cluster.
+    #[must_use]
+    pub fn measured_times(&self) -> Option<MeasuredTimes> {
+        let peers = &self.core.running()?.peers;
+        let responding = peers.links.all().into_iter().filter(PeerLink::is_healthy);
+        let round_trip = |link: PeerLink| Some((link.node_id, link.times().round_trip()?));
+        Some(MeasuredTimes {
+            lease: peers.timeouts().lease(),
+            sync: peers.links.own_times.sync(),
+            round_trips: responding.filter_map(round_trip).collect(),
+        })
+    }
+
+    /// The time in which a write or a read index through this node is done if nothing fails. Callers
+    /// add it to the time that they allow on a fast network.
+    #[must_use]
+    pub fn commit_time(&self) -> Duration {
+        self.core.running().map_or(Duration::ZERO, |running| running.peers.timeouts().commit())
+    }
+
+    /// Whether no status since the start of this node has shown a quorum.
+    #[must_use]
+    pub fn is_starting(&self) -> bool {
+        !self.core.signals.has_had_quorum.load(Relaxed) && !self.status().has_quorum
+    }
+
+    /// Waits while a leader is being found, at most until `deadline`; returns whether there is one. A
+    /// node that knows that there is no quorum does not wait.
+    pub async fn wait_for_leader(&self, deadline: Instant) -> bool {
+        let Some(running) = self.core.running_by(deadline).await else { return false };
+        let mut changes = self.core.signals.leadership.subscribe();
+        loop {
+            let leadership = *changes.borrow_and_update();
+            if self.read_only(leadership, Some(&running)) == Some(ReadOnlyReason::NoQuorum) {
+                return false;
+            }
+            if responsive_leader(leadership, Some(&running)).is_some() {
+                return true;
+            }
+            if self.core.is_storage_failed() || !wait_for_change(&mut changes, deadline).await {
+                return false;
+            }
+        }
     }
 
     /// The newest elections that this node knows of, at most `limit`, newest first, including those
@@ -242,9 +295,8 @@ impl Consensus {
         if self.rejects_for_disk_space(leadership, running) {
             return Some(ReadOnlyReason::DiskReserve);
         }
-        // A brief election does not make the node read-only.
-        let is_electing = !leadership.leads && leadership.changed_within(self.lease());
-        (!is_electing && !self.has_quorum(leadership, running)).then_some(ReadOnlyReason::NoQuorum)
+        let has_none = !Self::has_quorum(leadership, running) && !is_electing(leadership, running);
+        has_none.then_some(ReadOnlyReason::NoQuorum)
     }
 
     /// Whether the leader, which may be this node, refuses requests that need disk space.
@@ -259,21 +311,37 @@ impl Consensus {
     }
 
     /// See [`Status::has_quorum`].
-    fn has_quorum(&self, leadership: KnownLeader, running: &RaftNode) -> bool {
-        let is_recent = |age_ms| Duration::from_millis(age_ms) <= self.lease();
+    fn has_quorum(leadership: KnownLeader, running: &RaftNode) -> bool {
+        let timeouts = running.peers.timeouts();
+        let is_within = |age_ms, lease| Duration::from_millis(age_ms) <= lease;
         if leadership.leads {
-            return running.pong().quorum_age_ms.is_some_and(is_recent);
+            return running
+                .pong()
+                .quorum_age_ms
+                .is_some_and(|age| is_within(age, timeouts.lease()));
         }
-        let leader = responsive_leader(leadership, Some(running));
-        let link = leader.and_then(|leader| running.peers.links.find(leader));
-        let pong = link.and_then(|link| link.last_heartbeat().pong);
+        let Some(leader) = responsive_leader(leadership, Some(running)) else { return false };
+        let pong = running.peers.links.find(leader).and_then(|link| link.last_heartbeat().pong);
+        // The leader's quorum may be further away from it than this node knows.
+        let voters = running.peers.membership.borrow().voter_ids().count() as u64;
+        let health = running.detector.peer_health(leader);
+        let hears_quorum = health.is_some_and(|health| 2 * health.faults.unheard < voters);
+        let lease = if hears_quorum { timeouts.lease_max() } else { timeouts.lease() };
         // A leader that was just elected has not contacted a quorum yet.
-        pong.is_some_and(|pong| pong.quorum_age_ms.is_none_or(is_recent))
+        pong.is_some_and(|pong| pong.quorum_age_ms.is_none_or(|age| is_within(age, lease)))
     }
+}
 
-    fn lease(&self) -> Duration {
-        Duration::from_millis(self.core.options().settings.election_timeout_ms_max)
-    }
+/// Whether a leader is being found, which does not make the node read-only. Where links or disks are
+/// slow that takes longer than a lease, if enough voters are there for it.
+fn is_electing(leadership: KnownLeader, running: &RaftNode) -> bool {
+    let (peers, timeouts) = (&running.peers, running.peers.timeouts());
+    let leader = leadership.leader.and_then(|leader| peers.links.find(leader));
+    let heard_at = leader.and_then(|link| link.last_heartbeat().sent_at);
+    let has_just_lost = leadership.changed_within(timeouts.election())
+        || heard_at.is_some_and(|at| at.elapsed() <= timeouts.election());
+    !leadership.leads && leadership.changed_within(timeouts.lease())
+        || has_just_lost && peers.hears_quorum()
 }
 
 /// The staleness of a leader that has applied up to `applied`. One whose disk hangs commits through
@@ -321,7 +389,7 @@ fn isolation(voters: impl Iterator<Item = (u64, bool)>, own: u64) -> Option<Stri
 fn responsive_leader(leadership: KnownLeader, running: Option<&RaftNode>) -> Option<u64> {
     leadership.leader.filter(|leader| {
         let link = running.and_then(|running| running.peers.links.find(*leader));
-        leadership.leads || link.is_some_and(|link| link.last_heartbeat().leads(leadership.term))
+        leadership.leads || link.is_some_and(|link| link.may_lead(leadership.term))
     })
 }
 

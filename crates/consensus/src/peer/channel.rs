@@ -3,19 +3,25 @@
 //! A channel connects when it is first used and again after the connection was lost; calls wait
 //! meanwhile. Many calls share the connection and are identified by number. An error states what it
 //! proves: only after [`RpcFailure::NotSent`] may a caller assume that the peer has seen nothing.
+//!
+//! A late response counts, so a call needs no deadline that fits the network: it fails when the
+//! connection does. If calls are open and nothing arrives, the peer is pinged; after the same time
+//! again the connection is dropped. The connection to a host that was cut off stays open, and TCP
+//! takes minutes to notice.
 
 use std::{
     collections::BTreeMap,
     sync::{
         Arc,
-        atomic::{AtomicU32, AtomicU64, Ordering},
+        atomic::{AtomicU64, Ordering},
     },
     time::Duration,
 };
 
 use bytes::Buf;
+use futures_util::future::OptionFuture;
 use mainstay_replica::versions::PeerVersionTable;
-use mainstay_world::{self as world, Instant, Net, with_causes};
+use mainstay_world::{self as world, BoxFuture, Instant, Net, with_causes};
 use tokio::sync::{mpsc, oneshot, watch};
 use tracing::{debug, warn};
 
@@ -23,6 +29,7 @@ use crate::peer::{
     authentication,
     frame::{Frame, FrameError, FrameReader, FrameWriter, split},
     handshake::{ConnectionKind, HandshakeError, HandshakeRefusal, LocalIdentity, connect},
+    link_times::{LinkTimes, OwnTimes},
     message::{PeerRequest, PeerResponse, REQUEST, RESPONSE},
     traffic::PeerTrafficCounters,
 };
@@ -33,13 +40,11 @@ const CALLS_WAITING_MAX: usize = 4096;
 /// The number of bytes after which waiting calls are written, even if there are more.
 const WRITE_BYTES_MAX: usize = 1024 * 1024;
 
-/// A write that makes no progress for this long ends the connection.
-const WRITE_DEADLINE: Duration = Duration::from_secs(2);
+/// The longest wait for a peer that is not known to be dead: for a connection, and for a response.
+pub(crate) const RESPONSE_MAX: Duration = Duration::from_secs(10);
 
-/// If calls are open and nothing arrives for this long, the peer is pinged; after the same time
-/// again the connection is dropped. The connection to a host that was cut off stays open, and TCP
-/// takes minutes to notice.
-const SILENCE_MAX: Duration = Duration::from_millis(500);
+/// The time limit for connecting to a node that is asked only once, so that nothing is measured.
+const FIRST_CONTACT_MAX: Duration = Duration::from_secs(5);
 
 /// The largest response in bytes.
 const RESPONSE_BYTES_MAX: usize = super::frame::FRAME_BYTES_MAX;
@@ -79,7 +84,12 @@ pub(crate) struct Dialer {
     pub(crate) peer_versions: PeerVersionTable,
     /// The bytes exchanged with each node.
     pub(crate) traffic: PeerTrafficCounters,
+    /// What was measured of the peer.
+    pub(crate) times: LinkTimes,
 }
+
+/// An open connection.
+pub(crate) type Connection = (FrameReader, FrameWriter);
 
 impl Dialer {
     /// For a control connection to a node that may be in no cluster, so without a cluster id.
@@ -93,14 +103,12 @@ impl Dialer {
             removal: watch::Sender::new(false),
             peer_versions: PeerVersionTable::default(),
             traffic: PeerTrafficCounters::default(),
+            times: OwnTimes::new(own.floors()).new_link(),
         }
     }
 
     /// Connects and performs the handshake within `deadline`.
-    pub(crate) async fn dial(
-        &self,
-        deadline: Duration,
-    ) -> Result<(FrameReader, FrameWriter), Arc<str>> {
+    pub(crate) async fn dial(&self, deadline: Duration) -> Result<Connection, Arc<str>> {
         let dialled = world::timeout(deadline, async {
             let stream = self.net.connect(&self.address).await.map_err(FrameError::from)?;
             let (mut reader, mut writer) = split(stream);
@@ -137,8 +145,12 @@ impl Dialer {
                 }
                 Err(with_causes(&error).into())
             }
-            Err(_elapsed) => Err(format!("{} did not answer in time", self.address).into()),
+            Err(_elapsed) => Err(self.too_late()),
         }
+    }
+
+    fn too_late(&self) -> Arc<str> {
+        format!("{} did not answer in time", self.address).into()
     }
 }
 
@@ -146,37 +158,51 @@ impl Dialer {
 #[derive(Clone)]
 pub(crate) struct RpcChannel {
     calls: mpsc::Sender<QueuedRpc>,
-    timeouts: Arc<AtomicU32>,
-    timeouts_max: u32,
     failures: Arc<AtomicU64>,
 }
 
+type ResponseSender = oneshot::Sender<Result<PeerResponse, RpcFailure>>;
+
 struct QueuedRpc {
     body: Vec<u8>,
-    response: oneshot::Sender<Result<PeerResponse, RpcFailure>>,
+    response: ResponseSender,
 }
 
 impl RpcChannel {
-    /// Starts the task. The connection is dropped after `timeouts_max` timeouts in a row.
-    pub(crate) fn start(route: Dialer, dial_deadline: Duration, timeouts_max: u32) -> Self {
+    /// Starts the task, for callers that try again. Their calls fail soon if the peer is away, and
+    /// so do the first ones if it is further away than was known.
+    pub(crate) fn start(route: Dialer) -> Self {
+        Self::start_with(route, Duration::ZERO)
+    }
+
+    /// Starts the task, for a caller that asks once.
+    pub(crate) fn for_first_contact(route: Dialer) -> Self {
+        Self::start_with(route, FIRST_CONTACT_MAX)
+    }
+
+    fn start_with(route: Dialer, dial_min: Duration) -> Self {
         let (calls, waiting) = mpsc::channel(CALLS_WAITING_MAX);
-        let timeouts = Arc::new(AtomicU32::new(0));
         let task = RpcChannelTask {
             route,
-            dial_deadline,
+            dial_min,
+            late_dial: None,
             waiting,
-            timeouts: Arc::clone(&timeouts),
-            timeouts_max,
             pending: BTreeMap::new(),
             next_number: 0,
             silence: RpcIdleTimer::begin(0),
+            dial_took: Duration::ZERO,
         };
         world::spawn_critical_job("peer-channel", task.run());
-        Self { calls, timeouts, timeouts_max, failures: Arc::default() }
+        Self { calls, failures: Arc::default() }
     }
 
-    /// Sends a call and awaits the response until `deadline`.
-    pub(crate) async fn call(
+    /// Sends a call and awaits the response while the peer lives, up to [`RESPONSE_MAX`].
+    pub(crate) async fn call(&self, call: &PeerRequest) -> Result<PeerResponse, RpcFailure> {
+        self.call_within(call, RESPONSE_MAX).await
+    }
+
+    /// The same with another `deadline`.
+    pub(crate) async fn call_within(
         &self,
         call: &PeerRequest,
         deadline: Duration,
@@ -205,36 +231,32 @@ impl RpcChannel {
             return Err(RpcFailure::NotSent("too many calls wait for it".into()));
         }
         match world::timeout(deadline, outcome).await {
-            Ok(Ok(Ok(PeerResponse::Refused(why)))) => {
-                self.timeouts.store(0, Ordering::Relaxed);
-                Err(RpcFailure::Refused(why))
-            }
+            Ok(Ok(Ok(PeerResponse::Refused(why)))) => Err(RpcFailure::Refused(why)),
             Ok(Ok(Ok(PeerResponse::Removed))) => Err(RpcFailure::Removed),
-            Ok(Ok(outcome)) => {
-                self.timeouts.store(0, Ordering::Relaxed);
-                outcome
-            }
+            Ok(Ok(outcome)) => outcome,
             Ok(Err(_task_ended)) => Err(RpcFailure::Lost),
-            Err(_elapsed) => {
-                let _ = self.timeouts.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |n| {
-                    Some(n.saturating_add(1).min(self.timeouts_max))
-                });
-                Err(RpcFailure::Timeout)
-            }
+            Err(_elapsed) => Err(RpcFailure::Timeout),
         }
     }
 }
 
+/// An attempt to connect, and how long it took.
+type Dial = BoxFuture<'static, Result<(Connection, Duration), Arc<str>>>;
+
 /// Owns the connection.
 struct RpcChannelTask {
     route: Dialer,
-    dial_deadline: Duration,
+    dial_min: Duration,
+    /// An attempt that has missed its deadline. It goes on beside later ones, which find a peer that
+    /// has come back; this one finds a peer that is far away.
+    late_dial: Option<Dial>,
     waiting: mpsc::Receiver<QueuedRpc>,
-    timeouts: Arc<AtomicU32>,
-    timeouts_max: u32,
-    pending: BTreeMap<u64, oneshot::Sender<Result<PeerResponse, RpcFailure>>>,
+    /// The open calls by number, and when each was written.
+    pending: BTreeMap<u64, (ResponseSender, Instant)>,
     next_number: u64,
     silence: RpcIdleTimer,
+    /// How long connecting took; it stands for the round trip until the connection has measured one.
+    dial_took: Duration,
 }
 
 /// Since when nothing arrived although calls are open.
@@ -259,9 +281,9 @@ impl RpcIdleTimer {
 impl RpcChannelTask {
     async fn run(mut self) {
         while let Some(first) = self.waiting.recv().await {
-            match self.route.dial(self.dial_deadline).await {
-                Ok((reader, writer)) => {
-                    self.timeouts.store(0, Ordering::Relaxed);
+            match self.connect().await {
+                Ok(((reader, writer), took)) => {
+                    (self.late_dial, self.dial_took) = (None, took);
                     let ended = self.serve(first, reader, writer).await;
                     debug!(peer = %self.route.address, reason = %with_causes(&ended), "a peer connection for {:?} ended", self.route.kind);
                     self.fail_pending();
@@ -269,6 +291,37 @@ impl RpcChannelTask {
                 Err(why) => self.fail_waiting(first, &why),
             }
         }
+    }
+
+    async fn connect(&mut self) -> Result<(Connection, Duration), Arc<str>> {
+        let (route, began) = (self.route.clone(), Instant::now());
+        let deadline = began + route.times.timeouts().dial().max(self.dial_min);
+        let mut dial: Dial =
+            Box::pin(async move { Ok((route.dial(RESPONSE_MAX).await?, began.elapsed())) });
+        loop {
+            let late_dial = OptionFuture::from(self.late_dial.as_mut());
+            tokio::select! {
+                biased;
+                dialled = &mut dial => return dialled,
+                Some(dialled) = late_dial => {
+                    self.late_dial = None;
+                    if dialled.is_ok() {
+                        return dialled;
+                    }
+                }
+                () = world::sleep_until(deadline) => {
+                    self.late_dial.get_or_insert(dial);
+                    return Err(self.route.too_late());
+                }
+            }
+        }
+    }
+
+    /// How long the connection may be silent before a ping, and again after it. Dropping a forward
+    /// connection loses the outcomes of writes, so that gets longer.
+    fn silence_max(&self) -> Duration {
+        let usual = self.route.times.timeouts().silence() + self.dial_took;
+        if self.route.kind == ConnectionKind::Forward { 2 * usual } else { usual }
     }
 
     /// Serves one connection until it is lost; returns why.
@@ -282,8 +335,9 @@ impl RpcChannelTask {
         if let Err(error) = self.write(first, &mut writer).await {
             return error;
         }
+        let mut silence_max = self.silence_max();
         loop {
-            let silence_end = self.silence.since + SILENCE_MAX;
+            let silence_end = self.silence.since + silence_max;
             tokio::select! {
                 biased;
                 frame = reader.next() => {
@@ -295,6 +349,7 @@ impl RpcChannelTask {
                 waiting = self.waiting.recv() => {
                     let Some(waiting) = waiting else { return FrameError::Closed };
                     if self.pending.is_empty() {
+                        silence_max = self.silence_max();
                         self.silence = RpcIdleTimer::begin(reader.received());
                     }
                     if let Err(error) = self.write(waiting, &mut writer).await {
@@ -302,9 +357,10 @@ impl RpcChannelTask {
                     }
                 }
                 () = world::sleep_until(silence_end), if !self.pending.is_empty() => {
+                    silence_max = self.silence_max();
                     if self.silence.is_over(reader.received()) {
                         self.silence = RpcIdleTimer::begin(reader.received());
-                        self.pending.retain(|_number, response| !response.is_closed());
+                        self.pending.retain(|_number, (response, _at)| !response.is_closed());
                     } else if self.silence.pinged {
                         return FrameError::Connection(std::io::ErrorKind::TimedOut.into());
                     } else if let Err(error) = self.ping(&mut writer).await {
@@ -322,7 +378,7 @@ impl RpcChannelTask {
         let number = self.next_number;
         self.next_number += 1;
         writer.push_numbered(REQUEST, number, &body)?;
-        flush(writer).await
+        self.flush(writer).await
     }
 
     /// Writes a call and all others that wait.
@@ -331,16 +387,12 @@ impl RpcChannelTask {
         first: QueuedRpc,
         writer: &mut FrameWriter,
     ) -> Result<(), FrameError> {
-        if self.timeouts.load(Ordering::Relaxed) >= self.timeouts_max {
-            let _ = first.response.send(Err(RpcFailure::NotSent("it stopped answering".into())));
-            return Err(FrameError::Connection(std::io::ErrorKind::TimedOut.into()));
-        }
         self.push(first, writer);
         while writer.waiting() < WRITE_BYTES_MAX {
             let Ok(next) = self.waiting.try_recv() else { break };
             self.push(next, writer);
         }
-        flush(writer).await
+        self.flush(writer).await
     }
 
     fn push(&mut self, waiting: QueuedRpc, writer: &mut FrameWriter) {
@@ -351,7 +403,7 @@ impl RpcChannelTask {
         self.next_number += 1;
         match writer.push_numbered(REQUEST, number, &waiting.body) {
             Ok(()) => {
-                self.pending.insert(number, waiting.response);
+                self.pending.insert(number, (waiting.response, Instant::now()));
             }
             Err(error) => {
                 let _ = waiting.response.send(Err(RpcFailure::NotSent(error.to_string().into())));
@@ -368,18 +420,23 @@ impl RpcChannelTask {
         }
         let number = body.get_u64_le();
         // The caller may have given up before the response came.
-        let Some(response) = self.pending.remove(&number) else { return Ok(()) };
+        let Some((response, written_at)) = self.pending.remove(&number) else { return Ok(()) };
         let decoded: PeerResponse =
             mainstay_codec::decode(&body, RESPONSE_BYTES_MAX).map_err(|_malformed| malformed())?;
-        if matches!(decoded, PeerResponse::Removed) {
-            self.route.removal.send_replace(true);
+        match decoded {
+            PeerResponse::Removed => drop(self.route.removal.send_replace(true)),
+            PeerResponse::Heartbeat(_) => self.route.times.record_round_trip(written_at.elapsed()),
+            _ => {}
+        }
+        if self.route.times.round_trip().is_some() {
+            self.dial_took = Duration::ZERO;
         }
         let _ = response.send(Ok(decoded));
         Ok(())
     }
 
     fn fail_pending(&mut self) {
-        for (_number, response) in std::mem::take(&mut self.pending) {
+        for (_number, (response, _at)) in std::mem::take(&mut self.pending) {
             let _ = response.send(Err(RpcFailure::Lost));
         }
     }
@@ -390,13 +447,13 @@ impl RpcChannelTask {
             let _ = next.response.send(Err(RpcFailure::NotSent(Arc::clone(why))));
         }
     }
-}
 
-/// Writes what was added, unless that takes too long.
-async fn flush(writer: &mut FrameWriter) -> Result<(), FrameError> {
-    world::timeout(WRITE_DEADLINE, writer.flush())
-        .await
-        .unwrap_or_else(|_elapsed| Err(std::io::Error::from(std::io::ErrorKind::TimedOut).into()))
+    /// Writes what was added, unless that takes too long.
+    async fn flush(&mut self, writer: &mut FrameWriter) -> Result<(), FrameError> {
+        let timed_out = |_elapsed| Err(std::io::Error::from(std::io::ErrorKind::TimedOut).into());
+        let deadline = self.route.times.timeouts().write();
+        world::timeout(deadline, writer.flush()).await.unwrap_or_else(timed_out)
+    }
 }
 
 #[cfg(test)]
@@ -406,8 +463,9 @@ mod tests {
     use super::*;
     use crate::peer::{handshake, message::tests::local_identity};
 
-    /// Peers that greet, and then respond to pings or nothing at all.
+    /// Peers that are connected after `dial`, greet, and then respond to pings or nothing at all.
     struct Greeters {
+        dial: Duration,
         serves_pings: bool,
     }
 
@@ -415,7 +473,10 @@ mod tests {
         fn connect<'a>(&'a self, _address: &'a str) -> NetFuture<'a, Stream> {
             let (near, far) = tokio::io::duplex(64 * 1024);
             world::spawn(serve(Box::new(far), self.serves_pings));
-            Box::pin(async { Ok(Box::new(near) as Stream) })
+            Box::pin(async {
+                world::sleep(self.dial).await;
+                Ok(Box::new(near) as Stream)
+            })
         }
 
         fn bind<'a>(&'a self, _address: &'a str) -> NetFuture<'a, Box<dyn Listener>> {
@@ -443,34 +504,42 @@ mod tests {
         }
     }
 
+    fn channel_to(peers: Greeters) -> RpcChannel {
+        let (net, own): (Arc<dyn Net>, _) = (Arc::new(peers), local_identity(1, 1));
+        RpcChannel::start(Dialer {
+            local_identity: Arc::new(own.clone()),
+            kind: ConnectionKind::Forward,
+            ..Dialer::for_bootstrap(&net, "peer:1", &own)
+        })
+    }
+
     /// The error of a call that gets no response, and the time until it fails.
     async fn call_without_response(serves_pings: bool) -> (RpcFailure, Duration) {
-        let route = Dialer {
-            net: Arc::new(Greeters { serves_pings }),
-            address: "peer:1".to_owned(),
-            local_identity: Arc::new(local_identity(1, 1)),
-            expected: Some(2),
-            kind: ConnectionKind::Forward,
-            removal: watch::Sender::new(false),
-            peer_versions: PeerVersionTable::default(),
-            traffic: PeerTrafficCounters::default(),
-        };
-        let channel = RpcChannel::start(route, Duration::from_secs(1), u32::MAX);
+        let channel = channel_to(Greeters { dial: Duration::ZERO, serves_pings });
         let began = Instant::now();
-        let response = channel.call(&PeerRequest::ReadIndex, Duration::from_secs(10)).await;
+        let response = channel.call(&PeerRequest::ReadIndex).await;
         (response.expect_err("nobody answers"), began.elapsed())
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_connection_to_a_host_that_does_not_respond_is_closed_soon() {
-        assert_eq!(call_without_response(false).await, (RpcFailure::Lost, 2 * SILENCE_MAX));
+        assert_eq!(call_without_response(false).await, (RpcFailure::Lost, Duration::from_secs(1)));
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_slow_response_does_not_close_the_connection_to_a_living_peer() {
-        assert_eq!(
-            call_without_response(true).await,
-            (RpcFailure::Timeout, Duration::from_secs(10))
-        );
+        assert_eq!(call_without_response(true).await, (RpcFailure::Timeout, RESPONSE_MAX));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn calls_to_a_distant_peer_fail_soon_until_the_first_attempt_has_connected() {
+        let dial = Duration::from_millis(1_900);
+        let (channel, began) = (channel_to(Greeters { dial, serves_pings: true }), Instant::now());
+        let mut failed = 0;
+        while matches!(channel.call(&PeerRequest::Ping).await, Err(RpcFailure::NotSent(_))) {
+            failed += 1;
+            assert!(began.elapsed() < dial);
+        }
+        assert_eq!((failed, began.elapsed()), (7, dial));
     }
 }

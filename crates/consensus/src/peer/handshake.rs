@@ -27,6 +27,7 @@ use crate::peer::{
     moved_members::MovedMembers,
     secret::ClusterSecret,
 };
+use crate::timeouts::Timeouts;
 
 pub(crate) use self::error::{HandshakeError, HandshakeRefusal};
 
@@ -115,6 +116,15 @@ impl Hello {
 }
 
 impl LocalIdentity {
+    /// The times of this node before it has measured anything.
+    pub(crate) const fn floors(&self) -> Timeouts {
+        Timeouts::floors(
+            self.heartbeat_ms,
+            self.election_timeout_ms_min,
+            self.election_timeout_ms_max,
+        )
+    }
+
     pub(crate) fn hello(&self, kind: ConnectionKind) -> Hello {
         Hello {
             protocols: self.versions.protocols,

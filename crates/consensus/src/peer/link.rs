@@ -17,31 +17,26 @@ use mainstay_replica::{
     histogram::{DurationCounts, DurationHistogram},
     versions::PeerVersionTable,
 };
-use mainstay_world::{Instant, Net};
-use tokio::sync::watch;
+use mainstay_world::{self as world, Instant, Net};
+use tokio::sync::{oneshot, watch};
 
 use crate::{
     peer::{
-        channel::{Dialer, RpcChannel},
+        channel::{Connection, Dialer, RESPONSE_MAX, RpcChannel},
         handshake::{ConnectionKind, LocalIdentity},
+        link_times::{LinkTimes, OwnTimes},
         message::HeartbeatResponse,
         read_acks::ReadAcks,
         traffic::PeerTrafficCounters,
     },
     sample_buffer::SampleBuffer,
     status::MemberRecord,
+    timeouts::SharedTimeouts,
 };
 
-/// A peer that responded to a ping within this time is healthy.
+/// A peer is healthy for this long after its last response. Heartbeats do not wait for each other,
+/// so this need not cover a round trip.
 const HEALTHY_WITHIN: Duration = Duration::from_secs(1);
-
-/// A control connection is dropped after this many consecutive timeouts, since a single late
-/// heartbeat is normal.
-const CONTROL_TIMEOUTS_MAX: u32 = 3;
-
-/// A forward connection is dropped when the peer is silent, never because one response is late: the
-/// outcomes of writes in flight would be lost.
-const FORWARD_TIMEOUTS_MAX: u32 = u32::MAX;
 
 /// One peer.
 #[derive(Clone)]
@@ -55,6 +50,13 @@ pub(crate) struct PeerLink {
     last_heartbeat: Arc<Mutex<LastHeartbeat>>,
     round_trips: Arc<DurationHistogram>,
     has_failed_proof: Arc<AtomicBool>,
+    early_log_dial: Arc<Mutex<Option<EarlyDial>>>,
+}
+
+/// A connection that is dialled before it is needed.
+struct EarlyDial {
+    began: Instant,
+    connection: oneshot::Receiver<Connection>,
 }
 
 /// The newest response to a heartbeat.
@@ -68,23 +70,42 @@ pub(crate) struct LastHeartbeat {
     pub(crate) pong: Option<HeartbeatResponse>,
 }
 
-impl LastHeartbeat {
-    /// Whether the peer responded recently.
-    fn is_fresh(&self) -> bool {
-        self.sent_at.is_some_and(|sent_at| sent_at.elapsed() < HEALTHY_WITHIN)
-    }
-
-    /// Whether the peer may lead in `term`: it responded recently, and did not deny it in this term
-    /// or a later one.
-    pub(crate) fn leads(&self, term: u64) -> bool {
-        self.is_fresh() && self.pong.is_some_and(|pong| pong.leads || pong.term < term)
-    }
-}
-
 impl PeerLink {
     /// The parameters for a connection of `kind`.
     pub(crate) fn route(&self, kind: ConnectionKind) -> Dialer {
         Dialer { kind, ..self.log_route.clone() }
+    }
+
+    /// What was measured of the peer.
+    pub(crate) const fn times(&self) -> &LinkTimes {
+        &self.log_route.times
+    }
+
+    /// Dials the log connection during a campaign, so that a winner need not wait for it.
+    pub(crate) fn dial_log_early(&self) {
+        let mut early = self.early_log_dial.lock().unwrap_or_else(PoisonError::into_inner);
+        if early.as_ref().is_some_and(|early| early.began.elapsed() < RESPONSE_MAX) {
+            return;
+        }
+        let ((dialled, connection), route) = (oneshot::channel(), self.log_route.clone());
+        *early = Some(EarlyDial { began: Instant::now(), connection });
+        #[expect(clippy::disallowed_methods, reason = "a task for one connection")]
+        world::spawn(async move {
+            if let Ok(connection) = route.dial(route.times.timeouts().dial()).await {
+                let _unwanted = dialled.send(connection);
+            }
+        });
+    }
+
+    /// A new log connection.
+    pub(crate) async fn dial_log(&self) -> Result<Connection, Arc<str>> {
+        let early = self.early_log_dial.lock().unwrap_or_else(PoisonError::into_inner).take();
+        if let Some(early) = early.filter(|early| early.began.elapsed() < RESPONSE_MAX)
+            && let Ok(connection) = early.connection.await
+        {
+            return Ok(connection);
+        }
+        self.log_route.dial(self.times().timeouts().dial()).await
     }
 
     /// Records the response to a heartbeat.
@@ -105,15 +126,26 @@ impl PeerLink {
         *self.lock()
     }
 
+    /// The newest response to a heartbeat, if it is recent.
+    fn recent_pong(&self) -> Option<HeartbeatResponse> {
+        let LastHeartbeat { sent_at, round_trip, pong } = self.last_heartbeat();
+        pong.filter(|_| sent_at.is_some_and(|at| at.elapsed() < round_trip + HEALTHY_WITHIN))
+    }
+
     /// Whether the peer claimed leadership recently.
     pub(crate) fn claims_to_lead(&self) -> bool {
-        let last_heartbeat = self.last_heartbeat();
-        last_heartbeat.is_fresh() && last_heartbeat.pong.is_some_and(|pong| pong.leads)
+        self.recent_pong().is_some_and(|pong| pong.leads)
+    }
+
+    /// Whether the peer may lead in `term`: it responded recently, and did not deny it in this term
+    /// or a later one.
+    pub(crate) fn may_lead(&self, term: u64) -> bool {
+        self.recent_pong().is_some_and(|pong| pong.leads || pong.term < term)
     }
 
     /// Whether the peer responded recently.
     pub(crate) fn is_healthy(&self) -> bool {
-        self.last_heartbeat().is_fresh()
+        self.recent_pong().is_some()
     }
 
     /// Records that a caller with the id of this peer did not know the secret of the cluster.
@@ -135,7 +167,10 @@ impl PeerLink {
 pub(crate) struct PeerLinks {
     net: Arc<dyn Net>,
     local_identity: Arc<LocalIdentity>,
-    dial_deadline: Duration,
+    /// What was measured of this node.
+    pub(crate) own_times: OwnTimes,
+    /// The times for a quorum, as of the last heartbeat.
+    pub(crate) quorum_timeouts: SharedTimeouts,
     removal: watch::Sender<bool>,
     peer_versions: PeerVersionTable,
     traffic: PeerTrafficCounters,
@@ -149,16 +184,13 @@ pub(crate) struct PeerLinks {
 }
 
 impl PeerLinks {
-    pub(crate) fn new(
-        net: Arc<dyn Net>,
-        local_identity: Arc<LocalIdentity>,
-        dial_deadline: Duration,
-    ) -> Self {
+    pub(crate) fn new(net: Arc<dyn Net>, local_identity: Arc<LocalIdentity>) -> Self {
         let removal = watch::Sender::new(false);
         Self {
             net,
+            own_times: OwnTimes::new(local_identity.floors()),
+            quorum_timeouts: SharedTimeouts::new(local_identity.floors()),
             local_identity,
-            dial_deadline,
             removal,
             peer_versions: PeerVersionTable::default(),
             traffic: PeerTrafficCounters::default(),
@@ -218,12 +250,7 @@ impl PeerLinks {
     pub(crate) fn channel_to(&self, address: &str) -> (RpcChannel, PeerVersionTable) {
         let route = Dialer::for_bootstrap(&self.net, address, &self.local_identity);
         let peer_versions = route.peer_versions.clone();
-        (RpcChannel::start(route, self.dial_deadline, 1), peer_versions)
-    }
-
-    /// The time limit for connecting.
-    pub(crate) const fn dial_deadline(&self) -> Duration {
-        self.dial_deadline
+        (RpcChannel::for_first_contact(route), peer_versions)
     }
 
     /// The link to a member; created if there is none or its address changed.
@@ -236,7 +263,9 @@ impl PeerLinks {
         {
             return link.clone();
         }
+        let times = self.own_times.new_link();
         let route = |kind| Dialer {
+            times: times.clone(),
             net: Arc::clone(&self.net),
             address: address.clone(),
             local_identity: Arc::clone(&self.local_identity),
@@ -246,16 +275,15 @@ impl PeerLinks {
             peer_versions: self.peer_versions.clone(),
             traffic: self.traffic.clone(),
         };
-        let channel =
-            |kind, timeouts_max| RpcChannel::start(route(kind), self.dial_deadline, timeouts_max);
         let link = PeerLink {
             node_id,
-            control: channel(ConnectionKind::Control, CONTROL_TIMEOUTS_MAX),
-            forward: channel(ConnectionKind::Forward, FORWARD_TIMEOUTS_MAX),
+            control: RpcChannel::start(route(ConnectionKind::Control)),
+            forward: RpcChannel::start(route(ConnectionKind::Forward)),
             log_route: route(ConnectionKind::Log),
             last_heartbeat: Arc::default(),
             round_trips: Arc::default(),
             has_failed_proof: Arc::default(),
+            early_log_dial: Arc::default(),
             round_trip_samples: Arc::default(),
         };
         links.insert(node_id, (address.clone(), link.clone()));

@@ -9,17 +9,18 @@
 //! never ends by itself. One that falls ever further behind would keep the whole log, so the stream
 //! ends when retention gives up the entries that it needs.
 
-use std::{io, sync::Arc, time::Duration};
+use std::{io, sync::Arc};
 
 use futures_util::{Stream, StreamExt, stream};
-use mainstay_world as world;
+use mainstay_world::{self as world, Instant};
 use openraft::raft::AppendEntriesRequest;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 
 use crate::{
     peer::{
-        channel::Dialer,
         frame::{FrameReader, FrameWriter},
+        link::PeerLink,
+        link_times::LinkTimes,
         message::{APPEND, APPEND_RESPONSE, AppendOutcome, put_append, take_append_outcome},
     },
     raft::type_config::TypeConfig,
@@ -50,23 +51,14 @@ pub(crate) enum LogStreamError {
     Behind,
 }
 
-/// The parameters of a stream.
-pub(crate) struct LogStreamOptions {
-    /// The time limit for connecting.
-    pub(crate) dial_deadline: Duration,
-    /// The time limit for the response to one append.
-    pub(crate) response_deadline: Duration,
-    /// Entries up to this index are purged even if a peer needs them.
-    pub(crate) force_purge: watch::Receiver<u64>,
-}
-
 /// A running stream. Its writing task returns the frame writer when the requests end.
 struct LogStreamState<'a> {
     idle: &'a mut Option<IdleReplicationConnection>,
     reader: FrameReader,
     sent: mpsc::Receiver<OwnedSemaphorePermit>,
     writing: AbortOnDrop<io::Result<FrameWriter>>,
-    response_deadline: Duration,
+    times: LinkTimes,
+    /// Entries up to this index are purged even if a peer needs them.
     force_purge: watch::Receiver<u64>,
     /// The last entry that the peer is known to have, or is asked about.
     matched: u64,
@@ -77,8 +69,8 @@ struct LogStreamState<'a> {
 /// responses.
 pub(crate) async fn run<'a, S>(
     idle: &'a mut Option<IdleReplicationConnection>,
-    route: &Dialer,
-    options: LogStreamOptions,
+    link: &PeerLink,
+    force_purge: watch::Receiver<u64>,
     mut requests: S,
 ) -> Result<impl Stream<Item = Result<AppendOutcome, LogStreamError>> + Send + 'a, LogStreamError>
 where
@@ -90,12 +82,10 @@ where
     let Some(first) = requests.next().await else { return Ok(stream::empty().left_stream()) };
     let matched = first.prev_log_id.as_ref().map_or(0, |last| last.index);
     let requests = stream::iter([first]).chain(requests);
-    let LogStreamOptions { dial_deadline, response_deadline, force_purge } = options;
     let IdleReplicationConnection { reader, writer } = match idle.take() {
         Some(connection) => connection,
         None => {
-            let (reader, writer) =
-                route.dial(dial_deadline).await.map_err(LogStreamError::Unreachable)?;
+            let (reader, writer) = link.dial_log().await.map_err(LogStreamError::Unreachable)?;
             IdleReplicationConnection { reader, writer }
         }
     };
@@ -107,7 +97,7 @@ where
         reader,
         sent,
         writing,
-        response_deadline,
+        times: link.times().clone(),
         force_purge,
         matched,
         over: false,
@@ -123,18 +113,19 @@ impl LogStreamState<'_> {
         let Some(permit) = self.sent.recv().await else {
             return self.finish().await;
         };
-        let matched = self.matched;
+        let (matched, began) = (self.matched, Instant::now());
         let response = tokio::select! {
             biased;
             // The sender lives as long as the node.
             _purged = self.force_purge.wait_for(|upto| *upto > matched) => None,
-            response = world::timeout(self.response_deadline, self.reader.next()) => Some(response),
+            response = world::timeout(self.times.append_timeout(), self.reader.next()) => Some(response),
         };
         drop(permit);
         let Some(response) = response else {
             self.over = true;
             return Some((Err(LogStreamError::Behind), self));
         };
+        self.times.record_append(response.is_ok().then(|| began.elapsed()));
         let outcome = match response {
             Ok(Ok(frame)) if frame.kind == APPEND_RESPONSE => take_append_outcome(frame.body)
                 .map_err(|error| LogStreamError::Broken(error.to_string())),

@@ -7,7 +7,6 @@
 use std::{
     future::Future,
     sync::{Arc, Mutex, PoisonError},
-    time::Duration,
 };
 
 use futures_util::{Stream, StreamExt};
@@ -32,7 +31,7 @@ use crate::{
         channel::RpcFailure,
         handshake::ConnectionKind,
         link::{PeerLink, PeerLinks},
-        log_stream::{self, IdleReplicationConnection, LogStreamError, LogStreamOptions},
+        log_stream::{self, IdleReplicationConnection, LogStreamError},
         message::{self, AppendOutcome, AppendResponse, ElectionCause, PeerRequest, PeerResponse},
         snapshot_stream::{self, SnapshotSendError},
     },
@@ -53,8 +52,6 @@ pub(crate) struct PeerNetworkFactory {
     pub(crate) report_reversion: ReportReversion,
     pub(crate) buggify: Buggify,
     pub(crate) recorder: Arc<WriteRecorder>,
-    /// The longest wait for the response to one append; after it the stream is dropped.
-    pub(crate) response_deadline: Duration,
     /// The cause of the current hand-over, if there is one.
     pub(crate) cause: TransferCause,
 }
@@ -91,8 +88,6 @@ impl PeerNetworkFactory {
             },
             buggify: self.buggify.clone(),
             recorder: Arc::clone(&self.recorder),
-            dial_deadline: self.links.dial_deadline(),
-            response_deadline: self.response_deadline,
             cause: Arc::clone(&self.cause),
             purpose,
             connection: None,
@@ -119,8 +114,6 @@ pub(crate) struct PeerNetwork {
     follower: Follower,
     buggify: Buggify,
     recorder: Arc<WriteRecorder>,
-    dial_deadline: Duration,
-    response_deadline: Duration,
     cause: TransferCause,
     purpose: RaftConnectionPurpose,
     connection: Option<IdleReplicationConnection>,
@@ -157,17 +150,18 @@ impl PeerNetwork {
         self.links.find(self.link.node_id).unwrap_or_else(|| self.link.clone())
     }
 
-    async fn call(&self, call: PeerRequest, option: &RPCOption) -> Result<PeerResponse, RpcError> {
-        self.link().control.call(&call, option.soft_ttl()).await.map_err(rpc_error)
+    /// openraft's time limits are ignored: it counts a late response, too.
+    async fn call(&self, call: PeerRequest) -> Result<PeerResponse, RpcError> {
+        self.link().control.call(&call).await.map_err(rpc_error)
     }
 
     async fn request_vote(
         &self,
         call: fn(message::VoteRequest) -> PeerRequest,
         rpc: VoteRequest<TypeConfig>,
-        option: &RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
-        let response = match self.call(call(rpc.clone().into()), option).await {
+        self.link().dial_log_early();
+        let response = match self.call(call(rpc.clone().into())).await {
             Ok(PeerResponse::Vote(response)) => Ok(response.into()),
             Ok(_) => Err(unexpected_response()),
             Err(error) => Err(error),
@@ -187,12 +181,12 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     async fn append_entries(
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<AppendOutcome, RpcError> {
         let (term, number) = (rpc.vote.leader_id.term, self.links.read_acks.next_number());
         let (before, previous) = (self.follower.acknowledged.of(self.follower.id), rpc.prev_log_id);
         let last = rpc.entries.last().map(|entry| entry.log_id).or(previous);
-        match self.call(PeerRequest::Append(rpc.into()), &option).await? {
+        match self.call(PeerRequest::Append(rpc.into())).await? {
             PeerResponse::Append(response) => {
                 if let (AppendResponse::Conflict, Some(previous)) = (&response, previous) {
                     self.follower.note_conflict(before, term, previous.index);
@@ -218,16 +212,11 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             return stream_append_sequential(self, input, option);
         }
         Box::pin(async move {
-            let route = self.link().route(ConnectionKind::Log);
-            let options = LogStreamOptions {
-                dial_deadline: self.dial_deadline,
-                response_deadline: self.response_deadline,
-                force_purge: self.links.forced_purges(),
-            };
+            let (link, force_purge) = (self.link(), self.links.forced_purges());
             let follower = &self.follower;
             let term = self.storage.vote().map_or(0, |vote| vote.term);
             let before = follower.acknowledged.of(follower.id);
-            let responses = log_stream::run(&mut self.connection, &route, options, input)
+            let responses = log_stream::run(&mut self.connection, &link, force_purge, input)
                 .await
                 .map_err(stream_error)?;
             let (recorder, synced) = (&self.recorder, LogTraceEvent::SyncedBy(self.link.node_id));
@@ -250,17 +239,17 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     async fn vote(
         &mut self,
         rpc: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
-        self.request_vote(PeerRequest::Vote, rpc, &option).await
+        self.request_vote(PeerRequest::Vote, rpc).await
     }
 
     async fn pre_vote(
         &mut self,
         rpc: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
-        self.request_vote(PeerRequest::PreVote, rpc, &option).await
+        self.request_vote(PeerRequest::PreVote, rpc).await
     }
 
     async fn full_snapshot(
@@ -283,7 +272,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         let sending = async {
             // A wrong state would otherwise spread, and could become the majority's.
             confirmation.await?;
-            snapshot_stream::send(&route, self.dial_deadline, vote, file).await
+            snapshot_stream::send(&route, vote, file).await
         };
         tokio::select! {
             biased;
@@ -303,11 +292,11 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     async fn transfer_leader(
         &mut self,
         request: TransferLeaderRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RpcError> {
         let cause = *self.cause.lock().unwrap_or_else(PoisonError::into_inner);
         let cause = cause.for_peer(self.links.peer_versions().protocol(self.link.node_id));
-        match self.call(PeerRequest::TransferLeader(request.into(), cause), &option).await? {
+        match self.call(PeerRequest::TransferLeader(request.into(), cause)).await? {
             PeerResponse::TransferLeader(response) => Ok(response.map_err(Into::into)),
             _ => Err(unexpected_response()),
         }

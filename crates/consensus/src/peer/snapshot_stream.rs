@@ -104,12 +104,11 @@ pub(crate) enum SnapshotSendError {
 /// Sends a snapshot; the peer's response after it installed it.
 pub(crate) async fn send(
     route: &Dialer,
-    dial_deadline: Duration,
     vote: Vote,
     file: SnapshotReader,
 ) -> Result<SnapshotResponse<TypeConfig>, SnapshotSendError> {
     let (reader, writer) =
-        route.dial(dial_deadline).await.map_err(SnapshotSendError::Unreachable)?;
+        route.dial(route.times.timeouts().dial()).await.map_err(SnapshotSendError::Unreachable)?;
     send_on(reader, writer, vote, file).await
 }
 

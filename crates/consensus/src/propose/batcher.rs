@@ -177,7 +177,6 @@ impl BatchCounters {
 pub(crate) struct BatchingTask {
     pub(crate) node: NodeHandle,
     pub(crate) epoch: u64,
-    pub(crate) lease: Duration,
     pub(crate) gate: WriteGate,
     pub(crate) first_settings: Settings,
     pub(crate) counters: Arc<BatchCounters>,
@@ -424,7 +423,7 @@ impl Batcher {
     /// `false` if this node does not lead, has no quorum, or cannot trust its store.
     async fn ready_to_stamp(&mut self) -> bool {
         let mut applied = self.task.node.store.applied_index();
-        let give_up = Instant::now() + self.task.lease;
+        let give_up = Instant::now() + self.task.node.peers.timeouts().lease();
         loop {
             if self.read_clock() {
                 return true;
@@ -481,7 +480,7 @@ impl Batcher {
                 LowDiskWritePolicy::All | LowDiskWritePolicy::FreeingOnly
             );
         if let Some(acked) = acked.filter(|_acked| takes_renewals) {
-            clock.observe(now, acked, self.task.lease);
+            clock.observe(now, acked, self.task.node.peers.timeouts().lease());
         }
         true
     }

@@ -9,7 +9,7 @@
 //! When a leader is deposed, batches that are in flight to it make room for batches to the next
 //! leader at once. A moment later their outcome is reported as unknown.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{FutureExt as _, future::join};
@@ -48,9 +48,6 @@ const BATCH_BYTES_MAX: usize = 1024 * 1024;
 /// Batches of a lane in flight to the present leader.
 const BATCHES_MAX: usize = 2;
 
-/// The longest wait for the outcomes of a batch; after it they are unknown.
-const BATCH_DEADLINE: Duration = Duration::from_secs(10);
-
 struct PendingForward {
     body: Bytes,
     reply: OutcomeSender,
@@ -68,8 +65,6 @@ pub(crate) struct ProposalForwarder {
 
 pub(crate) struct ForwardingTask {
     pub(crate) node: NodeHandle,
-    /// How long to wait for a deposed leader to report the outcome of a batch.
-    pub(crate) deposed_grace: Duration,
 }
 
 impl ProposalForwarder {
@@ -173,18 +168,19 @@ impl ForwardingTask {
         } else {
             PeerRequest::Forward(bodies)
         };
-        let response = link.forward.call(&call, BATCH_DEADLINE);
+        let response = link.forward.call(&call);
         let called =
             CalledLeader { node: link.node_id, seen, leadership: self.node.leadership.clone() };
         let release = || {
             planted!(
                 self.node.buggify,
                 WaitForDeposedLeader,
-                return planted_bugs::keep(permit, BATCH_DEADLINE)
+                return planted_bugs::keep(permit, crate::peer::channel::RESPONSE_MAX)
             );
             drop(permit);
         };
-        called.response(response, self.deposed_grace, release).await
+        // A leader that has handed over still reports the outcome.
+        called.response(response, link.times().timeouts().lease(), release).await
     }
 }
 

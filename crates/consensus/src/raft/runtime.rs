@@ -3,6 +3,10 @@
 //! openraft takes time, tasks and random numbers from its runtime. This one takes them from
 //! `world`, so in a simulation they come from the node's clock and seed; in production it is plain
 //! tokio.
+//!
+//! openraft's times are fixed when it starts, and are the floors. It computes each deadline by
+//! adding one of them to a [`RaftInstant`], and here that sum is stretched by the factor by which
+//! the lease in force exceeds its floor. So the lease follows the network without a restart (ADR 6).
 
 use std::{
     convert::Infallible,
@@ -14,6 +18,29 @@ use std::{
 use mainstay_world as world;
 use openraft::{AsyncRuntime, OptionalSend};
 use openraft_rt_tokio::{TokioMpsc, TokioMutex, TokioOneshot, TokioWatch};
+
+use crate::timeouts::SharedTimeouts;
+
+tokio::task_local! {
+    /// The times of the node whose openraft runs in this task.
+    static TIMEOUTS: SharedTimeouts;
+}
+
+/// Runs a call to openraft, and the tasks that it starts, with its times stretched to `timeouts`.
+pub(crate) fn with_timeouts<F: Future>(
+    timeouts: &SharedTimeouts,
+    call: F,
+) -> impl Future<Output = F::Output> + use<F> {
+    TIMEOUTS.scope(timeouts.clone(), call)
+}
+
+/// What one of openraft's configured times stands for now.
+fn stretched(duration: Duration) -> Duration {
+    match TIMEOUTS.try_with(|timeouts| timeouts.get().lease_per_mille()) {
+        Ok(per_mille @ 1_001..) => duration.saturating_mul(per_mille) / 1_000,
+        Ok(_) | Err(_) => duration,
+    }
+}
 
 /// The runtime of one node.
 #[derive(Debug)]
@@ -38,7 +65,12 @@ impl AsyncRuntime for RaftAsyncRuntime {
         T::Output: OptionalSend + 'static,
     {
         // openraft awaits only some of its tasks, and none can be restarted by itself.
-        world::spawn_critical_job("raft", future)
+        match TIMEOUTS.try_with(SharedTimeouts::clone) {
+            Ok(timeouts) => {
+                world::spawn_critical_job("raft", with_timeouts(&timeouts, Box::pin(future)))
+            }
+            Err(_outside) => world::spawn_critical_job("raft", future),
+        }
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {
@@ -95,11 +127,11 @@ impl openraft::Instant for RaftInstant {
     }
 
     fn checked_add(&self, duration: Duration) -> Option<Self> {
-        self.0.checked_add(duration).map(Self)
+        self.0.checked_add(stretched(duration)).map(Self)
     }
 
     fn checked_sub(&self, duration: Duration) -> Option<Self> {
-        self.0.checked_sub(duration).map(Self)
+        self.0.checked_sub(stretched(duration)).map(Self)
     }
 }
 
@@ -107,13 +139,13 @@ impl Add<Duration> for RaftInstant {
     type Output = Self;
 
     fn add(self, duration: Duration) -> Self {
-        Self(self.0 + duration)
+        Self(self.0 + stretched(duration))
     }
 }
 
 impl AddAssign<Duration> for RaftInstant {
     fn add_assign(&mut self, duration: Duration) {
-        self.0 += duration;
+        self.0 += stretched(duration);
     }
 }
 
@@ -121,13 +153,13 @@ impl Sub<Duration> for RaftInstant {
     type Output = Self;
 
     fn sub(self, duration: Duration) -> Self {
-        Self(self.0 - duration)
+        Self(self.0 - stretched(duration))
     }
 }
 
 impl SubAssign<Duration> for RaftInstant {
     fn sub_assign(&mut self, duration: Duration) {
-        self.0 -= duration;
+        self.0 -= stretched(duration);
     }
 }
 
@@ -157,5 +189,31 @@ impl rand::TryRng for RaftRng {
     fn try_fill_bytes(&mut self, bytes: &mut [u8]) -> Result<(), Infallible> {
         world::random_bytes(bytes);
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use openraft::Instant as _;
+
+    use super::*;
+    use crate::timeouts::Timeouts;
+
+    #[tokio::test]
+    async fn the_lease_of_a_running_openraft_follows_the_times_of_its_node() {
+        let floors = Timeouts::floors(50, 150, 300);
+        let timeouts = SharedTimeouts::new(floors);
+        let lease = || async {
+            let now = RaftInstant::now();
+            ((now + Duration::from_millis(300)) - now).as_millis()
+        };
+        assert_eq!(with_timeouts(&timeouts, lease()).await, 300);
+        let in_task = async {
+            let task = RaftAsyncRuntime::spawn(lease());
+            timeouts.set(floors.measured(Duration::from_millis(300), Duration::ZERO));
+            task.await.expect("does not panic")
+        };
+        assert_eq!(with_timeouts(&timeouts, in_task).await, 750);
+        assert_eq!(lease().await, 300, "other nodes of the process are not affected");
     }
 }

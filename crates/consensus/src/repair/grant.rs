@@ -4,7 +4,7 @@
 //! nothing, so a change of leader changes nothing. For the same reason, a node that only wants to
 //! start again from its own disk polls the voters itself if no leader can.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc};
 
 use futures_util::future::join_all;
 use mainstay_replica::versions::REPAIRS_SINCE;
@@ -22,12 +22,6 @@ use crate::{
         state::RepairState,
     },
 };
-
-/// The time limit for the report of a voter.
-const POLL_DEADLINE: Duration = Duration::from_millis(500);
-
-/// The time limit for the decision of the leader.
-pub(super) const GRANT_DEADLINE: Duration = Duration::from_secs(2);
 
 /// Why a member may not leave for a repair now, as a clause.
 #[derive(Debug, thiserror::Error)]
@@ -140,7 +134,7 @@ impl RepairGrants {
         let link =
             links.find(leader).filter(|_| links.peer_versions().speaks(leader, REPAIRS_SINCE))?;
         let request = PeerRequest::Repair(RepairRequest::Grant { kind, name: name.to_owned() });
-        match link.forward.call(&request, GRANT_DEADLINE).await {
+        match link.forward.call(&request).await {
             Ok(PeerResponse::Repair(RepairResponse::Granted(_peers))) => Some(Ok(())),
             Ok(PeerResponse::Repair(RepairResponse::Denied(why))) => {
                 Some(Err(GrantDenial::ByLeader(why)))
@@ -211,13 +205,13 @@ impl RepairGrants {
         let speaks = || self.node.peers.links.peer_versions().speaks(id, REPAIRS_SINCE);
         if !speaks() {
             // Its version is known once it is connected. An older one repairs nothing.
-            link.control.call(&PeerRequest::Ping, POLL_DEADLINE).await.ok()?;
+            link.control.call(&PeerRequest::Ping).await.ok()?;
             if !speaks() {
                 let report = VoterReport { is_repairing: false, is_sound: true, applicants: None };
                 return Some((id, report));
             }
         }
-        match link.control.call(&PeerRequest::Repair(request), POLL_DEADLINE).await {
+        match link.control.call(&PeerRequest::Repair(request)).await {
             Ok(PeerResponse::Repair(RepairResponse::Polled(report))) => Some((id, report)),
             Ok(_) | Err(_) => None,
         }

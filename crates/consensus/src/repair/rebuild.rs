@@ -27,18 +27,11 @@ use crate::{
     },
     repair::{
         events::{RepairStep, record_repair_event},
-        grant::GRANT_DEADLINE,
         limit::{RUNBOOK, exhausted},
         mode::RepairMode,
         record::{Action, FormerMember, Pending, RepairRecord},
     },
 };
-
-/// The time limit for connecting to a member, and for its description of itself.
-const DIAL_DEADLINE: Duration = Duration::from_secs(1);
-
-/// The time limit for being added.
-const ADD_DEADLINE: Duration = Duration::from_secs(5);
 
 /// The pause after all members were asked in vain.
 pub(crate) const PAUSE: Duration = Duration::from_millis(500);
@@ -203,7 +196,7 @@ impl DirectoryRebuild<'_> {
         loop {
             let mut why = "no leader responds that can give it".to_owned();
             for address in &former.peers {
-                match caller.call(address, &request, GRANT_DEADLINE).await {
+                match caller.call(address, &request).await {
                     Ok(PeerResponse::Repair(RepairResponse::Granted(peers))) => return Ok(peers),
                     Ok(PeerResponse::Repair(RepairResponse::Denied(denial))) => why = denial,
                     Err(RpcFailure::Removed) => return Err(RebuildError::Removed),
@@ -314,7 +307,7 @@ impl FormerCaller {
             PeerRequest::ChangeMembers(MemberRequest { operation, force: false, dry_run: false });
         let mut error = RejoinError::NoLeader;
         for address in peers {
-            match self.call(address, &request, ADD_DEADLINE).await {
+            match self.call(address, &request).await {
                 Ok(PeerResponse::MembersChanged(outcome)) => match *outcome {
                     Ok(change) => return Ok(change),
                     Err(MembershipError::NoLeader) => {}
@@ -327,24 +320,19 @@ impl FormerCaller {
         Err(error)
     }
 
-    async fn call(
-        &self,
-        address: &str,
-        request: &PeerRequest,
-        deadline: Duration,
-    ) -> Result<PeerResponse, RpcFailure> {
+    async fn call(&self, address: &str, request: &PeerRequest) -> Result<PeerResponse, RpcFailure> {
         let dialer = Dialer {
             local_identity: Arc::clone(&self.local_identity),
             kind: ConnectionKind::Forward,
             ..Dialer::for_bootstrap(&self.world.net, address, &self.local_identity)
         };
         let (versions, removal) = (dialer.peer_versions.clone(), dialer.removal.subscribe());
-        let channel = RpcChannel::start(dialer, DIAL_DEADLINE, 1);
-        match channel.call(&PeerRequest::BootstrapQuery, 2 * DIAL_DEADLINE).await {
+        let channel = RpcChannel::for_first_contact(dialer);
+        match channel.call(&PeerRequest::BootstrapQuery).await {
             Ok(PeerResponse::Bootstrap(BootstrapState { node_id, .. }))
                 if versions.speaks(node_id, REPAIRS_SINCE) =>
             {
-                channel.call(request, deadline).await
+                channel.call(request).await
             }
             Ok(_other) => Err(RpcFailure::NotSent("it runs an older version".into())),
             Err(_failure) if *removal.borrow() => Err(RpcFailure::Removed),

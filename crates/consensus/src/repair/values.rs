@@ -1,6 +1,6 @@
 //! Asks the members for their copies of a cold value, and sends this node's.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use mainstay_kv::{LoadedValues, MissingValues, StoredValue, ValueReference};
@@ -16,9 +16,6 @@ use crate::{
         peers::Peers,
     },
 };
-
-/// The time limit for one value from one member.
-const FETCH_DEADLINE: Duration = Duration::from_secs(5);
 
 /// No member has sent a sound copy of a value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,7 +43,7 @@ pub(super) async fn fetch(
             && peers.links.is_healthy(id)
             && peers.links.peer_versions().speaks(id, COPIES_SINCE);
         let Some(link) = peers.links.find(id).filter(|_| can_send) else { continue };
-        match link.forward.call(&request, FETCH_DEADLINE).await {
+        match link.forward.call(&request).await {
             Ok(PeerResponse::Copies(CopyResponse::Value(value))) => {
                 is_compacted |= value.is_none();
                 if let Some(bytes) =

@@ -6,25 +6,22 @@
 use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
-use mainstay_replica::versions::{COPIES_SINCE, PeerVersionTable};
+use mainstay_replica::versions::COPIES_SINCE;
 use mainstay_storage::{DamagedDirectory, LogEntry, TermSpan};
 use mainstay_world::{self as world, Net, World};
 use tokio::sync::watch;
 
 use crate::{
     peer::{
-        channel::{Dialer, RpcChannel, RpcFailure},
+        channel::{Dialer, RESPONSE_MAX, RpcChannel, RpcFailure},
         handshake::{ConnectionKind, LocalIdentity},
         message::{CopyRequest, CopyResponse, KnownMembers, LogOutline, PeerRequest, PeerResponse},
         snapshot_stream::{self, SnapshotReply},
-        traffic::PeerTrafficCounters,
     },
     repair::known_peers,
 };
 
-/// The time limits for connecting, for a response, and for a peer to take a snapshot.
-const DIAL_DEADLINE: Duration = Duration::from_millis(500);
-const CALL_DEADLINE: Duration = Duration::from_secs(5);
+/// The time limit for a peer to take a snapshot.
 const SNAPSHOT_DEADLINE: Duration = Duration::from_secs(30 * 60);
 
 /// The most addresses; a cluster has far fewer members.
@@ -88,16 +85,11 @@ impl Contacts {
             return;
         }
         let dialer = Dialer {
-            net: Arc::clone(&self.net),
-            address: address.to_owned(),
             local_identity: Arc::clone(&self.identity),
-            expected: None,
-            kind: ConnectionKind::Control,
             removal: self.removal.clone(),
-            peer_versions: PeerVersionTable::default(),
-            traffic: PeerTrafficCounters::default(),
+            ..Dialer::for_bootstrap(&self.net, address, &self.identity)
         };
-        let channel = RpcChannel::start(dialer.clone(), DIAL_DEADLINE, 1);
+        let channel = RpcChannel::start(dialer.clone());
         self.by_address.insert(address.to_owned(), (dialer, channel));
     }
 
@@ -125,14 +117,14 @@ impl Contacts {
 
     async fn outline(&self, address: &str, term: u64) -> Result<Reply, RpcFailure> {
         let (dialer, channel) = &self.by_address[address];
-        let query = channel.call(&PeerRequest::BootstrapQuery, CALL_DEADLINE).await?;
+        let query = channel.call(&PeerRequest::BootstrapQuery).await?;
         let PeerResponse::Bootstrap(peer) = query else { return Ok(Reply::Silent) };
         if peer.cluster_id != self.identity.cluster_id
             || !dialer.peer_versions.speaks(peer.node_id, COPIES_SINCE)
         {
             return Ok(Reply::Unable);
         }
-        Ok(match self.call(address, CopyRequest::Outline { term }, CALL_DEADLINE).await? {
+        Ok(match self.call(address, CopyRequest::Outline { term }, RESPONSE_MAX).await? {
             CopyResponse::Outline(outline) => Reply::Outline(outline),
             CopyResponse::Entries { .. }
             | CopyResponse::SnapshotPrepared
@@ -143,7 +135,7 @@ impl Contacts {
     /// The first of the `wanted` entries that a peer has, and some that follow it; `None` without
     /// a response. The peer must have sent an outline.
     pub(super) async fn entries(&self, address: &str, wanted: TermSpan) -> Option<Vec<LogEntry>> {
-        let response = self.call(address, CopyRequest::Entries(wanted), CALL_DEADLINE).await;
+        let response = self.call(address, CopyRequest::Entries(wanted), RESPONSE_MAX).await;
         let CopyResponse::Entries { first, payloads } = response.ok()? else { return None };
         let indexed = (first..=wanted.last).zip(payloads).filter(|_| first >= wanted.first);
         Some(
@@ -164,7 +156,7 @@ impl Contacts {
         self.call(address, prepare, SNAPSHOT_DEADLINE).await.map_err(io::Error::other)?;
         let kind = ConnectionKind::SnapshotFetch;
         let dialer = Dialer { kind, ..self.by_address[address].0.clone() };
-        let dialled = dialer.dial(DIAL_DEADLINE).await;
+        let dialled = dialer.dial(RESPONSE_MAX).await;
         let (mut reader, mut writer) = dialled.map_err(|why| io::Error::other(why.to_string()))?;
         let begin = snapshot_stream::receive_begin(&mut reader).await?;
         let begin = begin.ok_or_else(|| io::Error::other("the peer has no sound snapshot"))?;
@@ -182,7 +174,7 @@ impl Contacts {
         deadline: Duration,
     ) -> Result<CopyResponse, RpcFailure> {
         let (_dialer, channel) = &self.by_address[address];
-        match channel.call(&PeerRequest::Copies(request), deadline).await? {
+        match channel.call_within(&PeerRequest::Copies(request), deadline).await? {
             PeerResponse::Copies(response) => Ok(response),
             _ => Err(RpcFailure::Refused("it gave a response of another kind".to_owned())),
         }

@@ -131,7 +131,10 @@ fn site(site: &Site, examined: &Examined) -> Markup {
         false => empty("None of its nodes answers this node."),
     };
     let title = html! { (label(&site.label())) (role_badge(site)) };
-    let remark = html! { @if site.responded() { "term " (site.term) ", epoch " (site.epoch) } };
+    let remark = html! { @if site.responded() { "term " (site.term) ", epoch " (site.epoch) }
+    @if let Some(times) = site.leader.and_then(|leader| site.times.get(&leader)) {
+        ", leader lease " (short(times.lease_ms)) " ms"
+    } };
     card(&format!("members-{}", site.cluster_id), title, remark, content)
 }
 

@@ -14,14 +14,18 @@ const LOST_NODE: &str = "runbook/lost-node.md";
 const WIPED_NODE: &str = "runbook/wiped-node.md";
 
 pub(super) fn conditions(deployment: &Deployment, site: &Site) -> Vec<Condition> {
-    let mut conditions = Vec::new();
+    let (mut conditions, mut too_slow) = (Vec::new(), super::ceilings::conditions(site));
     if site.leader.is_none() {
-        conditions.push(no_quorum(deployment, site));
+        conditions.push(no_quorum(deployment, site, &mut too_slow));
         conditions.extend(site.members.iter().filter_map(storage_failed));
     } else {
-        conditions.extend(site.members.iter().filter_map(|it| of_member(deployment, site, it)));
+        // A link or a disk that is too slow is the cause of a member's trouble.
+        let is_explained = |it: &Condition| it.state == State::MemberCutOff && !too_slow.is_empty();
+        let of_members = site.members.iter().filter_map(|it| of_member(deployment, site, it));
+        conditions.extend(of_members.filter(|condition| !is_explained(condition)));
         conditions.extend(read_only(site));
     }
+    conditions.extend(too_slow);
     conditions.extend(super::integrity::conditions(site));
     conditions.extend(super::facts::conditions(site));
     conditions.extend(super::warnings::conditions(site));
@@ -39,7 +43,8 @@ fn names<'a>(members: impl IntoIterator<Item = &'a Member>) -> String {
     list(members.into_iter().map(|member| member.name.as_str()))
 }
 
-fn no_quorum(deployment: &Deployment, site: &Site) -> Condition {
+/// Takes its cause from `too_slow` if enough voters are up.
+fn no_quorum(deployment: &Deployment, site: &Site, too_slow: &mut Vec<Condition>) -> Condition {
     let is_missing = |it: &&Member| matches!(it.state, MemberState::Down | MemberState::Reserved);
     let missing: Vec<&Member> = site.voters().filter(is_missing).collect();
     let voters = site.voters().count();
@@ -48,6 +53,13 @@ fn no_quorum(deployment: &Deployment, site: &Site) -> Condition {
                    and watches still work.";
     if let Some(moved) = moved(site) {
         return moved.with(refused);
+    }
+    if running >= needed && !too_slow.is_empty() {
+        let cause = too_slow.remove(0);
+        let (state, severity) = (State::NoQuorum, Severity::Critical);
+        let headline = format!("No leader. {}", cause.headline);
+        return Condition { state, severity, headline, subject: String::new(), ..cause }
+            .with(refused);
     }
     if running >= needed {
         let troubles = site.members.iter().filter_map(|member| {
@@ -58,7 +70,7 @@ fn no_quorum(deployment: &Deployment, site: &Site) -> Condition {
             .with(refused)
             .with_all(troubles)
             .advise(
-                "An election takes about a second. If this lasts, repair the network between the \
+                "An election takes a second, or a few on slow links or disks. If this lasts, repair the network between the \
                  peer addresses.",
                 "mainstay detector",
                 "runbook/tuning.md",

@@ -143,6 +143,27 @@ fn a_healthy_cluster_reads_as_healthy() {
     assert_eq!(found.consequences, ["n1 leads the cluster, which tolerates the loss of 1 node."]);
 }
 
+#[test]
+fn a_link_or_disk_beyond_what_is_supported_is_named_with_its_time() {
+    let measuring = |there_ms, back_ms, sync_ms| {
+        let views = changed(cluster(1), |view| {
+            let times = view.times.get_or_insert_default();
+            (times.round_trip_ms_max, times.sync_ms_max) = (1_000.0, 1_000.0);
+            match view.cluster.node.id {
+                1 => times.round_trips.push(mainstay_api::RoundTrip::new(3, there_ms)),
+                2 => times.sync_ms = Some(sync_ms),
+                _ => times.round_trips.push(mainstay_api::RoundTrip::new(1, back_ms)),
+            }
+        });
+        model(&views, &[])
+    };
+    only(&measuring(5_000.0, 1_000.0, 1_000.0), Severity::Ok, "Healthy: all 3 members are up");
+    let headline = "The round trip between n1 and n3 takes 1.5 s";
+    let found = only(&measuring(1_600.0, 1_500.0, 1.0), Severity::Warning, headline);
+    assert_says(&found, &["Up to 1.0 s is supported", "between n1:2380 and n3:2380"]);
+    only(&measuring(1.0, 1.0, 2_000.0), Severity::Warning, "A sync on the disk of n2 takes 2.0 s");
+}
+
 /// Views in which every node has heard this of node 3.
 fn hearing(change: impl Fn(&mut mainstay_api::MemberDamage)) -> Vec<NodeView> {
     let mut member = mainstay_api::MemberDamage::default();

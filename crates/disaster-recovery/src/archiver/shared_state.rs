@@ -13,6 +13,7 @@ use crate::{
     Archive,
     archive::{
         base::BaseSnapshot,
+        hedging::StoreLatency,
         lineage::chain_of,
         site_record::{SiteRecord, fingerprint},
         tail::ChainTail,
@@ -115,6 +116,7 @@ pub(crate) struct ArchiverShared {
     pub(crate) inputs: watch::Sender<ArchiverInputs>,
     /// A chain, and the number of its newest segment as the witness has it.
     pub(crate) reported_segment: watch::Sender<(u64, u64)>,
+    pub(crate) latency: StoreLatency,
     pub(crate) started: Instant,
 }
 
@@ -122,6 +124,7 @@ impl ArchiverShared {
     /// The objects of a chain, with retries.
     pub(crate) fn archive(&self, chain_id: u64) -> Archive {
         Archive::new(Arc::clone(&self.options.store), chain_id)
+            .with_latency(self.latency.clone())
             .with_buggify(self.options.buggify.clone())
     }
 

@@ -30,7 +30,7 @@ use crate::{
 /// asks twice as often.
 const RENEWALS: u32 = 10;
 
-/// How long a read index may take.
+/// How long a read index may take on a fast network.
 const READ_INDEX_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long a node that has started waits for its first poll of the chain before it holds the
@@ -265,8 +265,10 @@ impl LeaseRenewalLoop {
     /// Whether the site has a quorum, and is unchanged since `view`.
     async fn is_confirmed(&self, view: &SiteView) -> bool {
         let consensus = self.sites.consensus();
-        let mut has_quorum =
-            consensus.read_index(Instant::now() + READ_INDEX_TIMEOUT).await.is_ok();
+        let mut has_quorum = consensus
+            .read_index(Instant::now() + READ_INDEX_TIMEOUT + consensus.commit_time())
+            .await
+            .is_ok();
         planted!(self.sites.options.buggify, PermitWithoutQuorum, has_quorum = true);
         has_quorum
             && consensus.site().changes == view.site.changes
@@ -297,8 +299,9 @@ impl LeaseRenewalLoop {
         }
         // A report says that the standby could take over: it has a quorum and reads the chain.
         let findings = self.sites.observations();
-        let follows = findings.error.is_none()
-            && findings.followed_at.is_some_and(|at| at.elapsed() < POLL_FRESH);
+        let fresh = POLL_FRESH + self.sites.consensus().commit_time();
+        let follows =
+            findings.error.is_none() && findings.followed_at.is_some_and(|at| at.elapsed() < fresh);
         if let Some(token) = findings.proof.filter(|_token| view.is_leader && follows)
             && self.is_confirmed(view).await
         {
@@ -332,15 +335,15 @@ impl LeaseRenewalLoop {
         }
         let reported =
             shared_store_proof::reported(state, view).map_or(0, |segment| segment.number);
-        let next = view.site.next_segment;
+        let (next, reach_max) = (view.site.next_segment, REACH_MAX + consensus.commit_time());
         let reached =
             self.unreached.take_if(|(number, _since)| *number < next || *number > reported);
         let has_reached =
-            reported < next || reached.is_some_and(|(_number, since)| since.elapsed() <= REACH_MAX);
+            reported < next || reached.is_some_and(|(_number, since)| since.elapsed() <= reach_max);
         if reported >= next {
             self.unreached.get_or_insert((reported, Instant::now()));
         }
-        let lags = self.unreached.is_some_and(|(_number, since)| since.elapsed() > REACH_MAX);
+        let lags = self.unreached.is_some_and(|(_number, since)| since.elapsed() > reach_max);
         self.sites.observations.send_modify(|findings| {
             findings.keeps_up = has_reached || findings.keeps_up && !lags;
         });

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use futures_util::future::{join_all, try_join_all};
+use futures_util::future::{TryFutureExt, join_all, try_join_all};
 use mainstay_kv::{
     Command, Refusal, SiteChange, SiteCommand, SiteEventKind, SiteRole, Store, Takeover,
 };
@@ -79,23 +79,35 @@ impl StandbyReplicator {
         // What the primary had reported before the next read must be in the store by then.
         let state = sites.observations().witness;
         let ahead = (2 * std::mem::take(&mut self.found)).clamp(1, AHEAD_MAX);
-        for read in join_all((next..next + ahead).map(|number| archive.segment(number))).await {
-            let (segment, digest) = match read {
-                Ok(Some(found)) => found,
-                Ok(None) => break,
-                Err(error @ ArchiveError::Store { .. }) => return Err(error.into()),
-                Err(damaged) => return skip_to_base(sites, view, &damaged.to_string()).await,
-            };
+        let mut reads = join_all((next..next + ahead).map(|number| archive.segment(number))).await;
+        // Segments are proposed together: with slow disks, a commit for each would fall behind.
+        let mut sequence = sites.consensus().read(Store::sequence);
+        let connected = reads.iter().map_while(|read| {
+            let (segment, _digest) = read.as_ref().ok()?.as_ref()?;
+            let is_connected = segment.from.sequence <= sequence && segment.end().is_none();
+            sequence = sequence.max(segment.to.sequence);
+            is_connected.then_some(segment)
+        });
+        let connected: Vec<&Segment> = connected.collect();
+        apply(sites, view, &connected).await?;
+        let rest = reads.split_off(connected.len());
+        for (segment, digest) in reads.into_iter().flatten().flatten() {
             (self.found, self.found_at) = (self.found + 1, Some(Instant::now()));
-            if segment.from.sequence > sites.consensus().read(Store::sequence) {
+            self.proofs.record_reached(SegmentAtWitness { number: segment.number, digest });
+        }
+        match rest.into_iter().next() {
+            None | Some(Ok(None)) => {}
+            Some(Err(error @ ArchiveError::Store { .. })) => return Err(error.into()),
+            Some(Err(damaged)) => return skip_to_base(sites, view, &damaged.to_string()).await,
+            Some(Ok(Some((segment, _digest)))) => {
+                (self.found, self.found_at) = (self.found + 1, Some(Instant::now()));
+                let is_connected = segment.from.sequence <= sites.consensus().read(Store::sequence);
+                if let Some(end) = segment.end().filter(|_end| is_connected) {
+                    return self.pass_end(sites, view, end).await;
+                }
                 let why = format!("entries are missing before segment {}", segment.number);
                 return skip_to_base(sites, view, &why).await;
             }
-            match segment.end() {
-                Some(end) => return self.pass_end(sites, view, end).await,
-                None => apply(sites, view, &segment).await?,
-            }
-            self.proofs.record_reached(SegmentAtWitness { number: segment.number, digest });
         }
         sites.observations.send_modify(|findings| findings.followed_at = Some(Instant::now()));
         if self.found > 0 {
@@ -178,34 +190,44 @@ impl StandbyReplicator {
     }
 }
 
-async fn apply(sites: &Sites, view: &SiteView, segment: &Segment) -> Result<(), SiteStepError> {
-    let (epoch, applied) = (view.chain.epoch, sites.consensus().read(Store::sequence));
-    let envelopes = segment.entries().iter().filter(|entry| !entry.payload.is_empty());
+/// Proposes the entries of consecutive segments that are not applied yet, and their checkpoints.
+async fn apply(sites: &Sites, view: &SiteView, segments: &[&Segment]) -> Result<(), SiteStepError> {
+    let (epoch, mut proposed) = (view.chain.epoch, sites.consensus().read(Store::sequence));
     let mut commands = Vec::new();
-    for (source_sequence, entry) in (segment.from.sequence + 1..).zip(envelopes) {
-        if source_sequence > applied {
-            let (source_term, envelope) = (entry.term, entry.payload.clone());
-            let command =
-                Command::Replicated { source_epoch: epoch, source_sequence, source_term, envelope };
-            sites.consensus().versions().check_command(&command, || false)?;
-            commands.push(command);
+    for segment in segments {
+        let (number, hash) = (segment.number, segment.to.state.map(|state| state.hash));
+        let envelopes = segment.entries().iter().filter(|entry| !entry.payload.is_empty());
+        for (source_sequence, entry) in (segment.from.sequence + 1..).zip(envelopes) {
+            if source_sequence > proposed {
+                let (source_term, envelope) = (entry.term, entry.payload.clone());
+                let command = Command::Replicated {
+                    source_epoch: epoch,
+                    source_sequence,
+                    source_term,
+                    envelope,
+                };
+                sites.consensus().versions().check_command(&command, || false)?;
+                commands.push((number, command));
+                proposed = source_sequence;
+            }
         }
+        let checkpoint =
+            SiteCommand::Checkpoint { epoch, segment: number, sequence: segment.to.sequence, hash };
+        commands.push((number, Command::Site(Box::new(checkpoint))));
     }
-    let (number, hash) = (segment.number, segment.to.state.map(|state| state.hash));
-    let checkpoint =
-        SiteCommand::Checkpoint { epoch, segment: number, sequence: segment.to.sequence, hash };
-    commands.push(Command::Site(Box::new(checkpoint)));
     for commands in commands.chunks(PROPOSALS_MAX) {
-        let proposed =
-            try_join_all(commands.iter().map(|command| sites.propose(command.clone()))).await;
-        if matches!(proposed, Err(SiteStepError::Refused(Refusal::Diverged))) {
+        let proposals = commands.iter().map(|(number, command)| {
+            sites.propose(command.clone()).map_err(move |error| (number, error))
+        });
+        let Err((number, error)) = try_join_all(proposals).await else { continue };
+        if matches!(error, SiteStepError::Refused(Refusal::Diverged)) {
             let detail =
                 format!("the state hash differs from the primary's after segment {number}");
             error!(detail, "the standby cannot take over until it is filled again");
             sites.record(sites.event(SiteEventKind::Fill, detail)).await;
             world::sleep(PAUSE_AFTER_DIVERGENCE).await;
         }
-        proposed?;
+        return Err(error);
     }
     Ok(())
 }

@@ -22,8 +22,8 @@ use super::witness::{
     WitnessState,
 };
 
-/// The time limit of a call, and of one attempt at one node.
-const CALL_MAX: Duration = Duration::from_secs(2);
+/// The time limit of a call, and the least one of an attempt at one node.
+const CALL_MAX: Duration = Duration::from_secs(4);
 const ATTEMPT_MAX: Duration = Duration::from_secs(1);
 
 /// Revisions of the witness that stay readable: the reports of about an hour.

@@ -7,9 +7,8 @@ use bytes::Bytes;
 use http::{Extensions, HeaderMap, HeaderName, header::AUTHORIZATION};
 use mainstay_service::{ClientApi, Identity, Priority, RequestContext};
 use mainstay_world::Instant;
-use tonic::Status;
 
-use crate::{error, grpc::deadline::timeout, state::ApiState};
+use crate::{grpc::deadline::timeout, state::ApiState};
 
 /// The longest time that a request may run, as in etcd with its own election timeout.
 const REQUEST_TIMEOUT_MAX: Duration = Duration::from_secs(7);
@@ -28,19 +27,12 @@ const TOKEN: HeaderName = HeaderName::from_static("token");
 const HAS_LEADER: HeaderName = HeaderName::from_static("hasleader");
 
 /// Creates the context of a call to the method at `path`.
-///
-/// # Errors
-/// "no leader", if the client requires one and none is known.
 pub(crate) fn context_of(
-    api: &ApiState,
     client: SocketAddr,
     path: &str,
     headers: &HeaderMap,
     extensions: &Extensions,
-) -> Result<RequestContext, Status> {
-    if requires_leader(headers) && !api.has_leader() {
-        return Err(error::no_leader());
-    }
+) -> RequestContext {
     let timeout = timeout(headers).unwrap_or(REQUEST_TIMEOUT_MAX).min(REQUEST_TIMEOUT_MAX);
     let (identity, deadline) =
         (Identity::of(token(headers), extensions.get()), Instant::now() + timeout);
@@ -49,7 +41,12 @@ pub(crate) fn context_of(
     if let Some(traceparent) = headers.get(TRACEPARENT) {
         context.join_trace(traceparent.as_bytes());
     }
-    Ok(context)
+    context
+}
+
+/// Whether the call has to wait for a leader first, see [`ApiState::require_leader`].
+pub(crate) fn lacks_leader(api: &ApiState, headers: &HeaderMap) -> bool {
+    requires_leader(headers) && !api.has_leader()
 }
 
 /// The token of an earlier login. Some clients mark it as a bearer token, as in HTTP.

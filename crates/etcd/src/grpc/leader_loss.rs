@@ -1,9 +1,11 @@
 //! Ends the streams of clients that require a leader (`hasleader`) when this node has lost it.
 //!
-//! The client then continues on another node, instead of waiting at one that is cut off. A brief
-//! election does not end a stream.
+//! The client then continues on another node, instead of waiting at one that is cut off. An election
+//! does not end a stream.
 
 use std::{sync::Arc, time::Duration};
+
+use mainstay_world::Instant;
 
 use crate::{
     error,
@@ -14,6 +16,9 @@ use crate::{
 /// The interval of checks for a leader, and the number of failed ones in a row that end a stream.
 const LEADER_CHECK: Duration = Duration::from_millis(300);
 const LEADERLESS_CHECKS_MAX: u32 = 3;
+
+/// How long a check waits for an election that is under way.
+const ELECTION_MAX: Duration = Duration::from_secs(30);
 
 /// Ends `responses` with the error "no leader" once there is none, if the client `requires_leader`.
 pub(crate) fn until_leaderless<T: 'static>(
@@ -29,7 +34,8 @@ pub(crate) fn until_leaderless<T: 'static>(
         let mut leaderless = 0;
         while leaderless < LEADERLESS_CHECKS_MAX {
             mainstay_world::sleep(LEADER_CHECK).await;
-            leaderless = if api.has_leader() { 0 } else { leaderless + 1 };
+            let has_leader = api.require_leader(Instant::now() + ELECTION_MAX).await.is_ok();
+            leaderless = if has_leader { 0 } else { leaderless + 1 };
         }
         error::no_leader()
     })

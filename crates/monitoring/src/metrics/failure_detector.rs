@@ -97,7 +97,21 @@ impl NodeMetricsCollector {
             let of = |peer: &Reading| (labels(peer.peer, &names), count(peer));
             page.labelled_counter((name, help), detection.peers.iter().map(of))?;
         }
+        self.times(page, &names)?;
         self.heartbeats(page, &names)
+    }
+
+    fn times(&self, page: &mut MetricsEncoder<'_>, names: &MemberNames) -> fmt::Result {
+        let Some(times) = self.consensus.measured_times() else { return Ok(()) };
+        let help = "The leader lease in force, which follows the round trips";
+        page.float_gauges(&[("mainstay_leader_lease_seconds", help, times.lease.as_secs_f64())])?;
+        let round_trips = times.round_trips.iter();
+        let round_trips = round_trips.map(|(id, usual)| (labels(*id, names), usual.as_secs_f64()));
+        let name = (
+            "mainstay_peer_usual_round_trip_seconds",
+            "Smoothed round trip to a peer that responds",
+        );
+        page.labelled_gauge(name, round_trips)
     }
 
     fn heartbeats(&self, page: &mut MetricsEncoder<'_>, names: &MemberNames) -> fmt::Result {

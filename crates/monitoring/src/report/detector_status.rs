@@ -1,9 +1,9 @@
 //! This node's view of its peers and the last elections, in the forms of the API.
 
-use mainstay_api::{FailureDetector, IgnoredHeartbeats, OwnReading, PeerReading};
+use mainstay_api::{FailureDetector, IgnoredHeartbeats, OwnReading, PeerReading, RoundTrip, Times};
 use mainstay_consensus::{
-    Consensus, DetectorStatus, Election, ElectionCause, ElectionPhases, IgnoredCounts, Reading,
-    Reason, Status,
+    Consensus, DetectorStatus, Election, ElectionCause, ElectionPhases, IgnoredCounts,
+    ROUND_TRIP_MAX, Reading, Reason, SYNC_MAX, Status,
 };
 
 use crate::{MemberNames, milliseconds};
@@ -17,6 +17,19 @@ pub fn of(consensus: &Consensus, limit: usize) -> Option<FailureDetector> {
         peers: detection.peers.iter().map(|peer| peer_reading(peer, &names)).collect(),
         elections: consensus.elections(limit).iter().map(|held| election(held, &names)).collect(),
     })
+}
+
+/// What this node has measured; `None` without a cluster.
+pub fn times(consensus: &Consensus) -> Option<Times> {
+    let (measured, mut times) = (consensus.measured_times()?, Times::default());
+    let round_trips = measured.round_trips.iter();
+    times.round_trips =
+        round_trips.map(|(id, it)| RoundTrip::new(*id, milliseconds(*it))).collect();
+    (times.lease_ms, times.sync_ms) =
+        (milliseconds(measured.lease), measured.sync.map(milliseconds));
+    (times.round_trip_ms_max, times.sync_ms_max) =
+        (milliseconds(ROUND_TRIP_MAX), milliseconds(SYNC_MAX));
+    Some(times)
 }
 
 fn own_reading(detection: &DetectorStatus, status: &Status, names: &MemberNames) -> OwnReading {

@@ -3,11 +3,15 @@
 //! Only requests for keys, leases and sessions count: probes fail by design, and streams and locks
 //! end whenever their client likes. A request that is shed counts as failed, or shedding would hide
 //! its cost. One that exceeds a configured rate does not count, so one client cannot spend the
-//! budget. Nor does a write that is refused because of an operator or an import.
+//! budget. Nor does a write that is refused because of an operator or an import, or a request
+//! that fails while a node that has just started looks for its cluster.
+
+use std::time::Duration;
 
 use mainstay_etcd::EtcdApi;
 use mainstay_resilience::Counts;
 use mainstay_service::Service;
+use mainstay_world::Instant;
 
 use crate::request_counters::RequestCounters;
 
@@ -16,6 +20,9 @@ const ROUTES: [&str; 4] = ["/v1/kv", "/v1/txn", "/v1/leases", "/v1/sessions"];
 
 /// The gRPC services whose unary calls count.
 const SERVICES: [&str; 2] = ["etcdserverpb.KV", "etcdserverpb.Lease"];
+
+/// A node that finds no quorum for longer than this after its start is in an outage.
+const START_MAX: Duration = Duration::from_secs(5 * 60);
 
 /// The requests since the start of the node.
 #[derive(Debug, Clone, Copy, Default)]
@@ -67,9 +74,18 @@ pub(crate) struct AvailabilityCounter {
     /// it is served, so the response may fall into the next interval. Carried over for one interval
     /// only, because some responses, such as those of watches, are never counted.
     uncounted: u64,
+    first_ended_at: Option<Instant>,
+    /// Whether the node had finished starting when the last interval ended.
+    has_started: bool,
 }
 
 impl AvailabilityCounter {
+    /// Whether the interval that ends `now` began while the node was starting.
+    pub(crate) fn began_in_start(&mut self, is_starting: bool, now: Instant) -> bool {
+        let is_overdue = now.since(*self.first_ended_at.get_or_insert(now)) >= START_MAX;
+        !std::mem::replace(&mut self.has_started, !is_starting || is_overdue)
+    }
+
     /// Ends an interval at these totals.
     pub(crate) fn end(&mut self, now: RequestOutcomes) -> Counts {
         let last = std::mem::replace(&mut self.last, now);
@@ -86,6 +102,19 @@ impl AvailabilityCounter {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_start_lasts_until_the_end_of_the_interval_with_the_first_quorum_or_five_minutes() {
+        let in_start = |intervals: &[(bool, u64)]| {
+            let (mut counter, origin) = (AvailabilityCounter::default(), Instant::now());
+            let end = |(is_starting, s): &(bool, u64)| {
+                counter.began_in_start(*is_starting, origin + Duration::from_secs(*s))
+            };
+            intervals.iter().map(end).collect::<Vec<_>>()
+        };
+        assert_eq!(in_start(&[(true, 0), (false, 30), (false, 60)]), [true, true, false]);
+        assert_eq!(in_start(&[(true, 0), (true, 300), (true, 330)]), [true, true, false]);
+    }
 
     #[test]
     fn shed_requests_are_bad_and_throttled_ones_are_not() {

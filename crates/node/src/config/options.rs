@@ -131,9 +131,10 @@ option_group! {
         /// The site of this node, shown in `GET /v1/cluster`
         #[arg(long)]
         pub site: Option<String>,
-        /// The initial timings of a cluster that this node creates: `lan` or `wan` [default: lan]
+        /// The least timings of a cluster that this node creates: `lan` or `wan` [default: lan]
         ///
         /// `lan` has heartbeats every 50 ms and a leader lease of 300 ms, `wan` 250 and 1,500 ms.
+        /// Either grows by itself with slow links and disks.
         #[arg(long)]
         pub profile: Option<Profile>,
         /// The initial quota of a cluster that this node creates [default: a quarter of the disk,

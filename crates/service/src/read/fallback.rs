@@ -18,7 +18,8 @@ use mainstay_world::Instant;
 
 use crate::{context::RequestContext, error::ServiceError, response::Freshness};
 
-/// The longest wait for a leader before the copy is used: enough for a usual election.
+/// The longest wait for a leader before the copy is used, beyond the time of a write: enough for a
+/// usual election.
 const LEADER_WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// Tracks how stale this node's store is, for reads that allow `stale_if_error`.
@@ -48,7 +49,8 @@ impl StaleFallback {
         staleness_max: Duration,
     ) -> Result<Freshness, ServiceError> {
         let started = Instant::now();
-        let soon = started + LEADER_WAIT_MAX.min(context.wait_max(started));
+        let soon =
+            started + (LEADER_WAIT_MAX + consensus.commit_time()).min(context.wait_max(started));
         if !consensus.is_site_open() || consensus.read_index(soon).await.is_err() {
             let staleness = self.record_staleness(consensus.staleness_across_sites());
             if let Some(staleness) = staleness.filter(|staleness| *staleness <= staleness_max) {

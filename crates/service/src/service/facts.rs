@@ -8,10 +8,22 @@ use mainstay_world::{Instant, planted};
 
 use crate::service::Service;
 
-/// A node that is further behind its leader has not caught up. Kubernetes gives a probe one second.
+/// A node that is further behind its leader, beyond the time of a write, has not caught up.
+/// Kubernetes gives a probe one second.
 const LAG_MAX: Duration = Duration::from_millis(800);
 
 impl Service {
+    /// Whether this node has not been in a cluster with a quorum since its start.
+    #[must_use]
+    pub fn is_starting(&self) -> bool {
+        self.consensus().is_starting()
+    }
+
+    /// Waits while a leader is being found, at most until `deadline`; returns whether there is one.
+    pub async fn wait_for_leader(&self, deadline: Instant) -> bool {
+        self.consensus().wait_for_leader(deadline).await
+    }
+
     /// Whether this node counts towards the quorum, so that another voter may stop.
     ///
     /// # Errors
@@ -28,10 +40,11 @@ impl Service {
             return Err("this node has not replaced its former self yet".to_owned());
         }
         // Under load a follower often has no bound of its staleness, although it keeps up.
-        if consensus.staleness().is_some_and(|staleness| staleness <= LAG_MAX) {
+        let lag_max = LAG_MAX + consensus.commit_time();
+        if consensus.staleness().is_some_and(|staleness| staleness <= lag_max) {
             return Ok(());
         }
-        let caught_up = consensus.read_index(Instant::now() + LAG_MAX).await;
+        let caught_up = consensus.read_index(Instant::now() + lag_max).await;
         caught_up.map_err(|error| format!("this node has not caught up with a leader: {error}"))
     }
 

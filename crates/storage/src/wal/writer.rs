@@ -247,6 +247,7 @@ impl WalWriter {
         shared.state().vote = Some(vote);
         shared.buggify.pause(CrashPoint::AfterVoteSync).await;
         callback(Ok(()));
+        shared.state().io_started = Some(Instant::now());
         if let Err(error) = self.vote_file.save(&record).await
             && let Err(failure) = self.replace_vote_file(&record, error).await
         {

@@ -188,6 +188,29 @@ async fn calls_that_require_a_leader_fail_when_there_is_none() {
 
 #[tokio::test]
 #[ignore = "second tier"]
+async fn a_node_that_starts_before_its_quorum_does_not_end_watches_that_require_a_leader() {
+    let mut cluster = Cluster::three(PROGRAM).await;
+    cluster.kill_all().await;
+    cluster.start(0);
+    let mut api = Api::of(&cluster, 0);
+    until("a serializable read", async || api.kv.range(range("k", true)).await).await;
+    let mut attempt = async || {
+        let refused = match api.watch_with_leader("k").await {
+            Ok(watch) => return Ok(watch),
+            Err(status) => status,
+        };
+        // etcd's clients repeat after this error, and give up after "no leader".
+        let retried = (Code::Unavailable, "etcdserver: unhealthy cluster");
+        assert_eq!((refused.code(), refused.message()), retried);
+        Err(refused)
+    };
+    attempt().await.expect_err("there is no quorum");
+    cluster.start(1);
+    until("a watch", attempt).await;
+}
+
+#[tokio::test]
+#[ignore = "second tier"]
 async fn only_the_leader_moves_the_leadership() {
     let cluster = Cluster::three(PROGRAM).await;
     let leader = cluster.leader().await;

@@ -4,7 +4,9 @@
 use std::{fmt::Write as _, io::Write as _};
 
 use clap::Args;
-use mainstay_client::{Client, Election, ElectionPhases, FailureDetector, OwnReading, PeerReading};
+use mainstay_client::{
+    Client, Election, ElectionPhases, FailureDetector, OwnReading, PeerReading, Times,
+};
 
 use crate::{
     exit::Exit,
@@ -25,6 +27,14 @@ pub(crate) struct DetectorArguments {
     limit: u32,
 }
 
+/// The output in JSON.
+#[derive(serde::Serialize)]
+struct Document<'a> {
+    #[serde(flatten)]
+    detector: &'a FailureDetector,
+    times: Option<Times>,
+}
+
 pub(crate) async fn run(
     arguments: &DetectorArguments,
     client: &Client,
@@ -34,12 +44,18 @@ pub(crate) async fn run(
     if output != Output::Json {
         detector.peers.sort_by(|one, other| one.name.cmp(&other.name));
     }
+    // An earlier release has no times, and another node may have responded meanwhile.
+    let report = client.report().await.ok().map(|response| response.value);
+    let times = report.filter(|it| it.node.id == detector.node.id).and_then(|it| it.times);
     let mut screen = BufferedStdout::new();
     match output {
-        Output::Json => screen.json(&detector)?,
-        Output::Simple => screen.write_all(lines(&detector).as_bytes())?,
+        Output::Json => screen.json(&Document { detector: &detector, times })?,
+        Output::Simple => screen.write_all(lines(&detector, times.as_ref()).as_bytes())?,
         Output::Table => {
             screen.write_all(headline(&detector.node).as_bytes())?;
+            screen.write_all(
+                times.as_ref().map(|it| measured(&detector, it)).unwrap_or_default().as_bytes(),
+            )?;
             screen.write_all(b"\n")?;
             screen.write_all(peers_table(&detector).as_bytes())?;
             screen.write_all(b"\n")?;
@@ -52,7 +68,7 @@ pub(crate) async fn run(
 }
 
 /// One line for this node, each peer and each election, with tabs between the columns.
-fn lines(detector: &FailureDetector) -> String {
+fn lines(detector: &FailureDetector, times: Option<&Times>) -> String {
     let mut text = String::new();
     let mut line = |cells: &[String]| {
         text.push_str(&cells.join("\t"));
@@ -71,6 +87,7 @@ fn lines(detector: &FailureDetector) -> String {
         format!("lag_ms={}", tenths(node.scheduling_lag_ms)),
         format!("oldest_sync_ms={}", tenths(node.oldest_sync_ms)),
         format!("stall_budget_ms={}", tenths(node.stall_budget_ms)),
+        format!("lease_ms={}", times.map_or_else(dash, |times| whole(times.lease_ms))),
     ]);
     for peer in &detector.peers {
         line(&[
@@ -90,6 +107,7 @@ fn lines(detector: &FailureDetector) -> String {
             format!("ignored={}", peer.ignored.total()),
             format!("oldest_sync_ms={}", tenths(peer.oldest_sync_ms)),
             format!("lag_ms={}", tenths(peer.scheduling_lag_ms)),
+            format!("round_trip_ms={}", round_trip(times, peer)),
         ]);
     }
     for election in &detector.elections {
@@ -138,6 +156,20 @@ fn headline(node: &OwnReading) -> String {
     )
     .expect("a string takes all that is written");
     text
+}
+
+/// The lease and the round trips, as a line.
+fn measured(detector: &FailureDetector, times: &Times) -> String {
+    let mut text = format!("leader lease {} ms", whole(times.lease_ms));
+    for peer in &detector.peers {
+        let (to, ms) = (name(peer.name.as_deref(), peer.id), round_trip(Some(times), peer));
+        text.push_str(&format!(", round trip to {to} {ms} ms"));
+    }
+    text + "\n"
+}
+
+fn round_trip(times: Option<&Times>, peer: &PeerReading) -> String {
+    times.and_then(|times| times.round_trip_ms(peer.id)).map_or_else(dash, tenths)
 }
 
 /// LIMITS are the phi thresholds for suspect and failed; times are in milliseconds.
@@ -353,8 +385,14 @@ mod tests {
         let mut detector = detector();
         detector.peers = vec![PeerReading { phi: None, ..peer(13, None) }];
         detector.elections = vec![Election { previous: None, ..election("operator", &[]) }];
-        let text = lines(&detector);
+        let mut times = Times::default();
+        times.lease_ms = 450.0;
+        let text = lines(&detector, Some(&times));
         let lines: Vec<_> = text.lines().collect();
+        assert!(
+            lines[0].ends_with("\tlease_ms=450") && lines[1].ends_with("\tround_trip_ms=-"),
+            "{text}"
+        );
         assert!(lines[0].starts_with("node\tn1\tleader=n2\tscore=0\t"), "{text}");
         assert!(lines[1].starts_with("peer\t(13)\tsuspect\tphi=-\tsuspect=12\t"), "{text}");
         assert_eq!(

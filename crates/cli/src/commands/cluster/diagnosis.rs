@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use mainstay_client::{
     Client, ClientOptions, Endpoint,
-    diagnosis::{Condition, Diagnosis, Severity},
+    diagnosis::{Condition, Diagnosis, MemberState, Severity},
     doctor::{self, Examination},
 };
 use serde_json::{Value, json};
@@ -14,15 +14,34 @@ use crate::output::format::legible_line;
 /// The width at which sentences are wrapped.
 const WIDTH: usize = 100;
 
-/// Asks `endpoints` and all members that they know; each call may take `timeout`.
+/// Asks `endpoints` and all members that they know; each call may take `timeout`. If a member does
+/// not respond in that time although its peers hear it, it may be far away, and gets longer.
 pub(super) async fn examine(
     client: &Client,
     endpoints: Vec<Endpoint>,
     timeout: Duration,
 ) -> Examination {
-    let options = client.options().clone();
-    let options = ClientOptions { timeout: timeout.min(options.timeout), ..options };
-    doctor::examine(&client.with_options(options), endpoints).await
+    let within = async |timeout: Duration| {
+        let options = client.options().clone();
+        let options = ClientOptions { timeout: timeout.min(options.timeout), ..options };
+        doctor::examine(&client.with_options(options), endpoints.clone()).await
+    };
+    let examination = within(timeout).await;
+    let sites = examination.deployment.sites.iter();
+    let round_trips_ms = sites.flat_map(|site| {
+        let is_unreachable =
+            |id| site.member(id).is_some_and(|it| it.state == MemberState::Unreachable);
+        site.links
+            .iter()
+            .filter(move |link| is_unreachable(link.to))
+            .filter_map(|it| it.round_trip_ms)
+    });
+    // TCP, TLS and the call take up to four round trips.
+    let needed = Duration::try_from_secs_f64(4.0 * round_trips_ms.fold(0.0, f64::max) / 1_000.0);
+    match needed {
+        Ok(needed) if needed > timeout / 2 => within(timeout.saturating_add(needed)).await,
+        Ok(_) | Err(_) => examination,
+    }
 }
 
 /// For a terminal: each headline, with its consequences and the advice below it.

@@ -1,9 +1,9 @@
-//! `mainstay status`: shows the diagnosis, the members as the queried node sees them, and the
+//! `mainstay status`: shows the diagnosis, the members as the majority sees them, and the
 //! progress of each.
 //!
-//! The first endpoint that responds provides the list of members. Each member reports its own
-//! revision and applied index, because only the node itself knows them. Its lag is the
-//! number of entries that it has not applied yet, up to the highest commit index that any member
+//! The leader provides the list of members, or else the node that hears most voters. Each member
+//! reports its own revision and applied index, because only the node itself knows them. Its lag is
+//! the number of entries that it has not applied yet, up to the highest commit index that any member
 //! reports.
 
 use std::{collections::BTreeMap, fmt::Write as _, io::Write as _, time::Duration};
@@ -51,6 +51,8 @@ pub(crate) async fn run(client: &Client, output: Output) -> anyhow::Result<Exit>
         let reports = site.iter().flat_map(|site| &site.integrity);
         document["integrity"] =
             reports.map(|(id, report)| (id.to_string(), serde_json::json!(report))).collect();
+        let times = site.iter().flat_map(|site| &site.times);
+        document["times"] = times.map(|(id, it)| (id.to_string(), serde_json::json!(it))).collect();
         screen.json(&document)?;
         screen.finish()?;
         return Ok(Exit::Done);
@@ -61,7 +63,8 @@ pub(crate) async fn run(client: &Client, output: Output) -> anyhow::Result<Exit>
         Output::Table if members.is_empty() => diagnosis::text(diagnosis),
         Output::Table => {
             let (summary, doubt) = (summary.trim_end(), site.and_then(doubt).unwrap_or_default());
-            format!("{}\n{summary}{doubt}\n\n{table}", diagnosis::text(diagnosis))
+            let times = site.and_then(|site| times(site, cluster.node.id)).unwrap_or_default();
+            format!("{}\n{summary}{doubt}{times}\n\n{table}", diagnosis::text(diagnosis))
         }
         _ => summary + &table + &diagnosis::lines(diagnosis),
     };
@@ -81,19 +84,49 @@ pub(crate) async fn run(client: &Client, output: Output) -> anyhow::Result<Exit>
     Ok(Exit::Done)
 }
 
-/// The examination, and the cluster as the first node that responds sees it.
+/// The examination, and the cluster as its majority sees it.
 async fn examine(
     client: &Client,
     time_left: impl Fn() -> Duration,
 ) -> anyhow::Result<(Cluster, Examination)> {
     let endpoints = &client.options().endpoints;
     let examination = diagnosis::examine(client, endpoints.clone(), time_left()).await;
-    if let Some(cluster) = examination.probe.probes.iter().find_map(EndpointProbe::cluster) {
+    if let Some(cluster) = majority_view(&examination) {
         return Ok((cluster.clone(), examination));
     }
     // Waits for a node that is slow or starting, and otherwise fails as every other command does.
     let cluster = client.cluster().await?.value;
-    Ok((cluster, diagnosis::examine(client, endpoints.clone(), time_left()).await))
+    let examination = diagnosis::examine(client, endpoints.clone(), time_left()).await;
+    Ok((majority_view(&examination).cloned().unwrap_or(cluster), examination))
+}
+
+/// The best informed view of the cluster of the first member that has responded.
+fn majority_view(examination: &Examination) -> Option<&Cluster> {
+    let views = || examination.probe.probes.iter().filter_map(EndpointProbe::cluster);
+    let first = views().find(|view| !view.members.is_empty()).or_else(|| views().next())?;
+    let site = examination.deployment.sites.iter().find(|it| it.cluster_id == first.cluster_id);
+    let leader = site.and_then(|site| site.leader);
+    // Of equal ones the last is taken.
+    views().filter(|view| view.cluster_id == first.cluster_id).rev().max_by_key(|view| {
+        (
+            Some(view.node.id) == leader,
+            leader.is_some() && view.leader == leader,
+            view.failures_tolerated,
+        )
+    })
+}
+
+/// The lease and the round trips of the node whose view is shown, as a line.
+fn times(site: &Site, of: u64) -> Option<String> {
+    let (times, from) = (site.times.get(&of)?, legible_line(&site.member(of)?.name));
+    let round_trip = |to: &mainstay_client::diagnosis::Member| {
+        Some(format!("{:.1} ms to {}", times.round_trip_ms(to.id)?, legible_line(&to.name)))
+    };
+    let round_trips: Vec<String> = site.members.iter().filter_map(round_trip).collect();
+    (!round_trips.is_empty()).then(|| {
+        let (lease_ms, round_trips) = (times.lease_ms, round_trips.join(", "));
+        format!("\nleader lease: {lease_ms:.0} ms; round trips from {from}: {round_trips}")
+    })
 }
 
 /// What the fault tolerance is if the voters have stopped whose peers still hear them.

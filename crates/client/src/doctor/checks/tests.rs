@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use super::*;
 use crate::{
-    DiskReport, ElectionPhases, HeldUpFormat, Member, NodeReport, NodeState, PeerReport, Span,
-    StoreReport,
+    Cluster, DiskReport, ElectionPhases, HeldUpFormat, Member, NodeReport, NodeState, PeerReport,
+    Span, StoreReport,
     doctor::{ClockOffset, EndpointProbe, Verdict},
 };
 
@@ -117,7 +117,7 @@ fn a_healthy_cluster_passes_every_check() {
 #[test]
 fn slow_syncs_beside_busy_processors_do_not_blame_the_disk() {
     let probe = examined(|status| {
-        status[1].node.disk.sync_p99_ms = Some(300.0);
+        status[1].node.disk.sync_p99_ms = Some(1_300.0);
         let node = mainstay_api::OwnReading {
             id: 2,
             name: None,
@@ -141,7 +141,7 @@ fn slow_syncs_beside_busy_processors_do_not_blame_the_disk() {
 #[test]
 fn numbers_are_judged_by_their_thresholds() {
     use Verdict::{Fail, Ok, Warn};
-    for (p99_ms, expected) in [(9.9, Ok), (10.0, Warn), (99.9, Warn), (100.0, Fail)] {
+    for (p99_ms, expected) in [(9.9, Ok), (10.0, Warn), (999.9, Warn), (1_000.0, Fail)] {
         assert_verdict("sync", expected, |status| status[1].node.disk.sync_p99_ms = Some(p99_ms));
     }
     assert_verdict("sync", Fail, |status| status[1].node.disk.oldest_sync_ms = 1_000.0);
@@ -151,13 +151,11 @@ fn numbers_are_judged_by_their_thresholds() {
         });
     }
     assert_verdict("clock", Ok, |status| status[2].clock.offset_ms = 501);
-    for (round_trip_ms, expected) in [(12.4, Ok), (12.5, Warn), (37.4, Warn), (37.5, Fail)] {
+    for (round_trip_ms, expected) in [(499.9, Ok), (500.0, Warn)] {
         assert_verdict("link", expected, |status| {
             status[0].node.peers[0].round_trip_ms = round_trip_ms;
-            status[1].node.peers[0].round_trip_ms = round_trip_ms;
         });
     }
-    assert_verdict("link", Warn, |status| status[0].node.peers[0].round_trip_ms = 100.0);
     for (behind, expected) in [(9_999, Ok), (10_000, Warn)] {
         assert_verdict("lag", expected, |status| {
             status[0].cluster.node.committed_index = 100 + behind

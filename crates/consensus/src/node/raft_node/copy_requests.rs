@@ -1,7 +1,5 @@
 //! Serves a peer whose log, snapshot or cold value is damaged, on a node that runs.
 
-use std::time::Duration;
-
 use mainstay_replica::damage::{Damage, FileDamage};
 use mainstay_storage::SnapshotReadError;
 use mainstay_world::{self as world, with_causes};
@@ -19,9 +17,6 @@ use crate::{
     repair::values,
     startup_repair::serve,
 };
-
-/// The time limit for a quorum to confirm that this node leads.
-const CONFIRM_DEADLINE: Duration = Duration::from_secs(1);
 
 impl RaftNode {
     /// The response to `request`; an error is the reason of a refusal.
@@ -81,7 +76,10 @@ impl RaftNode {
             return NodePhase::Running { applied };
         }
         let is_current = leadership.term >= term
-            || matches!(world::timeout(CONFIRM_DEADLINE, self.reads.index()).await, Ok(Some(_)));
+            || matches!(
+                world::timeout(self.peers.timeouts().confirmation(), self.reads.index()).await,
+                Ok(Some(_))
+            );
         NodePhase::Leading { applied, is_current }
     }
 

@@ -22,9 +22,6 @@ use crate::{
     raft::type_config::{LogId, TypeConfig, Vote},
 };
 
-/// How long a hand-over that another node asked for may take.
-const HAND_OVER_DEADLINE: Duration = Duration::from_secs(2);
-
 impl RaftNode {
     /// Handles a call from `peer`.
     pub(crate) async fn handle(&self, peer: u64, call: PeerRequest) -> PeerResponse {
@@ -44,6 +41,7 @@ impl RaftNode {
                 }
             }
             PeerRequest::Vote(request) => {
+                self.dial_forward_early(peer);
                 match self.raft.vote(request.for_voter(self.vote())).await {
                     Ok(response) => PeerResponse::Vote(response.into()),
                     Err(error) => PeerResponse::Refused(with_causes(&error)),
@@ -125,9 +123,19 @@ impl RaftNode {
         self.raft.server_metrics().borrow_watched().vote
     }
 
+    /// Connects to a candidate, so that the first writes for it need not wait for that.
+    fn dial_forward_early(&self, candidate: u64) {
+        let Some(link) = self.peers.links.find(candidate) else { return };
+        #[expect(clippy::disallowed_methods, reason = "a task for one call")]
+        mainstay_world::spawn(async move { drop(link.forward.call(&PeerRequest::Ping).await) });
+    }
+
     /// Processes a heartbeat from a peer.
     fn on_heartbeat(&self, peer: u64, beat: HeartbeatRequest, faults: FaultReport) {
         self.detector.on_heartbeat(peer, &beat, faults);
+        if let Some(link) = self.peers.links.find(peer) {
+            link.times().observe_disk(Duration::from_millis(beat.oldest_sync_ms), beat.last.1);
+        }
         if let Some(election) = beat.election {
             self.elections.reported(election);
         }
@@ -169,8 +177,7 @@ impl RaftNode {
         &self,
         to: Option<u64>,
     ) -> Result<CompletedLeaderTransfer, HandOverError> {
-        let deadline = Instant::now() + HAND_OVER_DEADLINE;
-        self.transfer.run(to, ElectionCause::Operator, deadline).await
+        self.transfer.run(to, ElectionCause::Operator).await
     }
 
     /// Changes the members from this node, for a request that another node forwarded.
@@ -178,7 +185,7 @@ impl RaftNode {
         &self,
         request: &MemberRequest,
     ) -> Result<MemberChange, MembershipError> {
-        self.member_changes.run(request, Instant::now() + HAND_OVER_DEADLINE).await
+        self.member_changes.run(request, Instant::now() + self.peers.timeouts().hand_over()).await
     }
 
     /// The state of autopilot, if this node is the leader.

@@ -210,7 +210,7 @@ impl ArchiverLoop {
                 Err(AppliedLogError::NotReady) => return Err(ArchivingError::NoQuorum),
                 Err(error) => return Err(ArchivingError::Log(error)),
             }
-            let deadline = Instant::now() + READ_INDEX_TIMEOUT;
+            let deadline = Instant::now() + READ_INDEX_TIMEOUT + self.consensus.commit_time();
             self.consensus
                 .read_index(deadline)
                 .await

@@ -8,10 +8,11 @@ use std::{sync::Arc, time::Duration};
 
 use mainstay_consensus::{ARCHIVE_LAG_MAX, ArchiveAck};
 use mainstay_kv::Store;
-use mainstay_world::{self as world, Instant, planted, whole_ms};
+use mainstay_world::{self as world, Instant, JoinHandle, planted, whole_ms};
 use tracing::{info, warn};
 
 use crate::{
+    ArchiveError,
     archive::object_names::ObjectNames,
     sites::{
         SiteView, Sites,
@@ -25,8 +26,8 @@ use crate::{
 /// The lag at which the standby is marked ineligible, early enough for writes not to wait.
 const LAG_TO_MARK: Duration = Duration::from_secs(3);
 
-/// How long reading the standby's object may delay a report.
-const PROOF_TIMEOUT: Duration = Duration::from_millis(700);
+/// How long reading the standby's object may delay a report. A later result goes into a later one.
+const PROOF_WAIT: Duration = Duration::from_millis(200);
 
 /// For how long a report of the standby shows that it can use the archive.
 const STANDBY_FRESH: Duration = Duration::from_secs(2);
@@ -36,6 +37,14 @@ pub(super) struct PrimaryReporter {
     leadership: Option<LeaderTerm>,
     /// Until when this node has acknowledged writes regardless of the lag.
     unbounded_until: Option<Instant>,
+    proof_read: Option<ProofRead>,
+}
+
+/// A read of the standby's object that is under way.
+struct ProofRead {
+    /// The epoch and term in which it began, and the token of the object.
+    id: (u64, u64, u64),
+    is_found: JoinHandle<Result<bool, ArchiveError>>,
 }
 
 /// An epoch and a term in which this node leads the primary.
@@ -49,7 +58,7 @@ struct LeaderTerm {
 
 impl PrimaryReporter {
     pub(super) const fn new(sites: Sites) -> Self {
-        Self { sites, leadership: None, unbounded_until: None }
+        Self { sites, leadership: None, unbounded_until: None, proof_read: None }
     }
 
     /// Takes the permit anew if its time to live is not that of the rules, as soon as no node can
@@ -101,6 +110,8 @@ impl PrimaryReporter {
                 tail.map(|tail| SegmentAtWitness { number: tail.number, digest: tail.digest });
             (archiver.store_change, tail)
         };
+        // What is found in a former store proves nothing.
+        self.proof_read.take_if(|_read| store_change.is_some());
         let mut is_same_store = store_change.is_none();
         planted!(self.sites.options.buggify, StoreChangeUnreported, is_same_store = true);
         let proof = proof.filter(|_proof| is_same_store);
@@ -180,11 +191,12 @@ impl PrimaryReporter {
 
     /// What this site has found of the standby's object; reads one that is new.
     async fn check_proof(
-        &self,
+        &mut self,
         view: &SiteView,
         state: &WitnessState,
         last: Option<&SiteReport>,
     ) -> Option<SharedBucketProof> {
+        let under_way = self.proof_read.take();
         let is_same_store = |last: &&SiteReport| {
             planted!(self.sites.options.buggify, StoreChangeUnreported, return true);
             last.store == Some(self.sites.store())
@@ -206,13 +218,20 @@ impl PrimaryReporter {
         if !has_chain {
             return known;
         }
-        let name = ObjectNames::new(view.chain.home).proof(written.token);
-        match world::timeout(PROOF_TIMEOUT, self.sites.archive(view.chain.id).has_marker(&name))
-            .await
-        {
-            Ok(Ok(is_read)) => Some(SharedBucketProof { is_read, ..written }),
-            _unknown => known,
+        let id = (view.chain.epoch, view.term, written.token);
+        let mut read = under_way.filter(|read| read.id == id).unwrap_or_else(|| {
+            let name = ObjectNames::new(view.chain.home).proof(written.token);
+            let archive = self.sites.archive(view.chain.id);
+            #[expect(clippy::disallowed_methods, reason = "a task for one call")]
+            let is_found = world::spawn(async move { archive.has_marker(&name).await });
+            ProofRead { id, is_found }
+        });
+        match world::timeout(PROOF_WAIT, &mut read.is_found).await {
+            Ok(Ok(Ok(is_read))) => return Some(SharedBucketProof { is_read, ..written }),
+            Ok(_failed) => {}
+            Err(_still_reading) => self.proof_read = Some(read),
         }
+        known
     }
 
     /// Whether this site refuses writes for want of the archive, while the standby could take them

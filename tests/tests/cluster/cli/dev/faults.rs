@@ -29,6 +29,16 @@ async fn a_leader_that_is_cut_off_is_replaced_and_catches_up_after_the_heal() {
     assert_eq!(leader.client().get_stale("key").status().await, 404);
     let console = other.request("GET", "/console/state").response().await.text();
     assert!(console.contains(&format!("Injected faults: {said}.")), "{console}");
+    // The node that is cut off responds first, but its view is not the one that is shown.
+    let all = [leader].into_iter().chain(dev.nodes.iter().filter(|node| node.id != id));
+    let endpoints = all.map(|node| node.client_url.as_str()).collect::<Vec<_>>().join(",");
+    until("the view of the majority", async || {
+        let words = ["status", "--output", "json", "--endpoints", &endpoints];
+        let status = dev.commands.run(&words).await.json();
+        let is_majoritys = status["leader"].as_str().is_some_and(|shown| shown != id);
+        if is_majoritys { Ok(()) } else { Err(status) }
+    })
+    .await;
 
     assert_eq!(dev.order("heal").await.expect_exit(0).stdout.trim_end(), format!("ended: {said}"));
     until("the write at the former leader", async || {
