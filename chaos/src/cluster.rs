@@ -19,6 +19,7 @@ mod operator_actions;
 mod processes;
 mod repairs;
 mod spec;
+mod speeds;
 mod store_damage;
 pub(crate) mod task_ids;
 
@@ -53,7 +54,7 @@ use crate::{
     simulated::{
         addresses::{EPOCH_MS, host_name},
         bucket::SimulatedBucket,
-        disk::DiskCounters,
+        disk::{DiskCounters, DiskFaults},
         trace::Trace,
     },
     timeline::{EventKind, Role},
@@ -64,6 +65,7 @@ pub(crate) use self::operator_actions::PendingCall;
 pub use self::repairs::RepairCounts;
 pub use self::spec::{ClusterSpec, SitesSpec};
 pub(crate) use self::spec::{SPARE_WITNESS, WITNESS, archive_keys, storage_options};
+pub use self::speeds::SlowestTimes;
 
 /// The host name of all clients.
 pub(crate) const CLIENTS: &str = "clients";
@@ -90,12 +92,15 @@ pub struct Cluster {
     trace: Trace,
     record: SharedRunRecord,
     rng: Rng,
+    /// For speeds and rests, so that a seed has the same faults with and without them.
+    pub(crate) pace_rng: Rng,
     next_fault: u32,
     /// Whether the operator runs a node on each host.
     in_use: Vec<bool>,
     /// Node ids whose disk was lost or damaged.
     lost_ids: BTreeSet<u64>,
     links: LinkFaults,
+    usual_disks: Vec<DiskFaults>,
     active_faults: ActiveFaults,
     seen_damage: SeenDamage,
     seen_repairs: SeenRepairs,
@@ -144,6 +149,7 @@ impl Cluster {
         {
             let mut record = record.lock();
             record.start_raft_checkers(spec.topology());
+            record.slower_write_ms = spec.slowest.write_ms();
             record.in_use =
                 (0..spec.nodes).filter(|node| spec.topology().serves_clients(*node)).collect();
         }
@@ -158,10 +164,12 @@ impl Cluster {
             trace,
             record,
             rng: Rng::derive(seed, "scenario", 0),
+            pace_rng: Rng::derive(seed, "pace", 0),
             next_fault: 0,
             in_use: bootstraps,
             lost_ids: BTreeSet::new(),
             links: LinkFaults::default(),
+            usual_disks: vec![DiskFaults::default(); count],
             active_faults: ActiveFaults::default(),
             seen_damage: SeenDamage::default(),
             seen_repairs: SeenRepairs::default(),

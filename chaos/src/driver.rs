@@ -112,7 +112,8 @@ impl ScenarioDriver {
         })
     }
 
-    /// Waits until `done` returns true, for at most `ms` milliseconds of simulated time.
+    /// Waits until `done` returns true, for at most `ms` milliseconds of simulated time, and longer
+    /// by what slow links and disks add to a failover.
     ///
     /// # Errors
     /// [`WaitTimeout`] after the time limit.
@@ -122,6 +123,7 @@ impl ScenarioDriver {
         ms: u64,
         mut done: impl FnMut(&Self) -> bool,
     ) -> Result<(), WaitTimeout> {
+        let ms = ms + self.spec().slowest.failover_ms();
         for _step in 0..ms.div_ceil(self.spec().step_ms) {
             if done(self) {
                 return Ok(());

@@ -7,6 +7,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     ops::RangeInclusive,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
 };
 
 use mainstay_client::Credentials;
@@ -32,6 +33,11 @@ impl SharedRunRecord {
     /// Locks the record.
     pub fn lock(&self) -> MutexGuard<'_, RunRecord> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The timeout of a client that would use `on_fast_network` there.
+    pub(crate) fn timeout(&self, on_fast_network: Duration) -> Duration {
+        on_fast_network + Duration::from_millis(2 * self.lock().slower_write_ms)
     }
 
     /// Locks the record unless it is locked already.
@@ -64,6 +70,8 @@ pub struct RunRecord {
     pub in_use: Vec<u32>,
     /// Whether the clients wait before their next call.
     pub is_quiet: bool,
+    /// What slow links and disks add to a write, in milliseconds.
+    pub(crate) slower_write_ms: u64,
     /// Whether the clients leave out watches and stale reads, because a node may have a state that is
     /// no past state of the primary, or a wall clock that is wrong.
     pub avoids_stale_data: bool,

@@ -21,7 +21,7 @@ use crate::{
         self, CheckerTolerances, Coverage, FinalState, Rule, Violation, durability::WriteLoss,
         recovery_time::FaultRecovery,
     },
-    cluster::{Cluster, ClusterSpec},
+    cluster::{Cluster, ClusterSpec, SlowestTimes},
     driver::{ScenarioDriver, WaitTimeout},
     history::History,
     record::{FaultsAsSteps, SharedRunRecord},
@@ -37,6 +37,9 @@ const COLD_SEEDS: u64 = 4;
 
 /// Likewise with compression.
 const COMPRESSED_SEEDS: u64 = 3;
+
+/// The share of seeds with slow links or disks, in the scenarios that draw them.
+const SLOW_SEEDS_PERCENT: u64 = 35;
 
 /// The time limit for ten acknowledged writes after the last fault, in milliseconds.
 const LIVENESS_MS: u64 = 20_000;
@@ -80,6 +83,10 @@ impl RunPlan {
             self.planted.is_none() && !spec.fills_memory && self.seed.is_multiple_of(COLD_SEEDS);
         spec.has_compression |=
             self.planted.is_none() && self.seed.is_multiple_of(COMPRESSED_SEEDS);
+        let mut speeds = Rng::derive(self.seed, "speeds", 0);
+        if spec.may_draw_speeds && self.planted.is_none() && speeds.percent(SLOW_SEEDS_PERCENT) {
+            spec.slow_down(SlowestTimes::draw(&mut speeds));
+        }
         (spec, workload)
     }
 }
@@ -207,13 +214,16 @@ fn bounds(spec: &ClusterSpec) -> CheckerTolerances {
         Profile::Lan => (6_000, 1_500, 2_000),
         Profile::Wan => (15_000, 15_000, 15_000),
     };
+    let (slower_ms, usual) = (spec.slowest.failover_ms(), CheckerTolerances::default());
     CheckerTolerances {
         clock_error_per_mille: spec.clock_error_per_mille,
-        recovery_ms,
-        stalled_leader_ms,
-        healthy_node_ms,
-        liveness_ms: LIVENESS_MS,
-        ..CheckerTolerances::default()
+        lease_end_ms: usual.lease_end_ms + 2 * spec.slowest.write_ms(),
+        recovery_ms: recovery_ms + slower_ms,
+        stalled_leader_ms: stalled_leader_ms + slower_ms,
+        healthy_node_ms: healthy_node_ms + slower_ms,
+        slower_ms,
+        liveness_ms: LIVENESS_MS + slower_ms,
+        ..usual
     }
 }
 
@@ -227,10 +237,14 @@ fn recover(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     let (wanted, healed_us) = (driver.acknowledged() + 10, driver.now_us());
     // Calls that waited through the fault may be all ten, and the checker counts only later ones.
     let wanted_later = bounds(driver.spec()).liveness_calls;
-    driver.wait("ten acknowledged writes after the last fault", LIVENESS_MS, |driver| {
-        driver.acknowledged() >= wanted
-            && driver.record().lock().acknowledged_since(healed_us) >= wanted_later
-    })?;
+    driver.wait(
+        "ten acknowledged writes after the last fault",
+        bounds(driver.spec()).liveness_ms,
+        |driver| {
+            driver.acknowledged() >= wanted
+                && driver.record().lock().acknowledged_since(healed_us) >= wanted_later
+        },
+    )?;
     driver.control().stop();
     driver.wait("end of all calls", DRAIN_MS, |driver| driver.control().busy() == 0)?;
     driver.wait("last write at all sites", DRAIN_MS, has_every_site_all_writes)?;

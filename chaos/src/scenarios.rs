@@ -14,6 +14,7 @@ mod cold_values;
 mod crash_points;
 mod damaged_files;
 mod damaged_start;
+mod distances;
 mod divergence;
 mod etcd;
 mod failed_sync;
@@ -161,6 +162,8 @@ const SCENARIOS: &[Scenario] = &[
     full_leader::SCENARIO,
     slow_disks::SCENARIO,
     slow_leader_links::SCENARIO,
+    distances::ROUND_TRIP_JUMP,
+    distances::CONTINENTS,
     warnings::DEGRADED_LEADER_DISK,
     warnings::DEGRADED_LEADER_LINKS,
     warnings::DEGRADED_FOLLOWER_DISK,
@@ -237,6 +240,7 @@ const SCENARIOS: &[Scenario] = &[
 /// Scenarios that take an hour of simulated time or more; `all` does not include them.
 const LONG_SCENARIOS: &[Scenario] = &[
     jitter::JITTER_FOR_AN_HOUR,
+    distances::CONTINENTS_FOR_AN_HOUR,
     maintenance::MAINTENANCE_FOR_AN_HOUR,
     sites::SHORT_PERMIT_FOR_AN_HOUR,
 ];

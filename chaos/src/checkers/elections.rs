@@ -77,9 +77,10 @@ fn makes_slow(window: &FaultWindow, node: u32, at_us: u64) -> bool {
         && window.touches(at_us.saturating_sub(SLOW_FOR_US), at_us)
 }
 
-/// The elections of a run, in order.
+/// The elections of a run, in order. Its links and disks prolong a failover by `slower_ms`.
 #[must_use]
-pub fn elections(timeline: &Timeline) -> Vec<Election> {
+pub fn elections(timeline: &Timeline, slower_ms: u64) -> Vec<Election> {
+    let aftermath_us = AFTERMATH_US + 1_000 * slower_ms;
     let faults = timeline.faults();
     let mut elections: Vec<Election> = Vec::new();
     let mut last_process_us = None;
@@ -89,13 +90,15 @@ pub fn elections(timeline: &Timeline) -> Vec<Election> {
     for event in timeline.events() {
         let at_us = event.at_us;
         let recent = |happened_us: Option<u64>| {
-            happened_us.is_some_and(|happened_us| at_us <= happened_us + AFTERMATH_US)
+            happened_us.is_some_and(|happened_us| at_us <= happened_us + aftermath_us)
         };
         match (&event.kind, event.node) {
             (EventKind::Started { .. } | EventKind::Stopped | EventKind::StorageFailed, _) => {
                 last_process_us = Some(at_us);
                 running_leader = running_leader.filter(|leader| event.node != Some(*leader));
             }
+            // With a slow disk, a start takes until then.
+            (EventKind::Named { .. }, _) => last_process_us = Some(at_us),
             (EventKind::LeadershipTransferred { .. }, _) => last_transfer_us = Some(at_us),
             (EventKind::Role { role: Role::Leader, term }, Some(node)) => {
                 let has_leader_ended = running_leader.replace(node).is_none();
@@ -105,7 +108,7 @@ pub fn elections(timeline: &Timeline) -> Vec<Election> {
                 let leader = elections.last().map(|election| election.node);
                 let fault = faults.iter().find(|window| {
                     window.fault.excuses_election_after(leader)
-                        && window.touches(at_us.saturating_sub(AFTERMATH_US), at_us)
+                        && window.touches(at_us.saturating_sub(aftermath_us), at_us)
                         || leader.is_some_and(|leader| makes_slow(window, leader, at_us))
                 });
                 let reason = if elections.is_empty() {
@@ -157,10 +160,10 @@ mod tests {
         timeline.record(12 * S, None, EventKind::FaultEnded { id: 0 });
         lead(&mut timeline, 14 * S, 0, 3);
         lead(&mut timeline, 20 * S, 1, 4);
-        let reasons: Vec<_> = elections(&timeline).iter().map(|one| one.reason).collect();
+        let reasons: Vec<_> = elections(&timeline, 0).iter().map(|one| one.reason).collect();
         let partition = Some(ElectionReason::Fault(FaultKind::Partition));
         assert_eq!(reasons, [Some(ElectionReason::Bootstrap), partition, partition, None]);
-        let violations = check(&elections(&timeline));
+        let violations = check(&elections(&timeline, 0));
         assert_eq!(violations.len(), 1, "{violations:?}");
         assert_eq!((violations[0].rule, violations[0].at_us), (Rule::NeedlessElection, 20 * S));
     }
@@ -173,7 +176,7 @@ mod tests {
         lead(&mut timeline, 10 * S, 1, 2);
         timeline.record(11 * S, Some(2), EventKind::Stopped);
         lead(&mut timeline, 20 * S, 0, 3);
-        let needless: Vec<_> = elections(&timeline).iter().map(Election::is_needless).collect();
+        let needless: Vec<_> = elections(&timeline, 0).iter().map(Election::is_needless).collect();
         assert_eq!(needless, [false, false, true]);
     }
 
@@ -185,7 +188,7 @@ mod tests {
         lead(&mut timeline, 11 * S, 1, 2);
         lead(&mut timeline, 40 * S, 0, 3);
         lead(&mut timeline, 41 * S, 1, 4);
-        let needless: Vec<_> = elections(&timeline).iter().map(Election::is_needless).collect();
+        let needless: Vec<_> = elections(&timeline, 0).iter().map(Election::is_needless).collect();
         assert_eq!(needless, [false, true, true, false]);
     }
 
@@ -196,7 +199,7 @@ mod tests {
             lead(&mut timeline, S, leader, 1);
             timeline.record(10 * S, None, began(0, FaultKind::DiskFull));
             lead(&mut timeline, 11 * S, 2, 2);
-            elections(&timeline)[1].is_needless()
+            elections(&timeline, 0)[1].is_needless()
         };
         assert!(!needless(0));
         assert!(needless(1), "the disk of a follower was full");
@@ -212,7 +215,7 @@ mod tests {
         lead(&mut timeline, 21 * S, 2, 3);
         // A repeated report of the same term is not another election.
         lead(&mut timeline, 22 * S, 2, 3);
-        let reasons: Vec<_> = elections(&timeline).iter().map(|one| one.reason).collect();
+        let reasons: Vec<_> = elections(&timeline, 0).iter().map(|one| one.reason).collect();
         assert_eq!(
             reasons,
             [

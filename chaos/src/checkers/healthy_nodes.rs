@@ -41,7 +41,7 @@ pub fn check(timeline: &Timeline, history: &History, bounds: &CheckerTolerances)
         if transfers_us.iter().any(|at_us| just_before.contains(at_us)) {
             continue;
         }
-        let Some(single_until_us) = single_until_us(&faults, number) else { continue };
+        let Some(single_until_us) = single_until_us(&faults, number, bounds) else { continue };
         for node in &window.fault.healthy {
             // A process that ends without a fault belongs to a member that was removed.
             let removed_us = timeline.events().iter().find_map(|event| {
@@ -60,7 +60,11 @@ pub fn check(timeline: &Timeline, history: &History, bounds: &CheckerTolerances)
 
 /// The time until which the fault is the only one. `None` if it is not single or only degrades
 /// links.
-fn single_until_us(faults: &[FaultWindow], number: usize) -> Option<u64> {
+fn single_until_us(
+    faults: &[FaultWindow],
+    number: usize,
+    bounds: &CheckerTolerances,
+) -> Option<u64> {
     let window = &faults[number];
     let degrades_links = matches!(
         window.fault.kind,
@@ -68,7 +72,9 @@ fn single_until_us(faults: &[FaultWindow], number: usize) -> Option<u64> {
     );
     let began_us = window.began_us;
     let others = || faults.iter().enumerate().filter(|(at, _)| *at != number).map(|(_, at)| at);
-    let is_single = !others().any(|at| at.touches(began_us.saturating_sub(CALM_US), began_us));
+    let is_single = !others().any(|at| {
+        at.touches(began_us.saturating_sub(CALM_US + 1_000 * bounds.slower_ms), began_us)
+    });
     let next_us = others().map(|at| at.began_us).filter(|at_us| *at_us > began_us).min();
     (is_single && !degrades_links).then_some(next_us.unwrap_or(u64::MAX))
 }

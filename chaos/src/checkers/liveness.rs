@@ -131,6 +131,7 @@ mod tests {
         recovery_ms: 0,
         stalled_leader_ms: 0,
         healthy_node_ms: 0,
+        slower_ms: 0,
         liveness_ms: 1_000,
         liveness_calls: 1,
         search_steps: 0,

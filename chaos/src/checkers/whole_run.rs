@@ -65,7 +65,7 @@ pub(crate) fn check_run(
             results.violations.extend(liveness::check(&timeline, history, &own, bounds));
         }
         results.violations.extend(fault_tolerance::check(&timeline));
-        results.elections.extend(elections::elections(&timeline));
+        results.elections.extend(elections::elections(&timeline, bounds.slower_ms));
     }
     let CheckResults { violations, coverage, elections, recoveries, loss } = &mut results;
     let copies: Vec<_> =

@@ -33,7 +33,7 @@ pub(super) struct LinkFaults {
     /// Both directions, with the smaller number first: messages are delayed until the fault ends.
     held: BTreeSet<(u32, u32)>,
     /// By such a pair, what the distance adds to each message in milliseconds. It is no fault.
-    distance_ms: BTreeMap<(u32, u32), u64>,
+    distance_ms: BTreeMap<(u32, u32), RangeInclusive<u64>>,
 }
 
 /// The active faults and how to undo them.
@@ -54,6 +54,7 @@ enum FaultRepair {
     Loss(Vec<(u32, u32)>),
     ReleaseClients(Vec<u32>),
     ClientLatency(Vec<u32>),
+    WakeClients,
     ReachStore(Vec<u32>),
     Resume(u32),
     Disk(u32),
@@ -174,8 +175,17 @@ impl Cluster {
 
     /// Puts `ms` milliseconds in each direction between two groups of nodes, for the rest of the run.
     pub fn set_distance(&mut self, one: &[u32], other: &[u32], ms: u64) {
+        self.set_varying_distance(one, other, ms..=ms);
+    }
+
+    pub(super) fn set_varying_distance(
+        &mut self,
+        one: &[u32],
+        other: &[u32],
+        ms: RangeInclusive<u64>,
+    ) {
         for (a, b) in one.iter().flat_map(|a| other.iter().map(move |b| (*a, *b))) {
-            self.links.distance_ms.insert((a.min(b), a.max(b)), ms);
+            self.links.distance_ms.insert((a.min(b), a.max(b)), ms.clone());
             self.set_latency(a, b, self.spec.link_ms_min, self.spec.link_ms_max);
         }
     }
@@ -195,6 +205,12 @@ impl Cluster {
             (format!("up to {} ms", ms.end()), FaultRepair::ClientLatency(nodes.to_vec()));
         let id = self.begin(FaultKind::ClientLinks, nodes, &detail, undo);
         self.as_step(id, StepFault::ClientDelay, signed(&ms))
+    }
+
+    /// Makes all clients wait before their next call, until that is ended like a fault.
+    pub(crate) fn rest_clients(&mut self) -> FaultId {
+        self.record.lock().is_quiet = true;
+        self.begin(FaultKind::IdleClients, &[], "", FaultRepair::WakeClients)
     }
 
     /// Makes the object store unreachable for `nodes`.
@@ -405,6 +421,7 @@ impl Cluster {
                 let usual = self.spec.link_ms_min..=self.spec.link_ms_max;
                 nodes.iter().for_each(|node| self.set_host_latency(*node, CLIENTS, usual.clone()));
             }
+            FaultRepair::WakeClients => self.record.lock().is_quiet = false,
             FaultRepair::ReachStore(_nodes) => {
                 self.bucket.cut_off(&self.active_faults.without_store())
             }
@@ -413,7 +430,7 @@ impl Cluster {
                 self.paused[at(node)] = false;
             }
             FaultRepair::Disk(node) => {
-                self.hosts[at(node)].disk.set(|disk| *disk = DiskFaults::default())
+                self.hosts[at(node)].disk.set(|disk| *disk = self.usual_disk(node))
             }
             FaultRepair::ClockRate(node) => self.hosts[at(node)].set_rate_per_mille(1000),
             FaultRepair::Nothing => {}
@@ -432,7 +449,7 @@ impl Cluster {
         }
         self.delay_tasks(0);
         for node in self.nodes() {
-            self.hosts[at(node)].disk.set(|disk| *disk = DiskFaults::default());
+            self.hosts[at(node)].disk.set(|disk| *disk = self.usual_disk(node));
             if self.was_removed(node) {
                 // A removed node must not be started again.
                 self.retire(node);
@@ -524,7 +541,11 @@ impl Cluster {
 
     /// Records a fault that has no duration.
     pub(super) fn record_instant_fault(&mut self, kind: FaultKind, node: u32, detail: &str) {
-        let fault = self.begin(kind, &[node], detail, FaultRepair::Nothing);
+        self.record_instant_fault_of(kind, &[node], detail);
+    }
+
+    pub(super) fn record_instant_fault_of(&mut self, kind: FaultKind, nodes: &[u32], detail: &str) {
+        let fault = self.begin(kind, nodes, detail, FaultRepair::Nothing);
         self.end(fault);
     }
 
@@ -626,8 +647,9 @@ impl Cluster {
     }
 
     fn set_latency(&self, a: u32, b: u32, ms_min: u64, ms_max: u64) {
-        let distance_ms = self.links.distance_ms.get(&(a.min(b), a.max(b))).unwrap_or(&0);
-        self.set_host_latency(a, &host_name(b), ms_min + distance_ms..=ms_max + distance_ms);
+        let distance_ms = self.links.distance_ms.get(&(a.min(b), a.max(b))).unwrap_or(&(0..=0));
+        let ms = ms_min + distance_ms.start()..=ms_max + distance_ms.end();
+        self.set_host_latency(a, &host_name(b), ms);
     }
 
     fn set_host_latency(&self, node: u32, other: &str, ms: RangeInclusive<u64>) {

@@ -4,16 +4,19 @@ use std::{sync::Arc, time::Duration};
 
 use mainstay_consensus::{ArchiveAck, BootstrapMode, BootstrapPeer, ScrubOptions, Versions};
 use mainstay_disaster_recovery::{
-    ARCHIVE_INTERVAL_DEFAULT, CLEAR_ENTRY, EncryptionKeys, FailoverMode, KeyFile, RetentionRule,
+    ARCHIVE_INTERVAL_DEFAULT, CLEAR_ENTRY, EncryptionKeys, FailoverMode, KeyFile,
+    PERMIT_TTL_DEFAULT, RetentionRule,
 };
 use mainstay_node::{
     ArchiveConfig, AuditDetail, Config, JOIN_TIMEOUT_DEFAULT, LogFormat, Options, Profile,
     Protection, ReliabilityConfig, RuntimeKind, Security, SitesConfig, StorageOptions,
     ValueOptions, WATCH_PROGRESS_INTERVAL_DEFAULT,
 };
+use mainstay_world::whole_ms;
 
 use crate::{
     checkers::Topology,
+    cluster::SlowestTimes,
     simulated::addresses::{client_address, client_url, host_name, peer_address},
 };
 
@@ -60,6 +63,10 @@ pub struct ClusterSpec {
     /// The steepness of the exponential distribution of latencies between the two: 5 makes long
     /// ones rare, 1 spreads them over the whole range.
     pub link_curve: f64,
+    /// The slowest links and disks that the scenario sets. Clients and bounds allow for them.
+    pub slowest: SlowestTimes,
+    /// Whether some seeds draw those.
+    pub may_draw_speeds: bool,
     /// The minimum size of the log before a snapshot is taken, in bytes. Small values make
     /// snapshots frequent.
     pub log_bytes_min: u64,
@@ -103,6 +110,8 @@ impl Default for ClusterSpec {
             link_ms_min: 0,
             link_ms_max: 2,
             link_curve: 5.0,
+            slowest: SlowestTimes::default(),
+            may_draw_speeds: false,
             log_bytes_min: 64 * 1024 * 1024,
             clock_error_per_mille: 0,
             us_per_change: 0,
@@ -123,6 +132,15 @@ impl Default for ClusterSpec {
 }
 
 impl ClusterSpec {
+    /// Allows for these times. A permit is renewed in several calls to the witness, so sites that
+    /// are far from it keep the default.
+    pub(crate) fn slow_down(&mut self, slowest: SlowestTimes) {
+        self.slowest = slowest;
+        if let Some(sites) = &mut self.sites {
+            sites.permit_ms = sites.permit_ms.max(whole_ms(PERMIT_TTL_DEFAULT));
+        }
+    }
+
     pub(super) fn has_archive(&self, node: u32) -> bool {
         let is_witness = [WITNESS, SPARE_WITNESS].contains(&self.topology().cluster_of(node));
         self.is_archived || self.sites.is_some() && !is_witness

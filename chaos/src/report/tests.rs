@@ -42,7 +42,7 @@ fn timeline() -> Timeline {
 
 fn run(seed: u64, violations: Vec<Violation>) -> RunSummary {
     let timeline = timeline();
-    let elections = elections::elections(&timeline);
+    let elections = elections::elections(&timeline, 0);
     RunSummary {
         scenario: "split-brain".to_owned(),
         seed,

@@ -28,8 +28,7 @@ pub(super) const JITTER_FOR_AN_HOUR: Scenario = Scenario {
     script: |driver| keep_the_leader(driver, 72 * 60_000),
 };
 
-/// 30 % of the heartbeat interval of 50 ms in the profile `lan`. The round trip stays below the
-/// limit for the links of a leader.
+/// 30 % of the heartbeat interval of 50 ms in the profile `lan`.
 const DELAY_MS_MAX: u64 = 15;
 
 fn spec(_rng: &mut Rng) -> ClusterSpec {

@@ -5,7 +5,6 @@ mod episodes;
 
 use mainstay_consensus::{ArchiveAck, Versions};
 use mainstay_disaster_recovery::PERMIT_TTL_DEFAULT;
-use mainstay_node::Profile;
 use mainstay_world::{Rng, whole_ms};
 
 use self::episodes::{
@@ -166,7 +165,7 @@ pub(super) const ARCHIVE_ACK: Scenario = Scenario {
 pub(super) const STRETCHED: Scenario = Scenario {
     name: "stretched",
     summary: "five voters in three places, 5, 20 and 50 ms apart; each place is lost in turn",
-    spec: |_rng| ClusterSpec { nodes: 5, profile: Profile::Wan, ..ClusterSpec::default() },
+    spec: |_rng| ClusterSpec { nodes: 5, ..ClusterSpec::default() },
     workload: default_workload,
     script: stretch,
 };
@@ -220,7 +219,7 @@ fn drawn_spec(nodes_each: u32, rng: &mut Rng) -> ClusterSpec {
     ]);
     let mut spec = with_spares(with_long_steps(spec(nodes_each, ack)));
     spec.sites = spec.sites.map(|sites| SitesSpec { is_encrypted: rng.percent(40), ..sites });
-    spec.has_cold_values = rng.percent(15);
+    (spec.has_cold_values, spec.may_draw_speeds) = (rng.percent(15), true);
     spec.versions = if rng.percent(15) { upgrade::previous() } else { Versions::default() };
     if rng.percent(95) { with_short_permit(spec) } else { spec }
 }

@@ -1,29 +1,21 @@
-//! Only the links of the leader are slow: the followers accept it, but their responses to its
-//! heartbeats arrive too late to count. Responses to entries do count, so the leader keeps its
-//! quorum while there are writes. In an idle cluster it loses the quorum, and must transfer the
-//! leadership to a node with fast links.
+//! Only the links of the leader are slow, and its clients rest. It can write over them, so it stays
+//! until it has been slower than its peers for a while, which `degraded-leader-links` tests.
 
-use mainstay_consensus::ElectionCause;
 use mainstay_world::Rng;
 
-use super::{Scenario, default_workload, three_nodes};
+use super::{Scenario, default_workload, distances::require_short_pauses, three_nodes};
 use crate::{
-    checkers::Rule,
     driver::{ScenarioDriver, WaitTimeout},
     workload::Workload,
 };
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "slow-leader-links",
-    summary: "only the leader's links are slow, by 40 ms; it must hand over and report the reason",
+    summary: "only the leader's links are slow, by 40 ms; it must stay, and take the writes of quiet clients",
     spec: three_nodes,
     workload: quiet,
     script,
 };
-
-/// Time for a pause between writes of twice the leader lease, and for a transfer over the slow
-/// links.
-const MOVED_WITHIN_MS: u64 = 6_000;
 
 fn quiet(rng: &mut Rng) -> Workload {
     Workload {
@@ -36,23 +28,13 @@ fn quiet(rng: &mut Rng) -> Workload {
 }
 
 fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
-    let leader = driver.begin()?;
+    driver.begin()?;
     driver.run_ms(2_000);
-    let slow = driver.slow_links(&[leader], 40);
-    let moved = driver
-        .run_until(MOVED_WITHIN_MS, |cluster| cluster.leader().is_some_and(|next| next != leader));
-    driver.require(moved, Rule::TitleKept, || {
-        format!("node {leader} cannot write over its slow links and still leads after {MOVED_WITHIN_MS} ms")
-    });
-    driver.wait_for_writes(10)?;
-    driver.run_ms(4_000);
     let leadership = driver.leadership()?;
-    let cause = driver.newest_election(leadership.leader).map(|election| election.cause);
-    driver.require(
-        leadership.leader != leader && matches!(cause, Some(ElectionCause::NoQuorum { .. })),
-        Rule::TitleKept,
-        || format!("node {leader} had slow links; node {} leads, {cause:?}", leadership.leader),
-    );
+    let slow = driver.slow_links(&[leadership.leader], 40);
+    driver.run_ms(3_000);
+    require_short_pauses(driver, 5_000);
+    driver.require_same_leader(leadership, "its links were slow by 40 ms");
     driver.end(slow);
     driver.wait_for_writes(10)
 }

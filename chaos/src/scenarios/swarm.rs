@@ -3,14 +3,18 @@
 //!
 //! Each seed first selects the kinds of faults, so some runs have only partitions and others all
 //! kinds. Faults may overlap. A majority of disks always survives. A run that loses no disk may
-//! also damage one store and one snapshot, which their nodes have to repair.
+//! also damage one store and one snapshot, which their nodes have to repair. Some runs have slow
+//! links and disks, whose speeds change, and all have periods without a call.
 
 use mainstay_node::Profile;
 use mainstay_world::Rng;
 
-use super::{Scenario, damaged_files, damaged_start::wait_until_all_run, locks, repair};
+use super::{
+    Scenario, damaged_files, damaged_start::wait_until_all_run, distances::require_timely_service,
+    locks, repair,
+};
 use crate::{
-    cluster::{ClusterSpec, FaultId},
+    cluster::{ClusterSpec, FaultId, SlowestTimes},
     driver::{ScenarioDriver, WaitTimeout},
     simulated::disk::{DiskDamage, FileDamage},
     timeline::FaultKind,
@@ -66,6 +70,7 @@ fn spec(rng: &mut Rng) -> ClusterSpec {
         link_ms_max: rng.between(3..=15),
         log_bytes_min: *rng.pick(&[8 * 1024, 32 * 1024, 64 * 1024 * 1024]),
         clock_error_per_mille: 110,
+        may_draw_speeds: true,
         ..ClusterSpec::default()
     }
 }
@@ -143,6 +148,32 @@ fn select_kinds(driver: &mut ScenarioDriver, all: &[FaultChoice]) -> Vec<FaultCh
     kinds
 }
 
+fn draw_speeds(driver: &mut ScenarioDriver) {
+    let places: Vec<_> = driver.nodes().map(|node| vec![node]).collect();
+    driver.draw_speeds(&places);
+}
+
+/// Waits for the cluster. With slow links or disks it must serve in time: at the speeds at which it
+/// was founded or at others, and perhaps without one of its nodes.
+fn begin(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
+    draw_speeds(driver);
+    driver.begin()?;
+    if driver.spec().slowest == SlowestTimes::default() {
+        return Ok(());
+    }
+    // Until the cluster has agreed on its secret and its format.
+    let ms = 2_500 + driver.spec().slowest.failover_ms() / 2;
+    driver.run_ms(ms);
+    if driver.rng().percent(40) {
+        draw_speeds(driver);
+    }
+    let down = driver.rng().percent(40).then(|| victim(driver));
+    down.into_iter().for_each(|node| driver.kill_process(node));
+    require_timely_service(driver)?;
+    down.into_iter().for_each(|node| driver.restart(node));
+    Ok(())
+}
+
 /// Injects a fault, lets it act, and ends some of those that last.
 fn run_round(
     driver: &mut ScenarioDriver,
@@ -150,10 +181,16 @@ fn run_round(
     open: &mut Vec<FaultId>,
     down: &mut Vec<u32>,
 ) {
+    if driver.pace_rng.percent(10) {
+        draw_speeds(driver);
+    }
+    let rest = driver.pace_rng.percent(15).then(|| driver.rest_clients());
     let kind = *driver.rng().pick(kinds);
     inject(driver, kind, open, down);
-    let ms = driver.rng().between(50..=1_500);
+    let ms_max = 1_500 + 2 * driver.spec().slowest.write_ms();
+    let ms = driver.rng().between(50..=ms_max);
     driver.run_ms(ms);
+    rest.into_iter().for_each(|rest| driver.end(rest));
     while driver.rng().percent(60) && !(open.is_empty() && down.is_empty()) {
         if let Some(fault) = open.pop() {
             driver.end(fault);
@@ -168,7 +205,7 @@ fn with_damaged_files(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     kinds.retain(|kind| ![FaultChoice::LostDisk, FaultChoice::BitFlip].contains(kind));
     kinds.push(FaultChoice::SmallDisks);
     let kinds = select_kinds(driver, &kinds);
-    driver.begin()?;
+    begin(driver)?;
     // A node needs the cluster's secret to replace itself.
     driver.run_ms(2_500);
     let (mut open, mut down) = (Vec::new(), Vec::new());
@@ -198,7 +235,7 @@ fn with_damaged_files(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
 /// locks could not tell from a fault.
 fn without_wrong_stores(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     let kinds = select_kinds(driver, KINDS);
-    driver.begin()?;
+    begin(driver)?;
     let (mut open, mut down) = (Vec::new(), Vec::new());
     (0..ROUNDS).for_each(|_round| run_round(driver, &kinds, &mut open, &mut down));
     driver.heal();
@@ -208,7 +245,7 @@ fn without_wrong_stores(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> 
 
 fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     let kinds = select_kinds(driver, KINDS);
-    driver.begin()?;
+    begin(driver)?;
     let (mut open, mut down) = (Vec::new(), Vec::new());
     // A repair needs all other voters of three, and in a young cluster all of five.
     let may_damage =

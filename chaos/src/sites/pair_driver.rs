@@ -21,7 +21,7 @@ use crate::{
         recovery_time::{FaultClass, FaultRecovery},
         sites::{NOTICE_US, PromotionKind, RoleRecord, SitePromotion},
     },
-    cluster::{FaultId, PendingCall, SitesSpec, archive_keys},
+    cluster::{FaultId, PendingCall, SitesSpec, WITNESS, archive_keys},
     driver::{ScenarioDriver, archive_check::block_on},
     history::{Call, WriteIdentity},
     timeline::FaultKind,
@@ -90,6 +90,12 @@ impl<'a> TwoSiteDriver<'a> {
         self.set_sites(sites);
     }
 
+    /// Draws the distances between the three locations, and the speeds of all disks.
+    pub(crate) fn draw_speeds(&mut self) {
+        let locations = [0, 1, WITNESS].map(|number| self.sites.location(number));
+        self.driver.draw_speeds(&locations);
+    }
+
     /// The nodes of both sites.
     pub(crate) fn site_nodes(&self) -> Vec<u32> {
         [self.sites.cluster(0), self.sites.cluster(1)].concat()
@@ -107,12 +113,21 @@ impl<'a> TwoSiteDriver<'a> {
 
     /// Lets `ms` milliseconds pass.
     pub(crate) fn run_for(&mut self, ms: u64) {
-        self.wait_until(ms, |_pair| false);
+        self.run_until_us(self.now_us() + ms * 1_000, |_pair| false);
     }
 
-    /// Waits until `done` returns true, for at most `ms` milliseconds; returns whether it did.
-    pub(crate) fn wait_until(&mut self, ms: u64, mut done: impl FnMut(&Self) -> bool) -> bool {
-        let end_us = self.now_us() + ms * 1_000;
+    /// Waits until `done` returns true, for at most `ms` milliseconds and what slow links and disks
+    /// add to a failover; returns whether it did.
+    pub(crate) fn wait_until(&mut self, ms: u64, done: impl FnMut(&Self) -> bool) -> bool {
+        self.run_until_us(self.now_us() + self.allowed_ms(ms) * 1_000, done)
+    }
+
+    /// The time for a step that may take `ms` milliseconds with fast links and disks.
+    fn allowed_ms(&self, ms: u64) -> u64 {
+        ms + 2 * self.spec().slowest.failover_ms()
+    }
+
+    fn run_until_us(&mut self, end_us: u64, mut done: impl FnMut(&Self) -> bool) -> bool {
         while self.now_us() < end_us && !self.is_over() {
             self.run_ms(NOTICE_US / 1_000);
             for site in [0, 1] {
@@ -331,7 +346,7 @@ impl<'a> TwoSiteDriver<'a> {
         site: u32,
         wanted: impl Fn(&SiteStatus) -> bool,
     ) -> bool {
-        let end_us = self.now_us() + ms * 1_000;
+        let end_us = self.now_us() + self.allowed_ms(ms) * 1_000;
         while self.now_us() < end_us && !self.is_over() {
             if self.status(site).as_ref().is_some_and(&wanted) {
                 return true;
@@ -354,6 +369,7 @@ impl<'a> TwoSiteDriver<'a> {
 
     /// Requires a write at `site` within `ms` milliseconds after `since_us`, and records the time.
     pub(crate) fn require_write(&mut self, site: u32, since_us: u64, ms: u64, kind: FaultKind) {
+        let ms = self.allowed_ms(ms);
         let first = |pair: &Self| {
             pair.roles(|roles| roles.first_write(site, since_us)).map(|first| first.completed_us)
         };
@@ -364,7 +380,7 @@ impl<'a> TwoSiteDriver<'a> {
                 let leader = self.leader_of(site);
                 self.write_through(leader, leader, 8);
             }
-            self.wait_until(100, |pair| first(pair).is_some());
+            self.run_until_us(self.now_us() + 100_000, |pair| first(pair).is_some());
         }
         let recovery = FaultRecovery {
             class: FaultClass { kind, leader: true },

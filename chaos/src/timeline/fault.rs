@@ -97,12 +97,16 @@ fault_kinds! {
     SlowLinks => "slow-links",
     /// Links have a strongly varying latency.
     JitteryLinks => "jittery-links",
+    /// Links and disks have other speeds from now on.
+    SpeedChange => "speed-change",
     /// Links lose segments, which blocks their streams.
     LossyLinks => "lossy-links",
     /// Links delay all messages until the fault ends.
     HeldLinks => "held-links",
     /// The connections between nodes and their clients are cut or slow.
     ClientLinks => "client-links",
+    /// The clients make no calls.
+    IdleClients => "idle-clients",
     /// A process is killed. Its page cache survives, and its peers see closed connections.
     ProcessKill => "process-kill",
     /// A process is told to stop, shuts down and is restarted.
@@ -155,14 +159,19 @@ impl FaultKind {
     const fn excuses_election(self) -> bool {
         !matches!(
             self,
-            Self::ClockJump | Self::SlowDisk | Self::DiskFull | Self::BitRot | Self::ClientLinks
+            Self::ClockJump
+                | Self::SlowDisk
+                | Self::DiskFull
+                | Self::BitRot
+                | Self::ClientLinks
+                | Self::IdleClients
         )
     }
 
     /// Whether no write may be acknowledged while it lasts, although a majority works.
     #[must_use]
     pub const fn may_stop_writes(self) -> bool {
-        matches!(self, Self::Episode | Self::ClientLinks | Self::LostStore)
+        matches!(self, Self::Episode | Self::ClientLinks | Self::IdleClients | Self::LostStore)
     }
 }
 

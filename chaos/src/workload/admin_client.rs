@@ -219,10 +219,8 @@ impl AdminClient {
         record: SharedRunRecord,
         control: ClientControl,
     ) -> Self {
-        let credentials = record.lock().credentials.clone();
         let client = |node| {
-            let credentials = credentials.clone();
-            recording_client::client(Arc::clone(net), &[node], ATTEMPT_TIMEOUT, false, credentials)
+            recording_client::client(Arc::clone(net), &[node], ATTEMPT_TIMEOUT, false, &record)
         };
         let clients = (0..host_count).map(client);
         Self { clients: clients.collect(), net: Arc::clone(net), record, control }
@@ -307,7 +305,7 @@ impl AdminClient {
         }
         let request = request.body(Body::new(change.to_string())).expect("the request is valid");
         let response = Channel::new(Arc::clone(&self.net), through).send(request);
-        match timeout(ATTEMPT_TIMEOUT, Box::pin(response)).await {
+        match timeout(self.record.timeout(ATTEMPT_TIMEOUT), Box::pin(response)).await {
             Ok(Ok(response)) if response.status().is_success() => AdminOutcome::Configured,
             _ => AdminOutcome::Unknown,
         }

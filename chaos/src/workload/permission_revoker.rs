@@ -60,8 +60,8 @@ impl PermissionRevoker {
             let options = ClientOptions {
                 discover: false,
                 sessions: false,
-                timeout: ATTEMPT_TIMEOUT * 3,
-                attempt_timeout: ATTEMPT_TIMEOUT,
+                timeout: record.timeout(ATTEMPT_TIMEOUT) * 3,
+                attempt_timeout: record.timeout(ATTEMPT_TIMEOUT),
                 ..ClientOptions::new(endpoints)
             };
             Client::new(Arc::clone(net), options)

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use mainstay_canary::calls;
-use mainstay_client::{Client, ClientOptions, Credentials};
+use mainstay_client::{Client, ClientOptions};
 use mainstay_world::{Net, Rng, sleep};
 
 use crate::{
@@ -62,9 +62,8 @@ impl RecordingClient {
         net: Arc<dyn Net>,
         record: SharedRunRecord,
     ) -> Self {
-        let credentials = record.lock().credentials.clone();
         let client = |order: &[u32], discover| {
-            client(Arc::clone(&net), order, ATTEMPT_TIMEOUT, discover, credentials.clone())
+            client(Arc::clone(&net), order, ATTEMPT_TIMEOUT, discover, &record)
         };
         let mut order = record.lock().in_use.clone();
         rng.shuffle(&mut order);
@@ -94,8 +93,7 @@ impl RecordingClient {
 
     /// Pins the client to this node.
     pub(super) fn of(mut self, node: u32, net: Arc<dyn Net>) -> Self {
-        let credentials = self.record.lock().credentials.clone();
-        self.of_node[node as usize] = client(net, &[node], PINNED_TIMEOUT, false, credentials);
+        self.of_node[node as usize] = client(net, &[node], PINNED_TIMEOUT, false, &self.record);
         self.record.lock().history.pinned_clients.insert(self.number);
         self.pin_to(node);
         self
@@ -230,7 +228,7 @@ pub(super) fn client(
     order: &[u32],
     attempt_timeout: Duration,
     discover: bool,
-    credentials: Option<Credentials>,
+    record: &SharedRunRecord,
 ) -> Client {
     let endpoints = order
         .iter()
@@ -240,14 +238,14 @@ pub(super) fn client(
     let options = ClientOptions {
         discover,
         sessions: false,
-        timeout: TIMEOUT,
-        attempt_timeout,
+        timeout: record.timeout(TIMEOUT),
+        attempt_timeout: record.timeout(attempt_timeout),
         connect_timeout: Duration::from_millis(250),
         watch_silence_max: Duration::from_millis(2_000),
         watch_patience: Duration::from_secs(3600),
         ..ClientOptions::new(endpoints)
     };
-    Client::new(net, options).with_credentials(credentials)
+    Client::new(net, options).with_credentials(record.lock().credentials.clone())
 }
 
 /// The simulated time in microseconds.

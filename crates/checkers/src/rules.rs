@@ -181,6 +181,9 @@ rules! {
     LogBounded => "log-bounded",
     /// Leadership changes only for a reason, such as a fault of the leader or its connections.
     NeedlessElection => "needless-election",
+    /// While a majority is connected, a write and a hand-over succeed within a bound that follows
+    /// from the speed of links and disks.
+    TimelyService => "timely-service",
     /// A leader that cannot write hands over leadership, and reports the reason.
     TitleKept => "title-kept",
     /// A slow voter is named and a full quota foreseen in time, and no sound voter is named.

@@ -14,6 +14,8 @@ pub struct CheckerTolerances {
     pub stalled_leader_ms: u64,
     /// The time for which a healthy node may refuse writes after a single fault, in milliseconds.
     pub healthy_node_ms: u64,
+    /// What slow links and disks add to a failover, in milliseconds. The limits above include it.
+    pub slower_ms: u64,
     /// The time limit for the cluster to recover after the last fault, in milliseconds.
     pub liveness_ms: u64,
     /// The minimum number of writes, and of reads, that must succeed within that limit.
@@ -30,6 +32,7 @@ impl Default for CheckerTolerances {
             recovery_ms: 5_000,
             stalled_leader_ms: 1_500,
             healthy_node_ms: 2_000,
+            slower_ms: 0,
             liveness_ms: 20_000,
             liveness_calls: 3,
             search_steps: 300_000,

@@ -35,6 +35,9 @@ const KEYS: [&str; 10] = [
 
 const STORE_LATENCY_MS_MAX: u64 = 400;
 
+/// The longest round trip within a cluster that the product supports.
+const ROUND_TRIP_MS_MAX: u64 = 1_000;
+
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
 
 /// A scenario as data. `Display` writes it as a file that needs no other one.
@@ -170,14 +173,9 @@ impl ScenarioFile {
         let pairs = places.iter().flat_map(|one| places.iter().map(move |other| (one, other)));
         let pairs = pairs.filter(|(one, other)| one.cluster == other.cluster);
         let round_trip_ms = pairs.map(|(one, other)| 2 * topology.one_way_ms(one, other)).max();
-        let config = self.options.resolve(topology.has_sites).ok();
-        // A later response to a heartbeat does not count.
-        let most_ms = config.map(|config| config.settings().heartbeat_ms * 3 / 4);
-        if let Some((ms, most_ms)) = round_trip_ms.zip(most_ms).filter(|(ms, most_ms)| ms > most_ms)
-        {
+        if let Some(ms) = round_trip_ms.filter(|ms| *ms > ROUND_TRIP_MS_MAX) {
             remarks.push(format!(
-                "a round trip of {ms} ms is more than the {most_ms} ms that the profile supports; \
-                 profile = \"wan\" is the one for long distances"
+                "a round trip of {ms} ms within a cluster is more than the {ROUND_TRIP_MS_MAX} ms that are supported"
             ));
         }
         if topology.has_sites && *topology.store_latency_ms.end() > STORE_LATENCY_MS_MAX {

@@ -119,6 +119,7 @@ pub(super) fn draw_episodes(pair: &mut TwoSiteDriver<'_>) -> Result<(), WaitTime
     let quirks = BucketQuirks::any(pair.rng());
     pair.bucket().set_quirks(quirks);
     let is_small = pair.sites.nodes_each == 1;
+    pair.draw_speeds();
     if pair.spec().versions != Versions::default() {
         run_episodes(pair, FAILOVERS, 1 + usize::from(is_small))?;
         run_episodes(pair, UPGRADE, 1)?;
@@ -133,6 +134,9 @@ pub(super) fn draw_episodes(pair: &mut TwoSiteDriver<'_>) -> Result<(), WaitTime
             (80..90, _) => OTHERS,
             _ => MISTAKES_OF_ANY_SITE,
         };
+        if pair.pace_rng.percent(20) {
+            pair.draw_speeds();
+        }
         run_episodes(pair, episodes, 1)?;
         if is_small {
             lose_primaries(pair)?;

@@ -72,8 +72,11 @@ impl EtcdCalls {
         rng: &mut Rng,
     ) -> (Outcome, Option<u64>) {
         let channel = &self.channels[node as usize];
-        let result =
-            world::timeout(RESPONSE_TIMEOUT, Box::pin(self.send(channel, call, rng))).await;
+        let result = world::timeout(
+            self.record.timeout(RESPONSE_TIMEOUT),
+            Box::pin(self.send(channel, call, rng)),
+        )
+        .await;
         let writes = !matches!(call, Call::Get { .. } | Call::LeaseTimeToLive { .. });
         match result {
             Ok(Ok((header, response))) => {
@@ -99,21 +102,22 @@ impl EtcdCalls {
     }
 
     async fn send(&self, channel: &Channel, call: &Call, rng: &mut Rng) -> CallResult {
+        let timeout = self.record.timeout(TIMEOUT);
         match call {
             Call::Put { .. } | Call::Get { .. } | Call::Delete { .. } | Call::Compact { .. } => {
-                key_value(channel, call).await
+                key_value(channel, call, timeout).await
             }
             Call::CompareAndSet { key, expected, value, lease, .. } => {
                 let past = rng.percent(20).then(|| self.some_past_revision(rng));
                 let txn = compare_and_set(key, expected, value, *lease, past);
                 let mut client = KvClient::with_origin(channel.clone(), channel.origin());
-                let result = client.txn(request(txn)).await?.into_inner();
+                let result = client.txn(request(txn, timeout)).await?.into_inner();
                 Ok((result.header, Response::Compared { succeeded: result.succeeded }))
             }
             Call::LeaseGrant { .. }
             | Call::LeaseKeepAlive { .. }
             | Call::LeaseRevoke { .. }
-            | Call::LeaseTimeToLive { .. } => lease(channel, call).await,
+            | Call::LeaseTimeToLive { .. } => lease(channel, call, timeout).await,
         }
     }
 
@@ -124,12 +128,12 @@ impl EtcdCalls {
     }
 }
 
-async fn key_value(channel: &Channel, call: &Call) -> CallResult {
+async fn key_value(channel: &Channel, call: &Call, timeout: Duration) -> CallResult {
     let mut client = KvClient::with_origin(channel.clone(), channel.origin());
     match call {
         Call::Put { key, value, lease, .. } => {
             let put = PutRequest { prev_kv: true, ..put(key, value, *lease) };
-            let result = client.put(request(put)).await?.into_inner();
+            let result = client.put(request(put, timeout)).await?.into_inner();
             Ok((result.header, Response::Put { created: result.prev_kv.is_none() }))
         }
         Call::Get { key, consistency } => {
@@ -142,7 +146,7 @@ async fn key_value(channel: &Channel, call: &Call) -> CallResult {
                 },
                 ..RangeRequest::default()
             };
-            let result = client.range(request(range)).await?.into_inner();
+            let result = client.range(request(range, timeout)).await?.into_inner();
             let found = result.kvs.into_iter().next().map(|pair| ValueRead {
                 value: pair.value,
                 mod_revision: unsigned(pair.mod_revision),
@@ -153,25 +157,26 @@ async fn key_value(channel: &Channel, call: &Call) -> CallResult {
         }
         Call::Delete { key, .. } => {
             let delete = DeleteRangeRequest { key: key.clone(), ..DeleteRangeRequest::default() };
-            let result = client.delete_range(request(delete)).await?.into_inner();
+            let result = client.delete_range(request(delete, timeout)).await?.into_inner();
             Ok((result.header, Response::Deleted { deleted: result.deleted > 0 }))
         }
         Call::Compact { revision } => {
             let compaction =
                 CompactionRequest { revision: signed(*revision), ..CompactionRequest::default() };
-            let result = client.compact(request(compaction)).await?.into_inner();
+            let result = client.compact(request(compaction, timeout)).await?.into_inner();
             Ok((result.header, Response::Compacted))
         }
         other => unreachable!("{other} is not about keys"),
     }
 }
 
-async fn lease(channel: &Channel, call: &Call) -> CallResult {
+async fn lease(channel: &Channel, call: &Call, timeout: Duration) -> CallResult {
     let mut client = LeaseClient::with_origin(channel.clone(), channel.origin());
     match call {
         Call::LeaseGrant { ttl_ms } => {
             let ttl = signed(ttl_ms.div_ceil(MS_PER_SECOND));
-            let result = client.lease_grant(request(LeaseGrantRequest { ttl, id: 0 })).await?;
+            let result =
+                client.lease_grant(request(LeaseGrantRequest { ttl, id: 0 }, timeout)).await?;
             let result = result.into_inner();
             let (lease, ttl_ms) = (unsigned(result.id), unsigned(result.ttl) * MS_PER_SECOND);
             Ok((result.header, Response::LeaseGranted { lease, ttl_ms }))
@@ -185,12 +190,12 @@ async fn lease(channel: &Channel, call: &Call) -> CallResult {
         }
         Call::LeaseRevoke { lease } => {
             let revocation = LeaseRevokeRequest { id: signed(*lease) };
-            let result = client.lease_revoke(request(revocation)).await?.into_inner();
+            let result = client.lease_revoke(request(revocation, timeout)).await?.into_inner();
             Ok((result.header, Response::LeaseRevoked { deleted: 0 }))
         }
         Call::LeaseTimeToLive { lease } => {
             let question = LeaseTimeToLiveRequest { id: signed(*lease), keys: false };
-            let result = client.lease_time_to_live(request(question)).await?.into_inner();
+            let result = client.lease_time_to_live(request(question, timeout)).await?.into_inner();
             let left_ms = u64::try_from(result.ttl).ok().map(|ttl| ttl * MS_PER_SECOND);
             Ok((result.header, Response::LeaseTimeToLive { left_ms }))
         }
@@ -230,9 +235,9 @@ fn broken() -> Status {
     status
 }
 
-fn request<T>(message: T) -> Request<T> {
+fn request<T>(message: T, timeout: Duration) -> Request<T> {
     let mut request = Request::new(message);
-    request.set_timeout(TIMEOUT);
+    request.set_timeout(timeout);
     request
 }
 

@@ -67,7 +67,10 @@ async fn watch(
     let number = caller.record.lock().next_stream();
     let channel = caller.etcd().new_channel(node);
     let opened = WatchStream::open(channel, number, node, caller.record.clone(), needs_leader);
-    let Ok(opened) = world::timeout(OPEN_TIMEOUT, Box::pin(opened)).await else { return Ok(()) };
+    let Ok(opened) = world::timeout(caller.record.timeout(OPEN_TIMEOUT), Box::pin(opened)).await
+    else {
+        return Ok(());
+    };
     let mut stream = opened?;
     let watch_options = watch_options(caller);
     stream.resume(position.watcher, PREFIX, position.next, watch_options);

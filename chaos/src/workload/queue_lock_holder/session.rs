@@ -88,7 +88,11 @@ impl<'a> Session<'a> {
         let (from_us, mut guarded_writes) = (now_us(), Vec::new());
         guarded_writes.extend(self.write(&wanted, token).await);
         let until_us = self.hold().await;
-        let released = world::timeout(CALL_TIMEOUT, wanted.release(self.channel(), token)).await;
+        let released = world::timeout(
+            self.caller.record.timeout(CALL_TIMEOUT),
+            wanted.release(self.channel(), token),
+        )
+        .await;
         if self.caller.rng.percent(30) {
             // As a holder that was paused does.
             world::sleep(RETRY_PAUSE).await;
@@ -139,7 +143,8 @@ impl<'a> Session<'a> {
             }
             if matches!(self.renew().await, Renewal::Ended) {
                 // A grant that still comes is recorded, and must have been true.
-                let last = world::timeout(CALL_TIMEOUT, running.next()).await;
+                let last =
+                    world::timeout(self.caller.record.timeout(CALL_TIMEOUT), running.next()).await;
                 return Some((last.ok()??.ok()??, CALLS_MAX));
             }
         }
@@ -164,7 +169,12 @@ impl<'a> Session<'a> {
     }
 
     async fn write(&mut self, wanted: &Acquisition, token: Option<u64>) -> Option<u64> {
-        world::timeout(CALL_TIMEOUT, wanted.write(self.channel(), token?)).await.ok()?
+        world::timeout(
+            self.caller.record.timeout(CALL_TIMEOUT),
+            wanted.write(self.channel(), token?),
+        )
+        .await
+        .ok()?
     }
 
     async fn renew(&mut self) -> Renewal {

@@ -136,13 +136,12 @@ fn a_mistake_is_refused_with_its_line_its_cause_and_the_nearest_valid_word() {
 }
 
 #[test]
-fn a_distance_beyond_what_the_profile_supports_gets_a_remark() {
-    let remarks = |profile: &str| {
-        let text = format!("options.profile = '{profile}'\n{SITES}round_trips = '40ms'");
-        parse(&text).expect("is valid").remarks()
+fn only_a_distance_beyond_the_ceiling_gets_a_remark() {
+    let remarks = |round_trip: &str| {
+        parse(&format!("{SITES}round_trips = '{round_trip}'")).expect("is valid").remarks()
     };
-    assert!(matches!(&remarks("lan")[..], [one] if one.contains("40 ms is more than the 37 ms")));
-    assert_eq!(remarks("wan"), [""; 0]);
+    assert!(matches!(&remarks("1200ms")[..], [one] if one.contains("more than the 1000 ms")));
+    assert_eq!(remarks("300ms"), [""; 0]);
 }
 
 #[test]

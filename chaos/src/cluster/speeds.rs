@@ -1,0 +1,94 @@
+//! The usual speed of links and disks. It is no fault: a cluster has to work at any of them, within
+//! bounds that follow from it.
+
+use mainstay_world::Rng;
+
+use crate::{
+    cluster::{Cluster, at},
+    simulated::disk::DiskFaults,
+    timeline::FaultKind,
+};
+
+/// The longest round trip and the longest sync that a seed draws, in milliseconds.
+const DRAWN_MS_MAX: u64 = 500;
+
+/// The most jitter, in percent of a distance or of a sync.
+const JITTER_PERCENT_MAX: u64 = 30;
+
+/// The slowest links and disks of a run, beyond those of a local network.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct SlowestTimes {
+    /// The round trip between two nodes in milliseconds.
+    pub round_trip_ms: u64,
+    /// A sync in milliseconds.
+    pub sync_ms: u64,
+}
+
+impl SlowestTimes {
+    /// Slow links, slow disks, or both.
+    pub(crate) fn draw(rng: &mut Rng) -> Self {
+        let kinds = rng.below(3);
+        let mut draw = |is_slow| if is_slow { rng.between(20..=DRAWN_MS_MAX) } else { 0 };
+        Self { round_trip_ms: draw(kinds != 0), sync_ms: draw(kinds != 1) }
+    }
+
+    /// What they add to a write through a follower: two round trips, the sync that it finds under
+    /// way, and its own.
+    pub(crate) const fn write_ms(self) -> u64 {
+        2 * (self.round_trip_ms + self.sync_ms)
+    }
+
+    /// What they add to a change of leader and the write after it. That takes a lease, a pre-vote,
+    /// a vote, two votes on each disk and the first entry of the term; a split vote repeats half.
+    pub(crate) const fn failover_ms(self) -> u64 {
+        6 * self.write_ms()
+    }
+}
+
+impl Cluster {
+    /// Draws the distance between each two places and the speed of each disk, up to the slowest
+    /// times of the run. Nodes in one of `places` stay close to each other.
+    pub(crate) fn draw_speeds(&mut self, places: &[Vec<u32>]) {
+        let slowest = self.spec.slowest;
+        if slowest == SlowestTimes::default() {
+            return;
+        }
+        let mut drawn = Vec::new();
+        for (number, one) in places.iter().enumerate() {
+            for other in &places[..number] {
+                let (least, most) = self.draw_range(slowest.round_trip_ms / 2);
+                self.set_varying_distance(one, other, least..=most);
+                drawn.push(format!("{other:?} to {one:?} {least}-{most}"));
+            }
+        }
+        for node in self.all_hosts() {
+            let (least, most) = self.draw_range(slowest.sync_ms);
+            self.usual_disks[at(node)].sync_ms = least.max(1)..=most.max(2);
+            let usual = self.usual_disk(node).sync_ms;
+            self.hosts[at(node)].disk.set(|disk| disk.sync_ms = usual);
+            drawn.push(format!("sync of {node} {least}-{most}"));
+        }
+        self.record_speed_change(&format!("in ms: {}", drawn.join(", ")));
+    }
+
+    /// Records that links or disks have another speed from now on.
+    pub(crate) fn record_speed_change(&mut self, detail: &str) {
+        let nodes: Vec<u32> = self.nodes().collect();
+        self.record_instant_fault_of(FaultKind::SpeedChange, &nodes, detail);
+    }
+
+    /// The node's disk without a fault.
+    pub(super) fn usual_disk(&self, node: u32) -> DiskFaults {
+        self.usual_disks[at(node)].clone()
+    }
+
+    /// The least and the most of a time with jitter, often the slowest or the fastest one.
+    fn draw_range(&mut self, ms_max: u64) -> (u64, u64) {
+        let most = match self.pace_rng.below(4) {
+            0 => 0,
+            1 => self.pace_rng.between(0..=ms_max),
+            _ => ms_max,
+        };
+        (most - most * self.pace_rng.between(0..=JITTER_PERCENT_MAX) / 100, most)
+    }
+}
