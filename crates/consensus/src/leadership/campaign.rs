@@ -25,7 +25,7 @@ use std::{
 
 use mainstay_failure_detector::Level;
 use mainstay_world::{self as world, ALIGNMENT, Instant, aligned, planted};
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 use tracing::{info, warn};
 
 use crate::{
@@ -362,8 +362,13 @@ impl CampaignLoop {
     /// False while a vote is being saved, because `seen` shows it only afterwards. A pre-vote would
     /// then be for the next term, and could depose the candidate that this node has just voted for.
     async fn has_seen_latest_term(&self) -> bool {
-        let term = self.task.node.raft.with_raft_state(|state| state.vote_ref().leader_id.term);
-        matches!(world::timeout(TICK, term).await, Ok(Ok(term)) if term <= self.seen.term)
+        // `with_raft_state` would log an error for every request that is given up.
+        let (sender, term) = oneshot::channel();
+        let request = self.task.node.raft.external_request(|state| {
+            let _given_up = sender.send(state.vote_ref().leader_id.term);
+        });
+        let term = async { request.await.ok().and(term.await.ok()) };
+        matches!(world::timeout(TICK, term).await, Ok(Some(term)) if term <= self.seen.term)
     }
 
     async fn request_pre_vote(&mut self, now: Instant, silence: Duration, rank: u32) {
