@@ -228,6 +228,7 @@ const SCENARIOS: &[Scenario] = &[
     sites::SWARM_AT_THREE_NODES,
     sites::WITHOUT_A_WITNESS,
     sites::SHORT_PERMIT,
+    sites::DISTANT_STANDBY,
     sites::ARCHIVE_ACK,
     archive_damage::IDLE,
     sites::IDLE,

@@ -68,7 +68,13 @@ impl Cluster {
             self.hosts[at(node)].disk.set(|disk| disk.sync_ms = usual);
             drawn.push(format!("sync of {node} {least}-{most}"));
         }
-        self.record_speed_change(&format!("in ms: {}", drawn.join(", ")));
+        let drawn = format!("in ms: {}", drawn.join(", "));
+        // A cluster that is founded at these speeds has nothing to recover from.
+        if self.now_us() == 0 {
+            self.note(format!("distances and syncs {drawn}"));
+        } else {
+            self.record_speed_change(&drawn);
+        }
     }
 
     /// Records that links or disks have another speed from now on.

@@ -19,6 +19,9 @@ pub(super) const LOSE_THE_SITE: &[Episode] = &[("lose-the-site", failure_episode
 pub(super) const LOSE_THE_QUORUM: &[Episode] =
     &[("lose-the-quorum", failure_episodes::lose_the_quorum)];
 
+pub(super) const LOSE_THE_PRIMARYS_STORE: &[Episode] =
+    &[("cut-the-primary-from-the-store", operator_mistakes::cut_the_primary_from_the_store)];
+
 pub(super) const FAILOVERS: &[Episode] = &[
     LOSE_THE_SITE[0],
     ("isolate-the-site", failure_episodes::isolate_the_site),
@@ -45,7 +48,7 @@ pub(super) const MISTAKES_OF_ANY_SITE: &[Episode] = &[
     ("divert-the-standby", operator_mistakes::divert_the_standby),
     ("empty-the-store", operator_mistakes::empty_the_store),
     ("force-a-moved-primary-out", operator_mistakes::force_a_moved_primary_out),
-    ("cut-the-primary-from-the-store", operator_mistakes::cut_the_primary_from_the_store),
+    LOSE_THE_PRIMARYS_STORE[0],
     ("strand-a-failover", operator_mistakes::strand_a_failover),
     ("hang-a-call", operator_mistakes::hang_a_call),
     ("set-clocks-wrong", operator_mistakes::set_clocks_wrong),

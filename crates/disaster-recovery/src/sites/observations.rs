@@ -12,7 +12,7 @@ use mainstay_world::{Instant, planted, whole_ms};
 use crate::sites::{RoleChangeError, SiteReport, SiteView, Sites, WitnessError, WitnessState};
 
 /// For how long a report of the standby shows that it follows.
-const STANDBY_SILENCE_MAX: Duration = Duration::from_secs(5);
+pub(super) const STANDBY_SILENCE_MAX: Duration = Duration::from_secs(5);
 
 /// A node's latest observations of the sites.
 #[derive(Debug, Clone, Default)]

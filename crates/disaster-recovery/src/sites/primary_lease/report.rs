@@ -16,6 +16,7 @@ use crate::{
     archive::object_names::ObjectNames,
     sites::{
         SiteView, Sites,
+        observations::STANDBY_SILENCE_MAX,
         witness::{
             PrimaryLease, PrimaryLeaseChange, SegmentAtWitness, SharedBucketProof, SiteReport,
             Witness, WitnessError, WitnessState,
@@ -29,8 +30,9 @@ const LAG_TO_MARK: Duration = Duration::from_secs(3);
 /// How long reading the standby's object may delay a report. A later result goes into a later one.
 const PROOF_WAIT: Duration = Duration::from_millis(200);
 
-/// For how long a report of the standby shows that it can use the archive.
-const STANDBY_FRESH: Duration = Duration::from_secs(2);
+/// How often a primary that lets its permit expire repeats an unchanged report. The standby takes the
+/// permit only if the report stays between its read and its write, which are several round trips apart.
+const YIELDING_INTERVAL: Duration = Duration::from_secs(3);
 
 pub(super) struct PrimaryReporter {
     sites: Sites,
@@ -38,6 +40,7 @@ pub(super) struct PrimaryReporter {
     /// Until when this node has acknowledged writes regardless of the lag.
     unbounded_until: Option<Instant>,
     proof_read: Option<ProofRead>,
+    reported_at: Option<Instant>,
 }
 
 /// A read of the standby's object that is under way.
@@ -58,7 +61,7 @@ struct LeaderTerm {
 
 impl PrimaryReporter {
     pub(super) const fn new(sites: Sites) -> Self {
-        Self { sites, leadership: None, unbounded_until: None, proof_read: None }
+        Self { sites, leadership: None, unbounded_until: None, proof_read: None, reported_at: None }
     }
 
     /// Takes the permit anew if its time to live is not that of the rules, as soon as no node can
@@ -128,8 +131,19 @@ impl PrimaryReporter {
             yields: permit == PrimaryLeaseChange::Keep && self.yields(view, state),
             ..self.sites.report(view)
         };
-        if !witness.report_primary(view.chain.home, state.version, report.clone(), permit).await? {
-            return Ok(None);
+        let is_needless = report.yields
+            && self.reported_at.is_some_and(|at| at.elapsed() < YIELDING_INTERVAL)
+            && last.is_some_and(|last| {
+                *last == SiteReport { wall_ms: last.wall_ms, ..report.clone() }
+            });
+        if !is_needless {
+            if !witness
+                .report_primary(view.chain.home, state.version, report.clone(), permit)
+                .await?
+            {
+                return Ok(None);
+            }
+            self.reported_at = Some(Instant::now());
         }
         if lags {
             assert_eq!(report.loss_ms_max, None, "the witness learns of an unbounded lag first");
@@ -248,7 +262,7 @@ impl PrimaryReporter {
         has_all
             && consensus.gate().facts(view.site.chain.epoch).is_stalled(Instant::now())
             && state.shares_store() == Some(true)
-            && self.sites.observations.borrow().standby_within(STANDBY_FRESH).is_some()
+            && self.sites.observations.borrow().standby_within(STANDBY_SILENCE_MAX).is_some()
     }
 
     fn leadership(&mut self, view: &SiteView) -> &mut LeaderTerm {
