@@ -34,6 +34,9 @@ const PROOF_WAIT: Duration = Duration::from_millis(200);
 /// permit only if the report stays between its read and its write, which are several round trips apart.
 const YIELDING_INTERVAL: Duration = Duration::from_secs(3);
 
+/// How long a standby may take to read a report: its pause, and its calls to a distant witness.
+const STANDBY_READS_WITHIN: Duration = Duration::from_secs(2);
+
 pub(super) struct PrimaryReporter {
     sites: Sites,
     leadership: Option<LeaderTerm>,
@@ -41,6 +44,8 @@ pub(super) struct PrimaryReporter {
     unbounded_until: Option<Instant>,
     proof_read: Option<ProofRead>,
     reported_at: Option<Instant>,
+    /// When the witness was last seen to say that nothing can be lost, under rules that allow a loss.
+    weakened_at: Option<Instant>,
 }
 
 /// A read of the standby's object that is under way.
@@ -61,7 +66,14 @@ struct LeaderTerm {
 
 impl PrimaryReporter {
     pub(super) const fn new(sites: Sites) -> Self {
-        Self { sites, leadership: None, unbounded_until: None, proof_read: None, reported_at: None }
+        Self {
+            sites,
+            leadership: None,
+            unbounded_until: None,
+            proof_read: None,
+            reported_at: None,
+            weakened_at: None,
+        }
     }
 
     /// Takes the permit anew if its time to live is not that of the rules, as soon as no node can
@@ -160,9 +172,17 @@ impl PrimaryReporter {
     }
 
     /// The version of the rules under which the permit counts. That of a new witness is reported only
-    /// when the archive has the change, because the standby goes by the earlier one until then.
-    fn rules_version(&self, view: &SiteView, last: Option<&SiteReport>) -> u64 {
+    /// when the archive has the change, because the standby goes by the earlier one until then. That of
+    /// rules that begin to allow a loss is reported when the standby no longer states that there is none.
+    fn rules_version(&mut self, view: &SiteView, last: Option<&SiteReport>) -> u64 {
         let reported = last.map_or(0, |last| last.rules_version);
+        let allows_loss = view.pair.rules.archive_ack != ArchiveAck::After;
+        if allows_loss && last.is_some_and(|last| last.loss_ms_max == Some(0)) {
+            self.weakened_at = Some(Instant::now());
+        }
+        if self.weakened_at.is_some_and(|at| at.elapsed() < STANDBY_READS_WITHIN) {
+            return reported;
+        }
         let archived = self.sites.consensus().gate().facts(view.site.chain.epoch).archived;
         // The standby of a later epoch began with everything that the earlier one had.
         let is_known = reported.max(archived) >= view.pair.witness_version
