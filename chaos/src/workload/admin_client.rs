@@ -220,7 +220,10 @@ impl AdminClient {
         control: ClientControl,
     ) -> Self {
         let client = |node| {
-            recording_client::client(Arc::clone(net), &[node], ATTEMPT_TIMEOUT, false, &record)
+            // A hand-over takes as many syncs as a failover.
+            let timeout =
+                ATTEMPT_TIMEOUT + Duration::from_millis(4 * record.lock().slower_write_ms);
+            recording_client::client(Arc::clone(net), &[node], timeout, false, &record)
         };
         let clients = (0..host_count).map(client);
         Self { clients: clients.collect(), net: Arc::clone(net), record, control }
