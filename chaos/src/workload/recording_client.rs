@@ -238,7 +238,7 @@ pub(super) fn client(
     let options = ClientOptions {
         discover,
         sessions: false,
-        timeout: record.timeout(TIMEOUT),
+        timeout: record.timeout(TIMEOUT.max(attempt_timeout)),
         attempt_timeout: record.timeout(attempt_timeout),
         connect_timeout: Duration::from_millis(250),
         watch_silence_max: Duration::from_millis(2_000),
