@@ -19,7 +19,7 @@ use std::{
 };
 
 use bytes::Buf;
-use futures_util::future::OptionFuture;
+use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use mainstay_replica::versions::PeerVersionTable;
 use mainstay_world::{self as world, BoxFuture, Instant, Net, with_causes};
 use tokio::sync::{mpsc, oneshot, watch};
@@ -45,6 +45,9 @@ pub(crate) const RESPONSE_MAX: Duration = Duration::from_secs(10);
 
 /// The time limit for connecting to a node that is asked only once, so that nothing is measured.
 const FIRST_CONTACT_MAX: Duration = Duration::from_secs(5);
+
+/// Of the attempts to connect that miss their deadline, one in this time goes on.
+const LATE_DIAL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The largest response in bytes.
 const RESPONSE_BYTES_MAX: usize = super::frame::FRAME_BYTES_MAX;
@@ -185,7 +188,8 @@ impl RpcChannel {
         let task = RpcChannelTask {
             route,
             dial_min,
-            late_dial: None,
+            late_dials: FuturesUnordered::new(),
+            next_late_dial: Instant::now(),
             waiting,
             pending: BTreeMap::new(),
             next_number: 0,
@@ -247,9 +251,11 @@ type Dial = BoxFuture<'static, Result<(Connection, Duration), Arc<str>>>;
 struct RpcChannelTask {
     route: Dialer,
     dial_min: Duration,
-    /// An attempt that has missed its deadline. It goes on beside later ones, which find a peer that
-    /// has come back; this one finds a peer that is far away.
-    late_dial: Option<Dial>,
+    /// Attempts that have missed their deadline. They go on beside later ones, which find a peer
+    /// that has come back, to find a peer that is far away. One would not do: it may have begun while
+    /// the link was cut.
+    late_dials: FuturesUnordered<Dial>,
+    next_late_dial: Instant,
     waiting: mpsc::Receiver<QueuedRpc>,
     /// The open calls by number, and when each was written.
     pending: BTreeMap<u64, (ResponseSender, Instant)>,
@@ -283,7 +289,8 @@ impl RpcChannelTask {
         while let Some(first) = self.waiting.recv().await {
             match self.connect().await {
                 Ok(((reader, writer), took)) => {
-                    (self.late_dial, self.dial_took) = (None, took);
+                    self.late_dials.clear();
+                    (self.next_late_dial, self.dial_took) = (Instant::now(), took);
                     let ended = self.serve(first, reader, writer).await;
                     debug!(peer = %self.route.address, reason = %with_causes(&ended), "a peer connection for {:?} ended", self.route.kind);
                     self.fail_pending();
@@ -299,18 +306,19 @@ impl RpcChannelTask {
         let mut dial: Dial =
             Box::pin(async move { Ok((route.dial(RESPONSE_MAX).await?, began.elapsed())) });
         loop {
-            let late_dial = OptionFuture::from(self.late_dial.as_mut());
             tokio::select! {
                 biased;
                 dialled = &mut dial => return dialled,
-                Some(dialled) = late_dial => {
-                    self.late_dial = None;
+                Some(dialled) = self.late_dials.next() => {
                     if dialled.is_ok() {
                         return dialled;
                     }
                 }
                 () = world::sleep_until(deadline) => {
-                    self.late_dial.get_or_insert(dial);
+                    if began >= self.next_late_dial {
+                        self.next_late_dial = began + LATE_DIAL_INTERVAL;
+                        self.late_dials.push(dial);
+                    }
                     return Err(self.route.too_late());
                 }
             }
@@ -464,9 +472,12 @@ mod tests {
     use crate::peer::{handshake, message::tests::local_identity};
 
     /// Peers that are connected after `dial`, greet, and then respond to pings or nothing at all.
+    #[derive(Default)]
     struct Greeters {
         dial: Duration,
         serves_pings: bool,
+        /// Attempts to connect that begin before this time hang.
+        cut_until: Option<Instant>,
     }
 
     impl Net for Greeters {
@@ -474,6 +485,9 @@ mod tests {
             let (near, far) = tokio::io::duplex(64 * 1024);
             world::spawn(serve(Box::new(far), self.serves_pings));
             Box::pin(async {
+                if self.cut_until.is_some_and(|until| Instant::now() < until) {
+                    std::future::pending::<()>().await;
+                }
                 world::sleep(self.dial).await;
                 Ok(Box::new(near) as Stream)
             })
@@ -515,7 +529,7 @@ mod tests {
 
     /// The error of a call that gets no response, and the time until it fails.
     async fn call_without_response(serves_pings: bool) -> (RpcFailure, Duration) {
-        let channel = channel_to(Greeters { dial: Duration::ZERO, serves_pings });
+        let channel = channel_to(Greeters { serves_pings, ..Greeters::default() });
         let began = Instant::now();
         let response = channel.call(&PeerRequest::ReadIndex).await;
         (response.expect_err("nobody answers"), began.elapsed())
@@ -531,15 +545,28 @@ mod tests {
         assert_eq!(call_without_response(true).await, (RpcFailure::Timeout, RESPONSE_MAX));
     }
 
+    /// The number of calls that fail before one is sent, and the time until then.
+    async fn call_until_connected(peers: Greeters) -> (u32, Duration) {
+        let (channel, began, mut failed) = (channel_to(peers), Instant::now(), 0);
+        while matches!(channel.call(&PeerRequest::Ping).await, Err(RpcFailure::NotSent(_))) {
+            failed += 1;
+            assert!(began.elapsed() < 2 * RESPONSE_MAX);
+        }
+        (failed, began.elapsed())
+    }
+
     #[tokio::test(start_paused = true)]
     async fn calls_to_a_distant_peer_fail_soon_until_the_first_attempt_has_connected() {
         let dial = Duration::from_millis(1_900);
-        let (channel, began) = (channel_to(Greeters { dial, serves_pings: true }), Instant::now());
-        let mut failed = 0;
-        while matches!(channel.call(&PeerRequest::Ping).await, Err(RpcFailure::NotSent(_))) {
-            failed += 1;
-            assert!(began.elapsed() < dial);
-        }
-        assert_eq!((failed, began.elapsed()), (7, dial));
+        let peers = Greeters { dial, serves_pings: true, cut_until: None };
+        assert_eq!(call_until_connected(peers).await, (7, dial));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn attempts_that_hang_do_not_keep_a_later_one_from_reaching_a_distant_peer() {
+        let (cut, dial) = (Duration::from_millis(2_100), Duration::from_millis(1_900));
+        let peers = Greeters { dial, serves_pings: true, cut_until: Some(Instant::now() + cut) };
+        let (_failed, took) = call_until_connected(peers).await;
+        assert!(took <= cut + LATE_DIAL_INTERVAL + dial, "{took:?}");
     }
 }
