@@ -148,6 +148,12 @@ impl Timeouts {
         self.after(self.lease(), 4, 6)
     }
 
+    /// After this time without a quorum's acknowledgement, or without an append, a leader counts as
+    /// unable to lead even if its heartbeats arrive.
+    pub(crate) fn leader_progress(&self) -> Duration {
+        self.lease() + self.election()
+    }
+
     /// What links and disks add to a write through a follower.
     pub(crate) fn commit(&self) -> Duration {
         self.after(Duration::ZERO, 2, 2)

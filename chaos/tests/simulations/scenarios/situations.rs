@@ -87,6 +87,28 @@ fn a_voter_that_the_leader_alone_cannot_reach_gets_a_leader_that_reaches_it() {
 }
 
 #[test]
+fn a_leader_without_a_quorum_hands_over_to_the_voter_that_still_reaches_all() {
+    fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
+        let [old, between, _] = begin(driver)?;
+        let lost: Vec<u32> = driver.nodes().filter(|node| ![old, between].contains(node)).collect();
+        let mut cuts = vec![driver.cut_between(&[old], &lost)];
+        // These three are no quorum either.
+        for node in &lost {
+            let others: Vec<u32> = driver.nodes().filter(|other| *other != between).collect();
+            cuts.push(driver.cut_between(&[*node], &others));
+        }
+        driver.wait("leader that reaches all", 3_000, |driver| driver.leader() == Some(between))?;
+        driver.wait_for_writes(10)?;
+        let cause = driver.newest_election(between).map(|election| election.cause);
+        assert!(matches!(cause, Some(ElectionCause::NoQuorum { .. })), "{cause:?}");
+        cuts.into_iter().for_each(|cut| driver.end(cut));
+        Ok(())
+    }
+    let spec = |_rng: &mut _| ClusterSpec { nodes: 5, ..ClusterSpec::default() };
+    play(Scenario { spec, script, ..PLAIN });
+}
+
+#[test]
 fn a_node_that_is_saving_its_vote_does_not_depose_the_candidate() {
     /// Longer than the second in rank waits for the first.
     const SYNC_MS: u64 = 90;

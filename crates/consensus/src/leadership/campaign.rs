@@ -325,7 +325,7 @@ impl CampaignLoop {
             self.task.detector.last_append().map_or(self.seen_at, |at| at.max(self.seen_at));
         let silence = now.since(heard);
         let timeouts = self.task.node.peers.timeouts();
-        let is_over = silence >= VETO_MAX.max(timeouts.lease() + timeouts.election());
+        let is_over = silence >= VETO_MAX.max(timeouts.leader_progress());
         let is_vetoed = self.is_vetoed() && !is_over;
         let is_sound = self.task.node.store.damage().of_store().is_none();
         let is_healthy = self.task.local_health.is_healthy() && is_sound || is_over;

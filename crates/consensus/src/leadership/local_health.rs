@@ -97,7 +97,7 @@ impl LocalHealth {
         let acked = metrics.borrow_watched().last_quorum_acked.map(|acked| acked.0);
         let timeouts = self.node.peers.timeouts();
         let quorum_age = acked.map_or(Duration::ZERO, |acked| acked.elapsed());
-        if !alone && quorum_age >= timeouts.lease() + timeouts.election() {
+        if !alone && quorum_age >= timeouts.leader_progress() {
             return Some(ElectionCause::NoQuorum { quorum_age_ms: whole_ms(quorum_age) });
         }
         if self.disk_space.is_nearly_full() {

@@ -35,6 +35,7 @@ use crate::{
         raft_network::TransferCause,
     },
     propose::batcher::ProposalQueue,
+    timeouts::Timeouts,
 };
 
 /// A voter that is behind by more entries than this is refused without waiting.
@@ -83,10 +84,7 @@ impl LeaderTransfer {
         to: Option<u64>,
         cause: ElectionCause,
     ) -> Result<CompletedLeaderTransfer, HandOverError> {
-        let peers = &self.0.context.node.peers;
-        let of_target = to.map_or(Duration::ZERO, |id| peers.timeouts_with(id).hand_over());
-        self.run_until(to, cause, Instant::now() + peers.timeouts().hand_over().max(of_target))
-            .await
+        self.run_until(to, cause, Instant::now() + self.time_limit(to, Timeouts::hand_over)).await
     }
 
     /// The same for a caller that waits until `deadline`.
@@ -175,12 +173,12 @@ impl LeaderTransfer {
             None => self.best_responsive_candidate(cause).await?,
         };
         // From here on no proposal is in flight; dropping `held` releases them.
-        let peers = &context.node.peers;
-        let held_max = peers.timeouts().catch_up().max(peers.timeouts_with(wanted).catch_up());
+        let held_max = self.time_limit(Some(wanted), Timeouts::catch_up);
         let held_until = Instant::now() + held_max;
-        let Ok(held) = world::timeout(held_max, context.proposals.hold()).await else {
+        let held = world::timeout(held_max, context.proposals.hold()).await;
+        if held.is_err() && !self.has_no_quorum_but_target_hears_more(wanted) {
             return Err(HandOverError::Lagging { id: wanted, behind: self.behind(wanted) });
-        };
+        }
         self.caught_up(wanted, held_until).await?;
         *context.cause.lock().unwrap_or_else(PoisonError::into_inner) = cause;
         if context.node.raft.trigger().transfer_leader(wanted).await.is_err() {
@@ -201,6 +199,21 @@ impl LeaderTransfer {
             }),
             Ok(Err(_)) | Err(_) => Err(HandOverError::OutcomeUnknown),
         }
+    }
+
+    /// Whether the writes under way can be committed only by the target. They need not be held then:
+    /// without a quorum, openraft takes no new ones.
+    fn has_no_quorum_but_target_hears_more(&self, id: u64) -> bool {
+        let peers = &self.0.context.node.peers;
+        !peers.hears_quorum()
+            && self.health(id).is_ok_and(|target| target.faults.unheard < peers.unheard_voters())
+    }
+
+    /// The time for a step that needs both a quorum and the target.
+    fn time_limit(&self, target: Option<u64>, step: fn(&Timeouts) -> Duration) -> Duration {
+        let peers = &self.0.context.node.peers;
+        let of_target = target.map_or(Duration::ZERO, |id| step(&peers.timeouts_with(id)));
+        step(&peers.timeouts()).max(of_target)
     }
 
     /// Checks the target that an operator requested.
