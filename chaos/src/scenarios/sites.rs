@@ -8,7 +8,7 @@ use mainstay_disaster_recovery::PERMIT_TTL_DEFAULT;
 use mainstay_world::{Rng, whole_ms};
 
 use self::episodes::{
-    CLONE, FAILOVERS, LOSE_THE_PRIMARYS_STORE, LOSE_THE_QUORUM, LOSE_THE_SITE,
+    ALLOW_A_LOSS, CLONE, FAILOVERS, LOSE_THE_PRIMARYS_STORE, LOSE_THE_QUORUM, LOSE_THE_SITE,
     MISTAKES_OF_ANY_SITE, OTHERS, WITHOUT_WITNESS, draw_episodes, run_episodes,
 };
 use super::{Scenario, archive_damage::require_price, default_workload, upgrade};
@@ -72,7 +72,7 @@ pub(super) const LOST_SITE: Scenario = Scenario {
 
 pub(super) const DISTANT_STANDBY: Scenario = Scenario {
     name: "distant-standby",
-    summary: "a standby that is 500 ms from the witness replaces a primary that has lost the store",
+    summary: "a standby that is 500 ms from the witness follows a change of the rules, and replaces a primary that has lost the store",
     spec: |_rng| {
         let slowest = SlowestTimes { round_trip_ms: 500, sync_ms: 0 };
         ClusterSpec { slowest, ..with_long_steps(spec(1, ArchiveAck::After)) }
@@ -82,6 +82,7 @@ pub(super) const DISTANT_STANDBY: Scenario = Scenario {
         with_pair(driver, |pair| {
             let [primary, standby, witness] = [0, 1, WITNESS].map(|it| pair.sites.location(it));
             pair.set_distance(&standby, &[primary, witness].concat(), 250);
+            run_episodes(pair, ALLOW_A_LOSS, 1)?;
             run_episodes(pair, LOSE_THE_PRIMARYS_STORE, 1)
         })
     },

@@ -115,6 +115,25 @@ pub(crate) fn restart_with_other_options(pair: &mut TwoSiteDriver<'_>, primary: 
     lose_the_primary(pair, pair.primary());
 }
 
+/// A primary whose writes wait for the archive is restarted so that they do not. When that is in
+/// force, the standby must no longer state that nothing can be lost.
+pub(crate) fn allow_a_loss(pair: &mut TwoSiteDriver<'_>, primary: u32) {
+    pair.allowances.acknowledges_early = true;
+    pair.restart_with(&pair.sites.cluster(primary), |config| config.sites.ack = ArchiveAck::Before);
+    let is_in_force = pair.wait_until(20_000, |pair| {
+        pair.running(primary).any(|node| {
+            let (stored, facts) = (node.gate().pair(), node.gate().facts(node.site().chain.epoch));
+            stored.rules.archive_ack == ArchiveAck::Before
+                && facts.permit_version == stored.gate_version
+        })
+    });
+    pair.require(is_in_force, Rule::SitesConverge, || "the new rules are not in force".to_owned());
+    let bound = pair.status(1 - primary).map(|status| status.loss_ms_max);
+    pair.require(bound.is_some_and(|ms| ms != Some(0)), Rule::StatusTruth, || {
+        format!("writes no longer wait for the archive, and the standby's bound is {bound:?}")
+    });
+}
+
 /// One site is restarted with the address of another witness, and the other site is not.
 pub(crate) fn name_another_witness(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     let (other, site) =

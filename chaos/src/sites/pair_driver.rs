@@ -331,7 +331,7 @@ impl<'a> TwoSiteDriver<'a> {
     }
 
     /// What `dr status` says at a site.
-    fn status(&mut self, site: u32) -> Option<SiteStatus> {
+    pub(crate) fn status(&mut self, site: u32) -> Option<SiteStatus> {
         let leader = self.leader_of(site);
         let status = self.call(leader, async |client| client.site().await);
         self.wait_until(1_000, |_pair| status.is_ready());

@@ -22,6 +22,8 @@ pub(super) const LOSE_THE_QUORUM: &[Episode] =
 pub(super) const LOSE_THE_PRIMARYS_STORE: &[Episode] =
     &[("cut-the-primary-from-the-store", operator_mistakes::cut_the_primary_from_the_store)];
 
+pub(super) const ALLOW_A_LOSS: &[Episode] = &[("allow-a-loss", option_episodes::allow_a_loss)];
+
 pub(super) const FAILOVERS: &[Episode] = &[
     LOSE_THE_SITE[0],
     ("isolate-the-site", failure_episodes::isolate_the_site),

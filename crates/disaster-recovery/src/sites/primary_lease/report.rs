@@ -177,7 +177,11 @@ impl PrimaryReporter {
     fn rules_version(&mut self, view: &SiteView, last: Option<&SiteReport>) -> u64 {
         let reported = last.map_or(0, |last| last.rules_version);
         let allows_loss = view.pair.rules.archive_ack != ArchiveAck::After;
-        if allows_loss && last.is_some_and(|last| last.loss_ms_max == Some(0)) {
+        // An earlier leader may have been waiting for the standby.
+        let is_inherited =
+            |last: &SiteReport| last.term < view.term && reported != view.pair.gate_version;
+        if allows_loss && last.is_some_and(|last| last.loss_ms_max == Some(0) || is_inherited(last))
+        {
             self.weakened_at = Some(Instant::now());
         }
         if self.weakened_at.is_some_and(|at| at.elapsed() < STANDBY_READS_WITHIN) {
