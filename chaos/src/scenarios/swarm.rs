@@ -278,21 +278,27 @@ fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
 /// needs a snapshot (ADR 29): restarts one disputing voter after the other.
 fn end_dispute(driver: &mut ScenarioDriver) {
     let before = driver.acknowledged();
-    let has_ended = |driver: &mut ScenarioDriver| {
-        driver.wait("write", DISPUTE_MS_MAX, |it| it.acknowledged() > before + 5).is_ok()
+    // Writes alone do not show that it is over: they go on for the first second of a dispute.
+    let is_over = |driver: &ScenarioDriver| {
+        driver.acknowledged() > before + 5
+            && !driver.nodes().any(|node| driver.record().lock().is_store_wrong(node))
     };
-    if has_ended(driver) {
-        return;
-    }
-    let disputing: Vec<u32> = driver.nodes().filter(|node| driver.is_disputed(*node)).collect();
-    let Some(first) = disputing.first() else { return };
-    let _ends_below = driver.record_dispute(*first);
-    for node in disputing {
+    let disputing = |driver: &ScenarioDriver| -> Vec<u32> {
+        driver.nodes().filter(|node| driver.is_disputed(*node)).collect()
+    };
+    // What takes longer is no dispute, and the end of the run waits for it.
+    let _timeout =
+        driver.wait("dispute", DISPUTE_MS_MAX, |it| is_over(it) || !disputing(it).is_empty());
+    let Some(first) = disputing(driver).first().copied() else { return };
+    let _ends_below = driver.record_dispute(first);
+    let mut restarted = Vec::new();
+    while driver.wait("end of the dispute", DISPUTE_MS_MAX, is_over).is_err() {
+        let Some(node) = disputing(driver).into_iter().find(|it| !restarted.contains(it)) else {
+            break;
+        };
         driver.kill_process(node);
         driver.restart(node);
-        if has_ended(driver) {
-            break;
-        }
+        restarted.push(node);
     }
     driver.heal();
 }
