@@ -158,9 +158,18 @@ pub(crate) fn clone_the_primary(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     let age_ms = if pair.sites.ack == ArchiveAck::After { 0 } else { REPORT_MS };
     let ms = age_ms + pair.rng().below(1_000);
     pair.run_for(ms);
+    // The one that loses the race for the archive answers reads until it writes, too.
+    let is_race = pair.sites.ack == ArchiveAck::After;
+    pair.set_quiet(is_race);
     pair.start_clone(node, &image, host);
-    (0..4).for_each(|_attempt| pair.write_through(host, node, 8));
+    for _attempt in 0..4 {
+        let through = if is_race && pair.rng().percent(30) { node } else { host };
+        pair.write_through(through, node, 8);
+    }
     pair.kill(host);
+    if is_race {
+        pair.write_through(node, node, 8);
+    }
 }
 
 /// The primary is restarted with another archive, or finds another store at the same URL, and is
