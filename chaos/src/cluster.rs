@@ -149,7 +149,7 @@ impl Cluster {
         {
             let mut record = record.lock();
             record.start_raft_checkers(spec.topology());
-            record.slower_write_ms = spec.slowest.write_ms();
+            record.slowest = spec.slowest;
             record.in_use =
                 (0..spec.nodes).filter(|node| spec.topology().serves_clients(*node)).collect();
         }

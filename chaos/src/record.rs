@@ -17,6 +17,7 @@ use crate::{
         DurabilityEvidence, MembershipConfig, ObservedRaftState, RaftChecker, RaftNodeEvent,
         Topology, Violation, sites::RoleRecord,
     },
+    cluster::SlowestTimes,
     history::{Call, History, OperationId, Outcome, Response},
     timeline::{EventKind, Timeline, Voter},
 };
@@ -37,7 +38,7 @@ impl SharedRunRecord {
 
     /// The timeout of a client that would use `on_fast_network` there.
     pub(crate) fn timeout(&self, on_fast_network: Duration) -> Duration {
-        on_fast_network + Duration::from_millis(2 * self.lock().slower_write_ms)
+        on_fast_network + Duration::from_millis(2 * self.lock().slowest.write_ms())
     }
 
     /// Locks the record unless it is locked already.
@@ -70,8 +71,8 @@ pub struct RunRecord {
     pub in_use: Vec<u32>,
     /// Whether the clients wait before their next call.
     pub is_quiet: bool,
-    /// What slow links and disks add to a write, in milliseconds.
-    pub(crate) slower_write_ms: u64,
+    /// The slowest links and disks, which the clients allow for.
+    pub(crate) slowest: SlowestTimes,
     /// Whether the clients leave out watches and stale reads, because a node may have a state that is
     /// no past state of the primary, or a wall clock that is wrong.
     pub avoids_stale_data: bool,

@@ -237,20 +237,21 @@ fn recover(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     let (wanted, healed_us) = (driver.acknowledged() + 10, driver.now_us());
     // Calls that waited through the fault may be all ten, and the checker counts only later ones.
     let wanted_later = bounds(driver.spec()).liveness_calls;
-    driver.wait(
-        "ten acknowledged writes after the last fault",
-        bounds(driver.spec()).liveness_ms,
-        |driver| {
-            driver.acknowledged() >= wanted
-                && driver.record().lock().acknowledged_since(healed_us) >= wanted_later
-        },
-    )?;
+    driver.wait("ten acknowledged writes after the last fault", LIVENESS_MS, |driver| {
+        driver.acknowledged() >= wanted
+            && driver.record().lock().acknowledged_since(healed_us) >= wanted_later
+    })?;
     driver.control().stop();
     driver.wait("end of all calls", DRAIN_MS, |driver| driver.control().busy() == 0)?;
     driver.wait("last write at all sites", DRAIN_MS, has_every_site_all_writes)?;
     driver.wait_for_agreement()?;
     driver.control().check();
-    driver.wait("end of the last reads", DRAIN_MS, |driver| driver.control().is_checked())?;
+    while !driver.control().is_checked() {
+        let before = driver.control().checked();
+        driver.wait("end of the next of the last reads", DRAIN_MS, |driver| {
+            driver.control().is_checked() || driver.control().checked() > before
+        })?;
+    }
     driver.wait_for_agreement()
 }
 

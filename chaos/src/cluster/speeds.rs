@@ -43,6 +43,12 @@ impl SlowestTimes {
     pub(crate) const fn failover_ms(self) -> u64 {
         6 * self.write_ms()
     }
+
+    /// What they add to a hand-over. That takes up to eleven syncs in a row: three for the writes
+    /// under way, and two for each of three votes, of which two may find a sync under way.
+    pub(crate) const fn hand_over_ms(self) -> u64 {
+        6 * self.round_trip_ms + 12 * self.sync_ms
+    }
 }
 
 impl Cluster {

@@ -74,9 +74,7 @@ pub(super) fn require_timely_service(driver: &mut ScenarioDriver) -> Result<(), 
     let others: Vec<u32> = running.iter().copied().filter(|node| *node != leader).collect();
     let (through, to) = (*driver.rng().pick(&running), *driver.rng().pick(&others));
     driver.end(rest);
-    // Up to eleven syncs in a row: three for the writes under way, and two for each of three votes,
-    // of which two may find a sync under way.
-    let (began_us, ms_max) = (driver.now_us(), HAND_OVER_MS + slowest.failover_ms());
+    let (began_us, ms_max) = (driver.now_us(), HAND_OVER_MS + slowest.hand_over_ms());
     let transfer = driver.send(AdminOp::Transfer { through, to: Some(to) });
     let outcome = driver.wait_for_admin_op(transfer)?;
     let took_ms = (driver.now_us() - began_us) / 1_000;

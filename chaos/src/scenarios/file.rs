@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use self::steps::Steps;
 use crate::{
-    cluster::{ClusterSpec, SitesSpec, WITNESS},
+    cluster::{ClusterSpec, SitesSpec, SlowestTimes, WITNESS},
     driver::{ScenarioDriver, WaitTimeout},
     simulated::bucket::BucketFaults,
     sites::pair_driver::TwoSiteDriver,
@@ -75,11 +75,13 @@ impl FileScenario {
         });
         let clock_error = self.file.clock_error_per_mille().map(|it| it + CLOCK_ERROR_MARGIN);
         let (default, places) = (ClusterSpec::default(), topology.places(topology.nodes));
+        let round_trip_ms = topology.round_trips_ms.iter().map(|(_one, _other, ms)| *ms).max();
         ClusterSpec {
             nodes: if topology.has_sites { 3 * topology.nodes } else { topology.nodes },
             profile: config.profile,
             link_ms_min: *topology.latency_ms.start(),
             link_ms_max: *topology.latency_ms.end(),
+            slowest: SlowestTimes { round_trip_ms: round_trip_ms.unwrap_or(0), sync_ms: 0 },
             log_bytes_min: simulation.snapshot_after_bytes.map_or(default.log_bytes_min, u64::from),
             clock_error_per_mille: clock_error
                 .max(sites.map(|_sites| CLOCK_ERROR_OF_SITES))

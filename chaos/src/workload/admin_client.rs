@@ -222,7 +222,7 @@ impl AdminClient {
         let client = |node| {
             // A hand-over takes as many syncs as a failover.
             let timeout =
-                ATTEMPT_TIMEOUT + Duration::from_millis(4 * record.lock().slower_write_ms);
+                ATTEMPT_TIMEOUT + Duration::from_millis(4 * record.lock().slowest.write_ms());
             recording_client::client(Arc::clone(net), &[node], timeout, false, &record)
         };
         let clients = (0..host_count).map(client);

@@ -15,7 +15,7 @@ use crate::{
     workload::{ClientControl, Workload, recording_client::RecordingClient},
 };
 
-/// The time to live of its lease: twice the time for which a healthy node may refuse requests, plus
+/// The time to live of its lease on a fast network: twice the time for which a healthy node may refuse requests, plus
 /// a second.
 pub(crate) const TTL_MS: u64 = 5_000;
 
@@ -24,11 +24,12 @@ const WRITES_PER_RENEWAL: u64 = 3;
 
 /// Sends requests until the clients are stopped.
 pub(super) async fn run(mut caller: RecordingClient, workload: Workload, control: ClientControl) {
+    let ttl_ms = TTL_MS + 2 * caller.record.lock().slowest.failover_ms();
     let mut lease = None;
     let mut calls = 0_u64;
     while !control.is_stopped() {
         let call = match lease {
-            None => Call::LeaseGrant { ttl_ms: TTL_MS },
+            None => Call::LeaseGrant { ttl_ms },
             Some(lease) if calls.is_multiple_of(WRITES_PER_RENEWAL + 1) => {
                 Call::LeaseKeepAlive { lease }
             }
@@ -51,6 +52,10 @@ pub(super) async fn run(mut caller: RecordingClient, workload: Workload, control
         };
         let think_ms = caller.rng.between(think_ms);
         world::sleep(Duration::from_millis(think_ms)).await;
+    }
+    // The leader ticks while a lease lasts, and the end of the run waits for nodes that are at rest.
+    if let Some(lease) = lease.filter(|_lease| ttl_ms > TTL_MS) {
+        caller.call(Call::LeaseRevoke { lease }).await;
     }
     control.client_stopped();
 }

@@ -33,11 +33,9 @@ fn distance_is_no_fault_and_shows_in_the_latency() {
 }
 
 #[test]
-fn with_the_profile_wan_a_cluster_forms_and_fails_over_at_the_longest_round_trip_that_it_supports()
-{
-    let (code, text) = run("topology = { zones = { a = 1, b = 1, c = 1 }, round_trips = '180ms' }
-        options.profile = 'wan'
-        step = [{ at = '3s', fault = 'kill', on = 'leader', for = '5s', writes = 5 }]");
+fn with_default_options_a_cluster_forms_and_fails_over_at_a_round_trip_of_900_ms() {
+    let (code, text) = run("topology = { zones = { a = 1, b = 1, c = 1 }, round_trips = '900ms' }
+        step = [{ at = '3s', fault = 'kill', on = 'leader', for = '15s', writes = 5 }]");
     assert_eq!(code, 0, "{text}");
 }
 
