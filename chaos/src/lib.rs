@@ -36,6 +36,7 @@ pub mod scenarios;
 mod shrink;
 pub mod simulated;
 pub mod sites;
+mod slowest_times;
 pub mod timeline;
 pub mod watchdog;
 pub mod worker_pool;

@@ -17,8 +17,8 @@ use crate::{
         DurabilityEvidence, MembershipConfig, ObservedRaftState, RaftChecker, RaftNodeEvent,
         Topology, Violation, sites::RoleRecord,
     },
-    cluster::SlowestTimes,
     history::{Call, History, OperationId, Outcome, Response},
+    slowest_times::SlowestTimes,
     timeline::{EventKind, Timeline, Voter},
 };
 
