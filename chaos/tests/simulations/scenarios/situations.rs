@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use mainstay_chaos::{
     checkers::Rule,
-    cluster::ClusterSpec,
+    cluster::{ClusterSpec, SlowestTimes},
     driver::{ScenarioDriver, WaitTimeout},
     history::{Call, Outcome},
     run::{self, RunPlan, RunReport},
@@ -106,6 +106,37 @@ fn a_leader_without_a_quorum_hands_over_to_the_voter_that_still_reaches_all() {
     }
     let spec = |_rng: &mut _| ClusterSpec { nodes: 5, ..ClusterSpec::default() };
     play(Scenario { spec, script, ..PLAIN });
+}
+
+#[test]
+fn a_new_leader_finds_in_few_round_trips_that_a_distant_follower_needs_a_snapshot() {
+    const ROUND_TRIP_MS: u64 = 200;
+    fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
+        let [old, next, distant] = begin(driver)?;
+        driver.set_distance(&[distant], &[old, next], ROUND_TRIP_MS / 2);
+        driver.run_ms(2_000);
+        let cut = driver.partition(&[distant]);
+        driver.run_ms(2_000);
+        let had = driver.state(distant).and_then(|it| it.last);
+        driver.wait("purge", 60_000, |driver| driver.state(next).and_then(|it| it.purged) > had)?;
+        driver.kill_process(old);
+        driver.end(cut);
+        driver.wait("next leader", 5_000, |driver| driver.leader() == Some(next))?;
+        let (before, elected_us) = (driver.acknowledged(), driver.now_us());
+        driver.wait("write", 30_000, |driver| driver.acknowledged() > before)?;
+        let round_trips = (driver.now_us() - elected_us) / (1_000 * ROUND_TRIP_MS);
+        // A conflict, two connections of two each, the snapshot's opening and its end, and an append.
+        assert!(round_trips <= 8, "{round_trips} round trips");
+        Ok(())
+    }
+    play(Scenario {
+        spec: |_rng| {
+            let slowest = SlowestTimes { round_trip_ms: ROUND_TRIP_MS, sync_ms: 0 };
+            ClusterSpec { log_bytes_min: 64 * 1024, slowest, ..ClusterSpec::default() }
+        },
+        script,
+        ..PLAIN
+    });
 }
 
 #[test]

@@ -66,11 +66,12 @@ struct LogStreamState<'a> {
 }
 
 /// Sends `requests` over the connection in `idle`, dialling one if there is none, and streams the
-/// responses.
+/// responses. The log has been purged up to the index `purged`.
 pub(crate) async fn run<'a, S>(
     idle: &'a mut Option<IdleReplicationConnection>,
     link: &PeerLink,
     force_purge: watch::Receiver<u64>,
+    purged: u64,
     mut requests: S,
 ) -> Result<impl Stream<Item = Result<AppendOutcome, LogStreamError>> + Send + 'a, LogStreamError>
 where
@@ -80,7 +81,8 @@ where
     // repeat a refused connection again and again without a pause. A stream that has ended must not
     // be polled again.
     let Some(first) = requests.next().await else { return Ok(stream::empty().left_stream()) };
-    let matched = first.prev_log_id.as_ref().map_or(0, |last| last.index);
+    // A request that only carries the commit may begin before the log, and holds back no purge.
+    let matched = first.prev_log_id.as_ref().map_or(0, |last| last.index).max(purged);
     let requests = stream::iter([first]).chain(requests);
     let IdleReplicationConnection { reader, writer } = match idle.take() {
         Some(connection) => connection,

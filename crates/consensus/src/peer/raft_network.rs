@@ -216,9 +216,11 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             let follower = &self.follower;
             let term = self.storage.vote().map_or(0, |vote| vote.term);
             let before = follower.acknowledged.of(follower.id);
-            let responses = log_stream::run(&mut self.connection, &link, force_purge, input)
-                .await
-                .map_err(stream_error)?;
+            let purged = self.storage.purged().map_or(0, |purged| purged.index);
+            let responses =
+                log_stream::run(&mut self.connection, &link, force_purge, purged, input)
+                    .await
+                    .map_err(stream_error)?;
             let (recorder, synced) = (&self.recorder, LogTraceEvent::SyncedBy(self.link.node_id));
             let responses = responses.inspect(move |response| match response {
                 Ok(Ok(Some(last))) => {

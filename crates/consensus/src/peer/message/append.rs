@@ -8,12 +8,15 @@
 //! commit: u8 present, term u64, index u64
 //! count u32, first index u64, then per entry: term u64, length u32, payload
 //! ```
+//!
+//! A conflict may be followed by a hint: count u8, then log ids of the follower. A leader of an
+//! earlier release does not read it, and without one a leader searches by bisection.
 
 use std::io;
 
 use bytes::{Buf, BufMut, Bytes};
 use mainstay_storage::{LogEntry, LogPosition};
-use openraft::raft::{AppendEntriesRequest, AppendError};
+use openraft::raft::{AppendEntriesRequest, AppendError, ConflictHint};
 
 use crate::raft::{
     entry::{entry_of, stored_entry},
@@ -75,10 +78,15 @@ pub(crate) fn put_append_outcome(outcome: &AppendOutcome, buffer: &mut Vec<u8>) 
             buffer.put_u8(0);
             put_log_id(last.as_ref(), buffer);
         }
-        // Without the hint, the leader finds the last common entry by bisection.
-        Err(AppendError::Conflict { log_id, hint: _ }) => {
+        Err(AppendError::Conflict { log_id, hint }) => {
             buffer.put_u8(1);
             put_log_id(Some(log_id), buffer);
+            if let Some(hint) = hint
+                && let Ok(count) = u8::try_from(hint.log_ids.len())
+            {
+                buffer.put_u8(count);
+                hint.log_ids.iter().for_each(|id| put_log_id(Some(id), buffer));
+            }
         }
         Err(AppendError::HigherVote(vote)) => {
             buffer.put_u8(2);
@@ -95,11 +103,19 @@ pub(crate) fn take_append_outcome(mut body: Bytes) -> io::Result<AppendOutcome> 
         0 => Ok(Ok(take_log_id(&mut body)?)),
         1 => {
             let log_id = take_log_id(&mut body)?.ok_or_else(malformed)?;
-            Ok(Err(AppendError::Conflict { log_id, hint: None }))
+            let hint = body.has_remaining().then(|| take_hint(&mut body)).transpose()?;
+            Ok(Err(AppendError::Conflict { log_id, hint }))
         }
         2 => Ok(Err(AppendError::HigherVote(take_vote(&mut body)?))),
         _ => Err(malformed()),
     }
+}
+
+fn take_hint(body: &mut Bytes) -> io::Result<ConflictHint<TypeConfig>> {
+    let count = need(body, 1)?.get_u8();
+    // openraft adds one to an index.
+    let take = |_number| take_log_id(body)?.filter(|id| id.index < u64::MAX).ok_or_else(malformed);
+    Ok(ConflictHint::new((0..count).map(take).collect::<io::Result<_>>()?))
 }
 
 fn put_log_id(id: Option<&LogId>, buffer: &mut Vec<u8>) {

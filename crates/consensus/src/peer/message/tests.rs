@@ -189,10 +189,13 @@ fn an_append_of_a_log_stream_has_golden_bytes() {
 #[test]
 fn the_responses_of_a_log_stream_have_golden_bytes() {
     use raft::AppendError::{Conflict, HigherVote};
+    let hinted = |ids| Err(Conflict { log_id: id(2, 8), hint: Some(raft::ConflictHint::new(ids)) });
     for (outcome, golden) in [
         (Ok(None), [&[0, 0], &words(&[0, 0])[..]].concat()),
         (Ok(Some(id(3, 9))), [&[0, 1], &words(&[3, 9])[..]].concat()),
         (Err(Conflict { log_id: id(2, 8), hint: None }), [&[1, 1], &words(&[2, 8])[..]].concat()),
+        (hinted(Vec::new()), [&[1, 1], &words(&[2, 8])[..], &[0]].concat()),
+        (hinted(vec![id(1, 5)]), [&[1, 1], &words(&[2, 8])[..], &[1, 1], &words(&[1, 5])].concat()),
         (Err(HigherVote(Vote::new(4, 5))), [&[2], &words(&[4, 5])[..], &[0]].concat()),
     ] {
         let mut bytes = Vec::new();
