@@ -11,7 +11,7 @@ use mainstay_chaos::{
     run::{self, RunPlan, RunReport},
     scenarios::{AnyScenario, Scenario},
     timeline::{FaultKind, Role},
-    workload::Workload,
+    workload::{AdminOp, Workload},
 };
 use mainstay_consensus::{ElectionCause, RepairMode};
 
@@ -137,6 +137,28 @@ fn a_new_leader_finds_in_few_round_trips_that_a_distant_follower_needs_a_snapsho
         script,
         ..PLAIN
     });
+}
+
+#[test]
+fn voters_that_are_close_to_each_other_wait_for_a_distant_candidate() {
+    fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
+        let [old, target, near] = begin(driver)?;
+        let far: Vec<u32> = driver.nodes().filter(|node| ![target, near].contains(node)).collect();
+        driver.set_distance(&[target], &far, 200);
+        driver.run_ms(5_000);
+        let term = driver.leadership()?.term;
+        let transfer = driver.send(AdminOp::Transfer { through: old, to: Some(target) });
+        driver.wait_for_admin_op(transfer)?;
+        driver.run_ms(2_000);
+        let leadership = driver.leadership()?;
+        assert_eq!((leadership.leader, leadership.term), (target, term + 1));
+        Ok(())
+    }
+    let spec = |_rng: &mut _| {
+        let slowest = SlowestTimes { round_trip_ms: 400, sync_ms: 0 };
+        ClusterSpec { nodes: 5, slowest, ..ClusterSpec::default() }
+    };
+    play(Scenario { spec, script, ..PLAIN });
 }
 
 #[test]

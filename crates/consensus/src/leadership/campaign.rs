@@ -414,12 +414,26 @@ impl CampaignLoop {
         }
     }
 
-    /// Whether the detector considers the leader alive and leading.
+    /// Whether the detector considers the leader alive and leading, or the awaited candidate alive.
     fn is_vetoed(&self) -> bool {
-        self.other_leader().is_some_and(|leader| {
-            let level = self.task.detector.level(leader);
-            level.is_some_and(|level| level < Level::Suspect) && !self.denies(leader)
-        })
+        let leader = self.other_leader().filter(|leader| !self.denies(*leader));
+        let level =
+            leader.or_else(|| self.awaited_candidate()).and_then(|id| self.task.detector.level(id));
+        level.is_some_and(|level| level < Level::Suspect)
+    }
+
+    /// The other node that has this one's vote in a term without a leader, unless its log is shorter.
+    /// Only that node knows how far away its quorum is, so it repeats the campaign itself.
+    fn awaited_candidate(&self) -> Option<u64> {
+        let vote = self.task.node.storage.vote()?;
+        let is_open = !vote.committed && vote.term == self.seen.term && self.seen.leader.is_none();
+        let candidate = self.task.detector.peer_health(vote.node_id)?;
+        (is_open && candidate.last >= self.own_last()).then_some(vote.node_id)
+    }
+
+    /// The term and the index of the last entry in this node's log.
+    fn own_last(&self) -> (u64, u64) {
+        self.task.node.storage.last().map_or((0, 0), |last| (last.term, last.index))
     }
 
     /// Whether the presumed leader reports that it does not lead.
@@ -436,11 +450,16 @@ impl CampaignLoop {
     /// that can follow the stored rules, those with space on their disks, those that are not slow,
     /// and those with a smaller id (after ESCAPE, Zhang and Jacobsen 2022).
     fn rank(&self, voters: &[u64]) -> u32 {
-        let own = self.task.node.storage.last().map_or((0, 0), |last| (last.term, last.index));
         let (id, reports) = (self.task.node.peers.node_id, self.task.detector.placement_reports());
         let is_slow = reports.is_slow(id);
         let has_space = !self.task.local_health.is_disk_nearly_full();
-        let own = (own, self.task.transfer.can_follow_rules(id), has_space, !is_slow, Reverse(id));
+        let own = (
+            self.own_last(),
+            self.task.transfer.can_follow_rules(id),
+            has_space,
+            !is_slow,
+            Reverse(id),
+        );
         let before =
             self.task.detector.all_peer_health().into_iter().filter(|(peer, peer_health)| {
                 voters.contains(peer)
