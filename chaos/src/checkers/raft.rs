@@ -45,8 +45,8 @@ pub struct RaftChecker {
     is_restored: bool,
     members: MembershipChecker,
     nodes: BTreeMap<u32, RaftNodeChecker>,
-    /// The committed entry at each index, and the first node that reported it.
-    committed: BTreeMap<u64, (EntryDigest, u32)>,
+    /// The committed entry at each index.
+    committed: BTreeMap<u64, Committed>,
     /// By index and term: the hash of the entry, the term of the previous entry, and the node that
     /// reported it.
     entries: BTreeMap<(u64, u64), (u64, Option<u64>, u32)>,
@@ -75,6 +75,14 @@ pub struct VoterChange {
     pub from: BTreeSet<u64>,
     /// The new voters, by node id.
     pub to: BTreeSet<u64>,
+}
+
+/// A committed entry, the first node that reported it, and the term in which that node did.
+#[derive(Debug, Clone, Copy)]
+struct Committed {
+    entry: EntryDigest,
+    node: u32,
+    in_term: u64,
 }
 
 /// The state of a store at one sequence, and the first node that reported it.
@@ -216,7 +224,8 @@ impl RaftChecker {
                 if let Some(index) = snapshot.filter(|_index| self.is_restored) {
                     self.is_restored = false;
                     self.members.begin_with((index, 0), identity);
-                    self.committed.insert(index, (EntryDigest { index, term: 0, hash: 0 }, number));
+                    let entry = EntryDigest { index, term: 0, hash: 0 };
+                    self.committed.insert(index, Committed { entry, node: number, in_term: 0 });
                 }
                 let found = entries.clone();
                 self.wrong_stores.reloaded(number);
@@ -224,7 +233,7 @@ impl RaftChecker {
                 let start = RecoveredState { identity, vote, snapshot, purged, entries, was_wrong };
                 let committed = &self.committed;
                 let is_committed = |entry: &EntryDigest| {
-                    committed.get(&entry.index).is_some_and(|it| it.0 == *entry)
+                    committed.get(&entry.index).is_some_and(|it| it.entry == *entry)
                 };
                 node.start(start, source, &is_committed, &mut findings);
                 self.votes(number, vote);
@@ -299,7 +308,7 @@ impl RaftChecker {
             ),
             Some((_, index)) => {
                 self.acknowledged = self.acknowledged.max(Some(*index));
-                let entry = self.committed.get(index).map(|(entry, _)| *entry);
+                let entry = self.committed.get(index).map(|it| it.entry);
                 if let Some(entry) = entry.filter(|entry| !self.majority_holds(number, entry)) {
                     findings.add(
                         Rule::DurableOnMajority,
@@ -355,7 +364,7 @@ impl RaftChecker {
         if let Some(entry) = node.log.get(index) {
             return Some(entry.term);
         }
-        let committed = || self.committed.get(&index).map(|(entry, _)| entry.term);
+        let committed = || self.committed.get(&index).map(|it| it.entry.term);
         if index < node.log.next() { committed() } else { None }
     }
 
@@ -394,15 +403,11 @@ impl RaftChecker {
     }
 
     /// Leader completeness: the log of a new leader contains all entries that were committed in
-    /// earlier terms.
+    /// earlier terms. A leader whose disk is slow may begin when a later term has committed more.
     fn has_all_committed(&self, number: u32, term: u64, findings: &mut NodeViolations) {
         let node = &self.nodes[&number];
-        let lacks = self
-            .committed
-            .values()
-            .map(|(entry, _)| entry)
-            .find(|entry| entry.term < term && !node.has(entry));
-        if let Some(entry) = lacks {
+        let lacks = self.committed.values().find(|it| it.in_term < term && !node.has(&it.entry));
+        if let Some(Committed { entry, .. }) = lacks {
             let acknowledged = Some(entry.index) <= self.acknowledged;
             findings.add(
                 Rule::LeaderCompleteness,
@@ -492,8 +497,9 @@ impl RaftChecker {
     fn truncate(&mut self, number: u32, from: u64, findings: &mut NodeViolations) {
         let Some(node) = self.nodes.get_mut(&number) else { return };
         let last = node.log.next();
-        let removed =
-            || (from..last).filter_map(|at| Some((node.log.get(at)?, self.committed.get(&at)?.0)));
+        let removed = || {
+            (from..last).filter_map(|at| Some((node.log.get(at)?, self.committed.get(&at)?.entry)))
+        };
         // A log that differs at a committed entry is none of the majority that holds this entry and
         // all before it. A snapshot replaces such a log whole (figure 13 of the Raft paper, step 7).
         let differs = removed().any(|(entry, committed)| *entry != committed);
@@ -519,7 +525,8 @@ impl RaftChecker {
     }
 
     fn commit(&mut self, number: u32, entry: EntryDigest, findings: &mut NodeViolations) {
-        if let Some((known, owner)) = self.committed.get(&entry.index) {
+        if let Some(Committed { entry: known, node: owner, .. }) = self.committed.get(&entry.index)
+        {
             if *known != entry {
                 let what = format!(
                     "{} is committed, where node {owner} committed {}",
@@ -530,7 +537,8 @@ impl RaftChecker {
             }
             return;
         }
-        self.committed.insert(entry.index, (entry, number));
+        let in_term = self.nodes.get(&number).map_or(0, |node| node.term).max(entry.term);
+        self.committed.insert(entry.index, Committed { entry, node: number, in_term });
         self.members.commit((entry.index, entry.term));
         if !self.majority_holds(number, &entry) {
             let what = format!(
@@ -606,7 +614,7 @@ impl RaftChecker {
         // The entries before it are committed, too. The log of the reporting node may be outdated,
         // so committed entries take precedence.
         let term_at = |index| {
-            let committed = self.committed.get(&index).map(|(entry, _)| entry.term);
+            let committed = self.committed.get(&index).map(|it| it.entry.term);
             committed.or_else(|| self.term_at(number, index))
         };
         let in_front = self.members.before(entry.index + 1, term_at);

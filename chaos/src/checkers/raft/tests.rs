@@ -348,6 +348,19 @@ fn a_leader_without_a_committed_entry_is_found() {
 }
 
 #[test]
+fn a_leader_needs_an_old_entry_only_if_that_was_committed_before_its_term() {
+    for (term, rules) in [(2, &[][..]), (4, &[Rule::LeaderCompleteness])] {
+        let mut fixture = Fixture::settled();
+        fixture.replicated(&[2], &(0..4).map(|index| mark(index, 1)).collect::<Vec<_>>());
+        fixture.replicated(&[0, 1], &[mark(4, 1)]);
+        fixture.record_event(0, RaftNodeEvent::VoteSaved(Vote { term: 3, voted_for: Some(0) }));
+        fixture.record_event(0, applied(4, 1));
+        fixture.observe_state(2, state(Role::Leader, term, 3));
+        assert_eq!(fixture.rules(), rules, "term {term}");
+    }
+}
+
+#[test]
 fn a_leader_with_a_snapshot_instead_of_the_entries_is_complete() {
     let mut fixture = Fixture::settled();
     let installed = RaftNodeEvent::SnapshotInstalled { index: 3, sequence: 3, state_hash: 3 };
