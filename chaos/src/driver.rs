@@ -39,7 +39,7 @@ pub struct WaitTimeout {
 }
 
 /// The time limit for a leader or a write while a majority works, in milliseconds.
-const WAIT_MS_MAX: u64 = 30_000;
+pub(crate) const WAIT_MS_MAX: u64 = 30_000;
 
 /// What the script of a scenario uses to control the cluster and its clients.
 pub struct ScenarioDriver {

@@ -45,6 +45,11 @@ impl Cluster {
         self.record_lasting_fault(FaultKind::MemoryError, node)
     }
 
+    /// Whether one of those two faults waits for its node to apply an entry.
+    pub(crate) fn has_pending_store_fault(&self) -> bool {
+        self.hosts.iter().any(|host| host.hook.has_pending_fault())
+    }
+
     /// Records that a wrong store has outlasted the other faults, as a dispute at `node`.
     pub fn record_dispute(&mut self, node: u32) -> FaultId {
         self.record_lasting_fault(FaultKind::WrongApply, node)

@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     cluster::{ClusterSpec, FaultId, SlowestTimes},
-    driver::{ScenarioDriver, WaitTimeout},
+    driver::{ScenarioDriver, WAIT_MS_MAX, WaitTimeout},
     simulated::disk::{DiskDamage, FileDamage},
     timeline::FaultKind,
     workload::{ClientApi, Workload},
@@ -265,9 +265,8 @@ fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     }
     if may_damage {
         driver.heal();
+        driver.wait("entry that goes wrong", WAIT_MS_MAX, |it| !it.has_pending_store_fault())?;
         end_dispute(driver);
-        // The store goes wrong with the next entry that it applies.
-        driver.wait_for_writes(5)?;
         driver.run_ms(1_000);
         repair::wait_for_right_stores(driver)?;
     }

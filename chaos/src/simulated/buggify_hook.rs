@@ -97,6 +97,11 @@ impl BuggifyHook {
         self.state().faults.insert(fault, parameter);
     }
 
+    /// Whether a fault has yet to strike.
+    pub(crate) fn has_pending_fault(&self) -> bool {
+        !self.state().faults.is_empty()
+    }
+
     /// Sets a crash point: the next task that reaches `site` blocks there, and
     /// [`Self::reached_crash_point`] returns the site.
     pub fn set_crash_point(&self, site: CrashPoint) {
