@@ -33,6 +33,7 @@
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "a test is no node"))]
 
 mod apply;
+mod apply_lag;
 mod batch_linger;
 mod error;
 mod integrity;

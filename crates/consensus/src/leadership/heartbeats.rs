@@ -17,6 +17,7 @@ use mainstay_world::{self as world, Instant, whole_ms};
 use openraft::{ServerState, async_runtime::WatchReceiver as _};
 
 use crate::{
+    apply_lag::ApplyLag,
     leader::KnownLeader,
     leadership::{election_history::ElectionHistory, failure_detection::PeerMonitor},
     log::disk_space::DiskSpace,
@@ -38,6 +39,7 @@ pub(crate) struct HeartbeatTask {
     pub(crate) disk_space: DiskSpace,
     pub(crate) detector: PeerMonitor,
     pub(crate) elections: ElectionHistory,
+    pub(crate) apply_lag: ApplyLag,
     pub(crate) period: Duration,
 }
 
@@ -74,6 +76,7 @@ impl HeartbeatTask {
                 .own_times
                 .observe_disk(Duration::from_millis(beat.oldest_sync_ms), beat.last.1);
             peers.update_timeouts(leadership.leader);
+            self.sample_commit();
             self.beat(beat, faults);
             if server.borrow_watched().state == ServerState::Leader {
                 // Skipped if openraft's queue is full: the heartbeats above must not wait for it.
@@ -83,6 +86,13 @@ impl HeartbeatTask {
             next = world::aligned((next + self.period).max(Instant::now()), self.period);
             world::sleep_until(next).await;
         }
+    }
+
+    fn sample_commit(&self) {
+        let metrics = self.node.raft.data_metrics();
+        let committed = metrics.borrow_watched().cluster_committed.map_or(0, |last| last.index);
+        let applied = *self.node.store.applied_index().borrow();
+        self.apply_lag.record(Instant::now(), committed, applied);
     }
 
     fn heartbeat(

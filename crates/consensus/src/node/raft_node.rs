@@ -21,6 +21,7 @@ use tokio::sync::watch;
 
 use crate::{
     apply::{RaftHandle, StateMachine},
+    apply_lag::ApplyLag,
     error::StartError,
     integrity::{DamageReporter, comparison::ComparisonTask, loss::LossDetector},
     leader::KnownLeader,
@@ -93,6 +94,7 @@ pub(crate) struct RaftNode {
     pub(crate) member_changes: MembershipChanger,
     pub(crate) autopilot: AutopilotHistory,
     pub(crate) campaigns: Arc<AtomicU64>,
+    pub(crate) apply_lag: ApplyLag,
     pub(crate) format: FormatUpgradeStatus,
     pub(crate) disk_space: DiskSpace,
     pub(crate) secret: ClusterSecret,
@@ -138,7 +140,7 @@ impl RaftNode {
         let member_changes = wiring.member_changes(&transfer);
         let autopilot = wiring.autopilot(&member_changes);
         let campaigns = wiring.campaign(&transfer);
-        wiring.heartbeats();
+        let apply_lag = wiring.heartbeats();
         wiring.placement(&transfer);
         wiring.option_exchange(&transfer);
         let format = wiring.format(&proposals);
@@ -168,6 +170,7 @@ impl RaftNode {
             member_changes,
             autopilot,
             campaigns,
+            apply_lag,
             format,
             disk_space,
             secret,
@@ -362,15 +365,18 @@ impl<'a> TaskSpawner<'a> {
         campaigns
     }
 
-    fn heartbeats(&self) {
+    fn heartbeats(&self) -> ApplyLag {
+        let apply_lag = ApplyLag::default();
         let task = HeartbeatTask {
             node: self.node.clone(),
             disk_space: self.disk_space.clone(),
             detector: self.detector.clone(),
             elections: self.elections.clone(),
+            apply_lag: apply_lag.clone(),
             period: Duration::from_millis(self.options.settings.heartbeat_ms),
         };
         world::spawn_critical_job("heartbeats", task.run());
+        apply_lag
     }
 
     fn placement(&self, transfer: &LeaderTransfer) {

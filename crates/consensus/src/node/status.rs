@@ -16,7 +16,7 @@ use crate::{
     node::{Consensus, raft_node::RaftNode, wait_for_change},
     peer::{
         link::PeerLink,
-        message::{BootstrapPeer, Election, HeartbeatResponse},
+        message::{BootstrapPeer, Election},
     },
     quorum::failures_tolerated,
     raft::type_config::LogId,
@@ -145,7 +145,12 @@ impl Consensus {
             // is.
             let has_all = self.core.store.applied_term() == leadership.term;
             let applied = *self.core.store.applied_index().borrow();
-            return leader_staleness(&running.pong(), applied).filter(|_age| has_all);
+            let own = running.pong();
+            let quorum_age = Duration::from_millis(own.quorum_age_ms.filter(|_ms| has_all)?);
+            if own.committed_index <= applied {
+                return Some(quorum_age);
+            }
+            return Some(quorum_age.max(running.apply_lag.complete_at(applied)?.elapsed()));
         }
         let last_heartbeat = running.peers.links.find(leadership.leader?)?.last_heartbeat();
         let (sent_at, pong) = (last_heartbeat.sent_at?, last_heartbeat.pong?);
@@ -344,13 +349,6 @@ fn is_electing(leadership: KnownLeader, running: &RaftNode) -> bool {
         || has_just_lost && peers.hears_quorum()
 }
 
-/// The staleness of a leader that has applied up to `applied`. One whose disk hangs commits through
-/// the others, which then serve entries that it applies only after its own sync.
-fn leader_staleness(own: &HeartbeatResponse, applied: u64) -> Option<Duration> {
-    let waiting_ms = own.oldest_sync_ms.filter(|_ms| own.committed_index > applied);
-    Some(Duration::from_millis(own.quorum_age_ms?.max(waiting_ms.unwrap_or(0))))
-}
-
 /// Why this node knows of no leader with a quorum. `voters` are all voters, and whether each
 /// responds; one that does not may be down or cut off.
 fn isolation(voters: impl Iterator<Item = (u64, bool)>, own: u64) -> Option<String> {
@@ -413,19 +411,5 @@ mod tests {
         assert!(enough.contains("no leader with a quorum"), "{enough}");
         // A learner has no vote to add.
         assert!(cause(&[(2, true), (3, false), (4, false)]).contains("only 1 of the 3"));
-    }
-
-    #[test]
-    fn a_leader_that_waits_for_its_disk_is_as_stale_as_its_oldest_sync() {
-        let own = HeartbeatResponse {
-            term: 2,
-            leads: true,
-            committed_index: 9,
-            quorum_age_ms: Some(20),
-            oldest_sync_ms: Some(500),
-        };
-        assert_eq!(leader_staleness(&own, 8), Some(Duration::from_millis(500)));
-        assert_eq!(leader_staleness(&own, 9), Some(Duration::from_millis(20)));
-        assert_eq!(leader_staleness(&HeartbeatResponse { quorum_age_ms: None, ..own }, 9), None);
     }
 }

@@ -1,0 +1,65 @@
+//! Since when committed entries may have waited to be applied.
+//!
+//! A leader with a slow disk commits through the others, which then serve entries that it applies
+//! only later. The commit index is sampled with each heartbeat, so writes cost nothing here.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use mainstay_world::Instant;
+
+/// The samples that matter; clones share them.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct ApplyLag(Arc<Mutex<Samples>>);
+
+#[derive(Debug, Default)]
+struct Samples {
+    /// When the newest commit index was sampled that is known to be applied.
+    reached: Option<Instant>,
+    /// A later sample, with its commit index.
+    awaited: Option<(Instant, u64)>,
+}
+
+impl ApplyLag {
+    /// Records the commit index and the applied index at the time `now`.
+    pub(crate) fn record(&self, now: Instant, committed: u64, applied: u64) {
+        let mut samples = self.advanced_to(applied);
+        if committed <= applied {
+            *samples = Samples { reached: Some(now), awaited: None };
+        } else {
+            samples.awaited.get_or_insert((now, committed));
+        }
+    }
+
+    /// A time at which nothing after the entry `applied` was committed.
+    pub(crate) fn complete_at(&self, applied: u64) -> Option<Instant> {
+        self.advanced_to(applied).reached
+    }
+
+    fn advanced_to(&self, applied: u64) -> MutexGuard<'_, Samples> {
+        let mut samples = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((at, _index)) = samples.awaited.take_if(|(_at, index)| *index <= applied) {
+            samples.reached = Some(at);
+        }
+        samples
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_store_is_complete_as_of_the_last_sample_whose_commit_index_it_has_applied() {
+        let (lag, start) = (ApplyLag::default(), Instant::now());
+        let at = |ms| start + Duration::from_millis(ms);
+        assert_eq!(lag.complete_at(5), None);
+        lag.record(at(0), 5, 5);
+        lag.record(at(50), 7, 5);
+        lag.record(at(100), 9, 6);
+        assert_eq!((lag.complete_at(6), lag.complete_at(7)), (Some(at(0)), Some(at(50))));
+        lag.record(at(150), 9, 9);
+        assert_eq!(lag.complete_at(9), Some(at(150)));
+    }
+}
