@@ -147,6 +147,7 @@ impl NodeObserver {
         if !fresh.is_empty() {
             seen.events.push((order, RaftNodeEvent::Appended(fresh)));
         }
+        self.forget_abandoned_stores();
         self.waiting.retain(|note| {
             !matches!(
                 note.event,
@@ -156,6 +157,23 @@ impl NodeObserver {
                     | NodeEvent::SnapshotSaved { .. }
                     | NodeEvent::VoteSaved { .. }
             )
+        });
+    }
+
+    /// A start that finds damage tries again with a new store, from a snapshot or from the first entry.
+    fn forget_abandoned_stores(&mut self) {
+        let begins_store = |note: &&NodeReportedEvent| match note.event {
+            NodeEvent::SnapshotInstalled { .. } => true,
+            NodeEvent::Applied { entry, .. } => entry.index == 0,
+            _ => false,
+        };
+        let begun = self.waiting.iter().rfind(begins_store).map_or(0, |note| note.order);
+        self.waiting.retain(|note| {
+            note.order >= begun
+                || !matches!(
+                    note.event,
+                    NodeEvent::SnapshotInstalled { .. } | NodeEvent::Applied { .. }
+                )
         });
     }
 
