@@ -65,6 +65,11 @@ pub(super) fn require_timely_service(driver: &mut ScenarioDriver) -> Result<(), 
     let rest = driver.rest_clients();
     driver.run_ms(MEASURING_MS + slowest.failover_ms() / 2);
     let leader = driver.wait_for_leader()?;
+    // A failover lasts until the first entry of the term is applied, and has its own bound.
+    let last = driver.state(leader).and_then(|state| state.last);
+    driver.wait("end of the failover", 1_000, |driver| {
+        driver.state(leader).and_then(|state| state.applied) >= last
+    })?;
     let running: Vec<u32> = driver.nodes().filter(|node| driver.is_up(*node)).collect();
     for node in &running {
         let ms = driver.rng().below(700);
