@@ -254,6 +254,14 @@ impl RunRecord {
         sent.filter(|operation| operation.wrote_at().is_some()).count() as u64
     }
 
+    /// The number of answered linearizable reads that were sent at `from_us` or later.
+    pub(crate) fn reads_since(&self, from_us: u64) -> u64 {
+        let sent = self.history.operations.iter().rev().take_while(|it| it.invoked_us >= from_us);
+        let responses = sent.filter_map(|operation| operation.response());
+        responses.filter(|(_, it)| matches!(it, Response::Got { staleness: None, .. })).count()
+            as u64
+    }
+
     /// The number of acknowledged writes.
     #[must_use]
     pub const fn acknowledged(&self) -> u64 {

@@ -241,6 +241,12 @@ fn recover(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
         driver.acknowledged() >= wanted
             && driver.record().lock().acknowledged_since(healed_us) >= wanted_later
     })?;
+    if driver.spec().slowest != SlowestTimes::default() {
+        // At these speeds the last reads may come too late for the checker, which judges the outcome.
+        let _timeout = driver.wait("reads", LIVENESS_MS, |driver| {
+            driver.record().lock().reads_since(healed_us) >= wanted_later
+        });
+    }
     driver.control().stop();
     driver.wait("end of all calls", DRAIN_MS, |driver| driver.control().busy() == 0)?;
     driver.wait("last write at all sites", DRAIN_MS, has_every_site_all_writes)?;
