@@ -14,6 +14,7 @@ type Imports = BTreeMap<String, BTreeSet<String>>;
 /// Modules that are not listed are above all layers.
 const LAYERS: &[&[&str]] = &[
     &[
+        "apply_lag",
         "batch_linger",
         "error",
         "leader",
