@@ -36,7 +36,7 @@ pub use faults::log_pipe::LogPipe;
 pub use faults::peer_proxy::PeerProxy;
 pub use faults::small_disk::SmallDisk;
 pub use free_ports::{free_port, free_port_range};
-pub use load::write_history::{Outcome, Write, WriteHistory};
+pub use load::write_history::{Write, WriteHistory, assert_holds};
 pub use load::writer::BackgroundWriter;
 pub use mainstay_test_support::temporary_directory;
 pub use node::{Node, NodePlan};

@@ -149,7 +149,7 @@ const MAY_DEPEND_ON: &[(&str, &[&str])] = &[
     ("test-support", &[]),
     ("shared-features", &["api"]),
     ("canary", &["world", "checkers", "client"]),
-    ("bench", &["world", "client", "etcd-protocol", "process"]),
+    ("bench", &["world", "checkers", "client", "etcd-protocol", "process"]),
     (
         "cli",
         &[
@@ -166,9 +166,10 @@ const MAY_DEPEND_ON: &[(&str, &[&str])] = &[
             "process",
             "bench",
             "canary",
+            "checkers",
         ],
     ),
-    ("tests", &["world", "node", "cli", "test-support"]),
+    ("tests", &["world", "node", "cli", "checkers", "test-support"]),
     (
         "chaos",
         &[

@@ -6,12 +6,13 @@
 //! missing was lost, and a key with a version above 1 was written twice. The load can therefore run
 //! while nodes are restarted, killed or moved, and shows the effect on applications.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use anyhow::Context as _;
 use bytes::Bytes;
+use mainstay_checkers::ledger::{LedgerDifferences, StoredKey, WriteLedger, WriteOutcome};
 use mainstay_client::{CallError, Client, PageRequest, PutRequest};
-use mainstay_world::{Instant, random_u64, sleep, sleep_until, spawn};
+use mainstay_world::{Instant, random_u64, sleep, spawn};
 
 use crate::{
     load::{LoadState, Pacer},
@@ -37,17 +38,28 @@ pub(crate) async fn run(plan: &LoadPlan, client: &Client) -> anyhow::Result<Repo
         .collect();
     let cpu = shared.show_progress().await;
     let mut report = shared.report(cpu);
-    let mut acknowledged = BTreeSet::new();
+    let mut ledger = WriteLedger::default();
     for writer in writers {
-        acknowledged.extend(writer.await.context("wait for a writer")?);
+        ledger.append(writer.await.context("wait for a writer")?);
     }
-    report.checked = Some(check(client, &prefix, acknowledged).await?);
+    let found =
+        compare_with_store(&ledger, client, &prefix).await.context("read what was written")?;
+    report.checked = Some(LostWriteCheck {
+        acknowledged: ledger.acknowledged().count() as u64,
+        lost: found.lost.len() as u64,
+        took_effect_twice: found.repeated.len() as u64,
+    });
     Ok(report)
 }
 
-/// Writes until the load ends. Returns the keys of the acknowledged writes.
-async fn write(shared: Arc<LoadState>, client: Client, index: usize, prefix: String) -> Vec<Bytes> {
-    let mut acknowledged = Vec::new();
+/// Writes until the load ends.
+async fn write(
+    shared: Arc<LoadState>,
+    client: Client,
+    index: usize,
+    prefix: String,
+) -> WriteLedger {
+    let mut ledger = WriteLedger::default();
     let value = Bytes::from(value(shared.plan.value_size));
     let mut pace = Pacer::new(shared.plan.rate, index, shared.plan.clients, shared.start);
     for number in 0_u64.. {
@@ -59,55 +71,47 @@ async fn write(shared: Arc<LoadState>, client: Client, index: usize, prefix: Str
         let written = client.put(PutRequest::new(key.clone(), value.clone())).await;
         let now = Instant::now();
         match written {
-            Ok(_written) => {
-                acknowledged.push(key);
+            Ok(written) => {
+                let outcome = WriteOutcome::Acknowledged { revision: written.value.revision };
+                ledger.record(key, value.clone(), outcome);
                 if shared.counts(now) {
                     shared.counters().done(now.since(due));
                 }
             }
             Err(error) => {
+                ledger.record(key, value.clone(), WriteOutcome::Unknown);
                 // Counted outside the measured time too, because no write may fail.
                 shared.counters().failed(describe(&error));
                 sleep(RETRY_DELAY).await;
             }
         }
     }
-    acknowledged
+    ledger
 }
 
-/// Compares the acknowledged writes with the content of the store.
-async fn check(
+/// Compares a ledger with the keys below `prefix`, without their values. Waits for a cluster that is
+/// still recovering.
+pub async fn compare_with_store(
+    ledger: &WriteLedger,
     client: &Client,
     prefix: &str,
-    acknowledged: BTreeSet<Bytes>,
-) -> anyhow::Result<LostWriteCheck> {
-    let mut checked =
-        LostWriteCheck { acknowledged: acknowledged.len() as u64, lost: 0, took_effect_twice: 0 };
-    let mut missing = acknowledged;
-    let request = PageRequest {
-        prefix: Bytes::copy_from_slice(prefix.as_bytes()),
-        keys_only: true,
-        ..PageRequest::default()
-    };
-    let mut pages = client.pages(request);
-    let give_up = Instant::now() + WAIT_MAX;
+) -> Result<LedgerDifferences, CallError> {
+    let prefix = Bytes::copy_from_slice(prefix.as_bytes());
+    let mut pages = client.pages(PageRequest { prefix, keys_only: true, ..PageRequest::default() });
+    let (give_up, mut stored) = (Instant::now() + WAIT_MAX, Vec::new());
     loop {
         match pages.next().await {
-            Ok(Some(page)) => {
-                for pair in page.pairs {
-                    checked.took_effect_twice += u64::from(pair.version > 1);
-                    missing.remove(&pair.key);
-                }
-            }
-            Ok(None) => break,
-            Err(error) if Instant::now() > give_up => {
-                return Err(error).context("read what was written");
-            }
-            Err(_error) => sleep_until(Instant::now() + RETRY_DELAY).await,
+            Ok(Some(page)) => stored.extend(page.pairs.into_iter().map(|pair| StoredKey {
+                key: pair.key,
+                value: None,
+                mod_revision: pair.mod_revision,
+                version: pair.version,
+            })),
+            Ok(None) => return Ok(ledger.compare(stored)),
+            Err(error) if Instant::now() > give_up => return Err(error),
+            Err(_unavailable) => sleep(RETRY_DELAY).await,
         }
     }
-    checked.lost = missing.len() as u64;
-    Ok(checked)
 }
 
 /// A short text for the error.

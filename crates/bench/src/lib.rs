@@ -32,6 +32,7 @@ mod watch_load;
 use anyhow::Context as _;
 use mainstay_client::Client;
 
+pub use checked_writes::compare_with_store;
 pub use http_connection::Network;
 pub use kubernetes::{KubernetesOptions, Objects, POD_BYTES_MEAN, measure_kubernetes};
 pub use plan::{LoadMode, LoadPlan, TargetApi, WatchLoadOptions};

@@ -5,11 +5,9 @@
 //! write without a response can be determined exactly. Each client also overwrites one key
 //! repeatedly; every acknowledged version of it must be readable at its revision.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Instant,
-};
+use std::{collections::BTreeMap, time::Instant};
 
+use mainstay_checkers::ledger::{LedgerDifferences, StoredKey, WriteLedger, WriteOutcome};
 use serde_json::{Value, json};
 
 use crate::{base64, client::Client, from_base64};
@@ -33,21 +31,7 @@ pub struct Write {
     /// The time at which the client received the response or stopped waiting.
     pub ended: Instant,
     /// The outcome.
-    pub outcome: Outcome,
-}
-
-/// The outcome of a write.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Outcome {
-    /// The write was acknowledged, so it must never be lost.
-    Acknowledged {
-        /// Its revision.
-        revision: u64,
-    },
-    /// The write was refused without an effect.
-    Refused,
-    /// The outcome is unknown.
-    Unknown,
+    pub outcome: WriteOutcome,
 }
 
 /// All writes of a load.
@@ -59,19 +43,12 @@ pub struct WriteHistory {
     pub writes: Vec<Write>,
 }
 
-/// A key-value pair from a page.
-struct StoredPair {
-    value: String,
-    mod_revision: u64,
-    version: u64,
-}
-
 impl WriteHistory {
     /// The acknowledged writes with their revisions.
     fn revisions(&self) -> impl Iterator<Item = (&Write, u64)> {
         self.writes.iter().filter_map(|write| match write.outcome {
-            Outcome::Acknowledged { revision } => Some((write, revision)),
-            Outcome::Refused | Outcome::Unknown => None,
+            WriteOutcome::Acknowledged { revision } => Some((write, revision)),
+            WriteOutcome::Refused | WriteOutcome::Unknown => None,
         })
     }
 
@@ -83,9 +60,7 @@ impl WriteHistory {
     /// If a check fails.
     pub async fn assert_kept_by(&self, client: &Client) {
         self.assert_revisions_grow_with_time();
-        let pairs = client.pairs(&self.prefix).await;
-        let found: BTreeMap<String, StoredPair> = pairs.iter().map(read_pair).collect();
-        self.assert_pairs(&found, client.url());
+        self.assert_newest_kept_by(client).await;
         self.assert_old_versions(client).await;
     }
 
@@ -95,13 +70,11 @@ impl WriteHistory {
     /// # Panics
     /// If a check fails.
     pub async fn assert_newest_kept_by(&self, client: &Client) {
-        let found: BTreeMap<_, _> =
-            client.pairs(&self.prefix).await.iter().map(read_pair).collect();
-        self.assert_pairs(&found, client.url());
-        for (write, revision) in self.revisions().filter(|(write, _)| write.overwrites) {
-            let newest = found.get(&write.key).map_or(0, |pair| pair.mod_revision);
-            assert!(newest >= revision, "{write:?} is lost at {}: {newest}", client.url());
+        let mut ledger = WriteLedger::default();
+        for write in &self.writes {
+            ledger.record(write.key.clone().into(), write.value.clone().into(), write.outcome);
         }
+        assert_holds(client, &self.prefix, &ledger).await;
     }
 
     /// Checks that each revision belongs to one write, and that a write sent after the
@@ -134,33 +107,6 @@ impl WriteHistory {
         }
     }
 
-    fn assert_pairs(&self, found: &BTreeMap<String, StoredPair>, at: &str) {
-        let mut expected = BTreeSet::new();
-        let mut lost = Vec::new();
-        for write in self.writes.iter().filter(|write| !write.overwrites) {
-            let pair = found.get(&write.key);
-            let is_right = match (&write.outcome, pair) {
-                (Outcome::Acknowledged { revision }, Some(pair)) => {
-                    pair.is(&write.value) && pair.mod_revision == *revision
-                }
-                (Outcome::Unknown, Some(pair)) => pair.is(&write.value),
-                (Outcome::Acknowledged { .. }, None) | (Outcome::Refused, Some(_)) => false,
-                (Outcome::Refused | Outcome::Unknown, None) => true,
-            };
-            if !is_right {
-                let mod_revision = pair.map(|pair| pair.mod_revision);
-                lost.push(format!("{write:?} is at {mod_revision:?}"));
-            }
-            expected.insert(write.key.as_str());
-        }
-        assert!(lost.is_empty(), "{} writes are wrong at {at}, first: {}", lost.len(), lost[0]);
-        let overwritten = self.writes.iter().filter(|write| write.overwrites);
-        expected.extend(overwritten.map(|write| write.key.as_str()));
-        for key in found.keys() {
-            assert!(expected.contains(key.as_str()), "nobody has written {key}, found at {at}");
-        }
-    }
-
     /// Checks every acknowledged version of the overwritten keys by a read at its revision.
     async fn assert_old_versions(&self, client: &Client) {
         let versions: Vec<_> =
@@ -174,10 +120,10 @@ impl WriteHistory {
             for (at, (write, revision)) in some.iter().enumerate() {
                 let pair = &document["operations"][at]["range"]["pairs"][0];
                 assert!(pair.is_object(), "{write:?} is not there at revision {revision}: {pair}");
-                let (_key, found) = read_pair(pair);
+                let found = stored_key(pair);
                 assert_eq!(
-                    (&found.value, found.mod_revision),
-                    (&write.value, *revision),
+                    (found.value.as_deref(), found.mod_revision),
+                    (Some(write.value.as_bytes()), *revision),
                     "{write:?} at {}",
                     client.url()
                 );
@@ -186,17 +132,22 @@ impl WriteHistory {
     }
 }
 
-impl StoredPair {
-    /// Whether the key has this value and was written once.
-    fn is(&self, value: &str) -> bool {
-        self.value == value && self.version == 1
-    }
+/// Requires that the keys below `prefix` are those of the ledger, each written as often as it says.
+///
+/// # Panics
+/// If they are not.
+pub async fn assert_holds(client: &Client, prefix: &str, ledger: &WriteLedger) {
+    let differences = ledger.compare(client.pairs(prefix).await.iter().map(stored_key));
+    assert_eq!(differences, LedgerDifferences::default(), "at {}", client.url());
 }
 
-fn read_pair(pair: &Value) -> (String, StoredPair) {
+fn stored_key(pair: &Value) -> StoredKey {
     let text = |name: &str| pair[name].as_str().unwrap_or_else(|| panic!("no {name}: {pair}"));
     let number = |name: &str| text(name).parse().expect("a decimal string");
-    let bytes = |name: &str| String::from_utf8_lossy(&from_base64(text(name))).into_owned();
-    let (value, mod_revision) = (bytes("value"), number("mod_revision"));
-    (bytes("key"), StoredPair { value, mod_revision, version: number("version") })
+    StoredKey {
+        key: from_base64(text("key")).into(),
+        value: Some(from_base64(text("value")).into()),
+        mod_revision: number("mod_revision"),
+        version: number("version"),
+    }
 }

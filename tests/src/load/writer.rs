@@ -11,11 +11,12 @@ use std::{
     time::{Duration, Instant},
 };
 
+use mainstay_checkers::ledger::WriteOutcome;
 use tokio::task::JoinHandle;
 
 use crate::{
     client::{Client, NoResponse, Response},
-    load::write_history::{Outcome, Write, WriteHistory},
+    load::write_history::{Write, WriteHistory},
     wait::{pause, until},
 };
 
@@ -105,10 +106,10 @@ impl LogicalClient {
         while writes.len() < WRITES_MAX && !self.stop.load(Ordering::Relaxed) {
             let write = self.write(writes.len(), at % self.clients.len()).await;
             match write.outcome {
-                Outcome::Acknowledged { .. } => {
+                WriteOutcome::Acknowledged { .. } => {
                     self.acknowledged.fetch_add(1, Ordering::Relaxed);
                 }
-                Outcome::Refused | Outcome::Unknown => {
+                WriteOutcome::Refused | WriteOutcome::Unknown => {
                     at += 1;
                     pause().await;
                 }
@@ -135,17 +136,17 @@ impl LogicalClient {
     }
 }
 
-fn outcome(response: &Result<Response, NoResponse>) -> Outcome {
+fn outcome(response: &Result<Response, NoResponse>) -> WriteOutcome {
     match response {
         Ok(response) if response.status == 200 => {
-            Outcome::Acknowledged { revision: response.revision() }
+            WriteOutcome::Acknowledged { revision: response.revision() }
         }
         Ok(response) => match response.problem() {
-            Some(problem) if problem.took_effect == "no" => Outcome::Refused,
-            Some(problem) if problem.took_effect == "unknown" => Outcome::Unknown,
+            Some(problem) if problem.took_effect == "no" => WriteOutcome::Refused,
+            Some(problem) if problem.took_effect == "unknown" => WriteOutcome::Unknown,
             _ => panic!("{} is no response to a write: {}", response.status, response.text()),
         },
-        Err(NoResponse::NotSent(_)) => Outcome::Refused,
-        Err(NoResponse::Lost(_)) => Outcome::Unknown,
+        Err(NoResponse::NotSent(_)) => WriteOutcome::Refused,
+        Err(NoResponse::Lost(_)) => WriteOutcome::Unknown,
     }
 }

@@ -2,7 +2,6 @@
 //! return the writes at the end.
 
 use std::{
-    collections::BTreeMap,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicUsize, Ordering},
@@ -10,21 +9,19 @@ use std::{
     time::Duration,
 };
 
+use mainstay_checkers::ledger::{WriteLedger, WriteOutcome};
 use mainstay_client::{Client as RustClient, ClientOptions, Endpoint, PutRequest};
-use mainstay_tests::{Client, WAIT_TIMEOUT, until};
+use mainstay_tests::{WAIT_TIMEOUT, until};
 use mainstay_world::RealNet;
 use tokio::task::JoinHandle;
 
 /// The interval between the writes of a program. Every fifth write is read back.
 const PACE: Duration = Duration::from_millis(20);
 
-/// The revisions of the written keys. The value of each key is the key itself.
-pub(crate) type Written = BTreeMap<String, u64>;
-
 /// Running programs.
 pub(crate) struct ClientLoad {
     shared: Arc<LoadState>,
-    tasks: Vec<JoinHandle<Written>>,
+    tasks: Vec<JoinHandle<WriteLedger>>,
 }
 
 /// The state that all programs share.
@@ -61,11 +58,11 @@ impl ClientLoad {
     }
 
     /// Stops the programs and returns what they wrote.
-    pub(crate) async fn stop(self) -> Written {
+    pub(crate) async fn stop(self) -> WriteLedger {
         self.shared.stop.store(true, Ordering::Relaxed);
-        let mut written = Written::new();
+        let mut written = WriteLedger::default();
         for task in self.tasks {
-            written.extend(task.await.expect("no request failed"));
+            written.append(task.await.expect("no request failed"));
         }
         written
     }
@@ -81,17 +78,10 @@ pub(crate) fn patient_client(endpoints: Vec<Endpoint>) -> RustClient {
     RustClient::new(Arc::new(RealNet), options)
 }
 
-/// Requires that exactly the written keys exist below `prefix`, each written once.
-pub(crate) async fn assert_holds(reader: &Client, prefix: &str, written: &Written) {
-    let pairs = reader.pairs(prefix).await;
-    assert_eq!(pairs.len(), written.len(), "{} holds others", reader.url());
-    assert!(pairs.iter().all(|pair| pair["version"] == "1"), "a write took effect twice");
-}
-
 /// Writes keys and reads every fifth one back until it is stopped. Panics at the first failed
 /// request.
-async fn program(client: RustClient, keys: String, shared: Arc<LoadState>) -> Written {
-    let mut written = Written::new();
+async fn program(client: RustClient, keys: String, shared: Arc<LoadState>) -> WriteLedger {
+    let mut written = WriteLedger::default();
     let mut pace = tokio::time::interval(PACE);
     for count in 0.. {
         if shared.stop.load(Ordering::Relaxed) {
@@ -101,7 +91,11 @@ async fn program(client: RustClient, keys: String, shared: Arc<LoadState>) -> Wr
         let key = format!("{keys}{count}");
         let put = client.put(PutRequest::new(key.clone(), key.clone())).await;
         let revision = put.unwrap_or_else(|error| panic!("{key}: {error:?}")).value.revision;
-        written.insert(key.clone(), revision);
+        written.record(
+            key.clone().into(),
+            key.clone().into(),
+            WriteOutcome::Acknowledged { revision },
+        );
         if count % 5 == 0 {
             let got = client.get(key.as_str()).await;
             let got = got.unwrap_or_else(|error| panic!("get of {key}: {error:?}")).value;

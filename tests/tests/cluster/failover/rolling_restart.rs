@@ -1,10 +1,11 @@
 //! Nodes are stopped and restarted one after the other while programs write, read and watch through
 //! the Rust client: no request fails, nothing is lost, and nothing happens twice.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
+use bytes::Bytes;
 use mainstay_client::{Watch, WatchMessage, WatchRequest};
-use mainstay_tests::{Cluster, Signal, until};
+use mainstay_tests::{Cluster, Signal, assert_holds, until};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,
@@ -12,7 +13,7 @@ use tokio::{
 
 use crate::{
     PROGRAM,
-    cluster::client_load::{ClientLoad, Written, assert_holds, patient_client},
+    cluster::client_load::{ClientLoad, patient_client},
 };
 
 /// Together they send 500 requests per second.
@@ -22,17 +23,20 @@ const PROGRAMS: usize = 10;
 const SOME: usize = 100;
 
 /// Collects all changes below `rolling/` in order, up to revision `last`.
-async fn watch_until(mut watch: Watch, last: Arc<std::sync::OnceLock<u64>>) -> Written {
-    let (mut seen, mut revision) = (Written::new(), 0);
+async fn watch_until(
+    mut watch: Watch,
+    last: Arc<std::sync::OnceLock<u64>>,
+) -> BTreeMap<Bytes, u64> {
+    let (mut seen, mut revision) = (BTreeMap::new(), 0);
     loop {
         match watch.next().await.expect("a watch goes on by itself") {
             WatchMessage::Change(change) => {
                 assert!(change.revision > revision, "{change:?} after revision {revision}");
                 revision = change.revision;
                 for event in change.events {
-                    let key = String::from_utf8(event.pair.key.to_vec()).expect("keys are text");
+                    let key = event.pair.key;
                     let before = seen.insert(key.clone(), change.revision);
-                    assert_eq!(before, None, "{key} was written twice");
+                    assert_eq!(before, None, "{key:?} was written twice");
                 }
             }
             WatchMessage::Progress { revision: passed } => revision = revision.max(passed),
@@ -67,10 +71,12 @@ async fn a_rolling_restart_loses_nothing_and_fails_no_request_of_the_client() {
     }
 
     let written = programs.stop().await;
-    let newest = written.values().copied().max().expect("something was written");
+    let revisions: BTreeMap<_, _> =
+        written.acknowledged().map(|(key, revision)| (key.clone(), revision)).collect();
+    let newest = revisions.values().copied().max().expect("something was written");
     last.set(newest).expect("set once");
     let seen = watcher.await.expect("the watch saw everything");
-    assert_eq!(seen, written, "the watch and the programs differ");
+    assert_eq!(seen, revisions, "the watch and the programs differ");
     for reader in cluster.clients() {
         assert_holds(&reader, "rolling/", &written).await;
     }

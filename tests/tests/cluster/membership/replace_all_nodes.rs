@@ -3,11 +3,11 @@
 //! initial endpoints no longer exist.
 
 use mainstay_client::{Endpoint, PutRequest};
-use mainstay_tests::{Cluster, CommandLine, until};
+use mainstay_tests::{Cluster, CommandLine, assert_holds, until};
 
 use crate::{
     PROGRAM,
-    cluster::client_load::{ClientLoad, assert_holds, patient_client},
+    cluster::client_load::{ClientLoad, patient_client},
 };
 
 /// The number of programs for each client.

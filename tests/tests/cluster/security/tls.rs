@@ -5,7 +5,7 @@ use std::{path::Path, sync::Arc};
 
 use mainstay_client::Client;
 use mainstay_tests::{
-    Cluster, CommandLine, Signal, cluster_permit, free_port, free_port_range, until,
+    Cluster, CommandLine, Signal, assert_holds, cluster_permit, free_port, free_port_range, until,
 };
 use mainstay_tls::{
     Files, Protocol, TlsNet,
@@ -15,11 +15,7 @@ use mainstay_world::RealNet;
 
 use crate::{
     PROGRAM,
-    cluster::{
-        cli::dev::start_dev,
-        client_load::{ClientLoad, assert_holds},
-        rust_client::patient_options,
-    },
+    cluster::{cli::dev::start_dev, client_load::ClientLoad, rust_client::patient_options},
 };
 
 /// Together they send 100 requests per second.
