@@ -9,6 +9,7 @@
 
 mod cold_values;
 mod disk_damage;
+mod fault_effects;
 mod faults;
 mod health;
 mod host;
@@ -25,6 +26,7 @@ pub(crate) mod task_ids;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    ops::RangeInclusive,
     panic::{AssertUnwindSafe, catch_unwind},
     sync::Arc,
     time::{Duration, UNIX_EPOCH},
@@ -36,11 +38,12 @@ use mainstay_kv::{
     query::{KeyValue, RangeQuery},
 };
 use mainstay_node::Config;
+use mainstay_scenario::LinkEnd;
 use mainstay_world::{CrashPoint, Rng};
 use turmoil::Sim;
 
 use self::{
-    faults::{ActiveFaults, LinkFaults},
+    fault_effects::ActiveFault,
     host::Host,
     node_observer::{NodeObserver, StepObservation},
     repairs::SeenRepairs,
@@ -86,7 +89,6 @@ pub struct Cluster {
     hosts: Vec<Host>,
     bucket: SimulatedBucket,
     up: Vec<bool>,
-    paused: Vec<bool>,
     observers: Vec<NodeObserver>,
     identities: BTreeMap<u64, u32>,
     trace: Trace,
@@ -99,9 +101,11 @@ pub struct Cluster {
     in_use: Vec<bool>,
     /// Node ids whose disk was lost or damaged.
     lost_ids: BTreeSet<u64>,
-    links: LinkFaults,
+    /// By its ends in order, what the distance adds to each message of a link. It is no fault.
+    distances_ms: BTreeMap<(LinkEnd, LinkEnd), RangeInclusive<u64>>,
     usual_disks: Vec<DiskFaults>,
-    active_faults: ActiveFaults,
+    /// By their numbers in the timeline.
+    active_faults: BTreeMap<u32, ActiveFault>,
     seen_damage: SeenDamage,
     seen_repairs: SeenRepairs,
     health_checkers: BTreeMap<u32, crate::checkers::health::HealthChecker>,
@@ -158,7 +162,6 @@ impl Cluster {
             hosts,
             bucket,
             up: bootstraps.clone(),
-            paused: vec![false; count],
             observers: (0..).take(count).map(NodeObserver::new).collect(),
             identities: BTreeMap::new(),
             trace,
@@ -168,9 +171,9 @@ impl Cluster {
             next_fault: 0,
             in_use: bootstraps,
             lost_ids: BTreeSet::new(),
-            links: LinkFaults::default(),
+            distances_ms: BTreeMap::new(),
             usual_disks: vec![DiskFaults::default(); count],
-            active_faults: ActiveFaults::default(),
+            active_faults: BTreeMap::new(),
             seen_damage: SeenDamage::default(),
             seen_repairs: SeenRepairs::default(),
             health_checkers: BTreeMap::new(),

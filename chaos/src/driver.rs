@@ -15,6 +15,7 @@ use crate::{
     checkers::{Rule, Violation},
     cluster::Cluster,
     record::SharedRunRecord,
+    simulated::addresses::host_name,
     timeline::{EventKind, Role},
     workload::{AdminOp, AdminOpId, AdminOutcome, ClientControl, EtcdMemberCall},
 };
@@ -203,7 +204,7 @@ impl ScenarioDriver {
         rule: Rule,
     ) -> Result<BTreeMap<String, f64>, WaitTimeout> {
         let leader = self.wait_for_leader()?;
-        let names = (Some(format!("n{previous}")), Some(format!("n{leader}")));
+        let names = (Some(host_name(previous)), Some(host_name(leader)));
         let mut numbers = BTreeMap::new();
         for node in self.nodes().filter(|node| *node != previous) {
             let call = self.call(node, |client| async move { client.failure_detector(1).await });

@@ -17,3 +17,10 @@ pub fn print_line(line: impl Display) {
 pub fn print_error(line: impl Display) {
     let _ = writeln!(io::stderr().lock(), "{line}");
 }
+
+/// The name under which people call this program; the packages have two.
+pub(crate) fn program_name() -> &'static str {
+    const PACKAGED: &str = "mainstay-chaos";
+    let path = std::path::PathBuf::from(std::env::args_os().next().unwrap_or_default());
+    if path.ends_with(PACKAGED) { PACKAGED } else { "chaos" }
+}

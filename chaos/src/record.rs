@@ -5,7 +5,6 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    ops::RangeInclusive,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
@@ -17,14 +16,10 @@ use crate::{
         DurabilityEvidence, MembershipConfig, ObservedRaftState, RaftChecker, RaftNodeEvent,
         Topology, Violation, sites::RoleRecord,
     },
-    history::{Call, History, OperationId, Outcome, Response},
+    history::{Call, History, Operation, OperationId, Outcome, Response},
     slowest_times::SlowestTimes,
     timeline::{EventKind, Timeline, Voter},
 };
-
-/// By the number of a fault in the timeline: its name and its amount in a scenario file.
-pub(crate) type FaultsAsSteps =
-    BTreeMap<u32, (mainstay_scenario::Fault, Option<RangeInclusive<i64>>)>;
 
 /// The record, shared by the simulation and the clients.
 #[derive(Clone, Default)]
@@ -80,7 +75,6 @@ pub struct RunRecord {
     pub credentials: Option<Credentials>,
     /// When the steps of a scenario file began.
     pub(crate) steps_began_us: Option<u64>,
-    pub(crate) faults_as_steps: FaultsAsSteps,
     pub(crate) has_task_delays: bool,
     acknowledged: u64,
     newest_revision: u64,
@@ -248,16 +242,18 @@ impl RunRecord {
         self.streams - 1
     }
 
+    fn sent_since(&self, from_us: u64) -> impl Iterator<Item = &Operation> {
+        self.history.operations.iter().rev().take_while(move |it| it.invoked_us >= from_us)
+    }
+
     /// The number of acknowledged writes that were sent at `from_us` or later.
     pub(crate) fn acknowledged_since(&self, from_us: u64) -> u64 {
-        let sent = self.history.operations.iter().rev().take_while(|it| it.invoked_us >= from_us);
-        sent.filter(|operation| operation.wrote_at().is_some()).count() as u64
+        self.sent_since(from_us).filter(|operation| operation.wrote_at().is_some()).count() as u64
     }
 
     /// The number of answered linearizable reads that were sent at `from_us` or later.
     pub(crate) fn reads_since(&self, from_us: u64) -> u64 {
-        let sent = self.history.operations.iter().rev().take_while(|it| it.invoked_us >= from_us);
-        let responses = sent.filter_map(|operation| operation.response());
+        let responses = self.sent_since(from_us).filter_map(Operation::response);
         responses.filter(|(_, it)| matches!(it, Response::Got { staleness: None, .. })).count()
             as u64
     }

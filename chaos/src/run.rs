@@ -24,7 +24,8 @@ use crate::{
     cluster::{Cluster, ClusterSpec, SlowestTimes},
     driver::{ScenarioDriver, WaitTimeout},
     history::History,
-    record::{FaultsAsSteps, SharedRunRecord},
+    output,
+    record::SharedRunRecord,
     scenarios::{AnyScenario, STEPS_EPISODE},
     simulated::trace::Trace,
     timeline::{EventKind, FaultKind, Timeline},
@@ -71,7 +72,12 @@ impl RunPlan {
     #[must_use]
     pub fn replay_command(&self) -> String {
         let planted = self.planted.map(|bug| format!(" --plant {bug}")).unwrap_or_default();
-        format!("chaos replay {} --seed {}{planted}", self.scenario.arguments(), self.seed)
+        format!(
+            "{} replay {} --seed {}{planted}",
+            output::program_name(),
+            self.scenario.arguments(),
+            self.seed
+        )
     }
 
     /// The cluster and the clients of the run.
@@ -120,7 +126,6 @@ pub struct RunReport {
     pub measurements: Measurements,
     /// When the first write was acknowledged, or the steps of a file began.
     pub(crate) steps_began_us: u64,
-    pub(crate) faults_as_steps: FaultsAsSteps,
     pub(crate) has_task_delays: bool,
 }
 
@@ -140,14 +145,14 @@ pub fn run(plan: RunPlan) -> RunReport {
     watchdog::run_begins(plan.replay_command(), &record);
     let control = ClientControl::default();
     let (spec, workload) = plan.draw();
-    let (bounds, places) = (bounds(&spec), spec.places());
+    let (bounds, places) = (bounds(&spec), spec.describe_places());
     let last = (0..spec.nodes + spec.spares).rfind(|node| spec.topology().serves_clients(*node));
     let host_count = last.map_or(0, |last| last + 1);
     let mut cluster = Cluster::new(seed, spec, trace.clone(), record.clone());
     let clients = (control.clone(), record.clone(), trace.clone());
     cluster.add_clients(workload::run(seed, workload, host_count, clients.0, clients.1, clients.2));
     let mut driver = ScenarioDriver::new(cluster, record.clone(), control);
-    let outcome = plan.scenario.play(&mut driver, seed).and_then(|()| recover(&mut driver));
+    let outcome = plan.scenario.play(&mut driver).and_then(|()| recover(&mut driver));
     if let Some(panic) = driver.panic_message() {
         violate(&record, driver.now_us(), Rule::NodePanicked, panic.to_owned());
     } else if !driver.is_over()
@@ -172,7 +177,7 @@ pub fn run(plan: RunPlan) -> RunReport {
     let mut record = std::mem::take(&mut *record.lock());
     let mut results =
         checkers::check_run(&record.history, &record.timeline, &record.roles, &end, &bounds);
-    let measured = measurements::of(&record, ended.then_some(results.loss));
+    let measured = measurements::of(&record, &results.elections, ended.then_some(results.loss));
     if ended {
         results.violations.extend(measured.check(&plan.scenario.bounds()));
         results.violations.sort();
@@ -203,7 +208,6 @@ pub fn run(plan: RunPlan) -> RunReport {
         log: trace.log(),
         measurements: measured.values,
         steps_began_us: measured.from_us,
-        faults_as_steps: record.faults_as_steps,
         has_task_delays: record.has_task_delays,
     }
 }

@@ -9,7 +9,6 @@ mod archive;
 mod archive_damage;
 mod bit_rot;
 mod built_in_files;
-mod clock_rates;
 mod cold_values;
 mod crash_points;
 mod damaged_files;
@@ -17,17 +16,14 @@ mod damaged_start;
 mod distances;
 mod divergence;
 mod etcd;
-mod failed_sync;
 mod falling_behind;
 mod file;
 mod full_leader;
 mod idle;
-mod io_errors;
-mod jitter;
 mod large_work;
 mod leadership_transfers;
+mod lease_time;
 mod locks;
-mod lost_disk;
 mod maintenance;
 mod membership;
 mod overload;
@@ -36,12 +32,9 @@ mod preferred_zone;
 mod repair;
 mod revoked_permissions;
 mod sites;
-mod skewed_clocks;
-mod slow_disks;
 mod slow_leader_links;
-mod stale_reads;
 mod stalled_leader;
-mod steady;
+mod steps;
 mod swarm;
 mod upgrade;
 mod warnings;
@@ -136,31 +129,26 @@ impl AnyScenario {
     pub(crate) fn draw(&self, rng: &mut Rng) -> (ClusterSpec, Workload) {
         match self {
             Self::Code(scenario) => ((scenario.spec)(rng), (scenario.workload)(rng)),
-            Self::File(scenario) => (scenario.spec(), scenario.workload()),
+            Self::File(scenario) => (scenario.spec(), scenario.file.workload.clone()),
         }
     }
 
-    pub(crate) fn play(&self, driver: &mut ScenarioDriver, seed: u64) -> Result<(), WaitTimeout> {
+    pub(crate) fn play(&self, driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
         match self {
             Self::Code(scenario) => (scenario.script)(driver),
-            Self::File(scenario) => scenario.play(driver, seed),
+            Self::File(scenario) => scenario.play(driver),
         }
     }
 }
 
-/// The scenarios in Rust, except the long ones.
+/// The scenarios in Rust.
 const SCENARIOS: &[Scenario] = &[
-    steady::SCENARIO,
     idle::SCENARIO,
-    jitter::JITTER,
     revoked_permissions::SCENARIO,
     crash_points::SCENARIO,
-    failed_sync::SCENARIO,
-    io_errors::SCENARIO,
     passing_errors::SCENARIO,
     stalled_leader::SCENARIO,
     full_leader::SCENARIO,
-    slow_disks::SCENARIO,
     slow_leader_links::SCENARIO,
     distances::ROUND_TRIP_JUMP,
     distances::CONTINENTS,
@@ -172,8 +160,6 @@ const SCENARIOS: &[Scenario] = &[
     preferred_zone::PREFERRED_ZONE,
     preferred_zone::RESTLESS_PREFERRED_NODE,
     leadership_transfers::SCENARIO,
-    stale_reads::SCENARIO,
-    lost_disk::SCENARIO,
     bit_rot::SCENARIO,
     damaged_start::LOGS,
     damaged_start::SNAPSHOT,
@@ -199,8 +185,7 @@ const SCENARIOS: &[Scenario] = &[
     overload::FAILING_DEPENDENCIES,
     overload::MEMORY_EXHAUSTION,
     overload::RETURNING_CLIENTS,
-    skewed_clocks::SCENARIO,
-    clock_rates::SCENARIO,
+    lease_time::SCENARIO,
     maintenance::ROLLING_RESTARTS,
     maintenance::MAINTENANCE,
     upgrade::SCENARIO,
@@ -236,30 +221,28 @@ const SCENARIOS: &[Scenario] = &[
     swarm::SCENARIO,
     swarm::WITH_DAMAGED_FILES,
     swarm::WITH_LOCKS,
-];
-
-/// Scenarios that take an hour of simulated time or more; `all` does not include them.
-const LONG_SCENARIOS: &[Scenario] = &[
-    jitter::JITTER_FOR_AN_HOUR,
     distances::CONTINENTS_FOR_AN_HOUR,
     maintenance::MAINTENANCE_FOR_AN_HOUR,
     sites::SHORT_PERMIT_FOR_AN_HOUR,
 ];
 
+/// The end of the names of scenarios that take an hour of simulated time or more.
+const LONG: &str = "-for-an-hour";
+
 /// All built-in scenarios except the long ones.
 pub fn short() -> impl Iterator<Item = AnyScenario> {
-    let files = built_in_files::ALL.iter().cloned().map(AnyScenario::File);
-    files.chain(SCENARIOS.iter().map(AnyScenario::Code))
+    every().filter(|scenario| !scenario.name().ends_with(LONG))
 }
 
 /// The scenarios that take an hour of simulated time or more.
 pub fn long() -> impl Iterator<Item = AnyScenario> {
-    LONG_SCENARIOS.iter().map(AnyScenario::Code)
+    every().filter(|scenario| scenario.name().ends_with(LONG))
 }
 
 /// All built-in scenarios, including the long ones.
 pub fn every() -> impl Iterator<Item = AnyScenario> {
-    short().chain(long())
+    let files = built_in_files::ALL.iter().cloned().map(AnyScenario::File);
+    files.chain(SCENARIOS.iter().map(AnyScenario::Code))
 }
 
 /// The built-in scenario with this name.

@@ -14,7 +14,7 @@ pub use mainstay_checkers::history::SecondsDisplay;
 use serde::Serialize;
 
 pub use self::{
-    fault::{Fault, FaultKind, FaultWindow},
+    fault::{FaultKind, FaultStart, FaultWindow},
     lanes::{TimelineNodeState, TimelineSpan},
 };
 
@@ -53,7 +53,7 @@ pub enum EventKind {
         term: u64,
     },
     /// A fault began.
-    FaultBegan(Fault),
+    FaultBegan(FaultStart),
     /// A fault ended. Faults that stop a node, such as a kill, end when the node is started.
     FaultEnded {
         /// The number of the fault.
@@ -93,6 +93,13 @@ pub enum EventKind {
     },
     /// A node detected a storage failure and stopped taking part.
     StorageFailed,
+    /// A node found damage.
+    DamageFound {
+        /// Its report.
+        what: String,
+        /// Whether its store is affected, not only its files.
+        is_of_store: bool,
+    },
     /// A leader transferred its leadership, or an operator requested it.
     LeadershipTransferred {
         /// The new leader.

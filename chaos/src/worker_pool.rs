@@ -6,6 +6,7 @@
 
 use std::{
     io::{self, BufRead, BufReader, Write},
+    os::unix::process::CommandExt as _,
     path::PathBuf,
     process::{Child, ChildStdin, ChildStdout, Command, Stdio},
     sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
@@ -15,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     checkers::{Rule, Violation},
-    planted_bugs,
+    output, planted_bugs,
     report::{RunSummary, Wanted},
     run::{RunPlan, run},
     scenarios::{self, AnyScenario, FileScenario},
@@ -101,6 +102,7 @@ struct WorkerProcess {
 impl WorkerProcess {
     fn start(program: &PathBuf) -> io::Result<Self> {
         let mut child = Command::new(program)
+            .arg0(output::program_name())
             .arg("worker")
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -197,7 +199,7 @@ mod tests {
 
     #[test]
     fn a_request_is_decoded_as_it_was_encoded() {
-        for (name, planted) in [("steady", None), ("site-failover", Some("forget-vote"))] {
+        for (name, planted) in [("idle", None), ("site-failover", Some("forget-vote"))] {
             let sent = request(name, planted);
             let decoded: Request = serde_json::from_str(&sent).expect("it is understood");
             let again = Request::of(&decoded.plan().expect("is known"), &decoded.wanted);
@@ -207,7 +209,7 @@ mod tests {
 
     #[test]
     fn a_request_with_an_unknown_scenario_or_bug_is_refused() {
-        let unknown = request("steady", None).replace("steady", "nonsense");
+        let unknown = request("idle", None).replace("idle", "nonsense");
         for text in ["steady 7".to_owned(), unknown, request("steady", Some("nonsense"))] {
             assert!(serve(text.as_bytes(), io::sink()).is_err(), "{text:?} was taken");
         }

@@ -19,7 +19,6 @@ mod site_status_reader;
 mod watcher;
 
 use std::{
-    ops::RangeInclusive,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU32, Ordering},
@@ -41,6 +40,8 @@ use crate::{
     simulated::{addresses::EPOCH_MS, network::SimulatedNet, trace::Trace},
 };
 
+pub use mainstay_scenario::{Api, Workload};
+
 pub use self::{
     admin_client::{AdminOp, AdminOpId, AdminOutcome},
     etcd::members::EtcdMemberCall,
@@ -48,89 +49,6 @@ pub use self::{
 
 /// The number of the clients' host in the trace.
 pub(crate) const CLIENTS_IN_TRACE: u32 = 1000;
-
-/// The parameters of the clients.
-#[derive(Debug, Clone)]
-pub struct Workload {
-    /// The number of clients that read and write keys.
-    pub workers: u32,
-    /// The number of keys that they share.
-    pub keys: u64,
-    /// The pause of a worker between two calls, in milliseconds.
-    pub think_ms: RangeInclusive<u64>,
-    /// The percentage of stale reads among the calls of a worker.
-    pub stale_percent: u64,
-    /// The length of a value in bytes, in addition to its unique part.
-    pub value_len: usize,
-    /// The number of clients that watch all keys.
-    pub watchers: u32,
-    /// The number of clients that compete for a lock with a lease.
-    pub holders: u32,
-    /// The number of clients for each founding node that always use this node, over the HTTP API.
-    pub pinned_clients: u32,
-    /// The pause of a pinned client after a successful call, in milliseconds.
-    pub pinned_think_ms: RangeInclusive<u64>,
-    /// Its pause after a failed call.
-    pub pinned_retry_ms: RangeInclusive<u64>,
-    /// The number of clients that queue for a lock and hold it for seconds.
-    pub queued_holders: u32,
-    /// The time to live of their leases in milliseconds.
-    pub queued_ttl_ms: u64,
-    /// Whether a client deletes some of their keys and revokes some of their leases.
-    pub removes_locks: bool,
-    /// The API that all other clients use.
-    pub protocol: ClientApi,
-    /// The number of clients that compact, over the etcd API.
-    pub compactors: u32,
-    /// The number of clients that read old revisions, over the etcd API.
-    pub past_readers: u32,
-    /// The duration of the occasional pauses in reading of an etcd watcher, in milliseconds.
-    pub read_pause_ms: RangeInclusive<u64>,
-    /// Whether authentication is enabled and a permission is repeatedly granted and revoked.
-    pub has_auth: bool,
-    /// The pause between two revocations in milliseconds.
-    pub revoker_think_ms: u64,
-    /// The pause between two reads of an old revision in milliseconds.
-    pub past_think_ms: RangeInclusive<u64>,
-}
-
-/// The API that clients use.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ClientApi {
-    /// The HTTP API.
-    Native,
-    /// The etcd v3 API.
-    Etcd,
-    /// One client the first, the next one the second.
-    Both,
-}
-
-impl Default for Workload {
-    fn default() -> Self {
-        Self {
-            workers: 4,
-            keys: 6,
-            think_ms: 40..=160,
-            stale_percent: 8,
-            value_len: 16,
-            watchers: 1,
-            holders: 2,
-            pinned_clients: 1,
-            pinned_think_ms: 200..=300,
-            pinned_retry_ms: 20..=60,
-            queued_holders: 0,
-            queued_ttl_ms: 10_000,
-            removes_locks: false,
-            protocol: ClientApi::Native,
-            compactors: 0,
-            past_readers: 0,
-            read_pause_ms: 200..=1_500,
-            has_auth: false,
-            revoker_think_ms: 0,
-            past_think_ms: 20..=120,
-        }
-    }
-}
 
 /// The communication between the scenario and the clients.
 #[derive(Clone, Default)]
@@ -212,7 +130,7 @@ pub(crate) async fn run(
             }
             world::sleep(Duration::from_millis(10)).await;
         }
-        key_value_client::read_all(clients.caller(workload.protocol), &workload, control).await;
+        key_value_client::read_all(clients.caller(workload.api), &workload, control).await;
         std::future::pending::<()>().await;
     };
     tokio::select! {
@@ -234,15 +152,15 @@ struct Clients {
 
 impl Clients {
     fn spawn_all(&mut self, workload: &Workload) {
-        let (api, control) = (workload.protocol, self.control.clone());
-        for _worker in 0..workload.workers {
+        let (api, control) = (workload.api, self.control.clone());
+        for _worker in 0..workload.writers {
             world::spawn(key_value_client::run(self.next(api), workload.clone(), control.clone()));
         }
-        for _holder in 0..workload.holders {
+        for _holder in 0..workload.leases {
             world::spawn(lock_holder::run(self.next(api), control.clone()));
         }
         for _watcher in 0..workload.watchers {
-            let (caller, pause_ms) = (self.next(api), workload.read_pause_ms.clone());
+            let (caller, pause_ms) = (self.next(api), workload.watcher_pause_ms.clone());
             if caller.is_over_etcd() {
                 world::spawn(etcd::watcher::run(caller, pause_ms, control.clone()));
             } else {
@@ -250,40 +168,40 @@ impl Clients {
             }
         }
         for _compactor in 0..workload.compactors {
-            world::spawn(etcd::compactor::run(self.next(ClientApi::Etcd), control.clone()));
+            world::spawn(etcd::compactor::run(self.next(Api::Etcd), control.clone()));
         }
-        for _reader in 0..workload.past_readers {
-            let caller = self.next(ClientApi::Etcd);
+        for _reader in 0..workload.history_readers {
+            let caller = self.next(Api::Etcd);
             world::spawn(etcd::past_reader::run(caller, workload.clone(), control.clone()));
         }
         let bootstrap_nodes = self.record.lock().in_use.clone();
         for node in bootstrap_nodes {
-            for _resident in 0..workload.pinned_clients {
-                let caller = self.next(ClientApi::Native).of(node, Arc::clone(&self.net));
+            for _resident in 0..workload.local_writers {
+                let caller = self.next(Api::Native).of(node, Arc::clone(&self.net));
                 world::spawn(pinned_client::run(caller, workload.clone(), control.clone()));
             }
         }
-        for _holder in 0..workload.queued_holders {
+        for _holder in 0..workload.locks {
             let (caller, net) = (self.next(api), Arc::clone(&self.net));
             world::spawn(queue_lock_holder::run(caller, net, workload.clone(), control.clone()));
         }
         if workload.removes_locks {
-            world::spawn(lock_remover::run(self.next(ClientApi::Native), control.clone()));
+            world::spawn(lock_remover::run(self.next(Api::Native), control.clone()));
         }
         if workload.has_auth {
             self.count_one();
             let record = self.record.clone();
             let revoker =
                 PermissionRevoker::new(self.host_count, &self.net, record, control.clone());
-            world::spawn(revoker.run(Duration::from_millis(workload.revoker_think_ms)));
+            world::spawn(revoker.run(Duration::from_millis(workload.revoker_pause_ms)));
         }
         if self.record.lock().roles.topology != Topology::OneCluster {
-            world::spawn(site_status_reader::run(self.next(ClientApi::Native), control));
+            world::spawn(site_status_reader::run(self.next(Api::Native), control));
         }
     }
 
     /// A client that the end of the run waits for.
-    fn next(&mut self, api: ClientApi) -> RecordingClient {
+    fn next(&mut self, api: Api) -> RecordingClient {
         let caller = self.caller(api);
         self.count_one();
         caller
@@ -294,12 +212,11 @@ impl Clients {
         self.count += 1;
     }
 
-    fn caller(&self, api: ClientApi) -> RecordingClient {
+    fn caller(&self, api: Api) -> RecordingClient {
         let (number, net) = (self.count, Arc::clone(&self.net));
         let rng = Rng::derive(self.seed, "client", u64::from(number));
         let native = RecordingClient::new(number, self.host_count, rng, net, self.record.clone());
-        if api == ClientApi::Etcd
-            || api == ClientApi::Both && (self.seed ^ u64::from(number)).is_multiple_of(2)
+        if api == Api::Etcd || api == Api::Both && (self.seed ^ u64::from(number)).is_multiple_of(2)
         {
             native.over_etcd(self.host_count, Arc::clone(&self.net))
         } else {

@@ -28,7 +28,7 @@ impl Coverage {
                 coverage.add(name, 1);
             }
             if let EventKind::FaultBegan(fault) = &event.kind {
-                coverage.add(fault.kind.as_str(), 1);
+                coverage.add(fault.counter(), 1);
             }
         }
         coverage.add("elections", elections.len() as u64);
@@ -148,6 +148,7 @@ const fn event_name(kind: &EventKind) -> Option<&'static str> {
         EventKind::Role { .. }
         | EventKind::Named { .. }
         | EventKind::FaultEnded { .. }
+        | EventKind::DamageFound { .. }
         | EventKind::Healed
         | EventKind::Violation { .. }
         | EventKind::Note(_) => return None,

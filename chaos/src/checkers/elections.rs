@@ -4,6 +4,8 @@
 //! error of the failure detector, in every scenario. Jitter justifies no election, and a slow disk
 //! only if it is the leader's and lasts.
 
+use mainstay_scenario::Fault;
+
 use super::{Rule, Violation};
 use crate::timeline::{EventKind, FaultKind, FaultWindow, Role, Timeline};
 
@@ -27,7 +29,7 @@ pub enum ElectionReason {
     Bootstrap,
     /// A fault of this kind was active, or had ended shortly before.
     Fault(FaultKind),
-    /// A process had started or stopped.
+    /// A process had started or stopped, or the leader had found damage in its store.
     Process,
     /// The leadership was transferred on request.
     Transfer,
@@ -70,8 +72,7 @@ const SLOW_FOR_US: u64 = 60_000_000;
 
 /// Whether `node` may count as slow at `at_us` because of this fault.
 fn makes_slow(window: &FaultWindow, node: u32, at_us: u64) -> bool {
-    use FaultKind::{JitteryLinks, SlowDisk, SlowLinks};
-    matches!(window.fault.kind, SlowDisk | SlowLinks | JitteryLinks)
+    matches!(window.fault.kind, FaultKind::Step(Fault::SlowDisk | Fault::Delay))
         && window.fault.nodes.contains(&node)
         && window.ended_us.unwrap_or(at_us).min(at_us) >= window.began_us + SLOW_AFTER_US
         && window.touches(at_us.saturating_sub(SLOW_FOR_US), at_us)
@@ -85,7 +86,7 @@ pub fn elections(timeline: &Timeline, slower_ms: u64) -> Vec<Election> {
     let mut elections: Vec<Election> = Vec::new();
     let mut last_process_us = None;
     let mut last_transfer_us = None;
-    // Not known after its process has ended, however long its successor takes to start.
+    // Not known after its process has ended or has found its store wrong, however long its successor takes to start.
     let mut running_leader = None;
     for event in timeline.events() {
         let at_us = event.at_us;
@@ -95,6 +96,10 @@ pub fn elections(timeline: &Timeline, slower_ms: u64) -> Vec<Election> {
         match (&event.kind, event.node) {
             (EventKind::Started { .. } | EventKind::Stopped | EventKind::StorageFailed, _) => {
                 last_process_us = Some(at_us);
+                running_leader = running_leader.filter(|leader| event.node != Some(*leader));
+            }
+            // A leader hands over when it finds that its store is wrong, which may take long.
+            (EventKind::DamageFound { is_of_store: true, .. }, _) => {
                 running_leader = running_leader.filter(|leader| event.node != Some(*leader));
             }
             // With a slow disk, a start takes until then.
@@ -131,7 +136,7 @@ pub fn elections(timeline: &Timeline, slower_ms: u64) -> Vec<Election> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::timeline::Fault;
+    use crate::timeline::FaultStart;
 
     const S: u64 = 1_000_000;
 
@@ -140,28 +145,20 @@ mod tests {
     }
 
     fn began(id: u32, kind: FaultKind) -> EventKind {
-        let detail = String::new();
-        EventKind::FaultBegan(Fault {
-            id,
-            kind,
-            nodes: vec![0],
-            quorum_left: true,
-            healthy: Vec::new(),
-            detail,
-        })
+        EventKind::FaultBegan(FaultStart::new(id, kind, &[0]))
     }
 
     #[test]
     fn an_election_without_a_fault_is_needless() {
         let mut timeline = Timeline::default();
         lead(&mut timeline, S, 0, 1);
-        timeline.record(10 * S, None, began(0, FaultKind::Partition));
+        timeline.record(10 * S, None, began(0, FaultKind::Step(Fault::Partition)));
         lead(&mut timeline, 11 * S, 1, 2);
         timeline.record(12 * S, None, EventKind::FaultEnded { id: 0 });
         lead(&mut timeline, 14 * S, 0, 3);
         lead(&mut timeline, 20 * S, 1, 4);
         let reasons: Vec<_> = elections(&timeline, 0).iter().map(|one| one.reason).collect();
-        let partition = Some(ElectionReason::Fault(FaultKind::Partition));
+        let partition = Some(ElectionReason::Fault(FaultKind::Step(Fault::Partition)));
         assert_eq!(reasons, [Some(ElectionReason::Bootstrap), partition, partition, None]);
         let violations = check(&elections(&timeline, 0));
         assert_eq!(violations.len(), 1, "{violations:?}");
@@ -181,10 +178,29 @@ mod tests {
     }
 
     #[test]
+    fn a_leader_that_finds_its_store_wrong_may_hand_over_however_long_ago_the_fault_was() {
+        let is_needless = |node, is_of_store| {
+            let mut timeline = Timeline::default();
+            lead(&mut timeline, S, 0, 1);
+            timeline.record(
+                9 * S,
+                Some(node),
+                EventKind::DamageFound { what: String::new(), is_of_store },
+            );
+            lead(&mut timeline, 10 * S, 1, 2);
+            elections(&timeline, 0)[1].is_needless()
+        };
+        assert_eq!(
+            [is_needless(0, true), is_needless(0, false), is_needless(2, true)],
+            [false, true, true]
+        );
+    }
+
+    #[test]
     fn a_slow_disk_excuses_an_election_only_if_it_is_the_leaders_and_lasts() {
         let mut timeline = Timeline::default();
         lead(&mut timeline, S, 0, 1);
-        timeline.record(10 * S, None, began(0, FaultKind::SlowDisk));
+        timeline.record(10 * S, None, began(0, FaultKind::Step(Fault::SlowDisk)));
         lead(&mut timeline, 11 * S, 1, 2);
         lead(&mut timeline, 40 * S, 0, 3);
         lead(&mut timeline, 41 * S, 1, 4);
@@ -197,7 +213,7 @@ mod tests {
         let needless = |leader| {
             let mut timeline = Timeline::default();
             lead(&mut timeline, S, leader, 1);
-            timeline.record(10 * S, None, began(0, FaultKind::DiskFull));
+            timeline.record(10 * S, None, began(0, FaultKind::Step(Fault::DiskFull)));
             lead(&mut timeline, 11 * S, 2, 2);
             elections(&timeline, 0)[1].is_needless()
         };

@@ -9,6 +9,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use mainstay_scenario::Fault;
+
 use crate::{
     checkers::{Rule, Violation},
     timeline::{EventKind, FaultKind, FaultWindow, Timeline, Voter},
@@ -108,7 +110,7 @@ impl MembershipChangeContext<'_> {
             // A fault of a link concerns both of its nodes.
             let concerns = fault.nodes.contains(&voter.node)
                 || fault.nodes.contains(&self.leader)
-                || fault.kind == FaultKind::BridgePartition;
+                || fault.kind == FaultKind::Step(Fault::Bridge);
             concerns && window.touches(since_us, self.at_us)
         };
         self.host(voter).is_some_and(is_working) && !self.faults.iter().any(has_fault)
@@ -117,7 +119,8 @@ impl MembershipChangeContext<'_> {
     fn may_be_working(&self, voter: &Voter) -> bool {
         let since_us = self.at_us.saturating_sub(CERTAIN_US);
         let is_unreachable = |window: &FaultWindow| {
-            let away = matches!(window.fault.kind, FaultKind::Partition | FaultKind::Pause);
+            let away =
+                matches!(window.fault.kind, FaultKind::Step(Fault::Partition | Fault::Pause));
             away && window.fault.nodes == [voter.node]
                 && window.began_us <= since_us
                 && window.ended_us.is_none_or(|ended_us| ended_us > self.at_us)
@@ -149,7 +152,7 @@ fn show(voters: &[Voter]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::timeline::Fault;
+    use crate::timeline::FaultStart;
 
     const S: u64 = 1_000_000;
 
@@ -178,9 +181,8 @@ mod tests {
     }
 
     fn fault(timeline: &mut Timeline, at_us: u64, kind: FaultKind, node: u32) {
-        let detail = String::new();
         let nodes = vec![node];
-        let fault = Fault { id: 0, kind, nodes, quorum_left: true, healthy: Vec::new(), detail };
+        let fault = FaultStart::new(0, kind, &nodes);
         timeline.record(at_us, None, EventKind::FaultBegan(fault));
     }
 
@@ -220,13 +222,16 @@ mod tests {
 
     #[test]
     fn a_fault_shortly_before_a_change_counts_in_favour_of_the_change() {
-        let cut = |timeline: &mut Timeline| fault(timeline, 19 * S, FaultKind::Partition, 2);
+        let cut =
+            |timeline: &mut Timeline| fault(timeline, 19 * S, FaultKind::Step(Fault::Partition), 2);
         assert!(!is_found(cut, &[0, 1, 2], &[0, 1]), "it does not answer");
         assert!(!is_found(cut, &[0, 1, 3], &[0, 1, 2]), "it answered a moment ago");
         let cut_for_long =
-            |timeline: &mut Timeline| fault(timeline, 12 * S, FaultKind::Partition, 2);
+            |timeline: &mut Timeline| fault(timeline, 12 * S, FaultKind::Step(Fault::Partition), 2);
         assert!(is_found(cut_for_long, &[0, 1, 3], &[0, 1, 2]));
-        let of_leader = |timeline: &mut Timeline| fault(timeline, 19 * S, FaultKind::LossyLinks, 0);
+        let of_leader = |timeline: &mut Timeline| {
+            fault(timeline, 19 * S, FaultKind::Step(Fault::PacketLoss), 0)
+        };
         assert!(!is_found(of_leader, &[0, 1, 2], &[0, 1]), "nobody answers for certain");
     }
 }

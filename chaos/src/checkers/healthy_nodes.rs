@@ -9,6 +9,8 @@
 
 use std::collections::BTreeMap;
 
+use mainstay_scenario::Fault;
+
 use super::{CheckerTolerances, Rule, Violation};
 use crate::{
     history::{Call, History, Operation, Response},
@@ -66,10 +68,8 @@ fn single_until_us(
     bounds: &CheckerTolerances,
 ) -> Option<u64> {
     let window = &faults[number];
-    let degrades_links = matches!(
-        window.fault.kind,
-        FaultKind::SlowLinks | FaultKind::JitteryLinks | FaultKind::LossyLinks
-    );
+    let degrades_links =
+        matches!(window.fault.kind, FaultKind::Step(Fault::Delay | Fault::PacketLoss));
     let began_us = window.began_us;
     let others = || faults.iter().enumerate().filter(|(at, _)| *at != number).map(|(_, at)| at);
     let is_single = !others().any(|at| {
@@ -164,7 +164,7 @@ mod tests {
     use crate::{
         checkers::test_histories::{created, history, put},
         history::Outcome,
-        timeline::Fault,
+        timeline::FaultStart,
     };
 
     const S: u64 = 1_000_000;
@@ -173,8 +173,7 @@ mod tests {
     fn timeline(kind: FaultKind, began_s: &[u64]) -> Timeline {
         let mut timeline = Timeline::default();
         for (id, at_s) in (0..).zip(began_s) {
-            let (nodes, healthy, detail) = (vec![2], vec![0], String::new());
-            let fault = Fault { id, kind, nodes, quorum_left: true, healthy, detail };
+            let fault = FaultStart { healthy: vec![0], ..FaultStart::new(id, kind, &[2]) };
             timeline.record(at_s * S, None, EventKind::FaultBegan(fault));
             timeline.record(at_s * S, None, EventKind::FaultEnded { id });
         }
@@ -198,7 +197,7 @@ mod tests {
 
     #[test]
     fn a_healthy_node_that_serves_too_late_is_found() {
-        let killed = timeline(FaultKind::ProcessKill, &[10]);
+        let killed = timeline(FaultKind::Step(Fault::Kill), &[10]);
         assert_eq!(rules(&killed, write(12 * S)), []);
         assert_eq!(rules(&killed, write(12 * S + 1)), [Rule::HealthyNodeServes]);
         let refused = Outcome::Refused { code: "no_leader".to_owned() };
@@ -208,7 +207,7 @@ mod tests {
 
     #[test]
     fn a_node_is_not_checked_unless_a_client_waited_for_it() {
-        let killed = timeline(FaultKind::ProcessKill, &[10]);
+        let killed = timeline(FaultKind::Step(Fault::Kill), &[10]);
         assert_eq!(rules(&killed, Vec::new()), []);
         let refused = Outcome::Refused { code: "no_leader".to_owned() };
         assert_eq!(rules(&killed, vec![(11 * S, 11 * S + 1, put("a", "1"), refused)]), []);
@@ -217,16 +216,16 @@ mod tests {
     #[test]
     fn overlapping_faults_and_degraded_links_are_not_checked() {
         let late = || write(14 * S);
-        assert_eq!(rules(&timeline(FaultKind::ProcessKill, &[8, 10]), late()), []);
-        assert_eq!(rules(&timeline(FaultKind::ProcessKill, &[10, 11]), late()), []);
-        assert_eq!(rules(&timeline(FaultKind::LossyLinks, &[10]), late()), []);
-        let apart = timeline(FaultKind::ProcessKill, &[5, 10, 13]);
+        assert_eq!(rules(&timeline(FaultKind::Step(Fault::Kill), &[8, 10]), late()), []);
+        assert_eq!(rules(&timeline(FaultKind::Step(Fault::Kill), &[10, 11]), late()), []);
+        assert_eq!(rules(&timeline(FaultKind::Step(Fault::PacketLoss), &[10]), late()), []);
+        let apart = timeline(FaultKind::Step(Fault::Kill), &[5, 10, 13]);
         assert_eq!(rules(&apart, late()), [Rule::HealthyNodeServes]);
     }
 
     #[test]
     fn a_node_that_is_removed_meanwhile_need_not_serve() {
-        let mut removed = timeline(FaultKind::ProcessKill, &[10]);
+        let mut removed = timeline(FaultKind::Step(Fault::Kill), &[10]);
         removed.record(11 * S, Some(0), EventKind::Stopped);
         assert_eq!(rules(&removed, write(14 * S)), []);
     }
@@ -236,7 +235,7 @@ mod tests {
         let mut handed_over = Timeline::default();
         let transfer = EventKind::LeadershipTransferred { to: 2 };
         handed_over.record(10 * S - 10, Some(1), transfer);
-        for event in timeline(FaultKind::PowerLoss, &[10]).events() {
+        for event in timeline(FaultKind::Step(Fault::PowerLoss), &[10]).events() {
             handed_over.record(event.at_us, event.node, event.kind.clone());
         }
         assert_eq!(rules(&handed_over, write(14 * S)), []);
@@ -253,7 +252,7 @@ mod tests {
                 (gone_s * S, gone_s * S + 1, Call::LeaseKeepAlive { lease: 1 }, gone),
             ]
         };
-        let full = timeline(FaultKind::DiskFull, &[10]);
+        let full = timeline(FaultKind::Step(Fault::DiskFull), &[10]);
         assert_eq!(rules(&full, lease(9, 5_000, 15)), [Rule::LeaseKept]);
         assert_eq!(rules(&full, lease(9, 4_000, 15)), [], "it may end while the node recovers");
         assert_eq!(rules(&full, lease(5, 5_000, 15)), [], "nobody renewed it before the fault");

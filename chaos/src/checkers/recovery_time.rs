@@ -9,6 +9,8 @@ use std::{collections::BTreeMap, fmt};
 
 use serde::{Deserialize, Serialize};
 
+use mainstay_scenario::Fault;
+
 use crate::{
     checkers::{CheckerTolerances, Rule, Violation},
     timeline::{EventKind, FaultKind, FaultWindow, Role, SecondsDisplay, Timeline},
@@ -98,7 +100,9 @@ pub fn check(
         .filter(|recovery| recovery.is_single)
         .filter_map(|recovery| {
             let bound_ms = match recovery.class {
-                FaultClass { kind: FaultKind::DiskStall, leader: true } => bounds.stalled_leader_ms,
+                FaultClass { kind: FaultKind::Step(Fault::DiskStall), leader: true } => {
+                    bounds.stalled_leader_ms
+                }
                 _ => bounds.recovery_ms,
             };
             let took_us = recovery.recovered_us.unwrap_or(end_us).saturating_sub(recovery.from_us);
@@ -167,32 +171,6 @@ pub fn distributions<'a>(
         .collect()
 }
 
-/// The percentiles as a Markdown table, in milliseconds.
-#[must_use]
-pub fn table(distributions: &BTreeMap<FaultClass, RecoveryTimeDistribution>) -> String {
-    use fmt::Write as _;
-    let mut table = String::from(
-        "| fault | struck | faults | p50 ms | p90 ms | p99 ms | max ms |\n\
-         |---|---|---:|---:|---:|---:|---:|\n",
-    );
-    for (class, times) in distributions {
-        let percentile = |percent| times.percentile_us(percent).unwrap_or(0) / 1_000;
-        // Writing to a string cannot fail.
-        let _ = writeln!(
-            table,
-            "| {} | {} | {} | {} | {} | {} | {} |",
-            class.kind.as_str(),
-            if class.leader { "leader" } else { "others" },
-            times.times_us().len(),
-            percentile(50),
-            percentile(90),
-            percentile(99),
-            times.max_us().unwrap_or(0) / 1_000
-        );
-    }
-    table
-}
-
 /// The acknowledged writes ordered by their sending time, each with the earliest acknowledgement
 /// among itself and all later ones.
 struct AcknowledgedWrites(Vec<(u64, u64)>);
@@ -243,14 +221,12 @@ impl LeaderHistory {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::timeline::Fault;
+    use crate::timeline::FaultStart;
 
     const MS: u64 = 1_000;
 
     fn began(id: u32, kind: FaultKind, nodes: &[u32], quorum_left: bool) -> EventKind {
-        let nodes = nodes.to_vec();
-        let (healthy, detail) = (Vec::new(), String::new());
-        EventKind::FaultBegan(Fault { id, kind, nodes, quorum_left, healthy, detail })
+        EventKind::FaultBegan(FaultStart { quorum_left, ..FaultStart::new(id, kind, nodes) })
     }
 
     fn acknowledged(invoked_ms: u64) -> EventKind {
@@ -270,7 +246,7 @@ mod tests {
     #[test]
     fn the_time_runs_from_the_fault_to_the_response_of_a_write_sent_after_it() {
         let recoveries = recoveries(&timeline(vec![
-            (100, 0, began(0, FaultKind::ProcessKill, &[0], true)),
+            (100, 0, began(0, FaultKind::Step(Fault::Kill), &[0], true)),
             // Sent before the fault.
             (101, 0, acknowledged(99)),
             (520, 1, acknowledged(130)),
@@ -279,12 +255,12 @@ mod tests {
         let [recovery] = recoveries[..] else { panic!("one fault, one recovery") };
         assert_eq!(recovery.took_us(), Some(420 * MS));
         assert!(recovery.is_single && recovery.class.leader);
-        assert_eq!(recovery.class.to_string(), "process-kill, leader");
+        assert_eq!(recovery.class.to_string(), "kill, leader");
     }
 
     #[test]
     fn without_a_quorum_the_time_runs_from_the_end_of_the_fault() {
-        let fault = || (100, 0, began(0, FaultKind::PowerLoss, &[0, 1, 2], false));
+        let fault = || (100, 0, began(0, FaultKind::Step(Fault::PowerLoss), &[0, 1, 2], false));
         let ended = timeline(vec![
             fault(),
             (900, 0, EventKind::FaultEnded { id: 0 }),
@@ -297,8 +273,8 @@ mod tests {
     #[test]
     fn faults_that_overlap_are_kept_apart() {
         let recoveries = recoveries(&timeline(vec![
-            (100, 0, began(0, FaultKind::ProcessKill, &[1], true)),
-            (200, 0, began(1, FaultKind::Pause, &[0], true)),
+            (100, 0, began(0, FaultKind::Step(Fault::Kill), &[1], true)),
+            (200, 0, began(1, FaultKind::Step(Fault::Pause), &[0], true)),
             (700, 0, acknowledged(300)),
         ]));
         assert!(recoveries.iter().all(|recovery| !recovery.is_single));
@@ -309,7 +285,7 @@ mod tests {
     #[test]
     fn a_recovery_past_the_bound_is_found() {
         let bounds = CheckerTolerances { recovery_ms: 400, ..CheckerTolerances::default() };
-        let fault = || (100, 0, began(0, FaultKind::ProcessKill, &[0], true));
+        let fault = || (100, 0, began(0, FaultKind::Step(Fault::Kill), &[0], true));
         let check = |events| {
             let timeline = timeline(events);
             check(&recoveries(&timeline), timeline.end_us(), &bounds).len()
@@ -328,16 +304,5 @@ mod tests {
         assert_eq!((times.percentile_us(0), times.max_us()), (Some(1), Some(100)));
         assert_eq!(RecoveryTimeDistribution::new(vec![7]).percentile_us(99), Some(7));
         assert_eq!(RecoveryTimeDistribution::default().percentile_us(50), None);
-    }
-
-    #[test]
-    fn the_table_has_a_row_for_each_kind_of_fault() {
-        let class = FaultClass { kind: FaultKind::PowerLoss, leader: true };
-        let distributions =
-            BTreeMap::from([(class, RecoveryTimeDistribution::new(vec![400 * MS, 500 * MS]))]);
-        assert!(
-            table(&distributions)
-                .ends_with("| power-loss | leader | 2 | 400 | 500 | 500 | 500 |\n")
-        );
     }
 }

@@ -7,6 +7,8 @@
 #[cfg(test)]
 mod tests;
 
+use std::ops::Range;
+
 use mainstay_consensus::ARCHIVE_LAG_MAX;
 use mainstay_world::whole_ms;
 
@@ -32,6 +34,8 @@ pub(crate) struct RoleRecord {
     pub(crate) promotions: Vec<SitePromotion>,
     /// What the status has said of the loss, in order.
     pub(crate) stated_bounds: Vec<StatedBound>,
+    /// When a site was asked, which one, and what it said of a failover to it; in order.
+    pub(crate) statuses: Vec<(u64, u32, String)>,
     /// The times until a write that episodes have measured.
     pub(crate) recoveries: Vec<FaultRecovery>,
     /// How often each episode was drawn.
@@ -143,6 +147,18 @@ impl RoleRecord {
         let earlier = self.responses.partition_point(|response| response.completed_us < since_us);
         let mut later = self.responses[earlier..].iter().copied();
         later.find(|it| it.site == site && it.is_write && it.sent_us >= since_us)
+    }
+
+    /// What the standby has said late in a pause of writes that it did not end.
+    pub(crate) fn why_no_takeover(&self, pause_us: Range<u64>) -> String {
+        let primary =
+            self.promotions.iter().rfind(|it| it.at_us <= pause_us.start).map_or(0, |it| it.site);
+        let said =
+            self.statuses.iter().filter(|(us, site, _)| pause_us.contains(us) && *site != primary);
+        // By the end of the pause, the primary may be back.
+        let said: Vec<_> = said.collect();
+        said.get(said.len() * 2 / 3)
+            .map_or("it did not respond".to_owned(), |(_us, _site, text)| text.clone())
     }
 
     /// The promotions other than switchovers.

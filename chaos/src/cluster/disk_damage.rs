@@ -1,7 +1,8 @@
 //! Damage to a node's files that the node is expected to repair.
 //!
-//! Unlike after [`Cluster::flip_bit`], the node stays an intact member, and the checkers hold it to
-//! its vote and to every committed entry that it has acknowledged. So the scenario must leave a sound copy of everything.
+//! Unlike after the fault `bit-flip`, the node stays an intact member, and the checkers hold it to
+//! its vote and to every committed entry that it has acknowledged. So the scenario must leave a
+//! sound copy of everything.
 
 use bytes::Bytes;
 
@@ -72,7 +73,7 @@ impl Cluster {
     fn record_damage(&mut self, node: u32, detail: &str) {
         let now_us = self.now_us();
         self.record.lock().node_event(now_us, node, RaftNodeEvent::Damaged);
-        self.record_instant_fault(FaultKind::BitRot, node, detail);
+        self.record_instant_fault(FaultKind::FileDamage, &[node], detail);
     }
 
     /// Kills the node and puts back an `image` from before the damage, since which it has promised

@@ -279,7 +279,7 @@ impl Host {
         self.process().clock.as_ref()?.panicked()
     }
 
-    /// Pauses or resumes the process.
+    /// Pauses or resumes the process, and any later one.
     pub(crate) fn stop(&self, is_stopped: bool) {
         self.cpu.stop(is_stopped);
     }

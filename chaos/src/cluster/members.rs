@@ -52,11 +52,9 @@ impl Cluster {
     /// must not be a member.
     pub fn retire(&mut self, node: u32) {
         self.kill(node);
-        if let Some(fault) = self.active_faults.down.remove(&node) {
-            self.end(fault);
-        }
         self.lose_disk(node);
         self.set_in_use(node, false);
+        self.end_all(|fault| fault.keeps_down() && fault.nodes == [node]);
     }
 
     /// Whether the node's process ended because the node was removed from the cluster.

@@ -1,5 +1,7 @@
 //! Starts and ends the process of a simulated node: kills, power loss, lost disks.
 
+use mainstay_scenario::LinkEnd;
+
 use super::{CLIENTS, Cluster, at};
 use crate::{checkers::RaftNodeEvent, simulated::addresses::host_name, timeline::EventKind};
 
@@ -38,7 +40,10 @@ impl Cluster {
         if self.up[at(node)] {
             self.end_process(node);
         }
-        self.restore_links();
+        let others = self.all_hosts().filter(|other| *other != node).map(LinkEnd::Node);
+        others
+            .chain([LinkEnd::Clients])
+            .for_each(|other| self.apply_link(LinkEnd::Node(node), other));
     }
 
     /// Replaces the disk by an empty one. The process must be down.
@@ -66,7 +71,6 @@ impl Cluster {
         // Notes that tasks write while they are dropped must be ignored.
         drop(host.hook.take_notes());
         self.up[at(node)] = false;
-        self.paused[at(node)] = false;
         let now_us = self.now_us();
         let mut record = self.record.lock();
         let last_step = last_step.events.into_iter().map(|(_order, event)| event);

@@ -121,10 +121,12 @@ impl Cluster {
     }
 
     fn check_need(&self, node: u32) {
-        use FaultKind::{BitRot, IoError, MemoryError, WrongApply};
+        use FaultKind::{MemoryError, WrongApply};
         let faults = self.record.lock().timeline.faults();
         let mut own = faults.iter().filter(|window| window.fault.nodes.contains(&node));
-        if !own.any(|it| matches!(it.fault.kind, BitRot | IoError | MemoryError | WrongApply)) {
+        if !own.any(|it| {
+            it.fault.kind.damages_files() || matches!(it.fault.kind, MemoryError | WrongApply)
+        }) {
             self.violate(node, Rule::RepairNeeded, "it is sound, and is repaired".to_owned());
         }
     }

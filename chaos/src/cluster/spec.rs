@@ -12,6 +12,7 @@ use mainstay_node::{
     Protection, ReliabilityConfig, RuntimeKind, Security, SitesConfig, StorageOptions,
     ValueOptions, WATCH_PROGRESS_INTERVAL_DEFAULT,
 };
+use mainstay_scenario::Place;
 use mainstay_world::whole_ms;
 
 use crate::{
@@ -90,8 +91,8 @@ pub struct ClusterSpec {
     pub sites: Option<SitesSpec>,
     /// If set, each node has a zone of its own, and all prefer that of this node.
     pub preferred_node: Option<u32>,
-    /// The zone of each node in a scenario file.
-    pub zones: Vec<String>,
+    /// The nodes of a scenario file.
+    pub places: Vec<Place>,
     /// The configuration from which its options are taken.
     pub options: Option<Arc<Config>>,
     /// The setting `dead_after_ms`, if it is not the default.
@@ -123,7 +124,7 @@ impl Default for ClusterSpec {
             is_archived: false,
             sites: None,
             preferred_node: None,
-            zones: Vec::new(),
+            places: Vec::new(),
             options: None,
             dead_after_ms: None,
             planted: None,
@@ -155,16 +156,19 @@ impl ClusterSpec {
         }
     }
 
-    /// Where each host is, for the lanes of a picture; may be empty.
-    pub(crate) fn places(&self) -> Vec<String> {
+    /// The name or the site of each host, for the lanes of a picture.
+    pub(crate) fn describe_places(&self) -> Vec<String> {
         let place = |node: u32| {
             let site = self.sites.map(|_sites| match self.topology().cluster_of(node) {
                 site @ (0 | 1) => format!("site {site}"),
                 WITNESS | SPARE_WITNESS => "witness".to_owned(),
                 _ => "clone".to_owned(),
             });
-            let zone = self.zones.get(node as usize).filter(|zone| !zone.is_empty()).cloned();
-            site.into_iter().chain(zone).collect::<Vec<_>>().join(", ")
+            match self.places.get(node as usize) {
+                Some(Place { name, zone, .. }) if zone.is_empty() => name.clone(),
+                Some(Place { name, zone, .. }) => format!("{name}, {zone}"),
+                None => site.unwrap_or_else(|| host_name(node)),
+            }
         };
         (0..self.nodes + self.spares).map(place).collect()
     }
@@ -209,8 +213,8 @@ pub(crate) fn archive_keys(sites: SitesSpec) -> Option<KeyFile> {
 /// The configuration of a founding node or of a spare one.
 pub(super) fn config(spec: &ClusterSpec, node: u32) -> Config {
     let mut config = usual_config(spec, node);
-    if let Some(zone) = spec.zones.get(node as usize) {
-        config.zone.clone_from(zone);
+    if let Some(place) = spec.places.get(node as usize) {
+        config.zone.clone_from(&place.zone);
     }
     let is_witness = spec.topology().cluster_of(node) >= WITNESS;
     // These are the options that `mainstay_scenario` lets through.

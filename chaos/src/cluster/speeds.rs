@@ -1,9 +1,12 @@
 //! The usual speed of links and disks. It is no fault: a cluster has to work at any of them, within
 //! bounds that follow from it.
 
+use std::ops::RangeInclusive;
+
+use mainstay_scenario::LinkEnd;
+
 use crate::{
     cluster::{Cluster, at},
-    simulated::disk::DiskFaults,
     slowest_times::SlowestTimes,
     timeline::FaultKind,
 };
@@ -30,8 +33,7 @@ impl Cluster {
         for node in self.all_hosts() {
             let (least, most) = self.draw_range(slowest.sync_ms);
             self.usual_disks[at(node)].sync_ms = least.max(1)..=most.max(2);
-            let usual = self.usual_disk(node).sync_ms;
-            self.hosts[at(node)].disk.set(|disk| disk.sync_ms = usual);
+            self.apply_disk(node);
             drawn.push(format!("sync of {node} {least}-{most}"));
         }
         let drawn = format!("in ms: {}", drawn.join(", "));
@@ -46,12 +48,25 @@ impl Cluster {
     /// Records that links or disks have another speed from now on.
     pub(crate) fn record_speed_change(&mut self, detail: &str) {
         let nodes: Vec<u32> = self.nodes().collect();
-        self.record_instant_fault_of(FaultKind::SpeedChange, &nodes, detail);
+        self.record_instant_fault(FaultKind::SpeedChange, &nodes, detail);
     }
 
-    /// The node's disk without a fault.
-    pub(super) fn usual_disk(&self, node: u32) -> DiskFaults {
-        self.usual_disks[at(node)].clone()
+    /// Puts `ms` milliseconds in each direction between two groups of nodes, for the rest of the run.
+    pub fn set_distance(&mut self, one: &[u32], other: &[u32], ms: u64) {
+        self.set_varying_distance(one, other, ms..=ms);
+    }
+
+    pub(crate) fn set_varying_distance(
+        &mut self,
+        one: &[u32],
+        other: &[u32],
+        ms: RangeInclusive<u64>,
+    ) {
+        for pair in one.iter().flat_map(|from| other.iter().map(move |to| [*from, *to])) {
+            let [from, to] = pair.map(LinkEnd::Node);
+            self.distances_ms.insert((from.min(to), from.max(to)), ms.clone());
+            self.apply_link(from, to);
+        }
     }
 
     /// The least and the most of a time with jitter, often the slowest or the fastest one.

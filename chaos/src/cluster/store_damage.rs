@@ -34,7 +34,7 @@ impl Cluster {
     pub fn apply_wrongly(&mut self, node: u32) -> FaultId {
         self.hosts[at(node)].hook.set_fault(StoreFault::WrongTime, 400 + u64::from(node));
         self.seen_damage.struck.insert(node);
-        self.record_lasting_fault(FaultKind::WrongApply, node)
+        self.record_lasting_fault(FaultKind::WrongApply, &[node], "")
     }
 
     /// Flips a bit in the node's store before it applies its next entry. Ending the fault only notes
@@ -42,7 +42,7 @@ impl Cluster {
     pub fn flip_bit_in_memory(&mut self, node: u32) -> FaultId {
         self.hosts[at(node)].hook.set_fault(StoreFault::FlippedBit, 0);
         self.seen_damage.struck.insert(node);
-        self.record_lasting_fault(FaultKind::MemoryError, node)
+        self.record_lasting_fault(FaultKind::MemoryError, &[node], "")
     }
 
     /// Whether one of those two faults waits for its node to apply an entry.
@@ -52,7 +52,7 @@ impl Cluster {
 
     /// Records that a wrong store has outlasted the other faults, as a dispute at `node`.
     pub fn record_dispute(&mut self, node: u32) -> FaultId {
-        self.record_lasting_fault(FaultKind::WrongApply, node)
+        self.record_lasting_fault(FaultKind::WrongApply, &[node], "")
     }
 
     /// The unrepaired damage that the node's running process has found.
@@ -96,7 +96,8 @@ impl Cluster {
             let reports = self.damage(node);
             let before = self.seen_damage.reports.insert(node, reports.clone()).unwrap_or_default();
             for damage in reports.iter().filter(|damage| !before.contains(damage)) {
-                self.record_event(Some(node), EventKind::Note(format!("it reports: {damage}")));
+                let (what, is_of_store) = (damage.to_string(), damage.affects_store());
+                self.record_event(Some(node), EventKind::DamageFound { what, is_of_store });
                 if !self.has_cause(node, damage) {
                     self.record_false_damage(node, format!("it is sound, and reports: {damage}"));
                 }
@@ -116,10 +117,11 @@ impl Cluster {
         if damage.affects_store() && !matches!(damage, Damage::NeededValue(_)) {
             return record.is_store_wrong(node);
         }
-        record.timeline.faults().iter().any(|window| {
-            matches!(window.fault.kind, FaultKind::BitRot | FaultKind::IoError)
-                && window.fault.nodes.contains(&node)
-        })
+        record
+            .timeline
+            .faults()
+            .iter()
+            .any(|window| window.fault.kind.damages_files() && window.fault.nodes.contains(&node))
     }
 
     fn record_false_damage(&self, node: u32, what: String) {

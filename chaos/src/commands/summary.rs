@@ -82,9 +82,11 @@ impl Runs<'_> {
             if measured.is_empty() {
                 continue;
             }
+            let layout = scenario.file().map(|it| &it.file.topology).map(|it| it.layout(it.nodes));
             lines.push(format!(
-                "{}:\n{}",
+                "{}:{}\n{}",
                 scenario.name(),
+                layout.map_or(String::new(), |layout| format!(" {layout}")),
                 comparison(&scenario.bounds(), &measured)
             ));
             let remarks = scenario.file().into_iter().flat_map(|it| it.file.remarks());

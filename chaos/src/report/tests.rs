@@ -1,10 +1,12 @@
 //! Tests for the content of the report page.
 
+use mainstay_scenario::Fault;
+
 use super::{timeline_picture::TimelinePicture, *};
 use crate::{
     checkers::{Coverage, Rule, Violation, durability::WriteLoss, elections},
     history::History,
-    timeline::{EventKind, Fault, FaultKind, Role, Timeline},
+    timeline::{EventKind, FaultKind, FaultStart, Role, Timeline},
 };
 
 /// A run in which node 0 led and was cut off, and node 1 became the leader.
@@ -19,14 +21,7 @@ fn timeline() -> Timeline {
         let kind = EventKind::Acknowledged { client: 1, invoked_us, revision: 2 + number };
         timeline.record(invoked_us + 4_000, Some(0), kind);
     }
-    let fault = Fault {
-        id: 1,
-        kind: FaultKind::Partition,
-        nodes: vec![0],
-        quorum_left: true,
-        healthy: Vec::new(),
-        detail: String::new(),
-    };
+    let fault = FaultStart::new(1, FaultKind::Step(Fault::Partition), &[0]);
     timeline.record(2_000_000, None, EventKind::FaultBegan(fault));
     timeline.record(2_400_000, Some(1), EventKind::Role { role: Role::Leader, term: 2 });
     let invoked_us = 2_010_000;

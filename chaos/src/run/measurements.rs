@@ -1,9 +1,16 @@
 //! Measures pauses, losses and latencies in the history of a run, and compares them with bounds.
 
-use mainstay_scenario::{Measure, Measurements, ObservedCall, measure, unmet_bounds};
+use mainstay_scenario::{
+    CallOutcome, FaultPeriod, Measure, Measurements, ObservedCall, longest_pause_us, measure,
+    unmet_bounds,
+};
 
 use crate::{
-    checkers::{Rule, Violation, durability::WriteLoss},
+    checkers::{
+        Rule, Topology, Violation,
+        durability::WriteLoss,
+        elections::{Election, ElectionReason},
+    },
     history::{Call, Consistency, Operation},
     record::RunRecord,
     timeline::FaultKind,
@@ -13,56 +20,86 @@ pub(super) struct Measured {
     pub(super) values: Measurements,
     /// When the steps began.
     pub(super) from_us: u64,
-    /// The end of the longest pause between two writes.
+    /// The end of the longest pause of writes.
     pause_ended_us: u64,
+    /// Why the standby did not end that pause.
+    standby_reason: Option<String>,
 }
 
 /// `loss` is `None` if the run ended before the stores were read.
-pub(super) fn of(record: &RunRecord, loss: Option<WriteLoss>) -> Measured {
-    let failovers = record.roles.failovers();
+pub(super) fn of(record: &RunRecord, elections: &[Election], loss: Option<WriteLoss>) -> Measured {
+    let (failovers, topology) = (record.roles.failovers(), record.roles.topology);
     let observed = |operation: &Operation| {
+        let is_write = operation.wrote_at().is_some()
+            || operation.response().is_none() && operation.call.write().is_some();
         let is_read =
             matches!(operation.call, Call::Get { consistency: Consistency::Linearizable, .. });
-        let is_write = operation.wrote_at().is_some();
-        // A response without a revision does not name its node either.
-        let (revision @ 1.., _response) = operation.response()? else { return None };
-        (is_write || is_read).then(|| ObservedCall {
-            sent_us: operation.invoked_us,
-            completed_us: operation.settled_us(),
-            site: record.roles.topology.cluster_of(operation.node),
+        let is_lost = |revision| failovers.iter().any(|it| it.lost_revisions().contains(&revision));
+        let outcome = match operation.response() {
+            None => CallOutcome::Failed,
+            // A response without a revision does not name its node either.
+            Some((0, _response)) => return None,
+            Some((revision, _response)) if is_write && is_lost(revision) => CallOutcome::Lost,
+            Some(_response) => CallOutcome::Succeeded,
+        };
+        let (sent_us, site) = (operation.invoked_us, topology.cluster_of(operation.node));
+        let completed_us = operation.returned_us.unwrap_or(record.timeline.end_us().max(sent_us));
+        (is_write || is_read).then_some(ObservedCall {
+            sent_us,
+            completed_us,
+            site,
             is_write,
-            is_lost: is_write && failovers.iter().any(|it| it.lost_revisions().contains(&revision)),
+            outcome,
         })
     };
     let mut calls: Vec<_> = record.history.operations.iter().filter_map(observed).collect();
     calls.sort_by_key(|call| call.completed_us);
-    let first_write_us = calls.iter().find(|call| call.is_write).map(|call| call.completed_us);
+    let is_acknowledged =
+        |call: &ObservedCall| call.is_write && call.outcome != CallOutcome::Failed;
+    let first_write_us = calls.iter().find(|it| is_acknowledged(it)).map(|call| call.completed_us);
     // The first calls have waited for the first election.
     for call in &mut calls {
         call.sent_us = call.sent_us.max(first_write_us.unwrap_or(0)).min(call.completed_us);
     }
     let from_us = record.steps_began_us.or(first_write_us).unwrap_or(0);
-    let last_before = calls.iter().rposition(|call| call.is_write && call.completed_us <= from_us);
+    let last_before =
+        calls.iter().rposition(|it| is_acknowledged(it) && it.completed_us <= from_us);
     let calls = &calls[last_before.unwrap_or(0)..];
 
     let faults =
         record.timeline.faults().into_iter().filter(|it| it.fault.kind != FaultKind::Episode);
-    let faults_us: Vec<_> =
-        faults.map(|it| (it.began_us, it.ended_us.unwrap_or(u64::MAX))).collect();
-    let mut values = measure(calls, &faults_us);
+    let faults = faults.map(|window| FaultPeriod {
+        fault: window.fault.kind.step(),
+        from_us: window.began_us,
+        until_us: window.ended_us.unwrap_or(u64::MAX),
+    });
+    let mut values = measure(calls, &faults.collect::<Vec<_>>());
     let lost = values.remove(&Measure::LostWrites).zip(loss);
     values.extend(lost.map(|(lost, loss)| (Measure::LostWrites, lost.max(loss.lost))));
+    let elections = elections.iter().filter(|it| {
+        it.at_us > from_us
+            && topology.serves_clients(it.node)
+            && it.reason != Some(ElectionReason::Bootstrap)
+    });
+    values.extend(first_write_us.map(|_us| (Measure::Elections, elections.count() as u64)));
 
-    let writes_us: Vec<_> =
-        calls.iter().filter(|it| it.is_write).map(|it| it.completed_us).collect();
-    let pause = writes_us.windows(2).max_by_key(|pair| pair[1] - pair[0]);
-    Measured { values, from_us, pause_ended_us: pause.map_or(from_us, |pair| pair[1]) }
+    let (pause_began_us, pause_ended_us, changes_site) =
+        longest_pause_us(calls).unwrap_or((from_us, from_us, false));
+    let standby_reason = (topology != Topology::OneCluster && !changes_site)
+        .then(|| record.roles.why_no_takeover(pause_began_us..pause_ended_us));
+    Measured { values, from_us, pause_ended_us, standby_reason }
 }
 
 impl Measured {
-    pub(super) fn check(&self, bounds: &Measurements) -> impl Iterator<Item = Violation> + use<> {
-        let at_us = self.pause_ended_us;
-        let unmet = unmet_bounds(bounds, &self.values).into_iter();
-        unmet.map(move |what| Violation { at_us, rule: Rule::Expectation, node: None, what })
+    pub(super) fn check(&self, bounds: &Measurements) -> impl Iterator<Item = Violation> {
+        unmet_bounds(bounds, &self.values).into_iter().map(|(measure, mut what)| {
+            let is_of_a_pause = matches!(measure, Measure::WritePause | Measure::Rto)
+                || measure == Measure::Rpo && !self.values.contains_key(&measure);
+            if let Some(reason) = self.standby_reason.as_ref().filter(|_reason| is_of_a_pause) {
+                what =
+                    format!("{what}. In the longest pause the standby did not take over; {reason}");
+            }
+            Violation { at_us: self.pause_ended_us, rule: Rule::Expectation, node: None, what }
+        })
     }
 }

@@ -3,6 +3,7 @@
 //! Faults of the object store must not affect clients, and in the end the archive must have every
 //! acknowledged write.
 
+use mainstay_scenario::Fault;
 use mainstay_world::Rng;
 
 use super::{Scenario, default_workload};
@@ -48,7 +49,7 @@ fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     // The leader is cut off from its followers but still reaches the object store; for a while it
     // is the only node that does.
     let leader = driver.wait_for_leader()?;
-    let cut = driver.partition(&[leader]);
+    let cut = driver.inject(Fault::Partition, &[leader]);
     let others: Vec<u32> = driver.nodes().filter(|node| *node != leader).collect();
     driver.bucket().cut_off(&others);
     driver.run_ms(1_500);

@@ -34,7 +34,7 @@ pub(super) const IDLE: Scenario = Scenario {
     name: "archive-idle",
     summary: "an idle cluster with an archive; the timeline has the price of its requests",
     spec: |_rng| ClusterSpec { is_archived: true, ..ClusterSpec::default() },
-    workload: |rng| Workload { holders: 0, ..few_calls(rng) },
+    workload: |rng| Workload { leases: 0, ..few_calls(rng) },
     script: idle,
 };
 
@@ -46,10 +46,10 @@ const MONTH_MS: u64 = 730 * 60 * 60 * 1_000;
 
 fn few_calls(rng: &mut Rng) -> Workload {
     Workload {
-        workers: 2,
-        think_ms: 100..=600,
-        holders: 1,
-        pinned_clients: 0,
+        writers: 2,
+        pause_ms: 100..=600,
+        leases: 1,
+        local_writers: 0,
         ..default_workload(rng)
     }
 }

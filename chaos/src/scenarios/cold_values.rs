@@ -1,6 +1,7 @@
 //! Nearly every read is of a cold value, while files are rewritten, nodes restart and join, and a
 //! disk fails. The checkers of the clients' history find any wrong value.
 
+use mainstay_scenario::Fault;
 use mainstay_world::Rng;
 
 use super::{Scenario, membership::wait_for_vote};
@@ -10,7 +11,7 @@ use crate::{
     driver::{ScenarioDriver, WaitTimeout},
     simulated::disk::DiskDamage,
     timeline::FaultKind,
-    workload::{ClientApi, Workload},
+    workload::{Api, Workload},
 };
 
 pub(super) const SCENARIO: Scenario = Scenario {
@@ -35,13 +36,13 @@ fn spec(_rng: &mut Rng) -> ClusterSpec {
 
 fn workload(_rng: &mut Rng) -> Workload {
     Workload {
-        protocol: ClientApi::Etcd,
+        api: Api::Etcd,
         keys: 24,
-        think_ms: 15..=60,
-        value_len: 300,
+        pause_ms: 15..=60,
+        value_bytes: 300,
         watchers: 2,
         compactors: 1,
-        past_readers: 1,
+        history_readers: 1,
         ..Workload::default()
     }
 }
@@ -67,9 +68,10 @@ fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     wait_for_vote(driver, joining)?;
 
     // A read is repeated, so errors that pass are no damage.
-    let errors = driver.inject_disk_fault(node, FaultKind::IoError, "two reads", |disk| {
-        disk.failing_reads = 2;
-    });
+    let errors =
+        driver.inject_disk_fault(node, FaultKind::Step(Fault::FailedRead), "two reads", |disk| {
+            disk.failing_reads = 2;
+        });
     driver.run_ms(1_000);
     driver.end(errors);
     let begun = driver.repairs(node).begun;

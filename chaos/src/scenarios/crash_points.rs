@@ -2,6 +2,7 @@
 //! a rename and the sync of the directory, and during a snapshot. At last the leader is killed
 //! between the replication of writes and their acknowledgement.
 
+use mainstay_scenario::Fault;
 use mainstay_world::{CrashPoint, Rng};
 
 use super::{Scenario, default_workload};
@@ -9,7 +10,6 @@ use crate::{
     cluster::ClusterSpec,
     driver::{ScenarioDriver, WaitTimeout},
     history::{Operation, Outcome, WriteIdentity},
-    timeline::FaultKind,
     workload::Workload,
 };
 
@@ -45,7 +45,7 @@ fn spec(_rng: &mut Rng) -> ClusterSpec {
 }
 
 fn busy(rng: &mut Rng) -> Workload {
-    Workload { think_ms: 10..=60, value_len: 300, ..default_workload(rng) }
+    Workload { pause_ms: 10..=60, value_bytes: 300, ..default_workload(rng) }
 }
 
 fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
@@ -91,17 +91,12 @@ fn lose_acknowledgements(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout>
         driver.wait_for_agreement()?;
         let leader = driver.wait_for_leader()?;
         // The followers receive the entries, but cannot confirm them.
-        let stalls: Vec<_> = driver
-            .nodes()
-            .filter(|node| *node != leader)
-            .map(|node| {
-                driver.inject_disk_fault(node, FaultKind::DiskStall, "", |disk| disk.stalled = true)
-            })
-            .collect();
+        let followers: Vec<_> = driver.nodes().filter(|node| *node != leader).collect();
+        let stalls = driver.inject(Fault::DiskStall, &followers);
         driver.run_ms(100);
         let killed_us = driver.now_us();
         driver.kill_process(leader);
-        stalls.into_iter().for_each(|stall| driver.end(stall));
+        driver.end(stalls);
         driver.run_ms(1_000);
         driver.restart(leader);
         let record = driver.record().lock();

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use mainstay_consensus::ArchivedLog as _;
 use mainstay_disaster_recovery::ArchivedLogCopy;
+use mainstay_scenario::Fault;
 use mainstay_world::{CrashPoint, Rng};
 
 use self::frames::{Frame, frames};
@@ -67,7 +68,7 @@ fn archived(_rng: &mut Rng) -> ClusterSpec {
 }
 
 fn busy(_rng: &mut Rng) -> Workload {
-    Workload { workers: 3, think_ms: 10..=60, value_len: 200, ..Workload::default() }
+    Workload { writers: 3, pause_ms: 10..=60, value_bytes: 200, ..Workload::default() }
 }
 
 fn damaged_logs(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
@@ -75,7 +76,7 @@ fn damaged_logs(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     run_up_to(driver, 1_200);
     // The logs get several terms, tails that are not committed, or different lengths.
     let cut_off = if driver.rng().percent(50) { leader } else { driver.other_node(leader) };
-    let cut = driver.rng().percent(60).then(|| driver.partition(&[cut_off]));
+    let cut = driver.rng().percent(60).then(|| driver.inject(Fault::Partition, &[cut_off]));
     run_up_to(driver, 800);
     let is_running = driver.rng().percent(50);
     if !is_running {
@@ -92,7 +93,7 @@ fn damaged_logs(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     }
 
     let (isolated, interrupted) = (driver.random_node(), driver.random_node());
-    let cut = driver.rng().percent(30).then(|| driver.partition(&[isolated]));
+    let cut = driver.rng().percent(30).then(|| driver.inject(Fault::Partition, &[isolated]));
     let crash_point = *driver.rng().pick(&CRASH_POINTS);
     let is_interrupted = driver.rng().percent(40);
     if is_interrupted {

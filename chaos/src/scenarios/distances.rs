@@ -15,7 +15,7 @@ pub(super) const ROUND_TRIP_JUMP: Scenario = Scenario {
     name: "round-trip-jump",
     summary: "the round trip jumps from 1 to 200 ms and back; afterwards a failover is as fast as before",
     spec: |_rng| distant(3, 200),
-    workload: |rng| Workload { workers: 1, think_ms: 300..=700, ..few_calls(rng) },
+    workload: |rng| Workload { writers: 1, pause_ms: 300..=700, ..few_calls(rng) },
     script: jump,
 };
 
@@ -54,8 +54,13 @@ fn distant(nodes: u32, round_trip_ms: u64) -> ClusterSpec {
 
 /// Without leases, so that nothing but heartbeats is sent between the calls.
 fn few_calls(rng: &mut Rng) -> Workload {
-    let (holders, pinned_clients) = (0, 0);
-    Workload { workers: 2, think_ms: 300..=2_000, holders, pinned_clients, ..default_workload(rng) }
+    Workload {
+        writers: 2,
+        pause_ms: 300..=2_000,
+        leases: 0,
+        local_writers: 0,
+        ..default_workload(rng)
+    }
 }
 
 /// Lets the clients rest, and then requires that a write through each running node succeeds in time,

@@ -2,6 +2,7 @@
 //! stop. Repair is off, so that this state lasts until the scenario restarts the node.
 
 use mainstay_consensus::{ElectionCause, RepairMode};
+use mainstay_scenario::Fault;
 use mainstay_world::Rng;
 
 use super::{Scenario, default_workload, frequent_snapshots, three_nodes};
@@ -53,7 +54,7 @@ const SCRUBBED_WITHIN_MS: u64 = 4_000;
 const DISPUTED_WITHIN_MS: u64 = 3_500;
 
 fn busy(rng: &mut Rng) -> Workload {
-    Workload { think_ms: 5..=30, value_len: 400, ..default_workload(rng) }
+    Workload { pause_ms: 5..=30, value_bytes: 400, ..default_workload(rng) }
 }
 
 /// Starts the cluster; returns its leader.
@@ -118,7 +119,7 @@ fn no_majority(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
 fn disputed_leader(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     let node = begin(driver)?;
     let away = driver.other_node(node);
-    let cut = driver.partition(&[away]);
+    let cut = driver.inject(Fault::Partition, &[away]);
     driver.wait("purge of what the third node needs", 10_000, |driver| {
         driver.state(node).and_then(|it| it.purged) > driver.state(away).and_then(|it| it.last)
     })?;

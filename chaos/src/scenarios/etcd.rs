@@ -1,13 +1,13 @@
 //! Changes of the leader while all clients use the etcd API. The other scenarios with that API are
 //! files.
 
+use mainstay_scenario::Fault;
 use mainstay_world::Rng;
 
 use super::{Scenario, three_nodes};
 use crate::{
     driver::{ScenarioDriver, WaitTimeout},
-    timeline::FaultKind,
-    workload::{AdminOp, ClientApi, Workload},
+    workload::{AdminOp, Api, Workload},
 };
 
 pub(super) const TRANSFERS: Scenario = Scenario {
@@ -29,21 +29,21 @@ pub(super) const YOUNG_LEADERS: Scenario = Scenario {
 /// The default workload over the etcd API.
 fn default_workload(_rng: &mut Rng) -> Workload {
     Workload {
-        protocol: ClientApi::Etcd,
+        api: Api::Etcd,
         watchers: 2,
         compactors: 1,
-        past_readers: 1,
+        history_readers: 1,
         ..Workload::default()
     }
 }
 
 fn eager(rng: &mut Rng) -> Workload {
-    Workload { think_ms: 2..=20, ..default_workload(rng) }
+    Workload { pause_ms: 2..=20, ..default_workload(rng) }
 }
 
 /// Enough workers that some client reads the most recent write at the moment when a leader is lost.
 fn many_workers(rng: &mut Rng) -> Workload {
-    Workload { workers: 12, think_ms: 2..=8, ..default_workload(rng) }
+    Workload { writers: 12, pause_ms: 2..=8, ..default_workload(rng) }
 }
 
 fn transfers(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
@@ -67,12 +67,12 @@ fn young_leaders(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
         let leader = driver.begin()?;
         // With slow links, the leader acknowledges a write to its client some time before the
         // followers learn that the entry is committed.
-        let far = driver.slow_links(&[leader], 15);
+        let far = driver.inject_by(Fault::Delay, &[leader], 15..=15);
         let ms = driver.rng().between(300..=1_200);
         driver.run_ms(ms);
         // Entries in transit are still committed and acknowledged, but the followers do not learn
         // that.
-        let mute = driver.drop_outgoing(&[leader]);
+        let mute = driver.inject(Fault::DropOutgoing, &[leader]);
         driver.run_ms(35);
         // The next leader does not know either that they are committed until its own first entry is
         // on the slow disks. Clients that wait for a leader send it requests immediately.
@@ -87,17 +87,10 @@ fn young_leaders(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
 /// acknowledged again.
 fn lose_while_others_are_slow(driver: &mut ScenarioDriver, leader: u32) -> Result<(), WaitTimeout> {
     let others: Vec<_> = driver.nodes().filter(|node| *node != leader).collect();
-    let slow: Vec<_> = others
-        .into_iter()
-        .map(|node| {
-            driver.inject_disk_fault(node, FaultKind::SlowDisk, "20 to 60 ms", |disk| {
-                disk.sync_ms = 20..=60;
-            })
-        })
-        .collect();
+    let slow = driver.inject_by(Fault::SlowDisk, &others, 20..=60);
     driver.cut_power(leader);
     driver.wait_for_writes(5)?;
-    slow.into_iter().for_each(|fault| driver.end(fault));
+    driver.end(slow);
     driver.restart(leader);
     Ok(())
 }

@@ -1,6 +1,7 @@
 //! A follower responds but falls further and further behind. The others must not keep the log for
 //! it without limit.
 
+use mainstay_scenario::Fault;
 use mainstay_world::Rng;
 
 use super::{Scenario, default_workload};
@@ -39,16 +40,17 @@ fn spec(_rng: &mut Rng) -> ClusterSpec {
 }
 
 fn busy(rng: &mut Rng) -> Workload {
-    Workload { think_ms: 5..=30, value_len: 1_200, ..default_workload(rng) }
+    Workload { pause_ms: 5..=30, value_bytes: 1_200, ..default_workload(rng) }
 }
 
 fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     let leader = driver.begin()?;
     let follower = driver.other_node(leader);
     let detail = format!("{BYTES_PER_S} bytes a second");
-    let slow = driver.inject_disk_fault(follower, FaultKind::SlowDisk, &detail, |disk| {
-        disk.bytes_per_s = BYTES_PER_S;
-    });
+    let slow =
+        driver.inject_disk_fault(follower, FaultKind::Step(Fault::SlowDisk), &detail, |disk| {
+            disk.bytes_per_s = BYTES_PER_S;
+        });
     let mut state_max = 0;
     for _second in 0..SECONDS {
         // Without compaction, old versions would grow the store, and with it the allowed size of

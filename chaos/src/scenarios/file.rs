@@ -1,24 +1,21 @@
 //! A scenario file in the simulation: the cluster and the clients that it describes, and its run.
 
-mod steps;
-
 use std::{
     path::{Path, PathBuf},
     sync::Arc,
 };
 
 use mainstay_disaster_recovery::PERMIT_TTL_DEFAULT;
-use mainstay_scenario::{Api, Player, ScenarioError, ScenarioFile};
+use mainstay_scenario::{Fault, ScenarioError, ScenarioFile, Topology};
 use mainstay_world::whole_ms;
 use serde::{Deserialize, Serialize};
 
-use self::steps::Steps;
+use super::{steps::Steps, warnings};
 use crate::{
     cluster::{ClusterSpec, SitesSpec, SlowestTimes, WITNESS},
     driver::{ScenarioDriver, WaitTimeout},
     simulated::bucket::BucketFaults,
     sites::pair_driver::TwoSiteDriver,
-    workload::{ClientApi, Workload},
 };
 
 /// What every summary of a scenario file says.
@@ -32,6 +29,9 @@ pub(crate) const STEPS_EPISODE: &str = "steps";
 /// in thousandths.
 const CLOCK_ERROR_MARGIN: u64 = 10;
 const CLOCK_ERROR_OF_SITES: u64 = 50;
+
+/// The curve that spreads latencies over the whole range that a file states.
+const WHOLE_RANGE: f64 = 1.0;
 
 /// How often a task is delayed with `task_delays`, in thousandths.
 const TASK_DELAYS: u64 = 50;
@@ -73,15 +73,21 @@ impl FileScenario {
             is_encrypted: false,
             keys_added: 0,
         });
-        let clock_error = self.file.clock_error_per_mille().map(|it| it + CLOCK_ERROR_MARGIN);
-        let (default, places) = (ClusterSpec::default(), topology.places(topology.nodes));
-        let round_trip_ms = topology.round_trips_ms.iter().map(|(_one, _other, ms)| *ms).max();
+        let clock_errors =
+            self.file.amounts(Fault::ClockRate).flat_map(|by| [*by.start(), *by.end()]);
+        let clock_error = clock_errors.map(|error| error.unsigned_abs() + CLOCK_ERROR_MARGIN).max();
+        let (default, (round_trip_ms, sync_ms)) = (ClusterSpec::default(), self.file.slowest_ms());
+        let mut delays =
+            [Fault::Delay, Fault::ClientDelay].into_iter().flat_map(|it| self.file.amounts(it));
+        let has_a_range = topology.latency_ms != Topology::default().latency_ms
+            || delays.any(|by| by.start() != by.end());
         ClusterSpec {
             nodes: if topology.has_sites { 3 * topology.nodes } else { topology.nodes },
             profile: config.profile,
             link_ms_min: *topology.latency_ms.start(),
             link_ms_max: *topology.latency_ms.end(),
-            slowest: SlowestTimes { round_trip_ms: round_trip_ms.unwrap_or(0), sync_ms: 0 },
+            link_curve: if has_a_range { WHOLE_RANGE } else { default.link_curve },
+            slowest: SlowestTimes { round_trip_ms, sync_ms },
             log_bytes_min: simulation.snapshot_after_bytes.map_or(default.log_bytes_min, u64::from),
             clock_error_per_mille: clock_error
                 .max(sites.map(|_sites| CLOCK_ERROR_OF_SITES))
@@ -90,40 +96,13 @@ impl FileScenario {
             has_compression: simulation.has_compression,
             is_archived: options.has_archive && sites.is_none(),
             sites,
-            zones: places.into_iter().map(|place| place.zone).collect(),
+            places: topology.places(topology.nodes),
             options: Some(Arc::new(config)),
             ..default
         }
     }
 
-    pub(super) fn workload(&self) -> Workload {
-        let given = self.file.workload.clone();
-        Workload {
-            protocol: match given.api {
-                Api::Native => ClientApi::Native,
-                Api::Etcd => ClientApi::Etcd,
-                Api::Both => ClientApi::Both,
-            },
-            workers: given.writers,
-            keys: given.keys.into(),
-            think_ms: given.pause_ms,
-            stale_percent: given.stale_percent,
-            value_len: given.value_bytes as usize,
-            pinned_clients: given.local_writers,
-            pinned_think_ms: given.local_pause_ms,
-            watchers: given.watchers,
-            read_pause_ms: given.watcher_pause_ms,
-            holders: given.leases,
-            queued_holders: given.locks,
-            queued_ttl_ms: given.lock_ttl_ms,
-            removes_locks: given.removes_locks,
-            compactors: given.compactors,
-            past_readers: given.history_readers,
-            ..Workload::default()
-        }
-    }
-
-    pub(super) fn play(&self, driver: &mut ScenarioDriver, seed: u64) -> Result<(), WaitTimeout> {
+    pub(super) fn play(&self, driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
         let topology = &self.file.topology;
         let places = topology.places(topology.nodes);
         for (one, place) in (0..).zip(&places) {
@@ -137,19 +116,23 @@ impl FileScenario {
         let (latency_ms_min, latency_ms_max) = topology.store_latency_ms.clone().into_inner();
         let store = BucketFaults { latency_ms_min, latency_ms_max, ..BucketFaults::default() };
         driver.bucket().set_usual(store);
-        let player = Player::new(&self.file, places, seed);
         if !topology.has_sites {
             driver.begin()?;
-            let mut steps = Steps::begin(player, driver);
+            let mut steps = Steps::begin(&self.file, driver);
+            let is_calm = self.path.is_none() && self.file.faults().next().is_none();
             while steps.play_due(driver) {
-                driver.run_ms(1);
+                if is_calm {
+                    warnings::run_without_warning(driver, warnings::POLL_MS)
+                } else {
+                    driver.run_ms(1)
+                }
             }
             return Ok(());
         }
         let mut pair = TwoSiteDriver::of(driver);
         pair.settle()?;
         pair.begin(STEPS_EPISODE);
-        let mut steps = Steps::begin(player, &pair);
+        let mut steps = Steps::begin(&self.file, &mut pair);
         while steps.play_due(&mut pair) {
             pair.run_for(1);
         }

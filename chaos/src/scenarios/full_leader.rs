@@ -2,13 +2,13 @@
 //! effect on clients.
 
 use mainstay_consensus::ElectionCause;
+use mainstay_scenario::Fault;
 use mainstay_world::Rng;
 
 use super::{Scenario, default_workload, three_nodes};
 use crate::{
     checkers::Rule,
     driver::{ScenarioDriver, WaitTimeout},
-    timeline::FaultKind,
     workload::Workload,
 };
 
@@ -24,7 +24,7 @@ pub(super) const SCENARIO: Scenario = Scenario {
 const MOVED_WITHIN_MS: u64 = 2_000;
 
 fn busy(rng: &mut Rng) -> Workload {
-    Workload { think_ms: 5..=30, value_len: 800, ..default_workload(rng) }
+    Workload { pause_ms: 5..=30, value_bytes: 800, ..default_workload(rng) }
 }
 
 fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
@@ -36,10 +36,7 @@ fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
         }
         let leader = driver.begin()?;
         driver.run_ms(3_500);
-        let full =
-            driver.inject_disk_fault(leader, FaultKind::DiskFull, "of the leader alone", |disk| {
-                disk.capacity_bytes = 0;
-            });
+        let full = driver.inject(Fault::DiskFull, &[leader]);
         let moved = driver.run_until(MOVED_WITHIN_MS, |cluster| {
             cluster.leader().is_some_and(|next| next != leader)
         });

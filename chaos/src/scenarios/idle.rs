@@ -14,7 +14,7 @@ pub(super) const SCENARIO: Scenario = Scenario {
     summary: "no requests for a minute, without the probe of the disks; nothing may be written",
     spec: |_rng| ClusterSpec { has_disk_probe: false, ..ClusterSpec::default() },
     // The end of a lease would be a change.
-    workload: |_rng| Workload { holders: 0, pinned_clients: 0, ..Workload::default() },
+    workload: |_rng| Workload { leases: 0, local_writers: 0, ..Workload::default() },
     script,
 };
 

@@ -5,6 +5,7 @@
 //! and all tasks of the node are paused for as long as the store works without yielding. How long
 //! other writes wait depends on real processors and is not checked.
 
+use mainstay_scenario::Fault;
 use mainstay_world::Rng;
 
 use super::{Scenario, default_workload};
@@ -39,7 +40,7 @@ fn spec(_rng: &mut Rng) -> ClusterSpec {
 }
 
 fn busy(rng: &mut Rng) -> Workload {
-    Workload { think_ms: 5..=30, holders: 0, ..default_workload(rng) }
+    Workload { pause_ms: 5..=30, leases: 0, ..default_workload(rng) }
 }
 
 fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
@@ -68,7 +69,8 @@ fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
 
     let before = driver.acknowledged();
     for _period in 0..40 {
-        let pauses: Vec<_> = driver.nodes().map(|node| driver.pause(node)).collect();
+        let pauses: Vec<_> =
+            driver.nodes().map(|node| driver.inject(Fault::Pause, &[node])).collect();
         driver.run_ms(THROTTLED_MS);
         pauses.into_iter().for_each(|pause| driver.end(pause));
         driver.run_ms(RUNNING_MS);

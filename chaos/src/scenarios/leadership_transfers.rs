@@ -1,13 +1,13 @@
 //! Leadership transfers during faults: a refused transfer changes nothing, and a transfer that has
 //! started ends with some leader.
 
+use mainstay_scenario::Fault;
 use mainstay_world::{CrashPoint, Rng};
 
 use super::{Scenario, default_workload, three_nodes};
 use crate::{
     checkers::Rule,
     driver::{LeaderAndTerm, ScenarioDriver, WaitTimeout},
-    timeline::FaultKind,
     workload::{AdminOp, AdminOutcome, Workload},
 };
 
@@ -30,7 +30,7 @@ const NOT_HEALTHY: Refusal = ("not_healthy", "cannot take over now");
 const STALL_UNNOTICED_US: u64 = 130_000;
 
 fn busy(rng: &mut Rng) -> Workload {
-    Workload { think_ms: 5..=30, ..default_workload(rng) }
+    Workload { pause_ms: 5..=30, ..default_workload(rng) }
 }
 
 fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
@@ -69,7 +69,7 @@ fn to_one_that_works(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
 fn to_one_that_lags(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     let leadership = driver.leadership()?;
     let to = driver.other_node(leadership.leader);
-    let stall = driver.inject_disk_fault(to, FaultKind::DiskStall, "", |disk| disk.stalled = true);
+    let stall = driver.inject(Fault::DiskStall, &[to]);
     let stalled_us = driver.now_us();
     // The target may have synced the writes that are under way.
     driver.run_ms(10);
@@ -102,7 +102,7 @@ fn to_a_dead_one(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
 fn to_a_paused_one(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     let leadership = driver.leadership()?;
     let to = driver.other_node(leadership.leader);
-    let pause = driver.pause(to);
+    let pause = driver.inject(Fault::Pause, &[to]);
     refused(driver, leadership, to, "it is paused", &[NOT_HEALTHY])?;
     driver.run_ms(6_000);
     driver.end(pause);
@@ -116,9 +116,9 @@ fn to_a_silent_one(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     let leadership = driver.leadership()?;
     let to = driver.other_node(leadership.leader);
     let cut = if driver.rng().percent(50) {
-        driver.drop_outgoing(&[to])
+        driver.inject(Fault::DropOutgoing, &[to])
     } else {
-        driver.drop_incoming(&[to])
+        driver.inject(Fault::DropIncoming, &[to])
     };
     let ms = driver.rng().between(0..=600);
     driver.run_ms(ms);

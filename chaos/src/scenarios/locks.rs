@@ -1,6 +1,8 @@
 //! Waiters at nodes that hang or are cut off: their calls end late or never, and are repeated at
 //! other nodes.
 
+use mainstay_scenario::Fault;
+
 use super::Scenario;
 use crate::{
     checkers::Rule,
@@ -13,7 +15,7 @@ pub(super) const SCENARIO: Scenario = Scenario {
     name: "waiters-at-slow-nodes",
     summary: "nodes hang and are cut off while clients wait for locks there",
     spec: |_rng| ClusterSpec::default(),
-    workload: |_rng| workload(Workload { workers: 1, holders: 0, ..Workload::default() }),
+    workload: |_rng| workload(Workload { writers: 1, leases: 0, ..Workload::default() }),
     script,
 };
 
@@ -25,20 +27,20 @@ const TWO_HOLDS_MS: u64 = 20_000;
 
 /// `others`, with clients that take locks and one that takes them away.
 pub(super) fn workload(others: Workload) -> Workload {
-    Workload { queued_holders: 4, queued_ttl_ms: 3_000, removes_locks: true, ..others }
+    Workload { locks: 4, lock_ttl_ms: 3_000, removes_locks: true, ..others }
 }
 
 fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     driver.begin()?;
     for _pause in 0..PAUSES {
         let (node, ms) = (driver.random_node(), driver.rng().between(500..=2_000));
-        let pause = driver.pause(node);
+        let pause = driver.inject(Fault::Pause, &[node]);
         driver.run_ms(ms);
         driver.end(pause);
         driver.run_ms(700);
     }
     let node = driver.random_node();
-    let cut = driver.partition(&[node]);
+    let cut = driver.inject(Fault::Partition, &[node]);
     driver.run_ms(4_000);
     require_holds(driver, "while a node is cut off");
     driver.end(cut);

@@ -4,6 +4,7 @@
 //! The long variant also adds and removes members. In the short ones every voter must keep its
 //! vote.
 
+use mainstay_scenario::Fault;
 use mainstay_world::Rng;
 
 use super::{Scenario, default_workload, membership};
@@ -11,7 +12,6 @@ use crate::{
     checkers::Rule,
     cluster::{ClusterSpec, FaultId},
     driver::{ScenarioDriver, WaitTimeout},
-    timeline::FaultKind,
     workload::{AdminOp, AdminOutcome, Workload},
 };
 
@@ -47,7 +47,7 @@ fn spec(rng: &mut Rng) -> ClusterSpec {
 }
 
 fn busy(rng: &mut Rng) -> Workload {
-    Workload { think_ms: 5..=40, value_len: 300, ..default_workload(rng) }
+    Workload { pause_ms: 5..=40, value_bytes: 300, ..default_workload(rng) }
 }
 
 fn few_calls(rng: &mut Rng) -> Workload {
@@ -55,11 +55,11 @@ fn few_calls(rng: &mut Rng) -> Workload {
     // the clients: two workers may both be waiting for a read from the node with the stalled disk
     // while writes would succeed.
     Workload {
-        workers: 4,
-        think_ms: 200..=1_000,
-        value_len: 300,
-        holders: 1,
-        pinned_clients: 0,
+        writers: 4,
+        pause_ms: 200..=1_000,
+        value_bytes: 300,
+        leases: 1,
+        local_writers: 0,
         ..default_workload(rng)
     }
 }
@@ -127,15 +127,11 @@ fn maintenance(
 /// the node is started.
 pub(super) fn inject_random_fault(driver: &mut ScenarioDriver, node: u32) -> Option<FaultId> {
     match driver.rng().below(7) {
-        0 => Some(driver.partition(&[node])),
-        1 => Some(driver.drop_incoming(&[node])),
-        2 => Some(driver.slow_links(&[node], 15)),
-        3 => Some(
-            driver.inject_disk_fault(node, FaultKind::DiskStall, "", |disk| disk.stalled = true),
-        ),
-        4 => Some(driver.inject_disk_fault(node, FaultKind::SlowDisk, "10 to 60 ms", |disk| {
-            disk.sync_ms = 10..=60;
-        })),
+        0 => Some(driver.inject(Fault::Partition, &[node])),
+        1 => Some(driver.inject(Fault::DropIncoming, &[node])),
+        2 => Some(driver.inject_by(Fault::Delay, &[node], 15..=15)),
+        3 => Some(driver.inject(Fault::DiskStall, &[node])),
+        4 => Some(driver.inject_by(Fault::SlowDisk, &[node], 10..=60)),
         5 => {
             driver.kill_process(node);
             None

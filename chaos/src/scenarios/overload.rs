@@ -3,6 +3,7 @@
 //! The usual clients run beside the open-loop clients, so all rules for them hold under these
 //! conditions, too.
 
+use mainstay_scenario::Fault;
 use mainstay_world::Rng;
 
 use super::{Scenario, default_workload, five_nodes, three_nodes};
@@ -116,7 +117,7 @@ fn failing_dependencies(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> 
     driver.bucket().set(BucketFaults { is_down: true, ..BucketFaults::default() });
     driver.run_ms(500);
     // The partitioned node still responds with errors, so the client keeps trying other nodes.
-    let cut = driver.partition(&[cut_off]);
+    let cut = driver.inject(Fault::Partition, &[cut_off]);
     driver.run_ms(500);
     driver.kill_process(dead);
     // A dead host is silent, so the third failure is the timeout (300 ms) of the third attempt. That

@@ -21,7 +21,7 @@ pub(super) const SCENARIO: Scenario = Scenario {
 
 /// Enough writes that the log needs new files continuously.
 fn busy(rng: &mut Rng) -> Workload {
-    Workload { think_ms: 5..=30, value_len: 800, ..default_workload(rng) }
+    Workload { pause_ms: 5..=30, value_bytes: 800, ..default_workload(rng) }
 }
 
 fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
@@ -39,7 +39,7 @@ fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
         driver.run_ms(1_000);
         let failures = u32::try_from(driver.rng().between(1..=3)).unwrap_or(1);
         let detail = format!("the next {failures} writes or syncs");
-        let fails = driver.inject_disk_fault(node, FaultKind::PassingError, &detail, |disk| {
+        let fails = driver.inject_disk_fault(node, FaultKind::PassingError, &detail, move |disk| {
             disk.transient_failures = failures;
         });
         driver.run_ms(1_500);

@@ -3,6 +3,7 @@
 //! `cluster::repairs`.
 
 use mainstay_consensus::{RepairMode, RepairPhase};
+use mainstay_scenario::Fault;
 use mainstay_world::{CrashPoint, Rng};
 
 use super::{
@@ -71,7 +72,7 @@ const REPAIRED_WITHIN_MS: u64 = 15_000;
 const VOTE_SLOTS_AT: u64 = 4_096;
 
 fn large_values(rng: &mut Rng) -> Workload {
-    Workload { value_len: 400, ..default_workload(rng) }
+    Workload { value_bytes: 400, ..default_workload(rng) }
 }
 
 fn three_or_five_nodes(rng: &mut Rng) -> ClusterSpec {
@@ -207,7 +208,7 @@ fn in_turn(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     let (before_ms, for_ms) = (driver.rng().below(600), driver.rng().between(100..=2_000));
     driver.run_ms(before_ms);
     let other = driver.random_node();
-    let cut = driver.rng().percent(50).then(|| driver.partition(&[other]));
+    let cut = driver.rng().percent(50).then(|| driver.inject(Fault::Partition, &[other]));
     if cut.is_none() {
         driver.kill_process(other);
     }
@@ -224,12 +225,10 @@ fn in_turn(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
 fn scrub_together(driver: &mut ScenarioDriver, nodes: &[u32]) {
     driver.run_ms(200);
     let all: Vec<u32> = driver.nodes().collect();
-    let pauses: Vec<_> = all.iter().map(|node| driver.pause(*node)).collect();
+    let pause = driver.inject(Fault::Pause, &all);
     driver.run_ms(3_200);
-    let slow = driver.slow_links(nodes, 20);
-    for pause in pauses {
-        driver.end(pause);
-    }
+    let slow = driver.inject_by(Fault::Delay, nodes, 20..=20);
+    driver.end(pause);
     driver.run_ms(500);
     driver.end(slow);
 }
@@ -272,7 +271,7 @@ fn directory(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
             driver.damage_at(node, damage, &FilePlace { file: file.clone(), offset });
         }
     }
-    let cut = driver.partition(&[other]);
+    let cut = driver.inject(Fault::Partition, &[other]);
     driver.restart(node);
     driver.run_ms(4_000);
     let kept = driver.synced_files(node, "damaged-").len();

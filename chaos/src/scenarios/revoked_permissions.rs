@@ -1,5 +1,6 @@
 //! A permission is granted and revoked again and again, while leaders change and nodes fall behind.
 
+use mainstay_scenario::Fault;
 use mainstay_world::Rng;
 
 use super::{Scenario, default_workload, three_nodes};
@@ -25,14 +26,14 @@ fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
         let leader = driver.begin()?;
         // A follower that lags because its links are slow.
         let late = driver.other_node(leader);
-        let slow = driver.slow_links(&[late], 30);
+        let slow = driver.inject_by(Fault::Delay, &[late], 30..=30);
         driver.run_ms(2_000);
         driver.kill(leader);
         driver.run_ms(1_000);
         driver.restart(leader);
         driver.end(slow);
         let leader = driver.wait_for_leader()?;
-        let cut = driver.partition(&[leader]);
+        let cut = driver.inject(Fault::Partition, &[leader]);
         driver.wait_for_writes(5)?;
         driver.end(cut);
     }

@@ -3,6 +3,8 @@
 
 mod episodes;
 
+use std::ops::RangeInclusive;
+
 use mainstay_consensus::{ArchiveAck, Versions};
 use mainstay_disaster_recovery::PERMIT_TTL_DEFAULT;
 use mainstay_world::{Rng, whole_ms};
@@ -19,7 +21,7 @@ use crate::{
     history::Call,
     simulated::bucket::{BucketFaults, BucketQuirks},
     sites::{failure_episodes, pair_driver::TwoSiteDriver},
-    workload::{ClientApi, Workload},
+    workload::{Api, Workload},
 };
 
 pub(super) const SWARM: Scenario = Scenario {
@@ -256,23 +258,23 @@ fn workload_without_users(rng: &mut Rng) -> Workload {
 
 fn all_clients(rng: &mut Rng, has_auth: bool) -> Workload {
     Workload {
-        workers: 2,
+        writers: 2,
         keys: rng.between(3..=8),
-        think_ms: 150..=900,
+        pause_ms: 150..=900,
         stale_percent: 15,
-        value_len: *rng.pick(&[8, 100]),
+        value_bytes: *rng.pick(&[8, 100]),
         watchers: 1 + u32::from(rng.percent(20)),
-        holders: u32::from(rng.percent(50)),
-        pinned_think_ms: 400..=900,
-        pinned_retry_ms: 400..=900,
-        queued_holders: 2,
-        queued_ttl_ms: *rng.pick(&[8_000, 20_000]),
-        protocol: if has_auth { ClientApi::Native } else { ClientApi::Both },
+        leases: u32::from(rng.percent(50)),
+        local_pause_ms: 400..=900,
+        local_retry_ms: 400..=900,
+        locks: 2,
+        lock_ttl_ms: *rng.pick(&[8_000, 20_000]),
+        api: if has_auth { Api::Native } else { Api::Both },
         compactors: u32::from(!has_auth && rng.percent(30)),
-        past_readers: u32::from(!has_auth && rng.percent(30)),
-        past_think_ms: 500..=1_500,
+        history_readers: u32::from(!has_auth && rng.percent(30)),
+        history_pause_ms: 500..=1_500,
         has_auth,
-        revoker_think_ms: 2_500,
+        revoker_pause_ms: 2_500,
         ..Workload::default()
     }
 }
@@ -291,9 +293,13 @@ fn with_pair(
 /// roles stay for `ms` milliseconds.
 fn keep_the_roles(pair: &mut TwoSiteDriver<'_>, ms: u64) -> Result<(), WaitTimeout> {
     pair.settle()?;
-    for location in [0, 1, WITNESS].map(|number| pair.sites.location(number)) {
-        let _until_healed = pair.varying_links(&location, 17..=33);
-    }
+    let [one, other, witness] = [0, 1, WITNESS].map(|number| pair.sites.location(number));
+    let set_distances = |pair: &mut TwoSiteDriver<'_>, ms: RangeInclusive<u64>| {
+        pair.set_varying_distance(&one, &other, ms.clone());
+        pair.set_varying_distance(&[&one[..], &other].concat(), &witness, ms);
+        pair.record_speed_change("between the locations");
+    };
+    set_distances(pair, 17..=31);
     pair.bucket().set(BucketFaults {
         latency_ms_min: 35,
         latency_ms_max: 65,
@@ -304,6 +310,7 @@ fn keep_the_roles(pair: &mut TwoSiteDriver<'_>, ms: u64) -> Result<(), WaitTimeo
     pair.require(pair.primary() == 0 && changes == Some(1), Rule::NeedlessElection, || {
         "the standby began a failover without a fault".to_owned()
     });
+    set_distances(pair, 0..=0);
     Ok(())
 }
 

@@ -1,6 +1,7 @@
 //! Only the links of the leader are slow, and its clients rest. It can write over them, so it stays
 //! until it has been slower than its peers for a while, which `degraded-leader-links` tests.
 
+use mainstay_scenario::Fault;
 use mainstay_world::Rng;
 
 use super::{Scenario, default_workload, distances::require_short_pauses, three_nodes};
@@ -19,10 +20,10 @@ pub(super) const SCENARIO: Scenario = Scenario {
 
 fn quiet(rng: &mut Rng) -> Workload {
     Workload {
-        workers: 5,
-        think_ms: 1_000..=3_000,
-        holders: 0,
-        pinned_clients: 0,
+        writers: 5,
+        pause_ms: 1_000..=3_000,
+        leases: 0,
+        local_writers: 0,
         ..default_workload(rng)
     }
 }
@@ -31,7 +32,7 @@ fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     driver.begin()?;
     driver.run_ms(2_000);
     let leadership = driver.leadership()?;
-    let slow = driver.slow_links(&[leadership.leader], 40);
+    let slow = driver.inject_by(Fault::Delay, &[leadership.leader], 40..=40);
     driver.run_ms(3_000);
     require_short_pauses(driver, 5_000);
     driver.require_same_leader(leadership, "its links were slow by 40 ms");

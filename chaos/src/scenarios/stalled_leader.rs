@@ -2,11 +2,13 @@
 //! must resume within the time limit, and the old leader must return as a follower, also if it is
 //! killed during the stall.
 
+use mainstay_scenario::Fault;
+
 use super::{Scenario, default_workload, three_nodes};
 use crate::{
     checkers::Rule,
     driver::{ScenarioDriver, WaitTimeout},
-    timeline::{FaultKind, Role},
+    timeline::Role,
 };
 
 pub(super) const SCENARIO: Scenario = Scenario {
@@ -29,9 +31,7 @@ fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
         }
         let leader = driver.begin()?;
         driver.run_ms(500);
-        let stall = driver.inject_disk_fault(leader, FaultKind::DiskStall, "", |disk| {
-            disk.stalled = true;
-        });
+        let stall = driver.inject(Fault::DiskStall, &[leader]);
         let moved = driver.run_until(MOVED_WITHIN_MS, |cluster| {
             cluster.leader().is_some_and(|next| next != leader)
         });

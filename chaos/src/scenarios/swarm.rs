@@ -2,23 +2,25 @@
 //! seed.
 //!
 //! Each seed first selects the kinds of faults, so some runs have only partitions and others all
-//! kinds. Faults may overlap. A majority of disks always survives. A run that loses no disk may
+//! kinds, and plays them as a scenario file would. Faults may overlap. A majority of disks always survives. A run that loses no disk may
 //! also damage one store and one snapshot, which their nodes have to repair. Some runs have slow
 //! links and disks, whose speeds change, and all have periods without a call.
 
+use std::path::Path;
+
 use mainstay_node::Profile;
+use mainstay_scenario::{Fault, RandomFaults, ScenarioFile};
 use mainstay_world::Rng;
 
 use super::{
     Scenario, damaged_files, damaged_start::wait_until_all_run, distances::require_timely_service,
-    locks, repair,
+    locks, repair, steps::Steps,
 };
 use crate::{
-    cluster::{ClusterSpec, FaultId, SlowestTimes},
+    cluster::{ClusterSpec, SlowestTimes},
     driver::{ScenarioDriver, WAIT_MS_MAX, WaitTimeout},
     simulated::disk::{DiskDamage, FileDamage},
-    timeline::FaultKind,
-    workload::{ClientApi, Workload},
+    workload::{Api, Workload},
 };
 
 pub(super) const SCENARIO: Scenario = Scenario {
@@ -53,8 +55,27 @@ pub(super) const WITH_LOCKS: Scenario = Scenario {
     script: without_wrong_stores,
 };
 
-/// The number of faults in a run.
-const ROUNDS: u64 = 14;
+/// The number of random faults in a run, and the least number of its rounds.
+const ROUNDS: u32 = 14;
+
+/// The steps of a run that has this kind of fault, beside its random faults.
+const SEQUENCES: [(Fault, &str); 4] = [
+    (Fault::PowerLoss, "{ after = '0s..5s', fault = 'power-loss', on = 'all', for = '50ms' }"),
+    (
+        Fault::Delay,
+        "{ after = '0s..3s', fault = 'delay', on = 'leader', by = '0s..150ms', for = '2s' }",
+    ),
+    (
+        Fault::FailedSync,
+        "{ after = '0s..3s', fault = 'failed-sync', on = 'leader', for = '200ms' },
+         { after = '1ms..300ms', fault = 'power-loss', on = 'same', for = '50ms..1s' }",
+    ),
+    (
+        Fault::BitFlip,
+        "{ after = '0s..3s', fault = 'bit-flip', on = 'random' },
+         { fault = 'kill', on = 'same', for = '50ms..1s' }",
+    ),
+];
 
 /// What is left of a small disk, at most: a few times the reserve of a simulated node.
 const SMALL_DISK_FREE_BYTES_MAX: u64 = 384 * 1024;
@@ -77,71 +98,31 @@ fn spec(rng: &mut Rng) -> ClusterSpec {
 
 fn workload(rng: &mut Rng) -> Workload {
     Workload {
-        workers: u32::try_from(rng.between(2..=5)).unwrap_or(2),
+        writers: u32::try_from(rng.between(2..=5)).unwrap_or(2),
         keys: rng.between(2..=8),
-        think_ms: *rng.pick(&[10, 40, 80])..=200,
+        pause_ms: *rng.pick(&[10, 40, 80])..=200,
         stale_percent: *rng.pick(&[0, 8, 30]),
-        value_len: *rng.pick(&[8, 100, 600]),
+        value_bytes: *rng.pick(&[8, 100, 600]),
         watchers: 1,
-        holders: u32::try_from(rng.below(3)).unwrap_or(0),
+        leases: u32::try_from(rng.below(3)).unwrap_or(0),
         ..Workload::default()
     }
 }
 
 fn with_locks(rng: &mut Rng) -> Workload {
-    Workload { protocol: ClientApi::Both, compactors: 1, ..locks::workload(workload(rng)) }
+    Workload { api: Api::Both, compactors: 1, ..locks::workload(workload(rng)) }
 }
 
 fn over_etcd(rng: &mut Rng) -> Workload {
-    Workload { protocol: ClientApi::Etcd, compactors: 1, past_readers: 1, ..workload(rng) }
+    Workload { api: Api::Etcd, compactors: 1, history_readers: 1, ..workload(rng) }
 }
 
-/// The kinds of faults.
-const KINDS: &[FaultChoice] = &[
-    FaultChoice::Partition,
-    FaultChoice::OneWay,
-    FaultChoice::Bridge,
-    FaultChoice::Links,
-    FaultChoice::Hold,
-    FaultChoice::Pause,
-    FaultChoice::Kill,
-    FaultChoice::Power,
-    FaultChoice::AllPower,
-    FaultChoice::Disk,
-    FaultChoice::FailedSync,
-    FaultChoice::IoError,
-    FaultChoice::Clock,
-    FaultChoice::LostDisk,
-    FaultChoice::BitFlip,
-];
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum FaultChoice {
-    Partition,
-    OneWay,
-    Bridge,
-    Links,
-    Hold,
-    Pause,
-    Kill,
-    Power,
-    AllPower,
-    Disk,
-    FailedSync,
-    IoError,
-    Clock,
-    LostDisk,
-    BitFlip,
-    /// Only beside damaged files.
-    SmallDisks,
-}
-
-/// Selects at least two of `all` kinds of faults for a run.
-fn select_kinds(driver: &mut ScenarioDriver, all: &[FaultChoice]) -> Vec<FaultChoice> {
-    let mut kinds = all.to_vec();
+/// Selects at least two kinds of faults for a run. Its nodes have no object store.
+fn select_kinds(driver: &mut ScenarioDriver, except: &[Fault]) -> Vec<Fault> {
+    let mut kinds: Vec<_> = Fault::NAMES.iter().map(|(_name, fault)| *fault).collect();
+    kinds.retain(|fault| *fault != Fault::StoreOutage && !except.contains(fault));
     driver.rng().shuffle(&mut kinds);
-    let known = driver.rng().between(2..=all.len() as u64);
-    kinds.truncate(usize::try_from(known).unwrap_or(all.len()));
+    kinds.truncate(2 + driver.rng().index(kinds.len() - 1));
     if driver.rng().percent(30) {
         driver.delay_tasks(50);
     }
@@ -174,58 +155,72 @@ fn begin(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     Ok(())
 }
 
-/// Injects a fault, lets it act, and ends some of those that last.
-fn run_round(
+/// Plays faults of these kinds. Meanwhile, each round may change the speeds or let the clients rest,
+/// and calls `beside` with its number for what no step can do.
+fn play(
     driver: &mut ScenarioDriver,
-    kinds: &[FaultChoice],
-    open: &mut Vec<FaultId>,
-    down: &mut Vec<u32>,
+    kinds: Vec<Fault>,
+    mut beside: impl FnMut(&mut ScenarioDriver, u32),
 ) {
-    if driver.pace_rng.percent(10) {
-        draw_speeds(driver);
-    }
-    let rest = driver.pace_rng.percent(15).then(|| driver.rest_clients());
-    let kind = *driver.rng().pick(kinds);
-    inject(driver, kind, open, down);
-    let ms_max = 1_500 + 2 * driver.spec().slowest.write_ms();
-    let ms = driver.rng().between(50..=ms_max);
-    driver.run_ms(ms);
-    rest.into_iter().for_each(|rest| driver.end(rest));
-    while driver.rng().percent(60) && !(open.is_empty() && down.is_empty()) {
-        if let Some(fault) = open.pop() {
-            driver.end(fault);
-        } else if let Some(node) = down.pop() {
-            driver.restart(node);
+    let mut steps: Vec<_> =
+        SEQUENCES.iter().filter(|it| kinds.contains(&it.0)).map(|it| it.1).collect();
+    driver.rng().shuffle(&mut steps);
+    let text = format!("step = [{}]", [&steps[..], &["{ for = '0s' }"]].concat().join(","));
+    let mut file = ScenarioFile::parse(&text, Path::new("swarm")).expect("the sequences are valid");
+    let round_ms = 50..=1_500 + 2 * driver.spec().slowest.write_ms();
+    let for_ms = 50..=round_ms.end() * driver.rng().between(1..=3);
+    file.random =
+        Some(RandomFaults { line: 0, kinds, count: ROUNDS, every_ms: round_ms.clone(), for_ms });
+    let mut steps = Steps::begin(&file, driver);
+    steps.needs_effects = false;
+    for round in 0.. {
+        if driver.pace_rng.percent(10) {
+            draw_speeds(driver);
+        }
+        let rest = driver.pace_rng.percent(15).then(|| driver.rest_clients());
+        beside(driver, round);
+        let is_left = (0..driver.rng().between(round_ms.clone())).all(|_ms| {
+            driver.run_ms(1);
+            steps.play_due(driver)
+        });
+        rest.into_iter().for_each(|rest| driver.end(rest));
+        if !is_left && round + 1 >= ROUNDS {
+            return;
         }
     }
 }
 
 fn with_damaged_files(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
-    let mut kinds = KINDS.to_vec();
-    kinds.retain(|kind| ![FaultChoice::LostDisk, FaultChoice::BitFlip].contains(kind));
-    kinds.push(FaultChoice::SmallDisks);
-    let kinds = select_kinds(driver, &kinds);
+    let kinds = select_kinds(driver, &[Fault::LostDisk, Fault::BitFlip]);
     begin(driver)?;
     // A node needs the cluster's secret to replace itself.
     driver.run_ms(2_500);
-    let (mut open, mut down) = (Vec::new(), Vec::new());
     let older: Vec<_> = driver.nodes().map(|node| driver.snapshot_disk(node)).collect();
-    let mut strikes_from = Some(driver.rng().below(ROUNDS / 2));
-    for round in 0..ROUNDS {
+    let mut strikes_from = Some(driver.rng().below(u64::from(ROUNDS) / 2));
+    let (has_small_disks, mut open) = (kinds.contains(&Fault::DiskFull), Vec::new());
+    play(driver, kinds, |driver, round| {
+        while !open.is_empty() && driver.rng().percent(60) {
+            open.pop().into_iter().for_each(|fault| driver.end(fault));
+        }
         let node = victim(driver);
         let is_sound = driver.state(node).is_some() && !driver.has_fault(node);
-        if strikes_from.take_if(|from| *from <= round && is_sound).is_some() {
-            open.push(driver.partition(&[node]));
+        if strikes_from.take_if(|from| *from <= round.into() && is_sound).is_some() {
+            open.push(driver.inject(Fault::Partition, &[node]));
             driver.run_ms(damaged_files::END_RECORDED_MS);
             if driver.rng().percent(50) {
-                driver.kill_process(node);
-                down.push(node);
+                open.push(driver.inject(Fault::Kill, &[node]));
             }
             let damage = *driver.rng().pick(&FileDamage::ALL[..5]);
             damaged_files::strike(driver, node, damage, &older[node as usize]);
+        } else if has_small_disks && driver.rng().percent(12) {
+            for other in driver.nodes() {
+                if other == node || driver.rng().percent(50) {
+                    let free_bytes = driver.rng().below(SMALL_DISK_FREE_BYTES_MAX);
+                    open.push(driver.shrink_disk(other, free_bytes));
+                }
+            }
         }
-        run_round(driver, &kinds, &mut open, &mut down);
-    }
+    });
     driver.heal();
     wait_until_all_run(driver)?;
     repair::wait_for_right_stores(driver)
@@ -234,43 +229,37 @@ fn with_damaged_files(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
 /// A store that has gone wrong may give a wrong response until that is noticed, which the checker of
 /// locks could not tell from a fault.
 fn without_wrong_stores(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
-    let kinds = select_kinds(driver, KINDS);
+    let kinds = select_kinds(driver, &[]);
     begin(driver)?;
-    let (mut open, mut down) = (Vec::new(), Vec::new());
-    (0..ROUNDS).for_each(|_round| run_round(driver, &kinds, &mut open, &mut down));
+    play(driver, kinds, |_driver, _round| {});
     driver.heal();
     locks::require_holds(driver, "after the last fault");
     Ok(())
 }
 
 fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
-    let kinds = select_kinds(driver, KINDS);
+    let kinds = select_kinds(driver, &[]);
     begin(driver)?;
-    let (mut open, mut down) = (Vec::new(), Vec::new());
     // A repair needs all other voters of three, and in a young cluster all of five.
-    let may_damage =
-        !kinds.contains(&FaultChoice::LostDisk) && !kinds.contains(&FaultChoice::BitFlip);
-    let damage_rounds = may_damage.then(|| [(); 2].map(|()| driver.rng().below(ROUNDS)));
-    for round in 0..ROUNDS {
-        if let Some([of_store, of_snapshot]) = damage_rounds {
-            let node = victim(driver);
-            if round == of_store {
-                let _ends_with_the_run = repair::strike(driver, node);
-            } else if round == of_snapshot {
-                let damage = *driver.rng().pick(&DiskDamage::ALL);
-                driver.damage_file(node, damage, "snapshot-");
-            }
+    if kinds.contains(&Fault::LostDisk) || kinds.contains(&Fault::BitFlip) {
+        play(driver, kinds, |_driver, _round| {});
+        return Ok(());
+    }
+    let [of_store, of_snapshot] = [(); 2].map(|()| driver.rng().below(ROUNDS.into()));
+    play(driver, kinds, |driver, round| {
+        let node = victim(driver);
+        if of_store == u64::from(round) {
+            let _ends_with_the_run = repair::strike(driver, node);
+        } else if of_snapshot == u64::from(round) {
+            let damage = *driver.rng().pick(&DiskDamage::ALL);
+            driver.damage_file(node, damage, "snapshot-");
         }
-        run_round(driver, &kinds, &mut open, &mut down);
-    }
-    if may_damage {
-        driver.heal();
-        driver.wait("entry that goes wrong", WAIT_MS_MAX, |it| !it.has_pending_store_fault())?;
-        end_dispute(driver);
-        driver.run_ms(1_000);
-        repair::wait_for_right_stores(driver)?;
-    }
-    Ok(())
+    });
+    driver.heal();
+    driver.wait("entry that goes wrong", WAIT_MS_MAX, |it| !it.has_pending_store_fault())?;
+    end_dispute(driver);
+    driver.run_ms(1_000);
+    repair::wait_for_right_stores(driver)
 }
 
 /// Follows the runbook if a dispute outlasts the faults, as it does when the voter that could decide
@@ -308,113 +297,4 @@ fn victim(driver: &mut ScenarioDriver) -> u32 {
         Some(leader) if driver.rng().percent(60) => leader,
         _ => driver.random_node(),
     }
-}
-
-fn inject(
-    driver: &mut ScenarioDriver,
-    kind: FaultChoice,
-    open: &mut Vec<FaultId>,
-    down: &mut Vec<u32>,
-) {
-    let node = victim(driver);
-    match kind {
-        FaultChoice::Partition => open.push(driver.partition(&[node])),
-        FaultChoice::OneWay if driver.rng().percent(50) => open.push(driver.drop_outgoing(&[node])),
-        FaultChoice::OneWay => open.push(driver.drop_incoming(&[node])),
-        FaultChoice::Bridge => open.push(driver.partition_with_bridge(node)),
-        FaultChoice::Links => {
-            let fault = match driver.rng().below(3) {
-                0 => driver.slow_links(&[node], 40),
-                1 => driver.jittery_links(&[node], 150),
-                _ => driver.lossy_links(&[node], 30),
-            };
-            open.push(fault);
-        }
-        FaultChoice::Hold => open.push(driver.hold(&[node])),
-        FaultChoice::Pause if driver.is_up(node) => open.push(driver.pause(node)),
-        FaultChoice::Pause => {}
-        FaultChoice::Kill => {
-            driver.kill_process(node);
-            down.push(node);
-        }
-        FaultChoice::Power => {
-            driver.cut_power(node);
-            down.push(node);
-        }
-        FaultChoice::AllPower => {
-            driver.cut_all_power();
-            driver.run_ms(50);
-            for node in driver.nodes() {
-                driver.restart(node);
-            }
-        }
-        FaultChoice::Disk => open.push(match driver.rng().below(3) {
-            0 => {
-                driver.inject_disk_fault(node, FaultKind::DiskStall, "", |disk| disk.stalled = true)
-            }
-            1 => driver.inject_disk_fault(node, FaultKind::SlowDisk, "10 to 80 ms", |disk| {
-                disk.sync_ms = 10..=80;
-            }),
-            _ => driver
-                .inject_disk_fault(node, FaultKind::DiskFull, "", |disk| disk.capacity_bytes = 0),
-        }),
-        FaultChoice::SmallDisks => {
-            for other in driver.nodes() {
-                if other == node || driver.rng().percent(50) {
-                    let free_bytes = driver.rng().below(SMALL_DISK_FREE_BYTES_MAX);
-                    open.push(driver.shrink_disk(other, free_bytes));
-                }
-            }
-        }
-        FaultChoice::FailedSync => {
-            let fault =
-                driver.inject_disk_fault(node, FaultKind::FailedSync, "the next sync", |disk| {
-                    disk.failing_syncs = 1;
-                });
-            driver.run_ms(200);
-            driver.kill_process(node);
-            driver.end(fault);
-            driver.restart(node);
-            let ms = driver.rng().between(1..=300);
-            driver.run_ms(ms);
-            driver.cut_power(node);
-            down.push(node);
-        }
-        FaultChoice::IoError => fail_calls(driver, node),
-        FaultChoice::Clock => {
-            let ms = i64::try_from(driver.rng().below(20_000)).unwrap_or(0) - 10_000;
-            driver.jump_clock(node, ms);
-            let per_mille = driver.rng().between(900..=1_100);
-            open.push(driver.set_clock_rate(node, per_mille));
-        }
-        FaultChoice::LostDisk => {
-            if driver.destroy_disk(node) {
-                down.push(node);
-            }
-        }
-        FaultChoice::BitFlip => {
-            if driver.flip_bit(node) {
-                driver.kill_process(node);
-                down.push(node);
-            }
-        }
-    }
-}
-
-/// Makes a write fail while the node is running, or a read while it starts. Afterwards the node is
-/// restarted, as by a supervisor.
-fn fail_calls(driver: &mut ScenarioDriver, node: u32) {
-    let writes = driver.rng().percent(50);
-    let (detail, ms) = if writes { ("the next write", 300) } else { ("the next read", 100) };
-    let fault = driver.inject_disk_fault(node, FaultKind::IoError, detail, |disk| {
-        (disk.failing_writes, disk.failing_reads) = (u32::from(writes), u32::from(!writes));
-    });
-    if !writes {
-        driver.kill_process(node);
-        driver.restart(node);
-    }
-    driver.run_ms(ms);
-    driver.kill_process(node);
-    driver.end(fault);
-    driver.restart(node);
 }

@@ -2,6 +2,7 @@
 //! fills up raises an alert before it refuses a write.
 
 use mainstay_consensus::{ElectionCause, SlowPart};
+use mainstay_scenario::Fault;
 use mainstay_world::Rng;
 
 use super::{Scenario, default_workload, three_nodes};
@@ -9,7 +10,6 @@ use crate::{
     checkers::Rule,
     cluster::{Cluster, ClusterSpec},
     driver::{ScenarioDriver, WaitTimeout},
-    timeline::FaultKind,
     workload::{AdminOp, AdminOutcome, Workload},
 };
 
@@ -49,7 +49,7 @@ pub(super) const FILLING_QUOTA: Scenario = Scenario {
     name: "filling-quota",
     summary: "the store grows steadily; an alert must fire long before the quota is reached",
     spec: |_rng| ClusterSpec { nodes: 1, ..ClusterSpec::default() },
-    workload: |rng| Workload { value_len: 28 * 1024, watchers: 0, ..light(rng) },
+    workload: |rng| Workload { value_bytes: 28 * 1024, watchers: 0, ..light(rng) },
     script: fill_the_quota,
 };
 
@@ -60,15 +60,15 @@ const PAST_MS: u64 = 40_000;
 const NAMED_WITHIN_MS: u64 = 60_000;
 
 /// A verdict lasts much longer than this.
-const POLL_MS: u64 = 500;
+pub(super) const POLL_MS: u64 = 500;
 
 /// About two writes a second.
 pub(super) fn light(rng: &mut Rng) -> Workload {
     Workload {
-        workers: 2,
-        think_ms: 300..=700,
-        holders: 0,
-        pinned_clients: 0,
+        writers: 2,
+        pause_ms: 300..=700,
+        leases: 0,
+        local_writers: 0,
         ..default_workload(rng)
     }
 }
@@ -93,12 +93,8 @@ pub(super) fn run_without_warning(driver: &mut ScenarioDriver, ms: u64) {
 fn degrade(driver: &mut ScenarioDriver, node: u32, part: SlowPart) {
     let began_us = driver.now_us();
     let _until_healed = match part {
-        SlowPart::Disk => {
-            driver.inject_disk_fault(node, FaultKind::SlowDisk, "10 to 20 ms", |it| {
-                it.sync_ms = 10..=20;
-            })
-        }
-        SlowPart::Links => driver.slow_links(&[node], 12),
+        SlowPart::Disk => driver.inject_by(Fault::SlowDisk, &[node], 10..=20),
+        SlowPart::Links => driver.inject_by(Fault::Delay, &[node], 12..=12),
     };
     let is_named = (0..NAMED_WITHIN_MS / POLL_MS).any(|_poll| {
         driver.run_ms(POLL_MS);

@@ -3,13 +3,14 @@
 use std::ops::RangeInclusive;
 
 use mainstay_node::Profile;
-use mainstay_scenario::{Api, Fault, ScenarioFile, Simulation, Start, Step, Target};
+use mainstay_scenario::{Fault, Place, ScenarioFile, Simulation, Start, Step, Target};
 
 use crate::{
     cluster::ClusterSpec,
     run::RunReport,
-    timeline::{Role, TimelineNodeState, TimelineSpan},
-    workload::{ClientApi, Workload},
+    simulated::addresses::host_name,
+    timeline::{FaultKind, Role, TimelineNodeState, TimelineSpan},
+    workload::Workload,
 };
 
 /// For how long a recording goes on after the violation, in milliseconds.
@@ -56,8 +57,10 @@ impl Candidate {
         let end_ms = ms(until_us.min(run.timeline.end_us())) + MARGIN_MS;
         let mut faults: Vec<RecordedFault> = Vec::new();
         for window in run.timeline.faults().into_iter().filter(|it| it.began_us <= until_us) {
-            let Some((fault, by)) = run.faults_as_steps.get(&window.fault.id).cloned() else {
-                continue;
+            let (fault, by) = match window.fault.kind {
+                FaultKind::Step(fault) => (fault, window.fault.by),
+                FaultKind::OrderlyStop => (Fault::Kill, None),
+                _ => continue,
             };
             let at_ms = ms(window.began_us);
             let for_ms = window.ended_us.map_or(end_ms, ms).min(end_ms).saturating_sub(at_ms);
@@ -98,7 +101,7 @@ impl Candidate {
             let on = if fault.roles == [Target::All] {
                 vec![Target::All]
             } else if self.is_by_number && !self.base.topology.has_sites {
-                fault.nodes.iter().copied().map(Target::Node).collect()
+                fault.nodes.iter().map(|node| Target::Node(host_name(*node))).collect()
             } else if fault.nodes == previous {
                 vec![Target::Same]
             } else {
@@ -149,21 +152,23 @@ fn leader_at(spans: &[Vec<TimelineSpan>], spec: &ClusterSpec, at_us: u64) -> Opt
 
 fn roles(nodes: &[u32], leader: Option<u32>, spec: &ClusterSpec) -> Vec<Target> {
     let in_zone = |zone: &String| {
-        let all = (0..).zip(&spec.zones).filter(|(_node, own)| *own == zone);
+        let all = (0..).zip(&spec.places).filter(|(_node, own)| own.zone == *zone);
         !zone.is_empty() && all.map(|(node, _zone)| node).eq(nodes.iter().copied())
     };
     let has_leader = leader.is_some_and(|leader| nodes.contains(&leader));
     if nodes.len() >= spec.nodes as usize {
         return vec![Target::All];
     }
-    if let Some(zone) = spec.zones.iter().find(|zone| in_zone(zone)) {
+    if let Some(Place { zone, .. }) = spec.places.iter().find(|place| in_zone(&place.zone)) {
         let is_of_leader = has_leader && spec.sites.is_none();
         return vec![if is_of_leader { Target::ZoneOfLeader } else { Target::Zone(zone.clone()) }];
     }
     let mut roles: Vec<_> = nodes
         .iter()
         .map(|node| match spec.sites {
-            Some(_) if spec.topology().serves_clients(*node) => Target::Node(*node),
+            Some(_) if spec.topology().serves_clients(*node) => {
+                Target::Node(spec.places[*node as usize].name.clone())
+            }
             Some(_) => Target::Witness,
             None if Some(*node) == leader => Target::Leader,
             None => Target::Follower,
@@ -185,27 +190,6 @@ fn describe(spec: &ClusterSpec, given: Workload) -> ScenarioFile {
     let is_usual = spec.log_bytes_min == ClusterSpec::default().log_bytes_min;
     let snapshot_after_bytes = u32::try_from(spec.log_bytes_min).ok().filter(|_bytes| !is_usual);
     file.simulation = Simulation { snapshot_after_bytes, ..Simulation::default() };
-    file.workload = mainstay_scenario::Workload {
-        api: match given.protocol {
-            ClientApi::Native => Api::Native,
-            ClientApi::Etcd => Api::Etcd,
-            ClientApi::Both => Api::Both,
-        },
-        writers: given.workers.max(1),
-        keys: u32::try_from(given.keys).unwrap_or(u32::MAX),
-        pause_ms: given.think_ms,
-        stale_percent: given.stale_percent,
-        value_bytes: u32::try_from(given.value_len).unwrap_or(u32::MAX),
-        local_writers: given.pinned_clients,
-        local_pause_ms: given.pinned_think_ms,
-        watchers: given.watchers,
-        watcher_pause_ms: given.read_pause_ms,
-        leases: given.holders,
-        locks: given.queued_holders,
-        lock_ttl_ms: given.queued_ttl_ms,
-        removes_locks: given.removes_locks,
-        compactors: given.compactors,
-        history_readers: given.past_readers,
-    };
+    file.workload = Workload { writers: given.writers.max(1), ..given };
     file
 }

@@ -23,6 +23,7 @@ pub(crate) fn peer_address(node: u32) -> String {
     format!("{}:{PEER_PORT}", host_name(node))
 }
 
+/// The name of the node, which counts from 1 as in files and in `mainstay dev`.
 pub(crate) fn host_name(node: u32) -> String {
-    format!("n{node}")
+    format!("n{}", node + 1)
 }

@@ -25,7 +25,7 @@ struct CpuState {
     clock: Option<Arc<NodeClock>>,
     /// The CPU time that has not been simulated yet.
     pending_us: u64,
-    /// Whether the process is paused by a fault.
+    /// Whether a fault pauses the process, also one that starts meanwhile.
     is_stopped: bool,
 }
 
@@ -36,12 +36,14 @@ impl SimulatedCpu {
 
     /// Resets the processor for a new process with this clock.
     pub(crate) fn start(&self, clock: Arc<NodeClock>) {
-        *self.state() = CpuState { clock: Some(clock), ..CpuState::default() };
+        let mut state = self.state();
+        (state.clock, state.pending_us) = (Some(clock), 0);
+        state.hold_or_release();
     }
 
     /// Releases the clock of an ended process, with the tasks that wait for it.
     pub(crate) fn end(&self) {
-        let ended = std::mem::take(&mut *self.state());
+        let ended = self.state().clock.take();
         // Dropping a task may lock the state again.
         drop(ended);
     }

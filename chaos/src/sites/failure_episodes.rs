@@ -2,6 +2,7 @@
 
 use mainstay_client::{SiteCommand, SiteRequest};
 use mainstay_consensus::ArchiveAck;
+use mainstay_scenario::Fault;
 
 use crate::{
     checkers::Rule, cluster::WITNESS, simulated::bucket::BucketFaults,
@@ -43,8 +44,8 @@ pub(crate) fn lose_a_young_site(pair: &mut TwoSiteDriver<'_>) {
 /// The primary reaches nothing but its clients, with clocks that are as slow as allowed.
 pub(crate) fn isolate_the_site(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     let (location, since_us) = (pair.sites.location(primary), pair.now_us());
-    let slow: Vec<_> = location.iter().map(|node| pair.set_clock_rate(*node, 955)).collect();
-    let _until_healed = pair.partition(&location);
+    let slow = pair.inject_by(Fault::ClockRate, &location, -45..=-45);
+    let _until_healed = pair.inject(Fault::Partition, &location);
     pair.bucket().cut_off(&location);
     pair.require_write(1 - primary, since_us, RTO_MS, FaultKind::IsolatedSite);
     let revision = pair.revision(primary);
@@ -52,7 +53,7 @@ pub(crate) fn isolate_the_site(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     pair.require(pair.revision(primary) == revision, Rule::ClosedSiteRests, || {
         format!("site {primary} was replaced and went on from revision {revision}")
     });
-    slow.into_iter().for_each(|fault| pair.end(fault));
+    pair.end(slow);
     let behind_ms = (pair.now_us() - since_us) * 45 / 1_000_000;
     location.iter().for_each(|node| pair.correct_clock(*node, behind_ms.cast_signed()));
 }
@@ -60,17 +61,17 @@ pub(crate) fn isolate_the_site(pair: &mut TwoSiteDriver<'_>, primary: u32) {
 /// The primary is paused while the witness responds slowly, and is isolated when it wakes.
 pub(crate) fn pause_the_site(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     let nodes = pair.sites.cluster(primary);
-    let _until_healed = pair.slow_links(&nodes, 300);
+    let _until_healed = pair.inject_by(Fault::Delay, &nodes, 300..=300);
     let permit_ms = pair.sites.permit_ms;
     let (before_ms, paused_ms) =
         (pair.rng().between(1_000..=4_000), pair.rng().between(2_000..=permit_ms + 3_000));
     pair.run_for(before_ms);
-    let pauses: Vec<_> = nodes.iter().map(|node| pair.pause(*node)).collect();
+    let pause = pair.inject(Fault::Pause, &nodes);
     pair.run_for(700);
-    let _until_healed = pair.partition(&nodes);
+    let _until_healed = pair.inject(Fault::Partition, &nodes);
     pair.bucket().cut_off(&nodes);
     pair.run_for(paused_ms);
-    pauses.into_iter().for_each(|pause| pair.end(pause));
+    pair.end(pause);
     pair.run_for(permit_ms + 4_000 - paused_ms);
 }
 
@@ -101,7 +102,7 @@ pub(crate) fn lose_the_store(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     pair.bucket().cut_off(&pair.sites.cluster(primary));
     pair.run_for(8_000);
     if pair.sites.ack == ArchiveAck::Before {
-        pair.require_write(primary, pair.now_us(), 500, FaultKind::LostStore);
+        pair.require_write(primary, pair.now_us(), 500, FaultKind::Step(Fault::StoreOutage));
     }
     for node in pair.sites.cluster(primary) {
         pair.kill_process(node);
@@ -129,7 +130,7 @@ pub(crate) fn cut_at_random(pair: &mut TwoSiteDriver<'_>, _primary: u32) {
 /// standby races to fence it by ending the chain.
 pub(crate) fn race_for_the_chain(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     let location = pair.sites.location(primary);
-    let _until_healed = pair.partition(&location);
+    let _until_healed = pair.inject(Fault::Partition, &location);
     unreliable_store(pair);
     pair.wait_until(2 * RTO_MS, |pair| pair.primary() != primary);
     pair.run_for(1_500);

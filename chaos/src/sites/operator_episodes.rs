@@ -3,6 +3,7 @@
 
 use mainstay_client::{Client, SiteRequest, WitnessRequest};
 use mainstay_consensus::Versions;
+use mainstay_scenario::Fault;
 
 use crate::{
     checkers::Rule,
@@ -62,7 +63,7 @@ pub(crate) fn leave_the_pair(pair: &mut TwoSiteDriver<'_>, primary: u32) {
         false
     };
     let nodes = pair.sites.cluster(primary);
-    let _until_healed = pair.partition(&nodes);
+    let _until_healed = pair.inject(Fault::Partition, &nodes);
     pair.bucket().cut_off(&nodes);
     await_takeover(pair, primary);
     pair.require(!has_left || pair.primary() == primary, Rule::OneSiteAnswers, || {
@@ -119,7 +120,7 @@ pub(crate) fn force_a_failover(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     fail_some_calls(pair);
     match pair.rng().below(4) {
         0 => {}
-        1 => drop(pair.partition(&nodes)),
+        1 => drop(pair.inject(Fault::Partition, &nodes)),
         2 => lose_with_unarchived_writes(pair, primary),
         _ => [nodes, witness].concat().into_iter().for_each(|node| pair.cut_power(node)),
     }

@@ -3,6 +3,7 @@
 
 use mainstay_consensus::{ArchiveAck, Consensus};
 use mainstay_disaster_recovery::RestoreTarget;
+use mainstay_scenario::Fault;
 
 use crate::{
     checkers::Rule,
@@ -104,7 +105,7 @@ pub(crate) fn rebuild_the_site(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     // Either of the two is enough to fence it, and so is their silence.
     match pair.rng().below(4) {
         0 => pair.bucket().divert(&nodes, InitialStoreContent::Empty, false),
-        1 => drop(pair.partition(&nodes)),
+        1 => drop(pair.inject(Fault::Partition, &nodes)),
         _ => {}
     }
     nodes.iter().for_each(|node| pair.restart(*node));
@@ -188,7 +189,7 @@ pub(crate) fn move_the_primary(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     if pair.rng().percent(40) {
         // The witness never learns of it, so the standby takes over and the primary must not
         // respond.
-        let _until_healed = pair.partition(&nodes);
+        let _until_healed = pair.inject(Fault::Partition, &nodes);
         pair.outlast_the_permit();
         return pair.share_the_store(None);
     }
@@ -216,7 +217,7 @@ pub(crate) fn divert_the_standby(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     pair.run_for(2 * REPORT_MS);
     pair.require_ineligible(1 - primary);
     let nodes = pair.sites.cluster(primary);
-    let _until_healed = pair.partition(&nodes);
+    let _until_healed = pair.inject(Fault::Partition, &nodes);
     pair.outlast_the_permit();
     pair.bucket().undo_diversion(None);
 }
@@ -244,7 +245,7 @@ pub(crate) fn force_a_moved_primary_out(pair: &mut TwoSiteDriver<'_>, primary: u
     nodes.iter().for_each(|node| pair.kill_process(*node));
     pair.bucket().divert(&nodes, InitialStoreContent::Empty, true);
     nodes.iter().for_each(|node| pair.restart(*node));
-    pair.require_write(primary, pair.now_us(), RTO_MS, FaultKind::LostStore);
+    pair.require_write(primary, pair.now_us(), RTO_MS, FaultKind::Step(Fault::StoreOutage));
     pair.run_for(REPORT_MS);
     nodes.iter().for_each(|node| pair.kill_process(*node));
     force_failover(pair, 1 - primary);
@@ -262,7 +263,7 @@ pub(crate) fn cut_the_primary_from_the_store(pair: &mut TwoSiteDriver<'_>, prima
     pair.bucket().cut_off(&pair.sites.cluster(primary));
     match pair.sites.ack {
         ArchiveAck::After => {
-            pair.require_write(1 - primary, since_us, 20_000, FaultKind::LostStore)
+            pair.require_write(1 - primary, since_us, 20_000, FaultKind::Step(Fault::StoreOutage))
         }
         ArchiveAck::Before | ArchiveAck::Bounded => pair.run_for(8_000),
     }

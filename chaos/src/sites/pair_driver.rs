@@ -81,7 +81,7 @@ impl<'a> TwoSiteDriver<'a> {
     /// Begins an episode, which lasts until the pair has settled.
     pub(crate) fn begin(&mut self, name: &'static str) {
         self.roles(|roles| roles.episodes.add(name, 1));
-        self.episode = Some(self.begin_episode(name));
+        self.episode = Some(self.record_lasting_fault(FaultKind::Episode, &[], name));
     }
 
     /// Changes the witness or the keys that the sites are meant to have.

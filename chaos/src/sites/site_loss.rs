@@ -2,6 +2,8 @@
 //! to the pair. They set no time limit for the failover, so any call to the store or the witness may
 //! fail.
 
+use mainstay_scenario::Fault;
+
 use crate::{checkers::Rule, simulated::disk::DiskDamage, sites::pair_driver::TwoSiteDriver};
 
 /// The time limit for finding and repairing damage, in milliseconds.
@@ -21,13 +23,11 @@ pub(crate) fn lose_the_primary(pair: &mut TwoSiteDriver<'_>, primary: u32) {
         0 | 1 => nodes.iter().for_each(|node| pair.kill_process(*node)),
         2 => nodes.iter().for_each(|node| pair.cut_power(*node)),
         3 => {
-            let _until_healed = pair.partition(&nodes);
+            let _until_healed = pair.inject(Fault::Partition, &nodes);
             pair.bucket().cut_off(&nodes);
         }
         _ => {
-            for node in nodes {
-                let _until_healed = pair.pause(node);
-            }
+            let _until_healed = pair.inject(Fault::Pause, &nodes);
         }
     }
     await_takeover(pair, primary);

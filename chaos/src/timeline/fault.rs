@@ -1,16 +1,24 @@
 //! The kinds of faults, and the period of each fault in a run.
 
+use std::ops::RangeInclusive;
+
+use mainstay_scenario::Fault;
 use serde::{Deserialize, Serialize};
 
 use super::{Event, EventKind};
 
+/// A leader may take a sync for a stall if it lasts longer than this, in milliseconds.
+const STALL_MS_MIN: i64 = 250;
+
 /// The beginning of a fault.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Fault {
+pub struct FaultStart {
     /// Its number in this run, which the event for its end refers to.
     pub id: u32,
     /// Its kind.
     pub kind: FaultKind,
+    /// Its amount, if it was injected as a step would.
+    pub by: Option<RangeInclusive<i64>>,
     /// The affected nodes.
     pub nodes: Vec<u32>,
     /// Whether a majority of working voters can still reach each other during the fault. If not, no
@@ -23,15 +31,45 @@ pub struct Fault {
     pub detail: String,
 }
 
-impl Fault {
-    /// Whether the fault justifies that `leader` loses its leadership.
+impl FaultStart {
+    /// One that leaves a quorum, and has no amount.
+    pub(crate) fn new(id: u32, kind: FaultKind, nodes: &[u32]) -> Self {
+        let (nodes, healthy, detail) = (nodes.to_vec(), Vec::new(), String::new());
+        Self { id, kind, by: None, nodes, quorum_left: true, healthy, detail }
+    }
+
+    /// Whether the fault justifies that `leader` loses its leadership. A cluster must tolerate all
+    /// others without an election.
     #[must_use]
     pub fn excuses_election_after(&self, leader: Option<u32>) -> bool {
-        // A full disk makes a leader transfer its leadership. On a follower it justifies no
-        // election.
-        self.kind.excuses_election()
-            || self.kind == FaultKind::DiskFull
-                && leader.is_some_and(|leader| self.nodes.contains(&leader))
+        let is_on_leader = leader.is_some_and(|leader| self.nodes.contains(&leader));
+        match self.kind {
+            FaultKind::Step(Fault::DiskFull) => is_on_leader,
+            FaultKind::Step(Fault::SlowDisk) => {
+                is_on_leader && self.by.as_ref().is_some_and(|ms| *ms.end() > STALL_MS_MIN)
+            }
+            FaultKind::Step(fault) => !fault.is_instant() && !fault.is_of_clients(),
+            other => !matches!(other, FaultKind::FileDamage | FaultKind::IdleClients),
+        }
+    }
+
+    /// The name under which the JSON report counts it.
+    pub(crate) fn counter(&self) -> &'static str {
+        let varies = self.by.as_ref().is_some_and(|by| by.start() != by.end());
+        match self.kind {
+            FaultKind::Step(Fault::Kill) => "process-kill",
+            FaultKind::Step(Fault::DropIncoming | Fault::DropOutgoing) => "one-way-partition",
+            FaultKind::Step(Fault::Bridge) => "bridge-partition",
+            FaultKind::Step(Fault::Hold) => "held-links",
+            FaultKind::Step(Fault::Delay) if varies => "jittery-links",
+            FaultKind::Step(Fault::Delay) => "slow-links",
+            FaultKind::Step(Fault::PacketLoss) => "lossy-links",
+            FaultKind::Step(Fault::ClientPartition | Fault::ClientDelay) => "client-links",
+            FaultKind::Step(Fault::StoreOutage) => "lost-store",
+            FaultKind::Step(Fault::FailedWrite | Fault::FailedRead) => "io-error",
+            FaultKind::Step(Fault::BitFlip) | FaultKind::FileDamage => "bit-rot",
+            other => other.as_str(),
+        }
     }
 }
 
@@ -39,7 +77,7 @@ impl Fault {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FaultWindow {
     /// The fault.
-    pub fault: Fault,
+    pub fault: FaultStart,
     /// The time of its beginning, in simulated microseconds.
     pub began_us: u64,
     /// The time of its end; `None` if it did not end.
@@ -56,21 +94,20 @@ impl FaultWindow {
 
 macro_rules! fault_kinds {
     ($($(#[doc = $doc:literal])+ $kind:ident => $name:literal,)+) => {
-        /// The kinds of faults.
+        /// The kinds of faults: those of steps, and those that only a scenario in Rust has.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-        #[serde(rename_all = "kebab-case")]
         pub enum FaultKind {
+            /// One that a step can inject.
+            Step(Fault),
             $($(#[doc = $doc])+ $kind,)+
         }
 
         impl FaultKind {
-            /// All kinds.
-            pub const ALL: &'static [Self] = &[$(Self::$kind),+];
-
             /// The name in reports.
             #[must_use]
             pub const fn as_str(self) -> &'static str {
                 match self {
+                    Self::Step(fault) => fault.name(),
                     $(Self::$kind => $name,)+
                 }
             }
@@ -79,6 +116,7 @@ macro_rules! fault_kinds {
             #[must_use]
             pub const fn sentence(self) -> &'static str {
                 match self {
+                    Self::Step(fault) => fault.sentence(),
                     $(Self::$kind => concat!($($doc),+).trim_ascii(),)+
                 }
             }
@@ -87,66 +125,26 @@ macro_rules! fault_kinds {
 }
 
 fault_kinds! {
-    /// Some nodes are cut off from the others in both directions.
-    Partition => "partition",
-    /// Messages are lost in one direction.
-    OneWayPartition => "one-way-partition",
-    /// Two groups of nodes reach each other only through one node.
-    BridgePartition => "bridge-partition",
-    /// Links have a high latency.
-    SlowLinks => "slow-links",
-    /// Links have a strongly varying latency.
-    JitteryLinks => "jittery-links",
     /// Links and disks have other speeds from now on.
     SpeedChange => "speed-change",
-    /// Links lose segments, which blocks their streams.
-    LossyLinks => "lossy-links",
-    /// Links delay all messages until the fault ends.
-    HeldLinks => "held-links",
-    /// The connections between nodes and their clients are cut or slow.
-    ClientLinks => "client-links",
     /// The clients make no calls.
     IdleClients => "idle-clients",
-    /// A process is killed. Its page cache survives, and its peers see closed connections.
-    ProcessKill => "process-kill",
     /// A process is told to stop, shuts down and is restarted.
     OrderlyStop => "orderly-stop",
-    /// A machine loses power. Unsynced data may be lost, and peers see no closed connections.
-    PowerLoss => "power-loss",
-    /// A process is paused and resumed.
-    Pause => "pause",
-    /// A wall clock is changed.
-    ClockJump => "clock-jump",
-    /// A clock runs too fast or too slow.
-    ClockRate => "clock-rate",
-    /// All writes and syncs are slow.
-    SlowDisk => "slow-disk",
-    /// Syncs hang for seconds.
-    DiskStall => "disk-stall",
-    /// A sync fails.
-    FailedSync => "failed-sync",
-    /// Reads or writes fail.
-    IoError => "io-error",
     /// Disk calls fail with a temporary error: too few descriptors, or too little memory.
     PassingError => "passing-error",
-    /// The disk is full.
-    DiskFull => "disk-full",
     /// Stored data is damaged: a flipped bit, a lost or misdirected write, an unreadable sector.
-    BitRot => "bit-rot",
+    FileDamage => "file-damage",
     /// One node applies an entry wrongly.
     WrongApply => "wrong-apply",
     /// A bit of a node's store flips in memory.
     MemoryError => "memory-error",
-    /// A disk is lost with its content.
-    LostDisk => "lost-disk",
     /// The primary site loses all its nodes, or its quorum.
     LostSite => "lost-site",
     /// The primary site reaches only its clients.
     IsolatedSite => "isolated-site",
     /// All nodes of the witness are down.
     LostWitness => "lost-witness",
-    /// Nodes cannot reach the object store.
-    LostStore => "lost-store",
     /// An operator makes the standby the primary.
     Switchover => "switchover",
     /// Faults and actions of an operator at a pair of sites, until the pair has settled again.
@@ -154,24 +152,28 @@ fault_kinds! {
 }
 
 impl FaultKind {
-    /// Whether the fault justifies an election, whichever node it affects. A cluster must tolerate
-    /// all others without one.
-    const fn excuses_election(self) -> bool {
-        !matches!(
-            self,
-            Self::ClockJump
-                | Self::SlowDisk
-                | Self::DiskFull
-                | Self::BitRot
-                | Self::ClientLinks
-                | Self::IdleClients
-        )
+    /// The fault of a step, if it is one.
+    pub(crate) const fn step(self) -> Option<Fault> {
+        if let Self::Step(fault) = self { Some(fault) } else { None }
     }
 
     /// Whether no write may be acknowledged while it lasts, although a majority works.
-    #[must_use]
-    pub const fn may_stop_writes(self) -> bool {
-        matches!(self, Self::Episode | Self::ClientLinks | Self::IdleClients | Self::LostStore)
+    pub(crate) const fn may_stop_writes(self) -> bool {
+        use Fault::{ClientDelay, ClientPartition, StoreOutage};
+        matches!(
+            self,
+            Self::Episode
+                | Self::IdleClients
+                | Self::Step(ClientPartition | ClientDelay | StoreOutage)
+        )
+    }
+
+    /// Whether a node may find damage in its files afterwards.
+    pub(crate) const fn damages_files(self) -> bool {
+        matches!(
+            self,
+            Self::FileDamage | Self::Step(Fault::BitFlip | Fault::FailedRead | Fault::FailedWrite)
+        )
     }
 }
 

@@ -169,6 +169,7 @@ fn what_happened(kind: &EventKind) -> String {
         EventKind::SnapshotInstalled { index } => format!("installed a snapshot at entry {index}"),
         EventKind::TornTail { bytes: 0 } => "cut a torn tail off its log".to_owned(),
         EventKind::TornTail { bytes } => format!("cut a torn tail of {bytes} bytes off its log"),
+        EventKind::DamageFound { what, .. } => format!("reports: {what}"),
         EventKind::StorageFailed => "says that its storage failed".to_owned(),
         EventKind::LeadershipTransferred { to } => format!("hands leadership to node {to}"),
         EventKind::Named { id } => format!("has node id {id:016x}"),
@@ -225,8 +226,10 @@ fn wrap(text: &str, room: usize) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
+    use mainstay_scenario::Fault;
+
     use super::*;
-    use crate::timeline::{Fault, FaultKind};
+    use crate::timeline::{FaultKind, FaultStart};
 
     fn timeline() -> Timeline {
         let mut timeline = Timeline::default();
@@ -239,15 +242,11 @@ mod tests {
             timeline.record(400_000 + number, Some(1), kind);
         }
         timeline.record(500_000, Some(0), EventKind::Forwarded);
-        let fault = Fault {
-            id: 4,
-            kind: FaultKind::Partition,
-            nodes: vec![1],
-            quorum_left: true,
-            healthy: Vec::new(),
+        let fault = FaultStart {
             detail: "the leader is cut off from everybody, clients excepted, and does not know it \
                      before its lease is over"
                 .to_owned(),
+            ..FaultStart::new(4, FaultKind::Step(Fault::Partition), &[1])
         };
         timeline.record(1_500_000, None, EventKind::FaultBegan(fault));
         timeline.record(2_000_000, Some(1), EventKind::Stopped);

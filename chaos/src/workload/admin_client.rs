@@ -17,6 +17,7 @@ use tonic::body::Body;
 
 use crate::{
     record::SharedRunRecord,
+    simulated::addresses::host_name,
     simulated::addresses::{client_url, peer_address},
     workload::{
         ClientControl, bulk,
@@ -220,9 +221,8 @@ impl AdminClient {
         control: ClientControl,
     ) -> Self {
         let client = |node| {
-            // A hand-over takes as many syncs as a failover.
             let timeout =
-                ATTEMPT_TIMEOUT + Duration::from_millis(4 * record.lock().slowest.write_ms());
+                ATTEMPT_TIMEOUT + Duration::from_millis(record.lock().slowest.hand_over_ms());
             recording_client::client(Arc::clone(net), &[node], timeout, false, &record)
         };
         let clients = (0..host_count).map(client);
@@ -287,7 +287,7 @@ impl AdminClient {
     }
 
     async fn transfer(&self, through: u32, to: Option<u32>) -> Result<AdminOutcome, CallError> {
-        let to = to.map(|node| format!("n{node}"));
+        let to = to.map(host_name);
         let response = self.of(through).transfer_leadership(to.as_deref()).await?;
         Ok(AdminOutcome::Transferred(self.record.lock().node_of(response.value.leader)))
     }

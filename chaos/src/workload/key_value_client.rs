@@ -15,12 +15,12 @@ pub(super) async fn run(mut caller: RecordingClient, workload: Workload, control
     let mut written = 0;
     let mut seen: Option<(Bytes, u64, Bytes)> = None;
     while !control.is_stopped() {
-        let think_ms = caller.rng.between(workload.think_ms.clone());
-        world::sleep(Duration::from_millis(think_ms)).await;
+        let pause_ms = caller.rng.between(workload.pause_ms.clone());
+        world::sleep(Duration::from_millis(pause_ms)).await;
         caller.wait_while_quiet().await;
         let key = key(caller.rng.below(workload.keys));
         written += 1;
-        let value = value(caller.number, written, workload.value_len);
+        let value = value(caller.number, written, workload.value_bytes);
         let stale = caller.rng.percent(workload.stale_percent) && !caller.avoids_stale_data();
         let call = match caller.rng.below(100) {
             _ if stale => Call::Get { key, consistency: Consistency::Stale },

@@ -15,8 +15,8 @@ use crate::{
     workload::{ClientControl, Workload, recording_client::RecordingClient},
 };
 
-/// The time to live of its lease on a fast network: twice the time for which a healthy node may refuse requests, plus
-/// a second.
+/// The time to live of its lease on a fast network: twice the time for which a healthy node may
+/// refuse requests, plus a second.
 pub(crate) const TTL_MS: u64 = 5_000;
 
 /// The number of writes between two renewals of the lease.
@@ -36,10 +36,10 @@ pub(super) async fn run(mut caller: RecordingClient, workload: Workload, control
             Some(_) => put(&caller, calls),
         };
         let outcome = caller.call(call).await;
-        let think_ms = match &outcome {
+        let pause_ms = match &outcome {
             // The same call is retried, so that the renewal of the lease is not delayed by a whole
             // cycle.
-            Outcome::Refused { .. } | Outcome::Unknown => workload.pinned_retry_ms.clone(),
+            Outcome::Refused { .. } | Outcome::Unknown => workload.local_retry_ms.clone(),
             Outcome::Ok { response, .. } => {
                 match response {
                     Response::LeaseGranted { lease: granted, .. } => lease = Some(*granted),
@@ -47,11 +47,11 @@ pub(super) async fn run(mut caller: RecordingClient, workload: Workload, control
                     _ => {}
                 }
                 calls += 1;
-                workload.pinned_think_ms.clone()
+                workload.local_pause_ms.clone()
             }
         };
-        let think_ms = caller.rng.between(think_ms);
-        world::sleep(Duration::from_millis(think_ms)).await;
+        let pause_ms = caller.rng.between(pause_ms);
+        world::sleep(Duration::from_millis(pause_ms)).await;
     }
     // The leader ticks while a lease lasts, and the end of the run waits for nodes that are at rest.
     if let Some(lease) = lease.filter(|_lease| ttl_ms > TTL_MS) {

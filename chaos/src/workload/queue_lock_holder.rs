@@ -58,7 +58,7 @@ pub(super) async fn run(
     workload: Workload,
     control: ClientControl,
 ) {
-    let (ttl_ms, has_semaphores) = (workload.queued_ttl_ms, workload.queued_holders > 2);
+    let (ttl_ms, has_semaphores) = (workload.lock_ttl_ms, workload.locks > 2);
     while !control.is_stopped() {
         // Only the Rust client logs in.
         if workload.has_auth || caller.rng.percent(35) {

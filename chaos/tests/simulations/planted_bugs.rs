@@ -12,7 +12,7 @@ use crate::{assert_no_violation, execute, on_all_cores, plan};
 
 /// The bugs whose search takes at most about three seconds.
 const QUICKLY_FOUND: &str = "\
-    ack-before-sync skip-dir-sync vote-after-truncation count-vote-twice grant-without-key \
+    ack-before-sync skip-dir-sync read-without-index vote-after-truncation count-vote-twice grant-without-key \
     forget-vote apply-out-of-order drop-watch-event trust-recovered-tail reuse-wiped-id \
     apply-again-after-start skip-after-start forgive-compacted-read progress-ahead \
     watch-ignores-start repeat-watch-event drop-delete-at-compaction index-before-first-entry \
@@ -36,6 +36,14 @@ mod long_run {
     fn every_planted_bug_is_detected_within_50_seeds_and_clean_runs_pass() {
         let cases = PLANTED_BUGS.iter().map(Case::of);
         assert_eq!(missed(cases.collect(), 50), [""; 0], "not caught within 50 seeds");
+    }
+
+    #[test]
+    #[ignore = "long run"]
+    fn half_of_the_seeds_detect_the_stale_read_of_a_deposed_leader() {
+        let case = Case::of(planted_bugs::find("read-without-index").expect("the bug exists"));
+        let found = on_all_cores((1..=40).collect(), |seed| case.is_detected(seed));
+        assert!(found.iter().filter(|is_found| **is_found).count() >= 20, "{found:?}");
     }
 
     /// Bugs that break an additional rule, or that another scenario triggers, too.
@@ -85,16 +93,13 @@ impl Case {
         Self { name: plant.name, scenario: plant.scenario, plant, rules: plant.rules }
     }
 
-    /// The first seed in which one of these rules detects the bug.
-    fn first_seed(self, seeds_max: u64) -> Option<u64> {
+    /// Whether one of these rules detects the bug with this seed.
+    fn is_detected(self, seed: u64) -> bool {
         let shows = |violation: &String| {
             let rule = violation.split(' ').next();
             self.rules.iter().any(|broken| Some(broken.as_str()) == rule)
         };
-        (1..=seeds_max).find(|seed| {
-            let run = execute(&plan(self.scenario, *seed, Some(self.plant.name)));
-            run.violations.iter().any(shows)
-        })
+        execute(&plan(self.scenario, seed, Some(self.plant.name))).violations.iter().any(shows)
     }
 }
 
@@ -103,7 +108,8 @@ impl Case {
 /// # Panics
 /// If one of the tested seeds has a violation without the planted bug.
 fn missed(cases: Vec<Case>, seeds_max: u64) -> Vec<&'static str> {
-    let caught = on_all_cores(cases, |case| (case, case.first_seed(seeds_max)));
+    let caught =
+        on_all_cores(cases, |case| (case, (1..=seeds_max).find(|seed| case.is_detected(*seed))));
     // Bugs with the same scenario share the runs without a planted bug.
     let mut clean = BTreeMap::new();
     for (case, seed) in caught.iter().filter_map(|(case, seed)| Some((case, (*seed)?))) {

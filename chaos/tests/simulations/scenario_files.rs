@@ -1,10 +1,10 @@
 //! Tests of users' scenario files: what is measured, and what fails a run.
 
-use std::fs;
+use std::{fs, process::Command};
 
 use mainstay_scenario::Fault;
 
-use crate::{chaos_in, clean_run};
+use crate::{CHAOS, chaos_in, clean_run};
 
 /// Runs the file `my.toml` with this text.
 fn run(text: &str) -> (i32, String) {
@@ -33,26 +33,81 @@ fn distance_is_no_fault_and_shows_in_the_latency() {
 }
 
 #[test]
-fn with_default_options_a_cluster_forms_and_fails_over_at_a_round_trip_of_900_ms() {
-    let (code, text) = run("topology = { zones = { a = 1, b = 1, c = 1 }, round_trips = '900ms' }
-        step = [{ at = '3s', fault = 'kill', on = 'leader', for = '15s', writes = 5 }]");
-    assert_eq!(code, 0, "{text}");
+fn a_cluster_forms_and_fails_over_at_900_ms_by_default_and_at_180_ms_with_the_profile_wan() {
+    for (round_trip, profile) in [("900ms", "lan"), ("180ms", "wan")] {
+        let (code, text) = run(&format!(
+            "topology = {{ zones = {{ a = 1, b = 1, c = 1 }}, round_trips = '{round_trip}' }}
+            options.profile = '{profile}'
+            step = [{{ at = '3s', fault = 'kill', on = 'leader', for = '15s', writes = 5 }}]"
+        ));
+        assert_eq!(code, 0, "{text}");
+    }
+}
+
+/// The value of a row, in milliseconds.
+fn milliseconds(text: &str, key: &str) -> f64 {
+    let row = row(text, key);
+    row[1].parse::<f64>().expect("is a number") * if row[2] == "s" { 1_000.0 } else { 1.0 }
 }
 
 #[test]
-fn the_loss_of_a_majority_pauses_writes_for_as_long_as_it_lasts() {
-    let (code, text) = run("step = [{ fault = 'kill', on = ['leader', 'follower'], for = '4s' }]");
-    assert_eq!(code, 0, "{text}");
-    let seconds: f64 = row(&text, "write_pause")[1].parse().expect("is a number");
-    assert!((4.0..6.0).contains(&seconds), "{text}");
+fn a_majority_stays_away_for_as_long_as_its_step_says_whatever_ends_meanwhile() {
+    let pairs = [
+        ("partition", "partition"),
+        ("partition", "packet-loss"),
+        ("partition", "hold"),
+        ("hold", "power-loss"),
+        ("pause", "kill"),
+        ("kill", "power-loss"),
+        ("disk-stall", "slow-disk"),
+    ];
+    for (long, short) in pairs {
+        let (code, text) = run(&format!(
+            "step = [
+                {{ at = '500ms', fault = '{short}', on = 'n1', for = '1s' }},
+                {{ at = '1s', fault = '{long}', on = 'all', for = '3s' }},
+                {{ at = '2s', fault = '{short}', on = 'n2', for = '500ms' }},
+            ]"
+        ));
+        assert_eq!(code, 0, "{long}, {short}: {text}");
+        let ms = milliseconds(&text, "write_pause");
+        assert!((3_000.0..5_000.0).contains(&ms), "{long}, {short}: {text}");
+    }
+}
+
+#[test]
+fn delays_add_up_and_show_only_in_the_latency_with_faults() {
+    let (code, text) = run("step = [
+            { at = '1s', fault = 'client-delay', by = '200ms', for = '4s' },
+            { at = '1s', fault = 'client-delay', by = '200ms', for = '2s' },
+        ]
+        expect = { write_latency = '100ms', write_latency_with_faults = '790ms' }");
+    assert_eq!(code, 1, "{text}");
+    assert!(text.contains("my: 3 nodes: n1, n2, n3\n"), "{text}");
+    assert!(text.contains("met (leaves out the calls during faults)"), "{text}");
+    assert_eq!(row(&text, "write_latency_with_faults").last(), Some(&"EXCEEDED"));
+}
+
+#[test]
+#[ignore = "second tier"]
+fn no_figure_of_a_generated_file_is_below_what_the_file_implies() {
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/bench/two_worlds.py");
+    let mut python = Command::new("python3");
+    python
+        .args([script, "--chaos", CHAOS])
+        .args("--files 25 --real 0 --seed 1 --jobs 1".split(' '));
+    let output = python.output().expect("python3 is installed");
+    let text = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success() && text.contains("25 files"), "{text}{output:?}");
+    assert!(!text.contains(" 0 with a"), "{text}");
 }
 
 #[test]
 fn a_step_without_an_effect_fails_the_run() {
     let (code, text) = run("[[step]]\nfault = 'kill'\non = 'node 1'\nfor = '2s'
-        [[step]]\nat = '1s'\nfault = 'pause'\non = 'same'\nfor = '1s'");
+        [[step]]\nat = '1s'\nfault = 'pause'\non = 'n2'\nfor = '1s'");
     assert_eq!(code, 1, "{text}");
-    assert!(text.contains("pause in line 7 had no effect: none of its nodes runs"), "{text}");
+    assert!(text.contains("pause in line 7 had no effect: none of its nodes ran"), "{text}");
 }
 
 #[test]
@@ -77,14 +132,16 @@ fn every_fault_has_an_effect_and_breaks_no_rule() {
 
 #[test]
 #[ignore = "second tier"]
-fn a_failover_has_its_rto_and_rpo_and_none_happens_unless_the_options_allow_it() {
+fn a_failover_has_its_rto_and_rpo_and_one_that_does_not_come_exceeds_the_bound_and_is_explained() {
     let measured =
         serde_json::to_value(clean_run("site-failover", 1).measurements).expect("is JSON");
     assert!(measured["rto_ms"].as_u64() > Some(5_000) && measured["rpo_ms"].is_u64(), "{measured}");
-    let (code, text) = run("options = { failover = 'observe', permit_ttl_ms = 3000 }
+    let (code, text) = run("rounds = 2
+        options.permit_ttl_ms = 3000
         topology = { sites = { primary = 'a', standby = 'b', witness = 'c' }, nodes = 1 }
-        step = [{ fault = 'kill', on = 'primary', for = '10s' }]
-        expect.rto = '15s'");
+        step = [{ fault = 'kill', on = 'primary', for = '12s' }]
+        expect.rto = '8s'");
     assert_eq!(code, 1, "{text}");
-    assert!(text.contains("rto was not measured: the standby never took over"), "{text}");
+    assert!(milliseconds(&text, "rto") >= 12_000.0, "{text}");
+    assert!(text.contains("the standby did not take over; its role was standby"), "{text}");
 }

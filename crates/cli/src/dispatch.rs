@@ -30,7 +30,9 @@ use crate::{
 pub(crate) fn run(arguments: Arguments) -> anyhow::Result<Exit> {
     let cluster = arguments.cluster;
     match arguments.command {
-        Command::Dev(dev) => on_one_thread(local_cluster::run(dev, cluster.credentials()?)),
+        Command::Dev(dev) => {
+            on_one_thread(local_cluster::run(dev, cluster.credentials()?, cluster.output))
+        }
         Command::Serve(serve) => serve::run(*serve),
         Command::Etcd(arguments) => etcd::run(&arguments.words, VERSION),
         Command::CheckEtcd(check) => on_one_thread(etcd::check::run(check, &cluster)),

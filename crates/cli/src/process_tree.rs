@@ -75,7 +75,7 @@ impl ProcessTree {
     /// Starts the command `words`. The calling thread must live as long as the process.
     pub(crate) fn start(
         words: &[OsString],
-        variables: [(&str, &OsStr); 2],
+        variables: &[(&str, &OsStr)],
         output: Output,
     ) -> io::Result<Self> {
         adopt_orphans();
@@ -84,7 +84,7 @@ impl ProcessTree {
             .arg0(SUPERVISOR)
             .args([process::id().to_string(), format!("{output:?}")])
             .args(words)
-            .envs(variables)
+            .envs(variables.iter().copied())
             .spawn()?;
         Ok(Self { supervisor, inherited })
     }
@@ -152,7 +152,7 @@ async fn supervise(parent: u32, mut command: Command) -> io::Result<u8> {
     adopt_orphans();
     signal_at_parent_death(KILL_TREE);
     if parent_id() != parent {
-        return Err(io::Error::other("the holder of the lock has ended"));
+        return Err(io::Error::other("the program that wanted it has ended"));
     }
     die_with_parent(&mut command);
     let command = command.as_std_mut().spawn()?.id();

@@ -1,60 +1,96 @@
-//! The faults that a step can inject, with their names and amounts.
+//! The faults that a step can inject, with their names, amounts and links.
 
-use std::{fmt, ops::RangeInclusive};
+use std::{collections::BTreeSet, fmt, ops::RangeInclusive};
 
 use serde::{Deserialize, Serialize};
 
 use crate::{reader::MS_MAX, units::Unit};
 
-/// A kind of fault.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Fault {
-    /// The process is killed, and started at the end.
-    Kill,
-    /// The same, but what was not synced may be lost, and no connection is closed.
-    PowerLoss,
+macro_rules! faults {
+    ($(#[doc = $doc:literal] $fault:ident => $name:literal,)+) => {
+        /// A kind of fault.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+        pub enum Fault {
+            $(#[doc = $doc] $fault,)+
+        }
+
+        impl Fault {
+            /// All faults, with their names in a file.
+            pub const NAMES: &[(&str, Self)] = &[$(($name, Self::$fault)),+];
+
+            /// Its name in a file.
+            #[must_use]
+            pub const fn name(self) -> &'static str {
+                Self::NAMES[self as usize].0
+            }
+
+            /// What it does, for people.
+            #[must_use]
+            pub const fn sentence(self) -> &'static str {
+                [$($doc),+][self as usize].trim_ascii()
+            }
+        }
+    };
+}
+
+faults! {
+    /// The process is killed, and started at the end. Its page cache survives.
+    Kill => "kill",
+    /// The machine loses power: unsynced data may be lost, and no connection is closed.
+    PowerLoss => "power-loss",
     /// The process is paused.
-    Pause,
+    Pause => "pause",
     /// The nodes are cut off from the other nodes.
-    Partition,
+    Partition => "partition",
     /// Nothing arrives from the other nodes.
-    DropIncoming,
+    DropIncoming => "drop-incoming",
     /// Nothing arrives at the other nodes.
-    DropOutgoing,
+    DropOutgoing => "drop-outgoing",
     /// The other nodes form two groups, which reach only this one.
-    Bridge,
+    Bridge => "bridge",
     /// All messages to and from the other nodes arrive when the fault ends.
-    Hold,
+    Hold => "hold",
     /// Messages to and from the other nodes take longer.
-    Delay,
-    /// Some of them are lost.
-    PacketLoss,
+    Delay => "delay",
+    /// Some messages to and from the other nodes are lost.
+    PacketLoss => "packet-loss",
     /// All messages to and from clients arrive when the fault ends.
-    ClientPartition,
+    ClientPartition => "client-partition",
     /// Messages to and from clients take longer.
-    ClientDelay,
+    ClientDelay => "client-delay",
     /// The nodes do not reach the object store.
-    StoreOutage,
+    StoreOutage => "store-outage",
     /// Every sync takes longer.
-    SlowDisk,
+    SlowDisk => "slow-disk",
     /// No sync ends.
-    DiskStall,
+    DiskStall => "disk-stall",
     /// The disk has no free space.
-    DiskFull,
+    DiskFull => "disk-full",
     /// The next sync fails.
-    FailedSync,
+    FailedSync => "failed-sync",
     /// The next write to the disk fails.
-    FailedWrite,
+    FailedWrite => "failed-write",
     /// The next read from the disk fails.
-    FailedRead,
+    FailedRead => "failed-read",
     /// The node is killed, and started at the end with an empty disk.
-    LostDisk,
+    LostDisk => "lost-disk",
     /// One stored bit changes.
-    BitFlip,
+    BitFlip => "bit-flip",
     /// The wall clock is set forward or back.
-    ClockJump,
+    ClockJump => "clock-jump",
     /// The clocks run too fast or too slow.
-    ClockRate,
+    ClockRate => "clock-rate",
+}
+
+/// One end of a link.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum LinkEnd {
+    /// The node with this number.
+    Node(u32),
+    /// All clients.
+    Clients,
+    /// The object store.
+    Store,
 }
 
 /// What the key `by` of a fault means.
@@ -65,33 +101,6 @@ pub(crate) struct Amount {
 }
 
 impl Fault {
-    /// All faults, with their names in a file.
-    pub const NAMES: [(&'static str, Self); 23] = [
-        ("kill", Self::Kill),
-        ("power-loss", Self::PowerLoss),
-        ("pause", Self::Pause),
-        ("partition", Self::Partition),
-        ("drop-incoming", Self::DropIncoming),
-        ("drop-outgoing", Self::DropOutgoing),
-        ("bridge", Self::Bridge),
-        ("hold", Self::Hold),
-        ("delay", Self::Delay),
-        ("packet-loss", Self::PacketLoss),
-        ("client-partition", Self::ClientPartition),
-        ("client-delay", Self::ClientDelay),
-        ("store-outage", Self::StoreOutage),
-        ("slow-disk", Self::SlowDisk),
-        ("disk-stall", Self::DiskStall),
-        ("disk-full", Self::DiskFull),
-        ("failed-sync", Self::FailedSync),
-        ("failed-write", Self::FailedWrite),
-        ("failed-read", Self::FailedRead),
-        ("lost-disk", Self::LostDisk),
-        ("bit-flip", Self::BitFlip),
-        ("clock-jump", Self::ClockJump),
-        ("clock-rate", Self::ClockRate),
-    ];
-
     /// `None` for a fault that has no amount.
     pub(crate) const fn amount(self) -> Option<Amount> {
         const DAY: i64 = MS_MAX.cast_signed();
@@ -106,32 +115,76 @@ impl Fault {
         Some(Amount { unit, valid, default })
     }
 
-    /// Whether it has an effect only if it lasts for some time in which one of its nodes runs. The
-    /// others show their effect at once, or by a call that fails.
-    pub(crate) const fn needs_a_process(self) -> bool {
-        !matches!(
-            self,
-            Self::Kill
-                | Self::PowerLoss
-                | Self::Pause
-                | Self::LostDisk
-                | Self::BitFlip
-                | Self::ClockJump
-                | Self::FailedSync
-                | Self::FailedWrite
-                | Self::FailedRead
-        )
+    /// Its amount as in a file; `None` if it has none.
+    #[must_use]
+    pub fn show_amount(self, by: &RangeInclusive<i64>) -> Option<String> {
+        Some(self.amount()?.unit.show_range(by))
+    }
+
+    /// The links that it affects, as (sender, receiver), if it is on `group` among the nodes `all`.
+    /// If the group is all nodes, it lies between any two.
+    #[must_use]
+    pub fn links(self, group: &[u32], all: &[u32]) -> Vec<(LinkEnd, LinkEnd)> {
+        let own: Vec<_> = group.iter().copied().map(LinkEnd::Node).collect();
+        let others = all.iter().filter(|node| group.len() == all.len() || !group.contains(node));
+        let others: Vec<_> = others.copied().map(LinkEnd::Node).collect();
+        let (one, other): (&[_], &[_]) = match self {
+            Self::Partition | Self::DropOutgoing | Self::Hold | Self::Delay | Self::PacketLoss => {
+                (&own, &others)
+            }
+            Self::DropIncoming => (&others, &own),
+            Self::Bridge if group.len() == 1 => others.split_at(others.len() / 2),
+            Self::ClientPartition | Self::ClientDelay => (&own, &[LinkEnd::Clients]),
+            Self::StoreOutage => (&own, &[LinkEnd::Store]),
+            _ => return Vec::new(),
+        };
+        let is_one_way =
+            matches!(self, Self::DropIncoming | Self::DropOutgoing | Self::StoreOutage);
+        let pairs = one.iter().flat_map(|from| other.iter().map(move |to| (*from, *to)));
+        let pairs = pairs.filter(|(from, to)| from != to);
+        let back = pairs.clone().filter(|_pair| !is_one_way).map(|(from, to)| (to, from));
+        pairs.chain(back).collect::<BTreeSet<_>>().into_iter().collect()
+    }
+
+    /// Whether it affects links between nodes.
+    #[must_use]
+    pub const fn is_between_nodes(self) -> bool {
+        use Fault::{Bridge, Delay, DropIncoming, DropOutgoing, Hold, PacketLoss, Partition};
+        matches!(self, Partition | DropIncoming | DropOutgoing | Bridge | Hold | Delay | PacketLoss)
+    }
+
+    /// Whether it affects only links to clients.
+    #[must_use]
+    pub const fn is_of_clients(self) -> bool {
+        matches!(self, Self::ClientPartition | Self::ClientDelay)
+    }
+
+    /// Whether its nodes have no process while it lasts.
+    #[must_use]
+    pub const fn keeps_down(self) -> bool {
+        matches!(self, Self::Kill | Self::PowerLoss | Self::LostDisk)
+    }
+
+    /// Whether it makes one call to the disk fail.
+    #[must_use]
+    pub const fn fails_a_call(self) -> bool {
+        matches!(self, Self::FailedSync | Self::FailedWrite | Self::FailedRead)
+    }
+
+    /// Whether it is over as soon as it has begun.
+    #[must_use]
+    pub const fn is_instant(self) -> bool {
+        matches!(self, Self::BitFlip | Self::ClockJump)
     }
 
     /// Whether it concerns all nodes unless the step names some.
     pub(crate) const fn is_on_all_by_default(self) -> bool {
-        matches!(self, Self::ClientPartition | Self::ClientDelay | Self::StoreOutage)
+        self.is_of_clients() || matches!(self, Self::StoreOutage)
     }
 }
 
 impl fmt::Display for Fault {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut names = Self::NAMES.iter().filter(|(_name, fault)| fault == self);
-        names.try_for_each(|(name, _fault)| formatter.write_str(name))
+        formatter.write_str(self.name())
     }
 }

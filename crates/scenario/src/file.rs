@@ -3,18 +3,20 @@
 use std::{
     fmt, fs,
     io::{self, Read as _},
+    ops::RangeInclusive,
     path::Path,
 };
 
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    bounds::{self, Preconditions},
     error::{LineError, ScenarioError},
     fault::Fault,
-    measure::{Measure, Measurements},
+    measure::{AFTERMATH_MS, Measurements},
     options::{self, GivenOption, NodeOptions},
-    reader::{self, Field, MS_MAX, Parsed, Table, unknown},
-    step::{COUNT_MAX, RandomFaults, Step},
+    reader::{self, Field, Parsed, Table, unknown},
+    step::{COUNT_MAX, RandomFaults, Start, Step, Target},
     topology::Topology,
     units::quoted_time,
     workload::Workload,
@@ -35,8 +37,11 @@ const KEYS: [&str; 10] = [
 
 const STORE_LATENCY_MS_MAX: u64 = 400;
 
-/// The longest round trip within a cluster that the product supports.
-const ROUND_TRIP_MS_MAX: u64 = 1_000;
+/// The longest round trip within a cluster, and the longest sync, that the product supports.
+pub const SUPPORTED_MS_MAX: u64 = 1_000;
+
+/// The most that a small fault adds to a message or to a sync.
+const SMALL_FAULT_MS: u64 = 150;
 
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
 
@@ -76,12 +81,6 @@ pub struct Simulation {
     pub has_task_delays: bool,
 }
 
-/// What a scenario says about the options of its nodes.
-struct OptionSources {
-    config: Option<String>,
-    inline: Vec<GivenOption>,
-}
-
 impl ScenarioFile {
     /// Reads the file at `path`.
     ///
@@ -96,53 +95,72 @@ impl ScenarioFile {
     /// # Errors
     /// [`ScenarioError`].
     pub fn parse(text: &str, path: &Path) -> Result<Self, ScenarioError> {
-        let (mut file, sources) = Self::read(text).map_err(invalid(path))?;
-        options::check(&sources.inline, path)?;
-        let mut given = match &sources.config {
-            Some(config) => read_config(&path.parent().unwrap_or(path).join(config))?,
-            None => Vec::new(),
-        };
-        given.extend(sources.inline);
-        let has_sites = file.topology.has_sites;
-        file.options = NodeOptions::select(given, has_sites);
-        if has_sites {
-            // A user's own file means what it means to a node.
-            let mode = if sources.config.is_some() { "observe" } else { "on" };
-            file.options.set_default("failover", mode);
-        }
-        let zone = file.options.resolve(has_sites)?.preferred_zone;
-        file.check(&zone, text).map_err(invalid(path))?;
+        let tree = reader::parse(text).map_err(invalid(path))?;
+        let table = Table::of(text, &tree).only(&KEYS).map_err(invalid(path))?;
+        let config = table.read("config", Field::text).map_err(invalid(path))?;
+        let inline = table.read("options", Field::table).map(Option::unwrap_or_default);
+        let inline = inline.and_then(|inline| options::given(text, &inline, "options"));
+        let inline = inline.map_err(invalid(path))?;
+        options::check(&inline, path)?;
+        let config = config.map(|name| read_config(&path.parent().unwrap_or(path).join(name)));
+        let given = config.transpose()?.into_iter().flatten().chain(inline).collect();
+        let mut file = Self::read(&table, given).map_err(invalid(path))?;
+        let config = file.options.resolve(file.topology.has_sites)?;
+        file.check(&table, &config.preferred_zone).map_err(invalid(path))?;
+        file.bounds = bounds::read(&table, &file.preconditions()).map_err(invalid(path))?;
         Ok(file)
     }
 
-    fn read(text: &str) -> Parsed<(Self, OptionSources)> {
-        let tree = reader::parse(text)?;
-        let table = Table::of(text, &tree).only(&KEYS)?;
-        let topology = Topology::read(&table)?;
-        let inline = table.read("options", Field::table)?.unwrap_or_default();
-        let sources = OptionSources {
-            config: table.read("config", Field::text)?.map(str::to_owned),
-            inline: options::given(text, &inline, "options")?,
-        };
-        let file = Self {
+    fn read(table: &Table<'_>, given: Vec<GivenOption>) -> Parsed<Self> {
+        let topology = Topology::read(table, options::founders(&given))?;
+        let mut options = NodeOptions::select(given, topology.has_sites);
+        if topology.has_sites {
+            // A user's own file means what it means to a node.
+            options.set_default("failover", table.get("config").map_or("on", |_own| "observe"));
+        }
+        Ok(Self {
             summary: table.read("summary", Field::text)?.unwrap_or_default().to_owned(),
             further_rounds: table.read("rounds", |it| it.count(1..=COUNT_MAX))?.unwrap_or(1) - 1,
-            options: NodeOptions::default(),
-            workload: Workload::read(&table)?,
-            simulation: Simulation::read(&table)?,
-            steps: Step::read_all(&table, &topology)?,
+            options,
+            workload: Workload::read(table)?,
+            simulation: Simulation::read(table)?,
+            steps: Step::read_all(table, &topology)?,
             random: table.read("random", RandomFaults::read)?,
-            bounds: read_bounds(&table, &topology)?,
+            bounds: Measurements::new(),
             topology,
+        })
+    }
+
+    fn preconditions(&self) -> Preconditions {
+        let is_at_the_primary = |target: &Target| match target {
+            Target::Standby | Target::Witness | Target::Same => false,
+            Target::Node(name) => name.starts_with('a'),
+            _ => true,
         };
-        Ok((file, sources))
+        let strikes_the_primary = |step: &Step| {
+            step.faults.iter().any(|fault| !fault.is_of_clients())
+                && (step.on.is_empty() || step.on.iter().any(is_at_the_primary))
+        };
+        let is_after_a_calm = |(at, step): (usize, &Step)| {
+            let (Start::At(ms) | Start::After(ms)) = &step.start;
+            step.faults.is_empty() || *ms.end() > if at == 0 { 0 } else { AFTERMATH_MS }
+        };
+        Preconditions {
+            has_sites: self.topology.has_sites,
+            has_automatic_failover: self.options.is("failover", "on"),
+            has_faults: self.faults().next().is_some(),
+            may_lose_the_primary: self.random.is_some()
+                || self.steps.iter().any(strikes_the_primary),
+            has_time_without_faults: self.steps.is_empty()
+                || self.topology.has_sites
+                || self.steps.iter().any(|step| step.faults.iter().any(|it| it.is_instant()))
+                || self.steps.iter().enumerate().any(is_after_a_calm),
+        }
     }
 
     /// Checks what depends on the options.
-    fn check(&self, preferred_zone: &str, text: &str) -> Parsed<()> {
+    fn check(&self, table: &Table<'_>, preferred_zone: &str) -> Parsed<()> {
         if !preferred_zone.is_empty() && !self.topology.has_zone(preferred_zone) {
-            let tree = reader::parse(text)?;
-            let table = Table::of(text, &tree);
             let source = table.get("options").or_else(|| table.get("config"));
             let zones: Vec<_> = self.topology.zones.iter().map(|(zone, _nodes)| zone).collect();
             let cause = if zones.is_empty() {
@@ -173,9 +191,9 @@ impl ScenarioFile {
         let pairs = places.iter().flat_map(|one| places.iter().map(move |other| (one, other)));
         let pairs = pairs.filter(|(one, other)| one.cluster == other.cluster);
         let round_trip_ms = pairs.map(|(one, other)| 2 * topology.one_way_ms(one, other)).max();
-        if let Some(ms) = round_trip_ms.filter(|ms| *ms > ROUND_TRIP_MS_MAX) {
+        if let Some(ms) = round_trip_ms.filter(|ms| *ms > SUPPORTED_MS_MAX) {
             remarks.push(format!(
-                "a round trip of {ms} ms within a cluster is more than the {ROUND_TRIP_MS_MAX} ms that are supported"
+                "a round trip of {ms} ms within a cluster is more than the {SUPPORTED_MS_MAX} ms that are supported"
             ));
         }
         if topology.has_sites && *topology.store_latency_ms.end() > STORE_LATENCY_MS_MAX {
@@ -184,15 +202,26 @@ impl ScenarioFile {
         remarks
     }
 
-    /// The largest error that it may give to the rate of a clock, in thousandths.
-    #[must_use]
-    pub fn clock_error_per_mille(&self) -> Option<u64> {
-        let default = Fault::ClockRate.amount()?.default;
-        let steps = self.steps.iter().map(|step| (&step.faults, step.by.as_ref()));
+    /// The amounts with which `fault` may be played.
+    pub fn amounts(&self, fault: Fault) -> impl Iterator<Item = RangeInclusive<i64>> {
+        let steps = self.steps.iter().map(|step| (&step.faults, step.by.clone()));
         let all = steps.chain(self.random.iter().map(|random| (&random.kinds, None)));
-        let rates = all.filter(|(faults, _by)| faults.contains(&Fault::ClockRate));
-        let rates = rates.map(|(_faults, by)| by.unwrap_or(&default));
-        rates.map(|by| by.start().unsigned_abs().max(by.end().unsigned_abs())).max()
+        let own = all.filter(move |(faults, _by)| faults.contains(&fault));
+        own.filter_map(move |(_faults, by)| by.or(Some(fault.amount()?.default)))
+    }
+
+    /// The longest round trip and the longest sync that clients have to allow for, in milliseconds.
+    /// Their usual timeouts are enough for a small fault, and none is for one beyond the ceiling.
+    #[must_use]
+    pub fn slowest_ms(&self) -> (u64, u64) {
+        let largest_ms = |fault| {
+            let all = self.amounts(fault).map(|by| by.end().unsigned_abs());
+            all.filter(|ms| *ms > SMALL_FAULT_MS).max().unwrap_or(0)
+        };
+        let distance_ms = self.topology.round_trips_ms.iter().map(|(_one, _other, ms)| *ms).max();
+        let delay_ms = 2 * (largest_ms(Fault::Delay) + largest_ms(Fault::ClientDelay));
+        let sync_ms = largest_ms(Fault::SlowDisk).min(SUPPORTED_MS_MAX);
+        (distance_ms.unwrap_or(0) + delay_ms.min(SUPPORTED_MS_MAX), sync_ms)
     }
 
     /// Every fault that may be played, with its line.
@@ -224,25 +253,6 @@ fn read_config(path: &Path) -> Result<Vec<GivenOption>, ScenarioError> {
     mainstay_node::Options::from_toml(&text, path)?;
     let tree = reader::parse(&text).map_err(invalid(path))?;
     options::given(&text, &Table::of(&text, &tree), "").map_err(invalid(path))
-}
-
-fn read_bounds(file: &Table<'_>, topology: &Topology) -> Parsed<Measurements> {
-    let table = file.section("expect", &Measure::ALL.map(Measure::key))?;
-    let mut bounds = Measurements::new();
-    for measure in Measure::ALL {
-        let Some(field) = table.get(measure.key()) else { continue };
-        let bound = match measure {
-            Measure::Rto | Measure::Rpo if !topology.has_sites => {
-                let other = if measure == Measure::Rto { "write_pause" } else { "lost_writes" };
-                let key = measure.key();
-                return Err(field.error(format!("{key} needs sites; did you mean {other:?}?")));
-            }
-            Measure::LostWrites => field.count(0..=u32::MAX)?.into(),
-            _ => field.time(0..=MS_MAX)?,
-        };
-        bounds.insert(measure, bound);
-    }
-    Ok(bounds)
 }
 
 impl Simulation {
@@ -295,9 +305,9 @@ impl fmt::Display for ScenarioFile {
         if !self.bounds.is_empty() {
             writeln!(out, "\n[expect]")?;
         }
-        self.bounds.iter().try_for_each(|(measure, bound)| match measure {
-            Measure::LostWrites => writeln!(out, "{} = {bound}", measure.key()),
-            _ => writeln!(out, "{} = {}", measure.key(), quoted_time(*bound)),
+        self.bounds.iter().try_for_each(|(measure, bound)| {
+            let value = if measure.is_count() { bound.to_string() } else { quoted_time(*bound) };
+            writeln!(out, "{} = {value}", measure.key())
         })
     }
 }

@@ -7,6 +7,7 @@
 //! `docs/reference/scenarios.md` describes the format. This crate is internal: its interface may
 //! change in any version.
 
+mod bounds;
 mod error;
 mod fault;
 mod file;
@@ -19,10 +20,13 @@ mod topology;
 mod units;
 mod workload;
 
+pub use bounds::{comparison, unmet_bounds};
 pub use error::{LineError, ScenarioError};
-pub use fault::Fault;
-pub use file::{ScenarioFile, Simulation};
-pub use measure::{Measure, Measurements, ObservedCall, comparison, measure, unmet_bounds};
+pub use fault::{Fault, LinkEnd};
+pub use file::{SUPPORTED_MS_MAX, ScenarioFile, Simulation};
+pub use measure::{
+    CallOutcome, FaultPeriod, Measure, Measurements, ObservedCall, longest_pause_us, measure,
+};
 pub use options::NodeOptions;
 pub use player::{Action, ClusterView, Injection, Player};
 pub use step::{RandomFaults, Start, Step, Target};

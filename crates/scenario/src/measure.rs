@@ -1,187 +1,248 @@
-//! What is measured in a run, and its comparison with the bounds of the scenario.
+//! What is measured in a run. A call that failed counts, too, and what never came counts until the
+//! end.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// Calls in so long a time after a fault do not count for the latencies, in microseconds.
-const AFTERMATH_US: u64 = 2_000_000;
+use crate::fault::Fault;
+
+/// For so long after its end, a fault still counts for the latencies, in milliseconds.
+pub(crate) const AFTERMATH_MS: u64 = 2_000;
 
 /// Something that is measured, and can have a bound.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Measure {
-    /// The longest time between two acknowledged writes.
+    /// The longest time without an acknowledged write.
     #[serde(rename = "write_pause_ms")]
     WritePause,
     /// The number of acknowledged writes that are gone.
     #[serde(rename = "lost_writes")]
     LostWrites,
-    /// The longest time between the last write at one site and the first at the other.
+    /// The longest pause of writes at two sites, whether or not the standby has ended it.
     #[serde(rename = "rto_ms")]
     Rto,
     /// The longest period whose writes a change of the site has lost.
     #[serde(rename = "rpo_ms")]
     Rpo,
-    /// The 99th percentile of the writes without a fault.
+    /// The number of times that a cluster got a new leader.
+    #[serde(rename = "elections")]
+    Elections,
+    /// The 99th percentile of the successful writes that met no fault.
     #[serde(rename = "write_latency_ms")]
     WriteLatency,
     /// The same for linearizable reads.
     #[serde(rename = "read_latency_ms")]
     ReadLatency,
+    /// The 99th percentile of all writes that met a fault.
+    #[serde(rename = "write_latency_with_faults_ms")]
+    WriteLatencyWithFaults,
+    /// The same for linearizable reads.
+    #[serde(rename = "read_latency_with_faults_ms")]
+    ReadLatencyWithFaults,
 }
 
-/// Measured values or bounds: milliseconds, or a number of writes. What is missing was not measured.
+/// Measured values or bounds, in milliseconds or as counts. What is missing was not measured.
 pub type Measurements = BTreeMap<Measure, u64>;
 
 impl Measure {
-    /// All of them.
-    pub const ALL: [Self; 6] = [
-        Self::WritePause,
-        Self::LostWrites,
-        Self::Rto,
-        Self::Rpo,
-        Self::WriteLatency,
-        Self::ReadLatency,
+    /// All of them, with their keys in `[expect]`.
+    pub(crate) const KEYS: [(&str, Self); 9] = [
+        ("write_pause", Self::WritePause),
+        ("lost_writes", Self::LostWrites),
+        ("rto", Self::Rto),
+        ("rpo", Self::Rpo),
+        ("elections", Self::Elections),
+        ("write_latency", Self::WriteLatency),
+        ("read_latency", Self::ReadLatency),
+        ("write_latency_with_faults", Self::WriteLatencyWithFaults),
+        ("read_latency_with_faults", Self::ReadLatencyWithFaults),
     ];
 
-    /// Its key in `[expect]`.
-    #[must_use]
-    pub const fn key(self) -> &'static str {
-        match self {
-            Self::WritePause => "write_pause",
-            Self::LostWrites => "lost_writes",
-            Self::Rto => "rto",
-            Self::Rpo => "rpo",
-            Self::WriteLatency => "write_latency",
-            Self::ReadLatency => "read_latency",
-        }
+    pub(crate) const fn key(self) -> &'static str {
+        Self::KEYS[self as usize].0
+    }
+
+    pub(crate) const fn is_count(self) -> bool {
+        matches!(self, Self::LostWrites | Self::Elections)
     }
 
     /// A value for people.
     #[must_use]
     pub fn show(self, value: u64) -> String {
-        match (self, value) {
-            (Self::LostWrites, _) => value.to_string(),
-            (_, 0..1_000) => format!("{value} ms"),
+        match value {
+            _ if self.is_count() => value.to_string(),
+            0..1_000 => format!("{value} ms"),
             _ => format!("{}.{:02} s", value.div_ceil(10) / 100, value.div_ceil(10) % 100),
-        }
-    }
-
-    const fn why_missing(self) -> &'static str {
-        match self {
-            Self::WritePause => "no write was acknowledged",
-            Self::LostWrites => "the writes could not be read back",
-            Self::Rto | Self::Rpo => "the standby never took over",
-            Self::WriteLatency | Self::ReadLatency => "no call succeeded in a time without faults",
         }
     }
 }
 
-/// A write or linearizable read that succeeded.
+/// A write or a linearizable read.
 #[derive(Debug, Clone, Copy)]
 pub struct ObservedCall {
     /// When it was sent, in microseconds.
     pub sent_us: u64,
-    /// When its response arrived.
+    /// When its response arrived, or its client gave up.
     pub completed_us: u64,
     /// The site that answered it.
     pub site: u32,
-    /// Whether it has written.
+    /// Whether it is a write.
     pub is_write: bool,
-    /// Whether what it wrote is gone.
-    pub is_lost: bool,
+    /// How it ended.
+    pub outcome: CallOutcome,
 }
 
-/// Measures `calls`, which are in the order of their responses. `faults_us` has the beginning and
-/// the end of each fault.
+/// How a call ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum CallOutcome {
+    /// It was answered, and what it wrote is there.
+    Succeeded,
+    /// It was acknowledged, and what it wrote is gone.
+    Lost,
+    /// It was refused, or got no response.
+    Failed,
+}
+
+/// When a fault was active.
+#[derive(Debug, Clone, Copy)]
+pub struct FaultPeriod {
+    /// Its kind; `None` if no step can inject it.
+    pub fault: Option<Fault>,
+    /// Its beginning in microseconds.
+    pub from_us: u64,
+    /// Its end.
+    pub until_us: u64,
+}
+
+/// A time without an acknowledged write.
+struct Pause {
+    from_us: u64,
+    until_us: u64,
+    changes_site: bool,
+}
+
+/// The times between acknowledgements, and from the last one to the end of the last failed write.
+fn pauses(calls: &[ObservedCall]) -> Vec<Pause> {
+    let writes = || calls.iter().filter(|call| call.is_write);
+    let acknowledged: Vec<_> = writes().filter(|it| it.outcome != CallOutcome::Failed).collect();
+    let ends = acknowledged.iter().skip(1).copied().chain(writes().next_back());
+    let pause = |(last, next): (&&ObservedCall, &ObservedCall)| Pause {
+        from_us: last.completed_us,
+        until_us: next.completed_us,
+        changes_site: next.site != last.site && next.outcome != CallOutcome::Failed,
+    };
+    acknowledged.iter().zip(ends).map(pause).collect()
+}
+
+/// The beginning and the end of the longest pause of writes, and whether another site has ended it.
 #[must_use]
-pub fn measure(calls: &[ObservedCall], faults_us: &[(u64, u64)]) -> Measurements {
-    let writes: Vec<_> = calls.iter().filter(|call| call.is_write).collect();
-    let pause_us = |pair: &[&ObservedCall]| pair[1].completed_us - pair[0].completed_us;
-    let rto_us = writes.windows(2).filter(|pair| pair[0].site != pair[1].site).map(pause_us).max();
-    let lost_us = |of_site: &[&ObservedCall]| {
-        let lost = || of_site.iter().filter(|write| write.is_lost);
-        let first_us = lost().map(|write| write.sent_us).min()?;
-        Some((lost().next_back()?.completed_us - first_us).max(1))
+pub fn longest_pause_us(calls: &[ObservedCall]) -> Option<(u64, u64, bool)> {
+    let longest = pauses(calls).into_iter().max_by_key(|it| it.until_us - it.from_us)?;
+    Some((longest.from_us, longest.until_us, longest.changes_site))
+}
+
+/// Measures `calls`, which are in the order of their ends. The caller adds [`Measure::Elections`].
+#[must_use]
+pub fn measure(calls: &[ObservedCall], faults: &[FaultPeriod]) -> Measurements {
+    let pauses = pauses(calls);
+    let length_us = |pause: &Pause| pause.until_us - pause.from_us;
+    // No standby can help clients that are cut off from all nodes.
+    let is_outage = |pause: &&Pause| {
+        let mut of_nodes = faults.iter().filter(|it| !it.fault.is_some_and(Fault::is_of_clients));
+        pause.changes_site
+            || of_nodes.any(|it| it.from_us <= pause.until_us && it.until_us >= pause.from_us)
     };
-    let rpo_us = writes.chunk_by(|one, next| one.site == next.site).filter_map(lost_us).max();
-    let latency_us = |is_write: bool| {
-        let is_disturbed = |call: &ObservedCall| {
-            faults_us.iter().any(|(from_us, until_us)| {
-                call.completed_us >= *from_us
-                    && call.sent_us <= until_us.saturating_add(AFTERMATH_US)
-            })
-        };
-        let calm = calls.iter().filter(|call| call.is_write == is_write && !is_disturbed(call));
-        let mut times_us: Vec<_> = calm.map(|call| call.completed_us - call.sent_us).collect();
-        times_us.sort_unstable();
-        times_us.get((times_us.len() * 99).div_ceil(100).checked_sub(1)?).copied()
-    };
+    let has_failover = pauses.iter().any(|pause| pause.changes_site);
+    let [writes, reads] = [true, false].map(|is_write| latencies_us(calls, is_write, faults));
     let times_us = [
-        (Measure::WritePause, writes.windows(2).map(pause_us).max()),
-        (Measure::Rto, rto_us),
-        (Measure::Rpo, rto_us.map(|_failover| rpo_us.unwrap_or(0))),
-        (Measure::WriteLatency, latency_us(true)),
-        (Measure::ReadLatency, latency_us(false)),
+        (Measure::WritePause, pauses.iter().map(length_us).max()),
+        (
+            Measure::Rto,
+            pauses.iter().filter(is_outage).map(length_us).max().filter(|_| has_failover),
+        ),
+        (Measure::Rpo, has_failover.then(|| lost_us(calls, 0).max(lost_us(calls, 1)))),
+        (Measure::WriteLatency, writes.without_faults),
+        (Measure::ReadLatency, reads.without_faults),
+        (Measure::WriteLatencyWithFaults, writes.with_faults),
+        (Measure::ReadLatencyWithFaults, reads.with_faults),
     ];
-    let lost = writes.iter().filter(|write| write.is_lost).count() as u64;
+    let lost = calls.iter().filter(|call| call.outcome == CallOutcome::Lost).count() as u64;
     let times_ms = times_us.into_iter().filter_map(|(name, us)| Some((name, us?.div_ceil(1_000))));
     times_ms.chain([(Measure::LostWrites, lost)]).collect()
 }
 
-/// A sentence for each bound that is exceeded, or whose value was not measured.
-#[must_use]
-pub fn unmet_bounds(bounds: &Measurements, measured: &Measurements) -> Vec<String> {
-    let unmet = bounds.iter().filter_map(|(measure, bound)| {
-        let (key, shown) = (measure.key(), measure.show(*bound));
-        match measured.get(measure) {
-            Some(value) if value <= bound => None,
-            Some(value) => {
-                Some(format!("{key} is {}, and its bound {shown}", measure.show(*value)))
-            }
-            None => Some(format!("{key} was not measured: {}", measure.why_missing())),
-        }
-    });
-    unmet.collect()
+/// The longest period in which `site` has acknowledged only writes that are lost.
+fn lost_us(calls: &[ObservedCall], site: u32) -> u64 {
+    let mut writes = calls.to_vec();
+    writes.retain(|it| it.is_write && it.site == site && it.outcome != CallOutcome::Failed);
+    // A response may be held back for long, so only this is the order in which they took effect.
+    writes.sort_by_key(|write| write.sent_us);
+    let periods = writes.chunk_by(|one, next| one.outcome == next.outcome);
+    let lost = periods.filter(|period| period[0].outcome == CallOutcome::Lost);
+    let lengths_us =
+        lost.flat_map(|period| period.iter().map(|it| it.completed_us - period[0].sent_us));
+    lengths_us.max().map_or(0, |us| us.max(1))
 }
 
-/// A table of the worst value in all `runs` beside its bound.
-#[must_use]
-pub fn comparison(bounds: &Measurements, runs: &[&Measurements]) -> String {
-    let mut lines = Vec::new();
-    for measure in Measure::ALL {
-        let values: Vec<_> = runs.iter().filter_map(|run| run.get(&measure)).collect();
-        let (worst, bound) = (values.iter().max().copied(), bounds.get(&measure));
-        let verdict = match (worst, bound) {
-            (None, None) => continue,
-            (_, None) => String::new(),
-            (Some(worst), Some(bound)) if worst > bound => "EXCEEDED".to_owned(),
-            _ if values.len() == runs.len() && worst.is_some() => "met".to_owned(),
-            _ => format!("NOT MEASURED: {}", measure.why_missing()),
+struct Latencies {
+    without_faults: Option<u64>,
+    with_faults: Option<u64>,
+}
+
+/// A call that failed takes until a call has succeeded that was sent after it, through any node.
+fn latencies_us(calls: &[ObservedCall], is_write: bool, faults: &[FaultPeriod]) -> Latencies {
+    let mut served_us = calls.last().map_or(0, |last| last.completed_us);
+    let mut calls: Vec<_> = calls.iter().filter(|call| call.is_write == is_write).collect();
+    calls.sort_by_key(|call| call.sent_us);
+    let (mut calm, mut disturbed) = (Vec::new(), Vec::new());
+    for call in calls.into_iter().rev() {
+        let has_failed = call.outcome == CallOutcome::Failed;
+        served_us = if has_failed { served_us } else { served_us.min(call.completed_us) };
+        let meets = |fault: &FaultPeriod| {
+            call.completed_us >= fault.from_us
+                && call.sent_us <= fault.until_us.saturating_add(1_000 * AFTERMATH_MS)
         };
-        let show = |value: Option<&u64>| value.map_or("-".to_owned(), |it| measure.show(*it));
-        let line =
-            format!("  {:<14}{:>10}{:>10}  {verdict}", measure.key(), show(worst), show(bound));
-        lines.push(line.trim_end().to_owned());
+        let took_us = served_us.max(call.completed_us) - call.sent_us;
+        if faults.iter().any(meets) {
+            disturbed.push(took_us);
+        } else if !has_failed {
+            calm.push(took_us);
+        }
     }
-    let heading = if runs.len() == 1 { "measured" } else { "worst" };
-    format!("  {:<14}{heading:>10}{:>10}\n{}", "", "bound", lines.join("\n"))
+    let percentile = |mut times_us: Vec<u64>| {
+        times_us.sort_unstable();
+        times_us.get((times_us.len() * 99).div_ceil(100).checked_sub(1)?).copied()
+    };
+    Latencies { without_faults: percentile(calm), with_faults: percentile(disturbed) }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use super::{
+        CallOutcome::{Failed, Lost, Succeeded},
+        *,
+    };
 
-    /// A write of 10 ms that is acknowledged at `ms`.
-    fn write(ms: u64, site: u32, is_lost: bool) -> ObservedCall {
-        let completed_us = 1_000 * ms;
-        ObservedCall { sent_us: completed_us - 10_000, completed_us, site, is_write: true, is_lost }
+    /// Measures writes of 10 ms that end at these milliseconds, with a fault in the second second.
+    fn measured(fault: Fault, writes: &[(u64, u32, CallOutcome)]) -> Measurements {
+        let call = |&(ms, site, outcome): &(u64, u32, CallOutcome)| {
+            let completed_us = 1_000 * ms;
+            ObservedCall {
+                sent_us: completed_us - 10_000,
+                completed_us,
+                site,
+                is_write: true,
+                outcome,
+            }
+        };
+        let period = FaultPeriod { fault: Some(fault), from_us: 1_000_000, until_us: 2_000_000 };
+        measure(&writes.iter().map(call).collect::<Vec<_>>(), &[period])
     }
 
     #[test]
     fn a_failover_has_the_pause_between_the_sites_and_the_period_of_the_lost_writes() {
-        let calls = [(100, 0, false), (200, 0, true), (500, 0, true), (9_500, 1, false)];
-        let measured = measure(&calls.map(|(ms, site, is_lost)| write(ms, site, is_lost)), &[]);
+        let writes = [(100, 0, Succeeded), (200, 0, Lost), (500, 0, Lost), (9_500, 1, Succeeded)];
         let wanted = [
             (Measure::WritePause, 9_000),
             (Measure::LostWrites, 2),
@@ -189,31 +250,26 @@ mod tests {
             (Measure::Rpo, 310),
             (Measure::WriteLatency, 10),
         ];
-        assert_eq!(measured, wanted.into());
+        assert_eq!(measured(Fault::Kill, &writes), wanted.into());
     }
 
     #[test]
-    fn a_call_that_meets_a_fault_does_not_count_for_the_latency() {
-        let slow = ObservedCall { sent_us: 900_000, ..write(3_000, 0, false) };
-        let calls = [write(100, 0, false), slow];
-        assert_eq!(measure(&calls, &[])[&Measure::WriteLatency], 2_100);
-        assert_eq!(measure(&calls, &[(1_000_000, 1_500_000)])[&Measure::WriteLatency], 10);
+    fn an_outage_that_the_standby_does_not_end_counts_for_the_rto_unless_only_clients_had_a_fault()
+    {
+        let writes = [(900, 0, Succeeded), (30_900, 0, Succeeded), (40_900, 1, Succeeded)];
+        assert_eq!(measured(Fault::Kill, &writes)[&Measure::Rto], 30_000);
+        assert_eq!(measured(Fault::ClientPartition, &writes)[&Measure::Rto], 10_000);
+        assert_eq!(measured(Fault::Kill, &writes[..2]).get(&Measure::Rto), None);
     }
 
     #[test]
-    fn a_bound_whose_value_was_not_measured_is_not_met() {
-        let measured = measure(&[write(100, 0, false), write(1_600, 0, false)], &[]);
-        let bounds = [(Measure::WritePause, 1_400), (Measure::LostWrites, 0), (Measure::Rto, 9)];
-        let bounds = Measurements::from(bounds);
-        assert_eq!(
-            unmet_bounds(&bounds, &measured),
-            [
-                "write_pause is 1.50 s, and its bound 1.40 s",
-                "rto was not measured: the standby never took over"
-            ]
-        );
-        let table = comparison(&bounds, &[&measured]);
-        let verdicts: Vec<_> = table.lines().skip(1).map(|it| it.get(38..).unwrap_or("")).collect();
-        assert_eq!(verdicts, ["EXCEEDED", "met", "NOT MEASURED: the standby never took over", ""]);
+    fn a_failed_write_counts_until_the_next_success_or_else_until_the_end() {
+        let writes = [(900, 0, Succeeded), (1_100, 0, Failed), (3_090, 0, Succeeded)];
+        let recovered = measured(Fault::Kill, &writes);
+        assert_eq!(recovered[&Measure::WriteLatency], 10);
+        assert_eq!(recovered[&Measure::WriteLatencyWithFaults], 2_000);
+        let never = measured(Fault::Kill, &[writes[0], writes[1], (20_900, 0, Failed)]);
+        assert_eq!(never[&Measure::WritePause], 20_000);
+        assert_eq!(never[&Measure::WriteLatencyWithFaults], 19_810);
     }
 }

@@ -53,6 +53,14 @@ pub(crate) fn check(options: &[GivenOption], path: &Path) -> Result<(), ConfigEr
     })
 }
 
+/// The number of nodes in the last `bootstrap` of these options.
+pub(crate) fn founders(options: &[GivenOption]) -> Option<u32> {
+    let list = options.iter().rfind(|option| option.name == "bootstrap")?;
+    let text = format!("bootstrap = {}", list.value);
+    let entries = Options::from_toml(&text, Path::new("[options]")).ok()?.bootstrap?;
+    u32::try_from(entries.len()).ok().filter(|count| *count > 0)
+}
+
 impl NodeOptions {
     /// Selects what can be played. A later option replaces an earlier one.
     pub(crate) fn select(given: Vec<GivenOption>, has_sites: bool) -> Self {
@@ -65,7 +73,8 @@ impl NodeOptions {
                 || has_sites && OF_A_PAIR.contains(&&*name);
             if is_played {
                 options.values.insert(name, value);
-            } else if !is_archive(&name) && !options.ignored.contains(&name) {
+            } else if !is_archive(&name) && name != "bootstrap" && !options.ignored.contains(&name)
+            {
                 options.ignored.push(name);
             }
         }
@@ -75,6 +84,11 @@ impl NodeOptions {
     /// Sets an option to a string, unless it is set.
     pub fn set_default(&mut self, name: &str, text: &str) {
         self.values.entry(name.to_owned()).or_insert_with(|| toml::Value::from(text).to_string());
+    }
+
+    /// Whether an option is this string.
+    pub(crate) fn is(&self, name: &str, text: &str) -> bool {
+        self.values.get(name) == Some(&toml::Value::from(text).to_string())
     }
 
     /// A configuration file with the options, but without the archive's location.

@@ -86,13 +86,13 @@ struct ActiveStep {
     /// `None` if it lasts until the end.
     until_ms: Option<u64>,
     until_acknowledged: u64,
-    /// When it began, until one of its nodes has run while it lasted.
-    unnoticed_since_ms: Option<u64>,
+    /// Whether it has made no difference to any of its nodes yet.
+    lacks_effect: bool,
 }
 
 impl ActiveStep {
     fn take_lack_of_effect(&mut self) -> Option<Action> {
-        self.unnoticed_since_ms.take()?;
+        std::mem::take(&mut self.lacks_effect).then_some(())?;
         self.injection
             .as_ref()?
             .without_effect("none of its nodes ran meanwhile")
@@ -117,14 +117,15 @@ pub struct Player<'a> {
     active: Vec<ActiveStep>,
     previous_nodes: Vec<u32>,
     injected: u64,
+    polled_ms: u64,
     /// When the faults without an end are ended, once that is known.
     end_ms: Option<u64>,
 }
 
 impl<'a> Player<'a> {
-    /// A player for nodes at these places, whose choices follow from `seed`.
+    /// A player whose choices follow from `seed`. With two sites, the witness has `witness_nodes`.
     #[must_use]
-    pub fn new(file: &'a ScenarioFile, places: Vec<Place>, seed: u64) -> Self {
+    pub fn new(file: &'a ScenarioFile, witness_nodes: u32, seed: u64) -> Self {
         let mut rng = Rng::derive(seed, "steps", 0);
         let random = file.random.as_ref();
         Self {
@@ -132,7 +133,7 @@ impl<'a> Player<'a> {
             random_due_ms: random.map_or(0, |random| rng.between(random.every_ms.clone())),
             rounds_left: if file.steps.is_empty() { 0 } else { file.further_rounds + 1 },
             file,
-            places,
+            places: file.topology.places(witness_nodes),
             rng,
             waiting: VecDeque::new(),
             due_ms: None,
@@ -140,12 +141,16 @@ impl<'a> Player<'a> {
             active: Vec::new(),
             previous_nodes: Vec::new(),
             injected: 0,
+            polled_ms: 0,
             end_ms: None,
         }
     }
 
     /// The next action that is due. Call it until there is none, and again when time has passed.
     pub fn poll(&mut self, view: &impl ClusterView) -> Option<Action> {
+        if std::mem::replace(&mut self.polled_ms, view.now_ms()) < view.now_ms() {
+            self.note_effects(view);
+        }
         loop {
             let due = self.end_step(view);
             let due = due.or_else(|| self.begin_step(view)).or_else(|| self.begin_random(view));
@@ -171,13 +176,24 @@ impl<'a> Player<'a> {
         self.random_left > 0 || steps.any(|step| !step.faults.is_empty())
     }
 
+    /// Notes the faults under which a node has run, or that alone have kept one down.
+    fn note_effects(&mut self, view: &impl ClusterView) {
+        let faults = self.active.iter().filter_map(|step| step.injection.as_ref());
+        let down: Vec<u32> =
+            faults.filter(|it| it.fault.keeps_down()).flat_map(|it| it.nodes.clone()).collect();
+        for step in &mut self.active {
+            let Some(Injection { fault, nodes, .. }) = &step.injection else { continue };
+            let is_sole_cause = |node| down.iter().filter(|other| *other == node).count() == 1;
+            step.lacks_effect &= !nodes
+                .iter()
+                .any(|node| view.is_up(*node) || fault.keeps_down() && is_sole_cause(node));
+        }
+    }
+
     /// `None` if no step is over; `Some(None)` if a wait is.
     fn end_step(&mut self, view: &impl ClusterView) -> Option<Option<Action>> {
         let now_ms = view.now_ms();
         for (at, step) in self.active.iter_mut().enumerate() {
-            let nodes = step.injection.iter().flat_map(|injection| &injection.nodes);
-            step.unnoticed_since_ms
-                .take_if(|ms| *ms < now_ms && nodes.clone().any(|it| view.is_up(*it)));
             let Some(until_ms) = step.until_ms.filter(|ms| *ms <= now_ms) else { continue };
             let missing = step.until_acknowledged.saturating_sub(view.acknowledged());
             if missing == 0 {
@@ -234,17 +250,18 @@ impl<'a> Player<'a> {
             (self.previous_nodes, injection) = (nodes, Some(drawn));
         }
         let for_ms = self.rng.between(step.for_ms.clone().unwrap_or(0..=0));
-        let is_instant = |it: &Injection| matches!(it.fault, Fault::BitFlip | Fault::ClockJump);
-        let has_end = step.has_end() || injection.as_ref().is_some_and(is_instant);
+        let has_end = step.has_end() || injection.as_ref().is_some_and(|it| it.fault.is_instant());
+        let lacks_effect = injection.as_ref().is_some_and(|it| match it.fault {
+            Fault::Kill | Fault::Pause => !it.nodes.iter().any(|node| view.is_up(*node)),
+            // These show their effect at once, or by a call that fails.
+            fault => !(fault.keeps_down() || fault.is_instant() || fault.fails_a_call()),
+        });
         self.active.push(ActiveStep {
             injection: injection.clone(),
             line: Some(step.line),
             until_ms: has_end.then_some(now_ms + for_ms),
             until_acknowledged: view.acknowledged() + u64::from(step.writes),
-            unnoticed_since_ms: injection
-                .as_ref()
-                .filter(|it| it.fault.needs_a_process())
-                .map(|_it| now_ms),
+            lacks_effect,
         });
         Some(injection.map(Action::Begin))
     }
@@ -271,7 +288,7 @@ impl<'a> Player<'a> {
             line: None,
             until_ms: Some(until_ms),
             until_acknowledged: 0,
-            unnoticed_since_ms: None,
+            lacks_effect: false,
         });
         Some(injection.map(Action::Begin))
     }
@@ -340,7 +357,7 @@ impl<'a> Player<'a> {
                 Target::Standby => zone_of(u32::from(view.primary() == 0)),
                 Target::Witness => with(&|_node, place| place.cluster == WITNESS),
                 Target::Zone(zone) => with(&|_node, place| place.zone == *zone),
-                Target::Node(number) => with(&|node, _place| node == *number),
+                Target::Node(name) => with(&|_node, place| place.name == *name),
             };
             if nodes.is_empty() {
                 return None;

@@ -39,7 +39,10 @@ pub(crate) fn unknown<T: AsRef<str>>(kind: &str, word: &str, valid: &[T]) -> Str
         strsim::jaro_winkler(word, other).max(if is_part { SIMILARITY_MIN } else { 0.0 })
     };
     match valid.iter().max_by(|one, other| similarity(one).total_cmp(&similarity(other))) {
-        Some(nearest) if similarity(nearest) >= SIMILARITY_MIN => {
+        // A short word is similar to any long one that contains its letters.
+        Some(nearest)
+            if similarity(nearest) >= SIMILARITY_MIN && 3 * nearest.len() >= word.len() =>
+        {
             format!("unknown {kind} {word:?}; did you mean {nearest:?}?")
         }
         _ => format!("unknown {kind} {word:?}; there are {}", valid.join(", ")),

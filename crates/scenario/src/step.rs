@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     fault::Fault,
     reader::{Field, MS_MAX, Parsed, Table, unknown},
-    topology::{ROLES, Topology},
+    topology::{ROLES, Topology, WITNESS},
     units::{quoted_times, quoted_words},
 };
 
@@ -67,8 +67,8 @@ pub enum Target {
     Witness,
     /// All nodes in this zone.
     Zone(String),
-    /// The node with this number.
-    Node(u32),
+    /// The node with this name.
+    Node(String),
 }
 
 /// The targets that [`ROLES`] names, in its order.
@@ -175,7 +175,7 @@ impl Step {
 }
 
 fn read_faults(field: Field<'_>) -> Parsed<Vec<Fault>> {
-    field.items()?.into_iter().map(|item| item.choice("fault", &Fault::NAMES)).collect()
+    field.items()?.into_iter().map(|item| item.choice("fault", Fault::NAMES)).collect()
 }
 
 fn read_amount(by: Field<'_>, faults: &[Fault]) -> Parsed<RangeInclusive<i64>> {
@@ -187,11 +187,16 @@ fn read_amount(by: Field<'_>, faults: &[Fault]) -> Parsed<RangeInclusive<i64>> {
 
 impl Target {
     fn read(field: Field<'_>, topology: &Topology) -> Parsed<Self> {
-        let sites = if topology.has_sites { 2 } else { 1 };
         let zones = topology.zones.iter().map(|(name, _nodes)| Self::Zone(name.clone()));
-        let nodes = (0..sites * topology.nodes).map(Self::Node);
-        let all: Vec<_> = ROLE_TARGETS.into_iter().chain(zones).chain(nodes).collect();
+        let places = topology.places(1).into_iter().filter(|place| place.cluster != WITNESS);
+        let nodes: Vec<_> = places.map(|place| Self::Node(place.name)).collect();
         let word = field.text()?;
+        if let Some(node) =
+            word.strip_prefix("node ").and_then(|it| nodes.get(it.parse::<usize>().ok()?))
+        {
+            return Ok(node.clone());
+        }
+        let all: Vec<_> = ROLE_TARGETS.into_iter().chain(zones).chain(nodes).collect();
         match all.iter().find(|target| target.to_string() == word) {
             Some(Self::Primary | Self::Standby | Self::Witness) if !topology.has_sites => {
                 Err(field.error(format!("{word:?} needs sites in [topology]")))
@@ -226,8 +231,7 @@ impl RandomFaults {
 impl fmt::Display for Target {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Zone(name) => out.write_str(name),
-            Self::Node(number) => write!(out, "node {number}"),
+            Self::Zone(name) | Self::Node(name) => out.write_str(name),
             role => {
                 let mut names = ROLES.iter().zip(ROLE_TARGETS).filter(|(_name, it)| it == role);
                 names.try_for_each(|(name, _target)| out.write_str(name))
@@ -250,9 +254,8 @@ impl fmt::Display for Step {
         if !self.on.is_empty() {
             writeln!(out, "on = {}", quoted_words(&self.on))?;
         }
-        let amount = self.faults.first().and_then(|fault| fault.amount());
-        if let Some((by, amount)) = self.by.as_ref().zip(amount) {
-            writeln!(out, "by = \"{}\"", amount.unit.show_range(by))?;
+        if let Some(by) = self.by.as_ref().and_then(|by| self.faults.first()?.show_amount(by)) {
+            writeln!(out, "by = \"{by}\"")?;
         }
         if let Some(ms) = &self.for_ms {
             writeln!(out, "for = {}", quoted_times(ms))?;

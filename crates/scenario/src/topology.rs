@@ -50,6 +50,8 @@ pub struct Topology {
 /// Where a node is.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Place {
+    /// Its name, in files and in `mainstay dev`.
+    pub name: String,
     /// Its zone; empty if there are none.
     pub zone: String,
     /// Its cluster: 0, or with two sites 1 or [`WITNESS`].
@@ -70,12 +72,14 @@ impl Default for Topology {
 }
 
 impl Topology {
-    pub(crate) fn read(file: &Table<'_>) -> Parsed<Self> {
+    /// `founders` is the number of nodes that the options of a node list.
+    pub(crate) fn read(file: &Table<'_>, founders: Option<u32>) -> Parsed<Self> {
         let keys = ["nodes", "zones", "sites", "round_trips", "latency", "store_latency"];
         let (table, default) = (file.section("topology", &keys)?, Self::default());
         let times = |key| table.read(key, |field| field.times(0..=ROUND_TRIP_MS_MAX));
+        let nodes = table.read("nodes", |it| it.count(1..=NODES_MAX))?;
         let mut topology = Self {
-            nodes: table.read("nodes", |it| it.count(1..=NODES_MAX))?.unwrap_or(default.nodes),
+            nodes: nodes.or(founders.filter(|it| *it <= NODES_MAX)).unwrap_or(default.nodes),
             latency_ms: times("latency")?.unwrap_or(default.latency_ms),
             store_latency_ms: times("store_latency")?.unwrap_or(default.store_latency_ms),
             ..default
@@ -89,7 +93,15 @@ impl Topology {
             (None, _nodes) => {}
         }
         table.read("round_trips", |field| topology.read_round_trips(field))?;
-        Ok(topology)
+        let stated =
+            [table.get("zones"), table.get("nodes"), file.get("config"), file.get("options")];
+        match (founders.filter(|it| *it != topology.nodes), stated.into_iter().flatten().next()) {
+            (Some(founders), Some(field)) => Err(field.error(format!(
+                "a cluster of this layout has {} nodes, but the option bootstrap lists {founders}",
+                topology.nodes
+            ))),
+            _ => Ok(topology),
+        }
     }
 
     fn read_zones(&mut self, zones: Field<'_>) -> Parsed<()> {
@@ -166,21 +178,46 @@ impl Topology {
     /// The nodes by their numbers. A witness of three has a node in each zone.
     #[must_use]
     pub fn places(&self, witness_nodes: u32) -> Vec<Place> {
-        let place = |zone: &str, cluster| Place { zone: zone.to_owned(), cluster };
-        let mut places = Vec::new();
-        if self.zones.is_empty() {
-            places.extend((0..self.nodes).map(|_node| place("", 0)));
+        let nodes_in = |(zone, nodes): &(String, u32)| vec![zone.clone(); *nodes as usize];
+        let mut zones: Vec<_> = self.zones.iter().flat_map(nodes_in).collect();
+        if !self.has_sites {
+            zones.resize(self.nodes as usize, String::new());
+            let place = |(number, zone)| Place { name: format!("n{number}"), zone, cluster: 0 };
+            return (1..).zip(zones).map(place).collect();
         }
-        for (number, (zone, nodes)) in (0..).zip(&self.zones) {
-            if self.has_sites && number == WITNESS {
-                let zones = self.zones.iter().skip(if witness_nodes == 1 { 2 } else { 0 });
-                places.extend(zones.map(|(zone, _nodes)| place(zone, WITNESS)));
-            } else {
-                let cluster = if self.has_sites { number } else { 0 };
-                places.extend((0..*nodes).map(|_node| place(zone, cluster)));
+        let (mut of_sites, mut of_witness) = (Vec::new(), Vec::new());
+        for ((cluster, letter), (zone, nodes)) in (0..).zip(['a', 'b', 'c']).zip(&self.zones) {
+            let place = |name, cluster| Place { name, zone: zone.clone(), cluster };
+            if cluster != WITNESS {
+                of_sites.extend((1..=*nodes).map(|it| place(format!("{letter}{it}"), cluster)));
+            }
+            if cluster == WITNESS || witness_nodes > 1 {
+                of_witness.push(place(format!("w{letter}"), WITNESS));
             }
         }
-        places
+        [of_sites, of_witness].concat()
+    }
+
+    /// The nodes and their zones, as a line for people.
+    #[must_use]
+    pub fn layout(&self, witness_nodes: u32) -> String {
+        let places = self.places(witness_nodes);
+        let describe = |group: &[Place]| {
+            let names: Vec<_> = group.iter().map(|place| place.name.as_str()).collect();
+            let role = SITE_KEYS[group[0].cluster as usize];
+            let role = if self.has_sites { format!("{role} ") } else { String::new() };
+            let zone = Some(&group[0].zone).filter(|zone| !zone.is_empty());
+            format!(
+                "{role}{}{}",
+                names.join(", "),
+                zone.map_or(String::new(), |it| format!(" in {it}"))
+            )
+        };
+        let groups =
+            places.chunk_by(|one, next| (one.cluster, &one.zone) == (next.cluster, &next.zone));
+        let (groups, plural): (Vec<_>, _) =
+            (groups.map(describe).collect(), ["s", ""][usize::from(places.len() == 1)]);
+        format!("{} node{plural}: {}", places.len(), groups.join("; "))
     }
 
     /// What the distance adds to a message between two places, in milliseconds.

@@ -35,13 +35,13 @@ pub struct Workload {
     /// The clients that write and read shared keys through any node.
     pub writers: u32,
     /// The number of those keys.
-    pub keys: u32,
+    pub keys: u64,
     /// The pause between two of their calls, in milliseconds.
     pub pause_ms: RangeInclusive<u64>,
     /// The percentage of stale reads among their calls.
     pub stale_percent: u64,
     /// The length of their values.
-    pub value_bytes: u32,
+    pub value_bytes: usize,
     /// The clients of each node that write only through it.
     pub local_writers: u32,
     /// The pause between two of their writes, in milliseconds.
@@ -62,6 +62,14 @@ pub struct Workload {
     pub compactors: u32,
     /// The clients that read old revisions.
     pub history_readers: u32,
+    /// The pause between two of their reads, in milliseconds. No file sets this or what follows.
+    pub history_pause_ms: RangeInclusive<u64>,
+    /// The pause of a local writer after a failed call, in milliseconds.
+    pub local_retry_ms: RangeInclusive<u64>,
+    /// Whether authentication is enabled, and a permission is repeatedly granted and revoked.
+    pub has_auth: bool,
+    /// The pause between two revocations in milliseconds.
+    pub revoker_pause_ms: u64,
 }
 
 impl Default for Workload {
@@ -83,6 +91,10 @@ impl Default for Workload {
             removes_locks: false,
             compactors: 0,
             history_readers: 0,
+            history_pause_ms: 20..=120,
+            local_retry_ms: 20..=60,
+            has_auth: false,
+            revoker_pause_ms: 0,
         }
     }
 }
@@ -91,7 +103,7 @@ impl Workload {
     pub(crate) fn read(file: &Table<'_>) -> Parsed<Self> {
         let default = Self::default();
         let table = file.section("workload", &default.entries().map(|(key, _value)| key))?;
-        let count = |key, least, default| {
+        let count = |key, least, default: u32| {
             Ok(table.read(key, |field| field.count(least..=CLIENTS_MAX))?.unwrap_or(default))
         };
         let percent = |field: Field<'_>| {
@@ -108,10 +120,12 @@ impl Workload {
         Ok(Self {
             api: table.read("api", |field| field.choice("API", &APIS))?.unwrap_or(default.api),
             writers: count("writers", 1, default.writers)?,
-            keys: count("keys", 1, default.keys)?,
+            keys: table
+                .read("keys", |it| it.count(1..=CLIENTS_MAX))?
+                .map_or(default.keys, u64::from),
             pause_ms: pause_ms.unwrap_or(default.pause_ms),
             stale_percent: table.read("stale_reads", percent)?.unwrap_or(default.stale_percent),
-            value_bytes: value_bytes.unwrap_or(default.value_bytes),
+            value_bytes: value_bytes.map_or(default.value_bytes, |bytes| bytes as usize),
             local_writers,
             local_pause_ms: local_pause_ms.unwrap_or(default.local_pause_ms),
             watchers: count("watchers", 0, default.watchers)?,
@@ -122,6 +136,7 @@ impl Workload {
             removes_locks: table.read("lock_removals", Field::switch)?.unwrap_or_default(),
             compactors: count("compactors", 0, default.compactors)?,
             history_readers: count("history_readers", 0, default.history_readers)?,
+            ..default
         })
     }
 

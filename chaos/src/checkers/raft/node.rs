@@ -182,9 +182,9 @@ impl RaftNodeChecker {
             findings.add(
                 Rule::PromiseKept,
                 format!(
-                    "it promised to have entries up to {through}, of which its disk holds those \
-                     up to {}",
-                    show(on_disk)
+                    "it reported entry {through} as durable, but its disk had synced {}",
+                    on_disk
+                        .map_or("no entry".to_owned(), |last| format!("only up to entry {last}"))
                 ),
             );
         }

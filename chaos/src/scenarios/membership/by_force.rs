@@ -3,6 +3,8 @@
 
 use std::collections::BTreeSet;
 
+use mainstay_scenario::Fault;
+
 use super::{come_and_go::require_stays_removed, send_and_check, voters};
 use crate::{
     checkers::Rule,
@@ -30,7 +32,7 @@ fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
 
     let leader = driver.wait_for_leader()?;
     let cut_off = driver.other_node(leader);
-    let cut = driver.partition(&[cut_off]);
+    let cut = driver.inject(Fault::Partition, &[cut_off]);
     driver.run_ms(NOTICED_MS);
     if let Some(well) =
         driver.nodes().find(|node| *node != cut_off && Some(*node) != driver.leader())

@@ -1,5 +1,6 @@
 //! Adds, removes and replaces random nodes while one of them has a fault.
 
+use mainstay_scenario::Fault;
 use mainstay_world::Rng;
 
 use super::{has_vote, other_running_node, restart_ended_nodes, send_and_check, settle, voters};
@@ -90,7 +91,7 @@ fn remove(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
             None
         }
         1 => {
-            let cut = driver.partition(&[node]);
+            let cut = driver.inject(Fault::Partition, &[node]);
             // Long enough for all nodes to detect it.
             driver.run_ms(2_000);
             Some(cut)

@@ -32,10 +32,10 @@ fn spec(_rng: &mut Rng) -> ClusterSpec {
 
 pub(super) fn few_calls(_rng: &mut Rng) -> Workload {
     Workload {
-        workers: 2,
-        think_ms: 200..=1_000,
-        holders: 1,
-        pinned_clients: 0,
+        writers: 2,
+        pause_ms: 200..=1_000,
+        leases: 1,
+        local_writers: 0,
         ..Workload::default()
     }
 }

@@ -1,6 +1,7 @@
 //! The leader is lost during a joint configuration. The next leader completes the change, or it
 //! never took effect.
 
+use mainstay_scenario::Fault;
 use mainstay_world::Rng;
 
 use super::{
@@ -11,7 +12,6 @@ use crate::{
     cluster::ClusterSpec,
     driver::{ScenarioDriver, WaitTimeout},
     scenarios::{Scenario, default_workload},
-    timeline::FaultKind,
     workload::AdminOp,
 };
 
@@ -93,10 +93,8 @@ fn lose(driver: &mut ScenarioDriver, leader: u32) -> Result<(), WaitTimeout> {
             driver.kill_process(leader);
             None
         }
-        2 => Some(driver.partition(&[leader])),
-        _ => Some(
-            driver.inject_disk_fault(leader, FaultKind::DiskStall, "", |disk| disk.stalled = true),
-        ),
+        2 => Some(driver.inject(Fault::Partition, &[leader])),
+        _ => Some(driver.inject(Fault::DiskStall, &[leader])),
     };
     let ms = driver.rng().between(500..=5_000);
     driver.run_ms(ms);

@@ -24,7 +24,7 @@ fn spec(_rng: &mut Rng) -> ClusterSpec {
 }
 
 fn workload(rng: &mut Rng) -> Workload {
-    Workload { workers: 6, think_ms: 5..=40, value_len: 600, ..default_workload(rng) }
+    Workload { writers: 6, pause_ms: 5..=40, value_bytes: 600, ..default_workload(rng) }
 }
 
 fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {

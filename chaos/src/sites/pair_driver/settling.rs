@@ -55,7 +55,7 @@ impl TwoSiteDriver<'_> {
         if has_settled && self.wait_for_green_status() {
             self.allowances = Allowances::default();
             self.record().lock().avoids_stale_data = false;
-            self.episode.take().into_iter().for_each(|episode| self.end_episode(episode));
+            self.episode.take().into_iter().for_each(|episode| self.end(episode));
             return Ok(());
         }
         if !self.is_over() {

@@ -17,7 +17,7 @@ pub(in crate::workload) async fn run(
     control: ClientControl,
 ) {
     while !control.is_stopped() {
-        let ms = caller.rng.between(workload.past_think_ms.clone());
+        let ms = caller.rng.between(workload.history_pause_ms.clone());
         world::sleep(Duration::from_millis(ms)).await;
         let (compacted, newest) = {
             let record = caller.record.lock();

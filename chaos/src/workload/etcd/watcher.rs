@@ -31,17 +31,17 @@ struct WatchPosition {
     watcher: u32,
     next: u64,
     /// The duration of the occasional pauses in reading, in milliseconds.
-    read_pause_ms: RangeInclusive<u64>,
+    watcher_pause_ms: RangeInclusive<u64>,
 }
 
 /// Watches until the clients are stopped.
 pub(in crate::workload) async fn run(
     mut caller: RecordingClient,
-    read_pause_ms: RangeInclusive<u64>,
+    watcher_pause_ms: RangeInclusive<u64>,
     control: ClientControl,
 ) {
     let watcher = caller.record.lock().history.watch_opened(Bytes::from_static(PREFIX), 1);
-    let mut position = WatchPosition { watcher, next: 1, read_pause_ms };
+    let mut position = WatchPosition { watcher, next: 1, watcher_pause_ms };
     while !control.is_stopped() {
         if caller.avoids_stale_data() {
             world::sleep(QUIET_POLL_INTERVAL).await;
@@ -132,7 +132,7 @@ async fn act(
         85..92 => stream.cancel_one(),
         92..96 => {
             // The client stops reading for a while.
-            let ms = caller.rng.between(position.read_pause_ms.clone());
+            let ms = caller.rng.between(position.watcher_pause_ms.clone());
             world::sleep(Duration::from_millis(ms)).await;
         }
         96..98 => return false,

@@ -14,6 +14,7 @@ use mainstay_chaos::{
     workload::{AdminOp, Workload},
 };
 use mainstay_consensus::{ElectionCause, RepairMode};
+use mainstay_scenario::Fault;
 
 /// Three nodes and a spare host with the usual clients.
 const PLAIN: Scenario = Scenario {
@@ -115,7 +116,7 @@ fn a_new_leader_finds_in_few_round_trips_that_a_distant_follower_needs_a_snapsho
         let [old, next, distant] = begin(driver)?;
         driver.set_distance(&[distant], &[old, next], ROUND_TRIP_MS / 2);
         driver.run_ms(2_000);
-        let cut = driver.partition(&[distant]);
+        let cut = driver.inject(Fault::Partition, &[distant]);
         driver.run_ms(2_000);
         let had = driver.state(distant).and_then(|it| it.last);
         driver.wait("purge", 60_000, |driver| driver.state(next).and_then(|it| it.purged) > had)?;
@@ -174,9 +175,11 @@ fn a_node_that_is_saving_its_vote_does_not_depose_the_candidate() {
             driver.nodes().all(|node| driver.state(node).and_then(|state| state.applied) == last)
         })?;
         driver.kill_process(old);
-        let slow = driver.inject_disk_fault(voter, FaultKind::SlowDisk, "", |disk| {
-            disk.sync_ms = SYNC_MS..=SYNC_MS;
-        });
+        let slow = driver.inject_by(
+            Fault::SlowDisk,
+            &[voter],
+            SYNC_MS.cast_signed()..=SYNC_MS.cast_signed(),
+        );
         let is_candidate = |driver: &ScenarioDriver| {
             driver.state(candidate).is_some_and(|state| state.role == Role::Candidate)
         };
@@ -213,11 +216,12 @@ fn a_disputing_leader_hands_over_if_it_has_purged_what_the_third_voter_needs() {
         let lacks_entries_for_the_third = |driver: &ScenarioDriver, node| {
             driver.state(node).and_then(|it| it.purged) > driver.state(away).and_then(|it| it.last)
         };
-        let cut = driver.partition(&[away]);
+        let cut = driver.inject(Fault::Partition, &[away]);
         // A node that can write no snapshot keeps its log.
-        let no_files = driver.inject_disk_fault(other, FaultKind::IoError, "no files", |disk| {
-            disk.refuses_files = true;
-        });
+        let no_files =
+            driver.inject_disk_fault(other, FaultKind::PassingError, "no files", |disk| {
+                disk.refuses_files = true;
+            });
         driver.wait("purge", 20_000, |driver| lacks_entries_for_the_third(driver, leader))?;
         let wrong = driver.apply_wrongly(leader);
         driver.wait("dispute of the two", 5_000, |driver| {
@@ -240,7 +244,7 @@ fn a_disputing_leader_hands_over_if_it_has_purged_what_the_third_voter_needs() {
     }
     play(Scenario {
         spec: |_rng| ClusterSpec { log_bytes_min: 8 * 1024, ..ClusterSpec::default() },
-        workload: |_rng| Workload { value_len: 200, ..Workload::default() },
+        workload: |_rng| Workload { value_bytes: 200, ..Workload::default() },
         script,
         ..PLAIN
     });

@@ -3,7 +3,7 @@
 use mainstay_world::{Rng, with_causes};
 
 use super::*;
-use crate::step::{Start, Target};
+use crate::measure::Measure;
 
 const FULL: &str = r#"
 summary = "a \"zone\" is lost"
@@ -60,7 +60,10 @@ fn a_file_is_read_with_its_zones_in_their_order() {
     assert_eq!([one_way(0, 1), one_way(2, 0), one_way(0, 4), one_way(4, 3)], [0, 4, 8, 1]);
     let [first, second] = &file.steps[..] else { panic!("two steps") };
     assert_eq!((&first.start, &first.for_ms), (&Start::At(5_000..=5_000), &Some(10_000..=20_000)));
-    assert_eq!(second.on, [Target::Same, Target::Node(4), Target::Zone("fra".to_owned())]);
+    assert_eq!(
+        second.on,
+        [Target::Same, Target::Node("n5".to_owned()), Target::Zone("fra".to_owned())]
+    );
     assert_eq!(second.by, Some(-25..=100));
     assert_eq!((file.workload.stale_percent, file.workload.value_bytes), (30, 1_024));
     assert_eq!(file.bounds, [(Measure::WritePause, 4_000), (Measure::LostWrites, 0)].into());
@@ -118,8 +121,23 @@ fn a_mistake_is_refused_with_its_line_its_cause_and_the_nearest_valid_word() {
             "[expect]\nrto = '1s'".to_owned(),
             "line 2: rto needs sites; did you mean \"write_pause\"?",
         ),
-        ("[expect]\nlatency = '1s'".to_owned(), "_latency\"?"),
+        ("[expect]\nlatency = '1s'".to_owned(), "_latency"),
         ("[expect]\nwrite_pause = 4".to_owned(), "line 2: write_pause must be a time such as"),
+        (
+            format!("{SITES}{}[expect]\nrto = '1s'", step("on = ['standby', 'b1']\n")),
+            "line 7: rto needs a fault that can make the primary fail",
+        ),
+        (
+            format!("options.failover = 'observe'\nexpect.rpo = '1s'\n{SITES}"),
+            "line 2: rpo needs a standby that takes over by itself",
+        ),
+        ("expect.read_latency_with_faults = '1s'".to_owned(), "faults needs a fault"),
+        (step("on = 'n1'\n[expect]\nwrite_latency = '1s'"), "line 5: write_latency needs a time"),
+        (
+            "options.bootstrap = ['a=a:1', 'b=b:1']\ntopology.nodes = 3".to_owned(),
+            "line 2: a cluster of this layout has 3 nodes, but the option bootstrap lists 2",
+        ),
+        (step("duration = '1s'"), "there are at, after, fault, on, by, for,"),
         (step(""), "line 1: this fault needs nodes"),
         (step("on = 'standby'"), "line 3: \"standby\" needs sites"),
         (step("on = 'same'"), "needs an earlier step"),
@@ -133,6 +151,15 @@ fn a_mistake_is_refused_with_its_line_its_cause_and_the_nearest_valid_word() {
         let error = with_causes(&parse(&text).expect_err(&text));
         assert!(error.contains(wanted), "{text}\n{error}");
     }
+}
+
+#[test]
+fn the_layout_names_the_nodes_and_has_as_many_as_the_options_list() {
+    let layout = |text: &str| parse(text).expect("is valid").topology.layout(1);
+    assert_eq!(layout(FULL), "5 nodes: n1, n2 in fra; n3, n4 in eu-west; n5 in lon");
+    assert_eq!(layout("options.bootstrap = ['a=a:1', 'b=b:1']"), "2 nodes: n1, n2");
+    let sites = "3 nodes: primary a1 in a; standby b1 in b; witness wc in c";
+    assert_eq!(layout(&format!("{SITES}nodes = 1")), sites);
 }
 
 #[test]

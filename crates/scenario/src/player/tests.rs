@@ -37,7 +37,7 @@ impl ClusterView for FakeCluster {
 /// A line for each action, and one for the end.
 fn play(text: &str) -> Vec<String> {
     let file = ScenarioFile::parse(text, Path::new("my.toml")).expect("is valid");
-    let mut player = Player::new(&file, file.topology.places(3), 1);
+    let mut player = Player::new(&file, 3, 1);
     let (mut cluster, mut lines) = (FakeCluster::default(), Vec::new());
     loop {
         while let Some(action) = player.poll(&cluster) {
@@ -47,7 +47,10 @@ fn play(text: &str) -> Vec<String> {
                     format!("{fault} {nodes:?}")
                 }
                 Action::End(Injection { fault, nodes, .. }) => {
-                    cluster.killed.retain(|node| fault != Fault::Kill || !nodes.contains(node));
+                    for node in nodes.iter().filter(|_node| fault == Fault::Kill) {
+                        let at = cluster.killed.iter().position(|killed| killed == node);
+                        cluster.killed.remove(at.expect("it was killed"));
+                    }
                     format!("end of {fault}")
                 }
                 Action::NoEffect(what) | Action::NoWrites(what) => what,
@@ -112,18 +115,22 @@ fn a_step_fails_without_a_leader_or_its_writes_and_a_fault_without_an_end_is_end
 }
 
 #[test]
-fn a_fault_of_links_has_no_effect_on_a_node_that_is_down_or_in_no_time() {
+fn a_fault_has_no_effect_in_no_time_or_on_a_node_that_another_one_keeps_down() {
     let steps = "step = [
         { fault = 'kill', on = 'node 0', for = '2s' },
         { at = '0s', fault = 'partition', on = 'same', for = '1s' },
         { at = '1s', fault = 'delay', on = 'same', for = '2s' },
         { fault = 'hold', on = 'leader', for = '0s' },
+        { fault = 'kill', on = 'n1', for = '2s' },
+        { at = '3s', fault = 'kill', on = 'n1', for = '1s' },
+        { at = '4s', fault = 'kill', on = 'n1', for = '2s' },
     ]";
     let failures: Vec<_> = play(steps).into_iter().filter(|it| it.contains("no effect")).collect();
     let why = "had no effect: none of its nodes ran meanwhile";
     assert_eq!(
         failures,
-        [format!("1000 partition in line 3 {why}"), format!("3000 hold in line 5 {why}")]
+        ["1000 partition in line 3", "3000 hold in line 5", "4000 kill in line 7"]
+            .map(|step| format!("{step} {why}"))
     );
 }
 

@@ -2,6 +2,7 @@
 
 mod faults;
 mod scenario;
+mod workflows;
 
 use std::{
     collections::BTreeSet,

@@ -243,7 +243,7 @@ async fn run(
         ("MAINSTAY_FENCING_TOKEN", OsStr::new(&token)),
         ("MAINSTAY_LOCK_KEY", OsStr::from_bytes(held.key())),
     ];
-    let mut tree = ProcessTree::start(command, variables, output).context("start the command")?;
+    let mut tree = ProcessTree::start(command, &variables, output).context("start the command")?;
     loop {
         tokio::select! {
             code = tree.wait() => return Ok(Exit::Command(code.context("wait for the command")?)),

@@ -38,6 +38,7 @@ use self::{
 use crate::{
     exit::Exit,
     output::{
+        Output,
         format::parse_duration,
         stdio::{StdStream, line, note, write_in_background},
     },
@@ -85,14 +86,19 @@ pub(crate) struct DevArguments {
     /// Repeat the random choices of an earlier run of the scenario [default: a new seed]
     #[arg(long, value_name = "N", requires = "scenario")]
     seed: Option<u64>,
-    /// The command that runs during the scenario; it finds the nodes in MAINSTAY_ENDPOINTS
+    /// How long the steps wait for the first call of the command
+    #[arg(long, default_value = "90s", value_name = "TIME", value_parser = parse_duration)]
+    #[arg(requires = "scenario")]
+    start_timeout: Duration,
+    /// The command that runs during the scenario; it finds the nodes in MAINSTAY_ENDPOINTS, and the
+    /// steps begin at its first call
     #[arg(last = true, value_name = "COMMAND", requires = "scenario")]
     program: Vec<OsString>,
 }
 
 #[derive(Debug, Args)]
 struct LinkArguments {
-    /// Nodes or whole sites, by name
+    /// Nodes or whole sites by name, or `leader`
     #[arg(required = true, value_name = "NAME")]
     targets: Vec<String>,
     /// Their connections to clients, not those to the other nodes
@@ -104,7 +110,7 @@ struct LinkArguments {
 enum DevCommand {
     /// Kill nodes of the running cluster, as `kill -9` does
     Kill {
-        /// Nodes or whole sites, by name
+        /// Nodes or whole sites by name, or `leader`
         #[arg(required = true, value_name = "NAME")]
         targets: Vec<String>,
     },
@@ -112,7 +118,7 @@ enum DevCommand {
     Restart,
     /// Flip a byte in the log of a node of the running cluster, as a failing disk does
     Damage {
-        /// The node
+        /// The node by name, or `leader`
         #[arg(value_name = "NAME")]
         target: String,
     },
@@ -128,7 +134,7 @@ enum DevCommand {
     },
     /// Pause the processes of nodes of the running cluster, until `dev heal`
     Pause {
-        /// Nodes or whole sites, by name
+        /// Nodes or whole sites by name, or `leader`
         #[arg(required = true, value_name = "NAME")]
         targets: Vec<String>,
     },
@@ -140,6 +146,7 @@ enum DevCommand {
 pub(crate) async fn run(
     arguments: DevArguments,
     credentials: Option<Credentials>,
+    output: Output,
 ) -> anyhow::Result<Exit> {
     let directory = &arguments.data_dir;
     let Some(command) = &arguments.command else {
@@ -149,15 +156,15 @@ pub(crate) async fn run(
             })?;
         }
         return match &arguments.scenario {
-            Some(file) => Box::pin(scenario::run(file, &arguments)).await,
+            Some(file) => Box::pin(scenario::run(file, &arguments, output)).await,
             None => Box::pin(run_cluster(arguments, credentials)).await,
         };
     };
-    let cluster = RunningCluster::open(directory).await?;
+    let cluster = RunningCluster::open(directory, credentials).await?;
     match command {
         DevCommand::Kill { targets } => cluster.kill(targets).await,
         DevCommand::Restart => cluster.restart().await,
-        DevCommand::Damage { target } => cluster.damage(target),
+        DevCommand::Damage { target } => cluster.damage(target).await,
         DevCommand::Partition(LinkArguments { targets, clients }) => {
             let fault = if *clients { Fault::ClientPartition } else { Fault::Partition };
             cluster.inject(fault, targets, 0).await

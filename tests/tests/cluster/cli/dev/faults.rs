@@ -22,7 +22,7 @@ async fn a_leader_that_is_cut_off_is_replaced_and_catches_up_after_the_heal() {
     let leader = dev.nodes.iter().find(|node| node.id == id).expect("is one of them");
     let other = dev.nodes.iter().find(|node| node.id != id).expect("there are three").client();
     let said = format!("partition of {}", leader.name);
-    let printed = dev.order(&format!("partition {}", leader.name)).await;
+    let printed = dev.order("partition leader").await;
     assert_eq!(printed.expect_exit(0).stdout.trim_end(), said);
 
     writes(&other, "key", "new").await;

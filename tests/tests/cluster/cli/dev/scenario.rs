@@ -32,13 +32,17 @@ async fn play(text: &str, command: &[&str]) -> CommandOutput {
 }
 
 #[tokio::test]
-async fn a_command_runs_beside_the_steps_and_a_bound_that_is_exceeded_fails_the_run() {
+async fn a_command_runs_beside_steps_that_overlap_and_a_bound_that_is_exceeded_fails_the_run() {
     let text = "topology = { zones = { a = 2, b = 1 }, round_trips = '4ms' }
         options.profile = 'wan'
-        step = [{ fault = 'kill', on = 'a', for = '2s' }, { writes = 3 }]
-        expect = { write_pause = '1s', lost_writes = 0 }";
+        step = [
+            { fault = 'kill', on = 'a', for = '1s' },
+            { at = '0s', fault = 'pause', on = ['n1', 'n2'], for = '3s' },
+            { writes = 3 },
+        ]
+        expect = { write_pause = '2500ms', lost_writes = 0 }";
     let script = format!(
-        "until [ -e \"$MAINSTAY_STEPS_DONE\" ]; do sleep 0.1; done
+        "until [ -e \"$MAINSTAY_STEPS_DONE\" ]; do {PROGRAM} get k --timeout 100ms 2>/dev/null; done
         export MAINSTAY_TIMEOUT=1m; {PROGRAM} put k v >&2; {PROGRAM} get k"
     );
     let played = play(text, &["sh", "-c", &script]).await;
@@ -46,18 +50,41 @@ async fn a_command_runs_beside_the_steps_and_a_bound_that_is_exceeded_fails_the_
     let failures: Vec<_> =
         played.stderr.lines().filter(|line| line.starts_with("FAILED")).collect();
     assert!(matches!(failures[..], [one] if one.contains("write_pause is")), "{}", played.stderr);
-    assert!(played.stderr.contains("] ended: kill of n1, n2"), "{}", played.stderr);
+    for wanted in
+        ["on 3 nodes: n1, n2 in a; n3 in b", "] ended: kill of n1, n2", "met the pause of n1, n2"]
+    {
+        assert!(played.stderr.contains(wanted), "{}", played.stderr);
+    }
 }
 
 #[tokio::test]
 #[ignore = "second tier"]
-async fn a_command_that_ends_before_the_faults_has_not_been_tested() {
-    let played = play("step = [{ at = '10m', fault = 'pause', on = 'leader' }]", &["true"]).await;
-    assert!(
-        played.expect_exit(1).stderr.contains("ended before the last fault"),
-        "{}",
-        played.stderr
+async fn a_command_that_has_met_no_fault_fails_the_run() {
+    let call = format!("{PROGRAM} put k v --timeout 1m");
+    let late = format!("{call}; until [ -e \"$MAINSTAY_STEPS_DONE\" ]; do sleep 0.1; done; {call}");
+    for (at, on, script, wanted) in [
+        ("0s", "'leader'", "true", "has made no call"),
+        ("10m", "'leader'", &call, "ended before the last fault"),
+        ("5s", "'all'", &late, "no call of the command has met a fault"),
+    ] {
+        let text = format!("step = [{{ at = '{at}', fault = 'kill', on = {on}, for = '1s' }}]");
+        let played = play(&text, &["sh", "-c", script]).await;
+        assert!(played.expect_exit(1).stderr.contains(wanted), "{}", played.stderr);
+    }
+}
+
+#[tokio::test]
+#[ignore = "second tier"]
+async fn the_steps_wait_for_the_first_call_and_the_children_of_the_command_end_with_it() {
+    let script = format!(
+        "sleep 1000 & echo $!; sleep 3; echo starts >&2
+        until [ -e \"$MAINSTAY_STEPS_DONE\" ]; do {PROGRAM} get k --timeout 100ms 2>/dev/null; done; true"
     );
+    let played =
+        play("step = [{ fault = 'kill', on = 'all', for = '2s' }]", &["sh", "-c", &script]).await;
+    let (before, _after) = played.expect_exit(0).stderr.split_once("] kill of").expect("it began");
+    assert!(before.contains("starts\n"), "{}", played.stderr);
+    assert!(!fs::exists(format!("/proc/{}", played.stdout.trim())).expect("there is /proc"));
 }
 
 #[tokio::test]
@@ -77,7 +104,7 @@ async fn the_standby_takes_over_from_a_primary_that_is_cut_off_from_everything()
         ]
         expect = { rto = '1m', rpo = '1m' }";
     let script = format!(
-        "until [ -e \"$MAINSTAY_STEPS_DONE\" ]; do sleep 0.5; done
+        "until [ -e \"$MAINSTAY_STEPS_DONE\" ]; do {PROGRAM} get k --timeout 1s 2>/dev/null; sleep 0.5; done
         until {PROGRAM} dr history | grep 'took over'; do sleep 0.5; done"
     );
     play(text, &["sh", "-c", &script]).await.expect_exit(0);
@@ -86,21 +113,16 @@ async fn the_standby_takes_over_from_a_primary_that_is_cut_off_from_everything()
 mod long_run {
     use mainstay_tests::{find_program, or_skip};
 
-    use super::play;
-
-    const GUIDE: &str = include_str!("../../../../../docs/guides/simulating-failures.md");
+    use super::{super::workflows::file_of_the_guide, play};
 
     /// The program of the guide must run at a certain speed to lose its race.
     #[tokio::test]
     #[ignore = "long run"]
     async fn the_scenario_of_the_guide_catches_a_lock_without_its_token() {
         let Some(python) = or_skip(find_program("MAINSTAY_TEST_PYTHON", "python3")) else { return };
-        let block = |name: &str| {
-            let (_before, rest) = GUIDE.split_once(&format!("\n# {name}\n")).expect("is there");
-            rest.split_once("```").expect("it ends").0
-        };
-        let (scenario, python) = (block("slow-clients.toml"), python.display().to_string());
-        let command = [&python, "-c", block("counter.py"), "--token"];
+        let (scenario, python) =
+            (file_of_the_guide("slow-clients.toml"), python.display().to_string());
+        let command = [&python, "-c", file_of_the_guide("counter.py"), "--token"];
         let (unguarded, guarded) =
             tokio::join!(play(scenario, &command[..3]), play(scenario, &command));
         assert!(

@@ -11,7 +11,7 @@ use anyhow::Context as _;
 use mainstay_fault_injection::{
     InjectedFault, InjectedFaults, LinkEffect, LinkFault, Party, READ_INTERVAL,
 };
-use mainstay_scenario::Fault;
+use mainstay_scenario::{Fault, LinkEnd};
 
 use super::layout::{DevClusterLayout, write_whole};
 use crate::output::format::show_ms;
@@ -41,7 +41,7 @@ const DELAY_MS_MAX: u64 = 60_000;
 pub(super) enum NoEffect {
     #[error("none of its nodes runs")]
     NotRunning,
-    #[error("the cluster has too few nodes")]
+    #[error("it affects no link: too few nodes are beside its own, or a bridge has several")]
     TooFewNodes,
     #[error("a delay is between 1ms and 60s, and a number without a unit means seconds")]
     Delay,
@@ -116,32 +116,24 @@ pub(super) fn injected(
         description.push_str(&format!(" by {up_to}{}", show_ms(*by_ms.end())));
         effect = LinkEffect::Delay(by_ms);
     }
-    let parties = |names: &mut dyn Iterator<Item = &String>| -> Vec<_> {
-        names.cloned().map(Party::Node).collect()
+    if matches!(fault, Fault::Kill | Fault::Pause) {
+        let paused = if fault == Fault::Pause { group.to_vec() } else { Vec::new() };
+        return Ok(InjectedFault { description, paused, ..Default::default() });
+    }
+    let numbers = |names: &[String]| -> Vec<u32> {
+        (0..)
+            .zip(all)
+            .filter(|(_node, name)| names.contains(name))
+            .map(|(node, _name)| node)
+            .collect()
     };
-    let own = parties(&mut group.iter());
-    let others = parties(&mut all.iter().filter(|it| group == all || !group.contains(it)));
-    let between = |from: &[Party], to: &[Party]| -> Vec<_> {
-        let pairs =
-            from.iter().flat_map(|from| to.iter().map(move |to| (from.clone(), to.clone())));
-        let pairs = pairs.filter(|(from, to)| from != to);
-        pairs.map(|(from, to)| LinkFault { from, to, effect: effect.clone() }).collect()
+    let party = |end| match end {
+        LinkEnd::Node(node) => Party::Node(all[node as usize].clone()),
+        LinkEnd::Clients => Party::Clients,
+        LinkEnd::Store => Party::Store,
     };
-    let both_ways = |one: &[Party], other: &[Party]| {
-        let back = if one == other { Vec::new() } else { between(other, one) };
-        [between(one, other), back].concat()
-    };
-    let links = match fault {
-        Fault::Pause => {
-            return Ok(InjectedFault { description, paused: group.to_vec(), ..Default::default() });
-        }
-        Fault::DropIncoming => between(&others, &own),
-        Fault::DropOutgoing => between(&own, &others),
-        Fault::Bridge => both_ways(&others[..others.len() / 2], &others[others.len() / 2..]),
-        Fault::ClientPartition | Fault::ClientDelay => both_ways(&own, &[Party::Clients]),
-        Fault::StoreOutage => between(&own, &[Party::Store]),
-        _between_nodes => both_ways(&own, &others),
-    };
+    let link = |(from, to)| LinkFault { from: party(from), to: party(to), effect: effect.clone() };
+    let links: Vec<_> = fault.links(&numbers(group), &numbers(all)).into_iter().map(link).collect();
     if links.is_empty() {
         return Err(NoEffect::TooFewNodes);
     }

@@ -5,6 +5,7 @@
 //! describes the running nodes, and is replaced as a whole when all nodes have started.
 
 use std::{
+    collections::BTreeMap,
     fs,
     io::{self, Write as _},
     net::TcpListener,
@@ -42,6 +43,8 @@ pub(super) struct DevClusterLayout {
     pub(super) options: Option<NodeOptions>,
     /// What the nodes need for TLS; `None` if they speak plain text.
     pub(super) certificates: Option<Certificates>,
+    /// By the client address of a node, where it really listens while `dev` counts a command's calls.
+    pub(super) hidden_addresses: BTreeMap<String, String>,
     /// Whether the directory contained no cluster.
     pub(super) is_new: bool,
 }
@@ -156,6 +159,7 @@ impl DevClusterLayout {
             archive: None,
             options: None,
             certificates: None,
+            hidden_addresses: BTreeMap::new(),
             is_new,
         })
     }
@@ -193,6 +197,21 @@ impl DevClusterLayout {
                 }
             }
         }
+        Ok(())
+    }
+
+    /// Moves the nodes that serve clients to free ports, so that this process can listen at theirs.
+    pub(super) fn hide_nodes(&mut self) -> anyhow::Result<()> {
+        let free = free_ports(u16::try_from(2 * self.nodes.len())?)?
+            .into_iter()
+            .flat_map(<[u16; 2]>::from);
+        let is_planned = |address: &String| {
+            self.nodes.iter().any(|it| [&it.client_addr, &it.peer_addr].contains(&address))
+        };
+        let free = free.map(|port| format!("127.0.0.1:{port}")).filter(|it| !is_planned(it));
+        let public =
+            self.nodes.iter().filter(|node| !node.is_witness).map(|node| node.client_addr.clone());
+        self.hidden_addresses = public.zip(free).collect();
         Ok(())
     }
 
@@ -472,6 +491,7 @@ mod tests {
             archive: None,
             options: None,
             certificates: None,
+            hidden_addresses: BTreeMap::new(),
             is_new: true,
         };
         let error = layout.check_ports().expect_err("the port is in use").to_string();

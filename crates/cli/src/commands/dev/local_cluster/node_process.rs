@@ -1,11 +1,13 @@
 //! One node of a development cluster: a child process with a log file.
 
 use std::{
+    collections::BTreeMap,
     fs::{self, File, OpenOptions},
     io::{self, Read, Seek, SeekFrom},
     os::unix::{fs::OpenOptionsExt, process::ExitStatusExt},
     path::{Path, PathBuf},
     process::{ExitStatus, Stdio},
+    sync::Arc,
     time::Duration,
 };
 
@@ -13,6 +15,7 @@ use anyhow::Context;
 use mainstay_client::{CallError, Client, ClientOptions, Credentials, Endpoint};
 use mainstay_process::Signal;
 use mainstay_tls::Protocol;
+use mainstay_world::{Listener, Net, NetFuture, Stream};
 use tokio::process::{Child, Command};
 
 use crate::{
@@ -76,6 +79,45 @@ pub(super) fn needs_user(error: &CallError) -> bool {
     error.problem().is_some_and(|problem| problem.status == 401)
 }
 
+/// A client for short requests to the node at `url`. It goes straight to the `hidden` addresses, so
+/// its calls do not count as those of a command.
+pub(super) fn client(
+    url: &str,
+    cacert: Option<PathBuf>,
+    hidden: BTreeMap<String, String>,
+) -> anyhow::Result<Client> {
+    let endpoint: Endpoint = url.parse().context("read the address of a node")?;
+    let certificates = CertificateArguments { cacert, ..CertificateArguments::default() };
+    let net = certificates.net(std::slice::from_ref(&endpoint), Protocol::Http1)?;
+    let options = ClientOptions {
+        timeout: RESPONSE_TIMEOUT,
+        attempt_timeout: RESPONSE_TIMEOUT,
+        unreachable_patience: Duration::ZERO,
+        ..ClientOptions::new(vec![endpoint])
+    };
+    Ok(Client::new(Arc::new(DirectNet { net, hidden: Arc::new(hidden) }), options))
+}
+
+/// Connects to where a node really listens.
+struct DirectNet {
+    net: Arc<dyn Net>,
+    hidden: Arc<BTreeMap<String, String>>,
+}
+
+impl Net for DirectNet {
+    fn connect<'a>(&'a self, address: &'a str) -> NetFuture<'a, Stream> {
+        self.net.connect(self.hidden.get(address).map_or(address, String::as_str))
+    }
+
+    fn bind<'a>(&'a self, address: &'a str) -> NetFuture<'a, Box<dyn Listener>> {
+        self.net.bind(address)
+    }
+
+    fn secured(&self) -> Option<Arc<dyn Net>> {
+        Some(Arc::new(Self { net: self.net.secured()?, hidden: Arc::clone(&self.hidden) }))
+    }
+}
+
 impl NodeProcess {
     pub(super) fn start(
         plan: &NodeConfig,
@@ -83,17 +125,9 @@ impl NodeProcess {
         credentials: Option<Credentials>,
     ) -> anyhow::Result<Self> {
         let child = spawn(plan, layout)?;
-        let endpoint: Endpoint = layout.url(plan).parse().context("read the address of a node")?;
         let cacert = layout.certificates.as_ref().map(|files| files.authority.clone());
-        let certificates = CertificateArguments { cacert, ..CertificateArguments::default() };
-        let net = certificates.net(std::slice::from_ref(&endpoint), Protocol::Http1)?;
-        let options = ClientOptions {
-            timeout: RESPONSE_TIMEOUT,
-            attempt_timeout: RESPONSE_TIMEOUT,
-            unreachable_patience: Duration::ZERO,
-            ..ClientOptions::new(vec![endpoint])
-        };
-        let client = Client::new(net, options).with_credentials(credentials);
+        let client = client(&layout.url(plan), cacert, layout.hidden_addresses.clone())?;
+        let client = client.with_credentials(credentials);
         let (pid, log) = (child.id().unwrap_or(0), layout.log(plan));
         Ok(Self { id: 0, pid, plan: plan.clone(), log, child, client, death_was_told: false })
     }
@@ -206,13 +240,16 @@ fn spawn(plan: &NodeConfig, layout: &DevClusterLayout) -> anyhow::Result<Child> 
 /// The command-line arguments of a node.
 fn arguments(plan: &NodeConfig, layout: &DevClusterLayout) -> Vec<String> {
     let data_dir = layout.data_dir(plan).display().to_string();
-    let [name, client, peer] = [&plan.name, &plan.client_addr, &plan.peer_addr].map(String::clone);
+    let hidden = layout.hidden_addresses.get(&plan.client_addr);
+    let [name, client, peer] =
+        [&plan.name, hidden.unwrap_or(&plan.client_addr), &plan.peer_addr].map(String::clone);
     let flags = ["--name", "--data-dir", "--client-addr", "--peer-addr", "--bootstrap"];
     let values = [name, data_dir, client, peer, layout.bootstrap(plan)];
     let mut words = vec!["serve".to_owned()];
     for (flag, value) in flags.into_iter().zip(values) {
         words.extend([flag.to_owned(), value]);
     }
+    words.extend(hidden.map(|_address| format!("--advertise-client-urls={}", layout.url(plan))));
     if !plan.site.is_empty() {
         words.extend(sites::arguments(plan, layout));
     } else if let Some(archive) = &layout.archive {

@@ -5,6 +5,7 @@
 //! locked, because the id of an ended process may belong to another one.
 
 use std::{
+    collections::BTreeMap,
     fs,
     os::unix::fs::FileExt as _,
     path::{Path, PathBuf},
@@ -12,12 +13,13 @@ use std::{
 };
 
 use anyhow::{Context as _, bail};
+use mainstay_client::{CallError, Credentials};
 use mainstay_process::{Signal, send_signal};
 use mainstay_scenario::Fault;
 use mainstay_world::{DataDirError, DataDirLock, Instant, sleep};
 use serde::Deserialize;
 
-use super::{faults, layout::DEV_JSON};
+use super::{faults, layout::DEV_JSON, node_process};
 use crate::{
     exit::{CommandRefused, Exit, UsageError},
     output::stdio::line,
@@ -28,6 +30,8 @@ const RESTART: Signal = Signal::User1;
 
 /// How long `dev` may take to notice a death, or to start its nodes.
 const WAIT_MAX: Duration = Duration::from_secs(45);
+/// As long as a step of a scenario waits for a leader.
+const LEADER_WAIT_MAX: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(20);
 
 /// The unit in which the log is written; the first sector of a segment is its header.
@@ -37,6 +41,8 @@ const SECTOR: usize = 512;
 pub(super) struct RunningCluster {
     #[serde(skip)]
     directory: PathBuf,
+    #[serde(skip)]
+    credentials: Option<Credentials>,
     /// That of `dev` itself.
     pid: u32,
     nodes: Vec<RunningNode>,
@@ -46,8 +52,12 @@ pub(super) struct RunningCluster {
 struct RunningNode {
     name: String,
     pid: u32,
+    id: String,
+    client_url: String,
     #[serde(default)]
     site: String,
+    #[serde(default)]
+    role: String,
 }
 
 fn is_locked(directory: &Path) -> bool {
@@ -56,12 +66,15 @@ fn is_locked(directory: &Path) -> bool {
 
 impl RunningCluster {
     /// The cluster in `directory`. One that is starting is waited for.
-    pub(super) async fn open(directory: &Path) -> anyhow::Result<Self> {
+    pub(super) async fn open(
+        directory: &Path,
+        credentials: Option<Credentials>,
+    ) -> anyhow::Result<Self> {
         wait_until("the development cluster is still starting; see the output of `dev`", || {
             Ok(directory.join(DEV_JSON).exists() || !is_locked(directory))
         })
         .await?;
-        Self::read(directory)
+        Ok(Self { credentials, ..Self::read(directory)? })
     }
 
     fn read(directory: &Path) -> anyhow::Result<Self> {
@@ -86,8 +99,59 @@ impl RunningCluster {
         self.nodes.iter().map(|node| node.name.clone()).collect()
     }
 
-    /// The nodes that `targets` name, alone or by their site. `verb` says what is not done otherwise.
-    fn select(&self, targets: &[String], verb: &str) -> anyhow::Result<Vec<&RunningNode>> {
+    /// The name of the node that leads the site that takes writes. Waits until there is one.
+    async fn leader(&self) -> anyhow::Result<String> {
+        let started = Instant::now();
+        loop {
+            let mut named = Vec::new();
+            for node in self.nodes.iter().filter(|node| node.role != "witness" && self.runs(node)) {
+                let cacert =
+                    node.client_url.starts_with("https").then(|| self.directory.join("tls/ca.crt"));
+                let client = node_process::client(&node.client_url, cacert, BTreeMap::new())?;
+                let client = client.with_credentials(self.credentials.clone());
+                let ask = async {
+                    let is_primary = node.site.is_empty() || client.site().await?.value.open;
+                    let cluster = client.cluster().await?.value;
+                    Ok::<_, CallError>(
+                        cluster.leader.filter(|_id| is_primary).map(|id| (cluster.term, id)),
+                    )
+                };
+                match ask.await {
+                    Err(error) if node_process::needs_user(&error) => {
+                        bail!(UsageError(
+                            "the cluster has users; name one with --user to find its leader"
+                                .to_owned()
+                        ));
+                    }
+                    asked => named.extend(asked.ok().flatten()),
+                }
+            }
+            let id = named.into_iter().max().map(|(_term, id)| id.to_string());
+            if let Some(node) =
+                self.nodes.iter().find(|it| Some(&it.id) == id.as_ref() && self.runs(it))
+            {
+                return Ok(node.name.clone());
+            }
+            if started.elapsed() > LEADER_WAIT_MAX {
+                bail!(CommandRefused(
+                    "there is no leader, so nothing was changed; name a node".to_owned()
+                ));
+            }
+            sleep(POLL).await;
+        }
+    }
+
+    /// The name of the node that `target` means.
+    async fn resolve(&self, target: &str) -> anyhow::Result<String> {
+        if target == "leader" { self.leader().await } else { Ok(target.to_owned()) }
+    }
+
+    /// The nodes that `words` name, alone or by their site. `verb` says what is not done otherwise.
+    async fn select(&self, words: &[String], verb: &str) -> anyhow::Result<Vec<&RunningNode>> {
+        let mut targets = Vec::new();
+        for word in words {
+            targets.push(self.resolve(word).await?);
+        }
         let is_meant = |node: &RunningNode, target: &String| {
             node.name == *target || (node.site == *target && !target.is_empty())
         };
@@ -103,7 +167,7 @@ impl RunningCluster {
 
     /// Kills the nodes and the sites in `targets`, and waits until they have ended.
     pub(super) async fn kill(&self, targets: &[String]) -> anyhow::Result<Exit> {
-        let mut nodes = self.select(targets, "killed")?;
+        let mut nodes = self.select(targets, "killed").await?;
         nodes.retain(|node| self.runs(node));
         for node in &nodes {
             send_signal(node.pid, Signal::Kill).with_context(|| format!("kill {}", node.name))?;
@@ -140,7 +204,7 @@ impl RunningCluster {
         targets: &[String],
         by_ms: u64,
     ) -> anyhow::Result<Exit> {
-        let mut nodes = self.select(targets, "changed")?;
+        let mut nodes = self.select(targets, "changed").await?;
         nodes.retain(|node| fault != Fault::Pause || self.runs(node));
         let names: Vec<_> = nodes.iter().map(|node| node.name.clone()).collect();
         let injected = faults::injected(fault, &names, &self.names(), by_ms..=by_ms);
@@ -172,7 +236,8 @@ impl RunningCluster {
     }
 
     /// Flips a byte of the oldest batch in the fullest segment of the node `target`.
-    pub(super) fn damage(&self, target: &str) -> anyhow::Result<Exit> {
+    pub(super) async fn damage(&self, target: &str) -> anyhow::Result<Exit> {
+        let target = &self.resolve(target).await?;
         let (directory, names) = (&self.directory, self.names());
         if !names.iter().any(|name| name == target) {
             let names = names.join(", ");

@@ -3,11 +3,12 @@
 //! [`steps`] injects the faults, while [`observer`] measures and checks the cluster as its clients do.
 //! All output goes to standard error, so that standard output is the command's.
 
+mod call_counter;
+mod command;
 mod observer;
 mod steps;
 
 use std::{
-    ffi::OsString,
     fs,
     path::{Path, PathBuf},
 };
@@ -15,28 +16,29 @@ use std::{
 use anyhow::{Context as _, bail};
 use mainstay_fault_injection::{LinkEffect, LinkFault, Party};
 use mainstay_scenario::{Place, Player, ScenarioFile, comparison, unmet_bounds};
-use mainstay_world::{random_u64, sleep, with_causes};
-use tokio::process::{Child, Command};
+use mainstay_world::{Instant, random_u64, sleep, with_causes};
 
-use self::{observer::Observer, steps::Steps};
+use self::{call_counter::CallCounter, command::UserCommand, observer::Observer, steps::Steps};
 use super::{
-    DevArguments, Signals, StartedCluster, end_all, faults,
+    DevArguments, Signals, end_all, faults,
     layout::{self, DevClusterLayout},
     prepare, start_nodes,
 };
 use crate::{
     exit::{Exit, UsageError},
-    output::stdio::note,
+    output::{Output, stdio::note},
 };
 
 /// The nodes of the witness of a development cluster.
 const WITNESS_NODES: u32 = 3;
 
-/// The file that is created when the last step has ended.
-const STEPS_DONE: &str = "steps-done";
-
-pub(super) async fn run(path: &Path, arguments: &DevArguments) -> anyhow::Result<Exit> {
+pub(super) async fn run(
+    path: &Path,
+    arguments: &DevArguments,
+    output: Output,
+) -> anyhow::Result<Exit> {
     let file = load(path)?;
+    arguments.program.first().map(|program| command::check(program)).transpose()?;
     file.remarks().iter().for_each(|remark| note(remark));
     let mut signals = Signals::new()?;
     let is_temporary = arguments.data_dir == Path::new(layout::DIRECTORY);
@@ -46,6 +48,10 @@ pub(super) async fn run(path: &Path, arguments: &DevArguments) -> anyhow::Result
     let places = file.topology.places(WITNESS_NODES);
     let mut layout = plan(&file, &places, std::path::absolute(directory)?, arguments.base_port)?;
     let _lock = prepare(&mut layout, arguments.tls)?;
+    if !arguments.program.is_empty() {
+        layout.hide_nodes()?;
+    }
+    let calls = CallCounter::listen(&layout).await?;
     faults::reset(&layout, distances(&file, &places, &layout))?;
     // Messages name the logs, so they stay unless all goes well.
     temporary.iter_mut().for_each(|directory| directory.disable_cleanup(true));
@@ -53,14 +59,42 @@ pub(super) async fn run(path: &Path, arguments: &DevArguments) -> anyhow::Result
         return Ok(Exit::Failed);
     };
     let seed = arguments.seed.unwrap_or_else(|| random_u64() % 1_000_000);
-    note(&format!("{} nodes are up; playing {} with --seed {seed}", places.len(), path.display()));
-    let player = Player::new(&file, places.clone(), seed);
+    let nodes = file.topology.layout(WITNESS_NODES);
+    note(&format!("playing {} with --seed {seed} on {nodes}", path.display()));
+    if file.topology.has_sites && cluster.invitation.is_none() {
+        end_all(&mut cluster.nodes, &mut signals).await;
+        bail!("the standby did not get ready; the logs are in {}", layout.directory.display());
+    }
+    let observer = Observer::new(&cluster.nodes, &places, &file);
+    let mut command = None;
+    let played = async {
+        observer.wait_for_write().await?;
+        if !arguments.program.is_empty() {
+            let started = UserCommand::start(&arguments.program, &layout, calls, output)?;
+            if let Some(failure) =
+                command.insert(started).first_call(arguments.start_timeout).await?
+            {
+                return Ok(vec![failure]);
+            }
+        }
+        let steps = Steps::new(
+            Player::new(&file, WITNESS_NODES, seed),
+            &layout,
+            &mut cluster.nodes,
+            &observer,
+        );
+        play(&file, &layout, steps, &observer, command.as_mut()).await
+    };
     let failures = tokio::select! {
-        failures = play(&file, player, &places, &layout, &mut cluster, &arguments.program) => failures,
+        failures = played => failures,
+        error = observer.run() => Err(error),
         () = signals.stop.next() => Ok(vec!["it was interrupted".to_owned()]),
     };
+    if let Some(command) = &mut command {
+        command.stop().await;
+    }
     end_all(&mut cluster.nodes, &mut signals).await;
-    let failures = failures?;
+    let failures = [failures?, observer.violations()].concat();
     if failures.is_empty() {
         temporary.iter_mut().for_each(|directory| directory.disable_cleanup(false));
         note("passed");
@@ -123,75 +157,40 @@ fn distances(file: &ScenarioFile, places: &[Place], layout: &DevClusterLayout) -
 /// Plays the steps, waits for the command, and returns what has failed.
 async fn play(
     file: &ScenarioFile,
-    player: Player<'_>,
-    places: &[Place],
     layout: &DevClusterLayout,
-    cluster: &mut StartedCluster,
-    program: &[OsString],
+    mut steps: Steps<'_>,
+    observer: &Observer,
+    mut command: Option<&mut UserCommand>,
 ) -> anyhow::Result<Vec<String>> {
-    if file.topology.has_sites && cluster.invitation.is_none() {
-        bail!("the standby did not get ready; the logs are in {}", layout.directory.display());
+    let began = Instant::now();
+    while steps.play_due().await? {
+        let Some(command) = &mut command else {
+            sleep(steps::POLL).await;
+            continue;
+        };
+        let Some(code) = command.poll().await? else { continue };
+        let too_early = "the command ended before the last fault began; let it run until the file \
+             MAINSTAY_STEPS_DONE exists, or shorten the steps";
+        if let Some(failure) =
+            command::failure(code).or(steps.has_faults_left().then(|| too_early.to_owned()))
+        {
+            command.report_calls(&steps.finish().1);
+            return Ok(vec![failure]);
+        }
+        sleep(steps::POLL).await;
     }
-    let observer = Observer::new(&cluster.nodes, places);
-    let played = async {
-        observer.wait_for_write().await?;
-        let mut command = start_command(program, layout)?;
-        let mut steps = Steps::new(player, layout, &mut cluster.nodes, &observer);
-        while steps.play_due().await? {
-            let ended = command.as_mut().map(Child::try_wait).transpose()?.flatten();
-            match ended {
-                Some(status) if !status.success() => {
-                    return Ok(vec![format!("the command has failed ({status})")]);
-                }
-                Some(_status) if steps.has_faults_left() => {
-                    return Ok(vec![
-                        "the command ended before the last fault began; let it run until the file \
-                         MAINSTAY_STEPS_DONE exists, or shorten the steps"
-                            .to_owned(),
-                    ]);
-                }
-                _ => sleep(steps::POLL).await,
-            }
-        }
-        fs::write(layout.directory.join(STEPS_DONE), "").context("mark the end of the steps")?;
-        let (mut failures, faults_us) = steps.finish();
-        match observer.conclude(&faults_us).await {
-            Ok(measured) => {
-                note(&comparison(&file.bounds, &[&measured]));
-                failures.extend(observer::loss(&measured, file.topology.has_sites));
-                failures.extend(unmet_bounds(&file.bounds, &measured));
-            }
-            Err(error) => failures.push(error.to_string()),
-        }
-        if let Some(command) = &mut command {
-            let status = command.wait().await.context("wait for the command")?;
-            failures
-                .extend((!status.success()).then(|| format!("the command has failed ({status})")));
-        }
-        anyhow::Ok(failures)
-    };
-    let mut failures = tokio::select! {
-        failures = played => failures?,
-        error = observer.run() => return Err(error),
-    };
-    failures.extend(observer.violations());
+    fs::write(layout.directory.join(command::STEPS_DONE), "")
+        .context("mark the end of the steps")?;
+    let (mut failures, faults) = steps.finish();
+    let periods: Vec<_> = faults.iter().map(|fault| fault.period(observer)).collect();
+    let (measured, unchecked) = observer.conclude(began, &periods).await;
+    note(&comparison(&file.bounds, &[&measured]));
+    failures.extend(unchecked);
+    failures.extend(observer::loss(&measured, file.topology.has_sites));
+    failures.extend(unmet_bounds(&file.bounds, &measured).into_iter().map(|(_measure, what)| what));
+    if let Some(command) = command {
+        failures.extend(command::failure(command.wait().await?));
+        failures.extend(command.report_calls(&faults));
+    }
     Ok(failures)
-}
-
-fn start_command(program: &[OsString], layout: &DevClusterLayout) -> anyhow::Result<Option<Child>> {
-    let Some((name, arguments)) = program.split_first() else { return Ok(None) };
-    let urls = layout.nodes.iter().filter(|node| !node.is_witness).map(|node| layout.url(node));
-    let urls = urls.collect::<Vec<_>>().join(",");
-    let mut command = Command::new(name);
-    command
-        .args(arguments)
-        .envs([("MAINSTAY_ENDPOINTS", &urls), ("ETCDCTL_ENDPOINTS", &urls)])
-        .env("MAINSTAY_STEPS_DONE", layout.directory.join(STEPS_DONE))
-        .kill_on_drop(true);
-    if let Some(certificates) = &layout.certificates {
-        command.envs(["MAINSTAY_CACERT", "ETCDCTL_CACERT"].map(|it| (it, &certificates.authority)));
-    }
-    mainstay_process::die_with_parent(&mut command);
-    let refuse = |error| UsageError(format!("{} cannot be started: {error}", name.display()));
-    Ok(Some(command.spawn().map_err(refuse)?))
 }

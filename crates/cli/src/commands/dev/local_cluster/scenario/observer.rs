@@ -3,18 +3,19 @@
 //! A probe writes a new key and reads it, again and again. At the end, every key that was
 //! acknowledged is looked for.
 
-use std::{
-    cell::RefCell,
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::{cell::RefCell, collections::BTreeMap, time::Duration};
 
-use anyhow::bail;
+use anyhow::{Context as _, bail};
 use bytes::Bytes;
 use futures_util::future::join_all;
+use mainstay_bench::compare_with_store;
 use mainstay_canary::{Canary, Prefix, RoundReport, RoundResult};
-use mainstay_client::{CallError, Client, ClientOptions, GetRequest, PageRequest, PutRequest};
-use mainstay_scenario::{Measure, Measurements, ObservedCall, Place, WITNESS, measure};
+use mainstay_checkers::ledger::{WriteLedger, WriteOutcome};
+use mainstay_client::{Client, ClientOptions, GetRequest, PutRequest};
+use mainstay_scenario::{
+    CallOutcome, FaultPeriod, Measure, Measurements, ObservedCall, Place, ScenarioFile, WITNESS,
+    measure,
+};
 use mainstay_world::{Instant, sleep};
 
 use crate::commands::dev::local_cluster::node_process::NodeProcess;
@@ -24,13 +25,13 @@ const PREFIX: &str = "mainstay-scenario/";
 /// The pause between two writes of a probe, and between two rounds of the canary.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// The time limit of a call.
+/// The time limit of a call on a fast network.
 const CALL_MAX: Duration = Duration::from_secs(2);
 
 /// The time limit for the first write, and for each check after the last fault.
 const RECOVERY_MAX: Duration = Duration::from_secs(60);
 
-/// A node that has not called itself the leader for so long does not count as one.
+/// A node that has not been called the leader for so long does not count as one.
 const LEADER_FRESH: Duration = Duration::from_millis(300);
 
 /// The most violations that are kept.
@@ -39,6 +40,7 @@ const VIOLATIONS_MAX: usize = 20;
 pub(super) struct Observer {
     /// For each node that serves clients: a client of it alone, and its site.
     nodes: Vec<(Client, u32)>,
+    member_ids: Vec<u64>,
     start: Instant,
     seen: RefCell<Observations>,
 }
@@ -47,11 +49,12 @@ pub(super) struct Observer {
 struct Observations {
     /// The calls in the order of their responses, each with its key.
     calls: Vec<(ObservedCall, Bytes)>,
+    ledger: WriteLedger,
     acknowledged: u64,
     /// The site that has acknowledged the last write, and when that was sent.
     last_write: (u32, u64),
-    /// By node, the term in which it has last called itself the leader, and when.
-    leaders: BTreeMap<u32, (u64, Instant)>,
+    /// By site and term: the leader, and when a node has named it first and last.
+    leaders: BTreeMap<(u32, u64), (u32, Instant, Instant)>,
     violations: Vec<String>,
     /// When the canary began its last round in which it checked something.
     checked_us: u64,
@@ -59,23 +62,29 @@ struct Observations {
 }
 
 impl Observer {
-    pub(super) fn new(nodes: &[NodeProcess], places: &[Place]) -> Self {
+    pub(super) fn new(nodes: &[NodeProcess], places: &[Place], file: &ScenarioFile) -> Self {
+        let member_ids = nodes.iter().map(|node| node.id).collect();
+        let timeout = CALL_MAX + Duration::from_millis(4 * file.slowest_ms().0);
         let nodes = nodes.iter().zip(places).filter(|(_node, place)| place.cluster != WITNESS);
         let nodes = nodes.map(|(node, place)| {
             let options = ClientOptions {
-                timeout: CALL_MAX,
-                attempt_timeout: CALL_MAX,
+                timeout,
+                attempt_timeout: timeout,
                 discover: false,
                 sessions: false,
                 ..node.client().options().clone()
             };
             (node.client().with_options(options), place.cluster)
         });
-        Self { nodes: nodes.collect(), start: Instant::now(), seen: RefCell::default() }
+        Self { nodes: nodes.collect(), member_ids, start: Instant::now(), seen: RefCell::default() }
     }
 
-    pub(super) fn now_us(&self) -> u64 {
-        u64::try_from(self.start.elapsed().as_micros()).unwrap_or(u64::MAX)
+    pub(super) fn time_us(&self, time: Instant) -> u64 {
+        u64::try_from(time.since(self.start).as_micros()).unwrap_or(u64::MAX)
+    }
+
+    fn now_us(&self) -> u64 {
+        self.time_us(Instant::now())
     }
 
     pub(super) fn acknowledged(&self) -> u64 {
@@ -88,10 +97,9 @@ impl Observer {
 
     pub(super) fn leader(&self) -> Option<u32> {
         let seen = self.seen.borrow();
-        let leaders = seen.leaders.iter().filter(|(node, (_term, at))| {
-            at.elapsed() < LEADER_FRESH && self.nodes[**node as usize].1 == seen.last_write.0
-        });
-        leaders.max_by_key(|(_node, (term, _at))| *term).map(|(node, _when)| *node)
+        let (_term, (node, _first, last)) =
+            seen.leaders.iter().rfind(|((site, _term), _)| *site == seen.last_write.0)?;
+        (last.elapsed() < LEADER_FRESH).then_some(*node)
     }
 
     /// What the canary has found.
@@ -102,7 +110,7 @@ impl Observer {
     /// Observes until it is dropped, or the canary cannot run.
     pub(super) async fn run(&self) -> anyhow::Error {
         let nodes = (0..).zip(&self.nodes).map(async |(node, (client, site))| {
-            tokio::join!(self.probe(node, client, *site), self.follow_leader(node, client));
+            tokio::join!(self.probe(node, client, *site), self.follow_leader(client, *site));
         });
         let probes = async {
             join_all(nodes).await;
@@ -117,42 +125,37 @@ impl Observer {
     async fn probe(&self, node: u32, client: &Client, site: u32) {
         for number in (0_u64..).take_while(|_number| !self.seen.borrow().are_probes_stopped) {
             let key = Bytes::from(format!("{PREFIX}{node}/{number}"));
-            let note = |sent_us, is_write| {
-                let call = ObservedCall {
-                    sent_us,
-                    completed_us: self.now_us(),
-                    site,
-                    is_write,
-                    is_lost: false,
-                };
-                let mut seen = self.seen.borrow_mut();
-                seen.calls.push((call, key.clone()));
-                if is_write {
-                    seen.acknowledged += 1;
-                    seen.last_write = (site, sent_us);
-                }
+            let note = |sent_us, is_write, is_ok| {
+                let outcome = if is_ok { CallOutcome::Succeeded } else { CallOutcome::Failed };
+                let call =
+                    ObservedCall { sent_us, completed_us: self.now_us(), site, is_write, outcome };
+                self.seen.borrow_mut().calls.push((call, key.clone()));
             };
             let sent_us = self.now_us();
-            if client.put(PutRequest::new(key.clone(), "")).await.is_ok() {
-                note(sent_us, true);
-                let sent_us = self.now_us();
-                if client.get(GetRequest::new(key.clone())).await.is_ok() {
-                    note(sent_us, false);
-                }
+            let written = client.put(PutRequest::new(key.clone(), "")).await;
+            note(sent_us, true, written.is_ok());
+            if let Ok(written) = written {
+                self.seen.borrow_mut().add_write(
+                    key.clone(),
+                    written.value.revision,
+                    (site, sent_us),
+                );
             }
+            let sent_us = self.now_us();
+            note(sent_us, false, client.get(GetRequest::new(key.clone())).await.is_ok());
             sleep(PAUSE).await;
         }
     }
 
-    async fn follow_leader(&self, node: u32, client: &Client) {
+    async fn follow_leader(&self, client: &Client, site: u32) {
         while !self.seen.borrow().are_probes_stopped {
-            if let Ok(response) = client.cluster().await {
-                let leaders = &mut self.seen.borrow_mut().leaders;
-                if response.value.leader == Some(response.header.member_id) {
-                    leaders.insert(node, (response.value.term, Instant::now()));
-                } else {
-                    leaders.remove(&node);
-                }
+            if let Ok(response) = client.cluster().await
+                && let Some((node, _id)) =
+                    (0..).zip(&self.member_ids).find(|it| Some(*it.1) == response.value.leader)
+            {
+                let (now, leaders) = (Instant::now(), &mut self.seen.borrow_mut().leaders);
+                let known = leaders.entry((site, response.value.term)).or_insert((node, now, now));
+                *known = (node, known.1, now);
             }
             sleep(PAUSE).await;
         }
@@ -203,46 +206,54 @@ impl Observer {
         self.wait("no write was acknowledged", |seen| seen.last_write.1 >= now_us).await
     }
 
-    /// After the last fault: waits for the recovery, stops the probes, and measures their calls.
-    pub(super) async fn conclude(&self, faults_us: &[(u64, u64)]) -> anyhow::Result<Measurements> {
+    /// After the last fault: waits for the recovery, stops the probes, and measures their calls. Also
+    /// returns why the cluster could not be checked, if that is so.
+    pub(super) async fn conclude(
+        &self,
+        steps_began: Instant,
+        faults: &[FaultPeriod],
+    ) -> (Measurements, Option<String>) {
         let healed_us = self.now_us();
-        self.wait_for_write().await?;
-        self.wait("the canary could check nothing", |seen| seen.checked_us >= healed_us).await?;
-        self.seen.borrow_mut().are_probes_stopped = true;
-        let calls = self.seen.borrow().calls.clone();
-        let start = Instant::now();
-        let stored = loop {
-            match self.stored_keys().await {
-                Ok(keys) => break keys,
-                Err(error) if start.elapsed() > RECOVERY_MAX => {
-                    bail!("read the writes back: {error}")
-                }
-                Err(_unavailable) => sleep(PAUSE).await,
+        let lost = async {
+            self.wait_for_write().await?;
+            self.wait("the canary could check nothing", |seen| seen.checked_us >= healed_us)
+                .await?;
+            self.seen.borrow_mut().are_probes_stopped = true;
+            let (ledger, client) =
+                (self.seen.borrow().ledger.clone(), self.client_of(self.primary()));
+            let found = compare_with_store(&ledger, &client, PREFIX).await;
+            anyhow::Ok(found.context("read the writes back")?.lost)
+        };
+        let lost = lost.await;
+        let seen = self.seen.borrow();
+        let judged = |(call, key): &(ObservedCall, Bytes)| {
+            let is_lost =
+                call.is_write && lost.as_ref().is_ok_and(|lost| lost.binary_search(key).is_ok());
+            ObservedCall {
+                outcome: if is_lost { CallOutcome::Lost } else { call.outcome },
+                ..*call
             }
         };
-        let judged = |(call, key): (ObservedCall, Bytes)| ObservedCall {
-            is_lost: call.is_write && !stored.contains(&key),
-            ..call
-        };
-        Ok(measure(&calls.into_iter().map(judged).collect::<Vec<_>>(), faults_us))
-    }
-
-    async fn stored_keys(&self) -> Result<BTreeSet<Bytes>, CallError> {
-        let (client, mut keys) = (self.client_of(self.primary()), BTreeSet::new());
-        let mut request =
-            PageRequest { prefix: PREFIX.into(), keys_only: true, ..PageRequest::default() };
-        loop {
-            let page = client.page(&request).await?.value;
-            keys.extend(page.pairs.into_iter().map(|pair| pair.key));
-            request.cursor = page.cursor;
-            if request.cursor.is_none() {
-                return Ok(keys);
-            }
-        }
+        let mut measured = measure(&seen.calls.iter().map(judged).collect::<Vec<_>>(), faults);
+        measured.retain(|measure, _value| *measure != Measure::LostWrites || lost.is_ok());
+        let is_later =
+            |((site, term), (_node, first, _last)): &(&(u32, u64), &(u32, Instant, Instant))| {
+                *first > steps_began
+                    && seen.leaders.range((*site, 0)..(*site, *term)).next().is_some()
+            };
+        measured.insert(Measure::Elections, seen.leaders.iter().filter(is_later).count() as u64);
+        (measured, lost.err().map(|error| format!("{error:#}")))
     }
 }
 
 impl Observations {
+    /// `sent` is the site and the time at which the write was sent.
+    fn add_write(&mut self, key: Bytes, revision: u64, sent: (u32, u64)) {
+        self.ledger.record(key, Bytes::new(), WriteOutcome::Acknowledged { revision });
+        self.acknowledged += 1;
+        self.last_write = sent;
+    }
+
     fn add_round(&mut self, round: &RoundReport, began_us: u64) {
         let found = round.violations.iter();
         let found =

@@ -1,18 +1,17 @@
 //! Applies the actions of a scenario's player to real processes.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
+use mainstay_fault_injection::InjectedFault;
 use mainstay_process::Signal;
-use mainstay_scenario::{Action, ClusterView, Fault, Injection, Player};
+use mainstay_scenario::{Action, ClusterView, Fault, FaultPeriod, Injection, Player};
 use mainstay_world::{Instant, whole_ms};
 
 use super::observer::Observer;
 use crate::{
     commands::dev::local_cluster::{
-        faults::{self, NoEffect},
-        layout::DevClusterLayout,
-        node_process::NodeProcess,
-        since, with_log, write_dev_json,
+        faults, layout::DevClusterLayout, node_process::NodeProcess, since, with_log,
+        write_dev_json,
     },
     output::stdio::note,
 };
@@ -25,18 +24,29 @@ pub(super) struct Steps<'a> {
     player: Player<'a>,
     cluster: Cluster<'a>,
     layout: &'a DevClusterLayout,
-    /// The active faults by their ids.
-    active: BTreeMap<u64, ActiveFault>,
-    /// The beginning and the end of each fault, in the observer's time.
-    periods_us: Vec<(u64, u64)>,
+    played: Vec<PlayedFault>,
     failures: Vec<String>,
 }
 
-struct ActiveFault {
-    description: String,
-    /// The nodes on which it has had an effect.
-    nodes: Vec<usize>,
-    began_us: u64,
+/// A fault that has begun.
+pub(super) struct PlayedFault {
+    pub(super) injection: Injection,
+    pub(super) description: String,
+    /// When it began, for people.
+    pub(super) at: String,
+    pub(super) began: Instant,
+    pub(super) ended: Option<Instant>,
+}
+
+impl PlayedFault {
+    pub(super) fn period(&self, observer: &Observer) -> FaultPeriod {
+        let until_us = self.ended.map_or(u64::MAX, |ended| observer.time_us(ended));
+        FaultPeriod {
+            fault: Some(self.injection.fault),
+            from_us: observer.time_us(self.began),
+            until_us,
+        }
+    }
 }
 
 struct Cluster<'a> {
@@ -76,14 +86,7 @@ impl<'a> Steps<'a> {
         observer: &'a Observer,
     ) -> Self {
         let cluster = Cluster { nodes, observer, start: Instant::now() };
-        Self {
-            player,
-            cluster,
-            layout,
-            active: BTreeMap::new(),
-            periods_us: Vec::new(),
-            failures: Vec::new(),
-        }
+        Self { player, cluster, layout, played: Vec::new(), failures: Vec::new() }
     }
 
     /// Applies what is due. Returns whether more is to come.
@@ -94,8 +97,8 @@ impl<'a> Steps<'a> {
         }
         while let Some(action) = self.player.poll(&self.cluster) {
             match action {
-                Action::Begin(injection) => self.begin(&injection).await?,
-                Action::End(injection) => self.end(&injection)?,
+                Action::Begin(injection) => self.begin(injection).await?,
+                Action::End(injection) => self.end(&injection).await?,
                 Action::NoEffect(what) | Action::NoWrites(what) => self.failures.push(what),
             }
         }
@@ -106,65 +109,74 @@ impl<'a> Steps<'a> {
         self.player.has_faults_left()
     }
 
-    /// What has failed, and the periods of the faults.
-    pub(super) fn finish(self) -> (Vec<String>, Vec<(u64, u64)>) {
-        (self.failures, self.periods_us)
+    /// What has failed, and the faults.
+    pub(super) fn finish(self) -> (Vec<String>, Vec<PlayedFault>) {
+        (self.failures, self.played)
     }
 
-    async fn begin(&mut self, injection: &Injection) -> anyhow::Result<()> {
-        let (all, fault) = (&mut *self.cluster.nodes, injection.fault);
-        let needs_process = matches!(fault, Fault::Kill | Fault::Pause);
-        let nodes = injection.nodes.iter().map(|node| *node as usize);
-        let nodes: Vec<_> =
-            nodes.filter(|node| !needs_process || all[*node].is_running()).collect();
-        let names: Vec<_> = all.iter().map(|node| node.name().to_owned()).collect();
-        let group: Vec<_> = nodes.iter().map(|node| names[*node].clone()).collect();
-        let began_us = self.cluster.observer.now_us();
-        let description = match faults::injected(fault, &group, &names, injection.by_ms()) {
-            Ok(_) | Err(NoEffect::TooFewNodes) if fault == Fault::Kill => {
-                nodes.iter().for_each(|node| all[*node].signal(Signal::Kill));
-                for node in &nodes {
-                    all[*node].ended().await;
-                    let _expected = all[*node].new_death();
-                    faults::forget_pause(&self.layout.directory, &names[*node])?;
-                }
-                format!("{fault} of {}", group.join(", "))
-            }
-            Ok(mut injected) => {
-                injected.id = injection.id;
-                let description = injected.description.clone();
-                faults::change(&self.layout.directory, |faults| faults.push(injected))?;
-                let paused = nodes.iter().filter(|_node| fault == Fault::Pause);
-                paused.for_each(|node| all[*node].signal(Signal::Stop));
-                description
-            }
+    async fn begin(&mut self, injection: Injection) -> anyhow::Result<()> {
+        let names: Vec<_> = self.cluster.nodes.iter().map(|node| node.name().to_owned()).collect();
+        let group: Vec<_> =
+            injection.nodes.iter().map(|node| names[*node as usize].clone()).collect();
+        let injected = match faults::injected(injection.fault, &group, &names, injection.by_ms()) {
+            Ok(injected) => InjectedFault { id: injection.id, ..injected },
             Err(why) => {
                 self.failures.extend(injection.without_effect(&why.to_string()));
                 return Ok(());
             }
         };
-        note(&format!("[{}] {description}", since(self.cluster.start)));
-        self.active.insert(injection.id, ActiveFault { description, nodes, began_us });
-        Ok(())
+        let (description, at) = (injected.description.clone(), since(self.cluster.start));
+        note(&format!("[{at}] {description}"));
+        faults::change(&self.layout.directory, |faults| faults.push(injected))?;
+        self.played.push(PlayedFault {
+            injection: injection.clone(),
+            description,
+            at,
+            began: Instant::now(),
+            ended: None,
+        });
+        self.apply_to_processes(&injection).await
     }
 
-    fn end(&mut self, injection: &Injection) -> anyhow::Result<()> {
-        let Some(fault) = self.active.remove(&injection.id) else { return Ok(()) };
-        let still_paused = faults::change(&self.layout.directory, |faults| {
-            faults.retain(|fault| fault.id != injection.id);
-            faults.iter().flat_map(|fault| fault.paused.clone()).collect::<Vec<_>>()
+    async fn end(&mut self, injection: &Injection) -> anyhow::Result<()> {
+        let Some(played) = self.played.iter_mut().rfind(|it| it.injection.id == injection.id)
+        else {
+            return Ok(());
+        };
+        played.ended = Some(Instant::now());
+        note(&format!("[{}] ended: {}", since(self.cluster.start), played.description));
+        faults::change(&self.layout.directory, |faults| {
+            faults.retain(|fault| fault.id != injection.id)
         })?;
-        for node in &fault.nodes {
-            let node = &mut self.cluster.nodes[*node];
-            if injection.fault == Fault::Kill {
-                node.restart_if_dead(self.layout)?;
-            } else if !still_paused.iter().any(|name| name == node.name()) {
-                node.signal(Signal::Continue);
+        self.apply_to_processes(injection).await
+    }
+
+    /// Kills, starts, pauses or resumes the nodes of `changed`, as all active faults demand.
+    async fn apply_to_processes(&mut self, changed: &Injection) -> anyhow::Result<()> {
+        if !matches!(changed.fault, Fault::Kill | Fault::Pause) {
+            return Ok(());
+        }
+        let has = |node: &u32, fault| {
+            let mut active =
+                self.played.iter().filter(|it| it.ended.is_none()).map(|it| &it.injection);
+            active.any(|it| it.fault == fault && it.nodes.contains(node))
+        };
+        let killed = changed.nodes.iter().filter(|node| has(node, Fault::Kill));
+        killed.for_each(|node| self.cluster.nodes[*node as usize].signal(Signal::Kill));
+        for node in &changed.nodes {
+            let process = &mut self.cluster.nodes[*node as usize];
+            if has(node, Fault::Kill) {
+                process.ended().await;
+                let _expected = process.new_death();
+            } else {
+                process.restart_if_dead(self.layout)?;
+                process.signal(if has(node, Fault::Pause) {
+                    Signal::Stop
+                } else {
+                    Signal::Continue
+                });
             }
         }
-        write_dev_json(self.layout, self.cluster.nodes)?;
-        self.periods_us.push((fault.began_us, self.cluster.observer.now_us()));
-        note(&format!("[{}] ended: {}", since(self.cluster.start), fault.description));
-        Ok(())
+        write_dev_json(self.layout, self.cluster.nodes)
     }
 }

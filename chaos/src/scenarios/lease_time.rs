@@ -1,21 +1,21 @@
-//! Wall clocks are wrong, run at different rates and jump, while leases depend on the replicated
-//! clock.
+//! A lease keeps its time through an election and an outage, although all clocks are wrong.
 
+use mainstay_scenario::Fault;
 use mainstay_world::Rng;
 
-use super::Scenario;
+use super::{Scenario, default_workload};
 use crate::{
     checkers::Rule,
     cluster::ClusterSpec,
     driver::{ScenarioDriver, WaitTimeout},
-    workload::{AdminOp, AdminOutcome, Workload},
+    workload::{AdminOp, AdminOutcome},
 };
 
 pub(super) const SCENARIO: Scenario = Scenario {
-    name: "skewed-clocks",
-    summary: "the wall clocks of the nodes differ while leaders change; no lease may expire early",
+    name: "lease-time",
+    summary: "an election does not extend a lease, and an outage neither extends nor ends it",
     spec,
-    workload: many_leases,
+    workload: default_workload,
     script,
 };
 
@@ -29,32 +29,14 @@ fn spec(_rng: &mut Rng) -> ClusterSpec {
     ClusterSpec { clock_error_per_mille: 60, ..ClusterSpec::default() }
 }
 
-fn many_leases(_rng: &mut Rng) -> Workload {
-    Workload { workers: 2, holders: 4, ..Workload::default() }
-}
-
 fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     for node in driver.nodes() {
-        let hours = i64::try_from(driver.rng().below(48)).unwrap_or(0) - 24;
+        let hours = driver.rng().below(48).cast_signed() - 24;
         driver.jump_clock(node, hours * 3_600_000);
-        let per_mille = driver.rng().between(950..=1_050);
-        let _bent = driver.set_clock_rate(node, per_mille);
+        let error = driver.rng().between(0..=100).cast_signed() - 50;
+        let _until_healed = driver.inject_by(Fault::ClockRate, &[node], error..=error);
     }
     driver.begin()?;
-    for _round in 0..4 {
-        driver.run_ms(1_500);
-        let leader = driver.wait_for_leader()?;
-        driver.jump_clock(leader, 3_600_000);
-        driver.kill_process(leader);
-        driver.run_ms(1_000);
-        driver.restart(leader);
-        driver.wait_for_writes(3)?;
-    }
-    lease_keeps_its_time(driver)
-}
-
-/// An election does not extend a lease, and an outage neither extends nor ends it.
-fn lease_keeps_its_time(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     driver.wait_for_agreement()?;
     let through = driver.wait_for_leader()?;
     let written = driver.send(AdminOp::WriteMany { through, keys: 2, ttl_ms: Some(TTL_MS) });
