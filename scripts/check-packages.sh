@@ -50,10 +50,11 @@ mkdir "$work/tarball"
 tar --extract --directory "$work/tarball" --strip-components 2 --file "$packages"/*.tar.gz
 serves tarball env MAINSTAY_DATA_DIR="$work/tarball-data" "$work/tarball/mainstay" serve
 "$work/tarball/mainstay" config check --options-only "$work/tarball/deploy/mainstay.toml" >/dev/null
-"$work/tarball/chaos" run --scenario lost-zone >/dev/null
+"$work/tarball/mainstay-chaos" run --scenario lost-zone >/dev/null
+"$work/tarball/chaos" list >/dev/null
 
 dpkg-deb --extract "$packages"/*.deb "$work/deb"
-"$work/deb/usr/bin/chaos" list >/dev/null
+for name in mainstay-chaos chaos; do "$work/deb/usr/bin/$name" list >/dev/null; done
 test -s "$work/deb/usr/share/man/man1/mainstay.1.gz"
 [[ "$(dpkg-deb --field "$packages"/*.deb Depends)" == *ca-certificates* ]]
 serves deb env MAINSTAY_DATA_DIR="$work/deb-data" "$work/deb/usr/bin/mainstay" serve
