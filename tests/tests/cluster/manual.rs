@@ -1,7 +1,7 @@
 //! Runs the examples of the tutorial, the guides and the HTTP API's reference as they stand.
 
 use mainstay_tests::{
-    Cluster, CommandLine, RunbookPage, RunbookRunner, find_program, or_skip, until,
+    Cluster, CommandBlock, CommandLine, RunbookPage, RunbookRunner, find_program, or_skip, until,
 };
 
 use crate::PROGRAM;
@@ -79,6 +79,14 @@ async fn the_tutorial_works_from_the_first_write_to_the_return_of_a_lost_site() 
     let mut page = RunbookPage::read("../tutorial.md");
     // The tests of `chaos` run this section.
     page.steps.retain(|step| step.section != "7. Simulate a failure");
+    // `get` prints the same to a pipe and to a terminal.
+    let ends_with_get = |step: &&mut CommandBlock| {
+        step.commands.last().is_some_and(|it| it.starts_with("mainstay get"))
+    };
+    for step in page.steps.iter_mut().filter(ends_with_get) {
+        let last_line = step.shown.lines().last().expect("the page shows what it prints");
+        step.prints = vec![last_line.split_whitespace().collect::<Vec<_>>().join(" ")];
+    }
     let runner = follow(&page).await;
     assert_eq!(runner.run("mainstay get app/colour").await.stdout, "red\n");
     assert_eq!(runner.run("mainstay get app/size").await.stdout, "large\n");
@@ -91,11 +99,11 @@ async fn the_guide_to_sites_leads_from_nothing_to_a_drill_a_failover_and_back() 
     page.steps.retain(|step| step.section == "From nothing to a first drill");
     let stable: [&[&str]; 6] = [
         &["a primary", "b standby"],
-        &["greeting hello"],
+        &["hello"],
         &["epoch 3", "loses no acknowledged write"],
         &["b switchover_drill", "a switchover"],
         &["b primary"],
-        &["greeting again"],
+        &["again"],
     ];
     let shown: Vec<_> = page.steps.iter_mut().filter(|step| !step.shown.is_empty()).collect();
     assert_eq!(shown.len(), stable.len());
@@ -103,8 +111,6 @@ async fn the_guide_to_sites_leads_from_nothing_to_a_drill_a_failover_and_back() 
         step.prints = words.iter().map(|words| (*words).to_owned()).collect();
         assert!(step.is_printed_in(&step.shown), "line {} shows something else", step.line);
     }
-    // The page shows what a terminal gets.
-    page.steps[0].commands.push("export MAINSTAY_OUTPUT=table".to_owned());
     let mut runner = RunbookRunner::for_dev(PROGRAM).await;
     runner.replace("/tmp/first-drill", &runner.file("").display().to_string());
     runner.follow(&page).await;
