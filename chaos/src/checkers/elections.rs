@@ -88,10 +88,12 @@ pub fn elections(timeline: &Timeline, slower_ms: u64) -> Vec<Election> {
     let mut last_transfer_us = None;
     // Not known after its process has ended or has found its store wrong, however long its successor takes to start.
     let mut running_leader = None;
+    // It is the loss of a leader that needs a reason. Other rules bound the time until the next one.
+    let mut deposed_us = None;
     for event in timeline.events() {
-        let at_us = event.at_us;
+        let (at_us, lost_us) = (event.at_us, deposed_us.unwrap_or(event.at_us));
         let recent = |happened_us: Option<u64>| {
-            happened_us.is_some_and(|happened_us| at_us <= happened_us + aftermath_us)
+            happened_us.is_some_and(|happened_us| lost_us <= happened_us + aftermath_us)
         };
         match (&event.kind, event.node) {
             (EventKind::Started { .. } | EventKind::Stopped | EventKind::StorageFailed, _) => {
@@ -106,6 +108,7 @@ pub fn elections(timeline: &Timeline, slower_ms: u64) -> Vec<Election> {
             (EventKind::Named { .. }, _) => last_process_us = Some(at_us),
             (EventKind::LeadershipTransferred { .. }, _) => last_transfer_us = Some(at_us),
             (EventKind::Role { role: Role::Leader, term }, Some(node)) => {
+                deposed_us = None;
                 let has_leader_ended = running_leader.replace(node).is_none();
                 if elections.iter().any(|election| election.term == *term) {
                     continue;
@@ -113,7 +116,7 @@ pub fn elections(timeline: &Timeline, slower_ms: u64) -> Vec<Election> {
                 let leader = elections.last().map(|election| election.node);
                 let fault = faults.iter().find(|window| {
                     window.fault.excuses_election_after(leader)
-                        && window.touches(at_us.saturating_sub(aftermath_us), at_us)
+                        && window.touches(lost_us.saturating_sub(aftermath_us), at_us)
                         || leader.is_some_and(|leader| makes_slow(window, leader, at_us))
                 });
                 let reason = if elections.is_empty() {
@@ -127,6 +130,7 @@ pub fn elections(timeline: &Timeline, slower_ms: u64) -> Vec<Election> {
                 };
                 elections.push(Election { at_us, node, term: *term, reason });
             }
+            (EventKind::Role { .. }, node) if node == running_leader => deposed_us = Some(lost_us),
             _ => {}
         }
     }
@@ -175,6 +179,20 @@ mod tests {
         lead(&mut timeline, 20 * S, 0, 3);
         let needless: Vec<_> = elections(&timeline, 0).iter().map(Election::is_needless).collect();
         assert_eq!(needless, [false, false, true]);
+    }
+
+    #[test]
+    fn an_election_that_takes_long_has_the_reason_for_which_the_leader_was_lost() {
+        let is_needless = |deposed_us| {
+            let mut timeline = Timeline::default();
+            lead(&mut timeline, S, 0, 1);
+            timeline.record(2 * S, None, began(0, FaultKind::Step(Fault::Partition)));
+            timeline.record(3 * S, None, EventKind::FaultEnded { id: 0 });
+            timeline.record(deposed_us, Some(0), EventKind::Role { role: Role::Follower, term: 2 });
+            lead(&mut timeline, 15 * S, 1, 4);
+            elections(&timeline, 0)[1].is_needless()
+        };
+        assert_eq!([is_needless(4 * S), is_needless(14 * S)], [false, true]);
     }
 
     #[test]

@@ -45,9 +45,15 @@ pub fn check(timeline: &Timeline, history: &History, bounds: &CheckerTolerances)
         }
         let Some(single_until_us) = single_until_us(&faults, number, bounds) else { continue };
         for node in &window.fault.healthy {
-            // A process that ends without a fault belongs to a member that was removed.
+            // A member that is removed loses its vote, and its process ends without a fault.
             let removed_us = timeline.events().iter().find_map(|event| {
-                let ended = event.node == Some(*node) && matches!(event.kind, EventKind::Stopped);
+                let ended = match &event.kind {
+                    EventKind::Stopped => event.node == Some(*node),
+                    EventKind::VotersChange { from, to } => {
+                        from.iter().any(|voter| voter.node == *node && !to.contains(voter))
+                    }
+                    _ => false,
+                };
                 (ended && event.at_us > window.began_us).then_some(event.at_us)
             });
             let until_us = single_until_us.min(removed_us.unwrap_or(u64::MAX));
@@ -164,7 +170,7 @@ mod tests {
     use crate::{
         checkers::test_histories::{created, history, put},
         history::Outcome,
-        timeline::FaultStart,
+        timeline::{FaultStart, Voter},
     };
 
     const S: u64 = 1_000_000;
@@ -225,9 +231,13 @@ mod tests {
 
     #[test]
     fn a_node_that_is_removed_meanwhile_need_not_serve() {
-        let mut removed = timeline(FaultKind::Step(Fault::Kill), &[10]);
-        removed.record(11 * S, Some(0), EventKind::Stopped);
-        assert_eq!(rules(&removed, write(14 * S)), []);
+        let loses_its_vote =
+            EventKind::VotersChange { from: vec![Voter { id: 7, node: 0 }], to: Vec::new() };
+        for event in [EventKind::Stopped, loses_its_vote] {
+            let mut removed = timeline(FaultKind::Step(Fault::Kill), &[10]);
+            removed.record(11 * S, Some(0), event);
+            assert_eq!(rules(&removed, write(14 * S)), []);
+        }
     }
 
     #[test]
