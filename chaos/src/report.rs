@@ -176,22 +176,6 @@ pub(crate) fn replace_file(path: &Path, content: &[u8]) -> io::Result<()> {
     fs::write(&beside, content).and_then(|()| fs::rename(&beside, path))
 }
 
-/// Writes a report of `runs` into the directory `dir`. Returns the path of the page.
-///
-/// # Errors
-/// As [`Report::write`].
-pub fn write(
-    dir: &Path,
-    build_info: BuildInfo,
-    runs: impl IntoIterator<Item = RunSummary>,
-) -> Result<PathBuf, WriteReportError> {
-    let mut report = Report::new(build_info);
-    for run in runs {
-        report.add(run);
-    }
-    report.write(dir)
-}
-
 fn picture_title(run: &RunSummary) -> String {
     let mut title = format!("{} · seed {}", run.scenario, run.seed);
     if let Some(bug) = &run.planted {

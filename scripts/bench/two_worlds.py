@@ -1,6 +1,7 @@
 """Generates scenario files, and compares their runs with what they imply. See two-worlds.sh."""
 
 import argparse
+import itertools
 import json
 import random
 import re
@@ -16,6 +17,7 @@ OF_REAL_PROCESSES = ("kill", "kill", "pause", *CUTS, "partition", "client-partit
 ONLY_SIMULATED = ("power-loss", "disk-stall", "disk-stall", "slow-disk", "packet-loss", "clock-rate")
 AMOUNTS = {"delay": "20ms", "slow-disk": "30ms", "packet-loss": "1%", "clock-rate": "5%"}
 
+SECONDS = 15  # all faults of one cluster end before
 IN_TRANSIT_MS = 200  # responses that are under way when a fault begins still arrive
 BETWEEN_WRITES_MS = 600  # so much of a period may have no write
 PERMIT_MS = 4_000
@@ -85,6 +87,17 @@ def longest_ms(is_out: list[bool]) -> int:
     return 1_000 * max(map(len, periods), default=0)
 
 
+def least_pause_ms(nodes: list[str], steps: list[Step]) -> int:
+    """What a disk has synced before it stalls can still be committed, so a stall counts only for
+    the outages that begin with it or later."""
+    pauses_ms = []
+    for start in range(SECONDS):
+        counted = [step for step in steps if step.fault != "disk-stall" or step.at <= start]
+        is_out = [not can_write(nodes, counted, second) for second in range(start, SECONDS)]
+        pauses_ms.append(longest_ms(is_out))
+    return max(pauses_ms)
+
+
 def has_effect(step: Step, steps: list[Step]) -> bool:
     others = [other for other in steps if other is not step]
     return any(step.nodes - struck(others, second, *DOWN) for second in range(step.at, step.until))
@@ -97,8 +110,8 @@ def one_cluster(rng: random.Random, faults: tuple[str, ...]) -> Scenario:
         for at in sorted(rng.randint(1, 6) for _ in range(rng.randint(2, 5))):
             group = frozenset(rng.sample(nodes, rng.randint(1, len(nodes))))
             steps.append(Step(at, at + rng.randint(1, 8), rng.choice(faults), group))
-        pause_ms = longest_ms([not can_write(nodes, steps, second) for second in range(15)])
-        overlap = any(later.at < step.until for step, later in zip(steps, steps[1:], strict=False))
+        pause_ms = least_pause_ms(nodes, steps)
+        overlap = any(later.at < step.until for step, later in itertools.pairwise(steps))
         if pause_ms and overlap and all(has_effect(step, steps) for step in steps):
             return Scenario(f"topology.nodes = {len(nodes)}", steps, pause_ms)
 

@@ -149,7 +149,7 @@ fn an_empty_sweep_and_an_empty_timeline_have_a_page_too() {
 fn a_report_is_written_into_a_new_directory() {
     let directory = tempfile::tempdir().expect("a directory");
     let dir = directory.path().join("a/b");
-    let path = write(&dir, BuildInfo::default(), [run(1, Vec::new())]).expect("it is written");
+    let path = Report::default().write(&dir).expect("it is written");
     let page = fs::read_to_string(path).expect("it is there");
     assert!(page.starts_with("<!DOCTYPE html>"));
 }

@@ -42,12 +42,13 @@ pub(super) fn of(record: &RunRecord, elections: &[Election], loss: Option<WriteL
             Some((revision, _response)) if is_write && is_lost(revision) => CallOutcome::Lost,
             Some(_response) => CallOutcome::Succeeded,
         };
-        let (sent_us, site) = (operation.invoked_us, topology.cluster_of(operation.node));
+        let (sent_us, node) = (operation.invoked_us, operation.node);
         let completed_us = operation.returned_us.unwrap_or(record.timeline.end_us().max(sent_us));
         (is_write || is_read).then_some(ObservedCall {
             sent_us,
             completed_us,
-            site,
+            node,
+            site: topology.cluster_of(node),
             is_write,
             outcome,
         })

@@ -158,7 +158,7 @@ impl ScenarioFile {
         }
     }
 
-    /// Checks what depends on the options.
+    /// Checks what depends on several sections.
     fn check(&self, table: &Table<'_>, preferred_zone: &str) -> Parsed<()> {
         if !preferred_zone.is_empty() && !self.topology.has_zone(preferred_zone) {
             let source = table.get("options").or_else(|| table.get("config"));
@@ -169,6 +169,14 @@ impl ScenarioFile {
                 unknown("preferred_zone", preferred_zone, &zones)
             };
             return Err(LineError { line: source.map_or(1, Field::line), cause });
+        }
+        let is_alone = self.topology.nodes == 1 && !self.topology.has_sites;
+        let needs_peers =
+            |random: &&RandomFaults| random.kinds.iter().all(|it| it.is_between_nodes());
+        if let Some(random) = self.random.as_ref().filter(|random| is_alone && needs_peers(random))
+        {
+            let cause = "none of these faults has an effect on a single node".to_owned();
+            return Err(LineError { line: random.line, cause });
         }
         match self.faults().find(|(_line, fault)| *fault == Fault::StoreOutage) {
             Some((line, fault)) if !self.options.has_archive => Err(LineError {

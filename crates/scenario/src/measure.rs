@@ -34,7 +34,7 @@ pub enum Measure {
     /// The same for linearizable reads.
     #[serde(rename = "read_latency_ms")]
     ReadLatency,
-    /// The 99th percentile of all writes that met a fault.
+    /// The highest 99th percentile of the writes that met one fault at one node.
     #[serde(rename = "write_latency_with_faults_ms")]
     WriteLatencyWithFaults,
     /// The same for linearizable reads.
@@ -85,7 +85,9 @@ pub struct ObservedCall {
     pub sent_us: u64,
     /// When its response arrived, or its client gave up.
     pub completed_us: u64,
-    /// The site that answered it.
+    /// The node that it went to.
+    pub node: u32,
+    /// The site of that node.
     pub site: u32,
     /// Whether it is a write.
     pub is_write: bool,
@@ -122,17 +124,28 @@ struct Pause {
     changes_site: bool,
 }
 
-/// The times between acknowledgements, and from the last one to the end of the last failed write.
+/// The time from each acknowledged write until one is acknowledged that was sent later, or until the
+/// last write has failed. A write that took longer than usual counts from when it was due, or a
+/// single late response would halve an outage.
 fn pauses(calls: &[ObservedCall]) -> Vec<Pause> {
-    let writes = || calls.iter().filter(|call| call.is_write);
-    let acknowledged: Vec<_> = writes().filter(|it| it.outcome != CallOutcome::Failed).collect();
-    let ends = acknowledged.iter().skip(1).copied().chain(writes().next_back());
-    let pause = |(last, next): (&&ObservedCall, &ObservedCall)| Pause {
-        from_us: last.completed_us,
-        until_us: next.completed_us,
-        changes_site: next.site != last.site && next.outcome != CallOutcome::Failed,
-    };
-    acknowledged.iter().zip(ends).map(pause).collect()
+    let mut writes: Vec<_> = calls.iter().filter(|call| call.is_write).collect();
+    let Some(mut next) = writes.last().copied() else { return Vec::new() };
+    writes.retain(|write| write.outcome != CallOutcome::Failed);
+    let usual_us = percentile(writes.iter().map(|it| it.completed_us - it.sent_us).collect(), 50);
+    writes.sort_by_key(|write| write.sent_us);
+    let mut pauses = Vec::new();
+    for write in writes.into_iter().rev() {
+        let from_us = write.completed_us.min(write.sent_us + usual_us.unwrap_or(0));
+        let changes_site = next.site != write.site && next.outcome != CallOutcome::Failed;
+        pauses.push(Pause { from_us, until_us: next.completed_us.max(from_us), changes_site });
+        next = if write.completed_us <= next.completed_us { write } else { next };
+    }
+    pauses
+}
+
+fn percentile(mut values: Vec<u64>, percent: usize) -> Option<u64> {
+    values.sort_unstable();
+    values.get((values.len() * percent).div_ceil(100).checked_sub(1)?).copied()
 }
 
 /// The beginning and the end of the longest pause of writes, and whether another site has ended it.
@@ -195,26 +208,28 @@ fn latencies_us(calls: &[ObservedCall], is_write: bool, faults: &[FaultPeriod]) 
     let mut served_us = calls.last().map_or(0, |last| last.completed_us);
     let mut calls: Vec<_> = calls.iter().filter(|call| call.is_write == is_write).collect();
     calls.sort_by_key(|call| call.sent_us);
-    let (mut calm, mut disturbed) = (Vec::new(), Vec::new());
+    // Kept apart, because the many fast calls elsewhere would hide the few of a slow node or period.
+    let (mut calm, mut by_fault_and_node) = (Vec::new(), BTreeMap::<_, Vec<u64>>::new());
     for call in calls.into_iter().rev() {
         let has_failed = call.outcome == CallOutcome::Failed;
         served_us = if has_failed { served_us } else { served_us.min(call.completed_us) };
-        let meets = |fault: &FaultPeriod| {
+        let meets = |(_number, fault): &(usize, &FaultPeriod)| {
             call.completed_us >= fault.from_us
                 && call.sent_us <= fault.until_us.saturating_add(1_000 * AFTERMATH_MS)
         };
         let took_us = served_us.max(call.completed_us) - call.sent_us;
-        if faults.iter().any(meets) {
-            disturbed.push(took_us);
-        } else if !has_failed {
+        let mut met = faults.iter().enumerate().filter(meets).peekable();
+        // A call of no duration only marks the beginning of the run.
+        if met.peek().is_none() && !has_failed && took_us > 0 {
             calm.push(took_us);
         }
+        met.for_each(|(number, _fault)| {
+            by_fault_and_node.entry((number, call.node)).or_default().push(took_us)
+        });
     }
-    let percentile = |mut times_us: Vec<u64>| {
-        times_us.sort_unstable();
-        times_us.get((times_us.len() * 99).div_ceil(100).checked_sub(1)?).copied()
-    };
-    Latencies { without_faults: percentile(calm), with_faults: percentile(disturbed) }
+    let with_faults =
+        by_fault_and_node.into_values().filter_map(|times_us| percentile(times_us, 99)).max();
+    Latencies { without_faults: percentile(calm, 99), with_faults }
 }
 
 #[cfg(test)]
@@ -231,6 +246,7 @@ mod tests {
             ObservedCall {
                 sent_us: completed_us - 10_000,
                 completed_us,
+                node: site,
                 site,
                 is_write: true,
                 outcome,
@@ -260,6 +276,27 @@ mod tests {
         assert_eq!(measured(Fault::Kill, &writes)[&Measure::Rto], 30_000);
         assert_eq!(measured(Fault::ClientPartition, &writes)[&Measure::Rto], 10_000);
         assert_eq!(measured(Fault::Kill, &writes[..2]).get(&Measure::Rto), None);
+    }
+
+    #[test]
+    fn one_late_acknowledgement_does_not_divide_an_outage() {
+        let write = |(sent_ms, completed_ms): (u64, u64)| ObservedCall {
+            sent_us: 1_000 * sent_ms,
+            completed_us: 1_000 * completed_ms,
+            node: 0,
+            site: 0,
+            is_write: true,
+            outcome: Succeeded,
+        };
+        let calls = [(0, 10), (90, 5_000), (10_090, 10_100)].map(write);
+        assert_eq!(measure(&calls, &[])[&Measure::WritePause], 10_000);
+    }
+
+    #[test]
+    fn the_fast_writes_at_one_node_do_not_hide_the_slow_ones_at_another() {
+        let mut writes: Vec<_> = (1_000..1_500).map(|ms| (ms, 0, Succeeded)).collect();
+        writes.extend([(1_510, 1, Failed), (2_300, 1, Succeeded)]);
+        assert_eq!(measured(Fault::Delay, &writes)[&Measure::WriteLatencyWithFaults], 800);
     }
 
     #[test]

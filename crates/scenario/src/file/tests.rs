@@ -137,6 +137,10 @@ fn a_mistake_is_refused_with_its_line_its_cause_and_the_nearest_valid_word() {
             "options.bootstrap = ['a=a:1', 'b=b:1']\ntopology.nodes = 3".to_owned(),
             "line 2: a cluster of this layout has 3 nodes, but the option bootstrap lists 2",
         ),
+        (
+            "topology.nodes = 1\nrandom.kinds = 'hold'".to_owned(),
+            "line 2: none of these faults has",
+        ),
         (step("duration = '1s'"), "there are at, after, fault, on, by, for,"),
         (step(""), "line 1: this fault needs nodes"),
         (step("on = 'standby'"), "line 3: \"standby\" needs sites"),

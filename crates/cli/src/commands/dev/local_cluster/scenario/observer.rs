@@ -127,8 +127,14 @@ impl Observer {
             let key = Bytes::from(format!("{PREFIX}{node}/{number}"));
             let note = |sent_us, is_write, is_ok| {
                 let outcome = if is_ok { CallOutcome::Succeeded } else { CallOutcome::Failed };
-                let call =
-                    ObservedCall { sent_us, completed_us: self.now_us(), site, is_write, outcome };
+                let call = ObservedCall {
+                    sent_us,
+                    completed_us: self.now_us(),
+                    node,
+                    site,
+                    is_write,
+                    outcome,
+                };
                 self.seen.borrow_mut().calls.push((call, key.clone()));
             };
             let sent_us = self.now_us();
