@@ -489,6 +489,7 @@ impl CampaignLoop {
     /// Another leader may still have the entries that it lacks.
     fn prolongs_dispute(&self) -> bool {
         let (node, detector) = (&self.task.node, &self.task.detector);
+        planted!(node.buggify, SnapshotFromDamagedLeader, return false);
         if !node.store.agreement().is_disputed() {
             return false;
         }
