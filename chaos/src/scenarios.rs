@@ -18,9 +18,9 @@ mod divergence;
 mod etcd;
 mod falling_behind;
 mod file;
-mod full_leader;
 mod idle;
 mod large_work;
+mod leader_disk;
 mod leadership_transfers;
 mod lease_time;
 mod locks;
@@ -32,8 +32,6 @@ mod preferred_zone;
 mod repair;
 mod revoked_permissions;
 mod sites;
-mod slow_leader_links;
-mod stalled_leader;
 mod steps;
 mod swarm;
 mod upgrade;
@@ -129,7 +127,7 @@ impl AnyScenario {
     pub(crate) fn draw(&self, rng: &mut Rng) -> (ClusterSpec, Workload) {
         match self {
             Self::Code(scenario) => ((scenario.spec)(rng), (scenario.workload)(rng)),
-            Self::File(scenario) => (scenario.spec(), scenario.file.workload.clone()),
+            Self::File(scenario) => (scenario.spec(), scenario.workload()),
         }
     }
 
@@ -147,9 +145,9 @@ const SCENARIOS: &[Scenario] = &[
     revoked_permissions::SCENARIO,
     crash_points::SCENARIO,
     passing_errors::SCENARIO,
-    stalled_leader::SCENARIO,
-    full_leader::SCENARIO,
-    slow_leader_links::SCENARIO,
+    leader_disk::STALLED,
+    leader_disk::FULL,
+    distances::SLOW_LEADER_LINKS,
     distances::ROUND_TRIP_JUMP,
     distances::CONTINENTS,
     warnings::DEGRADED_LEADER_DISK,
@@ -265,6 +263,11 @@ fn five_nodes(_rng: &mut Rng) -> ClusterSpec {
 
 fn default_workload(_rng: &mut Rng) -> Workload {
     Workload::default()
+}
+
+/// Enough writes that the log needs new files continuously.
+fn busy(value_bytes: usize) -> Workload {
+    Workload { pause_ms: 5..=30, value_bytes, ..Workload::default() }
 }
 
 #[cfg(test)]

@@ -176,6 +176,11 @@ impl Clients {
         }
         let bootstrap_nodes = self.record.lock().in_use.clone();
         for node in bootstrap_nodes {
+            if workload.has_local_readers {
+                let mut caller = self.next(Api::Native);
+                caller.pin_to(node);
+                world::spawn(pinned_client::read(caller, workload.clone(), control.clone()));
+            }
             for _resident in 0..workload.local_writers {
                 let caller = self.next(Api::Native).of(node, Arc::clone(&self.net));
                 world::spawn(pinned_client::run(caller, workload.clone(), control.clone()));

@@ -157,8 +157,10 @@ impl RoleRecord {
             self.statuses.iter().filter(|(us, site, _)| pause_us.contains(us) && *site != primary);
         // By the end of the pause, the primary may be back.
         let said: Vec<_> = said.collect();
-        said.get(said.len() * 2 / 3)
-            .map_or("it did not respond".to_owned(), |(_us, _site, text)| text.clone())
+        said.get(said.len() * 2 / 3).map_or(
+            "it was down, or the primary was back before its permit expired".to_owned(),
+            |(_us, _site, text)| text.clone(),
+        )
     }
 
     /// The promotions other than switchovers.

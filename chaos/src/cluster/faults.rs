@@ -199,6 +199,12 @@ impl Cluster {
         self.start(node);
     }
 
+    /// Kills the process, and starts it at once.
+    pub fn kill_and_restart(&mut self, node: u32) {
+        self.kill_process(node);
+        self.restart(node);
+    }
+
     /// Ends every fault but an episode, and starts every node. A process that ended by itself is
     /// restarted, as by a supervisor.
     pub fn heal(&mut self) {

@@ -82,7 +82,7 @@ impl Runs<'_> {
             if measured.is_empty() {
                 continue;
             }
-            let layout = scenario.file().map(|it| &it.file.topology).map(|it| it.layout(it.nodes));
+            let layout = scenario.file().map(|it| it.file.topology.layout());
             lines.push(format!(
                 "{}:{}\n{}",
                 scenario.name(),

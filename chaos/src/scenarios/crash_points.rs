@@ -63,8 +63,7 @@ fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
             driver.restart(leader);
         } else if matches!(site, CrashPoint::BeforeSealSync | CrashPoint::AfterSealRename) {
             // The end of the log is sealed when a node starts.
-            driver.kill_process(victim);
-            driver.restart(victim);
+            driver.kill_and_restart(victim);
             driver.set_crash_point(victim, site);
         }
         if driver.wait_for_crash_point(victim, 1_500) {

@@ -209,8 +209,7 @@ fn put_back(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     let ms = driver.rng().below(3_000);
     driver.run_ms(ms);
     for _start in 0..2 {
-        driver.kill_process(other);
-        driver.restart(other);
+        driver.kill_and_restart(other);
         driver.wait("alarm", WAIT_MS, |driver| driver.lost_revisions(other).is_some())?;
         driver.run_ms(SCRUB_AND_REPAIR_MS);
     }

@@ -1,9 +1,10 @@
-//! Slow links and slow disks without any fault, with default options and clients that rest.
+//! Slow links and slow disks without another fault, with default options and clients that rest.
 
 use mainstay_client::Client;
+use mainstay_scenario::Fault;
 use mainstay_world::Rng;
 
-use super::{Scenario, default_workload};
+use super::{Scenario, default_workload, three_nodes};
 use crate::{
     checkers::Rule,
     cluster::{ClusterSpec, SlowestTimes},
@@ -32,6 +33,14 @@ pub(super) const CONTINENTS_FOR_AN_HOUR: Scenario = Scenario {
     summary: "an hour of `continents`",
     script: |driver| span_continents(driver, 60 * 60_000),
     ..CONTINENTS
+};
+
+pub(super) const SLOW_LEADER_LINKS: Scenario = Scenario {
+    name: "slow-leader-links",
+    summary: "only the leader's links are slow, by 40 ms; it must stay, and take the writes of quiet clients",
+    spec: three_nodes,
+    workload: |rng| Workload { writers: 5, pause_ms: 1_000..=3_000, ..few_calls(rng) },
+    script: slow_leader_links,
 };
 
 /// The longest pause of writes when the round trip changes.
@@ -118,7 +127,7 @@ fn jump(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
 }
 
 /// Writes twice a second for `lasting_ms`, and requires that none of the writes waits for long.
-pub(super) fn require_short_pauses(driver: &mut ScenarioDriver, lasting_ms: u64) {
+fn require_short_pauses(driver: &mut ScenarioDriver, lasting_ms: u64) {
     let end_us = driver.now_us() + 1_000 * lasting_ms;
     while driver.now_us() < end_us && !driver.is_over() {
         let node = driver.random_node();
@@ -159,4 +168,17 @@ fn span_continents(driver: &mut ScenarioDriver, ms: u64) -> Result<(), WaitTimeo
     driver.run_ms(ms);
     driver.require_same_leader(leadership, "nothing failed");
     (0..3).try_for_each(|_round| require_timely_service(driver))
+}
+
+/// It stays until it has been slower than its peers for a while: see `degraded-leader-links`.
+fn slow_leader_links(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
+    driver.begin()?;
+    driver.run_ms(2_000);
+    let leadership = driver.leadership()?;
+    let slow = driver.inject_by(Fault::Delay, &[leadership.leader], 40..=40);
+    driver.run_ms(3_000);
+    require_short_pauses(driver, 5_000);
+    driver.require_same_leader(leadership, "its links were slow by 40 ms");
+    driver.end(slow);
+    driver.wait_for_writes(10)
 }

@@ -3,15 +3,14 @@
 
 use mainstay_consensus::{ElectionCause, RepairMode};
 use mainstay_scenario::Fault;
-use mainstay_world::Rng;
 
-use super::{Scenario, default_workload, frequent_snapshots, three_nodes};
+use super::{Scenario, busy, default_workload, frequent_snapshots, three_nodes};
 use crate::{
     checkers::Rule,
     cluster::FaultId,
     driver::{ScenarioDriver, WaitTimeout},
     history::{Operation, Outcome},
-    workload::Workload,
+    workload::AdminOp,
 };
 
 pub(super) const FOLLOWER: Scenario = Scenario {
@@ -42,7 +41,7 @@ pub(super) const DISPUTED_LEADER: Scenario = Scenario {
     name: "disputed-leader",
     summary: "the leader goes wrong while the third node is away, and that one needs a snapshot",
     spec: frequent_snapshots,
-    workload: busy,
+    workload: |_rng| busy(400),
     script: disputed_leader,
 };
 
@@ -52,10 +51,6 @@ const DIVERGED_WITHIN_MS: u64 = 2_000;
 /// The time limit for the scrub, which passes every three seconds, and for writes to stop.
 const SCRUBBED_WITHIN_MS: u64 = 4_000;
 const DISPUTED_WITHIN_MS: u64 = 3_500;
-
-fn busy(rng: &mut Rng) -> Workload {
-    Workload { pause_ms: 5..=30, value_bytes: 400, ..default_workload(rng) }
-}
 
 /// Starts the cluster; returns its leader.
 fn begin(driver: &mut ScenarioDriver) -> Result<u32, WaitTimeout> {
@@ -124,6 +119,8 @@ fn disputed_leader(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
         driver.state(node).and_then(|it| it.purged) > driver.state(away).and_then(|it| it.last)
     })?;
     let fault = driver.apply_wrongly(node);
+    // The store shrinks, so a snapshot of the wrong state is due before the writes stop.
+    driver.send(AdminOp::Compact { through: node });
     let voters: Vec<u32> = driver.nodes().filter(|voter| *voter != away).collect();
     driver.wait("dispute of the two", DISPUTED_WITHIN_MS, |driver| {
         voters.iter().all(|voter| driver.is_disputed(*voter))
@@ -178,8 +175,7 @@ fn require_writes_stopped(driver: &mut ScenarioDriver, nodes: &[u32]) {
 
 /// Restarts the node, which loads its store from its disk again, and waits for writes.
 fn reload(driver: &mut ScenarioDriver, node: u32, fault: FaultId) -> Result<(), WaitTimeout> {
-    driver.kill_process(node);
-    driver.restart(node);
+    driver.kill_and_restart(node);
     driver.wait_for_writes(5)?;
     driver.wait("right hash after a restart", 5_000, |driver| {
         !driver.record().lock().is_store_wrong(node)

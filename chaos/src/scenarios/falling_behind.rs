@@ -4,20 +4,20 @@
 use mainstay_scenario::Fault;
 use mainstay_world::Rng;
 
-use super::{Scenario, default_workload};
+use super::{Scenario, busy};
 use crate::{
     checkers::Rule,
     cluster::ClusterSpec,
     driver::{ScenarioDriver, WaitTimeout},
     timeline::FaultKind,
-    workload::{AdminOp, Workload},
+    workload::AdminOp,
 };
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "falling-behind",
     summary: "a follower's disk is too slow for the load; the size of the leader's log must stay limited",
     spec,
-    workload: busy,
+    workload: |_rng| busy(1_200),
     script,
 };
 
@@ -37,10 +37,6 @@ const SECONDS: u64 = 40;
 
 fn spec(_rng: &mut Rng) -> ClusterSpec {
     ClusterSpec { log_bytes_min: LOG_BYTES_MIN, ..ClusterSpec::default() }
-}
-
-fn busy(rng: &mut Rng) -> Workload {
-    Workload { pause_ms: 5..=30, value_bytes: 1_200, ..default_workload(rng) }
 }
 
 fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {

@@ -6,7 +6,7 @@ use std::{
 };
 
 use mainstay_disaster_recovery::PERMIT_TTL_DEFAULT;
-use mainstay_scenario::{Fault, ScenarioError, ScenarioFile, Topology};
+use mainstay_scenario::{Fault, ScenarioError, ScenarioFile, Topology, Workload};
 use mainstay_world::whole_ms;
 use serde::{Deserialize, Serialize};
 
@@ -96,15 +96,21 @@ impl FileScenario {
             has_compression: simulation.has_compression,
             is_archived: options.has_archive && sites.is_none(),
             sites,
-            places: topology.places(topology.nodes),
+            places: topology.places(),
             options: Some(Arc::new(config)),
             ..default
         }
     }
 
+    /// The other clients leave a node that is slow, so its reads would not be measured.
+    pub(super) fn workload(&self) -> Workload {
+        let given = self.file.workload.clone();
+        Workload { has_local_readers: given.local_writers > 0, ..given }
+    }
+
     pub(super) fn play(&self, driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
         let topology = &self.file.topology;
-        let places = topology.places(topology.nodes);
+        let places = topology.places();
         for (one, place) in (0..).zip(&places) {
             for (other, other_place) in (0..one).zip(&places) {
                 driver.set_distance(&[one], &[other], topology.one_way_ms(place, other_place));

@@ -8,7 +8,7 @@
 use mainstay_scenario::Fault;
 use mainstay_world::Rng;
 
-use super::{Scenario, default_workload};
+use super::{Scenario, busy};
 use crate::{
     checkers::Rule,
     cluster::ClusterSpec,
@@ -20,7 +20,7 @@ pub(super) const SCENARIO: Scenario = Scenario {
     name: "large-work",
     summary: "a delete of 60,000 keys and the end of a lease with as many keys, beside ordinary writes",
     spec,
-    workload: busy,
+    workload: |_rng| Workload { leases: 0, ..busy(16) },
     script,
 };
 
@@ -37,10 +37,6 @@ const THROTTLED_MS: u64 = 70;
 
 fn spec(_rng: &mut Rng) -> ClusterSpec {
     ClusterSpec { us_per_change: US_PER_CHANGE, ..ClusterSpec::default() }
-}
-
-fn busy(rng: &mut Rng) -> Workload {
-    Workload { pause_ms: 5..=30, leases: 0, ..default_workload(rng) }
 }
 
 fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {

@@ -2,20 +2,20 @@
 //! started ends with some leader.
 
 use mainstay_scenario::Fault;
-use mainstay_world::{CrashPoint, Rng};
+use mainstay_world::CrashPoint;
 
-use super::{Scenario, default_workload, three_nodes};
+use super::{Scenario, busy, three_nodes};
 use crate::{
     checkers::Rule,
     driver::{LeaderAndTerm, ScenarioDriver, WaitTimeout},
-    workload::{AdminOp, AdminOutcome, Workload},
+    workload::{AdminOp, AdminOutcome},
 };
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "leadership-transfers",
     summary: "leadership is transferred to nodes that are healthy, behind, dead, paused, cut off, or fail meanwhile",
     spec: three_nodes,
-    workload: busy,
+    workload: |_rng| busy(16),
     script,
 };
 
@@ -28,10 +28,6 @@ const NOT_HEALTHY: Refusal = ("not_healthy", "cannot take over now");
 /// A disk that has hung for less than this does not yet count as slow: half of the least stall
 /// budget, less the time of a request.
 const STALL_UNNOTICED_US: u64 = 130_000;
-
-fn busy(rng: &mut Rng) -> Workload {
-    Workload { pause_ms: 5..=30, ..default_workload(rng) }
-}
 
 fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     to_one_that_works(driver)?;

@@ -1,28 +1,20 @@
 //! Disk calls fail with temporary errors, such as too few descriptors or too little memory: the
 //! node must retry and continue.
 
-use mainstay_world::Rng;
-
-use super::{Scenario, default_workload, three_nodes};
+use super::{Scenario, busy, three_nodes};
 use crate::{
     checkers::Rule,
     driver::{ScenarioDriver, WaitTimeout},
     timeline::FaultKind,
-    workload::Workload,
 };
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "passing-errors",
     summary: "files cannot be opened for seconds, then writes and syncs fail temporarily; no storage may fail for good",
     spec: three_nodes,
-    workload: busy,
+    workload: |_rng| busy(800),
     script,
 };
-
-/// Enough writes that the log needs new files continuously.
-fn busy(rng: &mut Rng) -> Workload {
-    Workload { pause_ms: 5..=30, value_bytes: 800, ..default_workload(rng) }
-}
 
 fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     for _round in 0..4 {

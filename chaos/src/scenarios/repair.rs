@@ -29,7 +29,7 @@ pub(super) const STORE: Scenario = Scenario {
     name: "repair-store",
     summary: "one store goes wrong again and again: it is reloaded, then replaced, then given up",
     spec: frequent_snapshots,
-    workload: large_values,
+    workload: |_rng| Workload { value_bytes: 400, ..Workload::default() },
     script: store,
 };
 
@@ -70,10 +70,6 @@ const REPAIRED_WITHIN_MS: u64 = 15_000;
 
 /// Where the first slot begins in a vote file.
 const VOTE_SLOTS_AT: u64 = 4_096;
-
-fn large_values(rng: &mut Rng) -> Workload {
-    Workload { value_bytes: 400, ..default_workload(rng) }
-}
 
 fn three_or_five_nodes(rng: &mut Rng) -> ClusterSpec {
     ClusterSpec { nodes: *rng.pick(&[3, 3, 5]), ..ClusterSpec::default() }
@@ -146,8 +142,7 @@ fn observed(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     driver.run_ms(2_500);
     let is_untouched = driver.repairs(node).begun == 0 && !driver.damage(node).is_empty();
     driver.require(is_untouched, Rule::RepairNeeded, || format!("node {node} was to observe"));
-    driver.kill_process(node);
-    driver.restart(node);
+    driver.kill_and_restart(node);
     driver.end(fault);
     Ok(())
 }
@@ -166,8 +161,7 @@ fn store(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     }
     require_kept(driver, node, "snapshot-");
     // The limit outlasts the process.
-    driver.kill_process(node);
-    driver.restart(node);
+    driver.kill_and_restart(node);
     driver.run_ms(500);
     let fault = strike(driver, node);
     driver.wait("end of the attempts", REPAIRED_WITHIN_MS, |driver| {
@@ -176,8 +170,7 @@ fn store(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     driver.wait_for_writes(5)?;
     let repairs = driver.repairs(node);
     driver.require(repairs.restarts == 3, Rule::RepairEnds, || format!("it has {repairs:?}"));
-    driver.kill_process(node);
-    driver.restart(node);
+    driver.kill_and_restart(node);
     driver.end(fault);
     Ok(())
 }

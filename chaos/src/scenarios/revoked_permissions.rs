@@ -1,9 +1,8 @@
 //! A permission is granted and revoked again and again, while leaders change and nodes fall behind.
 
 use mainstay_scenario::Fault;
-use mainstay_world::Rng;
 
-use super::{Scenario, default_workload, three_nodes};
+use super::{Scenario, three_nodes};
 use crate::{
     driver::{ScenarioDriver, WaitTimeout},
     workload::Workload,
@@ -13,13 +12,9 @@ pub(super) const SCENARIO: Scenario = Scenario {
     name: "revoked-permissions",
     summary: "what a permission allowed is refused at once when it is revoked, whoever leads",
     spec: three_nodes,
-    workload: guarded,
+    workload: |_rng| Workload { has_auth: true, ..Workload::default() },
     script,
 };
-
-fn guarded(rng: &mut Rng) -> Workload {
-    Workload { has_auth: true, ..default_workload(rng) }
-}
 
 fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     for _round in 0..4 {

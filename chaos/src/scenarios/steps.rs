@@ -46,7 +46,7 @@ impl ClusterView for View<'_> {
 impl<'a> Steps<'a> {
     /// The time of the steps begins now.
     pub(super) fn begin(file: &'a ScenarioFile, driver: &mut ScenarioDriver) -> Self {
-        let player = Player::new(file, file.topology.nodes, driver.rng().next_u64());
+        let player = Player::new(file, driver.rng().next_u64());
         let began_us = driver.now_us();
         driver.record().lock().steps_began_us = Some(began_us);
         Self { player, began_us, needs_effects: true, active: BTreeMap::new() }

@@ -2,9 +2,10 @@
 //! seed.
 //!
 //! Each seed first selects the kinds of faults, so some runs have only partitions and others all
-//! kinds, and plays them as a scenario file would. Faults may overlap. A majority of disks always survives. A run that loses no disk may
-//! also damage one store and one snapshot, which their nodes have to repair. Some runs have slow
-//! links and disks, whose speeds change, and all have periods without a call.
+//! kinds, and plays them as a scenario file would. Faults may overlap. A majority of disks always
+//! survives. A run that loses no disk may also damage one store and one snapshot, which their nodes
+//! have to repair. Some runs have slow links and disks, whose speeds change, and all have periods
+//! without a call.
 
 use std::path::Path;
 
@@ -284,8 +285,7 @@ fn end_dispute(driver: &mut ScenarioDriver) {
         let Some(node) = disputing(driver).into_iter().find(|it| !restarted.contains(it)) else {
             break;
         };
-        driver.kill_process(node);
-        driver.restart(node);
+        driver.kill_and_restart(node);
         restarted.push(node);
     }
     driver.heal();

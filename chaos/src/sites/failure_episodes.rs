@@ -191,8 +191,7 @@ fn kill_repeatedly(pair: &mut TwoSiteDriver<'_>, sites: &[u32]) {
         pair.run_for(ms);
         for node in pair.sites.cluster(site) {
             if pair.rng().percent(70) {
-                pair.kill_process(node);
-                pair.restart(node);
+                pair.kill_and_restart(node);
             }
         }
     }

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use mainstay_world as world;
 
 use crate::{
-    history::{Call, Outcome, Response, WriteIdentity},
+    history::{Call, Consistency, Outcome, Response, WriteIdentity},
     workload::{ClientControl, Workload, recording_client::RecordingClient},
 };
 
@@ -56,6 +56,21 @@ pub(super) async fn run(mut caller: RecordingClient, workload: Workload, control
     // The leader ticks while a lease lasts, and the end of the run waits for nodes that are at rest.
     if let Some(lease) = lease.filter(|_lease| ttl_ms > TTL_MS) {
         caller.call(Call::LeaseRevoke { lease }).await;
+    }
+    control.client_stopped();
+}
+
+/// Reads a key of the writers until the clients are stopped.
+pub(super) async fn read(mut caller: RecordingClient, workload: Workload, control: ClientControl) {
+    while !control.is_stopped() {
+        caller
+            .call(Call::Get {
+                key: Bytes::from_static(b"k/0"),
+                consistency: Consistency::Linearizable,
+            })
+            .await;
+        let pause_ms = caller.rng.between(workload.local_pause_ms.clone());
+        world::sleep(Duration::from_millis(pause_ms)).await;
     }
     control.client_stopped();
 }

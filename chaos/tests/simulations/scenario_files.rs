@@ -89,6 +89,13 @@ fn delays_add_up_and_show_only_in_the_latency_with_faults() {
 }
 
 #[test]
+fn the_reads_of_a_node_that_is_cut_off_from_its_clients_are_measured() {
+    let (code, text) =
+        run("step = [{ at = '1s', fault = 'client-partition', on = 'n2', for = '2s' }]");
+    assert!(code == 0 && milliseconds(&text, "read_latency_with_faults") > 1_500.0, "{text}");
+}
+
+#[test]
 #[ignore = "second tier"]
 fn no_figure_of_a_generated_file_is_below_what_the_file_implies() {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/bench/two_worlds.py");

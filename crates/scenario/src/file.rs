@@ -195,7 +195,7 @@ impl ScenarioFile {
             remarks
                 .push(format!("options that were not used: {}", self.options.ignored.join(", ")));
         }
-        let places = topology.places(topology.nodes);
+        let places = topology.places();
         let pairs = places.iter().flat_map(|one| places.iter().map(move |other| (one, other)));
         let pairs = pairs.filter(|(one, other)| one.cluster == other.cluster);
         let round_trip_ms = pairs.map(|(one, other)| 2 * topology.one_way_ms(one, other)).max();

@@ -162,9 +162,16 @@ pub fn measure(calls: &[ObservedCall], faults: &[FaultPeriod]) -> Measurements {
     let length_us = |pause: &Pause| pause.until_us - pause.from_us;
     // No standby can help clients that are cut off from all nodes.
     let is_outage = |pause: &&Pause| {
-        let mut of_nodes = faults.iter().filter(|it| !it.fault.is_some_and(Fault::is_of_clients));
-        pause.changes_site
-            || of_nodes.any(|it| it.from_us <= pause.until_us && it.until_us >= pause.from_us)
+        let overlap_us = |is_of_clients: bool| -> u64 {
+            let some = faults
+                .iter()
+                .filter(|it| it.fault.is_some_and(Fault::is_of_clients) == is_of_clients);
+            some.map(|it| {
+                it.until_us.min(pause.until_us).saturating_sub(it.from_us.max(pause.from_us))
+            })
+            .sum()
+        };
+        pause.changes_site || 2 * overlap_us(false) >= overlap_us(true).min(length_us(pause))
     };
     let has_failover = pauses.iter().any(|pause| pause.changes_site);
     let [writes, reads] = [true, false].map(|is_write| latencies_us(calls, is_write, faults));

@@ -123,9 +123,9 @@ pub struct Player<'a> {
 }
 
 impl<'a> Player<'a> {
-    /// A player whose choices follow from `seed`. With two sites, the witness has `witness_nodes`.
+    /// A player whose choices follow from `seed`.
     #[must_use]
-    pub fn new(file: &'a ScenarioFile, witness_nodes: u32, seed: u64) -> Self {
+    pub fn new(file: &'a ScenarioFile, seed: u64) -> Self {
         let mut rng = Rng::derive(seed, "steps", 0);
         let random = file.random.as_ref();
         Self {
@@ -133,7 +133,7 @@ impl<'a> Player<'a> {
             random_due_ms: random.map_or(0, |random| rng.between(random.every_ms.clone())),
             rounds_left: if file.steps.is_empty() { 0 } else { file.further_rounds + 1 },
             file,
-            places: file.topology.places(witness_nodes),
+            places: file.topology.places(),
             rng,
             waiting: VecDeque::new(),
             due_ms: None,

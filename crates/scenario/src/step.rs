@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     fault::Fault,
     reader::{Field, MS_MAX, Parsed, Table, unknown},
-    topology::{ROLES, Topology, WITNESS},
+    topology::{ROLES, Topology},
     units::{quoted_times, quoted_words},
 };
 
@@ -188,8 +188,8 @@ fn read_amount(by: Field<'_>, faults: &[Fault]) -> Parsed<RangeInclusive<i64>> {
 impl Target {
     fn read(field: Field<'_>, topology: &Topology) -> Parsed<Self> {
         let zones = topology.zones.iter().map(|(name, _nodes)| Self::Zone(name.clone()));
-        let places = topology.places(1).into_iter().filter(|place| place.cluster != WITNESS);
-        let nodes: Vec<_> = places.map(|place| Self::Node(place.name)).collect();
+        let nodes: Vec<_> =
+            topology.places().into_iter().map(|place| Self::Node(place.name)).collect();
         let word = field.text()?;
         if let Some(node) =
             word.strip_prefix("node ").and_then(|it| nodes.get(it.parse::<usize>().ok()?))

@@ -175,9 +175,10 @@ impl Topology {
         self.zones.iter().any(|(zone, _nodes)| zone == name)
     }
 
-    /// The nodes by their numbers. A witness of three has a node in each zone.
+    /// The nodes by their numbers. The witness is as large as a site; one of three has a node in
+    /// each zone.
     #[must_use]
-    pub fn places(&self, witness_nodes: u32) -> Vec<Place> {
+    pub fn places(&self) -> Vec<Place> {
         let nodes_in = |(zone, nodes): &(String, u32)| vec![zone.clone(); *nodes as usize];
         let mut zones: Vec<_> = self.zones.iter().flat_map(nodes_in).collect();
         if !self.has_sites {
@@ -191,7 +192,7 @@ impl Topology {
             if cluster != WITNESS {
                 of_sites.extend((1..=*nodes).map(|it| place(format!("{letter}{it}"), cluster)));
             }
-            if cluster == WITNESS || witness_nodes > 1 {
+            if cluster == WITNESS || *nodes > 1 {
                 of_witness.push(place(format!("w{letter}"), WITNESS));
             }
         }
@@ -200,8 +201,8 @@ impl Topology {
 
     /// The nodes and their zones, as a line for people.
     #[must_use]
-    pub fn layout(&self, witness_nodes: u32) -> String {
-        let places = self.places(witness_nodes);
+    pub fn layout(&self) -> String {
+        let places = self.places();
         let describe = |group: &[Place]| {
             let names: Vec<_> = group.iter().map(|place| place.name.as_str()).collect();
             let role = SITE_KEYS[group[0].cluster as usize];

@@ -66,6 +66,8 @@ pub struct Workload {
     pub history_pause_ms: RangeInclusive<u64>,
     /// The pause of a local writer after a failed call, in milliseconds.
     pub local_retry_ms: RangeInclusive<u64>,
+    /// Whether each node also has a client that reads only there, as often as a local writer writes.
+    pub has_local_readers: bool,
     /// Whether authentication is enabled, and a permission is repeatedly granted and revoked.
     pub has_auth: bool,
     /// The pause between two revocations in milliseconds.
@@ -93,6 +95,7 @@ impl Default for Workload {
             history_readers: 0,
             history_pause_ms: 20..=120,
             local_retry_ms: 20..=60,
+            has_local_readers: false,
             has_auth: false,
             revoker_pause_ms: 0,
         }

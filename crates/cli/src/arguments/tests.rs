@@ -396,6 +396,7 @@ const NOT_IN_ENVIRONMENT: &[&str] = &[
     "lost-writes --data-dir",
     "dev --scenario",
     "dev --seed",
+    "dev --start-timeout",
     "partition --clients",
     "delay --clients",
     "delay --by",

@@ -53,7 +53,7 @@ fn parse(text: &str) -> Result<ScenarioFile, ScenarioError> {
 #[test]
 fn a_file_is_read_with_its_zones_in_their_order() {
     let file = parse(FULL).expect("is valid");
-    let places = file.topology.places(0);
+    let places = file.topology.places();
     let zones: Vec<_> = places.iter().map(|place| place.zone.as_str()).collect();
     assert_eq!(zones, ["fra", "fra", "eu-west", "eu-west", "lon"]);
     let one_way = |from: usize, to: usize| file.topology.one_way_ms(&places[from], &places[to]);
@@ -159,7 +159,7 @@ fn a_mistake_is_refused_with_its_line_its_cause_and_the_nearest_valid_word() {
 
 #[test]
 fn the_layout_names_the_nodes_and_has_as_many_as_the_options_list() {
-    let layout = |text: &str| parse(text).expect("is valid").topology.layout(1);
+    let layout = |text: &str| parse(text).expect("is valid").topology.layout();
     assert_eq!(layout(FULL), "5 nodes: n1, n2 in fra; n3, n4 in eu-west; n5 in lon");
     assert_eq!(layout("options.bootstrap = ['a=a:1', 'b=b:1']"), "2 nodes: n1, n2");
     let sites = "3 nodes: primary a1 in a; standby b1 in b; witness wc in c";

@@ -37,7 +37,7 @@ impl ClusterView for FakeCluster {
 /// A line for each action, and one for the end.
 fn play(text: &str) -> Vec<String> {
     let file = ScenarioFile::parse(text, Path::new("my.toml")).expect("is valid");
-    let mut player = Player::new(&file, 3, 1);
+    let mut player = Player::new(&file, 1);
     let (mut cluster, mut lines) = (FakeCluster::default(), Vec::new());
     loop {
         while let Some(action) = player.poll(&cluster) {

@@ -15,7 +15,7 @@ use std::{
 
 use anyhow::{Context as _, bail};
 use mainstay_fault_injection::{LinkEffect, LinkFault, Party};
-use mainstay_scenario::{Place, Player, ScenarioFile, comparison, unmet_bounds};
+use mainstay_scenario::{Place, Player, ScenarioFile, Topology, comparison, unmet_bounds};
 use mainstay_world::{Instant, random_u64, sleep, with_causes};
 
 use self::{call_counter::CallCounter, command::UserCommand, observer::Observer, steps::Steps};
@@ -29,9 +29,6 @@ use crate::{
     output::{Output, stdio::note},
 };
 
-/// The nodes of the witness of a development cluster.
-const WITNESS_NODES: u32 = 3;
-
 pub(super) async fn run(
     path: &Path,
     arguments: &DevArguments,
@@ -40,12 +37,15 @@ pub(super) async fn run(
     let file = load(path)?;
     arguments.program.first().map(|program| command::check(program)).transpose()?;
     file.remarks().iter().for_each(|remark| note(remark));
+    if file.topology.latency_ms != Topology::default().latency_ms {
+        note("only `chaos run` uses latency; round_trips delays real processes, too");
+    }
     let mut signals = Signals::new()?;
     let is_temporary = arguments.data_dir == Path::new(layout::DIRECTORY);
     let temporary = is_temporary.then(|| tempfile::tempdir().context("create a directory"));
     let mut temporary = temporary.transpose()?;
     let directory = temporary.as_ref().map_or(&*arguments.data_dir, |it| it.path());
-    let places = file.topology.places(WITNESS_NODES);
+    let places = file.topology.places();
     let mut layout = plan(&file, &places, std::path::absolute(directory)?, arguments.base_port)?;
     let _lock = prepare(&mut layout, arguments.tls)?;
     if !arguments.program.is_empty() {
@@ -59,7 +59,7 @@ pub(super) async fn run(
         return Ok(Exit::Failed);
     };
     let seed = arguments.seed.unwrap_or_else(|| random_u64() % 1_000_000);
-    let nodes = file.topology.layout(WITNESS_NODES);
+    let nodes = file.topology.layout();
     note(&format!("playing {} with --seed {seed} on {nodes}", path.display()));
     if file.topology.has_sites && cluster.invitation.is_none() {
         end_all(&mut cluster.nodes, &mut signals).await;
@@ -77,12 +77,7 @@ pub(super) async fn run(
                 return Ok(vec![failure]);
             }
         }
-        let steps = Steps::new(
-            Player::new(&file, WITNESS_NODES, seed),
-            &layout,
-            &mut cluster.nodes,
-            &observer,
-        );
+        let steps = Steps::new(Player::new(&file, seed), &layout, &mut cluster.nodes, &observer);
         play(&file, &layout, steps, &observer, command.as_mut()).await
     };
     let failures = tokio::select! {
@@ -131,6 +126,8 @@ fn plan(
         let directory = directory.display();
         bail!(UsageError(format!("{directory} has a cluster, and a scenario needs a new one")));
     }
+    // The witness of sites of one node has one, too.
+    layout.nodes.retain(|node| places.iter().any(|place| place.name == node.name));
     for (node, place) in layout.nodes.iter_mut().zip(places) {
         node.zone.clone_from(&place.zone);
     }

@@ -25,8 +25,8 @@ const PREFIX: &str = "mainstay-scenario/";
 /// The pause between two writes of a probe, and between two rounds of the canary.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// The time limit of a call on a fast network.
-const CALL_MAX: Duration = Duration::from_secs(2);
+/// The time limit of a call on a fast network, as in the simulator.
+const CALL_MAX: Duration = Duration::from_secs(3);
 
 /// The time limit for the first write, and for each check after the last fault.
 const RECOVERY_MAX: Duration = Duration::from_secs(60);
