@@ -86,7 +86,7 @@ pub fn elections(timeline: &Timeline, slower_ms: u64) -> Vec<Election> {
     let mut elections: Vec<Election> = Vec::new();
     let mut last_process_us = None;
     let mut last_transfer_us = None;
-    // Not known after its process has ended or has found its store wrong, however long its successor takes to start.
+    // `None` once its process has ended or has found its store wrong.
     let mut running_leader = None;
     // It is the loss of a leader that needs a reason. Other rules bound the time until the next one.
     let mut deposed_us = None;

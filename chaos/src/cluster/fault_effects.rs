@@ -95,15 +95,19 @@ impl Cluster {
         }
         links.iter().for_each(|(from, to)| self.apply_link(*from, *to));
         for node in nodes.iter().copied() {
-            let rates = self.faults_of(node).filter(|fault| fault.is(Fault::ClockRate));
-            let error = rates.map(|fault| *fault.amount().start()).max_by_key(|error| error.abs());
             if kind == FaultKind::Step(Fault::ClockRate) {
-                self.hosts[at(node)]
-                    .set_rate_per_mille(1_000_u64.saturating_add_signed(error.unwrap_or(0)));
+                self.apply_clock_rate(node);
             }
             self.hosts[at(node)].stop(self.is_paused(node));
             self.apply_disk(node);
         }
+    }
+
+    fn apply_clock_rate(&self, node: u32) {
+        let rates = self.faults_of(node).filter(|fault| fault.is(Fault::ClockRate));
+        let error = rates.map(|fault| *fault.amount().start()).max_by_key(|error| error.abs());
+        let per_mille = 1_000_u64.saturating_add_signed(error.unwrap_or(0));
+        self.hosts[at(node)].set_rate_per_mille(per_mille);
     }
 
     fn is_paused(&self, node: u32) -> bool {

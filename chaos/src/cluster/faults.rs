@@ -39,8 +39,8 @@ impl Cluster {
     /// Begins a fault whose amount is `by`, in milliseconds or thousandths. No disk is lost or
     /// damaged unless a majority of sound ones remains.
     pub fn inject_by(&mut self, fault: Fault, nodes: &[u32], by: RangeInclusive<i64>) -> FaultId {
-        let (first, detail) = (self.next_fault, fault.show_amount(&by).unwrap_or_default());
-        let by = fault.show_amount(&by).map(|_shown| by);
+        let (first, amount) = (self.next_fault, fault.show_amount(&by));
+        let (by, detail) = (amount.is_some().then_some(by), amount.unwrap_or_default());
         let on = |nodes: &[u32]| ActiveFault {
             by: by.clone(),
             ..ActiveFault::new(FaultKind::Step(fault), nodes)

@@ -64,11 +64,11 @@ fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     driver.wait_for_writes(10)?;
 
     let before = driver.acknowledged();
+    let all: Vec<u32> = driver.nodes().collect();
     for _period in 0..40 {
-        let pauses: Vec<_> =
-            driver.nodes().map(|node| driver.inject(Fault::Pause, &[node])).collect();
+        let pause = driver.inject(Fault::Pause, &all);
         driver.run_ms(THROTTLED_MS);
-        pauses.into_iter().for_each(|pause| driver.end(pause));
+        driver.end(pause);
         driver.run_ms(RUNNING_MS);
     }
     driver.require_same_leader(leadership, "all nodes had a share of a processor");

@@ -17,8 +17,7 @@ use tonic::body::Body;
 
 use crate::{
     record::SharedRunRecord,
-    simulated::addresses::host_name,
-    simulated::addresses::{client_url, peer_address},
+    simulated::addresses::{client_url, host_name, peer_address},
     workload::{
         ClientControl, bulk,
         etcd::{

@@ -101,7 +101,7 @@ pub(super) async fn read_all(
     control.check_ended();
 }
 
-fn key(number: u64) -> Bytes {
+pub(super) fn key(number: u64) -> Bytes {
     Bytes::from(format!("k/{number}"))
 }
 

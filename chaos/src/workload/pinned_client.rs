@@ -12,7 +12,7 @@ use mainstay_world as world;
 
 use crate::{
     history::{Call, Consistency, Outcome, Response, WriteIdentity},
-    workload::{ClientControl, Workload, recording_client::RecordingClient},
+    workload::{ClientControl, Workload, key_value_client::key, recording_client::RecordingClient},
 };
 
 /// The time to live of its lease on a fast network: twice the time for which a healthy node may
@@ -63,12 +63,7 @@ pub(super) async fn run(mut caller: RecordingClient, workload: Workload, control
 /// Reads a key of the writers until the clients are stopped.
 pub(super) async fn read(mut caller: RecordingClient, workload: Workload, control: ClientControl) {
     while !control.is_stopped() {
-        caller
-            .call(Call::Get {
-                key: Bytes::from_static(b"k/0"),
-                consistency: Consistency::Linearizable,
-            })
-            .await;
+        caller.call(Call::Get { key: key(0), consistency: Consistency::Linearizable }).await;
         let pause_ms = caller.rng.between(workload.local_pause_ms.clone());
         world::sleep(Duration::from_millis(pause_ms)).await;
     }

@@ -216,8 +216,8 @@ impl Topology {
         };
         let groups =
             places.chunk_by(|one, next| (one.cluster, &one.zone) == (next.cluster, &next.zone));
-        let (groups, plural): (Vec<_>, _) =
-            (groups.map(describe).collect(), ["s", ""][usize::from(places.len() == 1)]);
+        let groups: Vec<_> = groups.map(describe).collect();
+        let plural = if places.len() == 1 { "" } else { "s" };
         format!("{} node{plural}: {}", places.len(), groups.join("; "))
     }
 

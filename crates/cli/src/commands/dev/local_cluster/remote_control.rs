@@ -101,14 +101,17 @@ impl RunningCluster {
 
     /// The name of the node that leads the site that takes writes. Waits until there is one.
     async fn leader(&self) -> anyhow::Result<String> {
+        let mut clients = Vec::new();
+        for node in self.nodes.iter().filter(|node| node.role != "witness") {
+            let cacert =
+                node.client_url.starts_with("https").then(|| self.directory.join("tls/ca.crt"));
+            let client = node_process::client(&node.client_url, cacert, BTreeMap::new())?;
+            clients.push((node, client.with_credentials(self.credentials.clone())));
+        }
         let started = Instant::now();
         loop {
             let mut named = Vec::new();
-            for node in self.nodes.iter().filter(|node| node.role != "witness" && self.runs(node)) {
-                let cacert =
-                    node.client_url.starts_with("https").then(|| self.directory.join("tls/ca.crt"));
-                let client = node_process::client(&node.client_url, cacert, BTreeMap::new())?;
-                let client = client.with_credentials(self.credentials.clone());
+            for (node, client) in clients.iter().filter(|(node, _client)| self.runs(node)) {
                 let ask = async {
                     let is_primary = node.site.is_empty() || client.site().await?.value.open;
                     let cluster = client.cluster().await?.value;
