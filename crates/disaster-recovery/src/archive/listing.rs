@@ -32,7 +32,8 @@ impl Archive {
 
     /// The number of the newest segment after `known`; `None` if there is none.
     ///
-    /// This takes a few calls, however many segments there are.
+    /// This takes a few calls, however many segments there are. Those that are created meanwhile may
+    /// not count: a busy chain grows as fast as a slow store is searched.
     ///
     /// # Errors
     /// [`ArchiveError`].
@@ -40,14 +41,13 @@ impl Archive {
         Box::pin(async move {
             let mut newest = self.newest_listed(known).await?;
             planted!(self.buggify(), TrustListing, return Ok((newest > known).then_some(newest)));
-            let mut step = 1;
-            while newest < SEGMENT_NUMBER_MAX {
-                if self.fetch_segment(SEGMENT_NUMBER_MAX.min(newest + step)).await?.is_some() {
-                    (newest, step) = (SEGMENT_NUMBER_MAX.min(newest + step), 2 * step);
-                } else if step == 1 {
-                    break;
+            let (mut step, mut free) = (1, SEGMENT_NUMBER_MAX + 1);
+            while newest + 1 < free {
+                let probe = (newest + step).min(free - 1);
+                if self.fetch_segment(probe).await?.is_some() {
+                    (newest, step) = (probe, 2 * step);
                 } else {
-                    step = 1;
+                    (free, step) = (probe, 1);
                 }
             }
             Ok((newest > known).then_some(newest))
@@ -58,7 +58,7 @@ impl Archive {
     async fn newest_listed(&self, known: u64) -> Result<u64, ArchiveError> {
         let (mut low, mut probe, mut step) = (known, known, PAGE);
         // No listed number is higher.
-        let mut high = None;
+        let (mut high, mut short_pages) = (None, 0);
         loop {
             let page = self.segments_after(probe).await?;
             match page.last() {
@@ -66,10 +66,14 @@ impl Archive {
                 None if probe == low => return Ok(low),
                 None => high = Some(probe),
             }
-            step = step.saturating_mul(4);
+            let is_short = (1..OBJECT_PAGE_MAX / 2).contains(&page.len());
+            (step, short_pages) =
+                (step.saturating_mul(4), if is_short { short_pages + 1 } else { 0 });
             probe = match high {
-                // A short page is probably the last one.
-                _ if (1..OBJECT_PAGE_MAX / 2).contains(&page.len()) => low,
+                Some(high) if low > high => return Ok(low),
+                // A short page is probably the last one, unless the chain grows.
+                None if short_pages > 1 => low + page.len() as u64 * short_pages,
+                _ if is_short => low,
                 None => low.saturating_add(step).min(SEGMENT_NUMBER_MAX),
                 Some(high) if high > low + PAGE => low.midpoint(high),
                 Some(_near) => low,
