@@ -212,6 +212,8 @@ const SCENARIOS: &[Scenario] = &[
     sites::WITHOUT_A_WITNESS,
     sites::SHORT_PERMIT,
     sites::DISTANT_STANDBY,
+    sites::ABANDONED_SWITCHOVERS,
+    sites::SLOW_STORE,
     sites::ARCHIVE_ACK,
     archive_damage::IDLE,
     sites::IDLE,

@@ -26,6 +26,7 @@ const MAY_DEPEND_ON: &[(&str, &[&str])] = &[
     ("object-store", &["world"]),
     ("kv", &["codec"]),
     ("api", &["kv"]),
+    ("roles", &["kv"]),
     ("diagnosis", &["api"]),
     ("storage", &["codec", "world"]),
     ("repair", &["world", "kv", "storage", "replica", "consensus"]),
@@ -47,6 +48,7 @@ const MAY_DEPEND_ON: &[(&str, &[&str])] = &[
             "consensus",
             "client",
             "resilience",
+            "roles",
         ],
     ),
     ("tls", &["world"]),
@@ -193,7 +195,7 @@ const MAY_DEPEND_ON: &[(&str, &[&str])] = &[
 
 /// Crates without I/O, clock, threads, async code or logging.
 const PURE: &[&str] =
-    &["api", "checkers", "codec", "diagnosis", "kv", "failure-detector", "resilience"];
+    &["api", "checkers", "codec", "diagnosis", "kv", "failure-detector", "resilience", "roles"];
 
 #[test]
 fn crates_depend_downwards_only() {

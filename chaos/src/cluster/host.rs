@@ -9,7 +9,6 @@ use std::sync::{
 };
 
 use mainstay_consensus::{BootstrapMode, Consensus, Versions};
-use mainstay_disaster_recovery::EncryptedStore;
 use mainstay_node::{Config, Listeners, RunError, StorageOptions, run_observed};
 use mainstay_world::{MemoryHistory, NodeClock, Rng, Scope, World, whole_ms};
 use tokio::sync::{mpsc, oneshot};
@@ -156,11 +155,8 @@ impl Host {
     async fn run_node(self) -> String {
         let state = &self.state;
         let net = SimulatedNet::new(self.number, state.trace.clone());
-        let archive = self.config().archive.clone().zip(state.bucket.as_ref());
-        let archive = archive.map(|(config, bucket)| {
-            let store = Arc::new(bucket.for_host(self.number));
-            EncryptedStore::around(store, config.key_file.map(|it| it.keys).unwrap_or_default())
-        });
+        let bucket = state.bucket.as_ref().filter(|_bucket| self.config().archive.is_some());
+        let archive = bucket.map(|bucket| Arc::new(bucket.for_host(self.number)) as _);
         let world = World {
             log_disk: self.disk.handle(),
             snapshot_disk: self.disk.handle(),

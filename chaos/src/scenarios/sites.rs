@@ -10,8 +10,8 @@ use mainstay_disaster_recovery::PERMIT_TTL_DEFAULT;
 use mainstay_world::{Rng, whole_ms};
 
 use self::episodes::{
-    ALLOW_A_LOSS, CLONE, FAILOVERS, LOSE_THE_PRIMARYS_STORE, LOSE_THE_QUORUM, LOSE_THE_SITE,
-    MISTAKES_OF_ANY_SITE, OTHERS, WITHOUT_WITNESS, draw_episodes, run_episodes,
+    ABANDON_A_SWITCHOVER, ALLOW_A_LOSS, CLONE, FAILOVERS, LOSE_THE_PRIMARYS_STORE, LOSE_THE_QUORUM,
+    LOSE_THE_SITE, MISTAKES_OF_ANY_SITE, OTHERS, WITHOUT_WITNESS, draw_episodes, run_episodes,
 };
 use super::{Scenario, archive_damage::require_price, default_workload, upgrade};
 use crate::{
@@ -88,6 +88,22 @@ pub(super) const DISTANT_STANDBY: Scenario = Scenario {
             run_episodes(pair, LOSE_THE_PRIMARYS_STORE, 1)
         })
     },
+};
+
+pub(super) const ABANDONED_SWITCHOVERS: Scenario = Scenario {
+    name: "abandoned-switchovers",
+    summary: "the store is lost at any moment of a switchover, which may be cancelled or interrupted",
+    spec: |rng| with_long_steps(spec(*rng.pick(&[1, 1, 3]), any_ack(rng))),
+    workload,
+    script: |driver| with_pair(driver, |pair| run_episodes(pair, &[ABANDON_A_SWITCHOVER[0]; 3], 3)),
+};
+
+pub(super) const SLOW_STORE: Scenario = Scenario {
+    name: "slow-store",
+    summary: "each call to the store takes a second; the history must state the pause of a switchover",
+    spec: |_rng| with_long_steps(spec(1, ArchiveAck::Before)),
+    workload,
+    script: |driver| with_pair(driver, failure_episodes::switch_over_with_a_slow_store),
 };
 
 pub(super) const MANY_FAILOVERS: Scenario = Scenario {

@@ -1,11 +1,11 @@
 //! The episodes for a pair of sites. Each begins with a healthy pair and leaves its faults active.
 
-use mainstay_client::{SiteCommand, SiteRequest};
+use mainstay_client::{Client, SiteCommand, SiteRequest};
 use mainstay_consensus::ArchiveAck;
 use mainstay_scenario::Fault;
 
 use crate::{
-    checkers::Rule, cluster::WITNESS, simulated::bucket::BucketFaults,
+    checkers::Rule, cluster::WITNESS, driver::WaitTimeout, simulated::bucket::BucketFaults,
     sites::pair_driver::TwoSiteDriver, timeline::FaultKind,
 };
 
@@ -140,6 +140,42 @@ pub(crate) fn race_for_the_chain(pair: &mut TwoSiteDriver<'_>, primary: u32) {
 pub(crate) fn switch_over(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     order_switchover(pair, primary);
     pair.require_write(1 - primary, pair.now_us(), SWITCHOVER_MS, FaultKind::Switchover);
+}
+
+/// With a second for each call to the store, the standby must become eligible, and the history must
+/// state the pause of a switchover that the clients saw.
+pub(crate) fn switch_over_with_a_slow_store(
+    pair: &mut TwoSiteDriver<'_>,
+) -> Result<(), WaitTimeout> {
+    pair.bucket().set(BucketFaults {
+        latency_ms_min: 1_000,
+        latency_ms_max: 1_000,
+        ..BucketFaults::default()
+    });
+    let is_eligible = pair.wait_for_status(90_000, 1, |status| status.loss_ms_max.is_some());
+    let alarms = [0, 1].map(|site| pair.status(site).map(|status| status.alarms));
+    pair.require(is_eligible, Rule::SitesConverge, || {
+        format!("the standby is not eligible: {alarms:?}")
+    });
+    let switchover = async |client: Client| {
+        client.order_site(SiteCommand::Switchover, SiteRequest::default()).await
+    };
+    // Under load, a standby that is seconds behind has the primary's revision only now and then.
+    let is_done =
+        (0..10).any(|_attempt| pair.order(0, "dr switchover", switchover) || pair.primary() == 1);
+    pair.run_for(10_000);
+    let stated_ms = pair.status(1).and_then(|status| status.history.last()?.rto_ms);
+    let seen_ms = pair.roles(|roles| {
+        let last = roles.responses.iter().rfind(|call| call.site == 0 && call.is_write)?;
+        Some((roles.first_write(1, 0)?.completed_us - last.completed_us) / 1_000)
+    });
+    // The clients pause between their calls, and so see a little more.
+    let is_true =
+        stated_ms.zip(seen_ms).is_some_and(|(stated, seen)| stated.abs_diff(seen) <= seen / 4);
+    pair.require(is_done && is_true, Rule::StatusTruth, || {
+        format!("the history states an RTO of {stated_ms:?} ms, and the clients saw {seen_ms:?}")
+    });
+    pair.settle()
 }
 
 /// Nodes of both sites are killed between the steps of a switchover.

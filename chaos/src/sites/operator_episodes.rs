@@ -1,20 +1,22 @@
 //! Episodes in which an operator works on a pair: on its witness, its settings and its versions, and
 //! with orders that fail.
 
-use mainstay_client::{Client, SiteRequest, WitnessRequest};
-use mainstay_consensus::Versions;
+use mainstay_client::{Client, PauseRequest, SiteRequest, WitnessRequest};
+use mainstay_consensus::{ArchiveAck, Versions};
+use mainstay_kv::SiteRole;
 use mainstay_scenario::Fault;
 
 use crate::{
     checkers::Rule,
     cluster::SitesSpec,
-    simulated::addresses::client_url,
+    simulated::{addresses::client_url, bucket::BucketFaults},
     sites::{
-        failure_episodes::order_switchover,
+        failure_episodes::{RTO_MS, order_switchover},
         option_episodes::start_another_witness,
         pair_driver::TwoSiteDriver,
         site_loss::{await_takeover, fail_some_calls, lose_the_primary},
     },
+    timeline::FaultKind,
     workload::{AdminOp, AdminOutcome},
 };
 
@@ -164,6 +166,62 @@ pub(crate) fn fail_a_forced_failover(pair: &mut TwoSiteDriver<'_>, primary: u32)
         pair.restart_all(&standby);
     }
     pair.run_for(4_000);
+}
+
+/// The store is lost during a switchover, for the primary or for both sites. The order may be
+/// cancelled, and the primary killed. If it had not decided to end its chain, it must serve again.
+pub(crate) fn abandon_a_switchover(pair: &mut TwoSiteDriver<'_>, primary: u32) {
+    let nodes = pair.sites.cluster(primary);
+    pair.bucket().set(BucketFaults {
+        latency_ms_min: 80,
+        latency_ms_max: 160,
+        ..BucketFaults::default()
+    });
+    order_switchover(pair, primary);
+    let ms = pair.rng().below(200);
+    pair.run_for(ms);
+    let is_draining =
+        pair.running(primary).all(|node| matches!(node.site().role, SiteRole::Draining(_)));
+    let cut = if pair.rng().percent(70) { pair.site_nodes() } else { nodes.clone() };
+    pair.bucket().cut_off(&cut);
+    let since_us = pair.now_us();
+    let is_killed = pair.rng().percent(30);
+    if is_killed {
+        pair.restart_all(&nodes);
+    } else if pair.rng().percent(40) {
+        pair.order(primary, "dr cancel", async |client| client.cancel_failover(false).await);
+    }
+    // A put that was under way may have completed the archive; only its sender knows of END then.
+    let is_decided = is_killed
+        && pair.wait_until(2_000, |pair| {
+            pair.running(primary).any(|node| matches!(node.site().role, SiteRole::Closed(_)))
+        });
+    if is_draining && !is_decided && pair.sites.ack == ArchiveAck::Before && cut != nodes {
+        pair.require_write(primary, since_us, 2 * RTO_MS, FaultKind::Step(Fault::StoreOutage));
+    }
+    let ms = pair.rng().below(12_000);
+    pair.run_for(ms);
+}
+
+/// The primary is lost while automatic failover is paused. The standby must take over only after the
+/// pause.
+pub(crate) fn pause_the_failover(pair: &mut TwoSiteDriver<'_>, primary: u32) {
+    let (site, mut request) = (*pair.rng().pick(&[0, 1]), PauseRequest::default());
+    request.duration_ms = Some(600_000);
+    let is_paused =
+        pair.order(site, "dr pause", async move |client| client.pause_failover(&request).await);
+    pair.sites.cluster(primary).into_iter().for_each(|node| pair.kill_process(node));
+    pair.outlast_the_permit();
+    pair.require(!is_paused || pair.primary() == primary, Rule::NeedlessElection, || {
+        "the standby took over during a pause".to_owned()
+    });
+    for _attempt in 0..10 {
+        if pair.order(1 - primary, "dr resume", async |client| client.resume_failover(false).await)
+        {
+            break;
+        }
+    }
+    await_takeover(pair, primary);
 }
 
 /// One operator switches to read-only while another changes the quota. What is acknowledged must be

@@ -4,9 +4,12 @@
 //! advises requests, and the command line turns those into commands again.
 
 /// Commands with the requests that do the same; one that begins like another comes first.
-const TERMS: [(&str, &str); 21] = [
+const TERMS: [(&str, &str); 24] = [
     ("mainstay dr pair leave --force", r#"POST /v1/dr/pair/leave with {"force":true}"#),
     ("mainstay dr pair leave", "POST /v1/dr/pair/leave"),
+    ("mainstay dr cancel --force", r#"POST /v1/dr/cancel with {"force":true}"#),
+    ("mainstay dr resume", "POST /v1/dr/resume"),
+    ("mainstay dr pair set", "POST /v1/dr/pair/rules with"),
     ("mainstay dr pair apply", "POST /v1/dr/pair/apply"),
     ("mainstay dr pair move-witness", "POST /v1/dr/pair/witness"),
     ("mainstay dr pair", "GET /v1/dr/pair"),

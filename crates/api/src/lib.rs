@@ -51,7 +51,7 @@ pub use cluster::{
 pub use disaster_recovery::{
     backup::{Backup, BackupPoint, BackupRange},
     drills::{Drill, DrillStarted, Drills},
-    pair::{PairPlan, PairSite, PairStatus, WitnessRequest},
+    pair::{PairPlan, PairSite, PairStatus, PauseRequest, RulesRequest, WitnessRequest},
     sites::{OtherSite, SiteHistoryEvent, SitePlan, SiteRequest, SiteStatus},
 };
 pub use doctor::{Diagnosis, Finding};

@@ -97,11 +97,11 @@ pub use mainstay_api::{
     LatencyBudget, LatencyStage, LeaderChange, Lease, LeaseGranted, LimitReport, LockHolder,
     LockList, LockStatus, MemberChange, MemberDamage, MonitorCheck, NewMember, NodeReport,
     OptionDifference, OtherSite, OwnReading, Page, PairPlan, PairSite, PairStatus, Password,
-    PeerReading, PeerReport, Problem, Protection, ProtectionChange, ReadOnly, Refusals,
-    RefusedRequest, Reliability, RepairEvent, Repairs, Report, Role, RoundTrip, Scrubbed,
-    SiteHistoryEvent, SitePlan, SiteRequest, SiteStatus, SlowVoter, Span, StoreReport, Times,
-    TookEffect, TxnResponse, Uptime, User, VerifiedPart, Version, Warnings, WitnessRequest,
-    Written, error_advice,
+    PauseRequest, PeerReading, PeerReport, Problem, Protection, ProtectionChange, ReadOnly,
+    Refusals, RefusedRequest, Reliability, RepairEvent, Repairs, Report, Role, RoundTrip,
+    RulesRequest, Scrubbed, SiteHistoryEvent, SitePlan, SiteRequest, SiteStatus, SlowVoter, Span,
+    StoreReport, Times, TookEffect, TxnResponse, Uptime, User, VerifiedPart, Version, Warnings,
+    WitnessRequest, Written, error_advice,
 };
 pub use mainstay_diagnosis as diagnosis;
 pub use mainstay_kv::{

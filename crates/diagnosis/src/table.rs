@@ -168,6 +168,10 @@ table! {
     PrimaryUnreported "primary_unreported" => SITE_ALARM;
     /// The site cannot archive.
     Unarchived "unarchived" => SITE_ALARM;
+    /// A protection that the options ask for is not in force.
+    Unprotected "unprotected" => SITE_ALARM;
+    /// The primary cannot compact the history of the witness.
+    WitnessGrows "witness_grows" => SITE_ALARM;
 
     /// A background task has failed lately; the subject is its name.
     TaskFailed "task_failed" => Rule::own(OwnCondition {

@@ -34,6 +34,7 @@ pub(crate) mod object_names;
 pub(crate) mod point;
 pub(crate) mod reports;
 pub(crate) mod retention;
+pub(crate) mod rules_record;
 pub(crate) mod segment;
 pub(crate) mod site_record;
 pub(crate) mod tail;
@@ -223,6 +224,19 @@ impl Archive {
                 Err(source) => Err(self.store_error(source)),
             }
         })
+    }
+
+    /// As [`Self::create_segment`], with a single call. So an error other than
+    /// [`ObjectErrorKind::OutcomeUnknown`] shows that the segment was not created.
+    pub(crate) async fn create_segment_unhedged(
+        &self,
+        segment: &Segment,
+        deadline: Duration,
+    ) -> Result<(), ObjectError> {
+        let name = self.names.segment(segment.number);
+        let created = world::timeout(deadline, self.store.create(&name, segment.to_bytes().0));
+        let unknown = |_| ObjectError::new(ObjectErrorKind::OutcomeUnknown, no_response(deadline));
+        created.await.map_err(unknown)?
     }
 
     /// The end of the chain, if it has a segment after `known`.

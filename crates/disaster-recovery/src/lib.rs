@@ -67,12 +67,13 @@ pub use encryption::{
 pub use kept_writes::{KeptWrites, KeptWritesError};
 pub use mainstay_consensus::{MemberRecord, NewCluster};
 pub use mainstay_kv::FailoverMode;
+pub use mainstay_roles::{Order as RoleChange, PERMIT_TTL_DEFAULT, Phase};
 pub use offline::{
     ProgressReporter,
     new_cluster::{NewDirectoryError, check_destination},
 };
 pub use offline_check::{OfflineCheck, OfflineCheckError};
-pub use pair::{PairChange, PairChangeError, PairHandle};
+pub use pair::{PairChange, PairChangeError, PairHandle, unmet_protections};
 pub use restore::{
     NearestRestorePoints, ProgressCallback, RestoreFailure, RestoreFailureCause, RestoreProgress,
     RestoreTarget, RestoredState, restore, restore_within,
@@ -86,9 +87,7 @@ pub use restore::{
     verification::{ArchiveVerification, verify},
 };
 pub use sites::{
-    PERMIT_TTL_DEFAULT, PrimaryLease, PrimaryLeaseChange, RoleChange, RoleChangeError,
-    RoleChangePlan, SiteObservations, SiteReport, Sites, SitesOptions, Witness, WitnessError,
-    WitnessState,
+    RoleChangeError, RoleChangePlan, SiteObservations, Sites, SitesOptions, WitnessError,
 };
 pub use snapshot_file::{
     SNAPSHOT_FILE_MAGIC, SnapshotFileError, SnapshotFileHead, SnapshotFilePart, SnapshotFileReader,

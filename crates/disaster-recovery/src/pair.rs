@@ -22,7 +22,10 @@ use mainstay_consensus::{Consensus, ProposeError};
 use mainstay_kv::{Command, Pair, PairRules, Proposal, SiteCommand, Store};
 use mainstay_world::{self as world, Instant};
 
-pub use self::commands::{PairChange, PairChangeError};
+pub use self::{
+    commands::{PairChange, PairChangeError},
+    decision::unmet_protections,
+};
 use crate::Sites;
 
 /// How long a change may take to be applied, or to be archived.

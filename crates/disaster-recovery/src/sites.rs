@@ -1,41 +1,40 @@
 //! A primary and a standby site: following, failover, switchover and failback.
 //!
 //! Each site is an ordinary cluster. They never talk to each other, only to the archive and the
-//! witness. A site's role and any transition in progress are stored in its replicated [`Site`]; its
-//! leader derives the next step from that, so any step can be interrupted and is resumed by the
-//! next leader.
+//! witness. [`mainstay_roles`] decides every step from the replicated [`Site`] and from facts; this
+//! module gathers the facts and performs the step. So any step can be interrupted, and is resumed by
+//! the next leader.
 //!
 //! ```text
-//! commands             the changes of roles that operators request, and when they are refused
-//! role_change_error    what the operator is told then
-//! takeover_limit       when an order expires, or a failover is given up
-//! observations         what a node knows of the witness and of the other site
-//! reconciler           the leader's next step in each role
-//! witness              what the sites keep at the witness; `witness_client` calls it
-//! primary_lease        every node renews the permit, or watches it
-//! fencing              a new cluster checks whether its site's name is taken
-//! seeding              a standby loads a base
-//! replication          it applies the chain
-//! shared_store_proof   it shows that it uses the primary's store
-//! failover             it ends the chain and becomes the primary
-//! primary_replacement  a fenced cluster does so by force
-//! lost_writes          a former primary reports what the chain lacks
+//! reconciler          the leader's task
+//! decision            gathers the facts of one decision
+//! effects             stores a change with its event, claims the permit, creates END
+//! deadline            when a change is overdue
+//! commands            stores an operator's order, and waits for its outcome
+//! pause               pauses automatic failover
+//! primary_lease       every node's task: it renews the permit, or watches it
+//! observations        what a node knows of the witness and of the other site
+//! witness_client      the calls to the witness
+//! fencing             whether the name of a new cluster's site is taken
+//! seeding             a standby finds its chain, and loads a base
+//! replication         it applies the chain
+//! shared_store_proof  it shows that it uses the primary's store
+//! lost_writes         a former primary reports what the chain lacks
 //! ```
 
 mod commands;
-mod failover;
+mod deadline;
+mod decision;
+mod effects;
 mod fencing;
 mod lost_writes;
 mod observations;
+mod pause;
 mod primary_lease;
-mod primary_replacement;
 mod reconciler;
 mod replication;
-mod role_change_error;
 mod seeding;
 mod shared_store_proof;
-mod takeover_limit;
-mod witness;
 mod witness_client;
 
 use std::{
@@ -43,18 +42,19 @@ use std::{
     time::Duration,
 };
 
-use futures_util::future::join_all;
 use mainstay_client::Credentials;
 use mainstay_consensus::{
     AppliedLogError, Consensus, ProposeError, Role, RulesInForce, UnsupportedFormat,
 };
 use mainstay_kv::{
-    Chain, Command, Pair, Proposal, Refusal, RestoreError, Site, SiteCommand, SiteEvent,
-    SiteEventKind, Store,
+    Chain, Command, Pair, Proposal, Refusal, RestoreError, Site, SiteChange, SiteCommand,
+    SiteEvent, SiteEventKind, Store,
 };
+use mainstay_roles::{Obstacle, Phase, SiteReport};
 use mainstay_storage::Identity;
 use mainstay_world::{self as world, BoxFuture, Buggify, Instant, Net};
 use tokio::sync::{Notify, watch};
+use tracing::info;
 
 use crate::{
     Archive, ArchiveError, Archiver,
@@ -62,15 +62,11 @@ use crate::{
     archiver::writer_identity::identity,
 };
 
-use self::witness_client::WitnessClient;
+pub(crate) use self::witness_client::{ENDPOINTS_MAX, WitnessClient};
 pub use self::{
-    commands::{RoleChange, RoleChangePlan},
+    commands::{RoleChangeError, RoleChangePlan},
     observations::SiteObservations,
-    role_change_error::RoleChangeError,
-};
-pub use witness::{
-    PERMIT_TTL_DEFAULT, PrimaryLease, PrimaryLeaseChange, SiteReport, Witness, WitnessError,
-    WitnessState,
+    witness_client::WitnessError,
 };
 
 /// How long a command of this module may take to be applied, with fast links and disks.
@@ -104,15 +100,18 @@ pub struct Sites {
 }
 
 /// A node and its site at one moment.
+#[derive(Clone)]
 struct SiteView {
     identity: Identity,
     site: Arc<Site>,
+    phase: Phase,
     /// The chain of `site`, also if it is the first one.
     chain: Chain,
-    /// The rules in force, which are at least as new as `site`.
+    /// The rules in force, which are at least as new as `site`. A fenced cluster has the witness that
+    /// its pair has recorded.
     pair: Arc<Pair>,
     /// The witness that they name.
-    witness: Option<Arc<dyn Witness>>,
+    witness: Option<Arc<WitnessClient>>,
     is_leader: bool,
     term: u64,
     /// Whether `site` has every change of the terms before `term`.
@@ -122,6 +121,17 @@ struct SiteView {
 impl SiteView {
     fn permit_ttl(&self) -> Duration {
         Duration::from_millis(self.pair.rules.permit_ttl_ms)
+    }
+
+    /// Whether a drill has made this site the primary, and has neither switched back nor been given up.
+    fn owes_switch_back(&self) -> bool {
+        use SiteEventKind::{DrillMissed, SwitchoverAbandoned, SwitchoverDrill};
+
+        let of_epoch = self.site.history.iter().filter(|it| it.epoch == self.chain.epoch);
+        let mut kinds = of_epoch.map(|event| event.kind);
+        let last =
+            kinds.rfind(|kind| matches!(kind, SwitchoverDrill | DrillMissed | SwitchoverAbandoned));
+        self.phase == Phase::Primary && last == Some(SwitchoverDrill)
     }
 }
 
@@ -144,16 +154,8 @@ enum SiteStepError {
         "the primary follows format {}, which this program does not know; upgrade the standby", .0.format
     )]
     Newer(#[from] UnsupportedFormat),
-    #[error(
-        "this cluster is fenced and takes no writes: another one holds its site's name in the pair \
-         of sites {home}. To make it the standby, start it with --standby-of in place of --archive, \
-         and empty data directories. To make it the primary with the state that it has, run \
-         mainstay dr failover --force with its endpoints only. A cluster that has nothing to do \
-         with that pair needs another --site. See docs/runbook/fenced-site.md"
-    )]
-    Fenced { home: u64 },
-    #[error("a new cluster takes no writes until it knows that its site's name is free")]
-    Unchecked(#[source] Box<Self>),
+    #[error(transparent)]
+    Obstacle(#[from] Obstacle),
     /// The step cannot proceed; the message names the remedy.
     #[error("{0}")]
     Blocked(String),
@@ -216,6 +218,21 @@ impl Sites {
         Box::pin(async move { self.run(SiteCommand::Note(event)).await.is_ok() })
     }
 
+    /// The phase of this site.
+    #[must_use]
+    pub fn phase(&self) -> Phase {
+        self.phase_of(&self.consensus().site())
+    }
+
+    fn phase_of(&self, site: &Site) -> Phase {
+        let when_new = match self.options.archiver.shared.inputs.borrow().is_admitted {
+            _ if !self.consensus().gate().rules().is_primary(site) => Phase::Joining,
+            true => Phase::Primary,
+            false => Phase::Fenced,
+        };
+        Phase::of(site, when_new)
+    }
+
     /// `None` before the node is in a cluster.
     fn view(&self) -> Option<SiteView> {
         let identity = identity(self.consensus())?;
@@ -223,9 +240,17 @@ impl Sites {
         let is_caught_up = self.consensus().has_applied_term(standing.term);
         let site = self.consensus().site();
         let chain = chain_of(&site, identity);
-        let pair = self.consensus().gate().pair();
+        let (phase, mut pair) = (self.phase_of(&site), self.consensus().gate().pair());
+        if pair.version == 0
+            && phase != Phase::Primary
+            && let Some(recorded) = self.observations.borrow().recorded_rules.clone()
+        {
+            let rules = &mut Arc::make_mut(&mut pair).rules;
+            (rules.witness, rules.has_left) = (recorded.witness, recorded.has_left);
+        }
         Some(SiteView {
             identity,
+            phase,
             site,
             chain,
             witness: pair.rules.witness.as_ref().map(|it| self.witness_in_use(&it.endpoints)),
@@ -236,31 +261,21 @@ impl Sites {
         })
     }
 
-    fn witness_in_use(&self, endpoints: &[String]) -> Arc<dyn Witness> {
+    fn witness_in_use(&self, endpoints: &[String]) -> Arc<WitnessClient> {
         let mut client = self.witness.lock().unwrap_or_else(PoisonError::into_inner);
         client.take_if(|client| client.endpoints() != endpoints);
-        Arc::clone(client.get_or_insert_with(|| Arc::new(self.witness_at(endpoints)))) as _
+        Arc::clone(client.get_or_insert_with(|| Arc::new(self.witness_at(endpoints))))
     }
 
-    fn witness_at(&self, endpoints: &[String]) -> WitnessClient {
+    /// A client of the witness at `endpoints`, which need not be that of the rules.
+    pub(crate) fn witness_at(&self, endpoints: &[String]) -> WitnessClient {
         let SitesOptions { net, witness_user, consensus, .. } = &*self.options;
         WitnessClient::new(Arc::clone(net), endpoints, witness_user.clone(), consensus.clone())
     }
 
-    /// The cluster id of a witness that is not in use yet, if it responds and is independent.
-    pub(crate) async fn probe_witness(&self, endpoints: &[String]) -> Result<u64, WitnessError> {
-        let home = self.view().map_or(0, |view| view.chain.home);
-        let cluster_id = self.witness_at(endpoints).read(home).await?.cluster_id;
-        let each = endpoints.chunks(1).map(async |one| self.witness_at(one).responder().await);
-        // A node of the witness may be down.
-        for (url, responder) in endpoints.iter().zip(join_all(each).await) {
-            if let Some(other) = responder.ok().filter(|id| *id != cluster_id) {
-                return Err(WitnessError(format!(
-                    "{url} is a node of cluster {other}, and another URL of cluster {cluster_id}"
-                )));
-            }
-        }
-        Ok(cluster_id)
+    /// The time limit for `calls` calls to the store, which is `fast` if they take no time.
+    fn with_store_calls(&self, fast: Duration, calls: u32) -> Duration {
+        fast + calls * self.options.archiver.shared.latency.upper_bound()
     }
 
     /// Waits for `pause`, or until the leader, the role or the rules of the site differ from those at
@@ -296,6 +311,16 @@ impl Sites {
     /// The fingerprint of the archive's URL.
     fn store(&self) -> u64 {
         fingerprint(self.options.archiver.location())
+    }
+
+    /// Changes the site, and logs the event.
+    async fn change(&self, change: SiteChange) -> Result<(), SiteStepError> {
+        let event = change.event.clone();
+        self.run(SiteCommand::Change(change)).await?;
+        if let Some(SiteEvent { kind, epoch, revision, detail, .. }) = event {
+            info!(event = kind.as_str(), epoch, revision, detail, "the site has changed");
+        }
+        Ok(())
     }
 
     async fn run(&self, command: SiteCommand) -> Result<(), SiteStepError> {

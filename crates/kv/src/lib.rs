@@ -88,7 +88,8 @@ pub use outcome::{
     Refusal, TxnOutcome,
 };
 pub use pair::{
-    ArchiveAck, FailoverMode, PAIR_FORMAT, Pair, PairOptions, PairRules, PairSite, PairWitness,
+    ArchiveAck, CLEAR_ENTRY, FailoverMode, PAIR_FORMAT, Pair, PairOptions, PairRules, PairSite,
+    PairWitness,
 };
 pub use query::{
     KeyValue, PartialCount, QueryError, RangeOutcome, RangeQuery, SortOrder, SortTarget,
@@ -99,8 +100,8 @@ pub use session::{SESSION_BYTES_MAX, SESSION_OUTCOMES_MAX, SESSIONS_MAX};
 pub use settings::{SETTINGS_FORMAT, SettingValues, Settings};
 pub use site::high_water_marks::HighWaterMarks;
 pub use site::{
-    Chain, PrimaryBaseSnapshot, SITE_FORMAT, Site, SiteChange, SiteCommand, SiteEvent,
-    SiteEventKind, SiteLogPosition, SiteRole, Successor, Takeover,
+    Chain, DRAINING_FORMAT, PrimaryBaseSnapshot, SITE_FORMAT, Site, SiteChange, SiteCommand,
+    SiteEvent, SiteEventKind, SiteLogPosition, SiteRole, Successor, Takeover,
 };
 pub use store::txn::OUTCOME_BYTES_MAX;
 pub use store::{

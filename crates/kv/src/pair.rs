@@ -3,10 +3,15 @@
 //! They are part of the hashed state, so they reach the standby through the chain like any write.
 //! The store only keeps them; what they mean, and when they change, is decided above it.
 
+use std::ops::RangeInclusive;
+
 use serde::{Deserialize, Serialize};
 
 /// The first format with stored rules, and with changes of single settings.
 pub const PAIR_FORMAT: u64 = 5;
+
+/// The entry of a key file that stands for no encryption.
+pub const CLEAR_ENTRY: &str = "clear";
 
 /// The rules, and when they last changed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -92,7 +97,9 @@ pub struct PairOptions {
 }
 
 /// When a write is acknowledged, relative to archiving it.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
 pub enum ArchiveAck {
     /// Before. If the archive lags by more than the bound, writes go on once the witness knows that
     /// the standby must not take over.
@@ -105,7 +112,7 @@ pub enum ArchiveAck {
 }
 
 /// What a standby does when the primary's permit has expired.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum FailoverMode {
     /// Nothing.
     Off,
@@ -137,6 +144,12 @@ impl Pair {
 impl PairRules {
     /// The time to live of the permit unless an option chooses it, in milliseconds.
     pub const PERMIT_TTL_MS_DEFAULT: u64 = 10_000;
+
+    /// The times to live that the permit may have, in milliseconds.
+    pub const PERMIT_TTL_MS: RangeInclusive<u64> = 3_000..=20_000;
+
+    /// The days that either retention may have.
+    pub const DAYS: RangeInclusive<u64> = 1..=3_650;
 
     /// The default of [`Self::archive_days`].
     pub const ARCHIVE_DAYS_DEFAULT: u64 = 7;
@@ -170,6 +183,33 @@ impl PairRules {
         self.witness.is_some() || self.sites.len() > 1
     }
 
+    /// What a standby does when the permit has expired.
+    #[must_use]
+    pub fn failover_in_force(&self) -> FailoverMode {
+        if self.has_left { FailoverMode::Off } else { self.failover.unwrap_or_default() }
+    }
+
+    /// Whether all these URLs are among those of the witness.
+    #[must_use]
+    pub fn has_witness_at(&self, urls: &[String]) -> bool {
+        self.witness.as_ref().is_some_and(|it| urls.iter().all(|url| it.endpoints.contains(url)))
+    }
+
+    /// The id of the key that encrypts the archive; `None` if it is written in the clear.
+    #[must_use]
+    pub fn key_in_use(&self) -> Option<&str> {
+        let first = self.agreed.archive_keys.as_ref()?.first()?;
+        Some(first.as_str()).filter(|id| *id != CLEAR_ENTRY)
+    }
+
+    /// The ids of the keys of the archive, each once; the first one encrypts.
+    #[must_use]
+    pub fn archive_keys(&self) -> Option<Vec<String>> {
+        let keys = self.agreed.archive_keys.as_ref()?;
+        let first_ones = keys.iter().enumerate().filter(|(at, key)| !keys[..*at].contains(key));
+        Some(first_ones.map(|(_at, key)| key.clone()).collect())
+    }
+
     /// The stored name of a site.
     #[must_use]
     pub fn site_name(&self, cluster_id: u64) -> Option<&str> {
@@ -178,6 +218,9 @@ impl PairRules {
 }
 
 impl ArchiveAck {
+    /// All modes, from the one that loses most.
+    pub const ALL: [Self; 3] = [Self::Before, Self::Bounded, Self::After];
+
     /// Its name in options and in the API.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
@@ -190,6 +233,9 @@ impl ArchiveAck {
 }
 
 impl FailoverMode {
+    /// All modes.
+    pub const ALL: [Self; 3] = [Self::Off, Self::Observe, Self::On];
+
     /// Its name in options and in the API.
     #[must_use]
     pub const fn as_str(self) -> &'static str {

@@ -21,6 +21,10 @@ pub use event::{SiteEvent, SiteEventKind};
 /// The first format in which [`SiteCommand`]s may be proposed.
 pub const SITE_FORMAT: u64 = 3;
 
+/// The first format with [`SiteRole::Draining`], and in which a closed site may open again in the
+/// same chain.
+pub const DRAINING_FORMAT: u64 = 6;
+
 /// The role of a cluster and how it got that role. The default is a primary whose role never
 /// changed.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,7 +41,9 @@ pub struct Site {
     pub takeover: Option<Takeover>,
     /// The entry that made it the primary; its chain begins after it.
     pub opened_at: Option<SiteLogPosition>,
-    /// The entry that closed it; its chain ends there at the latest.
+    /// The entry that last closed it in this chain. While it is closed, its chain ends there at the
+    /// latest. If it has opened again, the chain continues from a base of a higher sequence, because
+    /// the entries of a closed site do not count.
     pub closed_at: Option<SiteLogPosition>,
     /// The first segment that a standby has not applied completely.
     pub next_segment: u64,
@@ -62,10 +68,13 @@ pub enum SiteRole {
     Standby,
     /// Its state does not belong to the chain and has to be replaced by a base.
     Filling,
+    /// As `Closed`, at the beginning of a switchover: it archives its last entries, and has not
+    /// tried to end its chain. Needs format 6.
+    Draining(Successor),
 }
 
 /// The standby that a switchover makes the primary.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Successor {
     /// Its cluster.
     pub cluster_id: u64,
@@ -74,7 +83,7 @@ pub struct Successor {
 }
 
 /// Identifies a chain. Every epoch has its own.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Chain {
     /// Its id, which names its directory in the archive.
     pub id: u64,
@@ -85,7 +94,7 @@ pub struct Chain {
 }
 
 /// Who ordered a failover.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Takeover {
     /// The standby itself, when the permit expired.
     Automatic,
@@ -118,6 +127,19 @@ impl Site {
     #[must_use]
     pub const fn is_primary(&self) -> bool {
         matches!(self.role, SiteRole::Primary)
+    }
+
+    /// Whether it was the primary, and applies nothing now.
+    #[must_use]
+    pub const fn is_closed(&self) -> bool {
+        matches!(self.role, SiteRole::Closed(_) | SiteRole::Draining(_))
+    }
+
+    /// At a primary that has taken a switchover back in this chain: the sequence at which it was
+    /// closed.
+    #[must_use]
+    pub fn reopened_at(&self) -> Option<u64> {
+        self.closed_at.filter(|_at| self.is_primary()).map(|at| at.sequence)
     }
 
     /// A change based on this site's present state; it alters nothing until its fields are set.

@@ -328,7 +328,7 @@ async fn start_and_serve(
     let peer_addr = bound_address(&peer, &config.peer_addr);
     let floor = archive::floor(config);
     options.archive_floor = floor.clone();
-    options.startup_repair.archive = archive::log_copy(&world);
+    options.startup_repair.archive = archive::log_copy(config, &world);
     let waiting = options.startup_repair.waiting.subscribe();
     probes.explain_with(waiting.clone());
     let consensus = tokio::select! {

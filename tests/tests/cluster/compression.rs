@@ -44,9 +44,9 @@ fn has_plain_value(directory: &Path, prefix: &str, number: usize) -> bool {
 
 /// Waits until the format of a new cluster allows compression.
 pub(crate) async fn wait_for_compression(client: &Client) {
-    until("format 5", async || {
+    until("the newest format", async || {
         let page = client.request("GET", "/v1/cluster").response().await.json();
-        if page["settings"]["format"] == "5" { Ok(()) } else { Err(page.to_string()) }
+        if page["settings"]["format"] == "6" { Ok(()) } else { Err(page.to_string()) }
     })
     .await;
 }

@@ -51,6 +51,10 @@ const FORMAT_5: &[u8] = include_bytes!("released/format-5.tar.gz");
 const FORMAT_5_LOSS: &[u8] = include_bytes!("released/format-5-loss.tar.gz");
 const MOVED_PEER_PORTS: [u16; 3] = [25_440, 25_450, 25_460];
 
+/// An example of format 6: the primary of a pair, and its archive. It has taken a switchover back
+/// between the puts of `before` and `after`, so its chain has a gap there.
+const FORMAT_6: &[u8] = include_bytes!("released/format-6.tar.gz");
+
 /// The peer ports of the released clusters. They are stored in the data, so they must be the same,
 /// and `free_port` does not hand them out.
 const PEER_PORTS: [u16; 3] = [25_380, 25_390, 25_400];
@@ -437,6 +441,40 @@ async fn the_stored_example_of_format_4_opens_with_the_history_that_it_followed(
     let compacted = json!({ "key": "AA==", "revision": "3" });
     client.post("/v3/kv/range", &compacted).response().await.expect_status(400);
     client.put("mine", "v").response().await.expect_problem(503, "read_only");
+}
+
+#[tokio::test]
+#[ignore = "second tier"]
+async fn the_stored_example_of_format_6_opens_as_the_primary_that_has_taken_a_switchover_back() {
+    let mut cluster = Cluster::planned(PROGRAM, 1).await;
+    unpack(FORMAT_6, cluster.directory());
+    let archive = cluster.directory().join("archive").display().to_string();
+    let commands = CommandLine::new(PROGRAM);
+    for (revision, keys) in [("3", "2"), ("5", "4")] {
+        let restore = [
+            "restore",
+            "--from",
+            &archive,
+            "--revision",
+            revision,
+            "--dry-run",
+            "--output",
+            "json",
+        ];
+        assert_eq!(commands.run(&restore).await.expect_exit(0).json()["keys"], keys);
+    }
+
+    cluster[0].plan.bootstrap = String::new();
+    cluster[0].plan.extra = vec!["--archive".to_owned(), archive];
+    cluster.start_all();
+    cluster[0].wait_until_started().await;
+    until("the end of the log", async || {
+        let response = cluster[0].client().request("GET", "/v1/dr").send().await;
+        let site = response.map_err(|error| error.to_string())?.json();
+        let found = [&site["role"], &site["revision"], &site["history"][0]["event"]];
+        (found == ["primary", "5", "switchover_abandoned"]).then_some(()).ok_or(site.to_string())
+    })
+    .await;
 }
 
 #[tokio::test]

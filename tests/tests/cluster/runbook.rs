@@ -17,11 +17,10 @@ use crate::PROGRAM;
 const ARCHIVED: &str = "archive = \"/var/lib/mainstay/archive\"\n";
 
 /// The pages that are tested below, or with the sites.
-const TESTED: [&str; 25] = [
+const TESTED: [&str; 22] = [
     "archive-unreachable.md",
     "damaged-data.md",
     "deleted-keys.md",
-    "failback.md",
     "fenced-site.md",
     "forked-cluster.md",
     "full-disk.md",
@@ -32,13 +31,11 @@ const TESTED: [&str; 25] = [
     "lost-site.md",
     "lost-witness.md",
     "lost-writes.md",
-    "moving-the-witness.md",
     "new-addresses.md",
     "restored-cluster.md",
     "rolling-upgrade.md",
     "rotating-authority.md",
     "securing.md",
-    "separate-archives.md",
     "sites-without-archive.md",
     "slow-disk.md",
     "tuning.md",
@@ -54,6 +51,14 @@ pub(crate) fn page(name: &str) -> RunbookPage {
     for section in ["Check", "Act"] {
         assert!(page.steps.iter().any(|step| step.section == section), "{name}: {section}");
     }
+    page
+}
+
+/// A page without the blocks that have any of these `words`, which are for another case or a later
+/// time.
+pub(crate) fn page_without(name: &str, words: &[&str]) -> RunbookPage {
+    let mut page = page(name);
+    page.steps.retain(|step| !words.iter().any(|word| step.commands.concat().contains(word)));
     page
 }
 

@@ -24,6 +24,9 @@ pub(super) const LOSE_THE_PRIMARYS_STORE: &[Episode] =
 
 pub(super) const ALLOW_A_LOSS: &[Episode] = &[("allow-a-loss", option_episodes::allow_a_loss)];
 
+pub(super) const ABANDON_A_SWITCHOVER: &[Episode] =
+    &[("abandon-a-switchover", operator_episodes::abandon_a_switchover)];
+
 pub(super) const FAILOVERS: &[Episode] = &[
     LOSE_THE_SITE[0],
     ("isolate-the-site", failure_episodes::isolate_the_site),
@@ -77,6 +80,8 @@ const OPERATIONS: &[Episode] = &[
     ("put-the-witness-back", operator_episodes::put_the_witness_back),
     ("force-a-failover", operator_episodes::force_a_failover),
     ("fail-a-forced-failover", operator_episodes::fail_a_forced_failover),
+    ABANDON_A_SWITCHOVER[0],
+    ("pause-the-failover", operator_episodes::pause_the_failover),
     ("change-two-settings", operator_episodes::change_two_settings),
     ("outlast-the-log", site_loss::outlast_the_log),
     ("stay-quiet", site_loss::stay_quiet),

@@ -38,6 +38,8 @@ pub struct PairStatus {
     pub witness_cluster_id: Option<u64>,
     /// Automatic failover: `off`, `observe` or `on`.
     pub failover: String,
+    /// For how much longer automatic failover is paused.
+    pub failover_paused_ms: Option<u64>,
     /// The time to live of the primary's permit.
     pub permit_ttl_ms: u64,
     /// The options of this node that differ from the rules.
@@ -68,7 +70,39 @@ pub struct WitnessRequest {
     pub dry_run: bool,
 }
 
-/// What a change of the rules, or the cancellation of a failover, did or would do.
+/// New values of some rules; those that are left out stay.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct RulesRequest {
+    /// When a write is acknowledged: `before`, `bounded` or `after`.
+    pub archive_ack: Option<String>,
+    /// Automatic failover: `off`, `observe` or `on`.
+    pub failover: Option<String>,
+    /// The time to live of the primary's permit.
+    pub permit_ttl_ms: Option<u64>,
+    /// The days for which every point can be restored.
+    pub archive_days: Option<u64>,
+    /// The days for which one base a day is kept.
+    pub archive_daily_days: Option<u64>,
+    /// Only checks it, and says what it would do.
+    pub dry_run: bool,
+}
+
+/// The request to pause automatic failover.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct PauseRequest {
+    /// For how long, from now; an hour if it is left out.
+    pub duration_ms: Option<u64>,
+    /// Only checks it, and says what it would do.
+    pub dry_run: bool,
+}
+
+/// What a change of the rules, a pause or a cancellation did or would do.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[non_exhaustive]

@@ -27,7 +27,7 @@ pub struct SiteStatus {
     pub open: bool,
     /// Whether this node leads it, and so knows best.
     pub leads: bool,
-    /// Automatic failover: `off`, `observe` or `on`.
+    /// Automatic failover: `off`, `observe` or `on`; `paused` in place of `on` during a pause.
     pub failover: String,
     /// For how long this node may still count on the permit; `None` without a witness, and at a standby.
     pub permit_ms: Option<u64>,
@@ -77,7 +77,7 @@ pub struct SiteHistoryEvent {
     /// The last revision that both sites have.
     #[serde(with = "As::<Decimal>")]
     pub revision: u64,
-    /// For how long no site took writes.
+    /// The time from the last write that one site acknowledged until the other one could.
     pub rto_ms: Option<u64>,
     /// The time span of the lost writes.
     pub rpo_ms: Option<u64>,
@@ -94,7 +94,7 @@ pub struct SiteHistoryEvent {
 pub struct SiteRequest {
     /// Only checks it, and says what it would do.
     pub dry_run: bool,
-    /// Fails over whatever the witness says.
+    /// Fails over whatever the witness says, or cancels a switchover whose END may exist.
     pub force: bool,
 }
 

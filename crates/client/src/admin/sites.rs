@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use http::Method;
 use mainstay_api::{
-    Cluster, PairPlan, PairStatus, SitePlan, SiteRequest, SiteStatus, WitnessRequest,
+    Cluster, PairPlan, PairStatus, PauseRequest, RulesRequest, SitePlan, SiteRequest, SiteStatus,
+    WitnessRequest,
 };
 use mainstay_world::Instant;
 use serde::{Serialize, de::DeserializeOwned};
@@ -72,12 +73,43 @@ impl Client {
         self.order(path, &request).await
     }
 
-    /// Cancels a failover that an operator has ordered at the responding site.
+    /// Takes back an order at the responding site that has not taken effect; with `force`, also a
+    /// switchover that may have.
+    ///
+    /// # Errors
+    /// As [`Self::order_site`].
+    pub async fn cancel_order(
+        &self,
+        request: SiteRequest,
+    ) -> Result<Response<PairPlan>, CallError> {
+        self.order("/v1/dr/cancel", &request).await
+    }
+
+    /// Pauses automatic failover; either site takes this.
+    ///
+    /// # Errors
+    /// As [`Self::order_site`].
+    pub async fn pause_failover(
+        &self,
+        request: &PauseRequest,
+    ) -> Result<Response<PairPlan>, CallError> {
+        self.order("/v1/dr/pause", request).await
+    }
+
+    /// Ends a pause of automatic failover.
+    ///
+    /// # Errors
+    /// As [`Self::order_site`].
+    pub async fn resume_failover(&self, dry_run: bool) -> Result<Response<PairPlan>, CallError> {
+        self.order("/v1/dr/resume", &SiteRequest { dry_run, force: false }).await
+    }
+
+    /// As [`Self::cancel_order`], without `force`.
     ///
     /// # Errors
     /// As [`Self::order_site`].
     pub async fn cancel_failover(&self, dry_run: bool) -> Result<Response<PairPlan>, CallError> {
-        self.order("/v1/dr/cancel", &SiteRequest { dry_run, force: false }).await
+        self.cancel_order(SiteRequest { dry_run, force: false }).await
     }
 
     /// The rules of the archive and of the pair of sites, as the responding node has them.
@@ -94,6 +126,17 @@ impl Client {
     /// As [`Self::order_site`].
     pub async fn apply_pair_options(&self, dry_run: bool) -> Result<Response<PairPlan>, CallError> {
         self.order("/v1/dr/pair/apply", &SiteRequest { dry_run, force: false }).await
+    }
+
+    /// At the primary: sets rules of the archive and of the pair.
+    ///
+    /// # Errors
+    /// As [`Self::order_site`].
+    pub async fn set_pair_rules(
+        &self,
+        request: &RulesRequest,
+    ) -> Result<Response<PairPlan>, CallError> {
+        self.order("/v1/dr/pair/rules", request).await
     }
 
     /// At the primary: makes both sites use another witness.

@@ -74,7 +74,7 @@ fn no_entry_is_compressed_while_a_member_could_not_read_it() {
         assert!(entry_len(&cluster) > Some(value.len()), "with {at} upgraded");
         upgrade(&mut cluster, at, Versions::default());
     }
-    wait_for("format 5", || (0..3).all(|at| format_at(&cluster, at) == 5).then_some(()));
+    wait_for("format 5", || (0..3).all(|at| format_at(&cluster, at) >= 5).then_some(()));
     assert!(entry_len(&cluster) < Some(value.len() / 4));
 }
 

@@ -266,7 +266,7 @@ impl<'a> SiteRules<'a> {
         Some(condition.with_all(pause).with_all(loss).with(standby).advise(
             advice,
             "mainstay dr history",
-            "runbook/failback.md",
+            "runbook/lost-site.md",
         ))
     }
 
@@ -330,7 +330,7 @@ impl<'a> SiteRules<'a> {
         let site = closed.or(alarms.first().map(|(site, _alarm)| *site))?;
         let label = capitalised(&site.label());
         let (headline, page) = if has(FactKind::SeparateArchives) {
-            ("The sites use different archives".to_owned(), "runbook/separate-archives.md")
+            ("The sites use different archives".to_owned(), "runbook/sites-without-archive.md")
         } else if closed.is_some() {
             (format!("{label} cannot prove that it is the primary"), "guides/sites.md")
         } else if has(FactKind::UnarchivedWrites) || has(FactKind::PrimaryYields) {
@@ -342,6 +342,13 @@ impl<'a> SiteRules<'a> {
             )
         } else if has(FactKind::StandbyBehind) {
             ("The standby falls behind".to_owned(), "guides/sites.md")
+        } else if has(FactKind::Unprotected) {
+            (
+                "A protection that the options ask for is not in force".to_owned(),
+                "reference/sites.md",
+            )
+        } else if has(FactKind::WitnessGrows) {
+            ("The history of the witness is not compacted".to_owned(), "guides/sites.md")
         } else {
             (format!("{label} raises an alarm"), "guides/sites.md")
         };

@@ -340,7 +340,7 @@ fn a_failover_is_a_warning_until_a_standby_follows() {
     };
     let headline = "Failover: site b took over 3 s ago, and has no standby";
     let found = only(&model(&took_over(3_000, true), &[1, 2, 3]), Severity::Warning, headline);
-    assert_says(&found, &["a pause of 11 s", "Start the nodes of the lost site", "failback.md"]);
+    assert_says(&found, &["a pause of 11 s", "Start the nodes of the lost site", "lost-site.md"]);
     let headline = "Failover: site b took over 5 h ago, and has no standby";
     only(&model(&took_over(18_000_000, true), &[]), Severity::Warning, headline);
     let headline = "Failover: site b took over 60 s ago";

@@ -28,6 +28,11 @@ const LATENCY_MAX: Duration = Duration::from_secs(5);
 pub(crate) struct StoreLatency(Arc<Mutex<LatencyEstimate>>);
 
 impl StoreLatency {
+    /// A time that few calls exceed.
+    pub(crate) fn upper_bound(&self) -> Duration {
+        self.lock().upper_bound().min(LATENCY_MAX)
+    }
+
     fn lock(&self) -> MutexGuard<'_, LatencyEstimate> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -53,7 +58,7 @@ impl RequestHedger {
         deadline: Duration,
         attempt: impl Fn() -> BoxFuture<'a, Result<T, ObjectError>>,
     ) -> Option<Result<T, ObjectError>> {
-        let latency = self.latency.lock().upper_bound().min(LATENCY_MAX);
+        let latency = self.latency.upper_bound();
         let (delay, deadline) = (delay.max(2 * latency), deadline.max(4 * latency));
         let attempt = || async {
             let began = Instant::now();

@@ -1,11 +1,10 @@
-//! How chains follow each other.
-//!
-//! A cluster's first chain is named by its id. Every failover and switchover ends a chain and begins
-//! the next one, whose id is derived from what END says.
+//! Finds the chains that follow each other in a store.
 
 use std::sync::Arc;
 
 use mainstay_kv::{Chain, HighWaterMarks, Site};
+pub(crate) use mainstay_roles::chain_after;
+use mainstay_roles::{REPLACEMENT_EPOCHS, chain_id};
 use mainstay_storage::Identity;
 use mainstay_world::{BoxFuture, ObjectStore};
 
@@ -21,7 +20,7 @@ use crate::{
 const COMMANDS_PER_MS_MAX: u64 = 1_000;
 
 /// By how much a change of roles raises the epoch: by two in a replacement.
-const EPOCH_STEPS: [u64; 2] = [1, 2];
+const EPOCH_STEPS: [u64; 2] = [1, REPLACEMENT_EPOCHS];
 
 /// Whether a chain has ended.
 #[derive(Debug, Clone)]
@@ -45,18 +44,8 @@ pub(crate) const fn chain_of(site: &Site, own: Identity) -> Chain {
     }
 }
 
-/// The chain that follows the `end` of `chain`.
-pub(crate) fn chain_after(chain: Chain, end: &ChainEnd) -> Chain {
-    Chain { id: next_id(end), epoch: end.successor_epoch, home: chain.home }
-}
-
 fn next_id(end: &ChainEnd) -> u64 {
     chain_id(end.successor, end.successor_epoch)
-}
-
-/// The id of the chain that a cluster begins by taking over in `epoch`.
-fn chain_id(cluster_id: u64, epoch: u64) -> u64 {
-    xxhash_rust::xxh3::xxh3_64_with_seed(&cluster_id.to_le_bytes(), epoch).max(1)
 }
 
 /// The highest numbers that a cluster can have used `elapsed_ms` after it had `reached`.
@@ -194,7 +183,7 @@ impl Archive {
             let missing = || ArchiveError::Missing { name: self.names().segment(number) };
             let (segment, _digest) = self.segment(number).await?.ok_or_else(missing)?;
             Ok::<_, ArchiveError>(match segment.end() {
-                Some(end) => ChainEnding::Ended(end.clone(), segment.to),
+                Some(end) => ChainEnding::Ended(*end, segment.to),
                 None => ChainEnding::Open { number, epoch: segment.written_by.epoch },
             })
         };

@@ -9,6 +9,7 @@
 
 use bytes::Bytes;
 use mainstay_codec::FileKind;
+pub use mainstay_roles::{ChainEnd, ChainEndKind};
 use mainstay_storage::{Identity, LogEntry, LogPosition};
 use serde::{Deserialize, Serialize};
 
@@ -56,30 +57,6 @@ pub enum SegmentContent {
     End(ChainEnd),
 }
 
-/// The end of a chain: its cluster must not acknowledge any further write.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ChainEnd {
-    /// The cluster that goes on from here, and has a chain of its own.
-    pub successor: u64,
-    /// The successor's epoch.
-    pub successor_epoch: u64,
-    /// When it was written, in milliseconds since 1970 by the writer's clock.
-    pub wall_ms: u64,
-    /// Why the chain ended.
-    pub kind: ChainEndKind,
-}
-
-/// Why a chain ended.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum ChainEndKind {
-    /// The successor ended it; its cluster may have applied further entries.
-    Failover,
-    /// Its cluster ended it after its last entry.
-    Switchover,
-    /// A switchover after which the successor is to switch back.
-    Drill,
-}
-
 #[derive(Serialize, Deserialize)]
 struct SegmentHeader {
     number: u64,
@@ -104,7 +81,7 @@ impl Segment {
                 mainstay_codec::encode_into(&rows, &mut content).expect("a list has a length");
                 (pack(&content), None)
             }
-            SegmentContent::End(end) => (Vec::new(), Some(end.clone())),
+            SegmentContent::End(end) => (Vec::new(), Some(*end)),
         };
         let Self { number, previous, unbroken_since, from, to, .. } = *self;
         let head = SegmentHeader { number, previous, unbroken_since, from, to, end };

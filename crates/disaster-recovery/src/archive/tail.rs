@@ -26,7 +26,7 @@ impl ChainTail {
             digest,
             unbroken_since: segment.unbroken_since,
             to: segment.to,
-            end: segment.end().cloned(),
+            end: segment.end().copied(),
         }
     }
 

@@ -32,7 +32,7 @@ mod write_segment;
 use std::{sync::Arc, time::Duration};
 
 use mainstay_consensus::{AppliedLogError, Consensus, Role, UntrustedState, WriteGateState};
-use mainstay_kv::{Site, SiteRole};
+use mainstay_kv::Site;
 use mainstay_resilience::Backoff;
 use mainstay_storage::Identity;
 use mainstay_world::{self as world, Instant, with_causes};
@@ -41,7 +41,7 @@ use tracing::{info, warn};
 use self::state::{ArchiveStallTimer, BucketRegistration, ChainState};
 use crate::{
     Archive, ArchiveError,
-    archive::{point::RestorePoint, site_record::SiteRecord},
+    archive::{point::RestorePoint, rules_record::RulesRecord, site_record::SiteRecord},
     archiver::{
         base_writer::BaseWriteError,
         checkpoints::StateHashCheckpoints,
@@ -107,6 +107,8 @@ pub(crate) struct ArchiverLoop {
     is_store_checked: bool,
     /// The record to which the registration of the chain refers.
     record: Option<SiteRecord>,
+    /// What this node has recorded of the rules in the present store.
+    recorded_rules: Option<RulesRecord>,
     chain: TrackedChain,
 }
 
@@ -151,6 +153,7 @@ impl ArchiverLoop {
             is_leader: false,
             is_store_checked: false,
             record: None,
+            recorded_rules: None,
             chain: TrackedChain::new(&shared, 0, None),
             shared,
         }
@@ -217,8 +220,7 @@ impl ArchiverLoop {
 
     /// Whether the chain is this site's, and not that of its primary or of one that it replaces.
     fn is_own_chain(&self) -> bool {
-        matches!(self.site.role, SiteRole::Primary | SiteRole::Closed(_))
-            && self.site.takeover.is_none()
+        (self.site.is_primary() || self.site.is_closed()) && self.site.takeover.is_none()
     }
 
     /// Collects the newly applied points, and resets the state if the site has another chain.
@@ -299,7 +301,7 @@ impl ArchiverLoop {
             return self.poll_for_end(&archive).await.map(|()| STEP_INTERVAL_MAX);
         }
         let is_inventory_requested = self.inputs.inventories != inventories;
-        if is_inventory_requested || self.is_poll_due() {
+        if is_inventory_requested && !self.is_writing() || self.is_poll_due() {
             self.poll_tail(&archive).await?;
             self.record_poll(started);
         }
@@ -319,12 +321,13 @@ impl ArchiverLoop {
         if !self.register(&archive).await? {
             return Ok(PAUSE_MIN);
         }
+        self.record_rules(&archive).await?;
         self.archive_next(&archive, identity, started).await
     }
 
     /// Whether the cluster may write: only a first chain waits for the check of the site's name.
     fn is_admitted(&self) -> bool {
-        self.site.chain.id != 0 || self.inputs.is_admitted
+        self.site.chain.id != 0 || self.site.is_closed() || self.inputs.is_admitted
     }
 
     fn has_ended(&self) -> bool {
@@ -341,7 +344,9 @@ impl ArchiverLoop {
             if inventory.lacks_tail {
                 self.chain.polled_at = None;
             }
-            self.check_record(archive).await?;
+            if !self.is_writing() {
+                self.check_record(archive).await?;
+            }
         }
         let may_write = self.is_leader
             && self.site.is_primary()

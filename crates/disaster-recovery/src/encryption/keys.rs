@@ -7,10 +7,8 @@
 
 use std::{fmt, sync::Arc};
 
+pub use mainstay_kv::CLEAR_ENTRY;
 use ring::hmac;
-
-/// The entry that stands for no encryption.
-pub const CLEAR_ENTRY: &str = "clear";
 
 const SECRET_LEN: usize = 32;
 

@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use mainstay_codec::{FileHeader, FileHeaderError, FileKind};
+use mainstay_consensus::WriteGate;
 use mainstay_world::{
     self as world, BoxFuture, ObjectEntry, ObjectError, ObjectErrorKind, ObjectStore,
 };
@@ -31,13 +32,34 @@ const INLINE_BYTES_MAX: usize = 64 * 1024;
 pub struct EncryptedStore {
     store: Arc<dyn ObjectStore>,
     keys: EncryptionKeys,
+    /// The gate whose stored rules may require encryption.
+    gate: Option<WriteGate>,
 }
 
 impl EncryptedStore {
     /// `store` as it is seen with `keys`.
     #[must_use]
     pub fn around(store: Arc<dyn ObjectStore>, keys: EncryptionKeys) -> Arc<dyn ObjectStore> {
-        Arc::new(Self { store, keys })
+        Arc::new(Self { store, keys, gate: None })
+    }
+
+    /// The same for a node that archives. While the rules at its `gate` name a key, it writes nothing
+    /// in the clear, even if its key file begins with `clear`.
+    #[must_use]
+    pub fn following(
+        store: Arc<dyn ObjectStore>,
+        keys: EncryptionKeys,
+        gate: WriteGate,
+    ) -> Arc<dyn ObjectStore> {
+        Arc::new(Self { store, keys, gate: Some(gate) })
+    }
+
+    fn writing_key(&self) -> Option<&MasterKey> {
+        self.keys.writing_key().or_else(|| {
+            let pair = self.gate.as_ref()?.stored_pair()?;
+            let in_use = pair.rules.key_in_use()?;
+            self.keys.keys().find(|key| key.id.to_string() == in_use)
+        })
     }
 
     /// An object that lacks the magic of an encrypted one.
@@ -61,7 +83,7 @@ impl ObjectStore for EncryptedStore {
     }
 
     fn create<'a>(&'a self, name: &'a str, bytes: Bytes) -> BoxFuture<'a, Result<(), ObjectError>> {
-        let Some(key) = self.keys.writing_key() else { return self.store.create(name, bytes) };
+        let Some(key) = self.writing_key() else { return self.store.create(name, bytes) };
         Box::pin(async move {
             let (key, owned) = (key.clone(), name.to_owned());
             let stored = compute(bytes.len(), move || encrypt(&key, &owned, &bytes)).await;

@@ -1,28 +1,31 @@
 //! The changes of the rules that operators request at the primary.
 
-use std::{sync::Arc, time::Duration};
+use std::{ops::RangeInclusive, sync::Arc, time::Duration};
 
+use mainstay_api::RulesRequest;
 use mainstay_client::Endpoint;
 use mainstay_consensus::ProposeError;
-use mainstay_kv::{Command, PAIR_FORMAT, Pair, PairRules, Proposal};
+use mainstay_kv::{ArchiveAck, Command, FailoverMode, PAIR_FORMAT, Pair, PairRules, Proposal};
 use mainstay_world::{self as world, BoxFuture, Instant};
 
-use crate::pair::{
-    CHANGE_TIMEOUT, PairHandle,
-    decision::{PairFacts, dissolve, next_rules},
+use crate::{
+    pair::{
+        CHANGE_TIMEOUT, PairHandle,
+        decision::{PairFacts, dissolve, next_rules},
+    },
+    sites::ENDPOINTS_MAX,
 };
 
 /// How long a request waits for the leader's part of a change.
 const COMPLETION_MAX: Duration = Duration::from_secs(10);
-
-/// The most URLs of a witness.
-const ENDPOINTS_MAX: usize = 16;
 
 /// A change of the rules.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PairChange {
     /// The options on which all voters of the primary agree become the rules.
     ApplyOptions,
+    /// These rules get these values.
+    Set(RulesRequest),
     /// Both sites use the witness at these URLs.
     MoveWitness(Vec<String>),
     /// The primary goes on without standby and witness.
@@ -38,9 +41,15 @@ pub enum PairChangeError {
     /// Nothing was changed.
     #[error("{0}; nothing was changed")]
     Refused(String),
-    /// The change was stored, or may have been.
-    #[error("the change has not ended yet and goes on by itself; see mainstay dr pair")]
+    /// The change may have been stored.
+    #[error("whether the change was stored is unknown; see mainstay dr pair")]
     Unfinished,
+    /// It was stored, and the standby cannot know of it yet.
+    #[error(
+        "the change is stored, and ends by itself when the archive has it. Until then writes may be \
+         refused; bring the archive back, or stop the standby and run mainstay dr pair leave --force"
+    )]
+    Unarchived,
 }
 
 fn refused(why: impl Into<String>) -> PairChangeError {
@@ -85,6 +94,7 @@ impl PairHandle {
             };
             match change {
                 PairChange::ApplyOptions => self.apply_options(&stored, dry_run).await,
+                PairChange::Set(values) => self.set(&stored, &values, dry_run).await,
                 PairChange::MoveWitness(urls) => self.move_witness(&stored, &urls, dry_run).await,
                 PairChange::Leave { force } => self.leave(&stored, force, dry_run).await,
             }
@@ -107,11 +117,7 @@ impl PairHandle {
             .transpose()
             .map_err(|why| refused(why.to_string()))?;
         let rules = next_rules(Some(&stored.rules), &facts).unwrap_or_else(|| stored.rules.clone());
-        let changes =
-            texts(&stored.rules).into_iter().zip(texts(&rules)).filter(|(old, new)| old != new);
-        let steps: Vec<String> = changes
-            .map(|((name, old), (_, new))| format!("{name} changes from {old} to {new}"))
-            .collect();
+        let steps = differences(&stored.rules, &rules);
         if steps.is_empty() {
             return Err(refused("the voters agree on no option that differs from the rules"));
         }
@@ -119,6 +125,39 @@ impl PairHandle {
             self.store(stored, rules).await?;
         }
         Ok(steps)
+    }
+
+    async fn set(
+        &self,
+        stored: &Pair,
+        values: &RulesRequest,
+        dry_run: bool,
+    ) -> Result<Vec<String>, PairChangeError> {
+        let rules = with_values(&stored.rules, values).map_err(refused)?;
+        let steps = differences(&stored.rules, &rules);
+        if steps.is_empty() {
+            return Ok(vec!["the rules have these values already".to_owned()]);
+        }
+        // Letting writes go on without the archive must be possible while that is away.
+        let needs_archive = rules.archive_ack >= stored.rules.archive_ack;
+        if needs_archive && !self.can_archive().await {
+            return Err(refused(
+                "the archive cannot be used, so the rule would not come into force",
+            ));
+        }
+        if !dry_run {
+            self.store(stored, rules).await?;
+            (!needs_archive || self.is_archived().await)
+                .then_some(())
+                .ok_or(PairChangeError::Unarchived)?;
+        }
+        Ok(steps)
+    }
+
+    /// As [`Self::is_archived`], also for a cluster whose writes never wait for its archive.
+    async fn can_archive(&self) -> bool {
+        let Some(sites) = &self.sites else { return false };
+        sites.probe_store().await && self.is_archived().await
     }
 
     async fn move_witness(
@@ -135,20 +174,33 @@ impl PairHandle {
         let mut endpoints = endpoints.map_err(|error| refused(error.to_string()))?;
         endpoints.sort();
         endpoints.dedup();
-        let urls = endpoints.join(",");
-        let witness =
+        let mut witness =
             self.probe_witness(endpoints).await.map_err(|why| refused(why.to_string()))?;
+        let sites = self.sites.as_ref().expect("the witness was probed through them");
+        if sites.observations().witness.paused_until_ms.is_some() {
+            return Err(refused(
+                "the pause of automatic failover would stay at the earlier witness; run mainstay dr resume first",
+            ));
+        }
+        let found = sites.witness_at(&witness.endpoints).all_endpoints().await;
+        let (endpoints, voters) = found.map_err(|why| refused(why.to_string()))?;
+        let (urls, known) = (endpoints.join(","), endpoints.len());
+        witness.endpoints = endpoints;
         if !dry_run {
             let rules =
                 PairRules { witness: Some(witness), has_left: false, ..stored.rules.clone() };
             self.store(stored, rules).await?;
-            self.is_archived().await.then_some(()).ok_or(PairChangeError::Unfinished)?;
+            self.is_archived().await.then_some(()).ok_or(PairChangeError::Unarchived)?;
         }
-        Ok(vec![
+        let mut steps = vec![
             format!("the primary stores the witness {urls}; its writes wait for the archive until it has the permit there"),
             "the standby learns of it from the archive, and ignores the earlier witness from then on".to_owned(),
             "the earlier witness can then be stopped; change the option witness at the next restart".to_owned(),
-        ])
+        ];
+        steps.extend((known < voters).then(|| {
+            format!("warning: {known} URLs are known of its {voters} voters, so it may be lost with one site; name all, or give its nodes an advertise_client_url that this site reaches")
+        }));
+        Ok(steps)
     }
 
     async fn leave(
@@ -175,7 +227,9 @@ impl PairHandle {
         };
         if !dry_run {
             self.store(stored, rules).await?;
-            self.wait_for_rules(|rules| !rules.is_paired()).await?;
+            if self.wait_for_rules(|rules| !rules.is_paired()).await.is_err() {
+                return Err(self.stay_in_pair().await);
+            }
         }
         let steps = [
             first,
@@ -183,6 +237,18 @@ impl PairHandle {
             "standby and witness can then be stopped; remove witness, failover and permit_ttl_ms from the options",
         ];
         Ok(steps.map(str::to_owned).into())
+    }
+
+    /// Takes back an order to leave that the archive has not got in time.
+    async fn stay_in_pair(&self) -> PairChangeError {
+        let stored = self.consensus.gate().pair();
+        let rules = PairRules { has_left: false, ..stored.rules.clone() };
+        if !rules.is_paired() || self.store(&stored, rules).await.is_err() {
+            return PairChangeError::Unfinished;
+        }
+        refused(
+            "the archive did not take the change in time, so this site stays the primary of the pair; repeat this, or stop the standby and add --force",
+        )
     }
 
     /// Raises the format, which a standby of an earlier release holds up, and leaves the pair.
@@ -240,16 +306,65 @@ fn change_error(error: ProposeError) -> PairChangeError {
     }
 }
 
+/// The `rules` with the `values` that are given, or why one of these is refused.
+fn with_values(rules: &PairRules, values: &RulesRequest) -> Result<PairRules, String> {
+    fn mode<T: Copy>(
+        rule: &str,
+        text: &str,
+        all: [T; 3],
+        name: fn(T) -> &'static str,
+    ) -> Result<T, String> {
+        let found = all.into_iter().find(|mode| name(*mode).eq_ignore_ascii_case(text.trim()));
+        found.ok_or_else(|| format!("{rule} is one of {}", all.map(name).join(", ")))
+    }
+    let number = |rule: &str, given: Option<u64>, present: u64, range: RangeInclusive<u64>| {
+        let refusal = || format!("{rule} is {} to {}", range.start(), range.end());
+        given.map_or(Ok(present), |value| {
+            range.contains(&value).then_some(value).ok_or_else(refusal)
+        })
+    };
+    let mut new = rules.clone();
+    if let Some(text) = &values.archive_ack {
+        new.archive_ack = mode("archive_ack", text, ArchiveAck::ALL, ArchiveAck::as_str)?;
+    }
+    if let Some(text) = &values.failover {
+        new.failover = Some(mode("failover", text, FailoverMode::ALL, FailoverMode::as_str)?);
+    }
+    new.permit_ttl_ms =
+        number("permit_ttl_ms", values.permit_ttl_ms, new.permit_ttl_ms, PairRules::PERMIT_TTL_MS)?;
+    new.archive_days =
+        number("archive_days", values.archive_days, new.archive_days, PairRules::DAYS)?;
+    new.archive_daily_days = number(
+        "archive_daily_days",
+        values.archive_daily_days,
+        new.archive_daily_days,
+        PairRules::DAYS,
+    )?;
+    let needs_witness = values.failover.is_some() && new.failover == Some(FailoverMode::On)
+        || values.permit_ttl_ms.is_some();
+    if needs_witness && (rules.witness.is_none() || rules.has_left) {
+        return Err("failover and permit_ttl_ms need a witness; run mainstay dr pair move-witness URLS first".to_owned());
+    }
+    Ok(new)
+}
+
+/// A clause for each rule that differs.
+fn differences(old: &PairRules, new: &PairRules) -> Vec<String> {
+    let changes = texts(old).into_iter().zip(texts(new)).filter(|(old, new)| old != new);
+    changes.map(|((name, old), (_, new))| format!("{name} changes from {old} to {new}")).collect()
+}
+
 /// The rules that options can change, as texts.
 fn texts(rules: &PairRules) -> [(&'static str, String); 8] {
-    let witness = rules.witness.as_ref().map_or("none".to_owned(), |it| it.endpoints.join(","));
+    let witness = rules
+        .witness
+        .as_ref()
+        .filter(|_witness| !rules.has_left)
+        .map_or("none".to_owned(), |it| it.endpoints.join(","));
     [
         ("site", rules.sites.first().map(|site| site.name.clone()).unwrap_or_default()),
         ("witness", witness),
-        (
-            "archive_keys",
-            rules.agreed.archive_keys.as_ref().map_or("none".to_owned(), |it| it.join(",")),
-        ),
+        ("archive_keys", rules.archive_keys().map_or("none".to_owned(), |it| it.join(","))),
         ("failover", rules.failover.unwrap_or_default().as_str().to_owned()),
         ("permit_ttl_ms", rules.permit_ttl_ms.to_string()),
         ("archive_ack", rules.archive_ack.as_str().to_owned()),

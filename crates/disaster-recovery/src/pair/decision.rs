@@ -5,6 +5,7 @@
 //!   on. So a site that takes over does not impose the options that it had as the standby.
 //! - In a pair, an option that is not given changes nothing. For an archive alone it proposes its
 //!   default, and without any archive no rules are kept.
+//! - A change of roles never ends the encryption.
 
 use mainstay_consensus::VoterOptions;
 use mainstay_kv::{FailoverMode, PairOptions, PairRules, PairSite, PairWitness};
@@ -66,7 +67,7 @@ pub(super) fn dissolve(rules: &mut PairRules) {
 /// The first rules of a cluster, or the stored ones at a site that has taken over.
 fn first_of_epoch(stored: Option<&PairRules>, facts: &PairFacts) -> PairRules {
     let voters = &facts.voters;
-    let agreed = PairOptions {
+    let mut agreed = PairOptions {
         archive: voters.most_common(|it| &it.pair.archive),
         archive_keys: voters.most_common(|it| &it.pair.archive_keys),
         archive_ack: voters.most_common(|it| &it.pair.archive_ack),
@@ -77,6 +78,13 @@ fn first_of_epoch(stored: Option<&PairRules>, facts: &PairFacts) -> PairRules {
         witness: voters.most_common(|it| &it.pair.witness),
         site: voters.most_common(|it| &it.pair.site),
     };
+    if let (Some(in_use), Some(keys)) =
+        (stored.and_then(PairRules::key_in_use), &mut agreed.archive_keys)
+        && keys.first().is_some_and(|first| first == CLEAR_ENTRY)
+    {
+        // The rest is what the voters have agreed on, which is therefore not new to them.
+        keys.insert(0, in_use.to_owned());
+    }
     let rules = stored.cloned().unwrap_or_else(|| PairRules::proposed_by(&agreed));
     let name = rules.site_name(facts.cluster_id).filter(|name| !name.is_empty());
     let name = name.or(agreed.site.as_deref()).unwrap_or_default().to_owned();
@@ -99,7 +107,10 @@ fn with_agreed_options(stored: &PairRules, facts: &PairFacts) -> PairRules {
             stored.agreed.archive_keys.iter().flatten().next().map_or(CLEAR_ENTRY, String::as_str);
         let is_readable = keys.iter().flatten().any(|key| key == in_use);
         let is_moved = agreed.archive != stored.agreed.archive;
-        if is_readable || is_moved || !stored.is_paired() || facts.applies_all {
+        let is_inherited = stored.agreed.archive_keys.as_ref().and_then(|it| it.get(1..))
+            == keys.as_deref()
+            && is_readable;
+        if !is_inherited && (is_readable || is_moved || !stored.is_paired()) || facts.applies_all {
             agreed.archive_keys = keys;
         }
     }
@@ -128,12 +139,42 @@ fn with_agreed_options(stored: &PairRules, facts: &PairFacts) -> PairRules {
     }
     if let Some(Some(endpoints)) = agreement.new_value(&mut agreed.witness, |it| &it.witness) {
         match facts.witnesses.iter().find(|witness| witness.endpoints == endpoints) {
+            // The other URLs of the witness in use were added to those of the options.
+            Some(_) if facts.applies_all && stored.has_witness_at(&endpoints) => {
+                rules.has_left = false
+            }
             Some(witness) => (rules.witness, rules.has_left) = (Some(witness.clone()), false),
             // The value stays new until that witness responds.
             None => agreed.witness.clone_from(&stored.agreed.witness),
         }
     }
     rules
+}
+
+/// The protections that all `voters` ask for and that the `rules` lack, each as `RULE=VALUE`. A pair
+/// that an operator has dissolved asks for none of a standby.
+#[must_use]
+pub fn unmet_protections(rules: &PairRules, voters: &VoterOptions) -> Vec<String> {
+    let least = |option: fn(&PairOptions) -> Option<u64>| {
+        voters.0.values().map(|it| it.as_ref().and_then(|it| option(&it.pair))).min().flatten()
+    };
+    let acks = voters.0.values().map(|it| it.as_ref().and_then(|it| it.pair.archive_ack));
+    let ack = acks.min().flatten().filter(|ack| *ack > rules.archive_ack);
+    let wants_failover = voters.agreed(|it| it.pair.failover) == Some(Some(FailoverMode::On));
+    let lacks_failover = rules.failover != Some(FailoverMode::On) && rules.witness.is_some();
+    let days = least(|it| it.archive_days).filter(|days| *days > rules.archive_days);
+    let daily_days =
+        least(|it| it.archive_daily_days).filter(|days| *days > rules.archive_daily_days);
+    let witness =
+        voters.agreed(|it| it.pair.witness.clone()).flatten().filter(|_| rules.witness.is_none());
+    let unmet = [
+        ack.map(|ack| format!("archive_ack={}", ack.as_str())),
+        witness.filter(|_urls| !rules.has_left).map(|urls| format!("witness={}", urls.join(","))),
+        (wants_failover && lacks_failover && !rules.has_left).then(|| "failover=on".to_owned()),
+        days.map(|days| format!("archive_days={days}")),
+        daily_days.map(|days| format!("archive_daily_days={days}")),
+    ];
+    unmet.into_iter().flatten().collect()
 }
 
 struct Agreement<'a> {

@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use mainstay_consensus::Role;
 use mainstay_kv::{PAIR_FORMAT, Pair, PairRules, PairSite, PairWitness};
+use mainstay_roles::SiteReport;
 use mainstay_world::{self as world, Instant};
 use tracing::{debug, info};
 
 use crate::{
-    SiteReport, Sites,
+    Phase, Sites,
     pair::{
         PairHandle,
         decision::{PairFacts, next_rules},
@@ -27,6 +28,9 @@ const STANDBY_KEPT: Duration = Duration::from_secs(60);
 /// The pause before a witness that did not respond is tried again.
 const PROBE_PAUSE: Duration = Duration::from_secs(5);
 
+/// How often the witness is asked for its voters.
+const VOTERS_INTERVAL: Duration = Duration::from_secs(60);
+
 /// Why a witness cannot be stored as that of the pair.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum WitnessProbeError {
@@ -43,6 +47,8 @@ struct Updater {
     search: OtherSiteSearch,
     standby_stored_at: Option<Instant>,
     probed_at: Option<Instant>,
+    /// The URLs at which the witness was last asked for its voters, and when.
+    voters_asked: Option<(Vec<String>, Instant)>,
 }
 
 /// Runs for as long as the node does.
@@ -69,7 +75,8 @@ impl Updater {
             self.search.report_format(sites).await;
         }
         let stored = pair.consensus.gate().stored_pair();
-        let may_store = stored.is_some() || pair.sites.as_ref().is_some_and(Sites::is_admitted);
+        let may_store = stored.is_some()
+            || pair.sites.as_ref().is_some_and(|sites| sites.phase() == Phase::Primary);
         if !may_store || pair.consensus.settings().format < PAIR_FORMAT {
             return;
         }
@@ -84,7 +91,13 @@ impl Updater {
             }
         }
         let before = stored.as_ref().map(|pair| &pair.rules);
-        let rules = next_rules(before, &facts);
+        let mut rules = next_rules(before, &facts);
+        if rules.as_ref() == before
+            && let (Some(sites), Some(witness)) =
+                (&pair.sites, rules.as_mut().and_then(|it| it.witness.as_mut()))
+        {
+            self.add_voters(sites, witness).await;
+        }
         if rules.as_ref() == before {
             return;
         }
@@ -97,6 +110,23 @@ impl Updater {
         match pair.replace(stored.as_deref(), rules.clone()).await {
             Ok(true) => log_stored(rules.as_ref()),
             other => debug!("the rules of the pair were not stored yet: {other:?}"),
+        }
+    }
+
+    /// Adds the URLs of the witness's other voters, so that it outlasts the nodes that were named.
+    async fn add_voters(&mut self, sites: &Sites, witness: &mut PairWitness) {
+        let is_recent = |(urls, at): &(Vec<String>, Instant)| {
+            *urls == witness.endpoints && at.elapsed() < VOTERS_INTERVAL
+        };
+        let responds = sites.observations().responding_witness().is_some_and(|it| it == *witness);
+        if responds && !self.voters_asked.as_ref().is_some_and(is_recent) {
+            self.voters_asked = Some((witness.endpoints.clone(), Instant::now()));
+            // The task that renews the permit reports a witness that fails.
+            if let Ok((endpoints, _voters)) =
+                sites.witness_at(&witness.endpoints).all_endpoints().await
+            {
+                witness.endpoints = endpoints;
+            }
         }
     }
 
@@ -194,7 +224,7 @@ impl PairHandle {
         endpoints: Vec<String>,
     ) -> Result<PairWitness, WitnessProbeError> {
         let sites = self.sites.as_ref().ok_or(WitnessProbeError::NoArchive)?;
-        let cluster_id = sites.probe_witness(&endpoints).await?;
+        let cluster_id = sites.witness_at(&endpoints).probe().await?;
         if !self.is_archived().await {
             return Err(WitnessProbeError::ArchiveUnusable);
         }

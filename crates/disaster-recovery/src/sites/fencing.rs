@@ -8,11 +8,17 @@
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, future::select_ok, stream};
+use mainstay_kv::Chain;
+use mainstay_roles::{Phase, WitnessState, chain_after};
 use mainstay_world::{self as world, BoxFuture, Instant, planted};
 
 use crate::{
-    archive::{object_names::cluster_of, site_record::SiteRecord},
-    sites::{PROPOSAL_TIMEOUT, SiteStepError, SiteView, Sites, WitnessState},
+    ArchiveError,
+    archive::{
+        lineage::open_chains, object_names::cluster_of, rules_record::RulesRecord,
+        site_record::SiteRecord,
+    },
+    sites::{PROPOSAL_TIMEOUT, SiteStepError, SiteView, Sites},
 };
 
 /// How long a cluster without a witness waits for its archive. It then takes writes, as it does in
@@ -23,31 +29,33 @@ const UNCHECKED_MAX: Duration = Duration::from_secs(2);
 const LISTINGS_MAX: usize = 16;
 
 impl Sites {
-    /// Whether the cluster has yet to be checked, or has failed the check.
-    pub(super) fn awaits_admission(&self, view: &SiteView) -> bool {
-        view.site.chain.id == 0
-            && self.consensus().gate().rules().is_primary(&view.site)
-            && !self.options.archiver.shared.inputs.borrow().is_admitted
-    }
-
-    /// Whether this cluster may write its chain: it has passed the check, or has taken over.
-    pub(crate) fn is_admitted(&self) -> bool {
-        self.view().is_some_and(|view| !self.awaits_admission(&view))
-    }
-
     pub(super) fn fence(&self, is_fenced: bool) {
         // A cluster in its own first chain has the epoch 0 at its gate.
         self.consensus().gate().note(0, |facts| facts.is_fenced = is_fenced);
     }
+
+    pub(super) fn is_fenced(&self) -> bool {
+        self.consensus().gate().facts(0).is_fenced
+    }
+
+    /// Lets a new cluster take writes and archive.
+    pub(super) fn admit(&self) {
+        self.fence(false);
+        self.observations.send_modify(|seen| seen.fenced_by = None);
+        self.archiver().shared.inputs.send_modify(|inputs| inputs.is_admitted = true);
+    }
 }
 
-/// Admits the cluster, or fences it; `since` is when it was first checked.
-pub(super) async fn check(
+/// The pair in which another cluster holds the name of this site; if there is one, this is fenced.
+pub(super) async fn name_holder(
     sites: &Sites,
     view: &SiteView,
-    since: Instant,
-) -> Result<(), SiteStepError> {
-    let may_open = !view.pair.rules.is_paired() && sites.observations.borrow().fenced_by.is_none();
+) -> Result<Option<u64>, SiteStepError> {
+    let may_open = view.phase == Phase::Fenced
+        && !view.pair.rules.is_paired()
+        && sites.observations.borrow().fenced_by.is_none();
+    let mut since = Instant::now();
+    sites.observations.send_modify(|seen| since = *seen.name_checked_since.get_or_insert(since));
     let open_meanwhile = async {
         world::sleep_until(since + UNCHECKED_MAX).await;
         sites.fence(false);
@@ -55,42 +63,24 @@ pub(super) async fn check(
     };
     let mut found = tokio::select! {
         biased;
-        found = pair_with_own_name(sites, view) => found,
         never = open_meanwhile, if may_open => never,
+        found = pair_with_own_name(sites, view) => found?,
     };
-    planted!(sites.options.buggify, SecondPrimary, found = found.map(|_home| None));
-    let home = match found {
-        Ok(Some(home)) => home,
-        Ok(None) => {
-            sites.fence(false);
-            sites.observations.send_modify(|findings| findings.fenced_by = None);
-            sites.options.archiver.shared.inputs.send_modify(|inputs| inputs.is_admitted = true);
-            return Ok(());
+    planted!(sites.options.buggify, SecondPrimary, found = None);
+    if found.is_some() {
+        sites.fence(true);
+        // After a restart, the log may still hold a change of roles.
+        let is_current =
+            sites.consensus().read_index(Instant::now() + PROPOSAL_TIMEOUT).await.is_ok();
+        if !is_current || sites.consensus().site().chain.id != 0 {
+            return Err(SiteStepError::Blocked("its log is not applied yet".to_owned()));
         }
-        // The archiver reports the outage.
-        Err(_unreachable) if may_open => {
-            if since.elapsed() >= UNCHECKED_MAX {
-                sites.fence(false);
-            }
-            return Ok(());
-        }
-        Err(error) => return Err(SiteStepError::Unchecked(Box::new(error))),
-    };
-    sites.fence(true);
-    // After a restart, the log may still hold a change of roles.
-    let is_current = sites.consensus().read_index(Instant::now() + PROPOSAL_TIMEOUT).await.is_ok();
-    if !is_current || sites.consensus().site().chain.id != 0 {
-        return Ok(());
+        sites.observations.send_modify(|seen| seen.fenced_by = found);
     }
-    sites.observations.send_modify(|findings| findings.fenced_by = Some(home));
-    Err(SiteStepError::Fenced { home })
+    Ok(found)
 }
 
-/// The pair in which another cluster holds the name of this cluster's site.
-pub(super) async fn pair_with_own_name(
-    sites: &Sites,
-    view: &SiteView,
-) -> Result<Option<u64>, SiteStepError> {
+async fn pair_with_own_name(sites: &Sites, view: &SiteView) -> Result<Option<u64>, SiteStepError> {
     let own = sites.options.archiver.shared.site_record(&view.site, view.identity);
     // Rules are stored only after the check has passed.
     if view.pair.version > 0 || is_established(sites, view, own).await {
@@ -102,9 +92,12 @@ pub(super) async fn pair_with_own_name(
     homes.retain(|home| *home != own.home);
     let origin = view.site.chain.home;
     let mut taken = Vec::new();
+    let mut witness_error = None;
     if let Some(witness) = &view.witness {
         let name = sites.name();
-        for (home, state) in witness.pairs().await? {
+        for (home, state) in
+            witness.pairs().await.map_err(|it| witness_error = Some(it)).unwrap_or_default()
+        {
             let shares_store =
                 state.primary.as_ref().and_then(|last| last.store) == Some(own.store);
             let is_related = home == origin || homes.contains(&home) || shares_store;
@@ -123,7 +116,53 @@ pub(super) async fn pair_with_own_name(
             taken.extend(namesake.map(|record| record.home));
         }
     }
-    Ok(if taken.contains(&origin) { Some(origin) } else { taken.first().copied() })
+    let holder = if taken.contains(&origin) { Some(origin) } else { taken.first().copied() };
+    match (holder, witness_error) {
+        // The archive alone can show that the name is taken, but not that it is free.
+        (None, Some(error)) => Err(error.into()),
+        // A pair that was dissolved is one no longer, except to a cluster that would join it again.
+        (Some(home), _) if !sites.consensus().gate().rules().is_paired => {
+            let recorded = RulesRecord::newest(&archive, home).await?;
+            Ok(holder.filter(|_home| !recorded.is_some_and(|rules| rules.has_left)))
+        }
+        _ => Ok(holder),
+    }
+}
+
+/// The chain that the pair `home` writes now, or whose END names this cluster, as far as the archive
+/// and the `state` of the witness know.
+pub(super) async fn newest_chain(
+    sites: &Sites,
+    view: &SiteView,
+    home: u64,
+    state: Option<&WitnessState>,
+) -> Result<Chain, ArchiveError> {
+    let own = view.identity.cluster_id;
+    // Its own report is that of an earlier attempt.
+    let last = state.and_then(|state| state.primary.as_ref()).filter(|it| it.cluster_id != own);
+    let last = last.map(|last| last.replaces.as_deref().unwrap_or(last));
+    let mut id = last.and_then(|last| last.chain).unwrap_or(home);
+    if last.is_none()
+        && sites.archive(id).tail(0).await?.is_none()
+        && let [only] = open_chains(&sites.archiver().store()).await?[..]
+    {
+        // The archive was moved after the first chain had ended.
+        id = only;
+    }
+    let archive = sites.archive(id);
+    let epoch = match archive.segments_after(0).await?.first() {
+        Some(first) => archive.segment(*first).await?.map(|(first, _)| first.written_by.epoch),
+        None => None,
+    };
+    let epoch = epoch.or(last.map(|last| last.epoch)).unwrap_or(view.identity.epoch);
+    let mut chain = Chain { id, epoch, home };
+    while let Some((end, _at)) = sites.archive(chain.id).end().await?
+        && end.successor_epoch > chain.epoch
+        && end.successor != own
+    {
+        chain = chain_after(chain, &end);
+    }
+    Ok(chain)
 }
 
 /// Whether the archive has the cluster's own record, or the witness its report; as soon as one says
@@ -151,7 +190,7 @@ fn may_hold_name(home: u64, state: &WitnessState, name: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sites::SiteReport;
+    use mainstay_roles::SiteReport;
 
     #[test]
     fn a_name_is_taken_by_either_site_and_by_a_lost_site_whose_name_is_unknown() {

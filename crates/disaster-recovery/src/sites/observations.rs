@@ -5,11 +5,17 @@
 
 use std::time::Duration;
 
-use mainstay_consensus::ARCHIVE_LAG_MAX;
-use mainstay_kv::{ArchiveAck, PairWitness, SiteRole};
-use mainstay_world::{Instant, planted, whole_ms};
+use mainstay_kv::PairWitness;
+use mainstay_roles::{Obstacle, Phase, SiteReport, WitnessState};
+use mainstay_world::Instant;
 
-use crate::sites::{RoleChangeError, SiteReport, SiteView, Sites, WitnessError, WitnessState};
+use crate::{
+    archive::rules_record::RulesRecord,
+    sites::{SiteView, Sites, WitnessError},
+};
+
+/// For how long calls to the witness must fail before it counts as lost.
+const WITNESS_LOST_AFTER: Duration = Duration::from_secs(5);
 
 /// For how long a report of the standby shows that it follows.
 pub(super) const STANDBY_SILENCE_MAX: Duration = Duration::from_secs(5);
@@ -29,8 +35,14 @@ pub struct SiteObservations {
     pub doubts_store: bool,
     /// At a standby: it has applied what the primary reported until a few seconds ago.
     pub(super) keeps_up: bool,
-    /// Since when calls to the witness fail.
-    pub(super) witness_failing_since: Option<Instant>,
+    /// On the primary's leader: why the history of the witness is not compacted.
+    pub compaction_error: Option<String>,
+    /// At a fenced cluster: the rules that its pair has recorded.
+    pub(super) recorded_rules: Option<RulesRecord>,
+    /// When a new cluster first looked whether its site's name is taken.
+    pub(super) name_checked_since: Option<Instant>,
+    /// Since when reads of the witness fail, and why the last one has.
+    read_failure: Option<(Instant, WitnessError)>,
     /// The endpoints at which `witness` was read.
     witness_endpoints: Vec<String>,
     /// The version of a primary's report that is older than one which this witness had before.
@@ -43,11 +55,12 @@ pub struct SiteObservations {
 }
 
 impl SiteObservations {
-    fn note_witness(&mut self, endpoints: &[String], state: WitnessState) {
+    fn note_witness(&mut self, endpoints: &[String], mut state: WitnessState) {
         let is_same = state.cluster_id == self.witness.cluster_id;
         let is_outdated =
             state.version < self.witness.version || self.outdated_version == Some(state.version);
         self.outdated_version = (is_same && is_outdated).then_some(state.version);
+        state.is_outdated = self.outdated_version.is_some();
         if !is_same {
             self.standby_reported_at = None;
         } else if state.standby != self.witness.standby {
@@ -57,6 +70,18 @@ impl SiteObservations {
             self.witness_endpoints = endpoints.to_vec();
         }
         self.witness = state;
+    }
+
+    pub(super) fn note_recorded_rules(&mut self, recorded: Option<RulesRecord>) {
+        // What is known of the witness of the options says nothing of that one.
+        self.read_failure.take_if(|_failure| self.recorded_rules != recorded);
+        self.recorded_rules = recorded;
+    }
+
+    pub(super) fn is_witness_lost(&self) -> bool {
+        self.read_failure
+            .as_ref()
+            .is_some_and(|(since, _why)| since.elapsed() >= WITNESS_LOST_AFTER)
     }
 
     /// The witness that responded last.
@@ -88,96 +113,67 @@ impl Sites {
     pub fn loss_ms_max(&self) -> Option<u64> {
         let (view, seen) = (self.view()?, self.observations());
         let last = seen.witness.primary.as_ref().filter(|last| last.epoch == view.chain.epoch)?;
-        if seen.witness_error.is_some() || !self.consensus().status().has_quorum {
+        if seen.witness_error.is_some()
+            || self.last_witness(&view).is_err()
+            || !self.consensus().status().has_quorum
+        {
             return None;
         }
         if view.site.is_primary() {
             let is_followed = seen.standby_within(STANDBY_SILENCE_MAX).is_some_and(|it| !it.lags)
                 && seen.witness.shares_store() == Some(true)
-                && self.current_report(&seen.witness, &view).is_some();
+                && seen.witness.current_report(view.pair.witness_version).is_some();
             return last.loss_ms_max.filter(|_bound| is_followed);
         }
-        let follows = view.site.role == SiteRole::Standby && seen.error.is_none() && seen.keeps_up;
-        self.loss_bound(&seen.witness, &view).ok().filter(|_bound| follows)
+        let follows = matches!(view.phase, Phase::Standby | Phase::TakingOver(_))
+            && seen.error.is_none()
+            && seen.keeps_up;
+        self.facts(&view).loss_ms_max(&seen.witness).ok().filter(|_bound| follows)
     }
 
     /// Whether the witness responds, and has no report by which a failover could be judged.
     #[must_use]
     pub fn lacks_report(&self) -> bool {
-        let (Some(view), seen) = (self.view(), self.observations()) else { return false };
-        view.witness.is_some()
-            && seen.witness_error.is_none()
-            && seen.witness.cluster_id != 0
-            && self.loss_bound(&seen.witness, &view) == Err(RoleChangeError::Unreported)
+        self.view().is_some_and(|view| {
+            let bound = self.last_witness(&view).map(|it| self.facts(&view).loss_ms_max(&it));
+            view.witness.is_some() && bound == Ok(Err(Obstacle::Unreported))
+        })
     }
 
-    /// Whether this standby may take the permit once it has reached the primary's last report;
-    /// returns the bound of the loss.
-    pub(super) fn check_failover(
+    /// Reads the state of the pair `home` at the witness of the rules, and notes the response.
+    pub(super) async fn read_witness(
         &self,
-        state: &WitnessState,
         view: &SiteView,
-    ) -> Result<u64, RoleChangeError> {
-        match &state.primary {
-            Some(last) if last.epoch > view.chain.epoch => {
-                Err(RoleChangeError::OtherHolder(last.cluster_id))
-            }
-            Some(last) if state.permit.is_some() => {
-                Err(RoleChangeError::PrimaryAlive(last.endpoint.clone()))
-            }
-            _ => self.loss_bound(state, view),
-        }
-    }
-
-    /// What a failover to this standby would lose at most.
-    fn loss_bound(&self, state: &WitnessState, view: &SiteView) -> Result<u64, RoleChangeError> {
-        if view.pair.rules.has_left {
-            return Err(RoleChangeError::Left);
-        }
-        let last = self.current_report(state, view).ok_or(RoleChangeError::Unreported)?;
-        if last.epoch < view.chain.epoch {
-            // The primary has not reported yet, or the witness has forgotten it. It disregards the
-            // lag only with `before`, and only once its chain has a segment.
-            let is_chain_empty = view.site.next_segment == 1 && view.site.base.is_none();
-            return match view.pair.rules.archive_ack {
-                ArchiveAck::After if view.pair.gate_version == last.rules_version => Ok(0),
-                _ if is_chain_empty => Ok(whole_ms(ARCHIVE_LAG_MAX)),
-                _ => Err(RoleChangeError::Unreported),
-            };
-        }
-        let mut is_proven = last.has_read(view.identity.cluster_id, Some(self.store()))
-            && !self.observations.borrow().doubts_store;
-        planted!(self.options.buggify, TakeoverUnproven, is_proven = true);
-        match last.loss_ms_max {
-            None => Err(RoleChangeError::Ineligible(last.revision)),
-            Some(bound) if is_proven => Ok(bound),
-            Some(_bound) => Err(RoleChangeError::Unproven(last.revision)),
-        }
-    }
-
-    /// The primary's report, unless the witness is another one than that of the rules, was put back,
-    /// or has it from before it became the witness.
-    fn current_report<'a>(
-        &self,
-        state: &'a WitnessState,
-        view: &SiteView,
-    ) -> Option<&'a SiteReport> {
-        let is_current = check_identity(state, view).is_ok()
-            && self.observations.borrow().outdated_version != Some(state.version);
-        state
-            .primary
-            .as_ref()
-            .filter(|last| is_current && last.rules_version >= view.pair.witness_version)
-    }
-
-    /// Reads the witness of the rules, and notes its response.
-    pub(super) async fn read_witness(&self, view: &SiteView) -> Result<WitnessState, WitnessError> {
+        home: u64,
+    ) -> Result<WitnessState, WitnessError> {
         let (Some(witness), Some(stored)) = (&view.witness, &view.pair.rules.witness) else {
             return Err(WitnessError("the rules name none".to_owned()));
         };
-        let state = witness.read(view.chain.home).await?;
-        self.observations.send_modify(|seen| seen.note_witness(&stored.endpoints, state.clone()));
-        check_identity(&state, view).map(|()| state)
+        let mut read = witness.read(home).await;
+        self.observations.send_modify(|seen| {
+            if let Ok(state) = &mut read
+                && home == view.chain.home
+            {
+                seen.note_witness(&stored.endpoints, state.clone());
+                state.is_outdated = seen.witness.is_outdated;
+            }
+            let since =
+                seen.read_failure.as_ref().map_or_else(Instant::now, |(since, _why)| *since);
+            seen.read_failure = read.as_ref().err().map(|why| (since, why.clone()));
+        });
+        read.and_then(|state| check_identity(&state, view).map(|()| state))
+    }
+
+    /// The last response of the witness of the rules, unless a read has failed since.
+    pub(super) fn last_witness(&self, view: &SiteView) -> Result<WitnessState, WitnessError> {
+        let seen = self.observations.borrow();
+        match &seen.read_failure {
+            Some((_since, why)) => Err(why.clone()),
+            None if seen.witness.cluster_id == 0 => {
+                Err(WitnessError("it has not responded yet".to_owned()))
+            }
+            None => check_identity(&seen.witness, view).map(|()| seen.witness.clone()),
+        }
     }
 }
 

@@ -11,19 +11,17 @@ mod report;
 use std::{sync::Arc, time::Duration};
 
 use mainstay_kv::{SiteRole, Store};
+use mainstay_roles::{
+    LeaseStep, PERMIT_TTL_DEFAULT, PrimaryLeaseChange, SharedBucketProof, SiteReport, WitnessState,
+    lease_step,
+};
 use mainstay_world::{Instant, planted};
 use tracing::{error, info, warn};
 
 use self::{former_witness::FormerWitness, report::PrimaryReporter};
 use crate::{
     archiver::shared_state::{FORK_ALARM, PublishedArchiverState},
-    sites::{
-        SiteView, Sites, shared_store_proof,
-        witness::{
-            PERMIT_TTL_DEFAULT, PrimaryLeaseChange, SharedBucketProof, SiteReport, Witness,
-            WitnessError, WitnessState,
-        },
-    },
+    sites::{SiteView, Sites, WitnessClient, WitnessError},
 };
 
 /// Renewals in a permit's time to live. A node that waits for the permit to be taken or to expire
@@ -68,15 +66,16 @@ pub(super) async fn run(sites: Sites) {
         unreached: None,
     };
     let (mut state, mut inputs) = (shared.state.subscribe(), shared.inputs.subscribe());
-    let mut former = FormerWitness::default();
+    let (mut former, mut seen) = (FormerWitness::default(), task.sites.observations.subscribe());
     loop {
+        let recorded = seen.borrow().recorded_rules.clone();
         let view = task.sites.view();
         view.iter().for_each(|view| former.follow(view));
         let waits_for = |state: &PublishedArchiverState| (state.store_change, state.has_polled);
         let (archiver, is_admitted) = (waits_for(&state.borrow()), inputs.borrow().is_admitted);
         let pause = match view.as_ref().map(|view| (view, &view.witness)) {
             Some((view, Some(witness))) => {
-                let step = task.step(view, witness.as_ref()).await;
+                let step = task.step(view, witness).await;
                 let pause = *step.as_ref().unwrap_or(&(interval(view) / 2));
                 task.set_witness_error(step.err());
                 pause
@@ -92,6 +91,7 @@ pub(super) async fn run(sites: Sites) {
                 biased;
                 _changed = state.wait_for(|state| waits_for(state) != archiver) => {}
                 _changed = inputs.wait_for(|inputs| inputs.is_admitted != is_admitted) => {}
+                _changed = seen.wait_for(|seen| seen.recorded_rules != recorded) => {}
             }
         };
         task.sites.wait(view.as_ref(), pause, woken).await;
@@ -107,31 +107,66 @@ impl LeaseRenewalLoop {
     async fn step(
         &mut self,
         view: &SiteView,
-        witness: &dyn Witness,
+        witness: &WitnessClient,
     ) -> Result<Duration, WitnessError> {
-        let brief = |state: &WitnessState| {
-            (state.permit.is_some(), shared_store_proof::reported(state, view))
-        };
+        let brief =
+            |state: &WitnessState| (state.permit.is_some(), state.newest_in(view.chain.epoch));
         let (began, before) = (Instant::now(), brief(&self.sites.observations.borrow().witness));
-        let state = self.sites.read_witness(view).await;
+        let state = self.sites.read_witness(view, view.chain.home).await;
         self.update_archiver(view, state.as_ref().ok());
         let state = state?;
         if before != brief(&state) {
             self.sites.wake_reconciler.notify_one();
         }
         self.update_progress(view, &state);
-        if self.sites.consensus().gate().rules().is_primary(&view.site) {
-            if !self.sites.awaits_admission(view)
-                && self.hold_permit(view, witness, &state, began).await?
-            {
-                // A change of the rules is reported as soon as possible: writes wait for the archive
-                // until then.
-                let facts = self.sites.consensus().gate().facts(view.site.chain.epoch);
-                let is_reported = facts.permit_version == view.pair.gate_version;
-                return Ok(if is_reported { interval(view) } else { interval(view) / 5 });
+        let (gate, epoch) = (self.sites.consensus().gate().clone(), view.site.chain.epoch);
+        let mut step = lease_step(&self.sites.facts(view), &state);
+        planted!(
+            self.sites.options.buggify,
+            KeepPermit,
+            if matches!(step, LeaseStep::GiveBack(_)) {
+                step = LeaseStep::Idle
             }
-        } else if matches!(view.site.role, SiteRole::Standby | SiteRole::Filling) {
-            self.step_as_standby(view, witness, &state).await?;
+        );
+        match step {
+            LeaseStep::Stop(holder) | LeaseStep::Close(holder) => {
+                let mut has_ended = matches!(step, LeaseStep::Close(_));
+                planted!(self.sites.options.buggify, ForgetHigherEpoch, has_ended = false);
+                gate.note(epoch, |facts| {
+                    (facts.permit_until, facts.has_ended) = (None, facts.has_ended || has_ended);
+                    facts.denied_until =
+                        state.permit.map(|_held| Instant::now() + PERMIT_TTL_DEFAULT);
+                });
+                self.sites.wake_reconciler.notify_one();
+                return Err(WitnessError(format!(
+                    "cluster {holder} has taken the permit to fail over; if that site is gone for \
+                     good, delete the keys below mainstay/sites/{}/ at the witness",
+                    view.chain.home
+                )));
+            }
+            LeaseStep::Renew(_) | LeaseStep::Take | LeaseStep::Yield => {
+                // A standby may have given the permit back.
+                gate.note(epoch, |facts| facts.denied_until = None);
+                if self.hold_permit(view, witness, (&state, began), &step).await? {
+                    // A change of the rules is reported as soon as possible: writes wait for the
+                    // archive until then.
+                    let is_reported = gate.facts(epoch).permit_version == view.pair.gate_version;
+                    return Ok(if is_reported { interval(view) } else { interval(view) / 5 });
+                }
+            }
+            LeaseStep::GiveBack(before) => {
+                let (home, release) = (view.chain.home, PrimaryLeaseChange::Release);
+                if view.is_leader
+                    && self.is_confirmed(view).await
+                    && witness.report_primary(home, state.version, *before, release).await?
+                {
+                    info!("the failover was given up, so the permit is free for the primary again");
+                }
+            }
+            LeaseStep::Idle if view.site.role == SiteRole::Standby => {
+                self.report_as_standby(view, witness).await?
+            }
+            LeaseStep::Idle => {}
         }
         Ok(interval(view) / 2)
     }
@@ -139,6 +174,7 @@ impl LeaseRenewalLoop {
     fn forget_witness(&self) {
         self.sites.observations.send_modify(|findings| {
             (findings.witness, findings.witness_error) = (WitnessState::default(), None);
+            findings.compaction_error = None;
         });
         let inputs = &self.sites.options.archiver.shared.inputs;
         inputs.send_if_modified(|inputs| std::mem::take(&mut inputs.is_other_store));
@@ -167,49 +203,32 @@ impl LeaseRenewalLoop {
     async fn hold_permit(
         &mut self,
         view: &SiteView,
-        witness: &dyn Witness,
-        state: &WitnessState,
-        began: Instant,
+        witness: &WitnessClient,
+        (state, began): (&WitnessState, Instant),
+        step: &LeaseStep,
     ) -> Result<bool, WitnessError> {
-        assert!(view.site.is_primary(), "only the primary renews the permit");
         let (gate, epoch) = (self.sites.consensus().gate().clone(), view.site.chain.epoch);
-        if let Some(successor) = state.primary.as_ref().filter(|last| last.epoch > view.chain.epoch)
-        {
-            gate.note(epoch, |facts| {
-                facts.permit_until = None;
-                facts.denied_until = state.permit.map(|_held| Instant::now() + PERMIT_TTL_DEFAULT);
-            });
-            self.sites.wake_reconciler.notify_one();
-            return Err(WitnessError(format!(
-                "cluster {} has taken the permit to fail over; if that site is gone for good, \
-                 delete the keys below mainstay/sites/{}/ at the witness",
-                successor.cluster_id, view.chain.home
-            )));
-        }
-        // A standby has given the permit back.
-        gate.note(epoch, |facts| facts.denied_until = None);
         let last = state.report_of(view.identity.cluster_id, view.chain.epoch);
         if !self.may_hold_permit(view, state).await || self.is_behind(view, last) {
             return Ok(false);
         }
-        let permit = state.permit_of(view.identity.cluster_id, view.chain.epoch);
         let mut version = last.map_or(0, |last| last.rules_version);
-        let ttl = match permit {
-            _ if last.is_some_and(|last| last.yields) => None,
+        let (mut held, mut ttl) = (None, None);
+        match *step {
             // A leader announces a shorter time before it takes a permit with it.
-            Some(permit) => {
+            LeaseStep::Renew(permit) if witness.renew(permit.lease).await? => {
                 let announced = last.and_then(|last| last.permit_ttl_ms).unwrap_or(u64::MAX);
-                let is_renewed = witness.renew(permit.lease).await?;
-                is_renewed.then(|| Duration::from_millis(permit.ttl_ms.min(announced)))
+                (held, ttl) =
+                    (Some(permit), Some(Duration::from_millis(permit.ttl_ms.min(announced))));
             }
-            None if view.is_leader => {
+            LeaseStep::Take if view.is_leader => {
                 let take = PrimaryLeaseChange::Take(view.permit_ttl());
-                let reported = self.reporter.report(view, witness, state, take).await?;
-                version = reported.unwrap_or(version);
-                reported.map(|_version| view.permit_ttl())
+                if let Some(reported) = self.reporter.report(view, witness, state, take).await? {
+                    (version, ttl) = (reported, Some(view.permit_ttl()));
+                }
             }
-            None => None,
-        };
+            _ => {}
+        }
         let mut begins = began;
         planted!(self.sites.options.buggify, PermitFromAnswer, begins = Instant::now());
         // 5 % less, for the difference of clock rates.
@@ -220,12 +239,12 @@ impl LeaseRenewalLoop {
             });
         };
         note_permit(version);
-        if view.is_leader && (permit.is_some() || last.is_some_and(|last| last.yields)) {
-            let change =
-                self.reporter.change_of_permit(view, state, permit.filter(|_| ttl.is_some()));
+        if view.is_leader && *step != LeaseStep::Take {
+            let change = self.reporter.change_of_permit(view, state, held);
             note_permit(
                 self.reporter.report(view, witness, state, change).await?.unwrap_or(version),
             );
+            self.reporter.compact(witness, state.version).await;
         }
         Ok(ttl.is_some())
     }
@@ -239,9 +258,10 @@ impl LeaseRenewalLoop {
         let confirmed_for = self.confirmed_since.get_or_insert_with(Instant::now).elapsed();
         let facts = self.sites.consensus().gate().facts(view.site.chain.epoch);
         let archiver = self.sites.options.archiver.shared.state.borrow();
+        let fresh = self.sites.with_store_calls(POLL_FRESH, 2);
         // A new witness does not know whether this site was replaced; the chain does.
         let has_polled = archiver.status.chain == view.chain.id
-            && archiver.polled_at.is_some_and(|at| at.elapsed() < POLL_FRESH);
+            && archiver.polled_at.is_some_and(|at| at.elapsed() < fresh);
         (state.primary.is_some() || has_polled)
             && (archiver.has_polled || confirmed_for > FIRST_POLL_TIMEOUT)
             && !facts.has_ended
@@ -275,31 +295,16 @@ impl LeaseRenewalLoop {
             && consensus.gate().pair().version == view.pair.version
     }
 
-    async fn step_as_standby(
-        &mut self,
+    /// A report says that the standby could take over: it has a quorum and reads the chain.
+    async fn report_as_standby(
+        &self,
         view: &SiteView,
-        witness: &dyn Witness,
-        state: &WitnessState,
+        witness: &WitnessClient,
     ) -> Result<(), WitnessError> {
         let (own, home) = (view.identity.cluster_id, view.chain.home);
-        let mut taken =
-            state.report_of(own, view.chain.epoch + 1).filter(|_own| view.site.takeover.is_none());
-        planted!(self.sites.options.buggify, KeepPermit, taken = None);
-        if let Some(before) = taken.and_then(|taken| taken.replaces.clone())
-            && view.is_leader
-            && self.is_confirmed(view).await
-            && witness
-                .report_primary(home, state.version, *before, PrimaryLeaseChange::Release)
-                .await?
-        {
-            info!("the failover was given up, so the permit is free for the primary again");
-        }
-        if view.site.role != SiteRole::Standby {
-            return Ok(());
-        }
-        // A report says that the standby could take over: it has a quorum and reads the chain.
         let findings = self.sites.observations();
-        let fresh = POLL_FRESH + self.sites.consensus().commit_time();
+        let fresh =
+            self.sites.with_store_calls(POLL_FRESH, 4) + self.sites.consensus().commit_time();
         let follows =
             findings.error.is_none() && findings.followed_at.is_some_and(|at| at.elapsed() < fresh);
         if let Some(token) = findings.proof.filter(|_token| view.is_leader && follows)
@@ -314,7 +319,8 @@ impl LeaseRenewalLoop {
             let failover =
                 self.sites.consensus().voter_options().most_common(|it| &it.pair.failover);
             let (proof, lags) = (Some(proof), !findings.keeps_up);
-            let report = SiteReport { proof, lags, failover, ..self.sites.report(view) };
+            let report =
+                SiteReport { proof, lags, failover, can_pause: true, ..self.sites.report(view) };
             witness.report_standby(home, report).await?;
         }
         Ok(())
@@ -333,9 +339,11 @@ impl LeaseRenewalLoop {
         {
             consensus.gate().note(primary.epoch, |facts| facts.current_as_of_ms = primary.wall_ms);
         }
-        let reported =
-            shared_store_proof::reported(state, view).map_or(0, |segment| segment.number);
-        let (next, reach_max) = (view.site.next_segment, REACH_MAX + consensus.commit_time());
+        let reported = state.newest_in(view.chain.epoch).map_or(0, |segment| segment.number);
+        let (next, reach_max) = (
+            view.site.next_segment,
+            self.sites.with_store_calls(REACH_MAX, 2) + consensus.commit_time(),
+        );
         let reached =
             self.unreached.take_if(|(number, _since)| *number < next || *number > reported);
         let has_reached =
@@ -356,8 +364,6 @@ impl LeaseRenewalLoop {
                 (Some(_before), None) => info!("the witness can be used again"),
                 _ => {}
             }
-            let since = findings.witness_failing_since.unwrap_or_else(Instant::now);
-            findings.witness_failing_since = error.is_some().then_some(since);
             findings.witness_error = error.map(|error| error.to_string());
         });
     }

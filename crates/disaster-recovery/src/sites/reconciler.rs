@@ -1,278 +1,175 @@
-//! The leader's next step, by the role of its site.
-//!
-//! ```text
-//!            finds END, or switches over            END after a switchover
-//!  Primary ------------------------------> Closed --------------------------> Standby
-//!     ^                                      | END after a failover            ^   |
-//!     |                                      +-----------> Filling ------------+   |
-//!     +------------------------- END that names this site -------------------------+
-//! ```
-//!
-//! A fenced cluster that replaces the primary is `Closed` meanwhile, with a takeover.
-//!
-//! Every change names the state that it was derived from, so a deposed leader cannot do harm.
+//! The task of a site's leader: it asks for the next step, and performs it.
 
 use std::time::Duration;
 
-use mainstay_kv::{
-    Chain, Refusal, SITE_FORMAT, SiteChange, SiteCommand, SiteEvent, SiteEventKind, SiteRole, Store,
-};
-use mainstay_world::{self as world, Instant, planted, with_causes};
-use tracing::{info, warn};
+use mainstay_kv::{Refusal, SiteEvent};
+use mainstay_roles::{EndPut, Event, Obstacle, Phase, Step, next_step};
+use mainstay_world::{self as world, Instant, with_causes};
+use tracing::warn;
 
-use crate::{
-    archive::{
-        lineage::{chain_after, open_chains},
-        segment::ChainEndKind,
-    },
-    sites::{
-        PROPOSAL_TIMEOUT, RoleChange, SiteStepError, SiteView, Sites, failover, fencing,
-        lost_writes, primary_replacement, replication::StandbyReplicator, seeding::fill,
-        takeover_limit::TakeoverLimit,
-    },
+use crate::sites::{
+    PROPOSAL_TIMEOUT, SiteStepError, SiteView, Sites, deadline::ChangeDeadline, decision::Decision,
+    replication::StandbyReplicator, seeding,
 };
 
-/// The pause when there is nothing to do.
+/// The pause when there is nothing to do, and after a failure.
 const IDLE_PAUSE: Duration = Duration::from_millis(500);
 
-/// The pause while a closed site waits for the end of its chain.
-const CLOSING_PAUSE: Duration = Duration::from_millis(50);
+/// The pause while roles change.
+const CHANGING_PAUSE: Duration = Duration::from_millis(100);
 
 /// The pause between two checks of a fenced cluster, each of which lists the archive.
 const FENCED_PAUSE: Duration = Duration::from_secs(10);
 
+/// What a leader remembers between two decisions.
+#[derive(Default)]
+struct Memory {
+    /// The [`Site::changes`](mainstay_kv::Site::changes) after this node's last change, and whether
+    /// END may have been sent since.
+    end_put: (u64, EndPut),
+    /// The event with which the site has opened, and since when no write has been acknowledged.
+    outage: Option<(SiteEvent, u64)>,
+    /// Whether the history says that the permit, which is still free, has expired.
+    has_noted_expiry: bool,
+}
+
 /// Runs for as long as the node does.
 pub(super) async fn run(sites: Sites) {
-    let (mut follower, mut limit) = (StandbyReplicator::default(), TakeoverLimit::default());
-    let mut checked_since = None;
+    let (mut replicator, mut memory) = (StandbyReplicator::default(), Memory::default());
+    let (mut deadline, shared) = (ChangeDeadline::default(), &sites.archiver().shared);
     loop {
-        let view = sites.view();
-        let time_left = view.as_ref().and_then(|view| limit.time_left(view));
-        let stepped = match &view {
-            Some(view) if sites.awaits_admission(view) => {
-                let since = *checked_since.get_or_insert_with(Instant::now);
-                Box::pin(fencing::check(&sites, view, since)).await.map(|()| IDLE_PAUSE)
-            }
-            Some(view) if view.is_leader => {
-                match Box::pin(step_within(&sites, view, &mut follower, time_left)).await {
-                    Err(SiteStepError::Blocked(why)) => {
-                        Box::pin(skip_to_successor(&sites, view, why)).await
-                    }
-                    stepped => stepped,
+        let mut archiver = shared.state.subscribe();
+        let (view, archived) = (sites.view(), archiver.borrow().status.newest_segment);
+        let time_left = view.as_ref().and_then(|view| deadline.time_left(&sites, view));
+        let stepped = match view.clone().filter(|it| it.is_leader || it.phase == Phase::Fenced) {
+            Some(view) => {
+                let mut decision = Decision::new(&sites, view);
+                decision.replicator = Some(&mut replicator);
+                decision.facts.is_overdue = time_left.is_some_and(|left| left.is_zero());
+                let step = Box::pin(memory.step(decision));
+                match time_left.filter(|left| !left.is_zero()) {
+                    // The next decision finds the change overdue.
+                    Some(left) => match world::timeout(left, step).await {
+                        Ok(stepped) => stepped,
+                        Err(_elapsed) => continue,
+                    },
+                    None => step.await,
                 }
             }
-            _ => Ok(IDLE_PAUSE),
-        };
-        let (pause, trouble) = match stepped {
-            Ok(pause) => (pause, None),
-            Err(SiteStepError::Refused(Refusal::SiteChanged)) => (CLOSING_PAUSE, None),
-            Err(error @ SiteStepError::Fenced { .. }) => (FENCED_PAUSE, Some(error.to_string())),
-            Err(error) => (IDLE_PAUSE, Some(with_causes(&error))),
-        };
-        sites.observations.send_modify(|findings| {
-            let is_new_error =
-                findings.error.is_none() || pause == FENCED_PAUSE && findings.error != trouble;
-            if let Some(why) = trouble.as_ref().filter(|_why| is_new_error) {
-                warn!(%why, "disaster recovery is held up");
+            None => {
+                memory.outage = None;
+                Ok(IDLE_PAUSE)
             }
-            findings.error = trouble;
-        });
-        sites.wait(view.as_ref(), pause, sites.wake_reconciler.notified()).await;
+        };
+        let is_closed = view.as_ref().is_some_and(|view| view.site.is_closed());
+        let woken = async {
+            tokio::select! {
+                biased;
+                () = sites.wake_reconciler.notified() => {}
+                _grown = archiver.wait_for(|it| it.status.newest_segment != archived), if is_closed => {}
+            }
+        };
+        sites.wait(view.as_ref(), publish(&sites, stepped), woken).await;
     }
 }
 
-/// Takes a step, or gives a takeover up that has no `time_left`.
-async fn step_within(
-    sites: &Sites,
-    view: &SiteView,
-    follower: &mut StandbyReplicator,
-    time_left: Option<Duration>,
-) -> Result<Duration, SiteStepError> {
-    let Some(time_left) = time_left.filter(|_left| follower.ended != Some(view.chain.id)) else {
-        return Box::pin(step(sites, view, follower)).await;
+/// Publishes why a step has failed, if it has, and returns the time until the next one.
+fn publish(sites: &Sites, stepped: Result<Duration, SiteStepError>) -> Duration {
+    let fenced_by = match stepped {
+        Err(SiteStepError::Obstacle(Obstacle::Fenced(home))) => Some(home),
+        _ => None,
     };
-    if !time_left.is_zero()
-        && let Ok(stepped) = world::timeout(time_left, Box::pin(step(sites, view, follower))).await
-    {
-        return stepped;
-    }
-    if matches!(view.site.role, SiteRole::Closed(_))
-        && primary_replacement::is_final(sites, view).await?
-    {
-        return Box::pin(step(sites, view, follower)).await;
-    }
-    let why = sites.observations().error;
-    let why = why.unwrap_or_else(|| "it did not finish in time".to_owned());
-    failover::abandon(sites, view, why).await.map(|()| CLOSING_PAUSE)
+    let (pause, trouble) = match stepped {
+        Ok(pause) => (pause, None),
+        Err(SiteStepError::Refused(Refusal::SiteChanged)) => (CHANGING_PAUSE, None),
+        // A cluster without a witness takes writes meanwhile, and its archiver reports the outage.
+        Err(SiteStepError::Obstacle(Obstacle::Unchecked(_))) if !sites.is_fenced() => {
+            (IDLE_PAUSE, None)
+        }
+        Err(error) => {
+            (fenced_by.map_or(IDLE_PAUSE, |_home| FENCED_PAUSE), Some(with_causes(&error)))
+        }
+    };
+    sites.observations.send_modify(|seen| {
+        let is_new = seen.error.is_none() || fenced_by.is_some() && seen.error != trouble;
+        if let Some(why) = trouble.as_ref().filter(|_why| is_new) {
+            warn!(%why, "disaster recovery is held up");
+        }
+        seen.error = trouble;
+    });
+    pause
 }
 
-/// Returns the time until the next step.
-async fn step(
-    sites: &Sites,
-    view: &SiteView,
-    follower: &mut StandbyReplicator,
-) -> Result<Duration, SiteStepError> {
-    let consensus = sites.consensus();
-    match view.site.role {
-        SiteRole::Primary if consensus.settings().format < SITE_FORMAT => {}
-        SiteRole::Primary if consensus.primary_epoch().is_err() => {
-            enroll_as_standby(sites, view).await?
+impl Memory {
+    /// Runs a decision to its end; returns the time until the next one.
+    async fn step(&mut self, mut decision: Decision<'_>) -> Result<Duration, SiteStepError> {
+        let (sites, view) = (decision.sites, decision.view.clone());
+        if self.end_put.0 != view.site.changes {
+            self.end_put = (view.site.changes, EndPut::Inherited);
         }
-        SiteRole::Primary => step_as_primary(sites, view).await?,
-        SiteRole::Closed(_) if view.site.takeover.is_some() => {
-            return primary_replacement::step(sites, view).await.map(|()| 4 * CLOSING_PAUSE);
+        self.outage.take_if(|_outage| view.phase != Phase::Primary);
+        self.has_noted_expiry &= sites.observations.borrow().witness.permit.is_none();
+        decision.facts.end_put = self.end_put.1;
+        decision.facts.awaits_first_write |= self.outage.is_some();
+        loop {
+            match decision.run(next_step).await {
+                Step::Claim(claim) => {
+                    if decision.claim(*claim).await? {
+                        continue;
+                    }
+                }
+                Step::EndChain { number, end } => {
+                    if decision.end_chain((number, end), &mut self.end_put.1).await? {
+                        continue;
+                    }
+                }
+                Step::Change(change) => {
+                    let began_ms = decision.outage_began_ms(&change);
+                    self.outage = decision.change(&change).await?.zip(began_ms);
+                    let is_first = matches!(view.phase, Phase::Draining(_));
+                    let end_put = if is_first { EndPut::NotSent } else { EndPut::InDoubt };
+                    self.end_put = (view.site.changes + 1, end_put);
+                    return Ok(Duration::ZERO);
+                }
+                Step::Note(event) => self.note(&decision, &event).await?,
+                Step::Barrier => return Ok(self.confirm_writes(sites, &view).await),
+                Step::Admit => sites.admit(),
+                Step::Join => seeding::join(sites, &view).await?,
+                Step::Fill => seeding::fill(sites, &view).await?,
+                Step::Wait(obstacle) => return Err(obstacle.into()),
+                Step::Idle | Step::Read(_) => {}
+            }
+            return match (view.phase, decision.replicator) {
+                (Phase::Standby | Phase::TakingOver(_), Some(replicator)) => {
+                    replicator.rest(sites, &view).await
+                }
+                _ if view.site.is_closed() => Ok(CHANGING_PAUSE),
+                _ => Ok(IDLE_PAUSE),
+            };
         }
-        SiteRole::Closed(_) => return follow_successor(sites, view).await.map(|()| CLOSING_PAUSE),
-        SiteRole::Filling => fill(sites, view).await?,
-        SiteRole::Standby => return follower.step(sites, view).await,
     }
-    Ok(IDLE_PAUSE)
-}
 
-impl Sites {
-    /// Changes the site, and logs the event.
-    pub(super) async fn change(&self, change: SiteChange) -> Result<(), SiteStepError> {
-        let event = change.event.clone();
-        self.run(SiteCommand::Change(change)).await?;
-        if let Some(SiteEvent { kind, epoch, revision, detail, .. }) = event {
-            info!(event = kind.as_str(), epoch, revision, detail, "the site has changed");
+    async fn note(&mut self, decision: &Decision<'_>, event: &Event) -> Result<(), SiteStepError> {
+        let is_expiry = *event == Event::WouldFailOver;
+        if !(is_expiry && self.has_noted_expiry)
+            && let Some(event) = decision.describe(event).await?
+        {
+            warn!(event = event.kind.as_str(), event.detail, "the roles stay as they are");
+            self.has_noted_expiry = decision.sites.record(event).await && is_expiry;
         }
         Ok(())
     }
-}
 
-/// Makes a new cluster the standby of a chain.
-async fn enroll_as_standby(sites: &Sites, view: &SiteView) -> Result<(), SiteStepError> {
-    let blocked = |why: String| Err(SiteStepError::Blocked(why));
-    if sites.consensus().read_index(Instant::now() + PROPOSAL_TIMEOUT).await.is_err() {
-        return Ok(());
+    /// Has an empty entry acknowledged, and records that as the end of the outage: a client's write
+    /// needs no more. Returns the time until the next step.
+    async fn confirm_writes(&mut self, sites: &Sites, view: &SiteView) -> Duration {
+        let deadline = Instant::now() + PROPOSAL_TIMEOUT;
+        if sites.consensus().barrier(view.site.chain.epoch, deadline).await.is_err() {
+            return CHANGING_PAUSE;
+        }
+        let Some((event, began_ms)) = self.outage.take() else { return IDLE_PAUSE };
+        let rto_ms = Some(world::wall_clock_ms().saturating_sub(began_ms));
+        sites.record(SiteEvent { rto_ms, ..event }).await;
+        Duration::ZERO
     }
-    if sites.consensus().read(|store| store.revision() > 1) {
-        return blocked(
-            "this cluster has data of its own, which a standby would lose; nothing was changed. \
-             Start it with empty data directories, or with --archive instead of --standby-of. If it \
-             was restored to replace the primary, run mainstay dr failover --force with its \
-             endpoints only"
-                .to_owned(),
-        );
-    }
-    let location = sites.options.archiver.location();
-    let id = match sites.options.first_chain {
-        Some(id) => id,
-        None => match open_chains(&sites.options.archiver.store()).await?[..] {
-            [only] => only,
-            [] => {
-                return blocked(format!(
-                    "no cluster archives to {location} yet; give the primary this --archive"
-                ));
-            }
-            ref several => {
-                return blocked(format!(
-                    "several clusters archive to {location}: {several:?}; name one with --standby-cluster"
-                ));
-            }
-        },
-    };
-    let archive = sites.archive(id);
-    let Some(name) = archive.bases().await?.pop() else {
-        return blocked(format!("there is no base of cluster {id} at {location} yet"));
-    };
-    // The home of the pair is taken from the base once that has arrived.
-    let chain = Chain { id, epoch: archive.base(&name).await?.written_by.epoch, home: 0 };
-    let event = sites.event(SiteEventKind::Fill, format!("became the standby of {location}"));
-    let event = Some(SiteEvent { epoch: chain.epoch, ..event });
-    sites.change(SiteChange { role: SiteRole::Filling, chain, event, ..view.site.change() }).await
-}
-
-async fn step_as_primary(sites: &Sites, view: &SiteView) -> Result<(), SiteStepError> {
-    let (consensus, epoch) = (sites.consensus(), view.site.chain.epoch);
-    let is_drill =
-        |event: &SiteEvent| (event.kind, event.epoch) == (SiteEventKind::SwitchoverDrill, epoch);
-    let mut has_successor = sites.observations().witness.successor_of(view.chain.epoch).is_some();
-    planted!(sites.options.buggify, ForgetHigherEpoch, has_successor = false);
-    if consensus.gate().facts(epoch).has_ended || has_successor {
-        sites.change(SiteChange { role: SiteRole::Closed(None), ..view.site.change() }).await?;
-    } else if view.site.opened_at.is_some_and(|at| at.sequence == consensus.read(Store::sequence)) {
-        // A new chain gets its first base after its first segment, which needs an entry.
-        let _retried = consensus.barrier(epoch, Instant::now() + PROPOSAL_TIMEOUT).await;
-    } else if view.site.history.iter().any(is_drill) {
-        let blocked =
-            |why| SiteStepError::Blocked(format!("the drill cannot switch back yet: {why}"));
-        sites.change(sites.plan(RoleChange::Switchover).await.map_err(blocked)?.change).await?;
-    }
-    Ok(())
-}
-
-/// Makes a closed site the standby of its successor, once its own chain has ended.
-async fn follow_successor(sites: &Sites, view: &SiteView) -> Result<(), SiteStepError> {
-    let status = sites.options.archiver.status();
-    let ended = status.end.zip(status.newest).filter(|_ended| status.chain == view.chain.id);
-    let Some((end, at)) = ended else {
-        let why = match (status.error, view.site.role) {
-            (None, SiteRole::Closed(None)) => Some("this site has closed for good".to_owned()),
-            (trouble, _role) => trouble,
-        };
-        return why.map_or(Ok(()), |why| Err(SiteStepError::Blocked(why)));
-    };
-    let successor = end.successor;
-    // After a rollback of its disks, a site may find the END of a switchover that it does not know.
-    let is_own_end = view.site.closed_at.is_some_and(|closed| at.is_same_entry(&closed.into()));
-    let (role, event) = if end.kind == ChainEndKind::Failover || !is_own_end {
-        let lost = lost_writes::report(sites, view, &at).await?;
-        let (detail, rpo_ms) = if end.successor_epoch
-            >= view.chain.epoch + primary_replacement::EPOCH_STEP
-        {
-            let detail = "replaced this site with a state of its own; earlier writes are only in \
-                          the archive";
-            (format!("cluster {successor} {detail}; after them, {lost}"), None)
-        } else {
-            (format!("cluster {successor} took over; {lost}"), lost.span_ms())
-        };
-        let revision = at.state.map_or(0, |state| state.revision);
-        let event = sites.event(SiteEventKind::Deposed, detail);
-        (SiteRole::Filling, SiteEvent { revision, rpo_ms, ..event })
-    } else {
-        let detail = format!("handed over to cluster {successor}");
-        (
-            SiteRole::Standby,
-            SiteEvent { rpo_ms: Some(0), ..sites.event(SiteEventKind::HandedOver, detail) },
-        )
-    };
-    let chain = chain_after(view.chain, &end);
-    let event = Some(SiteEvent { epoch: chain.epoch, ..event });
-    sites.change(SiteChange { role, chain, event, ..view.site.change() }).await
-}
-
-/// Continues with the chain of the primary that the witness names, if a step is blocked for the
-/// reason `why` and this store has no END that leads there.
-async fn skip_to_successor(
-    sites: &Sites,
-    view: &SiteView,
-    why: String,
-) -> Result<Duration, SiteStepError> {
-    let witness = sites.observations().witness;
-    let successor = witness
-        .successor_of(view.chain.epoch)
-        .filter(|last| last.cluster_id != view.identity.cluster_id && !view.site.is_primary());
-    let Some((successor, id)) = successor.and_then(|last| Some((last, last.chain?))) else {
-        return Err(SiteStepError::Blocked(why));
-    };
-    let (cluster_id, epoch) = (successor.cluster_id, successor.epoch);
-    // END is older than any base after it.
-    let has_base = !sites.archive(id).bases().await?.is_empty();
-    if sites.archive(view.chain.id).end().await?.is_some() {
-        return Err(SiteStepError::Blocked(why));
-    }
-    if !has_base {
-        return Err(SiteStepError::Blocked(format!(
-            "cluster {cluster_id} is the primary in epoch {epoch}, but its chain is not at {}; give \
-             this site the archive of that one, and it becomes the standby",
-            sites.options.archiver.location()
-        )));
-    }
-    let detail = format!("cluster {cluster_id} took over; the archive does not say what it kept");
-    let event = Some(SiteEvent { epoch, ..sites.event(SiteEventKind::Deposed, detail) });
-    let (role, chain) = (SiteRole::Filling, Chain { id, epoch, ..view.chain });
-    sites.change(SiteChange { role, chain, takeover: None, event, ..view.site.change() }).await?;
-    Ok(Duration::ZERO)
 }

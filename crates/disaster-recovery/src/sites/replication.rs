@@ -7,22 +7,15 @@
 use std::time::Duration;
 
 use futures_util::future::{TryFutureExt, join_all, try_join_all};
-use mainstay_kv::{
-    Command, Refusal, SiteChange, SiteCommand, SiteEventKind, SiteRole, Store, Takeover,
-};
-use mainstay_world::{self as world, Instant};
+use mainstay_kv::{Command, Refusal, SiteCommand, SiteEventKind, Store};
+use mainstay_roles::{ChainEndKind, Phase, SegmentAtWitness, Segments, WitnessState};
+use mainstay_world::{self as world, Instant, planted};
 use tracing::error;
 
 use crate::{
     ArchiveError,
-    archive::{
-        lineage::chain_after,
-        segment::{ChainEnd, ChainEndKind, Segment},
-    },
-    sites::{
-        SiteStepError, SiteView, Sites, WitnessState, failover, shared_store_proof,
-        shared_store_proof::SharedBucketProofs, witness::SegmentAtWitness,
-    },
+    archive::segment::Segment,
+    sites::{SiteStepError, SiteView, Sites, shared_store_proof::SharedBucketProofs},
 };
 
 /// How often the next segment is polled while the primary writes.
@@ -52,32 +45,18 @@ pub(super) struct StandbyReplicator {
     found: u64,
     found_at: Option<Instant>,
     listed_at: Option<Instant>,
-    /// The chain whose END names this site; a failover is not given up then.
-    pub(super) ended: Option<u64>,
     pub(super) proofs: SharedBucketProofs,
-    /// The version of the primary's report for which an expired permit was recorded.
-    pub(super) observed: u64,
 }
 
 impl StandbyReplicator {
-    /// Returns the time until the next step.
-    pub(super) async fn step(
+    /// Applies the next segments. `state` is what the witness had before.
+    pub(super) async fn follow(
         &mut self,
         sites: &Sites,
         view: &SiteView,
-    ) -> Result<Duration, SiteStepError> {
-        match self.follow(sites, view).await {
-            Err(SiteStepError::Blocked(_why)) if view.site.takeover == Some(Takeover::Forced) => {
-                failover::force(sites, view).await.map(|()| INTERVAL)
-            }
-            followed => followed,
-        }
-    }
-
-    async fn follow(&mut self, sites: &Sites, view: &SiteView) -> Result<Duration, SiteStepError> {
+        state: Option<&WitnessState>,
+    ) -> Result<Segments, SiteStepError> {
         let (archive, next) = (sites.archive(view.chain.id), view.site.next_segment);
-        // What the primary had reported before the next read must be in the store by then.
-        let state = sites.observations().witness;
         let ahead = (2 * std::mem::take(&mut self.found)).clamp(1, AHEAD_MAX);
         let mut reads = join_all((next..next + ahead).map(|number| archive.segment(number))).await;
         // Segments are proposed together: with slow disks, a commit for each would fall behind.
@@ -93,100 +72,69 @@ impl StandbyReplicator {
         let rest = reads.split_off(connected.len());
         for (segment, digest) in reads.into_iter().flatten().flatten() {
             (self.found, self.found_at) = (self.found + 1, Some(Instant::now()));
-            self.proofs.record_reached(SegmentAtWitness { number: segment.number, digest });
+            let (number, digest) = (segment.number, *digest.as_bytes());
+            self.proofs.record_reached(SegmentAtWitness { number, digest });
         }
+        let next_end = rest.first().and_then(|read| read.as_ref().ok()?.as_ref()?.0.end());
+        let is_handed_over = next_end.is_some_and(|end| end.kind != ChainEndKind::Failover);
         match rest.into_iter().next() {
-            None | Some(Ok(None)) => {}
             Some(Err(error @ ArchiveError::Store { .. })) => return Err(error.into()),
-            Some(Err(damaged)) => return skip_to_base(sites, view, &damaged.to_string()).await,
+            // The next decision knows the rules that the entries have brought.
+            _ if self.found > 0 && !is_handed_over => {}
+            None | Some(Ok(None)) => {}
+            Some(Err(damaged)) => return Ok(Segments::Broken(damaged.to_string())),
             Some(Ok(Some((segment, _digest)))) => {
-                (self.found, self.found_at) = (self.found + 1, Some(Instant::now()));
+                self.found_at = Some(Instant::now());
                 let is_connected = segment.from.sequence <= sites.consensus().read(Store::sequence);
-                if let Some(end) = segment.end().filter(|_end| is_connected) {
-                    return self.pass_end(sites, view, end).await;
-                }
-                let why = format!("entries are missing before segment {}", segment.number);
-                return skip_to_base(sites, view, &why).await;
+                let Some(end) = segment.end().filter(|_end| is_connected) else {
+                    let why = format!("entries are missing before segment {}", segment.number);
+                    return Ok(Segments::Broken(why));
+                };
+                planted!(
+                    sites.options.buggify,
+                    FailoverNotResumed,
+                    if end.kind == ChainEndKind::Failover {
+                        return Err(SiteStepError::Blocked("the chain has ended".to_owned()));
+                    }
+                );
+                return Ok(Segments::Ended(*end));
             }
         }
         sites.observations.send_modify(|findings| findings.followed_at = Some(Instant::now()));
         if self.found > 0 {
-            if view.site.takeover.is_none() {
-                self.proofs.renew(sites, view, &state).await?;
-            }
-            return Ok(Duration::ZERO);
-        }
-        if let Some(why) = self.missing_segment_reason(sites, view, &state).await? {
-            return skip_to_base(sites, view, &why).await;
-        }
-        failover::step(sites, view, self).await?;
-        if view.site.takeover.is_some() {
-            return Ok(INTERVAL);
-        }
-        self.proofs.renew(sites, view, &state).await?;
-        let is_idle = self.found_at.get_or_insert_with(Instant::now).elapsed() > IDLE_AFTER;
-        Ok(if is_idle { IDLE_INTERVAL } else { INTERVAL })
-    }
-
-    /// Why the next segment, which is not there, cannot be taken for one that is yet to be written.
-    async fn missing_segment_reason(
-        &mut self,
-        sites: &Sites,
-        view: &SiteView,
-        state: &WitnessState,
-    ) -> Result<Option<String>, SiteStepError> {
-        let (archive, next) = (sites.archive(view.chain.id), view.site.next_segment);
-        if state
-            .successor_of(view.chain.epoch)
-            .is_some_and(|new| new.cluster_id != view.identity.cluster_id)
-        {
-            return Ok(Some("another site has become the primary".to_owned()));
-        }
-        if !self.proofs.has_reached(sites, view, state).await? {
-            self.proofs.withdraw(sites);
-            let number =
-                shared_store_proof::reported(state, view).map_or(0, |segment| segment.number);
-            return Ok(Some(format!(
-                "the primary has archived segment {number}, which this site cannot reach at {}, so \
-                 it will not take over; both sites need the same archive",
-                archive.location()
-            )));
+            return Ok(Segments::Applied);
         }
         let is_reported =
-            shared_store_proof::reported(state, view).is_some() && state.permit.is_some();
-        if !is_reported && self.listed_at.is_none_or(|at| at.elapsed() > LISTING_INTERVAL) {
+            state.is_some_and(|it| it.newest_in(view.chain.epoch).is_some() && it.permit.is_some());
+        let is_listed = self.listed_at.is_some_and(|at| at.elapsed() < LISTING_INTERVAL);
+        if view.phase != Phase::Standby || !is_reported && !is_listed {
             // A listing may miss a segment that is created while it runs.
-            if !archive.segments_after(next).await?.is_empty()
-                && archive.segment(next).await?.is_none()
-            {
-                return Ok(Some(format!("segment {next} is gone")));
+            if !archive.segments_after(next).await?.is_empty() {
+                let is_gone = archive.segment(next).await?.is_none();
+                let gone = || Segments::Broken(format!("segment {next} is gone"));
+                return Ok(if is_gone { gone() } else { Segments::Applied });
             }
             self.listed_at = Some(Instant::now());
         }
-        Ok(None)
+        Ok(Segments::NoneNew)
     }
 
-    /// Continues after the end of the chain: as the primary if it names this site, else in the next
-    /// chain.
-    async fn pass_end(
+    /// Renews the proofs after a decision, and returns the time until the next one.
+    pub(super) async fn rest(
         &mut self,
         sites: &Sites,
         view: &SiteView,
-        end: &ChainEnd,
     ) -> Result<Duration, SiteStepError> {
-        let chain = chain_after(view.chain, end);
-        let is_own = end.successor == view.identity.cluster_id;
-        // A site whose disks were put back may have been the primary of the next chain already.
-        if is_own && sites.archive(chain.id).segments_after(0).await?.is_empty() {
-            self.ended = Some(view.chain.id);
-            return failover::resume(sites, view, end, self).await.map(|()| INTERVAL);
+        let is_standby = view.phase == Phase::Standby;
+        if is_standby {
+            self.proofs.renew(sites, view).await?;
         }
-        // The revision jump of a failover is not recorded in any chain, so the standby needs a new
-        // base.
-        let needs_base = is_own || end.kind == ChainEndKind::Failover;
-        let role = if needs_base { SiteRole::Filling } else { SiteRole::Standby };
-        sites.change(SiteChange { role, chain, takeover: None, ..view.site.change() }).await?;
-        Ok(Duration::ZERO)
+        let is_idle = self.found_at.get_or_insert_with(Instant::now).elapsed() > IDLE_AFTER;
+        Ok(match self.found {
+            0 if is_idle && is_standby => IDLE_INTERVAL,
+            0 => INTERVAL,
+            _ => Duration::ZERO,
+        })
     }
 }
 
@@ -232,32 +180,11 @@ async fn apply(sites: &Sites, view: &SiteView, segments: &[&Segment]) -> Result<
     Ok(())
 }
 
-/// Skips entries that cannot be read, if there is a base after them.
-async fn skip_to_base(
-    sites: &Sites,
-    view: &SiteView,
-    why: &str,
-) -> Result<Duration, SiteStepError> {
-    let (archive, sequence) =
-        (sites.archive(view.chain.id), sites.consensus().read(Store::sequence));
-    if let Some(name) = archive.usable_bases().await?.pop() {
-        let base = archive.base(&name).await?;
-        let is_new =
-            view.site.base.is_none_or(|old| (old.index, old.upload) != (name.index, name.upload));
-        if is_new && (base.at.sequence > sequence || base.next_segment > view.site.next_segment) {
-            let event = Some(sites.event(SiteEventKind::Fill, why.to_owned()));
-            let takeover = view.site.takeover.filter(|takeover| *takeover == Takeover::Forced);
-            let role = SiteRole::Filling;
-            sites.change(SiteChange { role, takeover, event, ..view.site.change() }).await?;
-            return Ok(Duration::ZERO);
-        }
-    }
-    let advice = match archive.end().await? {
-        Some((end, _at)) if end.successor != view.identity.cluster_id => format!(
-            "cluster {} has taken over since, so start this standby anew with empty data directories",
-            end.successor
-        ),
-        _ => "if objects were lost, run mainstay backup now at the primary".to_owned(),
-    };
-    Err(SiteStepError::Blocked(format!("{why}; {advice}")))
+/// Whether the newest base is another one than the standby has loaded, and beyond what it has applied.
+pub(super) async fn has_newer_base(sites: &Sites, view: &SiteView) -> Result<bool, ArchiveError> {
+    let (archive, site) = (sites.archive(view.chain.id), &view.site);
+    let Some(name) = archive.usable_bases().await?.pop() else { return Ok(false) };
+    let (base, sequence) = (archive.base(&name).await?, sites.consensus().read(Store::sequence));
+    let is_new = site.base.is_none_or(|old| (old.index, old.upload) != (name.index, name.upload));
+    Ok(is_new && (base.at.sequence > sequence || base.next_segment > site.next_segment))
 }

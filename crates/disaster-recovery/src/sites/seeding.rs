@@ -1,27 +1,61 @@
-//! Seeds (*fills*) a standby: its leader proposes a base of the chain, in pieces. A new leader
-//! continues with the next piece.
+//! Seeds (*fills*) a standby: its leader finds the chain, and proposes a base of it in pieces. A new
+//! leader continues with the next piece.
 
 use bytes::{BufMut as _, BytesMut};
 use mainstay_consensus::UnsupportedFormat;
-use mainstay_kv::{PrimaryBaseSnapshot, SiteChange, SiteCommand, Store, StoreRestorer};
+use mainstay_kv::{
+    Chain, PrimaryBaseSnapshot, SiteChange, SiteCommand, SiteEvent, SiteEventKind, SiteRole, Store,
+    StoreRestorer,
+};
+use mainstay_world::Instant;
 
 use crate::{
-    archive::{lineage::chain_after, object_names::BaseSnapshotName},
-    sites::{SiteStepError, SiteView, Sites},
+    archive::{lineage::open_chains, object_names::BaseSnapshotName},
+    sites::{PROPOSAL_TIMEOUT, SiteStepError, SiteView, Sites},
 };
 
 /// Bytes of a base in one entry: a few milliseconds of applying.
 const PIECE_BYTES: usize = 512 * 1024;
 
-/// Fills the standby from the newest base of the newest chain.
+/// Makes a new cluster the standby of a chain.
+pub(super) async fn join(sites: &Sites, view: &SiteView) -> Result<(), SiteStepError> {
+    let blocked = |why: String| Err(SiteStepError::Blocked(why));
+    // After a restart, the log may still hold keys.
+    let is_current = sites.consensus().read_index(Instant::now() + PROPOSAL_TIMEOUT).await.is_ok();
+    if !is_current || sites.consensus().read(Store::revision) > 1 {
+        return Ok(());
+    }
+    let location = sites.archiver().location();
+    let id = match sites.options.first_chain {
+        Some(id) => id,
+        None => match open_chains(&sites.archiver().store()).await?[..] {
+            [only] => only,
+            [] => {
+                return blocked(format!(
+                    "no cluster archives to {location} yet; give the primary this --archive"
+                ));
+            }
+            ref several => {
+                return blocked(format!(
+                    "several clusters archive to {location}: {several:?}; name one with --standby-cluster"
+                ));
+            }
+        },
+    };
+    let archive = sites.archive(id);
+    let Some(name) = archive.bases().await?.pop() else {
+        return blocked(format!("there is no base of cluster {id} at {location} yet"));
+    };
+    // The home of the pair is taken from the base once that has arrived.
+    let chain = Chain { id, epoch: archive.base(&name).await?.written_by.epoch, home: 0 };
+    let event = sites.event(SiteEventKind::Fill, format!("became the standby of {location}"));
+    let event = Some(SiteEvent { epoch: chain.epoch, ..event });
+    sites.change(SiteChange { role: SiteRole::Filling, chain, event, ..view.site.change() }).await
+}
+
+/// Fills the standby from the newest base of its chain.
 pub(super) async fn fill(sites: &Sites, view: &SiteView) -> Result<(), SiteStepError> {
     let archive = sites.archive(view.chain.id);
-    if let Some((end, _at)) = archive.end().await?
-        && end.successor != view.identity.cluster_id
-    {
-        let chain = chain_after(view.chain, &end);
-        return sites.change(SiteChange { chain, takeover: None, ..view.site.change() }).await;
-    }
     let progress = sites.consensus().read(Store::fill_progress);
     let is_begun = |name: &&BaseSnapshotName| {
         progress

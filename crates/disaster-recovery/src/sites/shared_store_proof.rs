@@ -8,15 +8,13 @@ use std::{collections::VecDeque, time::Duration};
 
 use bytes::Bytes;
 use mainstay_kv::Store;
-use mainstay_world::{self as world, Instant, planted};
+use mainstay_roles::{Phase, ReportedSegment, SegmentAtWitness};
+use mainstay_world::{self as world, Instant};
 
 use crate::{
     ArchiveError,
-    archive::{object_names::ObjectNames, point::RestorePoint, site_record::FormatRecord},
-    sites::{
-        SiteView, Sites,
-        witness::{SegmentAtWitness, WitnessState},
-    },
+    archive::{object_names::ObjectNames, site_record::FormatRecord},
+    sites::{SiteView, Sites, decision::readable_segment},
 };
 
 /// How long an object that the primary has read serves as the proof.
@@ -24,9 +22,6 @@ const RENEW_AFTER: Duration = Duration::from_secs(60);
 
 /// The same for one that it has not found.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
-
-/// How long a write shows that a failover can write END.
-const WRITE_FRESH: Duration = Duration::from_secs(3);
 
 /// How many applied segments are remembered, so that a report of one needs no call.
 const REACHED_MAX: usize = 512;
@@ -50,9 +45,8 @@ impl SharedBucketProofs {
         &mut self,
         sites: &Sites,
         view: &SiteView,
-        state: &WitnessState,
     ) -> Result<(), ArchiveError> {
-        let result = state.primary.as_ref().and_then(|primary| primary.proof);
+        let result = sites.observations.borrow().witness.primary.as_ref().and_then(|it| it.proof);
         let result = result.filter(|proof| proof.cluster_id == view.identity.cluster_id);
         let is_due = self.written.is_none_or(|(token, at)| {
             result.is_some_and(|proof| {
@@ -83,7 +77,12 @@ impl SharedBucketProofs {
             self.is_recorded = true;
         }
         if is_due {
-            self.write(sites, view).await?;
+            let token = write(sites, view).await?;
+            sites.observations.send_modify(|findings| findings.proof = Some(token));
+            let old = self.written.replace((token, Instant::now()));
+            if let Some((unread, _at)) = old.filter(|(old, _at)| Some(*old) != self.checked) {
+                discard(sites, view, unread);
+            }
         }
         if let Some(result) = result
             && let Some(old) = self.checked.replace(result.token).filter(|old| *old != result.token)
@@ -93,34 +92,6 @@ impl SharedBucketProofs {
         Ok(())
     }
 
-    /// Writes to the store, unless that has just succeeded.
-    pub(super) async fn write(
-        &mut self,
-        sites: &Sites,
-        view: &SiteView,
-    ) -> Result<(), ArchiveError> {
-        if self.written.is_some_and(|(_token, at)| at.elapsed() < WRITE_FRESH) {
-            return Ok(());
-        }
-        let token = world::random_u64();
-        let (name, text) =
-            (ObjectNames::new(view.chain.home).proof(token), b"for the primary to read\n");
-        sites.archive(view.chain.id).create_once(&name, Bytes::from_static(text)).await?;
-        sites.observations.send_modify(|findings| findings.proof = Some(token));
-        let old = self.written.replace((token, Instant::now()));
-        if let Some((unread, _at)) = old.filter(|(old, _at)| Some(*old) != self.checked) {
-            discard(sites, view, unread);
-        }
-        Ok(())
-    }
-
-    /// Withdraws the proof, because a reported segment was not there: a replica that catches up
-    /// would pass the other check. The next one has to be read first.
-    pub(super) fn withdraw(&mut self, sites: &Sites) {
-        self.written = None;
-        sites.observations.send_modify(|findings| findings.doubts_store = true);
-    }
-
     /// Notes a segment that this standby has applied.
     pub(super) fn record_reached(&mut self, segment: SegmentAtWitness) {
         if self.reached.len() == REACHED_MAX {
@@ -128,44 +99,59 @@ impl SharedBucketProofs {
         }
         self.reached.push_back(segment);
     }
-
-    /// Whether this standby has everything up to the segment that the primary has reported.
-    pub(super) async fn has_reached(
-        &mut self,
-        sites: &Sites,
-        view: &SiteView,
-        state: &WitnessState,
-    ) -> Result<bool, ArchiveError> {
-        planted!(sites.options.buggify, TakeoverUnproven, return Ok(true));
-        let Some(reported) = reported(state, view).filter(|new| !self.reached.contains(new)) else {
-            return Ok(true);
-        };
-        let sequence = sites.consensus().read(Store::sequence);
-        let has_reached = reported.number < view.site.next_segment
-            && find(sites, view, reported).await?.is_some_and(|to| to.sequence <= sequence);
-        if has_reached {
-            self.record_reached(reported);
-        }
-        Ok(has_reached)
-    }
 }
 
-/// The newest segment of the site's chain, as the primary has reported it.
-pub(super) fn reported(state: &WitnessState, view: &SiteView) -> Option<SegmentAtWitness> {
-    state.primary.as_ref().filter(|last| last.epoch == view.chain.epoch)?.newest
-}
-
-/// Where a reported segment ends, if this site's store has it.
+/// How far the standby is from the segment that the primary has `reported`. The leader passes its
+/// `proofs`, after it has found no further segment.
 pub(super) async fn find(
     sites: &Sites,
     view: &SiteView,
-    reported: SegmentAtWitness,
-) -> Result<Option<RestorePoint>, ArchiveError> {
-    match sites.archive(view.chain.id).segment(reported.number).await {
-        Ok(Some((segment, digest))) if digest == reported.digest => Ok(Some(segment.to)),
-        Err(error @ ArchiveError::Store { .. }) => Err(error),
-        _missing_or_other => Ok(None),
+    reported: Option<SegmentAtWitness>,
+    proofs: Option<&mut SharedBucketProofs>,
+) -> Result<ReportedSegment, ArchiveError> {
+    let is_new = |new: &_| proofs.as_ref().is_none_or(|proofs| !proofs.reached.contains(new));
+    let Some(reported) = reported.filter(is_new) else { return Ok(ReportedSegment::Applied) };
+    let found = readable_segment(&sites.archive(view.chain.id), reported.number).await?;
+    let found = found.filter(|found| *found.digest.as_bytes() == reported.digest);
+    let (sequence, seen) = (sites.consensus().read(Store::sequence), sites.observations());
+    let is_applied = reported.number < view.site.next_segment
+        && found.as_ref().is_some_and(|found| found.to.sequence <= sequence);
+    match proofs {
+        Some(proofs) if is_applied => proofs.record_reached(reported),
+        // A replica that catches up would pass this check later, so the next proof has to be read
+        // first. A standby that takes over reads the witness after the chain, and may just be behind.
+        Some(proofs) if view.phase == Phase::Standby => {
+            proofs.written = None;
+            sites.observations.send_modify(|findings| findings.doubts_store = true);
+        }
+        _ => {}
     }
+    let is_stuck = !seen.keeps_up && seen.error.is_some();
+    Ok(match found {
+        _ if is_applied => ReportedSegment::Applied,
+        Some(_segment) if !is_stuck => ReportedSegment::Reachable,
+        _ => ReportedSegment::Missing,
+    })
+}
+
+impl Sites {
+    /// Whether the store takes this node's writes.
+    pub(crate) async fn probe_store(&self) -> bool {
+        let Some(view) = self.view() else { return false };
+        probe(self, &view).await.is_ok()
+    }
+}
+
+/// Checks that the store takes this site's writes.
+pub(super) async fn probe(sites: &Sites, view: &SiteView) -> Result<(), ArchiveError> {
+    write(sites, view).await.map(|token| discard(sites, view, token))
+}
+
+/// Creates an object with a random name, and returns its token.
+async fn write(sites: &Sites, view: &SiteView) -> Result<u64, ArchiveError> {
+    let (token, text) = (world::random_u64(), Bytes::from_static(b"for the primary to read\n"));
+    let name = ObjectNames::new(view.chain.home).proof(token);
+    sites.archive(view.chain.id).create_once(&name, text).await.map(|()| token)
 }
 
 /// Deletes an object that has served; without the right to delete, it stays.

@@ -1,4 +1,4 @@
-//! The witness behind the native API: three keys with JSON below `mainstay/sites/HOME/`.
+//! The witness behind the native API: keys with JSON below `mainstay/sites/HOME/`.
 
 use std::{
     sync::{
@@ -8,19 +8,15 @@ use std::{
     time::Duration,
 };
 
-use bytes::Bytes;
+use futures_util::future::join_all;
 use mainstay_client::{
-    CallError, Client, ClientOptions, Credentials, PageRequest, PutRequest, TxnRequest,
+    CallError, Client, ClientOptions, Credentials, Endpoint, PageRequest, TxnRequest,
 };
 use mainstay_consensus::Consensus;
 use mainstay_kv::{Compare, Delete, KeyRange, KeyValue, Operand, Operation, Put, Relation, Txn};
-use mainstay_world::{Net, whole_ms, with_causes};
+use mainstay_roles::{PrimaryLease, PrimaryLeaseChange, SiteReport, WitnessState};
+use mainstay_world::{Net, wall_clock_ms, whole_ms, with_causes};
 use serde::{Serialize, de::DeserializeOwned};
-
-use super::witness::{
-    PrimaryLease, PrimaryLeaseChange, SiteReport, Witness, WitnessError, WitnessFuture,
-    WitnessState,
-};
 
 /// The time limit of a call, and the least one of an attempt at one node.
 const CALL_MAX: Duration = Duration::from_secs(4);
@@ -29,17 +25,29 @@ const ATTEMPT_MAX: Duration = Duration::from_secs(1);
 /// Revisions of the witness that stay readable: the reports of about an hour.
 const REVISIONS_KEPT: u64 = 10_000;
 
-/// The most keys that are read of all pairs, each of which has three.
+/// After a compaction has failed, the next one is tried so many revisions later: about a minute.
+const RETRY_REVISIONS: u64 = 150;
+
+/// The most URLs of a witness.
+pub(crate) const ENDPOINTS_MAX: usize = 16;
+
+/// The most keys that are read of all pairs, each of which has up to four.
 const KEYS_MAX: u32 = 3_000;
 
-/// Calls a witness cluster.
-pub(super) struct WitnessClient {
+/// A call without a usable response. It may have taken effect, or may still do so.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("the witness cannot be used: {0}")]
+pub struct WitnessError(pub String);
+
+/// Calls a witness cluster. `home` identifies a pair of sites.
+pub(crate) struct WitnessClient {
     endpoints: Vec<String>,
     client: Client,
     consensus: Consensus,
     /// The cluster that was read last, and is known to be independent of this site.
     cluster_id: AtomicU64,
-    compacted: AtomicU64,
+    /// The revision at which a compaction is due.
+    compaction_due: AtomicU64,
 }
 
 impl WitnessClient {
@@ -60,17 +68,58 @@ impl WitnessClient {
             ..ClientOptions::new(endpoints.iter().filter_map(|url| url.parse().ok()).collect())
         };
         let client = Client::new(net, options).with_credentials(credentials);
-        let (cluster_id, compacted) = (AtomicU64::new(0), AtomicU64::new(0));
-        Self { endpoints: endpoints.to_vec(), client, consensus, cluster_id, compacted }
+        let (cluster_id, compaction_due) = (AtomicU64::new(0), AtomicU64::new(0));
+        Self { endpoints: endpoints.to_vec(), client, consensus, cluster_id, compaction_due }
     }
 
     pub(super) fn endpoints(&self) -> &[String] {
         &self.endpoints
     }
 
-    /// The cluster that responds.
-    pub(super) async fn responder(&self) -> Result<u64, WitnessError> {
-        Ok(self.client.sites_of_voters().await.map_err(witness_error)?.header.cluster_id)
+    /// The cluster of the node at `url`, if that responds.
+    async fn cluster_at(&self, url: &str) -> Option<u64> {
+        let (endpoints, timeout) = (vec![url.parse().ok()?], 2 * ATTEMPT_MAX);
+        let options =
+            ClientOptions { endpoints, discover: false, timeout, ..self.client.options().clone() };
+        Some(self.client.with_options(options).sites_of_voters().await.ok()?.header.cluster_id)
+    }
+
+    /// The cluster id of a witness that is not in use yet, if it responds and is independent.
+    pub(crate) async fn probe(&self) -> Result<u64, WitnessError> {
+        let cluster_id = self.read(0).await?.cluster_id;
+        let found = join_all(self.endpoints.iter().map(|url| self.cluster_at(url))).await;
+        // A node of the witness may be down.
+        match self
+            .endpoints
+            .iter()
+            .zip(found)
+            .find(|(_url, id)| id.is_some_and(|id| id != cluster_id))
+        {
+            Some((url, Some(other))) => Err(WitnessError(format!(
+                "{url} is a node of cluster {other}, and another URL of cluster {cluster_id}"
+            ))),
+            _ => Ok(cluster_id),
+        }
+    }
+
+    /// The sorted URLs, and the number of voters. If there are fewer URLs than voters, the URL that
+    /// each voter advertises is added, provided that the witness responds there.
+    pub(crate) async fn all_endpoints(&self) -> Result<(Vec<String>, usize), WitnessError> {
+        let cluster = self.client.cluster().await.map_err(witness_error)?;
+        let voters: Vec<_> = cluster.value.members.iter().filter(|member| member.voter).collect();
+        let mut endpoints = self.endpoints.clone();
+        if endpoints.len() < voters.len() {
+            let advertised =
+                voters.iter().filter_map(|voter| voter.client_urls.first()?.parse().ok());
+            let checks = advertised.map(|url: Endpoint| url.to_string()).map(async |url| {
+                (self.cluster_at(&url).await == Some(cluster.header.cluster_id)).then_some(url)
+            });
+            let found = join_all(checks).await.into_iter().flatten();
+            endpoints.extend(found.take(ENDPOINTS_MAX.saturating_sub(endpoints.len())));
+            endpoints.sort();
+            endpoints.dedup();
+        }
+        Ok((endpoints, voters.len()))
     }
 
     /// Refuses the response of another cluster than the one whose state led to the call.
@@ -93,7 +142,7 @@ impl WitnessClient {
             format!("{inside} of its {voters} voters are in the site {own}")
         } else {
             self.cluster_id.store(witness.header.cluster_id, Relaxed);
-            self.compacted.store(0, Relaxed);
+            self.compaction_due.store(2 * REVISIONS_KEPT, Relaxed);
             return Ok(());
         };
         Err(WitnessError(format!(
@@ -102,123 +151,147 @@ impl WitnessClient {
         )))
     }
 
-    /// Keeps the reports from filling the witness, unless it holds keys of others.
-    async fn compact(&self, revision: u64) -> Result<(), CallError> {
-        if revision < self.compacted.load(Relaxed) + 2 * REVISIONS_KEPT {
-            return Ok(());
+    /// Keeps the reports from filling the witness, unless it holds keys of others or is compacted by
+    /// other means; `None` if that is not due at `revision`.
+    pub(super) async fn compact(&self, revision: u64) -> Option<Result<(), WitnessError>> {
+        if revision < self.compaction_due.load(Relaxed).max(2 * REVISIONS_KEPT) {
+            return None;
         }
-        self.compacted.store(revision - REVISIONS_KEPT, Relaxed);
-        let count = async |prefix: &'static str| {
-            let page =
-                PageRequest { prefix: prefix.into(), limit: Some(1), ..PageRequest::default() };
+        let count = async |prefix: &'static str, revision| {
+            let page = PageRequest {
+                prefix: prefix.into(),
+                count_only: true,
+                revision,
+                ..PageRequest::default()
+            };
             self.client.page(&page).await.map(|page| page.value.count)
         };
-        if count("").await? == count(PREFIX).await? {
-            self.client.compact(revision - REVISIONS_KEPT).await?;
+        let compaction = async {
+            count(PREFIX, Some(revision + 2 - 2 * REVISIONS_KEPT)).await?;
+            if count("", None).await? == count(PREFIX, None).await? {
+                self.client.compact(revision - REVISIONS_KEPT).await?;
+            }
+            Ok::<_, CallError>(())
+        };
+        let failure = compaction.await.err().filter(|error| error.code() != Some("compacted"));
+        let pause = if failure.is_some() { RETRY_REVISIONS } else { REVISIONS_KEPT };
+        self.compaction_due.store(revision + pause, Relaxed);
+        Some(failure.map(witness_error).map_or(Ok(()), Err))
+    }
+
+    /// Reads everything of a pair, linearizably.
+    pub(crate) async fn read(&self, home: u64) -> Result<WitnessState, WitnessError> {
+        let page = PageRequest { prefix: key(home, "").into(), ..PageRequest::default() };
+        let page = self.client.page(&page).await.map_err(witness_error)?;
+        let cluster_id = page.header.cluster_id;
+        if self.check_responder(cluster_id).is_err() {
+            self.check().await?;
+            self.check_responder(cluster_id)?;
         }
-        Ok(())
-    }
-}
-
-impl Witness for WitnessClient {
-    fn read(&self, home: u64) -> WitnessFuture<'_, WitnessState> {
-        Box::pin(async move {
-            let page = PageRequest { prefix: key(home, "").into(), ..PageRequest::default() };
-            let page = self.client.page(&page).await.map_err(witness_error)?;
-            let cluster_id = page.header.cluster_id;
-            if self.check_responder(cluster_id).is_err() {
-                self.check().await?;
-                self.check_responder(cluster_id)?;
-            }
-            Ok(WitnessState { cluster_id, ..state_of(home, &page.value.pairs)? })
-        })
+        Ok(WitnessState { cluster_id, ..state_of(home, &page.value.pairs)? })
     }
 
-    fn pairs(&self) -> WitnessFuture<'_, Vec<(u64, WitnessState)>> {
-        Box::pin(async move {
-            let limit = Some(KEYS_MAX);
-            let page = PageRequest { prefix: PREFIX.into(), limit, ..PageRequest::default() };
-            let page = self.client.page(&page).await.map_err(witness_error)?.value;
-            if page.count > u64::from(KEYS_MAX) {
-                return Err(WitnessError(format!(
-                    "it has more than {KEYS_MAX} keys below {PREFIX}"
-                )));
-            }
-            let pairs = page.pairs;
-            let home = |pair: &KeyValue| {
-                let key = std::str::from_utf8(&pair.key).ok()?;
-                key.strip_prefix(PREFIX)?.strip_suffix("/primary")?.parse().ok()
-            };
-            // What somebody else has written is no pair.
-            let states = pairs.iter().filter_map(home);
-            Ok(states.filter_map(|home| Some((home, state_of(home, &pairs).ok()?))).collect())
-        })
+    /// Reads all pairs, with their `home`.
+    pub(super) async fn pairs(&self) -> Result<Vec<(u64, WitnessState)>, WitnessError> {
+        let limit = Some(KEYS_MAX);
+        let page = PageRequest { prefix: PREFIX.into(), limit, ..PageRequest::default() };
+        let page = self.client.page(&page).await.map_err(witness_error)?.value;
+        if page.count > u64::from(KEYS_MAX) {
+            return Err(WitnessError(format!("it has more than {KEYS_MAX} keys below {PREFIX}")));
+        }
+        let pairs = page.pairs;
+        let home = |pair: &KeyValue| {
+            let key = std::str::from_utf8(&pair.key).ok()?;
+            key.strip_prefix(PREFIX)?.strip_suffix("/primary")?.parse().ok()
+        };
+        // What somebody else has written is no pair.
+        let states = pairs.iter().filter_map(home);
+        Ok(states.filter_map(|home| Some((home, state_of(home, &pairs).ok()?))).collect())
     }
 
-    fn report_primary(
+    /// Replaces the primary's report and changes the permit, if the report still has `version`;
+    /// returns whether it had.
+    pub(super) async fn report_primary(
         &self,
         home: u64,
         version: u64,
         report: SiteReport,
         permit: PrimaryLeaseChange,
-    ) -> WitnessFuture<'_, bool> {
-        Box::pin(async move {
-            let put = |name, value, lease| {
-                let key = key(home, name).into();
-                Operation::Put(Put {
-                    key,
-                    value: Some(value),
-                    lease: Some(lease),
-                    want_previous: false,
-                })
-            };
-            let mut success = vec![put("primary", to_json(&report), 0)];
-            match permit {
-                PrimaryLeaseChange::Keep => {}
-                PrimaryLeaseChange::Take(ttl) => {
-                    let (SiteReport { cluster_id, epoch, .. }, ttl_ms) = (&report, whole_ms(ttl));
-                    let lease =
-                        self.client.lease_grant(ttl_ms, 0).await.map_err(witness_error)?.value.id;
-                    let permit =
-                        PrimaryLease { cluster_id: *cluster_id, epoch: *epoch, lease, ttl_ms };
-                    success.push(put("permit", to_json(&permit), lease));
-                }
-                PrimaryLeaseChange::Release => {
-                    let range = KeyRange::key(key(home, "permit").into());
-                    success.push(Operation::Delete(Delete { range, want_previous: false }));
-                }
+    ) -> Result<bool, WitnessError> {
+        let mut compares = vec![has_version(home, "primary", version)];
+        let mut success = vec![put(home, "primary", &report, 0)];
+        match permit {
+            PrimaryLeaseChange::Keep => {}
+            PrimaryLeaseChange::Take(ttl) | PrimaryLeaseChange::TakeUnlessPaused(ttl) => {
+                let (SiteReport { cluster_id, epoch, .. }, ttl_ms) = (report, whole_ms(ttl));
+                let lease = self.grant(ttl).await?;
+                success.push(put(
+                    home,
+                    "permit",
+                    &PrimaryLease { cluster_id, epoch, lease, ttl_ms },
+                    lease,
+                ));
+                compares.extend(
+                    (permit != PrimaryLeaseChange::Take(ttl))
+                        .then(|| has_version(home, "pause", 0)),
+                );
             }
-            let unchanged = Compare {
-                range: KeyRange::key(key(home, "primary").into()),
-                relation: Relation::Equal,
-                operand: Operand::ModRevision(version.cast_signed()),
-            };
-            let txn = Txn { compares: vec![unchanged], success, failure: Vec::new() };
-            let response = self.client.txn(TxnRequest::new(txn)).await.map_err(witness_error)?;
-            self.check_responder(response.header.cluster_id)?;
-            let response = response.value;
-            // Errors are ignored: another leader may have compacted, or the user may lack the
-            // permission.
-            let _optional = self.compact(response.revision).await;
-            Ok(response.outcome.succeeded)
-        })
+            PrimaryLeaseChange::Release => success.push(delete(home, "permit")),
+        }
+        self.txn(compares, success).await
     }
 
-    fn report_standby(&self, home: u64, report: SiteReport) -> WitnessFuture<'_, ()> {
-        Box::pin(async move {
-            let put = PutRequest::new(key(home, "standby"), to_json(&report));
-            self.client.put(put).await.map(drop).map_err(witness_error)
-        })
+    /// Replaces the standby's report.
+    pub(super) async fn report_standby(
+        &self,
+        home: u64,
+        report: SiteReport,
+    ) -> Result<(), WitnessError> {
+        self.txn(Vec::new(), vec![put(home, "standby", &report, 0)]).await.map(drop)
     }
 
-    fn renew(&self, lease: u64) -> WitnessFuture<'_, bool> {
-        Box::pin(async move {
-            match self.client.lease_keep_alive(lease).await {
-                Ok(renewed) => self.check_responder(renewed.header.cluster_id).map(|()| true),
-                Err(error) if error.code() == Some("lease_not_found") => Ok(false),
-                Err(error) => Err(witness_error(error)),
-            }
-        })
+    /// Pauses automatic failover for `duration`, or ends the pause, if the primary's report still has
+    /// `version`; returns whether it had.
+    pub(crate) async fn pause(
+        &self,
+        home: u64,
+        version: u64,
+        duration: Option<Duration>,
+    ) -> Result<bool, WitnessError> {
+        let change = match duration {
+            Some(duration) => put(
+                home,
+                "pause",
+                &(wall_clock_ms() + whole_ms(duration)),
+                self.grant(duration).await?,
+            ),
+            None => delete(home, "pause"),
+        };
+        self.txn(vec![has_version(home, "primary", version)], vec![change]).await
+    }
+
+    /// Renews the lease of a permit; returns whether it still existed.
+    pub(super) async fn renew(&self, lease: u64) -> Result<bool, WitnessError> {
+        match self.client.lease_keep_alive(lease).await {
+            Ok(renewed) => self.check_responder(renewed.header.cluster_id).map(|()| true),
+            Err(error) if error.code() == Some("lease_not_found") => Ok(false),
+            Err(error) => Err(witness_error(error)),
+        }
+    }
+
+    async fn grant(&self, ttl: Duration) -> Result<u64, WitnessError> {
+        Ok(self.client.lease_grant(whole_ms(ttl), 0).await.map_err(witness_error)?.value.id)
+    }
+
+    async fn txn(
+        &self,
+        compares: Vec<Compare>,
+        success: Vec<Operation>,
+    ) -> Result<bool, WitnessError> {
+        let txn = TxnRequest::new(Txn { compares, success, failure: Vec::new() });
+        let response = self.client.txn(txn).await.map_err(witness_error)?;
+        self.check_responder(response.header.cluster_id)?;
+        Ok(response.value.outcome.succeeded)
     }
 }
 
@@ -239,11 +312,30 @@ fn state_of(home: u64, pairs: &[KeyValue]) -> Result<WitnessState, WitnessError>
         primary: find("primary").map(parse).transpose()?,
         version: find("primary").map_or(0, |pair| pair.mod_revision),
         standby: find("standby").map(parse).transpose()?,
+        paused_until_ms: find("pause").map(parse).transpose()?,
+        is_outdated: false,
     })
 }
 
-fn to_json(value: &impl Serialize) -> Bytes {
-    serde_json::to_vec(value).expect("reports and permits have string keys").into()
+fn has_version(home: u64, name: &str, version: u64) -> Compare {
+    let (range, operand) =
+        (KeyRange::key(key(home, name).into()), Operand::ModRevision(version.cast_signed()));
+    Compare { range, relation: Relation::Equal, operand }
+}
+
+fn put(home: u64, name: &str, value: &impl Serialize, lease: u64) -> Operation {
+    let value =
+        Some(serde_json::to_vec(value).expect("reports and permits have string keys").into());
+    Operation::Put(Put {
+        key: key(home, name).into(),
+        value,
+        lease: Some(lease),
+        want_previous: false,
+    })
+}
+
+fn delete(home: u64, name: &str) -> Operation {
+    Operation::Delete(Delete { range: KeyRange::key(key(home, name).into()), want_previous: false })
 }
 
 fn parse<T: DeserializeOwned>(pair: &KeyValue) -> Result<T, WitnessError> {
@@ -257,21 +349,4 @@ fn parse<T: DeserializeOwned>(pair: &KeyValue) -> Result<T, WitnessError> {
 
 fn witness_error(error: CallError) -> WitnessError {
     WitnessError(with_causes(&error.failure))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::PERMIT_TTL_DEFAULT;
-
-    #[test]
-    fn what_the_released_version_wrote_is_read_as_a_site_without_proofs() {
-        let report = r#"{"cluster_id":7,"site":"a","endpoint":"","epoch":1,"term":2,"revision":3,
-            "wall_ms":4,"loss_ms_max":0}"#;
-        let report: SiteReport = serde_json::from_str(report).expect("is a report");
-        assert_eq!((report.loss_ms_max, report.store, report.yields), (Some(0), None, false));
-        let permit = serde_json::from_str(r#"{"cluster_id":7,"epoch":1,"lease":9}"#);
-        let permit: PrimaryLease = permit.expect("is a permit");
-        assert_eq!(permit.ttl_ms, whole_ms(PERMIT_TTL_DEFAULT));
-    }
 }

@@ -149,9 +149,19 @@ fn site_routes() -> ApiRouter {
             order(RoleChange::Failback, "failBack", "Hands over to the first primary"),
         )
         .route("/drill", order(RoleChange::Drill, "drillSites", "Switches over and back"))
+        .route("/cancel", [post(sites::cancel, "cancelFailover", "Takes an order back").or(&[409])])
         .route(
-            "/cancel",
-            [post(sites::cancel, "cancelFailover", "Cancels an ordered failover").or(&[409])],
+            "/pause",
+            [post(sites::pause, "pauseFailover", "Pauses automatic failover").or(&[409])],
+        )
+        .route(
+            "/resume",
+            [post(sites::resume, "resumeFailover", "Ends a pause of automatic failover")
+                .or(&[409])],
+        )
+        .route(
+            "/pair/rules",
+            [post(pair::set, "setPairRules", "Sets rules of the pair").or(&[409])],
         )
         .route("/pair", [get(pair::get, "pair", "Describes the stored rules of the pair")])
         .route(

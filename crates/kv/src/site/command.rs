@@ -17,7 +17,7 @@ use crate::{
 pub enum SiteCommand {
     /// Changes the role or the chain.
     Change(SiteChange),
-    /// Adds an event to the history.
+    /// Adds an event to the history, or replaces the one of the same time, kind and epoch.
     Note(SiteEvent),
     /// Changes nothing. The leader acknowledges it once it would survive a failover; all earlier
     /// entries then would, too.

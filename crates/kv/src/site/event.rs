@@ -48,6 +48,8 @@ pub enum SiteEventKind {
     /// An operator ordered it to take over; the deadline of the order counts from here. Needs format
     /// 5.
     FailoverOrdered,
+    /// It gave a switchover up, and is the primary again. Needs format 6.
+    SwitchoverAbandoned,
 }
 
 impl SiteEventKind {
@@ -66,6 +68,7 @@ impl SiteEventKind {
             Self::PromotionDrill => "promotion_drill",
             Self::DrillMissed => "drill_missed",
             Self::FailoverOrdered => "failover_ordered",
+            Self::SwitchoverAbandoned => "switchover_abandoned",
         }
     }
 }

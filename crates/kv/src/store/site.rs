@@ -46,9 +46,9 @@ impl Store {
     /// Tells the store the log position of the entry that it has just applied; it remembers those
     /// that opened and closed the site.
     pub fn record_entry_position(&mut self, index: u64, term: u64) {
-        let Site { role, chain, opened_at, closed_at, .. } = &*self.site;
+        let Site { chain, opened_at, closed_at, .. } = &*self.site;
         let opens = self.site.is_primary() && chain.id != 0 && opened_at.is_none();
-        let closes = matches!(role, SiteRole::Closed(_)) && closed_at.is_none();
+        let closes = self.site.is_closed() && closed_at.is_none();
         if opens || closes {
             let (sequence, revision, wall_ms) = (self.sequence, self.revision(), self.wall_max_ms);
             let point =
@@ -188,6 +188,9 @@ impl Store {
             }
             (site.opened_at, site.closed_at, site.base, site.next_segment) = (None, None, None, 1);
         }
+        if site.is_primary() && role != SiteRole::Primary {
+            site.closed_at = None;
+        }
         (site.role, site.chain, site.takeover) = (role, chain, takeover);
         site.changes += 1;
         if let Some(event) = event {
@@ -196,7 +199,12 @@ impl Store {
     }
 
     fn record_event(&mut self, event: SiteEvent) {
-        push_bounded(&mut Arc::make_mut(&mut self.site).history, event, HISTORY_MAX);
+        let history = &mut Arc::make_mut(&mut self.site).history;
+        let identity = |event: &SiteEvent| (event.wall_ms, event.kind, event.epoch);
+        match history.iter_mut().find(|known| identity(known) == identity(&event)) {
+            Some(known) => *known = event,
+            None => push_bounded(history, event, HISTORY_MAX),
+        }
     }
 }
 

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use mainstay_kv::{
     Chain, Command, EPOCH_JUMP, HighWaterMarks, Origin, Outcome, PrimaryBaseSnapshot, Refusal,
-    SiteChange, SiteCommand, SiteRole,
+    SiteChange, SiteCommand, SiteEventKind, SiteRole, Successor,
 };
 use proptest::{collection::vec, prelude::*};
 
@@ -82,6 +82,28 @@ fn a_standby_applies_each_envelope_of_its_primary_once_and_nothing_else() {
     }
     assert_eq!(standby.store.site().role, SiteRole::Standby);
     assert_eq!(primary.run(Command::Tick), Err(Refusal::NotPrimary));
+}
+
+#[test]
+fn a_site_that_opens_again_knows_where_it_was_closed_until_it_closes_the_next_time() {
+    let mut primary = full_harness();
+    let draining = SiteRole::Draining(Successor { cluster_id: 2, is_drill: false });
+    let mut change = |role, index| {
+        primary.done(site(SiteCommand::Change(to_role(&primary, role))));
+        primary.store.record_entry_position(index, TERM);
+        let site = primary.store.site();
+        (site.closed_at.map(|at| at.index), site.reopened_at() == Some(primary.store.sequence()))
+    };
+    assert_eq!(change(draining, 10), (Some(10), false));
+    assert_eq!(change(SiteRole::Primary, 11), (Some(10), true));
+    assert_eq!(change(draining, 12), (Some(12), false));
+}
+
+#[test]
+fn golden_bytes_of_what_format_6_adds() {
+    let draining = SiteRole::Draining(Successor { cluster_id: 2, is_drill: true });
+    let added = (draining, SiteEventKind::SwitchoverAbandoned);
+    assert_eq!(mainstay_codec::encode(&added).unwrap(), [4, 2, 1, 11]);
 }
 
 #[test]

@@ -5,8 +5,8 @@ use std::time::Duration;
 use mainstay_api::{Fact, OtherSite, SiteHistoryEvent, SiteStatus};
 use mainstay_consensus::ARCHIVE_LAG_MAX;
 use mainstay_diagnosis::{FactKind, alarms};
-use mainstay_disaster_recovery::{SiteObservations, Sites};
-use mainstay_kv::{FailoverMode, SiteEvent, SiteEventKind, SiteRole, Store};
+use mainstay_disaster_recovery::{Phase, SiteObservations, Sites, unmet_protections};
+use mainstay_kv::{FailoverMode, SiteEvent, SiteEventKind, Store};
 use mainstay_world::{Instant, wall_clock_ms, whole_ms};
 
 /// The targets for the time without a primary, in milliseconds.
@@ -15,6 +15,10 @@ const FAILOVER_MS_MAX: u64 = 30_000;
 
 /// A site whose last report or whose state is older than this raises an alarm, in milliseconds.
 const SILENCE_MS_MAX: u64 = 30_000;
+
+/// The alarm of a standby whose primary has left the pair.
+const PAIR_LEFT: &str = "the primary has left the pair, so this site will not take over; stop it, or \
+    form a pair again with mainstay dr pair move-witness URLS";
 
 /// The site as this node sees it.
 pub fn of(sites: &Sites) -> SiteStatus {
@@ -26,24 +30,21 @@ pub(super) fn with_alarms(sites: &Sites) -> (SiteStatus, Vec<Fact>) {
     let (consensus, findings) = (sites.consensus(), sites.observations());
     let (own, site, gate) = (consensus.status(), consensus.site(), consensus.gate());
     let is_primary = gate.rules().is_primary(&site);
-    // A restored cluster with `standby_of` keeps its data, like a fenced one.
-    let has_own_data = !is_primary && consensus.read(Store::revision) > 1;
-    let role = match site.role {
-        SiteRole::Primary
-            if site.chain.id == 0 && (findings.fenced_by.is_some() || has_own_data) =>
-        {
-            "fenced"
-        }
-        SiteRole::Primary if is_primary => "primary",
-        SiteRole::Closed(_) if site.takeover.is_some() => "taking_over",
-        SiteRole::Closed(_) => "closed",
-        SiteRole::Standby if site.takeover.is_some() => "taking_over",
-        SiteRole::Standby => "standby",
-        SiteRole::Primary | SiteRole::Filling => "filling",
+    let role = match sites.phase() {
+        // A restored cluster with `standby_of` keeps its data, like a fenced one.
+        Phase::Joining if consensus.read(Store::revision) > 1 => "fenced",
+        Phase::Fenced if findings.fenced_by.is_some() => "fenced",
+        Phase::Fenced | Phase::Primary => "primary",
+        Phase::Draining(_) | Phase::HandingOver(_) | Phase::Deposed => "closed",
+        Phase::TakingOver(_) | Phase::Replacing => "taking_over",
+        Phase::Standby => "standby",
+        Phase::Joining | Phase::Filling { .. } => "filling",
     };
     let rules = &gate.pair().rules;
-    let failover =
-        if rules.has_left { FailoverMode::Off } else { rules.failover.unwrap_or_default() };
+    let failover = match rules.failover_in_force() {
+        FailoverMode::On if findings.witness.paused_until_ms.is_some() => "paused",
+        mode => mode.as_str(),
+    };
     let until = gate.facts(site.chain.epoch).permit_until;
     let permit = until.map_or(Duration::ZERO, |until| until.since(Instant::now()));
     let other = if is_primary { &findings.witness.standby } else { &findings.witness.primary };
@@ -58,7 +59,7 @@ pub(super) fn with_alarms(sites: &Sites) -> (SiteStatus, Vec<Fact>) {
         revision: consensus.read(Store::revision),
         open: consensus.is_site_open(),
         leads: own.leader == Some(own.node_id),
-        failover: failover.as_str().to_owned(),
+        failover: failover.to_owned(),
         permit_ms: (is_primary && gate.rules().has_witness).then(|| whole_ms(permit)),
         lag_ms: consensus.staleness_across_sites().filter(|_lag| !is_primary).map(whole_ms),
         loss_ms_max: sites.loss_ms_max(),
@@ -84,6 +85,12 @@ pub(super) fn with_alarms(sites: &Sites) -> (SiteStatus, Vec<Fact>) {
             if role == "standby" && sites.lacks_report() {
                 facts.push(FactKind::PrimaryUnreported.fact(alarms::PRIMARY_UNREPORTED));
             }
+            if role == "standby" && rules.has_left {
+                facts.push(FactKind::Unprotected.fact(PAIR_LEFT));
+            }
+            if is_primary && gate.stored_pair().is_some() {
+                facts.extend(unprotected(&unmet_protections(rules, &consensus.voter_options())));
+            }
             facts.extend(archive.map(|why| FactKind::Unarchived.fact(why)));
             facts
         }
@@ -92,8 +99,24 @@ pub(super) fn with_alarms(sites: &Sites) -> (SiteStatus, Vec<Fact>) {
     (status, facts)
 }
 
+/// The alarm for protections that all voters ask for, and that are not in force.
+fn unprotected(unmet: &[String]) -> Option<Fact> {
+    let unmet = Some(unmet.join(" ")).filter(|text| !text.is_empty())?;
+    Some(FactKind::Unprotected.fact(format!(
+        "all voters of the primary have the options {unmet}, and the rules in force protect less; \
+         run mainstay dr pair apply, or change the options"
+    )))
+}
+
 fn alarms(status: &SiteStatus, findings: SiteObservations, is_primary: bool) -> Vec<Fact> {
-    let SiteObservations { witness, witness_error, error: trouble, doubts_store, .. } = findings;
+    let SiteObservations {
+        witness,
+        witness_error,
+        error: trouble,
+        doubts_store,
+        compaction_error,
+        ..
+    } = findings;
     let is_known = witness_error.is_none() && witness.primary.is_some();
     let primary = witness.primary.clone().unwrap_or_default();
     let is_silent = status.other.as_ref().is_none_or(|other| other.age_ms > SILENCE_MS_MAX);
@@ -124,7 +147,11 @@ fn alarms(status: &SiteStatus, findings: SiteObservations, is_primary: bool) -> 
         ),
     ];
     let raised = alarms.into_iter().filter(|(is_raised, ..)| *is_raised);
-    let errors = [(FactKind::SiteError, trouble), (FactKind::WitnessAway, witness_error)];
+    let errors = [
+        (FactKind::SiteError, trouble),
+        (FactKind::WitnessAway, witness_error),
+        (FactKind::WitnessGrows, compaction_error),
+    ];
     let errors = errors.into_iter().filter_map(|(kind, error)| Some(kind.fact(error?)));
     errors.chain(raised.map(|(_is_raised, kind, text)| kind.fact(text))).collect()
 }

@@ -8,6 +8,7 @@ const BY_RESTART: &str =
     "To change the rule instead, restart all voters of the primary with the new value.";
 const BY_APPLY: &str = "To change the rule instead, give all voters of the primary the new value; if \
     they have it already, run `mainstay dr pair apply`.";
+const BY_SET: &str = "To change the rule instead, run `mainstay dr pair set RULE=VALUE`.";
 const OF_WITNESS: &str = "To use another witness instead, run `mainstay dr pair move-witness`; to use \
     none, `mainstay dr pair leave`.";
 const OF_ARCHIVE: &str = "To do without the archive instead, run `mainstay dr pair leave` if there is \
@@ -65,7 +66,7 @@ fn of_pair(
     }
     let list = |texts: &Option<Vec<String>>| texts.as_ref().map(|texts| texts.join(","));
     if own.archive.is_some() {
-        let (own, in_use) = (list(&own.archive_keys), list(&rules.agreed.archive_keys));
+        let (own, in_use) = (list(&own.archive_keys), list(&rules.archive_keys()));
         let keys = difference("archive_key_file", own, in_use, OF_KEYS);
         found.extend(if obstacle == Some(LeadObstacle::OtherKeys) {
             keys.map(preventing)
@@ -74,7 +75,9 @@ fn of_pair(
         });
     }
     let witness = rules.witness.as_ref().map(|witness| witness.endpoints.join(","));
-    found.extend(difference("witness", list(&own.witness), witness, OF_WITNESS));
+    if !own.witness.as_ref().is_some_and(|urls| rules.has_witness_at(urls)) {
+        found.extend(difference("witness", list(&own.witness), witness, OF_WITNESS));
+    }
     if let Some(name) = site_name.filter(|name| !name.is_empty()) {
         found.extend(difference("site", own.site.clone(), Some(name.to_owned()), BY_APPLY));
     }
@@ -98,7 +101,7 @@ fn of_pair(
     let proposed = values(&PairRules::proposed_by(own)).into_iter().zip(given);
     for (((option, own), is_given), (_, in_force)) in proposed.zip(values(rules)) {
         if own != in_force {
-            found.extend(difference(option, is_given.then_some(own), Some(in_force), BY_APPLY));
+            found.extend(difference(option, is_given.then_some(own), Some(in_force), BY_SET));
         }
     }
     found

@@ -7,6 +7,7 @@ use mainstay_disaster_recovery::{
     ARCHIVE_INTERVAL_DEFAULT, EncryptionKeys, KeyFile, RetentionRule,
 };
 use mainstay_http::ArchiveAccess;
+use mainstay_kv::PairRules;
 use mainstay_object_store::Location;
 
 use super::{ConfigError, Options};
@@ -23,9 +24,6 @@ const INTERVAL_MS: (RangeInclusive<u64>, &str) = (100..=300_000, "it is 100 to 3
 
 /// Every night, in UTC.
 const DRILLS_DEFAULT: &str = "0 3 * * *";
-
-/// The longest retention, ten years: a longer one is unlikely to be worth its storage cost.
-const DAYS_MAX: u64 = 3_650;
 
 /// The variables from which the client of S3 takes an endpoint that the URL does not name.
 const S3_ENDPOINT_VARIABLES: [&str; 3] =
@@ -150,7 +148,7 @@ pub(super) fn milliseconds(
 fn days(option: &'static str, given: Option<u64>, default: u64) -> Result<u64, ConfigError> {
     match given {
         None => Ok(default),
-        Some(days) if (1..=DAYS_MAX).contains(&days) => Ok(days),
+        Some(days) if PairRules::DAYS.contains(&days) => Ok(days),
         Some(days) => Err(ConfigError::invalid(option, &days.to_string(), "it is 1 to 3650 days")),
     }
 }

@@ -5,6 +5,7 @@ use std::{ops::RangeInclusive, path::PathBuf, time::Duration};
 use mainstay_client::Endpoint;
 use mainstay_consensus::ArchiveAck;
 use mainstay_disaster_recovery::{BOUNDED_INTERVAL_MAX, FailoverMode};
+use mainstay_kv::PairRules;
 
 use super::{
     ConfigError, Options,
@@ -13,7 +14,8 @@ use super::{
 };
 
 /// The times to live of the permit, in milliseconds. A shorter one would not outlast an election.
-const PERMIT_TTL_MS: (RangeInclusive<u64>, &str) = (3_000..=20_000, "it is 3000 to 20000");
+const PERMIT_TTL_MS: (RangeInclusive<u64>, &str) =
+    (PairRules::PERMIT_TTL_MS, "it is 3000 to 20000");
 
 /// How a cluster with an archive takes part in a pair of sites.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -22,7 +22,7 @@ pub(crate) fn open_store(
     if let Some(faults) = faults {
         store = faults.store(store);
     }
-    Ok(Some(EncryptedStore::around(store, archive.keys())))
+    Ok(Some(store))
 }
 
 /// The floor that keeps log entries until they are archived, up to the configured size.
@@ -34,8 +34,9 @@ pub(crate) fn floor(config: &Config) -> ArchiveFloor {
 }
 
 /// The archive as a source of log entries that are damaged on this node.
-pub(crate) fn log_copy(world: &World) -> Option<Arc<dyn ArchivedLog>> {
-    Some(Arc::new(ArchivedLogCopy::new(world.archive.clone()?)))
+pub(crate) fn log_copy(config: &Config, world: &World) -> Option<Arc<dyn ArchivedLog>> {
+    let store = EncryptedStore::around(world.archive.clone()?, config.archive.as_ref()?.keys());
+    Some(Arc::new(ArchivedLogCopy::new(store)))
 }
 
 /// Starts archiving, if the node is configured to.
@@ -49,7 +50,7 @@ pub(crate) fn start(
     info!(archive = store.location(), "every change is archived");
     Some(Archiver::start(ArchiverOptions {
         consensus: consensus.clone(),
-        store,
+        store: EncryptedStore::following(store, archive.keys(), consensus.gate().clone()),
         floor,
         interval: archive.interval,
         buggify: world.buggify.clone(),

@@ -3,7 +3,7 @@
 use std::future::ready;
 
 use mainstay_consensus::Consensus;
-use mainstay_kv::{LoadedValues, MissingValues, Operation, SiteRole, Store, Txn};
+use mainstay_kv::{LoadedValues, MissingValues, Operation, Site, SiteRole, Store, Txn};
 
 use crate::{
     admission::{AdmissionPermit, cost::RequestCost},
@@ -119,9 +119,8 @@ impl Pipeline {
     /// is served while a standby waits for the state of its primary.
     fn epoch_to_confirm(&self, freshness: Freshness) -> Result<Option<u64>, ServiceError> {
         let is_linearizable = freshness == Freshness::Linearizable;
-        if !is_linearizable
-            && matches!(self.consensus.site().role, SiteRole::Standby | SiteRole::Closed(_))
-        {
+        let has_state = |site: &Site| site.role == SiteRole::Standby || site.is_closed();
+        if !is_linearizable && has_state(&self.consensus.site()) {
             return Ok(None);
         }
         let epoch = self.consensus.primary_epoch()?;

@@ -23,7 +23,7 @@ async fn events(runner: &RunbookRunner) -> String {
 async fn a_forced_failover_that_cannot_finish_is_cancelled_or_given_up_and_does_not_happen_later() {
     let mut runner = sites("permit_ttl_ms = 20000\n").await;
     succeeds(&runner, "mainstay put kept 1 && mainstay dr switchover --dry-run").await;
-    is_refused(&runner, "mainstay dr cancel", "no operator's failover").await;
+    is_refused(&runner, "mainstay dr cancel", "no operator's order").await;
     runner.kill("n1").await;
     succeeds(&runner, BLOCK).await;
     let force = "mainstay dr failover --force --yes";
@@ -32,7 +32,7 @@ async fn a_forced_failover_that_cannot_finish_is_cancelled_or_given_up_and_does_
     let said = ["gives up all writes after revision", "an operator cancelled it"];
     assert!(said.iter().all(|words| forced.stderr.contains(words)), "{forced:?}");
     // The permit has not expired yet, so this one is forced, too.
-    is_refused(&runner, force, "the failover was given up").await;
+    is_refused(&runner, force, "the change was given up").await;
 
     succeeds(&runner, UNBLOCK).await;
     runner.start("n1");

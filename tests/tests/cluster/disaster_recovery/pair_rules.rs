@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::sites::{endpoints, is_refused, sites, succeeds};
 use crate::{
     PROGRAM,
-    cluster::{cli::doctor::diagnosed, runbook::page},
+    cluster::{cli::doctor::diagnosed, runbook::page_without},
 };
 
 async fn until_rule(client: &Client, rule: &str, wanted: Value) {
@@ -112,7 +112,7 @@ async fn the_standby_follows_a_moved_witness_and_does_not_take_over_from_a_prima
     let witness = Cluster::one(PROGRAM).await;
     runner.replace("http://10.0.1.3:2379", witness[0].client().url());
     is_refused(&runner, "mainstay dr pair move-witness 10.0.0.1:2379", "one of the sites").await;
-    runner.follow(&page("moving-the-witness.md")).await;
+    runner.follow(&page_without("lost-witness.md", &["has no permit", "systemctl start"])).await;
     runner.kill("n1").await;
     succeeds(&runner, "mainstay put after failover").await;
     runner.start("n1");
@@ -128,4 +128,49 @@ async fn the_standby_follows_a_moved_witness_and_does_not_take_over_from_a_prima
     succeeds(&runner, "mainstay put alone 1 --endpoints 10.0.0.1:2379").await;
     is_refused(&runner, "mainstay put alone 2 --endpoints 10.0.0.2:2379", "disaster_recovery")
         .await;
+
+    succeeds(&runner, "mainstay dr status | grep 'form a pair again'").await;
+    succeeds(&runner, "mainstay dr pair move-witness http://10.0.1.3:2379").await;
+    succeeds(&runner, "mainstay dr switchover").await;
+}
+
+#[tokio::test]
+#[ignore = "second tier"]
+async fn a_rule_is_set_by_a_command_and_one_that_protects_less_than_all_options_is_an_alarm() {
+    let mut runner = sites("archive_ack = \"after\"\nfailover = \"on\"\n").await;
+    is_refused(&runner, "mainstay dr pair set archive_ack=never", "one of before, bounded, after")
+        .await;
+    is_refused(&runner, "mainstay dr pair set permit_ttl_ms=1", "3000 to 20000").await;
+    succeeds(&runner, "mainstay dr pair set archive_days=2 --dry-run | grep 'from 7 to 2'").await;
+    succeeds(&runner, "mainstay dr pair set archive_ack=before permit_ttl_ms=3000").await;
+    until_rule(&runner.client("n2"), "archive_ack", json!("before")).await;
+    until_rule(&runner.client("n2"), "archive_days", json!(7)).await;
+    succeeds(&runner, "mainstay dr status | grep 'archive_ack=after, and the rules in force'")
+        .await;
+
+    succeeds(&runner, "mainstay dr pause 10m").await;
+    succeeds(&runner, "mainstay dr status | grep 'failover = paused'").await;
+    runner.kill("n1").await;
+    succeeds(&runner, "mainstay dr history | grep would_fail_over").await;
+    succeeds(&runner, "mainstay dr resume && mainstay put after pause").await;
+}
+
+#[tokio::test]
+#[ignore = "second tier"]
+async fn a_witness_that_is_named_by_one_node_is_known_by_all_and_a_restored_cluster_asks_it() {
+    let mut runner = sites("permit_ttl_ms = 3000\n").await;
+    let witness = Cluster::three(PROGRAM).await;
+    succeeds(&runner, &format!("mainstay dr pair move-witness {}", witness[0].client().url()))
+        .await;
+    let mut urls: Vec<String> = witness.clients().iter().map(|it| it.url().to_owned()).collect();
+    urls.sort();
+    until_rule(&runner.client("n2"), "witness", json!(urls)).await;
+
+    runner.kill("n1").await;
+    let restore = "cd /var/lib/mainstay && rm -rf n1 && mainstay restore --from archive --into n1 --name n1 --yes";
+    succeeds(&runner, restore).await;
+    runner.start("n1");
+    succeeds(&runner, "mainstay dr failover --force --yes --endpoints 10.0.0.1:2379").await;
+    let claim = format!("mainstay get mainstay/sites/ --prefix --endpoints {}", urls[0]);
+    succeeds(&runner, &format!(r#"{claim} | grep '"epoch":3'"#)).await;
 }

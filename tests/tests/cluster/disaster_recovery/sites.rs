@@ -12,7 +12,7 @@ use crate::{
     PROGRAM,
     cluster::{
         cli::{dev::start_dev, doctor::diagnosed},
-        runbook::page,
+        runbook::{page, page_without},
     },
 };
 
@@ -86,11 +86,11 @@ async fn a_lost_site_is_replaced_and_comes_back_and_archived_writes_are_all_ther
     diagnosed(&standby, "primary_lost", &["is lost", "dr failover --dry-run", "lost-site.md"])
         .await;
     succeeds(&runner, "mainstay dr history | grep would_fail_over").await;
-    runner.follow(&page("lost-site.md")).await;
-    diagnosed(&both, "failed_over", &["took over", "has no standby", "failback.md"]).await;
+    runner.follow(&page_without("lost-site.md", &["systemctl", "failback"])).await;
+    diagnosed(&both, "failed_over", &["took over", "has no standby", "lost-site.md"]).await;
     history.assert_newest_kept_by(&runner.client("n2")).await;
     is_refused(&runner, "mainstay watch load --prefix --from-revision 2", "compacted").await;
-    runner.follow(&page("failback.md")).await;
+    runner.follow(&page_without("lost-site.md", &["dr failover"])).await;
     history.assert_newest_kept_by(&runner.client("n1")).await;
     succeeds(&runner, "mainstay restore --from /var/lib/mainstay/archive --revision 50 --dry-run")
         .await;
@@ -104,10 +104,10 @@ async fn the_primary_takes_writes_without_its_witness_or_its_archive() {
     let both = endpoints(&runner).await;
     runner.kill("n3").await;
     diagnosed(&both, "witness_away", &["The witness cannot be used", "lost-witness.md"]).await;
-    runner.follow(&page("lost-witness.md")).await;
+    runner.follow(&page_without("lost-witness.md", &["move-witness"])).await;
     take_the_archive_away(&runner).await;
     diagnosed(&both, "archive_away", &["do not force", "sites-without-archive.md"]).await;
-    runner.follow(&page("sites-without-archive.md")).await;
+    runner.follow(&page_without("sites-without-archive.md", &["standby_of"])).await;
     succeeds(&runner, "mainstay get late --consistency stale --endpoints 10.0.0.2:2379").await;
 }
 
@@ -219,7 +219,7 @@ async fn a_standby_that_reads_another_archive_does_not_take_over() {
     succeeds(&runner, "mainstay dr failover 2>&1 | grep 'use the same archive'").await;
     succeeds(&runner, "mainstay dr status | grep 'may lose all later ones'").await;
     runner.start("n1");
-    runner.follow(&page("separate-archives.md")).await;
+    runner.follow(&page_without("sites-without-archive.md", &["archive.moved"])).await;
     succeeds(&runner, "mainstay get moved --consistency stale --endpoints 10.0.0.2:2379").await;
 }
 

@@ -9,7 +9,10 @@ use std::{collections::BTreeMap, time::Duration};
 
 use clap::{Args, Subcommand};
 use futures_util::future::join_all;
-use mainstay_client::{Client, ClientOptions, SiteCommand, SitePlan, SiteRequest, SiteStatus};
+use mainstay_client::{
+    Client, ClientOptions, PauseRequest, SiteCommand, SitePlan, SiteRequest, SiteStatus,
+};
+use mainstay_world::whole_ms;
 use serde_json::json;
 
 use crate::{
@@ -17,7 +20,7 @@ use crate::{
     exit::{CommandRefused, Exit},
     output::{
         Output,
-        format::{legible_line, show_ms, show_time},
+        format::{legible_line, parse_duration, show_ms, show_time},
         stdio::{line, note},
         table::Table,
     },
@@ -59,8 +62,24 @@ enum DrCommand {
     Failback(DryRunArguments),
     /// Switch over and back, as a test
     Drill(DryRunArguments),
-    /// Cancel a failover that was ordered and has not finished
-    Cancel(DryRunArguments),
+    /// Take back a switchover or an ordered failover that has not taken effect
+    Cancel {
+        #[command(flatten)]
+        rehearsal: DryRunArguments,
+        /// Also a switchover that may have taken effect; stop the standby first
+        #[arg(long)]
+        force: bool,
+    },
+    /// Keep the standby from taking over by itself, for maintenance
+    Pause {
+        /// For how long, up to 24h
+        #[arg(default_value = "1h", value_parser = parse_duration)]
+        duration: Duration,
+        #[command(flatten)]
+        rehearsal: DryRunArguments,
+    },
+    /// End a pause
+    Resume(DryRunArguments),
     /// Show the stored rules of the archive and of the pair, or change them
     Pair(pair::PairArguments),
 }
@@ -98,11 +117,22 @@ pub(crate) async fn run(
         DrCommand::Status => return status(&probe_all(client).await?, output),
         DrCommand::History => return history(&probe_all(client).await?, output),
         DrCommand::Pair(arguments) => return pair::run(arguments, client, output).await,
-        DrCommand::Cancel(DryRunArguments { dry_run }) => {
-            let sites = probe_all(client).await?;
-            let ordered = sites.iter().find(|site| site.status.role == "taking_over");
-            let plan = ordered.unwrap_or(&sites[0]).client.cancel_failover(dry_run).await?;
-            return pair::print_plan(&plan.value, output);
+        DrCommand::Cancel { rehearsal: DryRunArguments { dry_run }, force } => {
+            let site = with_role(client, &["taking_over", "closed", "filling"]).await?;
+            return pair::print_plan(
+                &site.cancel_order(SiteRequest { dry_run, force }).await?.value,
+                output,
+            );
+        }
+        DrCommand::Pause { duration, rehearsal } => {
+            let (site, mut request) =
+                (with_role(client, &["standby", "primary"]).await?, PauseRequest::default());
+            (request.duration_ms, request.dry_run) = (Some(whole_ms(duration)), rehearsal.dry_run);
+            return pair::print_plan(&site.pause_failover(&request).await?.value, output);
+        }
+        DrCommand::Resume(DryRunArguments { dry_run }) => {
+            let site = with_role(client, &["standby", "primary"]).await?;
+            return pair::print_plan(&site.resume_failover(dry_run).await?.value, output);
         }
         DrCommand::Switchover(rehearsal) => (SiteCommand::Switchover, rehearsal, false, true),
         DrCommand::Failback(rehearsal) => (SiteCommand::Failback, rehearsal, false, true),
@@ -135,6 +165,13 @@ pub(crate) async fn run(
     let plan = client.order_site(order, SiteRequest { dry_run, force }).await?.value;
     line(&if output == Output::Json { json!(plan).to_string() } else { describe(&plan) })?;
     Ok(Exit::Done)
+}
+
+/// A client of the site with the first of these roles that any has; else of any site.
+async fn with_role(client: &Client, roles: &[&str]) -> anyhow::Result<Client> {
+    let sites = probe_all(client).await?;
+    let found = roles.iter().find_map(|role| sites.iter().find(|site| site.status.role == *role));
+    Ok(found.unwrap_or(&sites[0]).client.clone())
 }
 
 /// An impatient client for each endpoint.

@@ -46,6 +46,12 @@ impl ArchiverLoop {
         self.checkpoints.newest().and_then(revision) > archived
     }
 
+    /// Whether this node is about to write a segment. That also reads the end of the chain and the
+    /// site's record; with a slow store, further calls for them would double the lag.
+    pub(super) fn is_writing(&self) -> bool {
+        self.is_leader && (self.is_behind() || self.facts().is_awaited())
+    }
+
     pub(super) fn is_poll_due(&self) -> bool {
         let is_needed = self.consensus.gate().needs_contact(self.site.chain.epoch)
             || self.chain.state.tail().is_none();
@@ -57,6 +63,7 @@ impl ArchiverLoop {
             } else {
                 IDLE_POLL_INTERVAL
             };
+        let interval = interval + u32::from(self.is_writing()) * self.shared.latency.upper_bound();
         self.chain.polled_at.is_none_or(|at| at.elapsed() >= interval)
             || self.reported_number() > self.chain.number_used && self.is_leader
     }
@@ -245,7 +252,7 @@ impl ArchiverLoop {
         self.publish(|state| {
             state.status.newest_segment = tail.number;
             state.status.newest = Some(tail.to);
-            state.status.end = tail.end.clone();
+            state.status.end = tail.end;
             state.tail = Some(tail);
         });
     }

@@ -12,7 +12,9 @@ use mainstay_world::{self as world, Instant, planted};
 
 use crate::{
     Archive,
-    archive::{object_names::SEGMENT_NUMBER_MAX, site_record::SiteRecord},
+    archive::{
+        object_names::SEGMENT_NUMBER_MAX, rules_record::RulesRecord, site_record::SiteRecord,
+    },
     archiver::{
         main_loop::{
             ArchiverLoop, ArchivingError,
@@ -70,6 +72,20 @@ impl ArchiverLoop {
         Ok(true)
     }
 
+    /// Records the rules if they have changed. The first segment of a chain has no new witness, and
+    /// does not wait for this.
+    pub(super) async fn record_rules(&mut self, archive: &Archive) -> Result<(), ArchivingError> {
+        let Some(pair) = self.consensus.gate().stored_pair() else { return Ok(()) };
+        let is_due = |record: &RulesRecord| {
+            self.chain.state.tail().is_some() && self.recorded_rules.as_ref() != Some(record)
+        };
+        if let Some(record) = RulesRecord::of(&pair.rules).filter(is_due) {
+            record.write(archive, self.site_record().home, pair.version).await?;
+            self.recorded_rules = Some(record);
+        }
+        Ok(())
+    }
+
     /// Checks that the record is still there, if it was.
     pub(super) async fn check_record(&mut self, archive: &Archive) -> Result<(), ArchivingError> {
         if self.chain.registration == BucketRegistration::Recorded
@@ -87,6 +103,7 @@ impl ArchiverLoop {
 
     fn begin_store_change(&mut self) {
         let change = world::random_u64();
+        self.recorded_rules = None;
         self.chain.registration = BucketRegistration::Reporting { change, since: Instant::now() };
         if self.consensus.gate().rules().has_witness {
             self.publish(|state| state.store_change = Some(change));

@@ -1,22 +1,17 @@
-//! Decides whether this node writes, and writes the next segment or END.
+//! Decides whether this node writes, and writes the next segment.
 
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::join;
 use mainstay_consensus::AppliedLogError;
-use mainstay_kv::{Command, Proposal, SiteRole, Successor};
+use mainstay_kv::{Command, Proposal};
 use mainstay_storage::Identity;
 use mainstay_world::{self as world, Instant, planted};
 use tracing::warn;
 
 use crate::{
     Archive, ArchiveError,
-    archive::{
-        PUT_TIMEOUT,
-        point::RestorePoint,
-        segment::{ChainEnd, ChainEndKind, Segment},
-        tail::ChainTail,
-    },
+    archive::{PUT_TIMEOUT, point::RestorePoint, segment::Segment, tail::ChainTail},
     archiver::{
         main_loop::{
             ArchiverLoop, ArchivingError, PAUSE_MIN, STEP_INTERVAL_MAX,
@@ -78,15 +73,14 @@ impl ArchiverLoop {
         identity: Identity,
         started: Instant,
     ) -> Result<Duration, ArchivingError> {
-        let from = self.start_point(archive, identity).await?;
-        let closed_at = self.site.closed_at.map(RestorePoint::from);
-        if let SiteRole::Closed(Some(successor)) = self.site.role
-            && let Some(at) = closed_at.filter(|at| at.is_same_entry(&from))
-        {
-            let end =
-                ChainTail::end(self.chain.state.tail(), identity, at, end(identity, successor));
-            return self.write(archive, end).await.map(|()| Duration::ZERO);
+        let applied_sequence = self.checkpoints.newest().map_or(0, |newest| newest.sequence);
+        if self.site.reopened_at().is_some_and(|sequence| applied_sequence <= sequence) {
+            // The site's task proposes an entry, so that a base can be told from the closed state.
+            return Ok(PAUSE_MIN);
         }
+        let from = self.start_point(archive, identity).await?;
+        let closed_at = self.site.closed_at.filter(|_at| self.site.is_closed());
+        let closed_at = closed_at.map(RestorePoint::from);
         let Some(newest) = closed_at.or(self.checkpoints.newest().copied()) else {
             return Ok(STEP_INTERVAL_MAX);
         };
@@ -135,6 +129,11 @@ impl ArchiverLoop {
             return Ok(interval);
         };
         assert_eq!(to.position.index, after + entries.len() as u64, "a segment has no hole");
+        let counted = entries.iter().filter(|entry| !entry.payload.is_empty()).count() as u64;
+        if closed_at.is_some() && to.sequence != from.sequence + counted {
+            // The site was deposed before a base had closed the gap of a switchover that it gave up.
+            return Ok(STEP_INTERVAL_MAX);
+        }
         // A wrong hash in a segment would fail every restore through it. Waiting clients go first.
         if !self.facts().is_awaited() {
             let confirmed = self.consensus.confirm_state(to.position.index);
@@ -241,14 +240,17 @@ impl ArchiverLoop {
     }
 
     /// The point after which the next segment continues: the end of the chain, or a base if the log
-    /// does not reach back to there.
+    /// does not reach back to there, or the site was closed since.
     async fn start_point(
         &mut self,
         archive: &Archive,
         identity: Identity,
     ) -> Result<RestorePoint, ArchivingError> {
         let purged = self.consensus.raft_position().purged.unwrap_or(0);
-        let is_kept = |point: &RestorePoint| point.position.index >= purged;
+        let reopened_at = self.site.reopened_at();
+        let is_kept = |point: &RestorePoint| {
+            point.position.index >= purged && Some(point.sequence) > reopened_at
+        };
         let tail = self.chain.state.tail();
         if let Some(from) =
             tail.map(|tail| tail.to).filter(is_kept).or(self.chain.state.base().filter(is_kept))
@@ -275,22 +277,13 @@ impl ArchiverLoop {
             warn!(
                 archived = archived.index,
                 continued = base.at.position.index,
-                "the log was purged before it was archived; points between these two entries \
-                 cannot be restored"
+                "the log was purged before it was archived, or a switchover was given up; points \
+                 between these two entries cannot be restored"
             );
             self.publish(|state| state.status.gaps += 1);
         }
         self.chain.state.continue_from_base(base.at);
         self.publish(|state| state.status.newest_base = Some(base.at));
         Ok(base.at)
-    }
-}
-
-fn end(own: Identity, successor: Successor) -> ChainEnd {
-    ChainEnd {
-        successor: successor.cluster_id,
-        successor_epoch: own.epoch + 1,
-        wall_ms: world::wall_clock_ms(),
-        kind: if successor.is_drill { ChainEndKind::Drill } else { ChainEndKind::Switchover },
     }
 }

@@ -134,3 +134,40 @@ fn a_pair_adopts_only_keys_that_can_read_its_archive() {
         assert_eq!(after(&stored, &facts([&options; 3])).agreed, options);
     }
 }
+
+#[test]
+fn a_change_of_roles_does_not_end_the_encryption_but_new_options_or_an_operator_do() {
+    let with_keys = |keys: &[&str]| {
+        let archive_keys = Some(keys.iter().map(|key| (*key).to_owned()).collect());
+        PairOptions { archive_keys, ..paired() }
+    };
+    let (encrypted, clear_first) =
+        (seeded(&with_keys(&["k", "clear"])), with_keys(&["clear", "k"]));
+    let mut at_b = PairFacts { cluster_id: 2, epoch: 2, ..facts([&clear_first; 3]) };
+    let rules = after(&after(&encrypted, &at_b), &at_b);
+    assert_eq!((rules.key_in_use(), rules.archive_keys()), (Some("k"), encrypted.archive_keys()));
+    at_b.applies_all = true;
+    assert_eq!(after(&rules, &at_b).key_in_use(), None);
+    assert_eq!(after(&encrypted, &facts([&clear_first; 3])).key_in_use(), None);
+}
+
+#[test]
+fn a_protection_is_unmet_if_every_voter_asks_for_more_than_the_rules_give() {
+    let asked = PairOptions { failover: Some(FailoverMode::On), ..paired() };
+    let in_force = seeded(&asked);
+    let weaker = PairRules {
+        archive_ack: ArchiveAck::Bounded,
+        failover: None,
+        archive_days: 7,
+        ..in_force.clone()
+    };
+    let alone = PairRules { witness: None, ..in_force.clone() };
+    let left = PairRules { has_left: true, ..alone.clone() };
+    let unmet = |rules, third| unmet_protections(rules, &facts([&asked, &asked, third]).voters);
+    assert_eq!(unmet(&weaker, &asked), ["archive_ack=after", "failover=on", "archive_days=30"]);
+    assert_eq!(unmet(&alone, &asked), ["witness=w1"]);
+    for (rules, third) in [(&in_force, &asked), (&left, &asked), (&weaker, &PairOptions::default())]
+    {
+        assert_eq!(unmet(rules, third), [""; 0]);
+    }
+}

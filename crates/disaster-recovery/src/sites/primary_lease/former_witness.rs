@@ -5,10 +5,11 @@
 
 use std::{sync::Arc, time::Duration};
 
+use mainstay_roles::{PrimaryLeaseChange, SiteReport};
 use mainstay_world as world;
 use tracing::warn;
 
-use crate::sites::{PrimaryLeaseChange, SiteReport, SiteView, Witness, WitnessError};
+use crate::sites::{SiteView, WitnessClient, WitnessError};
 
 /// How often the report is tried, and the pause between two attempts.
 const ATTEMPTS: u32 = 20;
@@ -16,12 +17,13 @@ const PAUSE: Duration = Duration::from_millis(250);
 
 /// The witness that the rules named in the last step.
 #[derive(Default)]
-pub(super) struct FormerWitness(Option<(Arc<dyn Witness>, Option<u64>)>);
+pub(super) struct FormerWitness(Option<(Arc<WitnessClient>, Option<u64>)>);
 
 impl FormerWitness {
     /// Takes the present rules, and reports at the witness that they have replaced, if any.
     pub(super) fn follow(&mut self, view: &SiteView) {
-        let cluster_id = view.pair.rules.witness.as_ref().and_then(|witness| witness.cluster_id);
+        let stored = view.pair.rules.witness.as_ref().filter(|_witness| view.pair.version > 0);
+        let cluster_id = stored.and_then(|witness| witness.cluster_id);
         let before =
             std::mem::replace(&mut self.0, view.witness.clone().map(|it| (it, cluster_id)));
         let Some((former, Some(former_id))) = before else { return };
@@ -32,7 +34,7 @@ impl FormerWitness {
         #[expect(clippy::disallowed_methods, reason = "a task for one report")]
         world::spawn(async move {
             for _attempt in 0..ATTEMPTS {
-                if withdraw(former.as_ref(), former_id, home, own).await == Ok(true) {
+                if withdraw(&former, former_id, home, own).await == Ok(true) {
                     return;
                 }
                 world::sleep(PAUSE).await;
@@ -44,7 +46,7 @@ impl FormerWitness {
 
 /// Returns whether the witness is known to have no eligible report of `own`, a cluster and its epoch.
 async fn withdraw(
-    witness: &dyn Witness,
+    witness: &WitnessClient,
     witness_id: u64,
     home: u64,
     own: (u64, u64),

@@ -8,20 +8,16 @@ use std::{sync::Arc, time::Duration};
 
 use mainstay_consensus::{ARCHIVE_LAG_MAX, ArchiveAck};
 use mainstay_kv::Store;
+use mainstay_roles::{
+    PrimaryLease, PrimaryLeaseChange, SegmentAtWitness, SharedBucketProof, SiteReport, WitnessState,
+};
 use mainstay_world::{self as world, Instant, JoinHandle, planted, whole_ms};
 use tracing::{info, warn};
 
 use crate::{
     ArchiveError,
     archive::object_names::ObjectNames,
-    sites::{
-        SiteView, Sites,
-        observations::STANDBY_SILENCE_MAX,
-        witness::{
-            PrimaryLease, PrimaryLeaseChange, SegmentAtWitness, SharedBucketProof, SiteReport,
-            Witness, WitnessError, WitnessState,
-        },
-    },
+    sites::{SiteView, Sites, WitnessClient, WitnessError, observations::STANDBY_SILENCE_MAX},
 };
 
 /// The lag at which the standby is marked ineligible, early enough for writes not to wait.
@@ -106,7 +102,7 @@ impl PrimaryReporter {
     pub(super) async fn report(
         &mut self,
         view: &SiteView,
-        witness: &dyn Witness,
+        witness: &WitnessClient,
         state: &WitnessState,
         permit: PrimaryLeaseChange,
     ) -> Result<Option<u64>, WitnessError> {
@@ -121,8 +117,10 @@ impl PrimaryReporter {
             let archiver = shared.state.borrow();
             let tail =
                 archiver.tail.as_ref().filter(|_tail| archiver.status.chain == view.chain.id);
-            let tail =
-                tail.map(|tail| SegmentAtWitness { number: tail.number, digest: tail.digest });
+            let tail = tail.map(|tail| SegmentAtWitness {
+                number: tail.number,
+                digest: *tail.digest.as_bytes(),
+            });
             (archiver.store_change, tail)
         };
         // What is found in a former store proves nothing.
@@ -133,8 +131,10 @@ impl PrimaryReporter {
         // The last of equal ones is taken.
         let newest =
             last.and_then(|last| last.newest).into_iter().chain(tail).max_by_key(|it| it.number);
-        let (lags, loss_ms_max) = self.loss_bound(view, last, newest.is_some());
+        let pending_end = state.pending_end(view.chain.epoch, newest.map_or(0, |it| it.number));
+        let (lags, loss_ms_max) = self.loss_bound(view, last, pending_end.is_some());
         let report = SiteReport {
+            pending_end,
             loss_ms_max,
             newest,
             rules_version: self.rules_version(view, last),
@@ -171,6 +171,23 @@ impl PrimaryReporter {
         Ok(Some(report.rules_version))
     }
 
+    /// Compacts the witness when that is due, and publishes why it cannot be.
+    pub(super) async fn compact(&self, witness: &WitnessClient, revision: u64) {
+        let Some(compacted) = witness.compact(revision).await else { return };
+        let error = compacted.err().map(|WitnessError(why)| {
+            format!(
+                "the history of the witness grows, because this site cannot compact it ({why}); give \
+                 its user the role root there, or start the witness with --auto-compaction-retention 1h"
+            )
+        });
+        self.sites.observations.send_modify(|seen| {
+            if let Some(why) = error.as_ref().filter(|_why| seen.compaction_error.is_none()) {
+                warn!("{why}");
+            }
+            seen.compaction_error = error;
+        });
+    }
+
     /// The version of the rules under which the permit counts. That of a new witness is reported only
     /// when the archive has the change, because the standby goes by the earlier one until then. That of
     /// rules that begin to allow a loss is reported when the standby no longer states that there is none.
@@ -194,13 +211,13 @@ impl PrimaryReporter {
         if is_known { view.pair.gate_version } else { reported }
     }
 
-    /// Whether writes are to be acknowledged regardless of the lag, and the bound of a loss. A standby
-    /// relies on it that the lag is bounded while the chain has no segment.
+    /// Whether writes are to be acknowledged regardless of the lag, and the bound of a loss. While the
+    /// chain `may_end` by itself, that would lose them.
     fn loss_bound(
         &mut self,
         view: &SiteView,
         last: Option<&SiteReport>,
-        has_segment: bool,
+        may_end: bool,
     ) -> (bool, Option<u64>) {
         let (gate, epoch) = (self.sites.consensus().gate().clone(), view.site.chain.epoch);
         let (facts, ack) = (gate.facts(epoch), view.pair.rules.archive_ack);
@@ -208,7 +225,7 @@ impl PrimaryReporter {
         let (lag, led_for) =
             (facts.lag(view.term, Instant::now()), self.leadership(view).since.elapsed());
         let lags = ack == ArchiveAck::Before
-            && has_segment
+            && !may_end
             && lag.map_or(was_marked || led_for > LAG_TO_MARK, |lag| lag > LAG_TO_MARK);
         if !lags && facts.unbounded_in.is_some() {
             gate.note(epoch, |facts| facts.unbounded_in = None);

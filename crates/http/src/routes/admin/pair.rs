@@ -2,7 +2,7 @@
 
 use axum::extract::State;
 use http::StatusCode;
-use mainstay_api::{PairPlan, PairStatus, SiteRequest, WitnessRequest};
+use mainstay_api::{PairPlan, PairStatus, RulesRequest, SiteRequest, WitnessRequest};
 use mainstay_disaster_recovery::{PairChange, PairChangeError};
 use mainstay_monitoring::pair_status;
 use mainstay_service::{Access, RequestContext};
@@ -20,7 +20,7 @@ pub(super) async fn get(
     _: NoQuery,
 ) -> JsonResult<PairStatus> {
     let authorized = state.service.authorize(&context, "pair_status", Access::Status).await?;
-    Ok(Json(pair_status::of(authorized.consensus())))
+    Ok(Json(pair_status::of(authorized.consensus(), state.sites.as_ref())))
 }
 
 /// `POST /v1/dr/pair/apply`.
@@ -34,6 +34,17 @@ pub(super) async fn apply(
         return Err(Problem::bad_request("bad_request", "this cannot be forced"));
     }
     change(&state, context, PairChange::ApplyOptions, body.dry_run).await
+}
+
+/// `POST /v1/dr/pair/rules`.
+pub(super) async fn set(
+    State(state): State<SharedState>,
+    Context(context): Context,
+    _: NoQuery,
+    Json(body): Json<RulesRequest>,
+) -> JsonResult<PairPlan> {
+    let dry_run = body.dry_run;
+    change(&state, context, PairChange::Set(body), dry_run).await
 }
 
 /// `POST /v1/dr/pair/witness`.
@@ -74,7 +85,7 @@ async fn change(
             entry.done();
             Ok(Json(plan(steps, context.dry_run)))
         }
-        Err(error @ PairChangeError::Unfinished) => {
+        Err(error @ (PairChangeError::Unfinished | PairChangeError::Unarchived)) => {
             Err(Problem::outcome_unknown(error.to_string()))
         }
         Err(error) => {

@@ -1,12 +1,14 @@
 //! `/v1/dr...`: the state of the site, and changes of its role.
 
+use std::time::Duration;
+
 use axum::{Extension, extract::State};
 use http::StatusCode;
-use mainstay_api::{PairPlan, SitePlan, SiteRequest, SiteStatus};
-use mainstay_disaster_recovery::{RoleChange, RoleChangeError, RoleChangePlan};
+use mainstay_api::{PairPlan, PauseRequest, SitePlan, SiteRequest, SiteStatus};
+use mainstay_disaster_recovery::{RoleChange, RoleChangeError, RoleChangePlan, Sites};
 use mainstay_monitoring::site_status;
-use mainstay_service::Access;
-use mainstay_world::{Instant, whole_ms};
+use mainstay_service::{Access, RequestContext};
+use mainstay_world::{BoxFuture, whole_ms};
 use serde::Deserialize;
 
 use crate::{
@@ -15,6 +17,9 @@ use crate::{
     routes::admin::{backup::no_archive, pair},
     state::SharedState,
 };
+
+/// How long a pause lasts unless the request says it.
+const PAUSE_DEFAULT: Duration = Duration::from_secs(60 * 60);
 
 #[derive(Default, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -53,31 +58,12 @@ pub(super) async fn order(
         _ if force => {
             return Err(Problem::bad_request("bad_request", "only a failover can be forced"));
         }
-        RoleChange::Switchover | RoleChange::Failback | RoleChange::Drill => (order, "switchover"),
+        _planned => (order, "switchover"),
     };
     let operation = if dry_run { "site_dry_run" } else { operation };
-    let entry = state.service.administer(&context, operation, format!("{order:?}")).await?;
-    let Some(sites) = &state.sites else {
-        entry.refused(&"this node has no archive");
-        return Err(no_archive());
-    };
-    let outcome = async {
-        let mut plan = sites.plan(order).await?;
-        if !dry_run {
-            let started = Instant::now();
-            sites.execute(&plan).await?;
-            plan.duration = started.elapsed();
-        }
-        Ok::<_, RoleChangeError>(plan)
-    }
-    .await;
-    match &outcome {
-        Ok(_plan) => entry.done(),
-        Err(RoleChangeError::Unfinished) => {}
-        Err(error) => entry.refused(error),
-    }
-    let plan = outcome.map_err(problem)?;
-    let RoleChangePlan { steps, kept_revision, loss_ms_max, overrides, duration, epoch, .. } = plan;
+    let audit = (operation, format!("{order:?}"));
+    let plan = administer(&state, &context, audit, |sites| sites.order(order, dry_run)).await?;
+    let RoleChangePlan { steps, kept_revision, loss_ms_max, overrides, duration, epoch } = plan;
     let duration_ms = whole_ms(duration);
     let plan =
         SitePlan { dry_run, steps, kept_revision, loss_ms_max, overrides, duration_ms, epoch };
@@ -91,32 +77,72 @@ pub(super) async fn cancel(
     _: NoQuery,
     Json(body): Json<SiteRequest>,
 ) -> JsonResult<PairPlan> {
-    if body.force {
-        return Err(Problem::bad_request("bad_request", "only a failover can be forced"));
-    }
     context.dry_run |= body.dry_run;
-    let entry = state.service.administer(&context, "cancel_failover", String::new()).await?;
+    let order = if body.force { RoleChange::ForcedCancel } else { RoleChange::Cancel };
+    let (audit, dry_run) = (("cancel_failover", format!("{order:?}")), context.dry_run);
+    let plan = administer(&state, &context, audit, |sites| sites.order(order, dry_run)).await?;
+    Ok(Json(pair::plan(plan.steps, dry_run)))
+}
+
+/// `POST /v1/dr/pause`.
+pub(super) async fn pause(
+    State(state): State<SharedState>,
+    Context(context): Context,
+    _: NoQuery,
+    Json(body): Json<PauseRequest>,
+) -> JsonResult<PairPlan> {
+    let duration = body.duration_ms.map_or(PAUSE_DEFAULT, Duration::from_millis);
+    set_pause(&state, context, Some(duration), body.dry_run).await
+}
+
+/// `POST /v1/dr/resume`.
+pub(super) async fn resume(
+    State(state): State<SharedState>,
+    Context(context): Context,
+    _: NoQuery,
+    Json(body): Json<SiteRequest>,
+) -> JsonResult<PairPlan> {
+    if body.force {
+        return Err(Problem::bad_request("bad_request", "this cannot be forced"));
+    }
+    set_pause(&state, context, None, body.dry_run).await
+}
+
+async fn set_pause(
+    state: &SharedState,
+    mut context: RequestContext,
+    duration: Option<Duration>,
+    dry_run: bool,
+) -> JsonResult<PairPlan> {
+    context.dry_run |= dry_run;
+    let (audit, dry_run) = (("pause_failover", format!("{duration:?}")), context.dry_run);
+    let steps = administer(state, &context, audit, |sites| sites.pause(duration, dry_run)).await?;
+    Ok(Json(pair::plan(steps, dry_run)))
+}
+
+/// Authorizes an order, runs it, and records its outcome in the audit log under an operation and a
+/// subject.
+async fn administer<'a, T>(
+    state: &'a SharedState,
+    context: &RequestContext,
+    (operation, subject): (&'static str, String),
+    order: impl FnOnce(&'a Sites) -> BoxFuture<'a, Result<T, RoleChangeError>>,
+) -> Result<T, Problem> {
+    let entry = state.service.administer(context, operation, subject).await?;
     let Some(sites) = &state.sites else {
         entry.refused(&"this node has no archive");
         return Err(no_archive());
     };
-    let outcome = sites.cancel(context.dry_run).await;
-    match &outcome {
-        Ok(_steps) => entry.done(),
-        Err(RoleChangeError::Unfinished) => {}
-        Err(error) => entry.refused(error),
-    }
-    Ok(Json(pair::plan(outcome.map_err(problem)?, context.dry_run)))
-}
-
-fn problem(error: RoleChangeError) -> Problem {
-    match error {
-        RoleChangeError::Unfinished => Problem::outcome_unknown(error.to_string()),
-        _ => Problem::new(
-            StatusCode::CONFLICT,
-            "site_order_refused",
-            "The roles stay as they are",
-            error.to_string(),
-        ),
+    match order(sites).await {
+        Ok(done) => {
+            entry.done();
+            Ok(done)
+        }
+        Err(RoleChangeError::Unfinished(state)) => Err(Problem::outcome_unknown(state)),
+        Err(error) => {
+            entry.refused(&error);
+            let title = "The roles stay as they are";
+            Err(Problem::new(StatusCode::CONFLICT, "site_order_refused", title, error.to_string()))
+        }
     }
 }

@@ -2,8 +2,8 @@
 
 use clap::{Args, Subcommand};
 use futures_util::future::join_all;
-use mainstay_client::{Client, PairPlan, PairStatus, SiteRequest, WitnessRequest};
-use serde_json::json;
+use mainstay_client::{Client, PairPlan, PairStatus, RulesRequest, SiteRequest, WitnessRequest};
+use serde_json::{Value, json};
 
 use super::{DryRunArguments, each_endpoint, name, numbered};
 use crate::{
@@ -11,7 +11,7 @@ use crate::{
     exit::{CommandRefused, Exit},
     output::{
         Output,
-        format::legible_line,
+        format::{legible_line, show_ms},
         stdio::{line, note},
         table::Table,
     },
@@ -25,6 +25,14 @@ pub(super) struct PairArguments {
 
 #[derive(Debug, Subcommand)]
 enum PairCommand {
+    /// Set rules, without a restart
+    Set {
+        /// Of archive_ack, failover, permit_ttl_ms, archive_days and archive_daily_days
+        #[arg(required = true, value_name = "RULE=VALUE", value_parser = parse_rule)]
+        rules: Vec<(String, Value)>,
+        #[command(flatten)]
+        rehearsal: DryRunArguments,
+    },
     /// Make the options on which all voters of the primary agree the rules
     Apply(DryRunArguments),
     /// Make both sites use another witness
@@ -63,6 +71,11 @@ pub(super) async fn run(
     let client = &nodes[0].0;
     let plan = match arguments.command {
         None => return show(&nodes, output),
+        Some(PairCommand::Set { rules, rehearsal }) => {
+            let mut request: RulesRequest = serde_json::from_value(rules.into_iter().collect())?;
+            request.dry_run = rehearsal.dry_run;
+            client.set_pair_rules(&request).await?
+        }
         Some(PairCommand::Apply(rehearsal)) => client.apply_pair_options(rehearsal.dry_run).await?,
         Some(PairCommand::MoveWitness { urls, rehearsal }) => {
             let mut request = WitnessRequest::default();
@@ -81,6 +94,31 @@ pub(super) async fn run(
         }
     };
     print_plan(&plan.value, output)
+}
+
+/// A rule, with its value as the request has it. The node checks the value.
+fn parse_rule(text: &str) -> Result<(String, Value), String> {
+    let (rule, value) =
+        text.split_once('=').ok_or("it is RULE=VALUE, such as archive_ack=after")?;
+    let rule = rule.trim().replace('-', "_");
+    let value = match rule.as_str() {
+        "archive_ack" | "failover" => json!(value),
+        "permit_ttl_ms" | "archive_days" | "archive_daily_days" => {
+            json!(
+                value
+                    .trim()
+                    .parse::<u64>()
+                    .map_err(|_error| format!("{rule} is a whole number"))?
+            )
+        }
+        _ => {
+            let rules = "archive_ack, failover, permit_ttl_ms, archive_days and archive_daily_days";
+            return Err(format!(
+                "the rules that can be set are {rules}; move-witness sets the witness"
+            ));
+        }
+    };
+    Ok((rule, value))
 }
 
 pub(super) fn print_plan(plan: &PairPlan, output: Output) -> anyhow::Result<Exit> {
@@ -134,6 +172,12 @@ fn show(nodes: &[(Client, PairStatus)], output: Output) -> anyhow::Result<Exit> 
         table.row([rule.to_owned(), value]);
     }
     line(table.show(output).trim_end())?;
+    if let Some(ms) = rules.failover_paused_ms {
+        note(&format!(
+            "Automatic failover is paused for {}; mainstay dr resume ends that.",
+            show_ms(ms)
+        ));
+    }
     if !rules.stored {
         note(&legible_line(&format!(
             "These are the options of {}; no rules are stored yet.",

@@ -1,27 +1,29 @@
-//! How long a site may go on taking over.
+//! When a change of roles is overdue.
 //!
-//! A failover that makes no progress is given up, whoever began it. An operator's order also has a
-//! deadline, so that it cannot take effect when the operator has long turned to something else.
+//! A change that makes no progress is, whoever began it. An operator's failover and the second half
+//! of a drill also have a deadline, so that they cannot take effect when the operator has long turned
+//! to something else.
 
 use std::time::Duration;
 
-use mainstay_kv::{SiteEventKind, SiteRole, Takeover, WALL_SKEW_MS_MAX};
+use mainstay_kv::{SiteEventKind, Takeover, WALL_SKEW_MS_MAX};
+use mainstay_roles::Phase;
 use mainstay_world::{self as world, Instant};
 
-use crate::sites::SiteView;
+use crate::sites::{SiteView, Sites};
 
 /// How long an operator's order is valid.
 pub(super) const ORDER_VALID_FOR: Duration = Duration::from_secs(30);
 
-/// How long a standby's failover may make no progress.
+/// How long a change may make no progress, with a fast store.
 const STALL_MAX: Duration = Duration::from_secs(10);
 
-/// What a leader remembers of its site's takeover.
+/// What a leader remembers of its site's change.
 #[derive(Default)]
-pub(super) struct TakeoverLimit {
+pub(super) struct ChangeDeadline {
     /// The term in which this node last led, and the order that it knew then.
     order: Option<(u64, Option<SeenOrder>)>,
-    /// The changes and the next segment of the site, and since when it has them.
+    /// The changes and the segments of the site, and since when it has them.
     progress: Option<((u64, u64), Instant)>,
 }
 
@@ -32,19 +34,31 @@ struct SeenOrder {
     expires: Instant,
 }
 
-impl TakeoverLimit {
-    /// Takes the present state, and returns the time that the takeover has left; `None` if there is
+impl ChangeDeadline {
+    /// Takes the present state, and returns the time that the change has left; `None` if there is
     /// none, or this node does not lead.
-    pub(super) fn time_left(&mut self, view: &SiteView) -> Option<Duration> {
+    pub(super) fn time_left(&mut self, sites: &Sites, view: &SiteView) -> Option<Duration> {
+        let archived = sites.archiver().shared.state.borrow().status.newest_segment;
+        let segments = if view.site.is_closed() { archived } else { view.site.next_segment };
+        self.time_left_at(view, segments, sites.with_store_calls(STALL_MAX, 4))
+    }
+
+    fn time_left_at(
+        &mut self,
+        view: &SiteView,
+        segments: u64,
+        stall: Duration,
+    ) -> Option<Duration> {
         if !view.is_leader {
             *self = Self::default();
             return None;
         }
-        let (now, progress) = (Instant::now(), (view.site.changes, view.site.next_segment));
+        let (now, progress) = (Instant::now(), (view.site.changes, segments));
         self.progress.take_if(|(before, _since)| *before != progress);
-        let stalls = self.progress.get_or_insert((progress, now)).1 + STALL_MAX;
-        let stalls =
-            view.site.takeover.filter(|_it| view.site.role == SiteRole::Standby).map(|_it| stalls);
+        let stalls = self.progress.get_or_insert((progress, now)).1 + stall;
+        let can_stall =
+            matches!(view.phase, Phase::TakingOver(_) | Phase::Draining(_) | Phase::HandingOver(_));
+        let stalls = can_stall.then_some(stalls);
         let order = self.order_of(view, now);
         // An order that is still to be replayed from the log must not count as one that has just come.
         self.order = (view.is_caught_up || order.is_some()).then_some((view.term, order));
@@ -53,9 +67,12 @@ impl TakeoverLimit {
     }
 
     fn order_of(&self, view: &SiteView, now: Instant) -> Option<SeenOrder> {
-        view.site.takeover.filter(|takeover| *takeover != Takeover::Automatic)?;
-        let mut events = view.site.history.iter().rev();
-        let event = events.find(|event| event.kind == SiteEventKind::FailoverOrdered);
+        let last = |kind| view.site.history.iter().rfind(|event| event.kind == kind);
+        let event = match view.phase.takeover() {
+            Some(Takeover::Requested | Takeover::Forced) => last(SiteEventKind::FailoverOrdered),
+            _ if view.owes_switch_back() => last(SiteEventKind::SwitchoverDrill),
+            _ => return None,
+        };
         let wall_ms = event.map(|event| event.wall_ms);
         let known = self.order.filter(|(term, _order)| *term == view.term).map(|(_term, it)| it);
         if let Some(order) = known.flatten().filter(|order| order.wall_ms == wall_ms) {
@@ -78,7 +95,7 @@ mod tests {
     use std::sync::Arc;
 
     use mainstay_consensus::WriteGate;
-    use mainstay_kv::{Chain, Site, SiteEvent};
+    use mainstay_kv::{Chain, Site, SiteEvent, SiteRole};
     use mainstay_storage::Identity;
 
     use super::*;
@@ -97,6 +114,7 @@ mod tests {
         let (takeover, history) = (is_ordered.then_some(Takeover::Forced), vec![event]);
         SiteView {
             identity: Identity { cluster_id: 1, node_id: 1, epoch: 1 },
+            phase: takeover.map_or(Phase::Standby, Phase::TakingOver),
             site: Arc::new(Site { role: SiteRole::Standby, takeover, history, ..Site::default() }),
             chain: Chain::default(),
             pair: WriteGate::default().pair(),
@@ -110,9 +128,10 @@ mod tests {
     #[tokio::test]
     async fn an_order_that_a_new_leader_replays_from_its_log_is_not_taken_for_a_new_one() {
         for (was_caught_up, has_expired) in [(false, true), (true, false)] {
-            let mut limit = TakeoverLimit::default();
-            assert_eq!(limit.time_left(&view(false, was_caught_up)), None);
-            let left = limit.time_left(&view(true, true)).expect("there is an order");
+            let mut limit = ChangeDeadline::default();
+            assert_eq!(limit.time_left_at(&view(false, was_caught_up), 1, STALL_MAX), None);
+            let left =
+                limit.time_left_at(&view(true, true), 1, STALL_MAX).expect("there is an order");
             assert_eq!(left.is_zero(), has_expired);
         }
     }

@@ -9,59 +9,26 @@
 use std::time::Duration;
 
 use mainstay_kv::{FailoverMode, PairRules};
-use mainstay_world::{BoxFuture, whole_ms};
 use serde::{Deserialize, Serialize};
-
-use crate::archive::digest::Digest;
 
 /// The usual time to live of the permit's lease, and the only one of earlier versions.
 pub const PERMIT_TTL_DEFAULT: Duration = Duration::from_millis(PairRules::PERMIT_TTL_MS_DEFAULT);
 
-/// The calls to a witness. `home` identifies the pair of sites.
-pub trait Witness: Send + Sync + 'static {
-    /// Reads everything of a pair, linearizably.
-    fn read(&self, home: u64) -> WitnessFuture<'_, WitnessState>;
-
-    /// Reads all pairs, with their `home`.
-    fn pairs(&self) -> WitnessFuture<'_, Vec<(u64, WitnessState)>>;
-
-    /// Replaces the primary's report and changes the permit, if the report still has `version`;
-    /// returns whether it had.
-    fn report_primary(
-        &self,
-        home: u64,
-        version: u64,
-        report: SiteReport,
-        permit: PrimaryLeaseChange,
-    ) -> WitnessFuture<'_, bool>;
-
-    /// Replaces the standby's report.
-    fn report_standby(&self, home: u64, report: SiteReport) -> WitnessFuture<'_, ()>;
-
-    /// Renews the lease of a permit; returns whether it still existed.
-    fn renew(&self, lease: u64) -> WitnessFuture<'_, bool>;
-}
-
-pub(super) type WitnessFuture<'a, T> = BoxFuture<'a, Result<T, WitnessError>>;
-
 /// What a report does to the permit.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum PrimaryLeaseChange {
     /// Nothing.
     Keep,
     /// The reporting site gets it, with a new lease of this time to live.
     Take(Duration),
+    /// The same, but the report is not replaced while automatic failover is paused.
+    TakeUnlessPaused(Duration),
     /// It is deleted.
     Release,
 }
 
-/// A call without a usable response. It may have taken effect, or may still do so.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("the witness cannot be used: {0}")]
-pub struct WitnessError(pub String);
-
 /// The state of one pair of sites at the witness.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub struct WitnessState {
     /// The cluster that responded; 0 if none has.
     pub cluster_id: u64,
@@ -73,10 +40,15 @@ pub struct WitnessState {
     pub version: u64,
     /// The last report of a standby.
     pub standby: Option<SiteReport>,
+    /// Until when automatic failover is paused, in milliseconds since 1970; informational only,
+    /// because a lease ends the pause.
+    pub paused_until_ms: Option<u64>,
+    /// Whether this node has seen a later `version` at this witness, which was therefore put back.
+    pub is_outdated: bool,
 }
 
 /// The right of one site to acknowledge writes that are not archived yet.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct PrimaryLease {
     /// The cluster of that site.
     pub cluster_id: u64,
@@ -89,12 +61,12 @@ pub struct PrimaryLease {
     pub ttl_ms: u64,
 }
 
-fn ttl_ms_default() -> u64 {
-    whole_ms(PERMIT_TTL_DEFAULT)
+const fn ttl_ms_default() -> u64 {
+    PairRules::PERMIT_TTL_MS_DEFAULT
 }
 
 /// The status that the leader of a site reports, about once a second.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct SiteReport {
     /// Its cluster.
     pub cluster_id: u64,
@@ -133,25 +105,40 @@ pub struct SiteReport {
     /// counts on the permit.
     #[serde(default)]
     pub rules_version: u64,
+    /// Of the primary: the END of a failover that was given up, which may still appear.
+    pub pending_end: Option<PendingEnd>,
     /// Of the standby: it has not applied what the primary reported seconds ago.
     #[serde(default)]
     pub lags: bool,
     /// Of the standby: what its options propose, for a primary whose options do not.
     pub failover: Option<FailoverMode>,
+    /// Of the standby: it does not take over by itself during a pause.
+    #[serde(default)]
+    pub can_pause: bool,
 }
 
 /// Identifies a segment and its content.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct SegmentAtWitness {
     /// Its number.
     pub number: u64,
     /// Its digest.
-    pub digest: Digest,
+    pub digest: [u8; 16],
+}
+
+/// Where an END may still appear. Until another segment has that number, the primary of that epoch
+/// keeps the lag of the archive bounded.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct PendingEnd {
+    /// The epoch of the chain.
+    pub epoch: u64,
+    /// The number of the segment.
+    pub number: u64,
 }
 
 /// An object with a random name that a standby has created, to show that the primary reads what it
 /// writes, and so would find its END.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct SharedBucketProof {
     /// The standby.
     pub cluster_id: u64,
@@ -165,7 +152,8 @@ pub struct SharedBucketProof {
 
 impl SiteReport {
     /// Whether the primary has read an object of this standby, or is of a version that reads none.
-    pub(super) fn has_read(&self, cluster_id: u64, store: Option<u64>) -> bool {
+    #[must_use]
+    pub fn has_read(&self, cluster_id: u64, store: Option<u64>) -> bool {
         let is_theirs =
             |proof: SharedBucketProof| (proof.cluster_id, Some(proof.store)) == (cluster_id, store);
         self.store.is_none() || self.proof.is_some_and(|proof| proof.is_read && is_theirs(proof))
@@ -174,19 +162,42 @@ impl SiteReport {
 
 impl WitnessState {
     /// The permit, if that cluster holds it for that epoch.
-    pub(super) fn permit_of(&self, cluster_id: u64, epoch: u64) -> Option<PrimaryLease> {
+    #[must_use]
+    pub fn permit_of(&self, cluster_id: u64, epoch: u64) -> Option<PrimaryLease> {
         self.permit.filter(|permit| (permit.cluster_id, permit.epoch) == (cluster_id, epoch))
     }
 
     /// The primary's report, if it is of that cluster in that epoch.
-    pub(super) fn report_of(&self, cluster_id: u64, epoch: u64) -> Option<&SiteReport> {
+    #[must_use]
+    pub fn report_of(&self, cluster_id: u64, epoch: u64) -> Option<&SiteReport> {
         self.primary.as_ref().filter(|last| (last.cluster_id, last.epoch) == (cluster_id, epoch))
     }
 
     /// The report of a site that has become the primary after `epoch`, for good.
-    pub(super) fn successor_of(&self, epoch: u64) -> Option<&SiteReport> {
+    #[must_use]
+    pub fn successor_of(&self, epoch: u64) -> Option<&SiteReport> {
         let is_final = |last: &&SiteReport| last.store.is_some() && last.replaces.is_none();
         self.primary.as_ref().filter(|last| last.epoch > epoch).filter(is_final)
+    }
+
+    /// The primary's report, unless the witness was put back, or has it from before it became the
+    /// witness by the rules of `witness_version`.
+    #[must_use]
+    pub fn current_report(&self, witness_version: u64) -> Option<&SiteReport> {
+        let is_current = |last: &&SiteReport| last.rules_version >= witness_version;
+        self.primary.as_ref().filter(|last| !self.is_outdated && is_current(last))
+    }
+
+    /// The END that may still appear in the chain of `epoch`, which has the segment `newest`.
+    #[must_use]
+    pub fn pending_end(&self, epoch: u64, newest: u64) -> Option<PendingEnd> {
+        self.primary.as_ref()?.pending_end.filter(|end| end.epoch == epoch && end.number > newest)
+    }
+
+    /// The newest segment of the chain of `epoch`, as its primary has reported it.
+    #[must_use]
+    pub fn newest_in(&self, epoch: u64) -> Option<SegmentAtWitness> {
+        self.primary.as_ref().filter(|last| last.epoch == epoch)?.newest
     }
 
     /// The report of the standby that follows the chain of `epoch`.
@@ -205,5 +216,21 @@ impl WitnessState {
             return Some(true);
         }
         primary.proof.filter(|proof| proof.cluster_id == standby.cluster_id).map(|_unread| false)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_the_first_release_wrote_is_read_as_a_site_without_proofs() {
+        let report = r#"{"cluster_id":7,"site":"a","endpoint":"","epoch":1,"term":2,"revision":3,
+            "wall_ms":4,"loss_ms_max":0}"#;
+        let report: SiteReport = serde_json::from_str(report).expect("is a report");
+        assert_eq!((report.loss_ms_max, report.store, report.yields), (Some(0), None, false));
+        let permit = serde_json::from_str(r#"{"cluster_id":7,"epoch":1,"lease":9}"#);
+        let permit: PrimaryLease = permit.expect("is a permit");
+        assert_eq!(permit.ttl_ms, PairRules::PERMIT_TTL_MS_DEFAULT);
     }
 }

@@ -1,0 +1,68 @@
+//! A pause of automatic failover, for maintenance.
+//!
+//! It is a key with a lease at the witness. So it ends by itself, either site can order it, and the
+//! transaction in which a standby takes the permit fails while it exists.
+
+use std::time::Duration;
+
+use mainstay_roles::Obstacle;
+use mainstay_world::{BoxFuture, with_causes};
+
+use crate::sites::{RoleChangeError, Sites};
+
+/// The shortest and the longest pause.
+const PAUSE_MIN: Duration = Duration::from_secs(1);
+const PAUSE_MAX: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// How often the pause is written, if the primary reports at that moment.
+const ATTEMPTS: u32 = 10;
+
+impl Sites {
+    /// Pauses automatic failover for `duration` from now, or ends the pause; returns the steps.
+    ///
+    /// # Errors
+    /// [`RoleChangeError`].
+    pub fn pause(
+        &self,
+        duration: Option<Duration>,
+        dry_run: bool,
+    ) -> BoxFuture<'_, Result<Vec<String>, RoleChangeError>> {
+        Box::pin(async move {
+            let refused = |why: &str| RoleChangeError::Refused(why.to_owned());
+            if duration.is_some_and(|it| !(PAUSE_MIN..=PAUSE_MAX).contains(&it)) {
+                return Err(refused("a pause lasts from 1 s to 24 h; repeat it to prolong it"));
+            }
+            let view = self.current_view().await?;
+            let witness = view.witness.as_ref().ok_or(Obstacle::NoWitness)?;
+            let step = duration.map_or("automatic failover is no longer paused".to_owned(), |it| {
+                format!("the standby does not take over by itself for {} s, or until mainstay dr resume", it.as_secs())
+            });
+            for _attempt in 0..ATTEMPTS {
+                let state = self.read_witness(&view, view.chain.home).await;
+                let state = state.map_err(|error| refused(&with_causes(&error)))?;
+                match (&state.primary, &state.standby) {
+                    (None, _) => return Err(refused("the witness knows no primary of this pair")),
+                    _ if duration.is_none() => {}
+                    (Some(last), _) if last.replaces.is_some() => return Err(Obstacle::Busy.into()),
+                    (_, Some(standby)) if !standby.can_pause => {
+                        return Err(refused(
+                            "the standby runs a release that knows no pause; upgrade it, or set the rule failover to observe",
+                        ));
+                    }
+                    _ => {}
+                }
+                let unknown =
+                    |error| RoleChangeError::Unfinished(format!("{error}; see mainstay dr status"));
+                if dry_run
+                    || witness
+                        .pause(view.chain.home, state.version, duration)
+                        .await
+                        .map_err(unknown)?
+                {
+                    return Ok(vec![step]);
+                }
+            }
+            Err(refused("the report of the primary changed at every attempt; repeat this"))
+        })
+    }
+}

@@ -1,0 +1,70 @@
+//! The state machine by which two sites change their roles.
+//!
+//! [`next_step`] says what the leader of a site does next, [`check_order`] what an operator's order
+//! changes, and [`lease_step`] what each node does about the permit. They see only [`SiteFacts`]. A
+//! fact that takes a call is asked for with [`Step::Read`]; the caller adds it, also if the call has
+//! failed, and asks again. `docs/concepts/sites.md` draws the phases.
+//!
+//! Any fact may be outdated when its step is performed, and any step may take effect late. So each
+//! step has a condition: a change names the state that it was derived from, a claim the version of
+//! the report at the witness, and END the number of a segment that must still be free.
+//!
+//! ```text
+//! phase        the states
+//! facts        what a site knows; `readings` are the facts that take a call
+//! step         what it can do; `transitions` makes the common steps
+//! obstacle     why it waits, or refuses an order
+//! primary      the steps of a primary, up to the end of a switchover
+//! standby      those of a standby, up to the end of a failover
+//! replacement  those of a fenced cluster
+//! orders       the checks of an order, and its outcome
+//! lease        who renews the permit, takes it or gives it back
+//! witness      what the sites keep at the witness
+//! chain        how one chain follows another
+//! ```
+//!
+//! `tests/model` runs these functions in every order of events.
+
+mod chain;
+mod facts;
+mod lease;
+mod obstacle;
+mod orders;
+mod phase;
+mod primary;
+mod readings;
+mod replacement;
+mod standby;
+mod step;
+mod transitions;
+mod witness;
+
+pub use chain::{ChainEnd, ChainEndKind, REPLACEMENT_EPOCHS, chain_after, chain_id};
+pub use facts::{EndPut, Rules, SiteFacts};
+pub use lease::{LeaseStep, lease_step};
+pub use obstacle::Obstacle;
+pub use orders::{Order, Outcome, check_order, checked_loss_ms, outcome};
+pub use phase::Phase;
+pub use readings::{Fact, Readings, ReportedSegment, Segments, SuccessorChain, Tail};
+pub use step::{Change, Claim, Event, Read, Step};
+pub use witness::{
+    PERMIT_TTL_DEFAULT, PendingEnd, PrimaryLease, PrimaryLeaseChange, SegmentAtWitness,
+    SharedBucketProof, SiteReport, WitnessState,
+};
+
+/// The next step of the leader of a site, or of any node of a fenced cluster.
+#[must_use]
+pub fn next_step(facts: &SiteFacts) -> Step {
+    let (Ok(step) | Err(step)) = match facts.phase {
+        Phase::Fenced => replacement::check_name(facts),
+        Phase::Replacing => replacement::replace(facts),
+        Phase::Joining => standby::join(facts),
+        Phase::Filling { .. } => standby::fill(facts),
+        Phase::Standby | Phase::TakingOver(_) => standby::follow(facts),
+        Phase::Primary => primary::serve(facts),
+        Phase::Draining(successor) => primary::drain(facts, successor),
+        Phase::HandingOver(successor) => primary::hand_over(facts, successor),
+        Phase::Deposed => primary::follow_successor(facts),
+    };
+    step
+}

@@ -1,0 +1,179 @@
+//! Why a site waits or refuses an order, and what an operator can do about it.
+
+/// A reason not to go on. What follows the first semicolon of its text is the advice.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, thiserror::Error)]
+pub enum Obstacle {
+    /// A call to the witness has failed.
+    #[error("{0}; bring it back, or if the primary is lost, run mainstay dr failover --force")]
+    Witness(String),
+    /// The same, before the witness counts as lost.
+    #[error("{0}; repeat this in a few seconds, when it counts as lost")]
+    WitnessSilent(String),
+    /// A call to the archive has failed.
+    #[error("{0}; the sites cannot change roles without it")]
+    Archive(String),
+    /// The rules name no witness.
+    #[error(
+        "the rules name no witness, so the sites know nothing of each other; run mainstay dr pair \
+         move-witness URLS at the primary, or stop that and run mainstay dr failover --force at the \
+         standby"
+    )]
+    NoWitness,
+    /// Another change of roles is running.
+    #[error("a switchover or failover is under way; wait until mainstay dr status shows its end")]
+    Busy,
+    /// A switchover at the standby; with the primary's URL.
+    #[error(
+        "this site is the standby; send the command to the primary{}, or run mainstay dr failover if \
+         that is lost", at(.0)
+    )]
+    IsStandby(String),
+    /// A failover at the primary; with the standby's URL.
+    #[error(
+        "this site is the primary; run mainstay dr switchover, or send the command to the standby{}", at(.0)
+    )]
+    IsPrimary(String),
+    /// A failback at the first primary.
+    #[error("the first primary is the primary already; mainstay dr switchover moves away from it")]
+    IsHome,
+    /// The standby has no state of the chain.
+    #[error(
+        "this standby is not filled yet; wait for it, or make a new cluster with mainstay restore"
+    )]
+    NotFilled,
+    /// A cluster that was started as a standby has keys.
+    #[error(
+        "this cluster has data of its own, which a standby would lose; nothing was changed. Start it \
+         with empty data directories, or with --archive instead of --standby-of. If it was restored \
+         to replace the primary, run mainstay dr failover --force with its endpoints only"
+    )]
+    HasOwnData,
+    /// Another cluster holds the name of this site, in this pair.
+    #[error(
+        "this cluster is fenced and takes no writes: another one holds its site's name in the pair \
+         of sites {0}. To make it the standby, start it with --standby-of in place of --archive, \
+         and empty data directories. To make it the primary with the state that it has, run \
+         mainstay dr failover --force with its endpoints only. A cluster that has nothing to do \
+         with that pair needs another --site. See docs/runbook/fenced-site.md"
+    )]
+    Fenced(u64),
+    /// Whether another cluster does could not be read.
+    #[error("a new cluster takes no writes until it knows that its site's name is free: {0}")]
+    Unchecked(String),
+    /// The permit has not expired; with the primary's URL.
+    #[error(
+        "the primary holds the permit, so it was alive seconds ago; run mainstay dr switchover \
+         there{}, or repeat this when the permit has expired", at(.0)
+    )]
+    PrimaryAlive(String),
+    /// A third cluster is taking over.
+    #[error("cluster {0} has taken the permit; see mainstay dr status there")]
+    OtherHolder(u64),
+    /// A third cluster has closed the primary for good.
+    #[error(
+        "cluster {by} has replaced the primary; start it again, or if it is gone for good, delete the \
+         keys below mainstay/sites/{home}/ at the witness and force the failover then"
+    )]
+    Replaced {
+        /// That cluster.
+        by: u64,
+        /// The pair.
+        home: u64,
+    },
+    /// The chain has gone on without this site.
+    #[error(
+        "another site has taken over; if this one does not follow it, start it anew with empty data \
+         directories"
+    )]
+    OtherSuccessor,
+    /// The chain of the cluster that has taken over is not in this site's store.
+    #[error(
+        "cluster {0} is the primary, but its chain is not in the archive of this site; give this site \
+         the archive of that one, and it becomes the standby"
+    )]
+    OtherArchive(u64),
+    /// The primary went on without its archive, up to this revision.
+    #[error(
+        "the primary acknowledged writes while it could not archive them, up to revision {0} at \
+         least; bring it back, or give them up with mainstay dr failover --force"
+    )]
+    Ineligible(u64),
+    /// The primary has not looked for the standby's proof; with its revision.
+    #[error(
+        "the primary has not checked this standby since the pair was set up or the witness or the \
+         archive was changed, so the standby may lack writes up to revision {0}; bring the primary \
+         back, or give those writes up with mainstay dr failover --force"
+    )]
+    NotYetProven(u64),
+    /// One of the two proofs has failed; with the primary's revision.
+    #[error(
+        "the sites have not shown that they use the same archive, so the standby may lack writes up \
+         to revision {0}; give both the same one, or if the primary is lost, give those writes up \
+         with mainstay dr failover --force"
+    )]
+    Unproven(u64),
+    /// The standby's store lacks this segment, which the primary has reported.
+    #[error(
+        "the primary has archived segment {0}, which this site cannot reach, so it will not take \
+         over; both sites need the same archive. If objects were lost, run mainstay backup now at \
+         the primary"
+    )]
+    SegmentUnreachable(u64),
+    /// Entries of the chain are missing or damaged.
+    #[error("{0}; if objects were lost, run mainstay backup now at the primary")]
+    BrokenChain(String),
+    /// The witness is new, was moved or was put back, and the primary has not reported there since.
+    #[error(
+        "the witness has no current report of the primary, so what would be lost is unknown; bring \
+         the primary back, or if it is lost, run mainstay dr failover --force"
+    )]
+    Unreported,
+    /// An operator has dissolved the pair.
+    #[error("the primary has left the pair; if it is lost, run mainstay dr failover --force")]
+    Left,
+    /// An operator has paused automatic failover.
+    #[error("automatic failover is paused; run mainstay dr resume, or mainstay dr failover")]
+    Paused,
+    /// No standby keeps up.
+    #[error(
+        "no standby has reported the primary's revision in time; repeat this when mainstay dr status \
+         shows one without lag"
+    )]
+    StandbyLags,
+    /// A deposed site knows no END of its chain.
+    #[error(
+        "this site has closed for good; it follows its successor when it finds that one's chain"
+    )]
+    Deposed,
+    /// A change has stalled, or is past its deadline.
+    #[error("it did not finish in time")]
+    Overdue,
+    /// An operator has taken the order back.
+    #[error("an operator cancelled it")]
+    Cancelled,
+    /// There is nothing to cancel.
+    #[error("no operator's order is under way at this site; see mainstay dr history")]
+    NoOrder,
+    /// It is too late to cancel.
+    #[error("the old primary is closed for good already, so the change goes on")]
+    Final,
+    /// The END of a switchover may exist.
+    #[error(
+        "this site may have ended its chain, so the standby may open at any moment; no site takes \
+         writes until the archive responds. To open this one now, stop the standby and run mainstay \
+         dr cancel --force"
+    )]
+    EndInDoubt,
+}
+
+impl Obstacle {
+    /// Its text without the advice.
+    #[must_use]
+    pub fn cause(&self) -> String {
+        self.to_string().split(';').next().unwrap_or_default().to_owned()
+    }
+}
+
+fn at(endpoint: &str) -> String {
+    if endpoint.is_empty() { String::new() } else { format!(" (--endpoints {endpoint})") }
+}
