@@ -143,6 +143,12 @@ pub(crate) struct LeaderTransferOutcomeUnknown;
 #[error("it is unknown who is a member now")]
 pub(crate) struct MemberChangeOutcomeUnknown;
 
+/// Marks the error of an order to two sites that may have been carried out. Repeating a switchover
+/// would undo it.
+#[derive(Debug, thiserror::Error)]
+#[error("the order is not known to have been carried out")]
+pub(crate) struct SiteOrderOutcomeUnknown;
+
 #[cfg(test)]
 mod tests {
     use std::time::Duration;

@@ -270,8 +270,10 @@ fn sound(deployment: &Deployment) -> Condition {
         condition = condition.with_all(facts::remarks(site));
     }
     if let Some(mode) = manual {
-        let advice = if deployment.witness.is_some() {
-            "For automatic failover, set failover = \"on\" at both sites."
+        let advice = if mode == "paused" {
+            "The pause ends by itself, or with mainstay dr resume; mainstay dr pair says when."
+        } else if deployment.witness.is_some() {
+            "For automatic failover, run mainstay dr pair set failover=on."
         } else {
             "For automatic failover, give both sites a witness and failover = \"on\"."
         };

@@ -41,9 +41,8 @@ pub struct Site {
     pub takeover: Option<Takeover>,
     /// The entry that made it the primary; its chain begins after it.
     pub opened_at: Option<SiteLogPosition>,
-    /// The entry that last closed it in this chain. While it is closed, its chain ends there at the
-    /// latest. If it has opened again, the chain continues from a base of a higher sequence, because
-    /// the entries of a closed site do not count.
+    /// The entry that closed it; its chain ends there at the latest. If it has opened again in this
+    /// chain, the entry that did so, which has the same sequence and state.
     pub closed_at: Option<SiteLogPosition>,
     /// The first segment that a standby has not applied completely.
     pub next_segment: u64,
@@ -135,11 +134,10 @@ impl Site {
         matches!(self.role, SiteRole::Closed(_) | SiteRole::Draining(_))
     }
 
-    /// At a primary that has taken a switchover back in this chain: the sequence at which it was
-    /// closed.
+    /// At a primary that has taken a switchover back in this chain: the entry that opened it again.
     #[must_use]
-    pub fn reopened_at(&self) -> Option<u64> {
-        self.closed_at.filter(|_at| self.is_primary()).map(|at| at.sequence)
+    pub fn reopened_at(&self) -> Option<SiteLogPosition> {
+        self.closed_at.filter(|_at| self.is_primary())
     }
 
     /// A change based on this site's present state; it alters nothing until its fields are set.

@@ -2,7 +2,9 @@
 
 use mainstay_kv::{ArchiveAck, Chain, FailoverMode, Pair};
 
-use crate::{ChainEnd, Obstacle, Phase, Read, Readings, SiteReport, Step, Tail, WitnessState};
+use crate::{
+    ChainEnd, Obstacle, Phase, Read, Readings, Segments, SiteReport, Step, Tail, WitnessState,
+};
 
 /// What a decision depends on.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -85,8 +87,10 @@ pub enum EndPut {
     /// Another node has made the last change, or this one before its restart.
     #[default]
     Inherited,
-    /// None was sent, or the store has refused each one.
+    /// None has reached the store.
     NotSent,
+    /// The store has refused it, and would do so again.
+    Refused,
     /// One may exist, or may still appear.
     InDoubt,
 }
@@ -128,8 +132,10 @@ impl SiteFacts {
             return Err(Obstacle::Left);
         }
         let last = state.current_report(self.rules.witness_version).ok_or(Obstacle::Unreported)?;
-        if last.epoch < self.chain.epoch {
-            // The primary has not reported yet, so it has not disregarded the lag.
+        if last.epoch < self.chain.epoch
+            || last.epoch == self.chain.epoch && last.replaces.is_some()
+        {
+            // The primary has not reported since it opened, so it has not disregarded the lag.
             return match self.rules.ack {
                 ArchiveAck::After if self.rules.gate_version == last.rules_version => Ok(0),
                 _ if self.is_chain_empty => Ok(self.lag_ms_max),
@@ -153,6 +159,14 @@ impl SiteFacts {
             }
             Some(last) if state.permit.is_some() => {
                 Err(Obstacle::PrimaryAlive(last.endpoint.clone()))
+            }
+            // The primary has kept the lag bounded for this END, which has now appeared.
+            _ if matches!(self.read.segments.known(), Some(Segments::Ended(_)))
+                && state
+                    .pending_end(self.chain.epoch, 0)
+                    .is_some_and(|end| end.number == self.next_segment) =>
+            {
+                Ok(self.lag_ms_max)
             }
             _ => self.loss_ms_max(state),
         }

@@ -37,6 +37,9 @@ pub fn lease_step(facts: &SiteFacts, state: &WitnessState) -> LeaseStep {
                 LeaseStep::Stop(last.cluster_id)
             }
         }
+        (Phase::HandingOver(_), Some(last)) if state.successor_of(epoch).is_some() => {
+            LeaseStep::Close(last.cluster_id)
+        }
         // A site that drains keeps the permit, so that no failover loses its last entries.
         (Phase::Primary | Phase::Draining(_), _) if !facts.has_ended => {
             if state.report_of(own, epoch).is_some_and(|last| last.yields) {

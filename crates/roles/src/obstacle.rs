@@ -88,8 +88,8 @@ pub enum Obstacle {
     OtherSuccessor,
     /// The chain of the cluster that has taken over is not in this site's store.
     #[error(
-        "cluster {0} is the primary, but its chain is not in the archive of this site; give this site \
-         the archive of that one, and it becomes the standby"
+        "cluster {0} has replaced the primary, and has no base in the archive of this site yet; if it \
+         uses another archive, give this site that one, and it becomes the standby"
     )]
     OtherArchive(u64),
     /// The primary went on without its archive, up to this revision.
@@ -136,8 +136,8 @@ pub enum Obstacle {
     Paused,
     /// No standby keeps up.
     #[error(
-        "no standby has reported the primary's revision in time; repeat this when mainstay dr status \
-         shows one without lag"
+        "no standby has reported the primary's revision in time; mainstay dr status at both sites says \
+         why, or repeat this when it shows one without lag"
     )]
     StandbyLags,
     /// A deposed site knows no END of its chain.
@@ -159,9 +159,9 @@ pub enum Obstacle {
     Final,
     /// The END of a switchover may exist.
     #[error(
-        "this site may have ended its chain, so the standby may open at any moment; no site takes \
-         writes until the archive responds. To open this one now, stop the standby and run mainstay \
-         dr cancel --force"
+        "this site may have ended its chain, so the standby may open at any moment; see mainstay dr \
+         status. If neither site takes writes after 10 s, bring the archive back, or stop the standby \
+         and run mainstay dr cancel --force"
     )]
     EndInDoubt,
 }

@@ -169,7 +169,7 @@ pub enum Outcome {
 }
 
 /// What has become of an order that was `stored` at this site, whose `facts` are newer than that.
-/// `has_failed_over` says how the site has opened, and `state` is the last response of the witness.
+/// `has_failed_over` says whether the newest primary has opened by a failover, and `state` is the last response of the witness.
 #[must_use]
 pub fn outcome(
     stored: &Change,
@@ -188,14 +188,17 @@ pub fn outcome(
     };
     // A primary takes writes once it has archived a segment, or has reported that it cannot.
     let has_opened = state
-        .report_of(to.cluster_id, facts.chain.epoch)
-        .is_some_and(|last| last.newest.is_some() || last.loss_ms_max.is_none());
+        .report_of(to.cluster_id, stored.chain.epoch + 1)
+        .is_some_and(|last| last.newest.is_some() || last.loss_ms_max.is_none())
+        || epochs == 1 && !facts.is_chain_empty;
     match (phase, epochs) {
-        (Phase::Draining(_) | Phase::HandingOver(_), 0) => Outcome::Pending,
+        _ if has_failed_over => Outcome::Superseded,
+        (Phase::HandingOver(_), 0) | (Phase::Standby, 1) if has_opened && !to.is_drill => {
+            Outcome::Done
+        }
+        (Phase::Draining(_) | Phase::HandingOver(_), 0) | (Phase::Standby, 1) => Outcome::Pending,
         (Phase::Primary, 0) => Outcome::Undone,
-        (Phase::Standby, 1) if has_opened && !to.is_drill => Outcome::Done,
-        (Phase::Standby, 1) => Outcome::Pending,
-        (Phase::Primary, 2) if to.is_drill && !has_failed_over => Outcome::Done,
+        (Phase::Primary, 2) if to.is_drill => Outcome::Done,
         _ => Outcome::Superseded,
     }
 }

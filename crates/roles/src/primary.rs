@@ -50,8 +50,9 @@ pub(crate) fn hand_over(facts: &SiteFacts, successor: Successor) -> Next {
         return follow_successor(facts);
     }
     // Under an earlier format, the archiver of any node may have sent END.
-    let can_reopen = facts.format >= DRAINING_FORMAT && facts.end_put == EndPut::NotSent;
-    if facts.is_overdue && can_reopen {
+    let gives_up =
+        facts.end_put == EndPut::Refused || facts.end_put == EndPut::NotSent && facts.is_overdue;
+    if gives_up && facts.format >= DRAINING_FORMAT {
         return Ok(facts.abandon(Obstacle::Overdue));
     }
     match tail.filter(|tail| tail.is_at_closing) {

@@ -44,6 +44,7 @@ impl SiteFacts {
             wall_ms: last.wall_ms,
             revision: last.revision,
             loss_ms_max: last.loss_ms_max,
+            pending_end: last.pending_end.filter(|pending| pending.epoch >= epoch),
             ..SiteReport::default()
         }
     }

@@ -96,6 +96,8 @@ fn an_order_is_done_only_in_the_state_that_it_asked_for() {
     let drill = Phase::Draining(Successor { is_drill: true, ..TO });
     for (stored, phase, epoch, reported_epoch, has_failed_over, expected) in [
         (switchover, Phase::HandingOver(TO), 1, 1, false, Pending),
+        (switchover, Phase::HandingOver(TO), 1, 2, false, Done),
+        (switchover, Phase::Standby, 2, 2, true, Superseded),
         (switchover, Phase::Primary, 1, 1, false, Undone),
         (switchover, Phase::Standby, 2, 1, false, Pending),
         (switchover, Phase::Standby, 2, 2, false, Done),
@@ -110,7 +112,8 @@ fn an_order_is_done_only_in_the_state_that_it_asked_for() {
         (failover, FILLING, 3, 3, false, Superseded),
     ] {
         let stored = Change { phase: stored, chain: CHAIN, event: None };
-        let now = SiteFacts { chain: Chain { epoch, ..CHAIN }, ..facts(phase) };
+        let now =
+            SiteFacts { chain: Chain { epoch, ..CHAIN }, is_chain_empty: true, ..facts(phase) };
         let report = SiteReport { cluster_id: 2, epoch: reported_epoch, ..SiteReport::default() };
         let state = WitnessState { primary: Some(report), ..WitnessState::default() };
         assert_eq!(

@@ -52,7 +52,7 @@ const FORMAT_5_LOSS: &[u8] = include_bytes!("released/format-5-loss.tar.gz");
 const MOVED_PEER_PORTS: [u16; 3] = [25_440, 25_450, 25_460];
 
 /// An example of format 6: the primary of a pair, and its archive. It has taken a switchover back
-/// between the puts of `before` and `after`, so its chain has a gap there.
+/// between the puts of `before` and `after`.
 const FORMAT_6: &[u8] = include_bytes!("released/format-6.tar.gz");
 
 /// The peer ports of the released clusters. They are stored in the data, so they must be the same,
@@ -463,6 +463,8 @@ async fn the_stored_example_of_format_6_opens_as_the_primary_that_has_taken_a_sw
         ];
         assert_eq!(commands.run(&restore).await.expect_exit(0).json()["keys"], keys);
     }
+
+    commands.run(&["backup", "verify", "--from", &archive]).await.expect_exit(0);
 
     cluster[0].plan.bootstrap = String::new();
     cluster[0].plan.extra = vec!["--archive".to_owned(), archive];

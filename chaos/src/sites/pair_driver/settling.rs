@@ -146,12 +146,7 @@ impl TwoSiteDriver<'_> {
     pub(crate) fn finish(&mut self) -> Result<(), WaitTimeout> {
         self.settle()?;
         let standby = 1 - self.primary();
-        // A switchover that is taken back leaves a gap in the chain.
-        let has_gap = |node: Consensus| {
-            node.site().history.iter().any(|it| it.kind == SiteEventKind::SwitchoverAbandoned)
-        };
-        let has_lost_objects =
-            self.has_lost_objects || self.running(0).chain(self.running(1)).any(has_gap);
+        let has_lost_objects = self.has_lost_objects;
         for site in self.running(0).chain(self.running(1)).map(|node| node.site()) {
             let is_needless = |detail: &str| !has_lost_objects || detail.contains("hash");
             let mut fills =

@@ -11,7 +11,8 @@ use serde::Serialize;
 
 use crate::{
     exit::{
-        LeaderTransferOutcomeUnknown, MemberChangeOutcomeUnknown, ResultNotPrinted, UsageError,
+        LeaderTransferOutcomeUnknown, MemberChangeOutcomeUnknown, ResultNotPrinted,
+        SiteOrderOutcomeUnknown, UsageError,
     },
     output::{Output, format::legible_json, stdio},
 };
@@ -74,6 +75,9 @@ impl ErrorReport {
             (Some(_), None) if error.is::<MemberChangeOutcomeUnknown>() => Some(
                 "`mainstay member list` shows who is a member; ask again if that is not as it should be"
                     .to_owned(),
+            ),
+            (Some(_), None) if error.is::<SiteOrderOutcomeUnknown>() => Some(
+                "`mainstay dr status` with both sites as endpoints shows which one takes writes".to_owned(),
             ),
             (Some(call), None) => advice(call),
             (None, None) if error.is::<ResultNotPrinted>() => {

@@ -204,6 +204,9 @@ impl<'a> SiteRules<'a> {
         };
         let advice = if status.failover == "on" && status.loss_ms_max.is_some() {
             format!("Wait: {label} takes over by itself when the primary's permit has expired.")
+        } else if status.failover == "paused" {
+            "Automatic failover is paused. Bring the primary back, or run mainstay dr resume."
+                .to_owned()
         } else {
             format!("Bring the primary back, or check what a failover to {label} would lose.")
         };

@@ -5,7 +5,8 @@
 //! log was purged before they could be archived), and a restore needs a base from after the gap.
 //!
 //! The body is the codec's list of (term, envelope) of the entries, compressed. Entries of Raft's
-//! own (memberships and blank ones) have an empty envelope: they mean nothing in another cluster.
+//! own (memberships and blank ones) have an empty envelope, and so have those of a site that was closed
+//! and has opened again: they mean nothing in another cluster.
 
 use bytes::Bytes;
 use mainstay_codec::FileKind;

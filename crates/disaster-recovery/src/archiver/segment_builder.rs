@@ -37,6 +37,21 @@ pub(crate) fn point_after(entries: &[LogEntry], from: &RestorePoint) -> Option<R
     })
 }
 
+/// Empties those of the `entries` after `from` that a site applied while it was closed, up to the one
+/// that has `reopened` it. They did not count in its sequence, and must not in another cluster.
+pub(crate) fn blank_while_closed(
+    entries: &mut [LogEntry],
+    from: &RestorePoint,
+    reopened: &RestorePoint,
+) {
+    let counted =
+        usize::try_from(reopened.sequence.saturating_sub(from.sequence)).unwrap_or(usize::MAX);
+    let until_reopened =
+        entries.iter_mut().take_while(|entry| entry.index <= reopened.position.index);
+    let envelopes = until_reopened.filter(|entry| !entry.payload.is_empty());
+    envelopes.skip(counted).for_each(|entry| entry.payload.clear());
+}
+
 /// Whether the entries change nothing but the clock of the store.
 pub(crate) fn are_only_ticks(entries: &[LogEntry]) -> bool {
     entries.iter().all(|entry| {

@@ -71,7 +71,7 @@ impl PairHandle {
             current.map_err(|_no_leader| refused("this site has no leader with a quorum"))?;
             if self.consensus.primary_epoch().is_err() {
                 return Err(refused(
-                    "the rules are changed at the primary, and this site is not it",
+                    "the rules are changed at the primary while it takes writes; name both sites as endpoints, and see mainstay dr status",
                 ));
             }
             let is_old_format = self.consensus.settings().format < PAIR_FORMAT;
@@ -184,7 +184,7 @@ impl PairHandle {
         }
         let found = sites.witness_at(&witness.endpoints).all_endpoints().await;
         let (endpoints, voters) = found.map_err(|why| refused(why.to_string()))?;
-        let (urls, known) = (endpoints.join(","), endpoints.len());
+        let (urls, known) = (endpoints.join(","), sites.witness_at(&endpoints).responding().await);
         witness.endpoints = endpoints;
         if !dry_run {
             let rules =
@@ -198,7 +198,7 @@ impl PairHandle {
             "the earlier witness can then be stopped; change the option witness at the next restart".to_owned(),
         ];
         steps.extend((known < voters).then(|| {
-            format!("warning: {known} URLs are known of its {voters} voters, so it may be lost with one site; name all, or give its nodes an advertise_client_url that this site reaches")
+            format!("warning: this site reaches {known} of its {voters} voters, so it may be lost with one site; start the others, and name a URL of each")
         }));
         Ok(steps)
     }

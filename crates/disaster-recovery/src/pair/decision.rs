@@ -5,7 +5,7 @@
 //!   on. So a site that takes over does not impose the options that it had as the standby.
 //! - In a pair, an option that is not given changes nothing. For an archive alone it proposes its
 //!   default, and without any archive no rules are kept.
-//! - A change of roles never ends the encryption.
+//! - A change of roles never ends the encryption, nor do the options that a site had before it.
 
 use mainstay_consensus::VoterOptions;
 use mainstay_kv::{FailoverMode, PairOptions, PairRules, PairSite, PairWitness};
@@ -110,7 +110,7 @@ fn with_agreed_options(stored: &PairRules, facts: &PairFacts) -> PairRules {
         let is_inherited = stored.agreed.archive_keys.as_ref().and_then(|it| it.get(1..))
             == keys.as_deref()
             && is_readable;
-        if !is_inherited && (is_readable || is_moved || !stored.is_paired()) || facts.applies_all {
+        if !is_inherited && (is_readable || is_moved || !stored.is_paired() || facts.applies_all) {
             agreed.archive_keys = keys;
         }
     }
@@ -140,9 +140,7 @@ fn with_agreed_options(stored: &PairRules, facts: &PairFacts) -> PairRules {
     if let Some(Some(endpoints)) = agreement.new_value(&mut agreed.witness, |it| &it.witness) {
         match facts.witnesses.iter().find(|witness| witness.endpoints == endpoints) {
             // The other URLs of the witness in use were added to those of the options.
-            Some(_) if facts.applies_all && stored.has_witness_at(&endpoints) => {
-                rules.has_left = false
-            }
+            _ if facts.applies_all && stored.has_witness_at(&endpoints) => rules.has_left = false,
             Some(witness) => (rules.witness, rules.has_left) = (Some(witness.clone()), false),
             // The value stays new until that witness responds.
             None => agreed.witness.clone_from(&stored.agreed.witness),

@@ -209,7 +209,11 @@ impl PairHandle {
         facts: &mut PairFacts,
     ) -> Option<Result<(), WitnessProbeError>> {
         let endpoints = facts.voters.agreed(|it| it.pair.witness.clone())??;
-        let is_new = facts.applies_all || stored.rules.agreed.witness.as_ref() != Some(&endpoints);
+        let is_new = if facts.applies_all {
+            !stored.rules.has_witness_at(&endpoints)
+        } else {
+            stored.rules.agreed.witness.as_ref() != Some(&endpoints)
+        };
         let is_known = facts.witnesses.iter().any(|witness| witness.endpoints == endpoints);
         if !is_new || is_known || stored.rules.epoch != facts.epoch {
             return None;

@@ -220,6 +220,11 @@ impl<'a> SegmentReplay<'a> {
             self.state.last = position;
             return Ok(true);
         };
+        if self.state.store.site().is_closed() {
+            // Only a site that has taken its switchover back archives a further envelope.
+            let chain = self.state.store.site().chain;
+            self.state.store.replay_opening(chain, None);
+        }
         if !whole {
             match self.target.step(&self.state.store, &envelope, position.term) {
                 ReplayAction::Apply => {}

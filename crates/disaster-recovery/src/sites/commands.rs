@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use mainstay_consensus::ProposeError;
-use mainstay_kv::{Refusal, SiteEvent, SiteEventKind, Store, Takeover};
+use mainstay_kv::{EPOCH_JUMP, Refusal, SiteEventKind, Store, Takeover};
 use mainstay_roles::{
-    Change, Obstacle, Order, Outcome, Phase, REPLACEMENT_EPOCHS, Read, Step, check_order,
-    checked_loss_ms, outcome,
+    Change, Obstacle, Order, Outcome, Phase, REPLACEMENT_EPOCHS, Read, Step, WitnessState,
+    check_order, checked_loss_ms, outcome,
 };
 use mainstay_world::{self as world, BoxFuture, Instant};
 
@@ -122,7 +122,10 @@ impl Sites {
             let Some(view) = self.view().filter(|it| it.site.changes > before.site.changes) else {
                 continue;
             };
-            if view.phase == Phase::Standby && before.phase == Phase::Primary {
+            if view.phase == Phase::Standby
+                && before.phase == Phase::Primary
+                && view.site.next_segment == 1
+            {
                 // The new primary's report is awaited; the last response stays if this fails.
                 let _noted =
                     world::timeout(PROPOSAL_TIMEOUT, self.read_witness(&view, view.chain.home))
@@ -130,11 +133,9 @@ impl Sites {
             }
             let last =
                 view.site.history.last().map(|event| event.detail.as_str()).unwrap_or_default();
-            let is_failover =
-                |it: &SiteEvent| (it.kind, it.epoch) == (SiteEventKind::Failover, view.chain.epoch);
-            let has_failed_over = view.site.history.iter().any(is_failover);
-            match outcome(stored, &self.facts(&view), has_failed_over, &self.observations().witness)
-            {
+            let state = self.observations().witness;
+            let has_failed_over = self.has_failed_over(before, &view, &state);
+            match outcome(stored, &self.facts(&view), has_failed_over, &state) {
                 Outcome::Pending => {}
                 Outcome::Done if view.phase != Phase::Primary => return Ok(()),
                 Outcome::Done => {
@@ -157,30 +158,52 @@ impl Sites {
         Err(self.unfinished())
     }
 
+    /// Whether a failover has happened between two views, by the history or by the jump of the
+    /// revision that the witness knows.
+    fn has_failed_over(&self, before: &SiteView, now: &SiteView, state: &WitnessState) -> bool {
+        let mut since = now.site.history.iter().filter(|event| event.epoch > before.chain.epoch);
+        let jumped = self.consensus().read(Store::revision) + EPOCH_JUMP;
+        since.any(|event| matches!(event.kind, SiteEventKind::Failover | SiteEventKind::Deposed))
+            || state.successor_of(before.chain.epoch).is_some_and(|last| last.revision >= jumped)
+    }
+
     /// What this site is now.
     fn standing(&self) -> &'static str {
         match self.phase() {
             Phase::Primary if self.consensus().is_site_open() => "this site takes writes",
             Phase::Primary => "this site is the primary",
             Phase::Fenced | Phase::Joining => "this cluster is fenced",
-            Phase::Standby | Phase::Filling { .. } | Phase::Deposed => "this site is the standby",
+            Phase::Standby | Phase::Filling { .. } | Phase::Deposed => {
+                "the other site is the primary"
+            }
             _changing => "this site takes no writes",
         }
     }
 
     /// Says which site takes writes while an order has not ended, and how to go on.
     fn unfinished(&self) -> RoleChangeError {
+        let (seen, epoch) = (self.observations(), self.view().map_or(0, |view| view.chain.epoch));
         let advice = match self.phase() {
-            Phase::HandingOver(_) => Obstacle::EndInDoubt.to_string(),
-            Phase::Primary => "this site is the primary, and is not known to take writes; mainstay \
-                               dr status says why"
-                .to_owned(),
-            Phase::Standby => "the other site is the primary, and is not known to take writes; if \
-                               mainstay dr status shows that it is lost, run mainstay dr failover here"
-                .to_owned(),
-            _ => format!("{}; it goes on by itself, or back with mainstay dr cancel", self.standing()),
+            Phase::HandingOver(_) if seen.witness.successor_of(epoch).is_none() => {
+                return RoleChangeError::Unfinished(format!(
+                    "the change has not ended: {}",
+                    Obstacle::EndInDoubt
+                ));
+            }
+            Phase::Primary => "this site is the primary, and is not known to take writes",
+            Phase::Standby | Phase::HandingOver(_) => {
+                "the other site has become the primary, and is not known to take writes, or in a \
+                 drill to switch back"
+            }
+            Phase::Replacing => {
+                "this cluster takes no writes yet, and goes on by itself; mainstay dr cancel works \
+                 only until it has closed the primary"
+            }
+            _ => "this site takes no writes; it goes on by itself, or back with mainstay dr cancel",
         };
-        RoleChangeError::Unfinished(format!("the change has not ended: {advice}"))
+        let cause = seen.error.or(seen.witness_error).map(|why| format!(" (last error: {why})"));
+        let cause = cause.unwrap_or_default();
+        RoleChangeError::Unfinished(format!("the change has not ended: {advice}{cause}"))
     }
 }
 

@@ -44,7 +44,7 @@ impl Sites {
     /// The facts that take no call, without the memory of a leader.
     pub(super) fn facts(&self, view: &SiteView) -> SiteFacts {
         let (consensus, site, seen) = (self.consensus(), &view.site, self.observations.borrow());
-        let opened_with = site.reopened_at().or(site.opened_at.map(|at| at.sequence));
+        let opened_with = site.reopened_at().or(site.opened_at).map(|at| at.sequence);
         SiteFacts {
             cluster_id: view.identity.cluster_id,
             store: self.store(),
@@ -187,16 +187,16 @@ impl<'a> Decision<'a> {
     async fn archivers_tail(&mut self) -> Result<Tail, SiteStepError> {
         let (archiver, reopened_at) = (self.sites.archiver(), self.view.site.reopened_at());
         if reopened_at.is_some() {
-            // A node that does not lead may not have seen the base yet.
+            // A node that does not lead may not have seen the newest segment.
             archiver.take_inventory().await;
         }
         let state = archiver.shared.state.borrow().clone();
         let tail = state.tail.filter(|_tail| state.status.chain == self.view.chain.id);
         let why = match &tail {
             Some(tail) if tail.end.is_some() => None,
-            Some(tail) if Some(tail.to.sequence) <= reopened_at => {
+            Some(tail) if reopened_at.is_some_and(|at| tail.to.position.index < at.index) => {
                 state.status.error.or_else(|| {
-                    Some("the archive has no base yet from after the last switchover".to_owned())
+                    Some("the archive still lacks the end of the last switchover".to_owned())
                 })
             }
             _ => state.status.error,

@@ -99,14 +99,14 @@ impl Decision<'_> {
     pub(super) fn outage_began_ms(&self, change: &Change) -> Option<u64> {
         let written_ms = self.sites.consensus().read(Store::wall_ms);
         match (self.view.phase, &change.event) {
-            _ if change.phase != Phase::Primary => None,
             (Phase::Replacing, _) => None,
             (_, Some(Event::Opened(end))) if end.kind == ChainEndKind::Failover => {
                 // A primary that yields reports although it refuses writes.
                 let last = self.replaced_report().filter(|last| !last.yields)?;
                 Some(last.wall_ms.max(written_ms))
             }
-            _ => Some(written_ms),
+            (_, Some(Event::Opened(_planned))) => Some(written_ms),
+            _ => None,
         }
     }
 
@@ -249,9 +249,11 @@ impl Decision<'_> {
             Ok(()) => Ok(true),
             Err(error) if error.kind == ObjectErrorKind::AlreadyExists => Ok(false),
             Err(error) => {
-                if error.kind != ObjectErrorKind::OutcomeUnknown {
-                    *end_put = EndPut::NotSent;
-                }
+                *end_put = match error.kind {
+                    ObjectErrorKind::Refused => EndPut::Refused,
+                    ObjectErrorKind::Temporary => EndPut::NotSent,
+                    _ => EndPut::InDoubt,
+                };
                 Err(archive.store_error(error))
             }
         }

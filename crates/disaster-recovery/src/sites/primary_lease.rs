@@ -138,6 +138,9 @@ impl LeaseRenewalLoop {
                         state.permit.map(|_held| Instant::now() + PERMIT_TTL_DEFAULT);
                 });
                 self.sites.wake_reconciler.notify_one();
+                if view.site.is_closed() {
+                    return Ok(interval(view));
+                }
                 return Err(WitnessError(format!(
                     "cluster {holder} has taken the permit to fail over; if that site is gone for \
                      good, delete the keys below mainstay/sites/{}/ at the witness",

@@ -32,7 +32,7 @@ pub(super) async fn join(sites: &Sites, view: &SiteView) -> Result<(), SiteStepE
             [only] => only,
             [] => {
                 return blocked(format!(
-                    "no cluster archives to {location} yet; give the primary this --archive"
+                    "no cluster archives to {location} yet; wait for the primary, or give it this --archive"
                 ));
             }
             ref several => {

@@ -102,6 +102,15 @@ impl WitnessClient {
         }
     }
 
+    /// At how many of the URLs a node responds.
+    pub(crate) async fn responding(&self) -> usize {
+        join_all(self.endpoints.iter().map(|url| self.cluster_at(url)))
+            .await
+            .iter()
+            .flatten()
+            .count()
+    }
+
     /// The sorted URLs, and the number of voters. If there are fewer URLs than voters, the URL that
     /// each voter advertises is added, provided that the witness responds there.
     pub(crate) async fn all_endpoints(&self) -> Result<(Vec<String>, usize), WitnessError> {

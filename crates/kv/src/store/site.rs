@@ -24,6 +24,9 @@ const HISTORY_MAX: usize = 100;
 /// The maximum number of earlier chains that are remembered, so that retention finds them.
 const EARLIER_CHAINS_MAX: usize = 256;
 
+/// The index of the entry that opens a site again, until the store is told its position.
+const UNRECORDED: u64 = u64::MAX;
+
 impl Store {
     /// The role of this cluster. The clone of the `Arc` stays as it is now.
     #[must_use]
@@ -48,8 +51,9 @@ impl Store {
     pub fn record_entry_position(&mut self, index: u64, term: u64) {
         let Site { chain, opened_at, closed_at, .. } = &*self.site;
         let opens = self.site.is_primary() && chain.id != 0 && opened_at.is_none();
+        let reopens = closed_at.is_some_and(|at| at.index == UNRECORDED);
         let closes = self.site.is_closed() && closed_at.is_none();
-        if opens || closes {
+        if opens || closes || reopens {
             let (sequence, revision, wall_ms) = (self.sequence, self.revision(), self.wall_max_ms);
             let point =
                 SiteLogPosition { index, term, sequence, revision, wall_ms, hash: self.hash() };
@@ -188,8 +192,10 @@ impl Store {
             }
             (site.opened_at, site.closed_at, site.base, site.next_segment) = (None, None, None, 1);
         }
-        if site.is_primary() && role != SiteRole::Primary {
-            site.closed_at = None;
+        match (site.is_primary(), role == SiteRole::Primary, &mut site.closed_at) {
+            (true, false, closed_at) => *closed_at = None,
+            (false, true, Some(closed_at)) => closed_at.index = UNRECORDED,
+            _ => {}
         }
         (site.role, site.chain, site.takeover) = (role, chain, takeover);
         site.changes += 1;

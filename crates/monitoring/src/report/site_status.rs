@@ -101,11 +101,16 @@ pub(super) fn with_alarms(sites: &Sites) -> (SiteStatus, Vec<Fact>) {
 
 /// The alarm for protections that all voters ask for, and that are not in force.
 fn unprotected(unmet: &[String]) -> Option<Fact> {
-    let unmet = Some(unmet.join(" ")).filter(|text| !text.is_empty())?;
-    Some(FactKind::Unprotected.fact(format!(
-        "all voters of the primary have the options {unmet}, and the rules in force protect less; \
-         run mainstay dr pair apply, or change the options"
-    )))
+    let remedy = match unmet.iter().find_map(|rule| rule.strip_prefix("witness=")) {
+        Some(urls) => format!("move-witness {urls}"),
+        None => format!("set {}", unmet.join(" ")),
+    };
+    let text = format!(
+        "all voters of the primary have the options {}, and the rules in force protect less; run \
+         mainstay dr pair {remedy}, or change the options",
+        unmet.join(" ")
+    );
+    (!unmet.is_empty()).then(|| FactKind::Unprotected.fact(text))
 }
 
 fn alarms(status: &SiteStatus, findings: SiteObservations, is_primary: bool) -> Vec<Fact> {

@@ -11,6 +11,7 @@ const BY_APPLY: &str = "To change the rule instead, give all voters of the prima
 const BY_SET: &str = "To change the rule instead, run `mainstay dr pair set RULE=VALUE`.";
 const OF_WITNESS: &str = "To use another witness instead, run `mainstay dr pair move-witness`; to use \
     none, `mainstay dr pair leave`.";
+const WITHOUT_WITNESS: &str = "To form a pair instead, run `mainstay dr pair move-witness`.";
 const OF_ARCHIVE: &str = "To do without the archive instead, run `mainstay dr pair leave` if there is \
     a standby, and restart all voters without it.";
 const OF_KEYS: &str = "To change the keys instead, restart all nodes with a file that still has the key \
@@ -76,7 +77,8 @@ fn of_pair(
     }
     let witness = rules.witness.as_ref().map(|witness| witness.endpoints.join(","));
     if !own.witness.as_ref().is_some_and(|urls| rules.has_witness_at(urls)) {
-        found.extend(difference("witness", list(&own.witness), witness, OF_WITNESS));
+        let remedy = if witness.is_some() { OF_WITNESS } else { WITHOUT_WITNESS };
+        found.extend(difference("witness", list(&own.witness), witness, remedy));
     }
     if let Some(name) = site_name.filter(|name| !name.is_empty()) {
         found.extend(difference("site", own.site.clone(), Some(name.to_owned()), BY_APPLY));

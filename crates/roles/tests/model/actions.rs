@@ -29,6 +29,8 @@ pub(crate) enum Action {
     Restart(usize),
     /// A site is lost for good, and restored from the archive with its old options.
     Restore(usize),
+    /// A primary purges entries that it has not archived, so that its chain continues from a base.
+    PurgeLog(usize),
     LoseStore,
     RegainStore,
     Order(usize, Order),
@@ -70,6 +72,7 @@ impl World {
                 self.list_fates(at, actions, search);
                 actions.extend([Fate::Unseen, Fate::Late].map(|fate| Action::Lease(at, fate)));
                 actions.push(Action::Crash(at));
+                actions.extend((site.phase == Phase::Primary).then_some(Action::PurgeLog(at)));
                 actions.extend((!self.has_restored).then_some(Action::Restore(at)));
             }
             if self.orders_left > 0 {
@@ -114,7 +117,7 @@ impl World {
                 let renews = matches!(step, LeaseStep::Renew(_));
                 renews && !site.is_down && site.rules.witness == Some(witness)
             }),
-            Action::Crash(_) | Action::Restore(_) | Action::LoseStore => true,
+            Action::Crash(_) | Action::Restore(_) | Action::PurgeLog(_) | Action::LoseStore => true,
             _ => false,
         }
     }
@@ -150,6 +153,9 @@ impl World {
             Action::Crash(at) => {
                 self.is_end_possible |= matches!(self.sites[at].phase, Phase::HandingOver(_));
                 (self.sites[at].is_down, self.sites[at].memory) = (true, Memory::default());
+            }
+            Action::PurgeLog(at) => {
+                (self.sites[at].has_gap, self.sites[at].has_unarchived) = (true, true)
             }
             Action::Restart(at) => self.sites[at].is_down = false,
             Action::Restore(at) => {

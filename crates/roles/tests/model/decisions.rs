@@ -94,10 +94,13 @@ impl World {
                 // A primary that has left its pair needs no permit, so that none can be waited for.
                 self.is_overridden |= decision.facts.rules.has_left && phase == Phase::Replacing;
                 let response = self.call(Call::End { chain, number, end }, fate, search);
-                if fate != Fate::Refused && matches!(phase, Phase::HandingOver(_)) {
-                    self.is_end_possible = true;
+                if matches!(phase, Phase::HandingOver(_)) {
+                    let is_refused =
+                        fate == Fate::Refused && decision.facts.end_put == EndPut::NotSent;
+                    self.is_end_possible |= !is_refused;
                     if !is_stale {
-                        self.sites[at].memory.end_put = EndPut::InDoubt;
+                        self.sites[at].memory.end_put =
+                            if is_refused { EndPut::Refused } else { EndPut::InDoubt };
                     }
                 }
                 let tail = self.tail(at, chain);

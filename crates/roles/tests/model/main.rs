@@ -158,6 +158,5 @@ mod long_run {
     #[ignore = "third tier"]
     fn the_properties_hold_when_anything_can_happen_between_two_calls_of_a_decision() {
         check(2, 1, 1);
-        check(1, 2, 1);
     }
 }

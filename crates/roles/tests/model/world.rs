@@ -287,7 +287,6 @@ impl World {
             (site.has_unarchived, site.has_unbounded_writes) =
                 (site.phase == Phase::Primary, false);
         } else if (before.phase == Phase::Primary) != (site.phase == Phase::Primary) {
-            site.has_gap |= before.writes_its_chain() && site.phase == Phase::Primary;
             (site.has_unarchived, site.closing_segment) = (true, None);
             site.owes_switch_back = false;
         }

@@ -10,14 +10,15 @@ use std::{collections::BTreeMap, time::Duration};
 use clap::{Args, Subcommand};
 use futures_util::future::join_all;
 use mainstay_client::{
-    Client, ClientOptions, PauseRequest, SiteCommand, SitePlan, SiteRequest, SiteStatus,
+    CallError, Client, ClientOptions, PauseRequest, SiteCommand, SitePlan, SiteRequest, SiteStatus,
+    TookEffect,
 };
 use mainstay_world::whole_ms;
 use serde_json::json;
 
 use crate::{
     commands::recovery::recover::is_confirmed,
-    exit::{CommandRefused, Exit},
+    exit::{CommandRefused, Exit, SiteOrderOutcomeUnknown},
     output::{
         Output,
         format::{legible_line, parse_duration, show_ms, show_time},
@@ -113,6 +114,17 @@ pub(crate) async fn run(
     client: &Client,
     output: Output,
 ) -> anyhow::Result<Exit> {
+    Box::pin(dispatch(arguments, client, output)).await.map_err(|error| {
+        let is_unknown = |call: &CallError| call.took_effect == TookEffect::Unknown;
+        if error.downcast_ref().is_some_and(is_unknown) {
+            error.context(SiteOrderOutcomeUnknown)
+        } else {
+            error
+        }
+    })
+}
+
+async fn dispatch(arguments: DrArguments, client: &Client, output: Output) -> anyhow::Result<Exit> {
     let (order, DryRunArguments { dry_run }, force, yes) = match arguments.command {
         DrCommand::Status => return status(&probe_all(client).await?, output),
         DrCommand::History => return history(&probe_all(client).await?, output),

@@ -226,7 +226,12 @@ impl ArchiverLoop {
         };
         let states =
             self.checkpoints.last_within(last - 1, last).and_then(|checkpoint| checkpoint.state);
-        Ok(ours == theirs
+        // The archive has no payloads of the entries of a closed site.
+        let is_same = |(ours, theirs): (&LogEntry, &LogEntry)| {
+            ours == theirs || theirs.payload.is_empty() && ours.position() == theirs.position()
+        };
+        Ok(ours.len() == theirs.len()
+            && ours.iter().zip(theirs).all(is_same)
             && states.zip(segment.to.state).is_none_or(|(ours, theirs)| ours == theirs))
     }
 

@@ -17,7 +17,7 @@ use crate::{
             ArchiverLoop, ArchivingError, PAUSE_MIN, STEP_INTERVAL_MAX,
             state::{BucketRegistration, ChainState},
         },
-        segment_builder::{are_only_ticks, cut_at_checkpoint, point_after},
+        segment_builder::{are_only_ticks, blank_while_closed, cut_at_checkpoint, point_after},
     },
 };
 
@@ -73,11 +73,6 @@ impl ArchiverLoop {
         identity: Identity,
         started: Instant,
     ) -> Result<Duration, ArchivingError> {
-        let applied_sequence = self.checkpoints.newest().map_or(0, |newest| newest.sequence);
-        if self.site.reopened_at().is_some_and(|sequence| applied_sequence <= sequence) {
-            // The site's task proposes an entry, so that a base can be told from the closed state.
-            return Ok(PAUSE_MIN);
-        }
         let from = self.start_point(archive, identity).await?;
         let closed_at = self.site.closed_at.filter(|_at| self.site.is_closed());
         let closed_at = closed_at.map(RestorePoint::from);
@@ -105,6 +100,9 @@ impl ArchiverLoop {
             Err(AppliedLogError::Purged { .. }) => return Ok(Duration::ZERO),
             Err(error) => return Err(ArchivingError::Log(error)),
         };
+        if let Some(reopened_at) = self.site.reopened_at() {
+            blank_while_closed(&mut entries, &from, &reopened_at.into());
+        }
         let is_ahead = entries.last().is_some_and(|last| last.index > applied);
         let to = 'end: {
             planted!(
@@ -131,7 +129,7 @@ impl ArchiverLoop {
         assert_eq!(to.position.index, after + entries.len() as u64, "a segment has no hole");
         let counted = entries.iter().filter(|entry| !entry.payload.is_empty()).count() as u64;
         if closed_at.is_some() && to.sequence != from.sequence + counted {
-            // The site was deposed before a base had closed the gap of a switchover that it gave up.
+            // It was deposed before it had archived the entries of a switchover that it gave up.
             return Ok(STEP_INTERVAL_MAX);
         }
         // A wrong hash in a segment would fail every restore through it. Waiting clients go first.
@@ -240,17 +238,14 @@ impl ArchiverLoop {
     }
 
     /// The point after which the next segment continues: the end of the chain, or a base if the log
-    /// does not reach back to there, or the site was closed since.
+    /// does not reach back to there.
     async fn start_point(
         &mut self,
         archive: &Archive,
         identity: Identity,
     ) -> Result<RestorePoint, ArchivingError> {
         let purged = self.consensus.raft_position().purged.unwrap_or(0);
-        let reopened_at = self.site.reopened_at();
-        let is_kept = |point: &RestorePoint| {
-            point.position.index >= purged && Some(point.sequence) > reopened_at
-        };
+        let is_kept = |point: &RestorePoint| point.position.index >= purged;
         let tail = self.chain.state.tail();
         if let Some(from) =
             tail.map(|tail| tail.to).filter(is_kept).or(self.chain.state.base().filter(is_kept))
@@ -277,8 +272,8 @@ impl ArchiverLoop {
             warn!(
                 archived = archived.index,
                 continued = base.at.position.index,
-                "the log was purged before it was archived, or a switchover was given up; points \
-                 between these two entries cannot be restored"
+                "the log was purged before it was archived; points between these two entries \
+                 cannot be restored"
             );
             self.publish(|state| state.status.gaps += 1);
         }

@@ -136,7 +136,7 @@ fn a_pair_adopts_only_keys_that_can_read_its_archive() {
 }
 
 #[test]
-fn a_change_of_roles_does_not_end_the_encryption_but_new_options_or_an_operator_do() {
+fn a_change_of_roles_does_not_end_the_encryption_but_new_options_do() {
     let with_keys = |keys: &[&str]| {
         let archive_keys = Some(keys.iter().map(|key| (*key).to_owned()).collect());
         PairOptions { archive_keys, ..paired() }
@@ -147,7 +147,7 @@ fn a_change_of_roles_does_not_end_the_encryption_but_new_options_or_an_operator_
     let rules = after(&after(&encrypted, &at_b), &at_b);
     assert_eq!((rules.key_in_use(), rules.archive_keys()), (Some("k"), encrypted.archive_keys()));
     at_b.applies_all = true;
-    assert_eq!(after(&rules, &at_b).key_in_use(), None);
+    assert_eq!(after(&rules, &at_b).key_in_use(), Some("k"));
     assert_eq!(after(&encrypted, &facts([&clear_first; 3])).key_in_use(), None);
 }
 

@@ -175,7 +175,7 @@ fn show(nodes: &[(Client, PairStatus)], output: Output) -> anyhow::Result<Exit> 
     if let Some(ms) = rules.failover_paused_ms {
         note(&format!(
             "Automatic failover is paused for {}; mainstay dr resume ends that.",
-            show_ms(ms)
+            show_ms(ms.next_multiple_of(1_000))
         ));
     }
     if !rules.stored {
