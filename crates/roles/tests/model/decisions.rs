@@ -85,7 +85,10 @@ impl World {
                 false
             }
             Step::Claim(claim) => {
-                let call = Call::Report { witness: decision.witness.unwrap(), claim };
+                let call = Call::Report {
+                    witness: decision.witness.expect("the rules name a witness"),
+                    claim,
+                };
                 decision.facts.read.has_permit = self.call(call, fate, search) == Some(true);
                 decision.facts.read.has_permit && phase != Phase::Replacing
             }

@@ -109,7 +109,7 @@ fn check(faults: u8, orders: u8, delays: u8) -> BTreeSet<(&'static str, &'static
     {
         println!("faults: {faults}, orders: {orders}, delays: {delays}, states: {states}");
     }
-    checker.model().transitions.lock().unwrap().clone()
+    checker.model().transitions.lock().expect("no search has panicked").clone()
 }
 
 #[test]

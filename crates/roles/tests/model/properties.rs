@@ -94,7 +94,7 @@ impl World {
         let ends_well = loop {
             let mut hasher = DefaultHasher::new();
             self.hash(&mut hasher);
-            if search.ends_well.lock().unwrap().contains(&hasher.finish()) {
+            if search.ends_well.lock().expect("no search has panicked").contains(&hasher.finish()) {
                 break true;
             }
             visited.push(hasher.finish());
@@ -104,7 +104,11 @@ impl World {
                 false => break is_good(&self),
             }
         };
-        search.ends_well.lock().unwrap().extend(visited.into_iter().filter(|_state| ends_well));
+        search
+            .ends_well
+            .lock()
+            .expect("no search has panicked")
+            .extend(visited.into_iter().filter(|_state| ends_well));
         ends_well
     }
 

@@ -32,7 +32,10 @@ impl World {
         let newest = self.newest_segment(chain.id);
         match read {
             Read::Witness(_) | Read::LastWitness => {
-                respond!(witness, self.witnesses[decision.witness.unwrap()].clone());
+                respond!(
+                    witness,
+                    self.witnesses[decision.witness.expect("the rules name a witness")].clone()
+                );
             }
             Read::StandbyReport => respond!(standby_report, self.read_standby(at, decision)),
             Read::Segments => respond!(segments, self.apply_segments(at, decision, search)),
@@ -47,8 +50,10 @@ impl World {
                 respond!(reported_segment, found);
             }
             Read::NewerBase => {
-                let mut unapplied = self.objects(chain.id).segments.iter().skip(next as usize - 1);
-                respond!(newer_base, unapplied.any(|segment| segment.is_after_gap));
+                respond!(
+                    newer_base,
+                    self.objects(chain.id).segments_from(next).any(|it| it.is_after_gap)
+                );
             }
             Read::HasLaterChain => {
                 let later = self.objects(chain.id).end.map(|end| chain_after(chain, &end));
@@ -81,7 +86,7 @@ impl World {
     fn read_standby(&self, at: usize, decision: &mut Decision) -> bool {
         let (other, chain) = (&self.sites[1 - at], decision.facts.chain);
         let (cluster_id, epoch) = (other.cluster_id, other.chain.epoch);
-        let mut state = self.witnesses[decision.witness.unwrap()].clone();
+        let mut state = self.witnesses[decision.witness.expect("the rules name a witness")].clone();
         state.standby =
             Some(SiteReport { cluster_id, epoch, store: Some(0), ..Default::default() });
         decision.facts.read.witness = Fact::Known(state);
@@ -93,7 +98,7 @@ impl World {
 
     fn apply_segments(&mut self, at: usize, decision: &Decision, search: &Search) -> Segments {
         let (objects, next) = (self.objects(decision.facts.chain.id), decision.facts.next_segment);
-        match (objects.segments.get(next as usize - 1).copied(), objects.end) {
+        match (objects.segments_from(next).next(), objects.end) {
             (Some(segment), _) if segment.is_after_gap => Segments::Broken(String::new()),
             (Some(segment), _) => {
                 if !decision.is_stale {

@@ -200,6 +200,16 @@ impl From<StoredRules> for Rules {
     }
 }
 
+impl Objects {
+    /// The segments from the number `first` on.
+    pub(crate) fn segments_from(&self, first: u64) -> impl Iterator<Item = Segment> + use<> {
+        (1..)
+            .zip(self.segments.clone())
+            .filter(move |(number, _it)| *number >= first)
+            .map(|it| it.1)
+    }
+}
+
 static NO_OBJECTS: Objects = Objects { id: 0, segments: Vec::new(), end: None };
 
 impl World {
@@ -263,7 +273,11 @@ impl World {
     pub(crate) fn change(&mut self, at: usize, mut change: Change, search: &Search) {
         let before = self.sites[at].clone();
         if name(before.phase) != name(change.phase) {
-            search.transitions.lock().unwrap().insert((name(before.phase), name(change.phase)));
+            search
+                .transitions
+                .lock()
+                .expect("no search has panicked")
+                .insert((name(before.phase), name(change.phase)));
         }
         if let Some(Event::Opened(end)) = change.event {
             if search.bug == Some(Bug::KeepsEpoch) {
@@ -403,7 +417,7 @@ impl World {
 
     fn primary_report(&self, at: usize, search: &Search) -> SiteReport {
         let (site, other) = (&self.sites[at], &self.sites[1 - at]);
-        let state = &self.witnesses[site.rules.witness.unwrap()];
+        let state = &self.witnesses[site.rules.witness.expect("the rules name a witness")];
         let last = state.report_of(site.cluster_id, site.chain.epoch);
         let number = self.newest_segment(site.chain.id);
         let pending_end = state.pending_end(site.chain.epoch, number);
