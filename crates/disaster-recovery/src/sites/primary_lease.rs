@@ -15,7 +15,7 @@ use mainstay_roles::{
     LeaseStep, PERMIT_TTL_DEFAULT, PrimaryLeaseChange, SharedBucketProof, SiteReport, WitnessState,
     lease_step,
 };
-use mainstay_world::{Instant, planted};
+use mainstay_world::{self as world, Instant, planted};
 use tracing::{error, info, warn};
 
 use self::{former_witness::FormerWitness, report::PrimaryReporter};
@@ -40,6 +40,9 @@ const POLL_FRESH: Duration = Duration::from_secs(3);
 
 /// How long a standby may take to reach a reported segment before its loss counts as unknown.
 const REACH_MAX: Duration = Duration::from_secs(5);
+
+/// How long a standby waits for the response to its report, with a fast witness.
+const STANDBY_REPORT_WAIT: Duration = Duration::from_secs(1);
 
 /// The pause while the rules name no witness; a change of them ends it.
 const PAUSE_WITHOUT_WITNESS: Duration = Duration::from_secs(60 * 60);
@@ -113,6 +116,7 @@ impl LeaseRenewalLoop {
             |state: &WitnessState| (state.permit.is_some(), state.newest_in(view.chain.epoch));
         let (began, before) = (Instant::now(), brief(&self.sites.observations.borrow().witness));
         let state = self.sites.read_witness(view, view.chain.home).await;
+        let read_took = began.elapsed();
         self.update_archiver(view, state.as_ref().ok());
         let state = state?;
         if before != brief(&state) {
@@ -167,7 +171,13 @@ impl LeaseRenewalLoop {
                 }
             }
             LeaseStep::Idle if view.site.role == SiteRole::Standby => {
-                self.report_as_standby(view, witness).await?
+                // A write to a node that is lost with the primary waits for its whole deadline, and
+                // must not keep the next read from finding the permit expired.
+                let wait_max =
+                    STANDBY_REPORT_WAIT + 4 * read_took + self.sites.consensus().commit_time();
+                world::timeout(wait_max, self.report_as_standby(view, witness))
+                    .await
+                    .unwrap_or(Ok(()))?;
             }
             LeaseStep::Idle => {}
         }
