@@ -89,10 +89,25 @@ pub enum EndPut {
     Inherited,
     /// None has reached the store.
     NotSent,
-    /// The store has refused it, and would do so again.
-    Refused,
+    /// None will be sent: the store has refused it, or this node has proposed to open the site again.
+    GivenUp,
     /// One may exist, or may still appear.
     InDoubt,
+}
+
+impl EndPut {
+    /// What holds from the moment in which this node proposes to enter the phase `to`, because that may
+    /// take effect late.
+    #[must_use]
+    pub const fn proposing(self, to: Phase) -> Self {
+        if matches!((self, to), (Self::NotSent, Phase::Primary)) { Self::GivenUp } else { self }
+    }
+
+    /// What holds when this node has stored a change in the phase `from`.
+    #[must_use]
+    pub const fn after_change(from: Phase) -> Self {
+        if matches!(from, Phase::Draining(_)) { Self::NotSent } else { Self::InDoubt }
+    }
 }
 
 impl SiteFacts {

@@ -51,7 +51,7 @@ pub(crate) fn hand_over(facts: &SiteFacts, successor: Successor) -> Next {
     }
     // Under an earlier format, the archiver of any node may have sent END.
     let gives_up =
-        facts.end_put == EndPut::Refused || facts.end_put == EndPut::NotSent && facts.is_overdue;
+        facts.end_put == EndPut::GivenUp || facts.end_put == EndPut::NotSent && facts.is_overdue;
     if gives_up && facts.format >= DRAINING_FORMAT {
         return Ok(facts.abandon(Obstacle::Overdue));
     }

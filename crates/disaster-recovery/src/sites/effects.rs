@@ -250,7 +250,7 @@ impl Decision<'_> {
             Err(error) if error.kind == ObjectErrorKind::AlreadyExists => Ok(false),
             Err(error) => {
                 *end_put = match error.kind {
-                    ObjectErrorKind::Refused => EndPut::Refused,
+                    ObjectErrorKind::Refused => EndPut::GivenUp,
                     ObjectErrorKind::Temporary => EndPut::NotSent,
                     _ => EndPut::InDoubt,
                 };

@@ -125,10 +125,9 @@ impl Memory {
                 }
                 Step::Change(change) => {
                     let began_ms = decision.outage_began_ms(&change);
+                    self.end_put.1 = self.end_put.1.proposing(change.phase);
                     self.outage = decision.change(&change).await?.zip(began_ms);
-                    let is_first = matches!(view.phase, Phase::Draining(_));
-                    let end_put = if is_first { EndPut::NotSent } else { EndPut::InDoubt };
-                    self.end_put = (view.site.changes + 1, end_put);
+                    self.end_put = (view.site.changes + 1, EndPut::after_change(view.phase));
                     return Ok(Duration::ZERO);
                 }
                 Step::Note(event) => self.note(&decision, &event).await?,

@@ -17,6 +17,8 @@ pub(crate) enum Action {
     DecideOverdue(usize),
     /// The same, and the call of this number does not simply respond.
     DecideWith(usize, usize, Fate),
+    /// After the deadline, and its first call that changes something is late.
+    DecideOverdueAndLate(usize),
     Lease(usize, Fate),
     Archive(usize),
     /// A client writes while a call is under way; once.
@@ -70,6 +72,9 @@ impl World {
             }
             if self.faults_left > 0 || self.delays_left > 0 {
                 self.list_fates(at, actions, search);
+                actions.extend(
+                    site.memory.decision.is_none().then_some(Action::DecideOverdueAndLate(at)),
+                );
                 actions.extend([Fate::Unseen, Fate::Late].map(|fate| Action::Lease(at, fate)));
                 actions.push(Action::Crash(at));
                 actions.extend((site.phase == Phase::Primary).then_some(Action::PurgeLog(at)));
@@ -99,15 +104,16 @@ impl World {
     pub(crate) fn after(&self, action: Action, search: &Search) -> Option<Self> {
         let is_delay = matches!(action, Action::DecideWith(_, _, Fate::Delayed));
         let delays_left = self.delays_left.checked_sub(is_delay.into())?;
-        let faults_left = self.faults_left.checked_sub(self.is_fault(action, search).into())?;
+        let faults_left = self.faults_left.checked_sub(self.faults_in(action, search))?;
         let mut next = self.clone();
         next.run(action, search);
         next.forget_the_past();
         (next != *self).then_some(Self { faults_left, delays_left, ..next })
     }
 
-    pub(crate) fn is_fault(&self, action: Action, search: &Search) -> bool {
-        match action {
+    pub(crate) fn faults_in(&self, action: Action, search: &Search) -> u8 {
+        u8::from(match action {
+            Action::DecideOverdueAndLate(_) => return 1 + u8::from(!self.is_store_away),
             Action::DecideOverdue(_) => !self.is_store_away,
             Action::DecideWith(_, _, fate) | Action::Lease(_, fate) => {
                 !matches!(fate, Fate::Responds | Fate::Delayed)
@@ -119,7 +125,7 @@ impl World {
             }),
             Action::Crash(_) | Action::Restore(_) | Action::PurgeLog(_) | Action::LoseStore => true,
             _ => false,
-        }
+        })
     }
 
     pub(crate) fn run(&mut self, action: Action, search: &Search) {
@@ -131,6 +137,14 @@ impl World {
                 let fate_of =
                     |_| if numbers.next() == Some(number) { fate } else { Fate::Responds };
                 self.decide(at, false, fate_of, search);
+            }
+            Action::DecideOverdueAndLate(at) => {
+                self.decide(
+                    at,
+                    true,
+                    |is_read| if is_read { Fate::Responds } else { Fate::Late },
+                    search,
+                );
             }
             Action::Lease(at, fate) => {
                 let call = self.lease(at, search);

@@ -72,13 +72,15 @@ impl World {
                 true
             }
             Step::Change(change) => {
+                let memory = &mut self.sites[at].memory;
+                if !is_stale {
+                    memory.end_put = memory.end_put.proposing(change.phase);
+                }
                 let may_end =
                     matches!(change.phase, Phase::HandingOver(_)) && fate != Fate::Refused;
                 match self.call(Call::Change { site: at, change, is_stale }, fate, search) {
                     Some(true) if may_end => {
-                        let is_first = matches!(phase, Phase::Draining(_));
-                        self.sites[at].memory.end_put =
-                            if is_first { EndPut::NotSent } else { EndPut::InDoubt };
+                        self.sites[at].memory.end_put = EndPut::after_change(phase)
                     }
                     response => self.is_end_possible |= may_end && response.is_none(),
                 }
@@ -103,7 +105,7 @@ impl World {
                     self.is_end_possible |= !is_refused;
                     if !is_stale {
                         self.sites[at].memory.end_put =
-                            if is_refused { EndPut::Refused } else { EndPut::InDoubt };
+                            if is_refused { EndPut::GivenUp } else { EndPut::InDoubt };
                     }
                 }
                 let tail = self.tail(at, chain);

@@ -121,10 +121,9 @@ impl World {
         let may_force = (self.is_overridden || self.has_restored) && self.acknowledging() == 0;
         let forced = [0, 1].map(|at| Action::Order(at, Order::ForcedFailover));
         self.changes_by([0, 1].map(tasks).as_flattened(), search)
-            || [0, 1]
-                .map(Action::Expire)
-                .into_iter()
-                .any(|expire| !self.is_fault(expire, search) && self.changes_by(&[expire], search))
+            || [0, 1].map(Action::Expire).into_iter().any(|expire| {
+                self.faults_in(expire, search) == 0 && self.changes_by(&[expire], search)
+            })
             || self.changes_by(&[0, 1].map(Action::DecideOverdue), search)
             || may_force && forced.into_iter().any(|order| self.changes_by(&[order], search))
     }
