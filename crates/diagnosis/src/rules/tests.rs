@@ -500,7 +500,7 @@ fn a_standby_that_does_not_take_over_by_itself_is_not_plainly_healthy() {
         for views in [[&a[..], &b[..]].concat(), a.clone(), b.clone()] {
             let main = diagnose(&Deployment::of(&views, &[], NOW_MS)).main;
             assert_eq!(main.headline.contains("but failover is manual"), is_manual, "{main}");
-            assert_eq!(main.to_string().contains("failover = \"on\""), is_manual, "{main}");
+            assert_eq!(main.to_string().contains("set failover=on"), is_manual, "{main}");
         }
     }
 }

@@ -94,6 +94,7 @@ fn a_site_that_opens_again_knows_where_until_it_closes_the_next_time() {
         let site = primary.store.site();
         (site.closed_at.map(|at| at.index), site.reopened_at().is_some())
     };
+    assert_eq!(change(SiteRole::Primary, 9), (None, false));
     assert_eq!(change(draining, 10), (Some(10), false));
     assert_eq!(change(SiteRole::Primary, 11), (Some(11), true));
     assert_eq!(change(draining, 12), (Some(12), false));
