@@ -107,6 +107,13 @@ fn replace(value: &mut Value, base: i64) {
             if fields.get("error").is_some_and(|error| Some(error) == fields.get("message")) {
                 fields.remove("error");
             }
+            // The remaining time of a lease depends on the speed of the machine.
+            let seconds = |name| fields.get(name)?.as_str()?.parse::<u64>().ok();
+            if let (Some(left), Some(granted)) = (seconds("TTL"), seconds("grantedTTL"))
+                && left <= granted
+            {
+                fields.insert("TTL".to_owned(), Value::from(granted.to_string()));
+            }
             for (name, value) in fields {
                 replace(value, base);
                 let is_version = name == "version" && value.as_str().is_some_and(has_dots);
