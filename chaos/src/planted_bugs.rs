@@ -128,6 +128,24 @@ pub const PLANTED_BUGS: &[PlantedBug] = &[
         rules: &[Rule::TwoHolders],
     },
     PlantedBug {
+        name: "grant-on-spent-lease",
+        summary: "a repetition takes the lease of its first attempt for a fresh one",
+        scenario: "interrupted-waiters",
+        rules: &[Rule::HoldsAsTold],
+    },
+    PlantedBug {
+        name: "join-ignores-idempotency-key",
+        summary: "every copy of a request for a lock joins the queue",
+        scenario: "interrupted-waiters",
+        rules: &[Rule::OneAcquisition],
+    },
+    PlantedBug {
+        name: "long-unknown-lease",
+        summary: "a waiter that cannot know its lease has its whole time to live from the start",
+        scenario: "interrupted-waiters",
+        rules: &[Rule::AbandonedLock],
+    },
+    PlantedBug {
         name: "closed-site-ticks",
         summary: "leases expire at a site whose gate is closed",
         scenario: "failovers",

@@ -1,10 +1,11 @@
 //! A client that queues for a lock or a semaphore, holds it for up to some seconds, writes under
 //! it, and records that.
 //!
-//! It takes every way in by turns: the Rust client, and in `session` the native routes and etcd's
-//! two services. All share one queue.
+//! It takes every way in by turns: the Rust client, in `session` the native routes and etcd's two
+//! services, and in `impatient` the native routes as a careless program does. All share one queue.
 
 mod calls;
+mod impatient;
 mod session;
 
 use std::{sync::Arc, time::Duration};
@@ -12,12 +13,13 @@ use std::{sync::Arc, time::Duration};
 use mainstay_client::{Lock, LockRequest, PutRequest};
 use mainstay_world::{self as world, Net};
 
-use self::session::Session;
+use self::{impatient::ImpatientClient, session::Session};
 use crate::{
     checkers::Topology,
     history::LockHold,
     workload::{
         ClientControl, Workload,
+        etcd::channel::Channel,
         recording_client::{QUIET_POLL_INTERVAL, RecordingClient, now_us},
     },
 };
@@ -28,6 +30,15 @@ const GUARDED_KEY: &str = "guarded";
 
 /// For how long a client waits in the queue.
 const PATIENCE: Duration = Duration::from_secs(8);
+
+/// The time limit of a call that does not wait for the lock.
+const CALL_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The pause after a failed call.
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
+
+/// The most calls for one acquisition.
+const CALLS_MAX: u32 = 4;
 
 /// The lock gets another name this often. Every failover renews all leases, so a key whose deletion
 /// was lost may block a queue for as long as failovers are frequent.
@@ -61,7 +72,10 @@ pub(super) async fn run(
     let (ttl_ms, has_semaphores) = (workload.lock_ttl_ms, workload.locks > 2);
     while !control.is_stopped() {
         // Only the Rust client logs in.
-        if workload.has_auth || caller.rng.percent(35) {
+        if !workload.has_auth && caller.rng.percent(30) {
+            let turn = Turn::now(has_semaphores);
+            Box::pin(ImpatientClient::new(&mut caller, &net, &control, turn).run()).await;
+        } else if workload.has_auth || caller.rng.percent(35) {
             Box::pin(lock_by_client(&mut caller, Turn::now(has_semaphores), ttl_ms, &control))
                 .await;
         } else if let Some(session) = Session::open(&mut caller, &net, &control, ttl_ms).await {
@@ -100,9 +114,15 @@ async fn lock_by_client(
         from_us,
         until_us,
         guarded_writes: first.into_iter().chain(write(&lock).await).collect(),
+        denied_us: None,
     };
     caller.record.lock().history.lock_holds.push(hold);
     let _ends_with_its_lease = lock.release().await;
+}
+
+/// Until when a client counts on a time to live, allowing for the difference of clock rates.
+const fn trusted_until_us(sent_us: u64, ttl_ms: u64) -> u64 {
+    sent_us + ttl_ms * 880
 }
 
 async fn until_stopped<T>(work: impl Future<Output = T>, control: &ClientControl) -> Option<T> {
@@ -124,6 +144,14 @@ fn time_to_hold(caller: &mut RecordingClient) -> Duration {
     let long_ms = if has_sites { 4_000..=7_000 } else { 800..=2_000 };
     let ms = if caller.rng.percent(60) { 50..=600 } else { long_ms };
     Duration::from_millis(caller.rng.between(ms))
+}
+
+/// A new connection: to the node of the last successful call, or sometimes to any.
+fn channel(caller: &mut RecordingClient, net: &Arc<dyn Net>) -> Channel {
+    let nodes = caller.record.lock().in_use.clone();
+    let any = *caller.rng.pick(&nodes);
+    let node = if caller.rng.percent(50) { any } else { caller.node() };
+    Channel::new(Arc::clone(net), node)
 }
 
 fn pause(caller: &mut RecordingClient) -> Duration {

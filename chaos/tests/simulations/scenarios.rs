@@ -17,7 +17,7 @@ const FIRST_TIER: &str = "\
     repair-store repair-observed repairs-in-turn repair-with-few-voters memory-exhaustion \
     rolling-upgrade upgrade-from-release members-by-force etcd-young-leaders etcd-swarm \
     waiters-at-slow-nodes archive-damage sites-without-witness swarm file-swarm lock-swarm \
-    lost-site continents";
+    interrupted-waiters lost-site continents";
 
 /// The scenarios that only `scripts/long-run.sh scenarios` runs, besides those that take an hour.
 const THIRD_TIER: &str = "sites-idle sites-swarm-at-three-nodes";

@@ -20,7 +20,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 pub use self::{
-    locks::{LockHold, LockRemoval},
+    locks::{AbandonedLock, KeyedLockOutcome, KeyedLockResponse, LockHold, LockRemoval},
     text::{EscapedBytes, SecondsDisplay},
     watches::{
         EtcdWatchEvent, EtcdWatchMessage, ReceivedStreamMessage, ReceivedWatchMessage, WatchEvent,
@@ -47,6 +47,10 @@ pub struct History {
     pub lock_holds: Vec<LockHold>,
     /// The attempts to take the key of a lock from its client.
     pub lock_removals: Vec<LockRemoval>,
+    /// The responses to requests for locks that had an idempotency key.
+    pub keyed_lock_responses: Vec<KeyedLockResponse>,
+    /// The locks that went to requests whose clients had gone.
+    pub abandoned_locks: Vec<AbandonedLock>,
 }
 
 /// The index of an operation, for recording its response.

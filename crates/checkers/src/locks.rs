@@ -3,6 +3,8 @@
 //! It knows the calls of the clients and nothing of the store, so it holds across failovers that
 //! lose writes.
 
+mod retries;
+
 use crate::{
     Rule, Violation,
     history::{EscapedBytes, History, LockHold, SecondsDisplay},
@@ -30,12 +32,13 @@ pub fn check(history: &History, given_up_us: &[(u64, u64)], losses_us: &[u64]) -
     let holds = history.lock_holds.iter().filter(is_kept).map(|told| Hold::of(told, history));
     let mut holds: Vec<Hold<'_>> = holds.collect();
     holds.sort_by_key(|hold| (&hold.told.name, hold.told.from_us));
-    let mut violations = Vec::new();
+    let mut violations = retries::check(history, losses_us);
     for of_name in holds.chunk_by(|one, next| one.told.name == next.told.name) {
         for (at, hold) in of_name.iter().enumerate() {
             let others = || of_name[..at].iter().chain(&of_name[at + 1..]);
             let found = hold
-                .too_many(&of_name[..at])
+                .ended_early()
+                .or_else(|| hold.too_many(&of_name[..at]))
                 .or_else(|| hold.never_held(others()))
                 .or_else(|| hold.token_fell(&of_name[..at], losses_us))
                 .or_else(|| hold.wrote_late(others()));
@@ -61,6 +64,11 @@ impl<'a> Hold<'a> {
     /// Whether the client counted on the lock at all while it certainly had its key.
     const fn was_certain(&self) -> bool {
         self.told.from_us < self.certain_until_us
+    }
+
+    fn ended_early(&self) -> Option<(Rule, String)> {
+        let denied = SecondsDisplay(self.told.denied_us.filter(|us| *us <= self.certain_until_us)?);
+        Some((Rule::HoldsAsTold, format!("and did not hold it any more at {denied}")))
     }
 
     fn too_many(&self, earlier: &[Self]) -> Option<(Rule, String)> {
@@ -189,6 +197,14 @@ mod tests {
         assert_eq!(broken(&holds, &[removal(2, 12, Some(14))], &[]), []);
         assert_eq!(broken(&holds, &[removal(2, 4, None)], &[]), []);
         assert_eq!(broken(&holds, &[removal(2, 4, Some(6))], &[]), [Rule::GrantTruth]);
+    }
+
+    #[test]
+    fn a_holder_is_denied_only_after_its_time_or_a_removal() {
+        let denied = |us| [LockHold { denied_us: Some(us), ..hold(1, 0, 10) }];
+        assert_eq!(broken(&denied(11), &[], &[]), []);
+        assert_eq!(broken(&denied(9), &[removal(1, 8, None)], &[]), []);
+        assert_eq!(broken(&denied(9), &[], &[]), [Rule::HoldsAsTold]);
     }
 
     #[test]

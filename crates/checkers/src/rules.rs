@@ -146,6 +146,12 @@ rules! {
     TokensGrow => "tokens-grow",
     /// A write that a lock guards never lands after one of a later holder.
     GuardedWrite => "guarded-write",
+    /// A holder holds for as long as it was told, unless somebody takes the lock away.
+    HoldsAsTold => "holds-as-told",
+    /// All requests for a lock with one idempotency key are one acquisition.
+    OneAcquisition => "one-acquisition",
+    /// No lock stays with a caller who cannot know of it.
+    AbandonedLock => "abandoned-lock",
     /// A free lock is taken by a waiter in time, also while a node is cut off.
     FreeLockTaken => "free-lock-taken",
     /// The data of a stale read is not older than the staleness that it reports.

@@ -100,8 +100,8 @@ pub enum RequestRejection {
 }
 
 impl RequestRejection {
-    pub(crate) const SITE_CLOSED: Self =
-        Self::ReadOnly { reason: ReadOnlyReason::DisasterRecovery };
+    /// This site is not the primary.
+    pub const SITE_CLOSED: Self = Self::ReadOnly { reason: ReadOnlyReason::DisasterRecovery };
 }
 
 impl ProposeError {

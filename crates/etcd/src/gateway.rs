@@ -67,16 +67,23 @@ impl Gateway {
         path.starts_with("/v3/") || path.starts_with(OLD_PREFIX)
     }
 
+    pub(crate) fn paths() -> impl Iterator<Item = &'static str> {
+        paths::PATHS.iter().map(|(path, _grpc_path)| *path)
+    }
+
+    /// The method behind a path.
+    pub(crate) fn method(path: &str) -> Option<&'static schema::Method> {
+        let renamed = path.strip_prefix(OLD_PREFIX).map(|rest| format!("/v3/{rest}"));
+        paths::method(renamed.as_deref().unwrap_or(path))
+    }
+
     /// Handles one request of `client`.
     pub(crate) async fn handle(
         &self,
         client: SocketAddr,
         request: Request<Body>,
     ) -> Response<Body> {
-        let path = request.uri().path();
-        let path = path.strip_prefix(OLD_PREFIX).map(|rest| format!("/v3/{rest}"));
-        let path = path.as_deref().unwrap_or_else(|| request.uri().path());
-        let Some(call) = paths::method(path) else {
+        let Some(call) = Self::method(request.uri().path()) else {
             return refusal(&Status::not_found("Not Found"));
         };
         if request.method() != Method::POST {

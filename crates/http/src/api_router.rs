@@ -9,14 +9,16 @@ pub(crate) mod describe;
 
 use axum::{
     Extension, Router,
+    extract::Request,
     handler::Handler,
+    middleware::{Next, from_fn},
     response::IntoResponse,
     routing::{MethodFilter, MethodRouter},
 };
 use http::{HeaderMap, HeaderValue, Method};
 use mainstay_service::Priority;
 
-use crate::{problem::Problem, response, state::SharedState};
+use crate::{conditions::Honours, problem::Problem, response, state::SharedState};
 
 /// Routes with their declarations.
 #[derive(Default)]
@@ -40,6 +42,7 @@ pub(crate) struct RouteDeclaration {
     pub(crate) id: &'static str,
     pub(crate) summary: &'static str,
     pub(crate) priority: Priority,
+    pub(crate) honours: Honours,
     /// The statuses besides those that follow from the types of the handler.
     pub(crate) statuses: &'static [u16],
     #[cfg(test)]
@@ -65,12 +68,22 @@ impl ApiRouter {
         let mut methods = MethodRouter::new();
         let mut allow = String::new();
         for RouteOperation { router, declaration } in operations {
-            methods = methods.merge(router);
+            let honours = declaration.honours;
+            let check = from_fn(move |request: Request, next: Next| async move {
+                honours.check(request.method(), request.headers())?;
+                Ok::<_, Problem>(next.run(request).await)
+            });
+            methods = methods.merge(router.route_layer(check));
             allow += declaration.method.as_str();
             allow += if declaration.method == Method::GET { ", HEAD, " } else { ", " };
             self.declarations.push((path.replace("{*", "{"), declaration));
         }
-        self.router = self.router.route(path, allowing(methods, &(allow + "OPTIONS")));
+        let methods = allowing(methods, &(allow + "OPTIONS"));
+        // A wildcard of axum is never empty; ours is if a parameter stands for it.
+        if let Some((empty, _wildcard)) = path.split_once("{*") {
+            self.router = self.router.route(empty, methods.clone());
+        }
+        self.router = self.router.route(path, methods);
         self
     }
 
@@ -112,6 +125,7 @@ impl RouteOperation {
     ) -> Self {
         let filter = MethodFilter::try_from(method.clone()).expect("is a standard method");
         let declaration = RouteDeclaration {
+            honours: Honours::Nothing,
             method,
             id,
             summary,
@@ -132,6 +146,12 @@ impl RouteOperation {
     pub(crate) fn priority(mut self, priority: Priority) -> Self {
         self.declaration.priority = priority;
         self.with(priority)
+    }
+
+    /// Lets these conditions pass to its handler.
+    pub(crate) const fn honours(mut self, honours: Honours) -> Self {
+        self.declaration.honours = honours;
+        self
     }
 
     /// Documents further statuses.

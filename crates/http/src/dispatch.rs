@@ -23,8 +23,9 @@ use mainstay_world::{BoxFuture, Instant};
 use tower::ServiceExt as _;
 
 use crate::{
+    conditions::Honours,
     dry_run,
-    extract::{RequestInfo, query},
+    extract::{RequestInfo, lock::is_for_one_lock, query},
     fast_path,
     origin_policy::OriginPolicy,
     port_policy::PortPolicy,
@@ -109,7 +110,11 @@ impl Dispatcher {
         } else {
             let (is_stopping, is_dry_run) = (state.is_stopping(), matches!(dry_run, Ok(true)));
             let arrival = RequestInfo { client, started, is_stopping, dry_run: is_dry_run };
-            let mut native = if is_etcd || is_key {
+            let of_grpc = dry_run.as_ref().err().filter(|it| is_etcd && it.code() == "bad_header");
+            let of_grpc = of_grpc.and_then(|it| EtcdApi::invalid_call(&request, it.detail()));
+            let mut native: BoxFuture<'_, _> = if let Some(refusal) = of_grpc {
+                Box::pin(ready(Ok(refusal.map(Body::etcd))))
+            } else if is_etcd || is_key {
                 let responding = dry_run.and_then(|_| fast_path::respond(state, &arrival, request));
                 responding.unwrap_or_else(|problem| Box::pin(ready(Err(problem))))
             } else {
@@ -156,6 +161,12 @@ impl Dispatcher {
         if dry_run && is_etcd {
             // etcd ignores the query, and would make the change.
             return Err(Problem::bad_parameter("dry_run", "is not known to the etcd API"));
+        }
+        // Few requests have a condition, so the call is looked up only then.
+        let check = |honours: Honours| honours.check(request.method(), request.headers());
+        if is_etcd && let Err(refusal) = check(Honours::Nothing) {
+            EtcdApi::is_idempotent(request.uri().path()).then_some(()).ok_or(refusal)?;
+            check(Honours::Repetition)?;
         }
         Ok(dry_run)
     }
@@ -214,14 +225,16 @@ async fn report_matched_path(
 fn label(path: Option<&MatchedPath>, had_slash: bool) -> String {
     match path.map_or("none", MatchedPath::as_str) {
         path if path.starts_with("/console") => "/console/".to_owned(),
+        "/v1/locks/" => "/v1/locks/{*name}".to_owned(),
         path if had_slash && LABELLED_WITH_SLASH.contains(&path) => format!("{path}/"),
         path => path.to_owned(),
     }
 }
 
-/// Removes the slash at the end of a path; returns whether there was one.
+/// Removes the slash at the end of a path, unless it is part of a name; returns whether it did.
 fn remove_trailing_slash(uri: &mut Uri) -> bool {
-    let path = uri.path().strip_suffix('/').filter(|path| !path.is_empty());
+    let path =
+        uri.path().strip_suffix('/').filter(|path| !path.is_empty() && !is_for_one_lock(uri));
     let shorter =
         path.and_then(|path| format!("{path}?{}", uri.query().unwrap_or("")).parse().ok());
     shorter.map(|shorter| *uri = shorter).is_some()

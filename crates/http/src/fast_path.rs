@@ -25,10 +25,11 @@ use serde::Deserialize;
 use self::conditional_requests::{IfNoneMatchRevisions, WritePrecondition};
 use crate::{
     body_reader::SMALL_BODY_BYTES_MAX,
+    conditions::Honours,
     extract::{
         RequestInfo,
         lock::IfLock,
-        query::{self, Base64Bytes, percent_decode},
+        query::{self, Base64Bytes},
     },
     problem::Problem,
     request_body::RequestBody,
@@ -108,6 +109,7 @@ pub(crate) fn respond<'a>(
         return Err(Problem::shutting_down());
     }
     let (mut head, body) = request.into_parts();
+    Honours::EntityTags.check(&head.method, &head.headers)?;
     let (priority, IfLock(guard)) = if head.method.is_safe() {
         (Priority::Read, IfLock(None))
     } else {
@@ -137,20 +139,8 @@ pub(crate) fn respond<'a>(
     })
 }
 
-/// The key from the path or the parameter.
-fn key(raw_key: &str, Base64Bytes(key_base64): Base64Bytes) -> Result<Bytes, Problem> {
-    let of_path = percent_decode(raw_key).ok_or_else(|| {
-        let detail = "the key has a % in the path that is not followed by two hex digits";
-        Problem::bad_request("bad_request", detail)
-    })?;
-    match key_base64 {
-        None => Ok(of_path.into()),
-        Some(key) if of_path.is_empty() => Ok(key),
-        Some(_) => Err(Problem::bad_parameter(
-            "key_base64",
-            "stands for the key, so the path ends with /v1/kv/",
-        )),
-    }
+fn key(raw_key: &str, key_base64: Base64Bytes) -> Result<Bytes, Problem> {
+    key_base64.or_path("key", PREFIX, raw_key)
 }
 
 async fn get(

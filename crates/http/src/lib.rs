@@ -22,6 +22,7 @@
 
 mod api_router;
 mod body_reader;
+mod conditions;
 mod dispatch;
 mod dry_run;
 mod examiner;

@@ -187,9 +187,9 @@ impl Problem {
         self
     }
 
-    /// For a request of several steps, of which earlier ones may have taken effect.
-    pub(crate) fn after_earlier_steps(mut self, detail: String) -> Self {
-        (self.0.document.took_effect, self.0.document.detail) = (TookEffect::Unknown, detail);
+    /// Makes the problem of one step that of a whole request.
+    pub(crate) fn of_all_steps(mut self, took_effect: TookEffect, detail: String) -> Self {
+        (self.0.document.took_effect, self.0.document.detail) = (took_effect, detail);
         self
     }
 
@@ -213,7 +213,6 @@ impl Problem {
     }
 
     /// The code by which programs recognise the problem.
-    #[cfg(test)]
     pub fn code(&self) -> &str {
         &self.0.document.code
     }

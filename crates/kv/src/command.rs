@@ -7,6 +7,7 @@
 pub(crate) mod compressed_values;
 pub(crate) mod duplicate_keys;
 pub(crate) mod envelope;
+mod guard;
 pub(crate) mod import;
 pub(crate) mod validation;
 
@@ -209,6 +210,7 @@ impl Command {
         match self {
             Self::Import(_) => false,
             Self::LeaseRevoke { .. } | Self::LeaseKeepAlive { .. } => true,
+            Self::Site(command) => matches!(**command, SiteCommand::ExtendLease { .. }),
             other => other.is_held_back(),
         }
     }

@@ -6,6 +6,7 @@
 //!
 //! Deleting the keys of an ended lease is the caller's task, because it needs a revision.
 
+pub(crate) mod id;
 mod lock_keys;
 
 use std::{
@@ -14,7 +15,6 @@ use std::{
 };
 
 use bytes::Bytes;
-use xxhash_rust::xxh3::xxh3_64;
 
 use self::lock_keys::LockKeys;
 use crate::{
@@ -25,6 +25,10 @@ use crate::{
 
 /// The longest time to live of a lease, as in etcd: 9,000,000,000 seconds.
 pub const LEASE_TTL_MS_MAX: u64 = 9_000_000_000 * 1_000;
+
+/// The replicated format from which the time to live of a lease can be changed, its id tells its
+/// user, and a guard does not count as an operation of its transaction.
+pub const LOCK_RETRY_FORMAT: u64 = 6;
 
 /// The most leases a store holds.
 pub const LEASES_MAX: u64 = 10_000_000;
@@ -60,24 +64,23 @@ struct Lease {
 }
 
 impl LeaseTable {
-    /// Grants a lease and returns its id; for id 0 it is derived from `seed`.
+    /// Grants a lease and returns its id; for id 0 that is the first free one of `choices`.
     pub(crate) fn grant(
         &mut self,
         id: u64,
         ttl_ms: u64,
         clock_ms: u64,
-        seed: u64,
+        mut choices: impl Iterator<Item = u64>,
     ) -> Result<u64, Refusal> {
         self.check_grant(id, ttl_ms)?;
-        let id = if id == 0 { self.free_id(seed) } else { id };
+        let mut free_id = || choices.find(|id| !self.contains(*id));
+        let id = if id == 0 { free_id().expect("there are more ids than leases") } else { id };
         self.insert(id, ttl_ms, clock_ms.saturating_add(ttl_ms));
         Ok(id)
     }
 
     pub(crate) fn check_grant(&self, id: u64, ttl_ms: u64) -> Result<(), Refusal> {
-        if ttl_ms > LEASE_TTL_MS_MAX {
-            return Err(Refusal::LeaseTtlTooLarge { ttl_ms, limit_ms: LEASE_TTL_MS_MAX });
-        }
+        check_ttl(ttl_ms)?;
         if self.leases.contains_key(&id) {
             return Err(Refusal::LeaseExists { id });
         }
@@ -107,6 +110,13 @@ impl LeaseTable {
             lease.deadline_ms = deadline_ms;
         }
         Some(lease.ttl_ms)
+    }
+
+    /// As [`Self::renew`], with another time to live from now on.
+    pub(crate) fn extend(&mut self, id: u64, ttl_ms: u64, clock_ms: u64) -> Option<u64> {
+        self.is_alive(id, clock_ms).then_some(())?;
+        self.set_ttl(id, ttl_ms)?;
+        self.renew(id, clock_ms)
     }
 
     /// Changes the granted time to live of a lease, but not its deadline; `None` if it does not
@@ -214,6 +224,10 @@ impl LeaseTable {
         }
     }
 
+    pub(crate) fn remaining_ms(&self, id: u64, clock_ms: u64) -> Option<u64> {
+        self.leases.get(&id).map(|lease| lease.deadline_ms.saturating_sub(clock_ms))
+    }
+
     pub(crate) fn view(&self, id: u64, clock_ms: u64) -> Option<LeaseView> {
         let lease = self.leases.get(&id)?;
         Some(LeaseView {
@@ -254,14 +268,13 @@ impl LeaseTable {
     pub(crate) fn damage(&mut self, id: u64) {
         self.leases.get_mut(&id).expect("there is such a lease").ttl_ms ^= 1;
     }
+}
 
-    /// A free positive 63-bit id, the same on every replica.
-    fn free_id(&self, seed: u64) -> u64 {
-        (0_u64..)
-            .map(|attempt| xxh3_64(&[seed.to_le_bytes(), attempt.to_le_bytes()].concat()) >> 1)
-            .find(|id| *id != 0 && !self.leases.contains_key(id))
-            .expect("there are more ids than leases")
+pub(crate) const fn check_ttl(ttl_ms: u64) -> Result<(), Refusal> {
+    if ttl_ms > LEASE_TTL_MS_MAX {
+        return Err(Refusal::LeaseTtlTooLarge { ttl_ms, limit_ms: LEASE_TTL_MS_MAX });
     }
+    Ok(())
 }
 
 fn row_hash(id: u64, ttl_ms: u64, deadline_ms: u64) -> StateHash {

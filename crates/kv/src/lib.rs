@@ -79,7 +79,7 @@ pub use command::envelope::{
 pub use command::import::{FOLLOW_FORMAT, IMPORT_FORMAT, Import, ImportedLease};
 pub use command::{Command, Compare, Delete, Operand, Operation, Put, Relation, Txn};
 pub use key_range::{KeyRange, RangeEnd};
-pub use lease::{LEASE_TTL_MS_MAX, LEASES_MAX, LeaseView};
+pub use lease::{LEASE_TTL_MS_MAX, LEASES_MAX, LOCK_RETRY_FORMAT, LeaseView};
 pub use losses::RecordedLoss;
 pub use mvcc::changes::{Changes, Event, EventKind, PartlyReadRevision, RevisionChanges};
 pub use mvcc::stored_changes::{StoredChanges, StoredRevision};

@@ -13,6 +13,7 @@ mod failure_detector;
 mod file_descriptors;
 mod grpc;
 mod integrity;
+mod locks;
 mod network;
 mod page;
 mod reliability;

@@ -26,6 +26,10 @@ const COLLECT_INTERVAL: Duration = Duration::from_secs(1);
 /// The time limit of a health check: that of a request.
 const CHECK_MAX: Duration = Duration::from_secs(5);
 
+/// A node that finds no quorum for longer than this after its start is in an outage.
+const START_MAX: Duration = Duration::from_secs(5 * 60);
+const START_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
 /// Checks, collects, alerts and exports until the node stops.
 pub async fn run(node: MonitoredNode<'_>, metrics: &Metrics) {
     let reliability = node.reliability;
@@ -42,6 +46,7 @@ pub async fn run(node: MonitoredNode<'_>, metrics: &Metrics) {
     let notify = webhooks.map(|webhook| restarted("webhooks", move || webhook.send(firing)));
     reliability.state().ledger.note_start(reliability.config.check_interval, wall_clock());
     tokio::join!(
+        await_start(node),
         restarted("health-checks", || check(node)),
         restarted("alerts", || collect(node, metrics)),
         join_all(notify),
@@ -52,6 +57,16 @@ pub async fn run(node: MonitoredNode<'_>, metrics: &Metrics) {
 /// Records the requests since the last check, at the end of the node.
 pub fn finish(node: MonitoredNode<'_>) {
     record(node, SloEvent::Stopped);
+}
+
+/// Lets failed requests count once the node has found its cluster.
+async fn await_start(node: MonitoredNode<'_>) {
+    let began = Instant::now();
+    while node.consensus.is_starting() && began.elapsed() < START_MAX {
+        sleep_aligned(START_POLL_INTERVAL).await;
+    }
+    let outcomes = RequestOutcomes::of(node.requests, node.etcd, node.service);
+    node.reliability.state().intervals.end_start(outcomes);
 }
 
 async fn check(node: MonitoredNode<'_>) -> Infallible {
@@ -92,9 +107,6 @@ fn record(node: MonitoredNode<'_>, event: SloEvent) {
     });
     if has_opened || consensus.primary_epoch().is_err() {
         // The site was a standby in this interval, and so was meant to refuse requests.
-        availability.bad = 0;
-    }
-    if state.intervals.began_in_start(consensus.is_starting(), Instant::now()) {
         availability.bad = 0;
     }
     let requests = RequestCounts { availability, latency: state.latency.take_counts() };

@@ -18,9 +18,9 @@ const BOUNDS: [Duration; 16] = {
     bounds
 };
 
-/// A histogram of durations since the start.
+/// A histogram of durations since the start, whose bounds are multiplied by `SCALE`.
 #[derive(Debug, Default)]
-pub struct DurationHistogram {
+pub struct DurationHistogram<const SCALE: u32 = 1> {
     buckets: [AtomicU64; BOUNDS.len() + 1],
     sum_us: AtomicU64,
 }
@@ -35,17 +35,17 @@ pub struct DurationCounts {
     pub sum: Duration,
 }
 
-impl DurationHistogram {
+impl<const SCALE: u32> DurationHistogram<SCALE> {
     /// Counts a duration.
     pub fn record(&self, took: Duration) {
-        self.buckets[BOUNDS.partition_point(|bound| *bound < took)].fetch_add(1, Relaxed);
+        self.buckets[BOUNDS.partition_point(|bound| *bound * SCALE < took)].fetch_add(1, Relaxed);
         self.sum_us.fetch_add(u64::try_from(took.as_micros()).unwrap_or(u64::MAX), Relaxed);
     }
 
     /// The present counts.
     #[must_use]
     pub fn counts(&self) -> DurationCounts {
-        let bound = |at: usize| BOUNDS.get(at).copied().unwrap_or(Duration::MAX);
+        let bound = |at: usize| BOUNDS.get(at).map_or(Duration::MAX, |bound| *bound * SCALE);
         DurationCounts {
             buckets: array::from_fn(|at| (bound(at), self.buckets[at].load(Relaxed))),
             sum: Duration::from_micros(self.sum_us.load(Relaxed)),
@@ -55,7 +55,7 @@ impl DurationHistogram {
 
 impl Default for DurationCounts {
     fn default() -> Self {
-        DurationHistogram::default().counts()
+        <DurationHistogram>::default().counts()
     }
 }
 
@@ -65,7 +65,7 @@ mod tests {
 
     #[test]
     fn a_duration_is_counted_below_the_lowest_bound_that_it_does_not_exceed() {
-        let durations = DurationHistogram::default();
+        let durations = <DurationHistogram>::default();
         for took_us in [0, 100, 101, 3_276_800, 3_276_801] {
             durations.record(Duration::from_micros(took_us));
         }

@@ -374,9 +374,12 @@ impl WriteGateConfig {
 pub fn passes_closed_gate(body: &[u8]) -> bool {
     let decoded = Proposal::from_bytes(body);
     decoded.is_ok_and(|proposal| match proposal.command {
-        Command::Site(command) => {
-            !matches!(*command, SiteCommand::Barrier { .. } | SiteCommand::ChangeSettings(_))
-        }
+        Command::Site(command) => !matches!(
+            *command,
+            SiteCommand::Barrier { .. }
+                | SiteCommand::ChangeSettings(_)
+                | SiteCommand::ExtendLease { .. }
+        ),
         Command::Replicated { .. } | Command::RaiseFormat { .. } => true,
         Command::Configure(_) => proposal.principal == Proposal::SYSTEM,
         _ => false,

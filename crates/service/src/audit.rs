@@ -12,7 +12,7 @@ pub(crate) mod refusals;
 
 use std::{fmt, net::SocketAddr};
 
-use mainstay_kv::{Command, Import, KeyRange, Operation, RangeEnd, Txn};
+use mainstay_kv::{Command, Import, KeyRange, Operation, RangeEnd, SiteCommand, Txn};
 use tracing::{debug, info};
 
 use crate::context::RequestContext;
@@ -97,7 +97,8 @@ const fn is_write(command: &Command) -> bool {
     match command {
         // An import that follows its source sends these all the time.
         Command::Import(step) => matches!(step, Import::Pairs { .. } | Import::Leases { .. }),
-        other => !matches!(other, Command::Auth(_) | Command::Configure(_) | Command::Site(_)),
+        Command::Site(command) => matches!(**command, SiteCommand::ExtendLease { .. }),
+        other => !matches!(other, Command::Auth(_) | Command::Configure(_)),
     }
 }
 

@@ -63,7 +63,9 @@ pub use auth::{
 pub use context::{CertificateUser, ClientApi, Identity, Priority, RequestContext};
 pub use error::{Denied, ServiceError, limit::Limit};
 pub use leader_contact::LeaderContact;
-pub use lock::{LockError, LockGrant, LockGuard, LockLease, LockRequest, LockState, LockWait};
+pub use lock::{
+    LockError, LockGrant, LockGuard, LockLease, LockRequest, LockState, LockWait, stats::LockStats,
+};
 pub use mainstay_consensus::{StageTimes, TraceSpan, WRITE_STAGES};
 pub use read::{
     PageBounds,

@@ -5,15 +5,16 @@
 //! store knows nothing of that, so clients with etcd's recipe share the queue.
 //!
 //! `queue` says who holds, `shared` keeps one queue for all callers at this node and wakes them,
-//! and `service::lock` has the operations.
+//! `stats` counts, and `service::lock` has the operations.
 
 pub(crate) mod queue;
 pub(crate) mod shared;
+pub(crate) mod stats;
 
 use std::time::Duration;
 
 use bytes::Bytes;
-use mainstay_kv::KeyValue;
+use mainstay_kv::{KeyValue, Refusal};
 
 use crate::{error::ServiceError, lock::queue::KEYS_MAX};
 
@@ -26,6 +27,11 @@ pub struct LockRequest {
     pub limit: u32,
     /// What others read while the caller holds; `None` for nothing, or the value that it has.
     pub value: Option<Bytes>,
+    /// The lease with which the lock ends.
+    pub lease: LockLease,
+    /// How long the call waits for others. `None` is etcd's way: without a limit, also behind a key
+    /// without a lease, and a caller that goes loses its place.
+    pub wait: Option<Duration>,
 }
 
 /// The lease with which a lock ends.
@@ -49,6 +55,11 @@ pub struct LockGrant {
     pub token: u64,
     /// The lease of the key.
     pub lease: u64,
+    /// How long the lease lives without a renewal, from some moment of the call. It is 0 if a call
+    /// without a [`LockRequest::wait`] has not read that.
+    pub ttl_ms: u64,
+    /// Whether an earlier call with the same idempotency key has joined the queue.
+    pub is_repeated: bool,
     /// The revision of the call's first write.
     pub joined_revision: u64,
     /// A revision at which the caller held.
@@ -106,6 +117,30 @@ pub enum LockError {
          lease end. This node could not go on: {0}"
     )]
     Interrupted(ServiceError),
+    /// This node cannot go on, and no repetition can find the caller's place.
+    #[error(
+        "the request did not get the lock, and its place in the queue {}: ask again, at any node. \
+         This node could not go on: {cause}",
+        if *has_left { "has ended" } else { "ends by itself" }
+    )]
+    Abandoned {
+        /// Why the wait has ended.
+        cause: ServiceError,
+        /// Whether the place is known to be gone.
+        has_left: bool,
+    },
+    /// A repetition of an acquisition that is over.
+    #[error(
+        "this repeats a request whose acquisition is over: it was released or refused, or its lease \
+         has ended. Nothing was done; to ask for the lock again, use a new idempotency key"
+    )]
+    AcquisitionEnded,
+    /// A transaction that is within the limits only without its guard.
+    #[error(
+        "the guard of the lock counts as one level of nesting, and before format 6 as one \
+         operation; nothing was done: make the transaction smaller by that"
+    )]
+    GuardExceeds(Refusal),
     /// Others held for as long as the caller would wait.
     #[error("others hold the lock; this request has no place in its queue")]
     Held(Box<LockState>),

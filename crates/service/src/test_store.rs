@@ -24,12 +24,17 @@ impl TestStore {
     }
 
     pub(crate) fn apply(&self, command: Command) -> Applied {
+        self.apply_as("", command)
+    }
+
+    pub(crate) fn apply_as(&self, user: &str, command: Command) -> Applied {
+        let (principal, auth_revision) = (user.to_owned(), self.store().auth().revision());
         let envelope = Envelope {
             format: ENVELOPE_FORMAT,
             epoch: 1,
             stamp: ClockStamp { term: 1, time_ms: 0 },
             wall_ms: 0,
-            proposal: Proposal::unattributed(command),
+            proposal: Proposal { principal, auth_revision, ..Proposal::unattributed(command) },
         };
         let mut store = self.store();
         let applied = store.apply(envelope, 1);

@@ -47,7 +47,8 @@ impl Acquisition {
         match api {
             LockApi::Native => {
                 let path = format!("locks/{name}?lease={lease}&limit={limit}&wait_ms={wait_ms}");
-                Some(Granted(Some(number(channel, Method::PUT, &path, None, "token").await?)))
+                let response = NativeRequest::new(Method::PUT, &path).send(channel).await?;
+                Some(Granted(Some(response.number("token")?)))
             }
             LockApi::EtcdLock => {
                 let request = LockRequest { name: name.into(), lease: lease.cast_signed() };
@@ -70,7 +71,8 @@ impl Acquisition {
         match (self.api, token) {
             (LockApi::Native, Some(token)) => {
                 let path = format!("locks/{}?token={token}", self.name);
-                number(channel, Method::DELETE, &path, None, "revision").await.is_some()
+                let response = NativeRequest::new(Method::DELETE, &path).send(channel).await;
+                response.is_some_and(|it| it.is_success)
             }
             (LockApi::EtcdElection, Some(token)) => {
                 let leader =
@@ -86,26 +88,68 @@ impl Acquisition {
 
     /// Writes a key if `token` holds; returns the revision if that was acknowledged.
     pub(super) async fn write(&self, channel: Channel, token: u64) -> Option<u64> {
-        let guard = format!("{}; token={token}", self.name);
-        number(channel, Method::PUT, &format!("kv/{GUARDED_KEY}"), Some(guard), "revision").await
+        NativeRequest::guarded_write(&self.name, token).send(channel).await?.number("revision")
     }
 }
 
-/// Sends a native request; returns the number `field` of its response, if that is a success.
-async fn number(
-    channel: Channel,
+/// A request to the native API, which can be sent several times.
+#[derive(Clone)]
+pub(super) struct NativeRequest {
     method: Method,
-    path: &str,
-    guard: Option<String>,
-    field: &str,
-) -> Option<u64> {
-    let mut request =
-        Request::builder().method(method).uri(format!("{}v1/{path}", channel.origin()));
-    if let Some(guard) = guard {
-        request = request.header("mainstay-if-lock", guard);
+    /// What follows `/v1/`.
+    path: String,
+    header: Option<(&'static str, String)>,
+    body: String,
+}
+
+pub(super) struct NativeResponse {
+    pub(super) is_success: bool,
+    pub(super) json: Value,
+}
+
+impl NativeRequest {
+    pub(super) fn new(method: Method, path: &str) -> Self {
+        Self { method, path: path.to_owned(), header: None, body: String::new() }
     }
-    let request = request.body(Body::empty()).expect("is a request");
-    let response = channel.send(request).await.ok().filter(|it| it.status().is_success())?;
-    let body = response.into_body().collect().await.ok()?.to_bytes();
-    serde_json::from_slice::<Value>(&body).ok()?[field].as_str()?.parse().ok()
+
+    /// A write that takes effect if `token` holds the lock `name`.
+    pub(super) fn guarded_write(name: &str, token: u64) -> Self {
+        let header = Some(("mainstay-if-lock", format!("{name}; token={token}")));
+        Self { header, ..Self::new(Method::PUT, &format!("kv/{GUARDED_KEY}")) }
+    }
+
+    pub(super) fn idempotency_key(self, key: String) -> Self {
+        Self { header: Some(("idempotency-key", key)), ..self }
+    }
+
+    pub(super) fn body(self, body: String) -> Self {
+        Self { body, ..self }
+    }
+
+    /// `None` if the connection fails.
+    pub(super) async fn send(self, channel: Channel) -> Option<NativeResponse> {
+        let uri = format!("{}v1/{}", channel.origin(), self.path);
+        let mut request = Request::builder().method(self.method).uri(uri);
+        if let Some((name, value)) = self.header {
+            request = request.header(name, value);
+        }
+        let request = request.body(Body::new(self.body)).expect("is a request");
+        let response = channel.send(request).await.ok()?;
+        let is_success = response.status().is_success();
+        let body = response.into_body().collect().await.ok()?.to_bytes();
+        Some(NativeResponse { is_success, json: serde_json::from_slice(&body).ok()? })
+    }
+}
+
+impl NativeResponse {
+    /// The number `field` of a success.
+    pub(super) fn number(&self, field: &str) -> Option<u64> {
+        let value = Some(&self.json[field]).filter(|_value| self.is_success)?;
+        value.as_u64().or_else(|| value.as_str()?.parse().ok())
+    }
+
+    /// The code of an error.
+    pub(super) fn code(&self) -> Option<&str> {
+        self.json["code"].as_str()
+    }
 }

@@ -8,9 +8,9 @@ use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use mainstay_world::{self as world, Instant, Net};
 
 use super::{
-    PATIENCE, Turn,
+    CALL_TIMEOUT, CALLS_MAX, PATIENCE, RETRY_PAUSE, Turn,
     calls::{Acquisition, Granted, LockApi},
-    pause, time_to_hold,
+    channel, pause, time_to_hold, trusted_until_us,
 };
 use crate::{
     history::{Call, LockHold, Outcome, Response},
@@ -20,15 +20,6 @@ use crate::{
         recording_client::{RecordingClient, now_us},
     },
 };
-
-/// The time limit of a call that does not wait for the lock.
-const CALL_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// The pause after a failed call.
-const RETRY_PAUSE: Duration = Duration::from_millis(200);
-
-/// The most calls for one acquisition.
-const CALLS_MAX: u32 = 4;
 
 pub(super) struct Session<'a> {
     caller: &'a mut RecordingClient,
@@ -109,6 +100,7 @@ impl<'a> Session<'a> {
             from_us,
             until_us,
             guarded_writes,
+            denied_us: None,
         };
         self.caller.record.lock().history.lock_holds.push(hold);
         (released == Ok(true) && calls == 1).then_some(())
@@ -181,8 +173,7 @@ impl<'a> Session<'a> {
         let sent_us = now_us();
         match self.caller.call(Call::LeaseKeepAlive { lease: self.lease }).await {
             Outcome::Ok { response: Response::LeaseKeptAlive { ttl_ms: Some(_) }, .. } => {
-                // A holder allows for the difference of clock rates.
-                self.alive_until_us = sent_us + self.ttl_ms * 880;
+                self.alive_until_us = trusted_until_us(sent_us, self.ttl_ms);
                 Renewal::Done
             }
             Outcome::Ok { .. } => Renewal::Ended,
@@ -194,11 +185,7 @@ impl<'a> Session<'a> {
         Duration::from_millis(1_000.min(self.ttl_ms / 4))
     }
 
-    /// A new connection: to the node of the last renewal, or sometimes to any.
     fn channel(&mut self) -> Channel {
-        let nodes = self.caller.record.lock().in_use.clone();
-        let any = *self.caller.rng.pick(&nodes);
-        let node = if self.caller.rng.percent(50) { any } else { self.caller.node() };
-        Channel::new(Arc::clone(self.net), node)
+        channel(self.caller, self.net)
     }
 }

@@ -19,6 +19,10 @@ pub struct LockGranted {
     /// The lease with which the lock ends.
     #[serde(with = "As::<Decimal>")]
     pub lease: u64,
+    /// For how many milliseconds the lock holds without a renewal. Count them from when the request
+    /// was sent. It is 0 in a dry run, and from a node of a release without this field.
+    #[serde(default)]
+    pub ttl_ms: u64,
     /// A revision at which the caller held the lock.
     #[serde(with = "As::<Decimal>")]
     pub revision: u64,

@@ -48,6 +48,7 @@ impl Recorder {
             from_us,
             until_us,
             guarded_writes: written.into_iter().collect(),
+            denied_us: None,
         };
         self.record.borrow_mut().history.lock_holds.push(hold);
         let _ends_with_its_lease = lock.release().await;

@@ -1,6 +1,6 @@
 //! Raises the replicated format once every member, and the other site, supports it.
 //!
-//! The leader checks periodically. When all members respond, learners included, and each has
+//! The leader checks periodically, and in a new cluster at once. When all members respond, learners included, and each has
 //! announced support for a newer format than the one in force, the newest common format is proposed
 //! as an entry, so that every replica switches at the same log index. There is no way back, so a
 //! member that is away blocks the change; which members do is reported.
@@ -121,8 +121,13 @@ impl FormatUpgradeTask {
     /// older one, and has to raise it if it takes over.
     pub(crate) async fn run(self) {
         let mut warned_at = Instant::now();
+        let mut applied = self.node.store.position();
         loop {
-            world::sleep_aligned(INTERVAL).await;
+            if self.present() > 0 {
+                world::sleep_aligned(INTERVAL).await;
+            } else if applied.changed().await.is_err() {
+                return;
+            }
             let leadership = *self.node.leadership.borrow();
             // The active format is known for certain once an entry of this term is applied.
             let knows = self.node.store.applied_term() == leadership.term && self.present() > 0;

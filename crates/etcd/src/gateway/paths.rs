@@ -3,7 +3,7 @@
 use mainstay_etcd_protocol::schema::{METHODS, Method};
 
 /// Every path with that of its method; some methods have two paths.
-const PATHS: [(&str, &str); 51] = [
+pub(super) const PATHS: [(&str, &str); 51] = [
     ("/v3/kv/range", "/etcdserverpb.KV/Range"),
     ("/v3/kv/put", "/etcdserverpb.KV/Put"),
     ("/v3/kv/deleterange", "/etcdserverpb.KV/DeleteRange"),

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use mainstay_consensus::RequestRejection;
 use mainstay_etcd_protocol::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
 use mainstay_kv::{Delete, KeyRange};
-use mainstay_service::{LockError, LockGrant, RequestContext, ServiceError};
+use mainstay_service::{LockError, LockGrant, LockLease, RequestContext, ServiceError};
 use tonic::Status;
 
 use crate::{alarms::StoreSizeEffect, error, state::ApiState};
@@ -32,18 +32,18 @@ pub(super) async fn acquire(
 ) -> Result<LockGrant, Status> {
     api.may_write(context, StoreSizeEffect::Grows).await?;
     let lease = match lease.cast_unsigned() {
-        0 => {
-            let granted = api.service.lease_grant(context, 0, LEASE_TTL_MS).await;
-            granted.map_err(error::from_service)?.outcome.0
-        }
-        lease => lease,
+        0 => LockLease::New { ttl_ms: LEASE_TTL_MS },
+        id => LockLease::Given(id),
     };
-    let request = mainstay_service::LockRequest { name, limit: 1, value };
-    api.service.lock(context, request, lease).await.map_err(|error| match error {
-        LockError::Interrupted(ServiceError::RequestRejection(RequestRejection::ShuttingDown)) => {
-            error::server_stopped()
-        }
-        LockError::Service(error) | LockError::Interrupted(error) => error::from_service(error),
+    let request = mainstay_service::LockRequest { name, limit: 1, value, lease, wait: None };
+    api.service.lock(context, request).await.map_err(|error| match error {
+        LockError::Service(cause) => error::from_service(cause),
+        LockError::Interrupted(cause) | LockError::Abandoned { cause, .. } => match cause {
+            ServiceError::RequestRejection(RequestRejection::ShuttingDown) => {
+                error::server_stopped()
+            }
+            cause => error::from_service(cause),
+        },
         LockError::LeaseEnded { .. } | LockError::Lost { .. } => {
             Status::unknown("mutex: session is expired")
         }

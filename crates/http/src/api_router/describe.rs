@@ -4,6 +4,7 @@ use std::{borrow::Cow, collections::BTreeSet};
 
 use axum::{Extension, extract::State, handler::Handler};
 use http::{HeaderMap, Method, StatusCode, Uri};
+use mainstay_api::{Cancelled, Change, InitialState, StartCompacted, WatchProgress};
 use schemars::{JsonSchema, Schema, SchemaGenerator, generate::SchemaSettings, json_schema};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
@@ -96,6 +97,8 @@ impl<'a> OpenApiOperation<'a> {
             let description = schema.remove("description");
             let description = description.as_ref().and_then(Value::as_str);
             let description = description.unwrap_or_else(|| panic!("{name} has no doc comment"));
+            let is_required = location == "path" || schema.remove("required").is_some();
+            let is_id = schema.get("format").is_some_and(|it| it == "uint64") && !is_amount(&name);
             // A parameter is never null, but left out.
             schema.retain(|key, value| !value.is_null() && key != "format");
             if let Some(Value::Array(words)) = schema.get_mut("enum") {
@@ -104,11 +107,17 @@ impl<'a> OpenApiOperation<'a> {
             if let Some(kind) = schema["type"].get(0).cloned() {
                 schema["type"] = kind;
             }
+            if is_id {
+                schema = Map::from_iter([
+                    ("type".into(), "string".into()),
+                    ("pattern".into(), "^[0-9]+$".into()),
+                ]);
+            }
             self.parameters.push(json!({
                 "name": name,
                 "in": location,
                 "description": description.replace('\n', " "),
-                "required": location == "path",
+                "required": is_required,
                 "schema": schema,
             }));
         }
@@ -127,6 +136,12 @@ impl<'a> OpenApiOperation<'a> {
             self.request = Some(json!({"required": required, "content": content}));
         }
     }
+}
+
+/// Whether a parameter of 64 bits is a small number. The others are strings, as in responses, because
+/// some languages round them.
+fn is_amount(name: &str) -> bool {
+    name.ends_with("_ms") || name == "limit" || name.starts_with("Mainstay-Session-")
 }
 
 pub(crate) fn content(media_type: &str, schema: impl Into<Value>) -> Value {
@@ -151,7 +166,7 @@ struct ContextHeaders {
 /// The headers by which a repeated write is recognised.
 #[derive(JsonSchema)]
 #[expect(dead_code, reason = "only its schema is used")]
-struct WriteHeaders {
+pub(crate) struct WriteHeaders {
     /// A repeated write with the same key takes effect once.
     #[schemars(rename = "Idempotency-Key", length(min = 1, max = 64))]
     key: String,
@@ -238,7 +253,18 @@ impl DescribeResponseInOpenApi for axum::body::Body {
 
 impl DescribeResponseInOpenApi for EventStream {
     fn describe(operation: &mut OpenApiOperation<'_>) {
-        operation.content = content("text/event-stream", json!({"type": "string"}));
+        let schemas = &mut operation.schemas.responses;
+        let events = json!({
+            "initial": schemas.subschema_for::<InitialState>(),
+            "change": schemas.subschema_for::<Change>(),
+            "progress": schemas.subschema_for::<WatchProgress>(),
+            "stale": schemas.subschema_for::<WatchProgress>(),
+            "compacted": schemas.subschema_for::<StartCompacted>(),
+            "cancelled": schemas.subschema_for::<Cancelled>(),
+        });
+        let description = "Server-sent events; x-events has the schema of the data of each.";
+        let stream = json!({"type": "string", "description": description, "x-events": events});
+        operation.content = content("text/event-stream", stream);
     }
 }
 
@@ -248,11 +274,6 @@ impl DescribeResponseInOpenApi for ResponseRevision {
         if operation.is_read {
             let meaning = "How old the data of a stale answer may be: a number, or unknown.";
             operation.header("Mainstay-Staleness-Ms", meaning);
-        } else {
-            operation.fields::<WriteHeaders>("header");
-            operation.statuses.extend([409, 422]);
-            let meaning = "true if this repeats the answer to an earlier request.";
-            operation.header("Mainstay-Repeated", meaning);
         }
     }
 }

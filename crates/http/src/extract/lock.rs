@@ -2,33 +2,51 @@
 
 use axum::extract::FromRequestParts;
 use bytes::Bytes;
-use http::{HeaderMap, HeaderName, request::Parts};
+use http::{HeaderMap, HeaderName, Uri, request::Parts};
 use mainstay_service::LockGuard;
 
 use crate::{
-    extract::{context::only, query::percent_decode},
+    extract::{
+        context::only,
+        query::{Base64Bytes, percent_decode},
+    },
     problem::Problem,
 };
 
 const IF_LOCK: HeaderName = HeaderName::from_static("mainstay-if-lock");
 
-/// The name of a lock: the bytes of the path after `/locks/`.
-pub(crate) struct LockName(pub(crate) Bytes);
+/// How the paths of single locks begin.
+const PREFIX: &str = "/v1/locks/";
 
-impl<S: Sync> FromRequestParts<S> for LockName {
+/// Whether a request is for one lock, whose name may end with a slash. `/v1/locks/` is the list of
+/// locks, unless a parameter gives a name.
+pub(crate) fn is_for_one_lock(uri: &Uri) -> bool {
+    let has_name = |query: &str| query.split('&').any(|part| part.starts_with("name_base64"));
+    let in_path = uri.path().strip_prefix(PREFIX);
+    in_path.is_some_and(|name| !name.is_empty() || uri.query().is_some_and(has_name))
+}
+
+/// The name of a lock as it stands in the path, after `/locks/`.
+pub(crate) struct LockPath(String);
+
+impl LockPath {
+    /// The name, from the path or the parameter.
+    pub(crate) fn or(self, name_base64: Base64Bytes) -> Result<Bytes, Problem> {
+        name_base64.or_path("name", PREFIX, &self.0)
+    }
+}
+
+impl<S: Sync> FromRequestParts<S> for LockPath {
     type Rejection = Problem;
 
     async fn from_request_parts(head: &mut Parts, _state: &S) -> Result<Self, Problem> {
         let (_routes, name) = head.uri.path().split_once("/locks/").unwrap_or_default();
-        let detail = "the name has a % in the path that is not followed by two hex digits";
-        let name =
-            percent_decode(name).ok_or_else(|| Problem::bad_request("bad_request", detail))?;
-        Ok(Self(name.into()))
+        Ok(Self(name.to_owned()))
     }
 }
 
 /// The header `Mainstay-If-Lock`. It is taken out of the request before the context is read, which
-/// refuses it at every route that would ignore it.
+/// does not know it.
 pub(crate) struct IfLock(pub(crate) Option<Box<LockGuard>>);
 
 impl IfLock {

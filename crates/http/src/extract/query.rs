@@ -117,6 +117,26 @@ impl<'de> Deserialize<'de> for RawBytes {
 #[derive(Debug, Default)]
 pub(crate) struct Base64Bytes(pub(crate) Option<Bytes>);
 
+impl Base64Bytes {
+    /// The bytes of `raw`, which follows `prefix` in a path; or these, if that is empty. They are
+    /// the parameter `WHAT_base64`.
+    pub(crate) fn or_path(self, what: &str, prefix: &str, raw: &str) -> Result<Bytes, Problem> {
+        let of_path = percent_decode(raw).ok_or_else(|| {
+            let detail =
+                format!("the {what} has a % in the path that is not followed by two hex digits");
+            Problem::bad_request("bad_request", detail)
+        })?;
+        match self.0 {
+            None => Ok(of_path.into()),
+            Some(bytes) if of_path.is_empty() => Ok(bytes),
+            Some(_bytes) => Err(Problem::bad_parameter(
+                &format!("{what}_base64"),
+                &format!("stands for the {what}, so the path ends with {prefix}"),
+            )),
+        }
+    }
+}
+
 impl<'de> Deserialize<'de> for Base64Bytes {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         let text = Bytes::deserialize(from).ok();

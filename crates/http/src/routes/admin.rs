@@ -26,7 +26,10 @@ mod warnings;
 use mainstay_disaster_recovery::RoleChange;
 use mainstay_service::Priority;
 
-use crate::api_router::{ApiRouter, delete, get, post, put};
+use crate::{
+    api_router::{ApiRouter, delete, get, post, put},
+    conditions::Honours::Repetition,
+};
 
 /// The routes that a stopping node still serves.
 pub(super) fn status_routes() -> ApiRouter {
@@ -80,7 +83,8 @@ pub(super) fn routes() -> ApiRouter {
 fn cluster_routes() -> ApiRouter {
     let settings = [
         get(settings::get, "getSettings", "Reads the replicated settings"),
-        put(settings::put, "changeSettings", "Changes some settings, and answers all"),
+        put(settings::put, "changeSettings", "Changes some settings, and answers all")
+            .honours(Repetition),
     ];
     let snapshot = post(cluster::take_snapshot, "takeSnapshot", "Takes a snapshot of this node");
     let leader = post(leader::transfer, "transferLeadership", "Transfers the leadership");
@@ -107,12 +111,14 @@ fn cluster_routes() -> ApiRouter {
 fn auth_routes() -> ApiRouter {
     let auth = [
         get(auth::status, "authStatus", "Says whether authentication is enabled"),
-        post(auth::change, "changeAuth", "Changes users, roles or permissions").or(&[404]),
+        post(auth::change, "changeAuth", "Changes users, roles or permissions")
+            .honours(Repetition)
+            .or(&[404]),
     ];
     let log_in = post(auth::log_in, "logIn", "Exchanges a name and a password for a token");
     ApiRouter::default()
         .route("/", auth)
-        .route("/login", [log_in.or(&[409, 429])])
+        .route("/login", [log_in.honours(Repetition).or(&[409, 429])])
         .route("/users", [get(auth::users, "listUsers", "Lists all users")])
         .route("/users/{name}", [get(auth::get_user, "getUser", "Describes a user")])
         .route("/roles", [get(auth::roles, "listRoles", "Lists all roles")])

@@ -11,10 +11,11 @@ use crate::{
         RouteDeclaration,
         describe::{
             DescribeInOpenApi, DescribeResponseInOpenApi, OpenApiOperation, SchemaGenerators,
-            binary, content,
+            WriteHeaders, binary, content,
         },
     },
-    extract::lock::{IfLock, LockName},
+    conditions::Honours,
+    extract::lock::{IfLock, LockPath},
     extract::{Context, Json, Query},
     fast_path::{self, DeleteQuery, GetQuery, PutQuery},
     response::ResponseRevision,
@@ -72,8 +73,8 @@ struct IfMatchHeaders {
     /// Only if the key has this mod revision (in quotes), or exists (*).
     #[schemars(rename = "If-Match")]
     if_match: String,
-    /// Only if the key does not exist.
-    #[schemars(rename = "If-None-Match", extend("const" = "*"))]
+    /// With *: only if the key does not exist.
+    #[schemars(rename = "If-None-Match", pattern(r"^\*$"))]
     if_none_match: String,
 }
 
@@ -93,14 +94,14 @@ impl DescribeInOpenApi for LastEventId {
 
 #[derive(JsonSchema)]
 #[expect(dead_code, reason = "only its schema is used")]
-struct LockPath {
-    /// The name of the lock, percent-encoded; it may contain slashes.
+struct LockNamePath {
+    /// All bytes after /v1/locks/, percent-decoded, slashes included; empty with name_base64.
     name: String,
 }
 
-impl DescribeInOpenApi for LockName {
+impl DescribeInOpenApi for LockPath {
     fn describe(operation: &mut OpenApiOperation<'_>) {
-        operation.fields::<LockPath>("path");
+        operation.fields::<LockNamePath>("path");
         operation.statuses.insert(404);
     }
 }
@@ -157,6 +158,7 @@ fn key_declarations() -> [RouteDeclaration; 3] {
         |method: Method, id, summary, statuses, describe: fn(&mut OpenApiOperation<'_>)| {
             RouteDeclaration {
                 priority: if method == Method::GET { Priority::Read } else { Priority::Write },
+                honours: if method == Method::GET { Honours::Nothing } else { Honours::EntityTags },
                 method,
                 id,
                 summary,
@@ -216,10 +218,15 @@ fn document() -> Value {
                 Mainstay-Term.",
         },
         "servers": [{"url": "http://127.0.0.1:2379"}],
+        "security": [{}, {"password": []}, {"token": []}],
         "paths": paths,
         "components": {
             "schemas": definitions(schemas),
             "parameters": shared,
+            "securitySchemes": {
+                "password": {"type": "http", "scheme": "basic"},
+                "token": {"type": "http", "scheme": "bearer"},
+            },
             "responses": STATUSES.iter().map(response).collect::<Map<_, _>>(),
         },
     })
@@ -250,6 +257,12 @@ fn tag(path: &str) -> &str {
 fn operation(declared: &RouteDeclaration, tag: &str, schemas: &mut SchemaGenerators) -> Value {
     let mut described = OpenApiOperation::new(&declared.method, schemas);
     (declared.describe)(&mut described);
+    if declared.honours >= Honours::Repetition {
+        described.fields::<WriteHeaders>("header");
+        described.statuses.extend([409, 422]);
+        described
+            .header("Mainstay-Repeated", "true if this repeats the answer to an earlier request.");
+    }
     let OpenApiOperation {
         is_read, is_probe, parameters, request, content, headers, statuses, ..
     } = described;
@@ -313,7 +326,25 @@ fn definitions(
     schemas.insert("Problem".to_owned(), problem);
     let document = json!({"type": "object", "description": "An OpenAPI document."});
     schemas.insert("Document".to_owned(), document);
+    let variants = schemas.iter_mut().flat_map(|(name, schema)| name_variants(name, schema));
+    for (name, variant) in variants.collect::<Vec<_>>() {
+        assert!(schemas.insert(name.clone(), variant).is_none(), "{name} is taken");
+    }
     schemas
+}
+
+/// Replaces the variants of an enum that are objects by references, and returns their definitions.
+/// Generators give up on some variants without a name.
+fn name_variants(name: &str, schema: &mut Value) -> Vec<(String, Value)> {
+    let variants = schema.get_mut("oneOf").and_then(Value::as_array_mut).into_iter().flatten();
+    let named = variants.filter_map(|variant| {
+        let [Value::String(member)] = &variant["required"].as_array()?[..] else { return None };
+        let words = member.split('_').map(|word| word[..1].to_uppercase() + &word[1..]);
+        let name = words.fold(name.to_owned(), |name, word| name + &word);
+        let definition = std::mem::replace(variant, reference("schemas", &name));
+        Some((name, definition))
+    });
+    named.collect()
 }
 
 /// Makes a schema from Rust documentation readable for users of other languages.

@@ -13,7 +13,10 @@ pub(super) mod watches;
 
 use mainstay_service::Priority::{Read, Scan, Write};
 
-use crate::api_router::{ApiRouter, delete, get, post, put};
+use crate::{
+    api_router::{ApiRouter, delete, get, post, put},
+    conditions::Honours::{Guard, Repetition},
+};
 
 /// The routes below `/v1`.
 pub(super) fn routes() -> ApiRouter {
@@ -26,17 +29,18 @@ pub(super) fn routes() -> ApiRouter {
     let session = post(leases::open_session, "openSession", "Opens a session of numbered writes");
     let import = [
         get(import::get, "importState", "Describes the running import and the store's content"),
-        post(import::post, "import", "Runs one step of an import into an empty cluster"),
+        post(import::post, "import", "Runs one step of an import into an empty cluster")
+            .honours(Repetition),
     ];
     ApiRouter::default()
         .route("/kv", [list.priority(Scan).or(&[410])])
-        .route("/txn", [txn.priority(Write).or(&[404, 410, 412])])
-        .route("/compact", [compact.or(&[410])])
+        .route("/txn", [txn.priority(Write).honours(Guard).or(&[404, 410, 412])])
+        .route("/compact", [compact.honours(Repetition).or(&[410])])
         .route("/restore-keys", [restore.priority(Scan).or(&[410, 429])])
         .route("/watch", [watch.priority(Scan)])
         .nest("/leases", lease_routes())
         .merge(lock_routes())
-        .route("/sessions", [session.priority(Write)])
+        .route("/sessions", [session.priority(Write).honours(Repetition)])
         .route("/cluster/import", import)
 }
 
@@ -44,14 +48,18 @@ pub(super) fn routes() -> ApiRouter {
 fn lease_routes() -> ApiRouter {
     let all = [
         get(leases::list, "listLeases", "Lists the ids of all leases").priority(Read),
-        post(leases::grant, "grantLease", "Grants a lease").priority(Write),
+        post(leases::grant, "grantLease", "Grants a lease").priority(Write).honours(Repetition),
     ];
     let one = [
         get(leases::get, "getLease", "Reads the state of a lease").priority(Read),
-        delete(leases::revoke, "revokeLease", "Ends a lease and deletes its keys"),
+        delete(leases::revoke, "revokeLease", "Ends a lease and deletes its keys")
+            .honours(Repetition),
     ];
     let renew = post(leases::keep_alive, "keepLeaseAlive", "Renews a lease to its time to live");
-    ApiRouter::default().route("/", all).route("/{id}", one).route("/{id}/keep-alive", [renew])
+    ApiRouter::default()
+        .route("/", all)
+        .route("/{id}", one)
+        .route("/{id}/keep-alive", [renew.honours(Repetition)])
 }
 
 /// A release is urgent, because it lets a waiter go on.
@@ -60,7 +68,10 @@ fn lock_routes() -> ApiRouter {
     let acquire = put(locks::acquire, "acquireLock", "Acquires a lock, an office or a semaphore");
     let read = get(locks::get, "getLock", "Reads who holds a lock, or waits for a change");
     let release = delete(locks::release, "releaseLock", "Releases one acquisition of a lock");
-    let one =
-        [read.priority(Read).or(&[409]), acquire.priority(Write).or(&[413]), release.or(&[412])];
+    let one = [
+        read.priority(Read).or(&[409]),
+        acquire.priority(Write).honours(Repetition).or(&[413]),
+        release.honours(Repetition).or(&[412]),
+    ];
     ApiRouter::default().route("/locks", [list.priority(Scan)]).route("/locks/{*name}", one)
 }

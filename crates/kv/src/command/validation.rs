@@ -15,7 +15,7 @@ use crate::{
         import::{FOLLOW_FORMAT, IMPORT_FORMAT, Import, split_compaction},
     },
     key_range::{KeyRange, RangeEnd},
-    lease::LEASE_TTL_MS_MAX,
+    lease::{LOCK_RETRY_FORMAT, check_ttl},
     outcome::{ImportRefusal, Refusal},
     pair::PAIR_FORMAT,
     query::KeyValue,
@@ -47,6 +47,10 @@ impl Command {
                 {
                     Err(Refusal::Unsupported)
                 }
+                SiteCommand::ExtendLease { .. } if settings.format < LOCK_RETRY_FORMAT => {
+                    Err(Refusal::Unsupported)
+                }
+                SiteCommand::ExtendLease { ttl_ms, .. } => check_ttl(*ttl_ms),
                 SiteCommand::ChangeSettings(values) => settings.with(values).map(drop),
                 _ => Ok(()),
             },
@@ -67,7 +71,8 @@ impl Txn {
     /// # Errors
     /// The [`Refusal`] that applying the transaction would return.
     pub fn check(&self, settings: &Settings) -> Result<(), Refusal> {
-        check_txn(self, settings, settings.txn_operations_max, 1)?;
+        let is_guard_free = self.is_guard() && settings.format >= LOCK_RETRY_FORMAT;
+        check_txn(self, settings, settings.txn_operations_max + u64::from(is_guard_free), 1)?;
         match self.changed_twice() {
             Some(_key) => Err(Refusal::DuplicateKey),
             None => Ok(()),
@@ -146,10 +151,7 @@ impl Import {
                     if lease.id == 0 || lease.ttl_ms == 0 {
                         return Err(impossible(at, "a lease has an id and a time to live"));
                     }
-                    let (ttl_ms, limit_ms) = (lease.ttl_ms, LEASE_TTL_MS_MAX);
-                    if ttl_ms > limit_ms {
-                        return Err(Refusal::LeaseTtlTooLarge { ttl_ms, limit_ms });
-                    }
+                    check_ttl(lease.ttl_ms)?;
                 }
                 Ok(())
             }

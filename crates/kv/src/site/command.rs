@@ -58,6 +58,14 @@ pub enum SiteCommand {
     },
     /// Records writes that a member of the primary has and the others lack; needs format 5.
     RecordLoss(RecordedLoss),
+    /// Renews a lease, with another time to live from now on; needs format 6. It is here because
+    /// [`Command`](crate::Command) cannot grow, and counts as a keep-alive everywhere.
+    ExtendLease {
+        /// The lease.
+        id: u64,
+        /// Its new time to live.
+        ttl_ms: u64,
+    },
 }
 
 /// A change of role or chain; made by [`Site::change`](crate::Site::change).

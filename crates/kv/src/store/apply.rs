@@ -13,6 +13,7 @@ use crate::{
         Command,
         envelope::{Envelope, Origin, Proposal},
     },
+    lease::{self, LOCK_RETRY_FORMAT},
     mvcc::compaction::sweep_budget,
     outcome::{Applied, KeepAlive, Outcome, Refusal},
     pair::PAIR_FORMAT,
@@ -240,7 +241,10 @@ impl Store {
             }
             Command::LeaseGrant { id, ttl_ms } => {
                 let ttl_ms = ttl_ms.max(self.settings.lease_ttl_ms_min);
-                let id = self.leases.grant(id, ttl_ms, self.clock_ms, self.lease_id_seed())?;
+                let has_user =
+                    self.auth().is_enabled() && self.settings.format >= LOCK_RETRY_FORMAT;
+                let ids = lease::id::choices(self.lease_id_seed(), has_user.then_some(principal));
+                let id = self.leases.grant(id, ttl_ms, self.clock_ms, ids)?;
                 Ok(Outcome::LeaseGranted { id, ttl_ms })
             }
             Command::LeaseRevoke { id } => {

@@ -125,6 +125,18 @@ impl Store {
         self.leases.contains(id)
     }
 
+    /// The remaining time to live of a lease, on the replicated clock.
+    #[must_use]
+    pub fn lease_remaining_ms(&self, id: u64) -> Option<u64> {
+        self.leases.remaining_ms(id, self.clock_ms)
+    }
+
+    /// The user that has granted a lease, if the store chose its id while it had users.
+    #[must_use]
+    pub fn lease_user(&self, id: u64) -> Option<&str> {
+        self.auth().users().map(|(name, _user)| name).find(|name| crate::lease::id::is_of(id, name))
+    }
+
     /// The keys in `range` that are [named after their lease](crate::lock_key), in order. Some may
     /// just have been deleted.
     pub fn lock_keys(&self, range: &KeyRange) -> impl Iterator<Item = &[u8]> {

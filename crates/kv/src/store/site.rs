@@ -111,6 +111,13 @@ impl Store {
                 self.set_pair(rules.map(after));
             }
             SiteCommand::RecordLoss(loss) => self.set_losses(with_loss(&self.losses, loss)),
+            SiteCommand::ExtendLease { id, ttl_ms } => {
+                let ttl_ms = ttl_ms.max(self.settings.lease_ttl_ms_min);
+                self.leases
+                    .extend(id, ttl_ms, self.clock_ms)
+                    .ok_or(Refusal::LeaseNotFound { id })?;
+                return Ok(Outcome::LeaseGranted { id, ttl_ms });
+            }
             command if self.site.is_primary() => return self.run_site(command),
             _ => return Err(Refusal::Unsupported),
         }
@@ -145,6 +152,7 @@ impl Store {
             SiteCommand::Barrier { .. }
             | SiteCommand::ChangeSettings(_)
             | SiteCommand::RecordLoss(_)
+            | SiteCommand::ExtendLease { .. }
             | SiteCommand::ChangePair { .. } => return Err(Refusal::NotPrimary),
             SiteCommand::Checkpoint { epoch, segment, sequence, hash }
                 if self.is(SiteRole::Standby, epoch)

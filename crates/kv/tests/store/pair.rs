@@ -175,3 +175,23 @@ fn the_newest_loss_of_each_member_is_kept_in_snapshots_and_reaches_the_standby()
     let mut older = TestStore::with(Settings { format: PAIR_FORMAT - 1, ..Settings::default() });
     assert_eq!(older.run(site(SiteCommand::RecordLoss(loss(7, 9)))), Err(Refusal::Unsupported));
 }
+
+#[test]
+fn a_lease_that_lives_is_extended_from_its_format_on_also_at_the_standby() {
+    let extend = |id| SiteCommand::ExtendLease { id, ttl_ms: 9_000 };
+    assert_eq!(mainstay_codec::encode(&extend(7)).expect("is encoded")[..], [8, 7, 251, 40, 35]);
+    let of_format = |format| TestStore::with(Settings { format, ..Settings::default() });
+    let mut older = of_format(mainstay_kv::LOCK_RETRY_FORMAT - 1);
+    assert_eq!(older.run(site(extend(7))), Err(Refusal::Unsupported));
+
+    let mut primary = of_format(mainstay_kv::LOCK_RETRY_FORMAT);
+    let mut standby = standby_of(&mut primary);
+    for command in [Command::LeaseGrant { id: 7, ttl_ms: 2_000 }, site(extend(7))] {
+        standby.done(replicated(&mut primary, command));
+    }
+    assert_eq!(standby.store.hash(), primary.store.hash());
+    let lease = primary.store.lease(7).expect("it lives");
+    assert_eq!((lease.ttl_ms, lease.remaining_ms), (9_000, 9_000));
+    primary.tick_at(9_000);
+    assert_eq!(primary.run(site(extend(7))), Err(Refusal::LeaseNotFound { id: 7 }));
+}

@@ -73,6 +73,7 @@ impl Collector for NodeMetricsCollector {
         self.clients(&mut page)?;
         self.requests(&mut page)?;
         self.calls(&mut page)?;
+        self.locks(&mut page)?;
         self.admission(&mut page)?;
         self.reliability(&mut page)?;
         self.warnings(&mut page)?;

@@ -1,28 +1,33 @@
 //! Which requests count against the availability, read from the counters of both APIs.
 //!
-//! Only requests for keys, leases and sessions count: probes fail by design, and streams and locks
-//! end whenever their client likes. A request that is shed counts as failed, or shedding would hide
-//! its cost. One that exceeds a configured rate does not count, so one client cannot spend the
-//! budget. Nor does a write that is refused because of an operator or an import, or a request
-//! that fails while a node that has just started looks for its cluster.
-
-use std::time::Duration;
+//! Every request of both APIs counts, but for streams, probes and the reports of a node: those end
+//! whenever their client likes, fail by design, or succeed without a quorum. A request that is shed
+//! counts as failed, or shedding would hide its cost. One that exceeds a configured rate does not
+//! count, so one client cannot spend the budget. Nor does a write that is refused because of an
+//! operator or an import, or a request that fails while a node that has just started looks for its
+//! cluster.
 
 use mainstay_etcd::EtcdApi;
 use mainstay_resilience::Counts;
 use mainstay_service::Service;
-use mainstay_world::Instant;
 
 use crate::request_counters::RequestCounters;
 
-/// The beginnings of the routes that count.
-const ROUTES: [&str; 4] = ["/v1/kv", "/v1/txn", "/v1/leases", "/v1/sessions"];
+/// The routes below `/v1/` that monitors poll. Their successes would hide an outage.
+const REPORT_ROUTES: [&str; 9] = [
+    "node",
+    "node/report",
+    "cluster",
+    "cluster/members",
+    "failure-detector",
+    "capacity",
+    "warnings",
+    "doctor",
+    "dr",
+];
 
-/// The gRPC services whose unary calls count.
-const SERVICES: [&str; 2] = ["etcdserverpb.KV", "etcdserverpb.Lease"];
-
-/// A node that finds no quorum for longer than this after its start is in an outage.
-const START_MAX: Duration = Duration::from_secs(5 * 60);
+/// The same for the methods of gRPC.
+const REPORT_METHODS: [&str; 5] = ["Status", "Alarm", "MemberList", "Check", "List"];
 
 /// The requests since the start of the node.
 #[derive(Debug, Clone, Copy, Default)]
@@ -38,7 +43,7 @@ pub(crate) struct RequestOutcomes {
 
 impl RequestOutcomes {
     pub(crate) fn of(requests: &RequestCounters, etcd: &EtcdApi, service: &Service) -> Self {
-        let counts = |route: &str| ROUTES.iter().any(|prefix| route.starts_with(prefix));
+        let counts = counts_route;
         let mut outcomes = Self { failed: requests.failures(counts), ..Self::default() };
         for (status, count) in requests.statuses(counts) {
             match status {
@@ -49,7 +54,7 @@ impl RequestOutcomes {
         }
         let calls = etcd.call_counts().into_iter();
         let calls =
-            calls.filter(|it| it.kind == "unary" && SERVICES.contains(&it.service.as_str()));
+            calls.filter(|it| it.kind == "unary" && !REPORT_METHODS.contains(&it.method.as_str()));
         for (code, count) in calls.flat_map(|call| call.handled) {
             match code {
                 "ResourceExhausted" => outcomes.limited += count,
@@ -66,6 +71,10 @@ impl RequestOutcomes {
     }
 }
 
+fn counts_route(route: &str) -> bool {
+    route.strip_prefix("/v1/").is_some_and(|route| !REPORT_ROUTES.contains(&route))
+}
+
 /// Turns the totals into the good and bad requests of each interval.
 #[derive(Debug, Default)]
 pub(crate) struct AvailabilityCounter {
@@ -74,16 +83,14 @@ pub(crate) struct AvailabilityCounter {
     /// it is served, so the response may fall into the next interval. Carried over for one interval
     /// only, because some responses, such as those of watches, are never counted.
     uncounted: u64,
-    first_ended_at: Option<Instant>,
-    /// Whether the node had finished starting when the last interval ended.
+    /// Whether the node has finished starting.
     has_started: bool,
 }
 
 impl AvailabilityCounter {
-    /// Whether the interval that ends `now` began while the node was starting.
-    pub(crate) fn began_in_start(&mut self, is_starting: bool, now: Instant) -> bool {
-        let is_overdue = now.since(*self.first_ended_at.get_or_insert(now)) >= START_MAX;
-        !std::mem::replace(&mut self.has_started, !is_starting || is_overdue)
+    /// Ends the start of the node at these totals; only later failures count.
+    pub(crate) fn end_start(&mut self, now: RequestOutcomes) {
+        (self.last, self.has_started) = (RequestOutcomes { served: self.last.served, ..now }, true);
     }
 
     /// Ends an interval at these totals.
@@ -92,9 +99,10 @@ impl AvailabilityCounter {
         let limited = now.limited.saturating_sub(last.limited + self.uncounted);
         let throttled = now.throttled.saturating_sub(last.throttled);
         self.uncounted = throttled.saturating_sub(limited);
+        let bad = now.failed.saturating_sub(last.failed) + limited.saturating_sub(throttled);
         Counts {
             good: now.served.saturating_sub(last.served),
-            bad: now.failed.saturating_sub(last.failed) + limited.saturating_sub(throttled),
+            bad: if self.has_started { bad } else { 0 },
         }
     }
 }
@@ -104,21 +112,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_start_lasts_until_the_end_of_the_interval_with_the_first_quorum_or_five_minutes() {
-        let in_start = |intervals: &[(bool, u64)]| {
-            let (mut counter, origin) = (AvailabilityCounter::default(), Instant::now());
-            let end = |(is_starting, s): &(bool, u64)| {
-                counter.began_in_start(*is_starting, origin + Duration::from_secs(*s))
-            };
-            intervals.iter().map(end).collect::<Vec<_>>()
-        };
-        assert_eq!(in_start(&[(true, 0), (false, 30), (false, 60)]), [true, true, false]);
-        assert_eq!(in_start(&[(true, 0), (true, 300), (true, 330)]), [true, true, false]);
+    fn failures_count_from_the_end_of_the_start_also_within_an_interval() {
+        let totals = |failed| RequestOutcomes { failed, ..RequestOutcomes::default() };
+        let mut intervals = AvailabilityCounter::default();
+        assert_eq!(intervals.end(totals(5)).bad, 0);
+        intervals.end_start(totals(8));
+        assert_eq!(intervals.end(totals(10)).bad, 2);
+    }
+
+    #[test]
+    fn a_route_counts_unless_it_is_a_probe_or_a_report() {
+        for route in ["/v1/kv/{key}", "/v1/locks/{*name}", "/v1/auth/login", "/v1/of-tomorrow"] {
+            assert!(counts_route(route), "{route}");
+        }
+        for route in ["/readyz", "/metrics", "/console/", "/v1/node/report", "none", "etcd"] {
+            assert!(!counts_route(route), "{route}");
+        }
     }
 
     #[test]
     fn shed_requests_are_bad_and_throttled_ones_are_not() {
         let mut intervals = AvailabilityCounter::default();
+        intervals.end_start(RequestOutcomes::default());
         for (failed, limited, throttled, bad, case) in [
             (2, 30, 20, 12, "ten were shed"),
             (3, 30, 90, 1, "throttling hides no failure"),

@@ -10,8 +10,9 @@ use crate::{
 };
 
 /// Fields that say what happened, and not what would.
-const OF_THE_CHANGE: [&str; 10] = [
+const OF_THE_CHANGE: [&str; 11] = [
     "dry_run",
+    "ttl_ms",
     "token",
     "revision",
     "auth_revision",
@@ -111,11 +112,7 @@ fn every_operation_that_is_not_a_read_has_a_case() {
 #[test]
 fn a_dry_run_changes_nothing_and_predicts_the_response() {
     with_node(async |node| {
-        node.until("the newest format is in force", async |node| {
-            let formats = node.get("/v1/node").await.json()["formats"].take();
-            formats["in_force"] == formats["newest"]
-        })
-        .await;
+        node.has_newest_format().await;
         // Otherwise the node takes the snapshot of the new format during a dry run.
         assert_eq!(node.post("/v1/cluster/snapshot", "").await.status, 200);
         let all = Operation::all();

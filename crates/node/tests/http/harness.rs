@@ -179,6 +179,14 @@ impl Node {
         assert!(waited.await.is_ok(), "waited in vain until {what}");
     }
 
+    pub(crate) async fn has_newest_format(&self) {
+        self.until("the newest format is in force", async |node| {
+            let formats = node.get("/v1/node").await.json()["formats"].take();
+            formats["in_force"] == formats["newest"]
+        })
+        .await;
+    }
+
     /// Sends a request on a connection of its own.
     pub(crate) async fn send(
         &self,

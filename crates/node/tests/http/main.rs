@@ -4,6 +4,7 @@
 
 mod administration;
 mod bad_input;
+mod conditions;
 mod connections;
 mod console;
 mod disk;

@@ -8,6 +8,8 @@ pub(crate) struct Operation {
     pub(crate) method: String,
     /// The path with parameters in braces.
     pub(crate) template: String,
+    /// Its parameters, as JSON.
+    parameters: String,
 }
 
 impl Operation {
@@ -18,15 +20,26 @@ impl Operation {
         for (path, methods) in document["paths"].as_object().expect("has paths") {
             for (method, operation) in methods.as_object().expect("has methods") {
                 let id = operation["operationId"].as_str().expect("has an id").to_owned();
-                all.push(Self { id, method: method.to_uppercase(), template: path.clone() });
+                let parameters = operation["parameters"].to_string();
+                all.push(Self {
+                    id,
+                    method: method.to_uppercase(),
+                    template: path.clone(),
+                    parameters,
+                });
             }
         }
         all
     }
 
-    fn path(&self) -> String {
+    pub(crate) fn path(&self) -> String {
         let path = self.template.replace("{check}", "serializable_read");
         path.replace("{key}", "a").replace("{id}", "1").replace("{name}", "a")
+    }
+
+    /// Whether the document gives it this parameter, by its name or by a reference.
+    pub(crate) fn takes(&self, name: &str) -> bool {
+        self.parameters.contains(&format!("{name}\""))
     }
 
     fn is_probe(&self) -> bool {

@@ -20,7 +20,7 @@ use std::{
 
 use bytes::Bytes;
 use mainstay_consensus::Consensus;
-use mainstay_kv::Auth;
+use mainstay_kv::{Auth, Store};
 use mainstay_world::{Buggify, Instant, WorkerThread, planted, timeout, wall_clock_ms, whole_ms};
 use tokio::sync::watch;
 
@@ -407,7 +407,7 @@ impl AuthCache {
 }
 
 impl LeaseKeys for Consensus {
-    fn every_key(&self, lease: u64, holds: &dyn Fn(&[u8]) -> bool) -> bool {
-        self.read(|store| store.lease_keys(lease).all(holds))
+    fn with_store(&self, holds: impl FnOnce(&Store) -> bool) -> bool {
+        self.read(holds)
     }
 }

@@ -11,7 +11,8 @@
 use std::fmt;
 
 use mainstay_kv::{
-    Command, Delete, Grants, KeyRange, Operation, Put, RangeEnd, Txn, auth::User as StoredUser,
+    Command, Delete, Grants, KeyRange, Operation, Put, RangeEnd, SiteCommand, Store, Txn,
+    auth::User as StoredUser,
 };
 
 /// Lease ids from here on belong to the cluster, such as those of etcd's alarms. etcd's clients
@@ -69,6 +70,7 @@ pub(crate) enum MissingPermission<'a> {
     WriteAll,
     ReadLease(u64),
     WriteLease(u64),
+    TakeLease(u64),
     RootRole,
 }
 
@@ -95,6 +97,10 @@ impl fmt::Display for MissingPermission<'_> {
             Self::WriteAll => ("write", "all keys".to_owned()),
             Self::ReadLease(id) => ("read", format!("all keys of lease {id}")),
             Self::WriteLease(id) => ("write", format!("all keys of lease {id}")),
+            Self::TakeLease(id) => (
+                "attach",
+                format!("a key to lease {id} that the user who granted it may not write"),
+            ),
             Self::RootRole => return formatter.write_str("the role root"),
         };
         write!(formatter, "the permission to {verb} {keys}")
@@ -154,6 +160,9 @@ impl UserRights {
             Command::LeaseKeepAlive { ids } => {
                 ids.iter().try_for_each(|id| self.check_lease(*id, leases))
             }
+            Command::Site(command) if let SiteCommand::ExtendLease { id, .. } = **command => {
+                self.check_lease(id, leases)
+            }
             Command::SessionOpen => Ok(()),
             Command::Tick
             | Command::Configure(_)
@@ -176,7 +185,10 @@ impl UserRights {
             !put.want_previous || self.grants.may_read_key(key),
             MissingPermission::ReadKey(key),
         )?;
-        put.lease.filter(|lease| *lease != 0).map_or(Ok(()), |id| self.check_lease(id, leases))
+        let Some(id) = put.lease.filter(|lease| *lease != 0) else { return Ok(()) };
+        self.check_lease(id, leases)?;
+        let stays_usable = leases.with_store(|store| self.leaves_usable(store, id, key));
+        require(stays_usable, MissingPermission::TakeLease(id))
     }
 
     fn check_delete<'a>(&self, delete: &'a Delete) -> Checked<'a> {
@@ -203,12 +215,25 @@ impl UserRights {
         let may_write = |key: &[u8]| self.grants.may_write_key(key);
         require(leases.every_key(id, &may_write), MissingPermission::WriteLease(id))
     }
+
+    /// Whether the user that has granted the lease `id` can still use it once it has `key`. Without
+    /// keys, nothing else protects a lease.
+    fn leaves_usable(&self, store: &Store, id: u64, key: &[u8]) -> bool {
+        let is_idle = store.lease_keys(id).next().is_none();
+        let other =
+            is_idle.then(|| store.lease_user(id)).flatten().filter(|user| *user != self.user);
+        other.and_then(|user| store.auth().grants(user)).is_none_or(|its| its.may_write_key(key))
+    }
 }
 
 /// Access to the keys of leases.
 pub(crate) trait LeaseKeys {
+    fn with_store(&self, holds: impl FnOnce(&Store) -> bool) -> bool;
+
     /// Whether all keys of a lease fulfil a condition; true if there is no such lease.
-    fn every_key(&self, lease: u64, holds: &dyn Fn(&[u8]) -> bool) -> bool;
+    fn every_key(&self, lease: u64, holds: &dyn Fn(&[u8]) -> bool) -> bool {
+        self.with_store(|store| store.lease_keys(lease).all(holds))
+    }
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@
 //! with one watch does that after each change. The queue goes with its last call.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, VecDeque},
     net::SocketAddr,
     sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak},
     time::Duration,
@@ -39,6 +39,9 @@ const CHANGES_BYTES_MAX: usize = 1024 * 1024;
 /// The pause before a watch that has ended is replaced.
 const REWATCH_PAUSE: Duration = Duration::from_millis(50);
 
+/// The most names of blocked locks that a node remembers.
+const BLOCKED_MAX: usize = 32;
+
 /// Wakes a call; also if its sender is dropped.
 pub(crate) type Signal = watch::Receiver<()>;
 
@@ -47,6 +50,9 @@ pub(crate) struct SharedQueues {
     consensus: Consensus,
     hub: Arc<WatchHub>,
     by_name: Mutex<BTreeMap<Bytes, Weak<SharedQueue>>>,
+    /// The last locks for which calls were refused because of a key without a lease. They have no
+    /// keys of their own by which a list could find them.
+    blocked: Mutex<VecDeque<Bytes>>,
 }
 
 pub(crate) struct SharedQueue {
@@ -69,7 +75,12 @@ pub(crate) struct QueueState {
 
 impl SharedQueues {
     pub(crate) fn new(consensus: Consensus, hub: Arc<WatchHub>) -> Arc<Self> {
-        Arc::new(Self { consensus, hub, by_name: Mutex::default() })
+        Arc::new(Self { consensus, hub, by_name: Mutex::default(), blocked: Mutex::default() })
+    }
+
+    /// The locks that were lately found to be blocked.
+    pub(crate) fn blocked(&self) -> Vec<Bytes> {
+        locked(&self.blocked).iter().cloned().collect()
     }
 
     /// The queue `name`, which is not read yet if no other call uses it.
@@ -106,6 +117,15 @@ impl SharedQueue {
         account.add_watch_bytes(state.queue.bytes());
         account.release_watch_bytes(before);
         updated.map(|()| state)
+    }
+
+    /// Notes that a call was refused because of a key without a lease.
+    pub(crate) fn note_blocked(&self) {
+        let name = locked(&self.state).queue.name().clone();
+        let mut blocked = locked(&self.all.blocked);
+        blocked.retain(|other| *other != name);
+        blocked.push_front(name);
+        blocked.truncate(BLOCKED_MAX);
     }
 
     /// Keeps the queue up to date from now on, so that its signals are sent. `client` is the one

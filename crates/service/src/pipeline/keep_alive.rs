@@ -188,7 +188,10 @@ fn batch_context(waiting: &[PendingKeepAlive]) -> Option<RequestContext> {
 
 /// Repeats a write of unknown outcome until the deadline. Renewing a lease is idempotent, and this
 /// hides a change of leader from its holder.
-async fn retry_if_unknown<T, W>(deadline: Instant, write: impl Fn() -> W) -> Result<T, ServiceError>
+pub(crate) async fn retry_if_unknown<T, W>(
+    deadline: Instant,
+    write: impl Fn() -> W,
+) -> Result<T, ServiceError>
 where
     W: Future<Output = Result<T, ServiceError>>,
 {

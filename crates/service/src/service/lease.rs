@@ -7,6 +7,7 @@ use crate::{
     auth::rules::Access,
     context::RequestContext,
     error::ServiceError,
+    pipeline::keep_alive::retry_if_unknown,
     response::{Consistency, ReadResult, WriteResult},
     service::Service,
     write::command,
@@ -68,6 +69,18 @@ impl Service {
             KeepAlive { ttl_ms: Some(ttl_ms), .. } => Ok(written.with(ttl_ms)),
             KeepAlive { ttl_ms: None, .. } => Err(Refusal::LeaseNotFound { id }.into()),
         }
+    }
+
+    /// Renews a lease with another time to live, and returns that. It needs
+    /// [`LOCK_RETRY_FORMAT`](mainstay_kv::LOCK_RETRY_FORMAT).
+    pub(crate) async fn lease_extend(
+        &self,
+        context: &RequestContext,
+        id: u64,
+        ttl_ms: u64,
+    ) -> Result<WriteResult<u64>, ServiceError> {
+        let extend = || self.0.pipeline.write(context, command::lease_extend(id, ttl_ms));
+        retry_if_unknown(context.deadline, extend).await
     }
 
     /// Reads a lease; `None` if it does not exist. Without `with_keys` the names of its keys are

@@ -1,38 +1,46 @@
 //! The operations on locks: reading and listing them, releasing one, and guarded writes. `acquire`
-//! has the ways to get one.
+//! gets one, with `place` for the caller's key and `new_lease` for a lease that the node grants.
 
 mod acquire;
+mod new_lease;
+mod place;
 
 use std::{collections::BTreeSet, future::pending, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use mainstay_consensus::{Consensus, RequestRejection};
 use mainstay_kv::{
-    Compare, Delete, KeyRange, Operand, Operation, OperationOutcome, Origin, RangeQuery, Relation,
-    Store, StoredPair, Txn, lock_key,
+    Compare, Delete, KeyRange, Operand, Operation, OperationOutcome, Origin, RangeQuery, Refusal,
+    Relation, SiteRole, Store, StoredPair, Txn, lock_key,
 };
-use mainstay_world::{Instant, sleep_until};
+use mainstay_world::{Instant, sleep, sleep_until};
 
 use crate::{
     auth::rules::Access,
-    context::RequestContext,
+    context::{Priority, RequestContext},
     error::ServiceError,
     leader_contact::LeaderContact,
     lock::{
         LockError, LockGuard, LockState, LockWait,
         queue::{self, KEYS_MAX, Queue},
         shared::{QueueState, SharedQueue, Signal, changes_after},
+        stats::LockStats,
     },
     read::{
         validation::check_range,
         values::{complete, pairs_bytes},
     },
-    response::{Consistency, ReadResult, TxnResult},
+    response::{Consistency, ReadResult, TxnResult, WriteResult},
     service::Service,
+    write::command,
 };
 
 /// The time for each operation of a call after it has waited.
 const STEP_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// For how long a wait goes on after its renewals began to fail, or its site became the standby. As
+/// without a leader, this is time for the caller to find a node that works when it repeats the call.
+const PATIENCE: Duration = Duration::from_secs(3);
 
 /// The most bytes of keys and values of holders in one response.
 const HOLDERS_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -61,7 +69,8 @@ impl Service {
                 Ok(signal) => self.wait_in(&context, &shared, signal, Some(until)).await?,
                 Err(found) => return Ok(found.complete(context.deadline).await?),
             }
-            (wait.after, wait.limit, context) = (0, None, next_step(&context));
+            (wait.after, wait.limit) = (0, None);
+            context = step(&context, Instant::now() + STEP_TIMEOUT);
         }
     }
 
@@ -79,11 +88,18 @@ impl Service {
     ) -> Result<ReadResult<(Vec<LockState>, bool)>, ServiceError> {
         let range = KeyRange::prefix(prefix);
         check_range(&range, &self.settings())?;
-        let list = |consensus| list(consensus, &range, limit, context.deadline);
+        let blocked = self.0.locks.blocked();
+        let list = |consensus| list(consensus, &range, blocked, limit, context.deadline);
         self.0.pipeline.read(context, ("locks", Access::Read(&range)), consistency, list).await
     }
 
-    /// Releases the acquisition `guard`, or takes it out of the queue; returns the revision.
+    /// Holders and waiters in this node's store, and the durations of its calls.
+    #[must_use]
+    pub fn lock_stats(&self) -> LockStats {
+        self.consensus().read(|store| self.0.lock_waits.stats(store))
+    }
+
+    /// Releases the acquisition `guard`, or takes it out of the queue.
     ///
     /// # Errors
     /// As [`Service::put`]; [`LockError::NotHeld`] if it has ended.
@@ -91,15 +107,36 @@ impl Service {
         &self,
         context: &RequestContext,
         guard: &LockGuard,
-    ) -> Result<u64, LockError> {
+    ) -> Result<TxnResult, LockError> {
         let (shared, token) = (self.queue(&guard.name)?, guard.token);
-        let context = step(context, context.deadline);
-        let found = self.read_queue(&context, &shared, |_store, state| {
-            state.queue.entry(token).map(|it| it.key.clone()).ok_or(LockError::NotHeld { token })
-        });
-        let key = found.await?.value;
-        let deleted = self.delete_if(&context, key, Operand::CreateRevision(token.cast_signed()));
-        deleted.await?.ok_or(LockError::NotHeld { token })
+        let mut deleting = step(context, context.deadline);
+        let key = if is_repeatable(context) {
+            // Read through the log, so that a repetition finds the key although it is gone.
+            let query = RangeQuery {
+                keys_only: true,
+                min_create_revision: token.max(1),
+                max_create_revision: token.max(1),
+                ..RangeQuery::new(shared.range.clone())
+            };
+            let success = vec![Operation::Range(query)];
+            let read = command::txn(Txn { compares: Vec::new(), success, failure: Vec::new() });
+            let mut found = self.0.pipeline.write(context, read).await?;
+            deleting.origin = origin_after(&found);
+            match found.outcome.operations.pop() {
+                Some(OperationOutcome::Range(read)) => {
+                    read.pairs.into_iter().find(|pair| pair.lease != 0).map(|pair| pair.key)
+                }
+                _ => None,
+            }
+        } else {
+            let found = self.read_queue(&deleting, &shared, |_store, state| {
+                Ok(state.queue.entry(token).map(|entry| entry.key.clone()))
+            });
+            found.await?.value
+        };
+        let key = key.ok_or(LockError::NotHeld { token })?;
+        let deleted = self.delete_if(&deleting, key, Operand::CreateRevision(token.cast_signed()));
+        Some(deleted.await?).filter(|it| it.outcome.succeeded).ok_or(LockError::NotHeld { token })
     }
 
     /// As [`Service::txn`], if `guard` holds its lock when the transaction is applied.
@@ -126,15 +163,15 @@ impl Service {
         if !may_hold.await?.value || token == 0 {
             return Err(not_held);
         }
-        // It names no key, so that it is the same at every attempt.
-        let is_gone = Compare {
-            range: shared.range.clone(),
-            relation: Relation::NotEqual,
-            operand: Operand::CreateRevision(token.cast_signed()),
-        };
-        let failure = vec![Operation::Txn(txn)];
-        let guarded = Txn { compares: vec![is_gone], success: Vec::new(), failure };
-        let mut result = self.txn(context, consistency, guarded).await?;
+        let fits_alone = txn.check(&self.settings()).is_ok();
+        let guarded = txn.guarded(shared.range.clone(), token);
+        let mut result =
+            self.txn(context, consistency, guarded).await.map_err(|error| match error {
+                ServiceError::Refused(
+                    refusal @ (Refusal::TooManyOperations { .. } | Refusal::TooDeep { .. }),
+                ) if fits_alone => LockError::GuardExceeds(refusal),
+                other => other.into(),
+            })?;
         match result.outcome.operations.pop() {
             Some(OperationOutcome::Txn(outcome)) => Ok(TxnResult { outcome, ..result }),
             _ => Err(not_held),
@@ -158,10 +195,14 @@ impl Service {
         let read = |store: &Store| Ok(shared.update(store).and_then(|mut it| read(store, &mut it)));
         let ReadResult { value, revision, freshness } =
             self.0.pipeline.read_store(context, operation, Consistency::Linearizable, read).await?;
+        if matches!(value, Err(LockError::Blocked { .. })) {
+            shared.note_blocked();
+        }
         Ok(ReadResult { value: value?, revision, freshness })
     }
 
-    /// Waits for `signal`, or `until` then. Fails if this node would not learn of a change.
+    /// Waits for `signal`, or `until` then. Fails if this node would not learn of a change, or could
+    /// not act on it.
     async fn wait_in(
         &self,
         context: &RequestContext,
@@ -179,6 +220,11 @@ impl Service {
         // Takes note of a leader that has just returned.
         self.0.contact.now();
         let has_ended = |it| matches!(it, LeaderContact::Lost | LeaderContact::Stopping);
+        let mut site = self.consensus().site_changes();
+        let handed_over = async {
+            drop(site.wait_for(|site| site.role == SiteRole::Standby).await);
+            sleep(PATIENCE).await;
+        };
         tokio::select! {
             biased;
             _sent_or_dropped = signal.changed() => Ok(()),
@@ -187,21 +233,21 @@ impl Service {
                 LeaderContact::Stopping => RequestRejection::ShuttingDown.into(),
                 _ => RequestRejection::NoLeader.into(),
             }),
+            () = handed_over => Err(RequestRejection::SITE_CLOSED.into()),
         }
     }
 
-    /// Deletes `key` if it has this `attribute`; returns the revision if it did.
+    /// Deletes `key` if it has this `attribute`.
     async fn delete_if(
         &self,
         context: &RequestContext,
         key: Bytes,
         attribute: Operand,
-    ) -> Result<Option<u64>, ServiceError> {
+    ) -> Result<TxnResult, ServiceError> {
         let compares = vec![equals(KeyRange::key(key.clone()), attribute)];
         let delete = Delete { range: KeyRange::key(key), want_previous: false };
         let txn = Txn { compares, success: vec![Operation::Delete(delete)], failure: Vec::new() };
-        let result = self.txn(context, Consistency::Linearizable, txn).await?;
-        Ok(result.outcome.succeeded.then_some(result.revision))
+        self.txn(context, Consistency::Linearizable, txn).await
     }
 }
 
@@ -221,14 +267,16 @@ fn awaited(
     Ok((after != 0 && is_unchanged()).then(|| state.next_change()))
 }
 
-/// The locks in `range`, whether there may be more, and the store's revision at the start.
+/// The locks in `range`, whether there may be more, and the store's revision at the start. Those of
+/// the names `blocked` are among them if they still are.
 async fn list(
     consensus: &Consensus,
     range: &KeyRange,
+    blocked: Vec<Bytes>,
     limit: usize,
     deadline: Instant,
 ) -> Result<((Vec<LockState>, bool), u64), ServiceError> {
-    let (names, mut has_more, revision) = consensus.read(|store| {
+    let (mut names, mut has_more, revision) = consensus.read(|store| {
         let (mut names, mut keys) = (BTreeSet::new(), store.lock_keys(range).zip(0..));
         let has_more = keys.any(|(key, count)| {
             let (name, _limit) = lock_key::parse(key);
@@ -241,6 +289,8 @@ async fn list(
         });
         (names, has_more, store.revision())
     });
+    let room = limit.saturating_sub(names.len());
+    names.extend(blocked.into_iter().filter(|name| range.contains(name)).take(room));
     let (mut locks, mut bytes) = (Vec::new(), 0);
     for name in names {
         tokio::task::yield_now().await;
@@ -254,7 +304,7 @@ async fn list(
             has_more = true;
             break;
         }
-        if !found.holders.is_empty() || found.state.waiting > 0 {
+        if !found.holders.is_empty() || found.state.waiting > 0 || found.state.plain_key.is_some() {
             locks.push(found.complete(deadline).await?);
         }
     }
@@ -296,9 +346,21 @@ fn step(context: &RequestContext, deadline: Instant) -> RequestContext {
     RequestContext { deadline, origin: Origin::Unnumbered, stale_if_error: None, ..context.clone() }
 }
 
-/// As [`step`], after a wait.
+/// As [`step`], after a wait. It is urgent: a call that was admitted is not refused at its turn by
+/// a rate or a queue.
 fn next_step(context: &RequestContext) -> RequestContext {
-    step(context, Instant::now() + STEP_TIMEOUT)
+    RequestContext { priority: Priority::Urgent, ..step(context, Instant::now() + STEP_TIMEOUT) }
+}
+
+/// Whether the store recognises a repetition of the call.
+fn is_repeatable(context: &RequestContext) -> bool {
+    context.origin != Origin::Unnumbered && !context.dry_run
+}
+
+/// The identity of the second write of a call whose `first` has used up its own. It is the same at
+/// every attempt, and no client can send it: a header has no NUL.
+fn origin_after<T>(first: &WriteResult<T>) -> Origin {
+    Origin::Key(format!("\0after {}", first.sequence).into())
 }
 
 const fn equals(range: KeyRange, operand: Operand) -> Compare {

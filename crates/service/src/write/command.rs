@@ -3,7 +3,7 @@
 use mainstay_consensus::frees_space;
 use mainstay_kv::{
     AuthCommand, Command, Delete, DeleteOutcome, Import, KeepAlive, Operation, Outcome, Put,
-    PutOutcome, SettingValues, Txn, TxnOutcome,
+    PutOutcome, SettingValues, SiteCommand, Txn, TxnOutcome,
 };
 
 use crate::admission::cost::RequestCost;
@@ -41,6 +41,9 @@ commands! {
         Command::LeaseRevoke { id }, Outcome::LeaseRevoked { deleted } => deleted;
     lease_keep_alive(ids: Vec<u64>) -> Vec<KeepAlive>:
         Command::LeaseKeepAlive { ids }, Outcome::KeptAlive(renewals) => renewals;
+    lease_extend(id: u64, ttl_ms: u64) -> u64:
+        Command::Site(Box::new(SiteCommand::ExtendLease { id, ttl_ms })),
+        Outcome::LeaseGranted { ttl_ms, .. } => ttl_ms;
     session_open() -> u64: Command::SessionOpen, Outcome::SessionOpened { session } => session;
     configure(values: SettingValues) -> ():
         Command::change_settings(values), Outcome::Configured => ();

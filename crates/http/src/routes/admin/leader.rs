@@ -9,7 +9,6 @@ use axum::extract::State;
 use http::StatusCode;
 use mainstay_api::{LeaderChange, LeaderRequest};
 use mainstay_consensus::{CompletedLeaderTransfer, HandOverError};
-use mainstay_kv::Origin;
 use mainstay_monitoring::MemberNames;
 use mainstay_service::{Access, ServiceError};
 use mainstay_world::whole_ms;
@@ -27,11 +26,6 @@ pub(super) async fn transfer(
     _: NoQuery,
     Json(request): Json<LeaderRequest>,
 ) -> JsonResult<LeaderChange> {
-    if context.origin != Origin::Unnumbered {
-        let detail = "a change of leader is not stored and cannot be recognised when it is \
-            repeated; leave Idempotency-Key and the session headers out";
-        return Err(Problem::bad_request("bad_header", detail));
-    }
     let authorized =
         state.service.authorize(&context, "transfer_leadership", Access::Status).await?;
     let member_names = || MemberNames::of(&authorized.consensus().status());

@@ -9,7 +9,6 @@ use axum::extract::State;
 use http::StatusCode;
 use mainstay_api::{Member, Members, NewMember};
 use mainstay_consensus::{MemberChange, MemberOperation, MemberRequest, MembershipError};
-use mainstay_kv::Origin;
 use mainstay_monitoring::MemberNames;
 use mainstay_service::{Access, RequestContext, ServiceError};
 use mainstay_world::whole_ms;
@@ -118,11 +117,6 @@ async fn change(
     MemberChangeQuery { force }: MemberChangeQuery,
     wish: impl FnOnce(&MemberNames) -> Result<MemberOperation, Problem>,
 ) -> JsonResult<mainstay_api::MemberChange> {
-    if context.origin != Origin::Unnumbered {
-        let detail = "a change of members is recognised by the member, not by a number or a key; \
-            leave Idempotency-Key and the session headers out";
-        return Err(Problem::bad_request("bad_header", detail));
-    }
     let authorized = state.service.authorize(context, "change_members", Access::Status).await?;
     let names = MemberNames::of(&authorized.consensus().status());
     if names.is_empty() {

@@ -4,17 +4,18 @@ use std::time::Duration;
 
 use axum::{body::Body, extract::State};
 use http::StatusCode;
-use mainstay_api::{Deleted, LockGranted, LockHolder, LockList, LockStatus};
+use mainstay_api::{Deleted, LockGranted, LockHolder, LockList, LockStatus, TookEffect};
 use mainstay_kv::{KeyRange, KeyValue, lock_key::LIMIT_MAX};
 use mainstay_service::{
     Freshness, LockError, LockGrant, LockGuard, LockLease, LockRequest, LockState, LockWait,
+    ServiceError, TxnResult,
 };
 use serde::Deserialize;
 
 use crate::{
     extract::{
         Context, Json, Query, StoreResult,
-        lock::LockName,
+        lock::LockPath,
         query::{Base64Bytes, BoundedNumber, Consistency, RawBytes},
     },
     problem::Problem,
@@ -25,10 +26,15 @@ use crate::{
 /// The longest wait of one request: a day.
 const WAIT_MS_MAX: u32 = 86_400_000;
 
+/// The wait of a read that names none; common proxies give up after a minute.
+const WAIT_MS_DEFAULT: u32 = 50_000;
+
 #[derive(Default, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct AcquireQuery {
+    /// The name in base64, if the path cannot contain it.
+    name_base64: Base64Bytes,
     /// The lease with which the lock ends. A request with the same lease keeps its place.
     lease: Option<u64>,
     /// In place of a lease: the time to live of a new one, which is renewed until the response.
@@ -43,6 +49,8 @@ pub(super) struct AcquireQuery {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct GetQuery {
+    /// The name in base64, if the path cannot contain it.
+    name_base64: Base64Bytes,
     /// Waits for a change of holders or waiters after this revision.
     after: Option<u64>,
     /// Waits until this token holds; 404 as soon as it has left the queue.
@@ -50,14 +58,17 @@ pub(super) struct GetQuery {
     /// With a token that waits: 409 if the holders have another limit than this.
     limit: Option<u64>,
     /// The longest wait; the response then has the present state.
-    wait_ms: BoundedNumber<0, WAIT_MS_MAX, 60_000>,
+    wait_ms: BoundedNumber<0, WAIT_MS_MAX, WAIT_MS_DEFAULT>,
 }
 
 #[derive(Default, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct ReleaseQuery {
-    /// The token of the acquisition; required.
+    /// The name in base64, if the path cannot contain it.
+    name_base64: Base64Bytes,
+    /// The token of the acquisition.
+    #[cfg_attr(test, schemars(extend("required" = true)))]
     token: Option<u64>,
 }
 
@@ -79,9 +90,10 @@ pub(super) async fn acquire(
     State(state): State<SharedState>,
     Context(context): Context,
     Query(query): Query<AcquireQuery>,
-    LockName(name): LockName,
+    path: LockPath,
     body: Body,
 ) -> StoreResult<LockGranted> {
+    let name = path.or(query.name_base64)?;
     let lease = match (query.lease, query.ttl_ms) {
         (Some(id), None) => LockLease::Given(id),
         (None, Some(ttl_ms)) => LockLease::New { ttl_ms },
@@ -91,21 +103,22 @@ pub(super) async fn acquire(
         }
     };
     let value = Some(state.read_small_body(body).await?);
-    let request = LockRequest { name, limit: query.limit.0, value };
-    let wait = Duration::from_millis(query.wait_ms.0.into());
-    let LockGrant { key, token, lease, revision, .. } =
-        state.service.lock_within(&context, request, lease, wait).await?;
+    let wait = Some(Duration::from_millis(query.wait_ms.0.into()));
+    let request = LockRequest { name, limit: query.limit.0, value, lease, wait };
+    let LockGrant { key, token, lease, ttl_ms, revision, is_repeated, .. } =
+        state.service.lock(&context, request).await?;
     let mut granted = LockGranted::default();
     (granted.token, granted.key, granted.lease, granted.revision) = (token, key, lease, revision);
-    Ok((ResponseRevision::new(revision, Freshness::Linearizable), Json(granted)))
+    granted.ttl_ms = ttl_ms;
+    Ok((written_at(revision, is_repeated), Json(granted)))
 }
 
 /// `GET /v1/locks/{name}`.
 pub(super) async fn get(
     State(state): State<SharedState>,
     Context(context): Context,
-    Query(GetQuery { after, token, limit, wait_ms }): Query<GetQuery>,
-    LockName(name): LockName,
+    Query(GetQuery { name_base64, after, token, limit, wait_ms }): Query<GetQuery>,
+    path: LockPath,
 ) -> StoreResult<LockStatus> {
     let wait = LockWait {
         after: after.unwrap_or_default(),
@@ -113,7 +126,7 @@ pub(super) async fn get(
         limit: limit.map(|limit| u32::try_from(limit).unwrap_or(u32::MAX)),
         timeout: Duration::from_millis(wait_ms.0.into()),
     };
-    let lock = state.service.lock_state(&context, &name, wait).await?;
+    let lock = state.service.lock_state(&context, &path.or(name_base64)?, wait).await?;
     Ok((ResponseRevision::new(lock.revision, Freshness::Linearizable), Json(status(lock))))
 }
 
@@ -121,14 +134,14 @@ pub(super) async fn get(
 pub(super) async fn release(
     State(state): State<SharedState>,
     Context(context): Context,
-    Query(ReleaseQuery { token }): Query<ReleaseQuery>,
-    LockName(name): LockName,
+    Query(ReleaseQuery { name_base64, token }): Query<ReleaseQuery>,
+    path: LockPath,
 ) -> StoreResult<Deleted> {
     let why = "is missing; a lock is released with the token that it was granted with";
     let token = token.ok_or_else(|| Problem::bad_parameter("token", why))?;
-    let revision = state.service.unlock(&context, &LockGuard { name, token }).await?;
-    let content = Deleted { deleted: 1, revision };
-    Ok((ResponseRevision::new(revision, Freshness::Linearizable), Json(content)))
+    let guard = LockGuard { name: path.or(name_base64)?, token };
+    let TxnResult { revision, repeated, .. } = state.service.unlock(&context, &guard).await?;
+    Ok((written_at(revision, repeated), Json(Deleted { deleted: 1, revision })))
 }
 
 /// `GET /v1/locks`.
@@ -148,6 +161,10 @@ pub(super) async fn list(
     let mut list = LockList::default();
     (list.locks, list.more) = (locks.into_iter().map(status).collect(), more);
     Ok((at, Json(list)))
+}
+
+fn written_at(revision: u64, repeated: bool) -> ResponseRevision {
+    ResponseRevision { repeated, ..ResponseRevision::new(revision, Freshness::Linearizable) }
 }
 
 fn status(lock: LockState) -> LockStatus {
@@ -171,7 +188,18 @@ impl From<LockError> for Problem {
         let conflict = |code, title| problem(StatusCode::CONFLICT, code, title);
         match error {
             LockError::Service(error) => error.into(),
-            LockError::Interrupted(cause) => Self::from(cause).after_earlier_steps(detail),
+            LockError::Interrupted(cause) | LockError::Abandoned { cause, has_left: false } => {
+                Self::from(cause).of_all_steps(TookEffect::Unknown, detail)
+            }
+            LockError::Abandoned { cause, has_left: true } => {
+                Self::from(cause).of_all_steps(TookEffect::No, detail)
+            }
+            LockError::GuardExceeds(refusal) => {
+                Self::from(ServiceError::from(refusal)).of_all_steps(TookEffect::No, detail)
+            }
+            LockError::AcquisitionEnded => {
+                conflict("acquisition_ended", "The acquisition is over").repeated(true)
+            }
             LockError::Held(lock) => {
                 conflict("held", "The lock is held").with_members(&status(*lock))
             }

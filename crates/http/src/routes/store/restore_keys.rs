@@ -10,7 +10,7 @@ use axum::extract::State;
 use bytes::Bytes;
 use mainstay_api::{KeysRestored, RestoreKeysRequest};
 use mainstay_client::difference::{Difference, Outcome};
-use mainstay_kv::{KeyRange, KeyValue, Origin, RangeQuery};
+use mainstay_kv::{KeyRange, KeyValue, RangeQuery};
 use mainstay_service::{Access, Consistency::Linearizable, PageBounds, RequestContext, Service};
 
 use crate::{
@@ -34,10 +34,6 @@ pub(super) async fn post(
 ) -> JsonResult<KeysRestored> {
     let (service, context) = (&state.service, &context);
     service.authorize(context, "restore_keys", Access::Administer).await?;
-    if context.origin != Origin::Unnumbered {
-        let why = "and the session headers do not apply: this request takes several writes";
-        return Err(Problem::bad_header("Idempotency-Key", why));
-    }
     if request.revision == 0 || request.prefixes.is_empty() {
         let detail = "revision is at least 1, and prefixes has at least one; nothing was done";
         return Err(Problem::bad_request("bad_request", detail));

@@ -60,6 +60,9 @@ pub(super) struct WatchQuery {
     progress_ms: BoundedNumber<100, 600_000, 5_000>,
     /// Begins with the present keys, unless the watch resumes.
     initial: bool,
+    /// Ends the response with the first changes, progress or present keys, for clients that read it
+    /// whole.
+    once: bool,
     consistency: query::Consistency,
 }
 
@@ -94,6 +97,7 @@ pub(super) async fn get(
         return Err(Problem::bad_parameter("initial", "and \"from_revision\" exclude each other"));
     }
     let (has_initial, consistency) = (query.initial && last.is_none(), query.consistency.into());
+    let once = query.once;
     let of_key =
         query.key.plus("key", KeyRange::key).filter(|_| query.range_end_base64.0.is_none());
     let plus = of_key.or_else(|| query.prefix.plus("prefix", KeyRange::prefix));
@@ -129,7 +133,7 @@ pub(super) async fn get(
     let freshness = Freshness::Stale(authorized.consensus().staleness());
     // Clients resume elsewhere after a stream that ends without a last event.
     let damaged = PollWhenWoken::new(state.service.store_damaged());
-    let writer = EventWriter::new(service.clone(), watch, initial, previous, consistency);
+    let writer = EventWriter::new(service.clone(), watch, initial, previous, consistency, once);
     let parts = stream::unfold(Box::new(writer), async |mut it| Some((it.next_part().await?, it)));
     let events = EventStream(parts.take_until(damaged).boxed());
     Ok((ResponseRevision::new(revision, freshness), UNBUFFERED.clone(), events))

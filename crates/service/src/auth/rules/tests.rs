@@ -4,15 +4,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use mainstay_kv::{
-    Auth, AuthCommand, Compare, KeyRange, Operand, RangeQuery, Relation, Settings,
+    Auth, AuthCommand, Compare, KeyRange, Operand, RangeQuery, Relation, Settings, Store,
     auth::{KeyAccess, Permission},
 };
 
 use crate::{auth::rules::*, read::StoreReader as _, test_store::TestStore};
 
 impl LeaseKeys for TestStore {
-    fn every_key(&self, lease: u64, holds: &dyn Fn(&[u8]) -> bool) -> bool {
-        self.read(|store| store.lease_keys(lease).all(holds))
+    fn with_store(&self, holds: impl FnOnce(&Store) -> bool) -> bool {
+        self.read(holds)
     }
 }
 
@@ -155,5 +155,28 @@ fn reading_needs_a_permission_for_every_key_that_is_shown() {
         (false, Access::Administer),
     ] {
         assert_eq!(ann.allow(access, &store), allowed, "{access:?}");
+    }
+}
+
+#[test]
+fn nobody_attaches_a_key_to_an_idle_lease_that_its_user_could_not_use_then() {
+    let store = store();
+    store.apply(Command::RaiseFormat { format: mainstay_kv::LOCK_RETRY_FORMAT });
+    for command in [
+        AuthCommand::AddUser { name: "bob".to_owned(), password: None },
+        AuthCommand::AddUser { name: "root".to_owned(), password: None },
+        AuthCommand::AddRole { name: "root".to_owned() },
+        AuthCommand::GrantRole { user: "root".to_owned(), role: "root".to_owned() },
+        AuthCommand::Enable { token_key: mainstay_kv::auth::Secret::new(vec![7; 32].into()) },
+    ] {
+        store.apply(Command::Auth(command)).result.expect("is applied");
+    }
+    for (user, may_attach) in [("ann", true), ("root", true), ("bob", false)] {
+        let granted = store.apply_as(user, Command::LeaseGrant { id: 0, ttl_ms: 60_000 }).result;
+        let Ok(mainstay_kv::Outcome::LeaseGranted { id, .. }) = granted else {
+            panic!("{granted:?}")
+        };
+        let attach = Command::Put(Put { lease: Some(id), ..put("own/key") });
+        assert_eq!(ann(&store).allow(Access::Run(&attach), &store), may_attach, "{user}");
     }
 }

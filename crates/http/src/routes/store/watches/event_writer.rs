@@ -30,6 +30,8 @@ pub(super) struct EventWriter {
     initial: Option<Box<InitialPages>>,
     previous: bool,
     consistency: Consistency,
+    /// Whether the response ends with its first messages that have an id.
+    once: bool,
     /// All earlier changes are written.
     next_revision: u64,
     contact: LeaderContact,
@@ -45,6 +47,7 @@ impl EventWriter {
         initial: Option<Box<InitialPages>>,
         previous: bool,
         consistency: Consistency,
+        once: bool,
     ) -> Self {
         let contact = LeaderContact::Current;
         Self {
@@ -56,6 +59,7 @@ impl EventWriter {
             initial,
             previous,
             consistency,
+            once,
             contact,
         }
     }
@@ -67,14 +71,20 @@ impl EventWriter {
         }
         self.large = None;
         if let Some(pages) = self.initial.take() {
-            return Some(Box::pin(self.initial_page(pages)).await.into());
+            let page = Box::pin(self.initial_page(pages)).await;
+            self.watch.take_if(|_watch| self.once);
+            return Some(page.into());
         }
         loop {
             let watch = self.watch.as_mut()?;
             let part = tokio::select! {
                 biased;
                 contact = &mut self.next_contact => self.report(contact),
-                message = watch.next() => Some(self.write(message?)),
+                message = watch.next() => {
+                    let part = self.write(message?);
+                    self.watch.take_if(|_watch| self.once);
+                    Some(part)
+                }
             };
             if let Some(part) = part {
                 return Some(part.into());

@@ -1,0 +1,153 @@
+//! Every route of both APIs honours each conditional header, or refuses it.
+
+use mainstay_etcd::EtcdApi;
+
+use crate::{
+    harness::{Node, with_node},
+    routes::Operation,
+};
+
+/// Conditions that do not hold for the key `a`, which exists.
+const FALSE_CONDITIONS: [(&str, &str); 4] = [
+    ("Mainstay-If-Lock", "q; token=1"),
+    ("If-Match", "\"99\""),
+    ("If-None-Match", "*"),
+    ("If-Unmodified-Since", "Thu, 01 Jan 1970 00:00:00 GMT"),
+];
+
+/// The headers by which a repetition is recognised.
+const IDENTITIES: [&[(&str, &str)]; 2] =
+    [&[("Idempotency-Key", "k")], &[("Mainstay-Session", "1"), ("Mainstay-Session-Number", "1")]];
+
+/// Requests that succeed in this order, for each operation that recognises a repetition.
+const REPEATABLE: [(&str, &str, &str); 12] = [
+    ("import", "/v1/cluster/import", r#"{"begin":{"source":7}}"#),
+    ("import", "/v1/cluster/import", r#"{"end":{"after_revision":1,"revision":1}}"#),
+    ("acquireLock", "/v1/locks/q?ttl_ms=600000", ""),
+    ("releaseLock", "/v1/locks/q?token=2", ""),
+    ("grantLease", "/v1/leases", r#"{"id":7,"ttl_ms":600000}"#),
+    ("revokeLease", "/v1/leases/7", ""),
+    ("putKey", "/v1/kv/a", "1"),
+    ("deleteKey", "/v1/kv/a", ""),
+    ("txn", "/v1/txn", r#"{"success":[{"put":{"key":"Yw==","value":""}}]}"#),
+    ("compact", "/v1/compact", r#"{"revision":2}"#),
+    ("openSession", "/v1/sessions", ""),
+    ("changeAuth", "/v1/auth", r#"{"add_user":{"name":"ann"}}"#),
+];
+
+async fn revision(node: &Node) -> String {
+    node.get("/v1/kv/a").await.header("mainstay-revision").to_owned()
+}
+
+#[test]
+fn no_native_route_ignores_a_condition() {
+    with_node(async |node| {
+        node.put("/v1/kv/a", "1").await;
+        let before = revision(&node).await;
+        for operation in Operation::all() {
+            let (method, path) = (operation.method.as_str(), operation.path());
+            let body = if operation.id == "txn" { REPEATABLE[8].2 } else { "" };
+            for (name, value) in FALSE_CONDITIONS {
+                // These two only spare a reader what it has.
+                if method == "GET" && matches!(name, "If-None-Match" | "If-Unmodified-Since") {
+                    continue;
+                }
+                let response = node.send(method, &path, &[(name, value)], body).await;
+                let wanted: &[&str] = match operation.takes(name) {
+                    true => &["lock_not_held", "compare_failed", "exists"],
+                    false => &["bad_header"],
+                };
+                assert!(wanted.contains(&response.code().as_str()), "{method} {path} {name}");
+            }
+            if method != "GET" && !operation.takes("Idempotency-Key") {
+                for headers in IDENTITIES {
+                    let response = node.send(method, &path, headers, "").await;
+                    assert_eq!(response.code(), "bad_header", "{method} {path} {headers:?}");
+                }
+            }
+        }
+        assert_eq!(revision(&node).await, before);
+        node
+    });
+}
+
+#[test]
+fn every_native_route_that_takes_an_idempotency_key_recognises_a_repetition() {
+    let all = Operation::all();
+    let settings = ("changeSettings", "/v1/cluster/settings", r#"{"read_only":true}"#);
+    let cases = || REPEATABLE.into_iter().chain([settings]);
+    for operation in all.iter().filter(|it| it.takes("Idempotency-Key")) {
+        let is_idempotent = ["keepLeaseAlive", "logIn"].contains(&operation.id.as_str());
+        assert!(is_idempotent || cases().any(|case| case.0 == operation.id), "{}", operation.id);
+    }
+    with_node(async |node| {
+        node.has_newest_format().await;
+        for ((id, path, body), key) in cases().zip(0..) {
+            let method = &all.iter().find(|it| it.id == id).expect("is an operation").method;
+            let key = key.to_string();
+            let send = async || node.send(method, path, &[("Idempotency-Key", &key)], body).await;
+            let (first, second) = (send().await, send().await);
+            assert_eq!(
+                (first.status.as_u16(), first.header("mainstay-repeated")),
+                (200, ""),
+                "{id}"
+            );
+            assert_eq!(
+                (second.status.as_u16(), second.header("mainstay-repeated")),
+                (200, "true"),
+                "{id}"
+            );
+        }
+        node
+    });
+}
+
+#[test]
+fn every_call_of_the_etcd_api_refuses_the_conditions_that_it_would_ignore() {
+    with_node(async |node| {
+        for path in EtcdApi::paths() {
+            let is_json = EtcdApi::is_gateway_path(path);
+            let content =
+                ("content-type", if is_json { "application/json" } else { "application/grpc" });
+            let conditions = FALSE_CONDITIONS.iter().map(std::slice::from_ref);
+            let refused =
+                if EtcdApi::is_idempotent(path) { FALSE_CONDITIONS.len() } else { usize::MAX };
+            for headers in conditions.chain(IDENTITIES).take(refused) {
+                let response = node.send("POST", path, &[headers, &[content]].concat(), "").await;
+                if is_json {
+                    assert_eq!(response.code(), "bad_header", "{path} {headers:?}");
+                } else {
+                    assert_eq!(response.header("grpc-status"), "3", "{path} {headers:?}");
+                    assert!(response.header("grpc-message").contains("honoured"), "{path}");
+                }
+            }
+        }
+        for (path, status) in [("/v3/kv/range", 200), ("/v3/kv/put", 400), ("/v3beta/kv/txn", 400)]
+        {
+            let response = node.send("POST", path, IDENTITIES[0], r#"{"key":"YQ=="}"#).await;
+            assert_eq!(response.status, status, "{path}");
+        }
+        node
+    });
+}
+
+#[test]
+fn a_guard_does_not_count_as_an_operation() {
+    with_node(async |node| {
+        node.has_newest_format().await;
+        let token = node.put("/v1/locks/q?ttl_ms=600000", "").await.json()["token"].take();
+        let guard = format!("q; token={}", token.as_str().expect("is text"));
+        for (count, status) in [(128, 200), (129, 400)] {
+            let reads = vec![serde_json::json!({"range": {"key": "YQ=="}}); count];
+            let body = serde_json::json!({"success": reads}).to_string();
+            for key in [&[][..], &[("Idempotency-Key", "k")]] {
+                let headers = [key, &[("Mainstay-If-Lock", &guard)]].concat();
+                assert_eq!(
+                    node.send("POST", "/v1/txn", &headers, body.clone()).await.status,
+                    status
+                );
+            }
+        }
+        node
+    });
+}
