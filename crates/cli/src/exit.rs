@@ -92,7 +92,7 @@ impl Exit {
             (_, "not_found" | "lease_not_found" | "exists" | "lease_exists" | "compare_failed") => {
                 Self::NotHeld
             }
-            (_, "lock_blocked" | "limit_differs") => Self::NotHeld,
+            (_, "lock_blocked" | "limit_differs" | "lock_not_held") => Self::NotHeld,
             (429 | 503 | 504, _) => Self::Unavailable,
             _ => Self::Failed,
         }
@@ -178,6 +178,7 @@ mod tests {
             (404, "lease_not_found", Exit::NotHeld),
             (409, "exists", Exit::NotHeld),
             (412, "compare_failed", Exit::NotHeld),
+            (412, "lock_not_held", Exit::NotHeld),
             (400, "key_too_large", Exit::Failed),
             (410, "compacted", Exit::Failed),
             (413, "too_large", Exit::Failed),

@@ -15,6 +15,8 @@ use crate::{
 #[derive(Clone)]
 pub struct Client {
     pub(crate) shared: Arc<ClientState>,
+    /// The header `Mainstay-If-Lock` of its writes.
+    pub(crate) if_lock: Option<http::HeaderValue>,
 }
 
 /// The state shared by the clones of a client.
@@ -70,6 +72,7 @@ impl Client {
                 sequencer: tokio::sync::Mutex::default(),
                 options,
             }),
+            if_lock: None,
         }
     }
 
@@ -114,24 +117,26 @@ impl Client {
     /// As [`Client::new`].
     #[must_use]
     pub fn with_options(&self, options: ClientOptions) -> Self {
-        Self::of(
+        let other = Self::of(
             Arc::clone(&self.shared.net),
             options,
             self.shared.credentials.clone(),
             self.shared.buggify.clone(),
-        )
+        );
+        Self { if_lock: self.if_lock.clone(), ..other }
     }
 
     /// Another client with the same options that logs in with `credentials`; `None` is for a cluster
     /// without authentication, or a client with a certificate.
     #[must_use]
     pub fn with_credentials(&self, credentials: Option<Credentials>) -> Self {
-        Self::of(
+        let other = Self::of(
             Arc::clone(&self.shared.net),
             self.options().clone(),
             credentials,
             self.shared.buggify.clone(),
-        )
+        );
+        Self { if_lock: self.if_lock.clone(), ..other }
     }
 }
 

@@ -178,6 +178,7 @@ fn advice(error: &CallError) -> Option<String> {
             "exists" | "compare_failed" => {
                 "read the key again, and repeat the command with its current revision"
             }
+            "lock_not_held" => "stop the work: another program may hold the lock",
             "compacted" => "name a newer revision; without --revision, the current value is read",
             "too_large" | "key_too_large" | "too_many_operations" => {
                 "send less at a time, or raise the limit with PUT /v1/cluster/settings"

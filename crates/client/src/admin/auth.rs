@@ -44,7 +44,7 @@ impl Client {
     /// # Errors
     /// [`CallError`]; the code is `user_not_found` if it does not exist.
     pub async fn user(&self, name: &str) -> Result<Response<User>, CallError> {
-        self.call_json(&Call::read(path_of("users", name))).await
+        self.read_named("users", name, |user: &User| &user.name).await
     }
 
     /// All roles.
@@ -61,10 +61,21 @@ impl Client {
     /// # Errors
     /// [`CallError`]; the code is `role_not_found` if it does not exist.
     pub async fn role(&self, name: &str) -> Result<Response<Role>, CallError> {
-        self.call_json(&Call::read(path_of("roles", name))).await
+        self.read_named("roles", name, |role: &Role| &role.name).await
     }
-}
 
-fn path_of(kind: &str, name: &str) -> String {
-    format!("/v1/auth/{kind}/{}", utf8_percent_encode(name, NON_ALPHANUMERIC))
+    /// Reads the user or role `name`, and no other to which a proxy has changed the path.
+    async fn read_named<T: serde::de::DeserializeOwned>(
+        &self,
+        kind: &str,
+        name: &str,
+        name_of: fn(&T) -> &String,
+    ) -> Result<Response<T>, CallError> {
+        let path = format!("/v1/auth/{kind}/{}", utf8_percent_encode(name, NON_ALPHANUMERIC));
+        let read = self.call_json(&Call::read(path)).await?;
+        let is_same = name_of(&read.value) == name;
+        is_same
+            .then_some(read)
+            .ok_or_else(|| crate::retry::unsendable("a proxy has changed the name"))
+    }
 }

@@ -10,7 +10,7 @@ use http::{
 };
 use mainstay_api::{Deleted, Page, Written};
 use mainstay_kv::{Origin, query::KeyValue};
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, percent_encode};
 
 use crate::{
     client::Client,
@@ -170,7 +170,7 @@ impl Client {
         if request.lease != 0 {
             QueryBuilder::new(&mut path).number("lease", request.lease);
         }
-        let mut call = Call::write(Method::PUT, path).body(request.value);
+        let mut call = self.guard(Call::write(Method::PUT, path)).body(request.value);
         call = match request.condition {
             Some(Condition::ModRevision(revision)) => call.header(IF_MATCH, entity_tag(revision)),
             Some(Condition::Absent) => call.header(IF_NONE_MATCH, HeaderValue::from_static("*")),
@@ -189,7 +189,7 @@ impl Client {
     ) -> Result<Response<Deleted>, CallError> {
         let request = request.into();
         let path = key_path(&request.key)?;
-        let mut call = Call::write(Method::DELETE, path);
+        let mut call = self.guard(Call::write(Method::DELETE, path));
         if let Some(revision) = request.if_mod_revision {
             call = call.header(IF_MATCH, entity_tag(revision));
         }
@@ -314,15 +314,22 @@ pub(crate) fn key_path(key: &[u8]) -> Result<String, CallError> {
         return Err(unsendable("the key is longer than the 45056 bytes that fit into a URL"));
     }
     let mut path = String::from("/v1/kv/");
-    // Proxies might normalise a segment of dots, and percent-encoding may triple a long key.
-    if key.split(|byte| *byte == b'/').any(|segment| matches!(segment, b"." | b".."))
-        || key.len() > 16 * 1024
-    {
-        QueryBuilder::new(&mut path).base64("key_base64", key);
-    } else {
-        path.extend(percent_encode(key, PATH));
+    match in_path(key) {
+        Some(encoded) => path.extend(encoded),
+        None => QueryBuilder::new(&mut path).base64("key_base64", key),
     }
     Ok(path)
+}
+
+/// A key or a name as the end of a path, if it is short and no proxy would change it. Proxies decode
+/// paths, merge slashes, resolve dots, and differ on most other signs; they leave a query alone.
+pub(crate) fn in_path(bytes: &[u8]) -> Option<PercentEncode<'_>> {
+    let is_plain = |segment: &[u8]| {
+        let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"-._~:=@, ".contains(byte);
+        segment.last().is_some_and(|last| !b". ".contains(last)) && segment.iter().all(is_plain)
+    };
+    let is_safe = bytes.len() <= 4 * 1024 && bytes.split(|byte| *byte == b'/').all(is_plain);
+    is_safe.then(|| percent_encode(bytes, PATH))
 }
 
 /// Appends query parameters to a path.
@@ -402,9 +409,12 @@ mod tests {
     fn keys_become_paths_that_mean_the_same_bytes() {
         for (key, path) in [
             (&b"a"[..], "/v1/kv/a"),
-            (b"config/a b", "/v1/kv/config/a%20b"),
-            (b"/x//y", "/v1/kv//x//y"),
-            (b"\x00\xff?#%", "/v1/kv/%00%FF%3F%23%25"),
+            (b"config/a:b", "/v1/kv/config/a%3Ab"),
+            (b"/x", "/v1/kv/?key_base64=L3g%3D"),
+            (b"x/", "/v1/kv/?key_base64=eC8%3D"),
+            (b"x//y", "/v1/kv/?key_base64=eC8veQ%3D%3D"),
+            (b"a;b", "/v1/kv/?key_base64=YTti"),
+            (b"\x00", "/v1/kv/?key_base64=AA%3D%3D"),
             (b"..", "/v1/kv/?key_base64=Li4%3D"),
             (b"a/../b", "/v1/kv/?key_base64=YS8uLi9i"),
             (b"a..b", "/v1/kv/a..b"),

@@ -1,27 +1,45 @@
-//! Reading locks, elections and semaphores. [`Client::lock`] acquires one.
+//! Reading locks, elections and semaphores, and guarding writes with them. [`Client::lock`] acquires one.
 
 use std::time::Duration;
 
 use bytes::Bytes;
+use http::{HeaderName, HeaderValue};
 use mainstay_api::{LockList, LockStatus};
 use mainstay_world::whole_ms;
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 
 use crate::{
     client::Client,
-    error::CallError,
-    kv::keys::QueryBuilder,
+    error::{CallError, Failure},
+    kv::keys::{QueryBuilder, in_path},
     response::Response,
     retry::{Call, unsendable},
 };
 
+const IF_LOCK: HeaderName = HeaderName::from_static("mainstay-if-lock");
+
 impl Client {
+    /// A clone whose puts, deletes and transactions take effect only while `token` holds the lock
+    /// `name`; otherwise their code is `lock_not_held`. It is for a program that was given the token
+    /// by the holder.
+    #[must_use]
+    pub fn guarded_by(&self, name: &[u8], token: u64) -> Self {
+        let guard = format!("{}; token={token}", percent_encode(name, NON_ALPHANUMERIC));
+        let guard = HeaderValue::try_from(guard).expect("it has only visible characters of ASCII");
+        Self { if_lock: Some(guard), ..self.clone() }
+    }
+
+    /// Adds the guard of this client to a write.
+    pub(crate) fn guard(&self, call: Call) -> Call {
+        self.if_lock.iter().fold(call, |call, guard| call.header(IF_LOCK, guard.clone()))
+    }
+
     /// Who holds the lock `name`, and how many wait for it.
     ///
     /// # Errors
     /// [`CallError`]; the code is `unknown_route` at a node of a release without this route.
     pub async fn lock_status(&self, name: &[u8]) -> Result<Response<LockStatus>, CallError> {
-        self.call_json(&Call::read(path(name)?)).await
+        self.read_lock(name, &[], Duration::ZERO).await
     }
 
     /// The locks that have a holder or a waiter, and whose names begin with `prefix`.
@@ -43,22 +61,43 @@ impl Client {
         limit: Option<u32>,
         wait: Duration,
     ) -> Result<LockStatus, CallError> {
-        let mut path = path(name)?;
-        let mut query = QueryBuilder::new(&mut path);
-        query.number("token", token);
-        query.number("wait_ms", whole_ms(wait));
-        if let Some(limit) = limit {
-            query.number("limit", limit.into());
-        }
-        let call = Call::read(path).long_polling(wait);
-        Ok(self.call_json_until(&call, self.deadline() + wait).await?.value)
+        let mut parameters = vec![("token", token), ("wait_ms", whole_ms(wait))];
+        parameters.extend(limit.map(|limit| ("limit", limit.into())));
+        Ok(self.read_lock(name, &parameters, wait).await?.value)
     }
-}
 
-/// Slashes and dots are encoded, because proxies and the node would remove some.
-fn path(name: &[u8]) -> Result<String, CallError> {
-    if name.is_empty() {
-        return Err(unsendable("the name of a lock is empty"));
+    /// Reads a lock, at a node that may hold the response back for `wait`.
+    async fn read_lock(
+        &self,
+        name: &[u8],
+        parameters: &[(&str, u64)],
+        wait: Duration,
+    ) -> Result<Response<LockStatus>, CallError> {
+        let deadline = self.deadline() + wait;
+        let read = async |mut path: String| {
+            let mut query = QueryBuilder::new(&mut path);
+            parameters.iter().for_each(|(parameter, value)| query.number(parameter, *value));
+            self.call_json_until::<LockStatus>(&Call::read(path).long_polling(wait), deadline).await
+        };
+        let mut path = String::from("/v1/locks/");
+        if let Some(encoded) = in_path(name) {
+            path.extend(encoded);
+            return read(path).await;
+        }
+        QueryBuilder::new(&mut path).base64("name_base64", name);
+        match read(path).await {
+            // An older node takes a name only in the path.
+            Err(error) if error.code() == Some("bad_parameter") => {}
+            read => return read,
+        }
+        let may_be_another = |error: &CallError| {
+            matches!(error.failure, Failure::Malformed { .. })
+                || error.problem().is_some_and(|problem| matches!(problem.status, 400 | 404))
+        };
+        match read(format!("/v1/locks/{}", percent_encode(name, NON_ALPHANUMERIC))).await {
+            Ok(status) if status.value.name == name => Ok(status),
+            Err(error) if !may_be_another(&error) => Err(error),
+            _ => Err(unsendable("this name of a lock does not reach a node of an older release")),
+        }
     }
-    Ok(format!("/v1/locks/{}", percent_encode(name, NON_ALPHANUMERIC)))
 }

@@ -51,7 +51,7 @@ impl Client {
         };
         let mut path = String::from("/v1/txn");
         QueryBuilder::new(&mut path).consistency(request.consistency);
-        let call = Call::write(Method::POST, path).json(to_bytes(&json));
+        let call = self.guard(Call::write(Method::POST, path)).json(to_bytes(&json));
         if reads_only(&request.txn) {
             self.call_json(&call.reads_only()).await
         } else {

@@ -56,7 +56,7 @@ pub struct ElectedLeader {
 pub struct ElectionWatch {
     client: Client,
     election: Bytes,
-    told: Option<Option<ElectedLeader>>,
+    told: Option<Vec<ElectedLeader>>,
     watch: Option<Watch>,
 }
 
@@ -101,7 +101,7 @@ impl Client {
         &self,
         election: impl Into<Bytes>,
     ) -> Result<Option<ElectedLeader>, CallError> {
-        Ok(self.elected_at(&election.into()).await?.0)
+        Ok(self.elected_at(&election.into()).await?.0.into_iter().next())
     }
 
     /// Follows an election: returns the present winner and then every change.
@@ -111,21 +111,24 @@ impl Client {
         ElectionWatch { client: self.clone(), election, told: None, watch: None }
     }
 
-    /// The elected program, and the revision of that result.
-    async fn elected_at(
-        &self,
-        election: &Bytes,
-    ) -> Result<(Option<ElectedLeader>, u64), CallError> {
+    /// The elected programs, the first one first, and the revision of that result.
+    async fn elected_at(&self, election: &Bytes) -> Result<(Vec<ElectedLeader>, u64), CallError> {
         let leader = |value, key, fencing_token| ElectedLeader { value, key, fencing_token };
         match self.lock_status(election).await {
             Ok(status) => {
-                let first = status.value.holders.into_iter().next();
-                Ok((first.map(|it| leader(it.value, it.key, it.token)), status.value.revision))
+                let holders = status.value.holders.into_iter();
+                Ok((
+                    holders.map(|it| leader(it.value, it.key, it.token)).collect(),
+                    status.value.revision,
+                ))
             }
             Err(error) if older_nodes::lacks_route(&error) => {
                 let (keys, revision) = older_nodes::read(self, election, false).await?;
                 let first = keys.into_iter().next().filter(|first| first.lease != 0);
-                Ok((first.map(|it| leader(it.value, it.key, it.create_revision)), revision))
+                Ok((
+                    Vec::from_iter(first.map(|it| leader(it.value, it.key, it.create_revision))),
+                    revision,
+                ))
             }
             Err(error) => Err(error),
         }
@@ -200,6 +203,14 @@ impl ElectionWatch {
     /// # Errors
     /// [`QueueError::Call`] and [`QueueError::Watch`]; calling again continues.
     pub async fn next(&mut self) -> Result<Option<ElectedLeader>, QueueError> {
+        Ok(self.next_of(1).await?.pop())
+    }
+
+    /// As [`Self::next`], for an election with up to `limit` winners; the oldest comes first.
+    ///
+    /// # Errors
+    /// As [`Self::next`].
+    pub async fn next_of(&mut self, limit: u32) -> Result<Vec<ElectedLeader>, QueueError> {
         loop {
             if let Some(watch) = &mut self.watch {
                 match watch.next().await {
@@ -213,7 +224,8 @@ impl ElectionWatch {
             }
             let read = self.read().await;
             // Without the watch, the next call reads again and does not wait for another change.
-            let (now, revision) = read.inspect_err(|_error| self.watch = None)?;
+            let (mut now, revision) = read.inspect_err(|_error| self.watch = None)?;
+            now.truncate(limit as usize);
             if self.watch.is_none() {
                 let request = WatchRequest::prefix(lock_key::prefix(&self.election));
                 let from_revision = Some(revision + 1);
@@ -228,7 +240,7 @@ impl ElectionWatch {
     }
 
     /// Reads the winner; after the first time, it waits through an outage as the watch does.
-    async fn read(&mut self) -> Result<(Option<ElectedLeader>, u64), CallError> {
+    async fn read(&mut self) -> Result<(Vec<ElectedLeader>, u64), CallError> {
         let mut outage = OutageBackoff::new(&self.client);
         loop {
             match self.client.elected_at(&self.election).await {

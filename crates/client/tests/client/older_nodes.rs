@@ -1,4 +1,4 @@
-//! The examination of a node of a release that has no single report.
+//! Nodes of older releases: without a single report, and without names of locks in base64.
 
 use mainstay_client::{diagnosis::State, doctor::examine};
 
@@ -24,5 +24,18 @@ async fn a_part_whose_call_fails_is_unknown_and_one_without_a_route_is_not() {
         assert!(probe.probes[0].observation.is_ok(), "{probe:?}");
         let mut conditions = std::iter::once(&diagnosis.main).chain(&diagnosis.others);
         assert_eq!(conditions.any(|it| it.state == State::Unknown), is_unknown, "{diagnosis:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_name_goes_into_the_path_for_an_older_node_and_counts_only_if_it_arrives() {
+    for (name_base64, is_read) in [("L2E=", true), ("YQ==", false)] {
+        let status = r#""revision":"9","limit":1,"holders":[],"waiting":"0""#;
+        let status = json(&format!(r#"{{"name":"{name_base64}",{status}}}"#));
+        let node = Node::start([problem(400, "bad_parameter", "no", ""), status]);
+        assert_eq!(client(&[&node.endpoint]).lock_status(b"/a").await.is_ok(), is_read);
+        let lines: Vec<_> = node.seen().into_iter().map(|seen| seen.line).collect();
+        let wanted = ["/v1/locks/?name_base64=L2E%3D", "/v1/locks/%2Fa"];
+        assert_eq!(lines, wanted.map(|target| format!("GET {target} HTTP/1.1")));
     }
 }

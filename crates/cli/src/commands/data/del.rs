@@ -12,7 +12,7 @@ use mainstay_client::{
 };
 
 use crate::{
-    commands::data::put::IdempotencyArguments,
+    commands::data::put::WriteArguments,
     exit::{Exit, UsageError},
     output::{Output, stdio::BufferedStdout, table::Table},
 };
@@ -33,7 +33,7 @@ pub(crate) struct DelArguments {
     #[arg(value_name = "REVISION")]
     if_match: Option<u64>,
     #[command(flatten)]
-    repeat: IdempotencyArguments,
+    write: WriteArguments,
 }
 
 pub(crate) async fn run(
@@ -41,13 +41,14 @@ pub(crate) async fn run(
     client: &Client,
     output: Output,
 ) -> anyhow::Result<Exit> {
+    let client = &arguments.write.client(client);
     let is_range = arguments.prefix || arguments.all;
     let key = Bytes::from(arguments.key.unwrap_or_default());
     if key.is_empty() && !arguments.all {
         // An unset variable in a script must not empty the store.
         bail!(UsageError("a key or prefix is not empty; --all deletes every key".to_owned()));
     }
-    let origin = arguments.repeat.origin();
+    let origin = arguments.write.origin();
     let deleted = if is_range {
         let range = if arguments.all { KeyRange::all() } else { KeyRange::prefix(key) };
         let txn = Txn {

@@ -159,7 +159,7 @@ pub(crate) async fn elect(
 ) -> anyhow::Result<Exit> {
     let ElectArguments { name, value, listen, options } = arguments;
     if listen {
-        return follow(name, client, output).await;
+        return follow(name, options.limit, client, output).await;
     }
     let request = CampaignRequest {
         ttl: options.ttl,
@@ -172,27 +172,32 @@ pub(crate) async fn elect(
     hold(&name, waiting, &options, output).await
 }
 
-/// Prints the winners of an election; never returns without an error.
-async fn follow(name: String, client: &Client, output: Output) -> anyhow::Result<Exit> {
+/// Prints the winners of an election, a line for each change; never returns without an error.
+async fn follow(name: String, limit: u32, client: &Client, output: Output) -> anyhow::Result<Exit> {
     let mut election = client.follow_election(name);
     loop {
-        let elected = election.next().await.map_err(unwrap_call_error)?;
+        let elected = election.next_of(limit).await.map_err(unwrap_call_error)?;
         if output == Output::Json {
-            let mut screen = BufferedStdout::new();
-            screen.json(&elected.map(|elected| {
+            let mut objects = elected.iter().map(|elected| {
                 serde_json::json!({
                     "value": escaped(&elected.value),
                     "key": escaped(&elected.key),
                     "fencing_token": elected.fencing_token.to_string(),
                 })
-            }))?;
+            });
+            let mut screen = BufferedStdout::new();
+            screen.json(&if limit > 1 {
+                objects.collect()
+            } else {
+                objects.next().unwrap_or_default()
+            })?;
             screen.finish()?;
             continue;
         }
-        stdio::line(&elected.map_or_else(
-            || "nobody is elected".to_owned(),
-            |elected| format!("{}\t{}", elected.fencing_token, escaped(&elected.value)),
-        ))?;
+        let cells =
+            elected.iter().map(|it| format!("{}\t{}", it.fencing_token, escaped(&it.value)));
+        let line = cells.collect::<Vec<_>>().join("\t");
+        stdio::line(if elected.is_empty() { "nobody is elected" } else { &line })?;
     }
 }
 

@@ -34,19 +34,35 @@ pub(crate) struct PutArguments {
     #[arg(conflicts_with = "if_match")]
     create: bool,
     #[command(flatten)]
-    repeat: IdempotencyArguments,
+    write: WriteArguments,
 }
 
-/// What makes a repeated write recognisable.
+/// What all commands take that write keys.
 #[derive(Debug, Args)]
-pub(crate) struct IdempotencyArguments {
+pub(crate) struct WriteArguments {
+    /// Write only while this token holds the lock of that name, as in jobs:$MAINSTAY_FENCING_TOKEN
+    #[arg(long, env = "MAINSTAY_IF_LOCK", value_name = "NAME:TOKEN", value_parser = parse_guard)]
+    if_lock: Option<(String, u64)>,
     /// Idempotency key of 1 to 64 bytes: writes with the same one within 5 minutes are applied once
     /// [default: a new one]
     #[arg(long, env = "MAINSTAY_IDEMPOTENCY_KEY", value_name = "KEY")]
     idempotency_key: Option<String>,
 }
 
-impl IdempotencyArguments {
+/// `NAME:TOKEN`, or as in the header, `NAME; token=TOKEN`.
+fn parse_guard(text: &str) -> Result<(String, u64), &'static str> {
+    let parts = text.rsplit_once("; token=").or_else(|| text.rsplit_once(':'));
+    let guard = parts.and_then(|(name, token)| Some((name.to_owned(), token.parse().ok()?)));
+    guard.ok_or("write the name of the lock and the token of its holder, as in jobs:42")
+}
+
+impl WriteArguments {
+    /// The client with which to write.
+    pub(crate) fn client(&self, client: &Client) -> Client {
+        let guarded = |(name, token): &(String, u64)| client.guarded_by(name.as_bytes(), *token);
+        self.if_lock.as_ref().map_or_else(|| client.clone(), guarded)
+    }
+
     /// The origin of the write. If the user gave no idempotency key, a new one is generated, so
     /// that the client can safely retry after a lost response.
     pub(crate) fn origin(self) -> Origin {
@@ -62,6 +78,7 @@ pub(crate) async fn run(
     client: &Client,
     output: Output,
 ) -> anyhow::Result<Exit> {
+    let client = &arguments.write.client(client);
     let value = match arguments.value {
         Some(text) if text != "-" => Bytes::from(text),
         Some(_) => read_input(io::stdin().lock(), "standard input")?,
@@ -74,7 +91,7 @@ pub(crate) async fn run(
     let request = PutRequest {
         lease: arguments.lease.checked(client, output).await?,
         condition,
-        origin: arguments.repeat.origin(),
+        origin: arguments.write.origin(),
         ..PutRequest::new(arguments.key, value)
     };
     let written = client.put(request).await?.value;

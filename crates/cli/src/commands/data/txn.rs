@@ -25,7 +25,7 @@ use self::parser::Parsed;
 use crate::{
     commands::data::{
         get::ConsistencyArgument,
-        put::{IdempotencyArguments, read_input},
+        put::{WriteArguments, read_input},
     },
     exit::{Exit, UsageError},
     output::{Output, format::escaped, stdio::BufferedStdout},
@@ -58,7 +58,7 @@ pub(crate) struct TxnArguments {
     #[arg(long, env = "MAINSTAY_CONSISTENCY", value_enum, default_value_t, value_name = "KIND")]
     consistency: ConsistencyArgument,
     #[command(flatten)]
-    repeat: IdempotencyArguments,
+    write: WriteArguments,
 }
 
 /// Exit code 3 means that a condition did not hold.
@@ -67,6 +67,7 @@ pub(crate) async fn run(
     client: &Client,
     output: Output,
 ) -> anyhow::Result<Exit> {
+    let client = &arguments.write.client(client);
     let txn = match &arguments.file {
         Some(file) => read(file)?,
         None => Txn {
@@ -78,7 +79,7 @@ pub(crate) async fn run(
     let request = TxnRequest {
         txn,
         consistency: arguments.consistency.into(),
-        origin: arguments.repeat.origin(),
+        origin: arguments.write.origin(),
     };
     let response = client.txn(request).await?.value;
     let mut screen = BufferedStdout::new();

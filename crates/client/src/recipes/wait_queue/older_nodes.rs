@@ -17,7 +17,7 @@ use crate::{
     recipes::wait_queue::QueueError,
 };
 
-/// Whether no route serves the lock: the node is older, or the name is empty.
+/// Whether no route of an older node serves the lock.
 pub(crate) fn lacks_route(error: &CallError) -> bool {
     error.code() == Some("unknown_route") || matches!(error.failure, Failure::Unsendable { .. })
 }
