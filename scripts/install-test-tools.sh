@@ -3,18 +3,20 @@
 #
 #   PATH="$(scripts/install-test-tools.sh):$PATH" cargo test --workspace
 #
-# Its arguments name what to install, by default the first three:
+# Its arguments name what to install, by default the first five:
 #
 #   etcd           with etcdctl: Debian's packages, extracted below the target directory, so no
 #                  service is started
 #   moto           an S3 server, in a Python environment below the target directory
 #   chromedriver   Debian's package, installed with Chromium on the system; this needs root
+#   nginx          Debian's package, extracted as that of etcd
+#   openapi        a generator of clients, in a Python environment as moto
 #   kubernetes     its servers, kubeadm, kubectl and Helm: the packages of conda-forge, below the
 #                  target directory; this needs micromamba
 #   manual         mdbook and lychee for scripts/manual.sh, in the same way
 #   linters        shellcheck, ruff and mypy for scripts/lint-scripts.sh, in the same way
 #
-# Except for moto, a program in PATH is used as it is. If one cannot be installed, the script still
+# Except for those in Python, a program in PATH is used as it is. If one cannot be installed, the script still
 # installs the others, and then fails.
 
 set -euo pipefail
@@ -33,21 +35,35 @@ apt_get() {
   "${apt[@]}" "$@" || { "${apt[@]}" update && "${apt[@]}" "$@"; }
 }
 
+from_debian() { # DIRECTORY PROGRAMS PACKAGE...: PROGRAMS is a pattern of paths in the packages
+  local prefix=$tools/$1 package
+  rm -rf "$prefix" && mkdir "$prefix" && (cd "$prefix" && apt_get download "${@:3}") || return
+  for package in "$prefix"/*.deb; do dpkg-deb --extract "$package" "$prefix" || return; done
+  find "$prefix" -path "$prefix/$2" -exec ln -sf {} "$tools/bin" ';'
+}
+
+from_pip() { # DIRECTORY PROGRAM PACKAGE...
+  [[ -x "$tools/bin/$2" ]] && return
+  python3 -m venv "$tools/$1" &&
+    timeout 600 "$tools/$1/bin/pip" install --quiet --disable-pip-version-check --no-compile "${@:3}" &&
+    ln -sf "$tools/$1/bin/$2" "$tools/bin"
+}
+
 install_etcd() {
   etcd --version &>/dev/null && etcdctl version &>/dev/null && return
-  rm -rf "$tools/etcd" && mkdir "$tools/etcd" &&
-    (cd "$tools/etcd" && apt_get download etcd-server etcd-client) &&
-    dpkg-deb --extract "$tools"/etcd/etcd-server*.deb "$tools/etcd" &&
-    dpkg-deb --extract "$tools"/etcd/etcd-client*.deb "$tools/etcd" &&
-    ln -sf "$tools"/etcd/usr/bin/etcd* "$tools/bin"
+  from_debian etcd "usr/bin/etcd*" etcd-server etcd-client
+}
+
+install_nginx() {
+  nginx -v &>/dev/null || { from_debian nginx usr/sbin/nginx nginx && nginx -v &>/dev/null; }
 }
 
 install_moto() {
-  [[ -x "$tools/bin/moto_server" ]] && return
-  python3 -m venv "$tools/moto" &&
-    timeout 600 "$tools/moto/bin/pip" install --quiet --disable-pip-version-check --no-compile \
-      "moto[s3]==5.2.7" "flask==3.1.3" "flask-cors==6.0.5" &&
-    ln -sf "$tools/moto/bin/moto_server" "$tools/bin"
+  from_pip moto moto_server "moto[s3]==5.2.7" "flask==3.1.3" "flask-cors==6.0.5"
+}
+
+install_openapi() {
+  from_pip openapi openapi-python-client "openapi-python-client==0.29.1"
 }
 
 install_chromedriver() {
@@ -82,7 +98,7 @@ install_linters() {
   from_conda_forge linters "shellcheck ruff mypy" shellcheck=0.11.0 ruff=0.16.9 mypy=2.3.0
 }
 
-(($#)) || set -- etcd moto chromedriver
+(($#)) || set -- etcd moto chromedriver nginx openapi
 missing=()
 for name; do "install_$name" || missing+=("$name"); done
 if ((${#missing[@]})); then

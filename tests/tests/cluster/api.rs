@@ -4,6 +4,7 @@ pub(crate) mod curl;
 pub(crate) mod enforced_settings;
 pub(crate) mod etcd;
 pub(crate) mod exactly_once;
+mod generated_client;
 pub(crate) mod invalid_requests;
 pub(crate) mod large_responses;
 pub(crate) mod leases;

@@ -1,5 +1,8 @@
 //! Tests the routes for locks, elections and semaphores, and writes that a lock guards.
 
+mod names;
+mod retries;
+
 use mainstay_tests::{Client, Cluster, Response, base64, until};
 use serde_json::{Value, json};
 
@@ -143,6 +146,8 @@ async fn a_plain_key_is_named_and_a_dry_run_or_a_bad_request_changes_nothing() {
         (&found["blocked_by"], &found["holders"]),
         (&json!(base64("app/colour")), &json!([]))
     );
+    let listed = client.request("GET", "/v1/locks").response().await.json();
+    assert_eq!(listed["locks"][0], found, "it is listed, although nobody waits");
     for query in ["", "?lease=1&ttl_ms=1", "?ttl_ms=1&limit=0", "?lease_id=1"] {
         acquire(client, &format!("jobs{query}")).await.expect_problem(400, "bad_parameter");
     }

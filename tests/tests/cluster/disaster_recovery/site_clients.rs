@@ -122,7 +122,24 @@ async fn clients_leave_the_old_primary_and_those_of_the_standby_stay() {
     shows_epoch(&runner, "n1", 1).await;
     shows_epoch(&runner, "n2", 1).await;
 
-    succeeds(&runner, "mainstay dr switchover").await;
+    let lock = |node, query| {
+        runner.client(node).request("PUT", &format!("/v1/locks/jobs?ttl_ms=600000{query}"))
+    };
+    let holder = lock("n1", "").response().await.expect_status(200).json()["token"].take();
+    let waiter = |node| lock(node, "&wait_ms=600000").key("waiter");
+    let (ended, ()) = tokio::join!(waiter("n1").response(), async {
+        until("a waiter", async || {
+            let keys = runner.client("n1").pairs("jobs/").await.len();
+            (keys == 2).then_some(()).ok_or(keys)
+        })
+        .await;
+        succeeds(&runner, "mainstay dr switchover").await;
+    });
+    ended.expect_problem(503, "read_only");
+    let release = format!("/v1/locks/jobs?token={}", holder.as_str().expect("is text"));
+    runner.client("n2").request("DELETE", &release).until_available().await.expect_status(200);
+    let granted = waiter("n2").until_available().await;
+    assert_eq!(granted.expect_status(200).header("mainstay-repeated"), "true", "it kept its place");
     shows_epoch(&runner, "n1", 2).await;
     shows_epoch(&runner, "n2", 2).await;
     let reader = BalancedClient::to(&runner, "n1").await;

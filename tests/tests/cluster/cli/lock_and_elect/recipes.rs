@@ -72,6 +72,16 @@ async fn a_limit_admits_that_many_holders_and_the_list_shows_them_and_a_blocking
         assert_eq!([&row[0], &row[1], &row[4], &row[6]], ["jobs", "2", value, "-"]);
     }
 
+    let listener = shell.start("elect --limit 2 --listen jobs");
+    holds(&listener).await;
+    assert_eq!(listener.stdout(), format!("{}\tann\t{}\t\n", rows[0][2], rows[1][2]));
+    let writes = ["put k v", "del k", "del --prefix k", "txn --then=del\tk"];
+    let guarded = async |write, token| shell.run(&format!("{write} --if-lock jobs:{token}")).await;
+    for write in writes {
+        guarded(write, rows[0][2].as_str()).await.expect_exit(0);
+        guarded(write, "1").await.expect_exit(3);
+    }
+
     let mut third = shell.start("lock --ttl 10m --limit 2 jobs echo ran");
     shell.queue("jobs", 2, 1).await;
     assert_eq!(third.stdout(), "");
