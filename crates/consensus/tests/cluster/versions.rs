@@ -180,9 +180,9 @@ fn why_it_stops(cluster: &Cluster, at: usize) -> String {
         Ok(node) => {
             let mut failure = node.consensus.storage_failure();
             let reported = wait_for("a node that says why it stops", || {
-                let trouble =
-                    || node.consensus.status().unavailable_reason.map(|text| text.to_string());
-                failure.borrow_and_update().clone().or_else(trouble)
+                // The status borrows the same channel, so this borrow has to end before.
+                let failed = failure.borrow_and_update().clone();
+                failed.or_else(|| Some(node.consensus.status().unavailable_reason?.to_string()))
             });
             node.kill();
             reported
