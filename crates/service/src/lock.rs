@@ -114,13 +114,13 @@ pub enum LockError {
     /// The caller has joined the queue, and this node cannot go on.
     #[error(
         "the caller may be in the queue of the lock: repeat the request, at any node, or let its \
-         lease end. This node could not go on: {0}"
+         lease end. Its last step failed: {0}"
     )]
     Interrupted(ServiceError),
     /// This node cannot go on, and no repetition can find the caller's place.
     #[error(
         "the request did not get the lock, and its place in the queue {}: ask again, at any node. \
-         This node could not go on: {cause}",
+         Its last step failed: {cause}",
         if *has_left { "has ended" } else { "ends by itself" }
     )]
     Abandoned {
@@ -129,6 +129,12 @@ pub enum LockError {
         /// Whether the place is known to be gone.
         has_left: bool,
     },
+    /// The wait is over, and a later copy of the request decides about the caller's place.
+    #[error(
+        "another copy of this request has taken over its place in the queue, and may get the lock: \
+         repeat the request, or let its lease end"
+    )]
+    Superseded,
     /// A repetition of an acquisition that is over.
     #[error(
         "this repeats a request whose acquisition is over: it was released or refused, or its lease \

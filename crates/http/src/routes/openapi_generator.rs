@@ -3,7 +3,9 @@
 use http::Method;
 use mainstay_api::{Deleted, OPENAPI, Problem, Written};
 use mainstay_service::Priority;
-use schemars::{JsonSchema, Schema, generate::SchemaSettings, transform::RecursiveTransform};
+use schemars::{
+    JsonSchema, Schema, generate::SchemaSettings, json_schema, transform::RecursiveTransform,
+};
 use serde_json::{Map, Value, json};
 
 use crate::{
@@ -350,9 +352,29 @@ fn name_variants(name: &str, schema: &mut Value) -> Vec<(String, Value)> {
 /// Makes a schema from Rust documentation readable for users of other languages.
 fn for_readers(schema: &mut Schema) {
     schema.remove("default");
+    join_constants(schema);
     if let Some(Value::String(text)) = schema.get_mut("description") {
         *text = text.replace('\n', " ").replace("`None`", "null");
     }
+}
+
+/// Makes an `enum` of a choice between documented words. Generated clients know only the first of
+/// several `const`.
+fn join_constants(schema: &mut Schema) {
+    let Some(Value::Array(variants)) = schema.get("oneOf") else { return };
+    let Some(words) = variants.iter().map(|it| it["const"].as_str()).collect::<Option<Vec<_>>>()
+    else {
+        return;
+    };
+    let text = |description: Option<&Value>| {
+        description.and_then(Value::as_str).unwrap_or_default().to_owned()
+    };
+    let meanings = words
+        .iter()
+        .zip(variants)
+        .map(|(word, it)| format!(" `{word}`: {}", text(it.get("description"))));
+    let description = text(schema.get("description")) + &meanings.collect::<String>();
+    *schema = json_schema!({"type": "string", "enum": words, "description": description});
 }
 
 #[test]

@@ -116,6 +116,9 @@ async fn a_semaphore_keeps_its_limit_and_shares_its_queue_with_clients_of_etcd()
     let mut tokens = Vec::new();
     for _holder in 0..2 {
         tokens.push(text(&acquire(client, "pool?ttl_ms=600000&limit=2").await, "token"));
+        let other =
+            client.request("PUT", "/v1/locks/pool?ttl_ms=600000&limit=3").key(&tokens.concat());
+        other.response().await.expect_problem(409, "limit_differs");
     }
     acquire(client, "pool?ttl_ms=600000&limit=2").await.expect_problem(409, "held");
     for other in ["pool?ttl_ms=600000&wait_ms=60000", "pool?ttl_ms=600000&limit=3"] {

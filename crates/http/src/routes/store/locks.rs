@@ -194,6 +194,9 @@ impl From<LockError> for Problem {
             LockError::Abandoned { cause, has_left: true } => {
                 Self::from(cause).of_all_steps(TookEffect::No, detail)
             }
+            LockError::Superseded => {
+                Self::outcome_unknown("").of_all_steps(TookEffect::Unknown, detail)
+            }
             LockError::GuardExceeds(refusal) => {
                 Self::from(ServiceError::from(refusal)).of_all_steps(TookEffect::No, detail)
             }

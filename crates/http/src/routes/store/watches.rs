@@ -14,7 +14,7 @@ use futures_util::{StreamExt as _, stream};
 use http::{HeaderName, header::CACHE_CONTROL, request::Parts};
 use mainstay_kv::{KeyRange, RangeEnd};
 use mainstay_service::{Access, Consistency, Freshness, LeaderContact, WatchRequest};
-use mainstay_world::PollWhenWoken;
+use mainstay_world::{Instant, PollWhenWoken};
 use serde::Deserialize;
 
 use self::{event_writer::EventWriter, initial_state::InitialPages};
@@ -97,7 +97,9 @@ pub(super) async fn get(
         return Err(Problem::bad_parameter("initial", "and \"from_revision\" exclude each other"));
     }
     let (has_initial, consistency) = (query.initial && last.is_none(), query.consistency.into());
-    let once = query.once;
+    // A watch from a future revision reports no progress.
+    let silence = 2 * Duration::from_millis(query.progress_ms.0.into());
+    let once = query.once.then(|| Instant::now() + silence);
     let of_key =
         query.key.plus("key", KeyRange::key).filter(|_| query.range_end_base64.0.is_none());
     let plus = of_key.or_else(|| query.prefix.plus("prefix", KeyRange::prefix));

@@ -58,7 +58,7 @@ impl Service {
     /// As [`Service::put`]; [`LockError::LeaseEnded`] and [`LockError::Lost`] as soon as the
     /// caller's key is gone; [`LockError::Interrupted`] and [`LockError::Abandoned`] if this node
     /// cannot go on. With a wait also [`LockError::Held`], [`LockError::Blocked`],
-    /// [`LockError::LimitDiffers`] and [`LockError::AcquisitionEnded`].
+    /// [`LockError::LimitDiffers`], [`LockError::Superseded`] and [`LockError::AcquisitionEnded`].
     pub async fn lock(
         &self,
         context: &RequestContext,
@@ -173,8 +173,7 @@ impl Acquisition {
         };
         let context = next_step(&self.context);
         if !self.leave(&context).await.map_err(after_joining)? {
-            let why = "another copy of the request has taken over its place";
-            return Err(LockError::Interrupted(ServiceError::OutcomeUnknown { why }));
+            return Err(LockError::Superseded);
         }
         if let Some(refusal) = refusal {
             return Err(refusal);

@@ -132,13 +132,14 @@ impl Place {
                 ttl_ms.ok_or(LockError::LeaseEnded { id: lease })?;
                 return Err(LockError::Lost { token });
             };
-            if state.queue.holds(token) {
-                return Ok((Turn::Holds(written), ttl_ms));
-            }
             if limit.is_some() {
                 state.queue.check_waiter(token, limit)?;
             }
-            Ok((Turn::Waits(state.turn_of(token)), ttl_ms))
+            let holds = state.queue.holds(token);
+            Ok((
+                if holds { Turn::Holds(written) } else { Turn::Waits(state.turn_of(token)) },
+                ttl_ms,
+            ))
         });
         let read = read.await?;
         let (turn, ttl_ms) = read.value;

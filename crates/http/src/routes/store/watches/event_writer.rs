@@ -6,13 +6,14 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
+use futures_util::future::OptionFuture;
 use mainstay_api::{Cancelled, EventForm, StartCompacted, WatchProgress};
 use mainstay_kv::{Event, QueryError};
 use mainstay_service::{
     Consistency, EventEncoding, LeaderContact, Service, ServiceError, Watch, WatchEventBatch,
     WatchMessage,
 };
-use mainstay_world::PollWhenWoken;
+use mainstay_world::{Instant, PollWhenWoken, sleep_until};
 use serde::Serialize;
 
 use super::initial_state::InitialPages;
@@ -30,8 +31,8 @@ pub(super) struct EventWriter {
     initial: Option<Box<InitialPages>>,
     previous: bool,
     consistency: Consistency,
-    /// Whether the response ends with its first messages that have an id.
-    once: bool,
+    /// If the response ends with its first messages that have an id: when it ends without any.
+    once: Option<Instant>,
     /// All earlier changes are written.
     next_revision: u64,
     contact: LeaderContact,
@@ -47,7 +48,7 @@ impl EventWriter {
         initial: Option<Box<InitialPages>>,
         previous: bool,
         consistency: Consistency,
-        once: bool,
+        once: Option<Instant>,
     ) -> Self {
         let contact = LeaderContact::Current;
         Self {
@@ -72,7 +73,7 @@ impl EventWriter {
         self.large = None;
         if let Some(pages) = self.initial.take() {
             let page = Box::pin(self.initial_page(pages)).await;
-            self.watch.take_if(|_watch| self.once);
+            self.watch.take_if(|_watch| self.once.is_some());
             return Some(page.into());
         }
         loop {
@@ -82,9 +83,10 @@ impl EventWriter {
                 contact = &mut self.next_contact => self.report(contact),
                 message = watch.next() => {
                     let part = self.write(message?);
-                    self.watch.take_if(|_watch| self.once);
+                    self.watch.take_if(|_watch| self.once.is_some());
                     Some(part)
                 }
+                Some(()) = OptionFuture::from(self.once.map(|end| Box::pin(sleep_until(end)))) => return None,
             };
             if let Some(part) = part {
                 return Some(part.into());
