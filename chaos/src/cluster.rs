@@ -468,8 +468,7 @@ impl Cluster {
             observer.observe(host.incarnation(), consensus.as_ref(), notes, &self.identities);
         seen.events.splice(..0, earlier.events);
         seen.kinds.splice(..0, earlier.kinds);
-        seen.kinds
-            .extend(host.take_end().map(|why| EventKind::Note(format!("it has ended: {why}"))));
+        seen.kinds.extend(host.take_end().map(EventKind::Ended));
         let identity = self.observers[at(node)].identity();
         if identity != 0 && !self.identities.contains_key(&identity) {
             self.identities.insert(identity, node);

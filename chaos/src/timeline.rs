@@ -129,6 +129,8 @@ pub enum EventKind {
         /// The violation, formatted by [`Violation`](crate::checkers::Violation).
         what: String,
     },
+    /// The process of a node ended by itself, for this reason.
+    Ended(String),
     /// A comment of the scenario.
     Note(String),
 }
@@ -224,7 +226,7 @@ impl Timeline {
 
     /// The periods with a fault or shortly after one, in order and without overlap: from the start
     /// of the run to the first leader, and from the beginning of each fault to `margin_us` after
-    /// its end.
+    /// its end. A process that ends by itself counts as a fault until it is started again.
     #[must_use]
     pub fn disturbed_us(&self, margin_us: u64) -> Vec<(u64, u64)> {
         let first_leader = self
@@ -233,15 +235,28 @@ impl Timeline {
             .find(|event| matches!(event.kind, EventKind::Role { role: Role::Leader, .. }));
         let founded_us = first_leader.map_or(u64::MAX, |event| event.at_us + margin_us);
         let mut spans = vec![(0, founded_us)];
-        for window in self.faults() {
-            let until_us = window.ended_us.map_or(u64::MAX, |ended_us| ended_us + margin_us);
+        let faults = self.faults().into_iter().map(|window| (window.began_us, window.ended_us));
+        let mut windows: Vec<_> = faults.chain(self.awaited_restarts_us()).collect();
+        windows.sort_unstable();
+        for (began_us, ended_us) in windows {
+            let until_us = ended_us.map_or(u64::MAX, |ended_us| ended_us + margin_us);
             match spans.last_mut() {
-                Some((_, last_us)) if *last_us >= window.began_us => {
-                    *last_us = until_us.max(*last_us);
-                }
-                _ => spans.push((window.began_us, until_us)),
+                Some((_, last_us)) if *last_us >= began_us => *last_us = until_us.max(*last_us),
+                _ => spans.push((began_us, until_us)),
             }
         }
         spans
+    }
+
+    /// When a process ended by itself, and when its node was started again.
+    fn awaited_restarts_us(&self) -> impl Iterator<Item = (u64, Option<u64>)> {
+        let events = self.events.iter().enumerate();
+        events.filter(|(_at, it)| matches!(it.kind, EventKind::Ended(_))).filter_map(
+            |(at, ended)| {
+                let mut later = self.events[at..].iter().filter(|it| it.node == ended.node);
+                let started = later.find(|it| matches!(it.kind, EventKind::Started { .. }))?;
+                Some((ended.at_us, Some(started.at_us)))
+            },
+        )
     }
 }

@@ -151,6 +151,7 @@ const fn event_name(kind: &EventKind) -> Option<&'static str> {
         | EventKind::DamageFound { .. }
         | EventKind::Healed
         | EventKind::Violation { .. }
+        | EventKind::Ended(_)
         | EventKind::Note(_) => return None,
     })
 }

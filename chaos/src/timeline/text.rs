@@ -129,7 +129,7 @@ const fn mark(kind: &EventKind) -> char {
         EventKind::FaultBegan(_) => '+',
         EventKind::FaultEnded { .. } => '-',
         EventKind::Violation { .. } => '!',
-        EventKind::Note(_) | EventKind::Healed => '#',
+        EventKind::Note(_) | EventKind::Ended(_) | EventKind::Healed => '#',
         _ => ' ',
     }
 }
@@ -180,6 +180,7 @@ fn what_happened(kind: &EventKind) -> String {
         EventKind::Healed => "all faults are over; the cluster must recover".to_owned(),
         EventKind::Violation { what } => format!("VIOLATION {what}"),
         EventKind::Note(note) => note.clone(),
+        EventKind::Ended(why) => format!("it has ended: {why}"),
     }
 }
 
