@@ -55,6 +55,10 @@ const MOVED_PEER_PORTS: [u16; 3] = [25_440, 25_450, 25_460];
 /// between the puts of `before` and `after`.
 const FORMAT_6: &[u8] = include_bytes!("released/format-6.tar.gz");
 
+/// Another one, an archive: a user has taken a lock, whose lease was extended, and has put 128 keys
+/// in one guarded transaction.
+const FORMAT_6_LOCKS: &[u8] = include_bytes!("released/format-6-locks.tar.gz");
+
 /// The peer ports of the released clusters. They are stored in the data, so they must be the same,
 /// and `free_port` does not hand them out.
 const PEER_PORTS: [u16; 3] = [25_380, 25_390, 25_400];
@@ -477,6 +481,21 @@ async fn the_stored_example_of_format_6_opens_as_the_primary_that_has_taken_a_sw
         (found == ["primary", "5", "switchover_abandoned"]).then_some(()).ok_or(site.to_string())
     })
     .await;
+}
+
+#[tokio::test]
+#[ignore = "second tier"]
+async fn the_stored_lock_of_format_6_is_replayed_to_the_same_hashes() {
+    let commands = CommandLine::new(PROGRAM);
+    unpack(FORMAT_6_LOCKS, commands.directory());
+    let archive = commands.directory().join("archive").display().to_string();
+    let restored =
+        commands.run(&["restore", "--from", &archive, "--dry-run", "--output", "json"]).await;
+    let restored = restored.expect_exit(0).json();
+    assert_eq!(
+        [&restored["keys"], &restored["leases"], &restored["hashes_compared"]],
+        ["129", "1", "5"]
+    );
 }
 
 #[tokio::test]
