@@ -3,9 +3,14 @@
 use http::Method;
 use mainstay_api::{AuthChange, AuthChanged, AuthStatus, Role, Roles, User, Users};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::de::DeserializeOwned;
 
 use crate::{
-    client::Client, error::CallError, json::to_bytes, response::Response, retry::Call,
+    client::Client,
+    error::CallError,
+    json::to_bytes,
+    response::Response,
+    retry::{Call, unsendable},
     write_origin::fresh_key,
 };
 
@@ -65,7 +70,7 @@ impl Client {
     }
 
     /// Reads the user or role `name`, and no other to which a proxy has changed the path.
-    async fn read_named<T: serde::de::DeserializeOwned>(
+    async fn read_named<T: DeserializeOwned>(
         &self,
         kind: &str,
         name: &str,
@@ -74,8 +79,6 @@ impl Client {
         let path = format!("/v1/auth/{kind}/{}", utf8_percent_encode(name, NON_ALPHANUMERIC));
         let read = self.call_json(&Call::read(path)).await?;
         let is_same = name_of(&read.value) == name;
-        is_same
-            .then_some(read)
-            .ok_or_else(|| crate::retry::unsendable("a proxy has changed the name"))
+        is_same.then_some(read).ok_or_else(|| unsendable("a proxy has changed the name"))
     }
 }

@@ -332,6 +332,11 @@ impl StoredState {
         Self { state, holders: holders.collect() }
     }
 
+    /// The error for a caller that does not get the lock in this state.
+    async fn refusal(self, deadline: Instant) -> LockError {
+        self.complete(deadline).await.map_or_else(Into::into, |it| LockError::Held(Box::new(it)))
+    }
+
     async fn complete(self, deadline: Instant) -> Result<LockState, ServiceError> {
         if pairs_bytes(&self.holders) > HOLDERS_BYTES_MAX {
             return Err(ServiceError::ResponseTooLarge { limit: HOLDERS_BYTES_MAX });

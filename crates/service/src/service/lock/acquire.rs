@@ -83,7 +83,7 @@ impl Service {
 impl Acquisition {
     async fn run(mut self, mut respond: oneshot::Sender<Result<LockGrant, LockError>>) {
         let began = Instant::now();
-        let mut result = match self.join().await {
+        let result = match self.join().await {
             Ok(()) => tokio::select! {
                 biased;
                 () = respond.closed() => None,
@@ -91,12 +91,10 @@ impl Acquisition {
             },
             Err(error) => Some(Err(error)),
         };
-        if self.has_unknown_lease() {
-            result = match result {
-                Some(Err(error)) => Some(Err(self.end_with(error).await)),
-                other => other,
-            };
-        }
+        let result = match result {
+            Some(Err(error)) if self.has_unknown_lease() => Some(Err(self.end_with(error).await)),
+            other => other,
+        };
         self.service.0.lock_waits.record(result.as_ref(), began.elapsed());
         let is_held = result.is_some_and(|it| it.is_ok() & respond.send(it).is_ok());
         if !is_held {
@@ -158,7 +156,7 @@ impl Acquisition {
             Ok((!may_wait && !queue.has_room(*limit)).then(|| StoredState::of(store, queue)))
         });
         match refusal.await?.value {
-            Some(found) => Err(LockError::Held(Box::new(found.complete(context.deadline).await?))),
+            Some(found) => Err(found.refusal(context.deadline).await),
             None => Ok(()),
         }
     }
@@ -179,10 +177,10 @@ impl Acquisition {
             return Err(refusal);
         }
         let shared = self.service.queue(&self.request.name)?;
-        let read =
-            |store: &_, state: &mut super::QueueState| Ok(StoredState::of(store, &state.queue));
-        let found = self.service.read_queue(&context, &shared, read).await?.value;
-        Err(LockError::Held(Box::new(found.complete(context.deadline).await?)))
+        let read = self
+            .service
+            .read_queue(&context, &shared, |store, state| Ok(StoredState::of(store, &state.queue)));
+        Err(read.await?.value.refusal(context.deadline).await)
     }
 
     /// The grant; `None` if the key still waits at the end.
