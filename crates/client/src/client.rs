@@ -117,26 +117,20 @@ impl Client {
     /// As [`Client::new`].
     #[must_use]
     pub fn with_options(&self, options: ClientOptions) -> Self {
-        let other = Self::of(
-            Arc::clone(&self.shared.net),
-            options,
-            self.shared.credentials.clone(),
-            self.shared.buggify.clone(),
-        );
-        Self { if_lock: self.if_lock.clone(), ..other }
+        self.with(options, self.shared.credentials.clone())
     }
 
     /// Another client with the same options that logs in with `credentials`; `None` is for a cluster
     /// without authentication, or a client with a certificate.
     #[must_use]
     pub fn with_credentials(&self, credentials: Option<Credentials>) -> Self {
-        let other = Self::of(
-            Arc::clone(&self.shared.net),
-            self.options().clone(),
-            credentials,
-            self.shared.buggify.clone(),
-        );
-        Self { if_lock: self.if_lock.clone(), ..other }
+        self.with(self.options().clone(), credentials)
+    }
+
+    /// Another client on the same network, whose writes have the same guard.
+    fn with(&self, options: ClientOptions, credentials: Option<Credentials>) -> Self {
+        let (net, buggify) = (Arc::clone(&self.shared.net), self.shared.buggify.clone());
+        Self { if_lock: self.if_lock.clone(), ..Self::of(net, options, credentials, buggify) }
     }
 }
 

@@ -1,4 +1,5 @@
-//! Reading locks, elections and semaphores, and guarding writes with them. [`Client::lock`] acquires one.
+//! Reading locks, elections and semaphores, and guarding writes with them. [`Client::lock`]
+//! acquires one.
 
 use std::time::Duration;
 
