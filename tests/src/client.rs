@@ -100,6 +100,20 @@ impl Client {
         Request(request.timeout(WAIT_TIMEOUT))
     }
 
+    /// Waits until the newest format is in force at the node. A new cluster raises its format soon
+    /// after it begins to serve, which changes the settings, the log and the rules.
+    ///
+    /// # Panics
+    /// If it does not come into force.
+    pub async fn wait_for_newest_format(&self) {
+        until("the newest format", async || {
+            let formats = self.request("GET", "/v1/node").response().await.json()["formats"].take();
+            let is_newest = !formats.is_null() && formats["in_force"] == formats["newest"];
+            if is_newest { Ok(()) } else { Err(formats.to_string()) }
+        })
+        .await;
+    }
+
     /// `PUT /v1/kv/{key}`.
     #[must_use]
     pub fn put(&self, key: &str, value: impl Into<Vec<u8>>) -> Request {

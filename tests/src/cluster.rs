@@ -54,25 +54,29 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Starts three nodes and waits until they serve requests.
+    /// Starts three nodes and waits until they serve requests in the newest format.
     ///
     /// # Panics
     /// If they do not.
     pub async fn three(program: &str) -> Self {
-        let mut cluster = Self::planned(program, 3).await;
-        cluster.start_all();
-        cluster.serves().await;
-        cluster
+        Self::started(program, 3).await
     }
 
-    /// Starts a cluster of one node and waits until it serves requests.
+    /// Starts a cluster of one node and waits until it serves requests in the newest format.
     ///
     /// # Panics
     /// If it does not.
     pub async fn one(program: &str) -> Self {
-        let mut cluster = Self::planned(program, 1).await;
+        Self::started(program, 1).await
+    }
+
+    async fn started(program: &str, count: usize) -> Self {
+        let mut cluster = Self::planned(program, count).await;
         cluster.start_all();
         cluster.serves().await;
+        for node in cluster.running() {
+            node.client().wait_for_newest_format().await;
+        }
         cluster
     }
 

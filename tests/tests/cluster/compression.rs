@@ -42,15 +42,6 @@ fn has_plain_value(directory: &Path, prefix: &str, number: usize) -> bool {
     files(directory, prefix).windows(start.len()).any(|it| it == start.as_bytes())
 }
 
-/// Waits until the format of a new cluster allows compression.
-pub(crate) async fn wait_for_compression(client: &Client) {
-    until("the newest format", async || {
-        let page = client.request("GET", "/v1/cluster").response().await.json();
-        if page["settings"]["format"] == "6" { Ok(()) } else { Err(page.to_string()) }
-    })
-    .await;
-}
-
 async fn hash_and_size(client: &Client) -> [serde_json::Value; 2] {
     let call =
         async |path| client.post(path, &json!({})).response().await.expect_status(200).json();
@@ -67,7 +58,7 @@ async fn members_with_and_without_compression_have_the_same_store_in_different_f
     cluster.start_all();
     cluster.serves().await;
     let (compressing, plain) = (cluster[0].client().clone(), cluster[1].client().clone());
-    wait_for_compression(&compressing).await;
+    compressing.wait_for_newest_format().await;
     plain.put(&key(0), value(0, 0)).response().await.expect_status(200);
     compressing.put(&key(1), value(1, 0)).response().await.expect_status(200);
     write_values(&compressing, 2..KEYS).await;

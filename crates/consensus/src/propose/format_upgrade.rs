@@ -1,9 +1,9 @@
 //! Raises the replicated format once every member, and the other site, supports it.
 //!
-//! The leader checks periodically, and in a new cluster at once. When all members respond, learners included, and each has
-//! announced support for a newer format than the one in force, the newest common format is proposed
-//! as an entry, so that every replica switches at the same log index. There is no way back, so a
-//! member that is away blocks the change; which members do is reported.
+//! The leader checks periodically, and in a new cluster at once. When all members respond, learners
+//! included, and each has announced support for a newer format than the one in force, the newest
+//! common format is proposed as an entry, so that every replica switches at the same log index.
+//! There is no way back, so a member that is away blocks the change; which members do is reported.
 //!
 //! A standby stops following at a format that it does not know. So a cluster that may have one waits
 //! until disaster recovery has found out what the other site supports.

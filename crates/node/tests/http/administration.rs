@@ -16,11 +16,7 @@ fn what_can_be_put_can_be_read_and_sent_back_unchanged() {
             assert_eq!(read.status, 200, "{path}");
             let sent = node.put(&path, read.body.clone()).await;
             assert_eq!(sent.status, 200, "{path}: {:?}", sent.body);
-            // A new cluster raises its format meanwhile.
-            let rest = |body: &[u8]| {
-                String::from_utf8_lossy(body).split_once(',').map(|it| it.1.to_owned())
-            };
-            assert_eq!(rest(&node.get(&path).await.body), rest(&read.body), "{path}");
+            assert_eq!(node.get(&path).await.body, read.body, "{path}");
         }
         node
     });
@@ -29,10 +25,6 @@ fn what_can_be_put_can_be_read_and_sent_back_unchanged() {
 #[test]
 fn numbers_may_be_json_numbers_and_an_older_format_is_ignored() {
     with_node(async |node| {
-        node.until("the format is raised", async |node| {
-            node.get("/v1/cluster/settings").await.json()["format"] != "1"
-        })
-        .await;
         let limits = node.put("/v1/protection", r#"{"settings":{"client_rate":1000}}"#).await;
         assert_eq!(limits.json()["settings"]["client_rate"], "1000");
         let settings = node.put("/v1/cluster/settings", r#"{"format":1,"key_bytes_max":99}"#).await;

@@ -81,7 +81,6 @@ fn every_native_route_that_takes_an_idempotency_key_recognises_a_repetition() {
         assert!(is_idempotent || cases().any(|case| case.0 == operation.id), "{}", operation.id);
     }
     with_node(async |node| {
-        node.has_newest_format().await;
         for ((id, path, body), key) in cases().zip(0..) {
             let method = &all.iter().find(|it| it.id == id).expect("is an operation").method;
             let key = key.to_string();
@@ -134,7 +133,6 @@ fn every_call_of_the_etcd_api_refuses_the_conditions_that_it_would_ignore() {
 #[test]
 fn a_guard_does_not_count_as_an_operation() {
     with_node(async |node| {
-        node.has_newest_format().await;
         let token = node.put("/v1/locks/q?ttl_ms=600000", "").await.json()["token"].take();
         let guard = format!("q; token={}", token.as_str().expect("is text"));
         for (count, status) in [(128, 200), (129, 400)] {

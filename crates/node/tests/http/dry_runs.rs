@@ -112,7 +112,6 @@ fn every_operation_that_is_not_a_read_has_a_case() {
 #[test]
 fn a_dry_run_changes_nothing_and_predicts_the_response() {
     with_node(async |node| {
-        node.has_newest_format().await;
         // Otherwise the node takes the snapshot of the new format during a dry run.
         assert_eq!(node.post("/v1/cluster/snapshot", "").await.status, 200);
         let all = Operation::all();

@@ -149,6 +149,13 @@ impl Node {
             }
         })
         .await;
+        // A new cluster raises its format soon after it is ready. That changes the settings, the log
+        // and the rules, and must not fall between two requests of a test.
+        node.until("the newest format is in force", async |node| {
+            let formats = node.get("/v1/node").await.json()["formats"].take();
+            formats["in_force"] == formats["newest"]
+        })
+        .await;
         node
     }
 
@@ -177,14 +184,6 @@ impl Node {
             }
         });
         assert!(waited.await.is_ok(), "waited in vain until {what}");
-    }
-
-    pub(crate) async fn has_newest_format(&self) {
-        self.until("the newest format is in force", async |node| {
-            let formats = node.get("/v1/node").await.json()["formats"].take();
-            formats["in_force"] == formats["newest"]
-        })
-        .await;
     }
 
     /// Sends a request on a connection of its own.

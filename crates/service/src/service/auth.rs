@@ -178,8 +178,8 @@ impl Service {
         self.write_audited(context, command::change_auth(change)).await
     }
 
-    /// Waits briefly for the format that has users: a new cluster upgrades to the newest format
-    /// about a second after it is created.
+    /// Waits briefly for the format that has users: a new cluster raises its format just after
+    /// it has begun to serve.
     async fn await_format(&self, context: &RequestContext) {
         let until = context.deadline.min(Instant::now() + FORMAT_WAIT);
         while self.settings().format < AUTH_FORMAT && Instant::now() < until {

@@ -18,10 +18,7 @@ use serde_json::json;
 
 use crate::{
     PROGRAM,
-    cluster::{
-        cold_values::{assert_values, key, small_cache, value, wait_for_cold_values},
-        compression::wait_for_compression,
-    },
+    cluster::cold_values::{assert_values, key, small_cache, value, wait_for_cold_values},
 };
 
 /// Only a store that exceeds its cache has these.
@@ -119,7 +116,7 @@ async fn new_cluster(nodes: usize, case: Case) -> (Cluster, Vec<Files>) {
     cluster.serves().await;
     let mut logs = Vec::new();
     for at in 0..nodes {
-        wait_for_compression(cluster[at].client()).await;
+        cluster[at].client().wait_for_newest_format().await;
         logs.push(older_log(&cluster[at]).await);
     }
     (cluster, logs)

@@ -5,7 +5,7 @@ use std::{fs, path::PathBuf};
 use mainstay_tests::{Cluster, until};
 use serde_json::json;
 
-use crate::{PROGRAM, cluster::compression::wait_for_compression};
+use crate::PROGRAM;
 
 fn value(number: usize) -> String {
     format!("the value with the number {number}")
@@ -28,7 +28,7 @@ async fn write_and_kill(cluster: &mut Cluster) -> Vec<u64> {
     // A new cluster raises its format in steps, and each step makes a snapshot due.
     for at in 0..cluster.len() {
         let client = cluster[at].client();
-        wait_for_compression(client).await;
+        client.wait_for_newest_format().await;
         client.post("/v1/cluster/snapshot", &json!({})).until_available().await.expect_status(200);
     }
     let mut revisions = Vec::new();

@@ -34,19 +34,9 @@ impl Shell {
     }
 }
 
-/// Waits until a new cluster uses a format that supports users.
-async fn takes_users(client: &Client) {
-    until("the format with users", async || {
-        let view = client.request("GET", "/v1/cluster").response().await.json();
-        let format = view["settings"]["format"].to_string().trim_matches('"').parse::<u64>();
-        if format.is_ok_and(|format| format >= 3) { Ok(()) } else { Err(view) }
-    })
-    .await;
-}
-
 /// Writes `app/a`, and enables authentication for `root:top`, and `ann:secret` who has `app/`.
 pub(crate) async fn enable_for_root_and_ann(client: &Client) {
-    takes_users(client).await;
+    client.wait_for_newest_format().await;
     client.put("app/a", "0").response().await.expect_status(200);
     let permission = json!({"keys": {"prefix": base64("app/")}, "access": "read_write"});
     for change in [

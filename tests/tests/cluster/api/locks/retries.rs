@@ -1,6 +1,6 @@
 //! Requests for locks that are repeated, or whose client or node goes.
 
-use mainstay_tests::{Client, Cluster, Response, Signal, until};
+use mainstay_tests::{Client, Cluster, Response, Signal};
 
 use super::{acquire, has_waiters, release, state, text};
 use crate::PROGRAM;
@@ -89,11 +89,6 @@ async fn a_waiter_that_cannot_know_its_lease_leaves_when_it_hangs_up_or_its_node
 async fn such_a_waiter_gets_its_time_to_live_only_with_the_lock() {
     let cluster = Cluster::one(PROGRAM).await;
     let client = cluster[0].client();
-    until("the newest format", async || {
-        let formats = client.request("GET", "/v1/node").response().await.json()["formats"].take();
-        (formats["in_force"] == formats["newest"]).then_some(()).ok_or(formats.to_string())
-    })
-    .await;
     let holder = text(&acquire(client, "jobs?ttl_ms=600000").await, "token");
     let (granted, ()) = tokio::join!(acquire(client, WAITING), async {
         has_waiters(client, "jobs", 1).await;
