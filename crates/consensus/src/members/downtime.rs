@@ -1,10 +1,11 @@
 //! Counts for how long members have not responded, across changes of leader.
 //!
 //! The leader pings all members about once a second. It counts the time between two consecutive
-//! checks at which a quorum responded and the member did not, so a leader that is new, was paused
-//! or is cut off counts nothing. While a member is silent, the leader reports that to the others,
-//! and the next leader continues from the report; if that leader has just started, the others
-//! remind it. Otherwise a dead voter would stay for ever in a cluster whose leader changes often.
+//! checks at which a quorum responded and the member did not, up to a few seconds: a leader that is
+//! cut off counts nothing, and a long pause counts little. While a member is silent, the leader
+//! reports each check to the others, and the next leader continues from the last report; if that
+//! leader has just started, the others remind it. Otherwise a dead voter would stay for ever in a
+//! cluster whose leader changes often.
 //!
 //! A report is only a hint: it is ignored when it is old, and for every member that this node has
 //! heard since; and a leader pings again before it acts.
@@ -40,7 +41,7 @@ pub(crate) struct MemberDowntimes {
     durations: BTreeMap<u64, Duration>,
     /// The term and time of the last update.
     known: Option<(u64, Duration)>,
-    /// The last check by this leader at which a quorum responded.
+    /// The last check at which a quorum responded, by this leader or the one that it continues from.
     checked: Option<Duration>,
     /// Until when this leader accepts reminders.
     reminded_until: Duration,
@@ -50,10 +51,10 @@ impl MemberDowntimes {
     /// Continues, on a new leader, from what is known. `heard` says when this node itself last
     /// heard a member.
     pub(crate) fn take_over(&mut self, now: Duration, heard: impl Fn(u64) -> Option<Duration>) {
-        self.checked = None;
         match self.known {
             Some((_term, at)) if now.saturating_sub(at) <= KNOWN_FOR => {
                 self.durations.retain(|id, _lasted| is_unheard_since(at, heard(*id)));
+                self.checked = Some(at);
                 self.reminded_until = Duration::ZERO;
             }
             _ => {
@@ -206,16 +207,22 @@ mod tests {
         second.on_report(at(400), &first.report(1), unheard);
         second.take_over(at(403), unheard);
         checks(&mut second, 2, 403, 603);
-        assert_eq!(
-            durations(&second),
-            Some(600),
-            "the time between the two leaders does not count"
-        );
+        assert_eq!(durations(&second), Some(603));
         // The first node leads again, after it received the report.
         first.on_report(at(603), &second.report(2), unheard);
         first.take_over(at(604), unheard);
         checks(&mut first, 3, 604, 605);
-        assert_eq!(durations(&first), Some(601));
+        assert_eq!(durations(&first), Some(605));
+    }
+
+    #[test]
+    fn a_long_time_without_a_leader_counts_like_a_pause() {
+        let report = DowntimeReport { term: 1, age_ms: 0, members: vec![(DEAD, 400_000)] };
+        let mut downtimes = MemberDowntimes::default();
+        downtimes.on_report(at(400), &report, unheard);
+        downtimes.take_over(at(450), unheard);
+        checks(&mut downtimes, 2, 450, 450);
+        assert_eq!(durations(&downtimes), Some(405));
     }
 
     #[test]
