@@ -236,7 +236,8 @@ impl Timeline {
         let founded_us = first_leader.map_or(u64::MAX, |event| event.at_us + margin_us);
         let mut spans = vec![(0, founded_us)];
         let faults = self.faults().into_iter().map(|window| (window.began_us, window.ended_us));
-        let mut windows: Vec<_> = faults.chain(self.awaited_restarts_us()).collect();
+        let restarts = self.awaited_restarts_us().map(|(ended, started)| (ended, Some(started)));
+        let mut windows: Vec<_> = faults.chain(restarts).collect();
         windows.sort_unstable();
         for (began_us, ended_us) in windows {
             let until_us = ended_us.map_or(u64::MAX, |ended_us| ended_us + margin_us);
@@ -249,14 +250,12 @@ impl Timeline {
     }
 
     /// When a process ended by itself, and when its node was started again.
-    fn awaited_restarts_us(&self) -> impl Iterator<Item = (u64, Option<u64>)> {
-        let events = self.events.iter().enumerate();
-        events.filter(|(_at, it)| matches!(it.kind, EventKind::Ended(_))).filter_map(
-            |(at, ended)| {
-                let mut later = self.events[at..].iter().filter(|it| it.node == ended.node);
-                let started = later.find(|it| matches!(it.kind, EventKind::Started { .. }))?;
-                Some((ended.at_us, Some(started.at_us)))
-            },
-        )
+    fn awaited_restarts_us(&self) -> impl Iterator<Item = (u64, u64)> {
+        self.events.iter().enumerate().filter_map(|(at, ended)| {
+            let EventKind::Ended(_) = ended.kind else { return None };
+            let mut later = self.events[at..].iter().filter(|event| event.node == ended.node);
+            let started = later.find(|event| matches!(event.kind, EventKind::Started { .. }))?;
+            Some((ended.at_us, started.at_us))
+        })
     }
 }

@@ -11,7 +11,7 @@ use flate2::{Compression, write::GzEncoder};
 use http::Request;
 use http_body_util::{BodyExt as _, Full};
 use hyper_util::{client::legacy::Client as HttpClient, rt::TokioExecutor};
-use mainstay_tests::{Cluster, base64, until};
+use mainstay_tests::{Cluster, base64};
 use serde_json::json;
 
 use crate::PROGRAM;
@@ -194,18 +194,14 @@ async fn assert_refused_in_little_memory(cluster: &mut Cluster, cases: Vec<Case>
 }
 
 async fn require_users(cluster: &Cluster) {
+    let client = cluster[0].client();
+    client.wait_for_newest_format().await;
     for (path, request) in [
         ("user/add", json!({"name": "root", "options": {"no_password": true}})),
         ("user/grant", json!({"user": "root", "role": "root"})),
         ("enable", json!({})),
     ] {
-        let path = format!("/v3/auth/{path}");
-        // A new cluster takes users once it has raised its format.
-        until(&path, async || {
-            let response = cluster[0].client().post(&path, &request).response().await;
-            if response.status == 200 { Ok(()) } else { Err(response.text()) }
-        })
-        .await;
+        client.post(&format!("/v3/auth/{path}"), &request).response().await.expect_status(200);
     }
 }
 

@@ -96,8 +96,9 @@ impl Acquisition {
             other => other,
         };
         self.service.0.lock_waits.record(result.as_ref(), began.elapsed());
-        let is_held = result.is_some_and(|it| it.is_ok() & respond.send(it).is_ok());
-        if !is_held {
+        let is_granted = matches!(result, Some(Ok(_)));
+        let is_delivered = result.is_some_and(|result| respond.send(result).is_ok());
+        if !(is_granted && is_delivered) {
             self.clean_up().await;
         }
     }

@@ -47,11 +47,11 @@ impl NewLease {
             && (UNKNOWN_TTL_MS + 1..=LEASE_TTL_MS_MAX).contains(&wanted_ms)
             && service.settings().format >= LOCK_RETRY_FORMAT;
         planted!(service.buggify(), LongUnknownLease, begins_short = false);
-        let (first_ms, began) =
-            (if begins_short { UNKNOWN_TTL_MS } else { wanted_ms }, Instant::now());
+        let first_ms = if begins_short { UNKNOWN_TTL_MS } else { wanted_ms };
+        let began = Instant::now();
         let granted = service.lease_grant(context, 0, first_ms).await?;
-        let ((id, ttl_ms), mut renewed_at) =
-            (granted.outcome, (!granted.repeated).then_some(began));
+        let (id, ttl_ms) = granted.outcome;
+        let mut renewed_at = (!granted.repeated).then_some(began);
         planted!(service.buggify(), GrantOnSpentLease, renewed_at = Some(began));
         Ok(Self {
             service: service.clone(),
