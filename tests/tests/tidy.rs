@@ -29,11 +29,12 @@ const MAY_DEPEND_ON: &[(&str, &[&str])] = &[
     ("roles", &["kv"]),
     ("diagnosis", &["api"]),
     ("storage", &["codec", "world"]),
+    ("peer", &["codec", "world", "kv", "storage", "replica", "resilience"]),
     ("repair", &["world", "kv", "storage", "replica", "consensus"]),
     ("replica", &["codec", "world", "kv", "storage"]),
     (
         "consensus",
-        &["codec", "world", "kv", "replica", "storage", "failure-detector", "resilience"],
+        &["codec", "world", "kv", "replica", "storage", "peer", "failure-detector", "resilience"],
     ),
     ("service", &["codec", "world", "kv", "consensus", "diagnosis", "resilience"]),
     (

@@ -14,6 +14,7 @@ use std::{collections::VecDeque, io, time::Duration};
 
 use futures_util::{Stream, StreamExt};
 use mainstay_kv::{Command, Envelope, EnvelopeError, outcome::Applied};
+use mainstay_peer::snapshot_header::SnapshotHeader;
 use mainstay_replica::{
     applier::{self, Applier, BatchLimits},
     damage::Damage,
@@ -24,8 +25,8 @@ use mainstay_replica::{
 use mainstay_storage::Storage;
 use mainstay_world::{Buggify, CrashPoint, EntryMark, NodeEvent, with_causes};
 use openraft::{
-    OptionalSend, Raft, StoredMembership as OpenraftMembership, storage::ApplyResponder,
-    storage::RaftStateMachine,
+    OptionalSend, Raft, StoredMembership as OpenraftMembership,
+    storage::{ApplyResponder, RaftStateMachine},
 };
 use tokio::sync::watch;
 use tracing::{error, info};
@@ -33,14 +34,13 @@ use tracing::{error, info};
 use self::planted_bugs::ApplyPlantedBugs;
 use crate::raft::{
     entry::{entry_mark, stored_entry},
+    messages::Convert,
     type_config::{
         Entry, EntryPayload, LogId, SnapshotMeta, StoredMembership, TypeConfig, position,
     },
 };
 
-pub(crate) use self::snapshot::{
-    PendingSnapshot, SnapshotBuilder, SnapshotData, SnapshotHeader, restore,
-};
+pub(crate) use self::snapshot::{PendingSnapshot, SnapshotBuilder, SnapshotData, snapshot_meta};
 
 /// The handle through which openraft responds to the proposer once an entry is applied.
 type Responder = ApplyResponder<TypeConfig>;
@@ -165,7 +165,9 @@ impl StateMachine {
                 "this standby is being filled; try again when it is done",
             ));
         }
-        let header = SnapshotHeader::new(self.last_applied, &self.membership, self.store.removed());
+        let members = self.membership.clone().into_message();
+        let header =
+            SnapshotHeader::new(self.last_applied.into_message(), members, self.store.removed());
         Ok(PendingSnapshot::begin(
             self.store.clone(),
             self.storage.clone(),

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use mainstay_peer::message::ProposalFailure;
 use mainstay_replica::damage::Damage;
 
 use crate::status::ReadOnlyReason;
@@ -102,6 +103,26 @@ pub enum RequestRejection {
 impl RequestRejection {
     /// This site is not the primary.
     pub const SITE_CLOSED: Self = Self::ReadOnly { reason: ReadOnlyReason::DisasterRecovery };
+}
+
+impl From<ProposalFailure> for ProposeError {
+    fn from(failure: ProposalFailure) -> Self {
+        match failure {
+            ProposalFailure::NotLeader => RequestRejection::NoLeader.into(),
+            ProposalFailure::Overloaded { retry_after_ms } => {
+                RequestRejection::Overloaded { retry_after: Duration::from_millis(retry_after_ms) }
+                    .into()
+            }
+            ProposalFailure::DiskReserve => {
+                RequestRejection::ReadOnly { reason: ReadOnlyReason::DiskReserve }.into()
+            }
+            ProposalFailure::Unknown => Self::OutcomeUnknown {
+                why: "the leader changed or was lost while the write was on its way",
+            },
+            ProposalFailure::SiteClosed => RequestRejection::SITE_CLOSED.into(),
+            ProposalFailure::Unarchived => Self::UNARCHIVED,
+        }
+    }
 }
 
 impl ProposeError {

@@ -7,11 +7,12 @@ pub(crate) mod comparison;
 pub(crate) mod loss;
 mod verdict;
 
+use mainstay_peer::timeouts::SharedTimeouts;
 use mainstay_replica::{damage::Damage, shared_store::SharedStore};
 use mainstay_storage::Storage;
 use mainstay_world as world;
 
-use crate::{propose::batcher::ProposalQueue, timeouts::SharedTimeouts};
+use crate::propose::batcher::ProposalQueue;
 
 /// The state that is verified, and the way to report its damage.
 #[derive(Clone)]

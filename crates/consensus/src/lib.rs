@@ -40,22 +40,18 @@ mod integrity;
 mod leader;
 mod leadership;
 mod log;
-mod log_throttle;
 mod members;
+mod network;
 mod node;
 mod node_handle;
 mod offline;
-mod peer;
 mod planted_bugs;
 mod propose;
-mod quorum;
 mod raft;
 mod read;
 pub mod repair;
-mod sample_buffer;
 mod startup_repair;
 mod status;
-mod timeouts;
 mod write_trace;
 
 pub use error::{EnterError, ProposeError, ReadIndexError, RequestRejection, StartError};
@@ -65,6 +61,19 @@ pub use mainstay_failure_detector::{
     Adaptation, IgnoredCounts, Level, OwnHealth, OwnReading, Reading, Reason,
 };
 pub use mainstay_kv::ArchiveAck;
+pub use mainstay_peer::{
+    entry::log_order_key,
+    member_record::{MemberRecord, Reservation, peer_address_of},
+    message::{
+        AutopilotAction, AutopilotDecision, AutopilotState, BootstrapPeer, CompletedLeaderTransfer,
+        Election, ElectionCause, ElectionPhases, HandOverError, MemberChange, MemberChangeKind,
+        MemberOperation, MemberRequest, MembershipError, Recommendation, SlowPart, Slowness,
+        SpanContext,
+    },
+    probe::{PeerProbe, probe_peer},
+    timeouts::{MeasuredTimes, ROUND_TRIP_MAX, SYNC_MAX},
+    traffic::PeerByteCounts,
+};
 pub use mainstay_replica::{
     agreement::{Confirmation, MemberIntegrity, UntrustedState},
     damage::{Damage, DamageReports, FileDamage, LostWrites},
@@ -82,6 +91,8 @@ pub use mainstay_replica::{
     versions::{PeerVersions, UnsupportedFormat, Versions},
     write_gate::{ARCHIVE_LAG_MAX, RulesInForce, WriteGate, WriteGateConfig, WriteGateState},
 };
+#[cfg(any(test, feature = "fuzzing"))]
+pub use network::fuzzing;
 pub use node::{
     Consensus, StatusChanges,
     applied_log::AppliedLogError,
@@ -93,17 +104,7 @@ pub use offline::initial_state::NewClusterError;
 pub use offline::{
     founder::{DirectoryOwner, Founding},
     new_cluster::{ClusterSeed, NewCluster},
-    stored_state::{OfflineState, OfflineStateError, log_order_key},
-};
-#[cfg(any(test, feature = "fuzzing"))]
-pub use peer::fuzzing;
-pub use peer::{
-    message::{
-        AutopilotAction, AutopilotDecision, AutopilotState, BootstrapPeer, CompletedLeaderTransfer,
-        Election, ElectionCause, ElectionPhases, HandOverError, MemberChange, MemberChangeKind,
-        MemberOperation, MemberRequest, MembershipError, Recommendation, SlowPart, Slowness,
-    },
-    probe::{PeerProbe, probe_peer},
+    stored_state::{OfflineState, OfflineStateError},
 };
 pub use propose::{
     format_upgrade::{BlockedFormatUpgrade, OtherSiteFormat},
@@ -117,11 +118,6 @@ pub use repair::{
     state::{RepairPhase, RepairStatus},
 };
 pub use startup_repair::{ArchivedEntries, ArchivedLog, StartupRepairOptions};
-pub use status::{
-    Counters, MemberRecord, MemberStatus, PeerByteCounts, RaftPosition, ReadOnlyReason,
-    Reservation, Role, Status, peer_address_of,
-};
-pub use timeouts::{MeasuredTimes, ROUND_TRIP_MAX, SYNC_MAX};
-pub use write_trace::{
-    SpanContext, StageTimes, TraceSpan, WRITE_STAGES, WriteRecorder, WriteStopwatch,
-};
+pub use status::{Counters, MemberStatus, RaftPosition, ReadOnlyReason, Role, Status};
+
+pub use write_trace::{StageTimes, TraceSpan, WRITE_STAGES, WriteRecorder, WriteStopwatch};

@@ -35,6 +35,7 @@ use std::{
 
 use bytes::Bytes;
 use mainstay_kv::{Settings, Store};
+use mainstay_peer::{member_record::MemberRecord, message::ClusterAssignment};
 use mainstay_replica::{
     damage::DamageReports, feed::FeedSubscription, pinned_history::PinnedKeyHistory,
     revision_authors::RevisionAuthor, shared_store::AppliedPosition, value_cache::rewrite_garbage,
@@ -47,13 +48,10 @@ use tracing::warn;
 
 use self::{options::Options, state::NodeState};
 use crate::{
-    error::EnterError,
-    error::{ReadIndexError, RequestRejection, StartError},
+    error::{EnterError, ReadIndexError, RequestRejection, StartError},
     leader::KnownLeader,
-    peer::message::ClusterAssignment,
     propose::format_upgrade::{BlockedFormatUpgrade, OtherSiteFormat, format_of_members},
     repair::record::Pending,
-    status::MemberRecord,
 };
 
 /// The pause before a proposal without a leader is tried again, unless the leader changes sooner.
@@ -133,10 +131,10 @@ impl Consensus {
             }
             damaged_start::start(&core, peer_listener.as_mut()).await?;
         }
-        world::spawn_critical(
-            "peer-listener",
-            peer_server::accept(Arc::clone(&core), peer_listener),
-        );
+        let served = Arc::clone(&core);
+        world::spawn_critical("peer-listener", async move {
+            match peer_server::accept(&served, peer_listener.as_mut()).await {}
+        });
         if mode.is_founder(&core.options().name) && !core.is_initialised().await {
             world::spawn_critical_job(
                 "bootstrap",

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use mainstay_peer::{peers::Peers, timeouts::Timeouts};
 use mainstay_replica::shared_store::SharedStore;
 use mainstay_storage::Storage;
 use mainstay_world::Buggify;
 use tokio::sync::watch;
 
-use crate::{apply::RaftHandle, leader::KnownLeader, peer::peers::Peers, timeouts::Timeouts};
+use crate::{apply::RaftHandle, leader::KnownLeader};
 
 /// A node that is in a cluster; cheap to clone.
 #[derive(Clone)]

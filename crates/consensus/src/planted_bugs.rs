@@ -3,9 +3,8 @@
 
 use std::time::Duration;
 
+use mainstay_peer::member_record::MemberRecord;
 use mainstay_world as world;
-
-use crate::status::MemberRecord;
 
 /// An id that a node gets again after its directory was lost.
 pub(crate) fn id_of_name(name: &str) -> u64 {

@@ -4,8 +4,9 @@
 //! log and vote. [`entry`] and [`encoding`] define the bytes of entries, votes and memberships. Its
 //! state machine is in `apply`, its network in `peer::raft_network`.
 
-pub(crate) mod encoding;
+pub(crate) mod append_encoding;
 pub(crate) mod entry;
 pub(crate) mod log_store;
+pub(crate) mod messages;
 pub(crate) mod runtime;
 pub(crate) mod type_config;

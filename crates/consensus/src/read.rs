@@ -14,12 +14,13 @@
 //!
 //! Reads never rely on the leader lease, and so not on clocks (ADR 1).
 //! Confirmations are not counted by openraft alone, see
-//! [`ReadAcks`](crate::peer::read_acks::ReadAcks).
+//! [`ReadAcks`](mainstay_peer::read_acks::ReadAcks).
 
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::{FutureExt as _, future};
+use mainstay_peer::message::{FollowedLeader, PeerRequest, PeerResponse};
 use mainstay_world::{self as world, planted};
 use openraft::{ReadPolicy, async_runtime::WatchReceiver};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
@@ -29,11 +30,8 @@ use crate::{
     batch_linger::{BatchLinger, acquire_permit},
     error::{ReadIndexError, RequestRejection},
     leader::KnownLeader,
+    network::leader_call::CalledLeader,
     node_handle::NodeHandle,
-    peer::{
-        leader_call::CalledLeader,
-        message::{FollowedLeader, PeerRequest, PeerResponse},
-    },
     raft::{runtime::with_timeouts, type_config::StoredMembership},
 };
 

@@ -27,4 +27,30 @@ pub use self::{
     state::RepairState,
     values::NotFetched,
 };
-pub use crate::peer::message::RepairGrantKind;
+pub use mainstay_peer::message::RepairGrantKind;
+
+/// The voters 1 to `count`, as the first sees them while it has no link to any other.
+#[cfg(test)]
+pub(crate) fn peers_without_links(count: u64) -> mainstay_peer::peers::Peers {
+    use std::sync::Arc;
+
+    use mainstay_peer::{
+        handshake::LocalIdentity,
+        link::PeerLinks,
+        membership::{Membership, StoredMembership},
+        peers::Peers,
+    };
+
+    let records = (1..=count).map(|id| (id, Default::default())).collect();
+    let membership = Membership::new(vec![(1..=count).collect()], records).expect("is valid");
+    let stored = StoredMembership { entry: None, membership };
+    let (_sender, membership) = tokio::sync::watch::channel(Arc::new(stored));
+    let own = LocalIdentity {
+        heartbeat_ms: 50,
+        election_timeout_ms_min: 150,
+        election_timeout_ms_max: 300,
+        ..LocalIdentity::stranger("n")
+    };
+    let links = Arc::new(PeerLinks::new(Arc::new(mainstay_world::RealNet), Arc::new(own)));
+    Peers { node_id: 1, links, membership }
+}

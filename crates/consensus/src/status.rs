@@ -1,12 +1,9 @@
 //! The status of a node and its cluster, as one cheap value.
 
-mod member_record;
-
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use mainstay_failure_detector::IgnoredCounts;
-
-pub use self::member_record::{MemberRecord, Reservation, peer_address_of};
+use mainstay_peer::{member_record::MemberRecord, traffic::PeerByteCounts};
 use mainstay_replica::{histogram::DurationCounts, versions::PeerVersions};
 
 /// The role of a node in the cluster.
@@ -201,15 +198,6 @@ pub struct RaftPosition {
     pub snapshot: Option<u64>,
     /// The last entry that was purged.
     pub purged: Option<u64>,
-}
-
-/// Bytes exchanged with one member.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct PeerByteCounts {
-    /// Received from it.
-    pub received: u64,
-    /// Sent to it.
-    pub sent: u64,
 }
 
 /// Counters of one node, for metrics.

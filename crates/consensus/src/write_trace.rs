@@ -16,8 +16,8 @@ use std::{
     time::Duration,
 };
 
-use mainstay_world::{Instant, random_u64, wall_clock_ns};
-use serde::{Deserialize, Serialize};
+use mainstay_peer::message::SpanContext;
+use mainstay_world::{Instant, wall_clock_ns};
 
 /// The stages of a write, whose times add up to its latency. `sync` ends when the leader's disk has
 /// the entry or it is committed, and `replication` is the remaining wait for a quorum. On a
@@ -58,21 +58,6 @@ pub(crate) enum LogTraceEvent {
     /// This follower has reported it on its disk.
     SyncedBy(u64),
     Committed,
-}
-
-/// Names a span in its trace. Part of the peer protocol.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SpanContext {
-    /// The trace.
-    pub trace_id: [u8; 16],
-    /// The span; zero for the parent of a span that has none.
-    pub span_id: [u8; 8],
-}
-
-impl SpanContext {
-    fn child(self) -> Self {
-        Self { span_id: random_u64().max(1).to_be_bytes(), ..self }
-    }
 }
 
 /// A finished part of a trace. It contains no key and no value.

@@ -9,8 +9,8 @@
 
 use std::{collections::BTreeSet, io};
 
-use bytes::Bytes;
 use mainstay_kv::{Scrub, Store};
+use mainstay_peer::snapshot_header::SnapshotHeader;
 use mainstay_replica::{
     damage::Damage,
     memory_scrub::MemoryScrub,
@@ -18,26 +18,19 @@ use mainstay_replica::{
     shared_store::SharedStore,
     values::{
         mover::ValueMover,
-        snapshots::{SNAPSHOT_CHUNK_BYTES, read_store, snapshot_format, write_chunk},
+        snapshots::{SNAPSHOT_CHUNK_BYTES, restore_store, snapshot_format, write_chunk},
     },
     versions::Versions,
 };
-use mainstay_storage::{LogPosition, SnapshotReader, Storage};
+use mainstay_storage::{SnapshotReader, Storage};
 use mainstay_world::{Buggify, CrashPoint, NodeEvent, planted};
 use openraft::RaftSnapshotBuilder;
-use serde::{Deserialize, Serialize};
 use tracing::debug;
 
 use crate::raft::{
-    encoding,
-    type_config::{LogId, SnapshotMeta, StoredMembership, TypeConfig},
+    messages::Convert,
+    type_config::{SnapshotMeta, TypeConfig},
 };
-
-/// The largest meta record of a snapshot in bytes.
-const SNAPSHOT_META_BYTES_MAX: usize = 1024 * 1024;
-
-/// The format of a snapshot's metadata.
-const SNAPSHOT_HEADER_FORMAT: u16 = 1;
 
 /// The content of a snapshot.
 pub(crate) enum SnapshotData {
@@ -54,66 +47,11 @@ pub(crate) enum SnapshotData {
     },
 }
 
-/// A snapshot's metadata: openraft's, and the removed nodes.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct SnapshotHeader {
-    /// [`SNAPSHOT_HEADER_FORMAT`].
-    format: u16,
-    /// The last entry in it.
-    last: Option<encoding::LogId>,
-    /// The last entry up to there that changed the members.
-    membership_entry: Option<encoding::LogId>,
-    /// The members since that entry.
-    membership: encoding::Membership,
-    /// Nodes that were members once and are not any more.
-    pub(crate) removed: BTreeSet<u64>,
-}
-
-impl SnapshotHeader {
-    pub(crate) fn new(
-        last: Option<LogId>,
-        membership: &StoredMembership,
-        removed: BTreeSet<u64>,
-    ) -> Self {
-        Self {
-            format: SNAPSHOT_HEADER_FORMAT,
-            last: last.map(Into::into),
-            membership_entry: membership.log_id().map(Into::into),
-            membership: encoding::Membership(membership.membership().clone()),
-            removed,
-        }
-    }
-
-    /// The position of the last entry in the snapshot.
-    pub(crate) fn last_position(&self) -> Option<LogPosition> {
-        self.last.map(|encoding::LogId { term, index }| LogPosition { term, index })
-    }
-
-    /// The members as of that entry.
-    pub(crate) fn membership(&self) -> StoredMembership {
-        StoredMembership::new(self.membership_entry.map(Into::into), self.membership.0.clone())
-    }
-
-    pub(crate) fn from_bytes(bytes: &[u8]) -> io::Result<Self> {
-        let header: Self =
-            mainstay_codec::decode(bytes, SNAPSHOT_META_BYTES_MAX).map_err(io::Error::other)?;
-        if header.format == SNAPSHOT_HEADER_FORMAT {
-            Ok(header)
-        } else {
-            let format = header.format;
-            Err(io::Error::other(format!(
-                "the snapshot's members are written in format {format}, this version knows \
-                 {SNAPSHOT_HEADER_FORMAT}; run a newer version of mainstay"
-            )))
-        }
-    }
-
-    pub(crate) fn to_bytes(&self) -> io::Result<Bytes> {
-        mainstay_codec::encode(self).map(Bytes::from).map_err(io::Error::other)
-    }
-
-    pub(crate) fn into_meta(self) -> SnapshotMeta {
-        SnapshotMeta { last_log_id: self.last.map(Into::into), last_membership: self.membership() }
+/// openraft's part of a snapshot's metadata.
+pub(crate) fn snapshot_meta(header: SnapshotHeader) -> SnapshotMeta {
+    SnapshotMeta {
+        last_log_id: Convert::from_message(header.last),
+        last_membership: Convert::from_message(header.members),
     }
 }
 
@@ -231,7 +169,7 @@ pub(super) async fn newest_snapshot(
     match storage.snapshot_reader().await {
         Ok(reader) => reader.map(stored_snapshot).transpose(),
         Err(_unreadable) => {
-            let meta = SnapshotHeader::from_bytes(&info.meta)?.into_meta();
+            let meta = snapshot_meta(SnapshotHeader::from_bytes(&info.meta)?);
             Ok(Some(openraft::Snapshot { meta, snapshot: SnapshotData::Unreadable }))
         }
     }
@@ -242,7 +180,7 @@ pub(super) fn stored_snapshot(
     reader: SnapshotReader,
 ) -> io::Result<openraft::alias::SnapshotOf<TypeConfig, SnapshotData>> {
     let header = SnapshotHeader::from_bytes(&reader.info().meta)?;
-    Ok(openraft::Snapshot { meta: header.into_meta(), snapshot: SnapshotData::Stored(reader) })
+    Ok(openraft::Snapshot { meta: snapshot_meta(header), snapshot: SnapshotData::Stored(reader) })
 }
 
 /// Reads a snapshot file of this node into a store, unless that is `preloaded`; with the nodes that
@@ -258,66 +196,6 @@ pub(super) async fn restore_with_removed(
     // The cold values of a preloaded store belong to a storage that was closed.
     match preloaded.filter(|store| store.cold_value_bytes() == 0) {
         Some(store) => Ok((*store, header.removed)),
-        None => Ok((restore(reader, versions, Some(mover)).await?, header.removed)),
-    }
-}
-
-/// Reads a whole snapshot file into a store; the `mover` gets the values that exceed its cache.
-pub(crate) async fn restore(
-    reader: SnapshotReader,
-    versions: Versions,
-    mover: Option<ValueMover>,
-) -> io::Result<Store> {
-    let store = read_store(reader, mover).await?;
-    versions.check_store(&store).map_err(io::Error::other)?;
-    Ok(store)
-}
-
-#[cfg(test)]
-mod tests {
-    use std::collections::BTreeMap;
-
-    use super::*;
-    use crate::{raft::type_config::log_id, status::MemberRecord};
-
-    fn header() -> SnapshotHeader {
-        let record = MemberRecord {
-            name: "a".to_owned(),
-            directory_id: 7,
-            peer_address: "h:1".to_owned(),
-            ..MemberRecord::default()
-        };
-        let at = |index| Some(log_id(LogPosition { term: 3, index }));
-        let voters = vec![BTreeSet::from([7])];
-        let members = openraft::Membership::new(voters, BTreeMap::from([(7, record)]))
-            .expect("every voter has a record");
-        SnapshotHeader::new(at(9), &StoredMembership::new(at(2), members), BTreeSet::from([5]))
-    }
-
-    #[test]
-    fn snapshot_metadata_has_golden_bytes_and_round_trips() {
-        let bytes = header().to_bytes().expect("encodes");
-        // Format; the last entry's term and index; the entry of the members, a set of one voter,
-        // and one record of id, name, directory, address and four empty texts; the removed nodes.
-        let golden = [
-            &[1][..],
-            &[1, 3, 9],
-            &[1, 3, 2, 1, 1, 7, 1, 7, 1, b'a', 7, 3, b'h', b':', b'1', 0, 0, 0, 0],
-            &[1, 5],
-        ]
-        .concat();
-        assert_eq!(&bytes[..], golden);
-        assert_eq!(SnapshotHeader::from_bytes(&golden).expect("reads"), header());
-    }
-
-    #[test]
-    fn metadata_that_is_truncated_or_of_a_later_format_is_refused_with_an_explanation() {
-        let later = SnapshotHeader { format: SNAPSHOT_HEADER_FORMAT + 1, ..header() };
-        let bytes = later.to_bytes().expect("encodes");
-        let refusal = SnapshotHeader::from_bytes(&bytes).expect_err("unknown").to_string();
-        assert!(refusal.contains("run a newer version of mainstay"), "{refusal}");
-        for len in 0..bytes.len() {
-            assert!(SnapshotHeader::from_bytes(&bytes[..len]).is_err(), "{len} bytes");
-        }
+        None => Ok((restore_store(reader, versions, Some(mover)).await?, header.removed)),
     }
 }

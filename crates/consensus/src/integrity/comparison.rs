@@ -14,6 +14,11 @@ use std::{
 };
 
 use futures_util::future::join_all;
+use mainstay_peer::{
+    message::{HashRequest, HashResponse, PeerRequest, PeerResponse},
+    peers::Peers,
+    quorum::has_quorum,
+};
 use mainstay_replica::{
     agreement::{Confirmation, MemberIntegrity},
     damage::Damage,
@@ -29,11 +34,6 @@ use crate::{
         DamageReporter,
         verdict::{Verdict, decisive, judge},
     },
-    peer::{
-        message::{HashRequest, HashResponse, PeerRequest, PeerResponse},
-        peers::Peers,
-    },
-    quorum::has_quorum,
     status::ReadOnlyReason,
 };
 
@@ -166,10 +166,10 @@ impl ComparisonTask {
     async fn round(&mut self, mut question: Question) -> Option<Duration> {
         let store = self.reporter.store.clone();
         let membership = Arc::clone(&self.peers.membership.borrow());
-        let voters = membership.get_joint_config();
+        let voters = membership.voter_sets();
         let versions = self.peers.links.peer_versions().all();
         let takes_part = |id| versions.get(&id).is_none_or(|it| it.protocol >= COMPARISONS_SINCE);
-        let members = membership.nodes().map(|(id, _record)| *id);
+        let members = membership.records().map(|(id, _record)| *id);
         let others: BTreeSet<u64> =
             members.filter(|id| *id != self.peers.node_id && takes_part(*id)).collect();
         self.told.retain(|id, _integrity| others.contains(id));
@@ -367,7 +367,7 @@ mod tests {
     /// The task of voter 1, after voter 2 has given another hash once and then none.
     async fn contradicted_by_a_silent_voter(storage: &Storage) -> ComparisonTask {
         let (store, storage) = (SharedStore::new(WriteGate::default()), storage.clone());
-        let peers = Peers::without_links(3);
+        let peers = crate::repair::peers_without_links(3);
         let timeouts = peers.links.quorum_timeouts.clone();
         let reporter =
             DamageReporter { store, storage, proposals: ProposalQueue::closed(), timeouts };

@@ -19,6 +19,11 @@ use std::{
 };
 
 use mainstay_kv::RecordedLoss;
+use mainstay_peer::{
+    entry::is_envelope,
+    link::PeerLinks,
+    message::{CopyRequest, CopyResponse, NodePhase, PeerRequest, PeerResponse},
+};
 use mainstay_replica::{
     damage::LostWrites,
     shared_store::SharedStore,
@@ -29,15 +34,9 @@ use mainstay_world as world;
 use openraft::raft::AppendEntriesRequest;
 use tokio::sync::watch;
 
-use crate::{
-    peer::{
-        link::PeerLinks,
-        message::{CopyRequest, CopyResponse, NodePhase, PeerRequest, PeerResponse},
-    },
-    raft::{
-        entry::{is_envelope, stored_entry},
-        type_config::{TypeConfig, position},
-    },
+use crate::raft::{
+    entry::stored_entry,
+    type_config::{TypeConfig, position},
 };
 
 /// The pause before a comparison is repeated.

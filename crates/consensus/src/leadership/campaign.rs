@@ -24,6 +24,7 @@ use std::{
 };
 
 use mainstay_failure_detector::Level;
+use mainstay_peer::message::{Election, ElectionCause, ElectionPhases, HandOverError};
 use mainstay_world::{self as world, ALIGNMENT, Instant, aligned, planted};
 use tokio::sync::{oneshot, watch};
 use tracing::{info, warn};
@@ -36,7 +37,6 @@ use crate::{
         failure_detection::PeerMonitor, local_health::LocalHealth, transfer::LeaderTransfer,
     },
     node_handle::NodeHandle,
-    peer::message::{Election, ElectionCause, ElectionPhases, HandOverError},
     status::Role,
 };
 

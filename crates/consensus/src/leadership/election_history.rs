@@ -10,9 +10,8 @@ use std::{
 };
 
 use bytes::Bytes;
+use mainstay_peer::message::{Election, ElectionCause};
 use mainstay_world::History;
-
-use crate::peer::message::{Election, ElectionCause};
 
 /// Kind of the records in the history.
 const KIND: &str = "elections";
@@ -175,10 +174,10 @@ const RECORD_MAX: usize = 1_000;
 
 #[cfg(test)]
 mod tests {
+    use mainstay_peer::message::ElectionPhases;
     use mainstay_world::MemoryHistory;
 
     use super::*;
-    use crate::peer::message::ElectionPhases;
 
     fn election(term: u64, cause: ElectionCause, ready_ms: Option<u64>) -> Election {
         let phases = ElectionPhases { ready_ms, ..ElectionPhases::default() };

@@ -4,9 +4,8 @@
 
 use std::time::Duration;
 
+use mainstay_peer::message::ElectionPhases;
 use mainstay_world::{Instant, whole_ms};
-
-use crate::peer::message::ElectionPhases;
 
 /// When a campaign reached each of its phases.
 #[derive(Debug, Clone, Copy)]

@@ -20,15 +20,15 @@ use mainstay_failure_detector::{
     FailureDetector, Heartbeat, Ignored, IgnoredCounts, Level, OwnHealth, OwnReading, Reading,
     Settings,
 };
+use mainstay_peer::{
+    message::{FaultReport, HeartbeatRequest},
+    sample_buffer::SampleBuffer,
+};
 use mainstay_world::{self as world, Instant};
 use tokio::sync::watch;
 use tracing::info;
 
-use crate::{
-    leadership::placement_reports::PlacementReports,
-    peer::message::{FaultReport, HeartbeatRequest},
-    sample_buffer::SampleBuffer,
-};
+use crate::leadership::placement_reports::PlacementReports;
 
 /// The maximum age of a heartbeat from which the state of its sender's disk and links is used.
 const HEALTH_AGE_MAX: Duration = Duration::from_secs(1);

@@ -12,6 +12,11 @@ use std::{sync::Arc, time::Duration};
 
 use futures_util::FutureExt as _;
 use mainstay_failure_detector::Level;
+use mainstay_peer::{
+    message::{DiskPressure, Election, FaultReport, HeartbeatRequest, PeerRequest, PeerResponse},
+    peers::Peers,
+    quorum::has_quorum,
+};
 use mainstay_replica::versions::FAULT_REPORTS_SINCE;
 use mainstay_world::{self as world, Instant, whole_ms};
 use openraft::{ServerState, async_runtime::WatchReceiver as _};
@@ -22,13 +27,6 @@ use crate::{
     leadership::{election_history::ElectionHistory, failure_detection::PeerMonitor},
     log::disk_space::DiskSpace,
     node_handle::NodeHandle,
-    peer::{
-        message::{
-            DiskPressure, Election, FaultReport, HeartbeatRequest, PeerRequest, PeerResponse,
-        },
-        peers::Peers,
-    },
-    quorum::has_quorum,
 };
 
 /// For how long after an election its winner reports the cause.
@@ -136,7 +134,7 @@ impl HeartbeatTask {
         };
         let responds = |id| id == *node_id || detector.level(id) == Some(Level::Alive);
         let membership = Arc::clone(&membership.borrow());
-        let voters = membership.get_joint_config();
+        let voters = membership.voter_sets();
         // Without a shortage of disk space, a missing quorum has another cause.
         let has_space = !membership.voter_ids().any(is_nearly_full)
             || has_quorum(voters, |id| !is_nearly_full(id) && responds(id));

@@ -6,6 +6,7 @@
 use std::{sync::Arc, time::Duration};
 
 use mainstay_failure_detector::OwnHealth;
+use mainstay_peer::{message::ElectionCause, timeouts::STALL_BUDGET_MIN};
 use mainstay_replica::versions::FAULT_REPORTS_SINCE;
 use mainstay_world::{Instant, whole_ms};
 use openraft::async_runtime::WatchReceiver as _;
@@ -14,8 +15,6 @@ use crate::{
     leadership::{failure_detection::PeerMonitor, partial_partition::PartialPartitionDetector},
     log::disk_space::DiskSpace,
     node_handle::NodeHandle,
-    peer::message::ElectionCause,
-    timeouts::STALL_BUDGET_MIN,
 };
 
 /// A node whose timers are delayed by more than this does not campaign.

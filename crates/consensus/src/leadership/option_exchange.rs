@@ -6,6 +6,10 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
+use mainstay_peer::{
+    message::{ElectionCause, PeerRequest, PeerResponse},
+    peers::Peers,
+};
 use mainstay_replica::{
     proposed_options::{LeadObstacle, PeerOptions, ProposedOptions, VoterOptions},
     shared_store::SharedStore,
@@ -18,10 +22,6 @@ use crate::{
     leader::KnownLeader,
     leadership::{
         election_history::ElectionHistory, failure_detection::PeerMonitor, transfer::LeaderTransfer,
-    },
-    peer::{
-        message::{ElectionCause, PeerRequest, PeerResponse},
-        peers::Peers,
     },
 };
 

@@ -10,6 +10,7 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
+use mainstay_peer::message::{ElectionCause, PeerRequest, PlacementReport, SlowPart, Slowness};
 use mainstay_replica::{damage::DamageReports, versions::PLACEMENT_SINCE};
 use mainstay_world::{self as world, Instant, NodeEvent};
 use tracing::{info, warn};
@@ -24,7 +25,6 @@ use crate::{
         transfer::LeaderTransfer,
     },
     node_handle::NodeHandle,
-    peer::message::{ElectionCause, PeerRequest, PlacementReport, SlowPart, Slowness},
 };
 
 /// A slow leader that took over from one with a fault stays for this long, so that leadership does
@@ -100,7 +100,7 @@ impl PlacementLoop {
             self.term = (seen.term, Instant::now());
         }
         // A founder learns of its leader before it has the members, and so their zones.
-        let is_known = |id: &u64| self.task.node.peers.membership.borrow().get_node(id).is_some();
+        let is_known = |id: &u64| self.task.node.peers.membership.borrow().record(*id).is_some();
         if let Some(leader) = seen.leader.filter(is_known) {
             self.zone.follow_leader(self.origin.elapsed(), self.is_in_preferred_zone(leader));
         }
@@ -109,7 +109,7 @@ impl PlacementLoop {
     fn is_in_preferred_zone(&self, id: u64) -> bool {
         let zone = &self.task.preferred_zone;
         let membership = self.task.node.peers.membership.borrow();
-        !zone.is_empty() && membership.get_node(&id).is_some_and(|record| record.zone == *zone)
+        !zone.is_empty() && membership.record(id).is_some_and(|record| record.zone == *zone)
     }
 
     /// Ends an interval, and returns this node's report.

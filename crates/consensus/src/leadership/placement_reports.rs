@@ -7,7 +7,7 @@ use std::{
     sync::{Mutex, MutexGuard, PoisonError},
 };
 
-use crate::peer::message::PlacementReport;
+use mainstay_peer::message::PlacementReport;
 
 /// A report is dropped after this many intervals without a newer one.
 const AGE_MAX: u32 = 3;

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use mainstay_peer::{link::PeerLinks, membership::StoredMembership};
 use openraft::{ServerState, async_runtime::WatchReceiver as _};
 use tokio::sync::watch;
 use tracing::{error, info};
 
 use crate::{
     apply::RaftHandle, leader::KnownLeader, leadership::failure_detection::PeerMonitor,
-    peer::link::PeerLinks, raft::type_config::StoredMembership, status::Role,
+    raft::messages::Convert, status::Role,
 };
 
 /// Follows openraft's metrics for as long as it runs.
@@ -30,11 +31,11 @@ pub(crate) async fn follow(
         let claim = *claims.borrow_and_update();
         let (next, members) = {
             let metrics = metrics.borrow_watched();
-            let members = Arc::clone(&metrics.membership_config);
+            let members = Arc::new((*metrics.membership_config).clone().into_message());
             let before = *leadership.borrow();
             let (mut term, mut leader) = (metrics.vote.leader_id.term, metrics.current_leader);
             let mut role = role(metrics.state, &members, node_id);
-            if claim.term > term && members.get_node(&claim.leader).is_some() {
+            if claim.term > term && members.record(claim.leader).is_some() {
                 (term, leader) = (claim.term, Some(claim.leader));
                 if matches!(role, Role::Leader | Role::Candidate) {
                     role = Role::Follower;
@@ -53,15 +54,15 @@ pub(crate) async fn follow(
             (next, members)
         };
         if **membership.borrow() != *members {
-            for (id, record) in members.nodes().filter(|(id, _record)| **id != node_id) {
+            for (id, record) in members.records().filter(|(id, _record)| **id != node_id) {
                 links.to(*id, record);
             }
-            links.retain(|id| members.get_node(&id).is_some());
+            links.retain(|id| members.record(id).is_some());
             links.peer_versions().retain(
-                |id| members.get_node(&id).is_some(),
-                |address| members.nodes().any(|(_id, record)| record.peer_address == address),
+                |id| members.record(id).is_some(),
+                |address| members.records().any(|(_id, record)| record.peer_address == address),
             );
-            let peers = members.nodes().map(|(id, _record)| *id);
+            let peers = members.records().map(|(id, _record)| *id);
             detector.watch_only(peers.filter(|id| *id != node_id));
             membership.send_replace(members);
         }
@@ -107,7 +108,7 @@ fn role(state: ServerState, members: &StoredMembership, node_id: u64) -> Role {
         ServerState::Follower => Role::Follower,
         // A node whose storage has failed is still a member, and serves stale reads.
         ServerState::Shutdown if members.voter_ids().any(|id| id == node_id) => Role::Follower,
-        ServerState::Learner | ServerState::Shutdown if members.get_node(&node_id).is_some() => {
+        ServerState::Learner | ServerState::Shutdown if members.record(node_id).is_some() => {
             Role::Learner
         }
         ServerState::Learner | ServerState::Shutdown => Role::Outsider,

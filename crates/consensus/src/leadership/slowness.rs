@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use crate::peer::message::{PlacementReport, SlowPart, Slowness};
+use mainstay_peer::message::{PlacementReport, SlowPart, Slowness};
 
 /// The length of an interval.
 pub(crate) const INTERVAL: Duration = Duration::from_secs(5);

@@ -16,6 +16,10 @@ use std::{
 };
 
 use mainstay_failure_detector::Level;
+use mainstay_peer::{
+    message::{CompletedLeaderTransfer, ElectionCause, HandOverError, PeerRequest, PeerResponse},
+    timeouts::Timeouts,
+};
 use mainstay_world::{self as world, Instant, planted};
 use openraft::async_runtime::WatchReceiver as _;
 use tokio::sync::Mutex as AsyncMutex;
@@ -27,15 +31,9 @@ use crate::{
         option_exchange::KnownOptions,
     },
     log::disk_space::DiskSpace,
+    network::TransferCause,
     node_handle::NodeHandle,
-    peer::{
-        message::{
-            CompletedLeaderTransfer, ElectionCause, HandOverError, PeerRequest, PeerResponse,
-        },
-        raft_network::TransferCause,
-    },
     propose::batcher::ProposalQueue,
-    timeouts::Timeouts,
 };
 
 /// A voter that is behind by more entries than this is refused without waiting.
@@ -223,7 +221,7 @@ impl LeaderTransfer {
         if id == context.node.peers.node_id {
             return Err(HandOverError::AlreadyLeads { id });
         }
-        if membership.get_node(&id).is_none() {
+        if membership.record(id).is_none() {
             return Err(HandOverError::UnknownMember { id });
         }
         if !membership.voter_ids().any(|voter| voter == id) {

@@ -15,10 +15,9 @@ use mainstay_kv::{
     Proposal, SiteCommand,
     command::{Command, Operation, Txn},
 };
+use mainstay_peer::message::DiskPressure;
 use mainstay_storage::{FreeSpaceState, Storage};
 use tokio::sync::watch;
-
-use crate::peer::message::DiskPressure;
 
 /// Log that may be written from the reserve before a snapshot covers it, in bytes.
 const RESERVE_BYTES_MAX: u64 = 16 * 1024 * 1024;

@@ -15,6 +15,13 @@ use std::{
 };
 
 use mainstay_failure_detector::Level;
+use mainstay_peer::{
+    message::{
+        AutopilotAction, DowntimeReport, MemberOperation, MemberRequest, PeerRequest,
+        Recommendation,
+    },
+    quorum::has_quorum,
+};
 use mainstay_world::{self as world, Instant, planted};
 use openraft::async_runtime::WatchReceiver as _;
 
@@ -26,11 +33,6 @@ use crate::{
         learner_readiness::LearnerSample, recommendations::advise,
     },
     node_handle::NodeHandle,
-    peer::message::{
-        AutopilotAction, DowntimeReport, MemberOperation, MemberRequest, PeerRequest,
-        Recommendation,
-    },
-    quorum::has_quorum,
 };
 
 /// How often learners are checked.
@@ -85,7 +87,7 @@ impl Autopilot {
     /// Checks all members, and makes the most urgent change.
     async fn work(&self, term: u64) {
         let membership = self.node.peers.membership.borrow().clone();
-        if membership.get_joint_config().len() > 1 {
+        if membership.voter_sets().len() > 1 {
             return self.complete(term).await;
         }
         if !self.needs_check() {
@@ -203,7 +205,7 @@ impl Autopilot {
     fn needs_check(&self) -> bool {
         let heard = |id: u64| id == self.node.peers.node_id || self.node.peers.links.is_healthy(id);
         let ids: Vec<u64> =
-            self.node.peers.membership.borrow().nodes().map(|(id, _record)| *id).collect();
+            self.node.peers.membership.borrow().records().map(|(id, _record)| *id).collect();
         !self.learners().is_empty() || ids.into_iter().any(|id| !heard(id))
     }
 
@@ -227,7 +229,7 @@ impl Autopilot {
     fn learners(&self) -> Vec<u64> {
         let membership = self.node.peers.membership.borrow();
         let voters: BTreeSet<u64> = membership.voter_ids().collect();
-        let ids = membership.nodes().map(|(id, _record)| *id);
+        let ids = membership.records().map(|(id, _record)| *id);
         ids.filter(|id| !voters.contains(id)).collect()
     }
 

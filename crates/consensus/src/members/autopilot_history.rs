@@ -9,16 +9,15 @@ use std::{
 };
 
 use bytes::Bytes;
+use mainstay_peer::message::{
+    AutopilotDecision, AutopilotState, DowntimeReport, MembershipError, Recommendation,
+};
 use mainstay_world::{self as world, History, Instant};
 use tracing::{info, warn};
 
 use crate::{
-    leader::KnownLeader,
-    leadership::failure_detection::PeerMonitor,
+    leader::KnownLeader, leadership::failure_detection::PeerMonitor,
     members::downtime::MemberDowntimes,
-    peer::message::{
-        AutopilotDecision, AutopilotState, DowntimeReport, MembershipError, Recommendation,
-    },
 };
 
 /// Kind of the records in the history.
@@ -137,10 +136,10 @@ impl AutopilotHistory {
 
 #[cfg(test)]
 mod tests {
+    use mainstay_peer::message::AutopilotAction;
     use mainstay_world::MemoryHistory;
 
     use super::*;
-    use crate::peer::message::AutopilotAction;
 
     fn promotion() -> Recommendation {
         let why = "it keeps up".to_owned();

@@ -15,6 +15,16 @@ use std::{
 };
 
 use futures_util::future::join_all;
+use mainstay_peer::{
+    channel::RpcFailure,
+    handshake::LocalIdentity,
+    member_record::{MemberRecord, Reservation},
+    membership::StoredMembership,
+    message::{
+        BootstrapState, ClusterAssignment, ElectionCause, MemberChange, MemberChangeKind,
+        MemberOperation, MemberRequest, MembershipError, PeerRequest, PeerResponse,
+    },
+};
 use mainstay_world::{self as world, Instant, planted};
 use openraft::{
     ChangeMembers,
@@ -35,17 +45,11 @@ use crate::{
         },
     },
     node_handle::NodeHandle,
-    peer::{
-        channel::RpcFailure,
-        handshake::LocalIdentity,
-        message::{
-            BootstrapState, ClusterAssignment, ElectionCause, MemberChange, MemberChangeKind,
-            MemberOperation, MemberRequest, MembershipError, PeerRequest, PeerResponse,
-        },
-    },
     planted_bugs,
-    raft::type_config::{EntryPayload, Membership, StoredMembership, TypeConfig},
-    status::{MemberRecord, Reservation},
+    raft::{
+        messages::Convert,
+        type_config::{EntryPayload, Membership, TypeConfig},
+    },
 };
 
 /// How long to wait for the outcome of a proposed change.
@@ -244,7 +248,8 @@ impl MembershipChanger {
     /// Refuses a claim before its address is dialled: only recorded addresses are.
     fn check_claim(&self, address: &str, directory: u64) -> Result<(), MembershipError> {
         let membership = Arc::clone(&self.0.context.node.peers.membership.borrow());
-        let mut records: Vec<_> = membership.nodes().map(|(_id, record)| record.clone()).collect();
+        let mut records: Vec<_> =
+            membership.records().map(|(_id, record)| record.clone()).collect();
         planted!(
             self.0.context.node.buggify,
             ClaimTwice,
@@ -280,7 +285,7 @@ impl MembershipChanger {
     fn itself_at(&self, address: &str) -> Option<JoiningNode> {
         let local_identity = &self.0.context.local_identity;
         let membership = Arc::clone(&self.0.context.node.peers.membership.borrow());
-        let record = membership.get_node(&self.0.context.node.peers.node_id)?;
+        let record = membership.record(self.0.context.node.peers.node_id)?;
         (record.peer_address == address).then(|| JoiningNode {
             record: record.clone(),
             cluster_id: local_identity.cluster_id,
@@ -321,9 +326,9 @@ impl MembershipChanger {
             return Err(MembershipError::NoLeader);
         }
         let membership = Arc::clone(&context.node.peers.membership.borrow());
-        let pings = membership.nodes().map(|(id, _record)| self.responds(*id));
+        let pings = membership.records().map(|(id, _record)| self.responds(*id));
         let responds: BTreeMap<u64, bool> = join_all(pings).await.into_iter().collect();
-        let voters = membership.get_joint_config().clone();
+        let voters = membership.voter_sets().to_vec();
         let is_voter = |id: u64| voters.iter().any(|set| set.contains(&id));
         let member = |(id, record): (&u64, &MemberRecord)| {
             let at_once = at_once || record.is_added_as_voter();
@@ -332,7 +337,7 @@ impl MembershipChanger {
             let responds = responds.get(id).copied().unwrap_or(false);
             (*id, MemberView { record: record.clone(), responds, not_ready_reason })
         };
-        let members = membership.nodes().map(member).collect();
+        let members = membership.records().map(member).collect();
         let view = ClusterView {
             cluster_id: self.0.context.local_identity.cluster_id,
             format: context.node.store.read(|store| store.settings().format),
@@ -470,7 +475,7 @@ impl MembershipChanger {
         change: ChangeMembers<u64, MemberRecord>,
     ) -> Result<(), MembershipError> {
         let context = &self.0.context;
-        let before = *membership.log_id();
+        let before = membership.entry;
         let unchanged_since = |last_membership_log_id| {
             [Precondition::<TypeConfig>::LastMembershipLogId { last_membership_log_id }]
         };
@@ -479,7 +484,7 @@ impl MembershipChanger {
         planted!(context.node.buggify, ChangeWithoutJoint, joint = None);
         // Runs on if the caller stops waiting, so that the leader completes the second step.
         let changing = world::spawn_critical_job("member-change", async move {
-            let mut last = before;
+            let mut last = Convert::from_message(before);
             if let Some(joint) = joint {
                 let first_step =
                     raft.append_membership(joint, EntryPayload::Blank, unchanged_since(last));
@@ -493,7 +498,7 @@ impl MembershipChanger {
         };
         let Err(error) = outcome else { return Ok(()) };
         warn!(%error, "a change of members failed");
-        let is_untouched = *context.node.peers.membership.borrow().log_id() == before;
+        let is_untouched = context.node.peers.membership.borrow().entry == before;
         Err(match error {
             RaftError::APIError(ClientWriteError::ForwardToLeader(_)) if is_untouched => {
                 MembershipError::NoLeader
@@ -535,7 +540,7 @@ fn joint_configuration(
 ) -> Option<Membership> {
     let ChangeMembers::ReplaceAllVoters(new) = change else { return None };
     let voters = vec![membership.voter_ids().collect(), new.clone()];
-    let records = membership.nodes().map(|(id, record)| (*id, record.clone()));
+    let records = membership.records().map(|(id, record)| (*id, record.clone()));
     // openraft refuses the change itself if the new voters are not valid.
     Membership::new(voters, records.collect::<BTreeMap<_, _>>()).ok()
 }

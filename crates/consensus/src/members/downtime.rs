@@ -17,9 +17,8 @@ use std::{
     time::Duration,
 };
 
+use mainstay_peer::message::DowntimeReport;
 use mainstay_world::whole_ms;
-
-use crate::peer::message::DowntimeReport;
 
 /// The maximum time that counts between two checks. They are a second apart, or as long as a change
 /// of members takes; after a longer gap this node was not listening.

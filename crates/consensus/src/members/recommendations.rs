@@ -7,11 +7,12 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use crate::{
-    members::rules::{ChangeRequest, ClusterView, MembershipPlan, decide},
-    peer::message::{AutopilotAction, Recommendation},
-    status::MemberRecord,
+use mainstay_peer::{
+    member_record::MemberRecord,
+    message::{AutopilotAction, Recommendation},
 };
+
+use crate::members::rules::{ChangeRequest, ClusterView, MembershipPlan, decide};
 
 /// The recommended changes, most urgent first. `silent` says for how long members have not
 /// responded; after `dead_after` a member counts as dead.
@@ -127,8 +128,10 @@ fn on_silent_voter(
 mod tests {
     use std::collections::BTreeSet;
 
+    use mainstay_peer::member_record::Reservation;
+
     use super::*;
-    use crate::{members::rules::MemberView, status::Reservation};
+    use crate::members::rules::MemberView;
 
     const DEAD_AFTER: Duration = Duration::from_secs(600);
 

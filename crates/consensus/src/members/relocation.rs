@@ -7,18 +7,17 @@
 use std::{io, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
-use mainstay_replica::shared_store::SharedStore;
-use mainstay_storage::{AddressChange, Identity};
-use mainstay_world::{self as world, Disk, World};
-use tracing::{info, warn};
-
-use crate::peer::{
+use mainstay_peer::{
     channel::{Dialer, RpcChannel},
     handshake::LocalIdentity,
     message::{PeerRequest, PeerResponse},
     moved_members::MovedMembers,
     peers::Peers,
 };
+use mainstay_replica::shared_store::SharedStore;
+use mainstay_storage::{AddressChange, Identity};
+use mainstay_world::{self as world, Disk, World};
+use tracing::{info, warn};
 
 /// The interval at which the membership is compared with the new addresses.
 const INTERVAL: Duration = Duration::from_millis(250);
@@ -102,12 +101,12 @@ pub(crate) async fn forget_when_stored(
         let membership = Arc::clone(&peers.membership.borrow());
         // A membership that is not committed can still be replaced by the one before.
         let applied = *store.applied_index().borrow();
-        if membership.log_id().as_ref().is_none_or(|id| id.index > applied) {
+        if membership.entry.is_none_or(|id| id.index > applied) {
             continue;
         }
         let before = changes.len();
         changes.retain(|change| {
-            membership.get_node(&change.node_id).is_some_and(|it| it.peer_address == change.from)
+            membership.record(change.node_id).is_some_and(|it| it.peer_address == change.from)
         });
         if changes.len() == before {
             continue;

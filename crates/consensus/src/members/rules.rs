@@ -10,10 +10,10 @@ pub(crate) mod reservations;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::{
-    peer::message::MembershipError,
+use mainstay_peer::{
+    member_record::MemberRecord,
+    message::MembershipError,
     quorum::{failures_tolerated, quorum, signed},
-    status::MemberRecord,
 };
 
 /// The maximum number of members, voters and learners.

@@ -9,17 +9,15 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use futures_util::future::join_all;
+use mainstay_peer::{
+    message::{ClusterSecretRequest, ClusterSecretResponse, PeerRequest, PeerResponse},
+    secret::{ClusterSecret, SecretBytes},
+};
 use mainstay_replica::versions::PROOFS_SINCE;
 use mainstay_world as world;
 use tracing::{info, warn};
 
-use crate::{
-    node_handle::NodeHandle,
-    peer::{
-        message::{ClusterSecretRequest, ClusterSecretResponse, PeerRequest, PeerResponse},
-        secret::{ClusterSecret, SecretBytes},
-    },
-};
+use crate::node_handle::NodeHandle;
 
 /// How often a node checks.
 const INTERVAL: Duration = Duration::from_millis(250);
@@ -68,7 +66,7 @@ impl SecretDistributor {
     /// The other members, voters and learners, without reservations that no node has claimed.
     fn others(&self) -> BTreeSet<u64> {
         let membership = self.node.peers.membership.borrow();
-        let started = membership.nodes().filter(|(_id, record)| !record.is_unclaimed());
+        let started = membership.records().filter(|(_id, record)| !record.is_unclaimed());
         started.map(|(id, _record)| *id).filter(|id| *id != self.node.peers.node_id).collect()
     }
 

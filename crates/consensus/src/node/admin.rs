@@ -3,21 +3,21 @@
 
 use std::time::Duration;
 
+use mainstay_peer::{
+    channel::RpcFailure,
+    link::PeerLink,
+    message::{
+        AutopilotState, CompletedLeaderTransfer, ElectionCause, HandOverError, MemberChange,
+        MemberRequest, MembershipError, PeerRequest, PeerResponse,
+    },
+};
 use mainstay_replica::versions::RESERVATIONS_FORMAT;
 use mainstay_world::{self as world, BoxFuture, Instant};
 
 use crate::{
     leader::KnownLeader,
+    network::leader_call::CalledLeader,
     node::{Consensus, PAUSE, raft_node::RaftNode, wait_for_change},
-    peer::{
-        channel::RpcFailure,
-        leader_call::CalledLeader,
-        link::PeerLink,
-        message::{
-            AutopilotState, CompletedLeaderTransfer, ElectionCause, HandOverError, MemberChange,
-            MemberRequest, MembershipError, PeerRequest, PeerResponse,
-        },
-    },
 };
 
 /// How long a request waits for the replicated format that it needs. A new cluster raises its format

@@ -6,10 +6,11 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use mainstay_peer::entry::is_envelope;
 use mainstay_storage::{LogEntry, LogPosition, ReadError};
 use mainstay_world::{BoxFuture, planted};
 
-use crate::{node::Consensus, raft::entry::is_envelope};
+use crate::node::Consensus;
 
 /// Why applied entries cannot be returned.
 #[derive(Debug, thiserror::Error)]

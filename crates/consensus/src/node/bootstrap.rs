@@ -12,18 +12,17 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
+use mainstay_peer::{
+    channel::{Dialer, RpcChannel},
+    message::{BootstrapPeer, BootstrapState, ClusterAssignment, PeerRequest, PeerResponse},
+};
 use mainstay_replica::versions::VersionRange;
 use mainstay_world::{self as world, planted};
 use tracing::{debug, info, warn};
 
 use crate::{
-    error::EnterError,
-    error::StartError,
+    error::{EnterError, StartError},
     node::{options::BootstrapMode, state::NodeState},
-    peer::{
-        channel::{Dialer, RpcChannel},
-        message::{BootstrapPeer, BootstrapState, ClusterAssignment, PeerRequest, PeerResponse},
-    },
 };
 
 /// The interval at which peers are asked during the creation of a cluster.

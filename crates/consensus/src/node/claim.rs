@@ -6,19 +6,17 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use mainstay_peer::{
+    channel::{Dialer, RpcChannel, RpcFailure},
+    message::{
+        ClusterAssignment, MemberChange, MemberOperation, MemberRequest, MembershipError,
+        PeerRequest, PeerResponse,
+    },
+};
 use mainstay_replica::versions::CLAIMS_SINCE;
 use mainstay_world::{BoxFuture, Instant};
 
-use crate::{
-    node::{Consensus, state::NodeState},
-    peer::{
-        channel::{Dialer, RpcChannel, RpcFailure},
-        message::{
-            ClusterAssignment, MemberChange, MemberOperation, MemberRequest, MembershipError,
-            PeerRequest, PeerResponse,
-        },
-    },
-};
+use crate::node::{Consensus, state::NodeState};
 
 /// How long a member looks for a leader that takes the claim, in addition to the time of a change.
 const LEADER_DEADLINE: Duration = Duration::from_secs(3);

@@ -5,6 +5,10 @@
 
 use std::{sync::Arc, time::Duration};
 
+use mainstay_peer::{
+    entry::is_membership,
+    message::{PeerRequest, PeerResponse},
+};
 use mainstay_replica::{damage::Damage, versions::COPIES_SINCE};
 use mainstay_storage::{
     DamagedDirectory, FileAction, OpenError, SurveyOptions, keep_first_copy, value_file_id,
@@ -15,8 +19,6 @@ use crate::{
     error::StartError,
     members::relocation,
     node::{options::BootstrapMode, peer_server, state::NodeState},
-    peer::message::{PeerRequest, PeerResponse},
-    raft::entry::is_membership,
     repair::{
         events::{RepairStep, record_repair_event},
         known_peers,
@@ -222,6 +224,6 @@ async fn while_serving<T>(
     tokio::select! {
         biased;
         done = work => done,
-        never = peer_server::accept_on(core, listener) => match never {},
+        never = peer_server::accept(core, listener) => match never {},
     }
 }

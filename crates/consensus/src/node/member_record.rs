@@ -6,14 +6,12 @@
 
 use std::{sync::Arc, time::Duration};
 
+use mainstay_peer::message::{MemberOperation, MemberRequest};
 use mainstay_replica::versions::RESERVATIONS_FORMAT;
 use mainstay_world::{self as world, Instant};
 use tracing::{info, warn};
 
-use crate::{
-    node::Consensus,
-    peer::message::{MemberOperation, MemberRequest},
-};
+use crate::node::Consensus;
 
 /// The time limit of one attempt.
 const DEADLINE: Duration = Duration::from_secs(5);
@@ -36,7 +34,7 @@ pub(crate) async fn keep_current(consensus: Consensus) {
             record.peer_urls.clone_from(peer_urls);
         }
         let awaits_format = record.peer_urls != *peer_urls;
-        let recorded = members.get_node(&record.directory_id);
+        let recorded = members.record(record.directory_id);
         let is_current = recorded.is_none_or(|recorded| *recorded == recorded.updated_by(&record));
         if is_current {
             pause = PAUSE;

@@ -1,14 +1,13 @@
 //! The options with which a node is started.
 
 use mainstay_kv::Settings;
+use mainstay_peer::message::BootstrapPeer;
 use mainstay_replica::{versions::Versions, write_gate::WriteGate};
 use mainstay_storage::StorageOptions;
 
 use crate::{
     log::archive_floor::ArchiveFloor,
-    peer::message::BootstrapPeer,
-    repair::{RepairHandle, mode::RepairMode},
-    repair::{ScrubRequests, scrub::ScrubOptions},
+    repair::{RepairHandle, ScrubRequests, mode::RepairMode, scrub::ScrubOptions},
     startup_repair::StartupRepairOptions,
 };
 

@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::{
-    node::Consensus,
-    peer::message::{PlacementReport, Slowness},
-};
+use mainstay_peer::message::{PlacementReport, Slowness};
+
+use crate::node::Consensus;
 
 impl Consensus {
     /// The voters that are much slower than their peers and than their own past, with the evidence.

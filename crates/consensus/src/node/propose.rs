@@ -17,13 +17,13 @@ use mainstay_codec::EncodeError;
 use mainstay_kv::{
     COMPRESSION_FORMAT, Command, ENVELOPE_BYTES_MAX, Proposal, Refusal, outcome::Applied,
 };
+use mainstay_peer::message::ProposalFailure;
 use mainstay_replica::values::load::{ValueError, load_values};
 use mainstay_world::{self as world, Instant, NodeEvent, with_causes};
 
 use crate::{
     error::{ProposeError, RequestRejection},
     node::{Consensus, PAUSE, wait_for_change},
-    peer::message::ProposalFailure,
     propose::priority_lanes::ProposeOptions,
     status::ReadOnlyReason,
     write_trace::WriteRecorder,

@@ -13,6 +13,10 @@ use std::{
 };
 
 use mainstay_kv::Settings;
+use mainstay_peer::{
+    handshake::LocalIdentity, link::PeerLinks, message::ElectionCause, peers::Peers,
+    secret::ClusterSecret,
+};
 use mainstay_replica::shared_store::SharedStore;
 use mainstay_storage::Storage;
 use mainstay_world::{self as world, Buggify, World};
@@ -46,18 +50,11 @@ use crate::{
         changes::{MembershipChangeContext, MembershipChanger},
         secret_distribution::SecretDistributor,
     },
+    network::{
+        PeerNetworkFactory, TransferCause, acknowledged::Acknowledged, snapshot_slot::SnapshotSlot,
+    },
     node::{options::Options, signals::NodeWatchSenders},
     node_handle::NodeHandle,
-    peer::{
-        acknowledged::Acknowledged,
-        handshake::LocalIdentity,
-        link::PeerLinks,
-        message::ElectionCause,
-        peers::Peers,
-        raft_network::{PeerNetworkFactory, TransferCause},
-        secret::ClusterSecret,
-        snapshot_slot::SnapshotSlot,
-    },
     propose::{
         auto_compaction::AutoCompaction,
         batcher::{BatchCounters, BatchingTask, ProposalQueue},

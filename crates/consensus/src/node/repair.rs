@@ -3,6 +3,7 @@
 
 use std::{collections::BTreeMap, future::pending, sync::Arc, time::Duration};
 
+use mainstay_peer::message::{ClusterAssignment, MemberChange};
 use mainstay_replica::versions::ActiveFormatVersion;
 use mainstay_storage::NodeRecord;
 use mainstay_world::{self as world, BoxFuture, World};
@@ -14,7 +15,6 @@ use crate::{
         options::{BootstrapMode, Options},
         state::{NodeState, local_identity},
     },
-    peer::message::{ClusterAssignment, MemberChange},
     repair::{
         events::{RepairEvent, RepairStep, event_count, repair_events},
         known_peers,

@@ -10,13 +10,13 @@
 
 use std::time::Duration;
 
+use mainstay_peer::message::{ElectionCause, HandOverError};
 use mainstay_world::{self as world, Instant};
 use tracing::{info, warn};
 
 use crate::{
     leader::KnownLeader,
     node::{raft_node::RaftNode, state::NodeState},
-    peer::message::{ElectionCause, HandOverError},
 };
 
 /// How long a leader looks for a successor while other voters are alive but cannot take over yet.

@@ -2,12 +2,10 @@
 
 use std::sync::{Arc, atomic::AtomicBool};
 
+use mainstay_peer::{membership::StoredMembership, message::BootstrapPeer};
 use tokio::sync::watch;
 
-use crate::{
-    leader::KnownLeader, peer::message::BootstrapPeer, raft::type_config::StoredMembership,
-    repair::state::RepairState, write_trace::WriteRecorder,
-};
+use crate::{leader::KnownLeader, repair::state::RepairState, write_trace::WriteRecorder};
 
 /// What prevents a node from taking part in a cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -9,31 +9,30 @@ use std::{
     time::Duration,
 };
 
+use mainstay_peer::{
+    handshake::LocalIdentity,
+    in_flight::InFlightRequests,
+    log_throttle::LogThrottle,
+    member_record::MemberRecord,
+    message::{BootstrapPeer, BootstrapState, ClusterAssignment, PeerResponse},
+    secret::ClusterSecret,
+};
 use mainstay_replica::{shared_store::SharedStore, versions::ActiveFormatVersion};
 use mainstay_storage::{Identity, NodeRecord, Storage};
 use mainstay_world::{self as world, Instant, NodeEvent, World, planted, with_causes};
 use tracing::{error, info, warn};
 
 use crate::{
-    error::EnterError,
-    error::StartError,
-    log_throttle::LogThrottle,
+    error::{EnterError, StartError},
     members::relocation,
     node::{
         options::{BootstrapMode, Options},
         raft_node::RaftNode,
         signals::NodeWatchSenders,
     },
-    peer::{
-        handshake::LocalIdentity,
-        in_flight::InFlightRequests,
-        message::{BootstrapPeer, BootstrapState, ClusterAssignment, PeerResponse},
-        secret::ClusterSecret,
-    },
     planted_bugs,
     repair::{rebuild, record::Pending, state::RepairState},
     startup_repair::serve::OfferedLog,
-    status::MemberRecord,
 };
 
 /// The pause between two attempts of a new member to create its files.
@@ -150,16 +149,6 @@ impl NodeState {
     /// How this node introduces itself to peers.
     pub(crate) fn local_identity(&self) -> Arc<LocalIdentity> {
         Arc::clone(&self.local_identity.read().unwrap_or_else(PoisonError::into_inner))
-    }
-
-    /// Whether another member is recorded at this node's address: the earlier node whose directory
-    /// was lost, which this one will replace.
-    pub(crate) fn replaces_a_member(&self) -> bool {
-        let own = self.local_identity().node_id;
-        let membership = self.signals.membership.borrow();
-        membership
-            .nodes()
-            .any(|(id, record)| *id != own && record.peer_address == self.options.peer_address)
     }
 
     pub(crate) fn set_unavailable_reason(&self, text: &str) {

@@ -6,6 +6,12 @@ use std::{
     time::Duration,
 };
 
+use mainstay_peer::{
+    link::PeerLink,
+    message::{BootstrapPeer, Election},
+    quorum::failures_tolerated,
+    timeouts::MeasuredTimes,
+};
 use mainstay_world::Instant;
 use openraft::async_runtime::WatchReceiver as _;
 
@@ -14,14 +20,8 @@ use crate::{
     leadership::failure_detection::DetectorStatus,
     log::disk_space::LowDiskWritePolicy,
     node::{Consensus, raft_node::RaftNode, wait_for_change},
-    peer::{
-        link::PeerLink,
-        message::{BootstrapPeer, Election},
-    },
-    quorum::failures_tolerated,
     raft::type_config::LogId,
     status::{Counters, MemberStatus, RaftPosition, ReadOnlyReason, Status},
-    timeouts::MeasuredTimes,
 };
 
 /// After looking for a leader for this long, a node reports which voters it hears.
@@ -35,7 +35,7 @@ impl Consensus {
         let leadership = *self.core.signals.leadership.borrow();
         let running = self.core.running();
         let members = self.members(local_identity.node_id, running.as_deref());
-        let voters = self.core.signals.membership.borrow().get_joint_config().clone();
+        let voters = self.core.signals.membership.borrow().voter_sets().to_vec();
         // A voter with a damaged store leaves for its repair, or keeps lost writes and does not vote.
         let is_damaged = |id| {
             let is_own = id == local_identity.node_id && self.damage().of_store().is_some();
@@ -270,7 +270,7 @@ impl Consensus {
         let membership = Arc::clone(&self.core.signals.membership.borrow());
         let voters: BTreeSet<u64> = membership.voter_ids().collect();
         membership
-            .nodes()
+            .records()
             .map(|(id, record)| {
                 let healthy = if *id == node_id {
                     !self.core.is_storage_failed()

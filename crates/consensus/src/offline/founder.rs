@@ -13,6 +13,7 @@ use std::{
 };
 
 use mainstay_kv::Store;
+use mainstay_peer::member_record::MemberRecord;
 use mainstay_replica::values::mover::ValueMover;
 use mainstay_storage::{
     Identity, LogPosition, NodeRecord, NodeRecordError, StorageOptions, ValueOptions,
@@ -21,10 +22,7 @@ use mainstay_storage::{
 use mainstay_world::{BoxFuture, Buggify, Disk};
 use serde::Serialize;
 
-use crate::{
-    offline::initial_state::{InitialState, NewClusterError},
-    status::MemberRecord,
-};
+use crate::offline::initial_state::{InitialState, NewClusterError};
 
 /// The epoch of a cluster that was never recovered.
 const FIRST_EPOCH: u64 = 1;

@@ -11,18 +11,16 @@ use std::{
 };
 
 use mainstay_kv::Store;
+use mainstay_peer::{
+    member_record::MemberRecord,
+    membership::{Membership, StoredMembership},
+    snapshot_header::SnapshotHeader,
+};
 use mainstay_replica::values::snapshots::write_store;
 use mainstay_storage::{
     Identity, LogPosition, OpenError, Storage, StorageFailure, StorageOptions, Vote,
 };
 use mainstay_world::{Buggify, Disk};
-use openraft::Membership;
-
-use crate::{
-    apply::SnapshotHeader,
-    raft::type_config::{StoredMembership, log_id},
-    status::MemberRecord,
-};
 
 /// A new cluster that could not be written. The directory holds no cluster; remove it and try again.
 #[derive(Debug, thiserror::Error)]
@@ -93,9 +91,9 @@ impl InitialState {
         let Self { identity, last, term, members, voters, removed } = self;
         let failed = |what| move |source| NewClusterError::Write { what, source };
         let members = Membership::new(vec![voters], members).map_err(io::Error::other);
-        let members =
-            StoredMembership::new(Some(log_id(last)), members.map_err(failed("membership"))?);
-        let header = SnapshotHeader::new(Some(log_id(last)), &members, removed);
+        let membership = members.map_err(failed("membership"))?;
+        let members = StoredMembership { entry: Some(last.into()), membership };
+        let header = SnapshotHeader::new(Some(last.into()), members, removed);
         let header = header.to_bytes().map_err(failed("snapshot"))?;
         let target = storage.snapshot_target();
         let written = Box::pin(write_store(&target, store, (Some(last), header), on_written));

@@ -12,13 +12,11 @@ use std::{
 };
 
 use mainstay_kv::{EPOCH_JUMP, HighWaterMarks, Store};
+use mainstay_peer::member_record::MemberRecord;
 use mainstay_storage::{Identity, LogPosition, NodeRecord, StorageOptions};
 use mainstay_world::{self as world, BoxFuture, Buggify, Disk, planted};
 
-use crate::{
-    offline::initial_state::{InitialState, NewClusterError},
-    status::MemberRecord,
-};
+use crate::offline::initial_state::{InitialState, NewClusterError};
 
 /// What a new cluster is made of.
 #[derive(Debug)]

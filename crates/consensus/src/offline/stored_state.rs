@@ -17,22 +17,19 @@ use std::{
 };
 
 use mainstay_kv::{Envelope, EnvelopeError, MissingValues, Store, StoredValue, ValueBatch};
+use mainstay_peer::{
+    entry::Payload, member_record::MemberRecord, membership::Membership, quorum::has_quorum,
+    snapshot_header::SnapshotHeader,
+};
 use mainstay_replica::{
-    values::load::{ValueError, apply_loading, load_values},
+    values::{
+        load::{ValueError, apply_loading, load_values},
+        snapshots::restore_store,
+    },
     versions::{UnsupportedFormat, Versions},
 };
 use mainstay_storage::{LogEntry, LogPosition, OfflineReader, ReadError, SnapshotReadError};
 use mainstay_world::BoxFuture;
-
-use crate::{
-    apply::{SnapshotHeader, restore},
-    quorum::has_quorum,
-    raft::{
-        entry::entry_of,
-        type_config::{EntryPayload, StoredMembership},
-    },
-    status::MemberRecord,
-};
 
 /// The bytes of cold values that are verified at a time.
 const VERIFIED_BYTES: usize = 4 * 1024 * 1024;
@@ -107,12 +104,6 @@ pub enum OfflineStateError {
     },
 }
 
-/// The end of a log, for comparison: the log with the higher one is at least as complete.
-#[must_use]
-pub fn log_order_key(last: Option<LogPosition>) -> (u64, u64) {
-    last.map_or((0, 0), |last| (last.term, last.index))
-}
-
 impl OfflineState {
     /// Applies everything in the directory.
     ///
@@ -133,10 +124,10 @@ impl OfflineState {
             if let Some(reader) = reader {
                 let header = SnapshotHeader::from_bytes(&reader.info().meta);
                 let header = header.map_err(OfflineStateError::SnapshotContent)?;
-                state.store = restore(reader, Versions::default(), None)
+                state.store = restore_store(reader, Versions::default(), None)
                     .await
                     .map_err(OfflineStateError::SnapshotContent)?;
-                state.note_membership(&header.membership());
+                state.note_membership(&header.members);
                 applied = header.last_position();
             }
             let mut next = match applied {
@@ -193,12 +184,11 @@ impl OfflineState {
     async fn apply(&mut self, stored: LogEntry) -> Result<(), OfflineStateError> {
         let index = stored.index;
         let term = stored.term;
-        let entry =
-            entry_of(stored).map_err(|source| OfflineStateError::Membership { index, source })?;
-        match entry.payload {
-            EntryPayload::Blank => {}
-            EntryPayload::Normal(encoded) => {
-                let envelope = Envelope::from_bytes(&encoded.0)
+        let payload = Payload::from_stored(stored.payload);
+        match payload.map_err(|source| OfflineStateError::Membership { index, source })? {
+            Payload::Blank => {}
+            Payload::Envelope(encoded) => {
+                let envelope = Envelope::from_bytes(&encoded)
                     .map_err(|source| OfflineStateError::Entry { index, source })?;
                 let is_empty = || self.store.sequence() == 0;
                 Versions::default()
@@ -206,17 +196,15 @@ impl OfflineState {
                     .map_err(|source| OfflineStateError::Rules { index, source })?;
                 apply_loading(&mut self.store, envelope, term).await?;
             }
-            EntryPayload::Membership(membership) => {
-                self.note_membership(&StoredMembership::new(Some(entry.log_id), membership));
-            }
+            Payload::Membership(membership) => self.note_membership(&membership),
         }
         self.entries += 1;
         Ok(())
     }
 
-    fn note_membership(&mut self, membership: &StoredMembership) {
-        self.members = membership.nodes().map(|(id, record)| (*id, record.clone())).collect();
-        self.voters = membership.get_joint_config().clone();
+    fn note_membership(&mut self, membership: &Membership) {
+        self.members = membership.records().map(|(id, record)| (*id, record.clone())).collect();
+        self.voters = membership.voter_sets().to_vec();
     }
 }
 
@@ -232,14 +220,6 @@ mod tests {
             entries: 0,
             voters: voters.iter().map(|ids| ids.iter().copied().collect()).collect(),
         }
-    }
-
-    #[test]
-    fn logs_are_compared_by_last_term_first() {
-        let at = |index, term| Some(LogPosition { index, term });
-        assert!(log_order_key(at(3, 5)) > log_order_key(at(900, 4)));
-        assert!(log_order_key(at(4, 5)) > log_order_key(at(3, 5)));
-        assert!(log_order_key(at(1, 1)) > log_order_key(None));
     }
 
     #[test]

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use mainstay_kv::{Applied, Outcome};
+use mainstay_peer::message::ProposalFailure;
 use mainstay_replica::{
     damage::DamageReports,
     write_gate::{PendingWriteAck, WriteGate},
@@ -10,7 +11,7 @@ use mainstay_replica::{
 use mainstay_world::{self as world, Buggify, Instant, planted};
 use tokio::sync::OwnedSemaphorePermit;
 
-use crate::{peer::message::ProposalFailure, propose::batcher::OutcomeSender};
+use crate::propose::batcher::OutcomeSender;
 
 /// How long an outcome waits for the chain before it counts as unknown.
 const HOLD_MAX: Duration = Duration::from_secs(6);

@@ -21,6 +21,7 @@ use std::{
 use bytes::Bytes;
 use futures_util::TryStreamExt;
 use mainstay_kv::{ClockStamp, Envelope, Proposal, Settings, command::Command, outcome::Applied};
+use mainstay_peer::message::ProposalFailure;
 use mainstay_replica::write_gate::{WriteGate, passes_closed_gate};
 use mainstay_world::{self as world, CrashPoint, Instant, planted};
 use openraft::{async_runtime::WatchReceiver as _, errors::ClientWriteError, raft::WriteOption};
@@ -32,7 +33,6 @@ use crate::{
     batch_linger::{BatchLinger, acquire_permit},
     log::disk_space::{LowDiskWritePolicy, is_allowed_on_full_disk},
     node_handle::NodeHandle,
-    peer::message::ProposalFailure,
     propose::{
         acknowledger::PendingBatchAcks,
         cancellation::CancelToken,

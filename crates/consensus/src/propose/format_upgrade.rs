@@ -15,6 +15,7 @@ use std::{
 };
 
 use mainstay_kv::{COLD_FORMAT, Command, Proposal, SITE_FORMAT};
+use mainstay_peer::peers::Peers;
 use mainstay_replica::{
     proposed_options::VoterOptions,
     versions::{OPTIONS_SINCE, PeerVersions, Versions},
@@ -22,7 +23,7 @@ use mainstay_replica::{
 use mainstay_world::{self as world, Instant, planted};
 use tracing::{info, warn};
 
-use crate::{node_handle::NodeHandle, peer::peers::Peers, propose::batcher::ProposalQueue};
+use crate::{node_handle::NodeHandle, propose::batcher::ProposalQueue};
 
 /// How often the leader checks.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -100,7 +101,7 @@ impl FormatUpgradeStatus {
 pub(crate) fn format_of_members(peers: &Peers, newest: u64, present: u64) -> (u64, BTreeSet<u64>) {
     let peer_versions = peers.links.peer_versions().all();
     let membership = peers.membership.borrow();
-    let others = membership.nodes().map(|(id, _record)| *id);
+    let others = membership.records().map(|(id, _record)| *id);
     let versions = others.filter(|id| *id != peers.node_id).map(|id| {
         let is_heard = peers.links.is_healthy(id);
         (id, peer_versions.get(&id).copied().filter(|_versions| is_heard))
@@ -217,7 +218,7 @@ impl FormatUpgradeTask {
 
     fn warn(&self, held_up_by: &BTreeSet<u64>) {
         let membership = self.node.peers.membership.borrow();
-        let name = |id: &u64| membership.get_node(id).map_or_else(String::new, |r| r.name.clone());
+        let name = |id: &u64| membership.record(*id).map_or_else(String::new, |r| r.name.clone());
         let names: Vec<String> = held_up_by.iter().map(name).collect();
         warn!(
             newest = self.own.formats.1,

@@ -13,6 +13,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{FutureExt as _, future::join};
+use mainstay_peer::{
+    channel::RpcFailure,
+    message::{ForwardOptions, PeerRequest, PeerResponse, ProposalFailure},
+};
 use mainstay_replica::versions::{FORWARD_OPTIONS_SINCE, SETTINGS_CHANGES_SINCE};
 use mainstay_world::{self as world, Instant, planted};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
@@ -20,12 +24,8 @@ use tracing::debug;
 
 use crate::{
     batch_linger::BatchLinger,
+    network::leader_call::CalledLeader,
     node_handle::NodeHandle,
-    peer::{
-        channel::RpcFailure,
-        leader_call::CalledLeader,
-        message::{ForwardOptions, PeerRequest, PeerResponse, ProposalFailure},
-    },
     planted_bugs,
     propose::{
         batcher::{OutcomeSender, QueuedProposal},
@@ -175,7 +175,7 @@ impl ForwardingTask {
             planted!(
                 self.node.buggify,
                 WaitForDeposedLeader,
-                return planted_bugs::keep(permit, crate::peer::channel::RESPONSE_MAX)
+                return planted_bugs::keep(permit, mainstay_peer::channel::RESPONSE_MAX)
             );
             drop(permit);
         };

@@ -12,6 +12,7 @@ use std::{
 };
 
 use futures_util::{Stream, stream};
+use mainstay_peer::member_record::MemberRecord;
 use mainstay_replica::damage::DamageReports;
 use mainstay_storage::{LogPosition, ReadError, Storage, StorageFailure};
 use mainstay_world::{Buggify, MemberSets, NodeEvent};
@@ -27,7 +28,6 @@ use crate::{
             Entry, EntryPayload, LogId, TypeConfig, Vote, log_id, position, stored_vote, vote,
         },
     },
-    status::MemberRecord,
     write_trace::{LogTraceEvent, WriteRecorder},
 };
 

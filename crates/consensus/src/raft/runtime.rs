@@ -15,11 +15,10 @@ use std::{
     time::Duration,
 };
 
+use mainstay_peer::timeouts::SharedTimeouts;
 use mainstay_world as world;
 use openraft::{AsyncRuntime, OptionalSend};
 use openraft_rt_tokio::{TokioMpsc, TokioMutex, TokioOneshot, TokioWatch};
-
-use crate::timeouts::SharedTimeouts;
 
 tokio::task_local! {
     /// The times of the node whose openraft runs in this task.
@@ -194,10 +193,10 @@ impl rand::TryRng for RaftRng {
 
 #[cfg(test)]
 mod tests {
+    use mainstay_peer::timeouts::Timeouts;
     use openraft::Instant as _;
 
     use super::*;
-    use crate::timeouts::Timeouts;
 
     #[tokio::test]
     async fn the_lease_of_a_running_openraft_follows_the_times_of_its_node() {

@@ -9,9 +9,10 @@ use std::fmt;
 
 use bytes::Bytes;
 use mainstay_kv::outcome::Applied;
+use mainstay_peer::member_record::MemberRecord;
 use openraft::{RaftTypeConfig, impls::leader_id_std};
 
-use crate::{raft::runtime::RaftAsyncRuntime, status::MemberRecord};
+use crate::raft::runtime::RaftAsyncRuntime;
 
 /// openraft's types for Mainstay.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]

@@ -7,16 +7,16 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use futures_util::future::join_all;
+use mainstay_peer::message::{
+    Application, PeerRequest, PeerResponse, RepairGrantKind, RepairRequest, RepairResponse,
+    VoterReport,
+};
 use mainstay_replica::versions::REPAIRS_SINCE;
 use mainstay_world::{self as world, NodeEvent, planted};
 use tokio::sync::watch;
 
 use crate::{
     node_handle::NodeHandle,
-    peer::message::{
-        Application, PeerRequest, PeerResponse, RepairGrantKind, RepairRequest, RepairResponse,
-        VoterReport,
-    },
     repair::{
         grant_rules::{Denial, decide},
         state::RepairState,
@@ -151,7 +151,7 @@ impl RepairGrants {
         kind: RepairGrantKind,
     ) -> Result<Vec<String>, GrantDenial> {
         let membership = Arc::clone(&self.node.peers.membership.borrow());
-        let Some(record) = membership.get_node(&member).filter(|record| record.name == name) else {
+        let Some(record) = membership.record(member).filter(|record| record.name == name) else {
             return Err(GrantDenial::NotMember(member, name.to_owned()));
         };
         let is_voter = membership.voter_ids().any(|id| id == member);
@@ -172,9 +172,9 @@ impl RepairGrants {
                 || self.node.peers.links.peer_versions().speaks(*id, REPAIRS_SINCE);
             planted!(self.node.buggify, TwoRepairsAtOnce, report.is_repairing = false);
         }
-        let name_of = |id| membership.get_node(&id).map_or("", |record| record.name.as_str());
-        let is_changed = self.node.peers.membership.borrow().log_id() != membership.log_id();
-        let denial = match decide(member, kind, membership.get_joint_config(), &reports) {
+        let name_of = |id| membership.record(id).map_or("", |record| record.name.as_str());
+        let is_changed = self.node.peers.membership.borrow().entry != membership.entry;
+        let denial = match decide(member, kind, membership.voter_sets(), &reports) {
             Ok(()) => is_changed.then_some(GrantDenial::MembersChanging),
             Err(Denial::Busy(id)) => Some(GrantDenial::Busy(name_of(id).to_owned())),
             Err(Denial::Silent(id)) => Some(GrantDenial::Silent(name_of(id).to_owned())),
@@ -187,7 +187,7 @@ impl RepairGrants {
             self.poll_all(&responding, RepairRequest::Withdraw(application)).await;
             return Err(why);
         }
-        let others = membership.nodes().filter(|(id, _record)| **id != member);
+        let others = membership.records().filter(|(id, _record)| **id != member);
         Ok(others.map(|(_id, record)| record.peer_address.clone()).collect())
     }
 

@@ -6,8 +6,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::{
-    peer::message::{RepairGrantKind, VoterReport},
+use mainstay_peer::{
+    message::{RepairGrantKind, VoterReport},
     quorum::has_quorum,
 };
 

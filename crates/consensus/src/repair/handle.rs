@@ -4,6 +4,9 @@ use std::{io, sync::Arc};
 
 use bytes::Bytes;
 use mainstay_kv::ValueReference;
+use mainstay_peer::{
+    membership::StoredMembership, message::RepairGrantKind, secret::ClusterSecret,
+};
 use mainstay_replica::{damage::Damage, shared_store::SharedStore};
 use mainstay_storage::{NodeRecord, Storage};
 use mainstay_world::{BoxFuture, Buggify, Disk};
@@ -13,8 +16,6 @@ use crate::{
     error::ReadIndexError,
     integrity::{DamageReporter, loss::LossDetector},
     log::{archive_floor::ArchiveFloor, retention::LogRetention},
-    peer::{message::RepairGrantKind, secret::ClusterSecret},
-    raft::type_config::StoredMembership,
     read::ReadQueue,
     repair::{
         grant::{GrantDenial, RepairGrants},
@@ -66,7 +67,7 @@ pub struct Members(watch::Receiver<Arc<StoredMembership>>);
 impl Members {
     /// Whether `id` is a member now.
     pub fn contains(&mut self, id: u64) -> bool {
-        self.0.borrow_and_update().get_node(&id).is_some()
+        self.0.borrow_and_update().record(id).is_some()
     }
 
     /// Waits for a change since the last look; false if the node has ended.

@@ -3,9 +3,8 @@
 
 use std::sync::Arc;
 
+use mainstay_peer::peers::Peers;
 use mainstay_world::History;
-
-use crate::peer::peers::Peers;
 
 /// Kind of the record in the history.
 const KIND: &str = "peers";
@@ -24,9 +23,9 @@ pub(crate) fn load(history: &dyn History) -> Vec<String> {
 pub(super) async fn keep_current(history: Arc<dyn History>, mut peers: Peers) {
     loop {
         let membership = Arc::clone(&peers.membership.borrow_and_update());
-        let others = membership.nodes().filter(|(id, _record)| **id != peers.node_id);
+        let others = membership.records().filter(|(id, _record)| **id != peers.node_id);
         let addresses: Vec<_> = others.map(|(_id, record)| record.peer_address.clone()).collect();
-        let is_member = membership.get_node(&peers.node_id).is_some();
+        let is_member = membership.record(peers.node_id).is_some();
         if is_member
             && addresses != load(history.as_ref())
             && let Ok(bytes) = mainstay_codec::encode(&addresses)

@@ -8,6 +8,14 @@
 use std::{io, sync::Arc, time::Duration};
 
 use mainstay_codec::FileHeaderError;
+use mainstay_peer::{
+    channel::{Dialer, RpcChannel, RpcFailure},
+    handshake::{ConnectionKind, LocalIdentity},
+    message::{
+        BootstrapState, MemberChange, MemberOperation, MemberRequest, MembershipError, PeerRequest,
+        PeerResponse, RepairGrantKind, RepairRequest, RepairResponse,
+    },
+};
 use mainstay_replica::versions::REPAIRS_SINCE;
 use mainstay_storage::{
     FileAction, ForeignFileError, Identity, NODE_RECORD_FILE, NodeRecord, NodeRecordError,
@@ -17,14 +25,6 @@ use mainstay_world::{self as world, CrashPoint, Disk, Instant, NodeEvent, World}
 
 use crate::{
     error::StartError,
-    peer::{
-        channel::{Dialer, RpcChannel, RpcFailure},
-        handshake::{ConnectionKind, LocalIdentity},
-        message::{
-            BootstrapState, MemberChange, MemberOperation, MemberRequest, MembershipError,
-            PeerRequest, PeerResponse, RepairGrantKind, RepairRequest, RepairResponse,
-        },
-    },
     repair::{
         events::{RepairStep, record_repair_event},
         limit::{RUNBOOK, exhausted},

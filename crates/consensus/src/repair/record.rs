@@ -143,8 +143,21 @@ impl RepairRecord {
 
 #[cfg(test)]
 mod tests {
+    use serde::de::DeserializeOwned;
+
     use super::{Action::*, *};
-    use crate::peer::message::tests::assert_golden;
+
+    #[track_caller]
+    fn assert_golden<T>(value: &T, golden: &[u8])
+    where
+        T: Serialize + DeserializeOwned + PartialEq + std::fmt::Debug,
+    {
+        assert_eq!(mainstay_codec::encode(value).expect("encodes"), golden, "{value:?}");
+        assert_eq!(
+            &mainstay_codec::decode::<T>(golden, golden.len() + 1024).expect("decodes"),
+            value
+        );
+    }
 
     #[test]
     fn a_record_has_golden_bytes() {

@@ -6,15 +6,13 @@ use std::{
     time::Duration,
 };
 
+use mainstay_peer::message::Application;
 use mainstay_world::{History, Instant};
 use tokio::sync::watch;
 
-use crate::{
-    peer::message::Application,
-    repair::{
-        events::{RepairStep, record_repair_event},
-        record::RepairRecord,
-    },
+use crate::repair::{
+    events::{RepairStep, record_repair_event},
+    record::RepairRecord,
 };
 
 /// After this time, a member that is away with a grant counts as any other that is down.

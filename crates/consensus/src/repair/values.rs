@@ -4,18 +4,16 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use mainstay_kv::{LoadedValues, MissingValues, StoredValue, ValueReference};
+use mainstay_peer::{
+    channel::RpcFailure,
+    message::{CopyRequest, CopyResponse, PeerRequest, PeerResponse},
+    peers::Peers,
+};
 use mainstay_replica::{
     shared_store::SharedStore, values::load::load_values, versions::COPIES_SINCE,
 };
 
-use crate::{
-    error::CopyRefusal,
-    peer::{
-        channel::RpcFailure,
-        message::{CopyRequest, CopyResponse, PeerRequest, PeerResponse},
-        peers::Peers,
-    },
-};
+use crate::error::CopyRefusal;
 
 /// No member has sent a sound copy of a value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,7 +31,7 @@ pub(super) async fn fetch(
 ) -> Result<Bytes, NotFetched> {
     let request = PeerRequest::Copies(CopyRequest::Value { revision, sub_revision });
     let membership = Arc::clone(&peers.membership.borrow());
-    let members: Vec<u64> = membership.nodes().map(|(id, _record)| *id).collect();
+    let members: Vec<u64> = membership.records().map(|(id, _record)| *id).collect();
     let (mut is_compacted, mut unasked) = (false, membership.voter_ids().collect::<Vec<_>>());
     unasked.retain(|voter| *voter != peers.node_id);
     // The protocol carries a refusal as its text.
@@ -87,7 +85,7 @@ mod tests {
     async fn the_loss_of_a_value_is_uncertain_while_a_voter_cannot_be_asked() {
         let value = ValueReference { file: 1, offset: 0, len: 1, digest: 0, compressed_len: None };
         for (voters, is_uncertain) in [(1, false), (3, true)] {
-            let fetched = fetch(&Peers::without_links(voters), (2, 0), value).await;
+            let fetched = fetch(&crate::repair::peers_without_links(voters), (2, 0), value).await;
             assert_eq!(fetched, Err(NotFetched { is_compacted: false, is_uncertain }));
         }
     }

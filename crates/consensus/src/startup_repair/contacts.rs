@@ -6,20 +6,18 @@
 use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
+use mainstay_peer::{
+    channel::{Dialer, RESPONSE_MAX, RpcChannel, RpcFailure},
+    handshake::{ConnectionKind, LocalIdentity},
+    message::{CopyRequest, CopyResponse, KnownMembers, LogOutline, PeerRequest, PeerResponse},
+    snapshot_stream::{self, SnapshotReply},
+};
 use mainstay_replica::versions::COPIES_SINCE;
 use mainstay_storage::{DamagedDirectory, LogEntry, TermSpan};
 use mainstay_world::{self as world, Net, World};
 use tokio::sync::watch;
 
-use crate::{
-    peer::{
-        channel::{Dialer, RESPONSE_MAX, RpcChannel, RpcFailure},
-        handshake::{ConnectionKind, LocalIdentity},
-        message::{CopyRequest, CopyResponse, KnownMembers, LogOutline, PeerRequest, PeerResponse},
-        snapshot_stream::{self, SnapshotReply},
-    },
-    repair::known_peers,
-};
+use crate::repair::known_peers;
 
 /// The time limit for a peer to take a snapshot.
 const SNAPSHOT_DEADLINE: Duration = Duration::from_secs(30 * 60);
@@ -74,7 +72,10 @@ impl Contacts {
     }
 
     pub(super) fn add_members(&mut self, members: &KnownMembers) {
-        members.addresses(self.identity.node_id).for_each(|address| self.add(address));
+        members
+            .membership
+            .other_addresses(self.identity.node_id)
+            .for_each(|address| self.add(address));
     }
 
     fn add(&mut self, address: &str) {
@@ -161,7 +162,7 @@ impl Contacts {
         let begin = snapshot_stream::receive_begin(&mut reader).await?;
         let begin = begin.ok_or_else(|| io::Error::other("the peer has no sound snapshot"))?;
         let (done, target) = (SnapshotReply::Done(begin.vote), directory.snapshot_target());
-        snapshot_stream::receive(&mut reader, &mut writer, target, begin).await?;
+        snapshot_stream::receive(&mut reader, &mut writer, target, &begin.header).await?;
         // The snapshot is here, whether or not the sender learns that.
         let _ = snapshot_stream::reply(&mut writer, &done).await;
         Ok(())

@@ -10,13 +10,15 @@ mod sources;
 use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
+use mainstay_peer::{
+    entry::log_order_key,
+    message::{KnownMembers, LogOutline, NodePhase},
+};
 use mainstay_storage::{DamagedDirectory, KnownTerms, LogPosition, RepairedLog, TermSpan};
 use mainstay_world::{self as world, Instant, World, planted};
 
 use crate::{
     error::StartError,
-    offline::stored_state::log_order_key,
-    peer::message::{KnownMembers, LogOutline, NodePhase},
     repair::events::{RepairStep, record_repair_event},
     startup_repair::{
         StartupRepairOptions,
@@ -163,7 +165,7 @@ impl<'a> LogRepair<'a> {
         let known = round.iter().chain([&self.own]).filter_map(|it| it.members.clone());
         self.members = KnownMembers::newest(known);
         self.members.iter().for_each(|members| self.contacts.add_members(members));
-        let voters = self.members.as_ref().map_or(&[][..], KnownMembers::voters);
+        let voters = self.members.as_ref().map_or(&[][..], |known| known.membership.voter_sets());
         self.least_end =
             self.least_end.min(least_end(&self.terms, &self.own, voters, &earlier, &round));
     }
@@ -284,7 +286,7 @@ impl<'a> LogRepair<'a> {
     /// The addresses of the other members, or all if no membership is known.
     fn other_members(&self) -> Vec<&String> {
         match &self.members {
-            Some(members) => members.addresses(self.own.node_id).collect(),
+            Some(members) => members.membership.other_addresses(self.own.node_id).collect(),
             None => self.contacts.addresses().collect(),
         }
     }

@@ -4,10 +4,12 @@ use std::{collections::BTreeMap, fmt, io};
 
 use bytes::Bytes;
 use mainstay_kv::{Envelope, Store};
-use mainstay_replica::{values::load::apply_loading, versions::Versions};
+use mainstay_peer::entry::is_envelope;
+use mainstay_replica::{
+    values::{load::apply_loading, snapshots::restore_store},
+    versions::Versions,
+};
 use mainstay_storage::{DamagedDirectory, LogEntry, TermSpan};
-
-use crate::{apply::restore, raft::entry::is_envelope};
 
 /// The most places of damage that a message lists.
 const LISTED_MAX: usize = 8;
@@ -83,7 +85,7 @@ async fn revision_before(
     versions: Versions,
 ) -> io::Result<u64> {
     let mut store = match directory.snapshot_reader().await.map_err(io::Error::other)? {
-        Some(reader) => restore(reader, versions, None).await?,
+        Some(reader) => restore_store(reader, versions, None).await?,
         None => Store::new(),
     };
     let mut index = directory.covered().map_or(0, |covered| covered.index + 1);

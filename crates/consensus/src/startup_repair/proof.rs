@@ -16,13 +16,12 @@
 
 use std::collections::BTreeSet;
 
-use mainstay_storage::KnownTerms;
-
-use crate::{
-    offline::stored_state::log_order_key,
-    peer::message::{LogOutline, NodePhase},
+use mainstay_peer::{
+    entry::log_order_key,
+    message::{LogOutline, NodePhase},
     quorum::quorum,
 };
+use mainstay_storage::KnownTerms;
 
 /// Term and index, which order logs by how up to date they are.
 pub(super) type LogOrder = (u64, u64);

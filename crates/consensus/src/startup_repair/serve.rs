@@ -2,18 +2,15 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use mainstay_peer::{
+    entry::Payload,
+    message::{CopyRequest, CopyResponse, KnownMembers, LogOutline, NodePhase},
+    snapshot_header::SnapshotHeader,
+};
 use mainstay_replica::damage::DamageReports;
 use mainstay_storage::{DamagedDirectory, LogEntry, Storage, TermSpan};
 
-use crate::{
-    apply::SnapshotHeader,
-    error::CopyRefusal,
-    peer::message::{CopyRequest, CopyResponse, KnownMembers, LogOutline, NodePhase},
-    raft::{
-        entry::entry_of,
-        type_config::{EntryPayload, StoredMembership},
-    },
-};
+use crate::error::CopyRefusal;
 
 /// The payload of one response in bytes; a single entry may be larger.
 const RESPONSE_BYTES_MAX: usize = 1024 * 1024;
@@ -94,9 +91,11 @@ impl StartingLog {
 pub(super) fn damaged_outline(node_id: u64, directory: &DamagedDirectory) -> LogOutline {
     let in_snapshots = directory.snapshot_metas().iter().filter_map(|meta| members_in(meta));
     let in_log = directory.notable_entries().iter().filter_map(|stored| {
-        let entry = entry_of(stored.clone()).ok()?;
-        let EntryPayload::Membership(membership) = entry.payload else { return None };
-        KnownMembers::of(&StoredMembership::new(Some(entry.log_id), membership))
+        let Ok(Payload::Membership(membership)) = Payload::from_stored(stored.payload.clone())
+        else {
+            return None;
+        };
+        Some(KnownMembers { entry: stored.position().into(), membership })
     });
     LogOutline {
         node_id,
@@ -112,12 +111,12 @@ pub(super) fn damaged_outline(node_id: u64, directory: &DamagedDirectory) -> Log
 /// Whether the newest membership in `directory` has no other member than `node_id`.
 pub(crate) fn is_sole_member(node_id: u64, directory: &DamagedDirectory) -> bool {
     let members = damaged_outline(node_id, directory).members;
-    members.is_some_and(|members| members.addresses(node_id).next().is_none())
+    members.is_some_and(|members| members.membership.other_addresses(node_id).next().is_none())
 }
 
 /// The members in the metadata of a snapshot.
 pub(super) fn members_in(meta: &[u8]) -> Option<KnownMembers> {
-    KnownMembers::of(&SnapshotHeader::from_bytes(meta).ok()?.membership())
+    KnownMembers::of(&SnapshotHeader::from_bytes(meta).ok()?.members)
 }
 
 /// The outline of an open log. `phase` must be older than this call, so that the log of a leader

@@ -7,17 +7,15 @@
 
 use std::time::Duration;
 
+use mainstay_peer::entry::log_order_key;
 use mainstay_storage::{LogEntry, LogPosition, Storage, TermSpan};
 use mainstay_world as world;
 use tokio::sync::oneshot;
 use tracing::info;
 
-use crate::{
-    offline::stored_state::log_order_key,
-    startup_repair::{
-        contacts::{Contacts, Reply},
-        serve::members_in,
-    },
+use crate::startup_repair::{
+    contacts::{Contacts, Reply},
+    serve::members_in,
 };
 
 /// Appends up to one batch of `batch_bytes`; waits at most `within` for each of the two steps.

@@ -14,10 +14,13 @@ use mainstay_storage::{
 use mainstay_world::with_causes;
 use tracing::warn;
 
-use crate::values::{
-    cold_value, file_of,
-    load::{ValueError, load_values},
-    mover::ValueMover,
+use crate::{
+    values::{
+        cold_value, file_of,
+        load::{ValueError, load_values},
+        mover::ValueMover,
+    },
+    versions::Versions,
 };
 
 /// Bytes of one chunk of a snapshot: a quarter of a millisecond's work if the keys are small.
@@ -162,6 +165,20 @@ pub async fn read_store(
         }
     }
     restorer.finish().map_err(io::Error::other)
+}
+
+/// As [`read_store`], for a store whose format `versions` support.
+///
+/// # Errors
+/// As [`read_store`], or the format is not supported.
+pub async fn restore_store(
+    reader: SnapshotReader,
+    versions: Versions,
+    mover: Option<ValueMover>,
+) -> io::Result<Store> {
+    let store = read_store(reader, mover).await?;
+    versions.check_store(&store).map_err(io::Error::other)?;
+    Ok(store)
 }
 
 /// Restores a portable snapshot while it arrives, and makes it the snapshot of a directory.

@@ -6,11 +6,12 @@
 
 use std::collections::BTreeSet;
 
-use super::{ClusterView, JoiningNode, MEMBERS_MAX, MembershipPlan};
-use crate::{
-    peer::message::MembershipError,
-    status::{MemberRecord, Reservation},
+use mainstay_peer::{
+    member_record::{MemberRecord, Reservation},
+    message::MembershipError,
 };
+
+use super::{ClusterView, JoiningNode, MEMBERS_MAX, MembershipPlan};
 
 /// The record of a reservation. Its name is a placeholder until a node claims it.
 pub(crate) fn reserved(

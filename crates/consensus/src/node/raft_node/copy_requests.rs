@@ -1,22 +1,16 @@
 //! Serves a peer whose log, snapshot or cold value is damaged, on a node that runs.
 
+use mainstay_peer::{
+    frame::{FrameReader, FrameWriter},
+    message::{CopyRequest, CopyResponse, KnownMembers, NodePhase},
+    snapshot_stream::{self, SnapshotSendError},
+};
 use mainstay_replica::damage::{Damage, FileDamage};
 use mainstay_storage::SnapshotReadError;
 use mainstay_world::{self as world, with_causes};
 use tracing::warn;
 
-use crate::{
-    error::CopyRefusal,
-    node::raft_node::RaftNode,
-    peer::{
-        frame::{FrameReader, FrameWriter},
-        message::{CopyRequest, CopyResponse, KnownMembers, NodePhase},
-        snapshot_stream::{self, SnapshotSendError},
-    },
-    raft::type_config::vote,
-    repair::values,
-    startup_repair::serve,
-};
+use crate::{error::CopyRefusal, node::raft_node::RaftNode, repair::values, startup_repair::serve};
 
 impl RaftNode {
     /// The response to `request`; an error is the reason of a refusal.
@@ -56,7 +50,7 @@ impl RaftNode {
             return;
         };
         let sent = match self.storage.snapshot_reader().await {
-            Ok(Some(file)) => snapshot_stream::send_on(reader, writer, vote(own), file).await,
+            Ok(Some(file)) => snapshot_stream::send_on(reader, writer, own.into(), file).await,
             Ok(None) => return,
             Err(error) => Err(SnapshotSendError::Read(error)),
         };

@@ -4,6 +4,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use mainstay_kv::{Command, PAIR_FORMAT, Proposal, RecordedLoss, SiteCommand, outcome::Applied};
+use mainstay_peer::message::{
+    AutopilotState, CompletedLeaderTransfer, DowntimeReport, ElectionCause, FaultReport,
+    FollowedLeader, ForwardOptions, HandOverError, HeartbeatRequest, HeartbeatResponse,
+    MemberChange, MemberRequest, MembershipError, PeerRequest, PeerResponse, ProposalFailure,
+};
 use mainstay_replica::proposed_options::ProposedOptions;
 use mainstay_world::{Instant, whole_ms, with_causes};
 use openraft::{
@@ -13,13 +18,11 @@ use openraft::{
 use crate::{
     integrity::comparison,
     node::{peer_server::KEEPS_LOST_WRITES, raft_node::RaftNode},
-    peer::message::{
-        AutopilotState, CompletedLeaderTransfer, DowntimeReport, ElectionCause, FaultReport,
-        FollowedLeader, ForwardOptions, HandOverError, HeartbeatRequest, HeartbeatResponse,
-        MemberChange, MemberRequest, MembershipError, PeerRequest, PeerResponse, ProposalFailure,
-    },
     propose::priority_lanes::ProposeOptions,
-    raft::type_config::{LogId, TypeConfig, Vote},
+    raft::{
+        messages::{Convert, append_response, for_voter},
+        type_config::{LogId, TypeConfig, Vote},
+    },
 };
 
 impl RaftNode {
@@ -27,36 +30,38 @@ impl RaftNode {
     pub(crate) async fn handle(&self, peer: u64, call: PeerRequest) -> PeerResponse {
         match call {
             PeerRequest::Append(request) => {
-                let from = request.vote.into();
-                let request = request.into();
+                let request = AppendEntriesRequest::from_message(request);
+                let from = request.vote;
                 if !self.loss_detector.admits(&request).await {
                     return PeerResponse::Refused(KEEPS_LOST_WRITES.to_owned());
                 }
                 match self.raft.append_entries(request).await {
                     Ok(response) => {
                         self.note_append(peer, &from);
-                        PeerResponse::Append(response.into())
+                        PeerResponse::Append(append_response(response))
                     }
                     Err(error) => PeerResponse::Refused(with_causes(&error)),
                 }
             }
             PeerRequest::Vote(request) => {
                 self.dial_forward_early(peer);
-                match self.raft.vote(request.for_voter(self.vote())).await {
-                    Ok(response) => PeerResponse::Vote(response.into()),
+                match self.raft.vote(for_voter(&request, self.vote())).await {
+                    Ok(response) => PeerResponse::Vote(response.into_message()),
                     Err(error) => PeerResponse::Refused(with_causes(&error)),
                 }
             }
             PeerRequest::PreVote(request) => {
-                match self.raft.pre_vote(request.for_voter(self.vote())).await {
-                    Ok(response) => PeerResponse::Vote(response.into()),
+                match self.raft.pre_vote(for_voter(&request, self.vote())).await {
+                    Ok(response) => PeerResponse::Vote(response.into_message()),
                     Err(error) => PeerResponse::Refused(with_causes(&error)),
                 }
             }
             PeerRequest::TransferLeader(request, cause) => {
                 self.elections.announce(request.from.term, cause);
-                match self.raft.handle_transfer_leader(request.into()).await {
-                    Ok(response) => PeerResponse::TransferLeader(response.map_err(Into::into)),
+                match self.raft.handle_transfer_leader(Convert::from_message(request)).await {
+                    Ok(response) => {
+                        PeerResponse::TransferLeader(response.map_err(Convert::into_message))
+                    }
                     Err(error) => PeerResponse::Refused(with_causes(&error)),
                 }
             }

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use mainstay_peer::handshake::LocalIdentity;
 use mainstay_storage::NodeRecord;
 
 use crate::{
     integrity::{DamageReporter, loss::LossDetector},
     log::retention::LogRetention,
     node::raft_node::TaskSpawner,
-    peer::handshake::LocalIdentity,
     read::ReadQueue,
     repair::{RepairHandle, ScrubState, grant::RepairGrants},
 };

@@ -1,0 +1,352 @@
+//! openraft's network, on top of links and streams.
+//!
+//! It only translates: which connection serves which purpose, and which of openraft's errors
+//! corresponds to a failure here.
+#![expect(clippy::result_large_err, reason = "the error type is openraft's")]
+
+pub(crate) mod acknowledged;
+#[cfg(any(test, feature = "fuzzing"))]
+pub mod fuzzing;
+pub(crate) mod leader_call;
+mod log_stream;
+pub(crate) mod snapshot_slot;
+
+use std::{
+    future::Future,
+    sync::{Arc, Mutex, PoisonError},
+};
+
+use futures_util::{Stream, StreamExt};
+use mainstay_peer::{
+    channel::RpcFailure,
+    handshake::ConnectionKind,
+    link::{PeerLink, PeerLinks},
+    member_record::MemberRecord,
+    message::{self, AppendResponse, ElectionCause, PeerRequest, PeerResponse},
+    snapshot_stream::{self, SnapshotSendError},
+};
+use mainstay_replica::shared_store::SharedStore;
+use mainstay_storage::Storage;
+use mainstay_world::{Buggify, planted};
+use openraft::{
+    OptionalSend, RaftNetworkFactory, RaftNetworkV2,
+    base::{BoxFuture, BoxStream},
+    errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable},
+    network::{RPCOption, stream_append_sequential},
+    raft::{
+        AppendEntriesRequest, AppendError, SnapshotResponse, TransferLeaderRequest,
+        TransferLeaderResponse, VoteRequest, VoteResponse,
+    },
+};
+
+use crate::{
+    apply::SnapshotData,
+    network::{
+        acknowledged::{Acknowledged, FollowerLog},
+        log_stream::{IdleReplicationConnection, LogStreamError},
+    },
+    raft::{
+        append_encoding::AppendOutcome,
+        messages::{Convert, append_outcome, vote_request},
+        type_config::{RpcError, TypeConfig, Vote},
+    },
+    write_trace::{LogTraceEvent, WriteRecorder},
+};
+
+/// The cause of the current hand-over, for the message to the next leader.
+pub(crate) type TransferCause = Arc<Mutex<ElectionCause>>;
+
+/// Makes openraft's connections to the other members.
+pub(crate) struct PeerNetworkFactory {
+    pub(crate) links: Arc<PeerLinks>,
+    pub(crate) store: SharedStore,
+    pub(crate) storage: Storage,
+    pub(crate) acknowledged: Acknowledged,
+    pub(crate) report_reversion: ReportReversion,
+    pub(crate) buggify: Buggify,
+    pub(crate) recorder: Arc<WriteRecorder>,
+    /// The cause of the current hand-over, if there is one.
+    pub(crate) cause: TransferCause,
+}
+
+impl RaftNetworkFactory<TypeConfig> for PeerNetworkFactory {
+    type Network = PeerNetwork;
+
+    async fn new_client(&mut self, target: u64, node: &MemberRecord) -> PeerNetwork {
+        self.network(target, node, RaftConnectionPurpose::Stream)
+    }
+
+    async fn new_heartbeat_client(&mut self, target: u64, node: &MemberRecord) -> PeerNetwork {
+        self.network(target, node, RaftConnectionPurpose::Calls)
+    }
+}
+
+impl PeerNetworkFactory {
+    fn network(
+        &self,
+        target: u64,
+        node: &MemberRecord,
+        purpose: RaftConnectionPurpose,
+    ) -> PeerNetwork {
+        PeerNetwork {
+            link: self.links.to(target, node),
+            links: Arc::clone(&self.links),
+            store: self.store.clone(),
+            storage: self.storage.clone(),
+            follower: Follower {
+                id: target,
+                name: node.name.clone(),
+                acknowledged: self.acknowledged.clone(),
+                report_reversion: Arc::clone(&self.report_reversion),
+            },
+            buggify: self.buggify.clone(),
+            recorder: Arc::clone(&self.recorder),
+            cause: Arc::clone(&self.cause),
+            purpose,
+            connection: None,
+        }
+    }
+}
+
+/// The purpose of a client of openraft.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum RaftConnectionPurpose {
+    /// Log replication, pipelined on a connection of its own.
+    Stream,
+    /// Heartbeats, one call each on the control connection.
+    Calls,
+}
+
+/// openraft's connection to one member.
+pub(crate) struct PeerNetwork {
+    /// The link at the time when the client was created.
+    link: PeerLink,
+    links: Arc<PeerLinks>,
+    store: SharedStore,
+    storage: Storage,
+    follower: Follower,
+    buggify: Buggify,
+    recorder: Arc<WriteRecorder>,
+    cause: TransferCause,
+    purpose: RaftConnectionPurpose,
+    connection: Option<IdleReplicationConnection>,
+}
+
+/// Tells the operator, in the given words, that the log of a member has gone back.
+type ReportReversion = Arc<dyn Fn(&str) + Send + Sync>;
+
+/// The member, as far as its acknowledgements are concerned.
+struct Follower {
+    id: u64,
+    name: String,
+    acknowledged: Acknowledged,
+    report_reversion: ReportReversion,
+}
+
+impl Follower {
+    /// Notes that it lacks the entry `index`, and reports that if it had acknowledged the entry.
+    fn note_conflict(&self, before: FollowerLog, term: u64, index: u64) {
+        if let Some(had) = self.acknowledged.note_conflict(self.id, before, term, index) {
+            let text = format!(
+                "{} had acknowledged the log up to index {had}, and lacks entry {index} now: its \
+                 disk has lost writes or was put back. It is sent the entries again",
+                self.name
+            );
+            (self.report_reversion)(&text);
+        }
+    }
+}
+
+impl PeerNetwork {
+    /// The current link: openraft keeps its clients when a member moves to another address.
+    fn link(&self) -> PeerLink {
+        self.links.find(self.link.node_id).unwrap_or_else(|| self.link.clone())
+    }
+
+    /// openraft's time limits are ignored: it counts a late response, too.
+    async fn call(&self, call: PeerRequest) -> Result<PeerResponse, RpcError> {
+        self.link().control.call(&call).await.map_err(rpc_error)
+    }
+
+    async fn request_vote(
+        &self,
+        call: fn(message::VoteRequest) -> PeerRequest,
+        rpc: VoteRequest<TypeConfig>,
+    ) -> Result<VoteResponse<TypeConfig>, RpcError> {
+        self.link().dial_log_early();
+        let response = match self.call(call(vote_request(rpc.clone()))).await {
+            Ok(PeerResponse::Vote(response)) => Ok(Convert::from_message(response)),
+            Ok(_) => Err(unexpected_response()),
+            Err(error) => Err(error),
+        };
+        planted!(
+            self.buggify,
+            CountVoteTwice,
+            return Ok(VoteResponse::new(rpc.vote, rpc.last_log_id, true))
+        );
+        response
+    }
+}
+
+impl RaftNetworkV2<TypeConfig> for PeerNetwork {
+    type SnapshotData = SnapshotData;
+
+    async fn append_entries(
+        &mut self,
+        rpc: AppendEntriesRequest<TypeConfig>,
+        _option: RPCOption,
+    ) -> Result<AppendOutcome, RpcError> {
+        let (term, number) = (rpc.vote.leader_id.term, self.links.read_acks.next_number());
+        let (before, previous) = (self.follower.acknowledged.of(self.follower.id), rpc.prev_log_id);
+        let last = rpc.entries.last().map(|entry| entry.log_id).or(previous);
+        match self.call(PeerRequest::Append(rpc.into_message())).await? {
+            PeerResponse::Append(response) => {
+                if let (AppendResponse::Conflict, Some(previous)) = (&response, previous) {
+                    self.follower.note_conflict(before, term, previous.index);
+                }
+                if !matches!(response, AppendResponse::HigherVote(_)) {
+                    self.links.read_acks.acknowledged(self.link.node_id, term, number);
+                }
+                append_outcome(response, previous, last).ok_or_else(unexpected_response)
+            }
+            _ => Err(unexpected_response()),
+        }
+    }
+
+    fn stream_append<'s, S>(
+        &'s mut self,
+        input: S,
+        option: RPCOption,
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendOutcome, RpcError>>, RpcError>>
+    where
+        S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
+    {
+        if self.purpose == RaftConnectionPurpose::Calls {
+            return stream_append_sequential(self, input, option);
+        }
+        Box::pin(async move {
+            let (link, force_purge) = (self.link(), self.links.forced_purges());
+            let follower = &self.follower;
+            let term = self.storage.vote().map_or(0, |vote| vote.term);
+            let before = follower.acknowledged.of(follower.id);
+            let purged = self.storage.purged().map_or(0, |purged| purged.index);
+            let responses =
+                log_stream::run(&mut self.connection, &link, force_purge, purged, input)
+                    .await
+                    .map_err(stream_error)?;
+            let (recorder, synced) = (&self.recorder, LogTraceEvent::SyncedBy(self.link.node_id));
+            let responses = responses.inspect(move |response| match response {
+                Ok(Ok(Some(last))) => {
+                    follower.acknowledged.note(follower.id, before, term, last.index);
+                    recorder.reached(synced, last.index);
+                }
+                Ok(Err(AppendError::Conflict { log_id, .. })) => {
+                    follower.note_conflict(before, term, log_id.index);
+                }
+                Ok(_) | Err(_) => {}
+            });
+            let responses: BoxStream<'s, _> =
+                Box::pin(responses.map(|response| response.map_err(stream_error)));
+            Ok(responses)
+        })
+    }
+
+    async fn vote(
+        &mut self,
+        rpc: VoteRequest<TypeConfig>,
+        _option: RPCOption,
+    ) -> Result<VoteResponse<TypeConfig>, RpcError> {
+        self.request_vote(PeerRequest::Vote, rpc).await
+    }
+
+    async fn pre_vote(
+        &mut self,
+        rpc: VoteRequest<TypeConfig>,
+        _option: RPCOption,
+    ) -> Result<VoteResponse<TypeConfig>, RpcError> {
+        self.request_vote(PeerRequest::PreVote, rpc).await
+    }
+
+    async fn full_snapshot(
+        &mut self,
+        vote: Vote,
+        snapshot: openraft::alias::SnapshotOf<TypeConfig, SnapshotData>,
+        cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
+        _option: RPCOption,
+    ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
+        let SnapshotData::Stored(file) = snapshot.snapshot else {
+            return Err(unreachable_peer("the snapshot cannot be opened").into());
+        };
+        let route = self.link().route(ConnectionKind::Snapshot);
+        let last = snapshot.meta.last_log_id.as_ref().map_or(0, |last| last.index);
+        let _in_flight = self.links.snapshot_begins(self.link.node_id, last);
+        let confirmation = async {
+            planted!(self.buggify, SnapshotFromDamagedLeader, return Ok(()));
+            self.store.confirm(last).await
+        };
+        let sending = async {
+            // A wrong state would otherwise spread, and could become the majority's.
+            confirmation.await?;
+            let theirs = snapshot_stream::send(&route, vote.into_message(), file).await?;
+            Ok(SnapshotResponse::new(Convert::from_message(theirs)))
+        };
+        tokio::select! {
+            biased;
+            closed = cancel => Err(StreamingError::Closed(closed)),
+            sent = sending => sent.map_err(|error| match error {
+                SnapshotSendError::Frame(_) => network_error(&error).into(),
+                SnapshotSendError::Unreachable(_)
+                | SnapshotSendError::Timeout
+                | SnapshotSendError::Read(_)
+                | SnapshotSendError::Header(_)
+                | SnapshotSendError::Untrusted(_)
+                | SnapshotSendError::Refused(_) => unreachable_peer(&error).into(),
+            }),
+        }
+    }
+
+    async fn transfer_leader(
+        &mut self,
+        request: TransferLeaderRequest<TypeConfig>,
+        _option: RPCOption,
+    ) -> Result<TransferLeaderResponse<TypeConfig>, RpcError> {
+        let cause = *self.cause.lock().unwrap_or_else(PoisonError::into_inner);
+        let cause = cause.for_peer(self.links.peer_versions().protocol(self.link.node_id));
+        match self.call(PeerRequest::TransferLeader(request.into_message(), cause)).await? {
+            PeerResponse::TransferLeader(response) => Ok(response.map_err(Convert::from_message)),
+            _ => Err(unexpected_response()),
+        }
+    }
+}
+
+fn rpc_error(error: RpcFailure) -> RpcError {
+    match error {
+        RpcFailure::NotSent(_) | RpcFailure::Refused(_) | RpcFailure::Removed => {
+            RPCError::Unreachable(unreachable_peer(&error))
+        }
+        RpcFailure::Lost | RpcFailure::Timeout => RPCError::Network(network_error(&error)),
+    }
+}
+
+fn stream_error(error: LogStreamError) -> RpcError {
+    match error {
+        LogStreamError::Unreachable(_) | LogStreamError::Timeout => {
+            RPCError::Unreachable(unreachable_peer(&error))
+        }
+        LogStreamError::Broken(_) | LogStreamError::Behind => {
+            RPCError::Network(network_error(&error))
+        }
+    }
+}
+
+fn unexpected_response() -> RpcError {
+    RPCError::Network(network_error("the peer gave an answer of another kind"))
+}
+
+fn network_error(error: impl ToString) -> NetworkError<TypeConfig> {
+    NetworkError::from_string(error.to_string())
+}
+
+fn unreachable_peer(error: impl ToString) -> Unreachable<TypeConfig> {
+    Unreachable::from_string(error.to_string())
+}

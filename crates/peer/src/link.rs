@@ -1,0 +1,337 @@
+//! The connections to each peer, and its newest heartbeat response.
+//!
+//! There is one link per peer: a control and a forward channel, which connect on demand, and the
+//! newest response to a heartbeat. Links follow the membership; a peer whose address changes gets a
+//! new link.
+
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use mainstay_replica::{
+    histogram::{DurationCounts, DurationHistogram},
+    versions::PeerVersionTable,
+};
+use mainstay_world::{self as world, Instant, Net};
+use tokio::sync::{oneshot, watch};
+
+use crate::{
+    channel::{Connection, Dialer, RESPONSE_MAX, RpcChannel},
+    handshake::{ConnectionKind, LocalIdentity},
+    link_times::{LinkTimes, OwnTimes},
+    member_record::MemberRecord,
+    message::HeartbeatResponse,
+    read_acks::ReadAcks,
+    sample_buffer::SampleBuffer,
+    timeouts::SharedTimeouts,
+    traffic::PeerTrafficCounters,
+};
+
+/// A peer is healthy for this long after its last response. Heartbeats do not wait for each other,
+/// so this need not cover a round trip.
+const HEALTHY_WITHIN: Duration = Duration::from_secs(1);
+
+/// One peer.
+#[derive(Clone)]
+pub struct PeerLink {
+    /// The peer.
+    pub node_id: u64,
+    /// For heartbeats, votes and other short calls.
+    pub control: RpcChannel,
+    /// For proposals, reads and calls that may take long.
+    pub forward: RpcChannel,
+    /// The newest round trips of heartbeats.
+    pub round_trip_samples: Arc<SampleBuffer>,
+    log_route: Dialer,
+    last_heartbeat: Arc<Mutex<LastHeartbeat>>,
+    round_trips: Arc<DurationHistogram>,
+    has_failed_proof: Arc<AtomicBool>,
+    early_log_dial: Arc<Mutex<Option<EarlyDial>>>,
+}
+
+/// A connection that is dialled before it is needed.
+struct EarlyDial {
+    began: Instant,
+    connection: oneshot::Receiver<Connection>,
+}
+
+/// The newest response to a heartbeat.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct LastHeartbeat {
+    /// When the heartbeat was sent.
+    pub sent_at: Option<Instant>,
+    /// How long the response took.
+    pub round_trip: Duration,
+    /// The response.
+    pub pong: Option<HeartbeatResponse>,
+}
+
+impl PeerLink {
+    /// The parameters for a connection of `kind`.
+    pub fn route(&self, kind: ConnectionKind) -> Dialer {
+        Dialer { kind, ..self.log_route.clone() }
+    }
+
+    /// What was measured of the peer.
+    pub const fn times(&self) -> &LinkTimes {
+        &self.log_route.times
+    }
+
+    /// Dials the log connection during a campaign, so that a winner need not wait for it.
+    pub fn dial_log_early(&self) {
+        let mut early = self.early_log_dial.lock().unwrap_or_else(PoisonError::into_inner);
+        if early.as_ref().is_some_and(|early| early.began.elapsed() < RESPONSE_MAX) {
+            return;
+        }
+        let ((dialled, connection), route) = (oneshot::channel(), self.log_route.clone());
+        *early = Some(EarlyDial { began: Instant::now(), connection });
+        #[expect(clippy::disallowed_methods, reason = "a task for one connection")]
+        world::spawn(async move {
+            if let Ok(connection) = route.dial(route.times.timeouts().dial()).await {
+                let _unwanted = dialled.send(connection);
+            }
+        });
+    }
+
+    /// A new log connection.
+    pub async fn dial_log(&self) -> Result<Connection, Arc<str>> {
+        let early = self.early_log_dial.lock().unwrap_or_else(PoisonError::into_inner).take();
+        if let Some(early) = early.filter(|early| early.began.elapsed() < RESPONSE_MAX)
+            && let Ok(connection) = early.connection.await
+        {
+            return Ok(connection);
+        }
+        self.log_route.dial(self.times().timeouts().dial()).await
+    }
+
+    /// Records the response to a heartbeat.
+    pub fn record(&self, sent_at: Instant, pong: HeartbeatResponse) {
+        let round_trip = sent_at.elapsed();
+        self.round_trips.record(round_trip);
+        self.round_trip_samples.record(round_trip);
+        *self.lock() = LastHeartbeat { sent_at: Some(sent_at), round_trip, pong: Some(pong) };
+    }
+
+    /// The round trips of all completed heartbeats.
+    pub fn round_trips(&self) -> DurationCounts {
+        self.round_trips.counts()
+    }
+
+    /// The newest response to a heartbeat.
+    pub fn last_heartbeat(&self) -> LastHeartbeat {
+        *self.lock()
+    }
+
+    /// The newest response to a heartbeat, if it is recent.
+    fn recent_pong(&self) -> Option<HeartbeatResponse> {
+        let LastHeartbeat { sent_at, round_trip, pong } = self.last_heartbeat();
+        pong.filter(|_| sent_at.is_some_and(|at| at.elapsed() < round_trip + HEALTHY_WITHIN))
+    }
+
+    /// Whether the peer claimed leadership recently.
+    pub fn claims_to_lead(&self) -> bool {
+        self.recent_pong().is_some_and(|pong| pong.leads)
+    }
+
+    /// Whether the peer may lead in `term`: it responded recently, and did not deny it in this term
+    /// or a later one.
+    pub fn may_lead(&self, term: u64) -> bool {
+        self.recent_pong().is_some_and(|pong| pong.leads || pong.term < term)
+    }
+
+    /// Whether the peer responded recently.
+    pub fn is_healthy(&self) -> bool {
+        self.recent_pong().is_some()
+    }
+
+    /// Records that a caller with the id of this peer did not know the secret of the cluster.
+    pub(crate) fn record_failed_proof(&self) {
+        self.has_failed_proof.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether a failed proof was recorded since the last call.
+    pub fn take_failed_proof(&self) -> bool {
+        self.has_failed_proof.swap(false, Ordering::Relaxed)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, LastHeartbeat> {
+        self.last_heartbeat.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// All links of a node.
+pub struct PeerLinks {
+    net: Arc<dyn Net>,
+    local_identity: Arc<LocalIdentity>,
+    /// What was measured of this node.
+    pub own_times: OwnTimes,
+    /// The times for a quorum, as of the last heartbeat.
+    pub quorum_timeouts: SharedTimeouts,
+    removal: watch::Sender<bool>,
+    peer_versions: PeerVersionTable,
+    traffic: PeerTrafficCounters,
+    /// Which members have confirmed this node as their leader.
+    pub read_acks: ReadAcks,
+    /// The last entry in the snapshot that is being sent to a peer.
+    snapshots: Arc<Mutex<BTreeMap<u64, u64>>>,
+    /// Entries up to this index are purged even if a peer needs them.
+    force_purge: watch::Sender<u64>,
+    links: Mutex<BTreeMap<u64, (String, PeerLink)>>,
+}
+
+impl PeerLinks {
+    /// No link exists until [`Self::to`] is called.
+    pub fn new(net: Arc<dyn Net>, local_identity: Arc<LocalIdentity>) -> Self {
+        let removal = watch::Sender::new(false);
+        Self {
+            net,
+            own_times: OwnTimes::new(local_identity.floors()),
+            quorum_timeouts: SharedTimeouts::new(local_identity.floors()),
+            local_identity,
+            removal,
+            peer_versions: PeerVersionTable::default(),
+            traffic: PeerTrafficCounters::default(),
+            read_acks: ReadAcks::new(),
+            snapshots: Arc::default(),
+            force_purge: watch::Sender::new(0),
+            links: Mutex::default(),
+        }
+    }
+
+    /// Records that a snapshot with the last entry `last` is being sent to a peer, until the
+    /// returned value is dropped.
+    pub fn snapshot_begins(&self, peer: u64, last: u64) -> SnapshotTransferGuard {
+        let in_flight = SnapshotTransferGuard { snapshots: Arc::clone(&self.snapshots), peer };
+        in_flight.lock().insert(peer, last);
+        in_flight
+    }
+
+    /// The last entries of the snapshots that are being sent.
+    pub fn snapshots_in_flight(&self) -> Vec<u64> {
+        let snapshots = self.snapshots.lock().unwrap_or_else(PoisonError::into_inner);
+        snapshots.values().copied().collect()
+    }
+
+    /// Ends the log streams that still need an entry up to `upto`: these entries are purged, and a
+    /// peer that lacks them gets a snapshot.
+    pub fn force_purge(&self, upto: u64) {
+        self.force_purge.send_if_modified(|before| {
+            let is_new = upto > *before;
+            *before = upto.max(*before);
+            is_new
+        });
+    }
+
+    /// Entries up to this index are purged even if a peer needs them.
+    pub fn forced_purges(&self) -> watch::Receiver<u64> {
+        self.force_purge.subscribe()
+    }
+
+    /// Becomes true when a member says that this node was removed from the cluster.
+    pub fn removal(&self) -> watch::Receiver<bool> {
+        self.removal.subscribe()
+    }
+
+    /// The versions that the peers announced.
+    pub const fn peer_versions(&self) -> &PeerVersionTable {
+        &self.peer_versions
+    }
+
+    /// The bytes exchanged with each member.
+    pub const fn traffic(&self) -> &PeerTrafficCounters {
+        &self.traffic
+    }
+
+    /// A control channel to the node at `address`, which may be in no cluster, and what that node
+    /// announces.
+    pub fn channel_to(&self, address: &str) -> (RpcChannel, PeerVersionTable) {
+        let route = Dialer::for_bootstrap(&self.net, address, &self.local_identity);
+        let peer_versions = route.peer_versions.clone();
+        (RpcChannel::for_first_contact(route), peer_versions)
+    }
+
+    /// The link to a member; created if there is none or its address changed.
+    pub fn to(&self, node_id: u64, record: &MemberRecord) -> PeerLink {
+        let moved = self.local_identity.moved.new_address(node_id, &record.peer_address);
+        let address = moved.as_ref().unwrap_or(&record.peer_address);
+        let mut links = self.lock();
+        if let Some((dialled, link)) = links.get(&node_id)
+            && dialled == address
+        {
+            return link.clone();
+        }
+        let times = self.own_times.new_link();
+        let route = |kind| Dialer {
+            times: times.clone(),
+            net: Arc::clone(&self.net),
+            address: address.clone(),
+            local_identity: Arc::clone(&self.local_identity),
+            expected: Some(node_id),
+            kind,
+            removal: self.removal.clone(),
+            peer_versions: self.peer_versions.clone(),
+            traffic: self.traffic.clone(),
+        };
+        let link = PeerLink {
+            node_id,
+            control: RpcChannel::start(route(ConnectionKind::Control)),
+            forward: RpcChannel::start(route(ConnectionKind::Forward)),
+            log_route: route(ConnectionKind::Log),
+            last_heartbeat: Arc::default(),
+            round_trips: Arc::default(),
+            has_failed_proof: Arc::default(),
+            early_log_dial: Arc::default(),
+            round_trip_samples: Arc::default(),
+        };
+        links.insert(node_id, (address.clone(), link.clone()));
+        link
+    }
+
+    /// An existing link.
+    pub fn find(&self, node_id: u64) -> Option<PeerLink> {
+        self.lock().get(&node_id).map(|(_address, link)| link.clone())
+    }
+
+    /// Whether there is a link to the node and it responded recently.
+    pub fn is_healthy(&self, node_id: u64) -> bool {
+        self.find(node_id).is_some_and(|link| link.is_healthy())
+    }
+
+    /// All links.
+    pub fn all(&self) -> Vec<PeerLink> {
+        self.lock().values().map(|(_address, link)| link.clone()).collect()
+    }
+
+    /// Drops the links of nodes that are no longer members.
+    pub fn retain(&self, is_member: impl Fn(u64) -> bool) {
+        self.traffic.retain(&is_member);
+        self.lock().retain(|node_id, _link| is_member(*node_id));
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, (String, PeerLink)>> {
+        self.links.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// A snapshot that is being sent to a peer.
+pub struct SnapshotTransferGuard {
+    snapshots: Arc<Mutex<BTreeMap<u64, u64>>>,
+    peer: u64,
+}
+
+impl SnapshotTransferGuard {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, u64>> {
+        self.snapshots.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for SnapshotTransferGuard {
+    fn drop(&mut self) {
+        self.lock().remove(&self.peer);
+    }
+}

@@ -1,0 +1,167 @@
+//! Measures round trips and syncs, for [`Timeouts`].
+//!
+//! Round trips are those of heartbeats and pings, which a peer responds to from memory. Syncs are
+//! seen in heartbeats, too: each says for how long its sender's oldest sync has been under way. So
+//! measuring takes no message of its own, and works with peers of every release.
+
+use std::{
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use mainstay_resilience::LatencyEstimate;
+use mainstay_world::Instant;
+
+use crate::{channel::RESPONSE_MAX, timeouts::Timeouts};
+
+/// After this time without a sync, nothing is said of how fast a disk is now.
+const SYNC_SHOWN_FOR: Duration = Duration::from_secs(60);
+
+/// The measurements of this node's disk, and the floors; clones share them.
+#[derive(Clone)]
+pub struct OwnTimes {
+    floors: Timeouts,
+    disk: Arc<Mutex<SyncTimes>>,
+}
+
+/// The measurements of one peer; clones share them.
+#[derive(Clone)]
+pub struct LinkTimes {
+    own: OwnTimes,
+    measured: Arc<Mutex<LinkMeasurements>>,
+}
+
+#[derive(Default)]
+struct LinkMeasurements {
+    round_trip: LatencyEstimate,
+    disk: SyncTimes,
+    /// Their size and the bandwidth count, too, so appends back off by themselves.
+    append: LatencyEstimate,
+}
+
+/// The times of a disk's syncs, from its state at each heartbeat.
+#[derive(Debug, Default)]
+struct SyncTimes {
+    estimate: LatencyEstimate,
+    sampled_at: Option<Instant>,
+    /// The age of the oldest sync and the end of the log at the last heartbeat.
+    before: Option<(Duration, u64)>,
+}
+
+impl SyncTimes {
+    fn observe(&mut self, oldest_sync: Duration, last_index: u64) {
+        let Some((oldest_before, last_before)) = self.before.replace((oldest_sync, last_index))
+        else {
+            return;
+        };
+        let has_ended = oldest_sync < oldest_before;
+        let was_too_short_to_see = oldest_sync.is_zero() && last_index != last_before;
+        if has_ended || was_too_short_to_see {
+            self.estimate.record(oldest_before);
+            self.sampled_at = Some(Instant::now());
+        }
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl OwnTimes {
+    pub(crate) fn new(floors: Timeouts) -> Self {
+        Self { floors, disk: Arc::default() }
+    }
+
+    /// Records the state of this node's disk, once for each heartbeat.
+    pub fn observe_disk(&self, oldest_sync: Duration, last_index: u64) {
+        lock(&self.disk).observe(oldest_sync, last_index);
+    }
+
+    /// The usual time of recent syncs.
+    pub fn sync(&self) -> Option<Duration> {
+        let disk = lock(&self.disk);
+        disk.estimate
+            .mean()
+            .filter(|_| disk.sampled_at.is_some_and(|at| at.elapsed() < SYNC_SHOWN_FOR))
+    }
+
+    /// The times of steps that need no peer.
+    pub fn timeouts(&self) -> Timeouts {
+        self.floors.measured(Duration::ZERO, lock(&self.disk).estimate.upper_bound())
+    }
+
+    /// The measurements of a peer that has not been heard yet.
+    pub(crate) fn new_link(&self) -> LinkTimes {
+        LinkTimes { own: self.clone(), measured: Arc::default() }
+    }
+}
+
+impl LinkTimes {
+    pub(crate) fn record_round_trip(&self, took: Duration) {
+        lock(&self.measured).round_trip.record(took);
+    }
+
+    /// Records the state of the peer's disk, once for each heartbeat.
+    pub fn observe_disk(&self, oldest_sync: Duration, last_index: u64) {
+        lock(&self.measured).disk.observe(oldest_sync, last_index);
+    }
+
+    /// Records how long the response to an append was waited for; `None` if it was given up.
+    pub fn record_append(&self, took: Option<Duration>) {
+        let append = &mut lock(&self.measured).append;
+        match took {
+            Some(took) => append.record(took),
+            None => append.record_miss(),
+        }
+    }
+
+    /// The usual round trip; `None` before the first.
+    pub fn round_trip(&self) -> Option<Duration> {
+        lock(&self.measured).round_trip.mean()
+    }
+
+    /// The usual time of the peer's syncs, as far as any was seen.
+    pub fn sync(&self) -> Duration {
+        lock(&self.measured).disk.estimate.mean().unwrap_or_default()
+    }
+
+    /// The times of steps between this node and the peer, on the slower of their disks.
+    pub fn timeouts(&self) -> Timeouts {
+        let own_sync = lock(&self.own.disk).estimate.upper_bound();
+        let measured = lock(&self.measured);
+        let sync = measured.disk.estimate.upper_bound().max(own_sync);
+        self.own.floors.measured(measured.round_trip.upper_bound(), sync)
+    }
+
+    /// The time limit for the response to the next append.
+    pub fn append_timeout(&self) -> Duration {
+        let floor = self.timeouts().append();
+        lock(&self.measured).append.timeout(floor, floor.max(RESPONSE_MAX))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The mean after heartbeats with these ages of the oldest sync and ends of the log.
+    fn mean_ms(heartbeats: &[(u64, u64)]) -> Option<u128> {
+        let mut times = SyncTimes::default();
+        for (oldest_ms, last_index) in heartbeats {
+            times.observe(Duration::from_millis(*oldest_ms), *last_index);
+        }
+        times.estimate.mean().map(|mean| mean.as_millis())
+    }
+
+    #[test]
+    fn a_sync_counts_when_it_has_ended_with_the_age_that_was_last_seen() {
+        assert_eq!(mean_ms(&[(0, 7), (40, 8), (90, 9), (140, 9)]), None, "it may hang");
+        assert_eq!(mean_ms(&[(0, 7), (40, 8), (90, 9), (140, 9), (20, 9)]), Some(140));
+    }
+
+    #[test]
+    fn a_log_that_grows_between_two_heartbeats_shows_a_fast_disk_and_an_idle_one_nothing() {
+        assert_eq!(mean_ms(&[(0, 7), (0, 8)]), Some(0));
+        assert_eq!(mean_ms(&[(0, 7), (0, 7)]), None);
+    }
+}

@@ -1,0 +1,280 @@
+//! The messages of the peer protocol, as data.
+//!
+//! Calls on control and forward connections are served one to one, identified by the caller's
+//! number. The types that they carry are defined here too, so that features import the messages and
+//! not the other way round. Other versions read and send the same bytes: the order of variants and
+//! fields never changes.
+
+mod autopilot;
+mod bootstrap;
+mod copies;
+mod hashes;
+mod heartbeat;
+mod leader_change;
+mod leader_transfer;
+mod members;
+mod membership_error;
+mod placement;
+mod raft;
+mod repair;
+mod secret;
+mod trace;
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use mainstay_kv::{RecordedLoss, outcome::Applied};
+use mainstay_storage::Storage;
+use serde::{Deserialize, Serialize};
+
+pub use self::{
+    autopilot::DowntimeReport,
+    autopilot::{AutopilotAction, AutopilotDecision, AutopilotState, Recommendation},
+    bootstrap::BootstrapPeer,
+    bootstrap::{BootstrapState, ClusterAssignment},
+    copies::{CopyRequest, CopyResponse, KnownMembers, LogOutline, NodePhase},
+    hashes::{HashRequest, HashResponse},
+    heartbeat::{DiskPressure, FaultReport, HeartbeatRequest},
+    leader_change::{Election, ElectionCause, ElectionPhases},
+    leader_transfer::{CompletedLeaderTransfer, HandOverError},
+    members::{MemberChange, MemberChangeKind, MemberOperation, MemberRequest},
+    membership_error::MembershipError,
+    placement::PlacementReport,
+    placement::{SlowPart, Slowness},
+    raft::{
+        AppendRequest, AppendResponse, TransferError, TransferRequest, Vote, VoteRequest,
+        VoteResponse,
+    },
+    repair::{Application, RepairGrantKind, RepairRequest, RepairResponse, VoterReport},
+    secret::{ClusterSecretRequest, ClusterSecretResponse},
+    trace::SpanContext,
+};
+use mainstay_replica::{
+    proposed_options::ProposedOptions,
+    versions::{
+        CLAIMS_SINCE, COMPARISONS_SINCE, COPIES_SINCE, FAULT_REPORTS_SINCE, FORWARD_OPTIONS_SINCE,
+        LOSS_RECORDS_SINCE, OPTIONS_SINCE, PLACEMENT_SINCE, PROOFS_SINCE, REPAIRS_SINCE,
+    },
+};
+
+use crate::quorum::has_quorum;
+
+/// Frame kind of a call on a control or forward connection.
+pub const REQUEST: u8 = 3;
+/// Frame kind of the response to a call.
+pub const RESPONSE: u8 = 4;
+/// Frame kind of an append on a log connection.
+pub const APPEND: u8 = 5;
+/// Frame kind of the response to an append.
+pub const APPEND_RESPONSE: u8 = 6;
+/// Frame kind that opens a snapshot.
+pub const SNAPSHOT_BEGIN: u8 = 7;
+/// Frame kind of one chunk of a snapshot.
+pub(crate) const SNAPSHOT_CHUNK: u8 = 8;
+/// Frame kind that ends a snapshot.
+pub(crate) const SNAPSHOT_END: u8 = 9;
+/// Frame kind of every response on a snapshot connection.
+pub const SNAPSHOT_RESPONSE: u8 = 10;
+/// Frame kind of a compressed chunk of a snapshot, from replicated format 5 on.
+pub(crate) const SNAPSHOT_COMPRESSED_CHUNK: u8 = 13;
+
+/// A request to a peer.
+#[derive(Debug, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the comment of a variant explains its fields")]
+pub enum PeerRequest {
+    /// A heartbeat, or any append that is not worth a stream.
+    Append(AppendRequest),
+    /// A candidate asks for a vote.
+    Vote(VoteRequest),
+    /// A node asks whether it would get a vote.
+    PreVote(VoteRequest),
+    /// The leader hands over, and says why.
+    TransferLeader(TransferRequest, ElectionCause),
+    /// A heartbeat, with the state of the sender.
+    Heartbeat(HeartbeatRequest),
+    /// Checks that the node responds.
+    Ping,
+    /// An operator wants another leader: this member, or whichever is fittest.
+    HandOver(Option<u64>),
+    /// Requests the node's identity and cluster.
+    BootstrapQuery,
+    /// The node is a founding member of this cluster, or was added to it.
+    ClusterAssignment(ClusterAssignment),
+    /// Encoded proposals for the leader's log.
+    Forward(Vec<Bytes>),
+    /// Requests the read index from the leader.
+    ReadIndex,
+    /// A membership change; only the leader executes it.
+    ChangeMembers(MemberRequest),
+    /// Autopilot's advice and decisions on the leader, with at most this many decisions.
+    Autopilot(u64),
+    /// The members that do not respond: from the leader to the others, or back to a new leader as a
+    /// reminder.
+    Downtimes(DowntimeReport),
+    /// As [`Self::ReadIndex`], with the leader that the caller follows.
+    ReadIndexFor(FollowedLeader),
+    /// Checks that the node still follows this leader.
+    Confirm(FollowedLeader),
+    /// As [`Self::Heartbeat`], from a node that is short of disk space or does not hear every
+    /// voter.
+    HeartbeatWithFaults(HeartbeatRequest, FaultReport),
+    /// A step of the agreement on the secret of the cluster.
+    Secret(ClusterSecretRequest),
+    /// As [`Self::Forward`], for proposals that are urgent or traced.
+    ForwardWithOptions(Vec<Bytes>, ForwardOptions),
+    /// A node without a cluster asks for the member id that is reserved for its peer address.
+    /// `directory` is the random id of its new data directory.
+    Claim { peer_address: String, directory: u64 },
+    /// The latencies of the sender and its preferred zone; the response is that to a ping.
+    Placement(PlacementReport),
+    /// Asks for state hashes, and reports damage.
+    Hashes(HashRequest),
+    /// A step towards the grant for a repair.
+    Repair(RepairRequest),
+    /// A node that starts with a damaged log or snapshot asks for what it has lost.
+    Copies(CopyRequest),
+    /// Asks for the options that propose replicated rules.
+    Options,
+    /// A member has acknowledged writes that the leader lacks. The response is that to
+    /// [`Self::Forward`], or a refusal while the format in force has no entry for it.
+    RecordLoss(RecordedLoss),
+}
+
+/// What the leader is told about a batch of forwarded proposals.
+#[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ForwardOptions {
+    /// Whether all of them take the urgent lane.
+    pub is_urgent: bool,
+    /// The request spans of the traced proposals, by ascending position in the batch.
+    pub traced: Vec<(u32, SpanContext)>,
+}
+
+impl PeerRequest {
+    /// The first protocol that has this call, 0 if all supported ones do. Peers with an older one
+    /// are not sent it.
+    pub(crate) const fn first_protocol(&self) -> u16 {
+        match self {
+            Self::HeartbeatWithFaults(..) => FAULT_REPORTS_SINCE,
+            Self::Secret(_) => PROOFS_SINCE,
+            Self::ForwardWithOptions(..) => FORWARD_OPTIONS_SINCE,
+            Self::Claim { .. } => CLAIMS_SINCE,
+            Self::Hashes(_) => COMPARISONS_SINCE,
+            Self::Placement(_) => PLACEMENT_SINCE,
+            Self::Repair(_) => REPAIRS_SINCE,
+            Self::Copies(_) => COPIES_SINCE,
+            Self::Options => OPTIONS_SINCE,
+            Self::RecordLoss(_) => LOSS_RECORDS_SINCE,
+            _ => 0,
+        }
+    }
+}
+
+/// The response to a [`PeerRequest`].
+#[derive(Debug, Serialize, Deserialize)]
+#[expect(clippy::large_enum_variant, reason = "responses are not kept in large numbers")]
+#[expect(missing_docs, reason = "the comment of a variant explains its fields")]
+pub enum PeerResponse {
+    /// To [`PeerRequest::Append`].
+    Append(AppendResponse),
+    /// To [`PeerRequest::Vote`] and [`PeerRequest::PreVote`].
+    Vote(VoteResponse),
+    /// To [`PeerRequest::TransferLeader`].
+    TransferLeader(Result<(), TransferError>),
+    /// To [`PeerRequest::Heartbeat`], [`PeerRequest::HeartbeatWithFaults`], [`PeerRequest::Ping`]
+    /// and [`PeerRequest::Downtimes`].
+    Heartbeat(HeartbeatResponse),
+    /// To [`PeerRequest::HandOver`].
+    HandedOver(Result<CompletedLeaderTransfer, HandOverError>),
+    /// To [`PeerRequest::BootstrapQuery`] and [`PeerRequest::ClusterAssignment`].
+    Bootstrap(BootstrapState),
+    /// To [`PeerRequest::Forward`] and [`PeerRequest::ForwardWithOptions`], one for each proposal,
+    /// in order.
+    Forwarded(Vec<Result<Applied, ProposalFailure>>),
+    /// To [`PeerRequest::ReadIndex`] and [`PeerRequest::ReadIndexFor`].
+    ReadIndex(Option<u64>),
+    /// The call cannot be served now, for the reason given.
+    Refused(String),
+    /// To [`PeerRequest::ChangeMembers`] and [`PeerRequest::Claim`].
+    MembersChanged(Box<Result<MemberChange, MembershipError>>),
+    /// To [`PeerRequest::Autopilot`].
+    Autopilot(Box<Result<AutopilotState, MembershipError>>),
+    /// To anything: the caller was removed from the cluster.
+    Removed,
+    /// To [`PeerRequest::Confirm`].
+    Confirmed(bool),
+    /// To [`PeerRequest::Secret`].
+    Secret(ClusterSecretResponse),
+    /// To [`PeerRequest::Hashes`].
+    Hashes(HashResponse),
+    /// To [`PeerRequest::Repair`].
+    Repair(RepairResponse),
+    /// To [`PeerRequest::Copies`].
+    Copies(CopyResponse),
+    /// To [`PeerRequest::Options`], with the incarnation of the node's heartbeats.
+    Options { incarnation: u64, options: Box<ProposedOptions> },
+}
+
+/// A node's state, as the response to a ping or a heartbeat.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HeartbeatResponse {
+    /// The node's term.
+    pub term: u64,
+    /// Whether it leads.
+    pub leads: bool,
+    /// Its commit index; for a leader, an upper bound of the commit index.
+    pub committed_index: u64,
+    /// Milliseconds since a quorum last acknowledged it as leader.
+    pub quorum_age_ms: Option<u64>,
+    /// Age in milliseconds of its oldest unfinished sync.
+    pub oldest_sync_ms: Option<u64>,
+}
+
+/// How a leader reports a failed proposal.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ProposalFailure {
+    /// It was certainly not appended: the node does not lead, or has no quorum.
+    NotLeader,
+    /// It was certainly not appended: too many proposals wait.
+    Overloaded {
+        /// When to try again, in milliseconds.
+        retry_after_ms: u64,
+    },
+    /// It was certainly not appended: the disk is nearly full.
+    DiskReserve,
+    /// It may have been appended.
+    Unknown,
+    /// It was certainly not appended: the write gate is closed.
+    SiteClosed,
+    /// It was applied, but the gate did not allow the acknowledgement: a failover may lose it.
+    Unarchived,
+}
+
+impl ProposalFailure {
+    /// A queue is full.
+    pub const OVERLOADED: Self = Self::Overloaded { retry_after_ms: 100 };
+}
+
+/// The leader that a node follows, by its durable vote: the node has responded to no vote and no
+/// append of a later one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FollowedLeader {
+    /// The term of the vote.
+    pub term: u64,
+    /// The node that got it.
+    pub leader: u64,
+}
+
+impl FollowedLeader {
+    /// The leader that the node of `storage` follows; `None` before its first vote.
+    pub fn of(storage: &Storage) -> Option<Self> {
+        storage.vote().map(|vote| Self { term: vote.term, leader: vote.node_id })
+    }
+
+    /// Whether the leader and `follower` form a quorum.
+    pub fn is_quorum_with(self, follower: u64, voters: &[BTreeSet<u64>]) -> bool {
+        has_quorum(voters, |member| member == self.leader || member == follower)
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests;

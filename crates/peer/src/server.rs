@@ -1,0 +1,266 @@
+//! The server side of the peer protocol.
+//!
+//! Every accepted connection is a task: a handshake within a deadline, then the one purpose it was
+//! opened for. Invalid input closes its own connection and nothing else. Calls on a connection are
+//! processed concurrently, up to a limit, and completed as they finish. What follows from a call is
+//! left to a [`PeerHandler`].
+
+use std::{convert::Infallible, io, net::SocketAddr, sync::Arc, time::Duration};
+
+use bytes::Buf;
+use mainstay_world::{self as world, Listener, Stream, with_causes};
+use tokio::sync::{Semaphore, mpsc};
+use tracing::{debug, warn};
+
+use crate::{
+    authentication,
+    channel::{Connection, RESPONSE_MAX},
+    frame::{FRAME_BYTES_MAX, Frame, FrameError, FrameReader, FrameWriter, split},
+    handshake::{self, ConnectionKind, HandshakeError, HandshakeRefusal, Hello, LocalIdentity},
+    in_flight::{InFlightGuard, InFlightRequests},
+    link::PeerLinks,
+    log_throttle::LogThrottle,
+    message::{PeerRequest, PeerResponse, REQUEST, RESPONSE},
+    rejections,
+};
+
+/// The maximum number of connections; members need four each.
+const CONNECTIONS_MAX: usize = 256;
+
+/// The number of calls of one connection that are processed at the same time.
+const CALLS_MAX: usize = 256;
+
+/// A connection without any traffic for this long is closed; heartbeats are far more frequent.
+const IDLE_DEADLINE: Duration = Duration::from_secs(300);
+
+/// The pause after an error in accept.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+
+/// The node behind a peer port: one that runs, or one that repairs its files before it starts.
+pub trait PeerHandler: Send + Sync + 'static {
+    /// How the node introduces itself.
+    fn local_identity(&self) -> Arc<LocalIdentity>;
+
+    /// Responds to a call of `peer`, which is `None` for a node without a cluster.
+    fn respond(
+        self: &Arc<Self>,
+        peer: Option<u64>,
+        request: PeerRequest,
+    ) -> impl Future<Output = PeerResponse> + Send;
+
+    /// Serves a connection for appends or a snapshot. By default it is closed.
+    fn serve_stream(
+        self: &Arc<Self>,
+        _caller: &Hello,
+        _connection: Connection,
+    ) -> impl Future<Output = Result<(), FrameError>> + Send {
+        std::future::ready(Ok(()))
+    }
+
+    /// Why the node `caller` is refused, whatever it says of itself.
+    fn refusal(&self, _caller: u64) -> Option<HandshakeRefusal> {
+        None
+    }
+
+    /// The links to the members, once Raft runs.
+    fn links(&self) -> Option<Arc<PeerLinks>> {
+        None
+    }
+
+    /// Whether another member is recorded at this node's address: the earlier node whose directory
+    /// was lost, which this one will replace.
+    fn replaces_a_member(&self) -> bool {
+        false
+    }
+}
+
+/// Serves the peer port for a handler.
+pub struct PeerServer<H> {
+    handler: Arc<H>,
+    in_flight: Arc<InFlightRequests>,
+    log_throttle: LogThrottle,
+}
+
+impl<H: PeerHandler> PeerServer<H> {
+    /// Each call counts in `in_flight` until its response is written.
+    pub fn new(handler: Arc<H>, in_flight: Arc<InFlightRequests>) -> Arc<Self> {
+        Arc::new(Self { handler, in_flight, log_throttle: LogThrottle::default() })
+    }
+
+    /// Accepts peers until the future is dropped; their connections outlast it.
+    pub async fn accept(self: Arc<Self>, listener: &mut dyn Listener) -> Infallible {
+        let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+        loop {
+            let (stream, from) = match listener.accept().await {
+                Ok(accepted) => accepted,
+                Err(error) => {
+                    warn!(%error, "a peer connection could not be accepted");
+                    world::sleep(ACCEPT_PAUSE).await;
+                    continue;
+                }
+            };
+            let Ok(permit) = Arc::clone(&permits).try_acquire_owned() else {
+                warn!(%from, "a peer connection was refused: {CONNECTIONS_MAX} are open");
+                continue;
+            };
+            let server = Arc::clone(&self);
+            #[expect(clippy::disallowed_methods, reason = "a task for one connection")]
+            world::spawn(async move {
+                if let Err(error) = server.serve(stream, from).await {
+                    debug!(%from, error = %with_causes(&error), "a peer connection ended");
+                }
+                drop(permit);
+            });
+        }
+    }
+
+    async fn serve(&self, stream: Stream, from: SocketAddr) -> Result<(), HandshakeError> {
+        let (mut reader, mut writer) = split(stream);
+        let greeted = world::timeout(RESPONSE_MAX, self.greet(&mut reader, &mut writer, from));
+        let timed_out = |_elapsed| FrameError::Connection(io::ErrorKind::TimedOut.into());
+        let Some(caller) = greeted.await.map_err(timed_out)?? else { return Ok(()) };
+        rejections::log_timing_mismatch(
+            &self.log_throttle,
+            &self.handler.local_identity(),
+            &caller,
+        );
+        if let Some(links) = self.handler.links() {
+            let traffic = links.traffic().of(caller.node_id);
+            reader.count_in(&traffic);
+            writer.count_in(&traffic);
+        }
+        match caller.kind {
+            ConnectionKind::Control | ConnectionKind::Forward => {
+                self.serve_calls(&caller, reader, writer).await?;
+            }
+            ConnectionKind::Log | ConnectionKind::Snapshot | ConnectionKind::SnapshotFetch => {
+                self.handler.serve_stream(&caller, (reader, writer)).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Performs the handshake and demands the proof; `None` if the caller is turned away.
+    async fn greet(
+        &self,
+        reader: &mut FrameReader,
+        writer: &mut FrameWriter,
+        from: SocketAddr,
+    ) -> Result<Option<Hello>, HandshakeError> {
+        let ours = self.handler.local_identity();
+        let theirs = match handshake::listen(reader, ours.versions).await {
+            Err(refusal @ HandshakeError::Protocol { .. }) => {
+                warn!(%from, %refusal, "a peer was turned away");
+                handshake::reject_protocol(writer, ours.versions).await?;
+                return Err(refusal);
+            }
+            greeting => greeting?,
+        };
+        let verdict = match self.handler.refusal(theirs.node_id) {
+            Some(refusal) => Err(refusal),
+            None => handshake::negotiate(&ours, &theirs)
+                .and_then(|common| authentication::negotiate(common, &ours, &theirs)),
+        };
+        match &verdict {
+            Ok(_protocol) => {}
+            // This node has dialled the member that it is about to replace.
+            Err(HandshakeRefusal::Myself) if self.handler.replaces_a_member() => {}
+            Err(refusal) => rejections::log_rejection(&self.log_throttle, &from, &theirs, refusal),
+        }
+        handshake::respond(writer, ours.hello(theirs.kind), verdict.clone()).await?;
+        let Ok(protocol) = verdict else { return Ok(None) };
+        if authentication::is_due(protocol, ours.cluster_id, theirs.cluster_id)
+            && !authentication::challenge_caller(reader, writer, &ours, &theirs).await?
+        {
+            rejections::log_missing_proof(&self.log_throttle, &from, &theirs);
+            if let Some(link) = self.handler.links().and_then(|links| links.find(theirs.node_id)) {
+                link.record_failed_proof();
+            }
+            return Ok(None);
+        }
+        if let Some(links) = self.handler.links()
+            && theirs.cluster_id == ours.cluster_id
+        {
+            links.peer_versions().note(theirs.node_id, theirs.versions(protocol));
+        }
+        Ok(Some(theirs))
+    }
+
+    async fn serve_calls(
+        &self,
+        theirs: &Hello,
+        mut reader: FrameReader,
+        mut writer: FrameWriter,
+    ) -> Result<(), FrameError> {
+        // A node without a cluster cannot prove anything, and may only ask to found or join one.
+        let peer = (theirs.cluster_id != 0).then_some(theirs.node_id);
+        let newest_protocol = self.handler.local_identity().versions.protocols.1;
+        let (responses, mut ready) = mpsc::channel::<(u64, PeerResponse, InFlightGuard)>(CALLS_MAX);
+        let permits = Arc::new(Semaphore::new(CALLS_MAX));
+        loop {
+            tokio::select! {
+                biased;
+                response = ready.recv() => {
+                    // The sender is ours, so the channel never closes here.
+                    let Some((number, response, call)) = response else { return Ok(()) };
+                    // A call is over when its response is written.
+                    let mut over = vec![call];
+                    push_response(&mut writer, number, &response)?;
+                    while let Ok((number, response, call)) = ready.try_recv() {
+                        push_response(&mut writer, number, &response)?;
+                        over.push(call);
+                    }
+                    writer.flush().await?;
+                    drop(over);
+                }
+                frame = next_frame(&mut reader) => {
+                    let mut body = frame?;
+                    if body.kind != REQUEST || body.body.len() < 8 {
+                        return Err(FrameError::malformed());
+                    }
+                    let number = body.body.get_u64_le();
+                    let call: PeerRequest = mainstay_codec::decode(&body.body, FRAME_BYTES_MAX)
+                        .map_err(|_malformed| FrameError::malformed())?;
+                    if call.first_protocol() > newest_protocol {
+                        return Err(FrameError::malformed());
+                    }
+                    let permit = Arc::clone(&permits)
+                        .acquire_owned()
+                        .await
+                        .expect("the semaphore is never closed");
+                    let handler = Arc::clone(&self.handler);
+                    let responses = responses.clone();
+                    let in_flight = self.in_flight.enter();
+                    #[expect(clippy::disallowed_methods, reason = "a task for one call")]
+                    world::spawn(async move {
+                        let response = handler.respond(peer, call).await;
+                        // If the connection is gone, the response is not needed.
+                        let _ = responses.send((number, response, in_flight)).await;
+                        drop(permit);
+                    });
+                }
+            }
+        }
+    }
+}
+
+/// The next frame of a connection that a peer has opened; one that stays idle counts as closed.
+pub async fn next_frame(reader: &mut FrameReader) -> Result<Frame, FrameError> {
+    world::timeout(IDLE_DEADLINE, reader.next()).await.unwrap_or(Err(FrameError::Closed))
+}
+
+fn push_response(
+    writer: &mut FrameWriter,
+    number: u64,
+    response: &PeerResponse,
+) -> Result<(), FrameError> {
+    let body = mainstay_codec::encode(response).map_err(io::Error::other)?;
+    match writer.push_numbered(RESPONSE, number, &body) {
+        Err(FrameError::TooLong { .. }) => {
+            let refusal = PeerResponse::Refused("the answer is too large for a frame".to_owned());
+            let body = mainstay_codec::encode(&refusal).map_err(io::Error::other)?;
+            writer.push_numbered(RESPONSE, number, &body)
+        }
+        other => other,
+    }
+}
