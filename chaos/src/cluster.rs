@@ -261,6 +261,11 @@ impl Cluster {
         self.hosts[at(node)].consensus()
     }
 
+    /// The repair of a node that runs.
+    pub(crate) fn repair_of(&self, node: u32) -> Option<mainstay_repair::Repairs> {
+        self.hosts[at(node)].repairs()
+    }
+
     /// The leader with the highest term, if there is one.
     #[must_use]
     pub fn leader(&self) -> Option<u32> {

@@ -9,7 +9,8 @@ use std::sync::{
 };
 
 use mainstay_consensus::{BootstrapMode, Consensus, Versions};
-use mainstay_node::{Config, Listeners, RunError, StorageOptions, run_observed};
+use mainstay_node::{Config, Listeners, RunError, StartedNode, StorageOptions, run_observed};
+use mainstay_repair::Repairs;
 use mainstay_world::{MemoryHistory, NodeClock, Rng, Scope, World, whole_ms};
 use tokio::sync::{mpsc, oneshot};
 
@@ -54,7 +55,7 @@ struct SimulatedHostState {
 /// The running process, and the errors of the host's clock.
 #[derive(Default)]
 struct ProcessState {
-    consensus: Option<Consensus>,
+    node: Option<StartedNode>,
     clock: Option<Arc<NodeClock>>,
     commands: Option<mpsc::UnboundedSender<ClockCommand>>,
     stop: Option<oneshot::Sender<()>>,
@@ -143,12 +144,12 @@ impl Host {
             }
         };
         self.state.trace.record("ended", self.number, &[], ended.as_bytes());
-        let consensus = {
+        let node = {
             let mut process = self.process();
             (process.ended, process.is_end_new) = (Some(ended), true);
-            process.consensus.take()
+            process.node.take()
         };
-        drop(consensus);
+        drop(node);
         std::future::pending().await
     }
 
@@ -183,9 +184,9 @@ impl Host {
         let state = &self.state;
         let config = self.config().clone();
         let listeners = Listeners::bind(world.net.as_ref(), &config).await?;
-        let started = |consensus: Option<&Consensus>| {
+        let started = |node: Option<&StartedNode>| {
             // Dropped outside the lock.
-            let _former = std::mem::replace(&mut self.process().consensus, consensus.cloned());
+            let _former = std::mem::replace(&mut self.process().node, node.cloned());
         };
         let (stop, stop_requested) = oneshot::channel();
         self.process().stop = Some(stop);
@@ -224,7 +225,12 @@ impl Host {
 
     /// The consensus of the running process.
     pub(crate) fn consensus(&self) -> Option<Consensus> {
-        self.process().consensus.clone()
+        self.process().node.as_ref().map(|node| node.consensus.clone())
+    }
+
+    /// Its repair.
+    pub(crate) fn repairs(&self) -> Option<Repairs> {
+        self.process().node.as_ref().map(|node| node.repairs.clone())
     }
 
     /// Why the process ended by itself; `None` if it did not.
@@ -244,12 +250,12 @@ impl Host {
 
     /// Drops the handles of the process before it is killed.
     pub(crate) fn forget_process(&self) {
-        let (consensus, clock, commands, stop) = {
+        let (node, clock, commands, stop) = {
             let mut process = self.process();
             let commands = (process.commands.take(), process.stop.take());
-            (process.consensus.take(), process.clock.take(), commands.0, commands.1)
+            (process.node.take(), process.clock.take(), commands.0, commands.1)
         };
-        drop((consensus, clock, commands, stop));
+        drop((node, clock, commands, stop));
         self.cpu.end();
     }
 

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use mainstay_consensus::{ArchiveAck, BootstrapMode, BootstrapPeer, ScrubOptions, Versions};
+use mainstay_consensus::{ArchiveAck, BootstrapMode, BootstrapPeer, Versions};
 use mainstay_disaster_recovery::{
     ARCHIVE_INTERVAL_DEFAULT, CLEAR_ENTRY, EncryptionKeys, FailoverMode, KeyFile,
     PERMIT_TTL_DEFAULT, RetentionRule,
@@ -12,6 +12,7 @@ use mainstay_node::{
     Protection, ReliabilityConfig, RuntimeKind, Security, SitesConfig, StorageOptions,
     ValueOptions, WATCH_PROGRESS_INTERVAL_DEFAULT,
 };
+use mainstay_repair::ScrubOptions;
 use mainstay_scenario::Place;
 use mainstay_world::whole_ms;
 

@@ -8,7 +8,8 @@ use std::{
     ops::RangeInclusive,
 };
 
-use mainstay_consensus::{Damage, RepairMode};
+use mainstay_consensus::Damage;
+use mainstay_repair::RepairMode;
 use mainstay_world::StoreFault;
 
 use crate::{

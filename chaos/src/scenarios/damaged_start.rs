@@ -5,8 +5,8 @@ mod frames;
 
 use std::sync::Arc;
 
-use mainstay_consensus::ArchivedLog as _;
 use mainstay_disaster_recovery::ArchivedLogCopy;
+use mainstay_repair::ArchivedLog as _;
 use mainstay_scenario::Fault;
 use mainstay_world::{CrashPoint, Rng};
 

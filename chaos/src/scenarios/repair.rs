@@ -2,7 +2,7 @@
 //! a whole directory by joining again. The checks that hold in every scenario are in
 //! `cluster::repairs`.
 
-use mainstay_consensus::{RepairMode, RepairPhase};
+use mainstay_repair::{RepairMode, RepairPhase};
 use mainstay_scenario::Fault;
 use mainstay_world::{CrashPoint, Rng};
 
@@ -135,7 +135,7 @@ fn observed(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     let node = driver.random_node();
     let fault = driver.apply_wrongly(node);
     driver.wait("record of what would be done", REPAIRED_WITHIN_MS, |driver| {
-        let events = driver.consensus(node).map(|it| it.repair_events(1)).unwrap_or_default();
+        let events = driver.repair_of(node).map(|it| it.events(1)).unwrap_or_default();
         events.iter().any(|event| event.step == "observed")
     })?;
     // The node judges its health twice meanwhile.
@@ -165,7 +165,7 @@ fn store(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     driver.run_ms(500);
     let fault = strike(driver, node);
     driver.wait("end of the attempts", REPAIRED_WITHIN_MS, |driver| {
-        driver.consensus(node).is_some_and(|it| it.repair_status().phase == RepairPhase::GaveUp)
+        driver.repair_of(node).is_some_and(|it| it.status().phase == RepairPhase::GaveUp)
     })?;
     driver.wait_for_writes(5)?;
     let repairs = driver.repairs(node);
@@ -237,7 +237,7 @@ fn few_voters(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     let fault = driver.flip_bit_in_memory(node);
     if let Some(dead) = dead {
         driver.wait("denial of the grant", REPAIRED_WITHIN_MS, |driver| {
-            let status = driver.consensus(node).map(|it| it.repair_status());
+            let status = driver.repair_of(node).map(|it| it.status());
             status.is_some_and(|status| status.phase == RepairPhase::Waiting)
         })?;
         driver.run_ms(2_000);

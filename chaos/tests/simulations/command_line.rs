@@ -83,7 +83,14 @@ fn a_stale_read_is_in_its_time_line_and_its_page_shows_both_calls() {
         let words = format!("replay --scenario swarm --plant read-without-index --seed {seed}");
         chaos_in(directory.path(), &words)
     };
-    let (_code, text) = (1..=10).map(replay).find(|(code, _text)| *code == 1).expect("one fails");
+    // A violation of another rule may quote only one call.
+    let quotes_two = |(code, text): &(i32, String)| {
+        *code == 1
+            && text
+                .split_once(" ! VIOLATION ")
+                .is_some_and(|(_before, first)| first.starts_with("revisions"))
+    };
+    let (_code, text) = (1..=40).map(replay).find(quotes_two).expect("one fails");
     let (timeline, end) = text.split_once("swarm with seed").expect(&text);
     let (before, _after) = timeline.split_once(" ! VIOLATION").expect(timeline);
     assert!(!before.contains("all faults are over"), "{timeline}");

@@ -274,11 +274,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     type SnapshotBuilder = SnapshotBuilder;
 
     async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), io::Error> {
-        if !self.is_replayed {
-            let replayed = self.replay().await;
-            self.is_replayed = true;
-            replayed?;
-        }
+        assert!(self.is_replayed, "the stored state is applied before openraft starts");
         Ok((self.last_applied, self.membership.clone()))
     }
 

@@ -7,23 +7,6 @@ use mainstay_replica::damage::Damage;
 
 use crate::status::ReadOnlyReason;
 
-/// Why a node gives a peer no copy.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum CopyRefusal {
-    #[error("it is starting")]
-    Starting,
-    #[error("this node has not applied that revision yet")]
-    NotApplied,
-    #[error("{0}")]
-    Damaged(Damage),
-    #[error(transparent)]
-    Untrusted(#[from] mainstay_replica::agreement::UntrustedState),
-    #[error(transparent)]
-    Value(#[from] mainstay_replica::values::load::ValueError),
-    #[error("{}", mainstay_world::with_causes(.0))]
-    Disk(std::io::Error),
-}
-
 /// Why a node has not entered a cluster.
 #[derive(Debug, thiserror::Error)]
 pub enum EnterError {
@@ -195,6 +178,17 @@ pub enum StartError {
     /// The log, vote or snapshot cannot be used.
     #[error("the data directory cannot be opened")]
     Storage(#[from] mainstay_storage::OpenError),
+    /// The content of the snapshot is no store, or a value that it refers to cannot be read.
+    #[error("{file} cannot be loaded; nothing was changed, see docs/runbook/damaged-data.md")]
+    Snapshot {
+        /// The snapshot.
+        file: String,
+        /// The file of the value that an entry needs, if that is the reason.
+        value_file: Option<String>,
+        /// What is wrong.
+        #[source]
+        source: std::io::Error,
+    },
     /// Neither this node, its peers nor the archive have an entry that may be committed.
     #[error(
         "{report}. Nothing was truncated or deleted, and this node has not voted; see \

@@ -1,4 +1,4 @@
-//! Consensus: openraft bound to `storage`, `kv` and the peer protocol.
+//! Consensus: openraft bound to `storage`, `kv` and `peer`.
 //!
 //! The only crate that names openraft. It takes encoded proposals and returns the store's outcomes,
 //! brings a node's store up to date for linearizable reads, and reports the leader.
@@ -7,21 +7,20 @@
 //!
 //! ```text
 //! node, offline    `Consensus`, the crate's handle; the data directories of stopped nodes
-//! integrity        the comparison of state hashes and logs with other members
-//! repair           what the repair of a node needs: its record, its grant, its handle
-//! startup_repair   the start on a damaged log or snapshot
 //! members          membership changes and autopilot
 //! leadership       failure detection, when to campaign, slow voters, leader transfer
 //! propose, read    the paths of a write and of a linearizable read
 //! log              log retention and disk space
 //! node_handle      the parts of a running node that its tasks share
-//! peer             the peer protocol
+//! append_guard     the check that a leader overwrites nothing committed
+//! network          openraft's network, on the links of `mainstay_peer`
 //! apply            the state machine and its snapshots
-//! raft             openraft's types, runtime and log store
+//! raft             openraft's types, runtime and log store, and its messages in the peer protocol
 //! ```
 //!
-//! The single files at the root (`error`, `status`, `quorum` and so on) are in the lowest layer.
+//! The single files at the root (`error`, `status`, `leader` and so on) are in the lowest layer.
 //! The store itself, its cold values and its damage are in `mainstay_replica`, below this crate.
+//! It repairs nothing: `mainstay_repair`, above it, gets a [`ClusterMember`] and [`RepairInput`]s.
 //!
 //! Start at [`Consensus`] in `node`. A proposal goes from [`Consensus::propose`], on a follower
 //! through `propose::forwarding`, to the leader's `propose::batcher`, and from there to openraft,
@@ -32,11 +31,11 @@
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "a test is no node"))]
 
+mod append_guard;
 mod apply;
 mod apply_lag;
 mod batch_linger;
 mod error;
-mod integrity;
 mod leader;
 mod leadership;
 mod log;
@@ -49,11 +48,11 @@ mod planted_bugs;
 mod propose;
 mod raft;
 mod read;
-pub mod repair;
-mod startup_repair;
+mod repair_queue;
 mod status;
 mod write_trace;
 
+pub use append_guard::AppendGuard;
 pub use error::{EnterError, ProposeError, ReadIndexError, RequestRejection, StartError};
 pub use leadership::failure_detection::DetectorStatus;
 pub use log::{archive_floor::ArchiveFloor, disk_space::frees_space};
@@ -62,7 +61,7 @@ pub use mainstay_failure_detector::{
 };
 pub use mainstay_kv::ArchiveAck;
 pub use mainstay_peer::{
-    entry::log_order_key,
+    log_id::log_order_key,
     member_record::{MemberRecord, Reservation, peer_address_of},
     message::{
         AutopilotAction, AutopilotDecision, AutopilotState, BootstrapPeer, CompletedLeaderTransfer,
@@ -98,6 +97,8 @@ pub use node::{
     applied_log::AppliedLogError,
     claim::ClaimError,
     integrity::IntegrityStatus,
+    member::ClusterMember,
+    open::OpenedNode,
     options::{BootstrapMode, Options},
 };
 pub use offline::initial_state::NewClusterError;
@@ -110,14 +111,7 @@ pub use propose::{
     format_upgrade::{BlockedFormatUpgrade, OtherSiteFormat},
     priority_lanes::ProposeOptions,
 };
-pub use repair::scrub::{ScrubFailure, ScrubOptions, ScrubPart, ScrubPass};
-pub use repair::{
-    events::{RepairEvent, RepairStep, record_repair_event, repair_events},
-    mode::RepairMode,
-    record::recorded_loss,
-    state::{RepairPhase, RepairStatus},
-};
-pub use startup_repair::{ArchivedEntries, ArchivedLog, StartupRepairOptions};
+pub use repair_queue::RepairInput;
 pub use status::{Counters, MemberStatus, RaftPosition, ReadOnlyReason, Role, Status};
 
 pub use write_trace::{StageTimes, TraceSpan, WRITE_STAGES, WriteRecorder, WriteStopwatch};

@@ -50,6 +50,7 @@ use crate::{
         messages::{Convert, append_outcome, vote_request},
         type_config::{RpcError, TypeConfig, Vote},
     },
+    repair_queue::{RepairInput, RepairQueue},
     write_trace::{LogTraceEvent, WriteRecorder},
 };
 
@@ -62,7 +63,7 @@ pub(crate) struct PeerNetworkFactory {
     pub(crate) store: SharedStore,
     pub(crate) storage: Storage,
     pub(crate) acknowledged: Acknowledged,
-    pub(crate) report_reversion: ReportReversion,
+    pub(crate) repair: RepairQueue,
     pub(crate) buggify: Buggify,
     pub(crate) recorder: Arc<WriteRecorder>,
     /// The cause of the current hand-over, if there is one.
@@ -97,7 +98,7 @@ impl PeerNetworkFactory {
                 id: target,
                 name: node.name.clone(),
                 acknowledged: self.acknowledged.clone(),
-                report_reversion: Arc::clone(&self.report_reversion),
+                repair: self.repair.clone(),
             },
             buggify: self.buggify.clone(),
             recorder: Arc::clone(&self.recorder),
@@ -132,15 +133,12 @@ pub(crate) struct PeerNetwork {
     connection: Option<IdleReplicationConnection>,
 }
 
-/// Tells the operator, in the given words, that the log of a member has gone back.
-type ReportReversion = Arc<dyn Fn(&str) + Send + Sync>;
-
 /// The member, as far as its acknowledgements are concerned.
 struct Follower {
     id: u64,
     name: String,
     acknowledged: Acknowledged,
-    report_reversion: ReportReversion,
+    repair: RepairQueue,
 }
 
 impl Follower {
@@ -152,7 +150,7 @@ impl Follower {
                  disk has lost writes or was put back. It is sent the entries again",
                 self.name
             );
-            (self.report_reversion)(&text);
+            self.repair.push(RepairInput::LogReverted(text));
         }
     }
 }

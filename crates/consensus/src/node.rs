@@ -2,22 +2,23 @@
 //!
 //! Its methods are here and in [`propose`], [`admin`], [`status`], [`site`], [`integrity`] and
 //! [`applied_log`].
-//! [`state`] is what a node has from its start, [`raft_node`] what it has once it is in a cluster.
-//! [`bootstrap`] creates a cluster, [`peer_server`] serves peers, [`shutdown`] stops gracefully.
+//! [`open`] starts a node. [`state`] is what a node has from its start, [`raft_node`] what it has once
+//! it is in a cluster, and [`member`] the part of that which its repair gets. [`bootstrap`] creates a
+//! cluster, [`peer_server`] serves peers, [`shutdown`] stops gracefully.
 
 mod admin;
 pub(crate) mod applied_log;
 mod bootstrap;
 pub(crate) mod claim;
-mod damaged_start;
 pub(crate) mod integrity;
+pub(crate) mod member;
 mod member_record;
+pub(crate) mod open;
 pub(crate) mod options;
 mod peer_server;
 mod placement;
 mod propose;
 mod raft_node;
-mod repair;
 mod shutdown;
 mod signals;
 mod site;
@@ -35,7 +36,9 @@ use std::{
 
 use bytes::Bytes;
 use mainstay_kv::{Settings, Store};
-use mainstay_peer::{member_record::MemberRecord, message::ClusterAssignment};
+use mainstay_peer::{
+    handshake::LocalIdentity, member_record::MemberRecord, message::ClusterAssignment,
+};
 use mainstay_replica::{
     damage::DamageReports, feed::FeedSubscription, pinned_history::PinnedKeyHistory,
     revision_authors::RevisionAuthor, shared_store::AppliedPosition, value_cache::rewrite_garbage,
@@ -46,12 +49,11 @@ use mainstay_world::{self as world, BoxFuture, Instant, Listener, World};
 use tokio::sync::watch;
 use tracing::warn;
 
-use self::{options::Options, state::NodeState};
+use self::{open::OpenedNode, options::Options, state::NodeState};
 use crate::{
     error::{EnterError, ReadIndexError, RequestRejection, StartError},
     leader::KnownLeader,
     propose::format_upgrade::{BlockedFormatUpgrade, OtherSiteFormat, format_of_members},
-    repair::record::Pending,
 };
 
 /// The pause before a proposal without a leader is tried again, unless the leader changes sooner.
@@ -84,71 +86,26 @@ struct RequestCounters {
 }
 
 impl Consensus {
-    /// Reads the data directory, replays what is known to be committed, starts all tasks and
-    /// returns. With a damaged log or snapshot it first waits for a copy from a peer.
-    ///
-    /// The bootstrap of a new cluster goes on in the background: see
-    /// [`Status::cluster_id`](crate::Status::cluster_id) and
-    /// [`Status::unavailable_reason`](crate::Status::unavailable_reason).
-    /// Call inside the node's [`world::Scope`].
+    /// Starts a node that repairs nothing: both steps of [`OpenedNode`] in one.
     ///
     /// # Errors
-    /// [`StartError`]: the directory is another node's, damaged beyond repair, or its disk fails.
+    /// As [`OpenedNode::open`] and [`OpenedNode::start`].
     pub fn start(
         options: Options,
         world: World,
         peer_listener: Box<dyn Listener>,
     ) -> BoxFuture<'static, Result<Self, StartError>> {
-        Self::start_with_store(options, world, peer_listener, None)
+        Box::pin(async move {
+            let opened = OpenedNode::open(options, world).await?;
+            let (consensus, _repair_inputs) = opened.start(peer_listener, None).await?;
+            Ok(consensus)
+        })
     }
 
-    /// As [`Self::start`]. A `store` that [`Founding::write`](crate::Founding::write) has just
-    /// written saves reading the snapshot.
-    ///
-    /// # Errors
-    /// As [`Self::start`].
-    pub fn start_with_store(
-        options: Options,
-        world: World,
-        peer_listener: Box<dyn Listener>,
-        store: Option<Store>,
-    ) -> BoxFuture<'static, Result<Self, StartError>> {
-        Box::pin(Self::begin(options, world, peer_listener, store.map(Box::new)))
-    }
-
-    async fn begin(
-        options: Options,
-        world: World,
-        mut peer_listener: Box<dyn Listener>,
-        store: Option<Box<Store>>,
-    ) -> Result<Self, StartError> {
-        let core = NodeState::open(options, world).await?;
-        let mode = core.options().bootstrap.clone();
-        core.store.preload(store);
-        if core.is_in_cluster() {
-            if !mode.founders().is_empty() {
-                bootstrap::check_cluster(&core, mode.founders()).await?;
-            }
-            damaged_start::start(&core, peer_listener.as_mut()).await?;
-        }
-        let served = Arc::clone(&core);
-        world::spawn_critical("peer-listener", async move {
-            match peer_server::accept(&served, peer_listener.as_mut()).await {}
-        });
-        if mode.is_founder(&core.options().name) && !core.is_initialised().await {
-            world::spawn_critical_job(
-                "bootstrap",
-                bootstrap::run(Arc::clone(&core), mode.founders().to_vec()),
-            );
-        }
-        if let Some(Pending::Rejoin(former)) = core.signals.repair.at_start.pending.clone()
-            && !core.is_in_cluster()
-        {
-            world::spawn_critical_job("rejoin", repair::rejoin(Arc::clone(&core), former));
-        }
-        let consensus = Self { core, counters: Arc::default() };
-        world::spawn_critical_job("member-record", member_record::keep_current(consensus.clone()));
-        Ok(consensus)
+    /// How this node introduces itself to peers.
+    #[must_use]
+    pub fn local_identity(&self) -> Arc<LocalIdentity> {
+        self.core.local_identity()
     }
 
     /// The damage that this node has found in its own state and not repaired yet.

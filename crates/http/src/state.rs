@@ -9,6 +9,7 @@ use mainstay_consensus::Consensus;
 use mainstay_disaster_recovery::{Archiver, PairHandle, Sites};
 use mainstay_etcd::EtcdApi;
 use mainstay_monitoring::{Metrics, MonitoredNode, Reliability, RequestCounters};
+use mainstay_repair::Repairs;
 use mainstay_service::{
     Access, Authorized, Denied, Identity, RequestContext, Service, request_limits::BodyBudget,
 };
@@ -23,6 +24,8 @@ use crate::{
 pub struct AppState {
     /// The store.
     pub service: Service,
+    /// The repair of the node.
+    pub repairs: Repairs,
     /// The etcd API.
     pub etcd: EtcdApi,
     /// The counters of requests.
@@ -85,8 +88,16 @@ impl ClientPortState {
 impl AppState {
     /// The parts that the monitor reads.
     pub fn observed<'a>(&'a self, consensus: &'a Consensus) -> MonitoredNode<'a> {
-        let Self { reliability, service, requests, etcd, sites, .. } = self;
-        MonitoredNode { reliability, service, consensus, requests, etcd, sites: sites.as_ref() }
+        let Self { reliability, service, repairs, requests, etcd, sites, .. } = self;
+        MonitoredNode {
+            reliability,
+            service,
+            consensus,
+            repairs,
+            requests,
+            etcd,
+            sites: sites.as_ref(),
+        }
     }
 
     /// Admits every user to the state of the deployment.

@@ -51,6 +51,7 @@ impl Metrics {
         let sources = Arc::new(NodeMetricsCollector {
             service: node.service.clone(),
             consensus: node.consensus.clone(),
+            repairs: node.repairs.clone(),
             etcd: node.etcd.clone(),
             sites: node.sites.cloned(),
             connections: Box::new(connections),

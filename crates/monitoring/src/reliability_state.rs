@@ -17,6 +17,7 @@ use mainstay_api::{CircuitBreaker, ErrorBudget, HealthMonitor, Warnings};
 use mainstay_consensus::Consensus;
 use mainstay_disaster_recovery::Sites;
 use mainstay_etcd::EtcdApi;
+use mainstay_repair::Repairs;
 use mainstay_service::Service;
 use mainstay_world::{Buggify, History, TaskSupervisor, World, task_supervisor, wall_clock_ms};
 
@@ -61,6 +62,8 @@ pub struct MonitoredNode<'a> {
     pub service: &'a Service,
     /// Consensus and the store, which the node reads for itself without authorization.
     pub consensus: &'a Consensus,
+    /// The repair of the node.
+    pub repairs: &'a Repairs,
     /// The counters of the native API.
     pub requests: &'a Arc<RequestCounters>,
     /// The etcd API, which counts its own calls.

@@ -28,7 +28,7 @@ pub fn of(
 ) -> Report<AllSettings> {
     let mut report = present_state(node, certificates, free_bytes);
     report.detector = detector_status::of(node.consensus, ELECTIONS_MAX);
-    report.repairs = repairs::repairs_report(node.consensus, REPAIR_EVENTS_MAX);
+    report.repairs = repairs::repairs_report(node.repairs, REPAIR_EVENTS_MAX);
     report
 }
 
@@ -47,7 +47,7 @@ pub fn present_state(
     report.backup = archive_status::report(node.sites.map(Sites::archiver), consensus);
     report.warnings = node.reliability.warnings(consensus);
     report.times = detector_status::times(consensus);
-    report.integrity = integrity_status::of(consensus);
-    report.repairs = repairs::repairs_report(consensus, 0);
+    report.integrity = integrity_status::of(consensus, node.repairs);
+    report.repairs = repairs::repairs_report(node.repairs, 0);
     report
 }

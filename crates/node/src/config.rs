@@ -38,9 +38,10 @@ use std::{
 };
 
 use mainstay_api::SettingsChange;
-use mainstay_consensus::{BootstrapMode, BootstrapPeer, RepairMode, ScrubOptions, Versions};
+use mainstay_consensus::{BootstrapMode, BootstrapPeer, Versions};
 use mainstay_kv::Settings;
 pub use mainstay_monitoring::{Percent, ReliabilityConfig};
+use mainstay_repair::{RepairMode, ScrubOptions};
 pub use mainstay_service::parse_duration;
 use mainstay_service::{Protection, QUOTA_BYTES_MIN};
 

@@ -53,11 +53,11 @@ pub use config::{
 pub use join::JoinError;
 #[expect(deprecated, reason = "programs may still use it")]
 pub use lifecycle::Life;
-pub use lifecycle::{ExitReason, NodeFuture, run, run_in, run_observed, runtime};
+pub use lifecycle::{ExitReason, NodeFuture, StartedNode, run, run_in, run_observed, runtime};
 pub use listeners::Listeners;
 pub use mainstay_client::doctor;
-pub use mainstay_consensus::{RepairMode, ScrubOptions};
 pub use mainstay_monitoring::{ReceiverError, WebhookFormat};
+pub use mainstay_repair::{RepairMode, ScrubOptions};
 pub use mainstay_service::{AUDIT_TARGET, FIXED_MEMORY_PERCENT, Protection};
 pub use mainstay_storage::{LogPosition, StorageOptions, ValueOptions};
 pub use run_error::RunError;

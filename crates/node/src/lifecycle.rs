@@ -5,10 +5,12 @@
 //! shutdown runs in reverse: the server refuses new requests while leadership is transferred,
 //! running requests finish with the next leader, then consensus stops. After the failure of a
 //! critical task any of these steps may hang, so the shutdown gets a short time limit.
-//! [`restarts`] runs the node again when a repair needs that.
+//! [`start`] starts consensus, also on damaged files, and [`restarts`] runs the node again when a
+//! repair needs that.
 
 mod memory_check;
 mod restarts;
+mod start;
 
 use std::{
     convert::Infallible,
@@ -33,6 +35,7 @@ use mainstay_http::{
 use mainstay_monitoring::{
     Metrics, MonitoredNode, Reliability, SledHistory, VERSION, monitor, record_last_run,
 };
+use mainstay_repair::StartRepairOptions;
 use mainstay_service::{InFlightLimits, Service};
 use mainstay_storage::{StorageOptions, ValueOptions};
 use mainstay_world::{
@@ -45,7 +48,11 @@ use tokio::{
 };
 use tracing::{error, info, warn};
 
-use self::restarts::{KeptSockets, Sockets};
+pub use self::start::StartedNode;
+use self::{
+    restarts::{KeptSockets, Sockets},
+    start::Start,
+};
 use crate::{
     config::{ArchiveConfig, Config, MetricsAccess, RuntimeKind, value_cache::default_cache_bytes},
     default_quota::default_quota_bytes,
@@ -139,8 +146,8 @@ pub type Life<'a> = NodeFuture<'a>;
 /// The node stops when this future completes.
 type ShutdownSignal<'a> = Pin<Box<dyn Future<Output = ()> + Send + 'a>>;
 
-/// Is called with the consensus of a node after each start, and with `None` before a restart.
-type ConsensusObserver<'a> = Box<dyn FnMut(Option<&Consensus>) + Send + 'a>;
+/// Is called with the node after each start, and with `None` before a restart.
+type StartObserver<'a> = Box<dyn FnMut(Option<&StartedNode>) + Send + 'a>;
 
 /// What all runs of a node have in common.
 struct NodeSetup<'a> {
@@ -149,7 +156,7 @@ struct NodeSetup<'a> {
     /// Only in a development cluster.
     faults: Option<FaultInjector>,
     storage: StorageOptions,
-    observe: ConsensusObserver<'a>,
+    observe: StartObserver<'a>,
     shutdown: ShutdownSignal<'a>,
 }
 
@@ -222,7 +229,7 @@ async fn open_and_run(
         systemd::notify(systemd::SystemdState::Stopping);
     });
 
-    let observe = Box::new(|started: Option<&Consensus>| {
+    let observe = Box::new(|started: Option<&StartedNode>| {
         if started.is_some() {
             systemd::notify(systemd::SystemdState::Ready);
         }
@@ -246,11 +253,11 @@ pub fn run_in<'a>(
     config: Config,
     shutdown: impl Future<Output = ()> + Send + 'a,
 ) -> NodeFuture<'a> {
-    run_observed(world, listeners, config, StorageOptions::default(), |_consensus| {}, shutdown)
+    run_observed(world, listeners, config, StorageOptions::default(), |_started| {}, shutdown)
 }
 
-/// Like [`run_in`], with configurable log sizes. `observe` is called with the node's consensus
-/// after each start, so that simulations can inspect the node, and with `None` when it must let go
+/// Like [`run_in`], with configurable log sizes. `observe` is called with the node after each
+/// start, so that simulations can inspect it, and with `None` when it must let go
 /// of it for a restart.
 ///
 /// # Errors
@@ -260,7 +267,7 @@ pub fn run_observed<'a>(
     listeners: Listeners,
     config: Config,
     storage: StorageOptions,
-    observe: impl FnMut(Option<&Consensus>) + Send + 'a,
+    observe: impl FnMut(Option<&StartedNode>) + Send + 'a,
     shutdown: impl Future<Output = ()> + Send + 'a,
 ) -> NodeFuture<'a> {
     let (observe, shutdown) = (Box::new(observe), Box::pin(shutdown));
@@ -321,24 +328,43 @@ async fn start_and_serve(
         Reliability::open(config.name.clone(), config.reliability.clone(), &mut world)?;
     let witness_user = sites::witness_user(config)?;
     let mut options = consensus_options(config, &world, &sockets, storage.clone());
-    let Sockets { mut client, peer, probes } = sockets;
+    let Sockets { mut client, mut peer, probes } = sockets;
     let probes = probe_listener(probes, config);
     let mut probing = probes.serve();
     let client_addr = bound_address(&client, &config.client_addr);
     let peer_addr = bound_address(&peer, &config.peer_addr);
     let floor = archive::floor(config);
     options.archive_floor = floor.clone();
-    options.startup_repair.archive = archive::log_copy(config, &world);
-    let waiting = options.startup_repair.waiting.subscribe();
+    let repair_options = StartRepairOptions {
+        mode: config.repair,
+        archive: archive::log_copy(config, &world),
+        ..StartRepairOptions::default()
+    };
+    let waiting = repair_options.waiting.subscribe();
     probes.explain_with(waiting.clone());
-    let consensus = tokio::select! {
+    let starting = Box::pin(async {
+        let world = tls.world_of_peers(&world);
+        let store = etcd_data::convert_if_due(config, &options, &world, &mut peer).await?;
+        let start = Start {
+            options,
+            repair_options,
+            scrub_options: config.scrub,
+            rebuild_patience: config.join_timeout,
+            world,
+            peer_listener: peer,
+            store,
+        };
+        Ok::<_, RunError>(start.run().await?)
+    });
+    let started_node = tokio::select! {
         biased;
         () = shutdown.as_mut() => return Ok(RunEnd::Exit(ExitReason::Requested)),
-        started = etcd_data::start_consensus(config, options, tls.world_of_peers(&world), Box::new(peer)) => started?,
+        started = starting => started?,
         never = reject_while_starting(&mut client, Some(waiting)) => match never {},
         never = &mut probing => match never {},
     };
-    observe(Some(&consensus));
+    observe(Some(&started_node));
+    let StartedNode { consensus, repairs } = started_node;
     let archiver = archive::start(config, &world, &consensus, floor);
     let sites = archiver
         .clone()
@@ -359,6 +385,7 @@ async fn start_and_serve(
         reliability: &reliability,
         service: &service,
         consensus: &consensus,
+        repairs: &repairs,
         requests: &requests,
         etcd: &etcd,
         sites: sites.as_ref(),
@@ -371,6 +398,7 @@ async fn start_and_serve(
         etcd,
         requests,
         metrics,
+        repairs,
         are_metrics_public: config.security.metrics_access == MetricsAccess::All,
         archive: config.archive.as_ref().map(ArchiveConfig::access),
         reliability,
@@ -391,8 +419,8 @@ async fn start_and_serve(
         biased;
         failure = tasks.critical_failure() => Err(RunError::Task(failure)),
         reason = wait_for_exit(&consensus, shutdown) => Ok(RunEnd::Exit(reason)),
-        () = consensus.restart_needed() => Ok(RunEnd::Restart(consensus.applied())),
-        Err(error) = join_if_needed(&consensus, &world, config) => Err(RunError::Join(error)),
+        () = node.repairs.restart_needed() => Ok(RunEnd::Restart(consensus.applied())),
+        Err(error) = join_if_needed(&consensus, &world, config), if !node.repairs.is_rejoining() => Err(RunError::Join(error)),
         never = run_loops(&node, &consensus, &console, config) => match never {},
         never = &mut probing => match never {},
     };
@@ -451,9 +479,6 @@ async fn join_if_needed(
     world: &World,
     config: &Config,
 ) -> Result<(), JoinError> {
-    if consensus.is_rejoining() {
-        return Ok(());
-    }
     if let BootstrapMode::Claim(peers) = &config.birth {
         return claim(consensus, peers, config.join_timeout).await;
     }
@@ -591,10 +616,6 @@ fn consensus_options(
             proposed_options::of(config, world),
             config.sites.begins_as_standby,
         ),
-        repair: config.repair,
-        repair_tasks: Some(mainstay_repair::start),
-        startup_repair: mainstay_consensus::StartupRepairOptions::default(),
-        scrub: config.scrub,
         versions: config.versions,
     }
 }

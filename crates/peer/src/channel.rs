@@ -31,6 +31,7 @@ use crate::{
     handshake::{ConnectionKind, HandshakeError, HandshakeRefusal, LocalIdentity, connect},
     link_times::{LinkTimes, OwnTimes},
     message::{PeerRequest, PeerResponse, REQUEST, RESPONSE},
+    timeouts::RESPONSE_MAX,
     traffic::PeerTrafficCounters,
 };
 
@@ -39,9 +40,6 @@ const CALLS_WAITING_MAX: usize = 4096;
 
 /// The number of bytes after which waiting calls are written, even if there are more.
 const WRITE_BYTES_MAX: usize = 1024 * 1024;
-
-/// The longest wait for a peer that is not known to be dead: for a connection, and for a response.
-pub const RESPONSE_MAX: Duration = Duration::from_secs(10);
 
 /// The time limit for connecting to a node that is asked only once, so that nothing is measured.
 const FIRST_CONTACT_MAX: Duration = Duration::from_secs(5);

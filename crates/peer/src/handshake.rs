@@ -20,6 +20,7 @@
 mod error;
 
 use mainstay_replica::versions::{ActiveFormatVersion, PeerVersions, Versions, holds};
+use mainstay_storage::Identity;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
@@ -140,6 +141,11 @@ impl LocalIdentity {
             secret: ClusterSecret::default(),
             moved: MovedMembers::default(),
         }
+    }
+
+    /// The owner that this node's files name.
+    pub const fn owner(&self) -> Identity {
+        Identity { cluster_id: self.cluster_id, node_id: self.node_id, epoch: self.epoch }
     }
 
     /// The times of this node before it has measured anything.

@@ -33,6 +33,7 @@ pub mod handshake;
 pub mod in_flight;
 pub mod link;
 pub mod link_times;
+pub mod log_id;
 pub mod log_throttle;
 pub mod member_record;
 pub mod membership;

@@ -21,14 +21,14 @@ use mainstay_world::{self as world, Instant, Net};
 use tokio::sync::{oneshot, watch};
 
 use crate::{
-    channel::{Connection, Dialer, RESPONSE_MAX, RpcChannel},
+    channel::{Connection, Dialer, RpcChannel},
     handshake::{ConnectionKind, LocalIdentity},
     link_times::{LinkTimes, OwnTimes},
     member_record::MemberRecord,
     message::HeartbeatResponse,
     read_acks::ReadAcks,
     sample_buffer::SampleBuffer,
-    timeouts::SharedTimeouts,
+    timeouts::{RESPONSE_MAX, SharedTimeouts},
     traffic::PeerTrafficCounters,
 };
 

@@ -12,7 +12,7 @@ use std::{
 use mainstay_resilience::LatencyEstimate;
 use mainstay_world::Instant;
 
-use crate::{channel::RESPONSE_MAX, timeouts::Timeouts};
+use crate::timeouts::{RESPONSE_MAX, Timeouts};
 
 /// After this time without a sync, nothing is said of how fast a disk is now.
 const SYNC_SHOWN_FOR: Duration = Duration::from_secs(60);

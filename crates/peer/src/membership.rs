@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{entry::LogId, member_record::MemberRecord};
+use crate::{log_id::LogId, member_record::MemberRecord};
 
 /// Voters and learners. Invariant: no set of voters is empty, and every voter has a record.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

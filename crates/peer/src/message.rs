@@ -46,7 +46,7 @@ pub use self::{
         VoteResponse,
     },
     repair::{Application, RepairGrantKind, RepairRequest, RepairResponse, VoterReport},
-    secret::{ClusterSecretRequest, ClusterSecretResponse},
+    secret::{ClusterSecretRequest, ClusterSecretResponse, SecretBytes},
     trace::SpanContext,
 };
 use mainstay_replica::{

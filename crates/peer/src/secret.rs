@@ -12,25 +12,14 @@ use std::{
 use hmac::{Hmac, Mac};
 use mainstay_storage::{Identity, PeerSecret};
 use mainstay_world::{Disk, ErrorClass};
-use serde::{Deserialize, Serialize};
 use sha2::Sha256;
 use tokio::sync::Mutex as AsyncMutex;
 use tracing::warn;
 
-use crate::message::{ClusterSecretRequest, ClusterSecretResponse};
+use crate::message::{ClusterSecretRequest, ClusterSecretResponse, SecretBytes};
 
 /// The message whose MAC identifies a secret in [`ClusterSecretRequest::Enforce`].
 const FINGERPRINT: &[u8] = b"mainstay: this secret is in force";
-
-/// The bytes of a secret; its `Debug` form does not show them.
-#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SecretBytes(pub [u8; 32]);
-
-impl fmt::Debug for SecretBytes {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("SecretBytes")
-    }
-}
 
 /// The secret as far as this node knows it. Clones share it.
 #[derive(Clone, Default)]

@@ -14,7 +14,7 @@ use tracing::{debug, warn};
 
 use crate::{
     authentication,
-    channel::{Connection, RESPONSE_MAX},
+    channel::Connection,
     frame::{FRAME_BYTES_MAX, Frame, FrameError, FrameReader, FrameWriter, split},
     handshake::{self, ConnectionKind, HandshakeError, HandshakeRefusal, Hello, LocalIdentity},
     in_flight::{InFlightGuard, InFlightRequests},
@@ -22,6 +22,7 @@ use crate::{
     log_throttle::LogThrottle,
     message::{PeerRequest, PeerResponse, REQUEST, RESPONSE},
     rejections,
+    timeouts::RESPONSE_MAX,
 };
 
 /// The maximum number of connections; members need four each.
@@ -240,6 +241,15 @@ impl<H: PeerHandler> PeerServer<H> {
                     });
                 }
             }
+        }
+    }
+}
+
+/// Closes every connection, so that peers learn at once that no node runs here.
+pub async fn close_connections(listener: &mut dyn Listener) -> Infallible {
+    loop {
+        if listener.accept().await.is_err() {
+            world::sleep(ACCEPT_PAUSE).await;
         }
     }
 }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use mainstay_storage::LogPosition;
 use serde::{Deserialize, Serialize};
 
-use crate::{entry::LogId, membership::StoredMembership};
+use crate::{log_id::LogId, membership::StoredMembership};
 
 /// The largest meta record of a snapshot in bytes.
 const SNAPSHOT_META_BYTES_MAX: usize = 1024 * 1024;

@@ -4,13 +4,16 @@
 //! network with fast disks, and come from the settings where there is one. The times concern
 //! liveness only, so nodes need not agree on them.
 //!
-//! Pure: `peer::link_times` supplies the measurements.
+//! Pure: `link_times` supplies the measurements.
 
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
+
+/// The longest wait for a peer that is not known to be dead: for a connection, and for a response.
+pub const RESPONSE_MAX: Duration = Duration::from_secs(10);
 
 /// The longest round trip between members that is supported.
 pub const ROUND_TRIP_MAX: Duration = Duration::from_secs(1);

@@ -1,26 +1,40 @@
-//! Finds and repairs the damage of a running node, without an operator (ADR 31).
+//! Finds and repairs the damage of a node, without an operator (ADR 30, ADR 31).
 //!
-//! `scrub` and `file_watch` find it. `policy` chooses the next step, `task` carries it out, and
-//! `files` and `values` are the steps that need no restart. All that they need of the node is a
-//! [`RepairHandle`]. What speaks the peer protocol is in `mainstay_consensus`: the comparison of
-//! hashes, the grants, and the repair at the start.
+//! ```text
+//! start        the remedies for a start that has failed; `start::remedy` chooses among them
+//! running      what finds damage while Raft runs, and repairs it; `running::policy` chooses the steps
+//! repairs      [`Repairs`], which starts those tasks and reports on them
+//! copies       describes this node's log to a peer, and gives it entries
+//! record       what outlasts a restart; `limit` says how often a repair may be tried
+//! state        what the tasks of one run share; `events` are for people
+//! ```
 //!
-//! Start reading at `policy.rs`.
+//! Start reading at `start/remedy.rs` or `running/policy.rs`. The crate knows no type of the Raft
+//! library, and `mainstay_consensus` does not know this crate.
 
-mod file_watch;
-mod files;
-mod policy;
-mod scrub;
-mod task;
-mod values;
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "a test is no node"))]
 
-use mainstay_consensus::repair::{RepairHandle, ScrubRequests};
-use mainstay_world as world;
+mod archived_log;
+mod copies;
+mod events;
+mod known_peers;
+mod limit;
+mod mode;
+mod record;
+mod repairs;
+mod running;
+mod scrub_state;
+mod start;
+mod state;
 
-/// Starts the tasks that scrub and repair the node; the value for `Options::repair_tasks` of
-/// consensus.
-pub fn start(node: RepairHandle, requests: ScrubRequests) {
-    let scrubbed = node.clone();
-    world::spawn_critical_job("scrub", async move { scrub::run(&scrubbed, requests).await });
-    world::spawn_critical_job("repair", Box::pin(task::RepairTask::new(node).run()));
-}
+pub use archived_log::{ArchivedEntries, ArchivedLog};
+pub use events::RepairEvent;
+pub use mode::RepairMode;
+pub use record::recorded_loss;
+pub use repairs::Repairs;
+pub use scrub_state::{ScrubFailure, ScrubOptions, ScrubPart, ScrubPass, ScrubResults};
+pub use start::{
+    StartRepair, StartRepairOptions,
+    remedy::{Outcome, Remedy, StartDamage, StartFacts, Tried, remedy},
+};
+pub use state::{RepairPhase, RepairStatus};

@@ -1,6 +1,6 @@
 //! What the comparison of state hashes has established, for everything that depends on it.
 //!
-//! `integrity::comparison` writes it. Proposals, snapshots, the archive and the status read it.
+//! `mainstay_repair` writes it. Proposals, snapshots, the archive and the status read it.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 

@@ -105,21 +105,6 @@ impl SharedStore {
         *self.inner.preloaded.lock().unwrap_or_else(PoisonError::into_inner) = store;
     }
 
-    /// Forgets what a start has applied before it failed. Nobody has read the store yet.
-    pub fn reset_after_failed_start(&self) {
-        *self.lock_mut() = Store::new();
-        self.authors().clear();
-        self.hashes().clear();
-        self.replace_removed(BTreeSet::new());
-        self.inner.applied_index.send_replace(0);
-        self.inner.applied_term.store(0, Ordering::Release);
-        let revision = self.read(Store::revision);
-        self.inner.position.send_modify(|position| {
-            *position =
-                AppliedPosition { sequence: 0, revision, generation: position.generation + 1 };
-        });
-    }
-
     /// Notes by how many bytes compression has shortened an entry that is applied.
     pub fn note_saved_log_bytes(&self, bytes: usize) {
         self.inner.saved_log_bytes.fetch_add(bytes as u64, Ordering::Relaxed);

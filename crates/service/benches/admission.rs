@@ -122,10 +122,6 @@ async fn open(directory: &Path) -> Outcome<Service> {
         settings: Settings::default(),
         storage: Default::default(),
         archive_floor: ArchiveFloor::default(),
-        scrub: Default::default(),
-        repair: mainstay_consensus::RepairMode::On,
-        repair_tasks: None,
-        startup_repair: mainstay_consensus::StartupRepairOptions::default(),
         gate: WriteGate::default(),
         versions: Versions::default(),
     };

@@ -20,17 +20,17 @@ const LAYERS: &[&[&str]] = &[
         "leader",
         "planted_bugs",
         "raft",
+        "repair_queue",
         "status",
         "write_trace",
     ],
     &["apply"],
-    &["network"],
+    &["append_guard", "network"],
     &["node_handle"],
     &["log"],
     &["propose", "read"],
     &["leadership"],
     &["members"],
-    &["integrity"],
 ];
 
 #[test]

@@ -13,7 +13,8 @@ use mainstay_chaos::{
     timeline::{FaultKind, Role},
     workload::{AdminOp, Workload},
 };
-use mainstay_consensus::{ElectionCause, RepairMode};
+use mainstay_consensus::ElectionCause;
+use mainstay_repair::RepairMode;
 use mainstay_scenario::Fault;
 
 /// Three nodes and a spare host with the usual clients.

@@ -9,16 +9,14 @@ use std::io;
 
 use futures_util::stream;
 use mainstay_kv::RestoreError;
-use mainstay_replica::{
-    damage::{Damage, FileDamage},
-    values::load::ValueError,
-};
+use mainstay_replica::values::load::ValueError;
 use mainstay_storage::{LogEntry, SnapshotReadError};
 use openraft::storage::RaftStateMachine;
 use tracing::info;
 
 use crate::{
     apply::{StateMachine, snapshot::stored_snapshot},
+    error::StartError,
     raft::entry::entry_of,
 };
 
@@ -29,14 +27,15 @@ impl StateMachine {
     /// Applies the stored snapshot and log, up to the saved commit index.
     ///
     /// # Errors
-    /// A committed entry cannot be applied, or the snapshot cannot be loaded; that has been reported.
-    pub(super) async fn replay(&mut self) -> io::Result<()> {
-        self.load_snapshot().await.inspect_err(|error| {
-            if let Some((info, offset)) = self.storage.snapshot().zip(damaged_offset(error)) {
-                let place = FileDamage { file: info.file_name, offset };
-                self.store.damage().report(Damage::Snapshot(place));
-            }
-        })?;
+    /// A committed entry cannot be applied, or the snapshot cannot be loaded.
+    pub(crate) async fn replay(&mut self) -> Result<(), StartError> {
+        let replayed = self.apply_stored().await;
+        self.is_replayed = true;
+        replayed.map_err(|source| self.start_error(source))
+    }
+
+    async fn apply_stored(&mut self) -> io::Result<()> {
+        self.load_snapshot().await?;
         let Some(committed) = self.storage.committed() else { return Ok(()) };
         let first = self.last_applied.as_ref().map_or(0, |last| last.index + 1);
         let mut next = first;
@@ -45,9 +44,7 @@ impl StateMachine {
             let Some(entries) = entries.ok().filter(|read| starts_at(read, next)) else { break };
             next += entries.len() as u64;
             let entries = entries.into_iter().map(|stored| Ok((entry_of(stored)?, None)));
-            self.apply(stream::iter(entries))
-                .await
-                .inspect_err(|error| self.report_lost_value(error))?;
+            self.apply(stream::iter(entries)).await?;
         }
         if next > first {
             info!(
@@ -59,13 +56,14 @@ impl StateMachine {
     }
 
     /// A snapshot whose value an entry needs in vain is as damaged as one that cannot be read.
-    fn report_lost_value(&self, error: &io::Error) {
-        let lost = error.get_ref().and_then(|cause| cause.downcast_ref::<ValueError>());
-        if let Some((lost, info)) = lost.zip(self.storage.snapshot()) {
-            self.store.damage().report(Damage::Value(lost.place.clone()));
-            self.store
-                .damage()
-                .report(Damage::Snapshot(FileDamage { file: info.file_name, offset: 0 }));
+    fn start_error(&self, source: io::Error) -> StartError {
+        let lost = source.get_ref().and_then(|cause| cause.downcast_ref::<ValueError>());
+        let value_file = lost.map(|lost| lost.place.file.clone());
+        match self.storage.snapshot() {
+            Some(info) if value_file.is_some() || is_snapshot_damage(&source) => {
+                StartError::Snapshot { file: info.file_name, value_file, source }
+            }
+            Some(_) | None => StartError::Consensus(Box::new(source)),
         }
     }
 
@@ -76,19 +74,12 @@ impl StateMachine {
     }
 }
 
-/// Where the snapshot is damaged, if that is why it cannot be loaded; 0 if it is its content.
-fn damaged_offset(error: &io::Error) -> Option<u64> {
-    let cause = error.get_ref()?;
-    match cause.downcast_ref() {
-        Some(
-            SnapshotReadError::Read { offset, .. } | SnapshotReadError::Damaged { offset, .. },
-        ) => Some(*offset),
-        Some(SnapshotReadError::Foreign { .. }) => Some(0),
-        None => match cause.downcast_ref()? {
-            RestoreError::NewerFormat { .. } => None,
-            _ => Some(0),
-        },
-    }
+/// Whether `error` says that the snapshot cannot be read, or that its content is no store.
+fn is_snapshot_damage(error: &io::Error) -> bool {
+    let Some(cause) = error.get_ref() else { return false };
+    let is_malformed =
+        |restore: &RestoreError| !matches!(restore, RestoreError::NewerFormat { .. });
+    cause.is::<SnapshotReadError>() || cause.downcast_ref().is_some_and(is_malformed)
 }
 
 fn starts_at(entries: &[LogEntry], index: u64) -> bool {
@@ -174,7 +165,8 @@ mod tests {
         let versions = Versions::default();
         let mut machine =
             StateMachine::new(store.clone(), storage, Buggify::none(), versions, failure);
-        let (applied, _members) = machine.applied_state().await.expect("it can be applied");
+        machine.replay().await.expect("it can be applied");
+        let (applied, _members) = machine.applied_state().await.expect("it is known");
         assert_eq!(applied.map(|last| last.index), Some(committed));
         assert_eq!(store.read(Store::sequence), committed + 1);
         let frames = ENTRIES / BATCH as u64;

@@ -35,7 +35,7 @@ impl ArchiveFloor {
     }
 
     /// Asks for the entries up to `index` to be archived without a delay.
-    pub(crate) fn hurry(&self, index: u64) {
+    pub fn hurry(&self, index: u64) {
         self.0.awaited.fetch_max(index, Ordering::Relaxed);
     }
 
@@ -52,7 +52,7 @@ impl ArchiveFloor {
     }
 
     /// The last entry that need not be kept; `None` if there is no archive.
-    pub(crate) fn archived(&self) -> Option<u64> {
+    pub fn archived(&self) -> Option<u64> {
         (self.0.bytes_max > 0).then(|| self.0.archived.load(Ordering::Relaxed))
     }
 }

@@ -47,10 +47,9 @@ pub(crate) enum RelocationRefusal {
 pub(crate) async fn load(
     world: &World,
     own: &LocalIdentity,
-    identity: Identity,
     own_address: &str,
 ) -> Result<(), RelocationRefusal> {
-    let changes = AddressChange::load_all(&world.log_disk, &identity).await;
+    let changes = AddressChange::load_all(&world.log_disk, &own.owner()).await;
     let changes = changes.map_err(RelocationRefusal::Unreadable)?;
     if let Some(change) = changes.iter().find(|change| change.node_id == own.node_id)
         && change.to != own_address

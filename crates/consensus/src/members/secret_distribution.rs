@@ -10,8 +10,10 @@ use std::{collections::BTreeSet, time::Duration};
 
 use futures_util::future::join_all;
 use mainstay_peer::{
-    message::{ClusterSecretRequest, ClusterSecretResponse, PeerRequest, PeerResponse},
-    secret::{ClusterSecret, SecretBytes},
+    message::{
+        ClusterSecretRequest, ClusterSecretResponse, PeerRequest, PeerResponse, SecretBytes,
+    },
+    secret::ClusterSecret,
 };
 use mainstay_replica::versions::PROOFS_SINCE;
 use mainstay_world as world;

@@ -8,11 +8,7 @@ use mainstay_replica::{
 };
 use mainstay_world::BoxFuture;
 
-use crate::{
-    error::RequestRejection,
-    node::Consensus,
-    repair::scrub::{ScrubPart, ScrubPass, ScrubResults},
-};
+use crate::{error::RequestRejection, node::Consensus};
 
 /// What a node knows about the soundness of its state.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -23,8 +19,6 @@ pub struct IntegrityStatus {
     pub confirmed: Option<Confirmation>,
     /// The sequence at which the voters differ without a majority, while writes are refused.
     pub disputed_sequence: Option<u64>,
-    /// The last complete and sound pass over each part since the start.
-    pub verified: BTreeMap<ScrubPart, ScrubPass>,
     /// The members that respond and have reported damage or a dispute, this node included.
     pub members: BTreeMap<u64, MemberIntegrity>,
 }
@@ -47,7 +41,7 @@ impl Consensus {
         Box::pin(self.core.store.confirm(index))
     }
 
-    /// The results of comparison and scrub.
+    /// The known damage, and the results of the comparison.
     #[must_use]
     pub fn integrity(&self) -> IntegrityStatus {
         let mut status = IntegrityStatus { damage: self.damage().all(), ..Default::default() };
@@ -60,19 +54,7 @@ impl Consensus {
         let members = others.chain([own]);
         status.members = members.filter(|(_id, it)| *it != MemberIntegrity::default()).collect();
         (status.confirmed, status.disputed_sequence) = (state.confirmed, state.disputed_sequence);
-        status.verified = running.scrub.verified();
         status
-    }
-
-    /// Verifies all parts now, at full speed; damage is also reported. Concurrent calls take turns.
-    ///
-    /// # Errors
-    /// [`RequestRejection::NotReady`].
-    pub fn scrub(&self) -> BoxFuture<'_, Result<ScrubResults, RequestRejection>> {
-        Box::pin(async move {
-            let running = self.core.running().ok_or(RequestRejection::NotReady)?;
-            running.scrub.request().await.ok_or(RequestRejection::NotReady)
-        })
     }
 
     /// Verifies the store in memory now, at full speed; returns its logical bytes.

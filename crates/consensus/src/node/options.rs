@@ -1,15 +1,19 @@
 //! The options with which a node is started.
 
 use mainstay_kv::Settings;
-use mainstay_peer::message::BootstrapPeer;
-use mainstay_replica::{versions::Versions, write_gate::WriteGate};
-use mainstay_storage::StorageOptions;
-
-use crate::{
-    log::archive_floor::ArchiveFloor,
-    repair::{RepairHandle, ScrubRequests, mode::RepairMode, scrub::ScrubOptions},
-    startup_repair::StartupRepairOptions,
+use mainstay_peer::{
+    handshake::LocalIdentity,
+    member_record::MemberRecord,
+    message::{BootstrapPeer, BootstrapState},
+    secret::ClusterSecret,
 };
+use mainstay_replica::{
+    versions::{ActiveFormatVersion, Versions},
+    write_gate::WriteGate,
+};
+use mainstay_storage::{NodeRecord, StorageOptions};
+
+use crate::log::archive_floor::ArchiveFloor;
 
 /// The options with which a node is started.
 #[derive(Debug, Clone)]
@@ -36,20 +40,70 @@ pub struct Options {
     pub settings: Settings,
     /// Limits of the log's size.
     pub storage: StorageOptions,
-    /// The pace of the scrub.
-    pub scrub: ScrubOptions,
     /// What the archive needs of the log.
     pub archive_floor: ArchiveFloor,
     /// Decides whether the site may write; it has the options that propose replicated rules.
     pub gate: WriteGate,
-    /// What the node does about damage to its own state.
-    pub repair: RepairMode,
-    /// Starts the tasks that scrub and repair the running node; without them, neither happens.
-    pub repair_tasks: Option<fn(RepairHandle, ScrubRequests)>,
-    /// What a start on damaged files needs.
-    pub startup_repair: StartupRepairOptions,
     /// Supported protocols and formats; only tests change them.
     pub versions: Versions,
+}
+
+impl Options {
+    /// How the node of `directory` introduces itself to peers.
+    pub fn local_identity(
+        &self,
+        directory: &NodeRecord,
+        format: ActiveFormatVersion,
+    ) -> LocalIdentity {
+        LocalIdentity {
+            cluster_id: directory.cluster_id,
+            epoch: directory.epoch,
+            node_id: directory.node_id,
+            versions: self.versions,
+            format,
+            name: self.name.clone(),
+            heartbeat_ms: self.settings.heartbeat_ms,
+            election_timeout_ms_min: self.settings.election_timeout_ms_min,
+            election_timeout_ms_max: self.settings.election_timeout_ms_max,
+            secret: ClusterSecret::default(),
+            moved: Default::default(),
+        }
+    }
+
+    /// The member record of the node with this id, in the layout that every version reads.
+    pub fn member_record(&self, node_id: u64) -> MemberRecord {
+        MemberRecord {
+            name: self.name.clone(),
+            directory_id: node_id,
+            peer_address: self.peer_address.clone(),
+            client_urls: self.client_urls.clone(),
+            zone: self.zone.clone(),
+            site: self.site.clone(),
+            version: self.version.clone(),
+            ..MemberRecord::default()
+        }
+    }
+
+    /// What the node reports to peers that create a cluster.
+    pub fn bootstrap_state(&self, own: &LocalIdentity, initialised: bool) -> BootstrapState {
+        BootstrapState {
+            node_id: own.node_id,
+            cluster_id: own.cluster_id,
+            record: self.member_record(own.node_id),
+            list: self.bootstrap.founders().to_vec(),
+            formats: self.versions.formats,
+            initialised,
+        }
+    }
+
+    /// The peer addresses of other nodes that these options name.
+    pub fn configured_peers(&self) -> Vec<String> {
+        if let BootstrapMode::Claim(addresses) = &self.bootstrap {
+            return addresses.clone();
+        }
+        let others = self.bootstrap.founders().iter().filter(|founder| founder.name != self.name);
+        others.map(|founder| founder.peer_address.clone()).collect()
+    }
 }
 
 /// How a node finds its cluster.

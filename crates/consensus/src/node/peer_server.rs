@@ -19,12 +19,13 @@ use tracing::warn;
 
 use crate::{
     apply::{SnapshotData, snapshot_meta},
-    node::{claim, damaged_start, state::NodeState},
+    node::{claim, state::NodeState},
     raft::{
         append_encoding::{put_append_outcome, take_append},
         messages::Convert,
         type_config::TypeConfig,
     },
+    repair_queue::RepairInput,
 };
 
 /// The number of appends of one stream that openraft may process at the same time.
@@ -61,7 +62,7 @@ impl PeerHandler for NodeState {
             ConnectionKind::Snapshot => serve_snapshot(self, reader, writer).await,
             ConnectionKind::SnapshotFetch => {
                 if let Some(running) = self.running() {
-                    Box::pin(running.send_snapshot(reader, writer)).await;
+                    running.repair.push(RepairInput::SnapshotFetch((reader, writer)));
                 }
                 Ok(())
             }
@@ -120,7 +121,7 @@ async fn handle(core: &Arc<NodeState>, peer: Option<u64>, call: PeerRequest) -> 
         _ => {}
     }
     let Some(running) = core.running() else {
-        return Box::pin(damaged_start::respond(core, peer, call)).await;
+        return PeerResponse::Refused("this node is not in a cluster yet".to_owned());
     };
     let Some(peer) = peer else {
         return PeerResponse::Refused("the calling node is in no cluster".to_owned());
@@ -193,7 +194,7 @@ async fn serve_snapshot(
     };
     let received = async {
         let last = header.last_position().into_iter();
-        if !running.loss_detector.admits_positions(leader.term, leader.node_id, last) {
+        if !running.append_guard.admits_positions(leader.term, leader.node_id, last) {
             return Err(std::io::Error::other(KEEPS_LOST_WRITES));
         }
         let target = running.storage.snapshot_target();

@@ -3,9 +3,7 @@
 //! Each task gets the [`NodeHandle`], and the few parts that are its own. All are critical: a
 //! failure ends the node. Those that return when the storage has failed are jobs.
 
-mod copy_requests;
 mod peer_requests;
-mod repair_tasks;
 
 use std::{
     sync::{Arc, Mutex, atomic::AtomicU64},
@@ -19,15 +17,15 @@ use mainstay_peer::{
 };
 use mainstay_replica::shared_store::SharedStore;
 use mainstay_storage::Storage;
-use mainstay_world::{self as world, Buggify, World};
+use mainstay_world::{self as world, World};
 use openraft::{Config, Raft, SnapshotPolicy};
 use tokio::sync::watch;
 
 use crate::{
+    append_guard::AppendGuard,
     apply::{RaftHandle, StateMachine},
     apply_lag::ApplyLag,
     error::StartError,
-    integrity::{DamageReporter, comparison::ComparisonTask, loss::LossDetector},
     leader::KnownLeader,
     leadership::{
         campaign::CampaignTask,
@@ -63,11 +61,7 @@ use crate::{
     },
     raft::{log_store::LogStore, runtime::with_timeouts},
     read::{ReadQueue, ReadTask},
-    repair::{
-        events::{RepairStep, record_repair_event},
-        grant::RepairGrants,
-        scrub::ScrubState,
-    },
+    repair_queue::RepairQueue,
     write_trace::WriteRecorder,
 };
 
@@ -95,11 +89,9 @@ pub(crate) struct RaftNode {
     pub(crate) format: FormatUpgradeStatus,
     pub(crate) disk_space: DiskSpace,
     pub(crate) secret: ClusterSecret,
-    pub(crate) scrub: Arc<ScrubState>,
-    pub(crate) loss_detector: Arc<LossDetector>,
-    pub(crate) grants: RepairGrants,
+    pub(crate) append_guard: Arc<AppendGuard>,
+    pub(crate) repair: RepairQueue,
     pub(crate) options: KnownOptions,
-    pub(crate) buggify: Buggify,
 }
 
 /// Everything that the tasks need; each task gets only a part.
@@ -143,11 +135,9 @@ impl RaftNode {
         let format = wiring.format(&proposals);
         let forwarding = wiring.forwarding();
         let secret = wiring.secret();
-        let reporter = wiring.comparison(&proposals);
-        let loss_detector = wiring.loss_detector();
-        let (grants, scrub) = wiring.repair(&reads, &retention, &loss_detector, reporter);
         let TaskSpawner { node, detector, elections, disk_space, known_options, .. } = wiring;
-        let NodeHandle { peers, raft, storage, store, leadership, buggify } = node;
+        let NodeHandle { peers, raft, storage, store, leadership, .. } = node;
+        let append_guard = Arc::new(AppendGuard::new(storage.clone(), store.clone()));
         Ok(Arc::new(Self {
             peers,
             raft,
@@ -171,11 +161,9 @@ impl RaftNode {
             format,
             disk_space,
             secret,
-            scrub,
-            loss_detector,
-            grants,
+            append_guard,
+            repair: signals.repair.clone(),
             options: known_options,
-            buggify,
         }))
     }
 }
@@ -199,21 +187,19 @@ impl<'a> TaskSpawner<'a> {
             store: store.clone(),
             storage: storage.clone(),
             acknowledged: Acknowledged::default(),
-            report_reversion: {
-                let history = Arc::clone(&world.history);
-                Arc::new(move |text| record_repair_event(history.as_ref(), RepairStep::Found, text))
-            },
+            repair: signals.repair.clone(),
             buggify: world.buggify.clone(),
             recorder: Arc::clone(&signals.recorder),
             cause: Arc::clone(&cause),
         };
-        let machine = StateMachine::new(
+        let mut machine = StateMachine::new(
             store.clone(),
             storage.clone(),
             world.buggify.clone(),
             options.versions,
             signals.storage_failure.clone(),
         );
+        Box::pin(machine.replay()).await?;
         let start_value_tasks = machine.value_tasks();
         let config = Arc::new(raft_config(&options.settings)?);
         let log =
@@ -417,15 +403,6 @@ impl<'a> TaskSpawner<'a> {
         let task = SecretDistributor { node: self.node.clone(), secret: secret.clone() };
         world::spawn_critical("peer-secret", task.run());
         secret
-    }
-
-    /// Starts the task that compares the store with those of the other members.
-    fn comparison(&self, proposals: &ProposalQueue) -> DamageReporter {
-        let NodeHandle { store, storage, peers, .. } = self.node.clone();
-        let timeouts = peers.links.quorum_timeouts.clone();
-        let reporter = DamageReporter { store, storage, proposals: proposals.clone(), timeouts };
-        world::spawn_critical_job("comparison", ComparisonTask::new(peers, reporter.clone()).run());
-        reporter
     }
 
     fn forwarding(&self) -> ProposalForwarder {

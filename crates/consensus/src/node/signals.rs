@@ -5,7 +5,7 @@ use std::sync::{Arc, atomic::AtomicBool};
 use mainstay_peer::{membership::StoredMembership, message::BootstrapPeer};
 use tokio::sync::watch;
 
-use crate::{leader::KnownLeader, repair::state::RepairState, write_trace::WriteRecorder};
+use crate::{leader::KnownLeader, repair_queue::RepairQueue, write_trace::WriteRecorder};
 
 /// What prevents a node from taking part in a cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -36,11 +36,11 @@ pub(crate) struct NodeWatchSenders {
     pub(crate) has_had_quorum: AtomicBool,
     /// Where the tasks note the stages of timed writes.
     pub(crate) recorder: Arc<WriteRecorder>,
-    pub(crate) repair: Arc<RepairState>,
+    pub(crate) repair: RepairQueue,
 }
 
 impl NodeWatchSenders {
-    pub(crate) fn new(repair: RepairState) -> Self {
+    pub(crate) fn new(repair: RepairQueue) -> Self {
         Self {
             leadership: watch::Sender::new(KnownLeader::UNKNOWN),
             membership: watch::Sender::new(Arc::default()),
@@ -52,7 +52,7 @@ impl NodeWatchSenders {
             stopping: watch::Sender::new(false),
             has_had_quorum: AtomicBool::new(false),
             recorder: Arc::default(),
-            repair: Arc::new(repair),
+            repair,
         }
     }
 }

@@ -15,10 +15,9 @@ use mainstay_peer::{
     log_throttle::LogThrottle,
     member_record::MemberRecord,
     message::{BootstrapPeer, BootstrapState, ClusterAssignment, PeerResponse},
-    secret::ClusterSecret,
 };
-use mainstay_replica::{shared_store::SharedStore, versions::ActiveFormatVersion};
-use mainstay_storage::{Identity, NodeRecord, Storage};
+use mainstay_replica::shared_store::SharedStore;
+use mainstay_storage::{NodeRecord, Storage};
 use mainstay_world::{self as world, Instant, NodeEvent, World, planted, with_causes};
 use tracing::{error, info, warn};
 
@@ -31,8 +30,7 @@ use crate::{
         signals::NodeWatchSenders,
     },
     planted_bugs,
-    repair::{rebuild, record::Pending, state::RepairState},
-    startup_repair::serve::OfferedLog,
+    repair_queue::RepairQueue,
 };
 
 /// The pause between two attempts of a new member to create its files.
@@ -46,9 +44,7 @@ pub(crate) struct NodeState {
     local_identity: RwLock<Arc<LocalIdentity>>,
     running: OnceLock<Arc<RaftNode>>,
     /// Held while Raft is started.
-    pub(super) entering: tokio::sync::Mutex<()>,
-    /// The log that peers may ask for before that.
-    pub(super) offered_log: OfferedLog,
+    entering: tokio::sync::Mutex<()>,
     pub(crate) store: SharedStore,
     pub(crate) signals: NodeWatchSenders,
     pub(crate) in_flight: Arc<InFlightRequests>,
@@ -57,16 +53,12 @@ pub(crate) struct NodeState {
 
 impl NodeState {
     /// Reads the identity in the data directory, or creates one.
-    pub(crate) async fn open(mut options: Options, world: World) -> Result<Arc<Self>, StartError> {
-        let repairs = rebuild::resume(&world, options.repair, &options.name).await?;
-        if let Some(Pending::Rejoin(former)) = &repairs.pending {
-            // Whatever the options say, it founds no cluster.
-            options.bootstrap = BootstrapMode::Claim(former.peers.clone());
-        }
-        let lost = repairs.loss();
-        let signals = NodeWatchSenders::new(RepairState::new(Arc::clone(&world.history), repairs));
-        let directory = match rebuild::load_directory(&world, options.repair, &options.name).await?
-        {
+    pub(crate) async fn open(
+        options: Options,
+        world: World,
+        repair: RepairQueue,
+    ) -> Result<Arc<Self>, StartError> {
+        let directory = match NodeRecord::load(&world.log_disk).await? {
             Some(directory) if directory.name != options.name => {
                 return Err(StartError::OtherNode {
                     directory: directory.name,
@@ -81,10 +73,7 @@ impl NodeState {
             None => new_directory(&options, &world).await?,
         };
         let store = SharedStore::new(options.gate.clone());
-        if let Some(lost) = lost {
-            store.damage().report_loss(lost);
-        }
-        let local_identity = local_identity(&options, &directory, store.format());
+        let local_identity = options.local_identity(&directory, store.format());
         Ok(Arc::new(Self {
             options,
             world,
@@ -92,9 +81,8 @@ impl NodeState {
             local_identity: RwLock::new(Arc::new(local_identity)),
             running: OnceLock::new(),
             entering: tokio::sync::Mutex::default(),
-            offered_log: OfferedLog::default(),
             store,
-            signals,
+            signals: NodeWatchSenders::new(repair),
             in_flight: Arc::default(),
             log_throttle: LogThrottle::default(),
         }))
@@ -127,6 +115,18 @@ impl NodeState {
             let _elapsed = world::timeout(deadline.since(Instant::now()), settled).await;
         }
         self.running()
+    }
+
+    /// The same, however long that takes.
+    pub(crate) async fn wait_until_running(&self) -> Arc<RaftNode> {
+        let mut trouble = self.signals.trouble.subscribe();
+        loop {
+            if let Some(running) = self.running() {
+                return running;
+            }
+            // Also notified when consensus has started.
+            trouble.changed().await.expect("this state has the sender");
+        }
     }
 
     /// Whether the directory is in a cluster.
@@ -167,34 +167,13 @@ impl NodeState {
 
     /// The member record of this node, in the layout that every version reads.
     pub(crate) fn record(&self) -> MemberRecord {
-        let options = &self.options;
-        MemberRecord {
-            name: options.name.clone(),
-            directory_id: self.directory().node_id,
-            peer_address: options.peer_address.clone(),
-            client_urls: options.client_urls.clone(),
-            zone: options.zone.clone(),
-            site: options.site.clone(),
-            version: options.version.clone(),
-            ..MemberRecord::default()
-        }
+        self.options.member_record(self.directory().node_id)
     }
 
     /// What this node reports to peers that create a cluster.
     pub(crate) fn bootstrap_state(&self) -> BootstrapState {
-        let (node_id, cluster_id) = {
-            let directory = self.directory();
-            (directory.node_id, directory.cluster_id)
-        };
-        BootstrapState {
-            node_id,
-            cluster_id,
-            record: self.record(),
-            list: self.options.bootstrap.founders().to_vec(),
-            formats: self.options.versions.formats,
-            initialised: self.running().is_some_and(|running| running.storage.last().is_some())
-                || self.offered_log.get().is_some_and(|log| log.has_had_entries()),
-        }
+        let is_initialised = self.running().is_some_and(|running| running.storage.last().is_some());
+        self.options.bootstrap_state(&self.local_identity(), is_initialised)
     }
 
     /// Records that the cluster removed this node. That is permanent.
@@ -254,7 +233,7 @@ impl NodeState {
             let saved = directory.save_as_member(&self.world.log_disk).await;
             saved.map_err(EnterError::Record)?;
             *self.local_identity.write().unwrap_or_else(PoisonError::into_inner) =
-                Arc::new(local_identity(&self.options, &directory, self.store.format()));
+                Arc::new(self.options.local_identity(&directory, self.store.format()));
             *self.directory() = directory;
         }
         if self.running.get().is_some() {
@@ -286,15 +265,10 @@ impl NodeState {
         }
     }
 
-    /// The owner of the files.
-    pub(super) fn storage_identity(&self) -> Identity {
-        let LocalIdentity { cluster_id, node_id, epoch, .. } = *self.local_identity();
-        Identity { cluster_id, node_id, epoch }
-    }
-
     /// Opens the storage of a directory that is in a cluster; with whether a torn write was cut.
     pub(super) async fn open_storage(&self) -> Result<(Storage, bool), StartError> {
-        let (local_identity, identity) = (self.local_identity(), self.storage_identity());
+        let local_identity = self.local_identity();
+        let identity = local_identity.owner();
         let world = &self.world;
         let secret = &local_identity.secret;
         secret.open(&world.log_disk, identity).await.map_err(StartError::DirectoryWrite)?;
@@ -345,8 +319,10 @@ impl NodeState {
         )
         .await
         .map_err(|error| match self.signals.storage_failure.borrow().clone() {
-            Some(why) => StartError::Unusable { why },
-            None => error,
+            Some(why) if !matches!(error, StartError::Snapshot { .. }) => {
+                StartError::Unusable { why }
+            }
+            Some(_) | None => error,
         })?;
         self.watch_storage(&running);
         self.watch_removal(&running);
@@ -392,7 +368,8 @@ impl NodeState {
         let moved = self.local_identity().moved.clone();
         if !moved.all().is_empty() {
             let (peers, store) = (running.peers.clone(), self.store.clone());
-            let (disk, identity) = (Arc::clone(&self.world.log_disk), self.storage_identity());
+            let disk = Arc::clone(&self.world.log_disk);
+            let identity = self.local_identity().owner();
             let task = relocation::forget_when_stored(moved, peers, store, disk, identity);
             world::spawn_critical_job("new-addresses", task);
         }
@@ -411,24 +388,4 @@ async fn new_directory(options: &Options, world: &World) -> Result<NodeRecord, S
     directory.save(&world.log_disk).await.map_err(StartError::DirectoryWrite)?;
     info!(node = directory.node_id, name = %directory.name, "the data directory is new");
     Ok(directory)
-}
-
-pub(super) fn local_identity(
-    options: &Options,
-    directory: &NodeRecord,
-    format: ActiveFormatVersion,
-) -> LocalIdentity {
-    LocalIdentity {
-        cluster_id: directory.cluster_id,
-        epoch: directory.epoch,
-        node_id: directory.node_id,
-        versions: options.versions,
-        format,
-        name: options.name.clone(),
-        heartbeat_ms: options.settings.heartbeat_ms,
-        election_timeout_ms_min: options.settings.election_timeout_ms_min,
-        election_timeout_ms_max: options.settings.election_timeout_ms_max,
-        secret: ClusterSecret::default(),
-        moved: Default::default(),
-    }
 }

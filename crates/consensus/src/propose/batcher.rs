@@ -548,18 +548,3 @@ async fn write(
     drop(permit);
     acknowledger.finish().await;
 }
-
-#[cfg(test)]
-impl ProposalQueue {
-    /// A queue whose task has ended.
-    pub(crate) fn closed() -> Self {
-        let permits = || Arc::new(Semaphore::new(BATCHES_MAX as usize));
-        Self {
-            queues: PriorityLanes { urgent: mpsc::channel(1).0, ordinary: mpsc::channel(1).0 },
-            bytes: PriorityLanes { urgent: permits(), ordinary: permits() },
-            delay: QueueDelay::new(),
-            permits: permits(),
-            write_policy: watch::channel(LowDiskWritePolicy::All).1,
-        }
-    }
-}

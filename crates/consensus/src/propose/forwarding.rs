@@ -175,7 +175,7 @@ impl ForwardingTask {
             planted!(
                 self.node.buggify,
                 WaitForDeposedLeader,
-                return planted_bugs::keep(permit, mainstay_peer::channel::RESPONSE_MAX)
+                return planted_bugs::keep(permit, mainstay_peer::timeouts::RESPONSE_MAX)
             );
             drop(permit);
         };

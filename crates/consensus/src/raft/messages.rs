@@ -5,10 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use mainstay_peer::{
-    entry::{self, Payload},
-    membership, message,
-};
+use mainstay_peer::{entry::Payload, membership, message};
 use openraft::{entry::RaftEntry as _, raft};
 
 use crate::raft::{
@@ -54,7 +51,7 @@ impl Convert for Vote {
 }
 
 impl Convert for LogId {
-    type Message = entry::LogId;
+    type Message = mainstay_peer::log_id::LogId;
 
     fn into_message(self) -> Self::Message {
         position(&self).into()

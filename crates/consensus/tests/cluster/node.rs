@@ -75,10 +75,6 @@ impl Node {
             settings: wan_settings(),
             storage: small_logs(),
             archive_floor: ArchiveFloor::default(),
-            scrub: Default::default(),
-            repair: mainstay_consensus::RepairMode::On,
-            repair_tasks: None,
-            startup_repair: mainstay_consensus::StartupRepairOptions::default(),
             gate: WriteGate::default(),
             versions,
         };

@@ -50,10 +50,6 @@ fn options(name: &str) -> Options {
         settings: wan_settings(),
         storage: StorageOptions::default(),
         archive_floor: ArchiveFloor::default(),
-        scrub: Default::default(),
-        repair: mainstay_consensus::RepairMode::On,
-        repair_tasks: None,
-        startup_repair: mainstay_consensus::StartupRepairOptions::default(),
         gate: WriteGate::default(),
         versions: Versions::default(),
     }

@@ -2,7 +2,7 @@
 
 use std::{fmt, sync::Arc};
 
-use mainstay_consensus::{ArchivedEntries, ArchivedLog};
+use mainstay_repair::{ArchivedEntries, ArchivedLog};
 use mainstay_world::{BoxFuture, ObjectStore, with_causes};
 
 use crate::{

@@ -8,6 +8,7 @@ use mainstay_consensus::{Consensus, ReadOnlyReason, Role};
 use mainstay_disaster_recovery::Sites;
 use mainstay_etcd::{ETCD_VERSION, EtcdApi};
 use mainstay_kv::Store;
+use mainstay_repair::Repairs;
 use mainstay_service::Service;
 use mainstay_world::Instant;
 use prometheus_client::{collector::Collector, encoding::DescriptorEncoder};
@@ -38,6 +39,7 @@ pub struct ConnectionCounts {
 pub(super) struct NodeMetricsCollector {
     pub(super) service: Service,
     pub(super) consensus: Consensus,
+    pub(super) repairs: Repairs,
     pub(super) etcd: EtcdApi,
     pub(super) sites: Option<Sites>,
     pub(super) connections: Box<dyn Fn() -> ConnectionCounts + Send + Sync>,

@@ -2,7 +2,8 @@
 
 use std::{fmt, time::Duration};
 
-use mainstay_consensus::{Damage, ScrubPart};
+use mainstay_consensus::Damage;
+use mainstay_repair::ScrubPart;
 
 use super::{collector::NodeMetricsCollector, page::MetricsEncoder};
 
@@ -17,8 +18,9 @@ impl NodeMetricsCollector {
             ("mainstay_damaged", "Whether this node has unrepaired damage"),
             damaged,
         )?;
+        let passes = self.repairs.verified();
         let verified = ScrubPart::ALL.iter().map(|part| {
-            let wall_ms = status.verified.get(part).map_or(0, |pass| pass.wall_ms);
+            let wall_ms = passes.get(part).map_or(0, |pass| pass.wall_ms);
             ([("part", part.as_str().to_owned())], Duration::from_millis(wall_ms).as_secs_f64())
         });
         let help = "When the scrub last found a part sound; 0 for never since the start";

@@ -8,6 +8,7 @@ use mainstay_consensus::{Consensus, Damage, LostWrites};
 use mainstay_diagnosis::{FactKind, NodeHealth, text::duration};
 use mainstay_disaster_recovery::Sites;
 use mainstay_kv::{RecordedLoss, Store};
+use mainstay_repair::Repairs;
 use mainstay_world::{TaskReport, wall_clock_ms};
 
 use super::{archive_status, site_status};
@@ -58,7 +59,7 @@ pub(super) fn all(
 ) -> Vec<Fact> {
     let reliability = node.reliability;
     let mut facts = of_checks(node.etcd, reliability, node.sites, site_alarms);
-    facts.extend(of_members(node.consensus));
+    facts.extend(of_members(node.consensus, node.repairs));
     // All members have the same history, so the leader speaks for them.
     let status = node.consensus.status();
     if status.leader == Some(status.node_id) {
@@ -71,7 +72,7 @@ pub(super) fn all(
     facts
 }
 
-fn of_members(consensus: &Consensus) -> impl Iterator<Item = Fact> {
+fn of_members(consensus: &Consensus, repairs: &Repairs) -> impl Iterator<Item = Fact> {
     let (status, own) = (consensus.status(), consensus.own_record().peer_address);
     let stored = status.members.get(&status.node_id).map(|member| &member.record);
     // Peer URLs that were set through etcd's API stay in force by design.
@@ -84,7 +85,7 @@ fn of_members(consensus: &Consensus) -> impl Iterator<Item = Fact> {
     });
     let founders = consensus.missing_founders().into_iter();
     let founders = founders.map(|it| FactKind::FounderMissing.fact(it.peer_address).about(it.name));
-    let away = consensus.members_leaving_for_repair(REPAIR_ABSENCE).into_iter().map(|id| {
+    let away = repairs.members_leaving(REPAIR_ABSENCE).into_iter().map(|id| {
         FactKind::AwayForRepair
             .fact(format!("node {id} may leave for a repair"))
             .about(id.to_string())

@@ -1,18 +1,20 @@
 //! The results of comparison and scrub, in the forms of the API.
 
 use mainstay_api::{DamageReport, Integrity, MemberDamage, Scrubbed, VerifiedPart};
-use mainstay_consensus::{Consensus, Damage, MemberIntegrity, ScrubFailure, ScrubPart, ScrubPass};
+use mainstay_consensus::{Consensus, Damage, MemberIntegrity};
+use mainstay_repair::{Repairs, ScrubFailure, ScrubPart, ScrubPass};
 
 use crate::milliseconds;
 
 /// The body of `GET /v1/integrity`.
-pub fn of(consensus: &Consensus) -> Integrity {
+pub fn of(consensus: &Consensus, repairs: &Repairs) -> Integrity {
     let status = consensus.integrity();
     let mut report = Integrity::default();
     report.confirmed_sequence = status.confirmed.map(|confirmed| confirmed.sequence);
     report.confirmed_at_ms = status.confirmed.map(|confirmed| confirmed.wall_ms);
     report.disputed_sequence = status.disputed_sequence;
-    let parts = ScrubPart::ALL.iter().map(|part| verified(*part, status.verified.get(part)));
+    let passes = repairs.verified();
+    let parts = ScrubPart::ALL.iter().map(|part| verified(*part, passes.get(part)));
     report.verified = parts.collect();
     report.damage = status.damage.iter().map(damage).collect();
     report.members = status.members.into_iter().map(member).collect();

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mainstay_consensus::ScrubOptions;
+use mainstay_repair::ScrubOptions;
 
 use super::ConfigError;
 

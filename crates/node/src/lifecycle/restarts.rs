@@ -4,27 +4,18 @@
 //! before the next one begins: its tasks are cancelled, which frees its store, and its files are
 //! closed after their last call.
 
-use std::{
-    convert::Infallible,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::sync::{Arc, Mutex, PoisonError};
 
-use mainstay_consensus::{Consensus, StartError};
 use mainstay_http::reject_while_starting;
-use mainstay_world::{
-    Listener, NodeEvent, SharedListener, TaskGroup, TrackedDisk, World, sleep, task_supervisor,
-};
+use mainstay_peer::server::close_connections;
+use mainstay_world::{NodeEvent, SharedListener, TaskGroup, TrackedDisk, World, task_supervisor};
 use tracing::info;
 
-use super::{ExitReason, NodeSetup, RunEnd, consensus_options, run_supervised};
+use super::{ExitReason, NodeSetup, RunEnd, run_supervised};
 use crate::{
     listeners::{Listeners, bind_probes, probe_listener},
     run_error::RunError,
 };
-
-/// The pause after an error in accept.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// The sockets of a node; each stays bound while any clone has it.
 #[derive(Clone)]
@@ -60,62 +51,42 @@ pub(super) async fn run(
         let of_run = World { log_disk, snapshot_disk, ..world.clone() };
         let kept = KeptSockets(Mutex::new(Some(sockets.clone())));
         let running = Box::pin(run_supervised(of_run, sockets, &kept, &mut setup));
-        let (old_store, failure) = match tasks.run(running).await {
-            Ok(RunEnd::Exit(reason)) => return Ok(reason),
-            Ok(RunEnd::Restart(old_store)) => (Some(old_store), None),
-            Err(RunError::Start(error)) if error.may_be_damage() => (None, Some(error)),
-            Err(error) => return Err(error),
+        let old_store = match tasks.run(running).await? {
+            RunEnd::Exit(reason) => return Ok(reason),
+            RunEnd::Restart(old_store) => old_store,
         };
         sockets = kept.release().expect("only a run that is the last releases them");
         (setup.observe)(None);
         tasks.cancel().await;
         task_supervisor().resume();
-        let is_store_kept = old_store.is_some_and(|position| position.has_changed().is_ok());
+        let is_store_kept = old_store.has_changed().is_ok();
         world.buggify.note(|| NodeEvent::RunEnded { is_store_kept });
-        if let Some(reason) = between_runs(&world, &sockets, &disks, failure, &mut setup).await? {
+        if let Some(reason) = between_runs(&sockets, &disks, &mut setup).await {
             return Ok(reason);
         }
         info!("the node starts again");
     }
 }
 
-/// Closes the files of a run, and deals with the `failure` of its start. Returns the reason to end
-/// instead of another run.
+/// Closes the files of a run. Returns the reason to end instead of another run.
 async fn between_runs(
-    world: &World,
     sockets: &Sockets,
     disks: &[Arc<TrackedDisk>],
-    failure: Option<StartError>,
     setup: &mut NodeSetup<'_>,
-) -> Result<Option<ExitReason>, RunError> {
-    let NodeSetup { config, tls, storage, shutdown, .. } = setup;
-    let options = consensus_options(config, world, sockets, storage.clone());
-    let (world, patience) = (tls.world_of_peers(world), config.join_timeout);
-    let prepare = async {
+) -> Option<ExitReason> {
+    let closing = async {
         for disk in disks {
             disk.close_all().await;
         }
-        let Some(error) = failure else { return Ok(None) };
-        let is_rebuilt = Consensus::rebuild_directory(&options, &world, &error, patience).await;
-        if is_rebuilt { Ok(None) } else { Err(RunError::Start(error)) }
     };
-    let Sockets { mut client, peer, probes } = sockets.clone();
-    let probes = probe_listener(probes, config);
+    let Sockets { mut client, mut peer, probes } = sockets.clone();
+    let probes = probe_listener(probes, &setup.config);
     tokio::select! {
         biased;
-        () = shutdown.as_mut() => Ok(Some(ExitReason::Requested)),
-        prepared = prepare => prepared,
+        () = setup.shutdown.as_mut() => Some(ExitReason::Requested),
+        () = closing => None,
         never = reject_while_starting(&mut client, None) => match never {},
-        never = close_connections(peer) => match never {},
+        never = close_connections(&mut peer) => match never {},
         never = probes.serve() => match never {},
-    }
-}
-
-/// Peers then learn at once that no node runs here.
-async fn close_connections(mut listener: SharedListener) -> Infallible {
-    loop {
-        if listener.accept().await.is_err() {
-            sleep(ACCEPT_PAUSE).await;
-        }
     }
 }

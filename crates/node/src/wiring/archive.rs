@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use mainstay_consensus::{ArchiveFloor, ArchivedLog, Consensus};
+use mainstay_consensus::{ArchiveFloor, Consensus};
 use mainstay_disaster_recovery::{ArchivedLogCopy, Archiver, ArchiverOptions, EncryptedStore};
 use mainstay_fault_injection::FaultInjector;
 use mainstay_object_store::{Environment, OpenError, open};
+use mainstay_repair::ArchivedLog;
 use mainstay_world::{ObjectStore, World};
 use tracing::info;
 

@@ -1,11 +1,12 @@
-//! Starts a node in a data directory that may be etcd's.
+//! Prepares a data directory that may be etcd's for the start.
 
 use std::sync::Arc;
 
-use mainstay_consensus::{BootstrapMode, Consensus, MemberRecord, Options};
+use mainstay_consensus::{BootstrapMode, Options};
 use mainstay_etcd_migration::data_dir::{
     ConversionOptions, DataDirKind, complete, convert, fence, inspect, prepare, refuse_partial,
 };
+use mainstay_kv::Store;
 use mainstay_world::{Disk, Listener, World};
 
 use crate::{
@@ -34,45 +35,34 @@ pub(crate) async fn check(
     Ok(kind)
 }
 
-/// Starts consensus, after converting etcd's data if that is due, and fencing etcd off.
-pub(crate) async fn start_consensus(
+/// Converts etcd's data if that is due, and fences etcd off. Returns the store that it has written.
+pub(crate) async fn convert_if_due(
     config: &Config,
-    options: Options,
-    world: World,
-    mut peer_listener: Box<dyn Listener>,
-) -> Result<Consensus, RunError> {
+    options: &Options,
+    world: &World,
+    peer_listener: &mut dyn Listener,
+) -> Result<Option<Box<Store>>, RunError> {
     let mut store = None;
     if config.etcd_data == EtcdData::Convert
         && inspect(&config.data_dir, &world.log_disk, true).await? == DataDirKind::Unconverted
     {
         prepare(&config.data_dir)?;
-        let Options { name, peer_address, client_urls, zone, site, version, settings, .. } =
-            options.clone();
-        let record = MemberRecord {
-            name,
-            peer_address,
-            client_urls,
-            zone,
-            site,
-            version,
-            ..Default::default()
-        };
         let conversion = ConversionOptions {
             data_dir: config.data_dir.clone(),
             wal_dir: config.etcd_wal_dir.clone(),
             disk: Arc::clone(&world.snapshot_disk),
             net: Arc::clone(&world.net),
-            record,
-            settings,
+            record: options.member_record(0),
+            settings: options.settings.clone(),
             is_forced_alone: config.force_new_cluster,
             // Otherwise systemd would end the node while it waits for the other members.
             on_waiting: || systemd::notify(systemd::SystemdState::Converting),
         };
-        store = convert(conversion, peer_listener.as_mut()).await?;
+        store = convert(conversion, peer_listener).await?;
     }
     // Also without data of etcd: one that returned with the same flags would found an empty cluster.
     if config.etcd_data == EtcdData::Convert {
         fence::raise(&config.data_dir, config.etcd_wal_dir.as_deref())?;
     }
-    Ok(Consensus::start_with_store(options, world, peer_listener, store).await?)
+    Ok(store.map(Box::new))
 }

@@ -5,7 +5,7 @@ use mainstay_storage::{KnownTerms, LogPosition, TermSpan};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    entry::LogId,
+    log_id::LogId,
     membership::{Membership, StoredMembership},
 };
 

@@ -1,8 +1,18 @@
 //! The messages by which the members agree on the secret of the cluster.
 
+use std::fmt;
+
 use serde::{Deserialize, Serialize};
 
-use crate::secret::SecretBytes;
+/// The bytes of a secret; its `Debug` form does not show them.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SecretBytes(pub [u8; 32]);
+
+impl fmt::Debug for SecretBytes {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("SecretBytes")
+    }
+}
 
 /// From a leader to a member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

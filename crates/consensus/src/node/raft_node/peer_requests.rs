@@ -16,7 +16,6 @@ use openraft::{
 };
 
 use crate::{
-    integrity::comparison,
     node::{peer_server::KEEPS_LOST_WRITES, raft_node::RaftNode},
     propose::priority_lanes::ProposeOptions,
     raft::{
@@ -32,7 +31,7 @@ impl RaftNode {
             PeerRequest::Append(request) => {
                 let request = AppendEntriesRequest::from_message(request);
                 let from = request.vote;
-                if !self.loss_detector.admits(&request).await {
+                if !self.append_guard.admits(&request).await {
                     return PeerResponse::Refused(KEEPS_LOST_WRITES.to_owned());
                 }
                 match self.raft.append_entries(request).await {
@@ -108,14 +107,10 @@ impl RaftNode {
             PeerRequest::ChangeMembers(request) => {
                 PeerResponse::MembersChanged(Box::new(self.change_members_here(&request).await))
             }
-            PeerRequest::Copies(request) => Box::pin(self.serve_copy(request))
-                .await
-                .map_or_else(|why| PeerResponse::Refused(why.to_string()), PeerResponse::Copies),
             PeerRequest::Secret(call) => PeerResponse::Secret(self.secret.handle(call).await),
-            PeerRequest::Hashes(request) => {
-                PeerResponse::Hashes(comparison::respond(&self.store, &self.buggify, peer, request))
+            PeerRequest::Hashes(_) | PeerRequest::Repair(_) | PeerRequest::Copies(_) => {
+                Box::pin(self.repair.call(peer, call)).await
             }
-            PeerRequest::Repair(request) => self.grants.respond(peer, request).await,
             PeerRequest::BootstrapQuery
             | PeerRequest::ClusterAssignment(_)
             | PeerRequest::Claim { .. } => {
@@ -156,7 +151,7 @@ impl RaftNode {
     /// of its disk takes no entries, so that a snapshot still fits.
     pub(crate) async fn admits(&self, request: &AppendEntriesRequest<TypeConfig>) -> bool {
         let has_room = request.entries.is_empty() || !self.disk_space.is_exhausted();
-        has_room && self.loss_detector.admits(request).await
+        has_room && self.append_guard.admits(request).await
     }
 
     /// Notes an append that a peer sent under `vote`.

@@ -126,10 +126,6 @@ impl Node {
             settings: Settings::default(),
             storage: Default::default(),
             archive_floor: Default::default(),
-            scrub: Default::default(),
-            repair: mainstay_consensus::RepairMode::On,
-            repair_tasks: None,
-            startup_repair: mainstay_consensus::StartupRepairOptions::default(),
             gate: Default::default(),
             versions: Default::default(),
         };

@@ -2,6 +2,7 @@
 
 use axum::extract::State;
 use mainstay_api::{Integrity, Scrubbed};
+use mainstay_consensus::RequestRejection;
 use mainstay_monitoring::integrity_status;
 use mainstay_service::{Access, ServiceError};
 
@@ -17,7 +18,7 @@ pub(super) async fn get(
     _: NoQuery,
 ) -> JsonResult<Integrity> {
     let authorized = state.service.authorize(&context, "integrity", Access::Status).await?;
-    Ok(Json(integrity_status::of(authorized.consensus())))
+    Ok(Json(integrity_status::of(authorized.consensus(), &state.repairs)))
 }
 
 /// `POST /v1/scrub`. It takes as long as it needs, and ends when the client goes away.
@@ -30,7 +31,11 @@ pub(super) async fn scrub(
     let entry = state.service.administer(&context, "scrub", "this node".to_owned()).await?;
     let consensus =
         state.service.authorize(&context, "scrub", Access::Administer).await?.consensus();
-    let results = if context.dry_run { Ok(Vec::new()) } else { consensus.scrub().await };
+    let results = if context.dry_run {
+        Ok(Vec::new())
+    } else {
+        state.repairs.scrub().await.ok_or(RequestRejection::NotReady)
+    };
     match &results {
         Ok(_results) => entry.done(),
         Err(rejection) => entry.refused(rejection),

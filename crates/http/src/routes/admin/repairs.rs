@@ -16,6 +16,6 @@ pub(super) async fn get(
     Context(context): Context,
     Query(NewestEntriesQuery { limit }): Query<NewestEntriesQuery>,
 ) -> JsonResult<Repairs> {
-    let authorized = state.service.authorize(&context, "repairs", Access::Status).await?;
-    Ok(Json(repairs_report(authorized.consensus(), limit.0 as usize)))
+    state.service.authorize(&context, "repairs", Access::Status).await?;
+    Ok(Json(repairs_report(&state.repairs, limit.0 as usize)))
 }

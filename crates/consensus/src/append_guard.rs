@@ -1,0 +1,190 @@
+//! Keeps a leader from overwriting entries that this node knows to be committed.
+//!
+//! In Raft a leader has them all, unless a member has forgotten what it acknowledged, as after its
+//! directory was put back to a copy.
+//!
+//! This node may then have the only copy of acknowledged writes. So every
+//! append and snapshot is checked before openraft sees it, and after a proof none is admitted again.
+//!
+//! A member that has forgotten its vote, too, lets a term be led twice. Then even entries with the
+//! same index and term differ. So a second leader of a term counts as a proof, and for later terms
+//! the bytes of an entry are compared whenever the leader sends one again.
+//!
+//! `mainstay_repair` asks the leaders that this module suspects, and finds out what is lost.
+
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use mainstay_peer::entry::is_envelope;
+use mainstay_replica::{damage::LostWrites, shared_store::SharedStore};
+use mainstay_storage::{LogEntry, LogPosition, Storage};
+use openraft::raft::AppendEntriesRequest;
+use tokio::sync::watch;
+
+use crate::raft::{
+    entry::stored_entry,
+    type_config::{TypeConfig, position},
+};
+
+/// Compares what leaders send with this node's committed log.
+pub struct AppendGuard {
+    storage: Storage,
+    store: SharedStore,
+    /// The leader whose log is to be examined.
+    suspect: watch::Sender<u64>,
+    /// The newest term whose leader has shown that it has this node's committed entries.
+    verified_term: AtomicU64,
+}
+
+impl AppendGuard {
+    pub(crate) fn new(storage: Storage, store: SharedStore) -> Self {
+        Self { storage, store, suspect: watch::Sender::new(0), verified_term: AtomicU64::new(0) }
+    }
+
+    /// Changes to a leader that lacks committed entries of this node, or may.
+    pub fn suspects(&self) -> watch::Receiver<u64> {
+        self.suspect.subscribe()
+    }
+
+    /// Notes that the leader of `term` need not be suspected again.
+    pub fn note_verified(&self, term: u64) {
+        self.verified_term.fetch_max(term, Relaxed);
+    }
+
+    /// Whether openraft may see this append.
+    pub(crate) async fn admits(&self, request: &AppendEntriesRequest<TypeConfig>) -> bool {
+        let (term, leader) = (request.vote.leader_id.term, request.vote.leader_id.voted_for);
+        let ids = request.entries.iter().map(|entry| &entry.log_id);
+        let ids = request.leader_commit.iter().chain(&request.prev_log_id).chain(ids);
+        if !self.admits_positions(term, leader, ids.map(position)) {
+            return false;
+        }
+        let Some(committed) = self.committed_for(term) else { return true };
+        let last = self.storage.last().map(|last| last.index);
+        let known = request.entries.partition_point(|entry| Some(entry.log_id.index) <= last);
+        let resent = request.entries[..known].last().cloned().map(stored_entry);
+        if let Some(Ok(theirs)) = resent
+            && let Some(own) = Box::pin(self.own_envelope(theirs.index)).await
+            && own.term == theirs.term
+            && own.payload != theirs.payload
+        {
+            self.report(leader);
+            return false;
+        }
+        // The log of a new leader that has not written much may simply be shorter.
+        let is_behind = request.leader_commit.map(|it| it.index) < Some(committed.index);
+        if is_behind && self.verified_term.load(Relaxed) < term {
+            self.suspect.send_replace(leader);
+        }
+        true
+    }
+
+    /// Whether openraft may see a message of the `leader` of `term` that names these entries.
+    pub(crate) fn admits_positions(
+        &self,
+        term: u64,
+        leader: u64,
+        mut theirs: impl Iterator<Item = LogPosition>,
+    ) -> bool {
+        if self.store.damage().loss().is_some() {
+            self.suspect.send_replace(leader);
+            return false;
+        }
+        let Some(committed) = self.committed_for(term) else { return true };
+        // While a snapshot is installed, the log may still have entries that it replaces.
+        let own = |index| {
+            let holds_committed = self.storage.position_at(committed.index) == Some(committed);
+            self.storage.position_at(index).filter(|_own| holds_committed)
+        };
+        let is_second_leader = self
+            .storage
+            .vote()
+            .is_some_and(|own| own.committed && own.term == term && own.node_id != leader);
+        let is_proven =
+            is_second_leader || theirs.any(|theirs| contradicts(committed, theirs, own));
+        if is_proven {
+            self.report(leader);
+        }
+        !is_proven
+    }
+
+    /// Admits nothing from now on: `leader` lacks committed entries of this node.
+    pub fn report(&self, leader: u64) {
+        if self.store.damage().loss().is_none() {
+            self.store.damage().report_loss(self.unbounded_loss());
+        }
+        self.suspect.send_replace(leader);
+    }
+
+    /// A loss of which nothing is known yet.
+    pub fn unbounded_loss(&self) -> LostWrites {
+        let last_revision = self.store.read(mainstay_kv::Store::revision);
+        LostWrites { shared_index: None, first_revision: None, last_revision }
+    }
+
+    /// The last entry that the leader of `term` must have; `None` for a leader that was deposed.
+    fn committed_for(&self, term: u64) -> Option<LogPosition> {
+        let committed = self.committed()?;
+        (term >= self.term_since(committed)).then_some(committed)
+    }
+
+    /// The last entry that this node knows to be committed.
+    pub fn committed(&self) -> Option<LogPosition> {
+        self.storage.committed().into_iter().chain(self.storage.purged()).max_by_key(|it| it.index)
+    }
+
+    /// A term in which `committed` was committed already. Read the entry before calling this.
+    pub fn term_since(&self, committed: LogPosition) -> u64 {
+        self.storage.vote().map_or(0, |vote| vote.term).max(committed.term)
+    }
+
+    /// The entry at `index`, if it has an envelope. Other entries are alike in two logs that differ.
+    pub async fn own_envelope(&self, index: u64) -> Option<LogEntry> {
+        self.storage.try_read(index..index + 1, 0).await.ok()?.pop().filter(is_envelope)
+    }
+}
+
+/// Whether a log with the entry `theirs` cannot have the entry `committed`. `own` gives the entries
+/// before that one, as far as they are known.
+fn contradicts(
+    committed: LogPosition,
+    theirs: LogPosition,
+    own: impl FnOnce(u64) -> Option<LogPosition>,
+) -> bool {
+    match theirs.index.cmp(&committed.index) {
+        std::cmp::Ordering::Greater => theirs.term < committed.term,
+        std::cmp::Ordering::Equal => theirs.term != committed.term,
+        std::cmp::Ordering::Less => {
+            theirs.term > committed.term || own(theirs.index).is_some_and(|own| own != theirs)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_entry_contradicts_the_committed_log_only_if_no_continuation_of_that_can_have_it() {
+        // Entries up to 4 are purged, 5 and 6 are of term 2, and 7 to 9 of term 4.
+        let own = |index| {
+            (index > 4).then_some(LogPosition { index, term: if index < 7 { 2 } else { 4 } })
+        };
+        let committed = LogPosition { index: 9, term: 4 };
+        for (index, term, is_proof) in [
+            (3, 1, false),
+            (3, 4, false),
+            (3, 5, true),
+            (6, 2, false),
+            (6, 3, true),
+            (7, 2, true),
+            (9, 4, false),
+            (9, 5, true),
+            (10, 3, true),
+            (10, 4, false),
+            (10, 6, false),
+        ] {
+            let theirs = LogPosition { index, term };
+            assert_eq!(contradicts(committed, theirs, own), is_proof, "{theirs}");
+        }
+    }
+}

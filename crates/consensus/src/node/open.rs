@@ -1,0 +1,102 @@
+//! The two steps of a start: opening the data directory, and starting Raft on it.
+//!
+//! Neither repairs anything. A step that fails has closed its files, so that a repair can follow.
+
+use std::{sync::Arc, time::Duration};
+
+use mainstay_kv::Store;
+use mainstay_replica::damage::DamageReports;
+use mainstay_storage::Storage;
+use mainstay_world::{self as world, BoxFuture, Listener, World};
+use tokio::sync::mpsc;
+
+use crate::{
+    error::StartError,
+    members::relocation,
+    node::{Consensus, bootstrap, member_record, options::Options, peer_server, state::NodeState},
+    repair_queue::{RepairInput, RepairQueue},
+};
+
+/// The time limit for closing a storage on which Raft could not start.
+const CLOSE_DEADLINE: Duration = Duration::from_secs(60);
+
+/// A node whose files have passed their checks, and on which Raft does not run yet.
+pub struct OpenedNode {
+    core: Arc<NodeState>,
+    repair_inputs: mpsc::Receiver<RepairInput>,
+    /// `None` if the directory is in no cluster.
+    pub storage: Option<Storage>,
+    /// Whether the log ended in a torn write, which was cut.
+    pub had_torn_tail: bool,
+}
+
+impl OpenedNode {
+    /// Reads the data directory, or creates its record. Call inside the node's [`world::Scope`].
+    ///
+    /// # Errors
+    /// [`StartError`]: the directory is another node's or damaged, or its disk fails.
+    pub fn open(options: Options, world: World) -> BoxFuture<'static, Result<Self, StartError>> {
+        Box::pin(async move {
+            let (repair, repair_inputs) = RepairQueue::new();
+            let core = NodeState::open(options, world, repair).await?;
+            if !core.is_in_cluster() {
+                return Ok(Self { core, repair_inputs, storage: None, had_torn_tail: false });
+            }
+            bootstrap::check_cluster(&core, core.options().bootstrap.founders()).await?;
+            let own = core.local_identity();
+            let loaded = relocation::load(core.world(), &own, &core.options().peer_address).await;
+            loaded.map_err(|refusal| StartError::Preparation(Box::new(refusal)))?;
+            let (storage, had_torn_tail) = core.open_storage().await?;
+            Ok(Self { core, repair_inputs, storage: Some(storage), had_torn_tail })
+        })
+    }
+
+    /// The known damage of the node, to which an earlier run may have something to add.
+    pub fn damage(&self) -> &DamageReports {
+        self.core.store.damage()
+    }
+
+    /// Replays what is known to be committed, and starts all tasks. Returns the node, and what its
+    /// peers bring for its repair. A `store` that [`Founding::write`](crate::Founding::write) has
+    /// just written saves reading the snapshot.
+    ///
+    /// The bootstrap of a new cluster goes on in the background: see
+    /// [`Status::cluster_id`](crate::Status::cluster_id) and
+    /// [`Status::unavailable_reason`](crate::Status::unavailable_reason).
+    ///
+    /// # Errors
+    /// [`StartError`]: the snapshot or an entry cannot be applied.
+    pub fn start(
+        self,
+        mut peer_listener: Box<dyn Listener>,
+        store: Option<Box<Store>>,
+    ) -> BoxFuture<'static, Result<(Consensus, mpsc::Receiver<RepairInput>), StartError>> {
+        let Self { core, repair_inputs, storage, .. } = self;
+        Box::pin(async move {
+            core.store.preload(store);
+            if let Some(storage) = storage
+                && let Err(error) = core.start_raft_on(storage.clone()).await
+            {
+                let closed = world::timeout(CLOSE_DEADLINE, storage.close()).await;
+                let hangs =
+                    |_elapsed| StartError::DirectoryWrite(std::io::ErrorKind::TimedOut.into());
+                return Err(closed.map_or_else(hangs, |()| error));
+            }
+            let served = Arc::clone(&core);
+            world::spawn_critical("peer-listener", async move {
+                match peer_server::accept(&served, peer_listener.as_mut()).await {}
+            });
+            let Options { bootstrap: mode, name, .. } = core.options();
+            if mode.is_founder(name) && !core.is_initialised().await {
+                let founding = bootstrap::run(Arc::clone(&core), mode.founders().to_vec());
+                world::spawn_critical_job("bootstrap", founding);
+            }
+            let consensus = Consensus { core, counters: Arc::default() };
+            world::spawn_critical_job(
+                "member-record",
+                member_record::keep_current(consensus.clone()),
+            );
+            Ok((consensus, repair_inputs))
+        })
+    }
+}

@@ -1,0 +1,53 @@
+//! What peers bring that concerns repairs. This crate passes it on, and does not look into it.
+
+use mainstay_peer::{
+    channel::Connection,
+    message::{PeerRequest, PeerResponse},
+};
+use tokio::sync::{mpsc, oneshot};
+
+/// The inputs that may wait; as many as the calls of one connection.
+const QUEUED_MAX: usize = 256;
+
+/// One input of a node's repair.
+pub enum RepairInput {
+    /// A call about hashes, grants or copies.
+    Call {
+        /// The member that calls.
+        peer: u64,
+        /// Its request.
+        request: Box<PeerRequest>,
+        /// Takes the response.
+        response: oneshot::Sender<PeerResponse>,
+    },
+    /// A connection on which a member that starts waits for this node's snapshot.
+    SnapshotFetch(Connection),
+    /// The log of a follower has gone back; the text is for the operator.
+    LogReverted(String),
+}
+
+/// The sending end; cheap to clone.
+#[derive(Clone)]
+pub(crate) struct RepairQueue(mpsc::Sender<RepairInput>);
+
+impl RepairQueue {
+    pub(crate) fn new() -> (Self, mpsc::Receiver<RepairInput>) {
+        let (sender, receiver) = mpsc::channel(QUEUED_MAX);
+        (Self(sender), receiver)
+    }
+
+    /// Drops `input` if the queue is full, or the node has no repair.
+    pub(crate) fn push(&self, input: RepairInput) {
+        drop(self.0.try_send(input));
+    }
+
+    /// The repair's response to a call of `peer`.
+    pub(crate) async fn call(&self, peer: u64, request: PeerRequest) -> PeerResponse {
+        let (response, responded) = oneshot::channel();
+        let call = RepairInput::Call { peer, request: Box::new(request), response };
+        // A call that is dropped closes the channel of its response.
+        drop(self.0.send(call).await);
+        let refusal = |_closed| PeerResponse::Refused("this node runs no repair".to_owned());
+        responded.await.unwrap_or_else(refusal)
+    }
+}

@@ -1,0 +1,122 @@
+//! The steps of repairs, as events in the log and in the node's local history.
+//!
+//! They are for people; no decision depends on them. Recording needs neither storage nor Raft.
+
+use bytes::Bytes;
+use mainstay_world::{self as world, History};
+use serde::{Deserialize, Serialize};
+use tracing::{error, info, warn};
+
+/// Kind of the records in the history.
+const KIND: &str = "repair";
+
+/// The number of events that are kept.
+const KEPT: usize = 1_000;
+
+/// The maximum size of a record in bytes, and of its text.
+const RECORD_BYTES_MAX: usize = 8 * 1024;
+const TEXT_BYTES_MAX: usize = 4 * 1024;
+
+/// What an event reports.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RepairStep {
+    /// Damage was found.
+    Found,
+    /// The option is `observe`: this would be done.
+    Observed,
+    /// The next step waits for something, such as a grant or a peer.
+    Waiting,
+    /// A damaged file was kept under another name.
+    Kept,
+    /// Entries or a snapshot were fetched from a peer or the archive.
+    Fetched,
+    /// The node starts again within its process.
+    Restarting,
+    /// The node joins its cluster under a new id.
+    Rejoining,
+    /// The damage is repaired.
+    Repaired,
+    /// A step has failed, and may be tried again.
+    Failed,
+    /// Nothing more is tried; an operator is needed.
+    GaveUp,
+}
+
+impl RepairStep {
+    /// The step in one word, as it is stored and shown.
+    const fn as_str(self) -> &'static str {
+        match self {
+            Self::Found => "found",
+            Self::Observed => "observed",
+            Self::Waiting => "waiting",
+            Self::Kept => "kept",
+            Self::Fetched => "fetched",
+            Self::Restarting => "restarting",
+            Self::Rejoining => "rejoining",
+            Self::Repaired => "repaired",
+            Self::Failed => "failed",
+            Self::GaveUp => "gave_up",
+        }
+    }
+}
+
+/// One step of a repair.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RepairEvent {
+    /// When it happened, in milliseconds since 1970.
+    pub wall_ms: u64,
+    /// The step as a word, so that other versions can read it.
+    pub step: String,
+    /// What happened, for people.
+    pub text: String,
+}
+
+/// Logs a step of a repair, and appends it to `history`.
+pub(crate) fn record_repair_event(history: &dyn History, step: RepairStep, text: &str) {
+    let word = step.as_str();
+    match step {
+        RepairStep::GaveUp => error!(step = word, "repair: {text}"),
+        RepairStep::Fetched | RepairStep::Repaired => info!(step = word, "repair: {text}"),
+        _ => warn!(step = word, "repair: {text}"),
+    }
+    let end = (0..=TEXT_BYTES_MAX.min(text.len())).rfind(|end| text.is_char_boundary(*end));
+    let text = text[..end.unwrap_or(0)].to_owned();
+    let event = RepairEvent { wall_ms: world::wall_clock_ms(), step: word.to_owned(), text };
+    if let Ok(bytes) = mainstay_codec::encode(&event) {
+        history.append(KIND, Bytes::from(bytes), KEPT);
+    }
+}
+
+/// The newest events of `history`, at most `limit`, newest first.
+pub(crate) fn repair_events(history: &dyn History, limit: usize) -> Vec<RepairEvent> {
+    let records = history.newest(KIND, limit).into_iter();
+    records.filter_map(|it| mainstay_codec::decode(&it.bytes, RECORD_BYTES_MAX).ok()).collect()
+}
+
+/// The number of events since `history` began, including those that it no longer has.
+pub(crate) fn event_count(history: &dyn History) -> u64 {
+    history.newest(KIND, 1).first().map_or(0, |newest| newest.sequence.saturating_add(1))
+}
+
+#[cfg(test)]
+mod tests {
+    use mainstay_world::MemoryHistory;
+
+    use super::*;
+
+    #[test]
+    fn events_are_read_newest_first_and_a_long_text_is_cut_between_characters() {
+        let history = MemoryHistory::default();
+        record_repair_event(&history, RepairStep::Found, "a");
+        record_repair_event(&history, RepairStep::GaveUp, &"€".repeat(TEXT_BYTES_MAX));
+        let events = repair_events(&history, 9);
+        let found: Vec<_> = events.iter().map(|it| (it.step.as_str(), it.text.len())).collect();
+        assert_eq!(found, [("gave_up", TEXT_BYTES_MAX - 1), ("found", 1)]);
+    }
+
+    #[test]
+    fn an_event_has_golden_bytes() {
+        let event = RepairEvent { wall_ms: 7, step: "kept".to_owned(), text: "a".to_owned() };
+        assert_eq!(mainstay_codec::encode(&event).expect("encodes"), b"\x07\x04kept\x01a");
+    }
+}

@@ -1,0 +1,38 @@
+//! Keeps the peer addresses of the members in the local history, so that a node whose log and
+//! snapshot cannot be read finds its cluster whatever its options name. They are only hints.
+
+use std::sync::Arc;
+
+use mainstay_peer::peers::Peers;
+use mainstay_world::History;
+
+/// Kind of the record in the history.
+const KIND: &str = "peers";
+
+/// The maximum size of the record in bytes.
+const RECORD_BYTES_MAX: usize = 64 * 1024;
+
+/// The addresses of the other members, as last recorded.
+pub(crate) fn load(history: &dyn History) -> Vec<String> {
+    let newest = history.newest(KIND, 1).pop();
+    let decoded = newest.map(|record| mainstay_codec::decode(&record.bytes, RECORD_BYTES_MAX));
+    decoded.and_then(Result::ok).unwrap_or_default()
+}
+
+/// Records the addresses whenever they change, until the node stops.
+pub(crate) async fn keep_current(history: Arc<dyn History>, mut peers: Peers) {
+    loop {
+        let membership = Arc::clone(&peers.membership.borrow_and_update());
+        let addresses: Vec<_> = membership.other_addresses(peers.node_id).cloned().collect();
+        let is_member = membership.record(peers.node_id).is_some();
+        if is_member
+            && addresses != load(history.as_ref())
+            && let Ok(bytes) = mainstay_codec::encode(&addresses)
+        {
+            history.append(KIND, bytes.into(), 1);
+        }
+        if peers.membership.changed().await.is_err() {
+            return;
+        }
+    }
+}

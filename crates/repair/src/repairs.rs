@@ -1,0 +1,135 @@
+//! Starts the tasks that find and repair the damage of a running node, and reports on them.
+
+use std::{
+    collections::BTreeMap,
+    future::pending,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
+
+use mainstay_consensus::{Consensus, RepairInput};
+use mainstay_world::{self as world, BoxFuture, World};
+use tokio::sync::mpsc;
+
+use crate::{
+    events::{RepairEvent, event_count, repair_events},
+    mode::RepairMode,
+    record::Pending,
+    running::RunningNode,
+    scrub_state::{ScrubOptions, ScrubPart, ScrubPass, ScrubResults, ScrubState},
+    start::{StartRepair, rebuild},
+    state::{RepairState, RepairStatus},
+};
+
+/// The repair of a node that has started; cheap to clone.
+#[derive(Clone)]
+pub struct Repairs {
+    mode: RepairMode,
+    state: Arc<RepairState>,
+    scrub: Arc<ScrubState>,
+}
+
+impl Repairs {
+    /// Starts the tasks, which wait until the node is in a cluster. They complete what `start` has
+    /// begun.
+    pub fn start(
+        start: StartRepair,
+        consensus: &Consensus,
+        inputs: mpsc::Receiver<RepairInput>,
+        scrub_options: ScrubOptions,
+    ) -> Self {
+        let StartRepair { world: World { history, snapshot_disk: disk, buggify, .. }, .. } = &start;
+        let state = Arc::new(RepairState::new(Arc::clone(history), start.record.clone()));
+        let (scrub, scrub_requests) = ScrubState::new();
+        let repairs = Self { mode: start.options.mode, state, scrub: Arc::new(scrub) };
+        if let Some(Pending::Rejoin(former)) = &start.record.pending {
+            let state = Arc::clone(&repairs.state);
+            let rejoining =
+                rebuild::rejoin(consensus.clone(), start.world.clone(), state, former.clone());
+            world::spawn_critical_job("rejoin", rejoining);
+        }
+        let Self { mode, state, scrub } = repairs.clone();
+        let (consensus, disk, buggify) = (consensus.clone(), Arc::clone(disk), buggify.clone());
+        world::spawn_critical_job("repair-start", async move {
+            let member = consensus.member().await;
+            let node = RunningNode {
+                storage: member.storage.clone(),
+                store: member.store.clone(),
+                peers: member.peers.clone(),
+                member,
+                mode,
+                disk,
+                state,
+                buggify,
+                scrub_options,
+                scrub,
+            };
+            node.start_tasks(inputs, scrub_requests);
+        });
+        repairs
+    }
+
+    /// The option `repair`.
+    #[must_use]
+    pub const fn mode(&self) -> RepairMode {
+        self.mode
+    }
+
+    /// What the repair of this node is doing.
+    #[must_use]
+    pub fn status(&self) -> RepairStatus {
+        self.state.status()
+    }
+
+    /// The members that have asked to leave for a repair within `period`, and were not refused.
+    #[must_use]
+    pub fn members_leaving(&self, period: Duration) -> Vec<u64> {
+        self.state.applicants_within(period)
+    }
+
+    /// The number of damaged files that are kept in the data directory.
+    #[must_use]
+    pub fn kept_files(&self) -> usize {
+        self.state.kept_files.load(Relaxed)
+    }
+
+    /// The newest steps of this node's repairs, at most `limit`, newest first.
+    #[must_use]
+    pub fn events(&self, limit: usize) -> Vec<RepairEvent> {
+        repair_events(self.state.history.as_ref(), limit)
+    }
+
+    /// The number of those steps since the node's local history began.
+    #[must_use]
+    pub fn event_count(&self) -> u64 {
+        event_count(self.state.history.as_ref())
+    }
+
+    /// Returns when a repair needs the node to be shut down and started again.
+    pub fn restart_needed(&self) -> BoxFuture<'static, ()> {
+        let mut restart = self.state.restart.subscribe();
+        Box::pin(async move {
+            if restart.wait_for(|is_needed| *is_needed).await.is_err() {
+                pending().await
+            }
+        })
+    }
+
+    /// Whether this node has given up its directory and joins by itself, whatever its options say.
+    #[must_use]
+    pub fn is_rejoining(&self) -> bool {
+        matches!(self.state.at_start.pending, Some(Pending::Rejoin(_)))
+    }
+
+    /// The last complete and sound pass of the scrub over each part since the start.
+    #[must_use]
+    pub fn verified(&self) -> BTreeMap<ScrubPart, ScrubPass> {
+        self.scrub.verified()
+    }
+
+    /// Verifies all parts now, at full speed; damage is also reported. Concurrent calls take turns.
+    /// `None` if the node is in no cluster.
+    pub fn scrub(&self) -> BoxFuture<'_, Option<ScrubResults>> {
+        Box::pin(self.scrub.request())
+    }
+}

@@ -1,0 +1,136 @@
+//! Finds and repairs damage while Raft runs.
+//!
+//! `scrub` and `file_watch` find it on this node, `comparison` and `lost_writes` with the help of
+//! the other members. `policy` chooses the next step, `task` carries it out, and `files` and
+//! `values` are the steps that need no restart. A step that takes the node away needs a `grant`.
+//! `copy_requests` and `value_copies` serve the repairs of others.
+
+mod comparison;
+mod copy_requests;
+mod file_watch;
+mod files;
+mod grant;
+mod grant_rules;
+mod lost_writes;
+mod policy;
+mod scrub;
+mod task;
+mod value_copies;
+mod values;
+mod verdict;
+
+use std::sync::{Arc, atomic::Ordering::Relaxed};
+
+use mainstay_consensus::{ClusterMember, RepairInput};
+use mainstay_peer::{
+    message::{PeerRequest, PeerResponse},
+    peers::Peers,
+};
+use mainstay_replica::shared_store::SharedStore;
+use mainstay_storage::Storage;
+use mainstay_world::{self as world, Buggify, Disk};
+use tokio::sync::mpsc;
+
+use self::{comparison::ComparisonTask, grant::RepairGrants, task::RepairTask};
+use crate::{
+    events::RepairStep,
+    mode::RepairMode,
+    scrub_state::{ScrubOptions, ScrubRequests, ScrubState},
+    state::RepairState,
+};
+
+/// A running node, as its repair sees it; cheap to clone.
+#[derive(Clone)]
+pub(crate) struct RunningNode {
+    pub(crate) member: ClusterMember,
+    pub(crate) storage: Storage,
+    pub(crate) store: SharedStore,
+    pub(crate) peers: Peers,
+    pub(crate) mode: RepairMode,
+    /// The I/O queue that the log does not wait for.
+    pub(crate) disk: Arc<dyn Disk>,
+    pub(crate) state: Arc<RepairState>,
+    pub(crate) buggify: Buggify,
+    pub(crate) scrub_options: ScrubOptions,
+    pub(crate) scrub: Arc<ScrubState>,
+}
+
+impl RunningNode {
+    pub(crate) fn start_tasks(self, inputs: mpsc::Receiver<RepairInput>, requests: ScrubRequests) {
+        let member = self.member.clone();
+        let comparison = ComparisonTask::new(
+            self.peers.clone(),
+            self.store.clone(),
+            self.storage.clone(),
+            Box::new(move |damage| member.report_damage(damage)),
+        );
+        world::spawn_critical_job("comparison", comparison.run());
+        world::spawn_critical_job("loss-detector", lost_writes::run(self.clone()));
+        let node = self.clone();
+        node.scrub.is_running.store(true, Relaxed);
+        world::spawn_critical_job("scrub", async move { scrub::run(&node, requests).await });
+        world::spawn_critical_job("repair", Box::pin(RepairTask::new(self.clone()).run()));
+        world::spawn_critical_job("repair-requests", Arc::new(self).serve(inputs));
+    }
+
+    const fn grants(&self) -> RepairGrants<'_> {
+        RepairGrants { node: self }
+    }
+
+    /// Serves each input in a task of its own; the peer server limits their number.
+    async fn serve(self: Arc<Self>, mut inputs: mpsc::Receiver<RepairInput>) {
+        while let Some(input) = inputs.recv().await {
+            let node = Arc::clone(&self);
+            #[expect(clippy::disallowed_methods, reason = "a task for one call")]
+            world::spawn(async move {
+                match input {
+                    RepairInput::Call { peer, request, response } => {
+                        // If the connection is gone, the response is not needed.
+                        drop(response.send(Box::pin(node.respond(peer, *request)).await));
+                    }
+                    RepairInput::SnapshotFetch((reader, writer)) => {
+                        Box::pin(node.send_snapshot(reader, writer)).await;
+                    }
+                    RepairInput::LogReverted(text) => node.state.event(RepairStep::Found, &text),
+                }
+            });
+        }
+    }
+
+    async fn respond(&self, peer: u64, request: PeerRequest) -> PeerResponse {
+        match request {
+            PeerRequest::Hashes(request) => {
+                PeerResponse::Hashes(comparison::respond(&self.store, &self.buggify, peer, request))
+            }
+            PeerRequest::Repair(request) => self.grants().respond(peer, request).await,
+            PeerRequest::Copies(request) => self
+                .serve_copy(request)
+                .await
+                .map_or_else(|why| PeerResponse::Refused(why.to_string()), PeerResponse::Copies),
+            _ => PeerResponse::Refused("that is no call about a repair".to_owned()),
+        }
+    }
+}
+
+/// The voters 1 to `count`, as the first sees them while it has no link to any other.
+#[cfg(test)]
+fn peers_without_links(count: u64) -> Peers {
+    use mainstay_peer::{
+        handshake::LocalIdentity,
+        link::PeerLinks,
+        membership::{Membership, StoredMembership},
+    };
+
+    let records = (1..=count).map(|id| (id, Default::default())).collect();
+    let membership = Membership::new(vec![(1..=count).collect()], records).expect("is valid");
+    let stored = StoredMembership { entry: None, membership };
+    let (_sender, membership) = tokio::sync::watch::channel(Arc::new(stored));
+    let own = LocalIdentity {
+        heartbeat_ms: 50,
+        election_timeout_ms_min: 150,
+        election_timeout_ms_max: 300,
+        ..LocalIdentity::stranger("n")
+    };
+    let links = Arc::new(PeerLinks::new(Arc::new(mainstay_world::RealNet), Arc::new(own)));
+    Peers { node_id: 1, links, membership }
+}

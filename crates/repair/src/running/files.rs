@@ -1,0 +1,247 @@
+//! The repairs of files from verified memory, during which the node serves and votes as before.
+//!
+//! Each keeps the damaged file or a copy of it, and fails rather than do without. What it has
+//! written is read back from the device before anything is purged, and before it counts as done.
+
+use std::{io, sync::atomic::Ordering::Relaxed, time::Duration};
+
+use mainstay_replica::{
+    damage::{Damage, FileDamage},
+    values::mover::ValueMover,
+};
+use mainstay_storage::{
+    FileScrubError, Identity, NODE_RECORD_FILE, NodeRecord, PEER_SECRET_FILE, ScrubbedFiles,
+    count_kept_files, keep_copy, keep_first_copy, set_aside, trim_kept_files, value_file_id,
+    value_file_name,
+};
+use mainstay_world::{self as world, Instant};
+
+use crate::{events::RepairStep, running::RunningNode};
+
+/// How long to wait until the entries of a damaged segment are applied, and then until they are
+/// archived. A leader lets the ticks of an idle cluster wait for a minute, and a follower looks at
+/// the archive as seldom.
+const APPLY_WAIT_MAX: Duration = Duration::from_secs(15);
+const ARCHIVE_WAIT_MAX: Duration = Duration::from_secs(150);
+
+/// How often the kept files are counted while there are any.
+const COUNT_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The bytes of damaged files that are kept; the oldest go after a later repair.
+const KEPT_BYTES_MAX: u64 = 1024 * 1024 * 1024;
+
+/// How long its entries are kept for a follower that is behind; after that it gets a snapshot.
+const FOLLOWERS_WAIT_MAX: Duration = Duration::from_secs(3);
+
+/// How long to wait until a purged segment is removed.
+const PURGE_WAIT_MAX: Duration = Duration::from_secs(30);
+
+/// How often these conditions are checked.
+const INTERVAL: Duration = Duration::from_millis(50);
+
+/// The files of a running node, and what they are written from.
+pub(crate) struct FileRepair<'a> {
+    pub(crate) node: &'a RunningNode,
+}
+
+impl FileRepair<'_> {
+    /// Whether the damaged file was replaced or purged in the ordinary way.
+    pub(crate) fn is_gone(&self, damage: &Damage) -> bool {
+        match damage {
+            Damage::Snapshot(FileDamage { file, .. }) => {
+                self.node.storage.snapshot().is_none_or(|newest| newest.file_name != *file)
+            }
+            Damage::Log(FileDamage { file, .. }) => self.node.storage.segment_end(file).is_none(),
+            Damage::Value(FileDamage { file, .. }) => self
+                .node
+                .storage
+                .value_files()
+                .all()
+                .iter()
+                .all(|it| value_file_name(it.id()) != *file),
+            _ => false,
+        }
+    }
+
+    /// Whether the segment `file` has entries that are not applied and archived within a while.
+    /// With `may_seal`, it gets no further ones.
+    pub(crate) async fn is_segment_needed(&self, file: &str, may_seal: bool) -> bool {
+        if may_seal && self.node.storage.seal_segment(file).await.is_err() {
+            return true;
+        }
+        let end = self.node.storage.segment_end(file).unwrap_or(0);
+        let is_archived =
+            || self.node.member.archive_floor.archived().is_none_or(|archived| archived >= end);
+        let is_applied = || *self.node.store.applied_index().borrow() >= end;
+        self.node.member.archive_floor.hurry(end);
+        !(holds_within(APPLY_WAIT_MAX, is_applied).await
+            && holds_within(ARCHIVE_WAIT_MAX, is_archived).await)
+    }
+
+    /// Repairs the damage to a file; returns what was done, as a clause.
+    pub(crate) async fn repair(&self, damage: &Damage) -> io::Result<String> {
+        match damage {
+            Damage::Snapshot(FileDamage { file, .. }) => self.rewrite_snapshot(file).await,
+            Damage::Log(FileDamage { file, .. }) => self.purge_segment(file).await,
+            Damage::SmallFile(FileDamage { file, .. }) => self.rewrite_small_file(file).await,
+            Damage::Value(FileDamage { file, .. }) => self.empty_value_file(file).await,
+            _ => Err(io::Error::other("it is no damage to a file")),
+        }
+    }
+
+    /// Moves the values that are left in `file`, whose damaged ones were fetched before. A file that
+    /// was deleted can still be read, because it is open.
+    async fn empty_value_file(&self, file: &str) -> io::Result<String> {
+        let (files, id) = (self.node.storage.value_files(), value_file_id(file));
+        files.all().iter().filter(|it| Some(it.id()) == id).for_each(|it| it.retire());
+        let mut mover = ValueMover::new(files.clone(), self.node.storage.value_options());
+        mover.rewrite(&mut self.node.store.clone(), |it| Some(it.id()) == id, 0).await?;
+        let index = self.node.member.take_snapshot().await?;
+        self.verify(ScrubbedFiles::Snapshot, None).await?;
+        Ok(format!("the snapshot of entry {index} needs no value of {file}"))
+    }
+
+    async fn rewrite_snapshot(&self, file: &str) -> io::Result<String> {
+        let damaged = self.node.storage.pin_snapshot().filter(|pin| pin.file_name() == file);
+        let index = self.snapshot_of_verified_memory().await?;
+        // Only now: Raft ends if it cannot open the newest snapshot.
+        if self.node.storage.snapshot().is_some_and(|newest| newest.file_name == file) {
+            return Err(io::Error::other(format!("{file} is ahead of the store")));
+        }
+        if let Some(damaged) = damaged {
+            match set_aside(&self.node.disk, damaged.file_name()).await {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                kept => self.note_kept(file, &kept?),
+            }
+        }
+        Ok(format!("a snapshot of entry {index}, from verified memory, has replaced {file}"))
+    }
+
+    async fn purge_segment(&self, file: &str) -> io::Result<String> {
+        self.keep_copy(file).await?;
+        let end = self.node.storage.segment_end(file).unwrap_or(0);
+        let index = self.snapshot_of_verified_memory().await?;
+        if index < end {
+            return Err(io::Error::other(format!("entry {end} of {file} is not applied yet")));
+        }
+        let is_replicated =
+            || self.node.member.index_needed_by_members().is_none_or(|needed| needed >= end);
+        holds_within(FOLLOWERS_WAIT_MAX, is_replicated).await;
+        self.node.member.purge_log(end).await;
+        if !holds_within(PURGE_WAIT_MAX, || self.node.storage.segment_end(file).is_none()).await {
+            return Err(io::Error::other(format!("{file} was not purged in time")));
+        }
+        Ok(format!("a snapshot of entry {index}, from verified memory, has replaced {file}"))
+    }
+
+    async fn rewrite_small_file(&self, file: &str) -> io::Result<String> {
+        self.keep_copy(file).await?;
+        let own = &self.node.member.identity;
+        if file == NODE_RECORD_FILE {
+            let Identity { cluster_id, node_id, epoch } = own.owner();
+            let removed = self.node.store.is_removed(node_id);
+            let record = NodeRecord { node_id, cluster_id, epoch, name: own.name.clone(), removed };
+            record.save(&self.node.disk).await?;
+            self.verify(ScrubbedFiles::Small, Some(file)).await?;
+        } else if file == PEER_SECRET_FILE {
+            own.secret.rewrite_file().await?;
+            if own.secret.is_file_damaged().await {
+                return Err(io::Error::other(format!("{file} is damaged again")));
+            }
+        } else {
+            self.node.storage.rewrite_vote().await.map_err(io::Error::other)?;
+            self.verify(ScrubbedFiles::Small, Some("vote-")).await?;
+        }
+        Ok(format!("{file} was written again from memory"))
+    }
+
+    async fn snapshot_of_verified_memory(&self) -> io::Result<u64> {
+        self.node
+            .store
+            .verify_memory()
+            .await
+            .map_err(|damage| io::Error::other(damage.to_string()))?;
+        let index = self.node.member.take_snapshot().await?;
+        self.verify(ScrubbedFiles::Snapshot, None).await?;
+        Ok(index)
+    }
+
+    /// Reads `files` from the device, or only those whose names begin with `prefix`.
+    async fn verify(&self, files: ScrubbedFiles, prefix: Option<&str>) -> io::Result<()> {
+        let (mut scrub, mut may_repeat) = (self.node.storage.scrub(files), true);
+        loop {
+            match scrub.step().await {
+                Ok(None) => return Ok(()),
+                Ok(Some(_bytes)) => {}
+                Err(FileScrubError::Damaged { file, .. })
+                    if prefix.is_some_and(|prefix| !file.starts_with(prefix)) => {}
+                // A newer snapshot may have replaced the one that was read.
+                Err(FileScrubError::Interrupted(_)) if may_repeat => {
+                    (scrub, may_repeat) = (self.node.storage.scrub(files), false);
+                }
+                Err(error) => return Err(io::Error::other(format!("after the repair, {error}"))),
+            }
+        }
+    }
+
+    /// Counts the kept files after each repair, and while an operator may remove some.
+    pub(crate) async fn count_kept_files(&self) {
+        let mut reports = self.node.store.damage().subscribe();
+        loop {
+            let count = count_kept_files(&self.node.disk).await.unwrap_or(0);
+            self.node.state.kept_files.store(count, Relaxed);
+            tokio::select! {
+                biased;
+                changed = reports.changed() => if changed.is_err() { return },
+                () = world::sleep(COUNT_INTERVAL), if count > 0 => {}
+            }
+        }
+    }
+
+    /// Removes the oldest kept files beyond their limit. Call it only after a verified repair.
+    pub(crate) async fn trim_kept_files(&self) {
+        let removed = trim_kept_files(&self.node.disk, KEPT_BYTES_MAX).await.unwrap_or_default();
+        if !removed.is_empty() {
+            let text = format!("1 GiB of newer files is kept; removed: {}", removed.join(", "));
+            self.node.state.event(RepairStep::Kept, &text);
+        }
+    }
+
+    async fn keep_copy(&self, file: &str) -> io::Result<()> {
+        match keep_copy(&self.node.disk, file).await {
+            Ok(kept) => self.note_kept(file, &kept),
+            // The damage may be that it is missing.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => {
+                return Err(io::Error::other(format!("no copy of {file} can be kept: {error}")));
+            }
+        }
+        Ok(())
+    }
+
+    /// Keeps a copy of a value file, unless it has one.
+    pub(crate) async fn keep_value_file(&self, file: &str) -> io::Result<()> {
+        let kept = keep_first_copy(&self.node.disk, file).await;
+        let failed = |error| io::Error::other(format!("no copy of {file} can be kept: {error}"));
+        if let Some(kept) = kept.map_err(failed)? {
+            self.note_kept(file, &kept);
+        }
+        Ok(())
+    }
+
+    fn note_kept(&self, file: &str, kept: &str) {
+        self.node.state.event(RepairStep::Kept, &format!("{file} is kept as {kept}"));
+    }
+}
+
+/// Waits for `condition`, at most for `limit`; returns whether it holds.
+async fn holds_within(limit: Duration, condition: impl Fn() -> bool) -> bool {
+    let started = Instant::now();
+    while !condition() {
+        if started.elapsed() >= limit {
+            return false;
+        }
+        world::sleep(INTERVAL).await;
+    }
+    true
+}

@@ -1,0 +1,128 @@
+//! The remedies for a start that has failed on damaged files. The node's life cycle applies them, in
+//! the order that [`remedy`] chooses.
+//!
+//! ```text
+//! remedy         what the damage is, and what to do about it; pure
+//! node_record    writes the record of the directory again
+//! log_repair     gets entries or a snapshot from peers or the archive; `proof` says which, and `gap`
+//!                what is lost if nobody has them
+//! rebuild        gives the directory up, and joins as a new member
+//! torn_tail      the short question to peers after what looks like a torn write
+//! resume         the step that an earlier run has left to this start
+//! contacts       the calls to peers; `starting_node` responds to theirs
+//! ```
+
+mod contacts;
+mod gap;
+mod log_repair;
+mod node_record;
+mod proof;
+pub(crate) mod rebuild;
+pub(crate) mod remedy;
+mod resume;
+mod starting_node;
+mod torn_tail;
+
+use std::sync::Arc;
+
+use mainstay_consensus::{Options, StartError};
+use mainstay_peer::handshake::LocalIdentity;
+use mainstay_replica::versions::{ActiveFormatVersion, COPIES_SINCE};
+use mainstay_storage::{AddressChange, NodeRecord};
+use mainstay_world::{SharedListener, World, with_causes};
+use tokio::sync::watch;
+
+use self::{
+    contacts::Contacts,
+    remedy::{Remedy, StartFacts},
+};
+use crate::{
+    archived_log::ArchivedLog,
+    events::{RepairStep, record_repair_event},
+    mode::RepairMode,
+    record::RepairRecord,
+};
+
+/// What a start on damaged files needs, besides the options of consensus.
+#[derive(Debug, Clone, Default)]
+pub struct StartRepairOptions {
+    /// What the node does about damage to its own state.
+    pub mode: RepairMode,
+    /// The archive, if the node has one.
+    pub archive: Option<Arc<dyn ArchivedLog>>,
+    /// Gets a sentence about what such a start waits for, and `None` when it has ended.
+    pub waiting: watch::Sender<Option<String>>,
+}
+
+/// Repairs the directory of a node on which Raft does not run.
+pub struct StartRepair {
+    node: Options,
+    pub(crate) options: StartRepairOptions,
+    pub(crate) world: World,
+    peer_listener: SharedListener,
+    /// As [`Self::resume`] has left it.
+    pub(crate) record: RepairRecord,
+    /// Whether a repair has cut what may be a torn write.
+    has_cut_torn_tail: bool,
+}
+
+impl StartRepair {
+    /// For the node with the options `node`. Nothing is read yet.
+    #[must_use]
+    pub fn new(
+        node: Options,
+        options: StartRepairOptions,
+        world: World,
+        peer_listener: SharedListener,
+    ) -> Self {
+        let record = RepairRecord::default();
+        Self { node, options, world, peer_listener, record, has_cut_torn_tail: false }
+    }
+
+    /// What the choice of a remedy depends on.
+    #[must_use]
+    pub const fn facts(&self) -> StartFacts {
+        StartFacts {
+            mode: self.options.mode,
+            keeps_lost_writes: self.record.loss().is_some(),
+            can_ask_for_copies: self.node.versions.protocols.1 >= COPIES_SINCE,
+        }
+    }
+
+    /// Records that with `repair = "on"` the node would apply `remedy` against `error`.
+    pub fn observe(&self, error: &StartError, remedy: &Remedy) {
+        let text = format!(
+            "{}; with repair = \"on\" this node would {}",
+            with_causes(error),
+            remedy.description()
+        );
+        self.event(RepairStep::Observed, &text);
+    }
+
+    /// How the member of this directory introduces itself, with its secret and the new addresses.
+    async fn member_identity(&self) -> Result<Arc<LocalIdentity>, StartError> {
+        let disk = &self.world.log_disk;
+        let record = NodeRecord::load(disk).await?.ok_or(StartError::NoCluster)?;
+        let own = self.node.local_identity(&record, ActiveFormatVersion::default());
+        own.secret.open(disk, own.owner()).await.map_err(StartError::DirectoryWrite)?;
+        own.moved.replace(AddressChange::load_all(disk, &own.owner()).await.unwrap_or_default());
+        Ok(Arc::new(own))
+    }
+
+    fn contacts(&self, own: &Arc<LocalIdentity>) -> Contacts {
+        let mut addresses = self.node.configured_peers();
+        addresses.extend(own.moved.all().into_iter().map(|change| change.to));
+        Contacts::new(&self.world, Arc::clone(own), &self.node.peer_address, &addresses)
+    }
+
+    fn event(&self, step: RepairStep, text: &str) {
+        record_repair_event(self.world.history.as_ref(), step, text);
+    }
+}
+
+/// What is wrong, without the advice for an operator.
+fn summary(error: &StartError) -> String {
+    let text =
+        std::error::Error::source(error).map_or_else(|| error.to_string(), ToString::to_string);
+    text.split(';').next().unwrap_or_default().to_owned()
+}

@@ -1,0 +1,184 @@
+//! The calls of a starting node to its peers.
+//!
+//! The membership may be part of what is damaged. So addresses come from the configuration, the
+//! local history, snapshots, the log and the peers' responses, and a peer says itself who it is.
+
+use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
+
+use futures_util::future::join_all;
+use mainstay_peer::{
+    channel::{Dialer, RpcChannel, RpcFailure},
+    handshake::{ConnectionKind, LocalIdentity},
+    message::{CopyRequest, CopyResponse, KnownMembers, LogOutline, PeerRequest, PeerResponse},
+    snapshot_stream::{self, SnapshotReply},
+    timeouts::RESPONSE_MAX,
+};
+use mainstay_replica::versions::COPIES_SINCE;
+use mainstay_storage::{DamagedDirectory, LogEntry, TermSpan};
+use mainstay_world::{self as world, Net, World};
+use tokio::sync::watch;
+
+use crate::known_peers;
+
+/// The time limit for a peer to take a snapshot.
+const SNAPSHOT_DEADLINE: Duration = Duration::from_secs(30 * 60);
+
+/// The most addresses; a cluster has far fewer members.
+const CONTACTS_MAX: usize = 256;
+
+/// The nodes that may be members, by peer address.
+pub(crate) struct Contacts {
+    net: Arc<dyn Net>,
+    pub(super) identity: Arc<LocalIdentity>,
+    own_address: String,
+    removal: watch::Sender<bool>,
+    by_address: BTreeMap<String, (Dialer, RpcChannel)>,
+}
+
+/// What came back from an address.
+pub(super) enum Reply {
+    Outline(Box<LogOutline>),
+    /// A node that will not be able to help: it has lost its directory, or runs an older version.
+    Unable,
+    Silent,
+}
+
+impl Reply {
+    pub(super) fn outline(&self) -> Option<&LogOutline> {
+        match self {
+            Self::Outline(outline) => Some(outline),
+            Self::Unable | Self::Silent => None,
+        }
+    }
+}
+
+impl Contacts {
+    /// The `configured` addresses, and those in the history.
+    pub(crate) fn new(
+        world: &World,
+        identity: Arc<LocalIdentity>,
+        own_address: &str,
+        configured: &[String],
+    ) -> Self {
+        let mut contacts = Self {
+            net: Arc::clone(&world.net),
+            identity,
+            own_address: own_address.to_owned(),
+            removal: watch::Sender::new(false),
+            by_address: BTreeMap::new(),
+        };
+        let remembered = known_peers::load(world.history.as_ref());
+        configured.iter().chain(&remembered).for_each(|address| contacts.add(address));
+        contacts
+    }
+
+    pub(super) fn add_members(&mut self, members: &KnownMembers) {
+        members
+            .membership
+            .other_addresses(self.identity.node_id)
+            .for_each(|address| self.add(address));
+    }
+
+    fn add(&mut self, address: &str) {
+        if address == self.own_address
+            || self.by_address.contains_key(address)
+            || self.by_address.len() >= CONTACTS_MAX
+        {
+            return;
+        }
+        let dialer = Dialer {
+            local_identity: Arc::clone(&self.identity),
+            removal: self.removal.clone(),
+            ..Dialer::for_bootstrap(&self.net, address, &self.identity)
+        };
+        let channel = RpcChannel::start(dialer.clone());
+        self.by_address.insert(address.to_owned(), (dialer, channel));
+    }
+
+    pub(super) fn addresses(&self) -> impl Iterator<Item = &String> {
+        self.by_address.keys()
+    }
+
+    /// Whether a peer has said that this node was removed from the cluster.
+    pub(super) fn is_removed(&self) -> bool {
+        *self.removal.borrow()
+    }
+
+    /// Asks all at once, for a node whose vote is in `term`.
+    pub(super) async fn outlines(&self, term: u64, within: Duration) -> BTreeMap<String, Reply> {
+        let ask = |address: &String| {
+            let address = address.clone();
+            async move {
+                let reply = world::timeout(within, self.outline(&address, term)).await;
+                (address, reply.ok().and_then(Result::ok).unwrap_or(Reply::Silent))
+            }
+        };
+        let asked: Vec<_> = self.addresses().map(ask).collect();
+        join_all(asked).await.into_iter().collect()
+    }
+
+    async fn outline(&self, address: &str, term: u64) -> Result<Reply, RpcFailure> {
+        let (dialer, channel) = &self.by_address[address];
+        let query = channel.call(&PeerRequest::BootstrapQuery).await?;
+        let PeerResponse::Bootstrap(peer) = query else { return Ok(Reply::Silent) };
+        if peer.cluster_id != self.identity.cluster_id
+            || !dialer.peer_versions.speaks(peer.node_id, COPIES_SINCE)
+        {
+            return Ok(Reply::Unable);
+        }
+        Ok(match self.call(address, CopyRequest::Outline { term }, RESPONSE_MAX).await? {
+            CopyResponse::Outline(outline) => Reply::Outline(outline),
+            CopyResponse::Entries { .. }
+            | CopyResponse::SnapshotPrepared
+            | CopyResponse::Value(_) => Reply::Silent,
+        })
+    }
+
+    /// The first of the `wanted` entries that a peer has, and some that follow it; `None` without
+    /// a response. The peer must have sent an outline.
+    pub(super) async fn entries(&self, address: &str, wanted: TermSpan) -> Option<Vec<LogEntry>> {
+        let response = self.call(address, CopyRequest::Entries(wanted), RESPONSE_MAX).await;
+        let CopyResponse::Entries { first, payloads } = response.ok()? else { return None };
+        let indexed = (first..=wanted.last).zip(payloads).filter(|_| first >= wanted.first);
+        Some(
+            indexed
+                .map(|(index, payload)| LogEntry { index, term: wanted.term, payload })
+                .collect(),
+        )
+    }
+
+    /// Stores a peer's snapshot that covers `index`. The peer must have sent an outline.
+    pub(super) async fn fetch_snapshot(
+        &self,
+        address: &str,
+        index: u64,
+        directory: &DamagedDirectory,
+    ) -> io::Result<()> {
+        let prepare = CopyRequest::PrepareSnapshot { index };
+        self.call(address, prepare, SNAPSHOT_DEADLINE).await.map_err(io::Error::other)?;
+        let kind = ConnectionKind::SnapshotFetch;
+        let dialer = Dialer { kind, ..self.by_address[address].0.clone() };
+        let dialled = dialer.dial(RESPONSE_MAX).await;
+        let (mut reader, mut writer) = dialled.map_err(|why| io::Error::other(why.to_string()))?;
+        let begin = snapshot_stream::receive_begin(&mut reader).await?;
+        let begin = begin.ok_or_else(|| io::Error::other("the peer has no sound snapshot"))?;
+        let (done, target) = (SnapshotReply::Done(begin.vote), directory.snapshot_target());
+        snapshot_stream::receive(&mut reader, &mut writer, target, &begin.header).await?;
+        // The snapshot is here, whether or not the sender learns that.
+        let _ = snapshot_stream::reply(&mut writer, &done).await;
+        Ok(())
+    }
+
+    async fn call(
+        &self,
+        address: &str,
+        request: CopyRequest,
+        deadline: Duration,
+    ) -> Result<CopyResponse, RpcFailure> {
+        let (_dialer, channel) = &self.by_address[address];
+        match channel.call_within(&PeerRequest::Copies(request), deadline).await? {
+            PeerResponse::Copies(response) => Ok(response),
+            _ => Err(RpcFailure::Refused("it gave a response of another kind".to_owned())),
+        }
+    }
+}

@@ -1,0 +1,49 @@
+//! Writes the record of a directory: again, if its other files prove whose it is, or after a removal.
+
+use std::io;
+
+use mainstay_consensus::StartError;
+use mainstay_storage::{NODE_RECORD_FILE, NodeRecord, keep_copy};
+
+use crate::{
+    events::RepairStep,
+    start::{StartRepair, remedy::Outcome, summary},
+};
+
+impl StartRepair {
+    /// Replaces the record that has caused `error`, and keeps a copy of it.
+    ///
+    /// # Errors
+    /// The directory cannot be written.
+    pub async fn rewrite_record(&self, error: &StartError) -> Result<Outcome, StartError> {
+        let disk = &self.world.log_disk;
+        // One failed read is no damage.
+        if NodeRecord::load(disk).await.is_ok() {
+            return Ok(Outcome::Applied);
+        }
+        let Ok(Some(directory)) = NodeRecord::derive(disk, &self.node.name).await else {
+            return Ok(Outcome::Impossible);
+        };
+        self.event(RepairStep::Found, &format!("at the start, {}", summary(error)));
+        match keep_copy(disk, NODE_RECORD_FILE).await {
+            Ok(kept) => {
+                self.event(RepairStep::Kept, &format!("{NODE_RECORD_FILE} is kept as {kept}"))
+            }
+            Err(missing) if missing.kind() == io::ErrorKind::NotFound => {}
+            Err(failure) => return Err(StartError::DirectoryWrite(failure)),
+        }
+        directory.save(disk).await.map_err(StartError::DirectoryWrite)?;
+        self.event(
+            RepairStep::Repaired,
+            &format!("{NODE_RECORD_FILE} was written again from the vote"),
+        );
+        Ok(Outcome::Applied)
+    }
+
+    /// Marks the directory as that of a node which its cluster has removed.
+    pub(super) async fn record_removal(&self) -> Result<(), StartError> {
+        let disk = &self.world.log_disk;
+        let record = NodeRecord::load(disk).await?.ok_or(StartError::NoCluster)?;
+        NodeRecord { removed: true, ..record }.save(disk).await.map_err(StartError::DirectoryWrite)
+    }
+}

@@ -1,0 +1,117 @@
+//! Serves the peer port of a node that depends on its peers before Raft runs.
+//!
+//! It casts no vote and acknowledges nothing, but it gives its sound entries away, because all nodes
+//! may be in this phase at once.
+
+use std::sync::Arc;
+
+use mainstay_peer::{
+    handshake::LocalIdentity,
+    message::{BootstrapState, CopyRequest, CopyResponse, NodePhase, PeerRequest, PeerResponse},
+    server::{PeerHandler, PeerServer},
+};
+use mainstay_replica::damage::DamageReports;
+use mainstay_storage::{DamagedDirectory, Storage};
+use mainstay_world::TaskGroup;
+
+use crate::{
+    copies::{CopyRefusal, damaged_outline, entries, outline, response},
+    start::StartRepair,
+};
+
+/// The log of a node on which Raft does not run yet.
+pub(crate) enum StartingLog {
+    Damaged(Arc<DamagedDirectory>),
+    Opened(Storage),
+}
+
+struct StartingNode {
+    identity: Arc<LocalIdentity>,
+    bootstrap_state: BootstrapState,
+    log: StartingLog,
+}
+
+impl StartRepair {
+    /// Does `work` while peers can ask for `log`. Their connections end with it.
+    pub(super) async fn while_serving<T>(
+        &self,
+        identity: &Arc<LocalIdentity>,
+        log: StartingLog,
+        work: impl Future<Output = T>,
+    ) -> T {
+        let bootstrap_state = self.node.bootstrap_state(identity, log.has_had_entries());
+        let node = StartingNode { identity: Arc::clone(identity), bootstrap_state, log };
+        let server = PeerServer::new(Arc::new(node), Arc::default());
+        let connections = TaskGroup::default();
+        let mut listener = self.peer_listener.clone();
+        let done = tokio::select! {
+            biased;
+            done = work => done,
+            never = connections.run(server.accept(&mut listener)) => match never {},
+        };
+        connections.cancel().await;
+        done
+    }
+}
+
+impl PeerHandler for StartingNode {
+    fn local_identity(&self) -> Arc<LocalIdentity> {
+        Arc::clone(&self.identity)
+    }
+
+    async fn respond(self: &Arc<Self>, peer: Option<u64>, request: PeerRequest) -> PeerResponse {
+        match (peer, request) {
+            (_, PeerRequest::BootstrapQuery) => {
+                PeerResponse::Bootstrap(self.bootstrap_state.clone())
+            }
+            (Some(_), PeerRequest::Copies(request)) => {
+                let response = self.log.respond(self.identity.node_id, request).await;
+                response
+                    .map_or_else(|why| PeerResponse::Refused(why.to_string()), PeerResponse::Copies)
+            }
+            // A node that has lost the secret, too, gets nothing from its peers without it.
+            (Some(_), PeerRequest::Secret(request)) => {
+                PeerResponse::Secret(self.identity.secret.handle(request).await)
+            }
+            _ => PeerResponse::Refused("this node repairs its log".to_owned()),
+        }
+    }
+}
+
+impl StartingLog {
+    /// Whether its cluster was initialised.
+    fn has_had_entries(&self) -> bool {
+        match self {
+            Self::Damaged(directory) => directory.vote().is_some(),
+            Self::Opened(storage) => storage.last().is_some(),
+        }
+    }
+
+    /// Responds on the node `node_id`; an error is the reason of a refusal.
+    async fn respond(
+        &self,
+        node_id: u64,
+        request: CopyRequest,
+    ) -> Result<CopyResponse, CopyRefusal> {
+        match (self, request) {
+            (Self::Damaged(directory), CopyRequest::Outline { .. }) => {
+                Ok(CopyResponse::Outline(Box::new(damaged_outline(node_id, directory))))
+            }
+            (Self::Opened(storage), CopyRequest::Outline { .. }) => {
+                let covered = storage.snapshot().and_then(|info| Some(info.last?.index));
+                let outline = outline(node_id, storage, NodePhase::Starting { covered }, None);
+                Ok(CopyResponse::Outline(Box::new(outline)))
+            }
+            (Self::Damaged(directory), CopyRequest::Entries(wanted)) => {
+                directory.read(wanted).await.map(response).map_err(CopyRefusal::Disk)
+            }
+            (Self::Opened(storage), CopyRequest::Entries(wanted)) => {
+                // Damage that this read meets is found again when the log is applied.
+                Ok(entries(storage, &DamageReports::default(), wanted).await)
+            }
+            (_, CopyRequest::PrepareSnapshot { .. } | CopyRequest::Value { .. }) => {
+                Err(CopyRefusal::Starting)
+            }
+        }
+    }
+}

@@ -1,0 +1,185 @@
+//! The state of a node's repairs that its parts share, for one run of the node.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::AtomicUsize},
+    time::Duration,
+};
+
+use mainstay_peer::message::Application;
+use mainstay_world::{History, Instant};
+use tokio::sync::watch;
+
+use crate::{
+    events::{RepairStep, record_repair_event},
+    record::RepairRecord,
+};
+
+/// After this time, a member that is away with a grant counts as any other that is down.
+const GRANT_TTL: Duration = Duration::from_secs(5 * 60);
+
+/// What the repair of a node is doing.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum RepairPhase {
+    /// Nothing.
+    #[default]
+    Idle,
+    /// Nothing, because the option is `observe`.
+    Observing,
+    /// It waits for a grant, or to try again.
+    Waiting,
+    /// It repairs.
+    Running,
+    /// No step is left for now.
+    GaveUp,
+    /// It keeps writes that its cluster has lost, and changes nothing.
+    LostWrites,
+}
+
+impl RepairPhase {
+    /// All phases.
+    pub const ALL: [Self; 6] =
+        [Self::Idle, Self::Observing, Self::Waiting, Self::Running, Self::GaveUp, Self::LostWrites];
+
+    /// The phase in one word, as the API and the metrics show it.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Idle => "idle",
+            Self::Observing => "observing",
+            Self::Waiting => "waiting",
+            Self::Running => "running",
+            Self::GaveUp => "gave_up",
+            Self::LostWrites => "lost_writes",
+        }
+    }
+}
+
+/// What the repair of a node is doing, and why.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct RepairStatus {
+    /// The phase.
+    pub phase: RepairPhase,
+    /// The details, for people; empty while idle.
+    pub text: String,
+}
+
+/// Shared by the repair's task, the grants and the node's handle.
+pub(crate) struct RepairState {
+    pub(crate) history: Arc<dyn History>,
+    /// The record as the start of this run left it.
+    pub(crate) at_start: RepairRecord,
+    /// Set when the node is to start again.
+    pub(crate) restart: watch::Sender<bool>,
+    /// The number of damaged files that are kept in the data directory.
+    pub(crate) kept_files: AtomicUsize,
+    started: Instant,
+    current: Mutex<Current>,
+}
+
+#[derive(Default)]
+struct Current {
+    status: RepairStatus,
+    /// Since when this node asks for a grant or has one.
+    grant_since: Option<Instant>,
+    /// The applications that may have led to a grant, and when they were made.
+    applications: BTreeMap<Application, Instant>,
+}
+
+impl RepairState {
+    pub(crate) fn new(history: Arc<dyn History>, at_start: RepairRecord) -> Self {
+        let started = Instant::now();
+        let is_away = at_start.pending.is_some() && at_start.loss().is_none();
+        let grant_since = is_away.then_some(started);
+        let current = Mutex::new(Current { grant_since, ..Current::default() });
+        let (restart, kept_files) = (watch::Sender::new(false), AtomicUsize::new(0));
+        Self { history, at_start, restart, kept_files, started, current }
+    }
+
+    pub(crate) fn status(&self) -> RepairStatus {
+        self.lock().status.clone()
+    }
+
+    /// Sets the status; returns whether it has changed.
+    pub(crate) fn set_status(&self, phase: RepairPhase, text: &str) -> bool {
+        let status = RepairStatus { phase, text: text.to_owned() };
+        std::mem::replace(&mut self.lock().status, status.clone()) != status
+    }
+
+    /// Sets the status, and records it as an event unless it is unchanged.
+    pub(crate) fn enter(&self, phase: RepairPhase, step: RepairStep, text: &str) {
+        if self.set_status(phase, text) {
+            self.event(step, text);
+        }
+    }
+
+    /// Records a step for people.
+    pub(crate) fn event(&self, step: RepairStep, text: &str) {
+        record_repair_event(self.history.as_ref(), step, text);
+    }
+
+    pub(crate) fn hold_grant(&self) {
+        self.lock().grant_since = Some(Instant::now());
+    }
+
+    /// Ends the grant of this node.
+    pub(crate) fn release_grant(&self) {
+        self.lock().grant_since = None;
+    }
+
+    pub(crate) fn holds_grant(&self) -> bool {
+        self.lock().grant_since.is_some_and(|since| since.elapsed() < GRANT_TTL)
+    }
+
+    pub(crate) fn note(&self, application: Application) {
+        self.lock().applications.insert(application, Instant::now());
+    }
+
+    pub(crate) fn withdraw(&self, application: Application) {
+        self.lock().applications.remove(&application);
+    }
+
+    /// The members that may have a valid grant; `None` if this run is too young to know them.
+    pub(crate) fn applicants(&self) -> Option<Vec<u64>> {
+        let members = self.applicants_within(GRANT_TTL);
+        (self.started.elapsed() >= GRANT_TTL).then_some(members)
+    }
+
+    pub(crate) fn applicants_within(&self, period: Duration) -> Vec<u64> {
+        let mut current = self.lock();
+        current.applications.retain(|_application, at| at.elapsed() < GRANT_TTL);
+        let recent = current.applications.iter().filter(|(_it, at)| at.elapsed() < period);
+        let mut members: Vec<u64> = recent.map(|(it, _at)| it.member).collect();
+        members.dedup();
+        members
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Current> {
+        self.current.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use mainstay_world::MemoryHistory;
+
+    use super::*;
+    use crate::record::Pending;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_grant_outlasts_the_restart_and_expires_and_so_does_the_memory_of_it() {
+        let record = RepairRecord { pending: Some(Pending::CatchUp), ..RepairRecord::default() };
+        let state = RepairState::new(Arc::new(MemoryHistory::default()), record);
+        let of = |member, number| Application { member, number };
+        state.note(of(1, 1));
+        tokio::time::advance(GRANT_TTL / 2).await;
+        for application in [of(2, 1), of(2, 2), of(3, 1)] {
+            state.note(application);
+        }
+        state.withdraw(of(2, 2));
+        state.withdraw(of(3, 1));
+        assert_eq!((state.holds_grant(), state.applicants()), (true, None));
+        tokio::time::advance(GRANT_TTL / 2).await;
+        assert_eq!((state.holds_grant(), state.applicants()), (false, Some(vec![2])));
+    }
+}
