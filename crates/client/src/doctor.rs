@@ -12,6 +12,7 @@ mod probing;
 
 use std::time::Duration;
 
+use mainstay_diagnosis::Severity;
 use mainstay_world::{BoxFuture, whole_ms};
 
 pub use self::examination::{Examination, examine};
@@ -75,6 +76,22 @@ impl Finding {
     pub fn fail(check: &'static str, subject: &str, found: String, remedy: &str) -> Self {
         let (subject, remedy) = (subject.to_owned(), remedy.to_owned());
         Self { verdict: Verdict::Fail, check, subject, found, remedy }
+    }
+
+    /// The finding about a measurement that [`thresholds`](mainstay_diagnosis::thresholds) has judged.
+    #[must_use]
+    pub fn judged(
+        severity: Severity,
+        check: &'static str,
+        subject: &str,
+        found: String,
+        remedy: &str,
+    ) -> Self {
+        match severity {
+            Severity::Ok | Severity::Notice => Self::ok(check, subject, found),
+            Severity::Warning => Self::warn(check, subject, found, remedy),
+            Severity::Critical => Self::fail(check, subject, found, remedy),
+        }
     }
 }
 

@@ -8,6 +8,7 @@
 //!   members, links, witness and archive. [`diagnose`] then names each root cause once, with its
 //!   consequences and the advice, for `mainstay status`, `doctor` and the console.
 //! - [`alert_conditions`] gives the alerts that follow from the view of one node.
+//! - [`thresholds`] say from which value on a measurement is a warning or critical.
 //!
 //! This crate does no I/O. `mainstay_client::doctor::examine` collects the views, and offers this
 //! crate as `mainstay_client::diagnosis`.
@@ -26,6 +27,7 @@ mod rules;
 mod state;
 mod table;
 pub mod text;
+pub mod thresholds;
 mod view;
 
 pub use alerts::{AlertCondition, alert_conditions};

@@ -1,6 +1,6 @@
 //! The members that are dialled at another address than the one in their record.
 //!
-//! [`relocation`](crate::members::relocation) fills and empties the list. It says only where to dial:
+//! Consensus fills and empties the list. It says only where to dial:
 //! the node that responds must still have the member's id.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

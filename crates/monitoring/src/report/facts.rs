@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use mainstay_api::{CertificateReport, CircuitBreaker, Drill, ErrorBudget, Fact};
 use mainstay_consensus::{Consensus, Damage, LostWrites};
-use mainstay_diagnosis::{FactKind, NodeHealth, text::duration};
+use mainstay_diagnosis::{FactKind, NodeHealth, text::duration, thresholds::CERTIFICATE_ALERT_MS};
 use mainstay_disaster_recovery::Sites;
 use mainstay_kv::{RecordedLoss, Store};
 use mainstay_repair::Repairs;
@@ -13,9 +13,6 @@ use mainstay_world::{TaskReport, wall_clock_ms};
 
 use super::{archive_status, site_status};
 use crate::{MonitoredNode, Reliability};
-
-/// A certificate with less time left is a fact, in milliseconds.
-const CERTIFICATE_LEFT_MS: u64 = 14 * 24 * 60 * 60 * 1_000;
 
 /// For how long a member that was allowed to leave for a repair is expected back.
 const REPAIR_ABSENCE: Duration = Duration::from_secs(60);
@@ -127,7 +124,7 @@ fn of_certificates(certificates: &[CertificateReport], now_ms: u64) -> Option<Fa
     let first = certificates.iter().min_by_key(|certificate| certificate.expires_at_ms)?;
     let when = match first.expires_at_ms.saturating_sub(now_ms) {
         0 => "has expired".to_owned(),
-        CERTIFICATE_LEFT_MS.. => return None,
+        CERTIFICATE_ALERT_MS.. => return None,
         left_ms => format!("expires in {}", duration(left_ms)),
     };
     let (listener, name) = (&first.listener, first.name.as_deref().unwrap_or("no name"));
@@ -188,9 +185,9 @@ mod tests {
             name: None,
             expires_at_ms,
         };
-        let certificates = [expiring(9 * CERTIFICATE_LEFT_MS), expiring(CERTIFICATE_LEFT_MS)];
+        let certificates = [expiring(9 * CERTIFICATE_ALERT_MS), expiring(CERTIFICATE_ALERT_MS)];
         let fires = |now_ms| of_certificates(&certificates, now_ms).is_some();
-        assert_eq!([0, 1, 2 * CERTIFICATE_LEFT_MS].map(fires), [false, true, true]);
+        assert_eq!([0, 1, 2 * CERTIFICATE_ALERT_MS].map(fires), [false, true, true]);
         assert!(of_certificates(&[], 0).is_none());
     }
 

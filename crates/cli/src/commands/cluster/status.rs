@@ -11,8 +11,9 @@ use std::{collections::BTreeMap, fmt::Write as _, io::Write as _, time::Duration
 use mainstay_client::{
     Autopilot, AutopilotAdvice, Client, Cluster, Member, NodeState,
     diagnosis::{
-        MemberState, Site,
+        MemberState, Severity, Site,
         text::{self, count},
+        thresholds::of_certificate,
     },
     doctor::{EndpointProbe, Examination},
 };
@@ -28,9 +29,6 @@ use crate::{
         table::Table,
     },
 };
-
-/// A certificate with fewer days left is mentioned.
-const CERTIFICATE_DAYS_WARN: u64 = 30;
 
 /// The timeout for one member.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -234,7 +232,7 @@ fn expiry(expires_at_ms: u64) -> Option<String> {
     let left_ms = expires_at_ms.saturating_sub(wall_clock_ms());
     match left_ms / DAY_MS {
         _ if left_ms == 0 => Some("its certificate has expired".to_owned()),
-        days if days < CERTIFICATE_DAYS_WARN => {
+        days if of_certificate(left_ms) != Severity::Ok => {
             Some(format!("its certificate expires in {}", count(days, "day")))
         }
         _ => None,

@@ -1,10 +1,9 @@
 //! Checks whether the archive keeps up.
 
+use mainstay_diagnosis::thresholds::ARCHIVE_LAG_MS;
+
 use super::Finding;
 use crate::Backup;
-
-/// A write that waits longer than this has degraded the health of the node.
-const LAG_MS_FAIL: f64 = 60_000.0;
 
 const UNREACHABLE: &str = "see mainstay backup status; docs/runbook/archive-unreachable.md";
 
@@ -14,7 +13,7 @@ pub(super) fn archive(node: &str, backup: &Backup) -> Option<Finding> {
     let place = backup.archive.as_ref().filter(|_place| backup.successor.is_none())?;
     let is_lost = backup.gaps > 0 && backup.newest.is_none();
     Some(if let Some(trouble) = backup.trouble.clone() {
-        if backup.lag_ms > LAG_MS_FAIL || is_lost {
+        if backup.lag_ms > ARCHIVE_LAG_MS || is_lost {
             Finding::fail("archive", node, trouble, UNREACHABLE)
         } else {
             Finding::warn("archive", node, trouble, UNREACHABLE)

@@ -2,18 +2,15 @@
 
 use std::time::Duration;
 
+use mainstay_diagnosis::thresholds::of_certificate;
+
 use super::{Finding, NodeObservation, name};
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
-/// A certificate with less time left than this should have been renewed.
-const LEFT_WARN: Duration = Duration::from_secs(30 * DAY.as_secs());
-/// With less time left than this, clients may soon be refused.
-const LEFT_FAIL: Duration = Duration::from_secs(3 * DAY.as_secs());
-
 /// The findings about the certificates that a node presents and trusts; none without TLS.
-pub(super) fn certificates(status: &NodeObservation) -> Vec<Finding> {
-    let certificates = status.node.certificates.iter().map(|certificate| {
-        let left_ms = certificate.expires_at_ms.saturating_sub(status.node.wall_clock_ms);
+pub(super) fn certificates(observed: &NodeObservation) -> Vec<Finding> {
+    let certificates = observed.node.certificates.iter().map(|certificate| {
+        let left_ms = certificate.expires_at_ms.saturating_sub(observed.node.wall_clock_ms);
         let left = Duration::from_millis(left_ms);
         let listener = &certificate.listener;
         // It may be one of the chain or an authority, which only the name tells.
@@ -23,13 +20,7 @@ pub(super) fn certificates(status: &NodeObservation) -> Vec<Finding> {
             days => format!("the certificate for {listener}s expires in {days} days ({which})"),
         };
         let remedy = "replace it in its file, which needs no restart; docs/guides/security.md";
-        if left < LEFT_FAIL {
-            Finding::fail("certificate", &name(status), found, remedy)
-        } else if left < LEFT_WARN {
-            Finding::warn("certificate", &name(status), found, remedy)
-        } else {
-            Finding::ok("certificate", &name(status), found)
-        }
+        Finding::judged(of_certificate(left_ms), "certificate", &name(observed), found, remedy)
     });
     certificates.collect()
 }

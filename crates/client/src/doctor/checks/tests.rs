@@ -1,6 +1,6 @@
 //! Tests every threshold from both sides.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use super::*;
 use crate::{

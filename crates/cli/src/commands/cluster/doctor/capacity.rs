@@ -6,16 +6,12 @@
 
 use std::time::Duration;
 
-use mainstay_client::{Capacity, Client, doctor::Finding};
+use mainstay_client::{Capacity, Client, diagnosis::thresholds::CAPACITY_SHARE, doctor::Finding};
 
 use crate::commands::cluster::each_member::PerMemberResults;
 
 /// The time between the two readings from which rates are computed.
 const OBSERVATION: Duration = Duration::from_secs(3);
-
-/// The fractions of a limit at which a finding becomes a warning and a failure.
-const WARN: f64 = 0.8;
-const FAIL: f64 = 0.95;
 
 /// Below this rate, heartbeats and the cluster's own entries dominate the load.
 const WRITES_PER_SECOND_MIN: f64 = 100.0;
@@ -68,11 +64,7 @@ fn judge(readings: &[(String, (Capacity, Capacity))]) -> Vec<Finding> {
     let findings =
         usages.into_iter().map(|(node, ResourceUsage { resource, share, detail, remedy })| {
             let found = format!("{:.0} %: {detail}", 100.0 * share);
-            match share {
-                FAIL.. => Finding::fail(resource, node, found, remedy),
-                WARN.. => Finding::warn(resource, node, found, remedy),
-                _ => Finding::ok(resource, node, found),
-            }
+            Finding::judged(CAPACITY_SHARE.judge(share), resource, node, found, remedy)
         });
     findings.chain(first).collect()
 }
